@@ -31,6 +31,7 @@ pkg_check_modules(CMOCKA IMPORTED_TARGET cmocka)
 pkg_check_modules(CRYPTO REQUIRED IMPORTED_TARGET libcrypto>=3.0)
 pkg_check_modules(HIREDIS REQUIRED IMPORTED_TARGET hiredis>=0.14)
 pkg_check_modules(OPENSSL REQUIRED IMPORTED_TARGET openssl>=3.0)
+pkg_check_modules(ZLIB REQUIRED IMPORTED_TARGET zlib)
 # Without it s3:// is refused, and all else works.
 pkg_check_modules(CURL libcurl>=7.85)
 
@@ -46,15 +47,33 @@ set(CMAKE_REQUIRED_FLAGS "-O2 -Werror -U_FORTIFY_SOURCE -D_FORTIFY_SOURCE=3")
 check_c_source_compiles("#include <string.h>\nint main(void) { return 0; }" IKV_HAS_FORTIFY_3)
 unset(CMAKE_REQUIRED_FLAGS)
 
-# Of the packages and all programs. The next release is the one of tests/next.
-set(IKV_RELEASE ${PROJECT_VERSION})
+# Of the packages and all programs: that of the commit, or the next release of tests/next. One file has it, so that
+# little is built anew after a commit. Libraries, tests and simulator have PROJECT_VERSION, see base/version.h.
 if(IKV_NEXT_RELEASE)
   set(IKV_RELEASE 99.0.0)
+else()
+  execute_process(COMMAND ${PROJECT_SOURCE_DIR}/scripts/lib/version
+                  OUTPUT_VARIABLE IKV_RELEASE OUTPUT_STRIP_TRAILING_WHITESPACE COMMAND_ERROR_IS_FATAL ANY)
+endif()
+file(CONFIGURE OUTPUT ${PROJECT_BINARY_DIR}/version.c CONTENT "#include \"base/version.h\"
+
+const char *version_name(void) {
+    return \"${IKV_RELEASE}\";
+}
+")
+# A commit is written there, in a worktree too.
+execute_process(COMMAND git rev-parse --git-path logs/HEAD WORKING_DIRECTORY ${PROJECT_SOURCE_DIR}
+                OUTPUT_VARIABLE history OUTPUT_STRIP_TRAILING_WHITESPACE ERROR_QUIET)
+if(EXISTS "${PROJECT_SOURCE_DIR}/.git" AND history)
+  get_filename_component(history "${history}" ABSOLUTE BASE_DIR ${PROJECT_SOURCE_DIR})
+  if(EXISTS "${history}")
+    set_property(DIRECTORY APPEND PROPERTY CMAKE_CONFIGURE_DEPENDS ${history})
+  endif()
 endif()
 
 # Flags of every target of the project.
 add_library(ikv_flags INTERFACE)
-target_compile_definitions(ikv_flags INTERFACE _GNU_SOURCE IKV_VERSION="${IKV_RELEASE}")
+target_compile_definitions(ikv_flags INTERFACE _GNU_SOURCE IKV_VERSION="${PROJECT_VERSION}")
 target_compile_options(ikv_flags INTERFACE
   -Wall -Wextra -Wshadow -Wconversion -Wstrict-prototypes -Wmissing-prototypes -Wvla -Wundef -Werror
   -fno-omit-frame-pointer -fstack-protector-strong
@@ -85,6 +104,8 @@ if(IKV_FUZZ)
   target_compile_options(ikv_flags INTERFACE -fsanitize=fuzzer-no-link)
 endif()
 set(CMAKE_POSITION_INDEPENDENT_CODE ON)
+add_library(ikv_version OBJECT ${PROJECT_BINARY_DIR}/version.c)
+target_link_libraries(ikv_version PRIVATE ikv_flags)
 
 add_subdirectory(base)
 add_subdirectory(store)
@@ -97,10 +118,10 @@ if(IKV_TESTS)
   add_subdirectory(chaos)
   add_subdirectory(bench/load)
   add_subdirectory(bench/bare)
+  add_subdirectory(bench/rows)
 endif()
 if(IKV_TESTS AND CMOCKA_FOUND)
   enable_testing()
   add_subdirectory(tests)
-  add_subdirectory(ansible/tests)
 endif()
 add_subdirectory(packaging)

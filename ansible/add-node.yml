@@ -13,11 +13,9 @@
       ansible.builtin.import_role:
         name: invoke_kv
         tasks_from: reach.yml
-      vars:
-        invoke_kv_needs_all: true
 
 - name: Check what is asked for
-  hosts: invoke_kv
+  hosts: invoke_kv:&invoke_kv_up
   become: true
   gather_facts: false
   any_errors_fatal: true
@@ -27,7 +25,7 @@
         that:
           - node is defined
           - node in groups.invoke_kv
-          - groups.invoke_kv | difference(ansible_play_hosts_all) | length == 0
+          - groups.invoke_kv | difference(ansible_play_hosts_all + groups.invoke_kv_down | default([])) | length == 0
         fail_msg: "give -e node=HOST, a host of the group invoke_kv, and no --limit"
         quiet: true
       run_once: true # noqa run-once
@@ -37,15 +35,52 @@
         name: invoke_kv
         tasks_from: look.yml
 
-    - name: All other hosts are nodes already
+    - name: Ask how many nodes the cluster has
+      ansible.builtin.command:
+        argv: [invoke-kv, --config, /etc/invoke-kv/client.conf, cluster, status, --json]
+      register: invoke_kv_status
+      changed_when: false
+      check_mode: false
+      failed_when: invoke_kv_status.rc not in [0, 1]
+      when: invoke_kv_is_running and not invoke_kv_is_blank
+
+    # Where every node of the cluster that votes runs, hosts without data, and those that do not answer, are to be added
+    # later. Readers may be down: the others keep their lines.
+    - name: All nodes of the cluster run
       ansible.builtin.assert:
-        that: invoke_kv_is_running and not invoke_kv_is_blank
-        fail_msg: "{{ inventory_hostname }} is no node that runs: add one host at a time, and repair the others first"
+        that: node in ansible_play_hosts_all and running | difference(readers) | length >= voters | int > 0
+        fail_msg: >-
+          {% if node not in ansible_play_hosts_all %}
+          {{ node }} did not answer: {{ hostvars[node].invoke_kv_reached.msg | default('') | trim }}.
+          {% else %}
+          {{ groups.invoke_kv | difference(running + readers + [node]) | join(', ') or 'none' }}: no node that runs, and the cluster needs
+          {{ voters }}. Repair the others first.
+          {% endif %}
+          Nothing was changed
         quiet: true
-      when: inventory_hostname != node
+      run_once: true # noqa run-once
+      vars: &running
+        readers: >-
+          {{ groups.invoke_kv | map('extract', hostvars) | selectattr('invoke_kv_role', 'defined')
+          | selectattr('invoke_kv_role', 'equalto', 'reader') | map(attribute='inventory_hostname') | list }}
+        running: >-
+          {{ ansible_play_hosts_all | map('extract', hostvars) | selectattr('invoke_kv_is_running') | rejectattr('invoke_kv_is_blank')
+          | map(attribute='inventory_hostname') | list }}
+        voters: >-
+          {{ ([0] + running | map('extract', hostvars) | map(attribute='invoke_kv_status.stdout') | map('from_json')
+          | map(attribute='shards') | sum(start=[]) | map(attribute='voters', default=0) | list) | max }}
+
+    - name: Sort the hosts
+      ansible.builtin.add_host:
+        name: "{{ item }}"
+        groups: "{{ 'invoke_kv_now' if item in running + [node] else 'invoke_kv_away' if item in readers else 'invoke_kv_later' }}"
+      loop: "{{ groups.invoke_kv }}"
+      run_once: true # noqa run-once
+      changed_when: false
+      vars: *running
 
 - name: Tell the nodes of the new one
-  hosts: "invoke_kv:!{{ node | default('no_node_given') }}"
+  hosts: "invoke_kv_now:!{{ node | default('no_node_given') }}"
   become: true
   gather_facts: false
   any_errors_fatal: true
@@ -84,7 +119,7 @@
       changed_when: false
 
 - name: Make it a member
-  hosts: "invoke_kv:!{{ node | default('no_node_given') }}"
+  hosts: "invoke_kv_now:!{{ node | default('no_node_given') }}"
   become: true
   gather_facts: false
   any_errors_fatal: true
@@ -102,3 +137,13 @@
         name: invoke_kv
         tasks_from: wait_healthy.yml
       run_once: true # noqa run-once
+
+- name: Look after its backups
+  hosts: "{{ node | default('no_node_given') }}"
+  become: true
+  gather_facts: false
+  tasks:
+    - name: Try where backups go
+      ansible.builtin.import_role:
+        name: invoke_kv
+        tasks_from: try_backups.yml

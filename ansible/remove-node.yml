@@ -3,8 +3,8 @@
 #
 #   ansible-playbook -i inventory/prod remove-node.yml -e node=kv4.example.org
 #
-# It is refused while any node is not well, and when fewer than three would be left, unless
-# -e fewer_than_three=true. The host's data stays, set aside in /var/lib/invoke-kv.removed-TIME.
+# It is refused while any node is not well, and when fewer than three that vote would be
+# left, unless -e fewer_than_three=true. The host's data stays, set aside in /var/lib/invoke-kv.removed-TIME.
 #
 # A host that is dead is not asked anything with -e dead=true. The cluster itself refuses then unless all
 # others are connected, so the wrong name does no harm.
@@ -19,12 +19,17 @@
         that:
           - node is defined and node in groups.invoke_kv
           - groups.invoke_kv | difference(ansible_play_hosts_all) | difference([node | default('')]) | length == 0
-          - groups.invoke_kv | length > 3 or (fewer_than_three | default(false) | bool and groups.invoke_kv | length > 1)
+          - node in readers or left | length >= (1 if fewer_than_three | default(false) | bool else 3)
         fail_msg: >-
-          Give -e node=HOST, a host of the group invoke_kv, and no --limit. A cluster of fewer than three nodes
-          stops when one of them does; to go there all the same: -e fewer_than_three=true
+          Give -e node=HOST, a host of the group invoke_kv, and no --limit. A cluster where fewer than three nodes
+          vote stops when one of them does; to go there all the same: -e fewer_than_three=true
         quiet: true
       run_once: true # noqa run-once
+      vars:
+        readers: >-
+          {{ groups.invoke_kv | map('extract', hostvars) | selectattr('invoke_kv_role', 'defined')
+          | selectattr('invoke_kv_role', 'equalto', 'reader') | map(attribute='inventory_hostname') | list }}
+        left: "{{ groups.invoke_kv | difference(readers + [node]) }}"
 
     # With -e dead=true the cluster itself tells who else is down.
     - name: Look at the others

@@ -26,11 +26,15 @@
       ansible.builtin.assert:
         that:
           - node is defined and node in groups.invoke_kv
-          - groups.invoke_kv | length >= 3
+          - node in readers or groups.invoke_kv | difference(readers) | length >= 3
           - groups.invoke_kv | difference(ansible_play_hosts_all) | length == 0
-        fail_msg: "give -e node=HOST, a host of the group invoke_kv, which must have three or more, and no --limit"
+        fail_msg: "give -e node=HOST, a host of the group invoke_kv, where three or more must vote, and no --limit"
         quiet: true
       run_once: true # noqa run-once
+      vars:
+        readers: >-
+          {{ groups.invoke_kv | map('extract', hostvars) | selectattr('invoke_kv_role', 'defined')
+          | selectattr('invoke_kv_role', 'equalto', 'reader') | map(attribute='inventory_hostname') | list }}
 
     - name: Look at the node
       ansible.builtin.import_role:
@@ -103,3 +107,8 @@
       ansible.builtin.import_role:
         name: invoke_kv
         tasks_from: wait_healthy.yml
+
+    - name: Try where backups go
+      ansible.builtin.import_role:
+        name: invoke_kv
+        tasks_from: try_backups.yml

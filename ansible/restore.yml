@@ -37,9 +37,11 @@
           - groups.invoke_kv | difference(ansible_play_hosts_all) | length == 0
           - "[backup, backup_on_hosts, survivor, moment] | reject('equalto', '') | list | length == 1"
           - survivor == '' or survivor in groups.invoke_kv
+          - survivor == '' or hostvars[survivor].invoke_kv_role | default('voter') == 'voter'
         fail_msg: >-
           Give -e confirm={{ invoke_kv_cluster }}, no --limit, and one of -e backup=FOLDER, -e backup_on_hosts=FOLDER,
-          -e moment=TIME and -e survivor=HOST. The present data of all nodes is set aside.
+          -e moment=TIME and -e survivor=HOST. The present data of all nodes is set aside. A survivor has to vote: take
+          invoke_kv_role from one that is a reader.
         quiet: true
       run_once: true # noqa run-once
 
@@ -190,8 +192,19 @@
         tasks_from: add_others.yml
       when: inventory_hostname == survivor
 
+    - name: Take the readers in
+      ansible.builtin.include_role:
+        name: invoke_kv
+        tasks_from: add_readers.yml
+      when: survivor == ""
+
     - name: Wait until the cluster is well
       ansible.builtin.import_role:
         name: invoke_kv
         tasks_from: wait_healthy.yml
       run_once: true # noqa run-once
+
+    - name: Try where backups go
+      ansible.builtin.import_role:
+        name: invoke_kv
+        tasks_from: try_backups.yml

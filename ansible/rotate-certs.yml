@@ -5,8 +5,9 @@
 #   ansible-playbook -i inventory/prod rotate-certs.yml -e authority=true
 #
 # Old files stay on the controller as *.old-TIME. When the authority changes, the nodes trust both while
-# their certificates change one after the other; afterwards clients need the new ca.pem. Clients that
-# are to trust both need trusted.pem before: run with --tags trust first, and with nothing afterwards.
+# their certificates change one after the other; afterwards clients need the new ca.pem, and those that
+# run without it are cut off. To spare them, run with --tags trust first, give them trusted.pem, which has both,
+# and run with nothing afterwards.
 - name: Make a new authority
   hosts: invoke_kv
   become: true
@@ -37,6 +38,12 @@
         name: invoke_kv
         tasks_from: wait_healthy.yml
       run_once: true # noqa run-once
+
+    - name: Warn of what becomes of applications
+      ansible.builtin.include_role:
+        name: invoke_kv
+        tasks_from: warn_clients.yml
+      when: authority | default(false) | bool and 'trust' not in ansible_run_tags
 
     - name: Make it
       ansible.builtin.include_role:

@@ -87,3 +87,15 @@
           {%- set _ = waiting.append(host) -%}
           {%- endfor -%}
           {{ waiting }}
+
+    - name: Say when new feature levels are used
+      ansible.builtin.include_role:
+        name: invoke_kv
+        tasks_from: level.yml
+      run_once: true # noqa run-once
+      when: invoke_kv_level_after | length > 0 and not ansible_check_mode
+
+    - name: Try where backups go
+      ansible.builtin.import_role:
+        name: invoke_kv
+        tasks_from: try_backups.yml

@@ -1,11 +1,35 @@
-# Upgrades the packages, one node after the other, the one that leads most shards last:
+# Upgrades the packages, or goes back to those of before, one node after the other, the one that leads most shards
+# last:
 #
 #   ansible-playbook -i inventory/prod upgrade.yml
-#   ansible-playbook -i inventory/prod upgrade.yml -e invoke_kv_version=0.2.0-1+deb12
+#   ansible-playbook -i inventory/prod upgrade.yml -e invoke_kv_version=0.1.20261222001445-1+deb12
 #
-# A node is touched only while all others are caught-up voters of every shard, and the next one only
-# when it is one again. The first node that does not come back well gets its old package back, and the
-# run stops there.
+# A node is touched only while all others that vote have caught up in every shard, and the next one only when it has.
+# Readers are not waited for. The first node that does not come back well gets its old package back, and the
+# run stops there. Nodes that do not run, such as after somebody's own attempt, are repaired first.
+- name: Find out what is to be done
+  hosts: invoke_kv
+  become: true
+  gather_facts: false
+  any_errors_fatal: true
+  tasks:
+    - name: Look at the node
+      ansible.builtin.import_role:
+        name: invoke_kv
+        tasks_from: upgrade_look.yml
+
+- name: Repair nodes that do not run
+  hosts: invoke_kv
+  become: true
+  gather_facts: false
+  any_errors_fatal: true
+  tasks:
+    - name: Repair the node
+      ansible.builtin.include_role:
+        name: invoke_kv
+        tasks_from: repair.yml
+      when: invoke_kv_step == 'repair' and not ansible_check_mode
+
 - name: Find the order
   hosts: invoke_kv
   become: true
@@ -13,10 +37,11 @@
   any_errors_fatal: true
   tasks:
     - name: Wait until the cluster can spare a node
-      ansible.builtin.import_role:
+      ansible.builtin.include_role:
         name: invoke_kv
         tasks_from: wait_healthy.yml
       run_once: true # noqa run-once
+      when: ansible_play_hosts_all | map('extract', hostvars) | map(attribute='invoke_kv_step') | reject('equalto', '') | list | length > 0
 
     - name: Ask who leads
       ansible.builtin.import_role:
@@ -49,6 +74,31 @@
   any_errors_fatal: true
   tasks:
     - name: Upgrade the node
-      ansible.builtin.import_role:
+      ansible.builtin.include_role:
         name: invoke_kv
         tasks_from: upgrade.yml
+      when: invoke_kv_step in ['upgrade', 'restart']
+
+- name: Tell what was done
+  hosts: invoke_kv
+  become: true
+  gather_facts: false
+  tasks:
+    - name: Say when the new feature level is used
+      ansible.builtin.include_role:
+        name: invoke_kv
+        tasks_from: level.yml
+      run_once: true # noqa run-once
+
+    - name: Tell what was done
+      ansible.builtin.debug:
+        msg: "{{ ['There was nothing to do.'] * (done | reject('equalto', '') | length == 0) + lines + invoke_kv_level.stdout_lines }}"
+      run_once: true # noqa run-once
+      vars:
+        done: "{{ ansible_play_hosts_all | map('extract', hostvars) | map(attribute='invoke_kv_step', default='') | list }}"
+        lines: >-
+          {%- set lines = [] -%}
+          {%- for host in ansible_play_hosts_all -%}
+          {%- set _ = lines.append(host ~ ': ' ~ hostvars[host].invoke_kv_story) -%}
+          {%- endfor -%}
+          {{ lines }}

@@ -23,8 +23,7 @@
  * Committed entries are the same on every node. So files may overlap, as those of two archivers do:
  * a reader passes over what it has. A shard whose next entries begin later than expected has a gap,
  * which only a newer backup gets over. */
-#ifndef BASE_ARCHIVE_H
-#define BASE_ARCHIVE_H
+#pragma once
 
 #include <stdint.h>
 
@@ -82,5 +81,3 @@ enum error_code archive_read(struct slice bytes, struct archive_file *file, stru
 /* The same from the first ARCHIVE_HEAD_MAX bytes, or from all when there are fewer: no entries. */
 enum error_code archive_read_head(struct slice bytes, struct archive_file *file,
                                   struct error *error);
-
-#endif

@@ -3,8 +3,7 @@
  * ASSERT() is for what the code itself promises; bad input and failed I/O are errors, never
  * assertions. A failed assertion prints where, the recent events noted with assert_note() and
  * then aborts: a stopped replica is recoverable, a wrong one is not. */
-#ifndef BASE_ASSERT_H
-#define BASE_ASSERT_H
+#pragma once
 
 #include <stdbool.h>
 #include <stdint.h>
@@ -28,5 +27,3 @@ bool assert_has_explained(void);
 /* Notes one event in a small per-thread ring that a failing assertion prints. `what` must be a
  * string literal; a and b are any numbers that help a reader. Costs a few nanoseconds. */
 void assert_note(const char *what, uint64_t a, uint64_t b);
-
-#endif

@@ -1,7 +1,6 @@
 /* What a backup is: a directory with one SQLite file per shard and `backup.json`, which is written
  * last and says what has to be there. Made by `invoke-kv backup`, taken by `invoke-kvd restore`. */
-#ifndef BASE_BACKUP_H
-#define BASE_BACKUP_H
+#pragma once
 
 #include <stdbool.h>
 #include <stdint.h>
@@ -64,5 +63,3 @@ enum error_code backup_hash_file(const char *path, char sha256[BACKUP_HASH_SIZE]
 /* Compares a shard's file with the manifest; blocks. ERROR_CORRUPT names what differs. */
 enum error_code backup_check_file(const char *dir, const struct backup_shard *shard,
                                   struct error *error);
-
-#endif

@@ -59,13 +59,27 @@ void buffer_printf(struct buffer *buffer, const char *format, ...) {
     va_list again;
     va_start(arguments, format);
     va_copy(again, arguments);
-    int size = vsnprintf(NULL, 0, format, arguments);
+    buffer_reserve(buffer, 1);
+    size_t room = buffer->capacity - buffer->size;
+    int size = vsnprintf((char *)buffer->data + buffer->size, room, format, arguments);
     ASSERT(size >= 0);
-    buffer_reserve(buffer, (size_t)size + 1);
-    (void)vsnprintf((char *)buffer->data + buffer->size, (size_t)size + 1, format, again);
+    if ((size_t)size >= room) {
+        buffer_reserve(buffer, (size_t)size + 1);
+        (void)vsnprintf((char *)buffer->data + buffer->size, (size_t)size + 1, format, again);
+    }
     buffer->size += (size_t)size;
     va_end(again);
     va_end(arguments);
+}
+
+void buffer_put_decimal(struct buffer *buffer, uint64_t number) {
+    uint8_t digits[20];
+    size_t first = sizeof digits;
+    do {
+        digits[--first] = (uint8_t)('0' + number % 10);
+        number /= 10;
+    } while (number > 0);
+    buffer_append(buffer, digits + first, sizeof digits - first);
 }
 
 void buffer_consume(struct buffer *buffer, size_t size) {

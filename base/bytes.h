@@ -1,8 +1,7 @@
 /* Byte slices, a growable buffer, and fixed-width little-endian numbers.
  *
  * All integers that invoke-kv stores or sends are little-endian and unaligned. */
-#ifndef BASE_BYTES_H
-#define BASE_BYTES_H
+#pragma once
 
 #include <stdbool.h>
 #include <stddef.h>
@@ -60,6 +59,7 @@ static inline void buffer_append_slice(struct buffer *buffer, struct slice slice
 }
 void buffer_printf(struct buffer *buffer, const char *format, ...)
     __attribute__((format(printf, 2, 3)));
+void buffer_put_decimal(struct buffer *buffer, uint64_t number);
 /* Drops the first `size` bytes, moving the rest to the front. */
 void buffer_consume(struct buffer *buffer, size_t size);
 /* Releases the memory and leaves an empty buffer. */
@@ -178,5 +178,3 @@ static inline struct slice reader_bytes(struct reader *reader) {
 static inline bool reader_done(const struct reader *reader) {
     return !reader->failed && reader->rest.size == 0;
 }
-
-#endif

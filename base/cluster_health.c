@@ -8,13 +8,104 @@
 const struct health_question health_now = {.lag_max = 10000};
 const struct health_question health_to_spare = {.lag_max = 1000, .is_about_members = true};
 
+const char *health_name(enum health health) {
+    static const char *const names[] = {"good", "degraded", "down"};
+    return names[health];
+}
+
+/* --- cures ------------------------------------------------------------------------------------ */
+
+/* The first part that the problem holds decides. Those of backups quote others, who may say
+ * anything, and so come first. */
+static const struct cure {
+    enum { WARNING, CRITICAL } severity;
+    const char *part;
+    const char *cure;
+} cures[] = {
+    {WARNING, "backups fail on",
+     "Mend that, then try on that host: invoke-kv backup --check "
+     "/etc/invoke-kv/backup.conf"},
+    {WARNING, "archiving fails on",
+     "Mend that, then try on that host: invoke-kv backup --check "
+     "/etc/invoke-kv/backup.conf"},
+    {WARNING, "proved backup",
+     "Look at invoke-kv-backup.timer and its journal on each host. If no backups "
+     "are wanted: invoke-kv backup --forget /etc/invoke-kv/backup.conf"},
+    {WARNING, "is not archived", "Look at the journal of invoke-kv-archive on each host."},
+    {WARNING, "another cluster of this name",
+     "One side was restored or recovered: the other joins with an empty data directory (runbook: a "
+     "node lost its disk)."},
+    {CRITICAL, "lost its disk",
+     "Replace the node: invoke-kv cluster replace ID, then start it empty."},
+    {WARNING, "rebuild this node",
+     "Replace the node: invoke-kv cluster replace ID, then start it empty."},
+    {WARNING, "neighbouring levels", "Upgrade the node with the older release."},
+    {WARNING, "the cluster uses level", "Upgrade the node with the older release."},
+    {CRITICAL, "has expired",
+     "Put a new certificate in the place of the old one, and reload the node."},
+    {WARNING, "certificate",
+     "Put a new certificate in the place of the old one, and reload the node."},
+    {CRITICAL, "be read or written",
+     "Start one of them, or repair the network: half of the nodes or more are down or cut off. "
+     "Wipe nothing, it may hold the only copy."},
+    {CRITICAL, "can be written", "Make room on the disks, enlarge them, or delete keys."},
+    {WARNING, "no leader known",
+     "It passes after an election; if it stays, start the nodes that are down, or "
+     "repair the network."},
+    {CRITICAL, "disk nearly full", "Make room on the disk, enlarge it, or delete keys."},
+    {CRITICAL, "replicas differ",
+     "Keep all data directories, and replace the node whose digest in the log "
+     "differs from the other two."},
+    {WARNING, "waiting until all other nodes", "A first start: start the other nodes."},
+    {WARNING, "no member of the cluster", "Take it in: invoke-kv cluster add ID."},
+    {WARNING, "`node` line", "Write the missing `node` line into the configuration, and reload."},
+    {WARNING, "is down",
+     "Start it: systemctl start invoke-kv. The last line of its journal says why it "
+     "stopped."},
+    {WARNING, "tells the others nothing",
+     "Look at its journal: it may hang, or its links may be refused."},
+    {WARNING, "cannot talk to each other", "Open the port for nodes (7201) between them."},
+    {WARNING, "cannot reach node", "Open the port for nodes (7201) between them."},
+    {WARNING, "refuse", "The reason stands there; the runbook has a row for it."},
+    {WARNING, "is at work", "Wait: it ends by itself."},
+    {WARNING, "are changing", "Wait: it ends by itself."},
+    {WARNING, "does not vote yet", "Wait: it votes once it has caught up."},
+    {WARNING, "installing a snapshot", "Wait: it ends by itself."},
+    {WARNING, "starting", "Wait: it ends by itself."},
+    {WARNING, "draining", "Wait: it stops, and hands its shards over."},
+    {WARNING, "behind",
+     "It catches up by itself; if not, its disk or link is slow: look for `a snapshot did "
+     "not arrive` in its journal."},
+    {WARNING, "other members than",
+     "Wait; if it stays, give the command again: invoke-kv cluster add or remove."},
+};
+
+static const struct cure *find_cure(const char *problem) {
+    for (size_t i = 0; i < sizeof cures / sizeof cures[0]; i++) {
+        if (strstr(problem, cures[i].part) != NULL) {
+            return &cures[i];
+        }
+    }
+    return NULL;
+}
+
+/* --- judging ---------------------------------------------------------------------------------- */
+
 struct judging {
     const struct cluster_info *cluster;
     const struct health_question *question;
-    void (*tell)(void *data, const char *problem);
+    health_tell tell;
     void *data;
     enum health health;
     const char *refusal; /* the reason told last: the next node may have the same */
+    /* What was told as the cause of an outage is told once: */
+    bool is_leaderless; /* nodes that are down, and that others know no leader */
+    bool is_full;       /* disks */
+    /* What is judged now concerns a reader, without which the cluster is as well as with it. */
+    bool is_of_reader;
+    /* Of the problem that is found next: */
+    unsigned n_down;
+    const uint64_t *down;
 };
 
 __attribute__((format(printf, 3, 4))) static void found(struct judging *judging, enum health health,
@@ -24,10 +115,25 @@ __attribute__((format(printf, 3, 4))) static void found(struct judging *judging,
     va_start(arguments, format);
     vsnprintf(text, sizeof text, format, arguments);
     va_end(arguments);
+    health = judging->is_of_reader ? HEALTH_GOOD : health;
     judging->health = health > judging->health ? health : judging->health;
     if (judging->tell != NULL) {
-        judging->tell(judging->data, text);
+        const struct cure *cure = find_cure(text);
+        const struct health_problem problem = {
+            .health = health,
+            .is_critical = cure != NULL && cure->severity == CRITICAL && !judging->is_of_reader,
+            .text = text,
+            .cure = cure != NULL ? cure->cure : "",
+            .n_down = judging->n_down,
+            .down = judging->down};
+        judging->tell(judging->data, &problem);
     }
+    judging->n_down = 0;
+}
+
+/* For the name of the node that is judged. */
+static const char *kind_of(const struct judging *judging) {
+    return judging->is_of_reader ? ", a reader," : "";
 }
 
 /* Of any shard, in the eyes of its leader. True as well when no leader tells. */
@@ -43,6 +149,83 @@ static bool is_member(const struct cluster_info *cluster, uint64_t id) {
     return !is_told;
 }
 
+/* --- outages ---------------------------------------------------------------------------------- */
+
+struct numbers {
+    unsigned n;
+    uint64_t list[INFO_SHARDS > INFO_NODES ? INFO_SHARDS : INFO_NODES];
+    char text[512];
+};
+
+/* "node 2", "shards 1, 4 and 7". */
+static const char *name_all(struct numbers *numbers, const char *one) {
+    size_t size = sizeof numbers->text;
+    size_t used = (size_t)snprintf(numbers->text, size, "%s%s ", one, numbers->n == 1 ? "" : "s");
+    for (unsigned i = 0; i < numbers->n && used < size; i++) {
+        const char *before = i == 0 ? "" : i + 1 == numbers->n ? " and " : ", ";
+        used += (size_t)snprintf(numbers->text + used, size - used, "%s%" PRIu64, before,
+                                 numbers->list[i]);
+    }
+    return numbers->text;
+}
+
+/* Without a majority for a shard its keys are out of reach, and each node says so in its way. */
+static void judge_leaders(struct judging *judging, const bool *votes) {
+    const struct cluster_info *cluster = judging->cluster;
+    struct numbers shards = {0};
+    struct numbers down = {0};
+    const char *reason = "";
+    for (unsigned i = 0; i < cluster->n_shards; i++) {
+        if (cluster_leader(cluster, i) == NULL && !cluster_has_unseen_leader(cluster, i)) {
+            shards.list[shards.n++] = i;
+        }
+    }
+    for (unsigned i = 0; i < cluster->n_nodes && shards.n > 0; i++) {
+        const struct node_info *node = &cluster->nodes[i];
+        if (votes[i] && !node->is_up && !cluster_reaches(cluster, node->id)) {
+            reason = down.n == 0 ? node->reason : reason;
+            down.list[down.n++] = node->id;
+        }
+    }
+    if (shards.n == 0) {
+        return;
+    }
+    bool is_all = shards.n == cluster->n_shards;
+    const char *of = is_all ? "" : " of ";
+    const char *which = is_all ? "" : name_all(&shards, "shard");
+    judging->n_down = down.n;
+    judging->down = down.list;
+    if (down.n == 0) {
+        found(judging, HEALTH_DOWN, "no key%s%s can be read or written: no node leads", of, which);
+    } else {
+        found(judging, HEALTH_DOWN, "no key%s%s can be read or written: %s %s down (%s)", of, which,
+              name_all(&down, "node"), down.n == 1 ? "is" : "are", reason);
+    }
+    judging->is_leaderless = true;
+}
+
+static bool is_full(const struct node_info *node) {
+    return node->is_up && strstr(node->unready, "disk nearly full") != NULL;
+}
+
+/* One node that is full refuses the writes of the shards that it leads; of a majority, all. */
+static void judge_disks(struct judging *judging, const bool *votes) {
+    const struct cluster_info *cluster = judging->cluster;
+    struct numbers full = {0};
+    unsigned n = 0;
+    for (unsigned i = 0; i < cluster->n_nodes; i++) {
+        n += votes[i];
+        if (votes[i] && is_full(&cluster->nodes[i])) {
+            full.list[full.n++] = cluster->nodes[i].id;
+        }
+    }
+    if (2 * full.n > n) {
+        found(judging, HEALTH_DEGRADED, "no key can be written: the disk%s of %s %s nearly full",
+              full.n == 1 ? "" : "s", name_all(&full, "node"), full.n == 1 ? "is" : "are");
+        judging->is_full = true;
+    }
+}
+
 /* --- a node ----------------------------------------------------------------------------------- */
 
 static bool is_linked(const struct node_info *from, uint64_t to) {
@@ -51,38 +234,36 @@ static bool is_linked(const struct node_info *from, uint64_t to) {
 }
 
 static void judge_silent(struct judging *judging, const struct node_info *node) {
+    judging->n_down = 1;
+    judging->down = &node->id;
     found(judging, HEALTH_DEGRADED,
           cluster_reaches(judging->cluster, node->id)
               ? "node %" PRIu64
-                " tells the others nothing of itself, nor is it reached from here: %s"
-              : "node %" PRIu64 " is down: %s",
-          node->id, node->reason);
+                "%s tells the others nothing of itself, nor is it reached from here: %s"
+              : "node %" PRIu64 "%s is down: %s",
+          node->id, kind_of(judging), node->reason);
 }
 
-/* What releases that do not say whether they are ready tell nevertheless. */
-static void judge_figures(struct judging *judging, const struct node_info *node) {
-    if (node->digest_mismatches > 0) {
-        found(judging, HEALTH_DEGRADED, "node %" PRIu64 " says that replicas differ: see its log",
-              node->id);
-    }
-    if (node->disk_is_full) {
-        found(judging, HEALTH_DEGRADED, "the disk of node %" PRIu64 " is nearly full", node->id);
-    }
+/* Its only complaint, or the first of its kind. */
+static bool is_told_already(const struct judging *judging, const struct node_info *node) {
+    return (judging->is_full && is_full(node)) ||
+           (judging->is_leaderless && strstr(node->unready, "no leader known") != NULL);
 }
 
 static void judge_node(struct judging *judging, const struct node_info *node) {
     if (!node->is_up) {
-        judge_silent(judging, node);
+        if (!judging->is_leaderless || cluster_reaches(judging->cluster, node->id)) {
+            judge_silent(judging, node);
+        }
         return;
     }
-    if (!node->has_word) {
-        judge_figures(judging, node);
-    } else if (!node->is_ready && node->n_unready > 1) {
-        found(judging, HEALTH_DEGRADED, "node %" PRIu64 " is not ready: %s (1 of %u reasons)",
-              node->id, node->unready, node->n_unready);
-    } else if (!node->is_ready) {
-        found(judging, HEALTH_DEGRADED, "node %" PRIu64 " is not ready: %s", node->id,
-              node->unready);
+    bool is_unready = !node->is_ready && !is_told_already(judging, node);
+    if (is_unready && node->n_unready > 1) {
+        found(judging, HEALTH_DEGRADED, "node %" PRIu64 "%s is not ready: %s (1 of %u reasons)",
+              node->id, kind_of(judging), node->unready, node->n_unready);
+    } else if (is_unready) {
+        found(judging, HEALTH_DEGRADED, "node %" PRIu64 "%s is not ready: %s", node->id,
+              kind_of(judging), node->unready);
     }
     if (node->order[0] != '\0') {
         found(judging, HEALTH_DEGRADED, "node %" PRIu64 " is at work: %s", node->id, node->order);
@@ -171,21 +352,13 @@ static void judge_unlisted(struct judging *judging) {
 static void judge_shard(struct judging *judging, unsigned shard) {
     const struct node_info *leader = cluster_leader(judging->cluster, shard);
     if (leader == NULL) {
-        if (!cluster_has_unseen_leader(judging->cluster, shard)) { /* else the node was told of */
-            found(judging, HEALTH_DOWN, "shard %u has no leader", shard);
-        }
-        return;
+        return; /* see judge_leaders() */
     }
     if (leader->shards[shard].is_changing) {
         found(judging, HEALTH_DEGRADED, "the members of shard %u are changing", shard);
     }
     if (!has_members_of_root(judging->cluster, shard)) {
         found(judging, HEALTH_DEGRADED, "shard %u has other members than shard 0", shard);
-    }
-    if (leader->shards[shard].n_members == 0 &&
-        leader->shards[shard].voters < judging->cluster->n_nodes) {
-        found(judging, HEALTH_DEGRADED, "shard %u has %" PRIu64 " voters of %u nodes", shard,
-              leader->shards[shard].voters, judging->cluster->n_nodes);
     }
 }
 
@@ -198,7 +371,7 @@ static void judge_replicas(struct judging *judging, const struct node_info *node
     for (unsigned i = 0; i < cluster->n_shards; i++) {
         const struct member_info *member = cluster_member(cluster, i, node->id);
         uint64_t lag = member != NULL ? member->behind : 0;
-        n_voteless += member != NULL && !member->votes;
+        n_voteless += member != NULL && !member->votes && !judging->is_of_reader;
         (void)cluster_lag(cluster, node, i, &lag);
         n_behind += lag > judging->question->lag_max;
         worst = lag > worst ? lag : worst;
@@ -209,19 +382,125 @@ static void judge_replicas(struct judging *judging, const struct node_info *node
     }
     if (n_behind > 0) {
         found(judging, HEALTH_DEGRADED,
-              "node %" PRIu64 " is behind in %u of %u shards, by up to %" PRIu64 " entries",
-              node->id, n_behind, cluster->n_shards, worst);
+              "node %" PRIu64 "%s is behind in %u of %u shards, by up to %" PRIu64 " entries",
+              node->id, kind_of(judging), n_behind, cluster->n_shards, worst);
+    }
+}
+
+/* --- backups ---------------------------------------------------------------------------------- */
+
+enum {
+    MISSING_S = 6 * 3600,    /* no first backup takes longer */
+    LATE_S = 36 * 3600,      /* one is made each day */
+    ARCHIVE_LATE_S = 5 * 60, /* it is seconds behind */
+    SPAN_SIZE = 32
+};
+
+static const char *span(uint64_t seconds, char text[SPAN_SIZE]) {
+    uint64_t minutes = seconds / 60;
+    if (minutes < 120) {
+        snprintf(text, SPAN_SIZE, "%" PRIu64 " minute%s", minutes, minutes == 1 ? "" : "s");
+    } else if (minutes < 48 * 60) {
+        snprintf(text, SPAN_SIZE, "%" PRIu64 " hours", minutes / 60);
+    } else {
+        snprintf(text, SPAN_SIZE, "%" PRIu64 " days", minutes / (24 * 60));
+    }
+    return text;
+}
+
+/* The same one, told by another node. */
+static bool is_told(const struct cluster_info *cluster, unsigned before,
+                    const struct trouble_info *trouble) {
+    for (unsigned i = 0; i < before; i++) {
+        const struct node_info *node = &cluster->nodes[i];
+        for (unsigned k = 0; k < node->n_troubles && node->is_up; k++) {
+            if (strcmp(node->troubles[k].host, trouble->host) == 0 &&
+                strcmp(node->troubles[k].task, trouble->task) == 0) {
+                return true;
+            }
+        }
+    }
+    return false;
+}
+
+static void judge_troubles(struct judging *judging) {
+    const struct cluster_info *cluster = judging->cluster;
+    const char *reason = NULL;
+    for (unsigned i = 0; i < cluster->n_nodes; i++) {
+        const struct node_info *node = &cluster->nodes[i];
+        for (unsigned k = 0; k < node->n_troubles && node->is_up; k++) {
+            const struct trouble_info *trouble = &node->troubles[k];
+            if (is_told(cluster, i, trouble)) {
+                continue;
+            }
+            bool is_same = reason != NULL && strcmp(reason, trouble->reason) == 0;
+            bool is_first = reason == NULL && cluster_backups(cluster).is_missing;
+            found(judging, HEALTH_DEGRADED, "%s%s on %s%s%s",
+                  is_first ? "there is no backup yet: " : "",
+                  strcmp(trouble->task, "archive") == 0 ? "archiving fails" : "backups fail",
+                  trouble->host, is_same ? " as well" : ": ", is_same ? "" : trouble->reason);
+            reason = trouble->reason;
+        }
+    }
+}
+
+static void judge_backups(struct judging *judging) {
+    struct backup_summary backups = cluster_backups(judging->cluster);
+    uint64_t behind_s = cluster_archive_age(judging->cluster);
+    char age[SPAN_SIZE];
+    judge_troubles(judging);
+    if (backups.is_missing && backups.age_s > MISSING_S) {
+        found(judging, HEALTH_DEGRADED, "there is no proved backup, though one is wanted for %s",
+              span(backups.age_s, age));
+    } else if (!backups.is_missing && backups.age_s > LATE_S) {
+        found(judging, HEALTH_DEGRADED, "the newest proved backup was begun %s ago",
+              span(backups.age_s, age));
+    }
+    if (behind_s > ARCHIVE_LATE_S) {
+        found(judging, HEALTH_DEGRADED, "what was written in the last %s is not archived",
+              span(behind_s, age));
+    }
+}
+
+/* --- certificates ----------------------------------------------------------------------------- */
+
+enum { CERTIFICATE_SOON_S = 14 * 86400 };
+
+static void judge_certificate(struct judging *judging, const struct node_info *node,
+                              const char *use, uint64_t until_s) {
+    uint64_t now_s = judging->cluster->now_s;
+    if (until_s > now_s && until_s <= now_s + CERTIFICATE_SOON_S) {
+        found(judging, HEALTH_GOOD,
+              "the certificate of node %" PRIu64 " for %s expires in %" PRIu64 " days", node->id,
+              use, (until_s - now_s) / 86400);
+    } else if (until_s > 0 && until_s <= now_s) {
+        found(judging, HEALTH_GOOD, "the certificate of node %" PRIu64 " for %s has expired",
+              node->id, use);
+    }
+}
+
+static void judge_certificates(struct judging *judging) {
+    for (unsigned i = 0; i < judging->cluster->n_nodes; i++) {
+        const struct node_info *node = &judging->cluster->nodes[i];
+        judge_certificate(judging, node, "clients", node->clients_certificate_s);
+        judge_certificate(judging, node, "nodes", node->peers_certificate_s);
     }
 }
 
 enum health cluster_health(const struct cluster_info *cluster,
-                           const struct health_question *question,
-                           void (*tell)(void *data, const char *problem), void *data) {
+                           const struct health_question *question, health_tell tell, void *data) {
     struct judging judging = {.cluster = cluster, .question = question, .tell = tell, .data = data};
     bool counts[INFO_NODES] = {false};
+    bool votes[INFO_NODES] = {false};
+    for (unsigned i = 0; i < cluster->n_nodes; i++) {
+        counts[i] = is_member(cluster, cluster->nodes[i].id);
+        votes[i] = counts[i] && !cluster_is_reader(cluster, cluster->nodes[i].id);
+    }
+    judge_leaders(&judging, votes);
+    judge_disks(&judging, votes);
     for (unsigned i = 0; i < cluster->n_nodes; i++) {
         const struct node_info *node = &cluster->nodes[i];
-        counts[i] = is_member(cluster, node->id);
+        judging.is_of_reader = counts[i] && !votes[i];
         if (counts[i]) {
             judge_node(&judging, node);
             judge_replicas(&judging, node);
@@ -232,14 +511,20 @@ enum health cluster_health(const struct cluster_info *cluster,
     }
     for (unsigned i = 0; i < cluster->n_nodes; i++) {
         for (unsigned k = i + 1; k < cluster->n_nodes; k++) {
-            if (counts[i] && counts[k]) {
+            judging.is_of_reader = !votes[i] || !votes[k];
+            if (counts[i] && counts[k] && (votes[i] || votes[k])) {
                 judge_pair(&judging, &cluster->nodes[i], &cluster->nodes[k]);
             }
         }
     }
+    judging.is_of_reader = false;
     judge_unlisted(&judging);
     for (unsigned i = 0; i < cluster->n_shards; i++) {
         judge_shard(&judging, i);
+    }
+    if (!question->is_about_members) {
+        judge_backups(&judging);
+        judge_certificates(&judging);
     }
     return judging.health;
 }

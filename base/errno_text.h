@@ -1,6 +1,5 @@
 /* What an errno means, in every C library and thread. */
-#ifndef BASE_ERRNO_TEXT_H
-#define BASE_ERRNO_TEXT_H
+#pragma once
 
 #include <string.h>
 
@@ -12,5 +11,3 @@ static inline const char *errno_text(int number, char *room, size_t size) {
     return strerror_r(number, room, size) == 0 ? room : "unknown error";
 #endif
 }
-
-#endif

@@ -2,8 +2,7 @@
  *
  * A function that can fail returns an `enum error_code` (0 is success) and, where the reason helps
  * a human, fills a `struct error` that gains context on its way up. */
-#ifndef BASE_ERROR_H
-#define BASE_ERROR_H
+#pragma once
 
 #include <stddef.h>
 
@@ -70,5 +69,3 @@ enum error_code error_set_errno(struct error *error, int errnum, const char *for
 /* Puts "prefix: " before the message that is already there. Returns the unchanged code. */
 enum error_code error_wrap(struct error *error, const char *format, ...)
     __attribute__((format(printf, 2, 3)));
-
-#endif

@@ -3,8 +3,7 @@
  * hundreds would have to join to leave nothing. Who holds nothing is not refused before that.
  *
  * The answer follows from the counts alone, so that it can be part of a replicated state. */
-#ifndef BASE_FAIR_SHARE_H
-#define BASE_FAIR_SHARE_H
+#pragma once
 
 #include <stdbool.h>
 #include <stdint.h>
@@ -32,5 +31,3 @@ static inline bool fair_share_allows(uint64_t limit, uint64_t used, uint64_t own
 static inline bool fair_share_allows_briefly(uint64_t limit, uint64_t used, uint64_t own) {
     return used < limit - limit / 8 || fair_share_allows(limit, used, own);
 }
-
-#endif

@@ -13,7 +13,8 @@ static uint8_t take_literal(struct slice pattern, size_t *at, bool ignore_case) 
 }
 
 /* Matches `c` against the class whose '[' is at *at; moves behind its ']' (or the pattern's end,
- * for a class that is not closed). */
+ * for a class that is not closed). As in Redis whatever stands behind a '-' ends a range, a ']'
+ * too, and a character after a backslash begins none. */
 static bool match_class(struct slice pattern, size_t *at, uint8_t c, bool ignore_case) {
     ++*at;
     bool negated = *at < pattern.size && pattern.data[*at] == '^';
@@ -22,11 +23,13 @@ static bool match_class(struct slice pattern, size_t *at, uint8_t c, bool ignore
     }
     bool found = false;
     while (*at < pattern.size && pattern.data[*at] != ']') {
+        bool is_range =
+            pattern.data[*at] != '\\' && *at + 2 < pattern.size && pattern.data[*at + 1] == '-';
         uint8_t low = take_literal(pattern, at, ignore_case);
         uint8_t high = low;
-        if (*at + 1 < pattern.size && pattern.data[*at] == '-' && pattern.data[*at + 1] != ']') {
-            ++*at;
-            high = take_literal(pattern, at, ignore_case);
+        if (is_range) {
+            high = fold(pattern.data[*at + 1], ignore_case);
+            *at += 2;
         }
         if (low > high) {
             uint8_t swap = low;

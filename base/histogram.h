@@ -1,8 +1,7 @@
 /* How long things took, counted in fixed buckets: what Prometheus calls a histogram.
  *
  * Pure. Threads: whoever owns it; copy it to pass it on. */
-#ifndef BASE_HISTOGRAM_H
-#define BASE_HISTOGRAM_H
+#pragma once
 
 #include <stdint.h>
 
@@ -21,5 +20,3 @@ struct histogram {
 void histogram_add(struct histogram *histogram, uint64_t duration_us);
 /* Durations counted so far. */
 uint64_t histogram_count(const struct histogram *histogram);
-
-#endif

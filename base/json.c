@@ -28,6 +28,12 @@ static enum json_status bad(struct json_cursor *cursor, const char *reason) {
     return JSON_BAD;
 }
 
+/* Where something else than `c` should stand. Quotes that a word processor or a programmer of other
+ * languages would put there are no JSON's. */
+static enum json_status bad_text(struct json_cursor *cursor, uint8_t c, const char *reason) {
+    return bad(cursor, c == 0xE2 || c == '\'' ? "the quotes of JSON are \", no others" : reason);
+}
+
 static enum json_status at_end(struct json_cursor *cursor) {
     return cursor->is_whole ? bad(cursor, "it ends too early") : JSON_MORE;
 }
@@ -186,7 +192,7 @@ enum json_status json_skip_string(struct json_cursor *cursor, struct slice *raw)
         return at_end(cursor);
     }
     if (cursor->text.data[at] != '"') {
-        return bad(cursor, "expected a string, which begins with \"");
+        return bad_text(cursor, cursor->text.data[at], "expected a string, which begins with \"");
     }
     enum json_status status = skip_string_at(cursor, &at);
     if (status == JSON_OK) {
@@ -269,7 +275,7 @@ static enum json_status skip_scalar_at(struct json_cursor *cursor, size_t *at) {
         return skip_word_at(cursor, at, "null");
     default:
         return c == '-' || (c >= '0' && c <= '9') ? skip_number_at(cursor, at)
-                                                  : bad(cursor, "expected a value");
+                                                  : bad_text(cursor, c, "expected a value");
     }
 }
 
@@ -333,7 +339,7 @@ static enum json_status skip_token(struct json_cursor *cursor, size_t *at, struc
     case EXPECT_KEY:
     case EXPECT_KEY_OR_END:
         *expected = EXPECT_COLON;
-        return c == '"' ? skip_string_at(cursor, at) : bad(cursor, "expected a string");
+        return c == '"' ? skip_string_at(cursor, at) : bad_text(cursor, c, "expected a string");
     case EXPECT_VALUE:
     case EXPECT_VALUE_OR_END:
         break;
@@ -494,9 +500,7 @@ void json_append_string(struct buffer *out, struct slice text) {
 }
 
 void json_append_unsigned(struct buffer *out, uint64_t number) {
-    char text[24];
-    snprintf(text, sizeof text, "%" PRIu64, number);
-    json_append_text(out, text);
+    buffer_put_decimal(out, number);
 }
 
 void json_append_integer(struct buffer *out, int64_t number) {
@@ -509,6 +513,74 @@ void json_append_double(struct buffer *out, double number) {
     char text[40];
     snprintf(text, sizeof text, "%.3f", number);
     json_append_text(out, text);
+}
+
+/* --- writing values and members --------------------------------------------------------------- */
+
+void json_put_name(struct buffer *out, const char *name) {
+    if (out->size > 0 && strchr("{[: \n", out->data[out->size - 1]) == NULL) {
+        buffer_put_u8(out, ',');
+    }
+    if (name != NULL) {
+        json_append_string(out, slice_of(name));
+        buffer_put_u8(out, ':');
+    }
+}
+
+void json_open(struct buffer *out, const char *name, char bracket) {
+    json_put_name(out, name);
+    buffer_put_u8(out, (uint8_t)bracket);
+}
+
+void json_close(struct buffer *out, char bracket) {
+    buffer_put_u8(out, (uint8_t)bracket);
+}
+
+void json_end_line(struct buffer *out) {
+    buffer_append(out, "}\n", 2);
+}
+
+void json_put_words(struct buffer *out, const char *name, struct slice words) {
+    json_put_name(out, name);
+    json_append_string(out, slice_make(words.data, utf8_valid_size(words)));
+}
+
+void json_put_bytes(struct buffer *out, const char *name, struct slice bytes) {
+    char encoded_name[64];
+    if (utf8_is_valid(bytes)) {
+        json_put_name(out, name);
+        json_append_string(out, bytes);
+        return;
+    }
+    snprintf(encoded_name, sizeof encoded_name, "%s_base64", name);
+    json_put_name(out, encoded_name);
+    buffer_put_u8(out, '"');
+    base64_encode(bytes, out);
+    buffer_put_u8(out, '"');
+}
+
+void json_put_text(struct buffer *out, const char *name, const char *text) {
+    json_put_bytes(out, name, slice_of(text));
+}
+
+void json_put_unsigned(struct buffer *out, const char *name, uint64_t number) {
+    json_put_name(out, name);
+    json_append_unsigned(out, number);
+}
+
+void json_put_integer(struct buffer *out, const char *name, int64_t number) {
+    json_put_name(out, name);
+    json_append_integer(out, number);
+}
+
+void json_put_bool(struct buffer *out, const char *name, bool truth) {
+    json_put_name(out, name);
+    json_append_text(out, truth ? "true" : "false");
+}
+
+void json_put_null(struct buffer *out, const char *name) {
+    json_put_name(out, name);
+    json_append_text(out, "null");
 }
 
 /* --- base64 ----------------------------------------------------------------------------------- */

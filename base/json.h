@@ -2,8 +2,7 @@
  * turned into numbers or trees, so that what is stored is, byte for byte, what stood in the file.
  * Pure; no recursion. Numbers of any length stay as they are, which no library that reads into
  * doubles could promise. */
-#ifndef BASE_JSON_H
-#define BASE_JSON_H
+#pragma once
 
 #include <stdbool.h>
 #include <stddef.h>
@@ -62,8 +61,23 @@ void json_append_unsigned(struct buffer *out, uint64_t number);
 void json_append_integer(struct buffer *out, int64_t number);
 void json_append_double(struct buffer *out, double number);
 
+/* The writer: each sets the comma before it where one is needed. `name` is a member's; NULL: this
+ * is an element of an array, the value of json_put_name(), or the whole. */
+void json_open(struct buffer *out, const char *name, char bracket); /* '{' or '[' */
+void json_close(struct buffer *out, char bracket);
+void json_end_line(struct buffer *out); /* closes the outermost object */
+void json_put_text(struct buffer *out, const char *name, const char *text);
+/* Of a member: "name": "text", or "name_base64" when it is no UTF-8. */
+void json_put_bytes(struct buffer *out, const char *name, struct slice bytes);
+/* For people: cut off where it ceases to be UTF-8. */
+void json_put_words(struct buffer *out, const char *name, struct slice words);
+void json_put_unsigned(struct buffer *out, const char *name, uint64_t number);
+void json_put_integer(struct buffer *out, const char *name, int64_t number);
+void json_put_bool(struct buffer *out, const char *name, bool truth);
+void json_put_null(struct buffer *out, const char *name);
+/* The value is appended by the caller. */
+void json_put_name(struct buffer *out, const char *name);
+
 void base64_encode(struct slice bytes, struct buffer *out);
 /* Strict: padded, no blanks, no bits behind the end. False, with nothing appended, otherwise. */
 bool base64_decode(struct slice text, struct buffer *out);
-
-#endif

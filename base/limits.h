@@ -1,7 +1,6 @@
 /* Every fixed bound of invoke-kv in one place. What an operator may change has its default here and
  * its range in node/config/config.c. */
-#ifndef BASE_LIMITS_H
-#define BASE_LIMITS_H
+#pragma once
 
 #include <assert.h>
 #include <stdint.h>
@@ -11,7 +10,9 @@
 #define GIB (1024 * MIB)
 
 enum {
-    LIMIT_NODES = 16,               /* nodes of a cluster */
+    LIMIT_VOTERS = 16,  /* nodes of a cluster that vote, or are to ... */
+    LIMIT_READERS = 32, /* ... and that only hold copies */
+    LIMIT_NODES = LIMIT_VOTERS + LIMIT_READERS,
     LIMIT_SHARDS = 64,              /* Raft groups of a cluster */
     LIMIT_PROJECT_NAME = 512,       /* bytes of a project's name ... */
     LIMIT_PROJECT_CHARACTERS = 128, /* ... and its characters */
@@ -35,6 +36,8 @@ enum {
 
 /* An answer of many values or keys; a longer one is refused in words. */
 #define LIMIT_ANSWER_SIZE (64 * MIB)
+/* ATOMIC: its parts. */
+#define LIMIT_ATOMIC_PARTS 1000
 /* KEYS and SCAN in a transaction count as so many arguments: they look at many keys. */
 #define LIMIT_TRANSACTION_WALK 4096
 /* The answers of a transaction together. Behind it come only numbers and errors, which fit into an
@@ -51,7 +54,7 @@ enum {
 #define LIMIT_SCAN_KEYS 10000
 #define LIMIT_SCAN_BYTES (1 * MIB)
 
-/* Sessions of exactly-once writes, of one shard; see docs/exactly-once.md. Kept results count with
+/* Sessions of exactly-once writes, of one shard; see docs/guarantees.md. Kept results count with
  * what keeping them takes; one result may pass a bound that was not reached before it. */
 #define LIMIT_ONCE_SESSIONS 65536         /* shared by projects, see base/fair_share.h */
 #define LIMIT_ONCE_SESSIONS_LEVEL_1 16384 /* at feature level 1, to whoever comes first */
@@ -90,5 +93,3 @@ enum {
 
 static_assert(LIMIT_VALUE_SIZE_DEFAULT <= LIMIT_VALUE_SIZE_MAX, "default within the maximum");
 static_assert(LIMIT_BATCH_SIZE < LIMIT_ENTRY_SIZE, "a batch is an entry");
-
-#endif

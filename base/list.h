@@ -1,6 +1,5 @@
 /* Intrusive doubly linked list. An element embeds `struct list_node`; a list is a sentinel node. */
-#ifndef BASE_LIST_H
-#define BASE_LIST_H
+#pragma once
 
 #include <stdbool.h>
 #include <stddef.h>
@@ -49,5 +48,3 @@ static inline void list_take(struct list_node *list, struct list_node *from) {
 static inline struct list_node *list_first(const struct list_node *list) {
     return list_empty(list) ? NULL : list->next;
 }
-
-#endif

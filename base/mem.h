@@ -2,8 +2,7 @@
  *
  * Sizes that depend on input are bounded before they get here, so an exhausted heap means that the
  * machine itself is out of memory: the process stops with a message and restarts from its log. */
-#ifndef BASE_MEM_H
-#define BASE_MEM_H
+#pragma once
 
 #include <stdbool.h>
 #include <stddef.h>
@@ -26,5 +25,3 @@ void mem_keep_large(void);
 /* Gives back those that nobody wanted during the last MEM_IDLE_TRIMS calls, or all of them. */
 enum { MEM_LARGE = 1 << 20, MEM_IDLE_TRIMS = 20 };
 void mem_trim(bool all);
-
-#endif

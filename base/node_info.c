@@ -1,7 +1,9 @@
 #include "base/node_info.h"
 
+#include <stddef.h>
 #include <string.h>
 
+#include "base/json.h"
 #include "base/number.h"
 
 static uint64_t read_number(struct slice text) {
@@ -54,11 +56,19 @@ static void parse_shard(struct shard_info *shard, struct slice fields) {
     }
 }
 
-/* For people: blanks stay. */
+/* For people: blanks stay, and letters of all languages. Nothing steers a terminal, as the control
+ * characters above U+007F could. */
 static void copy_words(char *to, size_t size, struct slice text) {
     size_t length = text.size < size - 1 ? text.size : size - 1;
+    size_t valid = utf8_valid_size(slice_make(text.data, length));
     for (size_t i = 0; i < length; i++) {
-        to[i] = text.data[i] >= 0x20 && text.data[i] < 0x7F ? (char)text.data[i] : '?';
+        uint8_t c = text.data[i];
+        bool is_c1 = i > 0 && text.data[i - 1] == 0xC2 && c < 0xA0;
+        bool is_plain = c >= 0x20 && c < 0x7F;
+        to[i] = is_plain || (c >= 0x80 && i < valid && !is_c1) ? (char)c : '?';
+        if (is_c1) {
+            to[i - 1] = '?';
+        }
     }
     to[length] = '\0';
 }
@@ -71,10 +81,12 @@ static void parse_members(struct shard_info *shard, struct slice fields) {
         if (is(name, "changing")) {
             shard->is_changing = is(value, "1");
         } else if (read_number(name) > 0 && shard->n_members < INFO_NODES) {
+            struct slice kind = cut(&value, '+'); /* 12, standby or reader+12 */
+            bool is_reader = is(kind, "reader");
             shard->members[shard->n_members++] =
                 (struct member_info){.id = read_number(name),
-                                     .votes = !is(value, "standby"),
-                                     .behind = read_number(value)};
+                                     .votes = !is_reader && !is(kind, "standby"),
+                                     .behind = read_number(is_reader ? value : kind)};
         }
     }
 }
@@ -104,8 +116,11 @@ static void parse_link(struct node_info *node, uint64_t id, struct slice fields)
     struct link_info *link = link_of(node, id);
     while (fields.size > 0 && link != NULL) {
         struct slice value = cut(&fields, ',');
-        if (is(cut(&value, '='), "connected")) {
+        struct slice name = cut(&value, '=');
+        if (is(name, "connected")) {
             link->is_up = is(value, "1");
+        } else if (is(name, "role")) {
+            link->is_reader = is(value, "reader");
         }
     }
 }
@@ -130,9 +145,33 @@ static bool parse_numbered(struct slice name, const char *word, uint64_t *number
     return true;
 }
 
+/* backup host its reason */
+static void parse_trouble(struct node_info *node, struct slice words) {
+    if (node->n_troubles < INFO_TROUBLES) {
+        struct trouble_info *trouble = &node->troubles[node->n_troubles++];
+        copy_text(trouble->task, cut(&words, ' '));
+        copy_text(trouble->host, cut(&words, ' '));
+        copy_words(trouble->reason, sizeof trouble->reason, words);
+    }
+}
+
+/* False: it is about something else. */
+static bool parse_backups(struct node_info *node, struct slice name, struct slice value) {
+    if (is(name, "backup_is_missing")) {
+        node->backup_is_missing = is(value, "1");
+    } else if (is(name, "archive_age_s")) {
+        node->knows_archive = true;
+        node->archive_age_s = read_number(value);
+    } else if (is(name, "trouble")) {
+        parse_trouble(node, value);
+    } else {
+        return false;
+    }
+    return true;
+}
+
 static void parse_health(struct node_info *node, struct slice name, struct slice value) {
     if (is(name, "ready")) {
-        node->has_word = true;
         node->is_ready = is(value, "1");
     } else if (is(name, "unready") && node->n_unready++ == 0) {
         copy_words(node->unready, sizeof node->unready, value);
@@ -143,108 +182,102 @@ static void parse_health(struct node_info *node, struct slice name, struct slice
     }
 }
 
-static void parse_line(struct node_info *node, struct slice line) {
-    struct slice value = line;
-    struct slice name = cut(&value, ':');
-    uint64_t number;
-    if (is(name, "node_id")) {
-        node->id = read_number(value);
-    } else if (is(name, "invoke_kv_version")) {
-        copy_text(node->version, value);
-    } else if (is(name, "uptime_in_seconds")) {
-        node->uptime_s = read_number(value);
-    } else if (is(name, "disk_free_bytes")) {
-        node->disk_free = read_number(value);
-    } else if (is(name, "disk_has_space")) {
-        node->disk_is_full = is(value, "0");
-    } else if (is(name, "digest_mismatches")) {
-        node->digest_mismatches = read_number(value);
-    } else if (parse_numbered(name, "node", &number)) {
-        parse_link(node, number, value);
-    } else if (parse_numbered(name, "shard", &number) && number < INFO_SHARDS) {
-        parse_shard(&node->shards[number], value);
-    } else if (parse_numbered(name, "members", &number) && number < INFO_SHARDS) {
-        parse_members(&node->shards[number], value);
-    } else {
-        parse_health(node, name, value);
-    }
-}
+static const struct {
+    const char *field; /* of the report */
+    const char *name;  /* in JSON; NULL: not there */
+    size_t offset;
+} figures[] = {
+#define AT(member) offsetof(struct node_info, member)
+    {"node_id", NULL, AT(id)},
+    {"shards", NULL, AT(n_shards)},
+    {"uptime_in_seconds", "uptime_s", AT(uptime_s)},
+    {"requests", "requests_total", AT(requests_total)},
+    {"requests_per_1000s", NULL, AT(requests_per_1000s)},
+    {"errors_per_1000s", NULL, AT(errors_per_1000s)},
+    {"unserved_per_1000s", NULL, AT(unserved_per_1000s)},
+    {"latency_p50_us", "latency_p50_us", AT(latency_p50_us)},
+    {"latency_p99_us", "latency_p99_us", AT(latency_p99_us)},
+    {"connected_clients", "connections", AT(connections)},
+    {"maxclients", "connections_max", AT(connections_max)},
+    {"used_memory_rss", "memory_bytes", AT(memory_bytes)},
+    {"maxmemory", "memory_max_bytes", AT(memory_max_bytes)},
+    {"disk_free_bytes", "disk_free_bytes", AT(disk_free_bytes)},
+    {"disk_total_bytes", "disk_total_bytes", AT(disk_total_bytes)},
+    {"disk_reserve_bytes", "disk_reserve_bytes", AT(disk_reserve_bytes)},
+    {"digest_mismatches", "digest_mismatches", AT(digest_mismatches)},
+    {"feature_level", NULL, AT(level)},
+    {"feature_level_newest", NULL, AT(level_newest)},
+    {"feature_level_rises_in_ms", NULL, AT(level_rises_ms)},
+    {"clients_certificate_s", NULL, AT(clients_certificate_s)},
+    {"peers_certificate_s", NULL, AT(peers_certificate_s)},
+    {"backup_age_s", NULL, AT(backup_age_s)},
+    {"backup_proved_s", NULL, AT(backup_proved_s)},
+    {"backup_newest_s", NULL, AT(backup_newest_s)},
+    {"backup_next_s", NULL, AT(backup_next_s)},
+#undef AT
+};
+enum { FIGURES = sizeof figures / sizeof figures[0] };
 
-void node_info_parse(struct node_info *node, struct slice text) {
-    while (text.size > 0) {
-        struct slice line = cut(&text, '\n');
-        if (line.size > 0 && line.data[line.size - 1] == '\r') {
-            line.size--;
-        }
-        if (line.size > 0 && line.data[0] != '#') {
-            parse_line(node, line);
-        }
-    }
-}
-
-const struct link_info *node_info_link(const struct node_info *node, uint64_t id) {
-    unsigned i = find_link(node, id);
-    return i < node->n_links ? &node->links[i] : NULL;
-}
-
-const struct node_info *cluster_leader(const struct cluster_info *cluster, unsigned shard) {
-    const struct node_info *leader = NULL;
-    for (unsigned i = 0; i < cluster->n_nodes; i++) {
-        const struct node_info *node = &cluster->nodes[i];
-        bool leads = node->is_up && strcmp(node->shards[shard].role, "leader") == 0;
-        if (leads && (leader == NULL || node->shards[shard].term > leader->shards[shard].term)) {
-            leader = node;
-        }
-    }
-    return leader;
-}
-
-const struct member_info *cluster_member(const struct cluster_info *cluster, unsigned shard,
-                                         uint64_t id) {
-    const struct node_info *leader = cluster_leader(cluster, shard);
-    for (unsigned i = 0; leader != NULL && i < leader->shards[shard].n_members; i++) {
-        if (leader->shards[shard].members[i].id == id) {
-            return &leader->shards[shard].members[i];
-        }
-    }
-    return NULL;
-}
-
-/* Nodes do not tell at the same instant, so that only figures of one node can be compared. */
-bool cluster_lag(const struct cluster_info *cluster, const struct node_info *node, unsigned shard,
-                 uint64_t *lag) {
-    const struct node_info *leader = cluster_leader(cluster, shard);
-    const struct member_info *member = cluster_member(cluster, shard, node->id);
-    const struct shard_info *own = &node->shards[shard];
-    if (leader == NULL || !node->is_up || !own->is_known) {
-        return false;
-    }
-    uint64_t known = member != NULL ? own->commit : leader->shards[shard].commit;
-    *lag = known > own->applied ? known - own->applied : 0;
-    *lag += member != NULL ? member->behind : 0;
-    return true;
-}
-
-bool cluster_reaches(const struct cluster_info *cluster, uint64_t id) {
-    for (unsigned i = 0; i < cluster->n_nodes; i++) {
-        const struct node_info *node = &cluster->nodes[i];
-        const struct link_info *link = node->id != id ? node_info_link(node, id) : NULL;
-        if (node->is_up && link != NULL && link->is_up) {
+/* False: it is something else. */
+static bool parse_figure(struct node_info *node, struct slice name, struct slice value) {
+    for (size_t i = 0; i < FIGURES; i++) {
+        if (is(name, figures[i].field)) {
+            *(uint64_t *)((char *)node + figures[i].offset) = read_number(value);
             return true;
         }
     }
     return false;
 }
 
-bool cluster_has_unseen_leader(const struct cluster_info *cluster, unsigned shard) {
-    for (unsigned i = 0; i < cluster->n_nodes; i++) {
-        uint64_t leader = cluster->nodes[i].is_up ? cluster->nodes[i].shards[shard].leader : 0;
-        for (unsigned k = 0; k < cluster->n_nodes; k++) {
-            const struct node_info *node = &cluster->nodes[k];
-            if (node->id == leader && !node->is_up && cluster_reaches(cluster, leader)) {
-                return true;
-            }
+void node_info_put_figures(const struct node_info *node, struct buffer *out) {
+    for (size_t i = 0; i < FIGURES; i++) {
+        if (figures[i].name != NULL && node->n_shards > 0) {
+            json_put_unsigned(out, figures[i].name,
+                              *(const uint64_t *)((const char *)node + figures[i].offset));
+        } else if (figures[i].name != NULL) {
+            json_put_null(out, figures[i].name);
         }
     }
-    return false;
+}
+
+static void parse_line(struct node_info *node, struct slice name, struct slice value) {
+    uint64_t number;
+    if (parse_figure(node, name, value)) {
+        return;
+    }
+    if (is(name, "invoke_kv_version")) {
+        copy_text(node->version, value);
+    } else if (is(name, "disk_has_space")) {
+        node->disk_is_full = is(value, "0");
+    } else if (parse_numbered(name, "node", &number)) {
+        parse_link(node, number, value);
+    } else if (parse_numbered(name, "shard", &number) && number < INFO_SHARDS) {
+        parse_shard(&node->shards[number], value);
+    } else if (parse_numbered(name, "members", &number) && number < INFO_SHARDS) {
+        parse_members(&node->shards[number], value);
+    } else if (!parse_backups(node, name, value)) {
+        parse_health(node, name, value);
+    }
+}
+
+bool node_info_line(struct slice *report, struct slice *name, struct slice *value) {
+    if (report->size == 0) {
+        return false;
+    }
+    *value = cut(report, '\n');
+    value->size -= value->size > 0 && value->data[value->size - 1] == '\r';
+    *name = cut(value, ':');
+    return true;
+}
+
+void node_info_parse(struct node_info *node, struct slice report) {
+    struct slice name, value;
+    while (node_info_line(&report, &name, &value)) {
+        parse_line(node, name, value);
+    }
+}
+
+const struct link_info *node_info_link(const struct node_info *node, uint64_t id) {
+    unsigned i = find_link(node, id);
+    return i < node->n_links ? &node->links[i] : NULL;
 }

@@ -1,20 +1,18 @@
-/* What a node tells of itself and of the others, as text: INFO, and the reports of CLUSTER HEALTH.
- * Pure. */
-#ifndef BASE_NODE_INFO_H
-#define BASE_NODE_INFO_H
+/* What a node tells of itself and of the others: its report, as text, in CLUSTER HEALTH. Pure. */
+#pragma once
 
 #include <stdbool.h>
 #include <stdint.h>
 
 #include "base/bytes.h"
 
-enum { INFO_SHARDS = 64, INFO_NODES = 16, INFO_TEXT = 64, INFO_REASON = 300 };
+enum { INFO_SHARDS = 64, INFO_NODES = 48, INFO_TEXT = 64, INFO_REASON = 300, INFO_TROUBLES = 32 };
 
 /* A member of a shard, as its leader sees it. */
 struct member_info {
     uint64_t id;
     bool votes;
-    uint64_t behind; /* entries that are committed and not on its disk; of voters */
+    uint64_t behind; /* entries that are committed and not on its disk; 0 of those that join */
 };
 
 struct shard_info {
@@ -30,9 +28,17 @@ struct shard_info {
 /* Another node in the eyes of this one. */
 struct link_info {
     uint64_t id;
-    bool is_up;                   /* messages go there */
+    bool is_up; /* messages go there */
+    bool is_reader;
     char refuses[INFO_REASON];    /* why this node refuses the other; empty: it does not */
     char refused_by[INFO_REASON]; /* and the other way round */
+};
+
+/* What keeps a host from making backups, or from archiving. */
+struct trouble_info {
+    char task[INFO_TEXT]; /* "backup" or "archive" */
+    char host[INFO_TEXT];
+    char reason[INFO_REASON];
 };
 
 struct node_info {
@@ -42,22 +48,44 @@ struct node_info {
     bool is_reached;          /* it was asked itself, else others tell */
     char reason[INFO_REASON]; /* why it was not reached */
     char version[INFO_TEXT];
-    uint64_t uptime_s;
-    uint64_t disk_free;
+
+    /* node_info.c has a line for each, with its names. */
+    uint64_t n_shards; /* 0: the node has told nothing */
+    uint64_t uptime_s, requests_total, requests_per_1000s, latency_p50_us, latency_p99_us;
+    uint64_t errors_per_1000s, unserved_per_1000s; /* of the requests */
+    uint64_t connections, connections_max, memory_bytes, memory_max_bytes;
+    uint64_t disk_free_bytes, disk_total_bytes, disk_reserve_bytes, digest_mismatches;
+    uint64_t level;                 /* feature level that it uses; 0: older releases do not tell */
+    uint64_t level_newest;          /* ... and that it knows */
+    uint64_t level_rises_ms;        /* until that is used; 0: not by itself */
+    uint64_t clients_certificate_s; /* expiry since the Unix epoch; 0: without TLS */
+    uint64_t peers_certificate_s;
+    uint64_t backup_age_s; /* without one, since one was wanted; 0: nobody wants any */
+    /* Unix time, 0: not known: see struct backup_summary. */
+    uint64_t backup_proved_s, backup_newest_s, backup_next_s;
+
     bool disk_is_full;
-    uint64_t digest_mismatches;
-    bool has_word; /* whether it is ready; older releases do not tell */
     bool is_ready;
     unsigned n_unready;        /* reasons */
     char unready[INFO_REASON]; /* the first of them */
     char order[INFO_TEXT];     /* of an operator, that it carries out; empty: none */
+    bool backup_is_missing;    /* one is wanted, and none was ever proved */
+    bool knows_archive;        /* and so how old that is: */
+    uint64_t archive_age_s;
+    unsigned n_troubles;
+    struct trouble_info troubles[INFO_TROUBLES];
     unsigned n_links;
     struct link_info links[INFO_NODES];
     struct shard_info shards[INFO_SHARDS];
 };
 
-/* Fills what the text tells, on top of what is there. What it does not know is ignored. */
-void node_info_parse(struct node_info *node, struct slice text);
+/* Passes the next line of a report, "name:value"; false at the end. */
+bool node_info_line(struct slice *report, struct slice *name, struct slice *value);
+/* Fills what the report tells, on top of what is there. What it does not know is ignored. */
+void node_info_parse(struct node_info *node, struct slice report);
+/* Appends what the API and `cluster status --json` tell of each node to a JSON object; null: it
+ * never told. */
+void node_info_put_figures(const struct node_info *node, struct buffer *out);
 /* NULL: nothing is known. */
 const struct link_info *node_info_link(const struct node_info *node, uint64_t id);
 
@@ -65,6 +93,7 @@ struct cluster_info {
     char name[256];
     unsigned n_nodes;
     unsigned n_shards;
+    uint64_t now_s;          /* since the Unix epoch */
     struct node_info *nodes; /* owned by the caller */
 };
 
@@ -74,6 +103,21 @@ const struct node_info *cluster_leader(const struct cluster_info *cluster, unsig
  */
 const struct member_info *cluster_member(const struct cluster_info *cluster, unsigned shard,
                                          uint64_t id);
+/* It holds copies and never votes, by the word of any node. */
+bool cluster_is_reader(const struct cluster_info *cluster, uint64_t id);
+/* The newest proved backup, by the node that knows best. */
+struct backup_summary {
+    bool is_wanted;
+    bool is_missing;   /* there is none */
+    uint64_t age_s;    /* of the newest one; of the wish for one */
+    uint64_t proved_s; /* Unix time at which it was begun; 0: not known */
+    uint64_t newest_s; /* the same of the newest one, proved or not */
+    uint64_t next_s;   /* when one is due; 0: not known */
+};
+struct backup_summary cluster_backups(const struct cluster_info *cluster);
+/* What was written in this time is not archived, as the node says that knows best; 0: there is no
+ * archive. */
+uint64_t cluster_archive_age(const struct cluster_info *cluster);
 /* Another node's messages go to it. */
 bool cluster_reaches(const struct cluster_info *cluster, uint64_t id);
 /* Others follow a leader that tells nothing of itself, and reach it. */
@@ -81,5 +125,3 @@ bool cluster_has_unseen_leader(const struct cluster_info *cluster, unsigned shar
 /* Entries that the leader has committed and the node has not applied; false when not known. */
 bool cluster_lag(const struct cluster_info *cluster, const struct node_info *node, unsigned shard,
                  uint64_t *lag);
-
-#endif

@@ -1,6 +1,5 @@
 /* Numbers as clients write them, read strictly: the whole text must be one. Pure. */
-#ifndef BASE_NUMBER_H
-#define BASE_NUMBER_H
+#pragma once
 
 #include <stdbool.h>
 #include <stdint.h>
@@ -16,5 +15,3 @@ bool number_parse_float(struct slice text, long double *number);
 
 /* What a hexadecimal digit of either case stands for; -1: it is none. */
 int number_hex_digit(uint8_t c);
-
-#endif

@@ -1,7 +1,6 @@
 /* Immutable, reference-counted bytes of one log entry, shared by the entry cache, the log thread,
  * the peer links and the state machine threads without copying. Reference counts are atomic. */
-#ifndef BASE_PAYLOAD_H
-#define BASE_PAYLOAD_H
+#pragma once
 
 #include <stdatomic.h>
 #include <stdbool.h>
@@ -34,5 +33,3 @@ bool payload_widen(struct payload *payload, size_t n);
 struct slice payload_slice(const struct payload *payload);
 /* Whether these bytes are the whole payload, not a copy of it; false for NULL. */
 bool payload_is(const struct payload *payload, struct slice bytes);
-
-#endif

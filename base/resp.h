@@ -3,8 +3,7 @@
  *
  * Commands come as arrays of bulk strings or as inline lines. A large argument is read straight
  * into memory of its exact size. Source: redis.io/docs/reference/protocol-spec. */
-#ifndef BASE_RESP_H
-#define BASE_RESP_H
+#pragma once
 
 #include <stdbool.h>
 #include <stddef.h>
@@ -88,5 +87,3 @@ void resp_write_map(struct buffer *out, size_t pairs, int version);  /* RESP2: a
 /* One of these pairs. */
 void resp_write_text_field(struct buffer *out, const char *name, const char *text);
 void resp_write_number_field(struct buffer *out, const char *name, uint64_t number);
-
-#endif

@@ -1,6 +1,5 @@
 /* The words of an inline command: one line, as people type it. */
-#ifndef BASE_RESP_INLINE_H
-#define BASE_RESP_INLINE_H
+#pragma once
 
 #include <stdbool.h>
 #include <stdint.h>
@@ -17,5 +16,3 @@ struct resp_inline {
 enum resp_inline_status { RESP_INLINE_WORD, RESP_INLINE_END, RESP_INLINE_UNBALANCED };
 
 enum resp_inline_status resp_inline_next(struct resp_inline *words, struct slice *word);
-
-#endif

@@ -232,3 +232,11 @@ struct slice settings_text_secret(struct slice file, struct buffer *decoded) {
     }
     return secret;
 }
+
+struct slice settings_text_variable(const char *text) {
+    struct slice value = settings_text_trim(slice_of(text));
+    bool has_quotes =
+        value.size >= 2 && (value.data[0] == '"' || value.data[0] == '\'') &&
+        memchr(value.data + 1, value.data[0], value.size - 1) == value.data + value.size - 1;
+    return has_quotes ? slice_make(value.data + 1, value.size - 2) : value;
+}

@@ -5,8 +5,7 @@
  * or
  * '', and is then taken as it stands, a # included; there are no escapes. What could mean two
  * things is refused. */
-#ifndef BASE_SETTINGS_TEXT_H
-#define BASE_SETTINGS_TEXT_H
+#pragma once
 
 #include "base/bytes.h"
 #include "base/error.h"
@@ -47,4 +46,6 @@ bool settings_text_is_blank(uint8_t c);
 /* Without blanks around it, no-break spaces among them. */
 struct slice settings_text_trim(struct slice text);
 
-#endif
+/* What a variable of the environment says. Whoever passes files of variables on may have left a CR
+ * behind the value, and quotes around it: both are taken off. */
+struct slice settings_text_variable(const char *text);

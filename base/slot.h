@@ -1,7 +1,6 @@
 /* Which slot a project lives in: CRC16 (XMODEM: polynomial 0x1021, start 0) modulo 16384, the same
  * hash as in the Redis Cluster specification. */
-#ifndef BASE_SLOT_H
-#define BASE_SLOT_H
+#pragma once
 
 #include "base/bytes.h"
 
@@ -12,5 +11,3 @@ unsigned slot_of(struct slice project);
 
 /* Shards own contiguous ranges of slots, equal but for one slot. */
 unsigned slot_shard(unsigned slot, unsigned n_shards);
-
-#endif

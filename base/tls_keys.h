@@ -4,8 +4,7 @@
  *
  * All texts are PEM and come from memory: this module reads no file. Expiry is judged by the
  * system's clock, as OpenSSL does. Threads: any, one at a time. */
-#ifndef BASE_TLS_KEYS_H
-#define BASE_TLS_KEYS_H
+#pragma once
 
 #include <stdbool.h>
 #include <stdint.h>
@@ -53,5 +52,3 @@ struct ssl_ctx_st *tls_keys_context(const struct tls_keys *keys);
 struct x509_st;
 /* Whether the certificate has this URI among its names. */
 int tls_certificate_has_uri(const struct x509_st *certificate, const char *uri);
-
-#endif

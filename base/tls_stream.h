@@ -11,8 +11,7 @@
  * other side provoked: then the stream is broken.
  *
  * Threads: the one that made it. */
-#ifndef BASE_TLS_STREAM_H
-#define BASE_TLS_STREAM_H
+#pragma once
 
 #include <stdbool.h>
 
@@ -75,5 +74,3 @@ struct buffer *tls_stream_wire(struct tls_stream *stream);
 /* Whether the certificate that the other side showed, and that was verified, has this URI among its
  * names. */
 bool tls_stream_peer_is(const struct tls_stream *stream, const char *uri);
-
-#endif

@@ -1,5 +1,6 @@
-"""What the benchmarks share: servers, a cluster of three nodes, redis-benchmark, the disk."""
+"""What the benchmarks share: clusters, redis-benchmark, other servers, the disk."""
 
+import contextlib
 import csv
 import io
 import os
@@ -9,6 +10,10 @@ import statistics
 import subprocess
 import sys
 import time
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import dataclass
+from types import TracebackType
+from typing import NoReturn
 
 ROOT = os.path.dirname(os.path.dirname(os.path.abspath(__file__)))
 sys.path.insert(0, os.path.join(ROOT, "tests/integration"))
@@ -18,25 +23,27 @@ from harness.cluster import Cluster, Options  # noqa: E402
 
 SHARDS = 8
 PROJECT = "default"  # what redis-benchmark writes to when it sends no AUTH
+TICKS_S = os.sysconf("SC_CLK_TCK")
 
 
-def say(text):
+def say(text: str) -> None:
     print(text, flush=True)
 
 
-def give_up(text):
+def give_up(text: str) -> NoReturn:
     sys.exit(f"{os.path.relpath(sys.argv[0], ROOT)}: {text}")
 
 
-def build(*more):
-    subprocess.run(
-        [os.path.join(ROOT, "scripts/build"), "release", "invoke-kvd", *more],
-        check=True,
-        stdout=subprocess.DEVNULL,
-    )
+def verdict(is_met: bool) -> str:
+    return "met" if is_met else "NOT met"
 
 
-def free_ports(count):
+def build(*more: str) -> None:
+    command = [os.path.join(ROOT, "scripts/build"), "release", "invoke-kvd", *more]
+    subprocess.run(command, check=True, stdout=subprocess.DEVNULL)
+
+
+def free_ports(count: int) -> list[int]:
     sockets = [socket.socket() for _ in range(count)]
     for each in sockets:
         each.bind(("127.0.0.1", 0))
@@ -49,17 +56,17 @@ def free_ports(count):
 class Processes:
     """The servers of one contestant; all are ended by stop()."""
 
-    def __init__(self, directory):
+    def __init__(self, directory: str) -> None:
         self.directory = directory
-        self.running = []
+        self.running: list[subprocess.Popen[bytes]] = []
         os.makedirs(directory)
 
-    def start(self, name, command):
+    def start(self, name: str, command: Sequence[str]) -> None:
         with open(os.path.join(self.directory, f"{name}.log"), "wb") as log:
             process = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
         self.running.append(process)
 
-    def stop(self):
+    def stop(self) -> None:
         for process in self.running:
             process.send_signal(signal.SIGTERM)
         for process in self.running:
@@ -70,7 +77,9 @@ class Processes:
                 process.wait()
 
 
-def wait_until(condition, what, timeout_s=30, pause_s=0.1):
+def wait_until(
+    condition: Callable[[], bool], what: str, timeout_s: float = 30, pause_s: float = 0.1
+) -> None:
     deadline = time.monotonic() + timeout_s
     while not condition():
         if time.monotonic() > deadline:
@@ -78,107 +87,105 @@ def wait_until(condition, what, timeout_s=30, pause_s=0.1):
         time.sleep(pause_s)
 
 
-def redis_cli(port, *arguments):
-    result = subprocess.run(
-        ["redis-cli", "-h", "127.0.0.1", "-p", str(port), *arguments],
-        capture_output=True,
-        text=True,
-        timeout=20,
-        check=False,
-    )
-    return result.stdout.strip()
+@dataclass(frozen=True, order=True)
+class Figures:
+    rate: float  # requests a second
+    p50_ms: float
+    p99_ms: float
+
+    def __str__(self) -> str:
+        return f"{self.rate:>10,.0f}/s   p50 {self.p50_ms:>7.2f} ms   p99 {self.p99_ms:>7.2f} ms"
 
 
-def redis_benchmark(port, clients, value_size, keys, requests):
-    """{"SET": ..., "GET": ...}: (requests/s, p50 ms, p99 ms)."""
-    command = ["redis-benchmark", "-h", "127.0.0.1", "-p", str(port), "-c", str(clients)]
-    command += ["-d", str(value_size), "-r", str(keys), "-n", str(requests), "-t", "set,get", "--csv"]
-    result = subprocess.run(command, capture_output=True, text=True, timeout=600, check=True)
-    figures = {}
-    for row in csv.DictReader(io.StringIO(result.stdout)):
-        figures[row["test"]] = (
-            float(row["rps"]),
-            float(row["p50_latency_ms"]),
-            float(row["p99_latency_ms"]),
-        )
-    if set(figures) != {"SET", "GET"}:
+def benchmark_command(port: int, clients: int, keys: int, *words: str) -> list[str]:
+    """`words` are more options, and behind them a command to take the place of SET and GET."""
+    command = ["redis-benchmark", "-p", str(port), "-c", str(clients)]
+    return [*command, "-d", "100", "-r", str(keys), *words]
+
+
+def redis_benchmark(
+    port: int, clients: int, keys: int, requests: int, *words: str
+) -> dict[str, Figures]:
+    """By test, such as "SET"; benchmark_command() explains `words`."""
+    command = benchmark_command(port, clients, keys, "-n", str(requests), "--csv", *words)
+    result = subprocess.run(command, capture_output=True, text=True, timeout=600, check=False)
+    figures = {
+        row["test"]: Figures(*(float(row[k]) for k in ("rps", "p50_latency_ms", "p99_latency_ms")))
+        for row in csv.DictReader(io.StringIO(result.stdout))
+        if row.get("p99_latency_ms")
+    }
+    if result.returncode != 0 or not figures:
         give_up(f"redis-benchmark on port {port} says:\n{result.stdout}{result.stderr}")
     return figures
 
 
-def median_rounds(rounds, measure):
-    """Runs measure() several times; the round with the median rate, for each operation."""
-    all_figures = [measure() for _ in range(rounds)]
-    chosen = {}
-    for operation in all_figures[0]:
-        ordered = sorted(figures[operation] for figures in all_figures)
-        chosen[operation] = ordered[len(ordered) // 2]
-    return chosen
+def shard_of(project: str) -> int:
+    return int(resp.shard_of(project, SHARDS))
 
 
-def print_row(name, figures):
-    for operation in ("SET", "GET"):
-        rate, p50, p99 = figures[operation]
-        say(f"  {name:<34} {operation}  {rate:>10,.0f}/s   p50 {p50:>7.2f} ms   p99 {p99:>7.2f} ms")
+def project_in(shard: int) -> str:
+    return str(resp.project_in_shard(shard, SHARDS))
 
 
-def shard_of(project):
-    return resp.shard_of(project, SHARDS)
-
-
-class ThreeNodes:
-    """A cluster of three nodes that serves; settings are lines of the configuration. `binary` is another
-    invoke-kvd than that of this tree."""
-
-    def __init__(self, directory, settings=(), binary=None):
-        os.makedirs(directory)
-        Options.directory = directory
-        lines = [line.partition("=") for line in settings]
-        self.cluster = Cluster(3, "bench", shards=SHARDS, **{key.strip(): value.strip() for key, _, value in lines})
-        self.clients = [node.port for node in self.cluster.nodes]
-        for node in self.cluster.nodes:
+@contextlib.contextmanager
+def serving(
+    directory: str,
+    nodes: int = 3,
+    settings: Sequence[str] = (),
+    binary: str | None = None,
+    has_tls: bool = False,
+) -> Iterator[Cluster]:
+    """A cluster that serves, with its data below `directory`. `settings` are lines of its
+    configuration, `binary` another invoke-kvd than that of this tree."""
+    os.makedirs(directory, exist_ok=True)
+    Options.directory = directory
+    lines = [line.partition("=") for line in settings]
+    values = {"shards": str(SHARDS)} | {key.strip(): value.strip() for key, _, value in lines}
+    cluster = Cluster(nodes, "bench", **values)
+    try:
+        if has_tls:
+            cluster.use_tls(clients="required", peers="required")
+        for node in cluster.nodes:
             node.binary = binary
-
-    def __enter__(self):
-        try:
-            self.cluster.start()
-            time.sleep(2)  # leaders move to their preferred nodes after a start
-        except BaseException:
-            self.cluster.discard()
-            raise
-        return self
-
-    def __exit__(self, *_):
-        self.cluster.discard()
-
-    def pids(self):
-        return [node.process.pid for node in self.cluster.nodes]
-
-    def data(self, n):
-        return self.cluster.nodes[n].data
-
-    def shards(self, n):
-        return self.cluster.nodes[n].shards()
-
-    def leader(self, project=PROJECT):
-        """Place of the node that leads the project's shard."""
-        return self.cluster.leader_of(project).id - 1
-
-    def lift_quota(self):
-        """Of PROJECT, which its first write makes."""
-        with self.cluster.nodes[0].client() as client:
-            client.call("SET", "ready", "1")
-            client.call("PROJECT", "SET-QUOTA", PROJECT, str(1 << 40))
-
-    def wait_caught_up(self):
-        self.cluster.wait_caught_up(600)
-
-    def resident_mib(self):
-        """Of each node."""
-        return [node.rss_mib() for node in self.cluster.nodes]
+        cluster.start()
+        time.sleep(2)  # leaders move to their preferred nodes after a start
+        yield cluster
+    finally:
+        cluster.discard()
 
 
-def etcdctl(endpoints, *arguments, timeout_s=30):
+def lift_quota(cluster: Cluster) -> None:
+    """Of PROJECT, which its first write makes."""
+    with cluster[1].client() as client:
+        client.call("SET", "ready", "1")
+        client.call("PROJECT", "SET-QUOTA", PROJECT, str(1 << 40))
+
+
+def processor_seconds(pids: Sequence[int | str]) -> float:
+    """Of these processes and of their children."""
+    total = 0.0
+    for pid in pids:
+        with open(f"/proc/{pid}/stat", encoding="ascii") as file:
+            fields = file.read().rpartition(")")[2].split()
+        total += (int(fields[11]) + int(fields[12])) / TICKS_S
+        for task in os.listdir(f"/proc/{pid}/task"):
+            with open(f"/proc/{pid}/task/{task}/children", encoding="ascii") as file:
+                total += processor_seconds(file.read().split())
+    return total
+
+
+def written_bytes(cluster: Cluster) -> list[int]:
+    """What each node has made the disk write since its start."""
+    written = []
+    for node in cluster.nodes:
+        with open(f"/proc/{node.process.pid}/io", encoding="ascii") as file:
+            written.append(int(file.read().partition("\nwrite_bytes: ")[2].split()[0]))
+    return written
+
+
+def etcdctl(
+    endpoints: str, *arguments: str, timeout_s: float = 30
+) -> subprocess.CompletedProcess[str]:
     return subprocess.run(
         ["etcdctl", f"--endpoints={endpoints}", *arguments],
         env={**os.environ, "ETCDCTL_API": "3"},
@@ -192,28 +199,37 @@ def etcdctl(endpoints, *arguments, timeout_s=30):
 class ThreeMembers:
     """An etcd cluster of three members that serves, with its default configuration."""
 
-    def __init__(self, directory):
+    def __init__(self, directory: str) -> None:
         self.directory = directory
         ports = free_ports(6)
         self.clients, self.peers = ports[:3], ports[3:]
         self.endpoints = ",".join(f"http://127.0.0.1:{port}" for port in self.clients)
         self.processes = Processes(directory)
 
-    def __enter__(self):
+    def __enter__(self) -> "ThreeMembers":
         try:
             for n in range(3):
                 self.processes.start(f"n{n}", self._command(n))
-            wait_until(lambda: etcdctl(self.endpoints, "put", "ready", "1").stdout.strip() == "OK", "etcd to serve")
+            wait_until(self._serves, "etcd to serve")
         except BaseException:
             self.processes.stop()
             raise
         return self
 
-    def __exit__(self, *_):
+    def __exit__(
+        self,
+        kind: type[BaseException] | None,
+        error: BaseException | None,
+        trace: TracebackType | None,
+    ) -> None:
         self.processes.stop()
 
-    def _command(self, n):
-        url, peer_url = f"http://127.0.0.1:{self.clients[n]}", f"http://127.0.0.1:{self.peers[n]}"
+    def _serves(self) -> bool:
+        return etcdctl(self.endpoints, "put", "ready", "1").stdout.strip() == "OK"
+
+    def _command(self, n: int) -> list[str]:
+        url = f"http://127.0.0.1:{self.clients[n]}"
+        peer_url = f"http://127.0.0.1:{self.peers[n]}"
         members = ",".join(f"n{m}=http://127.0.0.1:{self.peers[m]}" for m in range(3))
         command = ["etcd", "--name", f"n{n}", "--data-dir", f"{self.directory}/n{n}"]
         command += ["--listen-client-urls", url, "--advertise-client-urls", url]
@@ -221,7 +237,7 @@ class ThreeMembers:
         return command + ["--initial-cluster", members, "--initial-cluster-state", "new"]
 
 
-def sync_latency_ms(directory):
+def sync_latency_ms(directory: str) -> tuple[float, float]:
     """Median and worst time of a small write and fdatasync on the disk that is used."""
     path = os.path.join(directory, "sync-probe")
     times = []

@@ -9,7 +9,9 @@ endforeach()
 # Servers with the deliberate bugs of the simulator's list: `ninja chaos-bug-NAME`. The objects with the
 # bug take the place of the library's.
 foreach(bug ${BUGS})
-  bug_sources(${bug} mutants)
-  add_executable(chaos-bug-${bug} EXCLUDE_FROM_ALL ${PROJECT_SOURCE_DIR}/node/main.c ${mutants})
-  target_link_libraries(chaos-bug-${bug} PRIVATE node)
+  if(BUG_TEST_${bug} STREQUAL sim)
+    bug_sources(${bug} mutants)
+    add_executable(chaos-bug-${bug} EXCLUDE_FROM_ALL ${PROJECT_SOURCE_DIR}/node/main.c ${mutants})
+    target_link_libraries(chaos-bug-${bug} PRIVATE sandbox node)
+  endif()
 endforeach()

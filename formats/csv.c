@@ -96,3 +96,14 @@ enum row_status csv_read(struct slice text, bool is_whole, char separator, struc
     *used = at + (at < text.size);
     return ROW_OK;
 }
+
+void csv_write(struct buffer *out, struct slice cell) {
+    buffer_put_u8(out, '"');
+    for (size_t i = 0; i < cell.size; i++) {
+        if (cell.data[i] == '"') {
+            buffer_put_u8(out, '"');
+        }
+        buffer_put_u8(out, cell.data[i]);
+    }
+    buffer_put_u8(out, '"');
+}

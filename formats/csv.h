@@ -1,7 +1,6 @@
 /* Rows of CSV, RFC 4180: cells that hold a separator, a quote or a line's end stand in quotes.
  * Pure. */
-#ifndef FORMATS_CSV_H
-#define FORMATS_CSV_H
+#pragma once
 
 #include "formats/row.h"
 
@@ -13,4 +12,5 @@ char csv_separator(struct slice text);
 enum row_status csv_read(struct slice text, bool is_whole, char separator, struct row *row,
                          size_t *used);
 
-#endif
+/* Appends a cell, in quotes whatever it holds: so it is read as the text that it is. */
+void csv_write(struct buffer *out, struct slice cell);

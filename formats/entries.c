@@ -1,15 +1,14 @@
-#include "formats/entries.h"
+#include "formats/entries_internal.h"
 
 #include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
 
 #include "base/json.h"
+#include "base/nearest.h"
+#include "formats/deno.h"
 
-enum { DETECT_BYTES = 64 * 1024, LABEL_BYTES = 48, LABEL_SIZE = 96 };
-
-static const char header_name[] = "invoke_kv_lines";
-static const char end_name[] = "invoke_kv_end";
+enum { DETECT_BYTES = 64 * 1024 };
 
 void entries_init(struct entries *entries, enum entries_form form, window_read read, void *data) {
     *entries = (struct entries){.form = form};
@@ -22,27 +21,20 @@ void entries_free(struct entries *entries) {
     table_free(&entries->table);
     buffer_free(&entries->key);
     buffer_free(&entries->value);
+    buffer_free(&entries->inner);
+}
+
+bool entry_settle(struct entry *entry, int64_t now_ms) {
+    if (entry->expires_ms == 0) {
+        return true;
+    }
+    entry->ttl_ms = entry->expires_ms - now_ms;
+    entry->expires_ms = 0;
+    return entry->ttl_ms > 0; /* 0 would be for ever */
 }
 
 uint64_t entries_passed(const struct entries *entries) {
     return entries->window.passed + entries->window.at;
-}
-
-/* For messages: a key in quotes, cut and escaped. Returns `text`. */
-static const char *label_of(struct slice key, char text[LABEL_SIZE]) {
-    size_t size = 0;
-    size_t n = key.size < LABEL_BYTES ? key.size : LABEL_BYTES;
-    text[size++] = '"';
-    for (size_t i = 0; i < n && size < LABEL_SIZE - 8; i++) {
-        uint8_t c = key.data[i];
-        if (c >= 0x20 && c < 0x7F && c != '"' && c != '\\') {
-            text[size++] = (char)c;
-        } else {
-            size += (size_t)snprintf(text + size, 8, "\\x%02x", (unsigned)c);
-        }
-    }
-    snprintf(text + size, LABEL_SIZE - size, "%s", n < key.size ? "\"..." : "\"");
-    return text;
 }
 
 static enum error_code refuse(const struct entries *entries, const char *reason,
@@ -70,7 +62,7 @@ static enum error_code skip_space(struct entries *entries, int *c, struct error 
 
 static enum error_code finish_entry(struct entries *entries, struct entry *entry, bool *found,
                                     struct error *error) {
-    char label[LABEL_SIZE];
+    char label[ENTRIES_LABEL_SIZE];
     if (entry->key.size == 0 || entry->key.size > LIMIT_KEY_SIZE) {
         return error_set(error, ERROR_TOOBIG,
                          "line %" PRIu64 ": a key has 1 to %d bytes, this one %zu",
@@ -80,7 +72,7 @@ static enum error_code finish_entry(struct entries *entries, struct entry *entry
         return error_set(error, ERROR_TOOBIG,
                          "line %" PRIu64 ": the value of %s has %zu bytes, "
                          "more than any server takes",
-                         entries->window.line, label_of(entry->key, label), entry->value.size);
+                         entries->window.line, entries_label(entry->key, label), entry->value.size);
     }
     entries->count++;
     *found = true;
@@ -137,7 +129,7 @@ static enum error_code end_object(struct entries *entries, struct error *error) 
     int c;
     window_pass(&entries->window, 1);
     enum error_code code = skip_space(entries, &c, error);
-    if (code == ERROR_NONE && c >= 0) {
+    if (code == ERROR_NONE && c >= 0 && entries->form != ENTRIES_WRANGLER) {
         return refuse(entries,
                       "something follows the object; for one object in each line say --format "
                       "lines",
@@ -193,6 +185,10 @@ struct line {
     bool has_value;
     int64_t number; /* of a header or end */
     int64_t ttl_ms;
+    int64_t expires_ms;
+    struct slice parts; /* of a key of Deno KV */
+    struct slice value; /* as it stands there */
+    bool is_base64;     /* the value */
 };
 
 static bool is_name(struct slice raw, const char *name) {
@@ -201,14 +197,10 @@ static bool is_name(struct slice raw, const char *name) {
 }
 
 /* A member with text: decodes it into `out`; the reason when it cannot be. */
-static const char *take_text(struct slice raw, bool is_base64, bool *has, struct buffer *out) {
-    if (*has) {
-        return "a member comes twice";
-    }
+static const char *take_text(struct slice raw, bool is_base64, struct buffer *out) {
     if (raw.data[0] != '"') {
         return "key and value are strings; for any JSON as a value use the object form";
     }
-    *has = true;
     out->size = 0;
     if (!is_base64) {
         return json_decode_string(raw, out) ? NULL : "half of a surrogate pair is no character";
@@ -217,24 +209,94 @@ static const char *take_text(struct slice raw, bool is_base64, bool *has, struct
     return base64_decode(slice_make(raw.data + 1, raw.size - 2), out) ? NULL : "malformed base64";
 }
 
+static const char *refuse_member(struct entries *entries, struct slice name) {
+    static const char *const names[] = {"key", "value", "ttl_ms", "key_base64", "value_base64"};
+    struct nearest nearest = {.word = slice_make(name.data + 1, name.size - 2)};
+    for (size_t i = 0; i < sizeof names / sizeof names[0]; i++) {
+        nearest_try(&nearest, slice_of(names[i]));
+    }
+    const char *hint = nearest_hint(&nearest);
+    snprintf(entries->reason, sizeof entries->reason, "unknown member %.*s%s",
+             (int)(name.size < ENTRIES_LABEL_BYTES ? name.size : ENTRIES_LABEL_BYTES),
+             (const char *)name.data,
+             *hint != '\0' ? hint
+                           : "; a line has key or key_base64, value or value_base64, ttl_ms");
+    return entries->reason;
+}
+
+/* Of Cloudflare's store. Seconds; none and 0 mean no expiry. */
+static const char *take_expiry(struct slice value, int64_t *ms) {
+    int64_t seconds = 0;
+    bool is_good =
+        slice_equal(value, slice_of("null")) ||
+        (json_decode_integer(value, &seconds) && seconds >= 0 && seconds <= INT64_MAX / 1000);
+    *ms = seconds * 1000;
+    return is_good ? NULL : "expiration and expiration_ttl are whole numbers of seconds";
+}
+
+/* *is_known false: it is no member of another store's. */
+static const char *take_foreign(struct entries *entries, struct line *line, struct slice name,
+                                struct slice value, bool *is_known) {
+    *is_known = true;
+    if (is_name(name, "expiration")) {
+        return take_expiry(value, &line->expires_ms);
+    }
+    if (is_name(name, "expiration_ttl")) {
+        const char *reason = take_expiry(value, &line->ttl_ms);
+        return reason != NULL || line->ttl_ms <= ROW_TTL_MAX_MS ? reason
+                                                                : "a key lives 100 years at most";
+    }
+    if (is_name(name, "base64")) {
+        line->is_base64 = slice_equal(value, slice_of("true"));
+        return NULL;
+    }
+    if (is_name(name, "metadata")) {
+        if (!slice_equal(value, slice_of("null"))) {
+            key_set_add(&entries->table.columns.others, slice_of("metadata"));
+        }
+        return NULL;
+    }
+    if (is_name(name, "name")) {
+        return "these are names alone, as `wrangler kv key list` prints them: read the values by "
+               "`wrangler kv bulk get FILE`, and import those with --format wrangler";
+    }
+    *is_known = is_name(name, "versionstamp");
+    return NULL;
+}
+
 static const char *take_member(struct entries *entries, struct line *line, struct slice name,
                                struct slice value) {
+    static const char twice[] = "a member comes twice";
+    bool is_known;
     if (is_name(name, "key") || is_name(name, "key_base64")) {
-        return take_text(value, is_name(name, "key_base64"), &line->has_key, &entries->key);
+        bool has_parts = value.data[0] == '[' && is_name(name, "key");
+        if (line->has_key) {
+            return twice;
+        }
+        line->has_key = true;
+        line->parts = has_parts ? value : line->parts;
+        return has_parts ? NULL : take_text(value, is_name(name, "key_base64"), &entries->key);
     }
     if (is_name(name, "value") || is_name(name, "value_base64")) {
-        return take_text(value, is_name(name, "value_base64"), &line->has_value, &entries->value);
+        line->is_base64 = line->is_base64 || is_name(name, "value_base64");
+        line->value = value;
+        if (line->has_value) {
+            return twice;
+        }
+        line->has_value = true;
+        return NULL;
     }
     if (is_name(name, "ttl_ms")) {
         bool fits = json_decode_integer(value, &line->ttl_ms) && line->ttl_ms > 0 &&
                     line->ttl_ms <= ROW_TTL_MAX_MS;
         return fits ? NULL : "ttl_ms is a whole number of milliseconds, from 1 to 100 years";
     }
-    if (is_name(name, header_name) || is_name(name, end_name)) {
-        line->kind = is_name(name, end_name) ? LINE_END : LINE_HEADER;
+    if (is_name(name, ENTRIES_HEADER) || is_name(name, ENTRIES_END)) {
+        line->kind = is_name(name, ENTRIES_END) ? LINE_END : LINE_HEADER;
         return json_decode_integer(value, &line->number) ? NULL : "expected a number";
     }
-    return "unknown member; a line has key or key_base64, value or value_base64, ttl_ms";
+    const char *reason = take_foreign(entries, line, name, value, &is_known);
+    return is_known ? reason : refuse_member(entries, name);
 }
 
 /* Members up to the closing brace. */
@@ -269,6 +331,25 @@ static const char *read_members(struct entries *entries, struct json_cursor *cur
     }
 }
 
+/* Of Deno KV: JSON of its own when the key's parts have types, else any. */
+static const char *take_deno(struct entries *entries, const struct line *line) {
+    struct deno deno = {.out = &entries->key};
+    bool is_typed;
+    entries->key.size = 0;
+    entries->value.size = 0;
+    if (!deno_key_of_json(&deno, line->parts, &is_typed)) {
+        return deno.reason;
+    }
+    deno.out = &entries->value;
+    if (!is_typed) {
+        buffer_append_slice(&entries->value, line->value);
+    } else if (!deno_value_of_json(&deno, line->value)) {
+        return deno.reason;
+    }
+    entries->n_converted += deno.is_changed;
+    return NULL;
+}
+
 static const char *read_line(struct entries *entries, struct slice text, struct line *line) {
     struct json_cursor cursor = json_cursor_make(text, true);
     const char *reason = read_members(entries, &cursor, line);
@@ -283,7 +364,11 @@ static const char *read_line(struct entries *entries, struct slice text, struct 
     if (line->kind != LINE_ENTRY) {
         return has_any ? "this member stands alone in its line" : NULL;
     }
-    return line->has_key && line->has_value ? NULL : "a key or a value is missing";
+    if (!line->has_key || !line->has_value) {
+        return "a key or a value is missing";
+    }
+    return line->parts.size > 0 ? take_deno(entries, line)
+                                : take_text(line->value, line->is_base64, &entries->value);
 }
 
 /* The next line that is not blank, without its end; *found false at the end of the source. */
@@ -341,7 +426,8 @@ static enum error_code take_line(struct entries *entries, const struct line *lin
     case LINE_ENTRY:
         *entry = (struct entry){.key = buffer_slice(&entries->key),
                                 .value = buffer_slice(&entries->value),
-                                .ttl_ms = line->ttl_ms};
+                                .ttl_ms = line->ttl_ms,
+                                .expires_ms = line->ttl_ms > 0 ? 0 : line->expires_ms};
         code = finish_entry(entries, entry, found, error);
         break;
     }
@@ -437,6 +523,51 @@ static enum error_code next_element(struct entries *entries, struct entry *entry
     return c == ']' ? end_object(entries, error) : read_element(entries, entry, found, error);
 }
 
+/* --- what wrangler prints --------------------------------------------------------------------- */
+
+/* Passes its name and release, which stand above the JSON. */
+static enum error_code skip_banner(struct entries *entries, int *c, struct error *error) {
+    enum error_code code = skip_space(entries, c, error);
+    while (code == ERROR_NONE && *c >= 0 && *c != '{' && *c != '[') {
+        struct slice line;
+        bool found;
+        code = find_line(entries, &line, &found, error);
+        window_pass(&entries->window, found ? line.size : 0);
+        code = code == ERROR_NONE ? skip_space(entries, c, error) : code;
+    }
+    return code == ERROR_NONE && *c < 0 ? refuse(entries, "there is no JSON in the file", error)
+                                        : code;
+}
+
+static enum error_code next_of_wrangler(struct entries *entries, struct entry *entry, bool *found,
+                                        struct error *error) {
+    enum error_code code = ERROR_NONE;
+    int c = '{';
+    if (!entries->is_open) {
+        code = skip_banner(entries, &c, error);
+    }
+    if (code == ERROR_NONE && c == '[') {
+        entries->form = ENTRIES_ARRAY;
+        return next_element(entries, entry, found, error);
+    }
+    while (code == ERROR_NONE && !*found && !entries->is_done) {
+        if (!wrangler_next_inner(entries, entry)) {
+            code = next_member(entries, entry, found, error);
+            if (code != ERROR_NONE || !*found || wrangler_open_inner(entries, entry)) {
+                entries->count -= *found;
+                *found = false;
+                continue;
+            }
+            entries->count--;
+        }
+        const char *reason = wrangler_take_value(entries, entry, found);
+        code = reason != NULL ? refuse(entries, reason, error)
+               : *found       ? finish_entry(entries, entry, found, error)
+                              : ERROR_NONE;
+    }
+    return code;
+}
+
 /* --- all ---------------------------------------------------------------------------------------
  */
 
@@ -444,7 +575,7 @@ static bool is_lines(struct slice text) {
     struct json_cursor cursor = json_cursor_make(text, true);
     struct slice name;
     return json_expect(&cursor, '{') == JSON_OK && json_skip_string(&cursor, &name) == JSON_OK &&
-           is_name(name, header_name);
+           is_name(name, ENTRIES_HEADER);
 }
 
 static bool is_array(struct slice text) {
@@ -454,6 +585,28 @@ static bool is_array(struct slice text) {
     }
     json_skip_space(&cursor);
     return json_peek(&cursor) == '{';
+}
+
+/* One line with a key and a value is an entry for some, and an object of two keys for others.
+ * Export writes each key of an object in a line of its own. */
+static bool is_doubtful(struct slice text, bool *is_deno) {
+    struct json_cursor cursor = json_cursor_make(text, true);
+    struct slice name, value;
+    bool has_key = false;
+    bool has_value = false;
+    const uint8_t *end = text.size > 0 ? memchr(text.data, '\n', text.size) : NULL;
+    cursor.text.size = end != NULL ? (size_t)(end - text.data) : text.size;
+    char before = '{';
+    while (json_expect(&cursor, before) == JSON_OK && json_skip_string(&cursor, &name) == JSON_OK) {
+        has_key = has_key || is_name(name, "key") || is_name(name, "key_base64");
+        has_value = has_value || is_name(name, "value") || is_name(name, "value_base64");
+        if (json_expect(&cursor, ':') != JSON_OK || json_skip_value(&cursor, &value) != JSON_OK) {
+            break;
+        }
+        *is_deno = *is_deno || (is_name(name, "key") && value.data[0] == '[');
+        before = ',';
+    }
+    return has_key && has_value;
 }
 
 static enum error_code detect(struct entries *entries, struct error *error) {
@@ -470,6 +623,20 @@ static enum error_code detect(struct entries *entries, struct error *error) {
     entries->form = is_lines(text)   ? ENTRIES_LINES
                     : is_array(text) ? ENTRIES_ARRAY
                                      : ENTRIES_OBJECT;
+    bool is_deno = false;
+    if (entries->form == ENTRIES_OBJECT && c == '{' && is_doubtful(text, &is_deno)) {
+        entries->form = is_deno ? ENTRIES_LINES : ENTRIES_OBJECT;
+        return is_deno ? ERROR_NONE
+                       : refuse(entries,
+                                "is this an entry, or an object with the keys 'key' and 'value'? "
+                                "Say --format "
+                                "lines or --format object",
+                                error);
+    }
+    if (entries->form == ENTRIES_OBJECT && c >= 0 && wrangler_is(text)) {
+        entries->form = ENTRIES_WRANGLER;
+        return ERROR_NONE;
+    }
     if (entries->form == ENTRIES_OBJECT && c >= 0 && c != '{' && c != '[') {
         entries->table.form = table_detect(text, window->ended);
         entries->form = ENTRIES_TABLE;
@@ -487,6 +654,8 @@ static enum error_code next_row(struct entries *entries, struct entry *entry, bo
     enum error_code code = table_next(&entries->table, &entries->window, &entry->key, &entry->value,
                                       &entry->ttl_ms, found, error);
     if (code == ERROR_NONE && *found) {
+        entry->expires_ms = entries->table.expires_ms;
+        entries->n_converted += entries->table.is_converted;
         return finish_entry(entries, entry, found, error);
     }
     entries->is_done = true;
@@ -515,81 +684,9 @@ enum error_code entries_next(struct entries *entries, struct entry *entry, bool 
         return next_element(entries, entry, found, error);
     case ENTRIES_TABLE:
         return next_row(entries, entry, found, error);
+    case ENTRIES_WRANGLER:
+        return next_of_wrangler(entries, entry, found, error);
     default:
         return next_member(entries, entry, found, error);
     }
-}
-
-/* --- writing ---------------------------------------------------------------------------------- */
-
-static void write_mark(struct buffer *out, const char *name, uint64_t number) {
-    json_append_text(out, "{");
-    json_append_string(out, slice_of(name));
-    json_append_text(out, ":");
-    json_append_unsigned(out, number);
-    json_append_text(out, "}\n");
-}
-
-void entries_write_header(struct buffer *out, enum entries_form form) {
-    if (form == ENTRIES_LINES) {
-        write_mark(out, header_name, 1);
-    } else {
-        json_append_text(out, "{");
-    }
-}
-
-void entries_write_end(struct buffer *out, enum entries_form form, uint64_t count) {
-    if (form == ENTRIES_LINES) {
-        write_mark(out, end_name, count);
-    } else {
-        json_append_text(out, count > 0 ? "\n}\n" : "}\n");
-    }
-}
-
-static void write_bytes(struct buffer *out, const char *name, struct slice bytes) {
-    bool is_text = utf8_is_valid(bytes);
-    json_append_text(out, "\"");
-    json_append_text(out, name);
-    json_append_text(out, is_text ? "\":" : "_base64\":\"");
-    if (is_text) {
-        json_append_string(out, bytes);
-    } else {
-        base64_encode(bytes, out);
-        json_append_text(out, "\"");
-    }
-}
-
-static enum error_code write_member(struct buffer *out, const struct entry *entry, bool is_first,
-                                    struct error *error) {
-    char label[LABEL_SIZE];
-    if (!utf8_is_valid(entry->key)) {
-        return error_set(error, ERROR_INVALID, "the key %s is not UTF-8; use --format lines",
-                         label_of(entry->key, label));
-    }
-    if (!json_is_value(entry->value)) {
-        return error_set(error, ERROR_INVALID, "the value of %s is not JSON; use --format lines",
-                         label_of(entry->key, label));
-    }
-    json_append_text(out, is_first ? "\n  " : ",\n  ");
-    json_append_string(out, entry->key);
-    json_append_text(out, ": ");
-    buffer_append_slice(out, entry->value);
-    return ERROR_NONE;
-}
-
-enum error_code entries_write(struct buffer *out, enum entries_form form, const struct entry *entry,
-                              bool is_first, struct error *error) {
-    if (form != ENTRIES_LINES) {
-        return write_member(out, entry, is_first, error);
-    }
-    json_append_text(out, "{");
-    write_bytes(out, "key", entry->key);
-    json_append_text(out, ",");
-    write_bytes(out, "value", entry->value);
-    if (entry->ttl_ms > 0) {
-        json_append_text(out, ",\"ttl_ms\":");
-        json_append_integer(out, entry->ttl_ms);
-    }
-    json_append_text(out, "}\n");
-    return ERROR_NONE;
 }

@@ -1,6 +1,5 @@
 /* A set of keys, each told once, in the order in which they came. Pure. */
-#ifndef FORMATS_KEY_SET_H
-#define FORMATS_KEY_SET_H
+#pragma once
 
 #include "base/bytes.h"
 
@@ -19,5 +18,3 @@ bool key_set_next(const struct key_set *set, size_t *at, struct slice *key);
 /* Bytes of memory. */
 size_t key_set_memory(const struct key_set *set);
 void key_set_free(struct key_set *set);
-
-#endif

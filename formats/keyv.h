@@ -4,8 +4,7 @@
  * adapter has the same names in one project; with namespaces as projects each has bare keys in its
  * own. The texts stay as they are, but for createKeyv() and the functions' kv, which have bare
  * values. Pure. */
-#ifndef FORMATS_KEYV_H
-#define FORMATS_KEYV_H
+#pragma once
 
 #include "formats/entries.h"
 
@@ -35,5 +34,3 @@ bool keyv_convert_name(struct keyv *keyv, struct slice *key);
  * sets:namespace:NAMESPACE:KEY. */
 void keyv_from_redis(struct keyv *keyv, struct slice *key);
 void keyv_free(struct keyv *keyv);
-
-#endif

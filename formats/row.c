@@ -16,6 +16,15 @@ bool row_end_cell(struct row *row, bool is_null) {
     return true;
 }
 
+void row_copy(struct row *to, const struct row *from) {
+    row_clear(to);
+    buffer_append_slice(&to->text, buffer_slice(&from->text));
+    memcpy(to->ends, from->ends, sizeof to->ends);
+    memcpy(to->is_null, from->is_null, sizeof to->is_null);
+    memcpy(to->is_quoted, from->is_quoted, sizeof to->is_quoted);
+    to->count = from->count;
+}
+
 struct slice row_cell(const struct row *row, size_t i) {
     size_t start = i > 0 && i < row->count ? row->ends[i - 1] : 0;
     if (i >= row->count || row->text.data == NULL) {

@@ -1,6 +1,5 @@
 /* A row of a table, as readers of CSV, PostgreSQL's text and SQL find it. Pure. */
-#ifndef FORMATS_ROW_H
-#define FORMATS_ROW_H
+#pragma once
 
 #include <stdbool.h>
 
@@ -31,8 +30,8 @@ enum row_status {
 void row_clear(struct row *row);
 /* Ends the cell whose text was appended to row->text; false: there are too many. */
 bool row_end_cell(struct row *row, bool is_null);
+/* The same cells. */
+void row_copy(struct row *to, const struct row *from);
 /* Size 0 behind the last one. */
 struct slice row_cell(const struct row *row, size_t i);
 void row_free(struct row *row);
-
-#endif

@@ -2,333 +2,504 @@
 
 #include <ctype.h>
 
+#include "base/number.h"
+#include "base/settings_text.h"
 #include "formats/copy_text.h"
+#include "formats/sql_text.h"
 
-enum { SQL_OTHERS = 2 };
+enum { SQL_OTHERS = 5 };
 
-struct cursor {
-    struct slice text;
-    size_t at;
-    bool is_whole;
-    struct row *row; /* for the reason */
+struct reading {
+    struct sql_dump *dump;
+    struct sql_text text;
+    struct row *row;
+    enum sql_names *names;
 };
 
-static enum row_status bad(struct cursor *cursor, const char *reason) {
-    cursor->row->reason = reason;
-    return ROW_BAD;
-}
-
-static enum row_status at_end(struct cursor *cursor) {
-    return cursor->is_whole ? bad(cursor, "the dump ends within a statement: it was cut off")
-                            : ROW_MORE;
-}
-
-static int peek(const struct cursor *cursor, size_t ahead) {
-    size_t at = cursor->at + ahead;
-    return at < cursor->text.size ? cursor->text.data[at] : -1;
-}
-
-static bool starts_with(const struct cursor *cursor, const char *text) {
-    size_t size = strlen(text);
-    return cursor->text.size - cursor->at >= size &&
-           memcmp(cursor->text.data + cursor->at, text, size) == 0;
-}
-
-/* Behind the next `text`, or at the end. */
-static void pass_through(struct cursor *cursor, struct slice text) {
-    while (cursor->at < cursor->text.size) {
-        if (cursor->text.size - cursor->at >= text.size &&
-            memcmp(cursor->text.data + cursor->at, text.data, text.size) == 0) {
-            cursor->at += text.size;
-            return;
-        }
-        cursor->at++;
-    }
-}
-
-/* Blanks and comments; a line that begins with a backslash is psql's. */
-static void skip_space(struct cursor *cursor) {
-    for (;;) {
-        int c = peek(cursor, 0);
-        if (c >= 0 && isspace(c)) {
-            cursor->at++;
-        } else if (starts_with(cursor, "--") || c == '\\') {
-            pass_through(cursor, slice_of("\n"));
-        } else if (starts_with(cursor, "/*")) {
-            pass_through(cursor, slice_of("*/"));
-        } else {
-            return;
+static bool take_any(struct sql_text *text, const char *const *words, size_t count) {
+    for (size_t i = 0; i < count; i++) {
+        if (sql_take_word(text, words[i])) {
+            return true;
         }
     }
+    return false;
 }
 
-/* --- words and names -------------------------------------------------------------------------- */
+#define TAKE_ANY(text, words) take_any(text, words, sizeof(words) / sizeof((words)[0]))
 
-static bool is_word(int c) {
-    return c >= 0x80 || c == '_' || c == '$' || isalnum(c);
+/* --- tables ----------------------------------------------------------------------------------- */
+
+/* DATABASE.TABLE or TABLE, which is of the database that is in use. */
+struct table_name {
+    struct buffer database;
+    struct buffer table;
+};
+
+static void name_free(struct table_name *name) {
+    buffer_free(&name->database);
+    buffer_free(&name->table);
 }
 
-/* Passes the word if it is this one. */
-static bool take_word(struct cursor *cursor, const char *word) {
-    skip_space(cursor);
-    size_t size = strlen(word);
-    struct slice here = slice_make(cursor->text.data + cursor->at, cursor->text.size - cursor->at);
-    if (here.size < size || !slice_equal_nocase(slice_make(here.data, size), word) ||
-        (here.size > size && is_word(here.data[size]))) {
-        return false;
+static enum row_status take_table(struct sql_text *text, struct table_name *name) {
+    buffer_append_slice(&name->database, buffer_slice(&text->writer->database));
+    enum row_status status = sql_take_name(text, &name->table);
+    while (status == ROW_OK && sql_take_sign(text, '.')) {
+        name->database.size = 0;
+        buffer_append_slice(&name->database, buffer_slice(&name->table));
+        name->table.size = 0;
+        status = sql_take_name(text, &name->table);
     }
-    cursor->at += size;
-    return true;
-}
-
-static bool take_sign(struct cursor *cursor, char sign) {
-    skip_space(cursor);
-    bool found = peek(cursor, 0) == sign;
-    cursor->at += found;
-    return found;
-}
-
-/* Appends what stands between quotes; a quote within is written twice, or with `has_escapes` behind
- * a backslash. */
-static enum row_status take_quoted(struct cursor *cursor, bool has_escapes, struct buffer *out) {
-    int quote = peek(cursor, 0);
-    for (cursor->at++;; cursor->at++) {
-        int c = peek(cursor, 0);
-        if (c < 0 || (c == quote && peek(cursor, 1) < 0 && !cursor->is_whole)) {
-            return at_end(cursor);
-        }
-        if (c == quote && peek(cursor, 1) != quote) {
-            cursor->at++;
-            return ROW_OK;
-        }
-        if (c == '\\' && has_escapes) {
-            /* The dumps write nothing but quotes and backslashes so. */
-            int next = peek(cursor, 1);
-            if (next >= 0 && next != '\\' && next != '\'') {
-                return bad(cursor, "an escape in E'' that dumps do not have");
-            }
-        }
-        cursor->at += c == quote || (c == '\\' && has_escapes);
-        c = peek(cursor, 0);
-        if (c < 0) {
-            return at_end(cursor);
-        }
-        buffer_put_u8(out, (uint8_t)c);
-    }
-}
-
-/* A name, in quotes or not. */
-static enum row_status take_name(struct cursor *cursor, struct buffer *out) {
-    skip_space(cursor);
-    int c = peek(cursor, 0);
-    if (c == '"' || c == '`') {
-        return take_quoted(cursor, false, out);
-    }
-    size_t start = cursor->at;
-    while (is_word(peek(cursor, 0)) && peek(cursor, 0) >= 0) {
-        cursor->at++;
-    }
-    buffer_append(out, cursor->text.data + start, cursor->at - start);
-    if (cursor->at == cursor->text.size) {
-        return at_end(cursor);
-    }
-    return cursor->at > start ? ROW_OK : bad(cursor, "expected a name");
-}
-
-/* SCHEMA.TABLE or TABLE: the latter is wanted. */
-static enum row_status take_table(struct cursor *cursor, struct buffer *out) {
-    enum row_status status;
-    do {
-        out->size = 0;
-        status = take_name(cursor, out);
-    } while (status == ROW_OK && take_sign(cursor, '.'));
     return status;
 }
 
-/* (NAME, ...), if it is there. */
-static enum row_status take_columns(struct cursor *cursor) {
-    if (!take_sign(cursor, '(')) {
+/* Whether it is the table that is wanted, by its name or by DATABASE.NAME. */
+static bool is_wanted(const struct sql_dump *dump, const struct table_name *name) {
+    struct slice wanted = slice_of(dump->table);
+    size_t size = name->database.size;
+    if (slice_equal_nocase(buffer_slice(&name->table), dump->table)) {
+        return true;
+    }
+    return size > 0 && wanted.size > size + 1 && wanted.data[size] == '.' &&
+           memcmp(wanted.data, name->database.data, size) == 0 &&
+           slice_equal_nocase(buffer_slice(&name->table), dump->table + size + 1);
+}
+
+/* Tables of one name in two databases are two tables. */
+static enum row_status note_found(struct reading *reading, const struct table_name *name) {
+    struct sql_dump *dump = reading->dump;
+    if (dump->found && !slice_equal(buffer_slice(&dump->database), buffer_slice(&name->database))) {
+        return sql_bad(&reading->text, "the dump has a table of this name in another database as "
+                                       "well; say --table DATABASE.TABLE");
+    }
+    if (!dump->found) {
+        buffer_append_slice(&dump->database, buffer_slice(&name->database));
+    }
+    dump->found = true;
+    dump->begins = true;
+    return ROW_OK;
+}
+
+/* --- columns ---------------------------------------------------------------------------------- */
+
+/* (NAME, ...), if it is there; else the names are those of CREATE TABLE. */
+static enum row_status take_columns(struct reading *reading) {
+    struct sql_text *text = &reading->text;
+    if (!sql_take_sign(text, '(')) {
+        if (reading->dump->columns.count > 0) {
+            row_copy(reading->row, &reading->dump->columns);
+            *reading->names = SQL_IS_CREATED;
+        }
         return ROW_OK;
     }
+    *reading->names = SQL_IS_NAMES;
     do {
-        enum row_status status = take_name(cursor, &cursor->row->text);
-        if (status != ROW_OK || !row_end_cell(cursor->row, false)) {
+        enum row_status status = sql_take_name(text, &reading->row->text);
+        if (status != ROW_OK || !row_end_cell(reading->row, false)) {
             return status != ROW_OK ? status : ROW_BAD;
         }
-    } while (take_sign(cursor, ','));
-    if (take_sign(cursor, ')')) {
+    } while (sql_take_sign(text, ','));
+    if (sql_take_sign(text, ')')) {
         return ROW_OK;
     }
-    return cursor->at == cursor->text.size ? at_end(cursor) : bad(cursor, "expected a )");
+    return text->at == text->text.size ? sql_at_end(text) : sql_bad(text, "expected a )");
 }
 
-/* --- statements ------------------------------------------------------------------------------- */
-
-/* $$ ... $$ or $TAG$ ... $TAG$, in which anything may stand. */
-static void pass_dollars(struct cursor *cursor) {
-    size_t size = 1;
-    while (is_word(peek(cursor, size)) && peek(cursor, size) != '$' && peek(cursor, size) >= 0) {
-        size++;
-    }
-    struct slice tag = slice_make(cursor->text.data + cursor->at, size + 1);
-    cursor->at += size;
-    if (peek(cursor, 0) == '$') {
-        cursor->at++;
-        pass_through(cursor, tag);
-    }
-}
-
-/* Behind the ; that ends the statement. */
-static enum row_status pass_statement(struct cursor *cursor) {
-    struct buffer ignored = {0};
-    enum row_status status = ROW_NONE;
-    while (status == ROW_NONE) {
-        skip_space(cursor);
-        int c = peek(cursor, 0);
-        bool has_escapes =
-            c == '\'' && cursor->at > 0 && (cursor->text.data[cursor->at - 1] | 32) == 'e';
-        if (c < 0) {
-            status = at_end(cursor);
-        } else if (c == '\'' || c == '"' || c == '`') {
-            ignored.size = 0;
-            status = take_quoted(cursor, has_escapes, &ignored);
-            status = status == ROW_OK ? ROW_NONE : status;
-        } else if (c == '$') {
-            pass_dollars(cursor);
-        } else {
-            cursor->at++;
-            if (c == ';') {
-                break;
-            }
+/* What begins a line of CREATE TABLE and is no column. KEY is one for all but MySQL. */
+static bool is_constraint(const struct sql_text *text, struct slice word) {
+    static const char *const words[] = {"CONSTRAINT", "PRIMARY", "UNIQUE",   "FOREIGN", "CHECK",
+                                        "EXCLUDE",    "INDEX",   "FULLTEXT", "SPATIAL", "LIKE"};
+    for (size_t i = 0; i < sizeof words / sizeof words[0]; i++) {
+        if (slice_equal_nocase(word, words[i])) {
+            return true;
         }
     }
-    buffer_free(&ignored);
+    return slice_equal_nocase(word, "KEY") && text->writer->strings == SQL_STRINGS_ESCAPED;
+}
+
+/* Up to the comma or parenthesis that ends a column's definition. */
+static enum row_status pass_definition(struct sql_text *text) {
+    enum row_status status = ROW_OK;
+    unsigned ignored = 0;
+    for (unsigned depth = 0; status == ROW_OK;) {
+        sql_skip_space(text);
+        int c = sql_peek(text, 0);
+        if (depth == 0 && (c == ',' || c == ')')) {
+            break;
+        }
+        depth += c == '(';
+        depth -= c == ')';
+        status = c < 0 ? sql_at_end(text) : sql_pass_token(text, &ignored);
+    }
     return status;
 }
 
-/* A table begins at the cursor's statement: `word` tells what must follow its columns. */
-static enum row_status enter_table(struct sql_dump *dump, struct cursor *cursor, bool *are_names,
-                                   bool *is_wanted, const char *word) {
+/* The names in a whole CREATE TABLE, behind that of the table; none when it is something else. */
+static void learn_columns(struct row *columns, struct sql_text *text) {
+    enum row_status status = sql_take_sign(text, '(') ? ROW_OK : ROW_BAD;
+    row_clear(columns);
+    while (status == ROW_OK) {
+        size_t start = columns->text.size;
+        sql_skip_space(text);
+        bool is_quoted = !sql_is_word(sql_peek(text, 0));
+        status = sql_take_name(text, &columns->text);
+        struct slice name = buffer_slice(&columns->text);
+        name = slice_make(name.data + start, name.size - start);
+        if (!is_quoted && is_constraint(text, name)) {
+            columns->text.size = start;
+        } else if (status == ROW_OK && !row_end_cell(columns, false)) {
+            status = ROW_BAD;
+        }
+        status = status == ROW_OK ? pass_definition(text) : status;
+        if (status == ROW_OK && !sql_take_sign(text, ',')) {
+            return;
+        }
+    }
+    row_clear(columns);
+}
+
+static enum row_status read_create(struct reading *reading) {
+    static const char *const kinds[] = {"TEMP",  "TEMPORARY", "UNLOGGED", "GLOBAL",
+                                        "LOCAL", "OR",        "REPLACE"};
+    static const char *const with_body[] = {"TRIGGER", "FUNCTION", "PROCEDURE"};
+    static const char *const conditions[] = {"IF", "NOT", "EXISTS"};
+    struct sql_text *text = &reading->text;
+    while (TAKE_ANY(text, kinds)) {
+    }
+    if (!sql_take_word(text, "TABLE")) {
+        return sql_pass_statement(text, TAKE_ANY(text, with_body));
+    }
+    while (TAKE_ANY(text, conditions)) {
+    }
+    struct sql_text inner = *text;
+    enum row_status status = sql_pass_statement(text, false);
+    struct table_name name = {.table = {0}};
+    inner.text.size = text->at;
+    inner.is_whole = true;
+    if (status == ROW_NONE && take_table(&inner, &name) == ROW_OK &&
+        is_wanted(reading->dump, &name)) {
+        learn_columns(&reading->dump->columns, &inner);
+    }
+    name_free(&name);
+    return status;
+}
+
+/* --- rows ------------------------------------------------------------------------------------- */
+
+/* INSERT INTO or COPY: *wanted, with the names of its columns in the row. */
+static enum row_status enter_table(struct reading *reading, bool *wanted) {
+    struct sql_dump *dump = reading->dump;
+    struct table_name name = {.table = {0}};
+    enum row_status status = take_table(&reading->text, &name);
+    *wanted = status == ROW_OK && is_wanted(dump, &name);
+    if (*wanted) {
+        status = take_columns(reading);
+        status = status == ROW_OK ? note_found(reading, &name) : status;
+    } else if (status == ROW_OK && dump->others.count < SQL_OTHERS) {
+        key_set_add(&dump->others, buffer_slice(&name.table));
+    }
+    name_free(&name);
+    return status;
+}
+
+/* What stands between the columns and the rows. */
+static enum row_status take_values_word(struct sql_text *text) {
+    enum { LONGEST = 40 };
+    static const char *const before[] = {"OVERRIDING", "SYSTEM", "USER", "VALUE"};
+    size_t start = text->at;
+    while (TAKE_ANY(text, before)) {
+    }
+    if (sql_take_word(text, "VALUES")) {
+        return ROW_OK;
+    }
+    return text->text.size - start < LONGEST && !text->is_whole
+               ? ROW_MORE
+               : sql_bad(text, "a statement that dumps do not have");
+}
+
+static enum row_status read_insert(struct reading *reading) {
+    static const char *const before[] = {"OR",       "IGNORE",       "REPLACE", "ABORT",
+                                         "ROLLBACK", "FAIL",         "DELAYED", "LOW_PRIORITY",
+                                         "INTO",     "HIGH_PRIORITY"};
+    struct sql_text *text = &reading->text;
+    bool wanted;
+    while (TAKE_ANY(text, before)) {
+    }
+    sql_skip_space(text);
+    text->writer->has_backticks = text->writer->has_backticks || sql_peek(text, 0) == '`';
+    enum row_status status = enter_table(reading, &wanted);
+    if (status == ROW_OK && !wanted) {
+        return sql_pass_simple(text);
+    }
+    status = status == ROW_OK ? take_values_word(text) : status;
+    if (status != ROW_OK) {
+        return status;
+    }
+    reading->dump->place = SQL_VALUES;
+    return *reading->names != SQL_IS_ROW ? ROW_OK : ROW_NONE;
+}
+
+static enum row_status read_copy(struct reading *reading) {
+    struct sql_text *text = &reading->text;
+    bool wanted;
+    text->writer->strings = SQL_STRINGS_PLAIN;
+    enum row_status status = enter_table(reading, &wanted);
+    status = status == ROW_OK ? sql_pass_statement(text, false) : status;
+    if (status != ROW_NONE) {
+        return status;
+    }
+    const uint8_t *at = text->text.data + text->at;
+    const uint8_t *end = memchr(at, '\n', text->text.size - text->at);
+    if (end == NULL) {
+        return sql_at_end(text);
+    }
+    text->at = (size_t)(end + 1 - text->text.data);
+    reading->dump->place = wanted ? SQL_COPY : SQL_COPY_OTHER;
+    return *reading->names != SQL_IS_ROW ? ROW_OK : ROW_NONE;
+}
+
+/* --- other statements ------------------------------------------------------------------------- */
+
+/* UPDATE, DELETE and TRUNCATE: no matter for other tables, or before the first row. */
+static enum row_status read_change(struct reading *reading, bool is_update) {
+    static const char *const before[] = {"LOW_PRIORITY", "IGNORE", "QUICK",
+                                         "FROM",         "TABLE",  "ONLY"};
+    struct sql_text *text = &reading->text;
+    struct table_name name = {.table = {0}};
+    while (TAKE_ANY(text, before)) {
+    }
+    enum row_status status = take_table(text, &name);
+    bool wanted = status == ROW_OK && is_wanted(reading->dump, &name);
+    name_free(&name);
+    if (wanted && (is_update || reading->dump->found)) {
+        return sql_bad(text, "the dump changes rows of the table; write one that has INSERT alone");
+    }
+    return status == ROW_OK ? sql_pass_simple(text) : status;
+}
+
+static enum row_status read_use(struct reading *reading) {
     struct buffer name = {0};
-    enum row_status status = take_table(cursor, &name);
-    *is_wanted = slice_equal_nocase(buffer_slice(&name), dump->table);
-    status = status == ROW_OK ? take_columns(cursor) : status;
-    if (status == ROW_OK && !take_word(cursor, word)) {
-        status = cursor->text.size - cursor->at < 16 && !cursor->is_whole
-                     ? ROW_MORE
-                     : bad(cursor, "a statement that dumps do not have");
+    enum row_status status = sql_take_name(&reading->text, &name);
+    if (status == ROW_OK) {
+        struct buffer *database = &reading->dump->writer.database;
+        database->size = 0;
+        buffer_append_slice(database, buffer_slice(&name));
+        status = sql_pass_simple(&reading->text);
     }
-    if (status == ROW_OK && !*is_wanted && dump->others.count < SQL_OTHERS) {
-        key_set_add(&dump->others, buffer_slice(&name));
-    }
-    dump->found = dump->found || (status == ROW_OK && *is_wanted);
-    *are_names = *is_wanted && cursor->row->count > 0;
     buffer_free(&name);
     return status;
 }
 
-static enum row_status read_insert(struct sql_dump *dump, struct cursor *cursor, bool *are_names) {
-    bool is_wanted;
-    enum row_status status = enter_table(dump, cursor, are_names, &is_wanted, "VALUES");
-    if (status != ROW_OK) {
-        return status;
+/* The next line; size 0: it is not whole. */
+static struct slice next_line(struct sql_text *text) {
+    struct slice rest = slice_make(text->text.data + text->at, text->text.size - text->at);
+    const uint8_t *end = rest.size > 0 ? memchr(rest.data, '\n', rest.size) : NULL;
+    if (end != NULL || text->is_whole) {
+        rest.size = end != NULL ? (size_t)(end + 1 - rest.data) : rest.size;
+        text->at += rest.size;
+        return rest;
     }
-    if (!is_wanted) {
-        return pass_statement(cursor);
-    }
-    dump->place = SQL_VALUES;
-    return *are_names ? ROW_OK : ROW_NONE;
+    return slice_make(rest.data, 0);
 }
 
-static enum row_status read_copy(struct sql_dump *dump, struct cursor *cursor, bool *are_names) {
-    bool is_wanted;
-    enum row_status status = enter_table(dump, cursor, are_names, &is_wanted, "FROM");
-    status = status == ROW_OK ? pass_statement(cursor) : status;
-    if (status == ROW_NONE) {
-        const uint8_t *end =
-            memchr(cursor->text.data + cursor->at, '\n', cursor->text.size - cursor->at);
-        if (end == NULL) {
-            return at_end(cursor);
-        }
-        cursor->at = (size_t)(end + 1 - cursor->text.data);
-        dump->place = is_wanted ? SQL_COPY : SQL_COPY_OTHER;
-        status = *are_names ? ROW_OK : ROW_NONE;
+static bool is_semicolon(struct slice line) {
+    return slice_equal(settings_text_trim(line), slice_of(";"));
+}
+
+/* DELIMITER ; */
+static bool ends_delimited(struct slice line) {
+    static const char word[] = "DELIMITER";
+    size_t size = sizeof word - 1;
+    return line.size > size && slice_equal_nocase(slice_make(line.data, size), word) &&
+           is_semicolon(slice_make(line.data + size, line.size - size));
+}
+
+/* Behind DELIMITER: what ends with another sign is a trigger or a procedure. */
+static enum row_status pass_delimited(struct sql_text *text) {
+    struct slice line = next_line(text);
+    bool is_over = is_semicolon(line);
+    while (line.size > 0 && !is_over) {
+        line = next_line(text);
+        is_over = ends_delimited(line);
+    }
+    return line.size > 0 ? ROW_NONE : sql_at_end(text);
+}
+
+static enum row_status read_other(struct reading *reading) {
+    static const char *const of_sqlite[] = {"PRAGMA", "BEGIN TRANSACTION"};
+    static const char *const of_mysql[] = {"LOCK"};
+    struct sql_text *text = &reading->text;
+    struct sql_writer *writer = text->writer;
+    size_t start = text->at;
+    bool is_set = sql_take_word(text, "SET");
+    if (writer->strings == SQL_STRINGS_UNKNOWN && !is_set) {
+        writer->strings = TAKE_ANY(text, of_sqlite)  ? SQL_STRINGS_PLAIN
+                          : TAKE_ANY(text, of_mysql) ? SQL_STRINGS_ESCAPED
+                                                     : SQL_STRINGS_UNKNOWN;
+    }
+    enum row_status status = sql_pass_simple(text);
+    if (is_set && status == ROW_NONE) {
+        sql_learn(writer, slice_make(text->text.data + start, text->at - start));
     }
     return status;
 }
 
-static enum row_status read_statement(struct sql_dump *dump, struct cursor *cursor,
-                                      bool *are_names) {
-    skip_space(cursor);
-    if (cursor->at == cursor->text.size) {
-        return cursor->is_whole ? ROW_NONE : ROW_MORE;
+static enum row_status read_statement(struct reading *reading) {
+    static const char *const inserts[] = {"INSERT", "REPLACE"};
+    static const char *const removals[] = {"DELETE", "TRUNCATE"};
+    struct sql_text *text = &reading->text;
+    text->is_between = true;
+    sql_skip_space(text);
+    text->is_between = false;
+    if (text->at == text->text.size) {
+        return text->is_whole ? ROW_NONE : ROW_MORE;
     }
-    size_t start = cursor->at;
-    if (take_word(cursor, "INSERT")) {
-        bool is_plain = take_word(cursor, "INTO");
-        if (is_plain ||
-            (take_word(cursor, "OR") && take_word(cursor, "IGNORE") && take_word(cursor, "INTO"))) {
-            return read_insert(dump, cursor, are_names);
-        }
-    } else if (take_word(cursor, "COPY")) {
-        return read_copy(dump, cursor, are_names);
-    }
-    cursor->at = start;
-    return pass_statement(cursor);
+    return TAKE_ANY(text, inserts)            ? read_insert(reading)
+           : sql_take_word(text, "COPY")      ? read_copy(reading)
+           : sql_take_word(text, "CREATE")    ? read_create(reading)
+           : sql_take_word(text, "UPDATE")    ? read_change(reading, true)
+           : TAKE_ANY(text, removals)         ? read_change(reading, false)
+           : sql_take_word(text, "USE")       ? read_use(reading)
+           : sql_take_word(text, "DELIMITER") ? pass_delimited(text)
+                                              : read_other(reading);
 }
 
 /* --- values ----------------------------------------------------------------------------------- */
 
-static enum row_status take_value(struct cursor *cursor) {
-    struct buffer *text = &cursor->row->text;
-    skip_space(cursor);
-    int c = peek(cursor, 0);
-    bool has_escapes = (c == 'E' || c == 'e') && peek(cursor, 1) == '\'';
-    if (c == '\'' || has_escapes) {
-        cursor->at += has_escapes;
-        enum row_status status = take_quoted(cursor, has_escapes, text);
-        return status != ROW_OK || row_end_cell(cursor->row, false) ? status : ROW_BAD;
+/* One value of a row in VALUES: texts, numbers, NULL, and bytes in hexadecimal. Pure. */
+
+static enum row_status put_hex(struct sql_text *text, struct slice digits, struct buffer *out) {
+    for (size_t i = 0; i < digits.size; i += 2) {
+        int high = number_hex_digit(digits.data[i]);
+        int low = i + 1 < digits.size ? number_hex_digit(digits.data[i + 1]) : -1;
+        if (high < 0 || low < 0) {
+            return sql_bad(text, "bytes in hexadecimal that are none");
+        }
+        buffer_put_u8(out, (uint8_t)(high << 4 | low));
     }
-    size_t start = cursor->at;
-    while (c >= 0 && (is_word(c) || strchr("+-.", c) != NULL)) {
-        cursor->at++;
-        c = peek(cursor, 0);
+    return ROW_OK;
+}
+
+/* X'6162' */
+static enum row_status take_hex(struct sql_text *text, struct buffer *out) {
+    struct buffer digits = {0};
+    text->at++;
+    enum row_status status = sql_take_string(text, &digits);
+    status = status == ROW_OK ? put_hex(text, buffer_slice(&digits), out) : status;
+    buffer_free(&digits);
+    return status;
+}
+
+/* Words for values, which columns beside key and value may have. */
+static bool is_value_word(struct slice word) {
+    return slice_equal_nocase(word, "TRUE") || slice_equal_nocase(word, "FALSE");
+}
+
+/* A number, NULL or another word, or 0x6162 of MySQL. */
+static enum row_status take_bare(struct sql_text *text, struct buffer *out, bool *is_null) {
+    size_t start = text->at;
+    int c = sql_peek(text, 0);
+    while (sql_is_word(c) || (c > 0 && strchr("+-.", c) != NULL)) {
+        text->at++;
+        c = sql_peek(text, 0);
     }
-    struct slice word = slice_make(cursor->text.data + start, cursor->at - start);
     if (c < 0) {
-        return at_end(cursor);
+        return sql_at_end(text);
     }
-    bool is_null = slice_equal_nocase(word, "NULL");
-    bool is_number = word.size > 0 && !isalpha(word.data[0]) && word.data[0] < 0x80;
-    if ((!is_null && !is_number) || (c != ',' && c != ')' && !isspace(c))) {
-        return bad(cursor, "a value that is no text, number or NULL; for SQLite use instead: "
-                           "sqlite3 -json FILE 'SELECT key, value FROM keyv'");
+    struct slice word = slice_make(text->text.data + start, text->at - start);
+    bool is_hex = word.size >= 2 && memcmp(word.data, "0x", 2) == 0 &&
+                  text->writer->strings != SQL_STRINGS_PLAIN;
+    bool is_number =
+        word.size > 0 && !isalpha(word.data[0]) && word.data[0] < 0x80 && word.data[0] != '_';
+    *is_null = slice_equal_nocase(word, "NULL") || slice_equal_nocase(word, "DEFAULT");
+    if ((!*is_null && !is_number && !is_value_word(word)) ||
+        (c != ',' && c != ')' && !isspace(c))) {
+        return sql_bad(text, "a value that is no text, number or NULL; for SQLite use instead: "
+                             "sqlite3 -json FILE 'SELECT key, value FROM keyv'");
     }
-    buffer_append(text, word.data, is_null ? 0 : word.size);
-    return row_end_cell(cursor->row, is_null) ? ROW_OK : ROW_BAD;
+    if (is_hex) {
+        return put_hex(text, slice_make(word.data + 2, word.size - 2), out);
+    }
+    buffer_append(out, word.data, *is_null ? 0 : word.size);
+    return ROW_OK;
+}
+
+/* Passes it and ends a cell of the row with it. */
+static enum row_status sql_take_value(struct sql_text *text, struct row *row) {
+    static const char *const encodings[] = {"_binary", "_utf8mb4", "_utf8mb3", "_utf8"};
+    struct buffer *out = &row->text;
+    bool is_null = false;
+    for (size_t i = 0; i < sizeof encodings / sizeof encodings[0]; i++) {
+        (void)sql_take_word(text, encodings[i]);
+    }
+    sql_skip_space(text);
+    int c = sql_peek(text, 0);
+    bool is_marked = c > 0 && sql_peek(text, 1) == '\'';
+    if (is_marked && ((c | 32) == 'n' || (c | 32) == 'b')) { /* a national text, bits */
+        text->at++;
+        c = '\'';
+    }
+    enum row_status status;
+    if (is_marked && (c | 32) == 'x') {
+        status = take_hex(text, out);
+    } else if (c == '\'' || (is_marked && (c | 32) == 'e') ||
+               (c == '"' && text->writer->strings == SQL_STRINGS_ESCAPED)) {
+        status = sql_take_string(text, out);
+    } else {
+        status = take_bare(text, out, &is_null);
+    }
+    return status != ROW_OK || row_end_cell(row, is_null) ? status : ROW_BAD;
 }
 
 /* (VALUE, ...) and the comma behind it; what else follows ends the statement. */
-static enum row_status read_values(struct sql_dump *dump, struct cursor *cursor) {
-    if (!take_sign(cursor, '(')) {
-        return cursor->at == cursor->text.size ? at_end(cursor) : bad(cursor, "expected a (");
+static enum row_status read_values(struct reading *reading) {
+    struct sql_text *text = &reading->text;
+    if (!sql_take_sign(text, '(')) {
+        return text->at == text->text.size ? sql_at_end(text) : sql_bad(text, "expected a (");
     }
     do {
-        enum row_status status = take_value(cursor);
+        enum row_status status = sql_take_value(text, reading->row);
         if (status != ROW_OK) {
             return status;
         }
-    } while (take_sign(cursor, ','));
-    if (!take_sign(cursor, ')')) {
-        return cursor->at == cursor->text.size ? at_end(cursor) : bad(cursor, "expected a )");
+    } while (sql_take_sign(text, ','));
+    if (!sql_take_sign(text, ')')) {
+        return text->at == text->text.size ? sql_at_end(text) : sql_bad(text, "expected a )");
     }
-    if (take_sign(cursor, ',')) {
+    if (sql_take_sign(text, ',')) {
         return ROW_OK;
     }
-    enum row_status status = pass_statement(cursor);
+    enum row_status status = sql_pass_simple(text);
     if (status == ROW_NONE) {
-        dump->place = SQL_STATEMENTS;
+        reading->dump->place = SQL_STATEMENTS;
         status = ROW_OK;
+    }
+    return status;
+}
+
+/* Rows of other tables, of any width, up to the line that ends them. */
+static enum row_status pass_copied(struct reading *reading) {
+    enum { PORTION = 1 << 16 };
+    while (reading->text.at < PORTION) {
+        struct slice line = next_line(&reading->text);
+        if (line.size == 0) {
+            return reading->text.at > 0 ? ROW_NONE : sql_at_end(&reading->text);
+        }
+        if (slice_equal(settings_text_trim(line), slice_of("\\."))) {
+            reading->dump->place = SQL_STATEMENTS;
+            break;
+        }
+    }
+    return ROW_NONE;
+}
+
+static enum row_status read_copied(struct reading *reading) {
+    struct sql_text *text = &reading->text;
+    if (text->text.size == 0) {
+        return sql_at_end(text);
+    }
+    enum row_status status = copy_text_read(text->text, text->is_whole, reading->row, &text->at);
+    if (status == ROW_NONE) {
+        reading->dump->place = SQL_STATEMENTS;
     }
     return status;
 }
@@ -336,59 +507,57 @@ static enum row_status read_values(struct sql_dump *dump, struct cursor *cursor)
 /* --- all -------------------------------------------------------------------------------------- */
 
 bool sql_dump_is(struct slice text) {
-    static const char *const first[] = {"PRAGMA", "BEGIN", "CREATE", "INSERT", "COPY", "SET"};
-    struct cursor cursor = {.text = text, .is_whole = true};
-    if (text.size == 0 || text.data[0] == '\\') {
-        return false;
-    }
-    for (size_t i = 0; i < sizeof first / sizeof first[0]; i++) {
-        if (take_word(&cursor, first[i])) {
-            int next = peek(&cursor, 0);
-            return next == ' ' || next == ';';
+    static const char *const first[] = {"PRAGMA", "BEGIN", "CREATE",  "INSERT",  "COPY",
+                                        "SET",    "START", "USE",     "LOCK",    "DROP",
+                                        "DELETE", "ALTER", "REPLACE", "TRUNCATE"};
+    struct sql_writer writer = {.strings = SQL_STRINGS_UNKNOWN};
+    struct sql_text sql = {.text = text, .is_whole = true, .writer = &writer};
+    bool is_dump = false;
+    if (text.size > 0 && text.data[0] != '\\') {
+        while (sql_take_sign(&sql, ';')) { /* behind a command in a comment */
         }
+        is_dump = TAKE_ANY(&sql, first) && (sql_peek(&sql, 0) == ' ' || sql_peek(&sql, 0) == ';');
     }
-    return false;
-}
-
-static enum row_status read_copied(struct sql_dump *dump, struct cursor *cursor) {
-    enum row_status status;
-    do {
-        size_t used = 0;
-        struct slice rest =
-            slice_make(cursor->text.data + cursor->at, cursor->text.size - cursor->at);
-        if (rest.size == 0) {
-            return at_end(cursor);
-        }
-        status = copy_text_read(rest, cursor->is_whole, cursor->row, &used);
-        cursor->at += used;
-    } while (status == ROW_OK && dump->place == SQL_COPY_OTHER && cursor->at < (1 << 16));
-    if (status == ROW_NONE) {
-        dump->place = SQL_STATEMENTS;
-    }
-    return status == ROW_OK && dump->place == SQL_COPY_OTHER ? ROW_NONE : status;
+    buffer_free(&writer.database);
+    return is_dump;
 }
 
 enum row_status sql_dump_read(struct sql_dump *dump, struct slice text, bool is_whole,
-                              struct row *row, bool *are_names, size_t *used) {
-    struct cursor cursor = {.text = text, .is_whole = is_whole, .row = row};
+                              struct row *row, enum sql_names *names, size_t *used) {
+    struct reading reading = {.dump = dump,
+                              .text = {.text = text, .is_whole = is_whole, .writer = &dump->writer},
+                              .row = row,
+                              .names = names};
+    enum sql_strings strings = dump->writer.strings;
     enum row_status status;
     row_clear(row);
-    *are_names = false;
+    row->reason = NULL;
+    *names = SQL_IS_ROW;
     switch (dump->place) {
     case SQL_STATEMENTS:
-        status = read_statement(dump, &cursor, are_names);
+        status = read_statement(&reading);
         break;
     case SQL_VALUES:
-        status = read_values(dump, &cursor);
+        status = read_values(&reading);
+        break;
+    case SQL_COPY:
+        status = read_copied(&reading);
         break;
     default:
-        status = read_copied(dump, &cursor);
+        status = pass_copied(&reading);
         break;
     }
-    *used = cursor.at;
+    if (status == ROW_MORE) {
+        dump->writer.strings = strings; /* what the text says further on holds from there on */
+    }
+    row->reason = reading.text.reason != NULL ? reading.text.reason : row->reason;
+    *used = reading.text.at;
     return status;
 }
 
 void sql_dump_free(struct sql_dump *dump) {
     key_set_free(&dump->others);
+    buffer_free(&dump->writer.database);
+    buffer_free(&dump->database);
+    row_free(&dump->columns);
 }

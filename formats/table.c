@@ -1,49 +1,15 @@
 #include "formats/table.h"
 
 #include <inttypes.h>
+#include <stdio.h>
 
 #include "base/number.h"
 #include "base/settings_text.h"
 #include "formats/copy_text.h"
 #include "formats/csv.h"
+#include "formats/deno.h"
 
-static const char *const names[COLUMNS] = {"key", "value", "ttl_ms"};
-
-/* --- columns ---------------------------------------------------------------------------------- */
-
-static size_t place_of(const struct row *row, enum table_column column) {
-    for (size_t i = 0; i < row->count; i++) {
-        if (slice_equal_nocase(settings_text_trim(row_cell(row, i)), names[column])) {
-            return i;
-        }
-    }
-    return ROW_CELLS;
-}
-
-static bool has_names(const struct row *row) {
-    return place_of(row, COLUMN_KEY) != ROW_CELLS && place_of(row, COLUMN_VALUE) != ROW_CELLS;
-}
-
-/* Columns up to the last one that is not blank: spreadsheets write more. */
-static size_t width_of(const struct row *row) {
-    size_t width = row->count;
-    while (width > 0 && settings_text_trim(row_cell(row, width - 1)).size == 0) {
-        width--;
-    }
-    return width;
-}
-
-static void take_names(struct table *table) {
-    for (size_t i = 0; i < COLUMNS; i++) {
-        table->places[i] = place_of(&table->row, (enum table_column)i);
-    }
-    table->width = width_of(&table->row);
-    for (size_t i = 0; i < table->width; i++) {
-        bool is_known = i == table->places[COLUMN_KEY] || i == table->places[COLUMN_VALUE] ||
-                        i == table->places[COLUMN_TTL];
-        table->has_others = table->has_others || !is_known;
-    }
-}
+enum { TABLES_NAMED = 4 };
 
 static bool is_keyv(struct slice value) {
     static const char start[] = "{\"value\":";
@@ -54,11 +20,14 @@ static bool is_keyv(struct slice value) {
 static enum error_code take_order(struct table *table, const struct window *window,
                                   struct error *error) {
     const struct row *row = &table->row;
-    table->places[COLUMN_KEY] = 0;
-    table->places[COLUMN_VALUE] = 1;
-    table->places[COLUMN_TTL] = ROW_CELLS;
-    table->width = table->form == TABLE_CSV ? width_of(row) : row->count;
-    if (table->width == 2 && !is_keyv(row_cell(row, 0))) {
+    columns_take_order(&table->columns, table->form == TABLE_CSV ? columns_width(row) : row->count);
+    if (table->form != TABLE_SQL && columns_may_be_names(row)) {
+        return window_refuse(window,
+                             "if these are names of columns, call them key and value; if not, put "
+                             "a row key,value above",
+                             error);
+    }
+    if (table->columns.width == 2 && !is_keyv(row_cell(row, 0))) {
         return ERROR_NONE;
     }
     return window_refuse(window,
@@ -67,23 +36,37 @@ static enum error_code take_order(struct table *table, const struct window *wind
                          error);
 }
 
+static enum error_code take_names(struct table *table, const struct window *window,
+                                  struct error *error) {
+    char reason[COLUMNS_REASON];
+    table->has_names = true;
+    return columns_take_names(&table->columns, &table->row, reason)
+               ? ERROR_NONE
+               : window_refuse(window, reason, error);
+}
+
 /* --- rows ------------------------------------------------------------------------------------- */
 
-static enum error_code take_ttl(struct slice cell, const struct window *window, int64_t *ttl_ms,
-                                struct error *error) {
-    *ttl_ms = 0;
-    cell = settings_text_trim(cell);
-    bool is_good = cell.size == 0 ||
-                   (number_parse_integer(cell, ttl_ms) && *ttl_ms > 0 && *ttl_ms <= ROW_TTL_MAX_MS);
+static enum error_code take_ttl(const struct table *table, const struct window *window,
+                                int64_t *ttl_ms, struct error *error) {
+    const struct columns *columns = &table->columns;
+    struct slice cell = settings_text_trim(row_cell(&table->row, columns->places[COLUMN_TTL]));
+    int64_t number = 0;
+    bool is_good = cell.size == 0 || (number_parse_integer(cell, &number) && number > 0 &&
+                                      number <= ROW_TTL_MAX_MS / columns->ttl_unit_ms);
+    *ttl_ms = is_good ? number * columns->ttl_unit_ms : 0;
     return is_good ? ERROR_NONE
-                   : window_refuse(window, "ttl_ms is a number of milliseconds, up to 100 years",
+                   : window_refuse(window,
+                                   columns->ttl_unit_ms == 1
+                                       ? "ttl_ms is a number of milliseconds, up to 100 years"
+                                       : "a time to live is a number of seconds, up to 100 years",
                                    error);
 }
 
 /* Blanks that somebody typed behind a separator, or around a key, belong to nothing. */
 static bool has_stray_blanks(const struct table *table) {
-    size_t at_key = table->places[COLUMN_KEY];
-    size_t at_value = table->places[COLUMN_VALUE];
+    size_t at_key = table->columns.places[COLUMN_KEY];
+    size_t at_value = table->columns.places[COLUMN_VALUE];
     struct slice key = row_cell(&table->row, at_key);
     struct slice value = row_cell(&table->row, at_value);
     bool is_key_bad = !table->row.is_quoted[at_key] && settings_text_trim(key).size != key.size;
@@ -92,12 +75,54 @@ static bool has_stray_blanks(const struct table *table) {
     return table->form == TABLE_CSV && (is_key_bad || is_value_bad);
 }
 
-static enum error_code take_row(const struct table *table, const struct window *window,
-                                struct slice *key, struct slice *value, int64_t *ttl_ms,
-                                struct error *error) {
+/* Keyv's newer tables have its namespace beside the key. What expires there says so in its value
+ * as well. */
+static enum error_code take_keyv(struct table *table, const struct window *window,
+                                 struct slice *key, struct slice value, struct error *error) {
+    const size_t *places = table->columns.places;
+    struct slice namespace = row_cell(&table->row, places[COLUMN_NAMESPACE]);
+    if (row_cell(&table->row, places[COLUMN_EXPIRES]).size > 0 && !is_keyv(value)) {
+        return window_refuse(window,
+                             "the column expires is Keyv's, but the value is not; for a table of "
+                             "your own name it ttl_ms, with the milliseconds that are left",
+                             error);
+    }
+    if (namespace.size > 0) {
+        table->key.size = 0;
+        buffer_append_slice(&table->key, namespace);
+        buffer_put_u8(&table->key, ':');
+        buffer_append_slice(&table->key, *key);
+        *key = buffer_slice(&table->key);
+    }
+    return ERROR_NONE;
+}
+
+/* What else the row says has no meaning here. */
+static enum error_code take_deno(struct table *table, const struct window *window,
+                                 struct slice *key, struct slice *value, struct error *error) {
+    const size_t *places = table->columns.places;
+    struct deno deno = {.out = &table->key};
+    int64_t encoding = 0;
+    int64_t ends_ms = 0;
+    (void)number_parse_integer(row_cell(&table->row, places[COLUMN_ENCODING]), &encoding);
+    (void)number_parse_integer(row_cell(&table->row, places[COLUMN_ENDS]), &ends_ms);
+    table->expires_ms = ends_ms > 0 ? ends_ms : 0;
+    table->key.size = 0;
+    table->value.size = 0;
+    bool is_good = deno_key_of_row(&deno, *key);
+    deno.out = &table->value;
+    is_good = is_good && deno_value_of_row(&deno, *value, encoding);
+    table->is_converted = deno.is_changed;
+    *key = buffer_slice(&table->key);
+    *value = buffer_slice(&table->value);
+    return is_good ? ERROR_NONE : window_refuse(window, deno.reason, error);
+}
+
+static enum error_code take_row(struct table *table, const struct window *window, struct slice *key,
+                                struct slice *value, int64_t *ttl_ms, struct error *error) {
     const struct row *row = &table->row;
-    const size_t *places = table->places;
-    if (width_of(row) > table->width) {
+    const size_t *places = table->columns.places;
+    if (columns_width(row) > table->columns.width) {
         return window_refuse(window, "more columns than the first row has", error);
     }
     if (places[COLUMN_KEY] >= row->count || places[COLUMN_VALUE] >= row->count ||
@@ -112,24 +137,38 @@ static enum error_code take_row(const struct table *table, const struct window *
     }
     *key = row_cell(row, places[COLUMN_KEY]);
     *value = row_cell(row, places[COLUMN_VALUE]);
-    return take_ttl(row_cell(row, places[COLUMN_TTL]), window, ttl_ms, error);
+    if (places[COLUMN_ENCODING] != ROW_CELLS) {
+        return take_deno(table, window, key, value, error);
+    }
+    enum error_code code = take_keyv(table, window, key, *value, error);
+    return code == ERROR_NONE ? take_ttl(table, window, ttl_ms, error) : code;
+}
+
+/* Names that stand below another row. Behind names, those in quotes are an entry. */
+static bool are_late_names(const struct table *table) {
+    const struct row *row = &table->row;
+    return table->form != TABLE_SQL && table->has_begun && columns_are_names(row) &&
+           columns_place_of(row, "key") != ROW_CELLS &&
+           !(table->has_names && row->is_quoted[0] && row->is_quoted[1]);
 }
 
 /* *is_entry: the row is one, and not the columns' names. */
-static enum error_code look_at(struct table *table, const struct window *window, bool *is_entry,
-                               struct error *error) {
+static enum error_code look_at(struct table *table, const struct window *window,
+                               enum sql_names names, bool *is_entry, struct error *error) {
     bool is_first = !table->has_begun;
-    bool are_names = has_names(&table->row);
-    table->has_begun = true;
-    *is_entry = !are_names;
-    if (are_names && !is_first) {
+    if (are_late_names(table)) {
         return window_refuse(
             window, "the names of the columns come here: remove what stands above them", error);
     }
+    bool are_names = names == SQL_IS_NAMES ||
+                     (is_first && (table->form != TABLE_SQL || names == SQL_IS_CREATED) &&
+                      columns_are_names(&table->row));
+    *is_entry = !are_names && names == SQL_IS_ROW;
+    table->has_begun = table->has_begun || are_names || *is_entry;
     if (are_names) {
-        take_names(table);
+        return take_names(table, window, error);
     }
-    return is_first && !are_names ? take_order(table, window, error) : ERROR_NONE;
+    return is_first && *is_entry ? take_order(table, window, error) : ERROR_NONE;
 }
 
 /* --- reading ---------------------------------------------------------------------------------- */
@@ -169,17 +208,18 @@ static enum row_status read_csv(struct table *table, struct slice text, bool is_
         }
     }
     enum row_status status = csv_read(text, is_whole, table->separator, &table->row, used);
-    return status == ROW_OK && width_of(&table->row) == 0 ? ROW_NONE : status;
+    return status == ROW_OK && columns_width(&table->row) == 0 ? ROW_NONE : status;
 }
 
 static enum row_status read_row(struct table *table, struct slice text, bool is_whole,
-                                size_t *used) {
-    bool are_names = false;
+                                enum sql_names *names, size_t *used) {
     enum row_status status;
+    *names = SQL_IS_ROW;
     switch (table->form) {
     case TABLE_SQL:
-        status = sql_dump_read(&table->sql, text, is_whole, &table->row, &are_names, used);
-        table->has_begun = table->has_begun && !are_names; /* each statement may name them */
+        status = sql_dump_read(&table->sql, text, is_whole, &table->row, names, used);
+        table->has_begun = table->has_begun && !table->sql.begins;
+        table->sql.begins = false;
         return status;
     case TABLE_COPY:
         return copy_text_read(text, is_whole, &table->row, used);
@@ -188,26 +228,50 @@ static enum row_status read_row(struct table *table, struct slice text, bool is_
     }
 }
 
+/* The first tables that the dump has, with commas between them. */
+static void list_tables(const struct key_set *tables, char *out, size_t room) {
+    struct slice name;
+    size_t at = 0;
+    size_t used = 0;
+    unsigned n = 0;
+    for (; n < TABLES_NAMED && used < room && key_set_next(tables, &at, &name); n++) {
+        used += (size_t)snprintf(out + used, room - used, "%s%.*s", n > 0 ? ", " : "",
+                                 (int)name.size, (const char *)name.data);
+    }
+    if (used < room && tables->count > n) {
+        snprintf(out + used, room - used, " and others");
+    }
+}
+
 /* Behind the last row. */
 static enum error_code check_end(const struct table *table, const struct window *window,
                                  struct error *error) {
-    size_t at = 0;
-    struct slice other = slice_make("", 0);
+    char tables[256] = "";
     if (table->form != TABLE_SQL) {
         return table->has_begun ? ERROR_NONE : window_refuse(window, "the file is empty", error);
     }
     if (table->sql.found) {
         return ERROR_NONE;
     }
-    if (!key_set_next(&table->sql.others, &at, &other)) {
+    if (table->sql.others.count == 0) {
         return window_refuse(window, "the dump ends, and has no rows", error);
     }
+    list_tables(&table->sql.others, tables, sizeof tables);
     return error_set(error, ERROR_INVALID,
-                     "line %" PRIu64
-                     ": the dump ends, and has no rows of a table %s, but of %.*s%s; "
+                     "line %" PRIu64 ": the dump ends, and has no rows of a table %s, but of %s; "
                      "name one with --table",
-                     window->line, table->sql.table, (int)other.size, (const char *)other.data,
-                     table->sql.others.count > 1 ? " and others" : "");
+                     window->line, table->sql.table, tables);
+}
+
+/* So that a message names the line where a row begins. */
+static void pass_blanks(const struct table *table, struct window *window) {
+    struct slice text = window_rest(window);
+    size_t size = 0;
+    bool has_blanks = table->form == TABLE_SQL && table->sql.place < SQL_COPY;
+    while (has_blanks && size < text.size && settings_text_is_blank(text.data[size])) {
+        size++;
+    }
+    window_pass(window, size);
 }
 
 enum error_code table_next(struct table *table, struct window *window, struct slice *key,
@@ -217,21 +281,25 @@ enum error_code table_next(struct table *table, struct window *window, struct sl
     while (code == ERROR_NONE && !*found) {
         window_pass(window, table->used);
         table->used = 0;
+        pass_blanks(table, window);
         struct slice text = window_rest(window);
         if (text.size == 0 && window->ended) {
             return check_end(table, window, error);
         }
+        enum sql_names names = SQL_IS_ROW;
         enum row_status status =
-            text.size == 0 ? ROW_MORE : read_row(table, text, window->ended, &table->used);
+            text.size == 0 ? ROW_MORE : read_row(table, text, window->ended, &names, &table->used);
         if (status == ROW_MORE) {
+            table->used = 0; /* the row is read again from its beginning */
             code = window_more(window, error);
             continue;
         }
         if (status == ROW_BAD) {
+            window_pass(window, table->form == TABLE_SQL ? table->used : 0); /* to the cause */
             return window_refuse(window, table->row.reason, error);
         }
         if (status == ROW_OK) {
-            code = look_at(table, window, found, error);
+            code = look_at(table, window, names, found, error);
         }
         if (code == ERROR_NONE && *found) {
             code = take_row(table, window, key, value, ttl_ms, error);
@@ -242,13 +310,16 @@ enum error_code table_next(struct table *table, struct window *window, struct sl
 
 void table_free(struct table *table) {
     sql_dump_free(&table->sql);
+    columns_free(&table->columns);
     row_free(&table->row);
+    buffer_free(&table->key);
+    buffer_free(&table->value);
 }
 
 /* --- what a text is --------------------------------------------------------------------------- */
 
 static bool is_sure(const struct row *row) {
-    return has_names(row) || (row->count == 2 && is_keyv(row_cell(row, 1)));
+    return columns_are_names(row) || (row->count == 2 && is_keyv(row_cell(row, 1)));
 }
 
 enum table_form table_detect(struct slice text, bool is_whole) {

@@ -34,10 +34,6 @@ uint64_t text_input_file_bytes(const struct text_input *input, uint64_t text_byt
 
 /* --- what the first bytes tell ---------------------------------------------------------------- */
 
-static const char foreign_dump[] =
-    "dumps of MySQL are not read; mysql -BN -e 'SELECT id, value FROM keyv' DATABASE | "
-    "invoke-kv import --format copy";
-
 static const struct {
     const char *bytes;
     size_t size;
@@ -48,8 +44,6 @@ static const struct {
               {"\x28\xB5\x2F\xFD", 4, "this is compressed: zstd -dc FILE | invoke-kv import"},
               {"SQLite format 3", 16, "this is a database: sqlite3 FILE .dump | invoke-kv import"},
               {"PGDMP", 5, "this is a PostgreSQL archive: pg_restore -f - FILE | invoke-kv import"},
-              {"-- MySQL dump", 13, foreign_dump},
-              {"-- MariaDB dump", 15, foreign_dump},
               {"REDIS0", 6,
                "this is a dump of Redis: start a redis-server with it, and import redis://HOST"}};
 

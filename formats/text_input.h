@@ -3,8 +3,7 @@
  * A byte order mark tells UTF-8 and UTF-16, and zeros tell UTF-16 without one. Any other encoding
  * must be named, since a code page cannot be told from another: without a name such a text is
  * refused. */
-#ifndef FORMATS_TEXT_INPUT_H
-#define FORMATS_TEXT_INPUT_H
+#pragma once
 
 #include <iconv.h>
 
@@ -35,5 +34,3 @@ void text_input_free(struct text_input *input);
 ssize_t text_input_read(void *data, void *buffer, size_t size);
 /* About how many bytes of the file so many bytes of text are. */
 uint64_t text_input_file_bytes(const struct text_input *input, uint64_t text_bytes);
-
-#endif

@@ -1,7 +1,6 @@
 /* The part of a text that a reader looks at: it grows until a whole entry is there. Pure but for
  * the function that feeds it. */
-#ifndef FORMATS_WINDOW_H
-#define FORMATS_WINDOW_H
+#pragma once
 
 #include <stdbool.h>
 #include <stdint.h>
@@ -35,5 +34,3 @@ enum error_code window_more(struct window *window, struct error *error);
 
 /* An error of what stands at the window's place. */
 enum error_code window_refuse(const struct window *window, const char *reason, struct error *error);
-
-#endif

@@ -1,4 +1,4 @@
-# Alert rules for invoke-kv. `page` wakes somebody, `ticket` waits until morning; docs/operations.md tells
+# Alert rules for invoke-kv. `page` wakes somebody, `ticket` waits until morning; docs/runbook.md tells
 # what to do. They hold whatever jobs and targets are called, and for several clusters at once.
 groups:
   - name: invokekv-availability
@@ -8,6 +8,15 @@ groups:
         expr: |
           max by (job, instance, cluster) (present_over_time(invokekv_build_info[7d]))
             * on (job, instance) group_left () max by (job, instance) (up)
+      # The same, but 1 as well for a node that cannot be asked and that others have a link to.
+      - record: invokekv:alive
+        expr: |
+          invokekv:up == 1
+          or max by (job, instance, cluster) (
+            max by (job, instance, cluster, node) (present_over_time(invokekv_build_info[7d]))
+              * on (job, cluster, node) group_left () max by (job, cluster, node) (
+                invokekv_peer_connected * on (job, instance) group_left (cluster) invokekv:up))
+          or invokekv:up
       - alert: InvokeKvNodeDown
         expr: invokekv:up == 0
         for: 1m
@@ -15,16 +24,24 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} does not answer"
           description: "One node of three may be down without harm; a second one would stop the cluster."
+      # Readers have no vote to be missed.
+      - record: invokekv:alive_voter
+        expr: |
+          invokekv:alive unless on (job, instance)
+            max by (job, instance) (last_over_time(invokekv_raft_role{role="reader"}[7d])) == 1
       - alert: InvokeKvMajorityLost
-        expr: sum by (job, cluster) (invokekv:up) * 2 <= count by (job, cluster) (invokekv:up)
+        expr: sum by (job, cluster) (invokekv:alive_voter) * 2 <= count by (job, cluster) (invokekv:alive_voter)
         for: 15s
         labels: {severity: page}
         annotations:
           summary: "Half of the nodes of {{ $labels.cluster }} or more are down: nothing is answered"
+      # A leader that cannot be asked is known to those that follow it.
       - alert: InvokeKvShardWithoutLeader
         expr: |
           max by (job, cluster, shard) (
             invokekv_raft_role{role="leader"} * on (job, instance) group_left (cluster) invokekv:up) == 0
+          unless max by (job, cluster, shard) (
+            invokekv_raft_leader * on (job, instance) group_left (cluster) invokekv:up) > 0
         for: 30s
         labels: {severity: page}
         annotations:
@@ -69,7 +86,7 @@ groups:
         labels: {severity: page}
         annotations:
           summary: "{{ $labels.instance }}: a replica differs from its leader"
-          description: "Keep the data directories and see docs/operations.md, 'replicas differ'."
+          description: "Keep the data directories and see docs/runbook.md, 'replicas differ'."
       - alert: InvokeKvReplicaStale
         expr: invokekv_replica_staleness_seconds > 30
         for: 1m
@@ -88,11 +105,29 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: "{{ $labels.instance }}: shard {{ $labels.shard }} applies more slowly than it commits"
-      # Each node tells what the timers told it; one that was down may know of older ones only.
+      # Each node tells what it was told; one that was down may know of older ones only, or of none.
+      - alert: InvokeKvBackupFails
+        expr: |
+          max by (job, cluster) (
+            invokekv_backup_troubles * on (job, instance) group_left (cluster) invokekv:up) > 0
+        for: 5m
+        labels: {severity: ticket}
+        annotations:
+          summary: "Backups of {{ $labels.cluster }} fail: `invoke-kv cluster status` says where and why"
+      - alert: InvokeKvBackupMissing
+        expr: |
+          min by (job, cluster) (
+            (invokekv_backup_missing and invokekv_backup_age_seconds > 0)
+              * on (job, instance) group_left (cluster) invokekv:up) > 0
+        for: 6h
+        labels: {severity: ticket}
+        annotations:
+          summary: "There is no proved backup of {{ $labels.cluster }}, though one is wanted"
       - alert: InvokeKvBackupTooOld
         expr: |
           min by (job, cluster) (
-            (invokekv_backup_age_seconds > 0) * on (job, instance) group_left (cluster) invokekv:up) > 36 * 3600
+            (invokekv_backup_age_seconds > 0 unless invokekv_backup_missing == 1)
+              * on (job, instance) group_left (cluster) invokekv:up) > 36 * 3600
         labels: {severity: ticket}
         annotations:
           summary: "The newest proved backup of {{ $labels.cluster }} was begun {{ $value | humanizeDuration }} ago"
@@ -134,12 +169,6 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: "{{ $labels.instance }}: one sync in a hundred takes {{ $value }} s"
-      - alert: InvokeKvWalLong
-        expr: invokekv_sqlite_wal_bytes > 1073741824
-        for: 10m
-        labels: {severity: ticket}
-        annotations:
-          summary: "{{ $labels.instance }}: shard {{ $labels.shard }} is not checkpointed"
       - alert: InvokeKvConnectionsNearLimit
         expr: invokekv_connections > 0.9 * invokekv_connections_limit
         for: 5m

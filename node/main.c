@@ -1,21 +1,27 @@
 /* invoke-kvd: command line, signals, and the loop. */
+#include <dirent.h>
+#include <errno.h>
+#include <fcntl.h>
 #include <getopt.h>
 #include <signal.h>
+#include <stdbool.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/prctl.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
 #include <uv.h>
 
 #include "base/mem.h"
+#include "base/nearest.h"
 #include "node/config/config.h"
-#include "node/config/listen_names.h"
 #include "node/config/tls_files.h"
 #include "node/machine/page_memory.h"
 #include "node/offline/offline.h"
 #include "node/process/crash.h"
 #include "node/process/logging.h"
-#include "node/process/private_files.h"
 #include "node/process/release.h"
 #include "node/process/short_turns.h"
 #include "node/sandbox/sandbox.h"
@@ -24,7 +30,83 @@
 #include "node/server/server.h"
 #include "node/sessions/credentials.h"
 
+/* --- files for this user alone ---------------------------------------------------------------- */
+
+/* Databases, log and identity are for the user of this program alone: keys, values and hashes of
+ * tokens stand in them. Not used by the simulator, which has no modes. */
+
+enum { OWNER_ONLY = S_IRWXU };
+
+/* From now on files that the process creates are 0600 and directories 0700 at most. */
+static void private_files_begin(void) {
+    (void)umask(S_IRWXG | S_IRWXO);
+}
+
+static bool is_ours(const char *name) {
+    static const char *const names[] = {"identity", "boot", "peers",   "lock",    "level",
+                                        "history",  "log",  "reserve", "archived"};
+    for (unsigned i = 0; i < sizeof names / sizeof names[0]; i++) {
+        if (strcmp(name, names[i]) == 0) {
+            return true;
+        }
+    }
+    return strncmp(name, "shard-", 6) == 0 && strstr(name, ".db") != NULL;
+}
+
+static void narrow(int directory, const char *name) {
+    struct stat info;
+    if (fstatat(directory, name, &info, AT_SYMLINK_NOFOLLOW) != 0 || S_ISLNK(info.st_mode) ||
+        (info.st_mode & (S_IRWXG | S_IRWXO)) == 0) {
+        return;
+    }
+    if (fchmodat(directory, name, info.st_mode & OWNER_ONLY, 0) != 0) {
+        say_warn("others may use a file of the data directory", "file=%s reason=%s", name,
+                 strerror(errno));
+    }
+}
+
+/* Everything in the directory, or what has a name of ours. */
+static void narrow_all(int directory, bool only_ours) {
+    DIR *stream = directory >= 0 ? fdopendir(directory) : NULL;
+    const struct dirent *item;
+    while (stream != NULL && (item = readdir(stream)) != NULL) {
+        bool is_file = strcmp(item->d_name, ".") != 0 && strcmp(item->d_name, "..") != 0;
+        if (is_file && (!only_ours || is_ours(item->d_name))) {
+            narrow(directory, item->d_name);
+        }
+    }
+    if (stream != NULL) {
+        (void)closedir(stream);
+    }
+}
+
+/* Takes wider rights from what is in the data directory already. Others' files there, and the
+ * directory itself, stay as they are. */
+static void private_files_narrow(const char *data_dir) {
+    int directory = open(data_dir, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    if (directory < 0) {
+        return; /* a new node */
+    }
+    narrow_all(openat(directory, "log", O_RDONLY | O_DIRECTORY | O_CLOEXEC), false);
+    narrow_all(directory, true);
+}
+
+/* --- the command line ------------------------------------------------------------------------- */
+
 enum { EXIT_CANNOT_START = 1, EXIT_USAGE = 64, EXIT_CONFIG = 78, MAX_OVERRIDES = 64 };
+
+enum tool_number { TOOL_RESTORE, TOOL_RECOVER, TOOL_VERIFY, TOOL_EXPORT, TOOL_GO_BACK };
+
+/* For a node that does not run. */
+static const struct tool {
+    const char *name;
+    int n_words;
+    bool has_config;
+} tools[] = {[TOOL_RESTORE] = {"restore", 1, true},
+             [TOOL_RECOVER] = {"recover", 0, true},
+             [TOOL_VERIFY] = {"verify", 1, false},
+             [TOOL_EXPORT] = {"export", 3, false},
+             [TOOL_GO_BACK] = {"go-back", 0, true}};
 
 struct arguments {
     const char *config_path;
@@ -32,10 +114,10 @@ struct arguments {
     const char *overrides[MAX_OVERRIDES];
     unsigned n_overrides;
     bool check_only;
-    const char *tool; /* restore, recover, verify; NULL: run the node */
-    const char *tool_dir;
+    const struct tool *tool; /* NULL: run the node */
+    char **words;            /* that it takes */
+    struct source_wish wish; /* of restore */
     bool accepts_data_loss;
-    const char *until;   /* of restore, or NULL */
     const char *project; /* of restore, or NULL: all */
     bool tells_damage;   /* of restore, by its exit status */
 };
@@ -47,6 +129,8 @@ static void print_usage(FILE *to) {
         "       invoke-kvd restore BACKUP [--until TIME] --config FILE\n"
         "       invoke-kvd recover --config FILE --i-accept-data-loss\n"
         "       invoke-kvd verify DIR\n"
+        "       invoke-kvd export DIR SHARD FILE\n"
+        "       invoke-kvd go-back --config FILE\n"
         "\n"
         "One node of an invoke-kv cluster, or a cluster of one. Clients speak RESP: try\n"
         "  redis-cli -p 7101 set greeting hello\n"
@@ -62,11 +146,16 @@ static void print_usage(FILE *to) {
         "  --until TIME      ... and from what was archived up to that moment: '2026-12-20 "
         "14:03:07'\n"
         "                    (local time; UTC with Z behind it), or latest\n"
+        "  --cluster NAME    ... of this cluster, if the place has backups of several\n"
         "  --project NAME    write the keys of this project to standard output instead, for\n"
         "                    invoke-kv import; the node may run\n"
         "  --tell-damage     let restore end with 2 when the backup is damaged, and not with 1\n"
         "  recover           make a cluster of this node alone, when the others are lost for good\n"
         "  verify DIR        check the data directory of a node that does not run\n"
+        "  export DIR SHARD FILE\n"
+        "                    write a shard of such a directory to FILE, for sqlite3\n"
+        "  go-back           write the databases of this node, which does not run, as the release\n"
+        "                    before opens them; not once the cluster has a newer feature level\n"
         "  --version         print the version\n"
         "  --help            print this\n"
         "\n"
@@ -86,17 +175,20 @@ static void print_config_help(void) {
 
 /* What the tools take. Returns -1 to go on, or the exit status. */
 static int check_tool(int n_words, char **words, struct arguments *given) {
-    bool verifies = strcmp(given->tool, "verify") == 0;
-    bool restores = strcmp(given->tool, "restore") == 0;
-    bool has_words = n_words == (verifies || restores ? 1 : 0);
-    bool has_config = (given->config_path != NULL) != verifies;
-    given->tool_dir = n_words > 0 ? words[0] : NULL;
-    if (!has_words || !has_config || given->single_dir != NULL ||
-        ((given->until != NULL || given->project != NULL || given->tells_damage) && !restores)) {
-        fprintf(stderr, "invoke-kvd: wrong words for %s\nTry 'invoke-kvd --help'.\n", given->tool);
+    bool restores = given->tool == &tools[TOOL_RESTORE];
+    bool has_words = n_words == given->tool->n_words;
+    bool has_config = (given->config_path != NULL) == given->tool->has_config;
+    given->words = words;
+    given->wish.place = restores && has_words ? words[0] : NULL;
+    if (!has_words || !has_config || given->single_dir != NULL || given->check_only ||
+        ((given->wish.until != NULL || given->wish.cluster != NULL || given->project != NULL ||
+          given->tells_damage) &&
+         !restores)) {
+        fprintf(stderr, "invoke-kvd: wrong words for %s\nTry 'invoke-kvd --help'.\n",
+                given->tool->name);
         return EXIT_USAGE;
     }
-    if (!verifies && !restores && !given->accepts_data_loss) {
+    if (given->tool == &tools[TOOL_RECOVER] && !given->accepts_data_loss) {
         fputs("invoke-kvd: recover drops whatever only the lost nodes had, and they must never "
               "come back: give --i-accept-data-loss when that is so\n",
               stderr);
@@ -107,10 +199,10 @@ static int check_tool(int n_words, char **words, struct arguments *given) {
 
 /* Takes the tool's name out of the words. */
 static void find_tool(int *argc, char ***argv, struct arguments *given) {
-    static const char *const tools[] = {"restore", "recover", "verify"};
-    for (unsigned i = 0; i < 3 && *argc > 1 && given->tool == NULL; i++) {
-        if (strcmp((*argv)[1], tools[i]) == 0) {
-            given->tool = tools[i];
+    for (unsigned i = 0; i < sizeof tools / sizeof tools[0] && *argc > 1 && given->tool == NULL;
+         i++) {
+        if (strcmp((*argv)[1], tools[i].name) == 0) {
+            given->tool = &tools[i];
             (*argv)[1] = (*argv)[0];
             --*argc;
             ++*argv;
@@ -119,14 +211,39 @@ static void find_tool(int *argc, char ***argv, struct arguments *given) {
 }
 
 static int run_tool(const struct arguments *given, const struct config *config) {
-    if (strcmp(given->tool, "restore") != 0) {
-        return offline_recover(config);
-    }
     if (given->project != NULL) {
-        return offline_restore_project(given->tool_dir, given->until, given->project, config);
+        return offline_restore_project(&given->wish, given->project, config);
     }
-    int status = offline_restore(given->tool_dir, given->until, config);
+    struct owner owner = owner_of(config->data_dir);
+    int status = given->tool == &tools[TOOL_RESTORE]   ? offline_restore(&given->wish, config)
+                 : given->tool == &tools[TOOL_RECOVER] ? offline_recover(config)
+                                                       : offline_go_back(config);
+    if (!owner_give(&owner, config->data_dir)) {
+        return EXIT_CANNOT_START;
+    }
     return status == 0 || given->tells_damage ? status : EXIT_CANNOT_START;
+}
+
+/* getopt_long() has said what is wrong with the option. */
+static void print_hint(const struct option *options, const char *word) {
+    struct nearest nearest = {.word = slice_make(word, strcspn(word, "="))};
+    for (; optopt == 0 && options->name != NULL; options++) {
+        nearest_try(&nearest, slice_of(options->name));
+    }
+    if (nearest.name[0] != '\0') {
+        fprintf(stderr, "Did you mean --%s?\n", nearest.name);
+    } else {
+        fputs("Try 'invoke-kvd --help'.\n", stderr);
+    }
+}
+
+/* Tools that are told a directory. */
+static int run_on(const char *dir, const struct arguments *given) {
+    struct owner owner = owner_of(dir);
+    int status = given->tool == &tools[TOOL_VERIFY]
+                     ? offline_verify(dir)
+                     : offline_export(dir, given->words[1], given->words[2]);
+    return owner_give(&owner, dir) || status != 0 ? status : EXIT_CANNOT_START;
 }
 
 /* Returns -1 to go on, or the exit status. */
@@ -138,6 +255,7 @@ static int parse_arguments(int argc, char **argv, struct arguments *given) {
         OPT_CHECK,
         OPT_DATA_LOSS,
         OPT_UNTIL,
+        OPT_CLUSTER,
         OPT_PROJECT,
         OPT_TELL_DAMAGE,
         OPT_HELP_CONFIG,
@@ -151,6 +269,7 @@ static int parse_arguments(int argc, char **argv, struct arguments *given) {
         {"check-config", no_argument, NULL, OPT_CHECK},
         {"i-accept-data-loss", no_argument, NULL, OPT_DATA_LOSS},
         {"until", required_argument, NULL, OPT_UNTIL},
+        {"cluster", required_argument, NULL, OPT_CLUSTER},
         {"project", required_argument, NULL, OPT_PROJECT},
         {"tell-damage", no_argument, NULL, OPT_TELL_DAMAGE},
         {"help-config", no_argument, NULL, OPT_HELP_CONFIG},
@@ -177,7 +296,10 @@ static int parse_arguments(int argc, char **argv, struct arguments *given) {
             given->accepts_data_loss = true;
             break;
         case OPT_UNTIL:
-            given->until = optarg;
+            given->wish.until = optarg;
+            break;
+        case OPT_CLUSTER:
+            given->wish.cluster = optarg;
             break;
         case OPT_PROJECT:
             given->project = optarg;
@@ -199,12 +321,19 @@ static int parse_arguments(int argc, char **argv, struct arguments *given) {
             print_usage(stdout);
             return EXIT_SUCCESS;
         default:
-            fputs("Try 'invoke-kvd --help'.\n", stderr);
+            print_hint(options, argv[optind - 1]);
             return EXIT_USAGE;
         }
     }
     if (given->tool != NULL) {
         return check_tool(argc - optind, argv + optind, given);
+    }
+    if (given->wish.until != NULL || given->wish.cluster != NULL || given->project != NULL ||
+        given->tells_damage || given->accepts_data_loss) {
+        fputs("invoke-kvd: this option is for restore or recover, and neither was named\n"
+              "Try 'invoke-kvd --help'.\n",
+              stderr);
+        return EXIT_USAGE;
     }
     bool one_source = (given->config_path != NULL) != (given->single_dir != NULL);
     if (!one_source || optind != argc) {
@@ -309,7 +438,7 @@ static int run(struct config *config) {
     say_set_level(config->log_level);
     say_info("starting", "version=%s build_id=%s node=%u cluster=%s data_dir=%s", release_name(),
              crash_build_id(), config->node_id, config->cluster, config->data_dir);
-    listen_names_check(config);
+    config_warn_of_names(config);
     if (descriptors_provide(config, &error) != ERROR_NONE ||
         server_open(&server, &loop, config, &error) != ERROR_NONE) {
         say_error("cannot start", "reason=%s", error.message);
@@ -336,8 +465,8 @@ int main(int argc, char **argv) {
     private_files_begin();
     find_tool(&argc, &argv, &arguments);
     int status = parse_arguments(argc, argv, &arguments);
-    if (status < 0 && arguments.tool != NULL && strcmp(arguments.tool, "verify") == 0) {
-        status = offline_verify(arguments.tool_dir);
+    if (status < 0 && arguments.tool != NULL && !arguments.tool->has_config) {
+        status = run_on(arguments.words[0], &arguments);
     }
     if (status < 0 && load_config(&arguments, config, &error) != ERROR_NONE) {
         fprintf(stderr, "invoke-kvd: %s\n", error.message);

@@ -77,6 +77,16 @@ set(CPACK_COMPONENT_CLIENT_GROUP dev)
 set(CPACK_DEBIAN_MAIN_PACKAGE_NAME invoke-kv)
 set(CPACK_DEBIAN_MAIN_PACKAGE_SECTION database)
 set(CPACK_DEBIAN_MAIN_PACKAGE_DEPENDS "systemd | systemd-standalone-sysusers")
+# The feature level, which decides whether a cluster can go back to this release: upgrade.yml reads it.
+if(IKV_NEXT_RELEASE)
+  file(STRINGS ${PROJECT_SOURCE_DIR}/tests/next/release.c level REGEX "^#define RELEASE_LEVEL ")
+else()
+  file(STRINGS ${PROJECT_SOURCE_DIR}/node/machine/machine.h level REGEX "MACHINE_LEVEL_MAX = ")
+endif()
+if(NOT level MATCHES "([0-9]+)[^0-9]*$")
+  message(FATAL_ERROR "the packages do not find the release's feature level")
+endif()
+set(CPACK_DEBIAN_MAIN_PACKAGE_PROVIDES "invoke-kv-level (= ${CMAKE_MATCH_1})")
 # Loaded when a backup goes to an S3 store.
 set(CPACK_DEBIAN_MAIN_PACKAGE_RECOMMENDS "libcurl4")
 set(CPACK_DEBIAN_MAIN_DESCRIPTION "replicated key-value store that speaks the Redis protocol

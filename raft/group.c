@@ -226,11 +226,11 @@ bool group_is_joining(const struct group *group) {
 }
 
 bool group_knows_present(const struct group *group) {
-    return group->joining && group->knows_present;
+    return group->joining && group->knows_present && !group->options.reads_only;
 }
 
 void group_arrive(struct group *group) {
-    ASSERT(group->knows_present);
+    ASSERT(group->knows_present && !group->options.reads_only);
     group->joining = false;
 }
 
@@ -241,6 +241,15 @@ bool group_peer_is_joining(const struct group *group, uint64_t node) {
         }
     }
     return false;
+}
+
+enum group_peer_role group_peer_role(const struct group *group, uint64_t node) {
+    for (unsigned i = 0; i < group->n_peers; i++) {
+        if (group->peers[i].id == node) {
+            return group->peers[i].role;
+        }
+    }
+    return GROUP_PEER_UNKNOWN;
 }
 
 static uint64_t term_of_commit(const struct group *group) {
@@ -354,6 +363,7 @@ bool group_take(struct group *group, uint64_t now_ms, struct group_event *event)
 struct group *group_new(const struct group_options *options) {
     struct group *group = mem_zalloc(1, sizeof *group);
     group->options = *options;
+    group->joining = options->reads_only;
     group->heard_until_ms = UINT64_MAX;
     list_init(&group->held);
     list_init(&group->persists);

@@ -14,8 +14,7 @@
  * The group calls nobody back: what happened waits until its owner takes it, see group_take().
  *
  * Threads: loop thread only. */
-#ifndef RAFT_GROUP_H
-#define RAFT_GROUP_H
+#pragma once
 
 #include <stdbool.h>
 #include <stdint.h>
@@ -77,7 +76,8 @@ struct group_options {
     struct log *log;
     unsigned heartbeat_ms;
     unsigned election_ms;
-    uint64_t seed; /* of the election timers' randomness */
+    bool reads_only; /* this node is a reader: see enum group_peer_role */
+    uint64_t seed;   /* of the election timers' randomness */
     struct group_port port;
 };
 
@@ -117,6 +117,13 @@ bool group_knows_present(const struct group *group);
 void group_arrive(struct group *group);
 /* As a node last told this leader. */
 bool group_peer_is_joining(const struct group *group, uint64_t node);
+
+/* A reader copies the log and nothing else: whatever configurations say, it neither votes nor
+ * stands for election nor confirms that somebody leads. It is joining for ever, so that no leader
+ * makes it a voter. */
+enum group_peer_role { GROUP_PEER_UNKNOWN, GROUP_PEER_VOTES, GROUP_PEER_READS };
+/* As a node last told this leader; unknown: nothing in this process's life. */
+enum group_peer_role group_peer_role(const struct group *group, uint64_t node);
 
 /* Starts from the log and from what the state machine has applied (index 0: nothing). Where the
  * state machine is ahead of the log (a snapshot was installed and the log's reset was lost in a
@@ -208,9 +215,7 @@ struct group_contact {
     uint64_t at_ms;  /* a leader of the current term led then; or, as leader, a majority answered */
     uint64_t commit; /* the commit index at that time, or a later one */
 };
-/* False when no leader of the current term has answered to what this node sent it yet. While that
- * leader has been deposed without knowing it, at most for two election timeouts, its word is older
- * than at_ms says. */
+/* False when no leader of the current term has answered to what this node sent it yet. */
 bool group_contact(const struct group *group, struct group_contact *contact);
 bool group_is_started(const struct group *group);
 /* True unless a majority of voters, this node included, has reported a nearly full disk. */
@@ -226,5 +231,3 @@ enum group_space group_peer_space(const struct group *group, uint64_t node);
 /* Ids of the current voters; returns their number. */
 unsigned group_voters(const struct group *group, uint64_t ids[LIMIT_NODES]);
 uint64_t group_elections(const struct group *group); /* times this node became candidate */
-
-#endif

@@ -1,9 +1,7 @@
 /* Shared by the files of the consensus driver (group*.c) only. */
-#ifndef RAFT_GROUP_INTERNAL_H
-#define RAFT_GROUP_INTERNAL_H
+#pragma once
 
 #include "base/list.h"
-#include "raft/append_queue.h"
 #include "raft/group.h"
 #include "raft/libraft.h"
 #include "raft/messages.h"
@@ -27,6 +25,25 @@ enum {
     GROUP_PATIENCE = 10 /* election timeouts for which the log waits for a silent follower */
 };
 
+/* What one leader still has to send to one follower: the range of log entries that libraft decided
+ * on, waiting for the disk or for room in the peer's queue. Decisions that follow on each other
+ * become one range, so that a follower that was waited for gets few large messages. Zeroed: nothing
+ * waits. */
+struct append_queue {
+    uint64_t start; /* index before the first entry that was asked for, to recognise repetitions */
+    uint64_t prev;  /* index before the next entry to send */
+    uint64_t n;     /* entries left */
+};
+
+void append_queue_clear(struct append_queue *queue);
+bool append_queue_is_empty(const struct append_queue *queue);
+/* Adds entries prev+1 .. prev+n, n > 0. They extend what waits when they follow on it, or when they
+ * start where it did (libraft repeats itself while probing). Anything else means that libraft has
+ * found another place to go on from: it replaces what waits. */
+void append_queue_push(struct append_queue *queue, uint64_t prev, uint64_t n);
+/* The first `n` entries that wait were sent. */
+void append_queue_advance(struct append_queue *queue, uint64_t n);
+
 /* Progress of sending to one follower. */
 struct group_peer {
     struct group *group;
@@ -45,9 +62,12 @@ struct group_peer {
     uint64_t promised; /* index up to which it held this leader's log when its link came up */
     bool disk_low;     /* as the peer last reported */
     bool joining;      /* likewise */
+    enum group_peer_role role;
     struct group_clock clock; /* as it told it ... */
     uint64_t clock_noted_ms;  /* ... at this time; 0: that was taken */
 };
+
+static_assert(LIMIT_NODES <= 64, "group_due.snapshot_to has a bit per peer");
 
 /* Entries on their way to the disk. */
 struct group_persist {
@@ -134,6 +154,11 @@ void group_set_now(struct group *group, uint64_t now_ms);
 /* Lowers the election timeout while the leader is known to be gone. */
 void group_set_fast_election(struct group *group, bool fast);
 
+/* group_state.c */
+/* When a majority of voters, this leader included, was last known to follow, which is when the
+ * messages were sent that they answered, not when the answers came; 0: not in this term. */
+uint64_t group_majority_followed_ms(const struct group *group);
+
 /* group_config.c */
 /* Decodes into *config, which the caller closes or hands to libraft; empty when false. */
 bool group_config_decode(struct slice bytes, struct raft_configuration *config);
@@ -147,6 +172,8 @@ const char *group_address_of(const struct group *group, uint64_t id);
 void group_send_message(struct group *group, const struct raft_message *message);
 /* This leader's cluster time is known. */
 bool group_has_open_clock(const struct group *group);
+/* GROUP_SNAPSHOT_NEEDED for that follower. */
+void group_note_snapshot_needed(struct group *group, uint64_t to);
 void group_send_wire(struct group *group, uint64_t to, const struct raft_wire *wire);
 /* Sends what waits in the append queues, as far as the peers' queues have room. */
 void group_pump(struct group *group);
@@ -159,5 +186,3 @@ void group_feed_idle(struct group *group, uint64_t first, uint64_t n);
 uint64_t group_tell_commit(struct group *group, uint64_t next_ms);
 /* The successor holds the whole log by now. */
 void group_send_timeout_now(struct group *group, uint64_t to);
-
-#endif

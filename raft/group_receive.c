@@ -4,6 +4,7 @@
 
 #include "base/assert.h"
 #include "raft/group_internal.h"
+#include "raft/quorum.h"
 
 /* Message versions that libraft 0.22 itself would send. */
 enum { APPEND_VERSION = 0, APPEND_RESULT_VERSION = 1, VOTE_VERSION = 2, VOTE_RESULT_VERSION = 2 };
@@ -194,6 +195,17 @@ static bool receive_append(struct group *group, struct raft_message *message,
     return true;
 }
 
+static bool is_voter(const struct group *group, uint64_t id) {
+    uint64_t voters[LIMIT_NODES];
+    unsigned n = group_voters(group, voters);
+    for (unsigned i = 0; i < n; i++) {
+        if (voters[i] == id) {
+            return true;
+        }
+    }
+    return false;
+}
+
 /* Voters but this one that hold the log up to `index`, the leader among them. */
 static unsigned holders_besides(const struct group *group, uint64_t node, uint64_t index,
                                 unsigned *n_voters) {
@@ -222,7 +234,7 @@ static bool has_lost_entries(const struct group *group, const struct group_peer 
     }
     unsigned n_voters;
     unsigned n = holders_besides(group, peer->id, peer->promised, &n_voters);
-    return n > n_voters / 2;
+    return quorum_is_reached(n, n_voters);
 }
 
 /* As when somebody answers from a newer term. */
@@ -233,15 +245,27 @@ static void step_down(struct group *group, struct raft_message *message) {
     deliver(group, message);
 }
 
+/* Who does not vote is not worth an election: a snapshot brings it what it had, and more. */
+static void make_good(struct group *group, const struct group_peer *peer,
+                      struct raft_message *message) {
+    if (is_voter(group, peer->id)) {
+        step_down(group, message);
+    } else {
+        group_note_snapshot_needed(group, peer->id);
+    }
+}
+
 static void receive_append_result(struct group *group, struct raft_message *message,
                                   const struct raft_wire *wire) {
     struct group_peer *peer = group_peer_of(group, message->server_id);
     if (peer != NULL) {
         peer->disk_low = (wire->sender_flags & RAFT_SENDER_DISK_LOW) != 0;
         peer->joining = (wire->sender_flags & RAFT_SENDER_JOINING) != 0;
+        peer->role =
+            (wire->sender_flags & RAFT_SENDER_READER) != 0 ? GROUP_PEER_READS : GROUP_PEER_VOTES;
     }
     if (has_lost_entries(group, peer, wire)) {
-        step_down(group, message);
+        make_good(group, peer, message);
         return;
     }
     uint64_t match_before = group_match(group, message->server_id);
@@ -286,24 +310,13 @@ static void receive_append_result(struct group *group, struct raft_message *mess
     }
 }
 
-static bool votes(const struct group *group) {
-    uint64_t voters[LIMIT_NODES];
-    unsigned n = group_voters(group, voters);
-    for (unsigned i = 0; i < n; i++) {
-        if (voters[i] == group->options.self) {
-            return true;
-        }
-    }
-    return false;
-}
-
 /* Who is asked for its vote gives it whatever its own configuration says (dissertation 4.2.2): the
  * entry that made it a voter may have reached nobody but the candidate, which then cannot lead
  * without it. libraft looks for this node in the configuration, for nothing else, when a follower
  * is asked; and it takes its leader for alive for ever where this node does not vote. A node that
  * knows no configuration at all has nothing to vote with. */
 static void deliver_to_voter(struct group *group, struct raft_message *message) {
-    if (votes(group) || libraft_configuration(&group->raft)->n == 0 ||
+    if (is_voter(group, group->options.self) || libraft_configuration(&group->raft)->n == 0 ||
         libraft_state(&group->raft) != RAFT_FOLLOWER) {
         deliver(group, message);
         return;
@@ -392,6 +405,13 @@ static bool is_member(const struct group *group, uint64_t id) {
     return config->n == 0;
 }
 
+/* What only voters answer: a candidate, or a leader, whose configuration names an earlier node of
+ * this reader's id. */
+static bool is_for_voters(uint8_t kind) {
+    return kind == PEER_MESSAGE_VOTE || kind == PEER_MESSAGE_TIMEOUT_NOW ||
+           kind == PEER_MESSAGE_PROBE;
+}
+
 static bool dispatch(struct group *group, uint64_t from, const struct raft_wire *wire,
                      struct peer_message *message) {
     struct raft_message raft_message;
@@ -404,6 +424,9 @@ static bool dispatch(struct group *group, uint64_t from, const struct raft_wire 
     if (message->n_attachments > 0) {
         drop_attachments(message);
         return false;
+    }
+    if (group->options.reads_only && is_for_voters(wire->kind)) {
+        return true;
     }
     switch ((enum raft_message_kind)wire->kind) {
     case PEER_MESSAGE_APPEND_RESULT:

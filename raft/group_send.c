@@ -10,6 +10,7 @@ static uint8_t sender_flags(const struct group *group) {
     const struct group_port *port = &group->options.port;
     unsigned flags = port->disk_low(port->data, group->options.number) ? RAFT_SENDER_DISK_LOW : 0;
     flags |= group->joining ? RAFT_SENDER_JOINING : 0;
+    flags |= group->options.reads_only ? RAFT_SENDER_READER : 0;
     return (uint8_t)flags;
 }
 
@@ -60,6 +61,44 @@ static uint64_t time_to_tell(const struct group *group) {
 
 bool group_has_open_clock(const struct group *group) {
     return time_to_tell(group) > 0;
+}
+
+/* By the follower's clock, a time until which this leader's word holds: the newest answer was sent
+ * then, or earlier, as far as a majority has been silent since. A leader that was deposed without
+ * knowing it knows nothing of what its successor commits, and its followers must not take what they
+ * have for new. 0: none. */
+static uint64_t time_to_vouch_for(const struct group_peer *peer) {
+    uint64_t followed_ms = group_majority_followed_ms(peer->group);
+    uint64_t silent_ms = peer->heard_ms > followed_ms ? peer->heard_ms - followed_ms : 0;
+    bool is_known = followed_ms > 0 && peer->heard_sent_ms > silent_ms;
+    return is_known ? peer->heard_sent_ms - silent_ms : 0;
+}
+
+/* --- what waits to be sent ------------------------------------------------------------------ */
+
+void append_queue_clear(struct append_queue *queue) {
+    *queue = (struct append_queue){.n = 0};
+}
+
+bool append_queue_is_empty(const struct append_queue *queue) {
+    return queue->n == 0;
+}
+
+void append_queue_push(struct append_queue *queue, uint64_t prev, uint64_t n) {
+    ASSERT(n > 0);
+    uint64_t end = prev + n;
+    uint64_t waiting_end = queue->prev + queue->n;
+    if (queue->n > 0 && (prev == queue->start || prev == waiting_end)) {
+        queue->n = (end > waiting_end ? end : waiting_end) - queue->prev;
+        return;
+    }
+    *queue = (struct append_queue){.start = prev, .prev = prev, .n = n};
+}
+
+void append_queue_advance(struct append_queue *queue, uint64_t n) {
+    ASSERT(n <= queue->n);
+    queue->prev += n;
+    queue->n -= n;
 }
 
 /* --- entries ---------------------------------------------------------------------------------- */
@@ -130,7 +169,7 @@ static bool send_frame(struct group_peer *peer, struct frame *frame) {
     frame->wire.append.commit = raft_commit_index(&group->raft);
     frame->wire.append.time_ms = time_to_tell(group);
     frame->wire.append.sent_ms = group->now_ms;
-    frame->wire.append.heard_ms = peer->heard_sent_ms;
+    frame->wire.append.heard_ms = time_to_vouch_for(peer);
     enum peer_priority priority = lane_for(group, peer->id, frame->bytes);
     if (!send_with_payloads(group, peer->id, priority, &frame->wire, frame->payloads,
                             frame->wire.append.n)) {
@@ -332,7 +371,7 @@ static void send_heartbeat(struct group *group, struct group_peer *peer, uint64_
     wire.append.commit = raft_commit_index(&group->raft);
     wire.append.time_ms = time_to_tell(group);
     wire.append.sent_ms = group->now_ms;
-    wire.append.heard_ms = peer->heard_sent_ms;
+    wire.append.heard_ms = time_to_vouch_for(peer);
     wire.append.n = 0;
     if (send_with_payloads(group, peer->id, PEER_PRIORITY_URGENT, &wire, NULL, 0)) {
         note_told(peer, prev);
@@ -388,7 +427,7 @@ static void send_append(struct group *group, const struct raft_message *message)
 
 /* --- all messages ----------------------------------------------------------------------------- */
 
-static void note_snapshot_needed(struct group *group, uint64_t to) {
+void group_note_snapshot_needed(struct group *group, uint64_t to) {
     struct group_peer *peer = group_peer_of(group, to);
     if (peer != NULL) {
         group->due.snapshot_to |= (uint64_t)1 << (peer - group->peers);
@@ -464,7 +503,7 @@ void group_send_message(struct group *group, const struct raft_message *message)
         send_plain(group, to, vote_result_term(group, &message->request_vote_result), &wire);
         return;
     case RAFT_INSTALL_SNAPSHOT:
-        note_snapshot_needed(group, to);
+        group_note_snapshot_needed(group, to);
         return;
     case RAFT_TIMEOUT_NOW:
         send_timeout_now(group, to, &message->timeout_now);

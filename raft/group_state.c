@@ -1,5 +1,6 @@
 /* What a group tells of itself. */
 #include "raft/group_internal.h"
+#include "raft/quorum.h"
 
 enum group_role group_role(const struct group *group) {
     if (!group->started) {
@@ -67,9 +68,7 @@ uint64_t group_held_by_followers(const struct group *group) {
     return held;
 }
 
-/* When a majority of voters, this leader included, was last known to follow, which is when the
- * messages were sent that they answered, not when the answers came; 0: not in this term. */
-static uint64_t majority_heard_ms(const struct group *group) {
+uint64_t group_majority_followed_ms(const struct group *group) {
     uint64_t voters[LIMIT_NODES];
     uint64_t heard[LIMIT_NODES]; /* newest first */
     unsigned n = group_voters(group, voters);
@@ -84,13 +83,13 @@ static uint64_t majority_heard_ms(const struct group *group) {
         }
         heard[place] = at_ms;
     }
-    return n > 0 ? heard[n / 2] : 0;
+    return n > 0 ? heard[quorum_size(n) - 1] : 0;
 }
 
 bool group_contact(const struct group *group, struct group_contact *contact) {
     switch (group_role(group)) {
     case GROUP_LEADER:
-        contact->at_ms = majority_heard_ms(group);
+        contact->at_ms = group_majority_followed_ms(group);
         contact->commit = raft_commit_index(&group->raft);
         return contact->at_ms > 0;
     case GROUP_FOLLOWER:
@@ -116,7 +115,7 @@ bool group_quorum_has_space(const struct group *group) {
             low += group->peers[k].id == voters[i] && group->peers[k].disk_low ? 1 : 0;
         }
     }
-    return n - low > n / 2;
+    return quorum_is_reached(n - low, n);
 }
 
 enum group_space group_peer_space(const struct group *group, uint64_t node) {

@@ -14,118 +14,17 @@
 
 #include "base/assert.h"
 #include "base/bytes.h"
-#include "base/crc32c.h"
 #include "base/mem.h"
 #include "raft/storage.h"
+#include "raft/whole_file.h"
 
 static_assert(LIMIT_SHARDS <= 64, "identity.arrived has a bit per shard");
 
-enum { VERSION = 1, MAGIC_SIZE = 8, FILE_SIZE_MAX = 64 * 1024, PEERS_MAX = LIMIT_NODES * 4 };
+enum { PEERS_MAX = LIMIT_NODES * 4 };
 
 static const char identity_magic[] = "IKVIDENT";
 static const char boot_magic[] = "IKVBOOT\n";
 static const char peers_magic[] = "IKVPEERS";
-
-static enum error_code path_of(char *out, const char *dir, const char *name, struct error *error) {
-    int size = snprintf(out, PATH_MAX, "%s/%s", dir, name);
-    if (size < 0 || size >= PATH_MAX) {
-        return error_set(error, ERROR_INVALID, "path too long: %s/%s", dir, name);
-    }
-    return ERROR_NONE;
-}
-
-static void file_start(struct buffer *out, const char *magic) {
-    buffer_append(out, magic, MAGIC_SIZE);
-    buffer_put_u32(out, VERSION);
-}
-
-/* Closes `bytes` with its checksum and puts it into the place of `name` as a whole, durably. */
-static enum error_code file_replace(const char *dir, const char *name, struct buffer *bytes,
-                                    struct error *error) {
-    const struct storage *storage = storage_posix();
-    char path[PATH_MAX];
-    char unfinished[PATH_MAX];
-    char unfinished_name[32];
-    snprintf(unfinished_name, sizeof unfinished_name, "%s.tmp", name);
-    enum error_code code = path_of(path, dir, name, error);
-    if (code == ERROR_NONE) {
-        code = path_of(unfinished, dir, unfinished_name, error);
-    }
-    if (code != ERROR_NONE) {
-        return code;
-    }
-    buffer_put_u32(bytes, crc32c(0, bytes->data, bytes->size));
-    int file = storage->open(storage->context, unfinished, STORAGE_CREATE);
-    if (file < 0) {
-        return error_set_errno(error, -file, "cannot create %s", unfinished);
-    }
-    int result = storage_write(storage, file, bytes->data, bytes->size, 0);
-    if (result == 0) {
-        result = storage->sync(storage->context, file);
-    }
-    storage->close(storage->context, file);
-    if (result == 0) {
-        result = storage->rename(storage->context, unfinished, path);
-    }
-    if (result == 0) {
-        result = storage->sync_dir(storage->context, dir);
-    } else {
-        storage->unlink(storage->context, unfinished);
-    }
-    return result == 0 ? ERROR_NONE : error_set_errno(error, -result, "cannot write %s", path);
-}
-
-/* Reads a file of ours and checks magic, checksum and version; `body` is what lies between the
- * version and the checksum, within `bytes`. *found is false when there is no such file. */
-static enum error_code file_load(const char *dir, const char *name, const char *magic,
-                                 struct buffer *bytes, struct reader *body, bool *found,
-                                 struct error *error) {
-    const struct storage *storage = storage_posix();
-    char path[PATH_MAX];
-    *found = false;
-    *body = reader_make((struct slice){0});
-    enum error_code code = path_of(path, dir, name, error);
-    if (code != ERROR_NONE) {
-        return code;
-    }
-    int file = storage->open(storage->context, path, STORAGE_OPEN);
-    if (file == -ENOENT) {
-        return ERROR_NONE;
-    }
-    if (file < 0) {
-        return error_set_errno(error, -file, "cannot open %s", path);
-    }
-    buffer_reserve(bytes, FILE_SIZE_MAX);
-    ssize_t size = storage_read(storage, file, bytes->data, FILE_SIZE_MAX, 0);
-    storage->close(storage->context, file);
-    if (size < 0) {
-        return error_set_errno(error, (int)-size, "cannot read %s", path);
-    }
-    bytes->size = (size_t)size;
-    *found = true;
-    struct slice all = buffer_slice(bytes);
-    if (all.size < MAGIC_SIZE + 8 || memcmp(all.data, magic, MAGIC_SIZE) != 0 ||
-        bytes_get_u32(all.data + all.size - 4) != crc32c(0, all.data, all.size - 4)) {
-        return error_set(error, ERROR_CORRUPT,
-                         "%s is damaged: rebuild this node from its peers (replace the node)",
-                         path);
-    }
-    *body = reader_make(slice_make(all.data + MAGIC_SIZE, all.size - MAGIC_SIZE - 4));
-    uint32_t version = reader_u32(body);
-    if (version != VERSION) {
-        return error_set(error, ERROR_VERSION,
-                         "%s has format version %" PRIu32
-                         ", this program knows version %d: run the newer program again",
-                         path, version, VERSION);
-    }
-    return ERROR_NONE;
-}
-
-static enum error_code file_malformed(const char *dir, const char *name, struct error *error) {
-    return error_set(error, ERROR_CORRUPT,
-                     "%s/%s is damaged: rebuild this node from its peers (replace the node)", dir,
-                     name);
-}
 
 /* Creates the directory, durably. */
 static enum error_code make_dir(const char *dir, struct error *error) {
@@ -170,7 +69,7 @@ static enum error_code write_pid(int file, const char *path, struct error *error
 enum error_code identity_lock(const char *dir, int *fd, struct error *error) {
     char path[PATH_MAX];
     *fd = -1;
-    enum error_code code = path_of(path, dir, "lock", error);
+    enum error_code code = whole_file_path(path, dir, "lock", error);
     if (code == ERROR_NONE) {
         code = make_dir(dir, error);
     }
@@ -234,7 +133,7 @@ static enum error_code random_incarnation(uint64_t *incarnation, struct error *e
 static enum error_code identity_write(const char *dir, const struct identity *identity,
                                       struct error *error) {
     struct buffer bytes = {.data = NULL};
-    file_start(&bytes, identity_magic);
+    whole_file_begin(&bytes, identity_magic);
     buffer_put_u32(&bytes, identity->n_shards);
     buffer_put_u64(&bytes, identity->node_id);
     buffer_put_u64(&bytes, identity->incarnation);
@@ -244,7 +143,7 @@ static enum error_code identity_write(const char *dir, const struct identity *id
     if (identity->standing == IDENTITY_JOINING) {
         buffer_put_u64(&bytes, identity->arrived);
     }
-    enum error_code code = file_replace(dir, "identity", &bytes, error);
+    enum error_code code = whole_file_replace(dir, "identity", &bytes, error);
     buffer_free(&bytes);
     return code;
 }
@@ -283,7 +182,7 @@ static enum error_code identity_parse(const char *dir, struct reader *body,
     identity->arrived = standing == IDENTITY_JOINING ? reader_u64(body) : 0;
     if (!reader_done(body) || standing > IDENTITY_JOINING || cluster.size > IDENTITY_CLUSTER_MAX ||
         identity->incarnation == 0) {
-        return file_malformed(dir, "identity", error);
+        return whole_file_malformed(dir, "identity", error);
     }
     memcpy(identity->cluster, cluster.data, cluster.size);
     identity->cluster[cluster.size] = '\0';
@@ -319,13 +218,13 @@ static enum error_code boot_load(const char *dir, struct identity *identity, str
     struct buffer bytes = {.data = NULL};
     struct reader body;
     bool found;
-    enum error_code code = file_load(dir, "boot", boot_magic, &bytes, &body, &found, error);
+    enum error_code code = whole_file_load(dir, "boot", boot_magic, &bytes, &body, &found, error);
     identity->boot = 0;
     if (code == ERROR_NONE && found) {
         uint64_t incarnation = reader_u64(&body);
         identity->boot = reader_u64(&body);
         if (!reader_done(&body)) {
-            code = file_malformed(dir, "boot", error);
+            code = whole_file_malformed(dir, "boot", error);
         } else if (incarnation != identity->incarnation) {
             code = error_set(error, ERROR_MISMATCH,
                              "%s/boot was copied from another data directory: remove this data "
@@ -351,7 +250,7 @@ enum error_code identity_open(const char *dir, const char *cluster, uint64_t nod
     struct buffer bytes = {.data = NULL};
     struct reader body;
     bool found;
-    code = file_load(dir, "identity", identity_magic, &bytes, &body, &found, error);
+    code = whole_file_load(dir, "identity", identity_magic, &bytes, &body, &found, error);
     if (code == ERROR_NONE && !found) {
         code = identity_create(dir, cluster, node_id, n_shards, identity, error);
     } else if (code == ERROR_NONE) {
@@ -372,7 +271,8 @@ enum error_code identity_read(const char *dir, struct identity *identity, struct
     struct reader body;
     bool found = false;
     *identity = (struct identity){.node_id = 0};
-    enum error_code code = file_load(dir, "identity", identity_magic, &bytes, &body, &found, error);
+    enum error_code code =
+        whole_file_load(dir, "identity", identity_magic, &bytes, &body, &found, error);
     if (code == ERROR_NONE && !found) {
         code = error_set(error, ERROR_INVALID, "%s is no data directory: it has no identity file",
                          dir);
@@ -414,10 +314,10 @@ enum error_code identity_arrive(const char *dir, struct identity *identity, uint
 
 enum error_code identity_boot(const char *dir, struct identity *identity, struct error *error) {
     struct buffer bytes = {.data = NULL};
-    file_start(&bytes, boot_magic);
+    whole_file_begin(&bytes, boot_magic);
     buffer_put_u64(&bytes, identity->incarnation);
     buffer_put_u64(&bytes, identity->boot + 1);
-    enum error_code code = file_replace(dir, "boot", &bytes, error);
+    enum error_code code = whole_file_replace(dir, "boot", &bytes, error);
     buffer_free(&bytes);
     if (code == ERROR_NONE) {
         identity->boot++;
@@ -430,14 +330,14 @@ static enum error_code peers_parse(struct known_peers *peers, struct reader *bod
     uint64_t incarnation = reader_u64(body);
     uint32_t n = reader_u32(body);
     if (n > PEERS_MAX) {
-        return file_malformed(peers->dir, "peers", error);
+        return whole_file_malformed(peers->dir, "peers", error);
     }
     for (uint32_t k = 0; k < n; k++) {
         peers->known[k].node_id = reader_u64(body);
         peers->known[k].incarnation = reader_u64(body);
     }
     if (!reader_done(body)) {
-        return file_malformed(peers->dir, "peers", error);
+        return whole_file_malformed(peers->dir, "peers", error);
     }
     if (incarnation != peers->incarnation) {
         return error_set(error, ERROR_MISMATCH,
@@ -456,7 +356,7 @@ enum error_code known_peers_load(const char *dir, const struct identity *identit
     struct buffer bytes = {.data = NULL};
     struct reader body;
     bool found;
-    enum error_code code = file_load(dir, "peers", peers_magic, &bytes, &body, &found, error);
+    enum error_code code = whole_file_load(dir, "peers", peers_magic, &bytes, &body, &found, error);
     if (code == ERROR_NONE && found) {
         code = peers_parse(peers, &body, error);
     }
@@ -491,14 +391,14 @@ bool known_peers_get(const struct known_peers *peers, uint64_t node_id, uint64_t
 
 static enum error_code peers_store(const struct known_peers *peers, struct error *error) {
     struct buffer bytes = {.data = NULL};
-    file_start(&bytes, peers_magic);
+    whole_file_begin(&bytes, peers_magic);
     buffer_put_u64(&bytes, peers->incarnation);
     buffer_put_u32(&bytes, peers->n);
     for (unsigned k = 0; k < peers->n; k++) {
         buffer_put_u64(&bytes, peers->known[k].node_id);
         buffer_put_u64(&bytes, peers->known[k].incarnation);
     }
-    enum error_code code = file_replace(peers->dir, "peers", &bytes, error);
+    enum error_code code = whole_file_replace(peers->dir, "peers", &bytes, error);
     buffer_free(&bytes);
     return code;
 }

@@ -17,8 +17,7 @@
  *
  * Everything here blocks and is meant for the start of a node, except known_peers_set(), which is
  * called when a peer is met for the first time or was replaced. */
-#ifndef RAFT_IDENTITY_H
-#define RAFT_IDENTITY_H
+#pragma once
 
 #include <stdbool.h>
 #include <stdint.h>
@@ -104,5 +103,3 @@ enum error_code known_peers_forget_all(struct known_peers *peers, struct error *
 /* Forgets a peer that was removed from the cluster. Durable when it returns ERROR_NONE. */
 enum error_code known_peers_forget(struct known_peers *peers, uint64_t node_id,
                                    struct error *error);
-
-#endif

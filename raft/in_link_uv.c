@@ -3,7 +3,6 @@
 
 #include "base/assert.h"
 #include "base/mem.h"
-#include "raft/link_tls.h"
 #include "raft/peers_internal.h"
 
 static void on_handle_closed(uv_handle_t *handle) {

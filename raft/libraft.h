@@ -1,8 +1,7 @@
 /* What consensus needs of libraft beyond its interface. Private fields are touched here and nowhere
  * else: a new version of libraft is checked against this file. docs/replication.md lists its traps.
  */
-#ifndef RAFT_LIBRAFT_H
-#define RAFT_LIBRAFT_H
+#pragma once
 
 #include <raft.h>
 #include <stdbool.h>
@@ -59,5 +58,3 @@ void libraft_wait_for_answers(struct raft *raft, uint64_t now_ms, uint64_t heard
 /* Puts another configuration in the place of the newest one, and returns that. */
 struct raft_configuration libraft_swap_configuration(struct raft *raft,
                                                      struct raft_configuration config);
-
-#endif

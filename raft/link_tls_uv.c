@@ -1,5 +1,3 @@
-#include "raft/link_tls.h"
-
 #include "base/assert.h"
 #include "base/mem.h"
 #include "base/tls_keys.h"

@@ -8,8 +8,7 @@
  * promised: see log_has_space().
  *
  * Formats are drawn in raft/log_format.h, recovery is explained in docs/storage.md. */
-#ifndef RAFT_LOG_H
-#define RAFT_LOG_H
+#pragma once
 
 #include <stdbool.h>
 #include <stdint.h>
@@ -20,7 +19,6 @@
 #include "base/payload.h"
 
 struct uv_loop_s;
-struct storage;
 struct log;
 
 struct log_options {
@@ -32,7 +30,6 @@ struct log_options {
     /* This node has had a log: its absence is ERROR_CORRUPT. A node that forgot its votes and
      * entries must not take part under its old identity. */
     bool must_exist;
-    const struct storage *storage; /* NULL: the real disk */
 };
 
 enum log_entry_kind {
@@ -144,7 +141,7 @@ void log_set_short_of_room(struct log *log, bool is_short);
 
 /* Entries of `group` whose bytes lie in the oldest segment keep it from being removed. Returns true
  * and the group whose cut would free the oldest segment when the log holds more than
- * `max_segments` segments, so that the caller can checkpoint that group. */
+ * `max_segments` segments, so that the caller can cut that group's log. */
 bool log_pinned_by(const struct log *log, unsigned max_segments, unsigned *group);
 
 struct log_stats {
@@ -157,5 +154,3 @@ struct log_stats {
     uint64_t queued_bytes; /* waiting for the log thread */
 };
 struct log_stats log_stats(struct log *log);
-
-#endif

@@ -6,13 +6,12 @@
  *                                    `newest` tells of it (raft/log_newest.h)
  *   16 digits.seg -> spare-N         recycled: the name is gone for good before the header changes
  */
-#ifndef RAFT_LOG_FILES_H
-#define RAFT_LOG_FILES_H
+#pragma once
 
 #include <stdbool.h>
 #include <stdint.h>
 
-#include "raft/log_directory.h"
+#include "raft/log_format.h"
 
 enum { LOG_SPARE_NAME = 32, LOG_FILL_STEP = 1 << 20 };
 
@@ -44,5 +43,3 @@ int log_file_retire(const struct log_files *files, uint64_t number, struct log_s
 /* Name of a spare, and its number from a name. */
 void log_spare_name(uint32_t number, char name[LOG_SPARE_NAME]);
 bool log_spare_name_parse(const char *name, uint32_t *number);
-
-#endif

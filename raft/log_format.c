@@ -1,6 +1,7 @@
 #include "raft/log_format.h"
 
 #include <inttypes.h>
+#include <limits.h>
 #include <stdio.h>
 
 #include "base/assert.h"
@@ -223,4 +224,9 @@ bool log_segment_name_parse(const char *name, uint64_t *number) {
     }
     *number = value;
     return true;
+}
+
+bool log_path(char *out, const char *dir, const char *name) {
+    int size = snprintf(out, PATH_MAX, "%s/%s", dir, name);
+    return size > 0 && size < PATH_MAX;
 }

@@ -30,8 +30,7 @@
  * The header CRC covers identity, segment number and the record's offset, none of which is stored,
  * and then bytes 4 to 39. So the copy of a record, be it a value that a client stored or the
  * leftover of a recycled segment, is not a record anywhere else. */
-#ifndef RAFT_LOG_FORMAT_H
-#define RAFT_LOG_FORMAT_H
+#pragma once
 
 #include <stdbool.h>
 #include <stdint.h>
@@ -40,6 +39,7 @@
 #include "base/error.h"
 #include "base/limits.h"
 #include "raft/log.h"
+#include "raft/storage.h"
 
 enum {
     LOG_BLOCK = 4096,
@@ -137,4 +137,19 @@ enum { LOG_SEGMENT_NAME = 21 };
 void log_segment_name(uint64_t number, char name[LOG_SEGMENT_NAME]);
 bool log_segment_name_parse(const char *name, uint64_t *number);
 
-#endif
+/* What every message about a damaged log ends with. */
+#define LOG_REBUILD                                                                                \
+    "acknowledged data may be lost, so this node must not serve: rebuild it from its peers "       \
+    "(replace the node)"
+
+/* The directory and what its segments have in common. */
+struct log_files {
+    const struct storage *storage;
+    const char *dir;
+    uint64_t identity;
+    uint64_t segment_size;
+    unsigned n_groups;
+};
+
+/* `out` has room for PATH_MAX bytes; false when the path is too long. */
+bool log_path(char *out, const char *dir, const char *name);

@@ -4,8 +4,7 @@
  * An entry is pending from log_index_append() until log_index_durable() tells its place; a pending
  * entry always has its payload. 32 bytes for each entry, in chunks, so that cutting the front and
  * growing the end cost little. */
-#ifndef RAFT_LOG_INDEX_H
-#define RAFT_LOG_INDEX_H
+#pragma once
 
 #include <stdbool.h>
 #include <stdint.h>
@@ -96,5 +95,3 @@ bool log_index_replay_cut(struct log_index *index, unsigned group, uint64_t i, u
 void log_index_keep(struct log_index *index, unsigned group, uint64_t i, struct slice bytes);
 /* First entry of the group whose place is unknown, or 0. */
 uint64_t log_index_unplaced(const struct log_index *index, unsigned group);
-
-#endif

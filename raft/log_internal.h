@@ -1,7 +1,6 @@
 /* Shared by the files of the log that touch the event loop: log_uv.c, log_segments_uv.c,
  * log_reads_uv.c. */
-#ifndef RAFT_LOG_INTERNAL_H
-#define RAFT_LOG_INTERNAL_H
+#pragma once
 
 #include <uv.h>
 
@@ -10,7 +9,6 @@
 #include "raft/log_files.h"
 #include "raft/log_format.h"
 #include "raft/log_index.h"
-#include "raft/log_read.h"
 #include "raft/log_recover.h"
 #include "raft/log_writer.h"
 #include "raft/storage.h"
@@ -122,5 +120,3 @@ void log_service(struct log *log);
 /* log_reads_uv.c */
 bool log_relocation_is_due(const struct log *log);
 void log_relocate(struct log *log);
-
-#endif

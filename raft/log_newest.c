@@ -7,7 +7,6 @@
 #include <string.h>
 
 #include "base/crc32c.h"
-#include "raft/log_format.h"
 
 enum { VERSION = 1, FILE_SIZE = LOG_NEWEST_SLOTS * LOG_BLOCK };
 

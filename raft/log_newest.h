@@ -11,15 +11,14 @@
  *     28  CRC-32C of bytes 0 to 27               u32
  *
  * A segment is recorded when its name is durable, and its first batch is written after that. */
-#ifndef RAFT_LOG_NEWEST_H
-#define RAFT_LOG_NEWEST_H
+#pragma once
 
 #include <stdbool.h>
 #include <stdint.h>
 
 #include "base/bytes.h"
 #include "base/error.h"
-#include "raft/log_directory.h"
+#include "raft/log_format.h"
 
 enum { LOG_NEWEST_SLOT = 32, LOG_NEWEST_SLOTS = 2 };
 
@@ -41,5 +40,3 @@ enum error_code log_newest_load(const struct log_files *files, bool must_exist, 
 /* Records `number`, durably when it returns 0; else -errno. The name of the segment must be durable
  * by now. */
 int log_newest_store(const struct log_files *files, uint64_t number);
-
-#endif

@@ -1,7 +1,6 @@
 /* Reading the log back after a start: replays the segments into the index, finds where writing goes
  * on, and tells a torn tail from damage. The rules are explained in docs/storage.md. */
-#ifndef RAFT_LOG_RECOVER_H
-#define RAFT_LOG_RECOVER_H
+#pragma once
 
 #include <stdbool.h>
 #include <stdint.h>
@@ -52,5 +51,3 @@ struct log_replay_end {
 enum error_code log_replay_segment(struct log_index *index, unsigned n_groups,
                                    const struct log_segment_header *header, struct slice segment,
                                    bool oldest, struct log_replay_end *end, struct error *error);
-
-#endif

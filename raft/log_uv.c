@@ -407,7 +407,7 @@ static void log_adopt(struct log *log, struct log_recovery *recovery) {
 static struct log *log_new(struct uv_loop_s *loop, const struct log_options *options) {
     struct log *log = mem_zalloc(1, sizeof *log);
     log->loop = loop;
-    log->storage = options->storage != NULL ? options->storage : storage_posix();
+    log->storage = storage_posix();
     log->dir = mem_strdup(options->dir);
     log->files = (struct log_files){
         .storage = log->storage,

@@ -1,11 +1,9 @@
 /* The writing half of the log: puts queued operations into batches, writes and syncs each batch,
- * starts new segments. Synchronous and free of libuv: the log thread runs it in production, tests
- * run it on a disk that crashes.
+ * starts new segments. Synchronous and free of libuv: the log thread runs it.
  *
  * Any failed write or sync ends the process (assert_fatal); lack of space for a new segment does
  * when the host has waited for it in vain. */
-#ifndef RAFT_LOG_WRITER_H
-#define RAFT_LOG_WRITER_H
+#pragma once
 
 #include <stdbool.h>
 #include <stdint.h>
@@ -112,5 +110,3 @@ void log_writer_seal(struct log_writer *writer);
 /* Bytes left in the current segment. */
 uint64_t log_writer_room(const struct log_writer *writer);
 struct log_writer_stats log_writer_stats(const struct log_writer *writer);
-
-#endif

@@ -16,8 +16,7 @@
  *   PROBE_ACK      u64 round, u64 cluster time in ms, u64 wall clock in ms, u8 bits (1 anchored)
  *
  * InstallSnapshot has no message of its own: raft/snapshot_stream.h carries snapshots. */
-#ifndef RAFT_MESSAGES_H
-#define RAFT_MESSAGES_H
+#pragma once
 
 #include <stdbool.h>
 #include <stdint.h>
@@ -38,7 +37,8 @@ enum raft_message_kind {
 
 enum raft_sender_flags {
     RAFT_SENDER_DISK_LOW = 1, /* the sender refuses new entries: its disk is nearly full */
-    RAFT_SENDER_JOINING = 2   /* it could not stand for election: it must not become a voter yet */
+    RAFT_SENDER_JOINING = 2,  /* it could not stand for election: it must not become a voter yet */
+    RAFT_SENDER_READER = 4    /* nor ever: it is joining as well, which older releases know */
 };
 
 enum { RAFT_APPEND_ENTRIES_MAX = 256 /* entries of one APPEND message */ };
@@ -103,5 +103,3 @@ void raft_wire_encode(struct buffer *out, const struct raft_wire *wire);
  * known, a wrong length, a term or index of 0 where none can be, an unknown entry kind, indexes
  * that would overflow. */
 bool raft_wire_decode(uint8_t kind, struct slice header, struct raft_wire *wire);
-
-#endif

@@ -3,7 +3,6 @@
 
 #include "base/assert.h"
 #include "base/mem.h"
-#include "raft/link_tls.h"
 #include "raft/peers_internal.h"
 
 static void on_deadline(uv_timer_t *timer);

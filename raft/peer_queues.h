@@ -5,8 +5,7 @@
  * bulk; each lower priority on which something waits has room for one full fragment kept for it, so
  * that none starves. Small pieces are copied into one contiguous buffer, larger ones go as slices
  * of their payloads, which live until the batch is released. */
-#ifndef RAFT_PEER_QUEUES_H
-#define RAFT_PEER_QUEUES_H
+#pragma once
 
 #include "base/list.h"
 #include "raft/peers.h"
@@ -41,5 +40,3 @@ void peer_queues_release(struct peer_queues *queues);
 uint64_t peer_queues_bytes(const struct peer_queues *queues);
 /* Messages of `group` on the bulk priority among them. */
 uint64_t peer_queues_bulk_queued(const struct peer_queues *queues, uint16_t group);
-
-#endif

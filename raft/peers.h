@@ -25,8 +25,7 @@
  *
  * Threads: loop thread only. Callbacks run from libuv's callbacks, never inside peers_send(),
  * peers_flush() or peers_close(); each of these may be called from within a callback. */
-#ifndef RAFT_PEERS_H
-#define RAFT_PEERS_H
+#pragma once
 
 #include <stdbool.h>
 #include <stdint.h>
@@ -172,5 +171,3 @@ uint64_t peers_epoch(const struct peers *peers, uint64_t node); /* of the outgoi
 uint64_t peers_boot(const struct peers *peers);                 /* as given to peers_open() */
 uint64_t peers_queued_bytes(const struct peers *peers, uint64_t node);
 uint64_t peers_bulk_queued(const struct peers *peers, uint64_t node, uint16_t group); /* messages */
-
-#endif

@@ -1,6 +1,7 @@
 #include "raft/read_index.h"
 
 #include "base/assert.h"
+#include "raft/quorum.h"
 
 void read_index_reset(struct read_index *reads) {
     /* The number of a round that was waited for but not confirmed is never used again. */
@@ -65,7 +66,7 @@ bool read_index_is_first(const struct read_index *reads, uint64_t node, const ui
         bool is_before = other > round || (other == round && voters[i] < node);
         before += voters[i] != self && voters[i] != node && is_before ? 1 : 0;
     }
-    return before < n_voters / 2;
+    return before + 1 < quorum_size(n_voters);
 }
 
 bool read_index_check(struct read_index *reads, const uint64_t *voters, unsigned n_voters,
@@ -79,7 +80,7 @@ bool read_index_check(struct read_index *reads, const uint64_t *voters, unsigned
             answered++;
         }
     }
-    if (answered <= n_voters / 2) {
+    if (!quorum_is_reached(answered, n_voters)) {
         return false;
     }
     reads->confirmed = reads->started;

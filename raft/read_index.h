@@ -9,8 +9,7 @@
  * load all reads of a round trip share it.
  *
  * Pure: the caller sends and counts time. */
-#ifndef RAFT_READ_INDEX_H
-#define RAFT_READ_INDEX_H
+#pragma once
 
 #include <stdbool.h>
 #include <stdint.h>
@@ -56,5 +55,3 @@ bool read_index_ack(struct read_index *reads, uint64_t node, uint64_t round, con
 /* The same without a new answer: for a leader that is its only voter. */
 bool read_index_check(struct read_index *reads, const uint64_t *voters, unsigned n_voters,
                       uint64_t self);
-
-#endif

@@ -1,7 +1,6 @@
 /* Changes to a log whose node does not run: what a restored or recovered data directory begins
  * with. Each returns at once; what was asked for is durable when a request behind it completes. */
-#ifndef RAFT_RESCUE_H
-#define RAFT_RESCUE_H
+#pragma once
 
 #include "raft/log.h"
 
@@ -21,5 +20,3 @@ void rescue_reconcile(struct log *log, unsigned group, uint64_t applied_index,
  * committed when `config` names `self` as the only voter. */
 void rescue_take_over(struct log *log, unsigned group, uint64_t self, struct payload *config,
                       struct log_request *request);
-
-#endif

@@ -3,8 +3,7 @@
  *
  * A stream is one object until its last file operation is over. It ends by changing its state; the
  * tick reaps ended streams, which is where the user hears of it. */
-#ifndef RAFT_SNAPSHOT_INTERNAL_H
-#define RAFT_SNAPSHOT_INTERNAL_H
+#pragma once
 
 #include <uv.h>
 
@@ -68,5 +67,3 @@ void receivers_tick(struct snapshot_streams *streams);
 bool receivers_reap(struct snapshot_streams *streams);
 void receivers_progress(const struct snapshot_streams *streams, uint16_t group,
                         struct snapshot_progress *progress);
-
-#endif

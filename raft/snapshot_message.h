@@ -14,8 +14,7 @@
  *
  * OFFER, CHUNK, END and the sender's ABORT travel on the bulk priority, so they stay in order; what
  * the receiver says travels on the normal priority. */
-#ifndef RAFT_SNAPSHOT_MESSAGE_H
-#define RAFT_SNAPSHOT_MESSAGE_H
+#pragma once
 
 #include "base/bytes.h"
 #include "raft/snapshot_stream.h"
@@ -57,5 +56,3 @@ void snapshot_message_encode(const struct snapshot_message *message, struct buff
 
 /* False when `header` is not a message of that type. */
 bool snapshot_message_decode(uint8_t type, struct slice header, struct snapshot_message *message);
-
-#endif

@@ -11,8 +11,7 @@
  * Threads: loop thread only. Callbacks run from the loop, never inside a function of this header,
  * except on_offer, which runs inside snapshot_streams_receive(). Every callback may call any
  * function of this header. Messages and checksums are drawn in raft/snapshot_message.h. */
-#ifndef RAFT_SNAPSHOT_STREAM_H
-#define RAFT_SNAPSHOT_STREAM_H
+#pragma once
 
 #include "raft/peers.h"
 
@@ -93,5 +92,3 @@ void snapshot_streams_link_lost(struct snapshot_streams *streams, uint64_t node)
 /* Of all streams of the group together. */
 struct snapshot_progress snapshot_streams_progress(const struct snapshot_streams *streams,
                                                    uint16_t group);
-
-#endif

@@ -1,10 +1,9 @@
-/* The disk as a port: the few calls that the log needs, so that tests and the simulator can put a
- * failing or crashing disk in the place of the real one.
+/* The disk as a port: the few calls that the log needs. `invoke-kvd verify` reads a log through one
+ * that goes past the page cache and writes nothing.
  *
  * Every function may be called from any thread. Failures are returned as negative errno values;
  * nothing is retried except after EINTR. */
-#ifndef RAFT_STORAGE_H
-#define RAFT_STORAGE_H
+#pragma once
 
 #include <stddef.h>
 #include <stdint.h>
@@ -55,5 +54,3 @@ ssize_t storage_read(const struct storage *storage, int file, void *data, size_t
 int storage_zero(const struct storage *storage, int file, uint64_t offset, uint64_t size);
 /* Syncs the directory that holds `path`. */
 int storage_sync_parent(const struct storage *storage, const char *path);
-
-#endif

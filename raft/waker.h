@@ -1,8 +1,7 @@
 /* Wakes up the loop from other threads, as uv_async_t does. But there the loop, once awake, spins
  * until the thread that woke it has left uv_async_send(): for that thread to get a processor, where
  * there are fewer of those than threads. */
-#ifndef RAFT_WAKER_H
-#define RAFT_WAKER_H
+#pragma once
 
 struct uv_loop_s;
 struct waker;
@@ -16,5 +15,3 @@ void waker_wake(struct waker *waker);
 void waker_check(struct waker *waker);
 /* On the loop, after the last waker_wake(). `closed` runs there when the loop has let go of it. */
 void waker_free(struct waker *waker, void (*closed)(void *data));
-
-#endif

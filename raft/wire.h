@@ -38,8 +38,7 @@
  *     +------+------+-------+-------------+---------------+----------+--------+-------------
  *        u8     u8     u16        u32            u32        u32 each
  */
-#ifndef RAFT_WIRE_H
-#define RAFT_WIRE_H
+#pragma once
 
 #include <stdbool.h>
 #include <stddef.h>
@@ -148,5 +147,3 @@ enum wire_status wire_decoder_next(struct wire_decoder *decoder, struct slice *i
 
 /* Bytes that half-received messages hold, for bounds and tests. */
 uint64_t wire_decoder_memory(const struct wire_decoder *decoder);
-
-#endif

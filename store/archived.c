@@ -6,9 +6,11 @@
 
 #include "base/mem.h"
 
-/* Two archivers at once may end up a few files apart: so many are looked at before the place that a
- * search by halves finds. */
+/* Two archivers at once may end up a few files apart, and a joined file lies before what is left of
+ * those that it holds: so many are looked at before the place that a search by halves finds. */
 enum { OVERLAP = 16 };
+static_assert((int)OVERLAP > (int)ARCHIVE_JOINED,
+              "a joined file is found, and not removed too early");
 
 void archived_dir(char dir[ARCHIVED_DIR_SIZE], const char *cluster, uint64_t cluster_id) {
     snprintf(dir, ARCHIVED_DIR_SIZE, "archive/%s-%016" PRIx64 "/", cluster, cluster_id);
@@ -55,34 +57,6 @@ enum error_code archived_get(struct store *store, const char *name, uint64_t clu
     return code == ERROR_NONE ? code : error_wrap(error, "%s", name);
 }
 
-enum error_code archived_newest(struct store *store, const struct store_list *list,
-                                uint64_t cluster_id, struct archived *archived,
-                                struct error *error) {
-    enum error_code code = ERROR_MISSING;
-    uint32_t writer;
-    for (size_t i = list->n; i-- > 0 && (code == ERROR_MISSING || code == ERROR_CORRUPT);) {
-        code = archived_get(store, list->entries[i].name, cluster_id, archived, error);
-    }
-    archived->file.number = 0;
-    if (list->n > 0) {
-        const char *name = list->entries[list->n - 1].name;
-        (void)archive_parse_name(strrchr(name, '/') + 1, &archived->file.number, &writer);
-    }
-    return code;
-}
-
-enum error_code archived_put(struct store *store, const char *dir, uint32_t writer,
-                             const struct archive_file *file, struct error *error) {
-    char name[ARCHIVED_DIR_SIZE + ARCHIVE_NAME_SIZE];
-    struct buffer bytes = {0};
-    int length = snprintf(name, sizeof name, "%s", dir);
-    archive_name(name + length, file->number, writer);
-    archive_write(file, &bytes);
-    enum error_code code = store_put(store, name, buffer_slice(&bytes), error);
-    buffer_free(&bytes);
-    return code;
-}
-
 /* --- what a backup needs ---------------------------------------------------------------------- */
 
 static uint64_t id_of(const struct backup_manifest *backup) {
@@ -101,11 +75,17 @@ static bool is_past(const struct archive_file *file, const struct backup_manifes
 
 static enum error_code look(struct store *store, const struct store_list *list, size_t at,
                             const struct backup_manifest *backup, bool *past, struct error *error) {
-    struct archived archived = {.bytes = {0}};
-    enum error_code code =
-        archived_get(store, list->entries[at].name, id_of(backup), &archived, error);
-    *past = code == ERROR_NONE && is_past(&archived.file, backup);
-    archived_free(&archived);
+    struct archive_file *file = mem_alloc(sizeof *file);
+    struct buffer head = {0};
+    const char *name = list->entries[at].name;
+    enum error_code code = store_get_first(store, name, ARCHIVE_HEAD_MAX, &head, error);
+    if (code == ERROR_NONE) {
+        code = archive_read_head(buffer_slice(&head), file, error);
+        code = code == ERROR_NONE ? code : error_wrap(error, "%s", name);
+    }
+    *past = code == ERROR_NONE && is_past(file, backup);
+    buffer_free(&head);
+    mem_free(file);
     return code == ERROR_CORRUPT ? ERROR_NONE : code; /* to begin too early does no harm */
 }
 
@@ -129,18 +109,28 @@ enum error_code archived_find(struct store *store, const struct store_list *list
     return code;
 }
 
-enum error_code archived_forget(struct store *store, const struct backup_manifest *oldest,
-                                struct error *error) {
-    char dir[ARCHIVED_DIR_SIZE];
+static enum error_code forget(struct store *store, const char *dir,
+                              const struct backup_manifest *oldest, struct error *error) {
     struct store_list list = {0};
     size_t first = 0;
-    archived_dir(dir, oldest->cluster, id_of(oldest));
     enum error_code code = archived_list(store, dir, &list, error);
     code = code == ERROR_NONE ? archived_find(store, &list, oldest, &first, error) : code;
     /* The newest file tells the archivers where to go on. */
-    for (size_t i = 0; i < first && i + 1 < list.n && code == ERROR_NONE; i++) {
-        code = store_remove(store, list.entries[i].name, error);
-    }
+    const struct store_list old = {.entries = list.entries,
+                                   .n = first < list.n ? first : list.n - (list.n > 0)};
+    code = code == ERROR_NONE ? store_remove_all(store, &old, error) : code;
     store_list_free(&list);
+    return code;
+}
+
+enum error_code archived_forget(struct store *store, const struct backup_manifest *oldest,
+                                struct error *error) {
+    enum { LOOKS = 5 }; /* an archiver may join files that were listed */
+    char dir[ARCHIVED_DIR_SIZE];
+    archived_dir(dir, oldest->cluster, id_of(oldest));
+    enum error_code code = forget(store, dir, oldest, error);
+    for (unsigned i = 1; i < LOOKS && code == ERROR_MISSING; i++) {
+        code = forget(store, dir, oldest, error);
+    }
     return code;
 }

@@ -250,9 +250,7 @@ enum error_code backups_remove(struct store *store, const char *path, struct err
     char *manifest = join(path, BACKUP_MANIFEST);
     enum error_code code = store_list(store, prefix, &list, error);
     code = code == ERROR_NONE ? store_remove(store, manifest, error) : code;
-    for (size_t i = 0; i < list.n && code == ERROR_NONE; i++) {
-        code = store_remove(store, list.entries[i].name, error);
-    }
+    code = code == ERROR_NONE ? store_remove_all(store, &list, error) : code;
     store_list_free(&list);
     mem_free(prefix);
     mem_free(manifest);

@@ -5,8 +5,7 @@
  * CLUSTER is the cluster's name and id. The first part of a backup's name tells when it was begun,
  * the second one is random: two that are made at once do not mix. A backup is whole when it has its
  * backup.json, and proved when it was restored and recounted: then it has a proved.json. */
-#ifndef STORE_BACKUPS_H
-#define STORE_BACKUPS_H
+#pragma once
 
 #include "base/backup.h"
 #include "store/store.h"
@@ -59,5 +58,3 @@ enum error_code backups_put(struct store *store, const char *path, const char *d
                             const struct backup_manifest *manifest, struct error *error);
 /* Removes one, its manifest first. */
 enum error_code backups_remove(struct store *store, const char *path, struct error *error);
-
-#endif

@@ -75,9 +75,20 @@ static enum error_code sync_above(const char *path, struct error *error) {
     return code;
 }
 
-static enum error_code make_directory(const char *path, struct error *error) {
+/* What root puts there by hand is for whoever owns the place, as the timer's user may. */
+static void give(const struct store *store, const char *path) {
+    struct stat status;
+    if (geteuid() == 0 && look(store, &status) && status.st_uid != 0 &&
+        lchown(path, status.st_uid, status.st_gid) != 0) {
+        errno = 0; /* a network's file system has rules of its own */
+    }
+}
+
+static enum error_code make_directory(const struct store *store, const char *path,
+                                      struct error *error) {
     struct stat status;
     if (mkdir(path, 0700) == 0) {
+        give(store, path);
         return sync_above(path, error);
     }
     int reason = errno;
@@ -87,12 +98,13 @@ static enum error_code make_directory(const char *path, struct error *error) {
 }
 
 /* Those on the way to `path`. */
-static enum error_code make_directories(char *path, struct error *error) {
+static enum error_code make_directories(const struct store *store, char *path,
+                                        struct error *error) {
     enum error_code code = ERROR_NONE;
     for (char *slash = strchr(path + 1, '/'); slash != NULL && code == ERROR_NONE;
          slash = strchr(slash + 1, '/')) {
         *slash = '\0';
-        code = make_directory(path, error);
+        code = make_directory(store, path, error);
         *slash = '/';
     }
     return code;
@@ -106,7 +118,7 @@ static enum error_code write_unfinished(const char *path, int file, struct sourc
     return code == ERROR_NONE && fsync(file) != 0 ? stream_error(error, errno, "sync", path) : code;
 }
 
-static enum error_code put_at(const char *path, struct source *source, const struct pace *pace,
+static enum error_code put_at(const struct store *store, const char *path, struct source *source,
                               struct error *error) {
     struct buffer unfinished = {0};
     buffer_printf(&unfinished, "%.*s/%sXXXXXX", (int)(strrchr(path, '/') - path), path,
@@ -115,10 +127,11 @@ static enum error_code put_at(const char *path, struct source *source, const str
     char *name = (char *)unfinished.data;
     int file = mkostemp(name, O_CLOEXEC); /* 0600 */
     enum error_code code = file < 0 ? stream_error(error, errno, "write beside", path)
-                                    : write_unfinished(path, file, source, pace, error);
+                                    : write_unfinished(path, file, source, &store->pace, error);
     if (file >= 0) {
         close(file);
     }
+    give(store, name);
     if (code == ERROR_NONE && rename(name, path) != 0) {
         code = stream_error(error, errno, "write", path);
     }
@@ -133,8 +146,8 @@ static enum error_code put(struct store *store, const char *name, struct source 
                            struct error *error) {
     char *path = path_of(store, name);
     enum error_code code = check_directory(store, error);
-    code = code == ERROR_NONE ? make_directories(path, error) : code;
-    code = code == ERROR_NONE ? put_at(path, source, &store->pace, error) : code;
+    code = code == ERROR_NONE ? make_directories(store, path, error) : code;
+    code = code == ERROR_NONE ? put_at(store, path, source, error) : code;
     mem_free(path);
     return code;
 }
@@ -249,5 +262,14 @@ static enum error_code remove_file(struct store *store, const char *name, struct
     return code;
 }
 
+static enum error_code remove_files(struct store *store, const struct store_list *files,
+                                    struct error *error) {
+    enum error_code code = ERROR_NONE;
+    for (size_t i = 0; i < files->n && code == ERROR_NONE; i++) {
+        code = remove_file(store, files->entries[i].name, error);
+    }
+    return code;
+}
+
 const struct store_kind store_directory = {
-    .put = put, .get = get, .list = list_files, .remove = remove_file};
+    .put = put, .get = get, .list = list_files, .remove = remove_files};

@@ -145,6 +145,9 @@ static void take_value(struct slice line, const char *name, char to[HTTP_HEADER_
 static size_t take_header(char *data, size_t size, size_t n, void *context) {
     const struct http *http = context;
     struct slice line = slice_make(data, size * n);
+    char version[HTTP_HEADER_SIZE] = "";
+    take_value(line, "x-amz-version-id:", version);
+    http->answer->has_version = http->answer->has_version || version[0] != '\0';
     take_value(line, "etag:", http->answer->etag);
     take_value(line, HTTP_MARK ":", http->answer->mark);
     return line.size;
@@ -173,7 +176,9 @@ static void prepare(struct http *http, struct curl_slist *headers) {
     curl->set(handle, CURLOPT_NOSIGNAL, 1L);
     curl->set(handle, CURLOPT_CONNECTTIMEOUT, (long)CONNECT_S);
     curl->set(handle, CURLOPT_LOW_SPEED_LIMIT, 1L);
-    curl->set(handle, CURLOPT_LOW_SPEED_TIME, (long)SILENCE_S);
+    curl->set(handle, CURLOPT_LOW_SPEED_TIME,
+              request->silence_s > 0 ? (long)request->silence_s : (long)SILENCE_S);
+    curl->set(handle, CURLOPT_TCP_KEEPALIVE, 1L);
     curl->set(handle, CURLOPT_ERRORBUFFER, http->why);
     curl->set(handle, CURLOPT_HTTPHEADER, headers);
     curl->set(handle, CURLOPT_WRITEFUNCTION, take_body);

@@ -1,6 +1,5 @@
 /* One HTTP request at a time, by libcurl, which is loaded when it is first needed. */
-#ifndef STORE_HTTP_H
-#define STORE_HTTP_H
+#pragma once
 
 #include "store/stream.h"
 
@@ -18,7 +17,8 @@ struct http_request {
     unsigned n_headers;
     struct slice body;
     struct pace pace;
-    struct sink *to; /* what gets the contents of a good answer; NULL: `answer` */
+    unsigned silence_s; /* without a byte for so long it fails; 0: a minute */
+    struct sink *to;    /* what gets the contents of a good answer; NULL: `answer` */
 };
 
 struct http_answer {
@@ -26,6 +26,7 @@ struct http_answer {
     struct buffer answer; /* at most 8 MiB; the caller frees it */
     char etag[HTTP_HEADER_SIZE];
     char mark[HTTP_HEADER_SIZE]; /* the header HTTP_MARK */
+    bool has_version;            /* the bucket keeps versions of this file */
     enum error_code sink_code;   /* `to` refused, which no other attempt will change */
 };
 
@@ -36,5 +37,3 @@ void store_http_close(struct http *http);
 /* ERROR_NONE with whatever status; ERROR_IO when there was no whole answer; or the sink's error. */
 enum error_code http_ask(struct http *http, const struct http_request *request,
                          struct http_answer *answer, struct error *error);
-
-#endif

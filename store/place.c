@@ -1,11 +1,11 @@
-#include "store/place.h"
-
 #include <ctype.h>
 
 #include "base/bytes.h"
 #include "base/mem.h"
+#include "base/nearest.h"
 #include "base/number.h"
 #include "store/store.h"
+#include "store/store_internal.h"
 
 static const char s3_scheme[] = "s3://";
 static const char file_scheme[] = "file://";
@@ -60,7 +60,9 @@ static bool has_only(const char *text, const char *others) {
     return true;
 }
 
-static char **parameter(struct place *place, const char *name, size_t size) {
+/* Where the parameter of this name goes; NULL: there is none, and *nearest may say which was meant.
+ */
+static char **parameter(struct place *place, struct slice name, struct nearest *nearest) {
     struct {
         const char *name;
         char **value;
@@ -70,10 +72,15 @@ static char **parameter(struct place *place, const char *name, size_t size) {
                        {"ca_file", &place->ca_file, true},
                        {"credentials", &place->credentials, true},
                        {"key_file", &place->key_file, false}};
+    *nearest = (struct nearest){.word = name};
     for (unsigned i = 0; i < sizeof known / sizeof known[0]; i++) {
-        if (strlen(known[i].name) == size && memcmp(known[i].name, name, size) == 0) {
-            return place->is_s3 || !known[i].of_s3 ? known[i].value : NULL;
+        if (!place->is_s3 && known[i].of_s3) {
+            continue;
         }
+        if (slice_equal(name, slice_of(known[i].name))) {
+            return known[i].value;
+        }
+        nearest_try(nearest, slice_of(known[i].name));
     }
     return NULL;
 }
@@ -84,12 +91,14 @@ static enum error_code parse_parameters(const char *text, struct place *place,
     while (*text != '\0') {
         size_t size = strcspn(text, "&");
         size_t name = strcspn(text, "=&");
-        char **value = parameter(place, text, name);
+        struct nearest nearest;
+        char **value = parameter(place, slice_make(text, name), &nearest);
         if (value == NULL || *value != NULL || name == size) {
             return error_set(
-                error, ERROR_INVALID, "'%.*s' in the URL: expected NAME=VALUE, each once, of %s",
+                error, ERROR_INVALID, "'%.*s' in the URL: expected NAME=VALUE, each once, of %s%s",
                 (int)size, text,
-                place->is_s3 ? "endpoint, region, credentials, key_file, ca_file" : "key_file");
+                place->is_s3 ? "endpoint, region, credentials, key_file, ca_file" : "key_file",
+                value == NULL ? nearest_hint(&nearest) : "");
         }
         *value = decode(text + name + 1, size - name - 1);
         if (*value == NULL || **value == '\0') {

@@ -75,6 +75,74 @@ bool s3_answer_text(struct slice xml, const char *name, struct buffer *out) {
     return found;
 }
 
+/* --- verdicts --------------------------------------------------------------------------------- */
+
+static bool is_one_of(struct slice code, const char *const *codes, size_t n) {
+    for (size_t i = 0; i < n; i++) {
+        if (slice_equal(code, slice_of(codes[i]))) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static enum s3_verdict judge_code(struct slice code, enum s3_verdict other) {
+    static const char *const passing[] = {"RequestTimeout",
+                                          "IncompleteBody",
+                                          "BadDigest",
+                                          "OperationAborted",
+                                          "SlowDown",
+                                          "XAmzContentSHA256Mismatch",
+                                          "RequestTimeTooSkewed",
+                                          "InternalError",
+                                          "ServiceUnavailable",
+                                          "ThrottlingException",
+                                          "Throttling",
+                                          "TooManyRequests",
+                                          "TooManyRequestsException",
+                                          "ConditionalRequestConflict"};
+    static const char *const keys[] = {"ExpiredToken",         "ExpiredTokenException",
+                                       "TokenRefreshRequired", "InvalidToken",
+                                       "InvalidAccessKeyId",   "SignatureDoesNotMatch"};
+    if (is_one_of(code, passing, sizeof passing / sizeof passing[0])) {
+        return S3_PASSING;
+    }
+    return is_one_of(code, keys, sizeof keys / sizeof keys[0]) ? S3_EXPIRED : other;
+}
+
+/* Behind blanks, which keep the connection alive meanwhile. */
+static bool begins_with_error(struct slice text) {
+    static const char error[] = "<Error";
+    size_t at = 0;
+    while (at < text.size &&
+           (text.data[at] <= ' ' || (text.size - at > 1 && memcmp(text.data + at, "<?", 2) == 0))) {
+        const uint8_t *end =
+            text.data[at] == '<' ? memchr(text.data + at, '>', text.size - at) : text.data + at;
+        at = end != NULL ? (size_t)(end - text.data) + 1 : text.size;
+    }
+    return text.size - at >= sizeof error - 1 && memcmp(text.data + at, error, 6) == 0;
+}
+
+enum s3_verdict s3_answer_judge(long status, struct slice text) {
+    struct buffer code = {0};
+    enum s3_verdict verdict = S3_FINAL;
+    if (status / 100 == 2 && !begins_with_error(text)) {
+        return S3_GOOD;
+    }
+    if ((status >= 500 && status != 501) || status == 429 || status == 408 || status == 425) {
+        return S3_PASSING;
+    }
+    if (status == 401 || status == 403) {
+        verdict = S3_DENIED;
+    }
+    (void)s3_answer_text(text, "Code", &code);
+    verdict = judge_code(buffer_slice(&code), verdict);
+    buffer_free(&code);
+    return verdict;
+}
+
+/* --- lists ------------------------------------------------------------------------------------ */
+
 /* As in forms: %XX, and + for a blank. */
 static void decode_url(struct buffer *text) {
     size_t size = 0;
@@ -112,26 +180,74 @@ static bool take_file(struct slice file, bool is_encoded, size_t skipped, struct
     return good;
 }
 
+/* Names end with a NUL behind their size. */
+static void keep_name(struct buffer *to, struct slice name) {
+    to->size = 0;
+    buffer_append_slice(to, name);
+    buffer_append(to, "", 1);
+    to->size--;
+}
+
+static void keep_last(struct slice file, bool is_encoded, struct buffer *last) {
+    struct buffer name = {0};
+    if (s3_answer_text(file, "Key", &name) && is_encoded) {
+        decode_url(&name);
+    }
+    keep_name(last, buffer_slice(&name));
+    buffer_free(&name);
+}
+
+/* An answer that was cut may end anywhere: the whole has its end. */
+static bool is_whole(struct slice xml) {
+    static const char end[] = "</ListBucketResult>";
+    return xml.size > 0 && memmem(xml.data, xml.size, end, sizeof end - 1) != NULL;
+}
+
 enum error_code s3_answer_list(struct slice xml, size_t skipped, struct store_list *list,
-                               struct buffer *next, struct error *error) {
+                               struct s3_more *more, struct error *error) {
     struct slice inside;
     struct slice rest = xml;
     struct slice whole = xml;
-    struct buffer more = {0};
+    struct slice last = {0};
     bool is_encoded = next_element(&rest, "EncodingType", &inside);
-    bool good = next_element(&whole, "IsTruncated", &inside);
-    if (good && slice_equal(inside, slice_of("true"))) {
-        good = s3_answer_text(xml, "NextContinuationToken", &more) && more.size > 0;
+    bool good = is_whole(xml) && next_element(&whole, "IsTruncated", &inside);
+    more->is_cut = good && slice_equal_nocase(inside, "true");
+    more->token.size = 0;
+    if (more->is_cut) {
+        (void)s3_answer_text(xml, "NextContinuationToken", &more->token);
     }
     while (good && next_element(&xml, "Contents", &inside)) {
         good = take_file(inside, is_encoded, skipped, list);
+        last = inside;
     }
-    if (good) {
-        buffer_append_slice(next, buffer_slice(&more));
+    if (good && last.size > 0) {
+        keep_last(last, is_encoded, &more->last);
     }
-    buffer_free(&more);
     return good ? ERROR_NONE
                 : error_set(error, ERROR_IO, "the store's list of files cannot be understood");
+}
+
+bool s3_answer_version(struct slice *xml, const char *kind, struct buffer *name, struct buffer *id,
+                       bool *is_latest) {
+    struct slice version;
+    while (next_element(xml, kind, &version)) {
+        struct buffer latest = {0};
+        name->size = 0;
+        id->size = 0;
+        bool good = s3_answer_text(version, "Key", name) && name->size > 0 &&
+                    s3_answer_text(version, "VersionId", id) && id->size > 0 &&
+                    s3_answer_text(version, "IsLatest", &latest) &&
+                    memchr(name->data, 0, name->size) == NULL &&
+                    memchr(id->data, 0, id->size) == NULL;
+        *is_latest = slice_equal_nocase(buffer_slice(&latest), "true");
+        buffer_free(&latest);
+        if (good) {
+            buffer_append(name, "", 1);
+            buffer_append(id, "", 1);
+            return true;
+        }
+    }
+    return false;
 }
 
 bool s3_answer_upload(struct slice *xml, size_t skipped, const char *before, struct buffer *name,

@@ -1,10 +1,10 @@
-#include "store/s3_keys.h"
+#include <stdlib.h>
 
 #include <openssl/crypto.h>
-#include <stdlib.h>
 
 #include "base/mem.h"
 #include "base/settings_text.h"
+#include "store/s3_internal.h"
 #include "store/stream.h"
 
 enum { FILE_MAX = 16 * 1024 };
@@ -21,6 +21,15 @@ void s3_keys_free(struct s3_keys *keys) {
     wipe(&keys->access);
     wipe(&keys->secret);
     wipe(&keys->session);
+}
+
+static bool is_same(const char *a, const char *b) {
+    return a != NULL && b != NULL ? strcmp(a, b) == 0 : a == b;
+}
+
+bool s3_keys_equal(const struct s3_keys *a, const struct s3_keys *b) {
+    return is_same(a->access, b->access) && is_same(a->secret, b->secret) &&
+           is_same(a->session, b->session);
 }
 
 /* What goes into a header must be one line of plain characters. */

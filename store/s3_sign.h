@@ -1,8 +1,7 @@
 /* Signatures of requests to S3, version 4 (AWS: "Authenticating Requests: Using the Authorization
  * Header"). Pure. libcurl signs, too, but each release of it reads queries and odd characters in
  * another way. */
-#ifndef STORE_S3_SIGN_H
-#define STORE_S3_SIGN_H
+#pragma once
 
 #include "base/bytes.h"
 
@@ -31,5 +30,3 @@ void s3_encode(const char *text, bool keeps_slashes, struct buffer *out);
 void s3_hash(struct slice body, char hash[S3_HASH_SIZE]);
 /* Appends the value of the header Authorization. */
 void s3_sign(const struct s3_request *request, const struct s3_keys *keys, struct buffer *out);
-
-#endif

@@ -43,6 +43,15 @@ const struct backups_entry *schedule_newest(const struct backups *backups, int64
     return NULL;
 }
 
+const struct backups_entry *schedule_newest_whole(const struct backups *backups, int64_t now_s) {
+    for (size_t i = backups->n; i-- > 0;) {
+        if (backups->entries[i].whole && !is_future(&backups->entries[i], now_s)) {
+            return &backups->entries[i];
+        }
+    }
+    return NULL;
+}
+
 enum schedule_step schedule_next(const struct backups *backups, int64_t now_s, int64_t due_s,
                                  size_t *at) {
     enum schedule_step step = SCHEDULE_MAKE;

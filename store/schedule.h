@@ -2,8 +2,7 @@
  *
  * Hosts look one after the other, and go by what they find in the place: nobody has to know who
  * leads or lives. Clocks may be wrong: a backup from the future counts for nothing and stays. */
-#ifndef STORE_SCHEDULE_H
-#define STORE_SCHEDULE_H
+#pragma once
 
 #include "store/backups.h"
 
@@ -36,7 +35,7 @@ void schedule_retain(const struct backups *backups, const struct schedule_keep *
 const struct backups_entry *schedule_archived(const struct backups *backups, const bool *keeps,
                                               unsigned days, int64_t now_s);
 
+/* The newest that is whole, proved or not, and not from the future; NULL: there is none. */
+const struct backups_entry *schedule_newest_whole(const struct backups *backups, int64_t now_s);
 /* The newest proved one, not from the future; NULL: there is none. */
 const struct backups_entry *schedule_newest(const struct backups *backups, int64_t now_s);
-
-#endif

@@ -11,8 +11,7 @@
  * So chunks that are altered, swapped or missing fail, as does a file under another's name; `check`
  * tells that from a wrong key. The chunks are those of STREAM (Hoang, Reyhanitabar, Rogaway, Vizar:
  * Online Authenticated-Encryption and its Nonce-Reuse Misuse-Resistance). */
-#ifndef STORE_SEAL_H
-#define STORE_SEAL_H
+#pragma once
 
 #include <openssl/evp.h>
 #include <stdbool.h>
@@ -60,5 +59,3 @@ void seal_sink_free(struct seal_sink *seal);
 
 /* Whether a file begins as an encrypted one does. */
 bool seal_is_sealed(struct slice beginning);
-
-#endif

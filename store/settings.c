@@ -1,12 +1,39 @@
 #include "store/settings.h"
 
-#include "base/assert.h"
+#include <stdio.h>
+
 #include "base/mem.h"
+#include "base/nearest.h"
 #include "base/number.h"
 #include "base/settings_text.h"
 #include "store/stream.h"
 
 enum { FILE_MAX = 64 * 1024, KEEP_MAX = 1000 };
+
+enum kind { TEXT, COUNT, CLOCK, RATE };
+
+#define KEY(kind, field)                                                                           \
+    { #field, kind, offsetof(struct backup_settings, field) }
+
+/* Every key, with the field that it sets. */
+static const struct key {
+    const char *name;
+    enum kind kind;
+    size_t offset;
+} keys[] = {
+    KEY(TEXT, target),
+    KEY(TEXT, key_file),
+    KEY(TEXT, credentials),
+    KEY(TEXT, client),
+    KEY(TEXT, scratch),
+    KEY(RATE, rate),
+    {"at", CLOCK, offsetof(struct backup_settings, at_minute)},
+    KEY(COUNT, keep_daily),
+    KEY(COUNT, keep_weekly),
+    KEY(COUNT, keep_monthly),
+    KEY(COUNT, keep_archive_days),
+};
+enum { KEYS = sizeof keys / sizeof keys[0] };
 
 static enum error_code take_text(struct slice value, char **to) {
     mem_free(*to);
@@ -20,7 +47,6 @@ static enum error_code take_text(struct slice value, char **to) {
 
 static enum error_code take_count(struct slice value, unsigned *to, struct error *error) {
     int64_t number;
-    ASSERT(to != NULL);
     if (!number_parse_integer(value, &number) || number < 0 || number > KEEP_MAX) {
         return error_set(error, ERROR_INVALID, "expected a number from 0 to %d", KEEP_MAX);
     }
@@ -46,55 +72,88 @@ static enum error_code take_rate(struct slice value, uint64_t *to, struct error 
                 : error_set(error, ERROR_INVALID, "expected bytes a second such as 32MiB");
 }
 
-static int digit(uint8_t c) {
-    return c >= '0' && c <= '9' ? c - '0' : 99;
+static unsigned digit(uint8_t c) {
+    return c >= '0' && c <= '9' ? (unsigned)(c - '0') : 99;
 }
 
-/* HH:MM */
+/* 22:30, 3:00 or 22:30:00 */
+static bool parse_clock(struct slice text, unsigned *minute) {
+    const uint8_t *c = text.data;
+    size_t colon = text.size > 1 && c[1] == ':' ? 1 : 2;
+    size_t size = colon + 3;
+    bool good = text.size == size ||
+                (text.size == size + 3 && slice_equal(slice_make(c + size, 3), slice_of(":00")));
+    if (!good || c[colon] != ':') {
+        return false;
+    }
+    unsigned hours = colon == 1 ? digit(c[0]) : digit(c[0]) * 10 + digit(c[1]);
+    unsigned minutes = digit(c[colon + 1]) * 10 + digit(c[colon + 2]);
+    *minute = hours * 60 + minutes;
+    return hours < 24 && minutes < 60;
+}
+
+/* YAML makes 1380 of a 23:00 without quotes, and 82800 of 23:00:00. */
+static bool parse_yaml_clock(int64_t number, unsigned *minute) {
+    enum { MINUTES = 24 * 60 };
+    number = number >= 60 * 60 && number % 60 == 0 ? number / 60 : number;
+    *minute = (unsigned)number;
+    return number >= 60 && number < MINUTES;
+}
+
 static enum error_code take_time(struct slice value, unsigned *to, struct error *error) {
-    const uint8_t *c = value.data;
-    int hour = 99;
-    int minute = 99;
-    if (value.size == 5 && c[2] == ':') {
-        hour = digit(c[0]) * 10 + digit(c[1]);
-        minute = digit(c[3]) * 10 + digit(c[4]);
+    int64_t number;
+    if (parse_clock(value, to)) {
+        return ERROR_NONE;
     }
-    if (hour > 23 || minute > 59) {
-        return error_set(error, ERROR_INVALID, "expected a time of the day such as 03:00");
+    if (!number_parse_integer(value, &number) || !parse_yaml_clock(number, to)) {
+        return error_set(error, ERROR_INVALID, "expected a time of the day such as 03:00 or 22:30");
     }
-    *to = (unsigned)(hour * 60 + minute);
-    return ERROR_NONE;
+    unsigned hours = (unsigned)(number / 100);
+    unsigned minutes = (unsigned)(number % 100);
+    return hours >= 24 || minutes >= 60
+               ? ERROR_NONE
+               : error_set(
+                     error, ERROR_INVALID,
+                     "this may be %02u:%02u, or a %02u:%02u that YAML made a number of: write "
+                     "it with a colon, in YAML between quotes",
+                     hours, minutes, *to / 60, *to % 60);
+}
+
+static enum error_code refuse_key(struct slice name, struct error *error) {
+    struct nearest nearest = {.word = name};
+    char names[256] = "";
+    size_t size = 0;
+    for (unsigned i = 0; i < KEYS; i++) {
+        const char *between = i == 0 ? "" : i + 1 < KEYS ? ", " : " and ";
+        size += (size_t)snprintf(names + size, sizeof names - size, "%s%s", between, keys[i].name);
+        nearest_try(&nearest, slice_of(keys[i].name));
+    }
+    const char *hint = nearest_hint(&nearest);
+    return *hint != '\0' ? error_set(error, ERROR_INVALID, "no such key%s", hint)
+                         : error_set(error, ERROR_INVALID, "no such key; there are %s", names);
 }
 
 static enum error_code take_value(struct backup_settings *settings, const struct assignment *line,
                                   struct error *error) {
-    struct {
-        const char *name;
-        char **text;
-        unsigned *count;
-    } const keys[] = {{"target", &settings->target, NULL},
-                      {"key_file", &settings->key_file, NULL},
-                      {"credentials", &settings->credentials, NULL},
-                      {"client", &settings->client, NULL},
-                      {"scratch", &settings->scratch, NULL},
-                      {"keep_daily", NULL, &settings->keep_daily},
-                      {"keep_weekly", NULL, &settings->keep_weekly},
-                      {"keep_monthly", NULL, &settings->keep_monthly},
-                      {"keep_archive_days", NULL, &settings->keep_archive_days}};
-    for (unsigned i = 0; i < sizeof keys / sizeof keys[0]; i++) {
-        if (settings_text_is_key(line->key, keys[i].name)) {
-            return keys[i].text != NULL ? take_text(line->value, keys[i].text)
-                                        : take_count(line->value, keys[i].count, error);
-        }
+    const struct key *key = keys;
+    while (key < keys + KEYS && !settings_text_is_key(line->key, key->name)) {
+        key++;
     }
-    if (settings_text_is_key(line->key, "at")) {
-        return take_time(line->value, &settings->at_minute, error);
+    if (key == keys + KEYS) {
+        return refuse_key(line->key, error);
     }
-    return settings_text_is_key(line->key, "rate")
-               ? take_rate(line->value, &settings->rate, error)
-               : error_set(error, ERROR_INVALID,
-                           "no such key; there are target, key_file, credentials, client, scratch, "
-                           "rate, at, keep_daily, keep_weekly, keep_monthly and keep_archive_days");
+    void *field = (char *)settings + key->offset;
+    switch (key->kind) {
+    case TEXT:
+        return take_text(line->value, field);
+    case COUNT:
+        return take_count(line->value, field, error);
+    case CLOCK:
+        return take_time(line->value, field, error);
+    case RATE:
+        break;
+    }
+    return take_rate(line->value, field, error);
 }
 
 static enum error_code take(void *data, const struct assignment *line, struct error *error) {
@@ -104,6 +163,18 @@ static enum error_code take(void *data, const struct assignment *line, struct er
                : error_wrap(error, "%.*s", (int)line->key.size, (const char *)line->key.data);
 }
 
+/* Whatever else is wrong: whoever reads the settings can tell the cluster of it. */
+static enum error_code take_way(void *data, const struct assignment *line, struct error *error) {
+    struct backup_settings *settings = data;
+    (void)error;
+    if (settings_text_is_key(line->key, "client")) {
+        (void)take_text(line->value, &settings->client);
+    } else if (settings_text_is_key(line->key, "target")) {
+        (void)take_text(line->value, &settings->target);
+    }
+    return ERROR_NONE;
+}
+
 enum error_code backup_settings_parse(const char *name, struct slice file,
                                       struct backup_settings *settings, struct error *error) {
     *settings = (struct backup_settings){.rate = 32 << 20,
@@ -111,7 +182,11 @@ enum error_code backup_settings_parse(const char *name, struct slice file,
                                          .keep_daily = 7,
                                          .keep_weekly = 4,
                                          .keep_monthly = 12};
-    return settings_text_each(name, file, take, settings, error);
+    enum error_code code = settings_text_each(name, file, take, settings, error);
+    if (code != ERROR_NONE) {
+        (void)settings_text_each(name, file, take_way, settings, NULL);
+    }
+    return code;
 }
 
 enum error_code backup_settings_read(const char *path, struct backup_settings *settings,
@@ -126,10 +201,10 @@ enum error_code backup_settings_read(const char *path, struct backup_settings *s
 }
 
 void backup_settings_free(struct backup_settings *settings) {
-    mem_free(settings->target);
-    mem_free(settings->key_file);
-    mem_free(settings->credentials);
-    mem_free(settings->client);
-    mem_free(settings->scratch);
+    for (unsigned i = 0; i < KEYS; i++) {
+        if (keys[i].kind == TEXT) {
+            mem_free(*(char **)(void *)((char *)settings + keys[i].offset));
+        }
+    }
     *settings = (struct backup_settings){0};
 }

@@ -1,7 +1,6 @@
 /* /etc/invoke-kv/backup.conf: where backups go and how long they stay, as base/settings_text.h
  * reads it. Both the timer of the package and `invoke-kvd restore` take it. */
-#ifndef STORE_SETTINGS_H
-#define STORE_SETTINGS_H
+#pragma once
 
 #include <stdbool.h>
 
@@ -23,11 +22,10 @@ struct backup_settings {
     unsigned keep_archive_days; /* 0: as long as the oldest backup */
 };
 
-/* The message names `name` and the line. The caller frees the settings, after a failure too. */
+/* The message names `name` and the line. The caller frees the settings, after a failure too, when
+ * they still have `target` and `client`, as far as the file can be read. */
 enum error_code backup_settings_parse(const char *name, struct slice file,
                                       struct backup_settings *settings, struct error *error);
 enum error_code backup_settings_read(const char *path, struct backup_settings *settings,
                                      struct error *error);
 void backup_settings_free(struct backup_settings *settings);
-
-#endif

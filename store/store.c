@@ -13,7 +13,7 @@
 #include "store/settings.h"
 #include "store/store_internal.h"
 
-enum { KEY_FILE_MAX = 4096 };
+enum { KEY_FILE_MAX = 4096, PATIENCE_MS = 300000 };
 
 /* --- opening ---------------------------------------------------------------------------------- */
 
@@ -74,6 +74,7 @@ static enum error_code read_key(struct store *store, struct error *error) {
 
 enum error_code store_open(const char *text, struct store **opened, struct error *error) {
     struct store *store = mem_zalloc(1, sizeof *store);
+    store->patience_ms = PATIENCE_MS;
     *opened = NULL;
     enum error_code code = is_file(text) ? parse_settings(text, &store->place, error)
                                          : place_parse(text, &store->place, error);
@@ -110,6 +111,10 @@ const char *store_path(const struct store *store) {
 
 void store_set_rate(struct store *store, uint64_t rate) {
     store->pace.rate = rate;
+}
+
+void store_set_patience(struct store *store, uint64_t patience_ms) {
+    store->patience_ms = patience_ms;
 }
 
 void store_stop_on(struct store *store, const volatile sig_atomic_t *signal) {
@@ -227,6 +232,35 @@ enum error_code store_get(struct store *store, const char *name, size_t size_max
     return code;
 }
 
+/* Refuses what follows the beginning. */
+struct first_sink {
+    struct sink sink;
+    struct buffer *to;
+    size_t left;
+};
+
+static enum error_code write_first(struct sink *sink, struct slice data, struct error *error) {
+    struct first_sink *first = (struct first_sink *)sink;
+    size_t size = data.size < first->left ? data.size : first->left;
+    buffer_append_slice(first->to, slice_make(data.data, size));
+    first->left -= size;
+    return first->left > 0 ? ERROR_NONE : error_set(error, ERROR_TOOBIG, "that is enough");
+}
+
+enum error_code store_get_first(struct store *store, const char *name, size_t size,
+                                struct buffer *data, struct error *error) {
+    size_t before = data->size;
+    struct first_sink first = {.sink = {.write = write_first}, .to = data, .left = size};
+    enum error_code code = get(store, name, &first.sink, error);
+    if (code == ERROR_TOOBIG && first.left == 0) {
+        return ERROR_NONE;
+    }
+    if (code != ERROR_NONE) {
+        data->size = before;
+    }
+    return code;
+}
+
 enum error_code store_get_file(struct store *store, const char *name, const char *path,
                                struct error *error) {
     struct file_sink sink;
@@ -285,7 +319,23 @@ enum error_code store_tidy(struct store *store, const char *prefix, struct error
     return store->kind->tidy != NULL ? store->kind->tidy(store, prefix, error) : ERROR_NONE;
 }
 
+enum error_code store_remove_all(struct store *store, const struct store_list *list,
+                                 struct error *error) {
+    enum error_code code = ERROR_NONE;
+    for (size_t i = 0; i < list->n && code == ERROR_NONE; i++) {
+        code = check_name(list->entries[i].name, error);
+    }
+    return code == ERROR_NONE && list->n > 0 ? store->kind->remove(store, list, error) : code;
+}
+
 enum error_code store_remove(struct store *store, const char *name, struct error *error) {
-    enum error_code code = check_name(name, error);
-    return code == ERROR_NONE ? store->kind->remove(store, name, error) : code;
+    struct store_list one = {0};
+    store_list_add(&one, name, strlen(name), 0);
+    enum error_code code = store_remove_all(store, &one, error);
+    store_list_free(&one);
+    return code;
+}
+
+const char *store_kept(const struct store *store) {
+    return store->kind->kept != NULL ? store->kind->kept(store) : NULL;
 }

@@ -20,8 +20,7 @@
  *                   or the other way round
  *   ERROR_TOOBIG    store_get(): more than `size_max` bytes
  *   ERROR_INVALID   a place or name that cannot be, or settings that are not usable */
-#ifndef STORE_STORE_H
-#define STORE_STORE_H
+#pragma once
 
 #include <signal.h>
 #include <stdbool.h>
@@ -48,6 +47,10 @@ void store_set_rate(struct store *store, uint64_t rate);
 /* Calls fail soon after a signal's handler has set this; NULL: they do not. */
 void store_stop_on(struct store *store, const volatile sig_atomic_t *signal);
 
+/* What passes, such as a busy store, is waited for so long; by default five minutes. Nobody waits
+ * long for a store that has not answered yet. */
+void store_set_patience(struct store *store, uint64_t patience_ms);
+
 /* These replace a file of this name, at once. In a directory that is another one than when it was
  * last listed, they fail: a disk was unmounted. */
 enum error_code store_put(struct store *store, const char *name, struct slice data,
@@ -58,6 +61,9 @@ enum error_code store_put_file(struct store *store, const char *name, const char
 /* Appends the contents to `data`, which is left as it was on failure. */
 enum error_code store_get(struct store *store, const char *name, size_t size_max,
                           struct buffer *data, struct error *error);
+/* The same of a file's first `size` bytes, or of all if there are fewer. */
+enum error_code store_get_first(struct store *store, const char *name, size_t size,
+                                struct buffer *data, struct error *error);
 /* Makes a file at `path`, 0600 and synced, which must not be there yet; none is left on failure. */
 enum error_code store_get_file(struct store *store, const char *name, const char *path,
                                struct error *error);
@@ -76,13 +82,18 @@ struct store_list {
  * frees the list, after a failure too. */
 enum error_code store_list(struct store *store, const char *prefix, struct store_list *list,
                            struct error *error);
+void store_list_add(struct store_list *list, const char *name, size_t name_size, uint64_t size);
 void store_list_free(struct store_list *list);
 
-/* An S3 store keeps the parts of a large file that never became whole, and no list shows them. This
- * removes those of files whose names begin so, once they are a day old. */
+/* An S3 store keeps what no list shows: parts of a large file that never became whole, and versions
+ * of files that were removed or replaced. Of files whose names begin so this removes versions, and
+ * parts that are a day old. */
 enum error_code store_tidy(struct store *store, const char *prefix, struct error *error);
 
-/* A file that is not there counts as removed. */
+/* Files that are not there count as removed. A list is removed in its order, in few requests. */
 enum error_code store_remove(struct store *store, const char *name, struct error *error);
-
-#endif
+enum error_code store_remove_all(struct store *store, const struct store_list *list,
+                                 struct error *error);
+/* Why what was removed still takes room, and what to do about it; NULL: it takes none, as far as
+ * the store tells. */
+const char *store_kept(const struct store *store);

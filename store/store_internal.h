@@ -1,10 +1,30 @@
 /* What a kind of place does. Names are checked before, and contents are sealed above this. */
-#ifndef STORE_STORE_INTERNAL_H
-#define STORE_STORE_INTERNAL_H
+#pragma once
 
-#include "store/place.h"
+#include <stdbool.h>
+
+#include "base/error.h"
 #include "store/store.h"
 #include "store/stream.h"
+
+/* Words that name a place, see store/store.h. Pure, but for settings files. */
+
+/* A zeroed struct is valid. All texts are owned, and NULL when nothing says them. */
+struct place {
+    bool is_s3;
+    bool must_exist; /* nobody makes the directory but the operator: see store/settings.h */
+    char *path;      /* the directory; of an S3 store the prefix, empty or with a / at its end */
+    char *bucket;
+    char *endpoint; /* such as https://host:9000, without a / at its end */
+    char *region;
+    char *ca_file;
+    char *key_file;
+    char *credentials;
+};
+
+/* The caller frees the place, after a failure too. */
+enum error_code place_parse(const char *text, struct place *place, struct error *error);
+void place_free(struct place *place);
 
 struct store_kind {
     enum error_code (*put)(struct store *store, const char *name, struct source *source,
@@ -14,10 +34,13 @@ struct store_kind {
     /* In any order. */
     enum error_code (*list)(struct store *store, const char *prefix, struct store_list *list,
                             struct error *error);
-    enum error_code (*remove)(struct store *store, const char *name, struct error *error);
+    /* Those that are not there count as removed. */
+    enum error_code (*remove)(struct store *store, const struct store_list *files,
+                              struct error *error);
     enum error_code (*tidy)(struct store *store, const char *prefix,
-                            struct error *error); /* may be NULL */
-    void (*close)(struct store *store);           /* what `data` holds; may be NULL */
+                            struct error *error);   /* may be NULL */
+    const char *(*kept)(const struct store *store); /* may be NULL */
+    void (*close)(struct store *store);             /* what `data` holds; may be NULL */
 };
 
 struct store {
@@ -26,6 +49,7 @@ struct store {
     struct buffer key;   /* the file and, decoded, the secret that encrypts */
     struct slice secret; /* size 0: nothing is encrypted */
     struct pace pace;
+    uint64_t patience_ms;
     void *data; /* the kind's */
     struct {
         uint64_t device;
@@ -38,10 +62,6 @@ extern const struct store_kind store_directory;
 /* Makes store->data of an S3 store, with its kind. */
 enum error_code store_s3_open(struct store *store, struct error *error);
 
-void store_list_add(struct store_list *list, const char *name, size_t name_size, uint64_t size);
-
 /* Directories of a place hold what is not finished yet under such names. */
 #define STORE_UNFINISHED ".unfinished-"
 enum { STORE_ABANDONED_S = 86400 }; /* what was not finished for so long never will be */
-
-#endif

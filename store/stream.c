@@ -12,7 +12,7 @@ enum { PIECE = 256 * 1024 };
 
 enum error_code stream_error(struct error *error, int errnum, const char *what, const char *path) {
     enum error_code code = error_set_errno(error, errnum, "cannot %s %s", what, path);
-    if (errnum == ENOENT || errnum == ENOTDIR) {
+    if (errnum == ENOENT || errnum == ENOTDIR || errnum == ESTALE) { /* another host removed it */
         code = ERROR_MISSING;
     } else if (errnum == EACCES || errnum == EPERM || errnum == EROFS) {
         code = ERROR_NOPERM;

@@ -1,6 +1,5 @@
 /* How the contents of a file go from and to a place, piece by piece. */
-#ifndef STORE_STREAM_H
-#define STORE_STREAM_H
+#pragma once
 
 #include <signal.h>
 #include <stdbool.h>
@@ -73,5 +72,3 @@ enum error_code stream_read_file(const char *path, size_t size_max, struct buffe
 
 /* error_set_errno() that knows ERROR_MISSING and ERROR_NOPERM. */
 enum error_code stream_error(struct error *error, int errnum, const char *what, const char *path);
-
-#endif

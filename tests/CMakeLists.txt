@@ -1,5 +1,6 @@
 add_subdirectory(unit)
 add_subdirectory(client)
+add_subdirectory(integration)
 add_subdirectory(next)
 # Threads of the simulator are fibers, which ThreadSanitizer and libFuzzer do not know.
 if(NOT IKV_FUZZ AND NOT IKV_SANITIZE MATCHES "thread")

@@ -1,6 +1,5 @@
 /* A text that a reader gets in pieces, as from a file or a pipe. */
-#ifndef TESTS_SOURCE_H
-#define TESTS_SOURCE_H
+#pragma once
 
 #include <string.h>
 #include <sys/types.h>
@@ -22,5 +21,3 @@ static inline ssize_t read_source(void *data, void *buffer, size_t size) {
     source->rest = slice_make(source->rest.data + n, source->rest.size - n);
     return (ssize_t)n;
 }
-
-#endif

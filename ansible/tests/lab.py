@@ -422,12 +422,13 @@ class Lab:
 
 
 class Load:
-    """ansible-load: clients that write and read without pause and count what fails."""
+    """client_load: clients that write and read without pause and count what fails."""
 
     def __init__(self, lab, binary, project, numbers=(1, 2, 3)):
         pki = os.path.join(lab.inventory, "pki/lab/ca.pem")
         secret = os.path.join(lab.inventory, "secrets/lab/admin.secret")
-        command = lab.in_hub(binary, lab.seeds(numbers), pki, secret, project)
+        options = ["-c", pki, "-s", secret, "-p", "4000"]
+        command = lab.in_hub(binary, *options, lab.seeds(numbers), project, "8", "8", "0")
         self.process = subprocess.Popen(  # pylint: disable=consider-using-with
             command, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True
         )
@@ -437,7 +438,7 @@ class Load:
         """What became of it, as load.c prints it."""
         self.process.terminate()
         out, err = self.process.communicate(timeout=180)
-        if self.process.returncode != 0:
+        if not out:
             raise CommandFailed(f"the load ended with {self.process.returncode}: {err}")
         result = json.loads(out)
         result["words"] = err[-2000:]

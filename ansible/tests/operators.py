@@ -1,5 +1,5 @@
 """What meets operators: first runs, hosts that are down, an inventory too many, a disk of its own.
-Each step leaves a cluster of three that is well, like those in steps.py."""
+Each step leaves a cluster of three that is well, like all steps."""
 
 import json
 import os
@@ -8,8 +8,8 @@ import shutil
 import subprocess
 import time
 
+from context import Context, changes, fingerprints, standing, unchanged
 from lab import PREFIX, ROOT, run
-from steps import Context, changes, fingerprints, standing, unchanged
 
 HANDED_OVER = re.compile(r"^import \{ connect \}.*^console\.log\([^\n]*$", re.MULTILINE | re.DOTALL)
 
@@ -109,8 +109,17 @@ def step_site(context: Context) -> None:
     wrong = "{{ 'kv9' if invoke_kv_node_id == 3 else ansible_host }}"
     context.inventory(1, 2, 3, invoke_kv_address=wrong, invoke_kv_wait_s=5)
     context.play("site.yml", fails=True)
+    # The cluster is handed over, and what is wrong with its backups said. YAML makes this of 22:30.
+    context.inventory(1, 2, 3, invoke_kv_backup_target="/srv/nowhere", invoke_kv_backup_at=1350)
+    output = context.play("site.yml", fails=True)
+    assert "cannot back it up to /srv/nowhere" in output, output
+    assert "at = 22:30" in context.host(1).execute("cat", "/etc/invoke-kv/backup.conf")
     context.inventory(1, 2, 3)
-    output = context.play("site.yml")
+    context.play("site.yml")
+    # Somebody wanted backups: that none can be made is told until he says that none are wanted.
+    problems = context.host(1).status()["problems"]
+    assert any("backups fail on kv1" in problem for problem in problems), problems
+    context.host(1).cli("backup", "--forget", "/etc/invoke-kv/backup.conf")
     status = context.wait_healthy()
     assert all(shard["voters"] == 3 for shard in status["shards"]), status
     paste_into_application(context, output)

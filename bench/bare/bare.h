@@ -1,6 +1,5 @@
 /* What the three processes of bench-bare share. Whatever goes wrong ends them. */
-#ifndef BENCH_BARE_BARE_H
-#define BENCH_BARE_BARE_H
+#pragma once
 
 #include <stdint.h>
 #include <sys/types.h>
@@ -22,7 +21,7 @@ void bare_hurry(int file);
 /* On 127.0.0.1; port 0: any. */
 int bare_listen(uint16_t port);
 
-/* disk.c: a file that is written over again and again, so that it need not grow. */
+/* A file that is written over again and again, so that it need not grow. */
 
 struct bare_disk {
     int file;
@@ -35,5 +34,3 @@ void disk_write(struct bare_disk *disk, const void *data, size_t size);
 
 _Noreturn void follower_run(int leader, const char *directory, unsigned number);
 _Noreturn void leader_run(uint16_t port, const int *followers, const char *directory);
-
-#endif

@@ -3,17 +3,19 @@
 import contextlib
 import os
 import socket
+import subprocess
 import time
 from typing import Iterator
 
 from common import (
     ROOT,
+    Cluster,
     Processes,
     ThreeMembers,
-    ThreeNodes,
     etcdctl,
     free_ports,
-    redis_cli,
+    lift_quota,
+    serving,
     wait_until,
 )
 from compare.works import BARE, ETCD, REDIS, VALKEY
@@ -67,14 +69,15 @@ def _switches(pid: int) -> int:
 class InvokeKv(Contestant):
     is_own = True
 
-    def __init__(self, name: str, nodes: ThreeNodes) -> None:
-        super().__init__(name, nodes.pids())
-        self.nodes = nodes
+    def __init__(self, name: str, cluster: Cluster) -> None:
+        super().__init__(name, [node.process.pid for node in cluster.nodes])
+        self.cluster = cluster
 
     def arguments(self, through_follower: bool) -> list[str]:
         """The leader of the keys' shard may have changed since the last time."""
-        place = self.nodes.leader() + (1 if through_follower else 0)
-        return ["--port", str(self.nodes.clients[place % 3])]
+        leader = self.cluster.leader_of()
+        node = self.cluster.others(leader)[0] if through_follower else leader
+        return ["--port", str(node.port)]
 
 
 # Each of these serves while its context lasts, with its data below `directory`, which is new.
@@ -82,9 +85,15 @@ class InvokeKv(Contestant):
 
 @contextlib.contextmanager
 def invoke_kv(name: str, directory: str, binary: str | None = None) -> Iterator[InvokeKv]:
-    with ThreeNodes(directory, binary=binary) as nodes:
-        nodes.lift_quota()
-        yield InvokeKv(name, nodes)
+    with serving(directory, binary=binary) as cluster:
+        lift_quota(cluster)
+        yield InvokeKv(name, cluster)
+
+
+def _redis_cli(port: int, *arguments: str) -> str:
+    command = ["redis-cli", "-p", str(port), *arguments]
+    result = subprocess.run(command, capture_output=True, text=True, timeout=20, check=False)
+    return result.stdout.strip()
 
 
 def _redis_like(server: str, port: int, directory: str) -> list[str]:
@@ -107,7 +116,7 @@ def redis(directory: str) -> Iterator[Contestant]:
     processes = Processes(directory)
     try:
         processes.start("redis", _redis_like("redis-server", port, f"{directory}/data"))
-        wait_until(lambda: redis_cli(port, "PING") == "PONG", "Redis to serve")
+        wait_until(lambda: _redis_cli(port, "PING") == "PONG", "Redis to serve")
         yield Contestant(REDIS, _pids(processes), "--port", str(port))
     finally:
         processes.stop()
@@ -123,7 +132,7 @@ def valkey(directory: str) -> Iterator[Contestant]:
             follow = ["--replicaof", f"127.0.0.1 {ports[0]}"] if n else []
             command = _redis_like("valkey-server", port, f"{directory}/{n}")
             processes.start(f"valkey-{n}", command + follow)
-        wait_until(lambda: redis_cli(ports[0], "PING") == "PONG", "Valkey to serve")
+        wait_until(lambda: _redis_cli(ports[0], "PING") == "PONG", "Valkey to serve")
         wait_until(lambda: _replicas_sync(ports[0]), "Valkey's replicas to follow")
         yield Contestant(VALKEY, _pids(processes), "--port", str(ports[0]), "--waitaof")
     finally:
@@ -131,8 +140,8 @@ def valkey(directory: str) -> Iterator[Contestant]:
 
 
 def _replicas_sync(port: int) -> bool:
-    redis_cli(port, "SET", "ready", "1")
-    return redis_cli(port, "INFO", "replication").count("state=online") == 2
+    _redis_cli(port, "SET", "ready", "1")
+    return _redis_cli(port, "INFO", "replication").count("state=online") == 2
 
 
 def _leads(port: int) -> bool:

@@ -2,8 +2,7 @@
  *
  * Answers are counted, not matched: a connection asks for nothing but SETs, or for nothing but GETs
  * of keys that are there, and any other answer is an error. */
-#ifndef BENCH_LOAD_DIALECT_H
-#define BENCH_LOAD_DIALECT_H
+#pragma once
 
 #include <stdbool.h>
 
@@ -32,5 +31,3 @@ struct dialect {
 
 extern const struct dialect dialect_redis; /* RESP2 */
 extern const struct dialect dialect_etcd;  /* gRPC over HTTP/2; no TTL */
-
-#endif

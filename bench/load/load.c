@@ -5,12 +5,11 @@
 #include <netinet/tcp.h>
 #include <sys/epoll.h>
 #include <sys/socket.h>
-#include <time.h>
 #include <unistd.h>
 
 #include "base/mem.h"
 #include "base/prng.h"
-#include "bench/load/clock.h"
+#include "bench/load/machine.h"
 
 enum { EVENTS = 256, READ_SIZE = 64 * 1024 };
 

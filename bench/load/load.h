@@ -1,7 +1,6 @@
 /* Load on one server from one thread: connections that each send a batch of requests, wait for all
  * its answers and send the next, as fast as it goes or at a given rate. */
-#ifndef BENCH_LOAD_LOAD_H
-#define BENCH_LOAD_LOAD_H
+#pragma once
 
 #include "bench/load/dialect.h"
 #include "client/cli/histogram.h"
@@ -39,5 +38,3 @@ struct load_figures {
 
 enum error_code load_run(const struct load_options *options, struct load_figures *figures,
                          struct error *error);
-
-#endif

@@ -9,8 +9,7 @@
 #include "base/number.h"
 #include "base/resp.h"
 #include "bench/load/load.h"
-#include "bench/load/stops.h"
-#include "bench/load/syncs.h"
+#include "bench/load/machine.h"
 
 static const char usage[] =
     "Usage: bench-load --port N [OPTION]...\n"

@@ -1,10 +1,9 @@
-#include "chaos/check/explain.h"
-
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
 
 #include "base/mem.h"
+#include "chaos/check/report.h"
 
 enum {
     SHRINK_OPS = 600, /* longer windows are not thinned out, only cut off */

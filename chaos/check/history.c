@@ -50,12 +50,26 @@ static enum op_kind op_kind_find(struct slice name) {
 }
 
 bool op_kind_is_read(enum op_kind kind) {
-    return kind == OP_GET || kind == OP_GETVER || kind == OP_READ || kind == OP_PEEK ||
-           kind == OP_COUNT || kind == OP_INFO;
+    switch (kind) {
+    case OP_GET:
+    case OP_GETVER:
+    case OP_GETRANGE:
+    case OP_MGET:
+    case OP_EXISTS:
+    case OP_STRLEN:
+    case OP_TTL:
+    case OP_READ:
+    case OP_PEEK:
+    case OP_COUNT:
+    case OP_INFO:
+        return true;
+    default:
+        return false;
+    }
 }
 
 int64_t value_list_at(const struct history *history, const struct value *value, unsigned at) {
-    ASSERT(value->type == VALUE_LIST && at < value->n);
+    ASSERT((value->type == VALUE_LIST || value->type == VALUE_TEXTS) && at < value->n);
     return history->numbers[(size_t)value->integer + at];
 }
 
@@ -205,7 +219,11 @@ static enum error_code get_integer(const struct line *line, enum field field, in
     return ERROR_NONE;
 }
 
-static void add_number(struct history *history, int64_t number) {
+void history_add_item(struct history *history, struct value *list, int64_t number) {
+    if (list->n == 0) {
+        list->integer = (int64_t)history->n_numbers;
+    }
+    ASSERT(list->n < HISTORY_LIST && (size_t)list->integer + list->n == history->n_numbers);
     if (history->n_numbers == history->numbers_capacity) {
         history->numbers_capacity =
             history->numbers_capacity == 0 ? 256 : 2 * history->numbers_capacity;
@@ -213,12 +231,32 @@ static void add_number(struct history *history, int64_t number) {
             mem_realloc(history->numbers, history->numbers_capacity * sizeof *history->numbers);
     }
     history->numbers[history->n_numbers++] = number;
+    list->n++;
+}
+
+static enum error_code bad_value(struct error *error) {
+    return bad_field(error, FIELD_V,
+                     "null, a whole number, a text, up to 16 numbers, or as many texts and nulls");
+}
+
+/* An item of a list: a number, or a text or null by the text's number. */
+static bool get_item(struct history *history, struct slice raw, bool is_text_list,
+                     int64_t *number) {
+    struct slice text = {0};
+    struct buffer space = {0};
+    bool is_good = is_text_list ? is_nil(raw) || text_of(raw, &space, &text)
+                                : json_decode_integer(raw, number);
+    if (is_good && is_text_list) {
+        *number = is_nil(raw) ? 0 : texts_add(&history->texts, text);
+    }
+    buffer_free(&space);
+    return is_good;
 }
 
 static enum error_code get_list(struct history *history, struct slice raw, struct value *value,
                                 struct error *error) {
     struct json_cursor cursor = json_cursor_make(raw, true);
-    *value = (struct value){.type = VALUE_LIST, .integer = (int64_t)history->n_numbers};
+    *value = (struct value){.type = VALUE_LIST};
     (void)json_expect(&cursor, '[');
     for (json_skip_space(&cursor); json_peek(&cursor) != ']'; json_skip_space(&cursor)) {
         struct slice item;
@@ -226,12 +264,16 @@ static enum error_code get_list(struct history *history, struct slice raw, struc
         if (value->n > 0) {
             (void)json_expect(&cursor, ',');
         }
-        if (json_skip_value(&cursor, &item) != JSON_OK || !json_decode_integer(item, &number) ||
-            value->n == HISTORY_LIST) {
-            return bad_field(error, FIELD_V, "null, a whole number, a text, or up to 16 numbers");
+        if (json_skip_value(&cursor, &item) != JSON_OK || value->n == HISTORY_LIST) {
+            return bad_value(error);
         }
-        add_number(history, number);
-        value->n++;
+        if (value->n == 0 && (is_nil(item) || is_text(item))) {
+            value->type = VALUE_TEXTS;
+        }
+        if (!get_item(history, item, value->type == VALUE_TEXTS, &number)) {
+            return bad_value(error);
+        }
+        history_add_item(history, value, number);
     }
     return ERROR_NONE;
 }
@@ -255,7 +297,7 @@ static enum error_code get_value(struct history *history, const struct line *lin
     }
     value->type = VALUE_INTEGER;
     if (!json_decode_integer(raw, &value->integer)) {
-        return bad_field(error, FIELD_V, "null, a whole number, a text, or up to 16 numbers");
+        return bad_value(error);
     }
     return ERROR_NONE;
 }
@@ -299,18 +341,25 @@ static uint64_t memory_of(const struct history *history) {
            history->numbers_capacity * sizeof *history->numbers + history->texts.bytes;
 }
 
-static enum error_code add_op(struct history *history, const struct op *op, struct error *error) {
+void history_add(struct history *history, const struct op *op) {
     if (history->n == history->capacity) {
         history->capacity = history->capacity == 0 ? 1024 : history->capacity * 3 / 2;
         history->ops = mem_realloc(history->ops, history->capacity * sizeof *history->ops);
     }
-    history->ops[history->n++] = *op;
+    ASSERT(history->n < UINT32_MAX);
+    history->ops[history->n] = *op;
+    history->ops[history->n].at = (uint32_t)history->n;
+    history->n++;
     if (op->number != 0) {
         if (2 * history->n >= history->slots) {
             seen_grow(history);
         }
         history->seen[seen_place(history, op->number)] = history->n;
     }
+}
+
+static enum error_code add_op(struct history *history, const struct op *op, struct error *error) {
+    history_add(history, op);
     if (history->memory_max > 0 && memory_of(history) > history->memory_max) {
         return error_set(error, ERROR_TOOBIG,
                          "the history needs more than %" PRIu64

@@ -1,5 +1,5 @@
-/* Histories: what clients did, when, and what came of it. One JSON object a line, invocation and
- * completion apart:
+/* Histories: what clients did, when, and what came of it. In a file one JSON object a line,
+ * invocation and completion apart:
  *
  *   {"t":123,"w":"register","c":7,"n":1042,"e":"invoke","op":"set","p":1,"k":"r17","v":"x"}
  *   {"t":456,"w":"register","c":7,"n":1042,"e":"ok"}
@@ -12,7 +12,7 @@
  *              or never; event: told by a watch
  *   op, p, k   operation, project chaos-WORKLOAD-p, key
  *   v          what is written, or was answered: text, whole number, null for a missing key, up to
- *              HISTORY_LIST numbers
+ *              HISTORY_LIST numbers, or as many texts and nulls
  *   err, node  why it is not ok; who was asked
  *
  * Operations and their answers (->):
@@ -30,10 +30,16 @@
  *   counter, session  add k v -> sum; get k -> number or null
  *   eventual          the same with stale (ms, 0: no bound)
  *   watch             set k; delete k; events: ready i, change i k kind, progress i, gap, end
+ *   key, store        set, setkeep (KEEPTTL) k v ttl; setnx, setxx k v ttl -> 1 or null; cas k v
+ * old ttl (IFEQ) -> 1 or null; getset k v ttl, getex k ttl, get, getdel k -> text or null; delete,
+ * exists k -> how many; add k v -> sum, or null for a text; append, setrange k v, strlen k -> size;
+ * getrange k i -> bytes 0 to i; delex k old; persist k; expire k ttl; ttl k -> ms, -1 or -2 store
+ * also: delete, exists [k ...]; mset [k v ...]; msetnx [k v ...] -> 1 or 0; mget [k ...] -> [text
+ * or null ...]; rename k to -> 1, or null without k; renamenx, copy k to -> 1 or 0; count; clear.
+ * Keys as those of clear
  *
  * Strict: whatever is not in that format is refused with the number of its line. */
-#ifndef CHAOS_CHECK_HISTORY_H
-#define CHAOS_CHECK_HISTORY_H
+#pragma once
 
 #include <stdbool.h>
 #include <stdint.h>
@@ -53,7 +59,9 @@
     X(SESSION, "session")                                                                          \
     X(EVENTUAL, "eventual")                                                                        \
     X(WATCH, "watch")                                                                              \
-    X(LARGE, "large")
+    X(LARGE, "large")                                                                              \
+    X(KEY, "key")                                                                                  \
+    X(STORE, "store")
 
 enum workload {
 #define WORKLOAD_ENUM(symbol, name) WORKLOAD_##symbol,
@@ -64,10 +72,33 @@ enum workload {
 
 /* What clients do. Which workload has which, with which fields: see above. */
 #define HISTORY_OPS(X)                                                                             \
-    X(SET, "set")                                                                                  \
     X(GET, "get")                                                                                  \
+    X(SET, "set")                                                                                  \
     X(DELETE, "delete")                                                                            \
+    X(EXISTS, "exists")                                                                            \
     X(ADD, "add")                                                                                  \
+    X(APPEND, "append")                                                                            \
+    X(STRLEN, "strlen")                                                                            \
+    X(GETDEL, "getdel")                                                                            \
+    X(PERSIST, "persist")                                                                          \
+    X(EXPIRE, "expire")                                                                            \
+    X(TTL, "ttl")                                                                                  \
+    X(GETRANGE, "getrange")                                                                        \
+    X(DELEX, "delex")                                                                              \
+    X(MSET, "mset")                                                                                \
+    X(MSETNX, "msetnx")                                                                            \
+    X(MGET, "mget")                                                                                \
+    X(RENAME, "rename")                                                                            \
+    X(COPY, "copy")                                                                                \
+    X(COUNT, "count")                                                                              \
+    X(CLEAR, "clear")                                                                              \
+    X(RENAMENX, "renamenx")                                                                        \
+    X(SETRANGE, "setrange")                                                                        \
+    X(GETEX, "getex")                                                                              \
+    X(SETNX, "setnx")                                                                              \
+    X(SETXX, "setxx")                                                                              \
+    X(SETKEEP, "setkeep")                                                                          \
+    X(GETSET, "getset")                                                                            \
     X(CAS, "cas")                                                                                  \
     X(CASVER, "casver")                                                                            \
     X(GETVER, "getver")                                                                            \
@@ -75,11 +106,7 @@ enum workload {
     X(TRANSFER, "transfer")                                                                        \
     X(READ, "read")                                                                                \
     X(PEEK, "peek")                                                                                \
-    X(CLEAR, "clear")                                                                              \
-    X(COUNT, "count")                                                                              \
     X(INFO, "info")                                                                                \
-    X(EXPIRE, "expire")                                                                            \
-    X(PERSIST, "persist")                                                                          \
     X(READY, "ready")                                                                              \
     X(CHANGE, "change")                                                                            \
     X(PROGRESS, "progress")                                                                        \
@@ -93,15 +120,17 @@ enum op_kind {
         OP_KINDS
 };
 
-enum value_type { VALUE_NONE, VALUE_NIL, VALUE_INTEGER, VALUE_TEXT, VALUE_LIST };
+enum value_type { VALUE_NONE, VALUE_NIL, VALUE_INTEGER, VALUE_TEXT, VALUE_LIST, VALUE_TEXTS };
 
-enum { HISTORY_LIST = 16 /* numbers in a list */ };
+enum { HISTORY_LIST = 16 /* numbers or texts in a list */ };
 
 struct value {
     uint8_t type; /* enum value_type */
     uint8_t n;    /* of a list */
     uint32_t text;
-    int64_t integer; /* of a list: index of the first number in history->numbers */
+    /* Of a list: index of the first number in history->numbers. Texts have theirs there, nulls 0.
+     */
+    int64_t integer;
 };
 
 enum outcome {
@@ -122,6 +151,7 @@ struct op {
     struct value out;
     uint32_t client;
     uint32_t line;    /* of the invocation */
+    uint32_t at;      /* place in the history */
     uint32_t project; /* p */
     uint32_t key;     /* texts from here on, 0: none */
     uint32_t other;   /* old or to */
@@ -148,6 +178,10 @@ struct history {
     uint64_t memory_max; /* bytes; 0: no bound */
 };
 
+/* Adds a whole operation. */
+void history_add(struct history *history, const struct op *op);
+/* Appends to a list, of which nothing but this was added since it began. */
+void history_add_item(struct history *history, struct value *list, int64_t number);
 /* Reads one line, without its end. ERROR_SYNTAX with a message that says what is wrong and not
  * where; ERROR_TOOBIG beyond memory_max. */
 enum error_code history_add_line(struct history *history, struct slice line, struct error *error);
@@ -165,5 +199,3 @@ const char *op_kind_name(enum op_kind kind);
 /* Whether the operation cannot change anything. */
 bool op_kind_is_read(enum op_kind kind);
 int64_t value_list_at(const struct history *history, const struct value *value, unsigned at);
-
-#endif

@@ -211,7 +211,7 @@ static bool has_workload(const struct history *history, enum workload workload) 
 }
 
 /* The exit status. */
-static int check_all(const struct run *run, const struct history *history) {
+static int check_all(const struct run *run, struct history *history) {
     struct buffer json = {0};
     struct error error = {0};
     int status = 0;

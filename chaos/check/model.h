@@ -1,6 +1,5 @@
 /* The sequential models of what chaos/workload does. */
-#ifndef CHAOS_CHECK_MODEL_H
-#define CHAOS_CHECK_MODEL_H
+#pragma once
 
 #include <stdbool.h>
 #include <stddef.h>
@@ -20,29 +19,28 @@ struct doubt {
     bool early_only;
 };
 
-/* What the models know beside history and operations. */
+/* What the models know beside the operations. */
 struct model_context {
-    const struct history *history;
-    uint64_t early_ns;          /* ttl: how much too early a key may go, */
-    uint64_t late_ns;           /* ... and how much too late; TIME_NEVER for any */
-    double drift;               /* ttl: share of a TTL that clocks may be off */
-    const struct doubt *doubts; /* ttl */
+    struct history *history; /* gets the texts that commands make of others */
+    bool is_project;         /* the unit is a project, not a key */
+    uint64_t early_ns;       /* how much too early a key may go, */
+    uint64_t late_ns;        /* ... and how much too late; TIME_NEVER for any */
+    uint64_t late_from;      /* ns: nothing needs to be gone before this time */
+    double drift;            /* share of a time to live that clocks may be off */
+    const struct doubt *doubts;
     size_t n_doubts;
     int64_t total; /* bank, quota: of this unit, from its "open" */
 };
 
-extern const struct model model_register; /* set, get, delete; also of large values */
-extern const struct model model_counter;  /* add, get */
-extern const struct model model_cas;      /* set, get, delete, cas, casver, getver */
-extern const struct model model_ttl;      /* set, get, expire, persist, delete; in time */
-extern const struct model model_clear;    /* a project: set, get, delete, clear, count */
-extern const struct model model_quota;    /* a project: open, set, delete, info */
-extern const struct model model_bank;     /* a project: open, transfer, read */
+/* Commands on keys: where values are unique, where they are not, and on several keys at once. */
+extern const struct model model_unique;
+extern const struct model model_key;
+extern const struct model model_store;
+extern const struct model model_quota; /* a project: open, set, delete, info */
+extern const struct model model_bank;  /* a project: open, transfer, read */
 
 enum { MODEL_KEYS = 16 /* keys of a project that is checked as a whole */ };
 
 struct op_times model_times(const struct op *op);
 /* The number at the end of a key's name; MODEL_KEYS when there is none below that. */
 unsigned model_key_slot(struct slice key);
-
-#endif

@@ -1,4 +1,4 @@
-/* Models of a whole project: clear against everything else, quotas, banks. */
+/* Models of a project's quota, and of a bank. */
 #include <inttypes.h>
 #include <stdio.h>
 
@@ -27,13 +27,9 @@ static unsigned slot_of_key(const struct model_context *context, uint32_t key) {
     return model_key_slot(texts_get(&context->history->texts, key));
 }
 
-static uint64_t cell_of(const struct value *value) {
-    return value->type == VALUE_TEXT ? (uint64_t)value->text + 1 : 0;
-}
-
-/* --- clear ------------------------------------------------------------------------------------
+/* --- quota ------------------------------------------------------------------------------------
  *
- * words: the value of each key, by the number at the end of its name. */
+ * words: bytes of each key and its value, 0 when it is missing. context->total: the quota. */
 
 static int64_t count_keys(const struct model_state *state) {
     int64_t n = 0;
@@ -42,94 +38,6 @@ static int64_t count_keys(const struct model_state *state) {
     }
     return n;
 }
-
-static enum step clear_delete(const struct op *op, uint64_t *cell) {
-    bool existed = *cell != 0;
-    if (is_unknown(op) ? !existed : existed != (op->out.integer == 1)) {
-        return STEP_NO;
-    }
-    *cell = 0;
-    return existed ? STEP_CHANGE : STEP_PURE;
-}
-
-static enum step clear_step(const struct model_context *context, const struct op *op,
-                            struct model_state *next) {
-    uint64_t *cell = &next->words[op->key != 0 ? slot_of_key(context, op->key) : 0];
-    switch (op->kind) {
-    case OP_SET:
-        *cell = cell_of(&op->in);
-        return STEP_CHANGE;
-    case OP_GET:
-        return cell_of(&op->out) == *cell ? STEP_PURE : STEP_NO;
-    case OP_DELETE:
-        return clear_delete(op, cell);
-    case OP_CLEAR:
-        if (is_unknown(op) && count_keys(next) == 0) {
-            return STEP_NO;
-        }
-        memset(next, 0, sizeof *next);
-        return STEP_CHANGE;
-    case OP_COUNT:
-        return op->out.integer == count_keys(next) ? STEP_PURE : STEP_NO;
-    default:
-        return STEP_NO;
-    }
-}
-
-static bool clear_alike(const struct op *a, const struct op *b) {
-    return a->kind == b->kind && a->key == b->key && a->kind != OP_SET;
-}
-
-static bool clear_asks_for(const struct op *op, uint64_t cell) {
-    if (is_unknown(op)) {
-        return false;
-    }
-    return (op->kind == OP_GET && cell_of(&op->out) == cell) ||
-           (op->kind == OP_DELETE && (op->out.integer == 1) == (cell != 0));
-}
-
-static bool clear_aids(const struct model_context *context, const struct op *a,
-                       const struct op *b) {
-    bool changes = a->kind == OP_SET || a->kind == OP_DELETE || a->kind == OP_CLEAR;
-    (void)context;
-    if (!changes || b->end <= a->start) {
-        return false;
-    }
-    if (b->kind == OP_COUNT) {
-        return true;
-    }
-    return (a->kind == OP_CLEAR || a->key == b->key) &&
-           clear_asks_for(b, a->kind == OP_SET ? cell_of(&a->in) : 0);
-}
-
-static void clear_describe(const struct model_context *context, const struct model_state *state,
-                           char *text, size_t size) {
-    size_t at = 0;
-    for (unsigned i = 0; i < MODEL_KEYS && at < size; i++) {
-        if (state->words[i] != 0) {
-            struct slice value =
-                texts_get(&context->history->texts, (uint32_t)(state->words[i] - 1));
-            int n = snprintf(text + at, size - at, "%s%u=\"%.*s\"", at > 0 ? " " : "", i,
-                             (int)(value.size < 40 ? value.size : 40), (const char *)value.data);
-            at += n > 0 ? (size_t)n : 0;
-        }
-    }
-    if (at == 0) {
-        (void)snprintf(text, size, "no key at all");
-    }
-}
-
-const struct model model_clear = {
-    .times = model_times,
-    .step = clear_step,
-    .alike = clear_alike,
-    .aids = clear_aids,
-    .describe = clear_describe,
-};
-
-/* --- quota ------------------------------------------------------------------------------------
- *
- * words: bytes of each key and its value, 0 when it is missing. context->total: the quota. */
 
 static uint64_t bytes_used(const struct model_state *state) {
     uint64_t sum = 0;
@@ -150,6 +58,15 @@ static enum step quota_set(const struct model_context *context, const struct op 
         return is_too_much ? STEP_PURE : STEP_NO;
     }
     return is_too_much ? STEP_NO : STEP_CHANGE;
+}
+
+static enum step quota_delete(const struct op *op, uint64_t *bytes) {
+    bool existed = *bytes != 0;
+    if (is_unknown(op) ? !existed : existed != (op->out.integer == 1)) {
+        return STEP_NO;
+    }
+    *bytes = 0;
+    return existed ? STEP_CHANGE : STEP_PURE;
 }
 
 static enum step quota_info(const struct model_context *context, const struct op *op,
@@ -176,7 +93,7 @@ static enum step quota_step(const struct model_context *context, const struct op
         }
         return step;
     case OP_DELETE:
-        return clear_delete(op, &next->words[slot_of_key(context, op->key)]);
+        return quota_delete(op, &next->words[slot_of_key(context, op->key)]);
     case OP_INFO:
         return quota_info(context, op, next);
     default:

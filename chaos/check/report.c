@@ -37,6 +37,10 @@ bool report_violation(struct report *report) {
 
 static void print_text(struct report *report, const struct history *history, uint32_t number) {
     struct slice text = texts_get(&history->texts, number);
+    if (number == 0) {
+        report_print(report, "nil");
+        return;
+    }
     report_print(report, "\"%.*s%s\"", (int)(text.size < 60 ? text.size : 60),
                  (const char *)text.data, text.size > 60 ? "..." : "");
 }
@@ -60,6 +64,14 @@ static void print_value(struct report *report, const struct history *history,
         }
         report_print(report, value->n == 0 ? "[]" : "]");
         return;
+    case VALUE_TEXTS:
+        for (unsigned i = 0; i < value->n; i++) {
+            uint32_t text = (uint32_t)value_list_at(history, value, i);
+            report_print(report, i == 0 ? "[" : " ");
+            print_text(report, history, text);
+        }
+        report_print(report, "]");
+        return;
     default:
         return;
     }
@@ -76,7 +88,9 @@ static void print_what(struct report *report, const struct history *history, con
         print_value(report, history, &op->in);
     }
     if (op->old_is_nil || op->other != 0) {
-        report_print(report, op->kind == OP_TRANSFER ? " to " : " if ");
+        report_print(report, op->kind == OP_CAS || op->kind == OP_CASVER || op->kind == OP_DELEX
+                                 ? " if "
+                                 : " to ");
         if (op->old_is_nil) {
             report_print(report, "missing");
         } else {

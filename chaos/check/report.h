@@ -1,6 +1,5 @@
 /* What came out of checking a workload, and with which tolerances. */
-#ifndef CHAOS_CHECK_REPORT_H
-#define CHAOS_CHECK_REPORT_H
+#pragma once
 
 #include "base/bytes.h"
 #include "chaos/check/history.h"
@@ -10,6 +9,7 @@ struct check_options {
     struct search_limits limits; /* of each unit */
     uint64_t early_ms;           /* ttl: how much too early a key may go; UINT64_MAX: any */
     uint64_t late_ms;            /* ttl; UINT64_MAX: any */
+    uint64_t late_from_ns;       /* ttl: nothing needs to be gone before this time */
     double drift;
     const struct doubt *doubts; /* the caller's */
     size_t n_doubts;
@@ -50,7 +50,7 @@ void report_pair(struct report *report, const struct history *history, const str
 
 /* Checks a workload in whatever way is its own. ERROR_SYNTAX: an operation is not of this workload
  * or lacks a field; the message names its line. */
-enum error_code check_workload(const struct history *history, enum workload workload,
+enum error_code check_workload(struct history *history, enum workload workload,
                                const struct check_options *options, struct report *report,
                                struct error *error);
 
@@ -60,4 +60,9 @@ void check_eventual(const struct history *history, const struct check_options *o
                     struct report *report);
 void check_watch(const struct history *history, struct report *report);
 
-#endif
+/* Tells of a unit that search_run() found to be a violation: the shortest beginning of it that is
+ * one already, without the operations that it does not take (as in Zeller's delta debugging: parts
+ * are left out for as long as the rest cannot be explained either). `name`: of the unit. */
+void explain_violation(const struct model *model, const struct model_context *context,
+                       const struct op *const *ops, size_t n, const char *name,
+                       const struct search_limits *limits, struct report *report);

@@ -402,7 +402,7 @@ static bool place_pure(struct search *search) {
 static bool place_pass(struct search *search, size_t i, uint64_t now) {
     struct model_state next = search->state;
     search->result->steps++;
-    if (!search->model->pass((unsigned)i, now, &next) ||
+    if (!search->model->pass(search->context, (unsigned)i, now, &next) ||
         !remember(search, search->placed, search->used, &next)) {
         return false;
     }

@@ -18,8 +18,7 @@
  *
  * The sets of placed operations are remembered as 128-bit sums of random numbers (Zobrist), so two
  * different ones are mistaken for each other with a chance of about 2^-100. */
-#ifndef CHAOS_CHECK_SEARCH_H
-#define CHAOS_CHECK_SEARCH_H
+#pragma once
 
 #include <stdbool.h>
 #include <stddef.h>
@@ -29,7 +28,7 @@
 struct op;
 struct model_context;
 
-enum { MODEL_STATE = 288 };
+enum { MODEL_STATE = 144 };
 
 /* One state; what a model does not use stays zero, since states are compared as bytes. All zero is
  * the state in which a unit begins. */
@@ -60,7 +59,8 @@ struct model {
     enum step (*step)(const struct model_context *context, const struct op *op,
                       struct model_state *next);
     /* What may happen by itself until `now`: the i-th thing, below n_passes. */
-    bool (*pass)(unsigned i, uint64_t now, struct model_state *next);
+    bool (*pass)(const struct model_context *context, unsigned i, uint64_t now,
+                 struct model_state *next);
     unsigned n_passes;
     /* Whether two operations of unknown outcome do the same; NULL: never. */
     bool (*alike)(const struct op *a, const struct op *b);
@@ -96,5 +96,3 @@ struct search_result {
 void search_run(const struct model *model, const struct model_context *context,
                 const struct op *const *ops, size_t n, const struct search_limits *limits,
                 struct search_result *result);
-
-#endif

@@ -3,7 +3,7 @@
 #include "base/assert.h"
 #include "base/mem.h"
 
-enum { BLOCK_SIZE = 1 << 20 };
+enum { BLOCK_SIZE = 1 << 16 };
 
 /* FNV-1a, 64 bits. */
 static uint64_t hash_of(struct slice text) {

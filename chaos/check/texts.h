@@ -1,6 +1,5 @@
 /* Texts of a history, each kept once and known by a number. */
-#ifndef CHAOS_CHECK_TEXTS_H
-#define CHAOS_CHECK_TEXTS_H
+#pragma once
 
 #include <stdint.h>
 
@@ -25,5 +24,3 @@ uint32_t texts_find(const struct texts *texts, struct slice text);
 /* Empty for number 0. Valid as long as `texts`. */
 struct slice texts_get(const struct texts *texts, uint32_t number);
 void texts_free(struct texts *texts);
-
-#endif

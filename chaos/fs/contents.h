@@ -8,8 +8,7 @@
  * none.
  *
  * No I/O, no clock; the caller serialises calls. */
-#ifndef CHAOS_FS_CONTENTS_H
-#define CHAOS_FS_CONTENTS_H
+#pragma once
 
 #include <stdbool.h>
 #include <stddef.h>
@@ -63,5 +62,3 @@ void contents_forget(struct contents *contents);
 /* The power fails: the file becomes what the disk had. */
 void contents_crash(struct contents *contents, struct prng *prng, int survive,
                     struct crash_count *count);
-
-#endif

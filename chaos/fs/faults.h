@@ -1,6 +1,5 @@
 /* The chaos disk as its two sides see it: files served through FUSE, commands on a socket. */
-#ifndef CHAOS_FS_FAULTS_H
-#define CHAOS_FS_FAULTS_H
+#pragma once
 
 #include <pthread.h>
 #include <stdbool.h>
@@ -28,5 +27,3 @@ struct disk {
 struct control;
 /* NULL when the socket cannot be made; says why on stderr. `end` is called at the command "end". */
 struct control *control_start(struct disk *disk, const char *socket_path, void (*end)(void));
-
-#endif

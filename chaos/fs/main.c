@@ -56,7 +56,7 @@ static void wait_for_device(bool is_sync) {
 static void fill_stat(const struct inode *inode, struct stat *info) {
     *info = (struct stat){.st_ino = inode->number,
                           .st_mode = inode->permissions | (inode->is_directory ? S_IFDIR : S_IFREG),
-                          .st_nlink = inode->is_directory ? 2 : 1,
+                          .st_nlink = inode->is_directory ? 2 : tree_count_names(&disk.tree, inode),
                           .st_uid = getuid(),
                           .st_gid = getgid(),
                           .st_size = (off_t)inode->contents.size,
@@ -180,6 +180,24 @@ static void on_create(fuse_req_t request, fuse_ino_t parent, const char *name, m
         fuse_reply_err(request, error);
     } else {
         fuse_reply_create(request, &entry, file);
+    }
+}
+
+static void on_link(fuse_req_t request, fuse_ino_t number, fuse_ino_t parent, const char *name) {
+    struct fuse_entry_param entry = {0};
+    lock_disk();
+    struct inode *inode = inode_of(number);
+    struct inode *directory = inode_of(parent);
+    int error = inode == NULL || directory == NULL ? ENOENT : change_error();
+    error = error == 0 ? -tree_link(inode, directory, name) : error;
+    if (error == 0) {
+        entry = entry_of(inode);
+    }
+    unlock_disk();
+    if (error != 0) {
+        fuse_reply_err(request, error);
+    } else {
+        fuse_reply_entry(request, &entry);
     }
 }
 
@@ -463,6 +481,7 @@ static const struct fuse_lowlevel_ops operations = {
     .getattr = on_getattr,
     .setattr = on_setattr,
     .mkdir = on_mkdir,
+    .link = on_link,
     .unlink = on_unlink,
     .rmdir = on_rmdir,
     .rename = on_rename,

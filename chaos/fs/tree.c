@@ -162,6 +162,20 @@ int tree_remove(struct tree *tree, struct inode *directory, const char *name, bo
     return 0;
 }
 
+int tree_link(struct inode *inode, struct inode *directory, const char *name) {
+    if (inode->is_directory) {
+        return -EPERM;
+    }
+    if (strlen(name) >= NAME_SIZE) {
+        return -ENAMETOOLONG;
+    }
+    if (tree_lookup(directory, name) != NULL) {
+        return -EEXIST;
+    }
+    change_names(directory, CHANGE_SET, name, "", inode);
+    return 0;
+}
+
 static int check_target(const struct inode *inode, const struct inode *target, bool replace) {
     if (target == NULL || target == inode) {
         return 0;
@@ -248,6 +262,16 @@ void tree_collect(struct tree *tree) {
         *link = inode->next;
         inode_free(inode);
     }
+}
+
+unsigned tree_count_names(const struct tree *tree, const struct inode *inode) {
+    unsigned n = 0;
+    for (const struct inode *other = tree->inodes; other != NULL; other = other->next) {
+        for (size_t i = 0; i < other->directory.live.n; i++) {
+            n += other->directory.live.items[i].inode == inode ? 1 : 0;
+        }
+    }
+    return n;
 }
 
 static bool is_live(const struct tree *tree, const struct inode *inode) {

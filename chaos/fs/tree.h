@@ -4,8 +4,7 @@
  * on.
  *
  * Syncing a file makes its bytes durable, not its name. No I/O; the caller serialises calls. */
-#ifndef CHAOS_FS_TREE_H
-#define CHAOS_FS_TREE_H
+#pragma once
 
 #include <time.h>
 
@@ -71,6 +70,9 @@ struct inode *tree_lookup(const struct inode *directory, const char *name);
 int tree_create(struct tree *tree, struct inode *directory, const char *name, bool is_directory,
                 uint32_t permissions, struct inode **made);
 int tree_remove(struct tree *tree, struct inode *directory, const char *name, bool is_directory);
+/* Gives a file one more name. */
+int tree_link(struct inode *inode, struct inode *directory, const char *name);
+unsigned tree_count_names(const struct tree *tree, const struct inode *inode);
 int tree_rename(struct tree *tree, struct inode *from, const char *name, struct inode *to,
                 const char *new_name, bool replace);
 /* The names in a directory are what a power loss leaves from here on. */
@@ -80,5 +82,3 @@ void tree_collect(struct tree *tree);
 /* Bytes of all files that have a name or are open. */
 uint64_t tree_used_bytes(const struct tree *tree);
 void tree_crash(struct tree *tree, struct prng *prng, int survive, struct crash_count *count);
-
-#endif

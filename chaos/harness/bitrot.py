@@ -1,6 +1,7 @@
 """Bits that flip in the files of a stopped node."""
 
 import os
+import re
 
 from harness.segments import PAD, RECORD_HEADER, flip_bit, records
 
@@ -25,8 +26,8 @@ def flip_in_log(folder, random):
 
 
 def flip_in_database(data, random):
-    """In a value or in the structure of a page that is in use."""
-    names = [name for name in sorted(os.listdir(data)) if name.startswith("shard-") and name.endswith(".db")]
+    """In the small tables, the rows or the values of a shard, or in the structure of a page."""
+    names = [name for name in sorted(os.listdir(data)) if re.fullmatch(r"shard-\d+\.db(-(rows|values)-\d+)?", name)]
     name = random.choice(names)
     path = os.path.join(data, name)
     place = random.randrange(os.path.getsize(path))

@@ -442,7 +442,7 @@ class PowerLossAll(PowerLoss):
 
 
 class Replace(Fault):
-    """A node loses its disk, and comes back by the procedure of docs/operations.md."""
+    """A node loses its disk, and comes back by the procedure of docs/runbook.md."""
 
     kind = "replace"
     exclusive = True

@@ -1,5 +1,6 @@
 """One run from beginning to end."""
 
+import contextlib
 import json
 import os
 import random
@@ -454,7 +455,8 @@ class Run:
     def _keep_data(self):
         for node in self.cluster.nodes:
             target = os.path.join(self.directory, f"data-{node.name}")
-            shutil.copytree(node.data, target, dirs_exist_ok=True)
+            with contextlib.suppress(shutil.Error):  # files that are merged go meanwhile
+                shutil.copytree(node.data, target, dirs_exist_ok=True)
 
     def check(self):
         self.say("checking the history ...")

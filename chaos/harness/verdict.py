@@ -8,6 +8,8 @@ import sqlite3
 import subprocess
 import time
 
+from harness.exports import copy_shards, export_shard
+
 MAX_ROWS_TOLD = 10
 QUIET_S = 13  # longer than an idle shard takes to commit what it applied
 CHECK_TIMEOUT_S = 1800
@@ -37,12 +39,7 @@ def copy_databases(cluster, folder):
         node.pause()
     try:
         for node in cluster.nodes:
-            target = os.path.join(folder, node.name)
-            shutil.rmtree(target, ignore_errors=True)
-            os.makedirs(target)
-            for name in os.listdir(node.data):
-                if name.startswith("shard-") and name.endswith((".db", ".db-wal")):
-                    shutil.copy(os.path.join(node.data, name), os.path.join(target, name))
+            copy_shards(node.data, os.path.join(folder, node.name))
     finally:
         for node in cluster.nodes:
             node.resume()
@@ -113,8 +110,12 @@ def compare_replicas(cluster, folder):
     copy_databases(cluster, folder)
     found, keys = [], 0
     for shard in range(cluster.n_shards):
-        paths = {node.name: os.path.join(folder, node.name, f"shard-{shard}.db") for node in cluster.nodes}
         try:
+            paths = {}
+            for node in cluster.nodes:
+                copy = os.path.join(folder, node.name)
+                exported = os.path.join(folder, f"{node.name}-shard-{shard}.db")
+                paths[node.name] = export_shard(node.binary, copy, shard, exported)
             found += _compare_shard(shard, paths)
             with sqlite3.connect(next(iter(paths.values()))) as database:
                 keys += database.execute("SELECT keys FROM meta").fetchone()[0]

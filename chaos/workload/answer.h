@@ -1,6 +1,5 @@
 /* What came of a command, whichever way it went. */
-#ifndef CHAOS_WORKLOAD_ANSWER_H
-#define CHAOS_WORKLOAD_ANSWER_H
+#pragma once
 
 #include <stdbool.h>
 #include <stddef.h>
@@ -45,5 +44,3 @@ struct slice answer_text(const struct answer_value *value);
 bool answer_is(const struct answer_value *value, const char *text);
 /* The number of an integer, or of a text that is one; `otherwise` if it is none. */
 int64_t answer_number(const struct answer_value *value, int64_t otherwise);
-
-#endif

@@ -1,7 +1,6 @@
 /* A logical client's way to the cluster: through libinvokekv, or over a plain RESP connection to
  * one node at a time. One thread. */
-#ifndef CHAOS_WORKLOAD_LINK_H
-#define CHAOS_WORKLOAD_LINK_H
+#pragma once
 
 #include <stdbool.h>
 #include <stdint.h>
@@ -62,5 +61,3 @@ void link_transaction(struct link *link, const char *project, const struct words
                       bool is_write, struct answer *answer);
 /* A command that concerns no key, such as PROJECT CREATE. Writes are never sent twice. */
 void link_admin(struct link *link, const struct words *words, bool is_write, struct answer *answer);
-
-#endif

@@ -3,8 +3,7 @@
  * A logical client is a thread that does one thing after another; what it does, when, and what came
  * of it goes to the history. After an operation whose outcome is unknown it goes on under another
  * number, since what it did may still happen beside what it does next. */
-#ifndef CHAOS_WORKLOAD_LOAD_H
-#define CHAOS_WORKLOAD_LOAD_H
+#pragma once
 
 #include <pthread.h>
 #include <stdatomic.h>
@@ -150,5 +149,3 @@ uint32_t arena_units(struct group *group);
 void *client_run(void *data);
 void group_open(struct group *group);
 void group_close(struct group *group);
-
-#endif

@@ -1,7 +1,6 @@
-/* Numbered writes over RESP (docs/exactly-once.md): sent again, at other nodes, until there is an
+/* Numbered writes over RESP (docs/guarantees.md): sent again, at other nodes, until there is an
  * answer. */
-#ifndef CHAOS_WORKLOAD_ONCE_H
-#define CHAOS_WORKLOAD_ONCE_H
+#pragma once
 
 #include "chaos/workload/load.h"
 
@@ -15,5 +14,3 @@ struct once {
  * and none was answered. */
 void once_command(struct client *client, struct once *once, const char *project,
                   const struct words *words);
-
-#endif

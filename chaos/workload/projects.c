@@ -354,6 +354,34 @@ static void begin_transfer(struct client *client, const struct place *place,
     op_integer(client, "amount", transfer->amount);
 }
 
+/* Both sums by ATOMIC, which tells the new balances. */
+static void transfer_atomically(struct client *client, const struct place *place,
+                                const struct transfer *transfer) {
+    char less[32];
+    char more[32];
+    (void)snprintf(less, sizeof less, "%" PRId64, -transfer->amount);
+    (void)snprintf(more, sizeof more, "%" PRId64, transfer->amount);
+    struct words words = words_make(11, (const char *const[]){"ATOMIC", "SUM", transfer->from, less,
+                                                              "SUM", transfer->to, more, "GET",
+                                                              transfer->from, "GET", transfer->to});
+    begin_transfer(client, place, transfer);
+    op_invoke(client);
+    link_command(client->link, place->project, &words, true, &client->answer);
+    op_end(client);
+    const struct answer_value *value = &client->answer.value;
+    if (client->answer.outcome == ANSWER_OK) {
+        int64_t balances[2] = {-1000000, -1000000};
+        for (unsigned i = 0; i < 2 && value->type == ANSWER_ARRAY && value->size == 4; i++) {
+            const struct answer_value *got = &value->elements[2 + i];
+            if (got->type == ANSWER_ARRAY && got->size == 2) {
+                balances[i] = answer_number(&got->elements[0], -1000000);
+            }
+        }
+        op_list(client, "v", balances, 2);
+    }
+    op_done(client);
+}
+
 /* DECRBY and INCRBY in one transaction: it always happens, and tells both balances. */
 static void transfer_blindly(struct client *client, const struct place *place,
                              const struct transfer *transfer) {
@@ -457,7 +485,9 @@ static void step_bank(struct client *client) {
     }
     struct transfer transfer = random_transfer(client);
     uint64_t dice = client_below(client, 20);
-    if (dice < 6) {
+    if (dice < 3) {
+        transfer_atomically(client, &place, &transfer);
+    } else if (dice < 6) {
         transfer_blindly(client, &place, &transfer);
     } else if (dice < 12) {
         transfer_watched(client, &place, &transfer);

@@ -1,6 +1,5 @@
 /* The history that a run writes; format: chaos/check/history.h. */
-#ifndef CHAOS_WORKLOAD_RECORD_H
-#define CHAOS_WORKLOAD_RECORD_H
+#pragma once
 
 #include <stdbool.h>
 #include <stdint.h>
@@ -21,5 +20,3 @@ void record_write(struct record *record, struct slice line);
 
 /* ns of CLOCK_MONOTONIC. */
 uint64_t clock_now(void);
-
-#endif

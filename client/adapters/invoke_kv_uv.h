@@ -8,8 +8,7 @@
  *     ikv_uv_stop(&adapter, closed);     before ikv_close()
  *
  * This header is all there is to it: the library itself does without libuv. */
-#ifndef INVOKE_KV_UV_H
-#define INVOKE_KV_UV_H
+#pragma once
 
 #include <uv.h>
 
@@ -50,6 +49,4 @@ static inline void ikv_uv_stop(ikv_uv *adapter, uv_close_cb closed) {
 
 #ifdef __cplusplus
 }
-#endif
-
 #endif

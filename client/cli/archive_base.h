@@ -1,7 +1,6 @@
 /* The backup that an archive begins with. Entries are of use behind a backup only, so a new
  * archive, and one with a gap, gets a new one at once, whatever the schedule says. */
-#ifndef CLIENT_CLI_ARCHIVE_BASE_H
-#define CLIENT_CLI_ARCHIVE_BASE_H
+#pragma once
 
 #include <sys/types.h>
 
@@ -20,5 +19,3 @@ struct archive_base {
 void archive_base_look(struct archive_base *base, struct cli *cli, struct store *store,
                        const char *place, const char *cluster, const struct archive_file *archived,
                        uint64_t now_ms);
-
-#endif

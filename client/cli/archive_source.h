@@ -1,8 +1,7 @@
 /* Where `invoke-kv archive` gets committed entries from: any node has them, since they are the same
  * everywhere. Nodes also keep what an archiver last reported, so that others know whether one is at
  * work. */
-#ifndef CLIENT_CLI_ARCHIVE_SOURCE_H
-#define CLIENT_CLI_ARCHIVE_SOURCE_H
+#pragma once
 
 #include "base/backup.h"
 #include "base/error.h"
@@ -61,5 +60,3 @@ struct source_report {
 
 /* Tells all nodes and does not wait: a node that misses it hears the next one. */
 void source_tell(struct source *source, const struct source_report *report);
-
-#endif

@@ -7,6 +7,7 @@
 #include <time.h>
 
 #include "base/crc32c.h"
+#include "base/json.h"
 #include "base/mem.h"
 #include "client/cli/archive_source.h"
 #include "client/cli/units.h"
@@ -29,6 +30,20 @@ int place_open(const struct cli *cli, const char *place, struct store **store) {
     }
     store_stop_on(*store, &cli_interrupted);
     return EXIT_OK;
+}
+
+int place_connect(struct cli *cli, const struct backup_settings *settings) {
+    return settings->client != NULL ? cli_reconnect(cli, settings->client) : EXIT_OK;
+}
+
+int place_find_cluster(struct cli *cli, const struct backup_settings *settings,
+                       char cluster[BACKUPS_CLUSTER_SIZE]) {
+    struct backup_manifest *manifest = mem_zalloc(1, sizeof *manifest);
+    int code = place_connect(cli, settings);
+    code = code == EXIT_OK ? fetch_description(cli, manifest) : code;
+    backups_cluster(manifest, cluster);
+    mem_free(manifest);
+    return code;
 }
 
 /* --- is it mounted? --------------------------------------------------------------------------- */
@@ -118,11 +133,11 @@ static void tell(struct cli *cli, const struct backups_entry *backup) {
         strftime(begun, sizeof begun, "%Y-%m-%dT%H:%M:%SZ", &parts);
     }
     if (cli->json) {
-        cli_json_open(cli);
-        cli_json_text(&cli->out, "backup", backup->path);
-        cli_json_text(&cli->out, "begun", begun);
-        cli_json_text(&cli->out, "state", state_of(backup));
-        cli_json_unsigned(&cli->out, "bytes", backup->size);
+        json_open(&cli->out, NULL, '{');
+        json_put_text(&cli->out, "backup", backup->path);
+        json_put_text(&cli->out, "begun", begun);
+        json_put_text(&cli->out, "state", state_of(backup));
+        json_put_unsigned(&cli->out, "bytes", backup->size);
         cli_json_close(cli);
     } else {
         cli_print(cli, "%s  %-10s  %10s  %s\n", begun, state_of(backup),
@@ -143,6 +158,17 @@ static enum error_code try_newest(struct store *store, const struct backups *bac
         }
     }
     return code;
+}
+
+int place_check_key(const struct cli *cli, struct store *store, const char *cluster) {
+    struct backups backups;
+    struct error error;
+    enum error_code code = backups_list(store, cluster, &backups, &error);
+    code = code == ERROR_NONE ? try_newest(store, &backups, &error) : code;
+    backups_free(&backups);
+    return code == ERROR_MISMATCH
+               ? cli_fail(cli, EXIT_LOCAL, "%s; a new key needs a new target", error.message)
+               : EXIT_OK;
 }
 
 int place_list(struct cli *cli, const char *place) {

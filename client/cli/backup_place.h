@@ -1,17 +1,40 @@
 /* Backups in a place as store/store.h describes it: made, listed, checked. Each returns 0 or an
  * exit code with the reason printed. */
-#ifndef CLIENT_CLI_BACKUP_PLACE_H
-#define CLIENT_CLI_BACKUP_PLACE_H
+#pragma once
 
-#include "client/cli/fetch_backup.h"
+#include "base/backup.h"
+#include "client/cli/progress.h"
 #include "client/cli/scratch.h"
 #include "store/backups.h"
+#include "store/settings.h"
+
+/* Makes a backup in a local directory, fetch_backup.c: each shard's database comes from a node that
+ * has it. */
+
+struct fetch_options {
+    const char *progress; /* as --progress says, or NULL */
+    uint64_t rate;        /* bytes a second that nodes are asked for; 0: as fast as they come */
+    uint64_t reserve;     /* bytes that stay free on the directory's disk */
+};
+
+/* `dir` must not hold a backup yet. 0, or an exit code with the reason printed. */
+int fetch_backup(struct cli *cli, const char *dir, const struct fetch_options *options,
+                 struct backup_manifest *manifest);
+
+/* Fills in the cluster's name, id and number of shards, and the time. The same result. */
+int fetch_description(struct cli *cli, struct backup_manifest *manifest);
 
 /* Whether a word names a place, and not a directory for a single backup: a URL or a settings file.
  */
 bool place_is_one(const char *word);
 
 int place_open(const struct cli *cli, const char *place, struct store **store);
+
+/* Goes on with the cluster that the settings' `client` leads to, if they name one. */
+int place_connect(struct cli *cli, const struct backup_settings *settings);
+/* The same, and asks for the name of its backups. */
+int place_find_cluster(struct cli *cli, const struct backup_settings *settings,
+                       char cluster[BACKUPS_CLUSTER_SIZE]);
 
 /* A directory whose disk is not mounted looks like a new one. So nodes remember where the archive
  * is, by this number, which is the same on all hosts with the same settings; 0: in an S3 store. */
@@ -26,10 +49,11 @@ int place_put(struct cli *cli, struct store *store, const struct scratch *scratc
               const struct fetch_options *options, struct backup_manifest *manifest,
               char path[BACKUPS_PATH_SIZE]);
 
+/* Whether the backups of the cluster that are there can be read with the key, or without one. */
+int place_check_key(const struct cli *cli, struct store *store, const char *cluster);
+
 int place_list(struct cli *cli, const char *place);
 
 /* Fetches the newest backup, or the one that the place itself is, and compares it with its
  * manifest. */
 int place_verify(struct cli *cli, const char *place, struct backup_manifest *manifest);
-
-#endif

@@ -1,14 +1,21 @@
 #include "client/cli/backup_timer.h"
 
+#include <errno.h>
 #include <inttypes.h>
+#include <limits.h>
+#include <spawn.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
+#include <sys/wait.h>
 #include <time.h>
+#include <unistd.h>
 
+#include "base/backup.h"
 #include "base/mem.h"
+#include "client/cli/archive_source.h"
 #include "client/cli/backup_place.h"
-#include "client/cli/members.h"
-#include "client/cli/prove_backup.h"
+#include "client/cli/gather.h"
 #include "store/archived.h"
 #include "store/schedule.h"
 #include "store/settings.h"
@@ -25,6 +32,122 @@ struct job {
 
 static int fail(const struct job *job, const struct error *error) {
     return cli_fail(job->cli, EXIT_LOCAL, "%s", error->message);
+}
+
+/* --- proving one ------------------------------------------------------------------------------ */
+
+/* Proves a backup: fetches it, has invoke-kvd make a node's data directory from it as after a
+ * disaster, and verify that, which counts all keys again. */
+
+enum { PATH_SIZE = PATH_MAX, DAMAGED = 2 /* what invoke-kvd ends with */ };
+
+/* One node that never starts: what it says of addresses does not matter. */
+static int write_config(const struct cli *cli, const char *path, const char *data,
+                        const struct backup_manifest *manifest) {
+    FILE *file = fopen(path, "we");
+    bool good = file != NULL && fprintf(file,
+                                        "cluster = %s\nnode_id = 1\nshards = %u\ndata_dir = '%s'\n"
+                                        "node = 1 127.0.0.1:7101 127.0.0.1:7201\n",
+                                        manifest->cluster, manifest->n_shards, data) > 0;
+    if (file != NULL) {
+        good = fclose(file) == 0 && good;
+    }
+    return good ? EXIT_OK : cli_fail(cli, EXIT_LOCAL, "cannot write %s: %s", path, strerror(errno));
+}
+
+/* Runs the server's program; what it prints goes to standard error. Its environment is empty, since
+ * variables could name the data directory of a node that is in use. */
+static int run_server(const struct cli *cli, char *const words[]) {
+    char path[PATH_SIZE];
+    char *environment[] = {path, NULL};
+    posix_spawn_file_actions_t actions;
+    pid_t child;
+    int status = 0;
+    const char *search = getenv("PATH");
+    snprintf(path, sizeof path, "PATH=%s", search != NULL ? search : "/usr/bin:/bin");
+    posix_spawn_file_actions_init(&actions);
+    posix_spawn_file_actions_adddup2(&actions, STDERR_FILENO, STDOUT_FILENO);
+    int reason = posix_spawnp(&child, words[0], &actions, NULL, words, environment);
+    posix_spawn_file_actions_destroy(&actions);
+    if (reason != 0) {
+        return cli_fail(cli, EXIT_LOCAL, "cannot run %s, which comes with the server: %s", words[0],
+                        strerror(reason));
+    }
+    while (waitpid(child, &status, 0) < 0 && errno == EINTR) {
+    }
+    if (WIFEXITED(status) && WEXITSTATUS(status) == 0) {
+        return EXIT_OK;
+    }
+    /* Anything else may be this host's fault, such as a full disk or an older release. */
+    bool is_damaged = WIFEXITED(status) && WEXITSTATUS(status) == DAMAGED;
+    return cli_fail(cli, is_damaged ? EXIT_NO : EXIT_LOCAL,
+                    "%s %s did not end well: the backup is not proved", words[0], words[1]);
+}
+
+static int restore(const struct cli *cli, const struct scratch *scratch, const char *program,
+                   const struct backup_manifest *manifest) {
+    char fetched[PATH_SIZE];
+    char config[PATH_SIZE];
+    char data[PATH_SIZE];
+    char *server = mem_strdup(program != NULL ? program : "invoke-kvd");
+    char restores[] = "restore";
+    char tells[] = "--tell-damage";
+    char takes[] = "--config";
+    char verifies[] = "verify";
+    snprintf(fetched, sizeof fetched, "%s/fetched", scratch->path);
+    snprintf(config, sizeof config, "%s/invoke-kvd.conf", scratch->path);
+    snprintf(data, sizeof data, "%s/data", scratch->path);
+    int code = write_config(cli, config, data, manifest);
+    if (code == EXIT_OK) {
+        code =
+            run_server(cli, (char *const[]){server, restores, fetched, tells, takes, config, NULL});
+    }
+    if (code == EXIT_OK) {
+        scratch_remove(fetched);
+        code = run_server(cli, (char *const[]){server, verifies, data, NULL});
+    }
+    scratch_remove(fetched);
+    scratch_remove(data);
+    mem_free(server);
+    return code;
+}
+
+static int fetch_and_restore(const struct cli *cli, struct store *store, const char *path,
+                             const struct scratch *scratch, const char *program,
+                             const struct backup_manifest *manifest) {
+    char fetched[PATH_SIZE];
+    struct error error;
+    snprintf(fetched, sizeof fetched, "%s/fetched", scratch->path);
+    enum error_code code = backups_fetch(store, path, fetched, &error);
+    if (code != ERROR_NONE) {
+        return cli_fail(cli, code == ERROR_CORRUPT ? EXIT_NO : EXIT_LOCAL, "%s", error.message);
+    }
+    return restore(cli, scratch, program, manifest);
+}
+
+/* `path` is that of the backup in the store, `program` the server's, NULL: by PATH. 0, or an exit
+ * code with the reason printed; EXIT_NO: the backup is not good. */
+static int prove_backup(const struct cli *cli, struct store *store, const char *path,
+                        const struct scratch *scratch, const char *program, uint64_t *size) {
+    struct backup_manifest *manifest = mem_zalloc(1, sizeof *manifest);
+    struct error error;
+    int code = EXIT_OK;
+    *size = 0;
+    enum error_code read = backups_read_manifest(store, path, manifest, &error);
+    if (read != ERROR_NONE) {
+        code = cli_fail(cli, read == ERROR_CORRUPT ? EXIT_NO : EXIT_LOCAL, "%s", error.message);
+    }
+    for (unsigned i = 0; i < manifest->n_shards; i++) {
+        *size += manifest->shards[i].size;
+    }
+    if (code == EXIT_OK && !scratch_has_room(scratch, 2 * *size)) {
+        code = cli_fail(cli, EXIT_LOCAL,
+                        "%s has no room to prove the backup: it needs twice its size (scratch)",
+                        scratch->path);
+    }
+    code = code == EXIT_OK ? fetch_and_restore(cli, store, path, scratch, program, manifest) : code;
+    mem_free(manifest);
+    return code;
 }
 
 /* --- one backup ------------------------------------------------------------------------------- */
@@ -137,32 +260,24 @@ static enum error_code remove_old(const struct job *job, const struct backups *b
     return code;
 }
 
-/* What hosts left that died while they made a backup. Some stores cannot tell. */
+/* What hosts left that died while they made a backup, and old versions. Some stores cannot tell. */
 static void tidy(const struct job *job) {
-    char prefix[BACKUPS_PATH_SIZE];
-    struct error error;
-    snprintf(prefix, sizeof prefix, "backups/%s/", job->cluster);
-    if (store_tidy(job->store, prefix, &error) != ERROR_NONE) {
-        cli_note(job->cli, "invoke-kv: cannot look for unfinished files: %s", error.message);
+    static const char *const folders[] = {"backups", "archive"};
+    struct error error = {0};
+    for (unsigned i = 0; i < 2; i++) {
+        char prefix[BACKUPS_PATH_SIZE];
+        snprintf(prefix, sizeof prefix, "%s/%s/", folders[i], job->cluster);
+        if (store_tidy(job->store, prefix, &error) != ERROR_NONE) {
+            cli_note(job->cli, "invoke-kv: cannot look for unfinished files: %s", error.message);
+            return;
+        }
+    }
+    if (store_kept(job->store) != NULL) {
+        cli_note(job->cli, "invoke-kv: %s", store_kept(job->store));
     }
 }
 
 /* --- telling the nodes ------------------------------------------------------------------------ */
-
-/* To every node that answers; one of an earlier release does not know the word. */
-static int tell_nodes(struct cli *cli, size_t argc, const ikv_bytes *argv) {
-    struct members members;
-    int code = members_ask(cli, &members);
-    for (unsigned i = 0; i < members.n_nodes && code == EXIT_OK; i++) {
-        ikv_reply *reply = NULL;
-        if (members.nodes[i].map != NULL) {
-            (void)ikv_node_command(cli->client, members.nodes[i].address, argc, argv, 0, &reply);
-            ikv_reply_free(reply);
-        }
-    }
-    members_free(&members);
-    return code;
-}
 
 static void read_proof(const struct job *job, const struct backups_entry *newest,
                        struct backup_proof *proof) {
@@ -188,30 +303,43 @@ static int tell(const struct job *job, const struct backups *backups) {
     snprintf(numbers[2], sizeof numbers[2], "%" PRIu64, proof.duration_ms);
     const ikv_bytes words[] = {ikv_text("CLUSTER"),  ikv_text("BACKUP"),   ikv_text("PROVED"),
                                ikv_text(numbers[0]), ikv_text(numbers[1]), ikv_text(numbers[2])};
-    return tell_nodes(job->cli, 6, words);
+    return backup_tell(job->cli, 6, words);
+}
+
+/* Nodes of older releases refuse it, which does no harm. */
+static int tell_plan(const struct job *job, const struct backups *backups) {
+    enum { DAY = 24 * 3600 };
+    int64_t now_s = (int64_t)time(NULL);
+    const struct backups_entry *newest = schedule_newest_whole(backups, now_s);
+    const struct backups_entry *proved = schedule_newest(backups, now_s);
+    int64_t due_s = schedule_due(now_s, job->settings.at_minute);
+    bool is_done = proved != NULL && proved->begun_s >= due_s;
+    int64_t next_s = is_done ? schedule_due(now_s + DAY, job->settings.at_minute) : due_s;
+    char numbers[2][24];
+    snprintf(numbers[0], sizeof numbers[0], "%" PRId64, newest != NULL ? newest->begun_s : 0);
+    snprintf(numbers[1], sizeof numbers[1], "%" PRId64, next_s);
+    const ikv_bytes words[] = {ikv_text("CLUSTER"), ikv_text("BACKUP"), ikv_text("PLAN"),
+                               ikv_text(numbers[0]), ikv_text(numbers[1])};
+    return backup_tell(job->cli, 5, words);
 }
 
 /* --- all -------------------------------------------------------------------------------------- */
 
-static int connect_as_told(const struct job *job) {
-    return job->settings.client != NULL ? cli_reconnect(job->cli, job->settings.client) : EXIT_OK;
-}
-
-static int find_cluster(struct job *job) {
-    struct backup_manifest *manifest = mem_zalloc(1, sizeof *manifest);
-    int code = connect_as_told(job);
-    code = code == EXIT_OK ? fetch_description(job->cli, manifest) : code;
-    backups_cluster(manifest, job->cluster);
-    mem_free(manifest);
-    return code;
+/* Whether a proved backup is there that was begun when it was due. */
+static bool is_done(const struct job *job, const struct backups *backups) {
+    int64_t now_s = (int64_t)time(NULL);
+    const struct backups_entry *newest = schedule_newest(backups, now_s);
+    return newest != NULL && newest->begun_s >= schedule_due(now_s, job->settings.at_minute);
 }
 
 /* Old backups go and nodes hear how things stand even if there is no new one. */
-static int finish(const struct job *job, int code) {
+static int finish(const struct job *job, int code, bool *done) {
     struct backups backups;
     struct error error;
     bool good = backups_list(job->store, job->cluster, &backups, &error) == ERROR_NONE;
     int told = good ? tell(job, &backups) : EXIT_OK;
+    told = good && told == EXIT_OK ? tell_plan(job, &backups) : told;
+    *done = good && is_done(job, &backups);
     good = good && remove_old(job, &backups, &error) == ERROR_NONE;
     tidy(job);
     backups_free(&backups);
@@ -221,24 +349,40 @@ static int finish(const struct job *job, int code) {
     return code != EXIT_OK ? code : told;
 }
 
+/* *done: there is nothing left to do until the next backup is due. */
+static int run(struct job *job, bool *done) {
+    struct cli *cli = job->cli;
+    int code = place_find_cluster(cli, &job->settings, job->cluster);
+    code = code == EXIT_OK ? place_open(cli, job->options->settings, &job->store) : code;
+    code = code == EXIT_OK ? place_check_mounted(cli, job->store) : code;
+    if (code == EXIT_OK) {
+        store_set_rate(job->store, job->settings.rate);
+        code = finish(job, work(job), done);
+    }
+    store_close(job->store);
+    return code;
+}
+
 int backup_timer(struct cli *cli, const struct timer_options *options) {
     struct job job = {.cli = cli, .options = options};
     struct error error;
+    char failure[CLI_FAILURE_SIZE] = "";
+    bool done = false;
     int code = EXIT_OK;
+    cli->failure = failure;
     if (backup_settings_read(options->settings, &job.settings, &error) != ERROR_NONE) {
         code = cli_fail(cli, EXIT_USAGE, "%s", error.message);
+        (void)place_connect(cli, &job.settings); /* for those who are told */
     } else if (job.settings.target == NULL) {
         cli_note(cli, "invoke-kv: %s names no target: no backups are made", options->settings);
     } else {
-        code = place_open(cli, options->settings, &job.store);
-        code = code == EXIT_OK ? find_cluster(&job) : code;
-        code = code == EXIT_OK ? place_check_mounted(cli, job.store) : code;
-        if (code == EXIT_OK) {
-            store_set_rate(job.store, job.settings.rate);
-            code = finish(&job, work(&job));
-        }
+        code = run(&job, &done);
     }
-    store_close(job.store);
+    cli->failure = NULL;
+    /* Neither while another host is at work: it may come to the same end. */
+    if ((code != EXIT_OK || done) && !cli_interrupted) {
+        backup_tell_trouble(cli, "backup", code != EXIT_OK ? failure : NULL);
+    }
     backup_settings_free(&job.settings);
     return code;
 }
@@ -251,8 +395,47 @@ int backup_timer_forget(struct cli *cli, const char *settings) {
     if (backup_settings_read(settings, &job.settings, &error) != ERROR_NONE) {
         code = cli_fail(cli, EXIT_USAGE, "%s", error.message);
     }
-    code = code == EXIT_OK ? connect_as_told(&job) : code;
-    code = code == EXIT_OK ? tell_nodes(cli, 3, words) : code;
+    code = code == EXIT_OK ? place_connect(cli, &job.settings) : code;
+    code = code == EXIT_OK ? backup_tell(cli, 3, words) : code;
     backup_settings_free(&job.settings);
     return code;
+}
+
+/* --- what nodes hear -------------------------------------------------------------------------- */
+
+enum { NODE_MS = 2000 };
+
+int backup_tell(struct cli *cli, size_t argc, const ikv_bytes *argv) {
+    struct cluster_info cluster;
+    int code = cluster_gather(cli, &cluster);
+    for (unsigned i = 0; i < cluster.n_nodes && code == EXIT_OK; i++) {
+        ikv_reply *reply = NULL;
+        if (cluster.nodes[i].is_reached) {
+            (void)ikv_node_command(cli->client, cluster.nodes[i].address, argc, argv, 0, &reply);
+            ikv_reply_free(reply);
+        }
+    }
+    cluster_free(&cluster);
+    return code;
+}
+
+void backup_tell_trouble(struct cli *cli, const char *task, const char *reason) {
+    char host[HOST_NAME_MAX + 1] = "";
+    struct source *source = mem_zalloc(1, sizeof *source);
+    source->cli = cli;
+    (void)gethostname(host, sizeof host - 1);
+    const ikv_bytes words[] = {ikv_text("CLUSTER"),
+                               ikv_text("BACKUP"),
+                               ikv_text("TROUBLE"),
+                               ikv_text(task),
+                               ikv_text(host[0] != '\0' ? host : "?"),
+                               ikv_text(reason != NULL ? reason : "")};
+    if (cli->client != NULL && source_find_nodes(source)) {
+        for (unsigned i = 0; i < source->n_nodes; i++) {
+            ikv_reply *reply = NULL;
+            (void)ikv_node_command(cli->client, source->nodes[i], 6, words, NODE_MS, &reply);
+            ikv_reply_free(reply);
+        }
+    }
+    mem_free(source);
 }

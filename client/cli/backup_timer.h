@@ -1,7 +1,6 @@
 /* What the timer of the package runs on every host: makes a backup when one is due, unless another
  * host does so, proves it, removes what is too old, and tells the nodes how things stand. */
-#ifndef CLIENT_CLI_BACKUP_TIMER_H
-#define CLIENT_CLI_BACKUP_TIMER_H
+#pragma once
 
 #include "client/cli/cli.h"
 
@@ -17,4 +16,13 @@ int backup_timer(struct cli *cli, const struct timer_options *options);
 /* Has the nodes tell of no backups any more. */
 int backup_timer_forget(struct cli *cli, const char *settings);
 
-#endif
+/* What nodes hear of backups: each of them is told, and tells it on to `cluster status`, the
+ * console and its metrics. */
+
+/* A command to every node that answers; one of an earlier release may not know it. 0, or an exit
+ * code with the reason printed. */
+int backup_tell(struct cli *cli, size_t argc, const ikv_bytes *argv);
+
+/* What keeps this host from its `task`, "backup" or "archive"; NULL: nothing does any more. Prints
+ * nothing: whoever has a trouble tells it again. */
+void backup_tell_trouble(struct cli *cli, const char *task, const char *reason);

@@ -99,17 +99,34 @@ static void disconnect(struct cli *cli) {
 }
 
 int cli_reconnect(struct cli *cli, const char *config) {
+    struct cli next = {.json = cli->json, .quiet = cli->quiet, .failure = cli->failure};
     struct error error = {0};
     bool others_can_read;
+    if (!cli->has_given) {
+        settings_inherit(&cli->given, &cli->settings);
+        cli->has_given = true;
+    }
+    settings_inherit(&next.settings, &cli->given);
+    int code = settings_read_file(&next.settings, config, &others_can_read, &error) == ERROR_NONE
+                   ? cli_connect(&next)
+                   : cli_fail(cli, EXIT_USAGE, "%s", error.message);
+    if (code != EXIT_OK) {
+        cli_close(&next);
+        return code;
+    }
     disconnect(cli);
-    return settings_read_file(&cli->settings, config, &others_can_read, &error) == ERROR_NONE
-               ? cli_connect(cli)
-               : cli_fail(cli, EXIT_USAGE, "%s", error.message);
+    settings_free(&cli->settings);
+    cli->settings = next.settings;
+    cli->connection = next.connection;
+    cli->client = next.client;
+    cli->project = next.project;
+    return EXIT_OK;
 }
 
 void cli_close(struct cli *cli) {
     disconnect(cli);
     settings_free(&cli->settings);
+    settings_free(&cli->given);
     buffer_free(&cli->out);
 }
 
@@ -164,6 +181,9 @@ int cli_fail(const struct cli *cli, int code, const char *format, ...) {
     va_start(arguments, format);
     vsnprintf(text, sizeof text, format, arguments);
     va_end(arguments);
+    if (cli->failure != NULL && cli->failure[0] == '\0') {
+        snprintf(cli->failure, CLI_FAILURE_SIZE, "%.*s", CLI_FAILURE_SIZE - 1, text);
+    }
     print_error(cli, code, text);
     return code;
 }
@@ -290,53 +310,8 @@ int cli_flush(struct cli *cli) {
     return cli->out_failed ? EXIT_LOCAL : EXIT_OK;
 }
 
-void cli_json_open(struct cli *cli) {
-    buffer_put_u8(&cli->out, '{');
-}
-
 void cli_json_close(struct cli *cli) {
     cli_put(cli, "}\n", 2);
-}
-
-void cli_json_name(struct buffer *out, const char *name) {
-    if (out->size > 0 && strchr("{[", out->data[out->size - 1]) == NULL) {
-        buffer_put_u8(out, ',');
-    }
-    json_append_string(out, slice_of(name));
-    buffer_put_u8(out, ':');
-}
-
-void cli_json_bytes(struct buffer *out, const char *name, struct slice bytes) {
-    char encoded_name[64];
-    if (utf8_is_valid(bytes)) {
-        cli_json_name(out, name);
-        json_append_string(out, bytes);
-        return;
-    }
-    snprintf(encoded_name, sizeof encoded_name, "%s_base64", name);
-    cli_json_name(out, encoded_name);
-    buffer_put_u8(out, '"');
-    base64_encode(bytes, out);
-    buffer_put_u8(out, '"');
-}
-
-void cli_json_text(struct buffer *out, const char *name, const char *text) {
-    cli_json_bytes(out, name, slice_of(text));
-}
-
-void cli_json_unsigned(struct buffer *out, const char *name, uint64_t number) {
-    cli_json_name(out, name);
-    json_append_unsigned(out, number);
-}
-
-void cli_json_integer(struct buffer *out, const char *name, int64_t number) {
-    cli_json_name(out, name);
-    json_append_integer(out, number);
-}
-
-void cli_json_bool(struct buffer *out, const char *name, bool truth) {
-    cli_json_name(out, name);
-    json_append_text(out, truth ? "true" : "false");
 }
 
 bool cli_is_terminal(void) {

@@ -1,6 +1,5 @@
 /* The parts of `invoke-kv` that every command uses: the client, output, errors, exit codes. */
-#ifndef CLIENT_CLI_CLI_H
-#define CLIENT_CLI_CLI_H
+#pragma once
 
 #include <signal.h>
 #include <stdbool.h>
@@ -9,6 +8,8 @@
 #include "base/bytes.h"
 #include "client/cli/settings.h"
 #include "client/include/invoke_kv.h"
+
+enum { CLI_FAILURE_SIZE = 512 };
 
 enum exit_code {
     EXIT_OK = 0,
@@ -23,6 +24,8 @@ enum exit_code {
 
 struct cli {
     struct settings settings;
+    struct settings given; /* before the first cli_reconnect() */
+    bool has_given;
     struct connection_settings connection;
     bool json;
     bool quiet;
@@ -30,6 +33,9 @@ struct cli {
     ikv_project *project;
     struct buffer out; /* what cli_flush() writes */
     bool out_failed;
+    /* The first message of cli_fail() is also kept here, CLI_FAILURE_SIZE bytes; NULL: it is not.
+     */
+    char *failure;
 };
 
 /* Set by SIGINT and SIGTERM after cli_catch_signals(): long commands stop at the next good place.
@@ -40,7 +46,8 @@ void cli_catch_signals(void);
 /* Makes client and project. Nothing is sent. */
 int cli_connect(struct cli *cli);
 void cli_close(struct cli *cli);
-/* Goes on as another configuration file says. */
+/* Goes on as another configuration file says, or as it says now. After a failure, which is printed,
+ * everything is as it was before. */
 int cli_reconnect(struct cli *cli, const char *config);
 
 /* Prints "invoke-kv: ..." (or a JSON object with --json) to standard error; returns `code`. */
@@ -68,16 +75,8 @@ void cli_put(struct cli *cli, const void *data, size_t size);
 void cli_print(struct cli *cli, const char *format, ...) __attribute__((format(printf, 2, 3)));
 int cli_flush(struct cli *cli);
 
-/* Members of a JSON object in cli->out: "name": and the value, after a comma where one is needed.
- */
-void cli_json_open(struct cli *cli);
-void cli_json_close(struct cli *cli); /* and a line's end */
-void cli_json_name(struct buffer *out, const char *name);
-void cli_json_bytes(struct buffer *out, const char *name, struct slice bytes);
-void cli_json_text(struct buffer *out, const char *name, const char *text);
-void cli_json_unsigned(struct buffer *out, const char *name, uint64_t number);
-void cli_json_integer(struct buffer *out, const char *name, int64_t number);
-void cli_json_bool(struct buffer *out, const char *name, bool truth);
+/* Ends a line that json_open() began in cli->out. */
+void cli_json_close(struct cli *cli);
 
 /* Bytes for a terminal: what is not printable is escaped as in C; for a file or a pipe as they are.
  */
@@ -96,5 +95,3 @@ uint64_t cli_field_number(const ikv_value *map, const char *name);
 bool cli_number(const ikv_value *value, int64_t *number);
 
 uint64_t cli_now_ns(void); /* monotonic */
-
-#endif

@@ -13,8 +13,9 @@
 #include "client/cli/archive_base.h"
 #include "client/cli/archive_source.h"
 #include "client/cli/backup_place.h"
+#include "client/cli/backup_timer.h"
 #include "client/cli/commands.h"
-#include "store/archived.h"
+#include "store/archive_writer.h"
 #include "store/settings.h"
 
 enum {
@@ -22,18 +23,25 @@ enum {
     TAKEOVER_MS = 5000, /* after the newest report of another archiver */
     SPREAD_MS = 1000,   /* ... and up to this, so that not all take over at once */
     OLD_MS = 5000,      /* a node that has heard nothing for so long is not read from */
-    SETTINGS_S = 5,     /* between two looks for a target */
+    SETTLED_S = 2,      /* a settings file that changed just now may be written still */
     IDLE_MS = 30000,    /* without new entries, a file tells so often that there were none */
-    SAY_MS = 60000      /* the same trouble is told again */
+    SAY_MS = 60000,     /* the same trouble is told again */
+    PATIENCE_MS = 8000  /* another host may reach a store that this one does not */
 };
-/* A file grows, and is replaced as a whole, until it has this: few files, and little written twice.
- */
-#define GROWS_TO (256 * KIB)
+/* When the files changed that say where the archive and the cluster are. */
+struct changes {
+    struct timespec settings;
+    struct timespec client;
+};
 
 struct archiver {
     struct cli *cli;
-    struct store *store;
     const char *place;
+    bool is_told; /* the place is a settings file, which names it */
+    struct changes changes;
+    char *client;        /* the file that says how to reach the cluster; NULL */
+    struct store *store; /* NULL: no target is named */
+    uint64_t look_ms;    /* when the settings are read again although they did not change; 0: not */
     struct source source;
     struct archive_base base;
     char cluster[ARCHIVED_DIR_SIZE]; /* name and id */
@@ -46,12 +54,15 @@ struct archiver {
     uint64_t said_ms;  /* the newest line about trouble ... */
     uint64_t troubles; /* ... which lasts; 0: none */
 
-    /* The file that grows. */
+    struct archive_writer files;
+    uint64_t joining_said_ms; /* the newest line about joining them */
+    bool kept_was_said;
+
+    /* What is not written yet. */
     struct archive_file file;
     struct buffer entries[LIMIT_SHARDS];
-    uint64_t bytes; /* of these */
-    uint64_t put_bytes;
-    uint64_t put_ms; /* 0: never */
+    uint64_t bytes;  /* of these */
+    uint64_t put_ms; /* the newest file; 0: never */
     bool put_was_new;
 };
 
@@ -67,6 +78,7 @@ static void say_trouble(struct archiver *archiver, const char *what, const char 
     if (archiver->troubles++ == 0 || now >= archiver->said_ms + SAY_MS) {
         archiver->said_ms = now;
         cli_note(archiver->cli, "invoke-kv: %s: %s", what, why);
+        backup_tell_trouble(archiver->cli, "archive", why);
     }
 }
 
@@ -77,12 +89,11 @@ static void end_trouble(struct archiver *archiver) {
     }
 }
 
-/* --- the file that grows ---------------------------------------------------------------------- */
+/* --- files ------------------------------------------------------------------------------------ */
 
 static void next_file(struct archiver *archiver) {
     archiver->file.number++;
     archiver->bytes = 0;
-    archiver->put_bytes = 0;
     for (unsigned i = 0; i < archiver->file.n_shards; i++) {
         archiver->file.parts[i].first = archiver->file.parts[i].last + 1;
         buffer_free(&archiver->entries[i]);
@@ -91,13 +102,14 @@ static void next_file(struct archiver *archiver) {
 
 static void stop_writing(struct archiver *archiver) {
     next_file(archiver);
+    archive_writer_close(&archiver->files);
     archiver->writes = false;
 }
 
 static bool put_file(struct archiver *archiver) {
     struct error error = {0};
     uint64_t now = now_ms();
-    bool is_new = archiver->bytes > archiver->put_bytes || archiver->put_ms == 0;
+    bool is_new = archiver->bytes > 0 || archiver->put_ms == 0;
     /* What was new may be younger than the time that its file covers: the next one covers it. */
     if (!is_new && !archiver->put_was_new && now < archiver->put_ms + IDLE_MS) {
         return true;
@@ -105,19 +117,32 @@ static bool put_file(struct archiver *archiver) {
     for (unsigned i = 0; i < archiver->file.n_shards; i++) {
         archiver->file.parts[i].entries = buffer_slice(&archiver->entries[i]);
     }
-    if (archived_put(archiver->store, archiver->dir, archiver->writer, &archiver->file, &error) !=
-        ERROR_NONE) {
+    if (archive_writer_put(&archiver->files, &archiver->file, &error) != ERROR_NONE) {
         say_trouble(archiver, "cannot write to the archive", error.message);
         stop_writing(archiver); /* another host may reach it, or it is not there any more */
         return false;
     }
     archiver->put_ms = now;
     archiver->put_was_new = is_new;
-    archiver->put_bytes = archiver->bytes;
-    if (archiver->bytes >= GROWS_TO) {
-        next_file(archiver);
-    }
+    next_file(archiver);
     return true;
+}
+
+/* Nothing is lost when that fails, but there are more and more files. */
+static void join_files(struct archiver *archiver) {
+    struct error error = {0};
+    uint64_t now = now_ms();
+    enum error_code code = archive_writer_join(&archiver->files, &error);
+    const char *kept = store_kept(archiver->store);
+    if (code != ERROR_NONE && !cli_interrupted &&
+        (archiver->joining_said_ms == 0 || now >= archiver->joining_said_ms + SAY_MS)) {
+        archiver->joining_said_ms = now;
+        cli_note(archiver->cli, "invoke-kv: cannot join files of the archive: %s", error.message);
+    }
+    if (kept != NULL && !archiver->kept_was_said) {
+        archiver->kept_was_said = true;
+        cli_note(archiver->cli, "invoke-kv: %s", kept);
+    }
 }
 
 /* --- who writes ------------------------------------------------------------------------------- */
@@ -138,23 +163,22 @@ static void begin_anew(struct archive_file *file, uint64_t number,
 static enum error_code find_place(struct archiver *archiver, const struct source_state *state,
                                   struct error *error) {
     struct store_list list = {0};
-    struct archived newest = {.bytes = {0}};
-    archived_dir(archiver->dir, state->cluster, state->cluster_id);
+    char dir[ARCHIVED_DIR_SIZE];
+    archived_dir(dir, state->cluster, state->cluster_id);
     snprintf(archiver->cluster, sizeof archiver->cluster, "%s-%016" PRIx64, state->cluster,
              state->cluster_id);
-    enum error_code code = archived_list(archiver->store, archiver->dir, &list, error);
+    enum error_code code = archived_list(archiver->store, dir, &list, error);
     if (code == ERROR_NONE && list.n == 0) {
         code = place_check(archiver->store, state->place, error);
     }
     if (code == ERROR_NONE) {
-        code = archived_newest(archiver->store, &list, state->cluster_id, &newest, error);
-        archiver->file = newest.file;
-        if (list.n == 0 || code == ERROR_CORRUPT) {
-            begin_anew(&archiver->file, newest.file.number, state);
+        code = archive_writer_open(&archiver->files, archiver->store, dir, &list, state->cluster_id,
+                                   &archiver->file, error);
+        if (code == ERROR_MISSING || code == ERROR_CORRUPT) {
+            begin_anew(&archiver->file, archiver->file.number, state);
             code = ERROR_NONE;
         }
     }
-    archived_free(&newest);
     store_list_free(&list);
     return code;
 }
@@ -163,6 +187,7 @@ static bool begin_writing(struct archiver *archiver, const struct source_state *
     struct error error = {0};
     if (find_place(archiver, state, &error) != ERROR_NONE) {
         say_trouble(archiver, "cannot read the archive", error.message);
+        archive_writer_close(&archiver->files);
         return false;
     }
     next_file(archiver);
@@ -216,11 +241,8 @@ static bool find_elsewhere(struct archiver *archiver, unsigned shard, struct sou
 /* No node has them: from here on the archive is of use to newer backups only. */
 static bool leave_gap(struct archiver *archiver, unsigned shard, uint64_t first) {
     struct archive_part *part = &archiver->file.parts[shard];
-    if (archiver->entries[shard].size > 0) {
-        if (!put_file(archiver)) {
-            return false;
-        }
-        next_file(archiver);
+    if (archiver->bytes > 0 && !put_file(archiver)) {
+        return false;
     }
     archiver->gaps++;
     archiver->base.is_there = false;
@@ -330,12 +352,16 @@ static void take_turn(struct archiver *archiver, struct source_state *state, boo
     end_trouble(archiver);
     archive_base_look(&archiver->base, archiver->cli, archiver->store, archiver->place,
                       archiver->cluster, &archiver->file, now_ms());
+    join_files(archiver);
 }
 
-/* When the settings file was last changed; 0: `place` is none. */
-static struct timespec changed_at(const char *place) {
+/* --- settings --------------------------------------------------------------------------------- */
+
+/* 0: it is no file. */
+static struct timespec changed_at(const char *path) {
     struct stat there;
-    bool is_file = !store_is_url(place) && stat(place, &there) == 0 && S_ISREG(there.st_mode);
+    bool is_file =
+        path != NULL && !store_is_url(path) && stat(path, &there) == 0 && S_ISREG(there.st_mode);
     return is_file ? there.st_mtim : (struct timespec){.tv_sec = 0};
 }
 
@@ -343,13 +369,109 @@ static bool is_same(struct timespec a, struct timespec b) {
     return a.tv_sec == b.tv_sec && a.tv_nsec == b.tv_nsec;
 }
 
-/* Until a signal comes, or the settings change. */
-static int run_turns(struct archiver *archiver, struct timespec changed) {
+static bool is_settled(struct timespec changed) {
+    time_t now = time(NULL);
+    return changed.tv_sec > now || now - changed.tv_sec >= SETTLED_S;
+}
+
+static void leave_store(struct archiver *archiver) {
+    if (archiver->writes) {
+        stop_writing(archiver);
+    }
+    store_close(archiver->store);
+    archiver->store = NULL;
+}
+
+static int open_place(struct archiver *archiver, struct store **store) {
+    struct error error = {0};
+    if (store_open(archiver->place, store, &error) != ERROR_NONE) {
+        return cli_fail(archiver->cli, EXIT_LOCAL, "%s", error.message);
+    }
+    store_stop_on(*store, &cli_interrupted);
+    store_set_patience(*store, PATIENCE_MS);
+    return EXIT_OK;
+}
+
+/* What the settings file says now, which also tells how to reach the cluster. After a failure all
+ * is as before. */
+static int read_settings(struct archiver *archiver) {
+    struct backup_settings settings = {.target = NULL};
+    struct store *store = NULL;
+    struct error error = {0};
+    int code = EXIT_OK;
+    if (archiver->is_told &&
+        backup_settings_read(archiver->place, &settings, &error) != ERROR_NONE) {
+        code = cli_fail(archiver->cli, EXIT_USAGE, "%s", error.message);
+        if (archiver->client == NULL) { /* the nodes are to hear of it */
+            (void)place_connect(archiver->cli, &settings);
+        }
+    }
+    bool is_idle = archiver->is_told && settings.target == NULL;
+    code = code == EXIT_OK && !is_idle ? open_place(archiver, &store) : code;
+    if (code == EXIT_OK && !is_idle && settings.client != NULL) {
+        code = cli_reconnect(archiver->cli, settings.client);
+    }
+    if (code == EXIT_OK) {
+        leave_store(archiver);
+        archiver->store = store;
+        mem_free(archiver->client);
+        archiver->client = settings.client;
+        settings.client = NULL;
+        archiver->changes.client = changed_at(archiver->client);
+    } else {
+        store_close(store);
+    }
+    if (code == EXIT_OK && is_idle) {
+        cli_note(archiver->cli, "invoke-kv: %s names no target yet: waiting for one",
+                 archiver->place);
+    }
+    backup_settings_free(&settings);
+    return code;
+}
+
+/* Nodes hear why it cannot be done as the settings say. */
+static int take_settings(struct archiver *archiver) {
+    char failure[CLI_FAILURE_SIZE] = "";
+    archiver->cli->failure = failure;
+    int code = read_settings(archiver);
+    archiver->cli->failure = NULL;
+    if (code != EXIT_OK) {
+        backup_tell_trouble(archiver->cli, "archive", failure);
+    }
+    return code;
+}
+
+/* A file that is wrong for a moment, or is not there while it is replaced, ends nothing. */
+static void follow_settings(struct archiver *archiver) {
+    const struct changes now = {.settings = changed_at(archiver->place),
+                                .client = changed_at(archiver->client)};
+    bool is_changed = !is_same(now.settings, archiver->changes.settings) ||
+                      !is_same(now.client, archiver->changes.client);
+    bool is_due = archiver->look_ms != 0 && now_ms() >= archiver->look_ms;
+    if (!archiver->is_told || (!is_changed && !is_due) || !is_settled(now.settings) ||
+        !is_settled(now.client)) {
+        return;
+    }
+    archiver->changes = now;
+    archiver->look_ms = 0;
+    if (take_settings(archiver) != EXIT_OK) {
+        archiver->look_ms = now_ms() + SAY_MS;
+        cli_note(archiver->cli, "invoke-kv: archiving goes on as %s said before", archiver->place);
+    }
+}
+
+/* --- all -------------------------------------------------------------------------------------- */
+
+/* Until a signal comes. */
+static void run_turns(struct archiver *archiver) {
     struct source_state *state = mem_alloc(sizeof *state);
-    while (!cli_interrupted && is_same(changed_at(archiver->place), changed)) {
-        bool more;
+    while (!cli_interrupted) {
+        bool more = false;
         uint64_t begun_ms = now_ms();
-        take_turn(archiver, state, &more);
+        follow_settings(archiver);
+        if (archiver->store != NULL) {
+            take_turn(archiver, state, &more);
+        }
         uint64_t took_ms = now_ms() - begun_ms;
         if (!more && took_ms < TURN_MS) {
             uint64_t left_ms = TURN_MS - took_ms;
@@ -359,70 +481,31 @@ static int run_turns(struct archiver *archiver, struct timespec changed) {
         }
     }
     mem_free(state);
-    return EXIT_OK;
-}
-
-static int archive(struct cli *cli, const char *place, struct timespec changed) {
-    struct archiver *archiver = mem_zalloc(1, sizeof *archiver);
-    struct error error = {0};
-    archiver->cli = cli;
-    archiver->place = place;
-    archiver->source.cli = cli;
-    int code = EXIT_OK;
-    if (getrandom(&archiver->writer, sizeof archiver->writer, 0) !=
-        (ssize_t)sizeof archiver->writer) {
-        code = cli_fail(cli, EXIT_LOCAL, "cannot get random bytes: %s", strerror(errno));
-    } else if (store_open(place, &archiver->store, &error) != ERROR_NONE) {
-        code = cli_fail(cli, EXIT_LOCAL, "%s", error.message);
-    } else {
-        store_stop_on(archiver->store, &cli_interrupted);
-        archiver->writer |= 1;
-        code = run_turns(archiver, changed);
-    }
-    for (unsigned i = 0; i < LIMIT_SHARDS; i++) {
-        buffer_free(&archiver->entries[i]);
-    }
-    store_close(archiver->store);
-    mem_free(archiver);
-    return code;
-}
-
-/* --- settings --------------------------------------------------------------------------------- */
-
-/* Reads the settings file, which also says how to reach the cluster. *idle: it names no target. */
-static int read_settings(struct cli *cli, const char *path, bool *idle) {
-    struct backup_settings settings = {.target = NULL};
-    struct error error = {0};
-    int code = EXIT_OK;
-    if (backup_settings_read(path, &settings, &error) != ERROR_NONE) {
-        code = cli_fail(cli, EXIT_USAGE, "%s", error.message);
-    } else if (settings.target != NULL && settings.client != NULL) {
-        code = cli_reconnect(cli, settings.client);
-    }
-    *idle = settings.target == NULL;
-    backup_settings_free(&settings);
-    return code;
 }
 
 int run_archive(struct cli *cli, const struct arguments *arguments) {
-    const char *place = arguments->words[0];
-    bool is_told = false;
+    struct archiver *archiver = mem_zalloc(1, sizeof *archiver);
     int code = EXIT_OK;
+    archiver->cli = cli;
+    archiver->place = arguments->words[0];
+    archiver->source.cli = cli;
+    archiver->changes.settings = changed_at(archiver->place);
+    archiver->is_told = archiver->changes.settings.tv_sec != 0;
     cli_catch_signals();
-    do {
-        struct timespec pause = {.tv_sec = SETTINGS_S};
-        bool idle = false;
-        struct timespec changed = changed_at(place);
-        code = changed.tv_sec != 0 ? read_settings(cli, place, &idle) : EXIT_OK;
-        if (code == EXIT_OK && !idle) {
-            code = archive(cli, place, changed);
-        } else if (code == EXIT_OK) {
-            if (!is_told) {
-                cli_note(cli, "invoke-kv: %s names no target yet: waiting for one", place);
-            }
-            is_told = true;
-            nanosleep(&pause, NULL);
-        }
-    } while (code == EXIT_OK && !cli_interrupted);
+    if (getrandom(&archiver->writer, sizeof archiver->writer, 0) !=
+        (ssize_t)sizeof archiver->writer) {
+        code = cli_fail(cli, EXIT_LOCAL, "cannot get random bytes: %s", strerror(errno));
+    }
+    archiver->writer |= 1;
+    code = code == EXIT_OK ? take_settings(archiver) : code;
+    if (code == EXIT_OK) {
+        run_turns(archiver);
+    }
+    leave_store(archiver);
+    for (unsigned i = 0; i < LIMIT_SHARDS; i++) {
+        buffer_free(&archiver->entries[i]);
+    }
+    mem_free(archiver->client);
+    mem_free(archiver);
     return code;
 }

@@ -244,27 +244,26 @@ static void print_text(struct bench *bench, uint64_t elapsed_ms) {
 
 static void print_histogram(struct buffer *out, const char *name, const struct histogram *histogram,
                             uint64_t elapsed_ms) {
-    cli_json_name(out, name);
-    json_append_text(out, "{");
-    cli_json_unsigned(out, "count", histogram->count);
-    cli_json_unsigned(out, "per_second", histogram->count * 1000 / elapsed_ms);
-    cli_json_unsigned(out, "mean_us", histogram_mean(histogram) / 1000);
+    json_open(out, name, '{');
+    json_put_unsigned(out, "count", histogram->count);
+    json_put_unsigned(out, "per_second", histogram->count * 1000 / elapsed_ms);
+    json_put_unsigned(out, "mean_us", histogram_mean(histogram) / 1000);
     for (size_t i = 0; i < PERCENTILES; i++) {
         char member[16];
         snprintf(member, sizeof member, "%s_us", percentiles[i].name);
-        cli_json_unsigned(out, member,
+        json_put_unsigned(out, member,
                           histogram_percentile(histogram, percentiles[i].share) / 1000);
     }
-    json_append_text(out, "}");
+    json_close(out, '}');
 }
 
 static void print_json(struct bench *bench, uint64_t elapsed_ms) {
     struct buffer *out = &bench->cli->out;
-    cli_json_open(bench->cli);
-    cli_json_unsigned(out, "elapsed_ms", elapsed_ms);
-    cli_json_integer(out, "parallel", bench->options.parallel);
-    cli_json_unsigned(out, "value_bytes", bench->options.size);
-    cli_json_unsigned(out, "failed", bench->n_failed);
+    json_open(&bench->cli->out, NULL, '{');
+    json_put_unsigned(out, "elapsed_ms", elapsed_ms);
+    json_put_integer(out, "parallel", bench->options.parallel);
+    json_put_unsigned(out, "value_bytes", bench->options.size);
+    json_put_unsigned(out, "failed", bench->n_failed);
     print_histogram(out, "reads", &bench->reads, elapsed_ms);
     print_histogram(out, "writes", &bench->writes, elapsed_ms);
     cli_json_close(bench->cli);

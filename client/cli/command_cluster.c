@@ -35,7 +35,7 @@ static void list_led(const struct cluster_info *cluster, const struct node_info 
         }
     }
     if (used == 0) {
-        snprintf(text, size, "-");
+        snprintf(text, size, "%s", cluster_is_reader(cluster, node->id) ? "- (reader)" : "-");
     }
 }
 
@@ -51,10 +51,10 @@ static void print_node(struct cli *cli, const struct cluster_info *cluster,
         return;
     }
     list_led(cluster, node, led, sizeof led);
-    cli_print(cli, "%-5" PRIu64 " %-22s up    %-9s %-9s %-10s %-11s %s\n", node->id, node->address,
+    cli_print(cli, "%-5" PRIu64 " %-22s up    %-18s %-9s %-10s %-11s %s\n", node->id, node->address,
               node->version, units_format_duration(node->uptime_s * 1000, uptime),
               units_format_count(worst_lag(cluster, node), lag),
-              units_format_size(node->disk_free, disk), led);
+              units_format_size(node->disk_free_bytes, disk), led);
 }
 
 static void print_shard(struct cli *cli, const struct cluster_info *cluster, unsigned number) {
@@ -78,8 +78,9 @@ static void print_shard(struct cli *cli, const struct cluster_info *cluster, uns
               units_format_count(shard->keys, keys), units_format_size(shard->bytes, bytes), clock);
 }
 
-static void print_problem(void *data, const char *problem) {
-    cli_print(data, "  %s\n", problem);
+/* In brackets what is no fault (yet). */
+static void print_problem(void *data, const struct health_problem *problem) {
+    cli_print(data, problem->health == HEALTH_GOOD ? "  (%s)\n" : "  %s\n", problem->text);
 }
 
 /* No fault of the cluster: the way from here may lead to some of its nodes only. */
@@ -93,7 +94,36 @@ static void print_unreached(struct cli *cli, const struct cluster_info *cluster)
     }
 }
 
-static const char *const health_names[] = {"good", "degraded", "down"};
+/* No fault either: operators decide when that ends. */
+static void print_level(struct cli *cli, const struct cluster_info *cluster) {
+    const struct node_info *waits = NULL;
+    char time[UNITS_TEXT_SIZE];
+    for (unsigned i = 0; i < cluster->n_nodes; i++) {
+        const struct node_info *node = &cluster->nodes[i];
+        waits = node->is_up && node->level_newest > node->level ? node : waits;
+    }
+    if (waits == NULL) {
+        return;
+    }
+    cli_print(cli, "  (feature level %" PRIu64 " waits", waits->level_newest);
+    if (waits->level_rises_ms > 0) {
+        cli_print(cli, " for %s", units_format_duration(waits->level_rises_ms, time));
+    }
+    cli_print(cli, ", and each node can still go back: invoke-kv cluster level)\n");
+}
+
+/* Whether there are any, as long as somebody wants them. */
+static void print_backups(struct cli *cli, const struct cluster_info *cluster) {
+    struct backup_summary backups = cluster_backups(cluster);
+    char age[UNITS_TEXT_SIZE];
+    if (backups.is_wanted) {
+        units_format_duration(backups.age_s * 1000, age);
+        cli_print(cli,
+                  backups.is_missing ? "  (backups: none yet, wanted for %s)\n"
+                                     : "  (backups: the newest proved one was begun %s ago)\n",
+                  age);
+    }
+}
 
 static void print_text(struct cli *cli, const struct cluster_info *cluster) {
     static const char *const verdicts[] = {
@@ -103,7 +133,9 @@ static void print_text(struct cli *cli, const struct cluster_info *cluster) {
               cluster->n_shards, verdicts[health]);
     (void)cluster_health(cluster, &health_now, print_problem, cli);
     print_unreached(cli, cluster);
-    cli_print(cli, "\n%-5s %-22s %-5s %-9s %-9s %-10s %-11s %s\n", "NODE", "ADDRESS", "STATE",
+    print_level(cli, cluster);
+    print_backups(cli, cluster);
+    cli_print(cli, "\n%-5s %-22s %-5s %-18s %-9s %-10s %-11s %s\n", "NODE", "ADDRESS", "STATE",
               "VERSION", "UPTIME", "LAG", "DISK FREE", "LEADS SHARDS");
     for (unsigned i = 0; i < cluster->n_nodes; i++) {
         print_node(cli, cluster, &cluster->nodes[i]);
@@ -117,101 +149,103 @@ static void print_text(struct cli *cli, const struct cluster_info *cluster) {
 
 /* --- as JSON ---------------------------------------------------------------------------------- */
 
-static void json_problem(void *data, const char *problem) {
-    struct buffer *out = data;
-    if (out->data[out->size - 1] != '[') {
-        buffer_put_u8(out, ',');
-    }
-    struct slice text = slice_of(problem);
-    json_append_string(out, utf8_is_valid(text) ? text : slice_of("?"));
+static void json_problem(void *data, const struct health_problem *problem) {
+    json_put_words(data, NULL, slice_of(problem->text));
 }
 
 static void json_problems(struct buffer *out, const struct cluster_info *cluster,
                           const struct health_question *question) {
-    cli_json_name(out, "problems");
-    json_append_text(out, "[");
+    json_open(out, "problems", '[');
     (void)cluster_health(cluster, question, json_problem, out);
-    json_append_text(out, "]");
+    json_close(out, ']');
+}
+
+/* null: nobody wants any. */
+static void json_backups(struct buffer *out, const struct cluster_info *cluster) {
+    struct backup_summary backups = cluster_backups(cluster);
+    if (!backups.is_wanted) {
+        json_put_null(out, "backups");
+        return;
+    }
+    json_open(out, "backups", '{');
+    json_put_bool(out, "missing", backups.is_missing);
+    json_put_unsigned(out, backups.is_missing ? "wanted_s" : "age_s", backups.age_s);
+    json_close(out, '}');
 }
 
 static void json_node(struct buffer *out, const struct cluster_info *cluster,
                       const struct node_info *node) {
-    json_append_text(out, "{");
-    cli_json_unsigned(out, "id", node->id);
-    cli_json_text(out, "address", node->address);
-    cli_json_bool(out, "up", node->is_up);
-    cli_json_bool(out, "reached", node->is_reached);
+    json_open(out, NULL, '{');
+    json_put_unsigned(out, "id", node->id);
+    json_put_text(out, "role", cluster_is_reader(cluster, node->id) ? "reader" : "voter");
+    json_put_text(out, "address", node->address);
+    json_put_bool(out, "up", node->is_up);
+    json_put_bool(out, "reached", node->is_reached);
     if (!node->is_reached) {
-        cli_json_text(out, "reason", node->reason);
+        json_put_text(out, "reason", node->reason);
     }
     if (node->is_up) {
-        cli_json_text(out, "version", node->version);
-        cli_json_unsigned(out, "uptime_s", node->uptime_s);
-        cli_json_unsigned(out, "disk_free_bytes", node->disk_free);
-        cli_json_bool(out, "disk_has_space", !node->disk_is_full);
-        cli_json_unsigned(out, "digest_mismatches", node->digest_mismatches);
-        cli_json_unsigned(out, "lag", worst_lag(cluster, node));
+        json_put_text(out, "version", node->version);
+        json_put_bool(out, "disk_has_space", !node->disk_is_full);
+        node_info_put_figures(node, out);
+        json_put_unsigned(out, "lag", worst_lag(cluster, node));
     }
-    json_append_text(out, "}");
+    json_close(out, '}');
 }
 
 static void json_replicas(struct buffer *out, const struct cluster_info *cluster, unsigned number) {
-    cli_json_name(out, "replicas");
-    json_append_text(out, "[");
+    json_open(out, "replicas", '[');
     for (unsigned i = 0; i < cluster->n_nodes; i++) {
         const struct node_info *node = &cluster->nodes[i];
         const struct shard_info *shard = &node->shards[number];
         uint64_t lag;
-        json_append_text(out, i > 0 ? ",{" : "{");
-        cli_json_unsigned(out, "node", node->id);
-        cli_json_text(out, "role", node->is_up ? shard->role : "down");
+        json_open(out, NULL, '{');
+        json_put_unsigned(out, "node", node->id);
+        json_put_text(out, "role", node->is_up ? shard->role : "down");
         if (cluster_lag(cluster, node, number, &lag)) {
-            cli_json_unsigned(out, "applied", shard->applied);
-            cli_json_unsigned(out, "lag", lag);
+            json_put_unsigned(out, "applied", shard->applied);
+            json_put_unsigned(out, "lag", lag);
         }
-        json_append_text(out, "}");
+        json_close(out, '}');
     }
-    json_append_text(out, "]");
+    json_close(out, ']');
 }
 
 static void json_shard(struct buffer *out, const struct cluster_info *cluster, unsigned number) {
     const struct node_info *leader = cluster_leader(cluster, number);
-    json_append_text(out, "{");
-    cli_json_unsigned(out, "shard", number);
-    cli_json_unsigned(out, "leader", leader != NULL ? leader->id : 0);
+    json_open(out, NULL, '{');
+    json_put_unsigned(out, "shard", number);
+    json_put_unsigned(out, "leader", leader != NULL ? leader->id : 0);
     if (leader != NULL) {
         const struct shard_info *shard = &leader->shards[number];
-        cli_json_unsigned(out, "term", shard->term);
-        cli_json_unsigned(out, "commit", shard->commit);
-        cli_json_unsigned(out, "voters", shard->voters);
-        cli_json_unsigned(out, "keys", shard->keys);
-        cli_json_unsigned(out, "used_bytes", shard->bytes);
-        cli_json_unsigned(out, "clock_ms", shard->clock_ms);
+        json_put_unsigned(out, "term", shard->term);
+        json_put_unsigned(out, "commit", shard->commit);
+        json_put_unsigned(out, "voters", shard->voters);
+        json_put_unsigned(out, "keys", shard->keys);
+        json_put_unsigned(out, "used_bytes", shard->bytes);
+        json_put_unsigned(out, "clock_ms", shard->clock_ms);
     }
     json_replicas(out, cluster, number);
-    json_append_text(out, "}");
+    json_close(out, '}');
 }
 
 static void print_json(struct cli *cli, const struct cluster_info *cluster) {
     struct buffer *out = &cli->out;
-    cli_json_open(cli);
-    cli_json_text(out, "cluster", cluster->name);
-    cli_json_text(out, "health", health_names[cluster_health(cluster, &health_now, NULL, NULL)]);
+    json_open(&cli->out, NULL, '{');
+    json_put_text(out, "cluster", cluster->name);
+    json_put_text(out, "health", health_name(cluster_health(cluster, &health_now, NULL, NULL)));
     json_problems(out, cluster, &health_now);
-    cli_json_name(out, "nodes");
-    json_append_text(out, "[");
+    json_backups(out, cluster);
+    json_open(out, "nodes", '[');
     for (unsigned i = 0; i < cluster->n_nodes; i++) {
-        json_append_text(out, i > 0 ? "," : "");
         json_node(out, cluster, &cluster->nodes[i]);
     }
-    json_append_text(out, "]");
-    cli_json_name(out, "shards");
-    json_append_text(out, "[");
+    json_close(out, ']');
+    json_open(out, "shards", '[');
     for (unsigned i = 0; i < cluster->n_shards; i++) {
-        json_append_text(out, i > 0 ? "," : "");
         json_shard(out, cluster, i);
     }
-    json_append_text(out, "]");
+    json_close(out, ']');
     cli_json_close(cli);
 }
 
@@ -273,9 +307,9 @@ static void print_wait(struct cli *cli, const struct cluster_info *cluster, int6
         (void)cluster_health(cluster, &health_to_spare, print_problem, cli);
         return;
     }
-    cli_json_open(cli);
-    cli_json_bool(&cli->out, "healthy", health == HEALTH_GOOD);
-    cli_json_integer(&cli->out, "waited_ms", waited_ms);
+    json_open(&cli->out, NULL, '{');
+    json_put_bool(&cli->out, "healthy", health == HEALTH_GOOD);
+    json_put_integer(&cli->out, "waited_ms", waited_ms);
     json_problems(&cli->out, cluster, &health_to_spare);
     cli_json_close(cli);
 }

@@ -6,6 +6,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "base/json.h"
 #include "base/mem.h"
 #include "client/cli/commands.h"
 #include "client/cli/progress.h"
@@ -122,7 +123,7 @@ static int write_entry(struct exporting *exporting, const struct buffer *key,
         ERROR_NONE) {
         return cli_fail(cli, EXIT_LOCAL, "%s", error.message);
     }
-    exporting->n_dropped_expiries += exporting->form != ENTRIES_LINES && entry.ttl_ms > 0;
+    exporting->n_dropped_expiries += exporting->form == ENTRIES_OBJECT && entry.ttl_ms > 0;
     exporting->state.count++;
     exporting->state.done++;
     exporting->state.bytes += entry.key.size + entry.value.size;
@@ -213,25 +214,46 @@ static int export_keys(struct exporting *exporting, const char *prefix) {
     return code;
 }
 
-static bool has_suffix(const char *path, const char *suffix) {
+/* What a file's name promises; form AUTO: nothing that is written here. */
+static const struct {
+    const char *suffix;
+    enum entries_form form;
+} suffixes[] = {{".jsonl", ENTRIES_LINES}, {".ndjson", ENTRIES_LINES}, {".csv", ENTRIES_TABLE},
+                {".tsv", ENTRIES_AUTO},    {".sql", ENTRIES_AUTO},     {".xls", ENTRIES_AUTO},
+                {".xlsx", ENTRIES_AUTO},   {".ods", ENTRIES_AUTO},     {".xml", ENTRIES_AUTO},
+                {".yaml", ENTRIES_AUTO},   {".yml", ENTRIES_AUTO},     {".gz", ENTRIES_AUTO},
+                {".zst", ENTRIES_AUTO},    {".zip", ENTRIES_AUTO}};
+
+static int form_of_name(const struct cli *cli, const char *path, enum entries_form *form) {
     size_t size = strlen(path);
-    size_t suffix_size = strlen(suffix);
-    return size >= suffix_size && strcmp(path + size - suffix_size, suffix) == 0;
+    *form = ENTRIES_OBJECT;
+    for (size_t i = 0; i < sizeof suffixes / sizeof suffixes[0]; i++) {
+        size_t suffix = strlen(suffixes[i].suffix);
+        if (size >= suffix && strcasecmp(path + size - suffix, suffixes[i].suffix) == 0) {
+            *form = suffixes[i].form;
+        }
+    }
+    return *form != ENTRIES_AUTO
+               ? EXIT_OK
+               : cli_fail(cli, EXIT_USAGE,
+                          "%s: such files are not written; name it .json, .jsonl or .csv, or say "
+                          "--format",
+                          path);
 }
 
 static int choose_form(const struct cli *cli, const struct arguments *arguments,
                        enum entries_form *form) {
     const char *path = arguments->n_words > 0 ? arguments->words[0] : "-";
     const char *text = argument_option(arguments, "format");
-    bool is_lines = has_suffix(path, ".jsonl") || has_suffix(path, ".ndjson");
-    *form = is_lines ? ENTRIES_LINES : ENTRIES_OBJECT;
-    if (text != NULL) {
-        *form = strcmp(text, "lines") == 0 ? ENTRIES_LINES : ENTRIES_OBJECT;
-        if (*form == ENTRIES_OBJECT && strcmp(text, "object") != 0) {
-            return cli_fail(cli, EXIT_USAGE, "--format is object or lines, not '%s'", text);
-        }
+    if (text == NULL) {
+        return form_of_name(cli, path, form);
     }
-    return EXIT_OK;
+    *form = strcmp(text, "lines") == 0 ? ENTRIES_LINES
+            : strcmp(text, "csv") == 0 ? ENTRIES_TABLE
+                                       : ENTRIES_OBJECT;
+    return *form != ENTRIES_OBJECT || strcmp(text, "object") == 0
+               ? EXIT_OK
+               : cli_fail(cli, EXIT_USAGE, "--format is object, lines or csv, not '%s'", text);
 }
 
 static void report(struct exporting *exporting, const char *path) {
@@ -243,11 +265,11 @@ static void report(struct exporting *exporting, const char *path) {
                  (unsigned long long)exporting->n_dropped_expiries);
     }
     if (cli->json && exporting->target.path != NULL) {
-        cli_json_open(cli);
-        cli_json_text(&cli->out, "file", path);
-        cli_json_unsigned(&cli->out, "exported", exporting->state.count);
-        cli_json_unsigned(&cli->out, "bytes", exporting->state.bytes);
-        cli_json_unsigned(&cli->out, "expiries_left_out", exporting->n_dropped_expiries);
+        json_open(&cli->out, NULL, '{');
+        json_put_text(&cli->out, "file", path);
+        json_put_unsigned(&cli->out, "exported", exporting->state.count);
+        json_put_unsigned(&cli->out, "bytes", exporting->state.bytes);
+        json_put_unsigned(&cli->out, "expiries_left_out", exporting->n_dropped_expiries);
         cli_json_close(cli);
     }
 }

@@ -4,13 +4,13 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/json.h"
 #include "base/mem.h"
 #include "client/cli/commands.h"
 #include "client/cli/import_file.h"
 #include "client/cli/import_redis.h"
 #include "client/cli/progress.h"
 #include "client/cli/redis_url.h"
-#include "client/cli/write_entry.h"
 
 enum {
     BATCH_KEYS = 1000,
@@ -352,8 +352,9 @@ static int add_all(ikv_transaction *transaction, const struct replacement *all) 
     for (size_t i = 0; i < all->count && error == IKV_OK; i++) {
         const struct kept *kept = &all->kept[i];
         if (kept->ttl_ms > 0) {
-            struct entry entry = {buffer_slice(&kept->key), buffer_slice(&kept->value),
-                                  kept->ttl_ms};
+            const struct entry entry = {.key = buffer_slice(&kept->key),
+                                        .value = buffer_slice(&kept->value),
+                                        .ttl_ms = kept->ttl_ms};
             error = write_entry(transaction, &entry);
         }
     }
@@ -434,10 +435,11 @@ static int choose_strategy(const struct cli *cli, const struct arguments *argume
 static void report(struct importing *importing, bool replaces, bool is_dry) {
     struct cli *cli = importing->cli;
     if (cli->json) {
-        cli_json_open(cli);
-        cli_json_unsigned(&cli->out, is_dry ? "checked" : "imported", importing->state.count);
-        cli_json_unsigned(&cli->out, "bytes", importing->state.bytes);
-        cli_json_text(&cli->out, "strategy", replaces ? "replace" : "merge");
+        json_open(&cli->out, NULL, '{');
+        json_put_unsigned(&cli->out, is_dry ? "checked" : "imported", importing->state.count);
+        json_put_unsigned(&cli->out, "bytes", importing->state.bytes);
+        json_put_text(&cli->out, "strategy", replaces ? "replace" : "merge");
+        import_file_put(&importing->file, cli);
         cli_json_close(cli);
     }
 }
@@ -459,6 +461,26 @@ static int import(struct importing *importing, const struct arguments *arguments
     return code;
 }
 
+/* An option that is for the other kind of source would do nothing, against all expectation. */
+static int check_options(const struct cli *cli, const struct arguments *arguments, bool is_server) {
+    static const struct {
+        const char *name;
+        bool for_server;
+    } options[] = {{"match", true},
+                   {"until-caught-up", true},
+                   {"format", false},
+                   {"encoding", false},
+                   {"table", false}};
+    for (size_t i = 0; i < sizeof options / sizeof options[0]; i++) {
+        if (options[i].for_server != is_server &&
+            argument_option(arguments, options[i].name) != NULL) {
+            return cli_fail(cli, EXIT_USAGE, "--%s is for import from a %s", options[i].name,
+                            is_server ? "file" : "server, as redis://HOST");
+        }
+    }
+    return EXIT_OK;
+}
+
 int run_import(struct cli *cli, const struct arguments *arguments) {
     const char *path = arguments->n_words > 0 ? arguments->words[0] : "";
     bool replaces = false;
@@ -466,7 +488,8 @@ int run_import(struct cli *cli, const struct arguments *arguments) {
     int64_t timeout_ms = cli->connection.timeout_ms;
     importing.timeout_ms =
         (uint32_t)(timeout_ms > BATCH_TIMEOUT_MS ? timeout_ms : BATCH_TIMEOUT_MS);
-    int code = choose_strategy(cli, arguments, &replaces);
+    int code = check_options(cli, arguments, redis_url_is(path));
+    code = code == EXIT_OK ? choose_strategy(cli, arguments, &replaces) : code;
     if (code == EXIT_OK && redis_url_is(path)) {
         return import_redis(cli, arguments, path, replaces);
     }

@@ -1,4 +1,4 @@
-/* get, set, has, delete, clear, incr, ttl, usage. */
+/* get, set, has, delete, clear, incr, ttl, usage, list. */
 #include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
@@ -6,9 +6,10 @@
 #include "base/json.h"
 #include "base/limits.h"
 #include "base/mem.h"
-#include "client/cli/keys.h"
+#include "client/cli/commands.h"
 #include "client/cli/read_file.h"
 #include "client/cli/units.h"
+#include "client/cli/walk.h"
 
 int key_read(const struct cli *cli, const struct arguments *arguments, const char *word,
              bool may_be_empty, struct buffer *out) {
@@ -45,9 +46,9 @@ static int call_key(struct cli *cli, const struct arguments *arguments, const ch
 }
 
 static void print_missing(struct cli *cli, const struct buffer *key) {
-    cli_json_open(cli);
-    cli_json_bytes(&cli->out, "key", buffer_slice(key));
-    cli_json_bool(&cli->out, "found", false);
+    json_open(&cli->out, NULL, '{');
+    json_put_bytes(&cli->out, "key", buffer_slice(key));
+    json_put_bool(&cli->out, "found", false);
     cli_json_close(cli);
 }
 
@@ -61,10 +62,10 @@ static void print_value(struct cli *cli, const struct buffer *key, struct slice 
         }
         return;
     }
-    cli_json_open(cli);
-    cli_json_bytes(&cli->out, "key", buffer_slice(key));
-    cli_json_bool(&cli->out, "found", true);
-    cli_json_bytes(&cli->out, "value", value);
+    json_open(&cli->out, NULL, '{');
+    json_put_bytes(&cli->out, "key", buffer_slice(key));
+    json_put_bool(&cli->out, "found", true);
+    json_put_bytes(&cli->out, "value", value);
     cli_json_close(cli);
 }
 
@@ -173,8 +174,8 @@ static int read_value(const struct cli *cli, const struct arguments *arguments,
 static int print_stored(struct cli *cli, const ikv_reply *reply) {
     bool stored = ikv_reply_value(reply)->type != IKV_NIL;
     if (cli->json) {
-        cli_json_open(cli);
-        cli_json_bool(&cli->out, "stored", stored);
+        json_open(&cli->out, NULL, '{');
+        json_put_bool(&cli->out, "stored", stored);
         cli_json_close(cli);
     } else if (!stored) {
         cli_note(cli, "invoke-kv: the condition does not hold; nothing was stored");
@@ -215,9 +216,9 @@ int run_has(struct cli *cli, const struct arguments *arguments) {
     if (code == EXIT_OK) {
         bool exists = ikv_reply_value(reply)->integer > 0;
         if (cli->json) {
-            cli_json_open(cli);
-            cli_json_bytes(&cli->out, "key", buffer_slice(&key));
-            cli_json_bool(&cli->out, "exists", exists);
+            json_open(&cli->out, NULL, '{');
+            json_put_bytes(&cli->out, "key", buffer_slice(&key));
+            json_put_bool(&cli->out, "exists", exists);
             cli_json_close(cli);
         } else {
             cli_print(cli, "%s\n", exists ? "true" : "false");
@@ -244,8 +245,8 @@ static int delete_keys(struct cli *cli, size_t n, const struct buffer *keys) {
     int64_t deleted = ikv_reply_value(reply)->integer;
     ikv_reply_free(reply);
     if (cli->json) {
-        cli_json_open(cli);
-        cli_json_integer(&cli->out, "deleted", deleted);
+        json_open(&cli->out, NULL, '{');
+        json_put_integer(&cli->out, "deleted", deleted);
         cli_json_close(cli);
     } else {
         cli_print(cli, "%" PRId64 "\n", deleted);
@@ -288,8 +289,8 @@ int run_clear(struct cli *cli, const struct arguments *arguments) {
     }
     int code = cli_call(cli, 1, words, &reply);
     if (code == EXIT_OK && cli->json) {
-        cli_json_open(cli);
-        cli_json_bool(&cli->out, "cleared", true);
+        json_open(&cli->out, NULL, '{');
+        json_put_bool(&cli->out, "cleared", true);
         cli_json_close(cli);
     }
     ikv_reply_free(reply);
@@ -300,8 +301,8 @@ int run_clear(struct cli *cli, const struct arguments *arguments) {
 
 static void print_number(struct cli *cli, const char *name, int64_t number) {
     if (cli->json) {
-        cli_json_open(cli);
-        cli_json_integer(&cli->out, name, number);
+        json_open(&cli->out, NULL, '{');
+        json_put_integer(&cli->out, name, number);
         cli_json_close(cli);
     } else {
         cli_print(cli, "%" PRId64 "\n", number);
@@ -340,14 +341,13 @@ static int print_ttl(struct cli *cli, const struct buffer *key, int64_t ttl_ms) 
         return EXIT_NO;
     }
     if (cli->json) {
-        cli_json_open(cli);
-        cli_json_bytes(&cli->out, "key", buffer_slice(key));
-        cli_json_bool(&cli->out, "found", true);
-        cli_json_name(&cli->out, "ttl_ms");
+        json_open(&cli->out, NULL, '{');
+        json_put_bytes(&cli->out, "key", buffer_slice(key));
+        json_put_bool(&cli->out, "found", true);
         if (ttl_ms == NEVER) {
-            json_append_text(&cli->out, "null");
+            json_put_null(&cli->out, "ttl_ms");
         } else {
-            json_append_integer(&cli->out, ttl_ms);
+            json_put_integer(&cli->out, "ttl_ms", ttl_ms);
         }
         cli_json_close(cli);
     } else if (ttl_ms == NEVER) {
@@ -374,4 +374,55 @@ int run_usage(struct cli *cli, const struct arguments *arguments) {
     struct arguments none = *arguments;
     none.n_words = 0;
     return run_project_info(cli, &none);
+}
+
+struct listing {
+    struct cli *cli;
+    int64_t left;
+    bool with_nul;
+};
+
+/* Not an error: ends the walk. */
+enum { STOP = -1 };
+
+static int print_key(void *data, struct slice key) {
+    struct listing *listing = data;
+    struct cli *cli = listing->cli;
+    if (listing->left == 0 || cli->out_failed) {
+        return STOP;
+    }
+    listing->left--;
+    if (cli->json) {
+        json_open(&cli->out, NULL, '{');
+        json_put_bytes(&cli->out, "key", key);
+        cli_json_close(cli);
+    } else if (listing->with_nul) {
+        cli_put(cli, key.data, key.size);
+        cli_put(cli, "", 1);
+    } else {
+        cli_put_readable(cli, key);
+        cli_put(cli, "\n", 1);
+    }
+    return EXIT_OK;
+}
+
+int run_list(struct cli *cli, const struct arguments *arguments) {
+    const char *limit = argument_option(arguments, "limit");
+    struct listing listing = {
+        .cli = cli, .left = INT64_MAX, .with_nul = argument_option(arguments, "null") != NULL};
+    struct buffer prefix = {0};
+    int code = EXIT_OK;
+    if (limit != NULL && !units_parse_number(limit, 1, INT64_MAX, &listing.left)) {
+        return cli_fail(cli, EXIT_USAGE, "--limit: '%s' is no positive number", limit);
+    }
+    if (arguments->n_words > 0) {
+        code = key_read(cli, arguments, arguments->words[0], true, &prefix);
+    }
+    struct walk walk = {.prefix = buffer_slice(&prefix)};
+    while (code == EXIT_OK && !walk.is_done && listing.left > 0) {
+        code = walk_next(cli, &walk, print_key, &listing);
+    }
+    walk_free(&walk);
+    buffer_free(&prefix);
+    return code == STOP ? EXIT_OK : code;
 }

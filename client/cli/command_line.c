@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "base/assert.h"
+#include "base/nearest.h"
 #include "client/cli/commands.h"
 
 static const struct option setting_options[] = {
@@ -12,6 +13,25 @@ static const struct option setting_options[] = {
     SETTING_LIST(SETTING_OPTION)
 #undef SETTING_OPTION
         {NULL, 0, NULL, NULL, NULL}};
+
+const struct option *option_find(const struct option *list, const char *name, size_t size,
+                                 char letter) {
+    for (; list->name != NULL; list++) {
+        bool named =
+            name != NULL && strlen(list->name) == size && strncmp(list->name, name, size) == 0;
+        if (named || (letter != 0 && list->letter == letter)) {
+            return list;
+        }
+    }
+    return NULL;
+}
+
+const char *argument_option(const struct arguments *arguments, const char *name) {
+    const struct option *list = arguments->command->options;
+    const struct option *option = option_find(list, name, strlen(name), 0);
+    ASSERT(option != NULL);
+    return arguments->options[option - list];
+}
 
 /* An option on the command line. */
 struct seen {
@@ -67,10 +87,27 @@ static int note_option(struct reading *reading, const struct option *option, con
     return EXIT_OK;
 }
 
+static void try_options(struct nearest *nearest, const struct option *options, size_t max) {
+    for (size_t i = 0; i < max && options[i].name != NULL; i++) {
+        nearest_try(nearest, slice_of(options[i].name));
+    }
+}
+
+/* `size`: of the name in `text`, without what follows it. */
 static int unknown_option(const struct reading *reading, const struct command *command,
-                          const char *text) {
-    return cli_fail(reading->cli, EXIT_USAGE, "unknown option %s; see invoke-kv %s%s--help", text,
-                    command != NULL ? command->name : "", command != NULL ? " " : "");
+                          const char *text, size_t size) {
+    struct nearest nearest = {.word = slice_make(text, size)};
+    if (command != NULL) {
+        try_options(&nearest, command->options, COMMAND_OPTIONS_MAX);
+    }
+    try_options(&nearest, common_options, SIZE_MAX);
+    try_options(&nearest, setting_options, SIZE_MAX);
+    bool is_near = text[1] == '-' && nearest.name[0] != '\0';
+    return is_near
+               ? cli_fail(reading->cli, EXIT_USAGE, "unknown option %.*s; did you mean --%s?",
+                          (int)size, text, nearest.name)
+               : cli_fail(reading->cli, EXIT_USAGE, "unknown option %s; see invoke-kv %s%s--help",
+                          text, command != NULL ? command->name : "", command != NULL ? " " : "");
 }
 
 /* --name, --name=value, --name value. *next: the word behind it, moved when it is used. */
@@ -80,7 +117,7 @@ static int read_long(struct reading *reading, const struct command *command, con
     size_t size = equals != NULL ? (size_t)(equals - text) - 2 : strlen(text) - 2;
     const struct option *option = find_option(command, text + 2, size, 0);
     if (option == NULL) {
-        return unknown_option(reading, command, text);
+        return unknown_option(reading, command, text, size + 2);
     }
     const char *value = equals != NULL ? equals + 1 : NULL;
     if (option->value == NULL && value != NULL) {
@@ -103,7 +140,7 @@ static int read_short(struct reading *reading, const struct command *command, co
     for (const char *c = text + 1; *c != '\0'; c++) {
         const struct option *option = find_option(command, NULL, 0, *c);
         if (option == NULL) {
-            return unknown_option(reading, command, text);
+            return unknown_option(reading, command, text, strlen(text));
         }
         const char *value = "";
         if (option->value != NULL) {
@@ -174,13 +211,17 @@ static int no_command(const struct cli *cli, char **words, int n_words) {
         return cli_fail(cli, EXIT_USAGE, "which command? see invoke-kv --help");
     }
     size_t size = strlen(words[0]);
+    struct nearest nearest = {.word = slice_of(words[0])};
     for (size_t i = 0; i < command_count; i++) {
+        nearest_try(&nearest, slice_of(command_table[i].name));
         if (strncmp(command_table[i].name, words[0], size) == 0 &&
             command_table[i].name[size] == ' ') {
             return cli_fail(cli, EXIT_USAGE, "%s what? see invoke-kv --help", words[0]);
         }
     }
-    return cli_fail(cli, EXIT_USAGE, "unknown command %s; see invoke-kv --help", words[0]);
+    const char *hint = nearest_hint(&nearest);
+    return cli_fail(cli, EXIT_USAGE, "unknown command %s%s", words[0],
+                    *hint != '\0' ? hint : "; see invoke-kv --help");
 }
 
 int command_line_read(struct cli *cli, int argc, char **argv, struct invocation *invocation) {

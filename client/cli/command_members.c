@@ -4,8 +4,9 @@
 #include <string.h>
 #include <time.h>
 
+#include "base/json.h"
 #include "client/cli/commands.h"
-#include "client/cli/members.h"
+#include "client/cli/gather.h"
 #include "client/cli/units.h"
 
 enum {
@@ -55,11 +56,11 @@ static bool is_passing(int error, const ikv_reply *reply) {
 }
 
 /* The address of a node of the cluster other than `id`; NULL: none answers now. */
-static const char *choose_other(const struct members *members, uint64_t id) {
-    for (unsigned i = 0; i < members->n_nodes; i++) {
-        const struct members_node *node = &members->nodes[i];
-        bool started = node->map != NULL && cli_field_number(node->map, "started") != 0;
-        if (started && node->id != id) {
+static const char *choose_other(const struct cluster_info *cluster, uint64_t id) {
+    for (unsigned i = 0; i < cluster->n_nodes; i++) {
+        const struct node_info *node = &cluster->nodes[i];
+        bool takes_part = node->is_reached && node->shards[0].leader != 0;
+        if (takes_part && node->id != id) {
             return node->address;
         }
     }
@@ -68,16 +69,16 @@ static const char *choose_other(const struct members *members, uint64_t id) {
 
 /* Gives a command to a node other than `id`. What passes by itself is no failure before the
  * deadline: *given tells whether it was taken. */
-static int give(struct cli *cli, const struct members *members, const char *change, uint64_t id,
-                int64_t deadline_ms, bool *given) {
+static int give(struct cli *cli, const struct cluster_info *cluster, const char *change,
+                uint64_t id, int64_t deadline_ms, bool *given) {
     char text[24];
     snprintf(text, sizeof text, "%" PRIu64, id);
     ikv_bytes words[] = {ikv_text("CLUSTER"), ikv_text(change), ikv_text(text)};
-    const char *address = choose_other(members, id);
+    const char *address = choose_other(cluster, id);
     bool over = now_ms() >= deadline_ms;
     *given = false;
     if (address == NULL) {
-        bool alone = members->n_nodes == 1;
+        bool alone = cluster->n_nodes == 1;
         return alone || over
                    ? cli_fail(cli, EXIT_UNREACHABLE, "no other node of the cluster answers")
                    : EXIT_OK;
@@ -93,31 +94,34 @@ static int give(struct cli *cli, const struct members *members, const char *chan
 
 struct goal {
     const char *change; /* word of the command */
-    const char *done;   /* what it is then */
-    enum membership wanted;
-    bool or_less;
+    const char *done;   /* what it is then ... */
+    const char *reads;  /* ... if it is a reader */
+    enum membership least;
+    enum membership most;
+    bool is_given_once;
 };
 
 /* Shards where it is so. */
-static unsigned count_done(const struct members *members, const struct goal *goal, uint64_t id) {
+static unsigned count_done(const struct cluster_info *cluster, const struct goal *goal,
+                           uint64_t id) {
     unsigned n = 0;
-    for (unsigned i = 0; i < members->n_shards; i++) {
+    for (unsigned i = 0; i < cluster->n_shards; i++) {
         enum membership state;
-        if (members_state(members, i, id, &state)) {
-            n += state == goal->wanted || (goal->or_less && state < goal->wanted);
+        if (cluster_membership(cluster, i, id, &state)) {
+            n += state >= goal->least && state <= goal->most;
         }
     }
     return n;
 }
 
-static int tell_done(struct cli *cli, const struct goal *goal, uint64_t id) {
+static int tell_done(struct cli *cli, const char *done, uint64_t id) {
     if (cli->json) {
-        cli_json_open(cli);
-        cli_json_unsigned(&cli->out, "node", id);
-        cli_json_text(&cli->out, "state", goal->done);
+        json_open(&cli->out, NULL, '{');
+        json_put_unsigned(&cli->out, "node", id);
+        json_put_text(&cli->out, "state", done);
         cli_json_close(cli);
     } else {
-        cli_print(cli, "node %" PRIu64 ": %s\n", id, goal->done);
+        cli_print(cli, "node %" PRIu64 ": %s\n", id, done);
     }
     return EXIT_OK;
 }
@@ -128,23 +132,24 @@ static int follow(struct cli *cli, const struct goal *goal, uint64_t id, int64_t
     int64_t given_ms = 0;
     unsigned said = UINT32_MAX;
     for (;;) {
-        struct members members;
-        int code = members_ask(cli, &members);
+        struct cluster_info cluster;
+        int code = cluster_gather(cli, &cluster);
         if (code == EXIT_OK &&
-            (given_ms == 0 || (!goal->or_less && now_ms() >= given_ms + ASK_AGAIN_MS))) {
+            (given_ms == 0 || (!goal->is_given_once && now_ms() >= given_ms + ASK_AGAIN_MS))) {
             bool given;
-            code = give(cli, &members, goal->change, id, deadline_ms, &given);
+            code = give(cli, &cluster, goal->change, id, deadline_ms, &given);
             given_ms = given ? now_ms() : given_ms;
         }
-        unsigned n_shards = members.n_shards;
+        unsigned n_shards = cluster.n_shards;
         bool counts = code == EXIT_OK && given_ms != 0;
-        unsigned done = counts ? count_done(&members, goal, id) : 0;
-        members_free(&members);
+        unsigned done = counts ? count_done(&cluster, goal, id) : 0;
+        bool is_reader = goal->reads != NULL && cluster_is_reader(&cluster, id);
+        cluster_free(&cluster);
         if (code != EXIT_OK) {
             return code;
         }
         if (n_shards > 0 && done == n_shards) {
-            return tell_done(cli, goal, id);
+            return tell_done(cli, is_reader ? goal->reads : goal->done, id);
         }
         if (done != said) {
             cli_note(cli, "node %" PRIu64 ": %u of %u shards", id, done, n_shards);
@@ -174,25 +179,32 @@ static int run_change(struct cli *cli, const struct arguments *arguments, const 
 }
 
 int run_cluster_add(struct cli *cli, const struct arguments *arguments) {
-    static const struct goal goal = {"ADD", "votes in every shard", MEMBERSHIP_VOTER, false};
+    static const struct goal goal = {.change = "ADD",
+                                     .done = "votes in every shard",
+                                     .reads = "has copies of every shard",
+                                     .least = MEMBERSHIP_READER,
+                                     .most = MEMBERSHIP_VOTER};
     return run_change(cli, arguments, &goal, 600000);
 }
 
 int run_cluster_remove(struct cli *cli, const struct arguments *arguments) {
-    static const struct goal goal = {"REMOVE", "removed", MEMBERSHIP_NONE, false};
+    static const struct goal goal = {.change = "REMOVE", .done = "removed"};
     return run_change(cli, arguments, &goal, 120000);
 }
 
 /* A replaced node comes back into the configuration at once, as a standby. */
 int run_cluster_replace(struct cli *cli, const struct arguments *arguments) {
-    static const struct goal goal = {"REPLACE",
-                                     "out of every shard: start it with an empty data directory",
-                                     MEMBERSHIP_STANDBY, true};
+    static const struct goal goal = {
+        .change = "REPLACE",
+        .done = "out of every shard: start it with an empty data directory",
+        .most = MEMBERSHIP_STANDBY,
+        .is_given_once = true};
     return run_change(cli, arguments, &goal, 60000);
 }
 
 /* --- leaderships ------------------------------------------------------------------------------ */
 
+/* Whoever asked looks again: another node may lead by now. */
 static int transfer_one(struct cli *cli, unsigned shard, const char *address, const char *to,
                         int64_t deadline_ms) {
     char number[16];
@@ -203,7 +215,11 @@ static int transfer_one(struct cli *cli, unsigned shard, const char *address, co
         ikv_reply *reply = NULL;
         int error = ikv_node_command(cli->client, address, to != NULL ? 4 : 3, words, 0, &reply);
         bool again = error != IKV_OK && is_passing(error, reply) && now_ms() < deadline_ms;
-        int code = error == IKV_OK || again ? EXIT_OK : cli_fail_reply(cli, error, reply, NULL);
+        bool is_led_elsewhere = error != IKV_OK && reply != NULL &&
+                                strstr(ikv_reply_message(reply), "give the command to it") != NULL;
+        int code = error == IKV_OK || again || is_led_elsewhere
+                       ? EXIT_OK
+                       : cli_fail_reply(cli, error, reply, NULL);
         ikv_reply_free(reply);
         if (!again) {
             return code;
@@ -213,9 +229,9 @@ static int transfer_one(struct cli *cli, unsigned shard, const char *address, co
 }
 
 /* The shard has another leader than before, or the wanted one. */
-static bool has_moved(const struct members *members, unsigned shard, uint64_t from, uint64_t to,
-                      uint64_t *leader_id) {
-    const struct members_node *leader = members_leader(members, shard);
+static bool has_moved(const struct cluster_info *cluster, unsigned shard, uint64_t from,
+                      uint64_t to, uint64_t *leader_id) {
+    const struct node_info *leader = cluster_leader(cluster, shard);
     *leader_id = leader != NULL ? leader->id : 0;
     return leader != NULL && (to != 0 ? leader->id == to : leader->id != from);
 }
@@ -224,21 +240,21 @@ static int transfer_shard(struct cli *cli, unsigned shard, uint64_t only_from, u
                           const char *to_text, int64_t deadline_ms) {
     uint64_t from = 0;
     for (;;) {
-        struct members members;
+        struct cluster_info cluster;
         uint64_t leader_id = 0;
-        int code = members_ask(cli, &members);
-        const struct members_node *leader =
-            code == EXIT_OK ? members_leader(&members, shard) : NULL;
+        int code = cluster_gather(cli, &cluster);
+        const struct node_info *leader = code == EXIT_OK ? cluster_leader(&cluster, shard) : NULL;
+        leader = leader != NULL && leader->is_reached ? leader : NULL; /* else it may be gone */
         if (leader != NULL && from == 0) {
             from = leader->id;
         }
         bool concerned = only_from == 0 || from == only_from;
         bool moved =
-            leader != NULL && (!concerned || has_moved(&members, shard, from, to, &leader_id));
+            leader != NULL && (!concerned || has_moved(&cluster, shard, from, to, &leader_id));
         if (code == EXIT_OK && leader != NULL && !moved) {
             code = transfer_one(cli, shard, leader->address, to_text, deadline_ms);
         }
-        members_free(&members);
+        cluster_free(&cluster);
         if (code != EXIT_OK || moved) {
             if (code == EXIT_OK && concerned && !cli->json) {
                 cli_print(cli, "shard %u: node %" PRIu64 " leads\n", shard, leader_id);
@@ -270,10 +286,10 @@ int run_cluster_transfer(struct cli *cli, const struct arguments *arguments) {
     if (code == EXIT_OK && all && to == 0 && from == 0) {
         code = cli_fail(cli, EXIT_USAGE, "all: say --to or --from which node");
     }
-    struct members members = {.n_nodes = 0};
-    code = code == EXIT_OK ? members_ask(cli, &members) : code;
-    unsigned n_shards = members.n_shards;
-    members_free(&members);
+    struct cluster_info cluster = {.n_nodes = 0};
+    code = code == EXIT_OK ? cluster_gather(cli, &cluster) : code;
+    unsigned n_shards = cluster.n_shards;
+    cluster_free(&cluster);
     cli_catch_signals();
     for (unsigned i = all ? 0 : (unsigned)shard; code == EXIT_OK && i < n_shards; i++) {
         code = transfer_shard(cli, i, from, to, to_text, deadline_ms);
@@ -282,8 +298,8 @@ int run_cluster_transfer(struct cli *cli, const struct arguments *arguments) {
         }
     }
     if (code == EXIT_OK && cli->json) {
-        cli_json_open(cli);
-        cli_json_bool(&cli->out, "transferred", true);
+        json_open(&cli->out, NULL, '{');
+        json_put_bool(&cli->out, "transferred", true);
         cli_json_close(cli);
     }
     return code;
@@ -296,8 +312,8 @@ int run_cluster_rebalance(struct cli *cli, const struct arguments *arguments) {
     int code = cli_call_node(cli, 2, words, &reply);
     ikv_reply_free(reply);
     if (code == EXIT_OK && cli->json) {
-        cli_json_open(cli);
-        cli_json_bool(&cli->out, "rebalancing", true);
+        json_open(&cli->out, NULL, '{');
+        json_put_bool(&cli->out, "rebalancing", true);
         cli_json_close(cli);
     }
     return code;

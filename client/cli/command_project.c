@@ -59,9 +59,9 @@ static int read_quota(const struct cli *cli, const char *text, char *number) {
 
 static void print_token(struct cli *cli, const char *project, struct slice token) {
     if (cli->json) {
-        cli_json_open(cli);
-        cli_json_text(&cli->out, "project", project);
-        cli_json_bytes(&cli->out, "token", token);
+        json_open(&cli->out, NULL, '{');
+        json_put_text(&cli->out, "project", project);
+        json_put_bytes(&cli->out, "token", token);
         cli_json_close(cli);
     } else {
         cli_put(cli, token.data, token.size);
@@ -72,9 +72,9 @@ static void print_token(struct cli *cli, const char *project, struct slice token
 
 static void print_done(struct cli *cli, const char *project, const char *what, bool done) {
     if (cli->json) {
-        cli_json_open(cli);
-        cli_json_text(&cli->out, "project", project);
-        cli_json_bool(&cli->out, what, done);
+        json_open(&cli->out, NULL, '{');
+        json_put_text(&cli->out, "project", project);
+        json_put_bool(&cli->out, what, done);
         cli_json_close(cli);
     }
 }
@@ -119,7 +119,7 @@ int run_project_create(struct cli *cli, const struct arguments *arguments) {
 }
 
 /* One page of names; *cursor moves on, 0 at the end. */
-static int list_page(struct cli *cli, char *cursor, uint64_t *n_listed) {
+static int list_page(struct cli *cli, char *cursor) {
     ikv_bytes words[] = {ikv_text("PROJECT"), ikv_text("LIST"),  ikv_text("CURSOR"),
                          ikv_text(cursor),    ikv_text("COUNT"), ikv_text("1000")};
     ikv_reply *reply = NULL;
@@ -140,10 +140,7 @@ static int list_page(struct cli *cli, char *cursor, uint64_t *n_listed) {
     for (size_t i = 0; i < value->elements[1].size; i++) {
         struct slice name = cli_slice(&value->elements[1].elements[i]);
         if (cli->json) {
-            if ((*n_listed)++ > 0) {
-                buffer_put_u8(&cli->out, ',');
-            }
-            json_append_string(&cli->out, utf8_is_valid(name) ? name : slice_of("?"));
+            json_put_words(&cli->out, NULL, name);
         } else {
             cli_put_readable(cli, name);
             cli_put(cli, "\n", 1);
@@ -155,14 +152,13 @@ static int list_page(struct cli *cli, char *cursor, uint64_t *n_listed) {
 
 int run_project_list(struct cli *cli, const struct arguments *arguments) {
     char cursor[64] = "";
-    uint64_t n_listed = 0;
     int code;
     (void)arguments;
     if (cli->json) {
         json_append_text(&cli->out, "{\"projects\":[");
     }
     do {
-        code = list_page(cli, cursor, &n_listed);
+        code = list_page(cli, cursor);
     } while (code == EXIT_OK && strcmp(cursor, "0") != 0);
     if (code != EXIT_OK) {
         cli->out.size = 0; /* half of a list would look like all of it */
@@ -183,15 +179,15 @@ static void print_info(struct cli *cli, const ikv_value *map) {
     char used_text[UNITS_TEXT_SIZE];
     char quota_text[UNITS_TEXT_SIZE];
     if (cli->json) {
-        cli_json_open(cli);
-        cli_json_bytes(&cli->out, "project", text);
-        cli_json_unsigned(&cli->out, "keys", keys);
-        cli_json_unsigned(&cli->out, "used_bytes", used);
-        cli_json_unsigned(&cli->out, "quota_bytes", quota);
-        cli_json_name(&cli->out, "used_percent");
+        json_open(&cli->out, NULL, '{');
+        json_put_bytes(&cli->out, "project", text);
+        json_put_unsigned(&cli->out, "keys", keys);
+        json_put_unsigned(&cli->out, "used_bytes", used);
+        json_put_unsigned(&cli->out, "quota_bytes", quota);
+        json_put_name(&cli->out, "used_percent");
         json_append_double(&cli->out, percent);
-        cli_json_unsigned(&cli->out, "shard", cli_field_number(map, "shard"));
-        cli_json_unsigned(&cli->out, "leader", cli_field_number(map, "leader"));
+        json_put_unsigned(&cli->out, "shard", cli_field_number(map, "shard"));
+        json_put_unsigned(&cli->out, "leader", cli_field_number(map, "leader"));
         cli_json_close(cli);
         return;
     }
@@ -296,7 +292,7 @@ static void print_time(struct cli *cli, uint64_t unix_ms) {
     cli_print(cli, "%-22s", text);
 }
 
-static void print_listed_token(struct cli *cli, const ikv_value *map, bool is_first) {
+static void print_listed_token(struct cli *cli, const ikv_value *map) {
     const ikv_value *id = cli_field(map, "id");
     const ikv_value *access = cli_field(map, "access");
     struct slice id_text = id != NULL ? cli_slice(id) : slice_of("?");
@@ -304,20 +300,16 @@ static void print_listed_token(struct cli *cli, const ikv_value *map, bool is_fi
     uint64_t created = cli_field_number(map, "created_ms");
     uint64_t expires = cli_field_number(map, "expires_ms");
     if (cli->json) {
-        if (!is_first) {
-            buffer_put_u8(&cli->out, ',');
-        }
-        cli_json_open(cli);
-        cli_json_bytes(&cli->out, "id", id_text);
-        cli_json_bytes(&cli->out, "access", access_text);
-        cli_json_unsigned(&cli->out, "created_ms", created);
-        cli_json_name(&cli->out, "expires_ms");
+        json_open(&cli->out, NULL, '{');
+        json_put_bytes(&cli->out, "id", id_text);
+        json_put_bytes(&cli->out, "access", access_text);
+        json_put_unsigned(&cli->out, "created_ms", created);
         if (expires == 0) {
-            json_append_text(&cli->out, "null");
+            json_put_null(&cli->out, "expires_ms");
         } else {
-            json_append_unsigned(&cli->out, expires);
+            json_put_unsigned(&cli->out, "expires_ms", expires);
         }
-        buffer_put_u8(&cli->out, '}');
+        json_close(&cli->out, '}');
         return;
     }
     cli_put_readable(cli, id_text);
@@ -342,7 +334,7 @@ int run_token_list(struct cli *cli, const struct arguments *arguments) {
         cli_print(cli, "%-16s  %-10s  %-22s%s\n", "ID", "ACCESS", "MADE", "ENDS");
     }
     for (size_t i = 0; list->type == IKV_ARRAY && i < list->size; i++) {
-        print_listed_token(cli, &list->elements[i], i == 0);
+        print_listed_token(cli, &list->elements[i]);
     }
     if (cli->json) {
         json_append_text(&cli->out, "]}\n");

@@ -1,11 +1,220 @@
-/* restore: hands a backup to the server's program, which alone knows a node's directory. */
+/* project restore: a project as it was, into a new one, or in the place of one that is there. The
+ * server's program knows backups and archives, and writes what import reads.
+ *
+ * restore: hands a backup to that program, which alone knows a node's directory. */
 #include <errno.h>
+#include <fcntl.h>
+#include <inttypes.h>
+#include <limits.h>
+#include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
+#include <sys/wait.h>
 #include <unistd.h>
 
 #include "client/cli/commands.h"
+#include "client/cli/units.h"
 
 static const char program_default[] = "invoke-kvd";
+static const char config_default[] = "/etc/invoke-kv/invoke-kvd.conf";
+
+static int create(struct cli *cli, const char *project, const char *quota) {
+    ikv_bytes words[] = {ikv_text("PROJECT"), ikv_text("CREATE"), ikv_text(project),
+                         ikv_text("QUOTA"), ikv_text("")};
+    char number[24];
+    uint64_t bytes = 0;
+    ikv_reply *reply = NULL;
+    if (quota != NULL && (!units_parse_size(quota, &bytes) || bytes > INT64_MAX)) {
+        return cli_fail(cli, EXIT_USAGE, "'%s' is no size, such as 512MiB or 2GiB", quota);
+    }
+    snprintf(number, sizeof number, "%" PRIu64, bytes);
+    words[4] = ikv_text(number);
+    int code = cli_call_node(cli, quota != NULL ? 5 : 3, words, &reply);
+    ikv_reply_free(reply);
+    return code;
+}
+
+/* Nobody shall take half a project for a whole one. */
+static void remove_project(struct cli *cli, const char *project) {
+    ikv_bytes words[] = {ikv_text("PROJECT"), ikv_text("DELETE"), ikv_text(project)};
+    ikv_reply *reply = NULL;
+    (void)cli_call_node(cli, 3, words, &reply);
+    ikv_reply_free(reply);
+}
+
+/* Starts the server's program, which writes to `to`. */
+static int start(struct cli *cli, const struct arguments *arguments, int to, pid_t *child) {
+    const char *until = argument_option(arguments, "until");
+    const char *config = argument_option(arguments, "node-config");
+    const char *program = argument_option(arguments, "program");
+    const char *cluster = argument_option(arguments, "cluster");
+    program = program != NULL ? program : program_default;
+    char *const words[] = {(char *)program,
+                           "restore",
+                           arguments->words[0],
+                           "--until",
+                           (char *)(until != NULL ? until : "latest"),
+                           "--project",
+                           arguments->words[1],
+                           "--config",
+                           (char *)(config != NULL ? config : config_default),
+                           cluster != NULL ? "--cluster" : NULL,
+                           (char *)cluster,
+                           NULL};
+    *child = fork();
+    if (*child < 0) {
+        return cli_fail(cli, EXIT_LOCAL, "cannot run %s: %s", program, strerror(errno));
+    }
+    if (*child == 0) {
+        (void)dup2(to, STDOUT_FILENO); /* the other ends close as it starts */
+        execvp(program, words);
+        fprintf(stderr, "invoke-kv: cannot run %s: %s; it comes with the server\n", program,
+                strerror(errno));
+        _exit(EXIT_LOCAL);
+    }
+    return EXIT_OK;
+}
+
+static int wait_for(pid_t child) {
+    int status = 0;
+    while (waitpid(child, &status, 0) < 0 && errno == EINTR) {
+    }
+    return status == 0 ? EXIT_OK : EXIT_LOCAL;
+}
+
+static int open_project(struct cli *cli, const char *project) {
+    const struct connection_settings *connection = &cli->connection;
+    ikv_project_close(cli->project);
+    cli->project = NULL;
+    int error = ikv_project_open(cli->client, project, connection->token,
+                                 (enum ikv_level)connection->level, 0, &cli->project);
+    return error == IKV_OK ? EXIT_OK : cli_fail_reply(cli, error, NULL, "opening the project");
+}
+
+/* As the command line `import -` would. */
+static int import(struct cli *cli) {
+    char *words[] = {"-"};
+    struct arguments arguments = {.words = words, .n_words = 1};
+    for (size_t i = 0; i < command_count; i++) {
+        if (strcmp(command_table[i].name, "import") == 0) {
+            arguments.command = &command_table[i];
+        }
+    }
+    return run_import(cli, &arguments);
+}
+
+/* --- into a new project ----------------------------------------------------------------------- */
+
+static int stream(struct cli *cli, const struct arguments *arguments) {
+    int ends[2];
+    pid_t child = -1;
+    if (pipe2(ends, O_CLOEXEC) != 0) {
+        return cli_fail(cli, EXIT_LOCAL, "cannot make a pipe: %s", strerror(errno));
+    }
+    int code = start(cli, arguments, ends[1], &child);
+    (void)dup2(ends[0], STDIN_FILENO);
+    close(ends[0]);
+    close(ends[1]);
+    if (code == EXIT_OK) {
+        code = import(cli);
+        close(STDIN_FILENO); /* ends the child, if the import ended before it */
+        int ended = wait_for(child);
+        code = code == EXIT_OK ? ended : code;
+    }
+    return code;
+}
+
+static int into_new(struct cli *cli, const struct arguments *arguments) {
+    const char *project = arguments->words[2];
+    char failure[CLI_FAILURE_SIZE] = "";
+    cli->failure = failure;
+    int code = create(cli, project, argument_option(arguments, "quota"));
+    cli->failure = NULL;
+    if (code != EXIT_OK) {
+        if (strstr(failure, "exists already") != NULL) {
+            cli_note(cli, "invoke-kv: with --replace its keys give way to those of that moment");
+        }
+        return code;
+    }
+    code = open_project(cli, project);
+    code = code == EXIT_OK ? stream(cli, arguments) : code;
+    if (code != EXIT_OK) {
+        remove_project(cli, project);
+    }
+    return code;
+}
+
+/* --- in the place of one that is there -------------------------------------------------------- */
+
+static int clear(struct cli *cli) {
+    ikv_bytes words[] = {ikv_text("FLUSHDB")};
+    ikv_reply *reply = NULL;
+    int code = cli_call(cli, 1, words, &reply);
+    ikv_reply_free(reply);
+    return code;
+}
+
+/* A file without a name, where there is room. */
+static int open_temporary(const struct cli *cli) {
+    const char *folder = getenv("TMPDIR");
+    char path[PATH_MAX];
+    snprintf(path, sizeof path, "%s/invoke-kv-XXXXXX", folder != NULL ? folder : "/var/tmp");
+    int file = mkostemp(path, O_CLOEXEC);
+    if (file < 0) {
+        (void)cli_fail(cli, EXIT_LOCAL, "cannot make %s: %s", path, strerror(errno));
+    } else {
+        (void)unlink(path);
+    }
+    return file;
+}
+
+/* The keys are all here before the project loses any. */
+static int replace(struct cli *cli, const struct arguments *arguments) {
+    const char *project = arguments->words[2];
+    pid_t child = -1;
+    int lines = open_temporary(cli);
+    int code = lines >= 0 ? start(cli, arguments, lines, &child) : EXIT_LOCAL;
+    code = code == EXIT_OK ? wait_for(child) : code;
+    if (code == EXIT_OK) {
+        (void)lseek(lines, 0, SEEK_SET);
+        (void)dup2(lines, STDIN_FILENO);
+        code = clear(cli);
+        code = code == EXIT_OK ? import(cli) : code;
+        if (code != EXIT_OK) {
+            cli_note(cli, "invoke-kv: project %s may not be whole: give the command again",
+                     project);
+        }
+    }
+    if (lines >= 0) {
+        close(lines);
+    }
+    return code;
+}
+
+static int confirm(const struct cli *cli, const struct arguments *arguments) {
+    char question[768];
+    if (argument_option(arguments, "yes") != NULL) {
+        return EXIT_OK;
+    }
+    snprintf(question, sizeof question,
+             "Replace all keys of project %s with those of %s as they were?", arguments->words[2],
+             arguments->words[1]);
+    return cli_confirm(cli, question);
+}
+
+int run_project_restore(struct cli *cli, const struct arguments *arguments) {
+    if (argument_option(arguments, "replace") == NULL) {
+        return into_new(cli, arguments);
+    }
+    if (argument_option(arguments, "quota") != NULL) {
+        return cli_fail(cli, EXIT_USAGE, "--quota is for a new project; this one keeps its own");
+    }
+    int code = confirm(cli, arguments);
+    code = code == EXIT_OK ? open_project(cli, arguments->words[2]) : code;
+    return code == EXIT_OK ? replace(cli, arguments) : code;
+}
+
+/* --- a node ----------------------------------------------------------------------------------- */
 
 int run_restore(struct cli *cli, const struct arguments *arguments) {
     const char *config = argument_option(arguments, "node-config");

@@ -5,7 +5,8 @@
 #include <stdio.h>
 #include <time.h>
 
-#include "client/cli/keys.h"
+#include "base/json.h"
+#include "client/cli/commands.h"
 #include "client/cli/units.h"
 
 struct watching {
@@ -21,10 +22,10 @@ struct watching {
 static void print_line(struct cli *cli, const ikv_event *event, const char *kind) {
     struct slice key = slice_make(event->key.data, event->key.size);
     if (cli->json) {
-        cli_json_open(cli);
-        cli_json_unsigned(&cli->out, "index", event->index);
-        cli_json_text(&cli->out, "kind", kind);
-        cli_json_bytes(&cli->out, "key", key);
+        json_open(&cli->out, NULL, '{');
+        json_put_unsigned(&cli->out, "index", event->index);
+        json_put_text(&cli->out, "kind", kind);
+        json_put_bytes(&cli->out, "key", key);
         cli_json_close(cli);
     } else {
         cli_print(cli, "%" PRIu64 " %s ", event->index, kind);

@@ -103,6 +103,20 @@ const struct command command_table[] = {
      run_incr,
      NULL,
      {KEY_BASE64}},
+    {"atomic",
+     "PART...",
+     "check, read and write several keys: all of it, or nothing",
+     "Parts are check KEY VERSION, equal KEY VALUE, get KEY, set KEY VALUE [px MILLISECONDS | "
+     "keepttl], sum KEY NUMBER, del KEY, expire KEY px MILLISECONDS and persist KEY, such as:\n\n"
+     "invoke-kv atomic check stock 412 sum stock -2 set order:7 apples\n\n"
+     "Prints a line for each part but the checks: the key's version, 0 when it is missing, and for "
+     "get its value behind it. Exit code 1 when a check does not hold: nothing has changed then. "
+     "A VERSION of 0 stands for a missing key.",
+     2,
+     -1,
+     run_atomic,
+     NULL,
+     {{NULL, 0, NULL, NULL, NULL}}},
     {"ttl",
      "KEY",
      "tell when a key expires",
@@ -121,6 +135,25 @@ const struct command command_table[] = {
      run_usage,
      NULL,
      {{NULL, 0, NULL, NULL, NULL}}},
+    {"slowlog",
+     "",
+     "show what was slow in the project",
+     "Operations that took slowlog_ms or longer, of all nodes, the newest first: when, how long, "
+     "the node that the client talked to, and the command with the beginnings of long values.",
+     0,
+     0,
+     run_slowlog,
+     NULL,
+     {{"limit", 'n', "NUMBER", NULL, "how many; default 20"}}},
+    {"hotkeys",
+     "",
+     "show the project's keys that are asked most",
+     "Requests in a second, of the last minute, from samples of all nodes.",
+     0,
+     0,
+     run_hotkeys,
+     NULL,
+     {{"limit", 'n', "NUMBER", NULL, "how many; default 20"}}},
     {"watch",
      "[PREFIX]",
      "follow what happens to keys",
@@ -144,7 +177,8 @@ const struct command command_table[] = {
      "The object form is one JSON object of key to value, as Invoke's admin writes it. It has no "
      "place for expiries, for values that are not JSON or for keys that are not UTF-8: the latter "
      "two end the export with exit code 6, expiries are left out with a note. The lines form has "
-     "one JSON object for each key, with everything, whatever the bytes are.\n\n"
+     "one JSON object for each key, with everything, whatever the bytes are. csv is a table of "
+     "key, value and ttl_ms, of what is UTF-8.\n\n"
      "Keys come in the order of their bytes, each once. Every key is read at one instant together "
      "with its expiry, but not all keys at the same instant: writes meanwhile may or may not be "
      "in the file.",
@@ -152,8 +186,8 @@ const struct command command_table[] = {
      1,
      run_export,
      "@file",
-     {{"format", 'f', "FORM", "object lines",
-       "object or lines; default: by FILE's name (.jsonl, .ndjson: lines), else object"},
+     {{"format", 'f', "FORM", "object lines csv",
+       "object, lines or csv; default: by FILE's name (.jsonl, .ndjson, .csv), else object"},
       {"prefix", 0, "PREFIX", NULL, "only keys that begin with this"},
       {"progress", 0, "WHEN", "auto always never",
        "auto (default): a bar on a terminal, lines otherwise; always: a bar; never"}}},
@@ -171,8 +205,14 @@ const struct command command_table[] = {
      "touched. What is replaced is one transaction, hence 16 MiB of keys and values and about "
      "32,000 keys, of which 9,000 may have an expiry; more is refused.\n\n"
      "A table is CSV with any separator (csv), what PostgreSQL's COPY writes (copy), or a dump by "
-     "sqlite3 or pg_dump (sql). Its columns are key and value, or have these names and perhaps "
-     "ttl_ms in the first row. Values that Keyv wrote expire when they say so.\n\n"
+     "sqlite3, pg_dump, mysqldump and tools such as phpMyAdmin (sql; mysql: one that does not tell "
+     "that MySQL wrote it). Its columns are key and value, or have these names and perhaps ttl_ms; "
+     "others are left out and named. Values that Keyv wrote expire when they say so.\n\n"
+     "Cloudflare's files for `wrangler kv bulk put` are read as they are, and what `wrangler kv "
+     "bulk get` prints with --format wrangler. So are exports of Deno KV as lines, and its "
+     "database: "
+     "sqlite3 FILE .dump | invoke-kv import --table kv. The parts of its keys get colons between "
+     "them.\n\n"
      "redis://[USER:PASSWORD@]HOST[:PORT][/DB], rediss:// with TLS, or unix:///PATH[?db=DB] copies "
      "the strings of a running Redis, Valkey or KeyDB with their expiries, and follows its changes "
      "until Ctrl-C: stop what writes to it first. The end tells whether all is copied, and what is "
@@ -183,8 +223,8 @@ const struct command command_table[] = {
      run_import,
      "@file",
      {{"strategy", 0, "STRATEGY", "merge replace", "merge or replace; default merge"},
-      {"format", 'f', "FORM", "auto object lines csv copy sql",
-       "auto (default): by the file's name and beginning; csv, copy and sql: see above"},
+      {"format", 'f', "FORM", "auto object lines csv copy sql mysql wrangler",
+       "auto (default): by the file's name and beginning; the others: see above"},
       {"encoding", 0, "NAME", NULL, "of a file that is neither UTF-8 nor UTF-16: windows-1252"},
       {"table", 0, "NAME", NULL, "the table to read from a dump of SQL; default keyv"},
       {"keyv", 0, "KIND", "prefixes projects kv",
@@ -216,6 +256,10 @@ const struct command command_table[] = {
      {{"verify", 0, NULL, NULL, "check sizes and checksums of a backup that is there"},
       {"list", 0, NULL, NULL, "list the backups of a PLACE"},
       {"rate", 0, "SIZE", NULL, "take at most so much a second from the nodes, such as 20MiB"},
+      {"check", 0, NULL, NULL,
+       "whether backups can be made as a settings file says: reaches the cluster, and writes, "
+       "reads "
+       "and removes a small file at the target"},
       {"scheduled", 0, NULL, NULL,
        "what the package's timer does with a settings file: back up if it is time and nobody else "
        "does, prove it, remove old ones"},
@@ -283,11 +327,13 @@ const struct command command_table[] = {
      {{NULL, 0, NULL, NULL, NULL}}},
     {"project restore",
      "PLACE PROJECT NEW",
-     "bring a project back as it was, into a new one",
-     "The cluster goes on, and PROJECT stays as it is or is gone already. PLACE is that of the "
-     "backups. Keys get the time to live that they had at that moment. Run it on a node's host, as "
-     "a user who may read the node's configuration; it needs room for the project's shard in "
-     "/var/tmp, or where TMPDIR says. If it fails, NEW is removed again.",
+     "bring a project back as it was",
+     "The cluster goes on. NEW is made. It may be called PROJECT if that is gone, whose tokens are "
+     "gone as well. With --replace it is there already, and keeps its tokens and quota. PLACE is "
+     "that of the backups. Keys get the time to live that they had at that moment.\n\n"
+     "Run it on a node's host, as a user who may read the node's configuration. It needs room for "
+     "the project's shard in /var/tmp, or where TMPDIR says. If it fails, a NEW that it made is "
+     "removed again.",
      3,
      3,
      run_project_restore,
@@ -295,6 +341,9 @@ const struct command command_table[] = {
      {{"until", 0, "TIME", NULL,
        "the moment, such as '2026-12-20 14:03:07'; default: latest, all that is archived"},
       {"quota", 0, "SIZE", NULL, "bytes that NEW may hold; default: the server's"},
+      {"replace", 0, NULL, NULL, "NEW is there: its keys give way to those of that moment"},
+      {"yes", 'y', NULL, NULL, "replace without asking"},
+      {"cluster", 0, "NAME", NULL, "whose backups, if PLACE has none of this cluster"},
       {"node-config", 0, "FILE", "@file",
        "configuration of the node; default: /etc/invoke-kv/invoke-kvd.conf"},
       {"program", 0, "FILE", "@file", "the server's program; default: invoke-kvd, by PATH"}}},
@@ -421,6 +470,20 @@ const struct command command_table[] = {
      run_cluster_rebalance,
      NULL,
      {{NULL, 0, NULL, NULL, NULL}}},
+    {"cluster level",
+     "[LEVEL]",
+     "show the feature level, or use a newer one",
+     "What a new release writes in a new form waits until the cluster uses its feature level. "
+     "Until "
+     "then each node can go back to the release before; afterwards only a backup leads back. Once "
+     "all members are upgraded, LEVEL uses it now; else it is used a day later.",
+     0,
+     1,
+     run_cluster_level,
+     NULL,
+     {{"after", 0, "TIME", NULL,
+       "how long after the last member's upgrade by itself, or never; kept until it is changed"},
+      {"within", 0, "TIME", NULL, "how long to wait for LEVEL; default 60s"}}},
     {"bench",
      "",
      "measure how fast reads and writes are",

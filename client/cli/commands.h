@@ -1,9 +1,51 @@
 /* The table of commands: what --help, the manual page and the shells' completion are made from, and
  * what the command line is read by. */
-#ifndef CLIENT_CLI_COMMANDS_H
-#define CLIENT_CLI_COMMANDS_H
+#pragma once
 
-#include "client/cli/arguments.h"
+#include <stdbool.h>
+#include <stddef.h>
+
+#include "client/cli/cli.h"
+
+enum { COMMAND_OPTIONS_MAX = 12, COMMAND_WORDS_MAX = 3 };
+
+struct option {
+    const char *name;    /* without the dashes; NULL ends a list */
+    char letter;         /* 0: none */
+    const char *value;   /* placeholder; NULL: a flag */
+    const char *choices; /* words to complete with, "@file" for files, or NULL */
+    const char *help;
+};
+
+struct command;
+
+struct arguments {
+    const struct command *command;
+    const char
+        *options[COMMAND_OPTIONS_MAX]; /* in the table's order; "" for a flag, NULL: not there */
+    char **words;                      /* behind the command's name */
+    int n_words;
+};
+
+struct command {
+    const char *name;      /* one to three words */
+    const char *arguments; /* as in "KEY [VALUE]"; "" for none */
+    const char *summary;   /* one line */
+    const char *text;      /* more of it, with blank lines between paragraphs */
+    int min_words;
+    int max_words; /* -1: any number */
+    /* NULL: help.c prints it from the table, without a cluster. */
+    int (*run)(struct cli *cli, const struct arguments *arguments);
+    const char *choices; /* words that the first argument can be, or "@file", or NULL */
+    struct option options[COMMAND_OPTIONS_MAX];
+};
+
+/* The option of that name, or of that letter unless it is 0; NULL when the list has none. */
+const struct option *option_find(const struct option *list, const char *name, size_t size,
+                                 char letter);
+/* The option's value, "" for a flag, NULL when it was not given. It must be in the command's table.
+ */
+const char *argument_option(const struct arguments *arguments, const char *name);
 
 extern const struct command command_table[];
 extern const size_t command_count;
@@ -35,6 +77,16 @@ void help_print(struct cli *cli, const struct command *command);
 /* The manual page, or the completion for a shell: the commands without `run`. */
 int page_print(struct cli *cli, const struct arguments *arguments);
 
+/* command_keys.c: keys on the command line. */
+
+/* The bytes that a word stands for: itself, or with --key-base64 what it decodes to. Appended to
+ * *out, which they point into: a caller with several keys gives each a buffer. 0, or EXIT_USAGE
+ * with a message. `may_be_empty`: it is a prefix. */
+int key_read(const struct cli *cli, const struct arguments *arguments, const char *word,
+             bool may_be_empty, struct buffer *out);
+
+ikv_bytes key_bytes(const struct buffer *buffer);
+
 /* command_*.c */
 int run_get(struct cli *cli, const struct arguments *arguments);
 int run_set(struct cli *cli, const struct arguments *arguments);
@@ -43,7 +95,10 @@ int run_delete(struct cli *cli, const struct arguments *arguments);
 int run_clear(struct cli *cli, const struct arguments *arguments);
 int run_list(struct cli *cli, const struct arguments *arguments);
 int run_incr(struct cli *cli, const struct arguments *arguments);
+int run_atomic(struct cli *cli, const struct arguments *arguments);
 int run_ttl(struct cli *cli, const struct arguments *arguments);
+int run_slowlog(struct cli *cli, const struct arguments *arguments);
+int run_hotkeys(struct cli *cli, const struct arguments *arguments);
 int run_usage(struct cli *cli, const struct arguments *arguments);
 int run_watch(struct cli *cli, const struct arguments *arguments);
 int run_archive(struct cli *cli, const struct arguments *arguments);
@@ -65,7 +120,6 @@ int run_cluster_remove(struct cli *cli, const struct arguments *arguments);
 int run_cluster_replace(struct cli *cli, const struct arguments *arguments);
 int run_cluster_transfer(struct cli *cli, const struct arguments *arguments);
 int run_cluster_rebalance(struct cli *cli, const struct arguments *arguments);
+int run_cluster_level(struct cli *cli, const struct arguments *arguments);
 int run_cluster_status(struct cli *cli, const struct arguments *arguments);
 int run_bench(struct cli *cli, const struct arguments *arguments);
-
-#endif

@@ -1,5 +1,3 @@
-#include "client/cli/fetch_backup.h"
-
 #include <errno.h>
 #include <fcntl.h>
 #include <inttypes.h>
@@ -14,13 +12,16 @@
 
 #include "base/crc32c.h"
 #include "base/mem.h"
-#include "client/cli/members.h"
+#include "base/version.h"
+#include "client/cli/backup_place.h"
+#include "client/cli/gather.h"
 #include "store/stream.h"
 
 enum {
-    ATTEMPTS = 6,      /* of each shard */
-    COPY_MS = 3600000, /* how long a node may take to copy a shard */
-    PIECE_MS = 60000   /* and to read a piece */
+    ATTEMPTS = 6,        /* of each shard ... */
+    READER_ATTEMPTS = 2, /* ... the first of them at readers */
+    COPY_MS = 3600000,   /* how long a node may take to copy a shard */
+    PIECE_MS = 60000     /* and to read a piece */
 };
 
 struct backing_up {
@@ -226,20 +227,36 @@ static bool fetch_from(struct backing_up *all, unsigned number, const char *addr
     return good;
 }
 
-/* Attempt by attempt another node: those that follow and are connected first, then the leader. */
-static const char *choose(const struct members *members, unsigned shard, unsigned attempt) {
-    const struct members_node *leader = members_leader(members, shard);
-    const char *candidates[MEMBERS_NODES];
+/* Nodes but the leader that hold the shard as this, and answer. */
+static unsigned find_members(const struct cluster_info *cluster, unsigned shard,
+                             enum membership wanted, const char *addresses[INFO_NODES]) {
+    const struct node_info *leader = cluster_leader(cluster, shard);
     unsigned n = 0;
-    for (unsigned i = 0; i < members->n_nodes; i++) {
-        const struct members_node *node = &members->nodes[i];
+    for (unsigned i = 0; i < cluster->n_nodes; i++) {
+        const struct node_info *node = &cluster->nodes[i];
         enum membership state;
-        bool votes = members_state(members, shard, node->id, &state) && state == MEMBERSHIP_VOTER;
-        if (node != leader && node->map != NULL && votes) {
-            candidates[n++] = node->address;
+        if (node != leader && node->is_reached &&
+            cluster_membership(cluster, shard, node->id, &state) && state == wanted) {
+            addresses[n++] = node->address;
         }
     }
-    if (leader != NULL) {
+    return n;
+}
+
+/* Attempt by attempt another node. Readers first, since nobody waits for what they do, and not for
+ * ever, since they may be far away; then those that follow, then the leader. */
+static const char *choose(const struct cluster_info *cluster, unsigned shard, unsigned attempt) {
+    const struct node_info *leader = cluster_leader(cluster, shard);
+    const char *candidates[INFO_NODES];
+    unsigned n = 0;
+    if (attempt < READER_ATTEMPTS) {
+        n = find_members(cluster, shard, MEMBERSHIP_READER, candidates);
+    }
+    if (n > 0) {
+        return candidates[(shard + attempt) % n];
+    }
+    n = find_members(cluster, shard, MEMBERSHIP_VOTER, candidates);
+    if (leader != NULL && leader->is_reached) {
         candidates[n++] = leader->address;
     }
     return n > 0 ? candidates[(shard + attempt) % n] : NULL;
@@ -247,11 +264,11 @@ static const char *choose(const struct members *members, unsigned shard, unsigne
 
 static int fetch_shard(struct backing_up *all, unsigned number) {
     for (unsigned attempt = 0; attempt < ATTEMPTS && !cli_interrupted; attempt++) {
-        struct members members;
-        int code = members_ask(all->cli, &members);
-        const char *address = code == EXIT_OK ? choose(&members, number, attempt) : NULL;
+        struct cluster_info cluster;
+        int code = cluster_gather(all->cli, &cluster);
+        const char *address = code == EXIT_OK ? choose(&cluster, number, attempt) : NULL;
         bool good = address != NULL && fetch_from(all, number, address);
-        members_free(&members);
+        cluster_free(&cluster);
         if (good || code != EXIT_OK) {
             return code;
         }
@@ -280,29 +297,42 @@ static int make_dir(struct cli *cli, const char *dir) {
                           dir);
 }
 
+/* False: the node does not tell, or is not part of the cluster yet. */
+static bool take_cluster(struct cli *cli, const char *address, struct backup_manifest *manifest) {
+    const ikv_bytes words[] = {ikv_text("CLUSTER"), ikv_text("MEMBERS")};
+    ikv_reply *reply = NULL;
+    bool is_told = false;
+    if (ikv_node_command(cli->client, address, 2, words, 0, &reply) == IKV_OK) {
+        const ikv_value *map = ikv_reply_value(reply);
+        is_told = cli_field_number(map, "started") != 0;
+        take_text(map, "cluster", manifest->cluster, sizeof manifest->cluster);
+        take_text(map, "cluster_id", manifest->cluster_id, sizeof manifest->cluster_id);
+    }
+    ikv_reply_free(reply);
+    return is_told;
+}
+
 int fetch_description(struct cli *cli, struct backup_manifest *manifest) {
-    struct members members;
+    struct cluster_info cluster;
     uint64_t id = 0;
     time_t now = time(NULL);
     struct tm parts;
-    int code = members_ask(cli, &members);
-    if (code == EXIT_OK && members.n_shards == 0) {
-        code = cli_fail(cli, EXIT_UNREACHABLE, "no node tells of any shard");
+    int code = cluster_gather(cli, &cluster);
+    bool is_told = false;
+    for (unsigned i = 0; i < cluster.n_nodes && code == EXIT_OK && !is_told; i++) {
+        is_told =
+            cluster.nodes[i].is_reached && take_cluster(cli, cluster.nodes[i].address, manifest);
     }
-    for (unsigned i = 0; i < members.n_nodes && code == EXIT_OK; i++) {
-        const ikv_value *map = members.nodes[i].map;
-        if (map != NULL && cli_field_number(map, "started") != 0) {
-            take_text(map, "cluster", manifest->cluster, sizeof manifest->cluster);
-            take_text(map, "cluster_id", manifest->cluster_id, sizeof manifest->cluster_id);
-        }
+    if (code == EXIT_OK && !is_told) {
+        code = cli_fail(cli, EXIT_UNREACHABLE, "no node tells of the cluster");
     }
-    manifest->n_shards = members.n_shards;
-    members_free(&members);
+    manifest->n_shards = cluster.n_shards;
+    cluster_free(&cluster);
     if (getrandom(&id, sizeof id, 0) != (ssize_t)sizeof id) {
         return cli_fail(cli, EXIT_LOCAL, "cannot get random bytes from the system");
     }
     snprintf(manifest->id, sizeof manifest->id, "%016" PRIx64, id);
-    snprintf(manifest->release, sizeof manifest->release, "%s", IKV_VERSION);
+    snprintf(manifest->release, sizeof manifest->release, "%s", version_name());
     if (gmtime_r(&now, &parts) != NULL) {
         strftime(manifest->created, sizeof manifest->created, "%Y-%m-%dT%H:%M:%SZ", &parts);
     }

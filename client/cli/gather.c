@@ -4,6 +4,7 @@
 #include <pthread.h>
 #include <stdio.h>
 #include <string.h>
+#include <time.h>
 
 #include "base/mem.h"
 
@@ -17,15 +18,14 @@ struct gathering {
     pthread_mutex_t mutex;
     pthread_cond_t answered;
     unsigned n_open;
+    bool is_refused; /* the user may not ask */
 };
 
 /* To one node, or to whichever answers. */
 struct question {
     struct gathering *gathering;
     struct node_info *node; /* NULL: any */
-    void (*take)(struct question *question, const ikv_value *value);
     bool is_asked;
-    bool is_old; /* a release that does not know CLUSTER HEALTH, or the user may not ask for it */
 };
 
 static struct node_info *find(const struct cluster_info *cluster, uint64_t id) {
@@ -35,67 +35,6 @@ static struct node_info *find(const struct cluster_info *cluster, uint64_t id) {
         }
     }
     return NULL;
-}
-
-/* --- asking ----------------------------------------------------------------------------------- */
-
-static void take_failure(struct question *question, int error, const char *said) {
-    struct node_info *node = question->node;
-    question->is_old = error == IKV_ERR_REFUSED || error == IKV_ERR_PERMISSION;
-    if (node != NULL) {
-        snprintf(node->reason, sizeof node->reason, "%s",
-                 said[0] != '\0' ? said : ikv_strerror(error));
-    }
-}
-
-static void take_answer(void *data, ikv_reply *reply) {
-    struct question *question = data;
-    struct gathering *gathering = question->gathering;
-    int error = ikv_reply_error(reply);
-    pthread_mutex_lock(&gathering->mutex);
-    if (error == IKV_OK) {
-        question->take(question, ikv_reply_value(reply));
-    } else {
-        take_failure(question, error, ikv_reply_message(reply));
-    }
-    gathering->n_open--;
-    pthread_cond_signal(&gathering->answered);
-    pthread_mutex_unlock(&gathering->mutex);
-}
-
-static void close_question(struct gathering *gathering) {
-    pthread_mutex_lock(&gathering->mutex);
-    gathering->n_open--;
-    pthread_mutex_unlock(&gathering->mutex);
-}
-
-/* Asks all questions with `is_asked` at once, and waits for the answers. */
-static void ask(struct cli *cli, struct gathering *gathering, struct question *questions,
-                size_t argc, const ikv_bytes *words,
-                void (*take)(struct question *question, const ikv_value *value)) {
-    unsigned n = gathering->cluster->n_nodes + 1;
-    int64_t timeout_ms =
-        cli->connection.timeout_ms < NODE_TIMEOUT_MS ? cli->connection.timeout_ms : NODE_TIMEOUT_MS;
-    for (unsigned i = 0; i < n; i++) {
-        questions[i].take = take;
-        gathering->n_open += questions[i].is_asked;
-    }
-    for (unsigned i = 0; i < n; i++) {
-        const char *address = questions[i].node != NULL ? questions[i].node->address : NULL;
-        int error = questions[i].is_asked
-                        ? ikv_node_command_async(cli->client, address, argc, words,
-                                                 (uint32_t)timeout_ms, take_answer, &questions[i])
-                        : IKV_OK;
-        if (error != IKV_OK) {
-            take_failure(&questions[i], error, "");
-            close_question(gathering);
-        }
-    }
-    pthread_mutex_lock(&gathering->mutex);
-    while (gathering->n_open > 0) {
-        pthread_cond_wait(&gathering->answered, &gathering->mutex);
-    }
-    pthread_mutex_unlock(&gathering->mutex);
 }
 
 /* --- answers ---------------------------------------------------------------------------------- */
@@ -116,8 +55,7 @@ static void take_text(const struct cluster_info *cluster, struct slice text, boo
 }
 
 /* CLUSTER HEALTH. A node that was asked itself knows best how it is. */
-static void take_health(struct question *question, const ikv_value *value) {
-    const struct cluster_info *cluster = question->gathering->cluster;
+static void take_health(const struct cluster_info *cluster, const ikv_value *value) {
     const ikv_value *nodes = cli_field(value, "nodes");
     uint64_t self = cli_field_number(value, "self");
     for (size_t i = 0; nodes != NULL && nodes->type == IKV_ARRAY && i < nodes->size; i++) {
@@ -134,48 +72,63 @@ static void take_health(struct question *question, const ikv_value *value) {
     }
 }
 
-/* INFO, of nodes that know no better. */
-static void take_info(struct question *question, const ikv_value *value) {
-    take_text(question->gathering->cluster, cli_slice(value), true);
-}
+/* --- asking ----------------------------------------------------------------------------------- */
 
-static void take_shard(struct shard_info *shard, const ikv_value *map) {
-    const ikv_value *members = cli_field(map, "members");
-    uint64_t commit = cli_field_number(map, "commit");
-    shard->is_changing = cli_field_number(map, "changing") != 0;
-    shard->n_members = 0;
-    for (size_t i = 0; members != NULL && members->type == IKV_ARRAY && i < members->size &&
-                       shard->n_members < INFO_NODES;
-         i++) {
-        const ikv_value *member = &members->elements[i];
-        uint64_t match = cli_field_number(member, "match");
-        bool votes = cli_field_number(member, "voter") != 0;
-        shard->members[shard->n_members++] =
-            (struct member_info){.id = cli_field_number(member, "id"),
-                                 .votes = votes,
-                                 .behind = votes && commit > match ? commit - match : 0};
+static void take_failure(struct question *question, int error, const char *said) {
+    struct node_info *node = question->node;
+    question->gathering->is_refused |= error == IKV_ERR_PERMISSION;
+    if (node != NULL) {
+        snprintf(node->reason, sizeof node->reason, "%s",
+                 said[0] != '\0' ? said : ikv_strerror(error));
     }
 }
 
-/* CLUSTER MEMBERS: what INFO does not tell. */
-static void take_members(struct question *question, const ikv_value *value) {
-    uint64_t self = cli_field_number(value, "self");
-    struct node_info *node = find(question->gathering->cluster, self);
-    const ikv_value *shards = cli_field(value, "shards");
-    const ikv_value *order = cli_field(value, "order");
-    if (node == NULL || shards == NULL || shards->type != IKV_ARRAY) {
-        return;
+static void take_answer(void *data, ikv_reply *reply) {
+    struct question *question = data;
+    struct gathering *gathering = question->gathering;
+    int error = ikv_reply_error(reply);
+    pthread_mutex_lock(&gathering->mutex);
+    if (error == IKV_OK) {
+        take_health(gathering->cluster, ikv_reply_value(reply));
+    } else {
+        take_failure(question, error, ikv_reply_message(reply));
     }
-    if (order != NULL) {
-        struct slice text = cli_slice(order);
-        snprintf(node->order, sizeof node->order, "%.*s", (int)(text.size < 60 ? text.size : 60),
-                 (const char *)text.data);
+    gathering->n_open--;
+    pthread_cond_signal(&gathering->answered);
+    pthread_mutex_unlock(&gathering->mutex);
+}
+
+static void close_question(struct gathering *gathering) {
+    pthread_mutex_lock(&gathering->mutex);
+    gathering->n_open--;
+    pthread_mutex_unlock(&gathering->mutex);
+}
+
+/* Asks all questions with `is_asked` at once, and waits for the answers. */
+static void ask(struct cli *cli, struct gathering *gathering, struct question *questions) {
+    const ikv_bytes words[] = {ikv_text("CLUSTER"), ikv_text("HEALTH")};
+    unsigned n = gathering->cluster->n_nodes + 1;
+    int64_t timeout_ms =
+        cli->connection.timeout_ms < NODE_TIMEOUT_MS ? cli->connection.timeout_ms : NODE_TIMEOUT_MS;
+    for (unsigned i = 0; i < n; i++) {
+        gathering->n_open += questions[i].is_asked;
     }
-    for (size_t i = 0; i < shards->size && i < INFO_SHARDS; i++) {
-        if (cli_field_number(&shards->elements[i], "leader") == self) {
-            take_shard(&node->shards[i], &shards->elements[i]);
+    for (unsigned i = 0; i < n; i++) {
+        const char *address = questions[i].node != NULL ? questions[i].node->address : NULL;
+        int error = questions[i].is_asked
+                        ? ikv_node_command_async(cli->client, address, 2, words,
+                                                 (uint32_t)timeout_ms, take_answer, &questions[i])
+                        : IKV_OK;
+        if (error != IKV_OK) {
+            take_failure(&questions[i], error, "");
+            close_question(gathering);
         }
     }
+    pthread_mutex_lock(&gathering->mutex);
+    while (gathering->n_open > 0) {
+        pthread_cond_wait(&gathering->answered, &gathering->mutex);
+    }
+    pthread_mutex_unlock(&gathering->mutex);
 }
 
 /* --- the cluster ------------------------------------------------------------------------------ */
@@ -231,23 +184,11 @@ static int learn_topology(struct cli *cli, struct cluster_info *cluster) {
     return code;
 }
 
-/* Those that were asked and did not know CLUSTER HEALTH are asked for what they know. */
-static void ask_old(struct cli *cli, struct gathering *gathering, struct question *questions) {
-    ikv_bytes info[] = {ikv_text("INFO"), ikv_text("server"), ikv_text("persistence"),
-                        ikv_text("cluster"), ikv_text("shards")};
-    ikv_bytes members[] = {ikv_text("CLUSTER"), ikv_text("MEMBERS")};
-    for (unsigned i = 0; i <= gathering->cluster->n_nodes; i++) {
-        questions[i].is_asked = questions[i].is_asked && questions[i].is_old;
-    }
-    ask(cli, gathering, questions, 5, info, take_info);
-    ask(cli, gathering, questions, 2, members, take_members);
-}
-
-/* Every node for itself; then, where some cannot be reached from here, the others about them. */
-static void ask_nodes(struct cli *cli, struct cluster_info *cluster) {
+/* Every node for itself; then, where some cannot be reached from here, the others about them.
+ * False: the user may not ask. */
+static bool ask_nodes(struct cli *cli, struct cluster_info *cluster) {
     struct gathering gathering = {.cluster = cluster};
     struct question questions[INFO_NODES + 1];
-    ikv_bytes health[] = {ikv_text("CLUSTER"), ikv_text("HEALTH")};
     unsigned n_reached = 0;
     pthread_mutex_init(&gathering.mutex, NULL);
     pthread_cond_init(&gathering.answered, NULL);
@@ -256,41 +197,54 @@ static void ask_nodes(struct cli *cli, struct cluster_info *cluster) {
         questions[i] = (struct question){
             .gathering = &gathering, .node = node, .is_asked = i < cluster->n_nodes};
     }
-    ask(cli, &gathering, questions, 2, health, take_health);
-    ask_old(cli, &gathering, questions);
+    ask(cli, &gathering, questions);
     for (unsigned i = 0; i < cluster->n_nodes; i++) {
         struct node_info *node = &cluster->nodes[i];
         n_reached += node->is_reached;
-        questions[i].is_asked = node->is_reached && !questions[i].is_old;
+        questions[i].is_asked = node->is_reached;
         node->is_up = node->is_reached; /* what others told before the wait is too old */
     }
     if (n_reached < cluster->n_nodes) {
         questions[cluster->n_nodes].is_asked = n_reached == 0;
-        ask(cli, &gathering, questions, 2, health, take_health);
-        ask_old(cli, &gathering, questions);
+        ask(cli, &gathering, questions);
     }
     pthread_cond_destroy(&gathering.answered);
     pthread_mutex_destroy(&gathering.mutex);
+    return !gathering.is_refused;
 }
 
 int cluster_gather(struct cli *cli, struct cluster_info *cluster) {
-    *cluster = (struct cluster_info){.n_nodes = 0};
+    *cluster = (struct cluster_info){.now_s = (uint64_t)time(NULL)};
     int code = learn_topology(cli, cluster);
-    if (code != EXIT_OK) {
-        return code;
+    if (code == EXIT_OK && !ask_nodes(cli, cluster)) {
+        code = cli_fail(cli, EXIT_REFUSED,
+                        "the nodes tell nothing of their shards to the holder of a token; use "
+                        "--user and --secret-file");
     }
-    ask_nodes(cli, cluster);
-    for (unsigned i = 0; i < cluster->n_nodes; i++) {
-        if (cluster->nodes[i].is_up && !cluster->nodes[i].shards[0].is_known) {
-            return cli_fail(cli, EXIT_REFUSED,
-                            "the nodes tell nothing of their shards to the "
-                            "holder of a token; use --user and --secret-file");
-        }
-    }
-    return EXIT_OK;
+    return code;
 }
 
 void cluster_free(struct cluster_info *cluster) {
     mem_free(cluster->nodes);
     cluster->nodes = NULL;
+}
+
+/* With nothing it may have come again a moment ago. */
+static bool reads(const struct cluster_info *cluster, const struct shard_info *shard,
+                  const struct member_info *member) {
+    enum { BEHIND_MAX = 1000 };
+    return cluster_is_reader(cluster, member->id) && member->behind <= BEHIND_MAX &&
+           member->behind < shard->commit;
+}
+
+bool cluster_membership(const struct cluster_info *cluster, unsigned shard, uint64_t id,
+                        enum membership *state) {
+    const struct node_info *leader = cluster_leader(cluster, shard);
+    const struct member_info *member = cluster_member(cluster, shard, id);
+    *state = member == NULL                                   ? MEMBERSHIP_NONE
+             : member->votes                                  ? MEMBERSHIP_VOTER
+             : reads(cluster, &leader->shards[shard], member) ? MEMBERSHIP_READER
+                                                              : MEMBERSHIP_STANDBY;
+    return leader != NULL && leader->shards[shard].n_members > 0 &&
+           !leader->shards[shard].is_changing;
 }

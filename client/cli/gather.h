@@ -1,6 +1,5 @@
 /* Asks a cluster how it is. */
-#ifndef CLIENT_CLI_GATHER_H
-#define CLIENT_CLI_GATHER_H
+#pragma once
 
 #include "base/node_info.h"
 #include "client/cli/cli.h"
@@ -10,4 +9,13 @@
 int cluster_gather(struct cli *cli, struct cluster_info *cluster);
 void cluster_free(struct cluster_info *cluster);
 
-#endif
+/* What a shard's configuration says about a node. */
+enum membership {
+    MEMBERSHIP_NONE,
+    MEMBERSHIP_STANDBY, /* it does not hold all data yet */
+    MEMBERSHIP_READER,
+    MEMBERSHIP_VOTER
+};
+/* As the shard's leader sees it; false when it has none, or its configuration is changing. */
+bool cluster_membership(const struct cluster_info *cluster, unsigned shard, uint64_t id,
+                        enum membership *state);

@@ -2,6 +2,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "base/version.h"
 #include "client/cli/commands.h"
 
 enum { WIDTH = 80, OPTION_COLUMN = 26 };
@@ -188,7 +189,7 @@ static void print_manual(struct cli *cli) {
               "invoke\\-kv \\- works with an invoke\\-kv cluster\n.SH SYNOPSIS\n"
               ".B invoke\\-kv\n.I COMMAND\n[\\fIARGUMENT\\fR...] [\\fIOPTION\\fR...]\n"
               ".SH DESCRIPTION\n",
-              ikv_version());
+              version_name());
     print_roff(cli, "Reads and writes the keys of a project in an invoke-kv cluster, a replicated, "
                     "durable key-value store, exports and imports them, administers projects, and "
                     "shows how the cluster is. It finds the nodes that lead by itself and follows "

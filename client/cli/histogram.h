@@ -1,7 +1,6 @@
 /* Counts times in buckets that are 1/64 of their power of two wide: percentiles are exact to 1.6 %,
  * whatever their size, in 30 KiB. Pure. */
-#ifndef CLIENT_CLI_HISTOGRAM_H
-#define CLIENT_CLI_HISTOGRAM_H
+#pragma once
 
 #include <stdint.h>
 
@@ -20,5 +19,3 @@ void histogram_add(struct histogram *histogram, uint64_t value);
  * without values. */
 uint64_t histogram_percentile(const struct histogram *histogram, double share);
 uint64_t histogram_mean(const struct histogram *histogram);
-
-#endif

@@ -4,6 +4,7 @@
 #include <time.h>
 #include <unistd.h>
 
+#include "base/json.h"
 #include "client/cli/read_file.h"
 
 /* --- what the command line says --------------------------------------------------------------- */
@@ -13,11 +14,15 @@ static const struct {
     const char *suffix; /* of files that are read so by default; NULL: none */
     enum entries_form form;
     enum table_form table;
-} forms[] = {
-    {"auto", NULL, ENTRIES_AUTO, TABLE_NONE},       {"object", NULL, ENTRIES_OBJECT, TABLE_NONE},
-    {"lines", ".jsonl", ENTRIES_LINES, TABLE_NONE}, {"lines", ".ndjson", ENTRIES_LINES, TABLE_NONE},
-    {"csv", ".csv", ENTRIES_TABLE, TABLE_CSV},      {"copy", NULL, ENTRIES_TABLE, TABLE_COPY},
-    {"sql", ".sql", ENTRIES_TABLE, TABLE_SQL}};
+} forms[] = {{"auto", NULL, ENTRIES_AUTO, TABLE_NONE},
+             {"object", NULL, ENTRIES_OBJECT, TABLE_NONE},
+             {"lines", ".jsonl", ENTRIES_LINES, TABLE_NONE},
+             {"lines", ".ndjson", ENTRIES_LINES, TABLE_NONE},
+             {"wrangler", NULL, ENTRIES_WRANGLER, TABLE_NONE},
+             {"csv", ".csv", ENTRIES_TABLE, TABLE_CSV},
+             {"copy", NULL, ENTRIES_TABLE, TABLE_COPY},
+             {"sql", ".sql", ENTRIES_TABLE, TABLE_SQL},
+             {"mysql", NULL, ENTRIES_TABLE, TABLE_SQL}};
 
 enum { FORMS = sizeof forms / sizeof forms[0] };
 
@@ -71,8 +76,9 @@ int import_file_open(struct import_file *file, struct cli *cli, const struct arg
     *file = (struct import_file){.cli = cli, .handle = -1};
     file->name = path != NULL && strcmp(path, "-") != 0 ? path : "standard input";
     if (form == FORMS) {
-        return cli_fail(cli, EXIT_USAGE,
-                        "--format is auto, object, lines, csv, copy or sql, not '%s'", format);
+        return cli_fail(
+            cli, EXIT_USAGE,
+            "--format is auto, object, lines, csv, copy, sql, mysql or wrangler, not '%s'", format);
     }
     if (!text_input_init(&file->text, encoding, read_bytes, file)) {
         return cli_fail(cli, EXIT_USAGE, "--encoding: '%s' is not known; iconv -l lists them",
@@ -81,6 +87,7 @@ int import_file_open(struct import_file *file, struct cli *cli, const struct arg
     entries_init(&file->entries, forms[form].form, text_input_read, &file->text);
     file->entries.table.form = forms[form].table;
     file->entries.table.sql.table = table != NULL ? table : file->entries.table.sql.table;
+    sql_writer_name(&file->entries.table.sql.writer, format != NULL ? format : "");
     int code = keyv_choose(&file->keyv, cli, arguments);
     return code == EXIT_OK ? file_open(cli, path, &file->handle, &file->size) : code;
 }
@@ -126,7 +133,9 @@ static int convert(struct import_file *file, struct entry *entry, bool *is_wante
     if (file->keyv.kind == KEYV_NONE && (form == ENTRIES_TABLE || form == ENTRIES_ARRAY)) {
         file->keyv.kind = KEYV_PREFIXES;
     }
-    enum keyv_result result = keyv_convert(&file->keyv, entry, unix_ms());
+    int64_t now_ms = unix_ms();
+    enum keyv_result result =
+        entry_settle(entry, now_ms) ? keyv_convert(&file->keyv, entry, now_ms) : KEYV_EXPIRED;
     file->n_expired += result == KEYV_EXPIRED;
     file->n_foreign += result == KEYV_FOREIGN;
     *is_wanted = result == KEYV_TAKEN;
@@ -153,9 +162,51 @@ int import_file_next(struct import_file *file, struct entry *entry, bool *found)
                : code;
 }
 
+/* Names of columns, with commas between them. */
+static void put_columns(const struct key_set *names, struct buffer *out) {
+    struct slice name;
+    for (size_t at = 0; key_set_next(names, &at, &name);) {
+        json_append_text(out, out->size > 0 ? ", " : "");
+        json_append_string(out, name);
+    }
+}
+
+static void tell_columns(const struct import_file *file) {
+    const struct columns *columns = &file->entries.table.columns;
+    struct buffer names = {0};
+    put_columns(&columns->others, &names);
+    if (names.size > 0) {
+        cli_note(file->cli, "%s that were left out: %.*s",
+                 file->entries.form == ENTRIES_TABLE ? "columns" : "members", (int)names.size,
+                 (const char *)names.data);
+    }
+    if (columns->ttl.size > 0) {
+        cli_note(file->cli, "the column '%.*s' was taken as the time to live",
+                 (int)columns->ttl.size, (const char *)columns->ttl.data);
+    }
+    buffer_free(&names);
+}
+
+void import_file_put(const struct import_file *file, struct cli *cli) {
+    struct buffer names = {0};
+    put_columns(&file->entries.table.columns.others, &names);
+    if (names.size > 0) {
+        json_put_name(&cli->out, "left_out_columns");
+        buffer_printf(&cli->out, "[%.*s]", (int)names.size, (const char *)names.data);
+    }
+    buffer_free(&names);
+    if (file->entries.n_converted > 0) {
+        json_put_unsigned(&cli->out, "converted", file->entries.n_converted);
+    }
+}
+
 void import_file_tell(const struct import_file *file) {
-    if (file->entries.table.has_others) {
-        cli_note(file->cli, "columns other than key, value and ttl_ms were left out");
+    tell_columns(file);
+    if (file->entries.n_converted > 0) {
+        cli_note(file->cli,
+                 "%" PRIu64 " values held what JSON has no word for: dates and bytes became texts, "
+                 "maps and sets arrays, large integers numbers",
+                 file->entries.n_converted);
     }
     if (file->n_expired > 0) {
         cli_note(file->cli, "%" PRIu64 " keys had expired and were left out", file->n_expired);

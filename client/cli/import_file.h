@@ -1,9 +1,8 @@
 /* The entries of a file or of standard input, in whatever form and encoding, as import stores them.
  */
-#ifndef CLIENT_CLI_IMPORT_FILE_H
-#define CLIENT_CLI_IMPORT_FILE_H
+#pragma once
 
-#include "client/cli/arguments.h"
+#include "client/cli/commands.h"
 #include "formats/entries.h"
 #include "formats/keyv.h"
 #include "formats/text_input.h"
@@ -32,8 +31,8 @@ uint64_t import_file_passed(const struct import_file *file);
 uint64_t import_file_line(const struct import_file *file);
 /* Tells what was left out on purpose. */
 void import_file_tell(const struct import_file *file);
+/* The columns of it as a member of the object in cli->out, if there are any. */
+void import_file_put(const struct import_file *file, struct cli *cli);
 
 /* --keyv: 0, or EXIT_USAGE with a message. */
 int keyv_choose(struct keyv *keyv, const struct cli *cli, const struct arguments *arguments);
-
-#endif

@@ -4,11 +4,10 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "base/json.h"
 #include "base/mem.h"
 #include "client/cli/import_file.h"
-#include "client/cli/left_out.h"
 #include "client/cli/progress.h"
-#include "client/cli/write_entry.h"
 
 enum {
     GROUP_BYTES = 1024 * 1024,
@@ -393,11 +392,11 @@ static int report(struct moving *moving, bool is_written) {
     struct cli *cli = moving->cli;
     uint64_t left = left_out_count(&moving->left_out);
     if (cli->json) {
-        cli_json_open(cli);
-        cli_json_unsigned(&cli->out, moving->is_dry ? "checked" : "imported", moving->state.count);
-        cli_json_unsigned(&cli->out, "changes", moving->changes);
-        cli_json_unsigned(&cli->out, "bytes", moving->state.bytes);
-        cli_json_bool(&cli->out, "still_written", is_written);
+        json_open(&cli->out, NULL, '{');
+        json_put_unsigned(&cli->out, moving->is_dry ? "checked" : "imported", moving->state.count);
+        json_put_unsigned(&cli->out, "changes", moving->changes);
+        json_put_unsigned(&cli->out, "bytes", moving->state.bytes);
+        json_put_bool(&cli->out, "still_written", is_written);
         left_out_put(&moving->left_out, cli);
         cli_json_close(cli);
     }
@@ -522,4 +521,13 @@ int import_redis(struct cli *cli, const struct arguments *arguments, const char 
     left_out_free(&moving.left_out);
     keyv_free(&moving.keyv);
     return code;
+}
+
+int write_entry(ikv_transaction *transaction, const struct entry *entry) {
+    char number[24];
+    int size = snprintf(number, sizeof number, "%" PRId64, entry->ttl_ms);
+    ikv_bytes words[] = {ikv_text("SET"), ikv_bytes_of(entry->key.data, entry->key.size),
+                         ikv_bytes_of(entry->value.data, entry->value.size), ikv_text("PX"),
+                         ikv_bytes_of(number, (size_t)size)};
+    return ikv_transaction_add(transaction, entry->ttl_ms > 0 ? 5 : 3, words);
 }

@@ -1,11 +1,31 @@
 /* import from a running Redis, Valkey or KeyDB. */
-#ifndef CLIENT_CLI_IMPORT_REDIS_H
-#define CLIENT_CLI_IMPORT_REDIS_H
+#pragma once
 
-#include "client/cli/arguments.h"
+#include "client/cli/commands.h"
+#include "client/cli/redis_source.h"
+#include "formats/entries.h"
+#include "formats/key_set.h"
 
 /* `url`: the first word of the command line, see redis_url_is(). */
 int import_redis(struct cli *cli, const struct arguments *arguments, const char *url,
                  bool replaces);
 
-#endif
+/* Adds the SET to a transaction; an error of the library's. */
+int write_entry(ikv_transaction *transaction, const struct entry *entry);
+
+/* Keys that an import from a server cannot take, by the reason, with the first names. */
+
+/* A zeroed struct is empty. Names beyond LEFT_OUT_MEMORY are not kept: the count is then a lower
+ * bound. */
+struct left_out {
+    struct key_set keys[REDIS_KINDS];
+    bool is_more[REDIS_KINDS];
+};
+
+void left_out_add(struct left_out *left_out, enum redis_kind kind, struct slice key);
+uint64_t left_out_count(const struct left_out *left_out);
+/* A note for each reason. */
+void left_out_tell(const struct left_out *left_out, const struct cli *cli);
+/* The same as a member "left_out" of the object in cli->out. */
+void left_out_put(const struct left_out *left_out, struct cli *cli);
+void left_out_free(struct left_out *left_out);

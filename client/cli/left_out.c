@@ -1,6 +1,5 @@
-#include "client/cli/left_out.h"
-
 #include "base/json.h"
+#include "client/cli/import_redis.h"
 #include "client/cli/units.h"
 
 enum { NAMES_TOLD = 5, NAME_BYTES = 64 };
@@ -69,20 +68,19 @@ void left_out_tell(const struct left_out *left_out, const struct cli *cli) {
 }
 
 void left_out_put(const struct left_out *left_out, struct cli *cli) {
-    cli_json_name(&cli->out, "left_out");
-    json_append_text(&cli->out, "{");
+    struct buffer *out = &cli->out;
+    json_open(out, "left_out", '{');
     for (size_t i = 0; i < REDIS_KINDS; i++) {
         if (left_out->keys[i].count > 0) {
-            cli_json_name(&cli->out, reasons[i].name);
-            json_append_text(&cli->out, "{");
-            cli_json_unsigned(&cli->out, "count", left_out->keys[i].count);
-            cli_json_name(&cli->out, "first");
-            json_append_text(&cli->out, "[");
-            put_names(&left_out->keys[i], &cli->out);
-            json_append_text(&cli->out, "]}");
+            json_open(out, reasons[i].name, '{');
+            json_put_unsigned(out, "count", left_out->keys[i].count);
+            json_open(out, "first", '[');
+            put_names(&left_out->keys[i], out);
+            json_close(out, ']');
+            json_close(out, '}');
         }
     }
-    json_append_text(&cli->out, "}");
+    json_close(out, '}');
 }
 
 void left_out_free(struct left_out *left_out) {

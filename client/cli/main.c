@@ -1,15 +1,24 @@
 /* invoke-kv, the command line of invoke-kv. */
 #include <signal.h>
 #include <stdlib.h>
+#include <unistd.h>
 
+#include "base/mem.h"
+#include "base/version.h"
 #include "client/cli/commands.h"
 
 static int read_settings(struct cli *cli, const struct invocation *invocation) {
     struct error error = {0};
     bool others_can_read = false;
-    const char *path = invocation->config != NULL ? invocation->config : getenv("INVOKE_KV_CONFIG");
+    char *named = settings_read_variable(getenv, "INVOKE_KV_CONFIG");
+    const char *path = invocation->config != NULL ? invocation->config : named;
     settings_read_environment(&cli->settings, getenv);
-    if (settings_read_file(&cli->settings, path, &others_can_read, &error) != ERROR_NONE) {
+    enum error_code code = settings_check_environment(environ, &error);
+    if (code == ERROR_NONE) {
+        code = settings_read_file(&cli->settings, path, &others_can_read, &error);
+    }
+    mem_free(named);
+    if (code != ERROR_NONE) {
         return cli_fail(cli, EXIT_USAGE, "%s", error.message);
     }
     if (others_can_read && cli->settings.origins[SETTING_TOKEN] == FROM_FILE) {
@@ -20,7 +29,7 @@ static int read_settings(struct cli *cli, const struct invocation *invocation) {
 
 static int run(struct cli *cli, const struct invocation *invocation) {
     if (invocation->version) {
-        cli_print(cli, "invoke-kv %s\n", ikv_version());
+        cli_print(cli, "invoke-kv %s\n", version_name());
         return EXIT_OK;
     }
     if (invocation->help) {

@@ -1,7 +1,6 @@
 /* Tells how far a long command is, on standard error: on a terminal a bar that is drawn anew, with
  * rate and time left; otherwise a line every few seconds. */
-#ifndef CLIENT_CLI_PROGRESS_H
-#define CLIENT_CLI_PROGRESS_H
+#pragma once
 
 #include <stdbool.h>
 #include <stdint.h>
@@ -38,5 +37,3 @@ void progress_end(struct progress *progress, const struct progress_state *state,
 /* One line without its end, at most PROGRESS_LINE bytes with the NUL. Pure. */
 void progress_format(char *line, const struct progress *progress,
                      const struct progress_state *state, uint64_t elapsed_ms);
-
-#endif

@@ -1,6 +1,5 @@
 /* Reading files and standard input. */
-#ifndef CLIENT_CLI_READ_FILE_H
-#define CLIENT_CLI_READ_FILE_H
+#pragma once
 
 #include <stdint.h>
 
@@ -13,5 +12,3 @@ int file_open(const struct cli *cli, const char *path, int *file, uint64_t *size
 ssize_t file_read(int file, void *data, size_t size);
 /* The whole of it, at most `max` bytes. 0, or EXIT_LOCAL with a message. */
 int file_read_all(const struct cli *cli, const char *path, size_t max, struct buffer *out);
-
-#endif

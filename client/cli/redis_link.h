@@ -1,7 +1,6 @@
 /* A connection to a Redis server that keys are copied from: commands in RESP2, one behind the
  * other, and their replies in order. Everything blocks, for LINK_SILENCE_S at most. */
-#ifndef CLIENT_CLI_REDIS_LINK_H
-#define CLIENT_CLI_REDIS_LINK_H
+#pragma once
 
 #include <stdbool.h>
 
@@ -44,5 +43,3 @@ enum error_code redis_link_poll(struct redis_link *link, int wait_ms, redisReply
 /* Sends one command and expects no error; the message tells what the server said. */
 enum error_code redis_link_call(struct redis_link *link, const char *words, redisReply **reply,
                                 struct error *error);
-
-#endif

@@ -5,8 +5,7 @@
  * expires or is evicted. They arrive on a connection of their own, and say nothing of values: a
  * name that came is read anew. Whoever reads all keys behind redis_source_follow(), and every
  * changed key after its name came, ends up with what the server has. */
-#ifndef CLIENT_CLI_REDIS_SOURCE_H
-#define CLIENT_CLI_REDIS_SOURCE_H
+#pragma once
 
 #include <stdbool.h>
 #include <stdint.h>
@@ -81,5 +80,3 @@ enum error_code redis_source_measure(struct redis_source *source, struct redis_i
 enum error_code redis_source_read(struct redis_source *source, struct redis_item *items,
                                   size_t count, struct error *error);
 void redis_items_free(struct redis_item *items, size_t count);
-
-#endif

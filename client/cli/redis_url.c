@@ -117,31 +117,33 @@ static bool read_address(struct slice text, struct redis_url *url) {
     return host.size > 0 && decode(host, url->host) && (!found || read_port(text, url));
 }
 
-static bool read_server(struct slice rest, struct redis_url *url) {
+static bool read_server(struct slice text, struct redis_url *url) {
     bool found;
-    struct slice address = cut(&rest, '/', &found);
-    if (!read_address(address, url) || !read_db(rest, url)) {
-        return false;
+    struct slice address = cut(&text, '/', &found);
+    return read_address(address, url) && read_db(text, url);
+}
+
+static bool read_socket(struct slice path, struct redis_url *url) {
+    url->is_socket = true;
+    return path.size >= 2 && path.data[0] == '/' && decode(path, url->host);
+}
+
+/* db=DB. *is_unknown: there is something else. */
+static bool read_query(struct slice query, struct redis_url *url, bool *is_unknown) {
+    while (query.size > 0) {
+        bool found;
+        struct slice value = cut(&query, '&', &found);
+        *is_unknown = !slice_equal(cut(&value, '=', &found), slice_of("db"));
+        if (*is_unknown || value.size == 0 || url->db != 0 || !read_db(value, url)) {
+            return false;
+        }
     }
-    snprintf(url->label, sizeof url->label, "%s:%s/%" PRIu32, url->host, url->port, url->db);
     return true;
 }
 
-static bool read_socket(struct slice rest, struct redis_url *url) {
-    bool has_query;
-    struct slice path = cut(&rest, '?', &has_query);
-    url->is_socket = true;
-    if (has_query) {
-        if (rest.size < 4 || memcmp(rest.data, "db=", 3) != 0) {
-            return false;
-        }
-        rest = slice_make(rest.data + 3, rest.size - 3);
-    }
-    if (path.size < 2 || path.data[0] != '/' || !decode(path, url->host) || !read_db(rest, url)) {
-        return false;
-    }
-    snprintf(url->label, sizeof url->label, "%s/%" PRIu32, url->host, url->db);
-    return true;
+static void write_label(struct redis_url *url) {
+    snprintf(url->label, sizeof url->label, "%s%s%s/%" PRIu32, url->host, url->is_socket ? "" : ":",
+             url->port, url->db);
 }
 
 enum error_code redis_url_parse(const char *text, struct redis_url *url, struct error *error) {
@@ -154,7 +156,16 @@ enum error_code redis_url_parse(const char *text, struct redis_url *url, struct 
         good = read_login(slice_make(login.data, login.size - 1), url);
         rest = slice_make(rest.data + login.size, rest.size - login.size);
     }
-    good = good && (scheme == UNIX ? read_socket(rest, url) : read_server(rest, url));
+    bool has_query;
+    bool is_unknown = false;
+    struct slice place = cut(&rest, '?', &has_query);
+    good = good && (scheme == UNIX ? read_socket(place, url) : read_server(place, url)) &&
+           read_query(rest, url, &is_unknown);
+    write_label(url);
+    if (is_unknown) {
+        return error_set(error, ERROR_INVALID,
+                         "behind the ? of a Redis URL nothing but db=DB is known");
+    }
     if (!good) {
         return error_set(
             error, ERROR_INVALID,

@@ -1,6 +1,5 @@
 /* Where a Redis server is that keys are copied from. Pure. */
-#ifndef CLIENT_CLI_REDIS_URL_H
-#define CLIENT_CLI_REDIS_URL_H
+#pragma once
 
 #include <stdbool.h>
 #include <stdint.h>
@@ -27,5 +26,3 @@ bool redis_url_is(const char *text);
  * unix://[[USER]:PASSWORD@]/PATH[?db=DB]. Percent-encoded. The message does not repeat the text,
  * which may hold a password. */
 enum error_code redis_url_parse(const char *text, struct redis_url *url, struct error *error);
-
-#endif

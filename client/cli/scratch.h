@@ -1,7 +1,6 @@
 /* A directory for work that is under way. It goes when the work ends; what a process left that died
  * goes as the next one begins. */
-#ifndef CLIENT_CLI_SCRATCH_H
-#define CLIENT_CLI_SCRATCH_H
+#pragma once
 
 #include <limits.h>
 
@@ -24,5 +23,3 @@ bool scratch_has_room(const struct scratch *scratch, uint64_t bytes);
 
 /* What always stays free on the disk. */
 #define SCRATCH_RESERVE ((uint64_t)512 << 20)
-
-#endif

@@ -10,6 +10,7 @@
 #include <unistd.h>
 
 #include "base/mem.h"
+#include "base/nearest.h"
 #include "base/settings_text.h"
 #include "client/cli/units.h"
 #include "client/include/invoke_kv.h"
@@ -56,6 +57,16 @@ void settings_set(struct settings *settings, enum setting setting, const char *v
     settings->origins[setting] = origin;
 }
 
+void settings_inherit(struct settings *settings, const struct settings *from) {
+    for (int i = 0; i < SETTING_COUNT; i++) {
+        if (from->values[i] != NULL) {
+            bool is_of_file = from->origins[i] == FROM_FILE;
+            settings_set(settings, (enum setting)i, from->values[i],
+                         is_of_file ? FROM_EARLIER_FILE : from->origins[i]);
+        }
+    }
+}
+
 static char *copy_slice(struct slice text) {
     char *copy = mem_alloc(text.size + 1);
     if (text.size > 0) {
@@ -63,6 +74,14 @@ static char *copy_slice(struct slice text) {
     }
     copy[text.size] = '\0';
     return copy;
+}
+
+static struct nearest find_nearest(struct slice name) {
+    struct nearest nearest = {.word = name};
+    for (int i = 0; i < SETTING_COUNT; i++) {
+        nearest_try(&nearest, slice_of(names[i]));
+    }
+    return nearest;
 }
 
 static enum error_code take(void *data, const struct assignment *line, struct error *error) {
@@ -82,9 +101,11 @@ static enum error_code take(void *data, const struct assignment *line, struct er
                    ? error_set(error, ERROR_SYNTAX, "'%s' has another value further up", names[i])
                    : ERROR_NONE;
     }
-    return error_set(error, ERROR_SYNTAX, "unknown key '%.*s'; see invoke-kv --help",
-                     (int)(line->key.size < 64 ? line->key.size : 64),
-                     (const char *)line->key.data);
+    struct nearest nearest = find_nearest(line->key);
+    const char *hint = nearest_hint(&nearest);
+    return error_set(error, ERROR_SYNTAX, "unknown key '%.*s'%s",
+                     (int)(line->key.size < 64 ? line->key.size : 64), (const char *)line->key.data,
+                     *hint != '\0' ? hint : "; see invoke-kv --help");
 }
 
 enum error_code settings_parse(struct settings *settings, const char *name, struct slice file,
@@ -172,8 +193,10 @@ enum error_code settings_read_file(struct settings *settings, const char *path,
 
 enum { VARIABLE_SIZE = 64 };
 
+static const char variable_start[] = "INVOKE_KV_";
+
 static void name_variable(int setting, char variable[VARIABLE_SIZE]) {
-    size_t size = (size_t)snprintf(variable, VARIABLE_SIZE, "INVOKE_KV_");
+    size_t size = (size_t)snprintf(variable, VARIABLE_SIZE, "%s", variable_start);
     for (const char *c = names[setting]; *c != '\0'; c++) {
         variable[size++] = (char)(*c == '-' ? '_' : toupper((unsigned char)*c));
     }
@@ -197,15 +220,41 @@ void settings_write_environment(const struct settings *settings) {
     }
 }
 
+char *settings_read_variable(char *(*get)(const char *name), const char *name) {
+    const char *text = get(name);
+    struct slice value = settings_text_variable(text != NULL ? text : "");
+    return value.size > 0 ? copy_slice(value) : NULL;
+}
+
 void settings_read_environment(struct settings *settings, char *(*get)(const char *name)) {
     for (int i = 0; i < SETTING_COUNT; i++) {
         char variable[VARIABLE_SIZE];
         name_variable(i, variable);
-        const char *value = get(variable);
-        if (value != NULL && *value != '\0') {
+        char *value = settings_read_variable(get, variable);
+        if (value != NULL) {
             settings_set(settings, (enum setting)i, value, FROM_ENVIRONMENT);
+            free_secret(value);
         }
     }
+}
+
+enum error_code settings_check_environment(char *const *environment, struct error *error) {
+    size_t size = sizeof variable_start - 1;
+    for (; *environment != NULL; environment++) {
+        const char *name = *environment + size;
+        if (strncmp(*environment, variable_start, size) != 0) {
+            continue;
+        }
+        struct nearest nearest = find_nearest(slice_make(name, strcspn(name, "=")));
+        nearest_try(&nearest, slice_of("config"));
+        bool is_known = settings_text_is_key(nearest.word, nearest.name);
+        if (nearest.name[0] != '\0' && nearest.edits == 1 && !is_known) {
+            return error_set(error, ERROR_INVALID,
+                             "the variable %.*s is not known; did you mean that of --%s?",
+                             (int)(size + nearest.word.size), *environment, nearest.name);
+        }
+    }
+    return ERROR_NONE;
 }
 
 static enum error_code read_secret(const char *path, char **secret, struct error *error) {

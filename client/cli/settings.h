@@ -1,7 +1,6 @@
 /* Where the cluster is and who asks: from options, INVOKE_KV_* variables and a configuration file,
  * in this order of precedence. Parsing is pure; reading the file is not. */
-#ifndef CLIENT_CLI_SETTINGS_H
-#define CLIENT_CLI_SETTINGS_H
+#pragma once
 
 #include <stdbool.h>
 #include <stddef.h>
@@ -43,7 +42,8 @@ enum setting {
 };
 
 enum settings_origin {
-    FROM_NOWHERE, /* not set */
+    FROM_NOWHERE,      /* not set */
+    FROM_EARLIER_FILE, /* than the one that is read now, see settings_inherit() */
     FROM_FILE,
     FROM_ENVIRONMENT,
     FROM_OPTION
@@ -81,8 +81,16 @@ enum error_code settings_parse(struct settings *settings, const char *name, stru
  * *others_can_read: it holds a token, and others than its owner can read it. */
 enum error_code settings_read_file(struct settings *settings, const char *path,
                                    bool *others_can_read, struct error *error);
+/* Makes of zeroed settings a copy of others, to which another file, or a changed one, is then
+ * added: it counts more than the file that `from` was read from. */
+void settings_inherit(struct settings *settings, const struct settings *from);
 /* `get` is getenv(), or a test's. */
 void settings_read_environment(struct settings *settings, char *(*get)(const char *name));
+/* One variable, for mem_free(); NULL: it is not set, or empty. */
+char *settings_read_variable(char *(*get)(const char *name), const char *name);
+/* Refuses a variable that is a setting's but for one letter: it was mistyped. Others that begin
+ * like these may be somebody else's. */
+enum error_code settings_check_environment(char *const *environment, struct error *error);
 /* The other way round, for a program that this process becomes: others can see a command line, and
  * a node's URL may hold a secret. */
 void settings_write_environment(const struct settings *settings);
@@ -91,5 +99,3 @@ void settings_write_environment(const struct settings *settings);
 enum error_code settings_resolve(const struct settings *settings, struct connection_settings *out,
                                  struct error *error);
 void connection_settings_free(struct connection_settings *settings);
-
-#endif

@@ -1,6 +1,5 @@
 /* Numbers, durations and sizes as people write and read them. Pure. */
-#ifndef CLIENT_CLI_UNITS_H
-#define CLIENT_CLI_UNITS_H
+#pragma once
 
 #include <stdbool.h>
 #include <stddef.h>
@@ -28,5 +27,3 @@ const char *units_format_count(uint64_t count, char *text);   /* 1,234,567 */
 const char *units_format_duration(uint64_t ms, char *text);   /* 1h 30m, 250 ms */
 const char *units_format_clock(uint64_t seconds, char *text); /* 1:02:03, 0:07 */
 const char *units_format_latency(uint64_t ns, char *text);    /* 1.23 ms */
-
-#endif

@@ -3,8 +3,7 @@
  * The server answers keys in their order, and begins anew when it has lost the place after a change
  * of leaders; what comes up to the last key told is skipped then. So a key that is there all the
  * time comes exactly once, in memory for one portion of keys. */
-#ifndef CLIENT_CLI_WALK_H
-#define CLIENT_CLI_WALK_H
+#pragma once
 
 #include "client/cli/cli.h"
 
@@ -21,5 +20,3 @@ struct walk {
 int walk_next(struct cli *cli, struct walk *walk, int (*each)(void *data, struct slice key),
               void *data);
 void walk_free(struct walk *walk);
-
-#endif

@@ -215,6 +215,24 @@ enum ikv_log_level {
 IKV_API void ikv_options_set_log(ikv_options *options,
                                  void (*log)(void *data, int level, const char *line), void *data);
 
+/* `notice` is called when something changes about nodes and leaders, as `log` is, and may do the
+ * same.
+ */
+enum ikv_notice_type {
+    IKV_NOTICE_CONNECT = 1,    /* the first connection to `node` is ready */
+    IKV_NOTICE_DISCONNECT = 2, /* there is none any more: `message` tells why the last one ended */
+    IKV_NOTICE_LEADER = 3      /* `node` leads `shard` now; "" where nobody does, or nobody known */
+};
+typedef struct ikv_notice {
+    int type;            /* enum ikv_notice_type */
+    uint32_t shard;      /* for IKV_NOTICE_LEADER, else 0 */
+    const char *node;    /* "HOST:PORT", as in the topology or the seeds */
+    const char *message; /* never NULL */
+} ikv_notice;
+IKV_API void ikv_options_set_notice(ikv_options *options,
+                                    void (*notice)(void *data, const ikv_notice *notice),
+                                    void *data);
+
 /* Makes a client of the cluster that the seeds belong to. Connects to nothing yet: whoever wants to
  * know whether the cluster is there calls ikv_ping().
  *
@@ -278,7 +296,7 @@ IKV_API int ikv_topology(ikv_client *client, uint32_t timeout_ms, ikv_reply **re
 
 typedef struct ikv_project ikv_project;
 
-/* What reads of a handle promise; see docs/consistency.md. */
+/* What reads of a handle promise; see docs/guarantees.md. */
 enum ikv_level {
     IKV_LINEARIZABLE = 0, /* by the leader: sees every write acknowledged to anybody before */
     IKV_SESSION = 1,      /* by the nearest replica: never older than what handles of this level of
@@ -434,9 +452,48 @@ IKV_API int ikv_command(ikv_project *project, size_t argc, const ikv_bytes *argv
 IKV_API int ikv_command_async(ikv_project *project, size_t argc, const ikv_bytes *argv,
                               uint32_t timeout_ms, ikv_callback callback, void *data);
 
+/* --- several keys, all or none ---------------------------------------------------------------- */
+
+enum ikv_part_type {
+    /* Checks. They see the keys as they were before, wherever they stand. */
+    IKV_PART_CHECK = 1, /* holds while the key's version is `version`; 0: while it is missing */
+    IKV_PART_EQUAL = 2, /* holds while its value is `value` */
+    /* What happens if all checks hold: each part sees what those before it did. */
+    IKV_PART_GET = 3,    /* tells value and version */
+    IKV_PART_SET = 4,    /* sets `value`, with `ttl_ms` */
+    IKV_PART_SUM = 5,    /* adds `number` to a whole number, 0 when the key is missing */
+    IKV_PART_DELETE = 6, /* deletes the key */
+    IKV_PART_EXPIRE = 7  /* changes `ttl_ms` alone */
+};
+
+/* As ttl_ms of IKV_PART_SET: the key's expiry stays as it is. */
+#define IKV_KEEP_TTL (-1)
+
+/* What a type does not name is not looked at. */
+typedef struct ikv_part {
+    int type; /* enum ikv_part_type */
+    ikv_bytes key;
+    ikv_bytes value;
+    uint64_t version;
+    int64_t number;
+    int64_t ttl_ms; /* > 0: the key expires after that many milliseconds; 0: never */
+} ikv_part;
+
+/* Carries out all `n` parts (1 to 1000), or none: also where one is refused, for a quota, a size or
+ * a value that is no number; the message names it then. *unmet: 0 when they happened; else the
+ * number, from 1, of the first check that does not hold.
+ * The value: IKV_ARRAY with an element for each part but the checks: the key's version after a
+ * write (IKV_INTEGER; 0: it is missing); of IKV_PART_GET an IKV_ARRAY of value and version, or
+ * IKV_NIL. When a check does not hold, its number (IKV_INTEGER). */
+IKV_API int ikv_atomic(ikv_project *project, const ikv_part *parts, size_t n, uint32_t timeout_ms,
+                       size_t *unmet, ikv_reply **reply);
+IKV_API int ikv_atomic_async(ikv_project *project, const ikv_part *parts, size_t n,
+                             uint32_t timeout_ms, ikv_callback callback, void *data);
+
 /* --- transactions ---------------------------------------------------------------------------- */
 
-/* Commands that are carried out as one, all or none; at most 10000. Not thread-safe. */
+/* Commands that are carried out as one; at most 10000. One that fails does not keep the others from
+ * being carried out: see ikv_atomic() for that. Not thread-safe. */
 typedef struct ikv_transaction ikv_transaction;
 
 /* NULL without memory. Keeps what it needs of the project handle. */

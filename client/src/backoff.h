@@ -1,7 +1,6 @@
 /* How long to wait before trying again: longer each time, and never the same for two clients. Pure.
  */
-#ifndef CLIENT_BACKOFF_H
-#define CLIENT_BACKOFF_H
+#pragma once
 
 #include <stdint.h>
 
@@ -11,5 +10,3 @@
  * first_ms * 2^(attempt - 1), which is at most max_ms. Never 0. first_ms and max_ms are positive.
  */
 uint64_t backoff_ms(struct prng *prng, unsigned attempt, uint64_t first_ms, uint64_t max_ms);
-
-#endif

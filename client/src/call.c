@@ -1,11 +1,14 @@
 #include "client/src/call.h"
 
+#include <stdio.h>
 #include <stdlib.h>
+#include <string.h>
 
+#include "base/bytes.h"
+#include "base/verb.h"
+#include "client/src/errors.h"
 #include "client/src/loop.h"
-#include "client/src/message.h"
 #include "client/src/project.h"
-#include "client/src/turn.h"
 
 ikv_reply *reply_new_error(int error, const char *text) {
     ikv_reply *reply = calloc(1, sizeof *reply);
@@ -14,6 +17,72 @@ ikv_reply *reply_new_error(int error, const char *text) {
         reply_set_error(reply, error, text);
     }
     return reply;
+}
+
+/* --- kinds of commands ------------------------------------------------------------------------ */
+
+static const struct known_command {
+    const char *name; /* "name" or "container|name" */
+    unsigned flags;   /* enum verb_flag */
+    bool has_keys;
+} known_commands[] = {
+#define AT(first, last, step) ((first) > 0)
+#define COMMAND(name, arity, flags, keys, ...) {name, flags, keys},
+#include "base/commands.h"
+};
+
+static const struct known_command *find_command(struct slice name) {
+    for (size_t i = 0; i < sizeof known_commands / sizeof known_commands[0]; i++) {
+        if (slice_equal_nocase(name, known_commands[i].name)) {
+            return &known_commands[i];
+        }
+    }
+    return NULL;
+}
+
+/* NULL: it is none that the library knows. */
+static const struct known_command *find_subcommand(const struct known_command *container,
+                                                   const ikv_bytes *word) {
+    char name[64];
+    int size = snprintf(name, sizeof name, "%s|%.*s", container->name,
+                        (int)(word->size < sizeof name ? word->size : sizeof name),
+                        word->size > 0 ? (const char *)word->data : "");
+    return size < (int)sizeof name ? find_command(slice_make(name, (size_t)size)) : NULL;
+}
+
+/* Two whose options decide: GETEX writes only when it is told an expiry, and PROJECT TOKEN LIST is
+ * the one subcommand of two words that only asks. */
+static bool only_looks(const char *name, size_t argc, const ikv_bytes *argv) {
+    return (strcmp(name, "getex") == 0 && argc == 2) ||
+           (strcmp(name, "project|token") == 0 && argc > 2 &&
+            slice_equal_nocase(slice_make(argv[2].data, argv[2].size), "LIST"));
+}
+
+static enum call_kind kind_of(unsigned flags, bool has_keys) {
+    bool is_of_keys = has_keys || (flags & VERB_QUEUED) != 0;
+    return (flags & VERB_CONNECTION) != 0 ? CALL_REFUSED
+           : (flags & VERB_ONE_TIME) != 0 ? CALL_ACTS
+           : (flags & VERB_WRITE) != 0    ? (is_of_keys ? CALL_WRITES : CALL_ACTS)
+           : (flags & VERB_READONLY) != 0 ? (is_of_keys ? CALL_READS : CALL_ASKS)
+                                          : CALL_ASKS;
+}
+
+enum call_kind call_kind_of(size_t argc, const ikv_bytes *argv) {
+    const struct known_command *first = find_command(slice_make(argv[0].data, argv[0].size));
+    if (first == NULL) {
+        return CALL_ACTS;
+    }
+    if ((first->flags & VERB_CONTAINER) == 0 || argc == 1) {
+        return only_looks(first->name, argc, argv) ? CALL_READS
+                                                   : kind_of(first->flags, first->has_keys);
+    }
+    const struct known_command *leaf = find_subcommand(first, &argv[1]);
+    if (leaf == NULL) {
+        return (first->flags & VERB_CONNECTION) != 0 ? CALL_REFUSED : CALL_ACTS;
+    }
+    unsigned shared = first->flags & (VERB_READONLY | VERB_QUEUED);
+    return only_looks(leaf->name, argc, argv) ? CALL_ASKS
+                                              : kind_of(leaf->flags | shared, leaf->has_keys);
 }
 
 /* --- waiting ---------------------------------------------------------------------------------- */

@@ -1,6 +1,5 @@
 /* What the functions of the API share: checking, submitting, waiting. */
-#ifndef CLIENT_CALL_H
-#define CLIENT_CALL_H
+#pragma once
 
 #include "client/src/request.h"
 
@@ -20,6 +19,17 @@ struct command {
     const ikv_bytes *argv;
 };
 
+/* What the library has to know of a command to route and repeat it. */
+enum call_kind {
+    CALL_READS,  /* reads keys */
+    CALL_WRITES, /* writes keys: to be numbered */
+    CALL_ASKS,   /* asks a node, changes nothing */
+    CALL_ACTS,   /* not known, or changes something else: never sent twice */
+    CALL_REFUSED /* changes the connection, which others share */
+};
+
+/* argc >= 1. */
+enum call_kind call_kind_of(size_t argc, const ikv_bytes *argv);
 /* Checks and encodes a command and carries it out as the call wants it. Returns the error, of the
  * request when the caller waited. */
 int call_command(ikv_project *project, const struct command *command, struct call *call);
@@ -39,5 +49,3 @@ int call_mismatch(struct call *call);
 int call_hand_out(struct call *call, int error, ikv_reply **reply);
 /* A reply of its own; NULL without memory. */
 ikv_reply *reply_new_error(int error, const char *text);
-
-#endif

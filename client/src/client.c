@@ -1,5 +1,6 @@
 #include "client/src/client.h"
 
+#include <signal.h>
 #include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -109,7 +110,43 @@ void client_log(const ikv_client *client, enum ikv_log_level level, const char *
     }
 }
 
+void client_notify(ikv_client *client, enum ikv_notice_type type, const char *node, uint32_t shard,
+                   const char *message) {
+    if (client->options.notice != NULL) {
+        const ikv_notice notice = {
+            .type = (int)type, .shard = shard, .node = node, .message = message};
+        client->called_back = true;
+        client->options.notice(client->options.notice_data, &notice);
+    }
+}
+
 void client_note_failure(ikv_client *client, int error, const char *text) {
     client->last_error = error;
     snprintf(client->last_text, sizeof client->last_text, "%s", text);
+}
+
+static bool start_detached(void *(*run)(void *data), void *data) {
+    pthread_t thread;
+    pthread_attr_t attributes;
+    if (pthread_attr_init(&attributes) != 0) {
+        return false;
+    }
+    bool started = pthread_attr_setdetachstate(&attributes, PTHREAD_CREATE_DETACHED) == 0 &&
+                   pthread_create(&thread, &attributes, run, data) == 0;
+    pthread_attr_destroy(&attributes);
+    return started;
+}
+
+bool thread_start(pthread_t *thread, void *(*run)(void *data), void *data) {
+    sigset_t all;
+    sigset_t before;
+    /* The new thread inherits the mask: set later, a signal could slip in. */
+    sigfillset(&all);
+    if (pthread_sigmask(SIG_SETMASK, &all, &before) != 0) {
+        return false;
+    }
+    bool started =
+        thread != NULL ? pthread_create(thread, NULL, run, data) == 0 : start_detached(run, data);
+    pthread_sigmask(SIG_SETMASK, &before, NULL);
+    return started;
 }

@@ -1,5 +1,5 @@
 /* The state of a client. Everything here belongs to the client's thread (loop.c) unless it says
- * otherwise; other threads reach it through the inbox only, or take that thread's place (turn.h).
+ * otherwise; other threads reach it through the inbox only, or take that thread's place (loop.h).
  *
  * A request's way:  operations.c   (caller's thread) checks what is asked for
  *                   request.c      makes the request, puts it into the inbox
@@ -11,8 +11,7 @@
  *
  * Only route.c decides what becomes of a request. The files below it hand requests back in
  * `returned`, which the thread looks through before it sleeps. */
-#ifndef CLIENT_CLIENT_H
-#define CLIENT_CLIENT_H
+#pragma once
 
 #include <pthread.h>
 #include <stdatomic.h>
@@ -60,7 +59,7 @@ struct topology {
     uint32_t leaders[CLIENT_SHARDS]; /* node ids, 0: none known */
 };
 
-/* Who runs the loop; turn.h. */
+/* Who runs the loop; loop.h. */
 enum turn {
     TURN_THREAD, /* the client's thread */
     TURN_FREE,   /* nobody: who has something to do takes it */
@@ -169,7 +168,14 @@ uint64_t clock_now_ms(void);
 /* A line for IKV_LOG_*, if anybody wants it. */
 void client_log(const ikv_client *client, enum ikv_log_level level, const char *format, ...)
     __attribute__((format(printf, 3, 4)));
+/* Tells the program of a node that comes or goes, or of a leader, if it wants to know. */
+void client_notify(ikv_client *client, enum ikv_notice_type type, const char *node, uint32_t shard,
+                   const char *message);
 /* Remembers why connections fail, for requests that find no node by their deadline. */
 void client_note_failure(ikv_client *client, int error, const char *text);
 
-#endif
+/* Threads of the library: signals are for the threads of the process that it is a guest in. */
+
+/* Starts a thread that blocks all signals, so that each one reaches a thread that wants it, or
+ * waits for signalfd() or sigwait(). `thread` NULL: a detached one. False without memory. */
+bool thread_start(pthread_t *thread, void *(*run)(void *data), void *data);

@@ -13,9 +13,10 @@
 #include "client/src/tls.h"
 
 enum {
-    READS_PER_EVENT = 16,   /* then the others have their turn */
-    FEED_SIZE = 16 * 1024,  /* the reader moves what is left after each reply: keep that small */
-    WATCH_SILENCE_MS = 6000 /* the server tells its progress every 5 s */
+    READS_PER_EVENT = 16,    /* then the others have their turn */
+    FEED_SIZE = 16 * 1024,   /* the reader moves what is left after each reply: keep that small */
+    WATCH_SILENCE_MS = 6000, /* the server tells its progress every 5 s */
+    NO_NODE_MS = 10000       /* until a server for HTTP is tried again: after all other seeds */
 };
 
 static void connect_first(struct connection *connection);
@@ -54,8 +55,8 @@ static struct connection *make(struct node *node, enum purpose purpose, struct i
 
 static void begin(struct connection *connection) {
     ikv_client *client = connection->client;
-    wheel_arm(&client->wheel, &connection->timer,
-              client->now_ms + client->options.connect_timeout_ms);
+    connection->greets_by_ms = client->now_ms + client->options.connect_timeout_ms;
+    wheel_arm(&client->wheel, &connection->timer, connection->greets_by_ms);
     connection->state = CONNECTION_RESOLVING;
     enum resolve_status status = resolve_node(connection->node);
     if (status == RESOLVE_DONE) {
@@ -148,13 +149,13 @@ static void end(struct connection *connection, int error, const char *text) {
                    was_ready ? "lost" : "not made", purpose_of(connection), node->name,
                    connection->error_text);
         if (!was_ready || error == IKV_ERR_PROTOCOL) {
-            node_penalise(node, error, connection->error_text);
+            node_penalise(node, error, connection->is_refused, connection->error_text);
         }
         client_note_failure(client, error, connection->error_text);
         client->topology_wanted = true;
     }
     if (connection->purpose < PURPOSE_COUNT) { /* else a watch's */
-        node_lost_connection(node, connection->purpose);
+        node_lost_connection(node, connection->purpose, connection->error_text);
     }
     release_sent(connection);
     release_unsent(connection);
@@ -227,6 +228,7 @@ static void connect_failed(struct connection *connection, const struct socket_fa
     }
     if (connection->addresses_left == 0) {
         node->resolved_until_ms = 0; /* the name may stand for other addresses by now */
+        connection->is_refused = failure->is_refused;
         connection_fail(connection, failure->error, failure->text);
         return;
     }
@@ -243,7 +245,10 @@ static void connect_next(struct connection *connection) {
 }
 
 static void greet(struct connection *connection) {
+    ikv_client *client = connection->client;
     connection->state = CONNECTION_GREETING;
+    wheel_arm(&client->wheel, &connection->timer,
+              connection->greets_by_ms - client->options.connect_timeout_ms / 2);
     if (!pipeline_put_greeting(connection)) {
         connection_fail(connection, IKV_ERR_NOMEM, "no memory for a connection");
         return;
@@ -546,9 +551,24 @@ static bool receive(struct connection *connection) {
     return false;
 }
 
+static bool speaks_http(const struct connection *connection) {
+    static const char start[] = "HTTP/";
+    return connection->state == CONNECTION_GREETING && connection->unread_size >= strlen(start) &&
+           memcmp(connection->unread, start, strlen(start)) == 0;
+}
+
 /* Gives the reader more; false when there is nothing for now, or the connection has failed. */
 static bool feed(struct connection *connection) {
     if (connection->unread_size == 0 && !receive(connection)) {
+        return false;
+    }
+    if (speaks_http(connection)) {
+        char text[CLIENT_TEXT_SIZE];
+        snprintf(text, sizeof text,
+                 "%.120s speaks HTTP: clients need the node's other port, 7101 by default",
+                 connection->node->name);
+        connection_refuse(connection, IKV_ERR_PROTOCOL, text);
+        connection->node->usable_at_ms = connection->client->now_ms + NO_NODE_MS;
         return false;
     }
     size_t piece = connection->unread_size < FEED_SIZE ? connection->unread_size : FEED_SIZE;
@@ -656,7 +676,7 @@ static void end_probe(void *data, ikv_reply *reply) {
     }
     snprintf(text, sizeof text, "%.120s does not answer: %.100s", node->name,
              ikv_reply_message(reply));
-    node_penalise(node, error, text);
+    node_penalise(node, error, false, text);
     for (struct list_node *at = connections->next; at != connections;) {
         struct connection *connection = LIST_ENTRY(at, struct connection, link);
         at = at->next;
@@ -705,10 +725,25 @@ static void check_health(struct connection *connection, uint64_t now_ms) {
     }
 }
 
+/* A node passes over an empty line; to a server for HTTP it is the end of a request, which it has
+ * waited for and now answers. */
+static void nudge(struct connection *connection) {
+    connection->nudged = true;
+    wheel_arm(&connection->client->wheel, &connection->timer, connection->greets_by_ms);
+    if (text_append(&connection->out, "\r\n", 2)) {
+        connection->written += 2;
+        pipeline_mark_dirty(connection);
+    }
+}
+
 static void fire(struct timer *timer, uint64_t now_ms) {
     struct connection *connection = LIST_ENTRY(timer, struct connection, timer);
     if (connection->state == CONNECTION_READY) {
         check_health(connection, now_ms);
+        return;
+    }
+    if (connection->state == CONNECTION_GREETING && !connection->nudged) {
+        nudge(connection);
         return;
     }
     char text[CLIENT_TEXT_SIZE];

@@ -1,6 +1,5 @@
 /* Life of a connection: made, greeted, read, ended. */
-#ifndef CLIENT_CONNECTION_H
-#define CLIENT_CONNECTION_H
+#pragma once
 
 #include "client/src/connection_state.h"
 #include "client/src/request.h"
@@ -28,5 +27,3 @@ bool connection_next_reply(struct connection *connection);
 /* Writes what can be written. */
 void connection_flush(struct connection *connection);
 void connection_free(struct connection *connection);
-
-#endif

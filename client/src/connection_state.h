@@ -6,8 +6,7 @@
  * has not authorised yet is never assumed to be: its requests wait for the answer to AUTH or
  * PROJECT USE, since were that refused, the commands behind it would hit the project that was in
  * use before. */
-#ifndef CLIENT_CONNECTION_STATE_H
-#define CLIENT_CONNECTION_STATE_H
+#pragma once
 
 #include "client/src/identity_map.h"
 #include "client/src/node.h"
@@ -55,9 +54,12 @@ struct connection {
     int fd;
     bool wants_output; /* epoll tells when the socket takes more */
     unsigned addresses_left;
-    struct timer timer; /* the greeting's deadline, later the health check */
-    struct tls *tls;    /* NULL: plain */
-    struct text cipher; /* what TLS has made of the output, from cipher_offset on not yet sent */
+    bool is_refused;       /* nobody listens there */
+    uint64_t greets_by_ms; /* deadline of the greeting */
+    bool nudged;           /* the node was silent: it got an empty line */
+    struct timer timer;    /* while it greets, later the health check */
+    struct tls *tls;       /* NULL: plain */
+    struct text cipher;    /* what TLS has made of the output, from cipher_offset on not yet sent */
     size_t cipher_offset;
 
     redisReader *reader;
@@ -105,5 +107,3 @@ struct connection {
     uint64_t priming;
     struct list_node unprimed; /* requests that wait for that */
 };
-
-#endif

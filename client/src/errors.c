@@ -1,5 +1,7 @@
 #include "client/src/errors.h"
 
+#include <stdio.h>
+
 #include "client/src/value.h"
 
 struct prefix_meaning {
@@ -90,4 +92,24 @@ enum ikv_outcome ikv_outcome(int error) {
         return IKV_OUTCOME_DONE;
     }
     return error == IKV_ERR_UNKNOWN_OUTCOME ? IKV_OUTCOME_UNKNOWN : IKV_OUTCOME_NOT_DONE;
+}
+
+/* --- the last message --- */
+
+enum { MESSAGE_SIZE = 1152 };
+
+static _Thread_local char message[MESSAGE_SIZE];
+
+int message_set(int error, const char *text) {
+    if (error == IKV_OK) {
+        message[0] = '\0';
+    } else {
+        snprintf(message, sizeof message, "%s",
+                 text != NULL && text[0] != '\0' ? text : ikv_strerror(error));
+    }
+    return error;
+}
+
+const char *ikv_last_message(void) {
+    return message;
 }

@@ -1,6 +1,5 @@
-/* Kinds of errors; ikv_strerror() and ikv_outcome() are in errors.c. Pure. */
-#ifndef CLIENT_ERRORS_H
-#define CLIENT_ERRORS_H
+/* Kinds of errors; ikv_strerror(), ikv_outcome() and ikv_last_message() are in errors.c. */
+#pragma once
 
 #include <stdbool.h>
 #include <stddef.h>
@@ -28,4 +27,6 @@ struct error_meaning {
 /* `text` is an error reply without its dash. */
 struct error_meaning error_meaning_of(const ikv_value *text);
 
-#endif
+/* Notes for this thread what ikv_last_message() tells, and returns the error. `text` NULL or "":
+ * the error's description. */
+int message_set(int error, const char *text);

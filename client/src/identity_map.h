@@ -1,7 +1,6 @@
 /* Which identity is authorised for a name: the last one of that name that was. The node knows a
  * token for each name, so two identities of one name take turns. */
-#ifndef CLIENT_IDENTITY_MAP_H
-#define CLIENT_IDENTITY_MAP_H
+#pragma once
 
 #include <stdbool.h>
 #include <stddef.h>
@@ -24,5 +23,3 @@ uint64_t identity_map_get(const struct identity_map *map, uint64_t name);
 bool identity_map_put(struct identity_map *map, uint64_t name, uint64_t identity);
 void identity_map_remove(struct identity_map *map, uint64_t name);
 void identity_map_free(struct identity_map *map);
-
-#endif

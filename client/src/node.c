@@ -6,7 +6,13 @@
 
 #include "client/src/backoff.h"
 
-enum { BACKOFF_FIRST_MS = 50, BACKOFF_MAX_MS = 2000 };
+enum {
+    BACKOFF_FIRST_MS = 50,
+    BACKOFF_MAX_MS = 2000,
+    BACKOFF_REFUSED_MS = 500, /* at most where nobody listens: that is told at once */
+    DOWN_MS = 3000,           /* a restart takes less */
+    LULL_MS = 30000           /* at most between attempts that are in a row */
+};
 
 static void format_name(char name[CLIENT_NAME_SIZE], const char *host, uint16_t port) {
     bool is_bare = strchr(host, ':') != NULL;
@@ -58,12 +64,45 @@ bool node_is_usable(const struct node *node) {
     return node->client->now_ms >= node->usable_at_ms;
 }
 
-void node_penalise(struct node *node, int error, const char *text) {
+void node_penalise(struct node *node, int error, bool refused, const char *text) {
     ikv_client *client = node->client;
+    uint64_t now_ms = client->now_ms;
+    if (!refused) {
+        node->refused_since_ms = 0;
+    } else if (node->refused_since_ms == 0 || now_ms - node->failed_at_ms > LULL_MS) {
+        node->refused_since_ms = now_ms;
+    }
     node->failures++;
-    node->usable_at_ms = client->now_ms + backoff_ms(&client->prng, node->failures,
-                                                     BACKOFF_FIRST_MS, BACKOFF_MAX_MS);
+    node->failed_at_ms = now_ms;
+    node->usable_at_ms = now_ms + backoff_ms(&client->prng, node->failures, BACKOFF_FIRST_MS,
+                                             refused ? BACKOFF_REFUSED_MS : BACKOFF_MAX_MS);
+    snprintf(node->cause, sizeof node->cause, "%s", text);
     client_note_failure(client, error, text);
+}
+
+bool node_is_down(const struct node *node) {
+    return !node_is_usable(node) && node->refused_since_ms != 0 &&
+           node->failed_at_ms - node->refused_since_ms >= DOWN_MS;
+}
+
+void node_tell_causes(const ikv_client *client, char text[NODE_CAUSES_SIZE]) {
+    static const char more[] = "; and others";
+    size_t size = 0;
+    for (unsigned i = 0; i < client->n_nodes; i++) {
+        const char *cause = client->nodes[i]->cause;
+        if (cause[0] == '\0') {
+            continue;
+        }
+        if (size + strlen("; ") + strlen(cause) + sizeof more > NODE_CAUSES_SIZE) {
+            snprintf(text + size, NODE_CAUSES_SIZE - size, "%s", more);
+            return;
+        }
+        size += (size_t)snprintf(text + size, NODE_CAUSES_SIZE - size, "%s%s", size > 0 ? "; " : "",
+                                 cause);
+    }
+    if (size == 0) {
+        snprintf(text, NODE_CAUSES_SIZE, "%s", client->last_text);
+    }
 }
 
 /* Members before seeds that are none, those with a connection before the others. */
@@ -91,9 +130,14 @@ struct node *node_pick(ikv_client *client, const struct node *not_this) {
 /* --- connections ------------------------------------------------------------------------------ */
 
 void node_greeted(struct node *node, enum purpose purpose) {
+    if (node->ready == 0 && purpose < PURPOSE_COUNT) {
+        client_notify(node->client, IKV_NOTICE_CONNECT, node->name, 0, "");
+    }
     node->ready |= purpose < PURPOSE_COUNT ? 1U << purpose : 0; /* else a watch's */
     node->usable_at_ms = 0;
     node->refuses = false;
+    node->refused_since_ms = 0;
+    node->cause[0] = '\0';
     node->client->last_error = IKV_OK;
 }
 
@@ -115,9 +159,10 @@ bool node_any_is_ready(const ikv_client *client) {
     return false;
 }
 
-bool node_all_refuse(const ikv_client *client) {
+bool node_all_refuse(const ikv_client *client, bool waits) {
     for (unsigned i = 0; i < client->n_nodes; i++) {
-        if (!client->nodes[i]->refuses) {
+        const struct node *node = client->nodes[i];
+        if (!node->refuses && (waits || !node_is_down(node))) {
             return false;
         }
     }
@@ -125,10 +170,14 @@ bool node_all_refuse(const ikv_client *client) {
 }
 
 /* What waits for the nearest node looks for another one when none is being tried any more. */
-void node_lost_connection(struct node *node, enum purpose purpose) {
+void node_lost_connection(struct node *node, enum purpose purpose, const char *text) {
     ikv_client *client = node->client;
+    bool was_ready = node->ready != 0;
     node->connections[purpose] = NULL;
     node->ready &= ~(1U << purpose);
+    if (was_ready && node->ready == 0) {
+        client_notify(client, IKV_NOTICE_DISCONNECT, node->name, 0, text);
+    }
     if (client->nearest[purpose] == node) {
         client->nearest[purpose] = NULL;
     }

@@ -6,8 +6,7 @@
  * often it is sent. What the cluster has answered `-NOSESSION` to had no effect; if an earlier
  * attempt may have had one, nobody will ever know, else the write gets a number of the next
  * session. */
-#ifndef CLIENT_ONCE_H
-#define CLIENT_ONCE_H
+#pragma once
 
 #include "client/src/request.h"
 
@@ -32,5 +31,3 @@ bool once_change(struct request *request, const char *text);
 /* Asks the cluster to forget the sessions; *left counts down to 0 with the answers. */
 void once_close_all(ikv_client *client, unsigned *left);
 void once_free_all(ikv_client *client);
-
-#endif

@@ -10,11 +10,11 @@
 #include <time.h>
 #include <unistd.h>
 
+#include "client/src/client.h"
+#include "client/src/errors.h"
 #include "client/src/loop.h"
-#include "client/src/message.h"
 #include "client/src/node.h"
 #include "client/src/once.h"
-#include "client/src/thread.h"
 #include "client/src/tls.h"
 #include "client/src/topology.h"
 

@@ -5,9 +5,8 @@
 #include <stdlib.h>
 
 #include "client/src/call.h"
-#include "client/src/message.h"
+#include "client/src/errors.h"
 #include "client/src/project.h"
-#include "client/src/verbs.h"
 
 enum {
     MANY_MAX = 32000,
@@ -514,8 +513,8 @@ static int call_any(ikv_project *project, size_t argc, const ikv_bytes *argv, st
     if (error != IKV_OK) {
         return call_refuse(call, error);
     }
-    enum verb_kind kind = verb_kind_of(argc, argv);
-    if (kind == VERB_CONNECTION) {
+    enum call_kind kind = call_kind_of(argc, argv);
+    if (kind == CALL_REFUSED) {
         return call_refuse(call, refuse_verb());
     }
     if (client_is_forked(project->client)) {
@@ -523,9 +522,9 @@ static int call_any(ikv_project *project, size_t argc, const ikv_bytes *argv, st
     }
     struct request *request = request_new(project, argc, argv);
     if (request != NULL) {
-        request->is_write = kind == VERB_WRITE || kind == VERB_ACT;
-        request->wants_once = kind == VERB_WRITE;
-        request->retry_safe = kind == VERB_READ || kind == VERB_ASK;
+        request->is_write = kind == CALL_WRITES || kind == CALL_ACTS;
+        request->wants_once = kind == CALL_WRITES;
+        request->retry_safe = kind == CALL_READS || kind == CALL_ASKS;
     }
     return call_request(project->client, request, call);
 }
@@ -551,8 +550,8 @@ static int call_node(ikv_client *client, const char *node, size_t argc, const ik
     if (error == IKV_OK && node != NULL && (*node == '\0' || strlen(node) >= CLIENT_NAME_SIZE)) {
         error = message_set(IKV_ERR_INVALID, "a node's address is HOST:PORT");
     }
-    enum verb_kind kind = error == IKV_OK ? verb_kind_of(argc, argv) : VERB_CONNECTION;
-    if (kind == VERB_CONNECTION) {
+    enum call_kind kind = error == IKV_OK ? call_kind_of(argc, argv) : CALL_REFUSED;
+    if (kind == CALL_REFUSED) {
         return call_refuse(call, error != IKV_OK ? error : refuse_verb());
     }
     if (client_is_forked(client)) {
@@ -561,7 +560,7 @@ static int call_node(ikv_client *client, const char *node, size_t argc, const ik
     struct request *request = request_new(NULL, argc, argv);
     if (request != NULL) {
         request->control = true;
-        request->retry_safe = kind == VERB_READ || kind == VERB_ASK;
+        request->retry_safe = kind == CALL_READS || kind == CALL_ASKS;
         if (node != NULL) {
             snprintf(request->node_name, sizeof request->node_name, "%s", node);
         }

@@ -5,8 +5,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "client/include/invoke_kv.h"
-#include "client/src/message.h"
+#include "client/src/errors.h"
 
 struct number_spec {
     size_t offset;
@@ -130,4 +129,10 @@ void ikv_options_set_log(ikv_options *options, void (*log)(void *data, int level
                          void *data) {
     options->log = log;
     options->log_data = data;
+}
+
+void ikv_options_set_notice(ikv_options *options,
+                            void (*notice)(void *data, const ikv_notice *notice), void *data) {
+    options->notice = notice;
+    options->notice_data = data;
 }

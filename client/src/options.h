@@ -1,10 +1,11 @@
 /* Options of a client; ikv_options_*() in options.c. */
-#ifndef CLIENT_OPTIONS_H
-#define CLIENT_OPTIONS_H
+#pragma once
 
 #include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
+
+#include "client/include/invoke_kv.h"
 
 struct ikv_options {
     uint64_t timeout_ms;
@@ -27,6 +28,8 @@ struct ikv_options {
     void *burst_data;
     void (*log)(void *data, int level, const char *line);
     void *log_data;
+    void (*notice)(void *data, const ikv_notice *notice);
+    void *notice_data;
 };
 
 void options_init(struct ikv_options *options);
@@ -35,5 +38,3 @@ bool options_copy(struct ikv_options *copy, const struct ikv_options *options);
 void options_release(struct ikv_options *options);
 /* Replaces a text; false without memory. */
 bool options_set_text(char **text, const char *value);
-
-#endif

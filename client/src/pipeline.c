@@ -357,7 +357,8 @@ enum socket_status pipeline_flush(struct connection *connection, struct socket_f
     enum socket_status status = SOCKET_OK;
     while (status == SOCKET_OK) {
         if (!has_output(connection) && !fill(connection)) {
-            *failure = (struct socket_failure){IKV_ERR_NOMEM, "no memory for requests"};
+            *failure =
+                (struct socket_failure){.error = IKV_ERR_NOMEM, .text = "no memory for requests"};
             return SOCKET_FAILED;
         }
         if (has_output(connection)) {

@@ -1,6 +1,5 @@
 /* What a connection writes, and the ring of the answers that it is owed. */
-#ifndef CLIENT_PIPELINE_H
-#define CLIENT_PIPELINE_H
+#pragma once
 
 #include "client/src/connection_state.h"
 #include "client/src/request.h"
@@ -26,5 +25,3 @@ bool pipeline_has_sent(const struct request *request);
 void pipeline_orphan(struct request *request);
 /* The project was refused: authorise it again next time. */
 void pipeline_forget_identity(struct connection *connection, const struct request *request);
-
-#endif

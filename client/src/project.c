@@ -4,7 +4,7 @@
 #include <string.h>
 
 #include "base/slot.h"
-#include "client/src/message.h"
+#include "client/src/errors.h"
 #include "client/src/url.h"
 
 static uint64_t hash_text(uint64_t hash, const char *text) {

@@ -1,6 +1,5 @@
 /* Project handles, and the identities that they share. */
-#ifndef CLIENT_PROJECT_H
-#define CLIENT_PROJECT_H
+#pragma once
 
 #include "client/src/client.h"
 
@@ -29,5 +28,3 @@ void project_ref(struct ikv_project *project);
 void project_unref(struct ikv_project *project);
 /* The shard that the project lives in; false without a topology. The client's thread. */
 bool project_shard(const struct ikv_project *project, unsigned *shard);
-
-#endif

@@ -1,6 +1,5 @@
 /* Requests: what one is, and how it is handed over and back. */
-#ifndef CLIENT_REQUEST_H
-#define CLIENT_REQUEST_H
+#pragma once
 
 #include "client/src/client.h"
 #include "client/src/text.h"
@@ -99,5 +98,3 @@ void request_retry(struct request *request, int why, const char *text);
 void request_wait(struct request *request, struct list_node *list);
 /* Calls back; then the request is freed, unless the reply is kept. For route.c. */
 void request_call_back(struct request *request);
-
-#endif

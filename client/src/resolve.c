@@ -7,7 +7,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "client/src/thread.h"
+#include "client/src/client.h"
 
 enum { RESOLVED_FOR_MS = 30000, ADDRESSES_MAX = 8 };
 

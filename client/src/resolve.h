@@ -1,7 +1,6 @@
 /* Looks hosts up without stopping the client's thread: an address is read at once, a name by a
  * thread of its own, which ends with the answer and outlives the client if it must. */
-#ifndef CLIENT_RESOLVE_H
-#define CLIENT_RESOLVE_H
+#pragma once
 
 #include "client/src/node.h"
 
@@ -16,5 +15,3 @@ enum resolve_status resolve_node(struct node *node);
 void resolve_abandon(struct node *node);
 /* The next node whose lookup has ended, successful or not; NULL: none. */
 struct node *resolve_take_answer(ikv_client *client);
-
-#endif

@@ -27,12 +27,15 @@ static const char without_leader[] = "the project's shard has no leader: a major
 /* --- to a node -------------------------------------------------------------------------------- */
 
 /* All nodes are backing off: until the first of them is done with that. When each of them is out of
- * the question, time does not help. */
+ * the question, time does not help; only a write that may have been carried out waits for nodes
+ * that are down, which alone can tell. */
 static void park_without_node(struct request *request) {
     ikv_client *client = request->client;
-    if (node_all_refuse(client)) {
+    if (node_all_refuse(client, request->maybe_done)) {
+        char text[NODE_CAUSES_SIZE];
+        node_tell_causes(client, text);
         request_end(request, request->maybe_done ? IKV_ERR_UNKNOWN_OUTCOME : client->last_error,
-                    client->last_text);
+                    text);
         return;
     }
     uint64_t wait_ms = NO_NODE_WAIT_MAX_MS;
@@ -97,6 +100,8 @@ static void route_to_node(struct request *request) {
         topology_wait(request);
     } else if (node == NULL) {
         request_end(request, IKV_ERR_INVALID, "the cluster has no node of that address");
+    } else if (node_is_down(node)) {
+        request_end(request, IKV_ERR_UNREACHABLE, node->cause);
     } else {
         send_to(request, request->no_retry || node_is_usable(node) ? node : NULL, PURPOSE_CONTROL);
     }
@@ -213,7 +218,8 @@ static void give_up(struct request *request, int error, const char *text) {
 
 static void expire(struct request *request) {
     const ikv_client *client = request->client;
-    char text[CLIENT_TEXT_SIZE + CLIENT_NAME_SIZE + 64];
+    char text[NODE_CAUSES_SIZE + 64];
+    char causes[NODE_CAUSES_SIZE];
     bool says_why = request->why != IKV_OK && request->why != IKV_ERR_UNREACHABLE &&
                     request->why != IKV_ERR_TIMEOUT;
     if (is_open(request)) {
@@ -228,12 +234,14 @@ static void expire(struct request *request) {
         snprintf(text, sizeof text, "no answer from %s by the deadline",
                  request->connection->node->name);
         give_up(request, IKV_ERR_TIMEOUT, text);
-    } else if (request->why != IKV_OK) {
+    } else if (request->why != IKV_OK && request->why != IKV_ERR_UNREACHABLE) {
         give_up(request, request->why, request->reply.message);
     } else if (client->last_error != IKV_OK) {
-        snprintf(text, sizeof text, "no node could be used by the deadline; the last failure: %s",
-                 client->last_text);
+        node_tell_causes(client, causes);
+        snprintf(text, sizeof text, "no node could be used by the deadline: %s", causes);
         give_up(request, client->last_error, text);
+    } else if (request->why != IKV_OK) {
+        give_up(request, request->why, request->reply.message);
     } else {
         give_up(request, IKV_ERR_UNREACHABLE, "no node was reached by the deadline");
     }

@@ -1,6 +1,5 @@
 /* What becomes of requests: which node each one goes to, whether again, and how it ends. */
-#ifndef CLIENT_ROUTE_H
-#define CLIENT_ROUTE_H
+#pragma once
 
 #include "client/src/connection.h"
 
@@ -10,5 +9,3 @@ void route_returned(ikv_client *client);
 void route_answers(struct connection *connection);
 /* Has a request ended because the client is closed. */
 void route_abandon(struct request *request);
-
-#endif

@@ -1,6 +1,5 @@
 /* Sockets of connections, and what goes over them: plain, or through TLS. */
-#ifndef CLIENT_SOCKET_H
-#define CLIENT_SOCKET_H
+#pragma once
 
 #include "client/src/connection_state.h"
 
@@ -14,7 +13,8 @@ enum socket_status {
 };
 
 struct socket_failure {
-    int error; /* enum ikv_error */
+    int error;       /* enum ikv_error */
+    bool is_refused; /* nobody listens there */
     char text[CLIENT_TEXT_SIZE];
 };
 
@@ -34,5 +34,3 @@ enum socket_status socket_receive(struct connection *connection, char *data, siz
 enum socket_status socket_handshake(struct connection *connection, struct socket_failure *failure);
 /* Asks epoll to tell when the socket takes more, or no longer. */
 void socket_want_output(struct connection *connection, bool wants);
-
-#endif

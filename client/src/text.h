@@ -1,7 +1,6 @@
 /* A buffer of bytes that grows, or says that it cannot: unlike the server, a library must not end
  * the process that it lives in. */
-#ifndef CLIENT_TEXT_H
-#define CLIENT_TEXT_H
+#pragma once
 
 #include <stdbool.h>
 #include <stddef.h>
@@ -29,5 +28,3 @@ void text_free(struct text *text);
 enum { TEXT_HEADER_SIZE = 24 };
 /* Writes "*N\r\n" or the like, and returns its size. */
 size_t text_format_header(char header[TEXT_HEADER_SIZE], char kind, uint64_t number);
-
-#endif

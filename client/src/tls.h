@@ -1,6 +1,5 @@
 /* TLS between memory and memory: the connection moves the bytes to and from the socket. */
-#ifndef CLIENT_TLS_H
-#define CLIENT_TLS_H
+#pragma once
 
 #include <stdbool.h>
 #include <stddef.h>
@@ -37,5 +36,3 @@ bool tls_feed(struct tls *tls, const void *data, size_t size);
 /* Takes up to `size` bytes that have to go to the socket; 0: there are none. */
 size_t tls_output(struct tls *tls, void *data, size_t size);
 const char *tls_error(const struct tls *tls);
-
-#endif

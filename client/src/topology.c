@@ -12,6 +12,7 @@
 enum {
     REFRESH_FIRST_MS = 50, /* between questions, growing while the answers do not help */
     REFRESH_MAX_MS = 2000,
+    REFRESH_FIRST_MAX_MS = 500,  /* at most, before the first answer */
     REFRESH_LEADERLESS_MS = 500, /* at most, while nodes answer that a shard has no leader */
     ASKED_AT_ONCE = 8            /* seeds that are asked while nothing is known */
 };
@@ -122,8 +123,16 @@ static void close_departed(ikv_client *client) {
     }
 }
 
+static void notify_leader(ikv_client *client, unsigned shard, uint32_t id) {
+    const struct node *node = id != 0 ? node_find_id(client, id) : NULL;
+    client_notify(client, IKV_NOTICE_LEADER, node != NULL ? node->name : "", shard, "");
+}
+
 void topology_set_leader(ikv_client *client, unsigned shard, uint32_t id) {
     uint64_t *since_ms = &client->leaderless_since_ms[shard];
+    if (client->topology.leaders[shard] != id) {
+        notify_leader(client, shard, id);
+    }
     client->topology.leaders[shard] = id;
     if (id != 0) {
         *since_ms = 0;
@@ -152,6 +161,7 @@ static void log_changes(const ikv_client *client, const struct topology *topolog
 
 static void take_over(ikv_client *client, const struct topology *topology,
                       const struct topology_node *nodes, unsigned n_nodes) {
+    const struct topology known = client->topology;
     log_changes(client, topology, n_nodes);
     client->topology = *topology;
     for (unsigned i = 0; i < topology->n_shards; i++) {
@@ -166,6 +176,11 @@ static void take_over(ikv_client *client, const struct topology *topology,
         if (node != NULL) { /* else one of more nodes than fit; the others forward */
             node->id = nodes[i].id;
             node->is_member = true;
+        }
+    }
+    for (unsigned i = 0; known.known && i < topology->n_shards; i++) {
+        if (known.leaders[i] != topology->leaders[i]) {
+            notify_leader(client, i, topology->leaders[i]);
         }
     }
     close_departed(client);
@@ -215,6 +230,11 @@ static void set_project(ikv_client *client, struct ikv_project *project) {
     client->topology_project = project;
 }
 
+/* Those who wait for the first answer are to learn soon that there will be none. */
+static void plan_again(ikv_client *client) {
+    plan_next(client, false, client->topology.known ? REFRESH_MAX_MS : REFRESH_FIRST_MAX_MS);
+}
+
 static void learn_failure(ikv_client *client, ikv_reply *reply) {
     int error = ikv_reply_error(reply);
     const char *text = ikv_reply_message(reply);
@@ -230,19 +250,21 @@ static void learn_failure(ikv_client *client, ikv_reply *reply) {
         }
         client->topology_needs_auth = true;
     }
-    plan_next(client, false, REFRESH_MAX_MS);
+    plan_again(client);
 }
 
 /* Nothing is known of the cluster, no node is worth another attempt, and none is made now. */
 static bool is_hopeless(const ikv_client *client) {
     return !client->topology.known && client->topology_asking == 0 &&
-           client->now_ms < client->topology_next_ms && node_all_refuse(client);
+           client->now_ms < client->topology_next_ms && node_all_refuse(client, false);
 }
 
 void topology_wait(struct request *request) {
     ikv_client *client = request->client;
     if (is_hopeless(client)) {
-        request_end(request, client->last_error, client->last_text);
+        char text[NODE_CAUSES_SIZE];
+        node_tell_causes(client, text);
+        request_end(request, client->last_error, text);
         return;
     }
     request_wait(request, &client->unrouted);
@@ -349,7 +371,7 @@ void topology_turn(ikv_client *client) {
     timer_disarm(&client->topology_timer);
     ask_somebody(client);
     if (client->topology_asking == 0) { /* no node is usable now */
-        plan_next(client, false, REFRESH_MAX_MS);
+        plan_again(client);
         wheel_arm(&client->wheel, &client->topology_timer, client->topology_next_ms);
     }
 }

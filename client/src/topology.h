@@ -1,6 +1,5 @@
 /* Who is in the cluster and who leads which shard: asked for, read, kept. */
-#ifndef CLIENT_TOPOLOGY_H
-#define CLIENT_TOPOLOGY_H
+#pragma once
 
 #include "client/src/request.h"
 #include "client/src/url.h"
@@ -24,5 +23,3 @@ void topology_answer(struct request *request);
 /* Fills `topology` and `nodes` from a reply; false when it is not one. Pure. */
 bool topology_parse(const ikv_value *value, struct topology *topology,
                     struct topology_node nodes[CLIENT_NODES], unsigned *n_nodes);
-
-#endif

@@ -4,9 +4,8 @@
 #include <stdlib.h>
 
 #include "client/src/call.h"
-#include "client/src/message.h"
+#include "client/src/errors.h"
 #include "client/src/project.h"
-#include "client/src/verbs.h"
 
 enum { COMMANDS_MAX = 10000, WATCHED_MAX = 1000 };
 
@@ -46,8 +45,8 @@ int ikv_transaction_add(ikv_transaction *transaction, size_t argc, const ikv_byt
     if (error != IKV_OK) {
         return error;
     }
-    enum verb_kind kind = verb_kind_of(argc, argv);
-    if (kind != VERB_READ && kind != VERB_WRITE) {
+    enum call_kind kind = call_kind_of(argc, argv);
+    if (kind != CALL_READS && kind != CALL_WRITES) {
         return message_set(IKV_ERR_INVALID, "a transaction takes commands on keys only");
     }
     struct text *commands = &transaction->commands;
@@ -64,7 +63,7 @@ int ikv_transaction_add(ikv_transaction *transaction, size_t argc, const ikv_byt
         return message_set(IKV_ERR_TOO_BIG, "a transaction of more than 65 MiB");
     }
     transaction->n_commands++;
-    transaction->writes |= kind == VERB_WRITE;
+    transaction->writes |= kind == CALL_WRITES;
     return message_set(IKV_OK, NULL);
 }
 

@@ -201,7 +201,8 @@ static bool parse_seed(struct parsing *parsing, const char *text, size_t size) {
         size_t scheme = tls ? strlen("rediss://") : strlen("redis://");
         if (!parse_url(text + scheme, size - scheme, seed, &credentials)) {
             return complain(parsing->message, parsing->message_size,
-                            "seed %zu is not a URL like redis://PROJECT:TOKEN@HOST:PORT", number);
+                            "seed %zu is not a URL like redis://PROJECT:TOKEN@HOST:PORT%s", number,
+                            memchr(text, '?', size) != NULL ? ", which takes no ?NAME=VALUE" : "");
         }
         if (!join_credentials(parsing, &credentials, tls)) {
             return false;

@@ -1,6 +1,5 @@
 /* Reads the seeds that a client is opened with. Pure. */
-#ifndef CLIENT_URL_H
-#define CLIENT_URL_H
+#pragma once
 
 #include <stdbool.h>
 #include <stddef.h>
@@ -34,5 +33,3 @@ bool url_parse_seeds(const char *text, struct url_seeds *seeds, char *message, s
 
 /* Whether `name` may name a project: 1-128 characters of UTF-8, no control characters. */
 bool url_is_project_name(const char *name);
-
-#endif

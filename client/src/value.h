@@ -1,7 +1,6 @@
 /* Replies as values: hiredis reads them, its objects are ours. A reply costs at most one allocation
  * when it is a string, none when it is a number, a nil or a word such as OK. */
-#ifndef CLIENT_VALUE_H
-#define CLIENT_VALUE_H
+#pragma once
 
 #include <stdbool.h>
 #include <stddef.h>
@@ -58,5 +57,3 @@ bool value_has_prefix(const ikv_value *value, const char *word);
 bool value_number(const ikv_value *value, int64_t *number);
 /* Element behind a name in a map, or NULL. */
 const ikv_value *value_field(const ikv_value *map, const char *name);
-
-#endif

@@ -1,6 +1,5 @@
 /* A watch of keys, from ikv_watch_open() to ikv_watch_close(). */
-#ifndef CLIENT_WATCH_H
-#define CLIENT_WATCH_H
+#pragma once
 
 #include "client/src/connection_state.h"
 
@@ -54,5 +53,3 @@ void watch_read(struct connection *connection);
 void watch_lost(struct connection *connection);
 /* Ends all of them. */
 void watch_end_all(ikv_client *client);
-
-#endif

@@ -2,8 +2,8 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "client/src/errors.h"
 #include "client/src/loop.h"
-#include "client/src/message.h"
 #include "client/src/project.h"
 #include "client/src/watch.h"
 

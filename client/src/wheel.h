@@ -1,8 +1,7 @@
 /* Timers of the client's thread: a wheel of lists, so that thousands of deadlines cost nothing
  * until they pass. Pure: the caller brings the time. Accuracy: never early, at most WHEEL_TICK_MS
  * late. */
-#ifndef CLIENT_WHEEL_H
-#define CLIENT_WHEEL_H
+#pragma once
 
 #include <stdbool.h>
 #include <stdint.h>
@@ -34,5 +33,3 @@ bool timer_is_armed(const struct timer *timer);
 void wheel_run(struct wheel *wheel, uint64_t now_ms);
 /* Milliseconds until wheel_run() should be called again, -1 when no timer is armed. */
 int wheel_wait_ms(struct wheel *wheel, uint64_t now_ms);
-
-#endif

@@ -2,19 +2,21 @@
 import type { JSX } from "preact";
 import { useEffect, useRef, useState } from "preact/hooks";
 
-import { type ApiError, onMoved, onSignedOut, renewWhenDue, signOut, whoAmI } from "./api/client";
-import type { Session } from "./api/types";
+import { type ApiError, onMoved, onSignedOut, onSlow, renewWhenDue, signOut, whoAmI } from "./api/client";
+import type { Cluster, Session } from "./api/types";
 import { ClusterPage } from "./cluster/cluster-page";
+import { toneOf, useCluster, useTabIcon } from "./cluster/watch";
 import { KeysPage } from "./keys/keys-page";
+import { LoadPage } from "./projects/load-page";
 import { ProjectsPage } from "./projects/projects-page";
 import { SettingsPage } from "./projects/settings-page";
 import { link, type Page, usePage } from "./route";
 import { SignIn } from "./sign-in";
 import { chooseTheme, currentTheme } from "./theme";
-import { asApiError } from "./ui/hooks";
-import { Failure, Icon, Waiting } from "./ui/parts";
+import { AGAIN_MS, asApiError, type Loaded } from "./ui/hooks";
+import { countKept, countSealed, dropKept, sealKept } from "./ui/kept";
+import { Failure, Icon, type Tone, Waiting } from "./ui/parts";
 
-const AGAIN_MS = 3000;
 const RENEW_CHECK_MS = 30_000;
 
 function ThemeButton(): JSX.Element {
@@ -48,7 +50,8 @@ function roleOf(session: Session): string {
     }
 }
 
-function Header({ session, page, leave }: { session: Session; page: Page; leave: () => void }): JSX.Element {
+function Header(props: { session: Session; page: Page; tone: Tone; leave: () => void }): JSX.Element {
+    const { session, page, tone, leave } = props;
     const is_signed_in = session.role !== "open" && session.role !== "none";
     return (
         <header class="top">
@@ -61,6 +64,9 @@ function Header({ session, page, leave }: { session: Session; page: Page; leave:
                     {session.may.cluster && (
                         <a href={link({ name: "cluster" })} aria-current={page.name === "cluster" ? "page" : undefined}>
                             Cluster
+                            {(tone === "warning" || tone === "critical") && (
+                                <span class={`state ${tone}`} role="img" aria-label="needs care" />
+                            )}
                         </a>
                     )}
                     <a href={link({ name: "projects" })} aria-current={page.name !== "cluster" ? "page" : undefined}>
@@ -81,27 +87,37 @@ function Header({ session, page, leave }: { session: Session; page: Page; leave:
     );
 }
 
-/** Says once that another node answers now. */
-function Moved(): JSX.Element {
-    const [said, setSaid] = useState(false);
-    useEffect(() => onMoved(() => setSaid(true)), []);
+/** Says that a node does not answer, and once that another one does. */
+function Answering(): JSX.Element {
+    const [n_slow, setSlow] = useState(0);
+    const [has_moved, setMoved] = useState(false);
+    useEffect(() => onSlow(setSlow), []);
+    useEffect(() => onMoved(() => setMoved(true)), []);
     useEffect(() => {
-        if (!said) {
+        if (!has_moved) {
             return undefined;
         }
-        const timer = setTimeout(() => setSaid(false), 6000);
+        const timer = setTimeout(() => setMoved(false), 6000);
         return () => clearTimeout(timer);
-    }, [said]);
+    }, [has_moved]);
     return (
         <div class="toast" role="status">
-            {said && <p>The node that answered this page went away. Another one answers now.</p>}
+            {has_moved ? (
+                <p>The node that answered this page went away. Another one answers now.</p>
+            ) : (
+                n_slow > 0 && <p>The node has not answered for seconds. What is read is soon asked of another one.</p>
+            )}
         </div>
     );
 }
 
-function Pages({ session, page }: { session: Session; page: Page }): JSX.Element {
+function Pages(props: { session: Session; page: Page; cluster: Loaded<Cluster | null> }): JSX.Element {
+    const { session, page } = props;
     if (page.name === "keys") {
         return <KeysPage key={page.project} name={page.project} shown={page.show} session={session} />;
+    }
+    if (page.name === "load") {
+        return <LoadPage key={page.project} name={page.project} session={session} />;
     }
     if (page.name === "settings") {
         return <SettingsPage key={page.project} name={page.project} session={session} />;
@@ -113,15 +129,47 @@ function Pages({ session, page }: { session: Session; page: Page }): JSX.Element
     if (session.project !== null) {
         return <KeysPage name={session.project} shown={undefined} session={session} />;
     }
-    return <ClusterPage />;
+    return <ClusterPage loaded={props.cluster} />;
+}
+
+/** Around every page, also around the sign-in. */
+function Frame(props: { session: Session; leave: () => void; signIn: JSX.Element }): JSX.Element {
+    const { session } = props;
+    const page = usePage();
+    const main = useRef<HTMLElement>(null);
+    const cluster = useCluster(session.may.cluster, page.name === "cluster");
+    const tone = toneOf(cluster);
+    useTabIcon(tone);
+    return (
+        <>
+            <a
+                class="skip"
+                href="#main"
+                onClick={(event) => {
+                    event.preventDefault();
+                    main.current?.focus();
+                }}
+            >
+                Skip to the content
+            </a>
+            <Header session={session} page={page} tone={tone} leave={props.leave} />
+            <main ref={main} id="main" tabIndex={-1}>
+                {session.role === "none" ? (
+                    props.signIn
+                ) : (
+                    <Pages session={session} page={page} cluster={cluster} />
+                )}
+            </main>
+            <Answering />
+        </>
+    );
 }
 
 export function App(): JSX.Element {
-    const page = usePage();
     const [session, setSession] = useState<Session | null>(null);
     const [error, setError] = useState<ApiError | null>(null);
-    const [was_over, setWasOver] = useState(false);
-    const main = useRef<HTMLElement>(null);
+    const [has_sealed, setSealed] = useState(false);
+    const [over_at_ms, setOver] = useState<number | null>(null);
 
     const look = async (): Promise<void> => {
         try {
@@ -139,7 +187,7 @@ export function App(): JSX.Element {
             }
         }, RENEW_CHECK_MS);
         const unlisten = onSignedOut(() => {
-            setWasOver(true);
+            setOver(Date.now());
             void look();
         });
         return () => {
@@ -147,6 +195,11 @@ export function App(): JSX.Element {
             unlisten();
         };
     }, []);
+    useEffect(() => {
+        if (session?.role === "none") {
+            void sealKept().then(() => setSealed(countSealed() > 0));
+        }
+    }, [session]);
     useEffect(() => {
         if (error === null) {
             return undefined;
@@ -159,31 +212,14 @@ export function App(): JSX.Element {
         return <main class="narrow">{error !== null ? <Failure error={error} /> : <Waiting />}</main>;
     }
     const leave = async (): Promise<void> => {
-        setWasOver(false);
+        if (countKept() > 0 && !confirm("What you typed and did not save will be lost. Sign out?")) {
+            return;
+        }
+        dropKept();
+        setOver(null);
         await signOut();
         await look();
     };
-    return (
-        <>
-            <a
-                class="skip"
-                href="#main"
-                onClick={(event) => {
-                    event.preventDefault();
-                    main.current?.focus();
-                }}
-            >
-                Skip to the content
-            </a>
-            <Header session={session} page={page} leave={() => void leave()} />
-            <main ref={main} id="main" tabIndex={-1}>
-                {session.role === "none" ? (
-                    <SignIn was_over={was_over} onSignedIn={setSession} />
-                ) : (
-                    <Pages session={session} page={page} />
-                )}
-            </main>
-            <Moved />
-        </>
-    );
+    const signIn = <SignIn over_at_ms={over_at_ms} has_sealed={has_sealed} onSignedIn={setSession} />;
+    return <Frame session={session} leave={() => void leave()} signIn={signIn} />;
 }

@@ -99,6 +99,13 @@ export function plural(count: number, one: string, many = one + "s"): string {
     return `${number(count)} ${count === 1 ? one : many}`;
 }
 
+/** The time of day, with the date where it was another one. */
+export function clock(at_ms: number): string {
+    const at = new Date(at_ms);
+    const time = at.toLocaleTimeString("en-GB", { hour: "2-digit", minute: "2-digit" });
+    return at.toDateString() === new Date().toDateString() ? time : `${at.toLocaleDateString("en-GB")} ${time}`;
+}
+
 export function dateAndTime(at_ms: number): string {
     return new Date(at_ms).toLocaleString("en-GB", { dateStyle: "medium", timeStyle: "medium" });
 }

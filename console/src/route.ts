@@ -10,6 +10,7 @@ export type Page =
     | { name: "cluster" }
     | { name: "projects" }
     | { name: "keys"; project: string; show?: Shown }
+    | { name: "load"; project: string }
     | { name: "settings"; project: string };
 
 export function parse(hash: string): Page {
@@ -27,8 +28,9 @@ export function parse(hash: string): Page {
         // Typed by hand: it stands for itself.
     }
     switch (third) {
+        case "load":
         case "settings":
-            return { name: "settings", project };
+            return { name: third, project };
         case "key":
             return { name: "keys", project, show: { key: fromQuery(fourth ?? "") } };
         case "changes":
@@ -52,8 +54,9 @@ export function link(page: Page): string {
             }
             return typeof page.show === "string" ? `${base}/${page.show}` : `${base}/key/${toQuery(page.show.key)}`;
         }
+        case "load":
         case "settings":
-            return `#/projects/${encodeURIComponent(page.project)}/settings`;
+            return `#/projects/${encodeURIComponent(page.project)}/${page.name}`;
     }
 }
 

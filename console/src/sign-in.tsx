@@ -3,7 +3,9 @@ import { useState } from "preact/hooks";
 
 import { signIn } from "./api/client";
 import type { Session } from "./api/types";
+import { clock } from "./format";
 import { useAction, useTitle } from "./ui/hooks";
+import { unsealKept } from "./ui/kept";
 import { Failure, Notice, TextField } from "./ui/parts";
 
 type Kind = "admin" | "service" | "project";
@@ -14,7 +16,12 @@ const KINDS: [Kind, string][] = [
     ["project", "Project"],
 ];
 
-export function SignIn(props: { was_over: boolean; onSignedIn: (session: Session) => void }): JSX.Element {
+export function SignIn(props: {
+    over_at_ms: number | null;
+    /** Something that was typed waits for its owner. */
+    has_sealed: boolean;
+    onSignedIn: (session: Session) => void;
+}): JSX.Element {
     useTitle("Sign in");
     const [kind, setKind] = useState<Kind>("admin");
     const [project, setProject] = useState("");
@@ -22,7 +29,10 @@ export function SignIn(props: { was_over: boolean; onSignedIn: (session: Session
     const { busy, error, run } = useAction();
     const submit = (): Promise<void> =>
         run(async () => {
-            props.onSignedIn(await signIn(kind === "project" ? project : kind, secret.trim()));
+            const user = kind === "project" ? project : kind;
+            const session = await signIn(user, secret.trim());
+            await unsealKept(user, secret.trim());
+            props.onSignedIn(session);
         });
     return (
         <form
@@ -33,7 +43,15 @@ export function SignIn(props: { was_over: boolean; onSignedIn: (session: Session
             }}
         >
             <h1>Sign in</h1>
-            {props.was_over && error === null && <Notice tone="plain" title="Your session has ended" role="status" />}
+            {props.over_at_ms !== null && error === null && (
+                <Notice tone="plain" title="Your session has ended" role="status">
+                    <p>
+                        At {clock(props.over_at_ms)}. It does after ten minutes without the page, after twelve hours, and
+                        when a secret is changed. Programs go on.
+                        {props.has_sealed && " What you typed is kept: sign in as before to go on with it."}
+                    </p>
+                </Notice>
+            )}
             <fieldset class="choice">
                 <legend>As</legend>
                 {KINDS.map(([value, label]) => (

@@ -1,10 +1,8 @@
-#include "node/commands/auth.h"
-
 #include <openssl/crypto.h>
 
 #include "base/mem.h"
 #include "base/resp.h"
-#include "node/commands/family.h"
+#include "node/commands/commands.h"
 #include "node/sessions/call.h"
 #include "node/sessions/limits.h"
 #include "node/sessions/logins.h"
@@ -198,7 +196,7 @@ void call_authenticate(struct call *call, struct slice user, struct slice secret
     }
 }
 
-static void verb_auth(struct call *call) {
+void verb_auth(struct call *call) {
     if (call->argc > 3) {
         call_syntax_error(call);
         return;
@@ -207,10 +205,3 @@ static void verb_auth(struct call *call) {
     struct slice user = call->argc == 3 ? call->argv[1] : slice_of("default");
     call_authenticate(call, user, call->argv[call->argc - 1], NULL);
 }
-
-static const struct verb verbs[] = {
-    {"auth", -2, VERB_FAST | VERB_NO_AUTH, NO_KEYS, CONNECTION, "[project] token",
-     "Picks the project of this connection", verb_auth, LEAF},
-};
-
-const struct verb_family auth_family = {verbs, COUNT(verbs)};

@@ -1,7 +1,6 @@
 /* BROWSE: a project's keys in their order, from any place on, folded at a delimiter. */
 #include "base/number.h"
 #include "node/commands/commands.h"
-#include "node/commands/family.h"
 #include "node/machine/machine.h"
 #include "node/sessions/call.h"
 #include "node/sessions/status.h"
@@ -10,17 +9,34 @@ struct browse_options {
     struct slice delimiter;
     struct slice pattern;
     struct slice from;
+    struct slice to;
     int64_t count;
+    uint8_t flags;  /* of BROWSE_RANGE */
+    bool has_range; /* more is wanted than BROWSE does */
 };
+
+static uint8_t find_flag(struct slice word) {
+    return slice_equal_nocase(word, "REVERSE")  ? COMMAND_FLAG_REVERSE
+           : slice_equal_nocase(word, "VALUES") ? COMMAND_FLAG_VALUES
+                                                : 0;
+}
 
 static bool parse_options(struct call *call, struct browse_options *options) {
     *options = (struct browse_options){.pattern = slice_of("*"), .count = 100};
     const struct {
         const char *name;
         struct slice *to;
-    } texts[] = {
-        {"DELIMITER", &options->delimiter}, {"MATCH", &options->pattern}, {"FROM", &options->from}};
+    } texts[] = {{"DELIMITER", &options->delimiter},
+                 {"MATCH", &options->pattern},
+                 {"FROM", &options->from},
+                 {"TO", &options->to}};
     for (unsigned i = 2; i < call->argc; i += 2) {
+        uint8_t flag = find_flag(call->argv[i]);
+        if (flag != 0) {
+            options->flags |= flag;
+            i--;
+            continue;
+        }
         bool is_known = i + 1 < call->argc && slice_equal_nocase(call->argv[i], "COUNT");
         if (is_known &&
             (!number_parse_integer(call->argv[i + 1], &options->count) || options->count < 1)) {
@@ -38,6 +54,7 @@ static bool parse_options(struct call *call, struct browse_options *options) {
             return false;
         }
     }
+    options->has_range = options->to.size > 0 || options->flags != 0;
     return true;
 }
 
@@ -48,7 +65,7 @@ static bool check_sizes(struct call *call, const struct browse_options *options)
         return false;
     }
     if (call->argv[1].size > LIMIT_KEY_SIZE || options->delimiter.size > LIMIT_KEY_SIZE ||
-        options->from.size > LIMIT_KEY_SIZE) {
+        options->from.size > LIMIT_KEY_SIZE || options->to.size > LIMIT_KEY_SIZE) {
         call_error(call, "TOOBIG", "keys have %d bytes at most", LIMIT_KEY_SIZE);
         return false;
     }
@@ -59,7 +76,7 @@ static bool check_sizes(struct call *call, const struct browse_options *options)
 
 static bool may_ask_old_leader(const struct session *session) {
     const struct status *status = session_status(session);
-    return session->level == READ_LINEARIZABLE && status->level < MACHINE_LEVEL_2 &&
+    return session->consistency == READ_LINEARIZABLE && status->level < MACHINE_LEVEL_2 &&
            status->n_nodes > 1;
 }
 
@@ -103,15 +120,22 @@ static void submit_here(struct call *call, const struct command *command, const 
     call_submit_step(call, &browse->step);
 }
 
-static void verb_browse(struct call *call) {
+void verb_browse(struct call *call) {
     struct browse_options options;
     if (!parse_options(call, &options) || !check_sizes(call, &options)) {
         return;
     }
-    uint8_t count[sizeof(uint64_t)];
-    bytes_put_u64(count, (uint64_t)options.count);
+    struct number_arg number;
+    struct slice count = number_arg(&number, (uint64_t)options.count);
+    if (options.has_range) {
+        const struct slice args[] = {call->argv[1], options.delimiter, options.pattern,
+                                     options.from,  options.to,        count};
+        struct command command = {.kind = COMMAND_BROWSE_RANGE, .flags = options.flags};
+        call_submit(call, &command, args, COUNT(args));
+        return;
+    }
     const struct slice args[] = {call->argv[1], options.delimiter, options.pattern, options.from,
-                                 slice_make(count, sizeof count)};
+                                 count};
     struct command command = {.kind = COMMAND_BROWSE};
     if (may_ask_old_leader(call->session)) {
         submit_here(call, &command, args, COUNT(args));
@@ -119,11 +143,3 @@ static void verb_browse(struct call *call) {
         call_submit(call, &command, args, COUNT(args));
     }
 }
-
-static const struct verb verbs[] = {
-    {"browse", -2, VERB_READONLY, NO_KEYS, GENERIC,
-     "prefix [DELIMITER text] [MATCH pattern] [FROM place] [COUNT count]",
-     "Keys in their order, as a tree, with size, milliseconds left and version", verb_browse, LEAF},
-};
-
-const struct verb_family browse_family = {verbs, COUNT(verbs)};

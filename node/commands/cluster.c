@@ -5,8 +5,8 @@
 #include "base/number.h"
 #include "base/resp.h"
 #include "node/commands/commands.h"
-#include "node/commands/family.h"
 #include "node/commands/topology.h"
+#include "node/history/history.h"
 #include "node/sessions/call.h"
 
 static void write_bulk_and_free(struct call *call, struct buffer *text) {
@@ -14,44 +14,44 @@ static void write_bulk_and_free(struct call *call, struct buffer *text) {
     buffer_free(text);
 }
 
-static void verb_cluster_slots(struct call *call) {
+void verb_cluster_slots(struct call *call) {
     topology_write_slots(call_reply(call), session_status(call->session),
                          session_shard(call->session), call_version(call));
 }
 
-static void verb_cluster_shards(struct call *call) {
+void verb_cluster_shards(struct call *call) {
     topology_write_shards(call_reply(call), session_status(call->session),
                           session_shard(call->session), call_version(call));
 }
 
-static void verb_cluster_nodes(struct call *call) {
+void verb_cluster_nodes(struct call *call) {
     struct buffer text = {0};
     topology_write_nodes(&text, session_status(call->session), session_shard(call->session));
     write_bulk_and_free(call, &text);
 }
 
-static void verb_cluster_info(struct call *call) {
+void verb_cluster_info(struct call *call) {
     struct buffer text = {0};
     topology_write_info(&text, session_status(call->session), session_shard(call->session));
     write_bulk_and_free(call, &text);
 }
 
-static void verb_cluster_topology(struct call *call) {
+void verb_cluster_topology(struct call *call) {
     topology_write_map(call_reply(call), session_status(call->session), call_version(call));
 }
 
-static void verb_cluster_myid(struct call *call) {
+void verb_cluster_myid(struct call *call) {
     char id[TOPOLOGY_NODE_ID_SIZE + 1];
     const struct status *status = session_status(call->session);
     topology_node_id(status->cluster, status->node_id, id);
     resp_write_bulk(call_reply(call), slice_of(id));
 }
 
-static void verb_cluster_keyslot(struct call *call) {
+void verb_cluster_keyslot(struct call *call) {
     resp_write_integer(call_reply(call), topology_key_slot(call->argv[2]));
 }
 
-static void verb_cluster_redirect(struct call *call) {
+void verb_cluster_redirect(struct call *call) {
     bool on = slice_equal_nocase(call->argv[2], "ON");
     if (!on && !slice_equal_nocase(call->argv[2], "OFF")) {
         call_syntax_error(call);
@@ -61,7 +61,7 @@ static void verb_cluster_redirect(struct call *call) {
     call_ok(call);
 }
 
-static void verb_asking(struct call *call) {
+void verb_asking(struct call *call) {
     call_ok(call); /* slots do not move between nodes one by one, so nobody is sent to ask */
 }
 
@@ -114,23 +114,23 @@ static void change_of_node(struct call *call, enum cluster_change change) {
     }
 }
 
-static void verb_cluster_add(struct call *call) {
+void verb_cluster_add(struct call *call) {
     change_of_node(call, CLUSTER_ADD);
 }
 
-static void verb_cluster_remove(struct call *call) {
+void verb_cluster_remove(struct call *call) {
     change_of_node(call, CLUSTER_REMOVE);
 }
 
-static void verb_cluster_replace(struct call *call) {
+void verb_cluster_replace(struct call *call) {
     change_of_node(call, CLUSTER_REPLACE);
 }
 
-static void verb_cluster_rebalance(struct call *call) {
+void verb_cluster_rebalance(struct call *call) {
     give_change(call, CLUSTER_REBALANCE, 0, 0);
 }
 
-static void verb_cluster_transfer(struct call *call) {
+void verb_cluster_transfer(struct call *call) {
     int64_t shard = 0;
     uint64_t node = 0;
     if (call->argc > 4) {
@@ -147,14 +147,31 @@ static void verb_cluster_transfer(struct call *call) {
     give_change(call, CLUSTER_TRANSFER, node, (unsigned)shard);
 }
 
+/* TROUBLE task host reason */
+static bool parse_trouble(struct call *call, struct backup_request *request) {
+    struct slice task = call->argc == 6 ? call->argv[3] : slice_of("");
+    bool is_archive = slice_equal_nocase(task, "archive");
+    if ((!is_archive && !slice_equal_nocase(task, "backup")) || call->argv[4].size == 0) {
+        call_syntax_error(call);
+        return false;
+    }
+    *request =
+        (struct backup_request){.kind = BACKUP_TROUBLE,
+                                .task = is_archive ? BACKUP_TASK_ARCHIVE : BACKUP_TASK_BACKUP,
+                                .host = call->argv[4],
+                                .reason = call->argv[5]};
+    return true;
+}
+
 /* False: answered with an error. */
 static bool parse_backup(struct call *call, struct backup_request *request) {
     static const struct {
         const char *word;
         unsigned argc;
-    } kinds[] = {[BACKUP_BEGIN] = {"BEGIN", 4},   [BACKUP_STATE] = {"STATE", 4},
-                 [BACKUP_READ] = {"READ", 5},     [BACKUP_END] = {"END", 4},
-                 [BACKUP_PROVED] = {"PROVED", 6}, [BACKUP_FORGET] = {"FORGET", 3}};
+    } kinds[] = {[BACKUP_BEGIN] = {"BEGIN", 4},     [BACKUP_STATE] = {"STATE", 4},
+                 [BACKUP_READ] = {"READ", 5},       [BACKUP_END] = {"END", 4},
+                 [BACKUP_PROVED] = {"PROVED", 6},   [BACKUP_PLAN] = {"PLAN", 5},
+                 [BACKUP_TROUBLE] = {"TROUBLE", 6}, [BACKUP_FORGET] = {"FORGET", 3}};
     int64_t numbers[3] = {0};
     unsigned kind = 0;
     while (kind < COUNT(kinds) && !slice_equal_nocase(call->argv[2], kinds[kind].word)) {
@@ -164,9 +181,11 @@ static bool parse_backup(struct call *call, struct backup_request *request) {
         call_syntax_error(call);
         return false;
     }
+    if (kind == BACKUP_TROUBLE) {
+        return parse_trouble(call, request);
+    }
     for (unsigned i = 3; i < call->argc; i++) {
-        if (!number_parse_integer(call->argv[i], &numbers[i - 3]) || numbers[i - 3] < 0) {
-            call_error(call, "ERR", "value is not an integer or out of range");
+        if (!call_parse_integer(call, call->argv[i], 0, &numbers[i - 3])) {
             return false;
         }
     }
@@ -176,6 +195,7 @@ static bool parse_backup(struct call *call, struct backup_request *request) {
     request->offset = (uint64_t)numbers[1];
     request->begun_s = (uint64_t)numbers[0];
     request->size = (uint64_t)numbers[1];
+    request->next_s = (uint64_t)numbers[1];
     request->duration_ms = (uint64_t)numbers[2];
     return true;
 }
@@ -190,7 +210,7 @@ static void answer(struct call *call, const struct error *error, struct buffer *
     buffer_free(reply);
 }
 
-static void verb_cluster_backup(struct call *call) {
+void verb_cluster_backup(struct call *call) {
     const struct session_port *port = &call->session->host->port;
     struct backup_request request;
     struct error error = {0};
@@ -246,7 +266,7 @@ static bool parse_archive(struct call *call, struct archive_request *request) {
     return true;
 }
 
-static void verb_cluster_archive(struct call *call) {
+void verb_cluster_archive(struct call *call) {
     const struct session_port *port = &call->session->host->port;
     struct archive_request request;
     struct error error = {0};
@@ -257,12 +277,44 @@ static void verb_cluster_archive(struct call *call) {
     }
 }
 
+/* False: answered with an error. */
+static bool parse_level(struct call *call, struct level_request *request) {
+    int64_t number = 0;
+    bool raises = call->argc == 4 && slice_equal_nocase(call->argv[2], "RAISE");
+    bool waits = call->argc == 4 && slice_equal_nocase(call->argv[2], "AFTER");
+    if (call->argc != 2 && !raises && !waits) {
+        call_syntax_error(call);
+        return false;
+    }
+    if (waits && slice_equal_nocase(call->argv[3], "NEVER")) {
+        number = INT64_MAX;
+    } else if (call->argc == 4 && !call_parse_integer(call, call->argv[3], 0, &number)) {
+        return false;
+    }
+    request->kind = raises ? LEVEL_RAISE : waits ? LEVEL_AFTER : LEVEL_SHOW;
+    request->level = (uint64_t)number;
+    request->after_ms = (uint64_t)number;
+    return true;
+}
+
+void verb_cluster_level(struct call *call) {
+    const struct session_port *port = &call->session->host->port;
+    struct level_request request;
+    struct error error = {0};
+    struct buffer reply = {0};
+    if (parse_level(call, &request)) {
+        (void)port->order_level(port->data, &request, &reply, call_version(call), &error);
+        answer(call, &error, &reply);
+    }
+}
+
 /* ---- CLUSTER MEMBERS and HEALTH ---- */
 
 static void write_node(struct buffer *out, const struct status_node *node, int version) {
     char address[CONFIG_HOST_SIZE + 8];
-    resp_write_map(out, 6, version);
+    resp_write_map(out, 7, version);
     resp_write_number_field(out, "id", node->id);
+    resp_write_text_field(out, "role", node->is_reader ? "reader" : "voter");
     config_format_address(&node->client, address, sizeof address);
     resp_write_text_field(out, "client", address);
     config_format_address(&node->peer, address, sizeof address);
@@ -291,7 +343,7 @@ static void write_shard(struct buffer *out, const struct status *status, unsigne
     }
 }
 
-static void verb_cluster_members(struct call *call) {
+void verb_cluster_members(struct call *call) {
     const struct status *status = session_status(call->session);
     struct buffer *out = call_reply(call);
     int version = call_version(call);
@@ -318,58 +370,35 @@ static void verb_cluster_members(struct call *call) {
     }
 }
 
-static void verb_cluster_health(struct call *call) {
+void verb_cluster_health(struct call *call) {
     const struct session_port *port = &call->session->host->port;
     port->write_health(port->data, call_reply(call), call_version(call));
 }
 
-static const struct verb cluster_verbs[] = {
-    {"add", 3, VERB_ADMIN, NO_KEYS, SERVER, "node-id",
-     "Makes a connected node a member of the cluster: first without a vote, then with one",
-     verb_cluster_add, LEAF},
-    {"archive", -3, VERB_ADMIN, NO_KEYS, SERVER,
-     "STATE | READ shard index | REPORT writer age gaps place index [index ...]",
-     "Committed entries, for the archive", verb_cluster_archive, LEAF},
-    {"backup", -3, VERB_ADMIN, NO_KEYS, SERVER,
-     "BEGIN shard | STATE ticket | READ ticket offset | END ticket | PROVED begun-s size "
-     "duration-ms | FORGET",
-     "A shard's database, in pieces; what is known of backups", verb_cluster_backup, LEAF},
-    {"health", 2, VERB_SERVICE, NO_KEYS, SERVER, "",
-     "What each node last said of itself and of the others", verb_cluster_health, LEAF},
-    {"help", 2, VERB_FAST, NO_KEYS, SERVER, "", "Lists the subcommands", verb_help, LEAF},
-    {"info", 2, 0, NO_KEYS, SERVER, "", "Whether the project's shard has a leader",
-     verb_cluster_info, LEAF},
-    {"keyslot", 3, 0, NO_KEYS, SERVER, "key", "Slot of a key", verb_cluster_keyslot, LEAF},
-    {"members", 2, VERB_ADMIN, NO_KEYS, SERVER, "",
-     "Nodes that this one knows, and each shard's members", verb_cluster_members, LEAF},
-    {"myid", 2, 0, NO_KEYS, SERVER, "", "This node's id", verb_cluster_myid, LEAF},
-    {"nodes", 2, 0, NO_KEYS, SERVER, "", "The project's nodes, a line each", verb_cluster_nodes,
-     LEAF},
-    {"rebalance", 2, VERB_ADMIN, NO_KEYS, SERVER, "",
-     "Hands leaderships back to their preferred nodes", verb_cluster_rebalance, LEAF},
-    {"redirect", 3, VERB_FAST, NO_KEYS, SERVER, "ON | OFF",
-     "Sends this connection to the leader by -MOVED instead of forwarding", verb_cluster_redirect,
-     LEAF},
-    {"remove", 3, VERB_ADMIN, NO_KEYS, SERVER, "node-id",
-     "Takes a node out of the cluster for good", verb_cluster_remove, LEAF},
-    {"replace", 3, VERB_ADMIN, NO_KEYS, SERVER, "node-id",
-     "Takes a node that lost its disk out of all shards, so that it can come back empty",
-     verb_cluster_replace, LEAF},
-    {"shards", 2, 0, NO_KEYS, SERVER, "", "The project's nodes, with their state",
-     verb_cluster_shards, LEAF},
-    {"slots", 2, 0, NO_KEYS, SERVER, "", "Who leads the project's shard, and its replicas",
-     verb_cluster_slots, LEAF},
-    {"topology", 2, 0, NO_KEYS, SERVER, "", "Nodes, shards and leaders of the whole cluster",
-     verb_cluster_topology, LEAF},
-    {"transfer", -3, VERB_ADMIN, NO_KEYS, SERVER, "shard [node-id]",
-     "Hands leadership of a shard that this node leads to another", verb_cluster_transfer, LEAF},
-};
-
-static const struct verb verbs[] = {
-    {"asking", 1, VERB_FAST, NO_KEYS, CONNECTION, "", "Accepted and without effect", verb_asking,
-     LEAF},
-    {"cluster", -2, 0, NO_KEYS, SERVER, "subcommand", "About the cluster", NULL, cluster_verbs,
-     COUNT(cluster_verbs)},
-};
-
-const struct verb_family cluster_family = {verbs, COUNT(verbs)};
+void verb_cluster_history(struct call *call) {
+    const struct session_port *port = &call->session->host->port;
+    struct history_question question = {.node = 0};
+    const struct {
+        const char *word;
+        uint64_t *to;
+    } options[] = {{"NODE", &question.node},
+                   {"FROM", &question.from_ms},
+                   {"TO", &question.to_ms},
+                   {"STEP", &question.step_ms}};
+    for (unsigned i = 2; i < call->argc; i += 2) {
+        unsigned k = 0;
+        int64_t number;
+        while (k < COUNT(options) && !slice_equal_nocase(call->argv[i], options[k].word)) {
+            k++;
+        }
+        if (k == COUNT(options) || i + 1 == call->argc) {
+            call_syntax_error(call);
+            return;
+        }
+        if (!call_parse_integer(call, call->argv[i + 1], 0, &number)) {
+            return;
+        }
+        *options[k].to = (uint64_t)number;
+    }
+    port->write_history(port->data, &question, call_reply(call), call_version(call));
+}

@@ -1,8 +1,6 @@
 #include "node/commands/commands.h"
-#include "node/commands/family.h"
 
 #include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
 
 #include "base/assert.h"
@@ -10,37 +8,51 @@
 #include "node/sessions/limits.h"
 #include "node/sessions/subscriptions.h"
 
-static const struct verb_family *const families[] = {
-    &auth_family,     &browse_family,  &cluster_family, &connection_family, &consistency_family,
-    &expiry_family,   &feed_family,    &info_family,    &keys_family,       &once_family,
-    &projects_family, &scripts_family, &server_family,  &strings_family,    &transaction_family,
+#define AT(first, last, step) .first_key = (first), .last_key = (last), .key_step = (step)
+#define GROUP(name, release) .group = (name), .since = (release)
+#define RUNS(function) .handler = function
+#define SUBMITS(kind, flags_)                                                                      \
+    .handler = verb_submit, .operation = COMMAND_##kind, .operation_flags = (flags_)
+#define NEEDS_SUBCOMMAND .handler = NULL
+
+static const struct verb verbs[] = {
+#define COMMAND(name_, arity_, flags_, keys, group, syntax_, summary_, binding)                    \
+    {.name = (name_),                                                                              \
+     .arity = (arity_),                                                                            \
+     .flags = (flags_),                                                                            \
+     .syntax = (syntax_),                                                                          \
+     .summary = (summary_),                                                                        \
+     keys,                                                                                         \
+     group,                                                                                        \
+     binding},
+#include "base/commands.h"
 };
 
-enum { VERBS_MAX = 256 };
-
-/* Of all families, sorted by name; made at the first use. Loop thread only. */
-static struct verb verbs[VERBS_MAX];
-static unsigned n_verbs;
-
-static int compare_verbs(const void *a, const void *b) {
-    return strcmp(((const struct verb *)a)->name, ((const struct verb *)b)->name);
-}
-
-static void gather_families(void) {
-    for (size_t i = 0; i < COUNT(families); i++) {
-        ASSERT(n_verbs + families[i]->n <= VERBS_MAX);
-        memcpy(&verbs[n_verbs], families[i]->verbs, families[i]->n * sizeof verbs[0]);
-        n_verbs += families[i]->n;
-    }
-    qsort(verbs, n_verbs, sizeof verbs[0], compare_verbs);
-}
+enum { VERBS = sizeof verbs / sizeof verbs[0] };
 
 const struct verb *verb_table(unsigned *count) {
-    if (n_verbs == 0) {
-        gather_families();
-    }
-    *count = n_verbs;
+    *count = VERBS;
     return verbs;
+}
+
+/* Made at the first use. Loop thread only. */
+static const struct verb *first_words[VERBS];
+static unsigned n_first_words;
+
+static void gather_first_words(void) {
+    for (unsigned i = 0; i < VERBS; i++) {
+        if (strchr(verbs[i].name, '|') == NULL) {
+            first_words[n_first_words++] = &verbs[i];
+        }
+    }
+}
+
+const struct verb *const *verb_first_words(unsigned *count) {
+    if (n_first_words == 0) {
+        gather_first_words();
+    }
+    *count = n_first_words;
+    return first_words;
 }
 
 static int compare_nocase(struct slice name, const char *other) {
@@ -58,12 +70,12 @@ static int compare_nocase(struct slice name, const char *other) {
 
 const struct verb *verb_find(struct slice name) {
     unsigned low = 0, high;
-    (void)verb_table(&high);
+    (void)verb_first_words(&high);
     while (low < high) {
         unsigned middle = low + (high - low) / 2;
-        int order = compare_nocase(name, verbs[middle].name);
+        int order = compare_nocase(name, first_words[middle]->name);
         if (order == 0) {
-            return &verbs[middle];
+            return first_words[middle];
         }
         if (order < 0) {
             high = middle;
@@ -74,10 +86,24 @@ const struct verb *verb_find(struct slice name) {
     return NULL;
 }
 
+const struct verb *verb_subcommand(const struct verb *container, unsigned number) {
+    const struct verb *verb = container + 1 + number;
+    size_t size = strlen(container->name);
+    bool is_one = (container->flags & VERB_CONTAINER) != 0 && verb < verbs + VERBS &&
+                  strncmp(verb->name, container->name, size) == 0 && verb->name[size] == '|';
+    return is_one ? verb : NULL;
+}
+
+const char *verb_last_word(const struct verb *verb) {
+    const char *bar = strchr(verb->name, '|');
+    return bar != NULL ? bar + 1 : verb->name;
+}
+
 const struct verb *verb_find_subcommand(const struct verb *container, struct slice name) {
-    for (unsigned i = 0; i < container->n_subcommands; i++) {
-        if (slice_equal_nocase(name, container->subcommands[i].name)) {
-            return &container->subcommands[i];
+    const struct verb *verb;
+    for (unsigned i = 0; (verb = verb_subcommand(container, i)) != NULL; i++) {
+        if (slice_equal_nocase(name, verb_last_word(verb))) {
+            return verb;
         }
     }
     return NULL;
@@ -88,7 +114,7 @@ bool verb_accepts(const struct verb *verb, unsigned argc) {
 }
 
 const struct verb *verb_leaf(const struct verb *verb, unsigned argc, const struct slice *argv) {
-    if (verb == NULL || verb->subcommands == NULL || argc < 2) {
+    if (verb == NULL || (verb->flags & VERB_CONTAINER) == 0 || argc < 2) {
         return verb;
     }
     const struct verb *subcommand = verb_find_subcommand(verb, argv[1]);
@@ -126,8 +152,7 @@ static void refuse_subcommand(struct call *call, const struct verb *container) {
                name.size > 0 ? (const char *)name.data : "", upper);
 }
 
-static bool check_permission(struct call *call, const struct verb *container,
-                             const struct verb *verb) {
+static bool check_permission(struct call *call, const struct verb *verb) {
     switch (permission_of(call->session->access.role, verb->flags)) {
     case PERMISSION_GIVEN:
         return true;
@@ -137,8 +162,7 @@ static bool check_permission(struct call *call, const struct verb *container,
     case PERMISSION_NOPERM:
         break;
     }
-    call_error(call, "NOPERM", "this connection may not give the command '%s%s%s'",
-               container != NULL ? container->name : "", container != NULL ? "|" : "", verb->name);
+    call_error(call, "NOPERM", "this connection may not give the command '%s'", verb->name);
     return false;
 }
 
@@ -155,34 +179,39 @@ static bool refuse_while_subscribed(struct call *call, const struct verb *verb) 
     return true;
 }
 
+static bool check_arity(struct call *call, const struct verb *verb) {
+    if (!verb_accepts(verb, call->argc)) {
+        call_error(call, "ERR", "wrong number of arguments for '%s' command", verb->name);
+        return false;
+    }
+    return true;
+}
+
 const struct verb *verb_resolve(struct call *call, const struct verb *verb) {
     call->verb = verb;
     if (verb == NULL) {
         refuse_unknown(call);
         return NULL;
     }
-    if (!verb_accepts(verb, call->argc)) {
-        call_error(call, "ERR", "wrong number of arguments for '%s' command", verb->name);
+    if (!check_arity(call, verb)) {
         return NULL;
     }
     if (refuse_while_subscribed(call, verb)) {
         return NULL;
     }
-    if (verb->subcommands == NULL || call->argc == 1) {
-        return check_permission(call, NULL, verb) ? verb : NULL;
+    if ((verb->flags & VERB_CONTAINER) == 0 || call->argc == 1) {
+        return check_permission(call, verb) ? verb : NULL;
     }
     const struct verb *subcommand = verb_find_subcommand(verb, call->argv[1]);
     if (subcommand == NULL) {
         refuse_subcommand(call, verb);
         return NULL;
     }
-    if (!verb_accepts(subcommand, call->argc)) {
-        call_error(call, "ERR", "wrong number of arguments for '%s|%s' command", verb->name,
-                   subcommand->name);
+    if (!check_arity(call, subcommand)) {
         return NULL;
     }
     call->verb = subcommand;
-    return check_permission(call, verb, subcommand) ? subcommand : NULL;
+    return check_permission(call, subcommand) ? subcommand : NULL;
 }
 
 void verb_run(struct call *call, const struct verb *verb) {

@@ -3,9 +3,7 @@
 
 #include "base/number.h"
 #include "base/resp.h"
-#include "node/commands/auth.h"
 #include "node/commands/commands.h"
-#include "node/commands/family.h"
 #include "node/sessions/call.h"
 #include "node/sessions/limits.h"
 #include "node/sessions/subscriptions.h"
@@ -13,7 +11,7 @@
 /* The release of Redis whose behaviour clients find here. */
 #define REDIS_VERSION "7.0.15"
 
-static void verb_ping(struct call *call) {
+void verb_ping(struct call *call) {
     if (call->argc > 2) {
         call_error(call, "ERR", "wrong number of arguments for 'ping' command");
     } else if (call_version(call) < 3 && subscriptions_exist(call->session)) {
@@ -28,27 +26,28 @@ static void verb_ping(struct call *call) {
     }
 }
 
-static void verb_echo(struct call *call) {
+void verb_echo(struct call *call) {
     resp_write_bulk(call_reply(call), call->argv[1]);
 }
 
-static void verb_quit(struct call *call) {
+void verb_quit(struct call *call) {
     call_ok(call);
     call->session->closing = true;
 }
 
-static void verb_reset(struct call *call) {
+void verb_reset(struct call *call) {
     subscriptions_free(call->session);
     session_limits_leave(call->session);
     session_set_defaults(call->session);
     resp_write_simple(call_reply(call), "RESET");
 }
 
-static void verb_select(struct call *call) {
+void verb_select(struct call *call) {
     int64_t index;
-    if (!number_parse_integer(call->argv[1], &index)) {
-        call_error(call, "ERR", "value is not an integer or out of range");
-    } else if (index != 0) {
+    if (!call_parse_integer(call, call->argv[1], INT64_MIN, &index)) {
+        return;
+    }
+    if (index != 0) {
         call_error(call, "ERR", "DB index is out of range");
     } else {
         call_ok(call);
@@ -137,7 +136,7 @@ void hello_greet(struct session *session, const struct hello_rest *hello, struct
     resp_write_array(out, 0);
 }
 
-static void verb_hello(struct call *call) {
+void verb_hello(struct call *call) {
     struct hello_options options;
     if (!parse_hello(call, &options)) {
         return;
@@ -157,14 +156,14 @@ static void verb_hello(struct call *call) {
     }
 }
 
-static void verb_client_setname(struct call *call) {
+void verb_client_setname(struct call *call) {
     if (check_name(call, call->argv[2])) {
         set_name(call->session, call->argv[2]);
         call_ok(call);
     }
 }
 
-static void verb_client_getname(struct call *call) {
+void verb_client_getname(struct call *call) {
     if (call->session->name[0] == '\0') {
         resp_write_null(call_reply(call), call_version(call));
     } else {
@@ -172,11 +171,11 @@ static void verb_client_getname(struct call *call) {
     }
 }
 
-static void verb_client_id(struct call *call) {
+void verb_client_id(struct call *call) {
     resp_write_integer(call_reply(call), (int64_t)call->session->id);
 }
 
-static void verb_client_setinfo(struct call *call) {
+void verb_client_setinfo(struct call *call) {
     if (slice_equal_nocase(call->argv[2], "LIB-NAME") ||
         slice_equal_nocase(call->argv[2], "LIB-VER")) {
         call_ok(call);
@@ -187,7 +186,7 @@ static void verb_client_setinfo(struct call *call) {
                word.size > 0 ? (const char *)word.data : "");
 }
 
-static void verb_client_no_evict(struct call *call) {
+void verb_client_no_evict(struct call *call) {
     if (slice_equal_nocase(call->argv[2], "ON") || slice_equal_nocase(call->argv[2], "OFF")) {
         call_ok(call);
     } else {
@@ -245,8 +244,10 @@ static void describe_session(struct buffer *out, const struct session *session, 
         (unsigned long long)session->id, session->peer, session->local, session->name,
         (unsigned long long)((now_ms - session->since_ms) / 1000),
         (unsigned long long)((now_ms - session->active_ms) / 1000),
-        transaction->is_open ? "x" : "N", subscriptions_count(session, false),
-        subscriptions_count(session, true),
+        transaction->is_open           ? "x"
+        : subscriptions_exist(session) ? "P"
+                                       : "N",
+        subscriptions_count(session, false), subscriptions_count(session, true),
         transaction->is_open ? (int)transaction->plan.count : -1, transaction->n_watched);
     describe_memory(out, session);
     buffer_printf(out,
@@ -261,34 +262,88 @@ static void describe_session(struct buffer *out, const struct session *session, 
     buffer_put_u8(out, '\n');
 }
 
-static void verb_client_info(struct call *call) {
+void verb_client_info(struct call *call) {
     struct buffer text = {0};
     describe_session(&text, call->session, session_host_now_ms(call->session->host));
     resp_write_bulk(call_reply(call), buffer_slice(&text));
     buffer_free(&text);
 }
 
-/* Options that narrow the list are accepted where they select everybody. */
-static bool check_list_options(struct call *call) {
+/* --- CLIENT LIST ------------------------------------------------------------------------------ */
+
+enum client_type { CLIENT_ANY, CLIENT_NORMAL, CLIENT_PUBSUB, CLIENT_REPLICA };
+
+/* Replicas are no clients here: a list of them is empty. */
+static bool parse_type(struct call *call, struct slice word, enum client_type *type) {
+    static const struct {
+        const char *name;
+        enum client_type type;
+    } types[] = {{"normal", CLIENT_NORMAL},
+                 {"pubsub", CLIENT_PUBSUB},
+                 {"master", CLIENT_REPLICA},
+                 {"replica", CLIENT_REPLICA},
+                 {"slave", CLIENT_REPLICA}};
+    for (unsigned i = 0; i < COUNT(types); i++) {
+        if (slice_equal_nocase(word, types[i].name)) {
+            *type = types[i].type;
+            return true;
+        }
+    }
+    call_error(call, "ERR", "Unknown client type '%.*s'", (int)(word.size < 128 ? word.size : 128),
+               word.size > 0 ? (const char *)word.data : "");
+    return false;
+}
+
+/* Each is looked for among all connections, so their number is bounded. */
+static bool check_ids(struct call *call) {
+    enum { MAX_IDS = 1024 };
+    if (call->argc - 3 > MAX_IDS) {
+        call_error(call, "TOOBIG", "%u IDs exceed the limit of %d", call->argc - 3, MAX_IDS);
+        return false;
+    }
+    for (unsigned i = 3; i < call->argc; i++) {
+        int64_t id;
+        if (!number_parse_integer(call->argv[i], &id) || id <= 0) {
+            call_error(call, "ERR", "Invalid client ID");
+            return false;
+        }
+    }
+    return true;
+}
+
+/* [TYPE type | ID id [id ...]]; the ids stay in argv. */
+static bool parse_list(struct call *call, enum client_type *type) {
+    *type = CLIENT_ANY;
     if (call->argc == 2) {
         return true;
     }
     if (call->argc == 4 && slice_equal_nocase(call->argv[2], "TYPE")) {
-        if (slice_equal_nocase(call->argv[3], "NORMAL")) {
-            return true;
-        }
-        struct slice type = call->argv[3];
-        call_error(call, "ERR", "Unknown client type '%.*s'",
-                   (int)(type.size < 128 ? type.size : 128),
-                   type.size > 0 ? (const char *)type.data : "");
-        return false;
+        return parse_type(call, call->argv[3], type);
+    }
+    if (call->argc > 3 && slice_equal_nocase(call->argv[2], "ID")) {
+        return check_ids(call);
     }
     call_syntax_error(call);
     return false;
 }
 
-static void verb_client_list(struct call *call) {
-    if (!check_list_options(call)) {
+static bool is_listed(const struct call *call, const struct session *session,
+                      enum client_type type) {
+    if (type != CLIENT_ANY) {
+        return type == (subscriptions_exist(session) ? CLIENT_PUBSUB : CLIENT_NORMAL);
+    }
+    char id[24];
+    snprintf(id, sizeof id, "%llu", (unsigned long long)session->id);
+    bool found = call->argc == 2;
+    for (unsigned i = 3; i < call->argc && !found; i++) {
+        found = slice_equal(call->argv[i], slice_of(id));
+    }
+    return found;
+}
+
+void verb_client_list(struct call *call) {
+    enum client_type type;
+    if (!parse_list(call, &type)) {
         return;
     }
     const struct session_host *host = call->session->host;
@@ -296,46 +351,11 @@ static void verb_client_list(struct call *call) {
     struct buffer text = {0};
     for (const struct list_node *node = host->sessions.next; node != &host->sessions;
          node = node->next) {
-        describe_session(&text, LIST_ENTRY(node, const struct session, link), now_ms);
+        const struct session *session = LIST_ENTRY(node, const struct session, link);
+        if (is_listed(call, session, type)) {
+            describe_session(&text, session, now_ms);
+        }
     }
     resp_write_bulk(call_reply(call), buffer_slice(&text));
     buffer_free(&text);
 }
-
-static const struct verb client_verbs[] = {
-    {"getname", 2, VERB_FAST, NO_KEYS, CONNECTION, "", "Name of this connection",
-     verb_client_getname, LEAF},
-    {"help", 2, VERB_FAST, NO_KEYS, CONNECTION, "", "Lists the subcommands", verb_help, LEAF},
-    {"id", 2, VERB_FAST, NO_KEYS, CONNECTION, "", "Number of this connection", verb_client_id,
-     LEAF},
-    {"info", 2, VERB_FAST, NO_KEYS, CONNECTION, "", "Describes this connection", verb_client_info,
-     LEAF},
-    {"list", -2, VERB_ADMIN, NO_KEYS, CONNECTION, "", "Describes all connections of this node",
-     verb_client_list, LEAF},
-    {"no-evict", 3, VERB_FAST, NO_KEYS, CONNECTION, "ON | OFF",
-     "Accepted and without effect: connections are not evicted", verb_client_no_evict, LEAF},
-    {"setinfo", 4, VERB_FAST, NO_KEYS, CONNECTION, "LIB-NAME name | LIB-VER version",
-     "Accepted and without effect", verb_client_setinfo, LEAF},
-    {"setname", 3, VERB_FAST, NO_KEYS, CONNECTION, "name", "Names this connection",
-     verb_client_setname, LEAF},
-};
-
-static const struct verb verbs[] = {
-    {"client", -2, 0, NO_KEYS, CONNECTION, "subcommand", "About connections", NULL, client_verbs,
-     COUNT(client_verbs)},
-    {"echo", 2, VERB_FAST | VERB_QUEUED, NO_KEYS, CONNECTION, "message", "Answers the message",
-     verb_echo, LEAF},
-    {"hello", -1, VERB_FAST | VERB_NO_AUTH, NO_KEYS, CONNECTION,
-     "[protover [AUTH project token] [SETNAME name]]", "Greets, and picks RESP 2 or 3", verb_hello,
-     LEAF},
-    {"ping", -1, VERB_FAST | VERB_QUEUED | VERB_SUBSCRIBED, NO_KEYS, CONNECTION, "[message]",
-     "Answers PONG or the message", verb_ping, LEAF},
-    {"quit", -1, VERB_FAST | VERB_NO_AUTH | VERB_CONTROL | VERB_SUBSCRIBED, NO_KEYS, CONNECTION, "",
-     "Closes the connection", verb_quit, LEAF},
-    {"reset", 1, VERB_FAST | VERB_NO_AUTH | VERB_SETTLED | VERB_CONTROL | VERB_SUBSCRIBED, NO_KEYS,
-     CONNECTION, "", "Makes this connection as it was when it began", verb_reset, LEAF},
-    {"select", 2, VERB_FAST | VERB_QUEUED, NO_KEYS, CONNECTION, "index",
-     "Accepts database 0, the only one", verb_select, LEAF},
-};
-
-const struct verb_family connection_family = {verbs, COUNT(verbs)};

@@ -1,28 +1,27 @@
-/* How fresh the reads of a connection must be; see docs/consistency.md. */
+/* How fresh the reads of a connection must be; see docs/guarantees.md. */
 #include <stdio.h>
 
 #include "base/number.h"
 #include "base/resp.h"
 #include "node/commands/commands.h"
-#include "node/commands/family.h"
 #include "node/machine/project_name.h"
 #include "node/sessions/call.h"
-#include "node/sessions/session_token.h"
+#include "node/sessions/position.h"
 
 static void set_level(struct call *call, enum read_level level, uint64_t max_stale_ms) {
-    call->session->level = level;
+    call->session->consistency = level;
     call->session->max_stale_ms = max_stale_ms;
     call_ok(call);
 }
 
-/* A token only ever raises what the session has to see. */
-static bool take_token(struct call *call, struct slice text) {
+/* A position only ever raises what the session has to see. */
+static bool take_position(struct call *call, struct slice text) {
     struct session *session = call->session;
     struct error error;
     unsigned shard = 0;
     uint64_t index = 0;
     enum error_code code =
-        session_token_read(text, session->host->limits.cluster, &shard, &index, &error);
+        position_read(text, session->host->limits.cluster, &shard, &index, &error);
     if (code != ERROR_NONE) {
         call_error(call, "BADTOKEN", "%s", error.message);
         return false;
@@ -42,7 +41,7 @@ static bool take_token(struct call *call, struct slice text) {
 static void set_session(struct call *call) {
     if (call->argc > 3) {
         call_syntax_error(call);
-    } else if (call->argc == 2 || take_token(call, call->argv[2])) {
+    } else if (call->argc == 2 || take_position(call, call->argv[2])) {
         set_level(call, READ_SESSION, 0);
     }
 }
@@ -70,7 +69,7 @@ static void set_eventual(struct call *call) {
 static void tell_level(struct call *call) {
     const struct session *session = call->session;
     char text[64];
-    switch (session->level) {
+    switch (session->consistency) {
     case READ_LINEARIZABLE:
         snprintf(text, sizeof text, "LINEARIZABLE");
         break;
@@ -89,7 +88,7 @@ static void tell_level(struct call *call) {
     resp_write_bulk(call_reply(call), slice_of(text));
 }
 
-static void verb_consistency(struct call *call) {
+void verb_consistency(struct call *call) {
     if (call->argc == 1) {
         tell_level(call);
     } else if (slice_equal_nocase(call->argv[1], "LINEARIZABLE") && call->argc == 2) {
@@ -103,33 +102,18 @@ static void verb_consistency(struct call *call) {
     }
 }
 
-static void verb_readonly(struct call *call) {
+void verb_readonly(struct call *call) {
     set_level(call, READ_EVENTUAL, 0);
 }
 
-static void verb_readwrite(struct call *call) {
+void verb_readwrite(struct call *call) {
     set_level(call, READ_LINEARIZABLE, 0);
 }
 
-static void verb_token(struct call *call) {
+void verb_token(struct call *call) {
     const struct session *session = call->session;
-    char text[SESSION_TOKEN_SIZE + 1];
+    char text[POSITION_SIZE + 1];
     unsigned shard = session_shard(session);
-    session_token_write(text, session->host->limits.cluster, shard, session->seen[shard]);
+    position_write(text, session->host->limits.cluster, shard, session->seen[shard]);
     resp_write_bulk(call_reply(call), slice_of(text));
 }
-
-static const struct verb verbs[] = {
-    {"consistency", -1, VERB_FAST | VERB_SETTLED, NO_KEYS, CONNECTION,
-     "[LINEARIZABLE | SESSION [token] | EVENTUAL [MAXSTALE milliseconds]]",
-     "Sets or tells how fresh the reads of this connection must be", verb_consistency, LEAF},
-    {"readonly", 1, VERB_FAST | VERB_SETTLED, NO_KEYS, CONNECTION, "",
-     "The same as CONSISTENCY EVENTUAL", verb_readonly, LEAF},
-    {"readwrite", 1, VERB_FAST | VERB_SETTLED, NO_KEYS, CONNECTION, "",
-     "The same as CONSISTENCY LINEARIZABLE", verb_readwrite, LEAF},
-    {"token", 1, VERB_FAST | VERB_SETTLED, NO_KEYS, CONNECTION, "",
-     "What this connection has seen of its project's shard, for CONSISTENCY SESSION elsewhere",
-     verb_token, LEAF},
-};
-
-const struct verb_family consistency_family = {verbs, COUNT(verbs)};

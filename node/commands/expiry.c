@@ -1,7 +1,5 @@
 /* When keys expire. */
-#include "base/number.h"
 #include "node/commands/commands.h"
-#include "node/commands/family.h"
 #include "node/sessions/call.h"
 
 /* A relative expiry is added to the cluster's time by the leader; so that no sum passes 2^53
@@ -33,8 +31,7 @@ static void refuse_time(struct call *call) {
 bool call_parse_expiry(struct call *call, const struct expiry_option *option, struct slice text,
                        struct command *command) {
     int64_t number;
-    if (!number_parse_integer(text, &number)) {
-        call_error(call, "ERR", "value is not an integer or out of range");
+    if (!call_parse_integer(call, text, INT64_MIN, &number)) {
         return false;
     }
     int64_t max_ms = option->mode == COMMAND_EXPIRY_AFTER ? EXPIRY_AFTER_MAX_MS : EXPIRY_AT_MAX_MS;
@@ -85,8 +82,7 @@ static bool parse_expire_flags(struct call *call, uint8_t *flags) {
 static bool parse_expire_time(struct call *call, const struct expiry_option *option,
                               struct command *command) {
     int64_t number;
-    if (!number_parse_integer(call->argv[2], &number)) {
-        call_error(call, "ERR", "value is not an integer or out of range");
+    if (!call_parse_integer(call, call->argv[2], INT64_MIN, &number)) {
         return false;
     }
     if (number > 0) {
@@ -109,71 +105,18 @@ static void submit_expire(struct call *call, const char *option) {
     }
 }
 
-static void verb_expire(struct call *call) {
+void verb_expire(struct call *call) {
     submit_expire(call, "EX");
 }
 
-static void verb_pexpire(struct call *call) {
+void verb_pexpire(struct call *call) {
     submit_expire(call, "PX");
 }
 
-static void verb_expireat(struct call *call) {
+void verb_expireat(struct call *call) {
     submit_expire(call, "EXAT");
 }
 
-static void verb_pexpireat(struct call *call) {
+void verb_pexpireat(struct call *call) {
     submit_expire(call, "PXAT");
 }
-
-static void verb_persist(struct call *call) {
-    if (call_check_keys(call, 1, 2)) {
-        call_submit_args(call, COMMAND_PERSIST, 1);
-    }
-}
-
-static void submit_time(struct call *call, enum command_kind kind, uint8_t flags) {
-    if (call_check_keys(call, 1, 2)) {
-        struct command command = {.kind = kind, .flags = flags};
-        call_submit(call, &command, call->argv + 1, 1);
-    }
-}
-
-static void verb_pttl(struct call *call) {
-    submit_time(call, COMMAND_PTTL, 0);
-}
-
-static void verb_ttl(struct call *call) {
-    submit_time(call, COMMAND_PTTL, COMMAND_FLAG_ROUND_S);
-}
-
-static void verb_pexpiretime(struct call *call) {
-    submit_time(call, COMMAND_EXPIRETIME, 0);
-}
-
-static void verb_expiretime(struct call *call) {
-    submit_time(call, COMMAND_EXPIRETIME, COMMAND_FLAG_ROUND_S);
-}
-
-static const struct verb verbs[] = {
-    {"expire", -3, VERB_WRITE | VERB_FAST, 1, 1, 1, GENERIC, "key seconds [NX | XX | GT | LT]",
-     "Sets when a key expires, from now", verb_expire, LEAF},
-    {"expireat", -3, VERB_WRITE | VERB_FAST, 1, 1, 1, GENERIC,
-     "key unix-seconds [NX | XX | GT | LT]", "Sets when a key expires", verb_expireat, LEAF},
-    {"expiretime", 2, VERB_READONLY | VERB_FAST, 1, 1, 1, GENERIC, "key",
-     "When a key expires, Unix time in seconds", verb_expiretime, LEAF},
-    {"persist", 2, VERB_WRITE | VERB_FAST, 1, 1, 1, GENERIC, "key", "Removes a key's expiry",
-     verb_persist, LEAF},
-    {"pexpire", -3, VERB_WRITE | VERB_FAST, 1, 1, 1, GENERIC,
-     "key milliseconds [NX | XX | GT | LT]", "Sets when a key expires, from now", verb_pexpire,
-     LEAF},
-    {"pexpireat", -3, VERB_WRITE | VERB_FAST, 1, 1, 1, GENERIC,
-     "key unix-milliseconds [NX | XX | GT | LT]", "Sets when a key expires", verb_pexpireat, LEAF},
-    {"pexpiretime", 2, VERB_READONLY | VERB_FAST, 1, 1, 1, GENERIC, "key",
-     "When a key expires, Unix time in milliseconds", verb_pexpiretime, LEAF},
-    {"pttl", 2, VERB_READONLY | VERB_FAST, 1, 1, 1, GENERIC, "key",
-     "Milliseconds until a key expires", verb_pttl, LEAF},
-    {"ttl", 2, VERB_READONLY | VERB_FAST, 1, 1, 1, GENERIC, "key", "Seconds until a key expires",
-     verb_ttl, LEAF},
-};
-
-const struct verb_family expiry_family = {verbs, COUNT(verbs)};

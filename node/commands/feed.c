@@ -1,4 +1,4 @@
-/* Subscriptions to what happens to keys; see docs/change-feed.md. */
+/* Subscriptions to what happens to keys; see docs/guarantees.md. */
 #include <stdio.h>
 
 #include "base/limits.h"
@@ -6,7 +6,6 @@
 #include "base/number.h"
 #include "base/resp.h"
 #include "node/commands/commands.h"
-#include "node/commands/family.h"
 #include "node/sessions/call.h"
 #include "node/sessions/limits.h"
 #include "node/sessions/subscriptions.h"
@@ -139,7 +138,7 @@ static void ask_or_begin(struct call *call, const struct feed_step *wanted, unsi
 
 static bool check_names(struct call *call, bool is_pattern) {
     size_t limit =
-        is_pattern ? LIMIT_PATTERN_SIZE : LIMIT_KEY_SIZE + sizeof SUBSCRIPTIONS_CHANNEL - 1;
+        is_pattern ? LIMIT_PATTERN_SIZE : LIMIT_KEY_SIZE + sizeof SUBSCRIPTIONS_KEYSPACE - 1;
     for (unsigned i = 1; i < call->argc; i++) {
         if (call->argv[i].size > limit) {
             call_error(call, "TOOBIG", "%s of %zu bytes exceeds the limit of %zu bytes",
@@ -164,11 +163,11 @@ static void verb_subscribe_to(struct call *call, bool is_pattern) {
     }
 }
 
-static void verb_subscribe(struct call *call) {
+void verb_subscribe(struct call *call) {
     verb_subscribe_to(call, false);
 }
 
-static void verb_psubscribe(struct call *call) {
+void verb_psubscribe(struct call *call) {
     verb_subscribe_to(call, true);
 }
 
@@ -192,7 +191,7 @@ static bool parse_watch(struct call *call, bool *from_now, uint64_t *index) {
     return true;
 }
 
-static void verb_watchkeys(struct call *call) {
+void verb_watchkeys(struct call *call) {
     struct feed_step wanted = {.is_watch = true};
     size_t size = call->argv[1].size;
     if (!parse_watch(call, &wanted.from_now, &wanted.index)) {
@@ -241,15 +240,15 @@ static void unsubscribe(struct call *call, bool is_pattern) {
     }
 }
 
-static void verb_unsubscribe(struct call *call) {
+void verb_unsubscribe(struct call *call) {
     unsubscribe(call, false);
 }
 
-static void verb_punsubscribe(struct call *call) {
+void verb_punsubscribe(struct call *call) {
     unsubscribe(call, true);
 }
 
-static void verb_unwatchkeys(struct call *call) {
+void verb_unwatchkeys(struct call *call) {
     struct session *session = call->session;
     struct buffer *out = call_reply(call);
     if (!subscriptions_is_watching(session)) {
@@ -262,20 +261,3 @@ static void verb_unwatchkeys(struct call *call) {
     write_change(session, out, "unwatchkeys", &name, subscriptions_unwatch(session));
     buffer_free(&prefix);
 }
-
-static const struct verb verbs[] = {
-    {"psubscribe", -2, VERB_SETTLED | VERB_SUBSCRIBED, NO_KEYS, PUBSUB, "pattern [pattern ...]",
-     "Subscribes to the channels that match", verb_psubscribe, LEAF},
-    {"punsubscribe", -1, VERB_SETTLED | VERB_SUBSCRIBED, NO_KEYS, PUBSUB, "[pattern ...]",
-     "Ends subscriptions to patterns, to all of them without a name", verb_punsubscribe, LEAF},
-    {"subscribe", -2, VERB_SETTLED | VERB_SUBSCRIBED, NO_KEYS, PUBSUB, "channel [channel ...]",
-     "Subscribes to channels, such as __keyspace@0__:key", verb_subscribe, LEAF},
-    {"unsubscribe", -1, VERB_SETTLED | VERB_SUBSCRIBED, NO_KEYS, PUBSUB, "[channel ...]",
-     "Ends subscriptions to channels, to all of them without a name", verb_unsubscribe, LEAF},
-    {"unwatchkeys", 1, VERB_SETTLED | VERB_SUBSCRIBED, NO_KEYS, PUBSUB, "",
-     "Ends WATCHKEYS; tells the index to resume from", verb_unwatchkeys, LEAF},
-    {"watchkeys", -2, VERB_SETTLED | VERB_SUBSCRIBED, NO_KEYS, PUBSUB, "prefix [FROM index]",
-     "Follows what happens to the keys with a prefix", verb_watchkeys, LEAF},
-};
-
-const struct verb_family feed_family = {verbs, COUNT(verbs)};

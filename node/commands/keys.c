@@ -2,26 +2,9 @@
 #include "base/limits.h"
 #include "base/number.h"
 #include "node/commands/commands.h"
-#include "node/commands/family.h"
 #include "node/sessions/call.h"
 
-static void verb_exists(struct call *call) {
-    if (call_check_keys(call, 1, call->argc)) {
-        call_submit_args(call, COMMAND_EXISTS, 1);
-    }
-}
-
-static void verb_del(struct call *call) {
-    if (call_check_keys(call, 1, call->argc)) {
-        call_submit_args(call, COMMAND_DELETE, 1);
-    }
-}
-
-static void verb_dbsize(struct call *call) {
-    call_submit_args(call, COMMAND_DBSIZE, 1);
-}
-
-static void verb_flushdb(struct call *call) {
+void verb_flushdb(struct call *call) {
     /* Both modes are the same here: clearing takes constant time. */
     if (call->argc > 2 || (call->argc == 2 && !slice_equal_nocase(call->argv[1], "ASYNC") &&
                            !slice_equal_nocase(call->argv[1], "SYNC"))) {
@@ -29,27 +12,6 @@ static void verb_flushdb(struct call *call) {
         return;
     }
     call_submit_args(call, COMMAND_CLEAR, call->argc);
-}
-
-static void verb_type(struct call *call) {
-    if (call_check_keys(call, 1, 2)) {
-        call_submit_args(call, COMMAND_TYPE, 1);
-    }
-}
-
-static void submit_rename(struct call *call, uint8_t flags) {
-    struct command command = {.kind = COMMAND_RENAME, .flags = flags};
-    if (call_check_keys(call, 1, 3)) {
-        call_submit(call, &command, call->argv + 1, 2);
-    }
-}
-
-static void verb_rename(struct call *call) {
-    submit_rename(call, 0);
-}
-
-static void verb_renamenx(struct call *call) {
-    submit_rename(call, COMMAND_FLAG_NX);
 }
 
 /* Takes DB 0 and REPLACE from argv[3] on, or replies with an error. */
@@ -61,8 +23,7 @@ static bool parse_copy_options(struct call *call, uint8_t *flags) {
         } else if (!slice_equal_nocase(call->argv[i], "DB") || i + 1 == call->argc) {
             call_syntax_error(call);
             return false;
-        } else if (!number_parse_integer(call->argv[++i], &number)) {
-            call_error(call, "ERR", "value is not an integer or out of range");
+        } else if (!call_parse_integer(call, call->argv[++i], INT64_MIN, &number)) {
             return false;
         } else if (number != 0) {
             call_error(call, "ERR", "DB index is out of range");
@@ -72,7 +33,7 @@ static bool parse_copy_options(struct call *call, uint8_t *flags) {
     return true;
 }
 
-static void verb_copy(struct call *call) {
+void verb_copy(struct call *call) {
     struct command command = {.kind = COMMAND_COPY};
     if (!parse_copy_options(call, &command.flags) || !call_check_keys(call, 1, 3)) {
         return;
@@ -86,22 +47,7 @@ static void verb_copy(struct call *call) {
 
 /* ---- names of keys ---- */
 
-static bool check_pattern(struct call *call, struct slice pattern) {
-    if (pattern.size <= LIMIT_PATTERN_SIZE) {
-        return true;
-    }
-    call_error(call, "TOOBIG", "pattern of %zu bytes exceeds the limit of %d bytes", pattern.size,
-               LIMIT_PATTERN_SIZE);
-    return false;
-}
-
-static void verb_keys(struct call *call) {
-    if (check_pattern(call, call->argv[1])) {
-        call_submit_args(call, COMMAND_KEYS, 1);
-    }
-}
-
-static void verb_randomkey(struct call *call) {
+void verb_randomkey(struct call *call) {
     const struct session *session = call->session;
     uint8_t seed[sizeof(uint64_t)];
     /* Differs from call to call; nobody needs more of it. */
@@ -135,8 +81,7 @@ static bool parse_scan_options(struct call *call, struct scan_options *options) 
         } else if (!slice_equal_nocase(word, "COUNT")) {
             call_syntax_error(call);
             return false;
-        } else if (!number_parse_integer(value, &count)) {
-            call_error(call, "ERR", "value is not an integer or out of range");
+        } else if (!call_parse_integer(call, value, INT64_MIN, &count)) {
             return false;
         } else if (count < 1) {
             call_syntax_error(call);
@@ -145,10 +90,10 @@ static bool parse_scan_options(struct call *call, struct scan_options *options) 
             options->count = (uint64_t)count;
         }
     }
-    return check_pattern(call, options->pattern);
+    return call_check_pattern(call, options->pattern);
 }
 
-static void verb_scan(struct call *call) {
+void verb_scan(struct call *call) {
     int64_t cursor;
     struct scan_options options;
     if (!number_parse_integer(call->argv[1], &cursor) || cursor < 0) {
@@ -186,84 +131,34 @@ static void submit_inspect(struct call *call, enum command_aspect aspect) {
     }
 }
 
-static void verb_object_encoding(struct call *call) {
+void verb_object_encoding(struct call *call) {
     submit_inspect(call, COMMAND_ASPECT_ENCODING);
 }
 
-static void verb_object_freq(struct call *call) {
+void verb_object_freq(struct call *call) {
     submit_inspect(call, COMMAND_ASPECT_FREQ);
 }
 
-static void verb_object_idletime(struct call *call) {
+void verb_object_idletime(struct call *call) {
     submit_inspect(call, COMMAND_ASPECT_IDLETIME);
 }
 
-static void verb_object_refcount(struct call *call) {
+void verb_object_refcount(struct call *call) {
     submit_inspect(call, COMMAND_ASPECT_REFCOUNT);
 }
 
-static void verb_memory_usage(struct call *call) {
+void verb_memory_usage(struct call *call) {
     int64_t samples;
     if (call->argc != 3 && (call->argc != 5 || !slice_equal_nocase(call->argv[3], "SAMPLES"))) {
         call_syntax_error(call);
         return;
     }
-    if (call->argc == 5 && !number_parse_integer(call->argv[4], &samples)) {
-        call_error(call, "ERR", "value is not an integer or out of range");
+    if (call->argc == 5 && !call_parse_integer(call, call->argv[4], INT64_MIN, &samples)) {
+        return;
+    }
+    if (call->argc == 5 && samples < 0) {
+        call_syntax_error(call);
         return;
     }
     submit_inspect(call, COMMAND_ASPECT_MEMORY);
 }
-
-static const struct verb memory_verbs[] = {
-    {"help", 2, VERB_FAST, NO_KEYS, SERVER, "", "Lists the subcommands", verb_help, LEAF},
-    {"usage", -3, VERB_READONLY, 2, 2, 1, SERVER, "key [SAMPLES count]",
-     "Bytes of key and value, as the quota counts them", verb_memory_usage, LEAF},
-};
-
-static const struct verb object_verbs[] = {
-    {"encoding", 3, VERB_READONLY, 2, 2, 1, GENERIC, "key", "How Redis would store the value",
-     verb_object_encoding, LEAF},
-    {"freq", 3, VERB_READONLY, 2, 2, 1, GENERIC, "key", "Refused: access is not counted",
-     verb_object_freq, LEAF},
-    {"help", 2, VERB_FAST, NO_KEYS, GENERIC, "", "Lists the subcommands", verb_help, LEAF},
-    {"idletime", 3, VERB_READONLY, 2, 2, 1, GENERIC, "key", "Always 0: reads leave no trace",
-     verb_object_idletime, LEAF},
-    {"refcount", 3, VERB_READONLY, 2, 2, 1, GENERIC, "key", "Always 1", verb_object_refcount, LEAF},
-};
-
-static const struct verb verbs[] = {
-    {"copy", -3, VERB_WRITE, 1, 2, 1, GENERIC, "source destination [DB 0] [REPLACE]",
-     "Copies a key with its expiry", verb_copy, LEAF},
-    {"dbsize", 1, VERB_READONLY | VERB_FAST | VERB_QUEUED, NO_KEYS, SERVER, "",
-     "Number of keys of the project", verb_dbsize, LEAF},
-    {"del", -2, VERB_WRITE, 1, -1, 1, GENERIC, "key [key ...]",
-     "Deletes keys; answers how many existed", verb_del, LEAF},
-    {"exists", -2, VERB_READONLY | VERB_FAST, 1, -1, 1, GENERIC, "key [key ...]",
-     "How many of the keys exist", verb_exists, LEAF},
-    {"flushall", -1, VERB_WRITE | VERB_QUEUED, NO_KEYS, SERVER, "[ASYNC | SYNC]",
-     "The same as FLUSHDB", verb_flushdb, LEAF},
-    {"flushdb", -1, VERB_WRITE | VERB_QUEUED, NO_KEYS, SERVER, "[ASYNC | SYNC]",
-     "Deletes every key of the project at once", verb_flushdb, LEAF},
-    {"keys", 2, VERB_READONLY | VERB_QUEUED, NO_KEYS, GENERIC, "pattern",
-     "Keys that match a pattern", verb_keys, LEAF},
-    {"memory", -2, VERB_READONLY | VERB_QUEUED, NO_KEYS, SERVER, "subcommand", "About memory", NULL,
-     memory_verbs, COUNT(memory_verbs)},
-    {"object", -2, VERB_READONLY | VERB_QUEUED, NO_KEYS, GENERIC, "subcommand", "About keys", NULL,
-     object_verbs, COUNT(object_verbs)},
-    {"randomkey", 1, VERB_READONLY | VERB_QUEUED, NO_KEYS, GENERIC, "", "Some key of the project",
-     verb_randomkey, LEAF},
-    {"rename", 3, VERB_WRITE, 1, 2, 1, GENERIC, "key newkey", "Renames a key", verb_rename, LEAF},
-    {"renamenx", 3, VERB_WRITE | VERB_FAST, 1, 2, 1, GENERIC, "key newkey",
-     "Renames a key if the new name is free", verb_renamenx, LEAF},
-    {"scan", -2, VERB_READONLY | VERB_QUEUED, NO_KEYS, GENERIC,
-     "cursor [MATCH pattern] [COUNT count] [TYPE type]", "Walks through the keys", verb_scan, LEAF},
-    {"touch", -2, VERB_READONLY | VERB_FAST, 1, -1, 1, GENERIC, "key [key ...]",
-     "How many of the keys exist", verb_exists, LEAF},
-    {"type", 2, VERB_READONLY | VERB_FAST, 1, 1, 1, GENERIC, "key",
-     "\"string\", or \"none\" when the key is missing", verb_type, LEAF},
-    {"unlink", -2, VERB_WRITE, 1, -1, 1, GENERIC, "key [key ...]", "The same as DEL", verb_del,
-     LEAF},
-};
-
-const struct verb_family keys_family = {verbs, COUNT(verbs)};

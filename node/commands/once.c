@@ -1,8 +1,7 @@
-/* ONCE: sessions whose writes are numbered and carried out exactly once. docs/exactly-once.md */
+/* ONCE: sessions whose writes are numbered and carried out exactly once. docs/guarantees.md */
 #include "base/limits.h"
 #include "base/number.h"
 #include "node/commands/commands.h"
-#include "node/commands/family.h"
 #include "node/sessions/call.h"
 
 static void refuse_arguments(struct call *call) {
@@ -117,13 +116,10 @@ static void refuse_command(struct call *call, const char *name) {
     call_error(call, "ERR", "ONCE is for commands that write keys; '%s' is none", name);
 }
 
-static void verb_once(struct call *call);
-
 /* EXEC itself refuses a transaction that does not write. */
 static bool may_follow(const struct verb *verb) {
     return verb->handler == verb_exec ||
-           ((verb->flags & VERB_WRITE) != 0 && (verb->flags & VERB_ADMIN) == 0 &&
-            verb->subcommands == NULL && verb->handler != verb_once);
+           ((verb->flags & VERB_WRITE) != 0 && verb_may_be_queued(verb));
 }
 
 static void run_numbered(struct call *call) {
@@ -149,7 +145,7 @@ static void run_numbered(struct call *call) {
     verb_run(&numbered, verb);
 }
 
-static void verb_once(struct call *call) {
+void verb_once(struct call *call) {
     struct transaction *transaction = &call->session->transaction;
     bool queues = transaction->is_open;
     if (!queues && slice_equal_nocase(call->argv[1], "OPEN")) {
@@ -163,11 +159,3 @@ static void verb_once(struct call *call) {
         transaction_break(transaction); /* it was not EXEC */
     }
 }
-
-static const struct verb verbs[] = {
-    {"once", -2, VERB_WRITE | VERB_CONTROL, NO_KEYS, SERVER,
-     "OPEN [TTL milliseconds] | CLOSE session | session number [DONE number] command [arg ...]",
-     "Carries out a write exactly once, however often it is sent", verb_once, LEAF},
-};
-
-const struct verb_family once_family = {verbs, COUNT(verbs)};

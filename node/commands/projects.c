@@ -10,7 +10,6 @@
 #include "base/resp.h"
 #include "base/slot.h"
 #include "node/commands/commands.h"
-#include "node/commands/family.h"
 #include "node/machine/project_name.h"
 #include "node/machine/token_table.h"
 #include "node/sessions/call.h"
@@ -172,7 +171,7 @@ static bool parse_token(struct call *call, unsigned at, enum command_access *acc
 
 /* ---- PROJECT CREATE, DELETE, SET-QUOTA ---- */
 
-static void verb_project_create(struct call *call) {
+void verb_project_create(struct call *call) {
     if (!call_check_project(call, call->argv[2])) {
         return;
     }
@@ -201,14 +200,14 @@ static void verb_project_create(struct call *call) {
     }
 }
 
-static void verb_project_delete(struct call *call) {
+void verb_project_delete(struct call *call) {
     if (call_check_project(call, call->argv[2])) {
         struct command command = command_for(call, COMMAND_PROJECT_DELETE, call->argv[2]);
         submit(call, &command, NULL, 0);
     }
 }
 
-static void verb_project_set_quota(struct call *call) {
+void verb_project_set_quota(struct call *call) {
     uint64_t quota;
     if (!call_check_project(call, call->argv[2]) || !parse_quota(call, call->argv[3], &quota)) {
         return;
@@ -222,7 +221,7 @@ static void verb_project_set_quota(struct call *call) {
 
 /* ---- PROJECT USE ---- */
 
-static void verb_project_use(struct call *call) {
+void verb_project_use(struct call *call) {
     if (!call_check_project(call, call->argv[2])) {
         return;
     }
@@ -299,7 +298,7 @@ static bool write_info(struct call_step *base, struct session *session, const st
     return true;
 }
 
-static void verb_project_info(struct call *call) {
+void verb_project_info(struct call *call) {
     const struct session *session = call->session;
     struct slice name = call->argc >= 3 ? call->argv[2] : session_project(session);
     bool with_rate = call->argc == 4 && slice_equal_nocase(call->argv[3], "RATE");
@@ -414,8 +413,7 @@ static bool parse_list(struct call *call, struct list_options *options) {
             return false;
         }
         int64_t *field = is_cursor ? &options->cursor : &options->count;
-        if (!number_parse_integer(call->argv[i + 1], field) || *field < 0) {
-            call_error(call, "ERR", "value is not an integer or out of range");
+        if (!call_parse_integer(call, call->argv[i + 1], 0, field)) {
             return false;
         }
     }
@@ -430,7 +428,7 @@ static bool parse_list(struct call *call, struct list_options *options) {
     return true;
 }
 
-static void verb_project_list(struct call *call) {
+void verb_project_list(struct call *call) {
     struct list_options options;
     if (!parse_list(call, &options)) {
         return;
@@ -522,7 +520,7 @@ static void revoke_token(struct call *call) {
     submit(call, &command, &arg, 1);
 }
 
-static void verb_project_token(struct call *call) {
+void verb_project_token(struct call *call) {
     struct slice action = call->argv[2];
     if (!call_check_project(call, call->argv[3])) {
         return;
@@ -537,32 +535,3 @@ static void verb_project_token(struct call *call) {
         call_syntax_error(call);
     }
 }
-
-static const struct verb project_verbs[] = {
-    {"create", -3, VERB_WRITE | VERB_SERVICE, NO_KEYS, SERVER,
-     "name [QUOTA bytes] [TOKEN READWRITE | READONLY [EXPIRES milliseconds]]",
-     "Makes a project, and shows the token's text this one time", verb_project_create, LEAF},
-    {"delete", 3, VERB_WRITE | VERB_ADMIN, NO_KEYS, SERVER, "name",
-     "Deletes a project with its keys and tokens at once", verb_project_delete, LEAF},
-    {"help", 2, VERB_FAST, NO_KEYS, SERVER, "", "Lists the subcommands", verb_help, LEAF},
-    {"info", -2, VERB_READONLY, NO_KEYS, SERVER, "[name [RATE]]",
-     "Keys, bytes and quota of a project, and where it lives", verb_project_info, LEAF},
-    {"list", -2, VERB_READONLY | VERB_SERVICE | VERB_SETTLED, NO_KEYS, SERVER,
-     "[CURSOR cursor] [COUNT count]", "Walks through the names of all projects", verb_project_list,
-     LEAF},
-    {"set-quota", 4, VERB_WRITE | VERB_ADMIN, NO_KEYS, SERVER, "name bytes",
-     "Sets how many bytes of keys and values a project may hold", verb_project_set_quota, LEAF},
-    {"token", -4, VERB_WRITE | VERB_ADMIN, NO_KEYS, SERVER,
-     "ADD name READWRITE | READONLY [EXPIRES milliseconds] | REVOKE name id | LIST name",
-     "Makes a token and shows its text this one time, ends one, or lists them", verb_project_token,
-     LEAF},
-    {"use", 3, VERB_FAST, NO_KEYS, SERVER, "name",
-     "Changes to a project whose token this connection has shown", verb_project_use, LEAF},
-};
-
-static const struct verb verbs[] = {
-    {"project", -2, 0, NO_KEYS, SERVER, "subcommand", "About projects", NULL, project_verbs,
-     COUNT(project_verbs)},
-};
-
-const struct verb_family projects_family = {verbs, COUNT(verbs)};

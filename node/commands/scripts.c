@@ -7,7 +7,6 @@
 #include "base/number.h"
 #include "base/resp.h"
 #include "node/commands/commands.h"
-#include "node/commands/family.h"
 #include "node/machine/machine.h"
 #include "node/machine/project_name.h"
 #include "node/scripts/messages.h"
@@ -44,8 +43,7 @@ static void submit_call(struct call *call, unsigned flags, const char sha[SCRIPT
 /* The number of keys, as Redis wants it; false after an error. */
 static bool read_key_count(struct call *call, uint32_t *n_keys) {
     int64_t n;
-    if (!number_parse_integer(call->argv[2], &n)) {
-        call_error(call, "ERR", "value is not an integer or out of range");
+    if (!call_parse_integer(call, call->argv[2], INT64_MIN, &n)) {
         return false;
     }
     if (n > (int64_t)call->argc - 3) {
@@ -91,25 +89,25 @@ static void call_sha(struct call *call, unsigned flags) {
     submit_call(call, flags, sha, (struct slice){0}, n_keys);
 }
 
-static void verb_eval(struct call *call) {
+void verb_eval(struct call *call) {
     call_text(call, 0);
 }
 
-static void verb_eval_ro(struct call *call) {
+void verb_eval_ro(struct call *call) {
     call_text(call, SCRIPT_CALL_READS);
 }
 
-static void verb_evalsha(struct call *call) {
+void verb_evalsha(struct call *call) {
     call_sha(call, 0);
 }
 
-static void verb_evalsha_ro(struct call *call) {
+void verb_evalsha_ro(struct call *call) {
     call_sha(call, SCRIPT_CALL_READS);
 }
 
 /* ---- SCRIPT ---- */
 
-static void verb_load(struct call *call) {
+void verb_script_load(struct call *call) {
     char sha[SCRIPT_SHA_SIZE];
     struct slice text = call->argv[2];
     if (check_text(call, text)) {
@@ -146,7 +144,7 @@ static bool tell_existing(struct call_step *step, struct session *session,
     return true;
 }
 
-static void verb_exists(struct call *call) {
+void verb_script_exists(struct call *call) {
     unsigned n = call->argc - 2;
     struct existing *existing = mem_zalloc(1, sizeof *existing);
     struct call_step *step = &existing->step;
@@ -234,7 +232,7 @@ static void submit_guarded(struct call *call, struct guarded *guarded) {
     call_submit_step(call, &guarded->step);
 }
 
-static void verb_flush(struct call *call) {
+void verb_script_flush(struct call *call) {
     if (call->argc > 3 || (call->argc == 3 && !slice_equal_nocase(call->argv[2], "SYNC") &&
                            !slice_equal_nocase(call->argv[2], "ASYNC"))) {
         call_error(call, "ERR", "SCRIPT FLUSH only support SYNC|ASYNC option");
@@ -255,7 +253,7 @@ static void verb_flush(struct call *call) {
 }
 
 /* Scripts that may not write run at their client's node, the others at the leader. */
-static void verb_kill(struct call *call) {
+void verb_script_kill(struct call *call) {
     const struct command here = {.kind = COMMAND_EVAL_RO}, there = {.kind = COMMAND_EVAL};
     struct guarded *guarded = mem_zalloc(1, sizeof *guarded);
     follow_up_script(guarded, call->session, &here, SCRIPT_CALL_KILL);
@@ -264,33 +262,3 @@ static void verb_kill(struct call *call) {
 }
 
 #define SCRIPTING "scripting", "0.1.0"
-
-static const struct verb script_verbs[] = {
-    {"exists", -3, VERB_READONLY, NO_KEYS, SCRIPTING, "sha1 [sha1 ...]",
-     "Which of the scripts are known", verb_exists, LEAF},
-    {"flush", -2, VERB_WRITE | VERB_SETTLED, NO_KEYS, SCRIPTING, "[ASYNC | SYNC]",
-     "Forgets all scripts of the project", verb_flush, LEAF},
-    {"help", 2, VERB_FAST, NO_KEYS, SCRIPTING, "", "Lists the subcommands", verb_help, LEAF},
-    {"kill", 2, VERB_WRITE | VERB_SETTLED, NO_KEYS, SCRIPTING, "",
-     "Ends the script of the project that runs", verb_kill, LEAF},
-    {"load", 3, VERB_WRITE | VERB_SCRIPT, NO_KEYS, SCRIPTING, "script",
-     "Keeps a script for EVALSHA; answers its SHA-1", verb_load, LEAF},
-};
-
-static const struct verb verbs[] = {
-    {"eval", -3, VERB_WRITE | VERB_SCRIPT, NO_KEYS, SCRIPTING,
-     "script numkeys [key [key ...]] [arg [arg ...]]", "Runs a script in Lua", verb_eval, LEAF},
-    {"eval_ro", -3, VERB_READONLY | VERB_SCRIPT, NO_KEYS, SCRIPTING,
-     "script numkeys [key [key ...]] [arg [arg ...]]", "Runs a script that does not write",
-     verb_eval_ro, LEAF},
-    {"evalsha", -3, VERB_WRITE | VERB_SCRIPT, NO_KEYS, SCRIPTING,
-     "sha1 numkeys [key [key ...]] [arg [arg ...]]", "Runs a script that is known", verb_evalsha,
-     LEAF},
-    {"evalsha_ro", -3, VERB_READONLY | VERB_SCRIPT, NO_KEYS, SCRIPTING,
-     "sha1 numkeys [key [key ...]] [arg [arg ...]]",
-     "Runs a script that is known and does not write", verb_evalsha_ro, LEAF},
-    {"script", -2, 0, NO_KEYS, SCRIPTING, "subcommand", "About scripts", NULL, script_verbs,
-     COUNT(script_verbs)},
-};
-
-const struct verb_family scripts_family = {verbs, COUNT(verbs)};

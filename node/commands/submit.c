@@ -2,13 +2,18 @@
  * between MULTI and EXEC. */
 #include "base/assert.h"
 #include "base/limits.h"
+#include "base/number.h"
 #include "node/commands/commands.h"
+#include "node/history/busy_keys.h"
 #include "node/sessions/call.h"
+#include "node/sessions/status.h"
+
+enum { SAMPLED_WORDS = 16 };
 
 /* What is read while keys are watched must not be older than their versions. */
 static enum read_level read_level(const struct session *session) {
-    bool raised = session->level == READ_EVENTUAL && session->transaction.n_watched > 0;
-    return raised ? READ_SESSION : session->level;
+    bool raised = session->consistency == READ_EVENTUAL && session->transaction.n_watched > 0;
+    return raised ? READ_SESSION : session->consistency;
 }
 
 static bool once_accepts(struct call *call, enum command_kind kind) {
@@ -19,15 +24,52 @@ static bool once_accepts(struct call *call, enum command_kind kind) {
     return false;
 }
 
+/* Members of an older release could not read it. What a script does is written in older words. */
+static bool is_known_everywhere(struct call *call, unsigned level) {
+    if (level == 0 || call->session->host->port.status == NULL ||
+        session_status(call->session)->level >= level) {
+        return true;
+    }
+    call_error(call, "ERR", "'%s' needs feature level %u, see CLUSTER LEVEL", call->verb->name,
+               level);
+    return false;
+}
+
+/* Of a request that stands for many: its keys count as asked. */
+static void sample_keys(const struct call *call, const struct command_rule *rule,
+                        const struct slice *args, unsigned n_args) {
+    struct session_host *host = call->session->host;
+    size_t letters = strlen(rule->args);
+    unsigned n = n_args < SAMPLED_WORDS ? n_args : SAMPLED_WORDS;
+    if (host->busy_keys == NULL) {
+        return;
+    }
+    for (unsigned i = 0; i < n && letters > 0; i++) {
+        if ((i < letters || rule->repeats) && rule->args[i % letters] == 'k') {
+            busy_keys_note(host->busy_keys, session_project(call->session), args[i],
+                           host->sample_weight);
+        }
+    }
+    host->until_sample =
+        busy_keys_next(host->busy_keys, call->session->run_us, &host->sample_weight);
+}
+
 void call_submit(struct call *call, const struct command *command, const struct slice *args,
                  unsigned n_args) {
+    const struct command_rule *rule = &command_rules[command->kind];
+    if (!is_known_everywhere(call, rule->level)) {
+        return;
+    }
+    if (--call->session->host->until_sample == 0) {
+        sample_keys(call, rule, args, n_args);
+    }
     if (call->queueing != NULL) {
         struct command complete = call_complete(call->session, command);
         call_queue(call, &complete, args, n_args);
         return;
     }
-    bool is_write = command_is_write(command->kind);
-    if (call_redirect(call, is_write || call->session->level == READ_LINEARIZABLE)) {
+    bool is_write = rule->is_write;
+    if (call_redirect(call, is_write || call->session->consistency == READ_LINEARIZABLE)) {
         return;
     }
     if (call->once != NULL && !once_accepts(call, command->kind)) {
@@ -44,15 +86,144 @@ void call_submit_args(struct call *call, enum command_kind kind, unsigned first)
     call_submit(call, &command, call->argv + first, call->argc - first);
 }
 
+static inline bool check_key(struct call *call, struct slice key) {
+    if (key.size >= 1 && key.size <= LIMIT_KEY_SIZE) {
+        return true;
+    }
+    call_error(call, "TOOBIG", "key of %zu bytes is outside the limits of 1 to %d bytes", key.size,
+               LIMIT_KEY_SIZE);
+    return false;
+}
+
 bool call_check_keys(struct call *call, unsigned first, unsigned end) {
     ASSERT(first < end && end <= call->argc);
     for (unsigned i = first; i < end; i++) {
-        size_t size = call->argv[i].size;
-        if (size < 1 || size > LIMIT_KEY_SIZE) {
-            call_error(call, "TOOBIG", "key of %zu bytes is outside the limits of 1 to %d bytes",
-                       size, LIMIT_KEY_SIZE);
+        if (!check_key(call, call->argv[i])) {
             return false;
         }
     }
     return true;
+}
+
+uint64_t call_max_value(const struct call *call) {
+    return call->session->host->limits.max_value;
+}
+
+bool call_check_value(struct call *call, struct slice value) {
+    if (value.size <= call_max_value(call)) {
+        return true;
+    }
+    call_error(call, "TOOBIG", "value of %zu bytes exceeds the limit of %llu bytes (max_value)",
+               value.size, (unsigned long long)call_max_value(call));
+    return false;
+}
+
+bool call_check_pattern(struct call *call, struct slice pattern) {
+    if (pattern.size <= LIMIT_PATTERN_SIZE) {
+        return true;
+    }
+    call_error(call, "TOOBIG", "pattern of %zu bytes exceeds the limit of %d bytes", pattern.size,
+               LIMIT_PATTERN_SIZE);
+    return false;
+}
+
+bool call_parse_integer(struct call *call, struct slice text, int64_t least, int64_t *number) {
+    if (number_parse_integer(text, number) && *number >= least) {
+        return true;
+    }
+    call_error(call, "ERR", "value is not an integer or out of range");
+    return false;
+}
+
+struct slice number_arg(struct number_arg *arg, uint64_t number) {
+    bytes_put_u64(arg->bytes, number);
+    return slice_make(arg->bytes, sizeof arg->bytes);
+}
+
+static bool take_integer(struct call *call, bool from_zero, struct slice *arg,
+                         struct number_arg *number) {
+    int64_t parsed;
+    if (!call_parse_integer(call, *arg, INT64_MIN, &parsed)) {
+        return false;
+    }
+    if (from_zero && parsed < 0) {
+        call_error(call, "ERR", "offset is out of range");
+        return false;
+    }
+    *arg = number_arg(number, (uint64_t)parsed);
+    return true;
+}
+
+static bool take_option(struct call *call, char letter, struct slice *arg,
+                        struct number_arg *number) {
+    long double parsed;
+    switch (letter) {
+    case 'p':
+        return call_check_pattern(call, *arg);
+    case 'i':
+    case 'o':
+        return take_integer(call, letter == 'o', arg, number);
+    default:
+        ASSERT(letter == 'f');
+        if (!number_parse_float(*arg, &parsed)) {
+            call_error(call, "ERR", "value is not a valid float");
+            return false;
+        }
+        return true;
+    }
+}
+
+/* Makes an argument of a word; the letters are those of base/commands.h. */
+static inline bool take_word(struct call *call, char letter, struct slice *arg,
+                             struct number_arg *number) {
+    return letter == 'k'   ? check_key(call, *arg)
+           : letter == 'v' ? call_check_value(call, *arg)
+                           : take_option(call, letter, arg, number);
+}
+
+/* Words that come in rounds, such as keys, are arguments as they are. */
+static void submit_rounds(struct call *call, const struct command *command, const char *letters) {
+    const char *letter = letters;
+    struct number_arg unused; /* there are none among them */
+    for (unsigned i = 1; i < call->argc; i++) {
+        struct slice arg = call->argv[i];
+        if (!take_word(call, *letter, &arg, &unused)) {
+            return;
+        }
+        letter = letter[1] != '\0' ? letter + 1 : letters;
+    }
+    if (letter != letters) {
+        call_error(call, "ERR", "wrong number of arguments for '%s' command", call->verb->name);
+        return;
+    }
+    call_submit(call, command, call->argv + 1, call->argc - 1);
+}
+
+void verb_submit(struct call *call) {
+    enum { ARGS_MAX = 6 };
+    const struct command command = {.kind = call->verb->operation,
+                                    .flags = call->verb->operation_flags};
+    const struct command_rule *rule = &command_rules[command.kind];
+    const char *letters = rule->args;
+    if (rule->repeats) {
+        submit_rounds(call, &command, letters);
+        return;
+    }
+    struct slice args[ARGS_MAX];
+    struct number_arg numbers[ARGS_MAX];
+    unsigned word = 1;
+    unsigned n = 0;
+    for (; letters[n] != '\0'; n++) {
+        ASSERT(n < ARGS_MAX);
+        if (letters[n] == 'l') {
+            args[n] = number_arg(&numbers[n], call_max_value(call));
+            continue;
+        }
+        ASSERT(word < call->argc); /* the verb's arity sees to it */
+        args[n] = call->argv[word++];
+        if (!take_word(call, letters[n], &args[n], &numbers[n])) {
+            return;
+        }
+    }
+    call_submit(call, &command, args, n);
 }

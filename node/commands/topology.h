@@ -5,8 +5,7 @@
  * reach, it puts itself in the leader's place, since it takes commands for whoever leads next; that
  * nobody leads shows as cluster_state:fail. Formats: redis.io/docs/latest/commands/cluster-slots,
  * cluster-shards, cluster-nodes, cluster-info, as of Redis 7. */
-#ifndef NODE_COMMANDS_TOPOLOGY_H
-#define NODE_COMMANDS_TOPOLOGY_H
+#pragma once
 
 #include "base/bytes.h"
 #include "node/sessions/status.h"
@@ -35,5 +34,3 @@ void topology_write_map(struct buffer *out, const struct status *status, int ver
 /* Text, not a RESP value. */
 void topology_write_nodes(struct buffer *out, const struct status *status, unsigned shard);
 void topology_write_info(struct buffer *out, const struct status *status, unsigned shard);
-
-#endif

@@ -6,7 +6,6 @@
 #include "base/number.h"
 #include "base/resp.h"
 #include "node/commands/commands.h"
-#include "node/commands/family.h"
 #include "node/sessions/call.h"
 #include "node/sessions/limits.h"
 
@@ -87,8 +86,7 @@ static void queue(struct call *call, const struct verb *leaf) {
     resp_write_simple(call_reply(call), "QUEUED");
 }
 
-/* Commands that read or write keys, and those that say so. */
-static bool may_be_queued(const struct verb *verb) {
+bool verb_may_be_queued(const struct verb *verb) {
     return verb->first_key > 0 || (verb->flags & VERB_QUEUED) != 0;
 }
 
@@ -103,7 +101,7 @@ static void refuse_to_queue(struct call *call, const struct verb *verb) {
  * as in Redis; EXEC itself is forwarded, should the leader have changed meanwhile. */
 static bool redirect(struct call *call, const struct verb *verb) {
     bool needs_leader =
-        (verb->flags & VERB_WRITE) != 0 || call->session->level == READ_LINEARIZABLE;
+        (verb->flags & VERB_WRITE) != 0 || call->session->consistency == READ_LINEARIZABLE;
     return verb->first_key > 0 && call_redirect(call, needs_leader);
 }
 
@@ -127,7 +125,7 @@ void transaction_run(struct call *call, const struct verb *verb) {
         transaction_break(transaction);
     } else if ((verb->flags & VERB_CONTROL) != 0) {
         leaf->handler(call);
-    } else if (!may_be_queued(verb)) {
+    } else if (!verb_may_be_queued(verb)) {
         transaction_break(transaction);
         refuse_to_queue(call, leaf);
     } else if (transaction->is_broken) {
@@ -139,7 +137,6 @@ void transaction_run(struct call *call, const struct verb *verb) {
         queue(call, leaf);
     }
 }
-static void verb_unwatch(struct call *call);
 
 unsigned transaction_flags(const struct transaction *transaction, const struct verb *verb) {
     /* What ends a transaction, or a watch, needs to know the versions that are watched. And a read
@@ -162,7 +159,7 @@ unsigned transaction_flags(const struct transaction *transaction, const struct v
 
 /* ---- the commands ---- */
 
-static void verb_multi(struct call *call) {
+void verb_multi(struct call *call) {
     if (call->session->transaction.is_open) {
         call_error(call, "ERR", "MULTI calls can not be nested");
         return;
@@ -171,7 +168,7 @@ static void verb_multi(struct call *call) {
     call_ok(call);
 }
 
-static void verb_discard(struct call *call) {
+void verb_discard(struct call *call) {
     if (!call->session->transaction.is_open) {
         call_error(call, "ERR", "DISCARD without MULTI");
         return;
@@ -204,7 +201,7 @@ static void submit_transaction(struct call *call) {
     struct submission submission = {
         .command = &command,
         /* Another replica's versions say little about those that were watched. */
-        .level = transaction->n_watched > 0 ? READ_LINEARIZABLE : session->level,
+        .level = transaction->n_watched > 0 ? READ_LINEARIZABLE : session->consistency,
         .is_exec = true,
         .plan = transaction->plan,
     };
@@ -262,7 +259,7 @@ static void on_versions(struct session *session, uint32_t first, struct result *
     result_free(result);
 }
 
-static void verb_watch(struct call *call) {
+void verb_watch(struct call *call) {
     struct session *session = call->session;
     struct transaction *transaction = &session->transaction;
     if (transaction->is_open) {
@@ -338,7 +335,7 @@ static bool watch_versions(struct call *call) {
 
 /* Between MULTI and EXEC as well: a client that knows the versions sends all in one go, and
  * whatever is wrong with this command, or a server that does not have it, makes EXEC abort. */
-static void verb_watchver(struct call *call) {
+void verb_watchver(struct call *call) {
     if (call->argc % 2 == 0) {
         call->session->transaction.watch_failed = true;
         call_error(call, "ERR", "wrong number of arguments for 'watchver' command");
@@ -349,7 +346,7 @@ static void verb_watchver(struct call *call) {
     }
 }
 
-static void verb_unwatch(struct call *call) {
+void verb_unwatch(struct call *call) {
     /* Queued it has no effect: EXEC unwatches anyway. */
     if (call->queueing == NULL) {
         ASSERT(call->session->transaction.watching == 0);
@@ -357,21 +354,3 @@ static void verb_unwatch(struct call *call) {
     }
     call_ok(call);
 }
-
-static const struct verb verbs[] = {
-    {"discard", 1, VERB_FAST | VERB_CONTROL, NO_KEYS, TRANSACTIONS, "",
-     "Forgets what MULTI queued, and UNWATCHes", verb_discard, LEAF},
-    {"exec", 1, VERB_CONTROL, NO_KEYS, TRANSACTIONS, "",
-     "Carries out what MULTI queued, unless a watched key has changed", verb_exec, LEAF},
-    {"multi", 1, VERB_FAST | VERB_CONTROL, NO_KEYS, TRANSACTIONS, "",
-     "Queues the commands that follow, for EXEC", verb_multi, LEAF},
-    {"unwatch", 1, VERB_FAST | VERB_QUEUED, NO_KEYS, TRANSACTIONS, "", "Forgets the watched keys",
-     verb_unwatch, LEAF},
-    {"watch", -2, VERB_READONLY | VERB_FAST | VERB_CONTROL, 1, -1, 1, TRANSACTIONS, "key [key ...]",
-     "EXEC answers nil if one of the keys changes before", verb_watch, LEAF},
-    {"watchver", -3, VERB_READONLY | VERB_FAST | VERB_CONTROL, 1, -1, 2, TRANSACTIONS,
-     "key version [key version ...]", "EXEC answers nil if a key has another version",
-     verb_watchver, LEAF},
-};
-
-const struct verb_family transaction_family = {verbs, COUNT(verbs)};

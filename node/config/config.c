@@ -9,6 +9,7 @@
 #include <unistd.h>
 
 #include "base/assert.h"
+#include "base/nearest.h"
 #include "base/settings_text.h"
 #include "node/config/config_internal.h"
 #include "node/machine/top.h"
@@ -17,155 +18,51 @@ enum value_kind {
     VALUE_NAME,
     VALUE_PATH,
     VALUE_ADDRESS,
-    VALUE_NODE,
+    VALUE_NODES,
     VALUE_NUMBER,   /* unsigned */
     VALUE_NUMBER64, /* uint64_t */
     VALUE_SIZE,     /* uint64_t, bytes */
     VALUE_TIME,     /* uint64_t, milliseconds */
     VALUE_BOOL,
+    VALUE_AUTH, /* these four: see words_of() */
+    VALUE_TLS,
     VALUE_LEVEL,
-    VALUE_AUTH,
-    VALUE_TLS
+    VALUE_ROLE
 };
 
 struct key_spec {
     const char *name;
     enum value_kind kind;
-    size_t offset; /* of the field in struct config */
-    uint64_t min;
-    uint64_t max;
+    size_t offset;       /* of the field in struct config */
     const char *initial; /* default as it would stand in a file, NULL when there is none */
     const char *purpose;
+    uint64_t least;
+    uint64_t most;
+    enum config_counts counts;
 };
-
-#define FIELD(member) offsetof(struct config, member)
 
 static const struct key_spec key_specs[CONFIG_KEYS] = {
-    [CONFIG_CLUSTER] = {"cluster", VALUE_NAME, FIELD(cluster), 1, CONFIG_NAME_SIZE - 1, NULL,
-                        "name of the cluster; nodes of another name are refused"},
-    [CONFIG_NODE_ID] = {"node_id", VALUE_NUMBER, FIELD(node_id), 1, UINT32_MAX, NULL,
-                        "which of the `node` lines this node is"},
-    [CONFIG_DATA_DIR] = {"data_dir", VALUE_PATH, FIELD(data_dir), 1, CONFIG_PATH_SIZE - 1, NULL,
-                         "directory of the log and the shards"},
-    [CONFIG_LISTEN] = {"listen", VALUE_ADDRESS, FIELD(listen), 0, 0, NULL,
-                       "where clients connect; by default as in this node's `node` line"},
-    [CONFIG_PEER_LISTEN] = {"peer_listen", VALUE_ADDRESS, FIELD(peer_listen), 0, 0, NULL,
-                            "where other nodes connect; by default as in the `node` line"},
-    [CONFIG_HTTP_LISTEN] = {"http_listen", VALUE_ADDRESS, FIELD(http_listen), 0, 0,
-                            "127.0.0.1:7301", "health, figures and the console"},
-    [CONFIG_INSECURE_LISTEN] = {"insecure_listen", VALUE_BOOL, FIELD(insecure_listen), 0, 0, "no",
-                                "allow addresses other than loopback without authentication"},
-    [CONFIG_AUTH] = {"auth", VALUE_AUTH, FIELD(auth), 0, 0, "off",
-                     "whether clients must show a token; the same on every node"},
-    [CONFIG_SERVICE_TOKEN_FILE] =
-        {"service_token_file", VALUE_PATH, FIELD(service_token_file), 1, CONFIG_PATH_SIZE - 1, NULL,
-         "file with the secret of the user `service`, mode 0600, or credential:NAME"},
-    [CONFIG_ADMIN_TOKEN_FILE] =
-        {"admin_token_file", VALUE_PATH, FIELD(admin_token_file), 1, CONFIG_PATH_SIZE - 1, NULL,
-         "file with the secret of the user `admin`, mode 0600, or credential:NAME"},
-    [CONFIG_LOGIN_FAILURES] = {"login_failures", VALUE_NUMBER, FIELD(login_failures), 0,
-                               LIMIT_LOGIN_FAILURES, "10",
-                               "failed logins of a kind from one address in a minute before more "
-                               "are refused; 0: no bound"},
-    [CONFIG_TLS] = {"tls", VALUE_TLS, FIELD(tls), 0, 0, "off",
-                    "TLS for clients; optional: plaintext is taken as well"},
-    [CONFIG_TLS_CERT] = {"tls_cert", VALUE_PATH, FIELD(tls_cert), 1, CONFIG_PATH_SIZE - 1, NULL,
-                         "file with the certificate for clients, then intermediate ones, PEM"},
-    [CONFIG_TLS_KEY] = {"tls_key", VALUE_PATH, FIELD(tls_key), 1, CONFIG_PATH_SIZE - 1, NULL,
-                        "file with its private key, mode 0600, or credential:NAME"},
-    [CONFIG_TLS_CA] = {"tls_ca", VALUE_PATH, FIELD(tls_ca), 1, CONFIG_PATH_SIZE - 1, NULL,
-                       "file with the authorities that sign clients' certificates"},
-    [CONFIG_TLS_CLIENTS] = {"tls_clients", VALUE_TLS, FIELD(tls_clients), 0, 0, "off",
-                            "whether clients must show a certificate"},
-    [CONFIG_PEER_TLS] = {"peer_tls", VALUE_TLS, FIELD(peer_tls), 0, 0, "off",
-                         "TLS between nodes; optional: plaintext is used as well"},
-    [CONFIG_PEER_TLS_CERT] = {"peer_tls_cert", VALUE_PATH, FIELD(peer_tls_cert), 1,
-                              CONFIG_PATH_SIZE - 1, NULL,
-                              "file with this node's certificate for the others, PEM"},
-    [CONFIG_PEER_TLS_KEY] = {"peer_tls_key", VALUE_PATH, FIELD(peer_tls_key), 1,
-                             CONFIG_PATH_SIZE - 1, NULL,
-                             "file with its private key, mode 0600, or credential:NAME"},
-    [CONFIG_PEER_TLS_CA] = {"peer_tls_ca", VALUE_PATH, FIELD(peer_tls_ca), 1, CONFIG_PATH_SIZE - 1,
-                            NULL, "file with the authorities that sign nodes' certificates"},
-    [CONFIG_NODE] = {"node", VALUE_NODE, FIELD(nodes), 1, LIMIT_NODES, NULL,
-                     "a member: ID CLIENT_HOST:PORT PEER_HOST:PORT; one line for each"},
-    [CONFIG_JOIN] =
-        {"join", VALUE_BOOL, FIELD(join), 0, 0, "no",
-         "with an empty data directory, wait to be added instead of founding a cluster"},
-    [CONFIG_SHARDS] = {"shards", VALUE_NUMBER, FIELD(shards), 1, LIMIT_SHARDS, "8",
-                       "Raft groups; fixed once the cluster has started"},
-    [CONFIG_HEARTBEAT_MS] = {"heartbeat_ms", VALUE_TIME, FIELD(heartbeat_ms), 5, 10000, "50",
-                             "a leader's heartbeat"},
-    [CONFIG_ELECTION_MS] = {"election_ms", VALUE_TIME, FIELD(election_ms), 20, 60000, "500",
-                            "silence after which a follower stands for election"},
-    [CONFIG_REQUEST_TIMEOUT_MS] = {"request_timeout_ms", VALUE_TIME, FIELD(request_timeout_ms), 100,
-                                   600000, "5000", "how long a request may look for a leader"},
-    [CONFIG_MAX_CONNECTIONS] = {"max_connections", VALUE_NUMBER, FIELD(max_connections), 1, 1000000,
-                                "10000", "client connections of this node"},
-    [CONFIG_MAX_CONNECTIONS_PER_PROJECT] = {"max_connections_per_project", VALUE_NUMBER,
-                                            FIELD(max_connections_per_project), 0, 1000000, "0",
-                                            "of these, in one project; 0: no limit of its own"},
-    [CONFIG_REQUESTS_PER_SECOND] = {"requests_per_second", VALUE_NUMBER, FIELD(requests_per_second),
-                                    0, LIMIT_PROJECT_RATE, "0",
-                                    "requests that this node takes for one project; 0: no limit"},
-    [CONFIG_MAX_VALUE] = {"max_value", VALUE_SIZE, FIELD(max_value), 1, LIMIT_VALUE_SIZE_MAX,
-                          "16MiB", "largest value"},
-    [CONFIG_MAX_PIPELINE] = {"max_pipeline", VALUE_NUMBER, FIELD(max_pipeline), 1, 65536, "1024",
-                             "commands in flight per connection"},
-    [CONFIG_MAX_OUTPUT] = {"max_output", VALUE_SIZE, FIELD(max_output), 64 * KIB, 1 * GIB, "8MiB",
-                           "replies waiting per connection before its requests wait"},
-    [CONFIG_MAX_MEMORY_INFLIGHT] = {"max_memory_inflight", VALUE_SIZE, FIELD(max_memory_inflight),
-                                    1 * MIB, 1024 * GIB, "256MiB",
-                                    "bytes of operations under way before -BUSY"},
-    [CONFIG_MAX_MEMORY] = {"max_memory", VALUE_SIZE, FIELD(max_memory), 0, 1024 * GIB, "4GiB",
-                           "memory in use; near to it new requests get -BUSY; 0: no ceiling"},
-    [CONFIG_IDLE_TIMEOUT_MS] = {"idle_timeout_ms", VALUE_TIME, FIELD(idle_timeout_ms), 0, 864000000,
-                                "0", "silence after which a connection is closed; 0: never"},
-    [CONFIG_RECEIVE_TIMEOUT_MS] = {"receive_timeout_ms", VALUE_TIME, FIELD(receive_timeout_ms), 100,
-                                   3600000, "30000",
-                                   "for a request to arrive in full, or to authenticate"},
-    [CONFIG_SEND_TIMEOUT_MS] = {"send_timeout_ms", VALUE_TIME, FIELD(send_timeout_ms), 100, 3600000,
-                                "60000", "for a client to take some of its replies"},
-    [CONFIG_DEFAULT_QUOTA] = {"default_quota", VALUE_SIZE, FIELD(default_quota), 1, LIMIT_QUOTA_MAX,
-                              "1GiB", "quota of a project that comes into being"},
-    [CONFIG_SEGMENT_SIZE] = {"segment_size", VALUE_SIZE, FIELD(segment_size),
-                             LIMIT_SEGMENT_SIZE_MIN, 4 * GIB, "64MiB",
-                             "size of a segment file of the log"},
-    [CONFIG_LOG_CACHE] = {"log_cache", VALUE_SIZE, FIELD(log_cache), 64 * KIB, 64 * GIB, "16MiB",
-                          "recent log entries kept in memory"},
-    [CONFIG_SHARD_CACHE] =
-        {"shard_cache", VALUE_SIZE, FIELD(shard_cache), 64 * KIB, 64 * GIB, "64MiB",
-         "rows and database pages of each shard; a busy one uses what others leave"},
-    [CONFIG_SHARD_WINDOW] = {"shard_window", VALUE_SIZE, FIELD(shard_window), 64, 1 * GIB, "64KiB",
-                             "writes under way to a shard while others are in use; more wait"},
-    [CONFIG_WORKERS] = {"workers", VALUE_NUMBER, FIELD(workers), 1, 64, "2",
-                        "state machine threads"},
-    [CONFIG_SNAPSHOT_LOG_BYTES] = {"snapshot_log_bytes", VALUE_SIZE, FIELD(snapshot_log_bytes),
-                                   64 * KIB, 64 * GIB, "64MiB",
-                                   "log of a shard before it is cut; a busy one takes more"},
-    [CONFIG_TRAILING_ENTRIES] = {"trailing_entries", VALUE_NUMBER64, FIELD(trailing_entries), 0,
-                                 100000000, "4096",
-                                 "entries kept behind a checkpoint for slow followers"},
-    [CONFIG_ARCHIVE_LOG] = {"archive_log", VALUE_SIZE, FIELD(archive_log), 0, 1024 * GIB, "1GiB",
-                            "log that may wait to be archived, beyond what is kept anyway"},
-    [CONFIG_MIN_FREE_DISK] = {"min_free_disk", VALUE_SIZE, FIELD(min_free_disk), 0, 1024 * GIB,
-                              "64MiB", "free disk space below which writes are refused"},
-    [CONFIG_REBALANCE] = {"rebalance", VALUE_BOOL, FIELD(rebalance), 0, 0, "yes",
-                          "hand leaderships back to their preferred nodes"},
-    [CONFIG_REDIRECT] = {"redirect", VALUE_BOOL, FIELD(redirect), 0, 0, "no",
-                         "answer -MOVED instead of forwarding to the leader, as Redis Cluster"},
-    [CONFIG_FEED_HISTORY] = {"feed_history", VALUE_SIZE, FIELD(feed_history), 0, 1 * GIB, "8MiB",
-                             "changes kept per shard for subscribers; 0: no change feed"},
-    [CONFIG_METRICS_PROJECTS] = {"metrics_projects", VALUE_NUMBER, FIELD(metrics_projects), 0,
-                                 MACHINE_TOP_MAX, "20",
-                                 "projects in /metrics, those that use most; 0: none"},
-    [CONFIG_SLOW_MS] = {"slow_ms", VALUE_TIME, FIELD(slow_ms), 0, 600000, "1000",
-                        "operations that take as long are logged; 0: none are"},
-    [CONFIG_CORE_DUMPS] = {"core_dumps", VALUE_BOOL, FIELD(core_dumps), 0, 0, "no",
-                           "let a crash leave a core file, with keys, values and secrets in it"},
-    [CONFIG_LOG_LEVEL] = {"log_level", VALUE_LEVEL, FIELD(log_level), 0, 0, "info",
-                          "error, warn, info or debug"},
+#define KEY(kind_, name_, initial_, ...)                                                           \
+    {.name = #name_,                                                                               \
+     .kind = VALUE_##kind_,                                                                        \
+     .offset = offsetof(struct config, name_),                                                     \
+     .initial = initial_,                                                                          \
+     .purpose = __VA_ARGS__},
+#include "node/config/keys.def"
+#undef KEY
 };
+
+/* Words that a value can be, in the order of the enum that they stand for. */
+static const char *const *words_of(enum value_kind kind) {
+    static const char *const auth[] = {"off", "required", NULL};
+    static const char *const tls[] = {"off", "optional", "required", NULL};
+    static const char *const levels[] = {"error", "warn", "info", "debug", NULL};
+    static const char *const roles[] = {"voter", "reader", NULL};
+    return kind == VALUE_AUTH   ? auth
+           : kind == VALUE_TLS  ? tls
+           : kind == VALUE_ROLE ? roles
+                                : levels;
+}
 
 /* Bytes of a value that are repeated in a message. */
 enum { SHOWN_VALUE = 80 };
@@ -264,35 +161,40 @@ static void format_quantity(char *text, size_t size, enum value_kind kind, uint6
     }
 }
 
+static void format_words(const char *const *words, char *text, size_t size) {
+    size_t used = (size_t)snprintf(text, size, "%s", words[0]);
+    for (unsigned i = 1; words[i] != NULL && used < size; i++) {
+        const char *between = words[i + 1] != NULL ? ", " : " or ";
+        used += (size_t)snprintf(text + used, size - used, "%s%s", between, words[i]);
+    }
+}
+
 /* What a key allows, in words. */
 static void format_range(const struct key_spec *spec, char *text, size_t size) {
     char min[32], max[32];
-    format_quantity(min, sizeof min, spec->kind, spec->min);
-    format_quantity(max, sizeof max, spec->kind, spec->max);
+    format_quantity(min, sizeof min, spec->kind, spec->least);
+    format_quantity(max, sizeof max, spec->kind, spec->most);
     switch (spec->kind) {
     case VALUE_NAME:
-        snprintf(text, size, "%s to %s characters of A-Z a-z 0-9 . _ -", min, max);
+        snprintf(text, size, "1 to %d characters of A-Z a-z 0-9 . _ -", CONFIG_NAME_SIZE - 1);
         break;
     case VALUE_PATH:
-        snprintf(text, size, "a path of at most %s bytes", max);
+        snprintf(text, size, "a path of at most %d bytes", CONFIG_PATH_SIZE - 1);
         break;
     case VALUE_ADDRESS:
         snprintf(text, size, "HOST:PORT with a port of 1 to 65535");
         break;
-    case VALUE_NODE:
-        snprintf(text, size, "ID CLIENT_HOST:PORT PEER_HOST:PORT, at most %s nodes", max);
+    case VALUE_NODES:
+        snprintf(text, size, "ID CLIENT_HOST:PORT PEER_HOST:PORT [reader], at most %s nodes", max);
         break;
     case VALUE_BOOL:
         snprintf(text, size, "yes or no");
         break;
-    case VALUE_LEVEL:
-        snprintf(text, size, "error, warn, info or debug");
-        break;
     case VALUE_AUTH:
-        snprintf(text, size, "off or required");
-        break;
     case VALUE_TLS:
-        snprintf(text, size, "off, optional or required");
+    case VALUE_LEVEL:
+    case VALUE_ROLE:
+        format_words(words_of(spec->kind), text, size);
         break;
     case VALUE_SIZE:
         snprintf(text, size, "a size from %s to %s (units: KiB, MiB, GiB)", min, max);
@@ -314,8 +216,8 @@ static enum error_code refuse_range(struct error *error, enum config_key key, st
     return refuse(error, key, value, reason);
 }
 
-static bool parse_name(const struct key_spec *spec, struct slice value, char *field) {
-    if (value.size < spec->min || value.size > spec->max) {
+static bool parse_name(struct slice value, char *field) {
+    if (value.size < 1 || value.size >= CONFIG_NAME_SIZE) {
         return false;
     }
     for (size_t i = 0; i < value.size; i++) {
@@ -331,8 +233,8 @@ static bool parse_name(const struct key_spec *spec, struct slice value, char *fi
     return true;
 }
 
-static bool parse_path(const struct key_spec *spec, struct slice value, char *field) {
-    if (value.size < spec->min || value.size > spec->max ||
+static bool parse_path(struct slice value, char *field) {
+    if (value.size < 1 || value.size >= CONFIG_PATH_SIZE ||
         memchr(value.data, '\0', value.size) != NULL) {
         return false;
     }
@@ -383,28 +285,39 @@ bool config_address_equal(const struct config_address *a, const struct config_ad
     return a->port == b->port && strcmp(a->host, b->host) == 0;
 }
 
+unsigned config_count_nodes(const struct config *config, enum config_role role) {
+    unsigned n = 0;
+    for (unsigned i = 0; i < config->n_nodes; i++) {
+        n += config->nodes[i].role == role;
+    }
+    return n;
+}
+
 static enum error_code set_node(struct config *config, struct slice value, unsigned line,
                                 struct error *error) {
     struct slice rest = value;
     struct slice id = next_word(&rest);
     struct slice client = next_word(&rest);
     struct slice peer = next_word(&rest);
+    struct slice role = next_word(&rest);
     struct config_node node = {0};
     uint64_t number;
     if (!parse_quantity(id, no_units, &number) || number < 1 || number > UINT32_MAX) {
-        return refuse(error, CONFIG_NODE, value,
+        return refuse(error, CONFIG_KEY_node, value,
                       "expected ID CLIENT_HOST:PORT PEER_HOST:PORT; the id is a number from 1 to "
                       "4294967295");
     }
     node.id = (uint32_t)number;
     if (!parse_address(client, &node.client)) {
-        return refuse(error, CONFIG_NODE, value,
+        return refuse(error, CONFIG_KEY_node, value,
                       "the client address must be HOST:PORT with a port of 1 to 65535");
     }
-    if (!parse_address(peer, &node.peer) || rest.size > 0) {
-        return refuse(error, CONFIG_NODE, value,
+    node.role = role.size > 0 ? CONFIG_ROLE_READER : CONFIG_ROLE_VOTER;
+    if (!parse_address(peer, &node.peer) || rest.size > 0 ||
+        (role.size > 0 && !slice_equal_nocase(role, "reader"))) {
+        return refuse(error, CONFIG_KEY_node, value,
                       "the peer address must be HOST:PORT with a port of 1 to 65535, and nothing "
-                      "may follow it");
+                      "but `reader` may follow it");
     }
     char reason[128];
     for (unsigned i = 0; i < config->n_nodes; i++) {
@@ -415,12 +328,14 @@ static enum error_code set_node(struct config *config, struct slice value, unsig
             snprintf(reason, sizeof reason, "%s was already given to node %" PRIu32 " in line %u",
                      node.id == other->id ? "this id" : "an address", other->id,
                      config->line_of_node[i]);
-            return refuse(error, CONFIG_NODE, value, reason);
+            return refuse(error, CONFIG_KEY_node, value, reason);
         }
     }
-    if (config->n_nodes == LIMIT_NODES) {
-        snprintf(reason, sizeof reason, "a cluster has at most %d nodes", LIMIT_NODES);
-        return refuse(error, CONFIG_NODE, value, reason);
+    unsigned most = node.role == CONFIG_ROLE_READER ? LIMIT_READERS : LIMIT_VOTERS;
+    if (config_count_nodes(config, node.role) == most) {
+        snprintf(reason, sizeof reason, "a cluster has at most %d nodes that vote, and %d readers",
+                 LIMIT_VOTERS, LIMIT_READERS);
+        return refuse(error, CONFIG_KEY_node, value, reason);
     }
     config->line_of_node[config->n_nodes] = line;
     config->nodes[config->n_nodes++] = node;
@@ -434,47 +349,39 @@ static bool parse_bool(struct slice value, bool *field) {
            slice_equal_nocase(value, "off");
 }
 
-static bool parse_auth(struct slice value, enum config_auth *field) {
-    bool required = slice_equal_nocase(value, "required");
-    *field = required ? CONFIG_AUTH_REQUIRED : CONFIG_AUTH_OFF;
-    return required || slice_equal_nocase(value, "off");
-}
-
-static bool parse_tls(struct slice value, enum config_tls *field) {
-    static const char *const names[] = {"off", "optional", "required"};
-    for (unsigned i = 0; i < 3; i++) {
-        if (slice_equal_nocase(value, names[i])) {
-            *field = (enum config_tls)i;
+static bool parse_word(struct slice value, const char *const *words, unsigned *field) {
+    for (unsigned i = 0; words[i] != NULL; i++) {
+        if (slice_equal_nocase(value, words[i])) {
+            *field = i;
             return true;
         }
     }
     return false;
 }
 
-/* Parses any kind but VALUE_NODE into its field; false when the value is not allowed. */
+/* Parses any kind but VALUE_NODES into its field; false when the value is not allowed. */
 static bool set_field(struct config *config, const struct key_spec *spec, struct slice value) {
     void *field = (char *)config + spec->offset;
     uint64_t number;
     switch (spec->kind) {
     case VALUE_NAME:
-        return parse_name(spec, value, field);
+        return parse_name(value, field);
     case VALUE_PATH:
-        return parse_path(spec, value, field);
+        return parse_path(value, field);
     case VALUE_ADDRESS:
         return parse_address(value, field);
     case VALUE_BOOL:
         return parse_bool(value, field);
-    case VALUE_LEVEL:
-        return say_level_parse(value, field);
     case VALUE_AUTH:
-        return parse_auth(value, field);
     case VALUE_TLS:
-        return parse_tls(value, field);
+    case VALUE_LEVEL:
+    case VALUE_ROLE:
+        return parse_word(value, words_of(spec->kind), field);
     default:
-        ASSERT(spec->kind != VALUE_NODE);
+        ASSERT(spec->kind != VALUE_NODES);
     }
-    if (!parse_quantity(value, units_of(spec->kind), &number) || number < spec->min ||
-        number > spec->max) {
+    if (!parse_quantity(value, units_of(spec->kind), &number) || number < spec->least ||
+        number > spec->most) {
         return false;
     }
     if (spec->kind == VALUE_NUMBER) {
@@ -487,7 +394,7 @@ static bool set_field(struct config *config, const struct key_spec *spec, struct
 
 static enum error_code set_key(struct config *config, enum config_key key, struct slice value,
                                unsigned line, struct error *error) {
-    if (key == CONFIG_NODE) {
+    if (key == CONFIG_KEY_node) {
         enum error_code code = set_node(config, value, line, error);
         if (code != ERROR_NONE) {
             return code;
@@ -500,44 +407,13 @@ static enum error_code set_key(struct config *config, enum config_key key, struc
     return ERROR_NONE;
 }
 
-/* Edit distance between a word of the file and a key, for "did you mean". */
-static unsigned edit_distance(struct slice a, const char *b) {
-    enum { LONGEST = 32 };
-    unsigned row[LONGEST + 1];
-    size_t size = strlen(b);
-    if (size > LONGEST || a.size > LONGEST) {
-        return UINT32_MAX;
-    }
-    for (size_t j = 0; j <= size; j++) {
-        row[j] = (unsigned)j;
-    }
-    for (size_t i = 0; i < a.size; i++) {
-        unsigned diagonal = row[0];
-        row[0] = (unsigned)i + 1;
-        for (size_t j = 0; j < size; j++) {
-            unsigned replaced = diagonal + (tolower(a.data[i]) != b[j]);
-            unsigned removed = row[j + 1] + 1;
-            unsigned inserted = row[j] + 1;
-            diagonal = row[j + 1];
-            unsigned least = replaced < removed ? replaced : removed;
-            row[j + 1] = least < inserted ? least : inserted;
-        }
-    }
-    return row[size];
-}
-
 static enum error_code refuse_unknown(struct error *error, struct slice name) {
-    unsigned least = UINT32_MAX;
-    const char *nearest = key_specs[0].name;
+    struct nearest nearest = {.word = name};
     for (unsigned i = 0; i < CONFIG_KEYS; i++) {
-        unsigned distance = edit_distance(name, key_specs[i].name);
-        if (distance < least) {
-            least = distance;
-            nearest = key_specs[i].name;
-        }
+        nearest_try(&nearest, slice_of(key_specs[i].name));
     }
-    return error_set(error, ERROR_INVALID, "unknown key '%s'; did you mean '%s'?", show(name).text,
-                     nearest);
+    return error_set(error, ERROR_INVALID, "unknown key '%s'%s", show(name).text,
+                     nearest_hint(&nearest));
 }
 
 static bool find_key(struct slice name, enum config_key *key) {
@@ -556,7 +432,7 @@ enum error_code config_assign(struct config *config, struct slice name, struct s
     if (!find_key(name, &key)) {
         return refuse_unknown(error, name);
     }
-    if (line > 0 && key != CONFIG_NODE && config->line_of[key] > 0) {
+    if (line > 0 && key != CONFIG_KEY_node && config->line_of[key] > 0) {
         char reason[64];
         snprintf(reason, sizeof reason, "the key was already set in line %u", config->line_of[key]);
         return refuse(error, key, value, reason);
@@ -694,14 +570,50 @@ const char *config_key_name(enum config_key key) {
 }
 
 void config_describe(struct buffer *out) {
+    static const char *const counts[] = {[AT_START] = "",
+                                         [AT_RELOAD] = "; read again on SIGHUP",
+                                         [AT_FOUNDING] = "; fixed once the cluster has started"};
     for (unsigned i = 0; i < CONFIG_KEYS; i++) {
         const struct key_spec *spec = &key_specs[i];
-        char range[128], line[512];
+        char range[128];
         format_range(spec, range, sizeof range);
-        int size = snprintf(line, sizeof line, "%-27s %s%s%s; %s\n", spec->name, range,
-                            spec->initial != NULL ? ", default " : "",
-                            spec->initial != NULL ? spec->initial : "", spec->purpose);
-        ASSERT(size > 0 && (size_t)size < sizeof line);
-        buffer_append(out, line, (size_t)size);
+        buffer_printf(out, "%-27s %s%s%s; %s%s\n", spec->name, range,
+                      spec->initial != NULL ? ", default " : "",
+                      spec->initial != NULL ? spec->initial : "", spec->purpose,
+                      counts[spec->counts]);
+    }
+}
+
+static bool is_same(const struct key_spec *spec, const struct config *a, const struct config *b) {
+    const void *first = (const char *)a + spec->offset;
+    const void *second = (const char *)b + spec->offset;
+    switch (spec->kind) {
+    case VALUE_NAME:
+    case VALUE_PATH:
+        return strcmp(first, second) == 0;
+    case VALUE_ADDRESS:
+        return config_address_equal(first, second);
+    case VALUE_NODES:
+        return a->n_nodes == b->n_nodes &&
+               memcmp(a->nodes, b->nodes, a->n_nodes * sizeof a->nodes[0]) == 0;
+    case VALUE_BOOL:
+        return *(const bool *)first == *(const bool *)second;
+    case VALUE_NUMBER64:
+    case VALUE_SIZE:
+    case VALUE_TIME:
+        return *(const uint64_t *)first == *(const uint64_t *)second;
+    default:
+        return *(const unsigned *)first == *(const unsigned *)second;
+    }
+}
+
+/* What nobody has set is derived from other keys or from the host. */
+void config_write_changes(const struct config *config, const struct config *fresh,
+                          enum config_counts counts, struct buffer *names) {
+    for (unsigned i = 0; i < CONFIG_KEYS; i++) {
+        if (key_specs[i].counts == counts && (config->is_set[i] || fresh->is_set[i]) &&
+            !is_same(&key_specs[i], config, fresh)) {
+            buffer_printf(names, "%s%s", names->size > 0 ? "," : "", key_specs[i].name);
+        }
     }
 }

@@ -5,9 +5,8 @@
  *
  * Sizes are bytes and take KiB, MiB or GiB; times are milliseconds and take ms or s. Every error
  * names the file and line (or the override), the key, the value and what is allowed there.
- * docs/operations.md explains the keys; config_describe() prints the table it is made from. */
-#ifndef NODE_CONFIG_CONFIG_H
-#define NODE_CONFIG_CONFIG_H
+ * keys.def has all keys. */
+#pragma once
 
 #include <stdbool.h>
 #include <stdint.h>
@@ -29,11 +28,16 @@ struct config_address {
     uint16_t port;
 };
 
+/* Whether a node takes part in majorities. A reader waits to be added to a cluster that is there,
+ * holds copies of all shards, and answers reads that may be a little old. */
+enum config_role { CONFIG_ROLE_VOTER, CONFIG_ROLE_READER };
+
 /* A member of the cluster as the others reach it. */
 struct config_node {
     uint32_t id;
     struct config_address client;
     struct config_address peer;
+    enum config_role role;
 };
 
 /* Whether clients must show a token or a credential. */
@@ -43,122 +47,42 @@ enum config_auth { CONFIG_AUTH_OFF, CONFIG_AUTH_REQUIRED };
  * it is whether they have to show one. */
 enum config_tls { CONFIG_TLS_OFF, CONFIG_TLS_OPTIONAL, CONFIG_TLS_REQUIRED };
 
-/* The keys, in the order of the table in config.c. */
+/* When a changed value counts. A cluster keeps for ever what it was founded with. */
+enum config_counts { AT_START, AT_RELOAD, AT_FOUNDING };
+
+/* CONFIG_KEY_max_value and the like, in the order of keys.def. */
 enum config_key {
-    CONFIG_CLUSTER,
-    CONFIG_NODE_ID,
-    CONFIG_DATA_DIR,
-    CONFIG_LISTEN,
-    CONFIG_PEER_LISTEN,
-    CONFIG_HTTP_LISTEN,
-    CONFIG_INSECURE_LISTEN,
-    CONFIG_AUTH,
-    CONFIG_SERVICE_TOKEN_FILE,
-    CONFIG_ADMIN_TOKEN_FILE,
-    CONFIG_LOGIN_FAILURES,
-    CONFIG_TLS,
-    CONFIG_TLS_CERT,
-    CONFIG_TLS_KEY,
-    CONFIG_TLS_CA,
-    CONFIG_TLS_CLIENTS,
-    CONFIG_PEER_TLS,
-    CONFIG_PEER_TLS_CERT,
-    CONFIG_PEER_TLS_KEY,
-    CONFIG_PEER_TLS_CA,
-    CONFIG_NODE,
-    CONFIG_JOIN,
-    CONFIG_SHARDS,
-    CONFIG_HEARTBEAT_MS,
-    CONFIG_ELECTION_MS,
-    CONFIG_REQUEST_TIMEOUT_MS,
-    CONFIG_MAX_CONNECTIONS,
-    CONFIG_MAX_CONNECTIONS_PER_PROJECT,
-    CONFIG_REQUESTS_PER_SECOND,
-    CONFIG_MAX_VALUE,
-    CONFIG_MAX_PIPELINE,
-    CONFIG_MAX_OUTPUT,
-    CONFIG_MAX_MEMORY_INFLIGHT,
-    CONFIG_MAX_MEMORY,
-    CONFIG_IDLE_TIMEOUT_MS,
-    CONFIG_RECEIVE_TIMEOUT_MS,
-    CONFIG_SEND_TIMEOUT_MS,
-    CONFIG_DEFAULT_QUOTA,
-    CONFIG_SEGMENT_SIZE,
-    CONFIG_LOG_CACHE,
-    CONFIG_SHARD_CACHE,
-    CONFIG_SHARD_WINDOW,
-    CONFIG_WORKERS,
-    CONFIG_SNAPSHOT_LOG_BYTES,
-    CONFIG_TRAILING_ENTRIES,
-    CONFIG_ARCHIVE_LOG,
-    CONFIG_MIN_FREE_DISK,
-    CONFIG_REBALANCE,
-    CONFIG_REDIRECT,
-    CONFIG_FEED_HISTORY,
-    CONFIG_METRICS_PROJECTS,
-    CONFIG_SLOW_MS,
-    CONFIG_CORE_DUMPS,
-    CONFIG_LOG_LEVEL,
+#define KEY(kind, name, ...) CONFIG_KEY_##name,
+#include "node/config/keys.def"
+#undef KEY
     CONFIG_KEYS
 };
 
+/* The field of each kind of key. Sizes are bytes, times milliseconds. */
+#define CONFIG_FIELD_NAME(name) char name[CONFIG_NAME_SIZE];
+#define CONFIG_FIELD_PATH(name) char name[CONFIG_PATH_SIZE]; /* empty: none */
+#define CONFIG_FIELD_ADDRESS(name) struct config_address name;
+#define CONFIG_FIELD_NUMBER(name) unsigned name;
+#define CONFIG_FIELD_NUMBER64(name) uint64_t name;
+#define CONFIG_FIELD_SIZE(name) uint64_t name;
+#define CONFIG_FIELD_TIME(name) uint64_t name;
+#define CONFIG_FIELD_BOOL(name) bool name;
+#define CONFIG_FIELD_AUTH(name) enum config_auth name;
+#define CONFIG_FIELD_TLS(name) enum config_tls name;
+#define CONFIG_FIELD_LEVEL(name) enum say_level name;
+#define CONFIG_FIELD_ROLE(name) enum config_role name;
+/* `nodes`, in the order of the file; `node` is only the name of their place. */
+#define CONFIG_FIELD_NODES(name)                                                                   \
+    union {                                                                                        \
+        char name;                                                                                 \
+        struct config_node name##s[LIMIT_NODES];                                                   \
+    };
+
 struct config {
-    char cluster[CONFIG_NAME_SIZE];
-    uint32_t node_id;
-    char data_dir[CONFIG_PATH_SIZE];
-    struct config_address listen;      /* default: the client address of this node's `node` line */
-    struct config_address peer_listen; /* default: the peer address of this node's `node` line */
-    struct config_address http_listen;
-    bool insecure_listen;
-    enum config_auth auth;
-    char service_token_file[CONFIG_PATH_SIZE]; /* empty: none */
-    char admin_token_file[CONFIG_PATH_SIZE];   /* empty: none */
-    unsigned login_failures; /* in a minute, see node/sessions/logins.h; 0: no bound */
-    enum config_tls tls;     /* of the clients' port */
-    char tls_cert[CONFIG_PATH_SIZE];
-    char tls_key[CONFIG_PATH_SIZE];
-    char tls_ca[CONFIG_PATH_SIZE];
-    enum config_tls tls_clients; /* certificates of clients */
-    enum config_tls peer_tls;    /* of the links between nodes */
-    char peer_tls_cert[CONFIG_PATH_SIZE];
-    char peer_tls_key[CONFIG_PATH_SIZE];
-    char peer_tls_ca[CONFIG_PATH_SIZE];
-    struct config_node nodes[LIMIT_NODES]; /* in the order of the file */
+#define KEY(kind, name, ...) CONFIG_FIELD_##kind(name)
+#include "node/config/keys.def"
+#undef KEY
     unsigned n_nodes;
-    bool join; /* an empty data directory never founds a cluster */
-    unsigned shards;
-    uint64_t heartbeat_ms;
-    uint64_t election_ms;
-    uint64_t request_timeout_ms;
-    unsigned max_connections;
-    unsigned max_connections_per_project; /* 0: not limited */
-    unsigned requests_per_second;         /* of a project, 0: not limited */
-    uint64_t max_value;
-    unsigned max_pipeline;
-    uint64_t max_output; /* replies that a connection has not taken */
-    uint64_t max_memory_inflight;
-    uint64_t max_memory;         /* resident, 0: not limited */
-    uint64_t idle_timeout_ms;    /* 0: connections may be idle for ever */
-    uint64_t receive_timeout_ms; /* of a half-sent request */
-    uint64_t send_timeout_ms;    /* of replies that are not taken */
-    uint64_t default_quota;
-    uint64_t segment_size;
-    uint64_t log_cache;
-    uint64_t shard_cache; /* rows and pages of each shard */
-    /* Bytes of writes that this node has under way to a shard while others are in use as well. */
-    uint64_t shard_window;
-    unsigned workers;
-    uint64_t snapshot_log_bytes;
-    uint64_t trailing_entries;
-    uint64_t archive_log; /* of all shards, 0: the log does not wait for the archive */
-    uint64_t min_free_disk;
-    bool rebalance;
-    bool redirect;             /* connections begin with CLUSTER REDIRECT ON */
-    uint64_t feed_history;     /* of each shard, 0: the change feed is off */
-    unsigned metrics_projects; /* projects with figures of their own in /metrics */
-    uint64_t slow_ms;          /* operations that take as long are logged; 0: none are */
-    bool core_dumps;           /* a crash may leave a core file */
-    enum say_level log_level;
 
     /* Where values came from, for messages. */
     const char *source;            /* file name as given, or NULL; must outlive the config */
@@ -197,6 +121,15 @@ enum error_code config_finish(struct config *config, struct error *error);
  * parent directory. */
 enum error_code config_check_data_dir(const struct config *config, struct error *error);
 
+/* Warns of names to listen on that lead to loopback. Debian's installer writes `127.0.1.1 HOST`
+ * into /etc/hosts: a node that is told to listen on HOST can be reached from its own host only, and
+ * the others just see that their connections are refused. Where to listen instead is for the
+ * operator to say: an address that nobody named is not opened. Asks the resolver, as listening
+ * does. */
+void config_warn_of_names(const struct config *config);
+
+/* Of that role, by the `node` lines. */
+unsigned config_count_nodes(const struct config *config, enum config_role role);
 /* The node of that id, or NULL. */
 const struct config_node *config_find_node(const struct config *config, uint32_t id);
 
@@ -207,9 +140,9 @@ bool config_is_loopback(const struct config_address *address);
  */
 void config_format_address(const struct config_address *address, char *text, size_t size);
 
-/* Name of a key, and its default as written in a file ("" when there is none). */
 const char *config_key_name(enum config_key key);
-/* One line per key: name, range, default, purpose. For --help and the documentation's test. */
+/* One line per key: name, range, default, purpose. For --help-config and the manual page. */
 void config_describe(struct buffer *out);
-
-#endif
+/* Appends the names, with commas, of keys whose values in `fresh` differ and count at that time. */
+void config_write_changes(const struct config *config, const struct config *fresh,
+                          enum config_counts counts, struct buffer *names);

@@ -1,12 +1,14 @@
 /* Whether the settings of a node fit together, and its data directory. */
 #include <errno.h>
 #include <inttypes.h>
+#include <netdb.h>
 #include <stdio.h>
 #include <string.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
 #include "node/config/config_internal.h"
+#include "node/process/logging.h"
 
 /* Several times the longest key, so that a few events always fit. */
 #define FEED_HISTORY_MIN (256 * KIB)
@@ -30,10 +32,10 @@ static enum error_code check_required(const struct config *config, struct error 
         enum config_key key;
         bool missing;
     } required[] = {
-        {CONFIG_CLUSTER, config->cluster[0] == '\0'},
-        {CONFIG_NODE_ID, config->node_id == 0},
-        {CONFIG_DATA_DIR, config->data_dir[0] == '\0'},
-        {CONFIG_NODE, config->n_nodes == 0},
+        {CONFIG_KEY_cluster, config->cluster[0] == '\0'},
+        {CONFIG_KEY_node_id, config->node_id == 0},
+        {CONFIG_KEY_data_dir, config->data_dir[0] == '\0'},
+        {CONFIG_KEY_node, config->n_nodes == 0},
     };
     for (unsigned i = 0; i < sizeof required / sizeof required[0]; i++) {
         if (required[i].missing) {
@@ -50,9 +52,10 @@ static enum error_code check_required(const struct config *config, struct error 
 static enum error_code check_loopback(const struct config *config, enum config_key key,
                                       const struct config_address *address, struct error *error) {
     bool has_auth = config->auth == CONFIG_AUTH_REQUIRED;
-    bool authenticated = (key == CONFIG_LISTEN && has_auth) ||
-                         (key == CONFIG_HTTP_LISTEN && has_auth && config->tls != CONFIG_TLS_OFF) ||
-                         (key == CONFIG_PEER_LISTEN && config->peer_tls == CONFIG_TLS_REQUIRED);
+    bool authenticated =
+        (key == CONFIG_KEY_listen && has_auth) ||
+        (key == CONFIG_KEY_http_listen && has_auth && config->tls != CONFIG_TLS_OFF) ||
+        (key == CONFIG_KEY_peer_listen && config->peer_tls == CONFIG_TLS_REQUIRED);
     if (authenticated || config->insecure_listen || config_is_loopback(address)) {
         return ERROR_NONE;
     }
@@ -67,7 +70,7 @@ static enum error_code check_loopback(const struct config *config, enum config_k
 }
 
 static enum error_code check_auth(const struct config *config, struct error *error) {
-    const enum config_key files[] = {CONFIG_SERVICE_TOKEN_FILE, CONFIG_ADMIN_TOKEN_FILE};
+    const enum config_key files[] = {CONFIG_KEY_service_token_file, CONFIG_KEY_admin_token_file};
     bool required = config->auth == CONFIG_AUTH_REQUIRED;
     bool has_file = false;
     for (unsigned i = 0; i < 2; i++) {
@@ -83,7 +86,7 @@ static enum error_code check_auth(const struct config *config, struct error *err
         error_set(error, ERROR_INVALID,
                   "auth = 'required': nobody could make projects or tokens; set admin_token_file, "
                   "service_token_file or both");
-        return wrap_place(config, CONFIG_AUTH, error);
+        return wrap_place(config, CONFIG_KEY_auth, error);
     }
     return ERROR_NONE;
 }
@@ -110,7 +113,7 @@ static enum error_code check_tls(const struct config *config, struct error *erro
     bool for_peers = config->peer_tls != CONFIG_TLS_OFF;
     if (config->tls_clients != CONFIG_TLS_OFF && !for_clients) {
         error_set(error, ERROR_INVALID, "tls_clients: without effect while tls = off");
-        return wrap_place(config, CONFIG_TLS_CLIENTS, error);
+        return wrap_place(config, CONFIG_KEY_tls_clients, error);
     }
     const struct {
         enum config_key key;
@@ -118,12 +121,13 @@ static enum error_code check_tls(const struct config *config, struct error *erro
         enum config_key switch_key;
         bool is_needed;
     } files[] = {
-        {CONFIG_TLS_CERT, config->tls_cert, CONFIG_TLS, for_clients},
-        {CONFIG_TLS_KEY, config->tls_key, CONFIG_TLS, for_clients},
-        {CONFIG_TLS_CA, config->tls_ca, CONFIG_TLS_CLIENTS, config->tls_clients != CONFIG_TLS_OFF},
-        {CONFIG_PEER_TLS_CERT, config->peer_tls_cert, CONFIG_PEER_TLS, for_peers},
-        {CONFIG_PEER_TLS_KEY, config->peer_tls_key, CONFIG_PEER_TLS, for_peers},
-        {CONFIG_PEER_TLS_CA, config->peer_tls_ca, CONFIG_PEER_TLS, for_peers},
+        {CONFIG_KEY_tls_cert, config->tls_cert, CONFIG_KEY_tls, for_clients},
+        {CONFIG_KEY_tls_key, config->tls_key, CONFIG_KEY_tls, for_clients},
+        {CONFIG_KEY_tls_ca, config->tls_ca, CONFIG_KEY_tls_clients,
+         config->tls_clients != CONFIG_TLS_OFF},
+        {CONFIG_KEY_peer_tls_cert, config->peer_tls_cert, CONFIG_KEY_peer_tls, for_peers},
+        {CONFIG_KEY_peer_tls_key, config->peer_tls_key, CONFIG_KEY_peer_tls, for_peers},
+        {CONFIG_KEY_peer_tls_ca, config->peer_tls_ca, CONFIG_KEY_peer_tls, for_peers},
     };
     enum error_code code = ERROR_NONE;
     for (unsigned i = 0; i < sizeof files / sizeof files[0] && code == ERROR_NONE; i++) {
@@ -147,11 +151,12 @@ static enum error_code check_memory(const struct config *config, struct error *e
               "MiB, one and a half times what the node itself may need: log_cache, shard_cache "
               "and feed_history of each shard, and %" PRIu64 "MiB; set it higher, or these lower",
               config->max_memory, (least + MIB - 1) / MIB, MEMORY_OF_PROCESS / MIB);
-    return wrap_place(config, CONFIG_MAX_MEMORY, error);
+    return wrap_place(config, CONFIG_KEY_max_memory, error);
 }
 
 static enum error_code check_listen_distinct(const struct config *config, struct error *error) {
-    const enum config_key keys[] = {CONFIG_LISTEN, CONFIG_PEER_LISTEN, CONFIG_HTTP_LISTEN};
+    const enum config_key keys[] = {CONFIG_KEY_listen, CONFIG_KEY_peer_listen,
+                                    CONFIG_KEY_http_listen};
     const struct config_address *addresses[] = {&config->listen, &config->peer_listen,
                                                 &config->http_listen};
     for (unsigned i = 0; i < 3; i++) {
@@ -172,20 +177,48 @@ static enum error_code check_listens(struct config *config, const struct config_
                                      struct error *error) {
     if (config->listen.port == 0) {
         config->listen = self->client;
-        config->line_of[CONFIG_LISTEN] = config->line_of_node[self - config->nodes];
+        config->line_of[CONFIG_KEY_listen] = config->line_of_node[self - config->nodes];
     }
     if (config->peer_listen.port == 0) {
         config->peer_listen = self->peer;
-        config->line_of[CONFIG_PEER_LISTEN] = config->line_of_node[self - config->nodes];
+        config->line_of[CONFIG_KEY_peer_listen] = config->line_of_node[self - config->nodes];
     }
-    enum error_code code = check_loopback(config, CONFIG_LISTEN, &config->listen, error);
+    enum error_code code = check_loopback(config, CONFIG_KEY_listen, &config->listen, error);
     if (code == ERROR_NONE) {
-        code = check_loopback(config, CONFIG_PEER_LISTEN, &config->peer_listen, error);
+        code = check_loopback(config, CONFIG_KEY_peer_listen, &config->peer_listen, error);
     }
     if (code == ERROR_NONE) {
-        code = check_loopback(config, CONFIG_HTTP_LISTEN, &config->http_listen, error);
+        code = check_loopback(config, CONFIG_KEY_http_listen, &config->http_listen, error);
     }
     return code != ERROR_NONE ? code : check_listen_distinct(config, error);
+}
+
+/* What a node's own file says of it in one place counts in the other as well: `node` lines may be
+ * the same in all files, or name no roles. */
+static enum error_code check_role(struct config *config, struct error *error) {
+    struct config_node *self = &config->nodes[0];
+    while (self->id != config->node_id) {
+        self++;
+    }
+    if (self->role == CONFIG_ROLE_READER && config->role == CONFIG_ROLE_VOTER &&
+        config->is_set[CONFIG_KEY_role]) {
+        error_set(error, ERROR_INVALID,
+                  "role = 'voter': the `node` line of node %" PRIu32 " says that it is a reader",
+                  config->node_id);
+        return wrap_place(config, CONFIG_KEY_role, error);
+    }
+    if (config->role == CONFIG_ROLE_READER) {
+        self->role = CONFIG_ROLE_READER;
+    }
+    config->role = self->role;
+    if (config_count_nodes(config, CONFIG_ROLE_VOTER) == 0) {
+        error_set(error, ERROR_INVALID,
+                  "role = 'reader': a reader copies from nodes that vote, and no `node` line is "
+                  "that of one");
+        return wrap_place(config, CONFIG_KEY_role, error);
+    }
+    config->join = config->join || config->role == CONFIG_ROLE_READER;
+    return ERROR_NONE;
 }
 
 enum error_code config_finish(struct config *config, struct error *error) {
@@ -199,25 +232,27 @@ enum error_code config_finish(struct config *config, struct error *error) {
                   "node_id = '%" PRIu32 "': no `node` line has this id; add `node = %" PRIu32
                   " CLIENT_HOST:PORT PEER_HOST:PORT`",
                   config->node_id, config->node_id);
-        return wrap_place(config, CONFIG_NODE_ID, error);
+        return wrap_place(config, CONFIG_KEY_node_id, error);
     }
     if (config->election_ms < 4 * config->heartbeat_ms) {
         error_set(error, ERROR_INVALID,
                   "election_ms = '%" PRIu64 "': must be at least 4 times heartbeat_ms (%" PRIu64
                   " ms), so at least %" PRIu64 " ms",
                   config->election_ms, config->heartbeat_ms, 4 * config->heartbeat_ms);
-        return wrap_place(
-            config, config->is_set[CONFIG_ELECTION_MS] ? CONFIG_ELECTION_MS : CONFIG_HEARTBEAT_MS,
-            error);
+        return wrap_place(config,
+                          config->is_set[CONFIG_KEY_election_ms] ? CONFIG_KEY_election_ms
+                                                                 : CONFIG_KEY_heartbeat_ms,
+                          error);
     }
     if (config->feed_history > 0 && config->feed_history < FEED_HISTORY_MIN) {
         error_set(error, ERROR_INVALID,
                   "feed_history = '%" PRIu64 "': must be 0, which turns the change feed off, or "
                   "at least %" PRIu64 "KiB",
                   config->feed_history, FEED_HISTORY_MIN / KIB);
-        return wrap_place(config, CONFIG_FEED_HISTORY, error);
+        return wrap_place(config, CONFIG_KEY_feed_history, error);
     }
-    enum error_code checked = check_auth(config, error);
+    enum error_code checked = check_role(config, error);
+    checked = checked == ERROR_NONE ? check_auth(config, error) : checked;
     checked = checked == ERROR_NONE ? check_memory(config, error) : checked;
     checked = checked == ERROR_NONE ? check_tls(config, error) : checked;
     return checked == ERROR_NONE ? check_listens(config, self, error) : checked;
@@ -264,5 +299,40 @@ enum error_code config_check_data_dir(const struct config *config, struct error 
     } else {
         return ERROR_NONE;
     }
-    return wrap_place(config, CONFIG_DATA_DIR, error);
+    return wrap_place(config, CONFIG_KEY_data_dir, error);
+}
+
+/* The address that a listener takes is the first. Its text, when that is a loopback one. */
+static bool leads_to_loopback(const char *host, char *text, size_t size) {
+    const struct addrinfo hints = {.ai_socktype = SOCK_STREAM, .ai_flags = AI_PASSIVE};
+    struct addrinfo *found;
+    if (getaddrinfo(host, NULL, &hints, &found) != 0) {
+        return false; /* listening will tell */
+    }
+    int result = getnameinfo(found->ai_addr, found->ai_addrlen, text, (socklen_t)size, NULL, 0,
+                             NI_NUMERICHOST);
+    freeaddrinfo(found);
+    struct config_address address = {.port = 0};
+    if (result != 0 || strlen(text) >= sizeof address.host) {
+        return false;
+    }
+    memcpy(address.host, text, strlen(text) + 1);
+    return config_is_loopback(&address);
+}
+
+static void check_name(const char *key, const struct config_address *address) {
+    char found[NI_MAXHOST];
+    if (!config_is_loopback(address) && leads_to_loopback(address->host, found, sizeof found)) {
+        say_warn("other hosts cannot reach this node", "setting=%s name=%s leads_to=%s what=%s",
+                 key, address->host, found,
+                 "the name stands for loopback on this host: take it out of the 127.* line of "
+                 "/etc/hosts, or set listen and peer_listen to this host's address");
+    }
+}
+
+void config_warn_of_names(const struct config *config) {
+    if (config->n_nodes > 1) {
+        check_name("listen", &config->listen);
+        check_name("peer_listen", &config->peer_listen);
+    }
 }

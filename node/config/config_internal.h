@@ -1,6 +1,5 @@
 /* Shared by config.c, which reads settings, config_environment.c and config_check.c. */
-#ifndef NODE_CONFIG_CONFIG_INTERNAL_H
-#define NODE_CONFIG_CONFIG_INTERNAL_H
+#pragma once
 
 #include "node/config/config.h"
 
@@ -11,5 +10,3 @@ enum error_code config_assign(struct config *config, struct slice name, struct s
 /* What is allowed there, in words. */
 void config_key_range(enum config_key key, char *text, size_t size);
 bool config_address_equal(const struct config_address *a, const struct config_address *b);
-
-#endif

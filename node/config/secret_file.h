@@ -1,8 +1,7 @@
 /* Opens the files that the configuration names for secrets and certificates: by a path, or by
  * `credential:NAME` in the directory that the service manager hands over in $CREDENTIALS_DIRECTORY
  * (systemd: LoadCredential=, LoadCredentialEncrypted=, SetCredential=). */
-#ifndef NODE_CONFIG_SECRET_FILE_H
-#define NODE_CONFIG_SECRET_FILE_H
+#pragma once
 
 #include <stdbool.h>
 #include <sys/stat.h>
@@ -24,5 +23,3 @@ enum error_code secret_file_check(int fd, enum config_key key, const char *path,
  * where the process does not run as root, a file of root's may be read by the process's own group
  * or root's (which is also how an access list for the one user shows in the mode). Pure. */
 bool secret_file_is_private(const struct stat *status, uid_t user, gid_t group);
-
-#endif

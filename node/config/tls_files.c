@@ -112,11 +112,11 @@ enum error_code tls_files_load(struct tls_files *files, const struct config *con
     enum error_code code = ERROR_NONE;
     *files = (struct tls_files){0};
     if (config->tls != CONFIG_TLS_OFF) {
-        const struct file_set set = {.certificate_key = CONFIG_TLS_CERT,
+        const struct file_set set = {.certificate_key = CONFIG_KEY_tls_cert,
                                      .certificate_path = config->tls_cert,
-                                     .key_key = CONFIG_TLS_KEY,
+                                     .key_key = CONFIG_KEY_tls_key,
                                      .key_path = config->tls_key,
-                                     .authorities_key = CONFIG_TLS_CA,
+                                     .authorities_key = CONFIG_KEY_tls_ca,
                                      .authorities_path = config->tls_ca,
                                      .verify = verify_of(config->tls_clients)};
         code = load_set(&files->clients, &set, error);
@@ -124,11 +124,11 @@ enum error_code tls_files_load(struct tls_files *files, const struct config *con
     if (code == ERROR_NONE && config->peer_tls != CONFIG_TLS_OFF) {
         char uri[TLS_URI_SIZE];
         tls_node_uri(uri, config->cluster, config->node_id);
-        const struct file_set set = {.certificate_key = CONFIG_PEER_TLS_CERT,
+        const struct file_set set = {.certificate_key = CONFIG_KEY_peer_tls_cert,
                                      .certificate_path = config->peer_tls_cert,
-                                     .key_key = CONFIG_PEER_TLS_KEY,
+                                     .key_key = CONFIG_KEY_peer_tls_key,
                                      .key_path = config->peer_tls_key,
-                                     .authorities_key = CONFIG_PEER_TLS_CA,
+                                     .authorities_key = CONFIG_KEY_peer_tls_ca,
                                      .authorities_path = config->peer_tls_ca,
                                      .verify = TLS_VERIFY_REQUIRED,
                                      .peer_uri = uri};
@@ -164,6 +164,6 @@ static void say_expiry(const struct tls_keys *keys, enum config_key key) {
 }
 
 void tls_files_say_expiry(const struct tls_files *files) {
-    say_expiry(files->clients, CONFIG_TLS_CERT);
-    say_expiry(files->peers, CONFIG_PEER_TLS_CERT);
+    say_expiry(files->clients, CONFIG_KEY_tls_cert);
+    say_expiry(files->peers, CONFIG_KEY_peer_tls_cert);
 }

@@ -1,6 +1,5 @@
 /* Reads the files with which the clients' port and the links between nodes speak TLS. */
-#ifndef NODE_CONFIG_TLS_FILES_H
-#define NODE_CONFIG_TLS_FILES_H
+#pragma once
 
 #include "base/error.h"
 #include "base/tls_keys.h"
@@ -21,5 +20,3 @@ enum error_code tls_files_load(struct tls_files *files, const struct config *con
 void tls_files_free(struct tls_files *files);
 /* Logs when certificates expire, as a warning when that is soon. */
 void tls_files_say_expiry(const struct tls_files *files);
-
-#endif

@@ -3,8 +3,7 @@
  * descriptor for them: trying again at once would only burn time, so the owner says when.
  *
  * Threads: the loop thread. */
-#ifndef NODE_CONNECTIONS_ACCEPTOR_UV_H
-#define NODE_CONNECTIONS_ACCEPTOR_UV_H
+#pragma once
 
 #include <stdint.h>
 #include <uv.h>
@@ -38,5 +37,3 @@ void acceptor_go_on(struct acceptor *acceptor);
 
 /* Stops listening at once; freed when `closed` returns. */
 void acceptor_close(struct acceptor *acceptor, void (*closed)(void *data), void *data);
-
-#endif

@@ -1,9 +1,6 @@
 #include "node/connections/dispatch.h"
 
-#include <stdio.h>
-
 #include "base/assert.h"
-#include "base/mem.h"
 #include "node/commands/commands.h"
 #include "node/sessions/call.h"
 #include "node/sessions/limits.h"
@@ -144,7 +141,7 @@ static bool session_may_dispatch(const struct session *session) {
         return true;
     }
     /* The index that the read has to see is known when the writes before it are done. */
-    bool sees_writes = session->level != READ_SESSION || session->writes == 0;
+    bool sees_writes = session->consistency != READ_SESSION || session->writes == 0;
     return sees_writes && session->reads < session->read_window;
 }
 
@@ -203,67 +200,6 @@ static void session_run(struct session *session) {
 
 /* ---- the shell's side ---- */
 
-void session_host_init(struct session_host *host, const struct session_limits *limits,
-                       const struct session_port *port) {
-    ASSERT(limits->n_shards > 0 && limits->max_pipeline > 0 && limits->max_output > 0);
-    *host = (struct session_host){.limits = *limits, .port = *port};
-    list_init(&host->sessions);
-    list_init(&host->watches);
-}
-
-struct session *session_new(struct session_host *host, const char *peer, const char *local,
-                            void (*wake)(void *data), void *data) {
-    uint64_t max_value = host->limits.max_value;
-    const struct resp_limits limits = {
-        .max_args = LIMIT_RESP_ARGS,
-        .max_bulk = (size_t)(max_value > LIMIT_KEY_SIZE ? max_value : LIMIT_KEY_SIZE),
-        .max_request = (size_t)max_value + SESSION_REQUEST_SLACK,
-        .max_inline = LIMIT_RESP_INLINE,
-    };
-    struct session *session = mem_zalloc(1, sizeof *session);
-    session->host = host;
-    session->wake = wake;
-    session->wake_data = data;
-    session->id = ++host->last_id;
-    snprintf(session->peer, sizeof session->peer, "%s", peer);
-    snprintf(session->local, sizeof session->local, "%s", local);
-    session_set_defaults(session);
-    session->since_ms = host->port.now_ms(host->port.data);
-    session->active_ms = session->since_ms;
-    session->parser = resp_parser_new(&limits);
-    session->read_window = SESSION_READ_WINDOW;
-    session->seen = mem_zalloc(host->limits.n_shards, sizeof *session->seen);
-    list_init(&session->slots);
-    list_push(&host->sessions, &session->link);
-    host->n_sessions++;
-    host->stats.connections++;
-    session_count_input(session);
-    return session;
-}
-
-void session_free(struct session *session) {
-    ASSERT(!session->running);
-    struct session_host *host = session->host;
-    session_abandon_operations(session);
-    subscriptions_free(session);
-    list_remove(&session->link);
-    ASSERT(host->n_sessions > 0 && host->input_bytes >= session->input_memory);
-    host->n_sessions--;
-    session_limits_count_input(session, 0);
-    ASSERT(host->reply_bytes >= session->reply_bytes);
-    host->reply_bytes -= session->reply_bytes;
-    resp_parser_free(session->parser);
-    transaction_end(&session->transaction);
-    output_free(&session->output);
-    session_limits_leave(session);
-    session_access_free(&session->access);
-    mem_free(session->seen);
-    mem_free(session);
-    if (host->n_sessions == 0) {
-        session_host_free_spares(host);
-    }
-}
-
 void session_host_begin_turn(struct session_host *host) {
     host->turn_commands = 0;
 }
@@ -311,12 +247,12 @@ uint64_t session_commands(const struct session *session) {
 }
 
 uint64_t session_unauthenticated_since_ms(const struct session *session) {
-    bool is_unauthenticated = session->access.role == ROLE_NONE && list_empty(&session->slots);
+    bool is_unauthenticated = session->access.role == ROLE_NONE && list_empty(&session->places);
     return is_unauthenticated ? session->reset_ms : UINT64_MAX;
 }
 
 uint64_t session_idle_since_ms(const struct session *session) {
-    bool waits = !list_empty(&session->slots) || session->has_pending || session->unsent > 0 ||
+    bool waits = !list_empty(&session->places) || session->has_pending || session->unsent > 0 ||
                  subscriptions_exist(session) || subscriptions_is_watching(session);
     return waits ? UINT64_MAX : session->active_ms;
 }
@@ -348,7 +284,7 @@ bool session_is_finished(const struct session *session) {
         return true;
     }
     bool no_more = session->closing || (session->input_ended && !session->has_pending);
-    return no_more && list_empty(&session->slots) && session->unsent == 0;
+    return no_more && list_empty(&session->places) && session->unsent == 0;
 }
 
 const char *session_dropped(const struct session *session) {

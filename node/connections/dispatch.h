@@ -5,7 +5,7 @@
  * order. A write waits until the reads before it are finished, so that a read never sees a later
  * write; a read behind unfinished writes is marked op.after_writes, so that it sees them. Commands
  * that change the connection (AUTH, HELLO, ...) take effect where they stand; an operation belongs
- * to the project that was current then. At the session level of reads (docs/consistency.md) a read
+ * to the project that was current then. At the session level of reads (docs/guarantees.md) a read
  * waits until the writes before it are finished, since it runs elsewhere than they do; an eventual
  * read need not see them. What stands between MULTI and EXEC is submitted by EXEC, as one write or
  * one read (node/sessions/transaction.h); a read behind a WATCH waits for it. What changes the
@@ -23,27 +23,16 @@
  * milliseconds at most.
  *
  * Threads: the loop thread. */
-#ifndef NODE_CONNECTIONS_DISPATCH_H
-#define NODE_CONNECTIONS_DISPATCH_H
+#pragma once
 
 #include "node/sessions/host.h"
 #include "node/sessions/output.h"
 
 struct session;
 
-void session_host_init(struct session_host *host, const struct session_limits *limits,
-                       const struct session_port *port);
-
 /* The next turn of the loop begins. */
 void session_host_begin_turn(struct session_host *host);
 
-/* `wake` is called, never from within another call on this session, when an operation completed:
- * there may be output, or session_resume() has work. `peer` and `local` are addresses for humans.
- */
-struct session *session_new(struct session_host *host, const char *peer, const char *local,
-                            void (*wake)(void *data), void *data);
-/* Operations under way complete into nothing. */
-void session_free(struct session *session);
 const char *session_peer(const struct session *session);
 
 /* Where the next bytes from the socket go, see resp_parser_space(). Only while
@@ -84,5 +73,3 @@ void session_drain(struct session *session);
 bool session_is_finished(const struct session *session);
 /* Why it is finished although the client was not told everything; else NULL. */
 const char *session_dropped(const struct session *session);
-
-#endif

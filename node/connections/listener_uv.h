@@ -14,8 +14,7 @@
  * bounded by idle_ms.
  *
  * Threads: the loop thread. */
-#ifndef NODE_CONNECTIONS_LISTENER_UV_H
-#define NODE_CONNECTIONS_LISTENER_UV_H
+#pragma once
 
 #include <stdint.h>
 
@@ -72,5 +71,3 @@ unsigned listener_connections(const struct listener *listener);
  * loop; the listener is freed after it returns. A second call is not allowed. */
 void listener_close(struct listener *listener, uint64_t grace_ms, void (*closed)(void *data),
                     void *data);
-
-#endif

@@ -1,6 +1,5 @@
 /* Shared by listener_uv.c and connection_uv.c. */
-#ifndef NODE_CONNECTIONS_LISTENER_UV_INTERNAL_H
-#define NODE_CONNECTIONS_LISTENER_UV_INTERNAL_H
+#pragma once
 
 #include <uv.h>
 
@@ -109,5 +108,3 @@ void connection_check_time(struct connection *connection, uint64_t now_ms);
 /* Goes on with closing when the last connection has gone. What is still outstanding: connections,
  * then the handles that serve them. */
 void listener_maybe_closed(struct listener *listener);
-
-#endif

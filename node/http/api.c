@@ -1,13 +1,13 @@
 #include "node/http/api.h"
 
 #include <inttypes.h>
-#include <openssl/crypto.h>
 #include <stdarg.h>
 #include <stdio.h>
 
+#include <openssl/crypto.h>
+
 #include "base/json.h"
-#include "base/number.h"
-#include "node/http/figures.h"
+#include "node/http/http_internal.h"
 
 /* --- errors ----------------------------------------------------------------------------------- */
 
@@ -24,19 +24,24 @@ static bool put_off(struct exchange *exchange, unsigned status) {
     return true;
 }
 
+static void put_error(struct buffer *out, const char *code, struct slice words) {
+    json_open(out, "error", '{');
+    json_put_text(out, "code", code);
+    json_put_words(out, "message", words);
+    json_close(out, '}');
+}
+
 void api_refuse(struct exchange *exchange, unsigned status, const char *code, const char *words) {
     struct buffer *out = &exchange->reply.body;
     if (put_off(exchange, status)) {
         return;
     }
-    struct slice text = slice_of(words);
     exchange->reply.status = status;
     exchange->reply.type = "application/json";
     out->size = 0;
-    buffer_printf(out, "{\"error\": {\"code\": \"%s\", \"message\": ", code);
-    text.size = utf8_valid_size(text);
-    json_append_string(out, text);
-    buffer_append_slice(out, slice_of("}}\n"));
+    json_open(out, NULL, '{');
+    put_error(out, code, slice_of(words));
+    json_end_line(out);
     if (status == 429) {
         buffer_append_slice(&exchange->reply.headers, slice_of("Retry-After: 1\r\n"));
     }
@@ -44,10 +49,14 @@ void api_refuse(struct exchange *exchange, unsigned status, const char *code, co
 
 bool api_fail(struct exchange *exchange, unsigned status, const char *code, const char *format,
               ...) {
-    char words[1024];
+    char words[1024] = "";
+    size_t used = 0;
     va_list arguments;
+    if (exchange->element > 0) {
+        used = (size_t)snprintf(words, sizeof words, "element %u: ", exchange->element);
+    }
     va_start(arguments, format);
-    vsnprintf(words, sizeof words, format, arguments);
+    vsnprintf(words + used, sizeof words - used, format, arguments);
     va_end(arguments);
     api_refuse(exchange, status, code, words);
     return false;
@@ -68,24 +77,36 @@ static unsigned status_of(const char *code) {
     return 400;
 }
 
-bool api_fail_reply(struct exchange *exchange, struct slice text) {
-    char code[32];
+/* The first word, and what follows it. */
+static struct slice split_error(struct slice text, char code[32]) {
     const uint8_t *blank = text.size > 0 ? memchr(text.data, ' ', text.size) : NULL;
     size_t size = blank != NULL ? (size_t)(blank - text.data) : text.size;
-    snprintf(code, sizeof code, "%.*s", (int)size, size > 0 ? (const char *)text.data : "");
+    snprintf(code, 32, "%.*s", (int)size, size > 0 ? (const char *)text.data : "");
     size += blank != NULL;
+    return slice_make(text.data + size, text.size - size);
+}
+
+void api_put_error(struct buffer *out, struct slice text) {
+    char code[32];
+    struct slice words = split_error(text, code);
+    put_error(out, code, words);
+}
+
+bool api_fail_reply(struct exchange *exchange, struct slice text) {
+    char code[32];
+    struct slice words = split_error(text, code);
     /* What has no word of its own in RESP. */
     static const char exists[] = "exists already";
     if (memmem(text.data, text.size, exists, sizeof exists - 1) != NULL) {
         return api_fail(exchange, 409, "EXISTS", "there is a project of this name already");
     }
-    return api_fail(exchange, status_of(code), code, "%.*s", (int)(text.size - size),
-                    text.size > size ? (const char *)text.data + size : "");
+    return api_fail(exchange, status_of(code), code, "%.*s", (int)words.size,
+                    words.size > 0 ? (const char *)words.data : "");
 }
 
 /* --- who asks --------------------------------------------------------------------------------- */
 
-void api_key(struct http *http, uint8_t key[PASS_KEY_SIZE]) {
+void api_pass_key(struct http *http, uint8_t key[PASS_KEY_SIZE]) {
     pthread_mutex_lock(&http->key_mutex);
     if (!http->has_key) {
         pass_make_key(&http->credentials, http->cluster, http->key);
@@ -141,7 +162,7 @@ static bool take_pass(struct exchange *exchange, struct slice text) {
     bool may_learn = false;
     enum sign_outs_say say = SESSION_HAS_ENDED;
     uint8_t key[PASS_KEY_SIZE];
-    api_key(http, key);
+    api_pass_key(http, key);
     if (pass_read(key, text, figures_wall_ms() / 1000, pass)) {
         say = ask_sign_outs(http, pass, &may_learn);
     }
@@ -192,6 +213,15 @@ bool api_ask(struct exchange *exchange, unsigned argc, const struct slice *argv,
     return api_take(exchange, reply);
 }
 
+bool api_exec(struct exchange *exchange, unsigned n, struct slice *reply) {
+    bool is_good = true;
+    link_say(&exchange->link, "EXEC");
+    for (unsigned i = 0; i < n + 2 && is_good; i++) { /* MULTI and EXEC answer as well */
+        is_good = api_take(exchange, reply);
+    }
+    return is_good;
+}
+
 /* Out of what CLIENT INFO says after a good AUTH. */
 static void learn_role(struct exchange *exchange, struct slice line, struct slice user,
                        struct slice secret) {
@@ -239,177 +269,77 @@ bool api_connect(struct exchange *exchange) {
     return exchange->login.size == 0 || authenticate(exchange);
 }
 
-bool api_enter(struct exchange *exchange, const char *name) {
-    struct buffer project = {0};
+bool api_enter(struct exchange *exchange) {
+    const struct slice argv[] = {slice_of("PROJECT"), slice_of("USE"),
+                                 api_asked(exchange, "project")->text};
     struct slice reply;
-    bool is_good = api_connect(exchange) && api_text(exchange, name, &project);
-    const struct slice argv[] = {slice_of("PROJECT"), slice_of("USE"), buffer_slice(&project)};
-    if (project.size > 0) {
-        is_good = is_good && api_ask(exchange, 3, argv, &reply);
-    } else if (exchange->pass.who.role != ROLE_TOKEN) {
-        is_good = is_good && api_fail(exchange, 400, "ERR", "the parameter %s is missing", name);
-    }
-    buffer_free(&project);
-    return is_good;
-}
-
-/* --- parameters ------------------------------------------------------------------------------- */
-
-bool api_text(struct exchange *exchange, const char *name, struct buffer *out) {
-    struct slice query = exchange->request->query;
-    out->size = 0;
-    return http_query_get(query, name, out) || !http_query_has(query, name) ||
-           api_fail(exchange, 400, "ERR", "the parameter %s has a percent without two digits",
-                    name);
-}
-
-bool api_needs(struct exchange *exchange, const char *name, struct buffer *out) {
-    return api_text(exchange, name, out) &&
-           (out->size > 0 ||
-            api_fail(exchange, 400, "ERR", "the parameter %s is missing or empty", name));
-}
-
-bool api_number(struct exchange *exchange, const char *name, uint64_t max, uint64_t *number) {
-    struct buffer text = {0};
-    int64_t value = -1;
-    if (!http_query_has(exchange->request->query, name)) {
-        return true;
-    }
-    bool is_good = api_text(exchange, name, &text) &&
-                   number_parse_integer(buffer_slice(&text), &value) && value >= 0 &&
-                   (uint64_t)value <= max;
-    buffer_free(&text);
-    if (!is_good) {
-        return api_fail(exchange, 400, "ERR",
-                        "the parameter %s is no whole number from 0 to %" PRIu64, name, max);
-    }
-    *number = (uint64_t)value;
-    return true;
-}
-
-bool api_take_object(struct exchange *exchange, uint64_t max) {
-    if (!http_take_body(exchange, max)) {
+    if (!api_connect(exchange)) {
         return false;
     }
-    struct json_cursor cursor = json_cursor_make(exchange->body, true);
-    json_skip_space(&cursor);
-    exchange->object = exchange->body;
-    return (json_peek(&cursor) == '{' && json_is_value(exchange->body)) ||
-           api_fail(exchange, 400, "ERR", "the body is no JSON object");
-}
-
-bool api_member(const struct exchange *exchange, const char *name, struct slice *raw) {
-    struct json_cursor cursor = json_cursor_make(exchange->object, true);
-    struct buffer key = {0};
-    struct slice raw_key, value;
-    bool found = false;
-    (void)json_expect(&cursor, '{');
-    while (json_skip_string(&cursor, &raw_key) == JSON_OK && json_expect(&cursor, ':') == JSON_OK &&
-           json_skip_value(&cursor, &value) == JSON_OK) {
-        key.size = 0;
-        if (json_decode_string(raw_key, &key) && slice_equal(buffer_slice(&key), slice_of(name))) {
-            *raw = value;
-            found = true;
-        }
-        if (json_expect(&cursor, ',') != JSON_OK) {
-            break;
-        }
+    if (argv[2].size > 0) {
+        return api_ask(exchange, 3, argv, &reply);
     }
-    buffer_free(&key);
-    return found;
-}
-
-bool api_member_bytes(struct exchange *exchange, const char *name, struct buffer *out,
-                      bool *found) {
-    char other[64];
-    struct slice raw;
-    struct buffer text = {0};
-    out->size = 0;
-    *found = true;
-    if (api_member(exchange, name, &raw)) {
-        return (raw.data[0] == '"' && json_decode_string(raw, out)) ||
-               api_fail(exchange, 400, "ERR", "%s is no string", name);
-    }
-    snprintf(other, sizeof other, "%s_base64", name);
-    *found = api_member(exchange, other, &raw);
-    if (!*found) {
-        return true;
-    }
-    bool is_good = raw.data[0] == '"' && json_decode_string(raw, &text) &&
-                   base64_decode(buffer_slice(&text), out);
-    buffer_free(&text);
-    return is_good || api_fail(exchange, 400, "ERR", "%s is no base64", other);
-}
-
-bool api_member_number(struct exchange *exchange, const char *name, uint64_t max, uint64_t *number,
-                       bool *found) {
-    struct slice raw;
-    int64_t value = -1;
-    *found = api_member(exchange, name, &raw);
-    if (!*found) {
-        return true;
-    }
-    if (!json_decode_integer(raw, &value) || value < 0 || (uint64_t)value > max) {
-        return api_fail(exchange, 400, "ERR", "%s is no whole number from 0 to %" PRIu64, name,
-                        max);
-    }
-    *number = (uint64_t)value;
-    return true;
+    return exchange->pass.who.role == ROLE_TOKEN ||
+           api_fail(exchange, 400, "ERR", "the parameter project is missing");
 }
 
 /* --- JSON ------------------------------------------------------------------------------------- */
 
+/* Of an answer that is no error. */
+static void begin_answer(struct exchange *exchange) {
+    unsigned status = exchange->route->status;
+    exchange->reply.status = status > 0 ? status : 200;
+}
+
+void api_put_time_left(struct buffer *out, int64_t left_ms) {
+    if (left_ms >= 0) {
+        json_put_integer(out, "ttl_ms", left_ms);
+    } else {
+        json_put_null(out, "ttl_ms");
+    }
+}
+
+/* Places are bytes; in a query they stand as digits. */
+void api_put_next(struct buffer *out, const struct reply *place) {
+    if (place->kind == REPLY_NIL) {
+        json_put_null(out, "next");
+        return;
+    }
+    json_put_name(out, "next");
+    buffer_put_u8(out, '"');
+    for (size_t i = 0; i < place->text.size; i++) {
+        buffer_printf(out, "%02x", place->text.data[i]);
+    }
+    buffer_put_u8(out, '"');
+}
+
 struct buffer *api_json(struct exchange *exchange) {
-    exchange->reply.status = 200;
+    begin_answer(exchange);
     exchange->reply.type = "application/json";
     exchange->reply.body.size = 0;
     return &exchange->reply.body;
 }
 
-void api_put_bytes(struct buffer *out, const char *name, struct slice bytes) {
-    bool is_text = utf8_is_valid(bytes);
-    buffer_printf(out, is_text ? "\"%s\": " : "\"%s_base64\": \"", name);
-    if (is_text) {
-        json_append_string(out, bytes);
-    } else {
-        base64_encode(bytes, out);
-        buffer_put_u8(out, '"');
-    }
-}
-
 /* --- routes ----------------------------------------------------------------------------------- */
 
-static const struct route {
-    const char *method;
-    const char *path; /* behind /api/v1 */
-    api_handler handle;
-    bool is_open; /* for those who have not signed in as well */
-} routes[] = {
-    {"GET", "/session", api_session_get, true},
-    {"POST", "/session", api_session_begin, true},
-    {"POST", "/session/renew", api_session_renew, false},
-    {"DELETE", "/session", api_session_end, false},
-    {"GET", "/cluster", api_cluster_get, false},
-    {"GET", "/projects", api_projects_list, false},
-    {"POST", "/projects", api_project_create, false},
-    {"GET", "/project", api_project_get, false},
-    {"PATCH", "/project", api_project_patch, false},
-    {"DELETE", "/project", api_project_delete, false},
-    {"GET", "/tokens", api_tokens_list, false},
-    {"POST", "/tokens", api_token_add, false},
-    {"DELETE", "/tokens", api_token_revoke, false},
-    {"GET", "/keys", api_keys_list, false},
-    {"GET", "/key", api_key_get, false},
-    {"PUT", "/key", api_key_put, false},
-    {"PATCH", "/key", api_key_patch, false},
-    {"DELETE", "/key", api_key_delete, false},
-    {"GET", "/value", api_value_get, false},
-    {"PUT", "/value", api_value_put, false},
-    {"GET", "/changes", api_changes, false},
-    {"GET", "/export", api_export, false},
-    {"POST", "/import", api_import, false},
-};
-enum { ROUTES = sizeof routes / sizeof routes[0] };
+static const struct api_theme *const themes[] = {
+    &api_sessions, &api_description, &api_cluster, &api_projects, &api_keys,
+    &api_key,      &api_atomic,      &api_changes, &api_files,    &api_history};
+
+const struct api_route *api_route_at(size_t i) {
+    for (size_t k = 0; k < sizeof themes / sizeof themes[0]; k++) {
+        if (i < themes[k]->n) {
+            return &themes[k]->routes[i];
+        }
+        i -= themes[k]->n;
+    }
+    return NULL;
+}
+
+const char *api_role_name(enum api_role role) {
+    static const char *const names[] = {"anybody", "reader", "writer", "service", "admin"};
+    return names[role];
+}
 
 static bool is_at(const struct http_request *request, const char *path) {
     static const char base[] = "/api/v1";
@@ -422,9 +352,10 @@ static bool is_at(const struct http_request *request, const char *path) {
 static void put_methods(struct exchange *exchange) {
     struct buffer *out = &exchange->reply.headers;
     const char *between = "Allow: ";
-    for (unsigned i = 0; i < ROUTES; i++) {
-        if (is_at(exchange->request, routes[i].path)) {
-            buffer_printf(out, "%s%s", between, routes[i].method);
+    const struct api_route *route;
+    for (size_t i = 0; (route = api_route_at(i)) != NULL; i++) {
+        if (is_at(exchange->request, route->path)) {
+            buffer_printf(out, "%s%s", between, route->method);
             between = ", ";
         }
     }
@@ -432,15 +363,16 @@ static void put_methods(struct exchange *exchange) {
 }
 
 /* HEAD is GET without the body. */
-static const struct route *find_route(struct exchange *exchange) {
+static const struct api_route *find_route(struct exchange *exchange) {
     const struct http_request *request = exchange->request;
     struct slice method = http_request_is(request, "HEAD") ? slice_of("GET") : request->method;
+    const struct api_route *route;
     bool is_there = false;
-    for (unsigned i = 0; i < ROUTES; i++) {
-        if (is_at(request, routes[i].path)) {
+    for (size_t i = 0; (route = api_route_at(i)) != NULL; i++) {
+        if (is_at(request, route->path)) {
             is_there = true;
-            if (slice_equal(method, slice_of(routes[i].method))) {
-                return &routes[i];
+            if (slice_equal(method, slice_of(route->method))) {
+                return route;
             }
         }
     }
@@ -459,8 +391,8 @@ static void allow_origin(struct exchange *exchange) {
     struct buffer *out = &exchange->reply.headers;
     buffer_append_slice(out, slice_of("Vary: Origin\r\nAccess-Control-Allow-Origin: "));
     buffer_append_slice(out, origin);
-    buffer_append_slice(out, slice_of("\r\nAccess-Control-Expose-Headers: X-Version, Retry-After, "
-                                      "Content-Disposition\r\n"));
+    buffer_append_slice(out, slice_of("\r\nAccess-Control-Expose-Headers: ETag, X-Version, "
+                                      "Retry-After, Content-Disposition\r\n"));
 }
 
 static void answer_preflight(struct exchange *exchange) {
@@ -468,8 +400,14 @@ static void answer_preflight(struct exchange *exchange) {
     buffer_append_slice(
         &exchange->reply.headers,
         slice_of("Access-Control-Allow-Methods: GET, POST, PUT, PATCH, DELETE\r\n"
-                 "Access-Control-Allow-Headers: Authorization, Content-Type, X-Invoke-KV\r\n"
+                 "Access-Control-Allow-Headers: Authorization, Content-Type, X-Invoke-KV, "
+                 "If-Match, If-None-Match\r\n"
                  "Access-Control-Max-Age: 600\r\n"));
+}
+
+struct slice api_number(struct api_word *word, uint64_t number) {
+    int size = snprintf(word->text, sizeof word->text, "%" PRIu64, number);
+    return slice_make(word->text, (size_t)size);
 }
 
 static void forget(struct exchange *exchange) {
@@ -514,11 +452,19 @@ void api_answer(struct exchange *exchange) {
         answer_preflight(exchange);
         return;
     }
-    const struct route *route = find_route(exchange);
-    if (route != NULL && (know(exchange) || (route->is_open && exchange->reply.status == 401))) {
-        bool may = route->is_open || exchange->pass.who.role != ROLE_NONE ||
-                   exchange->login.size > 0 || api_fail(exchange, 401, "NOAUTH", "sign in first");
-        (void)(may && prove(exchange) && route->handle(exchange));
+    const struct api_route *route = find_route(exchange);
+    bool is_open = route != NULL && route->role == API_ANYBODY;
+    if (route != NULL && (know(exchange) || (is_open && exchange->reply.status == 401))) {
+        struct api_value values[2 * API_FIELDS];
+        exchange->route = route;
+        exchange->asked = values;
+        bool may = is_open || exchange->pass.who.role != ROLE_NONE || exchange->login.size > 0 ||
+                   api_fail(exchange, 401, "NOAUTH", "sign in first");
+        if (may && prove(exchange) && api_take_asked(exchange)) {
+            begin_answer(exchange);
+            (void)route->handle(exchange);
+        }
+        api_forget_asked(exchange);
     }
     forget(exchange);
 }

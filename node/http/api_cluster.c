@@ -8,13 +8,11 @@
 #include "base/mem.h"
 #include "base/number.h"
 #include "node/http/api.h"
-#include "node/http/cures.h"
-#include "node/http/figures.h"
+#include "node/http/http_internal.h"
 
 enum {
     REPORT_OLD_MS = 3000, /* nodes tell each other every second */
-    EVENTS_SHOWN = 64,
-    CERTIFICATE_SOON_S = 14 * 86400
+    EVENTS_SHOWN = 64
 };
 
 struct member {
@@ -27,50 +25,11 @@ struct view {
     struct member members[INFO_NODES];
 };
 
-/* --- reports ---------------------------------------------------------------------------------- */
-
-/* The next line of a report; false at the end. */
-static bool next_line(struct slice *report, struct slice *name, struct slice *value) {
-    const uint8_t *end = report->size > 0 ? memchr(report->data, '\n', report->size) : NULL;
-    if (end == NULL) {
-        return false;
-    }
-    struct slice line = slice_make(report->data, (size_t)(end - report->data));
-    *report = slice_make(end + 1, report->size - line.size - 1);
-    line.size -= line.size > 0 && line.data[line.size - 1] == '\r';
-    const uint8_t *colon = line.size > 0 ? memchr(line.data, ':', line.size) : NULL;
-    size_t size = colon != NULL ? (size_t)(colon - line.data) : line.size;
-    *name = slice_make(line.data, size);
-    size += colon != NULL;
-    *value = slice_make(line.data + size, line.size - size);
-    return true;
-}
-
-static bool find_number(struct slice report, const char *wanted, uint64_t *number) {
-    struct slice name, value;
-    int64_t parsed;
-    while (next_line(&report, &name, &value)) {
-        if (slice_equal(name, slice_of(wanted))) {
-            bool is_good = number_parse_integer(value, &parsed) && parsed >= 0;
-            *number = is_good ? (uint64_t)parsed : 0;
-            return is_good;
-        }
-    }
-    return false;
-}
-
-static void put_text(struct buffer *out, struct slice text) {
-    text.size = utf8_valid_size(text);
-    json_append_string(out, text);
-}
-
-static void put_number(struct buffer *out, const char *name, struct slice report,
-                       const char *wanted) {
-    uint64_t number;
-    if (find_number(report, wanted, &number)) {
-        buffer_printf(out, ", \"%s\": %" PRIu64, name, number);
+static void put_number(struct buffer *out, const char *name, bool is_known, uint64_t number) {
+    if (is_known) {
+        json_put_unsigned(out, name, number);
     } else {
-        buffer_printf(out, ", \"%s\": null", name);
+        json_put_null(out, name);
     }
 }
 
@@ -113,103 +72,80 @@ static void take_health(struct view *view, struct slice reply) {
         }
     }
     for (unsigned i = 0; i < view->cluster.n_nodes; i++) {
-        uint64_t shards = 0;
-        if (find_number(view->members[i].report, "shards", &shards) && shards <= INFO_SHARDS) {
-            view->cluster.n_shards = (unsigned)shards;
+        uint64_t n_shards = view->cluster.nodes[i].n_shards;
+        if (n_shards > 0 && n_shards <= INFO_SHARDS) {
+            view->cluster.n_shards = (unsigned)n_shards;
         }
     }
 }
 
 /* --- problems --------------------------------------------------------------------------------- */
 
-static void put_problem(struct buffer *out, const char *severity, const char *text,
-                        const char *cure) {
-    buffer_append_slice(out, slice_of(out->data[out->size - 1] == '[' ? "" : ", "));
-    buffer_printf(out, "{\"severity\": \"%s\", \"text\": ", severity);
-    put_text(out, slice_of(text));
-    buffer_append_slice(out, slice_of(", \"cure\": "));
-    put_text(out, slice_of(cure));
-    buffer_put_u8(out, '}');
-}
-
-static void tell_problem(void *data, const char *problem) {
-    bool is_critical = strstr(problem, "has no leader") != NULL ||
-                       strstr(problem, "replicas differ") != NULL ||
-                       strstr(problem, "disk") != NULL;
-    put_problem(data, is_critical ? "critical" : "warning", problem, cure_find(problem));
-}
-
-static void put_certificate_problem(struct buffer *out, const struct view *view, unsigned i,
-                                    const char *use, const char *field) {
-    char text[160];
-    uint64_t until_s = 0;
-    uint64_t now_s = figures_wall_ms() / 1000;
-    (void)find_number(view->members[i].report, field, &until_s);
-    if (until_s == 0 || until_s > now_s + CERTIFICATE_SOON_S) {
-        return;
+static void put_problem(void *data, const struct health_problem *problem) {
+    json_open(data, NULL, '{');
+    json_put_text(data, "severity", problem->is_critical ? "critical" : "warning");
+    json_put_words(data, "text", slice_of(problem->text));
+    json_put_text(data, "cure", problem->cure);
+    json_open(data, "down", '[');
+    for (unsigned i = 0; i < problem->n_down; i++) {
+        json_put_unsigned(data, NULL, problem->down[i]);
     }
-    uint64_t days = until_s > now_s ? (until_s - now_s) / 86400 : 0;
-    snprintf(text, sizeof text,
-             until_s > now_s ? "the certificate of node %" PRIu64 " for %s expires in %" PRIu64
-                               " days"
-                             : "the certificate of node %" PRIu64 " for %s has expired",
-             view->cluster.nodes[i].id, use, days);
-    put_problem(out, until_s > now_s ? "warning" : "critical", text, cure_find(text));
+    json_close(data, ']');
+    json_close(data, '}');
 }
 
-static void put_problems(struct buffer *out, const struct view *view) {
-    static const char *const states[] = {"good", "degraded", "down"};
-    buffer_append_slice(out, slice_of(", \"problems\": ["));
-    enum health health = cluster_health(&view->cluster, &health_now, tell_problem, out);
-    for (unsigned i = 0; i < view->cluster.n_nodes; i++) {
-        put_certificate_problem(out, view, i, "clients", "clients_certificate_s");
-        put_certificate_problem(out, view, i, "nodes", "peers_certificate_s");
-    }
-    buffer_printf(out, "], \"state\": \"%s\"", states[health]);
+static void put_problems(struct buffer *out, const struct cluster_info *cluster) {
+    json_open(out, "problems", '[');
+    enum health health = cluster_health(cluster, &health_now, put_problem, out);
+    json_close(out, ']');
+    json_put_text(out, "state", health_name(health));
+}
+
+/* --- backups ---------------------------------------------------------------------------------- */
+
+static void put_backups(struct buffer *out, const struct cluster_info *cluster) {
+    struct backup_summary backups = cluster_backups(cluster);
+    uint64_t archive_age_s = cluster_archive_age(cluster);
+    json_open(out, "backups", '{');
+    json_put_bool(out, "wanted", backups.is_wanted);
+    put_number(out, "newest_ms", backups.newest_s > 0, backups.newest_s * 1000);
+    put_number(out, "proved_ms", backups.proved_s > 0, backups.proved_s * 1000);
+    put_number(out, "next_ms", backups.next_s > 0, backups.next_s * 1000);
+    put_number(out, "archive_behind_ms", archive_age_s > 0, archive_age_s * 1000);
+    json_close(out, '}');
 }
 
 /* --- nodes ------------------------------------------------------------------------------------ */
 
 static void put_reasons(struct buffer *out, struct slice report) {
     struct slice name, value;
-    buffer_append_slice(out, slice_of(", \"reasons\": ["));
-    while (next_line(&report, &name, &value)) {
+    json_open(out, "reasons", '[');
+    while (node_info_line(&report, &name, &value)) {
         if (slice_equal(name, slice_of("unready"))) {
-            buffer_append_slice(out, slice_of(out->data[out->size - 1] == '[' ? "" : ", "));
-            put_text(out, value);
+            json_put_words(out, NULL, value);
         }
     }
-    buffer_put_u8(out, ']');
+    json_close(out, ']');
 }
 
-static void put_rate(struct buffer *out, struct slice report) {
-    uint64_t rate;
-    if (find_number(report, "requests_per_1000s", &rate)) {
-        buffer_printf(out, ", \"requests_per_second\": %" PRIu64 ".%03u", rate / 1000,
-                      (unsigned)(rate % 1000));
-    } else {
-        buffer_append_slice(out, slice_of(", \"requests_per_second\": null"));
+static void put_certificate(struct buffer *out, const char *use, uint64_t until_s) {
+    if (until_s > 0) {
+        json_open(out, NULL, '{');
+        json_put_text(out, "use", use);
+        json_put_unsigned(out, "expires_at_ms", until_s * 1000);
+        json_close(out, '}');
     }
 }
 
-static void put_certificate(struct buffer *out, struct slice report, const char *use,
-                            const char *field) {
-    uint64_t until_s = 0;
-    if (find_number(report, field, &until_s) && until_s > 0) {
-        buffer_printf(out, "%s{\"use\": \"%s\", \"expires_at_ms\": %" PRIu64 "}",
-                      out->data[out->size - 1] == '[' ? "" : ", ", use, until_s * 1000);
-    }
-}
-
-static void put_leads(struct buffer *out, const struct cluster_info *cluster, uint64_t id) {
-    buffer_append_slice(out, slice_of(", \"leads\": ["));
+static void put_leads(struct buffer *out, const struct cluster_info *cluster,
+                      const struct node_info *node) {
+    json_open(out, "leads", '[');
     for (unsigned i = 0; i < cluster->n_shards; i++) {
-        const struct node_info *leader = cluster_leader(cluster, i);
-        if (leader != NULL && leader->id == id) {
-            buffer_printf(out, "%s%u", out->data[out->size - 1] == '[' ? "" : ", ", i);
+        if (cluster_leader(cluster, i) == node) {
+            json_put_unsigned(out, NULL, i);
         }
     }
-    buffer_put_u8(out, ']');
+    json_close(out, ']');
 }
 
 /* The addresses are those of this node's configuration. */
@@ -226,51 +162,46 @@ static void put_addresses(struct buffer *out, struct http *http, uint64_t id) {
     }
     pthread_mutex_unlock(&http->mutex);
     config_format_address(&client, text, sizeof text);
-    buffer_append_slice(out, slice_of(", \"address\": "));
-    put_text(out, slice_of(text));
-    buffer_append_slice(out, slice_of(", \"url\": "));
+    json_put_words(out, "address", slice_of(text));
     if (console[0] != '\0') {
-        put_text(out, slice_of(console));
+        json_put_words(out, "url", slice_of(console));
     } else {
-        json_append_text(out, "null");
+        json_put_null(out, "url");
+    }
+}
+
+static void put_rate(struct buffer *out, const char *name, const struct node_info *node,
+                     uint64_t per_1000s) {
+    if (node->n_shards > 0) {
+        json_put_name(out, name);
+        json_append_double(out, (double)per_1000s / 1000);
+    } else {
+        json_put_null(out, name);
     }
 }
 
 static void put_node(struct buffer *out, struct http *http, const struct view *view, unsigned i) {
-    static const struct {
-        const char *name;
-        const char *field;
-    } numbers[] = {
-        {"uptime_s", "uptime_in_seconds"},           {"requests_total", "requests"},
-        {"latency_p50_us", "latency_p50_us"},        {"latency_p99_us", "latency_p99_us"},
-        {"connections", "connected_clients"},        {"connections_max", "maxclients"},
-        {"memory_bytes", "used_memory_rss"},         {"memory_max_bytes", "maxmemory"},
-        {"disk_free_bytes", "disk_free_bytes"},      {"disk_total_bytes", "disk_total_bytes"},
-        {"disk_reserve_bytes", "disk_reserve_bytes"}};
     const struct node_info *node = &view->cluster.nodes[i];
     const struct member *member = &view->members[i];
-    buffer_printf(out, "%s{\"id\": %" PRIu64, i > 0 ? ", " : "", node->id);
+    json_open(out, NULL, '{');
+    json_put_unsigned(out, "id", node->id);
+    json_put_text(out, "role", cluster_is_reader(&view->cluster, node->id) ? "reader" : "voter");
     put_addresses(out, http, node->id);
-    buffer_printf(out, ", \"up\": %s, \"heard_ms\": ", node->is_up ? "true" : "false");
-    if (member->heard_ms >= 0) {
-        json_append_integer(out, member->heard_ms);
-    } else {
-        json_append_text(out, "null");
-    }
-    buffer_printf(out, ", \"ready\": %s", node->is_up && node->is_ready ? "true" : "false");
+    json_put_bool(out, "up", node->is_up);
+    put_number(out, "heard_ms", member->heard_ms >= 0, (uint64_t)member->heard_ms);
+    json_put_bool(out, "ready", node->is_up && node->is_ready);
     put_reasons(out, member->report);
-    buffer_append_slice(out, slice_of(", \"version\": "));
-    put_text(out, slice_of(node->version));
-    put_rate(out, member->report);
-    for (size_t k = 0; k < sizeof numbers / sizeof numbers[0]; k++) {
-        put_number(out, numbers[k].name, member->report, numbers[k].field);
-    }
-    buffer_append_slice(out, slice_of(", \"certificates\": ["));
-    put_certificate(out, member->report, "clients", "clients_certificate_s");
-    put_certificate(out, member->report, "nodes", "peers_certificate_s");
-    buffer_put_u8(out, ']');
-    put_leads(out, &view->cluster, node->id);
-    buffer_put_u8(out, '}');
+    json_put_text(out, "version", node->version);
+    put_rate(out, "requests_per_second", node, node->requests_per_1000s);
+    put_rate(out, "errors_per_second", node, node->errors_per_1000s);
+    put_rate(out, "unserved_per_second", node, node->unserved_per_1000s);
+    node_info_put_figures(node, out);
+    json_open(out, "certificates", '[');
+    put_certificate(out, "clients", node->clients_certificate_s);
+    put_certificate(out, "nodes", node->peers_certificate_s);
+    json_close(out, ']');
+    put_leads(out, &view->cluster, node);
+    json_close(out, '}');
 }
 
 /* --- shards ----------------------------------------------------------------------------------- */
@@ -279,32 +210,32 @@ static void put_replica(struct buffer *out, const struct cluster_info *cluster, 
                         const struct node_info *node) {
     const struct member_info *member = cluster_member(cluster, shard, node->id);
     const char *role = node->is_up ? node->shards[shard].role : "";
-    uint64_t lag;
-    buffer_printf(out, "%s{\"node\": %" PRIu64 ", \"role\": \"%s\", \"votes\": %s, \"lag\": ",
-                  out->data[out->size - 1] == '[' ? "" : ", ", node->id,
-                  role[0] != '\0' ? role : "unknown",
-                  member != NULL && member->votes ? "true" : "false");
-    if (cluster_lag(cluster, node, shard, &lag)) {
-        json_append_unsigned(out, lag);
-    } else {
-        json_append_text(out, "null");
-    }
-    buffer_put_u8(out, '}');
+    uint64_t lag = 0;
+    bool knows_lag = cluster_lag(cluster, node, shard, &lag);
+    json_open(out, NULL, '{');
+    json_put_unsigned(out, "node", node->id);
+    json_put_text(out, "role", role[0] != '\0' ? role : "unknown");
+    json_put_bool(out, "votes", member != NULL && member->votes);
+    put_number(out, "lag", knows_lag, lag);
+    json_close(out, '}');
 }
 
 static void put_shard(struct buffer *out, const struct cluster_info *cluster, unsigned shard) {
     const struct node_info *leader = cluster_leader(cluster, shard);
     const struct shard_info none = {.leader = 0};
     const struct shard_info *info = leader != NULL ? &leader->shards[shard] : &none;
-    buffer_printf(out, "%s{\"id\": %u, \"leader\": %" PRIu64, shard > 0 ? ", " : "", shard,
-                  leader != NULL ? leader->id : 0);
-    buffer_printf(out, ", \"term\": %" PRIu64 ", \"keys\": %" PRIu64 ", \"used_bytes\": %" PRIu64,
-                  info->term, info->keys, info->bytes);
-    buffer_append_slice(out, slice_of(", \"replicas\": ["));
+    json_open(out, NULL, '{');
+    json_put_unsigned(out, "id", shard);
+    json_put_unsigned(out, "leader", leader != NULL ? leader->id : 0);
+    json_put_unsigned(out, "term", info->term);
+    json_put_unsigned(out, "keys", info->keys);
+    json_put_unsigned(out, "used_bytes", info->bytes);
+    json_open(out, "replicas", '[');
     for (unsigned i = 0; i < cluster->n_nodes; i++) {
         put_replica(out, cluster, shard, &cluster->nodes[i]);
     }
-    buffer_append_slice(out, slice_of("]}"));
+    json_close(out, ']');
+    json_close(out, '}');
 }
 
 /* --- events ----------------------------------------------------------------------------------- */
@@ -344,23 +275,23 @@ static struct slice take_field(struct slice *text, const char *name) {
 
 static void put_event(struct buffer *out, const struct event *event) {
     struct slice text = event->text;
-    buffer_printf(out, "%s{\"at_ms\": %" PRIu64 ", \"node\": %" PRIu64 ", \"level\": ",
-                  out->data[out->size - 1] == '[' ? "" : ", ", event->at_ms, event->node);
-    put_text(out, take_field(&text, "level"));
-    buffer_append_slice(out, slice_of(", \"event\": "));
-    put_text(out, take_field(&text, "event"));
-    buffer_append_slice(out, slice_of(", \"text\": "));
-    put_text(out, text);
-    buffer_put_u8(out, '}');
+    json_open(out, NULL, '{');
+    json_put_unsigned(out, "at_ms", event->at_ms);
+    json_put_unsigned(out, "node", event->node);
+    json_put_words(out, "level", take_field(&text, "level"));
+    json_put_words(out, "event", take_field(&text, "event"));
+    json_put_words(out, "text", text);
+    json_close(out, '}');
 }
 
 static void put_events(struct buffer *out, const struct view *view) {
-    struct event events[EVENTS_SHOWN * INFO_NODES] = {{0}};
+    enum { EVENTS = EVENTS_SHOWN * INFO_NODES };
+    struct event *events = mem_zalloc(EVENTS, sizeof *events);
     unsigned n = 0;
     for (unsigned i = 0; i < view->cluster.n_nodes; i++) {
         struct slice report = view->members[i].report;
         struct slice name, value;
-        while (n < sizeof events / sizeof events[0] && next_line(&report, &name, &value)) {
+        while (n < EVENTS && node_info_line(&report, &name, &value)) {
             const uint8_t *blank = memchr(value.data, ' ', value.size);
             int64_t at_ms;
             if (slice_equal(name, slice_of("event")) && blank != NULL &&
@@ -376,35 +307,40 @@ static void put_events(struct buffer *out, const struct view *view) {
         }
     }
     qsort(events, n, sizeof events[0], compare_events);
-    buffer_append_slice(out, slice_of(", \"events\": ["));
+    json_open(out, "events", '[');
     for (unsigned i = 0; i < n && i < EVENTS_SHOWN; i++) {
         put_event(out, &events[i]);
     }
-    buffer_put_u8(out, ']');
+    json_close(out, ']');
+    mem_free(events);
 }
 
 /* --- all -------------------------------------------------------------------------------------- */
 
 static void put_view(struct buffer *out, struct http *http, const struct view *view) {
-    buffer_printf(out, "{\"name\": \"%s\", \"node\": %u, \"time_ms\": %" PRIu64, http->cluster,
-                  http->node_id, figures_wall_ms());
-    put_problems(out, view);
-    buffer_append_slice(out, slice_of(", \"nodes\": ["));
+    json_open(out, NULL, '{');
+    json_put_text(out, "name", http->cluster);
+    json_put_unsigned(out, "node", http->node_id);
+    json_put_unsigned(out, "time_ms", figures_wall_ms());
+    put_problems(out, &view->cluster);
+    put_backups(out, &view->cluster);
+    json_open(out, "nodes", '[');
     for (unsigned i = 0; i < view->cluster.n_nodes; i++) {
         put_node(out, http, view, i);
     }
-    buffer_append_slice(out, slice_of("], \"shards\": ["));
+    json_close(out, ']');
+    json_open(out, "shards", '[');
     for (unsigned i = 0; i < view->cluster.n_shards; i++) {
         put_shard(out, &view->cluster, i);
     }
-    buffer_put_u8(out, ']');
+    json_close(out, ']');
     put_events(out, view);
-    buffer_append_slice(out, slice_of("}\n"));
+    json_end_line(out);
 }
 
-bool api_cluster_get(struct exchange *exchange) {
+static bool get_cluster(struct exchange *exchange) {
     const struct slice argv[] = {slice_of("CLUSTER"), slice_of("HEALTH")};
-    struct view view = {.cluster = {.n_nodes = 0}};
+    struct view view = {.cluster = {.now_s = figures_wall_ms() / 1000}};
     struct slice reply;
     if (!api_connect(exchange) || !api_ask(exchange, 2, argv, &reply)) {
         return false;
@@ -415,3 +351,78 @@ bool api_cluster_get(struct exchange *exchange) {
     mem_free(view.cluster.nodes);
     return true;
 }
+
+/* --- routes ----------------------------------------------------------------------------------- */
+
+static const struct api_field of_problem[] = {
+    API_FIELD("severity", CHOICE, NULL, .choices = "critical warning", .is_needed = true),
+    API_ALWAYS("text", API_TEXT),
+    API_ALWAYS("cure", API_TEXT),
+    {.name = NULL}};
+static const struct api_field of_certificate[] = {
+    API_FIELD("use", CHOICE, NULL, .choices = "clients nodes", .is_needed = true),
+    API_ALWAYS("expires_at_ms", API_NUMBER),
+    {.name = NULL}};
+static const struct api_field of_node[] = {
+    API_ALWAYS("id", API_NUMBER),
+    API_FIELD("role", CHOICE, NULL, .choices = "voter reader", .is_needed = true),
+    API_ALWAYS("address", API_TEXT),
+    API_OR_NULL("url", API_TEXT),
+    API_ALWAYS("up", API_FLAG),
+    API_OR_NULL("heard_ms", API_NUMBER),
+    API_ALWAYS("ready", API_FLAG),
+    API_FIELD("reasons", LIST, "why it is not ready", .is_needed = true),
+    API_ALWAYS("version", API_TEXT),
+    API_OR_NULL("requests_per_second", API_DECIMAL),
+    API_FIELD("errors_per_second", DECIMAL, "of these, answered with an error", .is_needed = true,
+              .may_be_null = true),
+    API_FIELD("unserved_per_second", DECIMAL, "of these, the cluster's fault", .is_needed = true,
+              .may_be_null = true),
+    API_FIELD("certificates", LIST, NULL, .members = of_certificate, .is_needed = true),
+    API_FIELD("leads", NUMBERS, "shards", .is_needed = true),
+    API_FIELD("", NUMBER, "figures; null: not known", .may_be_null = true),
+    {.name = NULL}};
+static const struct api_field of_replica[] = {API_ALWAYS("node", API_NUMBER),
+                                              API_ALWAYS("role", API_TEXT),
+                                              API_ALWAYS("votes", API_FLAG),
+                                              API_OR_NULL("lag", API_NUMBER),
+                                              {.name = NULL}};
+static const struct api_field of_shard[] = {
+    API_ALWAYS("id", API_NUMBER),
+    API_FIELD("leader", NUMBER, "0: none", .is_needed = true),
+    API_ALWAYS("term", API_NUMBER),
+    API_ALWAYS("keys", API_NUMBER),
+    API_ALWAYS("used_bytes", API_NUMBER),
+    API_FIELD("replicas", LIST, NULL, .members = of_replica, .is_needed = true),
+    {.name = NULL}};
+static const struct api_field of_event[] = {
+    API_ALWAYS("at_ms", API_NUMBER), API_ALWAYS("node", API_NUMBER), API_ALWAYS("level", API_TEXT),
+    API_ALWAYS("event", API_TEXT),   API_ALWAYS("text", API_TEXT),   {.name = NULL}};
+static const struct api_field of_backups[] = {
+    API_FIELD("wanted", FLAG, "a schedule makes them, or tries to", .is_needed = true),
+    API_FIELD("newest_ms", NUMBER, "when the newest was begun, proved or not", .is_needed = true,
+              .may_be_null = true),
+    API_FIELD("proved_ms", NUMBER, "when the newest proved one was begun", .is_needed = true,
+              .may_be_null = true),
+    API_FIELD("next_ms", NUMBER, "when one is due", .is_needed = true, .may_be_null = true),
+    API_FIELD("archive_behind_ms", NUMBER, "null: there is no archive", .is_needed = true,
+              .may_be_null = true),
+    {.name = NULL}};
+static const struct api_field answer[] = {
+    API_ALWAYS("name", API_TEXT),
+    API_ALWAYS("node", API_NUMBER),
+    API_ALWAYS("time_ms", API_NUMBER),
+    API_FIELD("problems", LIST, NULL, .members = of_problem, .is_needed = true),
+    API_FIELD("state", CHOICE, NULL, .choices = "good degraded down", .is_needed = true),
+    API_FIELD("backups", OBJECT, NULL, .members = of_backups, .is_needed = true),
+    API_FIELD("nodes", LIST, NULL, .members = of_node, .is_needed = true),
+    API_FIELD("shards", LIST, NULL, .members = of_shard, .is_needed = true),
+    API_FIELD("events", LIST, NULL, .members = of_event, .is_needed = true),
+    {.name = NULL}};
+
+static const struct api_route routes[] = {
+    {"GET", "/cluster", get_cluster, API_SERVICE,
+     .help = "Nodes, shards, newest events, and problems, each with its cure", .answer = answer},
+};
+
+const struct api_theme api_cluster = API_THEME(routes);

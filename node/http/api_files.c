@@ -2,14 +2,14 @@
 #include <inttypes.h>
 #include <stdio.h>
 
+#include "base/json.h"
 #include "formats/entries.h"
 #include "formats/keyv.h"
 #include "formats/text_input.h"
-#include "node/http/api.h"
-#include "node/http/figures.h"
+#include "node/http/keys.h"
 
 enum {
-    PAGE_KEYS = 200,
+    PAGE_KEYS = 1000,
     BATCH_KEYS = 1000,
     BATCH_BYTES = 1024 * 1024,
     /* A transaction takes LIMIT_RESP_ARGS words; a SET with an expiry has five, and counts once
@@ -21,13 +21,22 @@ enum {
 
 /* --- export ----------------------------------------------------------------------------------- */
 
+static const struct export_form {
+    const char *name;
+    enum entries_form form;
+    const char *type;
+    const char *suffix;
+} export_forms[] = {{"lines", ENTRIES_LINES, "application/x-ndjson", "jsonl"},
+                    {"object", ENTRIES_OBJECT, "application/json", "json"},
+                    {"csv", ENTRIES_TABLE, "text/csv; charset=utf-8", "csv"}};
+
 struct export {
     struct exchange *exchange;
-    enum entries_form form;
-    struct buffer prefix;
+    const struct export_form *form;
+    struct slice prefix;
     struct buffer place;
-    struct buffer keys; /* u32+ each: of one page */
-    struct buffer out;  /* not sent yet */
+    struct key_reading reading; /* the keys of one page */
+    struct buffer out;          /* not sent yet */
     uint64_t count;
     bool is_last; /* page */
 };
@@ -40,13 +49,11 @@ static bool send_out(struct export *export, bool is_end) {
         return true;
     }
     if (!exchange->streams) {
-        exchange->reply.status = 200;
-        exchange->reply.type =
-            export->form == ENTRIES_LINES ? "application/x-ndjson" : "application/json";
+        exchange->reply.type = export->form->type;
         buffer_printf(&exchange->reply.headers,
                       "Content-Disposition: attachment; filename=export.%s\r\n"
                       "Content-Security-Policy: sandbox\r\n",
-                      export->form == ENTRIES_LINES ? "jsonl" : "json");
+                      export->form->suffix);
         http_begin_stream(exchange);
     }
     bool sent = http_stream(exchange, buffer_slice(&export->out));
@@ -54,11 +61,11 @@ static bool send_out(struct export *export, bool is_end) {
     return sent;
 }
 
-/* The names of the next keys. */
+/* Names and sizes of the next keys. */
 static bool read_page(struct export *export) {
     char count[16];
     const struct slice argv[] = {
-        slice_of("BROWSE"), buffer_slice(&export->prefix),
+        slice_of("BROWSE"), export->prefix,
         slice_of("FROM"),   buffer_slice(&export->place),
         slice_of("COUNT"),  slice_make(count, (size_t)snprintf(count, 16, "%d", PAGE_KEYS))};
     struct slice reply;
@@ -70,21 +77,23 @@ static bool read_page(struct export *export) {
     export->is_last = next.kind == REPLY_NIL;
     export->place.size = 0;
     buffer_append_slice(&export->place, next.text);
-    export->keys.size = 0;
+    key_reading_clear(&export->reading);
     for (int64_t n = reply_next(&reply).integer; n > 0; n--) {
-        int64_t fields = reply_next(&reply).integer;
-        buffer_put_bytes(&export->keys, reply_next(&reply).text);
-        for (; fields > 1; fields--) {
-            reply_skip(&reply);
-        }
+        (void)reply_next(&reply);
+        struct slice key = reply_next(&reply).text;
+        key_reading_add(&export->reading, key, (uint64_t)reply_next(&reply).integer);
+        reply_skip(&reply); /* time left */
+        reply_skip(&reply); /* version */
     }
     return true;
 }
 
-static bool put_entry(struct export *export, struct slice key, struct slice value, int64_t ttl_ms) {
-    const struct entry entry = {.key = key, .value = value, .ttl_ms = ttl_ms > 0 ? ttl_ms : 0};
+static bool put_entry(struct export *export, const struct key_read *read) {
+    const struct entry entry = {.key = read->key,
+                                .value = read->value,
+                                .ttl_ms = read->facts.left_ms > 0 ? read->facts.left_ms : 0};
     struct error error;
-    if (entries_write(&export->out, export->form, &entry, export->count == 0, &error) !=
+    if (entries_write(&export->out, export->form->form, &entry, export->count == 0, &error) !=
         ERROR_NONE) {
         return api_fail(export->exchange, 400, "ERR", "%s", error.message);
     }
@@ -92,74 +101,37 @@ static bool put_entry(struct export *export, struct slice key, struct slice valu
     return send_out(export, false);
 }
 
-/* Value and time to live of one instant; a key that has gone is left out. */
-static bool export_key(struct export *export, struct slice key) {
-    struct link *link = &export->exchange->link;
-    const struct slice get[] = {slice_of("GET"), key};
-    const struct slice pttl[] = {slice_of("PTTL"), key};
-    struct slice reply;
-    link_say(link, "MULTI");
-    link_send(link, 2, get);
-    link_send(link, 2, pttl);
-    link_say(link, "EXEC");
-    for (unsigned i = 0; i < 4; i++) {
-        if (!api_take(export->exchange, &reply)) {
-            return false;
-        }
-    }
-    (void)reply_next(&reply);
-    struct reply value = reply_next(&reply);
-    if (value.kind == REPLY_ERROR) {
-        return api_fail_reply(export->exchange, value.text);
-    }
-    return value.kind == REPLY_NIL ||
-           put_entry(export, key, value.text, reply_next(&reply).integer);
-}
-
 static bool export_page(struct export *export) {
-    struct reader keys = reader_make(buffer_slice(&export->keys));
+    struct key_read read;
     bool is_good = true;
-    while (is_good && !reader_done(&keys)) {
-        is_good = export_key(export, reader_bytes(&keys));
+    while (is_good && key_reading_next(&export->reading, &read)) {
+        is_good = !read.has_value || put_entry(export, &read); /* one that has gone is left out */
     }
-    return is_good;
+    return is_good && !export->reading.has_failed;
 }
 
 static bool export_all(struct export *export) {
-    entries_write_header(&export->out, export->form);
+    entries_write_header(&export->out, export->form->form);
     bool is_good = true;
     while (is_good && !export->is_last) {
         is_good = read_page(export) && export_page(export);
     }
     if (is_good) {
-        entries_write_end(&export->out, export->form, export->count);
+        entries_write_end(&export->out, export->form->form, export->count);
         is_good = send_out(export, true);
     }
     export->exchange->is_cut = !is_good;
     return is_good;
 }
 
-static bool choose_form(struct exchange *exchange, enum entries_form *form) {
-    struct buffer text = {0};
-    bool is_good = api_text(exchange, "format", &text);
-    bool is_object = slice_equal(buffer_slice(&text), slice_of("object"));
-    *form = is_object ? ENTRIES_OBJECT : ENTRIES_LINES;
-    if (is_good && !is_object && text.size > 0 &&
-        !slice_equal(buffer_slice(&text), slice_of("lines"))) {
-        is_good = api_fail(exchange, 400, "ERR", "format is lines or object");
-    }
-    buffer_free(&text);
-    return is_good;
-}
-
-bool api_export(struct exchange *exchange) {
-    struct export export = {.exchange = exchange};
-    bool is_good = choose_form(exchange, &export.form) &&
-                   api_text(exchange, "prefix", &export.prefix) && api_enter(exchange, "project") &&
-                   export_all(&export);
-    buffer_free(&export.prefix);
+static bool export_keys(struct exchange *exchange) {
+    struct export export = {.exchange = exchange,
+                            .reading = {.exchange = exchange, .value_max = UINT64_MAX},
+                            .form = &export_forms[api_asked(exchange, "format")->number],
+                            .prefix = api_asked(exchange, "prefix")->text};
+    bool is_good = api_enter(exchange) && export_all(&export);
     buffer_free(&export.place);
-    buffer_free(&export.keys);
+    key_reading_free(&export.reading);
     buffer_free(&export.out);
     return is_good;
 }
@@ -171,6 +143,9 @@ struct import {
     struct text_input text;
     struct entries entries;
     struct keyv keyv;
+    struct buffer table;    /* that is wanted of a dump; with its NUL */
+    struct buffer format;   /* the same */
+    struct buffer encoding; /* the same */
     bool replaces;
     bool is_dry;
     uint64_t n_batch; /* commands between MULTI and EXEC */
@@ -214,11 +189,8 @@ static bool run_batch(struct import *import) {
     if (import->n_batch == 0) {
         return true;
     }
-    link_say(&exchange->link, "EXEC");
-    for (uint64_t i = 0; i < import->n_batch + 2; i++) {
-        if (!api_take(exchange, &reply)) {
-            return false;
-        }
+    if (!api_exec(exchange, (unsigned)import->n_batch, &reply)) {
+        return false;
     }
     for (int64_t n = reply_next(&reply).integer; n > 0; n--) {
         struct reply result = reply_next(&reply);
@@ -278,8 +250,10 @@ static bool take_entry(struct import *import, struct entry *entry) {
     if (form == ENTRIES_TABLE || form == ENTRIES_ARRAY) {
         import->keyv.kind = KEYV_PREFIXES;
     }
-    enum keyv_result result = keyv_convert(&import->keyv, entry, (int64_t)figures_wall_ms());
-    return result != KEYV_TAKEN || store(import, entry);
+    int64_t now_ms = (int64_t)figures_wall_ms();
+    bool is_taken =
+        entry_settle(entry, now_ms) && keyv_convert(&import->keyv, entry, now_ms) == KEYV_TAKEN;
+    return !is_taken || store(import, entry);
 }
 
 static bool read_entries(struct import *import) {
@@ -336,6 +310,18 @@ static bool end_replacement(struct import *import) {
                     import->bytes, import->quota);
 }
 
+/* Columns of a table that were left out. */
+static void put_left_out(const struct key_set *names, struct buffer *out) {
+    struct slice name;
+    if (names->count > 0) {
+        json_open(out, "left_out_columns", '[');
+        for (size_t at = 0; key_set_next(names, &at, &name);) {
+            json_put_words(out, NULL, name);
+        }
+        json_close(out, ']');
+    }
+}
+
 static bool run_import(struct import *import) {
     if (import->replaces) {
         begin_replacement(import);
@@ -344,60 +330,102 @@ static bool run_import(struct import *import) {
         read_entries(import) && (!import->replaces || end_replacement(import)) && run_batch(import);
     if (is_good) {
         uint64_t keys = import->stored - (import->replaces && !import->is_dry);
-        buffer_printf(api_json(import->exchange),
-                      "{\"keys\": %" PRIu64 ", \"bytes\": %" PRIu64 ", \"stored\": %s}\n", keys,
-                      import->bytes, import->is_dry ? "false" : "true");
-    }
-    return is_good;
-}
-
-static bool choose_strategy(struct exchange *exchange, struct import *import) {
-    struct buffer text = {0};
-    bool is_good = api_text(exchange, "strategy", &text);
-    import->replaces = slice_equal(buffer_slice(&text), slice_of("replace"));
-    if (is_good && !import->replaces && text.size > 0 &&
-        !slice_equal(buffer_slice(&text), slice_of("merge"))) {
-        is_good = api_fail(exchange, 400, "ERR", "strategy is merge or replace");
-    }
-    import->is_dry = http_query_has(exchange->request->query, "dry_run");
-    buffer_free(&text);
-    return is_good;
-}
-
-/* What a form is called, and how its table is read. */
-static bool choose_source(struct exchange *exchange, struct import *import) {
-    static const struct {
-        const char *name;
-        enum entries_form form;
-        enum table_form table;
-    } forms[] = {{"", ENTRIES_AUTO, TABLE_NONE},         {"auto", ENTRIES_AUTO, TABLE_NONE},
-                 {"object", ENTRIES_OBJECT, TABLE_NONE}, {"lines", ENTRIES_LINES, TABLE_NONE},
-                 {"csv", ENTRIES_TABLE, TABLE_CSV},      {"copy", ENTRIES_TABLE, TABLE_COPY},
-                 {"sql", ENTRIES_TABLE, TABLE_SQL}};
-    struct buffer text = {0};
-    bool is_good = api_text(exchange, "format", &text);
-    bool found = false;
-    (void)text_input_init(&import->text, NULL, read_body, import);
-    for (size_t i = 0; i < sizeof forms / sizeof forms[0] && is_good; i++) {
-        if (slice_equal(buffer_slice(&text), slice_of(forms[i].name))) {
-            entries_init(&import->entries, forms[i].form, text_input_read, &import->text);
-            import->entries.table.form = forms[i].table;
-            import->entries.window.text_max = ESCAPED_MAX * exchange->http->max_value + MIB;
-            found = true;
+        struct buffer *out = api_json(import->exchange);
+        json_open(out, NULL, '{');
+        json_put_unsigned(out, "keys", keys);
+        json_put_unsigned(out, "bytes", import->bytes);
+        json_put_bool(out, "stored", !import->is_dry);
+        put_left_out(&import->entries.table.columns.others, out);
+        if (import->entries.n_converted > 0) {
+            json_put_unsigned(out, "converted", import->entries.n_converted);
         }
+        json_end_line(out);
     }
-    buffer_free(&text);
-    return found || (is_good && api_fail(exchange, 400, "ERR",
-                                         "format is auto, object, lines, csv, copy or sql"));
+    return is_good;
 }
 
-bool api_import(struct exchange *exchange) {
-    struct import import = {.exchange = exchange, .keyv = {.project = ""}};
-    bool is_good = choose_strategy(exchange, &import) && choose_source(exchange, &import) &&
-                   api_enter(exchange, "project") && http_begin_body(exchange) &&
-                   run_import(&import);
+/* NULL: left out. */
+static const char *take_string(const struct exchange *exchange, const char *name,
+                               struct buffer *text) {
+    buffer_append_slice(text, api_asked(exchange, name)->text);
+    buffer_put_u8(text, '\0');
+    return text->size > 1 ? (const char *)text->data : NULL;
+}
+
+/* What the words of `format` mean, in their order, and how a table is read. */
+static const struct {
+    enum entries_form form;
+    enum table_form table;
+} import_forms[] = {{ENTRIES_AUTO, TABLE_NONE},  {ENTRIES_OBJECT, TABLE_NONE},
+                    {ENTRIES_LINES, TABLE_NONE}, {ENTRIES_TABLE, TABLE_CSV},
+                    {ENTRIES_TABLE, TABLE_COPY}, {ENTRIES_TABLE, TABLE_SQL},
+                    {ENTRIES_TABLE, TABLE_SQL},  {ENTRIES_WRANGLER, TABLE_NONE}};
+
+static bool choose_source(struct exchange *exchange, struct import *import) {
+    const struct api_value *format = api_asked(exchange, "format");
+    const char *table = take_string(exchange, "table", &import->table);
+    const char *name = take_string(exchange, "format", &import->format);
+    if (!text_input_init(&import->text, take_string(exchange, "encoding", &import->encoding),
+                         read_body, import)) {
+        return api_fail(exchange, 400, "ERR", "there is no such encoding");
+    }
+    entries_init(&import->entries, import_forms[format->number].form, text_input_read,
+                 &import->text);
+    import->entries.table.form = import_forms[format->number].table;
+    if (table != NULL) {
+        import->entries.table.sql.table = table;
+    }
+    sql_writer_name(&import->entries.table.sql.writer, name != NULL ? name : "");
+    import->entries.window.text_max = ESCAPED_MAX * exchange->http->max_value + MIB;
+    return true;
+}
+
+static bool import_keys(struct exchange *exchange) {
+    struct import import = {.exchange = exchange,
+                            .keyv = {.project = ""},
+                            .replaces = api_asked(exchange, "strategy")->number == 1,
+                            .is_dry = api_asked(exchange, "dry_run")->number == 1};
+    bool is_good = choose_source(exchange, &import) && api_enter(exchange) &&
+                   http_begin_body(exchange) && run_import(&import);
     entries_free(&import.entries);
     text_input_free(&import.text);
     keyv_free(&import.keyv);
+    buffer_free(&import.table);
+    buffer_free(&import.format);
+    buffer_free(&import.encoding);
     return is_good;
 }
+
+static const struct api_field import_answer[] = {
+    API_ALWAYS("keys", API_NUMBER),
+    API_ALWAYS("bytes", API_NUMBER),
+    API_ALWAYS("stored", API_FLAG),
+    API_FIELD("left_out_columns", LIST, NULL),
+    API_FIELD("converted", NUMBER, "values that held what JSON has no word for"),
+    {.name = NULL}};
+
+static const struct api_route routes[] = {
+    {"GET", "/export", export_keys, API_READER, .help = "The keys of a project as a file",
+     .answer_type = "*/*",
+     .query = {API_PROJECT,
+               {.name = "format",
+                .type = API_CHOICE,
+                .choices = "lines object csv", /* as export_forms */
+                .help = "form of the file"},
+               API_FIELD("prefix", TEXT, "how the keys begin")}},
+    {"POST", "/import", import_keys, API_WRITER,
+     .help = "Sets the keys of a file, which is the body", .answer = import_answer,
+     .query = {API_PROJECT,
+               API_FIELD("strategy", CHOICE, "merge: other keys stay; replace: they are deleted",
+                         .choices = "merge replace"),
+               {.name = "format",
+                .type = API_CHOICE,
+                .choices = "auto object lines csv copy sql mysql wrangler", /* as import_forms */
+                .help = "form of the file; auto: as it looks"},
+               API_FIELD("table", TEXT, "which of the file's tables"),
+               API_FIELD("encoding", TEXT, "of the file's text, such as latin1"),
+               API_FIELD("dry_run", FLAG, "reads the file, and changes nothing")},
+     .takes_bytes = true},
+};
+
+const struct api_theme api_files = API_THEME(routes);

@@ -16,24 +16,22 @@ enum { PAGE_MAX = 200, LISTED = 1000 /* names that one PROJECT LIST answers */ }
 /* Out of what PROJECT INFO answers. */
 static void put_project(struct buffer *out, struct slice reply) {
     int64_t fields = reply_next(&reply).integer / 2;
-    const char *between = "{";
+    json_open(out, NULL, '{');
     for (; fields > 0; fields--) {
-        struct slice name = reply_next(&reply).text;
+        char name[40];
+        struct slice word = reply_next(&reply).text;
         struct reply value = reply_next(&reply);
+        snprintf(name, sizeof name, "%.*s", (int)word.size, (const char *)word.data);
         if (value.kind == REPLY_INTEGER) {
-            buffer_printf(out, "%s\"%.*s\": %" PRId64, between, (int)name.size,
-                          (const char *)name.data, value.integer);
-            between = ", ";
-        } else if (slice_equal(name, slice_of("name"))) {
-            buffer_printf(out, "%s\"name\": ", between);
-            json_append_string(out, value.text);
-            between = ", ";
-        } else if (slice_equal(name, slice_of("requests_per_second"))) {
-            buffer_append_slice(out, slice_of(", \"requests_per_second\": "));
+            json_put_integer(out, name, value.integer);
+        } else if (strcmp(name, "name") == 0) {
+            json_put_bytes(out, name, value.text);
+        } else if (strcmp(name, "requests_per_second") == 0) {
+            json_put_name(out, name);
             buffer_append_slice(out, value.text);
         }
     }
-    buffer_put_u8(out, '}');
+    json_close(out, '}');
 }
 
 static void send_info(struct exchange *exchange, struct slice name) {
@@ -60,8 +58,8 @@ static bool answer_project(struct exchange *exchange, struct slice name) {
 
 /* The first names behind `after`, of all that are walked through in any order. */
 struct search {
-    struct buffer part; /* in small letters */
-    struct buffer after;
+    struct slice part;
+    struct slice after;
     uint64_t limit;
     uint64_t found;       /* also before `after` */
     struct buffer *names; /* limit + 1, the smallest first */
@@ -75,7 +73,7 @@ static uint8_t small(uint8_t c) {
 static bool matches(struct slice name, struct slice part) {
     for (size_t i = 0; i + part.size <= name.size; i++) {
         size_t k = 0;
-        while (k < part.size && small(name.data[i + k]) == part.data[k]) {
+        while (k < part.size && small(name.data[i + k]) == small(part.data[k])) {
             k++;
         }
         if (k == part.size) {
@@ -86,11 +84,11 @@ static bool matches(struct slice name, struct slice part) {
 }
 
 static void keep(struct search *search, struct slice name) {
-    if (!matches(name, buffer_slice(&search->part))) {
+    if (!matches(name, search->part)) {
         return;
     }
     search->found++;
-    if (slice_compare(name, buffer_slice(&search->after)) <= 0) {
+    if (slice_compare(name, search->after) <= 0) {
         return;
     }
     uint64_t at = search->n_names;
@@ -141,7 +139,8 @@ static bool walk(struct exchange *exchange, struct search *search) {
 static bool put_found(struct exchange *exchange, const struct search *search) {
     uint64_t n = search->n_names < search->limit ? search->n_names : search->limit;
     struct buffer *out = api_json(exchange);
-    buffer_append_slice(out, slice_of("{\"projects\": ["));
+    json_open(out, NULL, '{');
+    json_open(out, "projects", '[');
     for (uint64_t i = 0; i < n; i++) {
         send_info(exchange, buffer_slice(&search->names[i]));
     }
@@ -151,17 +150,17 @@ static bool put_found(struct exchange *exchange, const struct search *search) {
             return api_fail(exchange, 503, "BUSY", "the node stops, or has too much to do");
         }
         if (reply.data[0] != '-') {
-            buffer_append_slice(out, slice_of(out->data[out->size - 1] == '[' ? "" : ", "));
             put_project(out, reply);
         }
     }
-    buffer_printf(out, "], \"found\": %" PRIu64 ", \"next\": ", search->found);
+    json_close(out, ']');
+    json_put_unsigned(out, "found", search->found);
     if (search->n_names > search->limit) {
-        json_append_string(out, buffer_slice(&search->names[n - 1]));
+        json_put_bytes(out, "next", buffer_slice(&search->names[n - 1]));
     } else {
-        buffer_append_slice(out, slice_of("null"));
+        json_put_null(out, "next");
     }
-    buffer_append_slice(out, slice_of("}\n"));
+    json_end_line(out);
     return true;
 }
 
@@ -173,285 +172,256 @@ static bool list_own(struct exchange *exchange) {
         return false;
     }
     struct buffer *out = api_json(exchange);
-    buffer_append_slice(out, slice_of("{\"projects\": ["));
+    json_open(out, NULL, '{');
+    json_open(out, "projects", '[');
     put_project(out, reply);
-    buffer_append_slice(out, slice_of("], \"found\": 1, \"next\": null}\n"));
+    json_close(out, ']');
+    json_put_unsigned(out, "found", 1);
+    json_put_null(out, "next");
+    json_end_line(out);
     return true;
 }
 
-bool api_projects_list(struct exchange *exchange) {
-    struct search search = {.limit = 100};
+static bool list_projects(struct exchange *exchange) {
+    struct search search = {.part = api_asked(exchange, "search")->text,
+                            .after = api_asked(exchange, "after")->text,
+                            .limit = api_asked(exchange, "limit")->number};
     if (!api_connect(exchange)) {
         return false;
     }
     if (exchange->pass.who.role == ROLE_TOKEN) {
         return list_own(exchange);
     }
-    bool is_good = api_text(exchange, "search", &search.part) &&
-                   api_text(exchange, "after", &search.after) &&
-                   api_number(exchange, "limit", PAGE_MAX, &search.limit);
     search.limit += search.limit == 0;
     search.names = mem_zalloc(search.limit + 1, sizeof search.names[0]);
-    for (size_t i = 0; i < search.part.size; i++) {
-        search.part.data[i] = small(search.part.data[i]);
-    }
-    is_good = is_good && walk(exchange, &search) && put_found(exchange, &search);
+    bool is_good = walk(exchange, &search) && put_found(exchange, &search);
     for (uint64_t i = 0; i <= search.limit; i++) {
         buffer_free(&search.names[i]);
     }
     mem_free(search.names);
-    buffer_free(&search.part);
-    buffer_free(&search.after);
     return is_good;
 }
 
-bool api_project_get(struct exchange *exchange) {
-    struct buffer name = {0};
-    bool is_good = api_text(exchange, "name", &name) && api_connect(exchange) &&
-                   answer_project(exchange, buffer_slice(&name));
-    buffer_free(&name);
-    return is_good;
+static bool get_project(struct exchange *exchange) {
+    return api_connect(exchange) && answer_project(exchange, api_asked(exchange, "name")->text);
 }
 
 /* --- tokens in requests ----------------------------------------------------------------------- */
 
-struct wish {
-    struct buffer access; /* READWRITE or READONLY */
-    uint64_t expires_ms;
-    bool expires;
-};
-
-/* "access" and "expires_ms" of the object at hand. */
-static bool take_wish(struct exchange *exchange, struct wish *wish) {
-    struct slice raw;
-    bool found;
-    if (!api_member_bytes(exchange, "access", &wish->access, &found)) {
-        return false;
-    }
-    if (!slice_equal_nocase(buffer_slice(&wish->access), "readwrite") &&
-        !slice_equal_nocase(buffer_slice(&wish->access), "readonly")) {
-        return api_fail(exchange, 400, "ERR", "access is \"readwrite\" or \"readonly\"");
-    }
-    wish->expires = api_member(exchange, "expires_ms", &raw) && !slice_equal(raw, slice_of("null"));
-    return !wish->expires ||
-           api_member_number(exchange, "expires_ms", INT64_MAX, &wish->expires_ms, &found);
-}
-
-static unsigned write_wish(const struct wish *wish, char number[24], struct slice *argv) {
-    argv[0] = buffer_slice(&wish->access);
+/* READWRITE or READONLY, and EXPIRES; returns their number. */
+static unsigned write_wish(const struct exchange *exchange, char number[24], struct slice *argv) {
+    const struct api_value *expires = api_asked(exchange, "expires_ms");
+    argv[0] = api_asked(exchange, "access")->text;
     argv[1] = slice_of("EXPIRES");
-    argv[2] = slice_make(number, (size_t)snprintf(number, 24, "%" PRIu64, wish->expires_ms));
-    return wish->expires ? 3 : 1;
+    argv[2] = slice_make(number, (size_t)snprintf(number, 24, "%" PRIu64, expires->number));
+    return expires->is_given && !expires->is_null ? 3 : 1;
 }
 
 static void put_new_token(struct buffer *out, struct slice text) {
     char id[TOKEN_ID_SIZE + 1];
     token_id_write(id, token_text_id(text));
-    buffer_printf(out, ", \"id\": \"%s\", \"token\": ", id);
-    json_append_string(out, text);
+    json_put_text(out, "id", id);
+    json_put_bytes(out, "token", text);
 }
 
 /* --- making and changing projects ------------------------------------------------------------- */
 
-struct creation {
-    struct buffer name;
-    uint64_t quota;
-    bool has_quota;
-    struct wish wish;
-    bool has_token;
-};
-
-static bool take_creation(struct exchange *exchange, struct creation *creation) {
-    struct slice object;
-    bool found = false;
-    if (!api_take_object(exchange, API_SMALL_BODY) ||
-        !api_member_bytes(exchange, "name", &creation->name, &found) ||
-        !api_member_number(exchange, "quota_bytes", INT64_MAX, &creation->quota,
-                           &creation->has_quota)) {
-        return false;
-    }
-    if (!found || creation->name.size == 0) {
-        return api_fail(exchange, 400, "ERR", "name is missing");
-    }
-    creation->has_token =
-        api_member(exchange, "token", &object) && !slice_equal(object, slice_of("null"));
-    if (!creation->has_token) {
-        return true;
-    }
-    if (object.data[0] != '{') {
-        return api_fail(exchange, 400, "ERR", "token is no object");
-    }
-    exchange->object = object;
-    return take_wish(exchange, &creation->wish);
-}
-
-static bool create(struct exchange *exchange, const struct creation *creation) {
-    char quota[24], expires[24];
-    struct slice argv[9] = {slice_of("PROJECT"), slice_of("CREATE"), buffer_slice(&creation->name)};
+static bool create_project(struct exchange *exchange) {
+    const struct api_value *quota = api_asked(exchange, "quota_bytes");
+    const struct api_value *token = api_asked(exchange, "token");
+    bool has_token = token->is_given && !token->is_null;
+    char number[24], expires[24];
+    struct slice argv[9] = {slice_of("PROJECT"), slice_of("CREATE"),
+                            api_asked(exchange, "name")->text};
     struct slice reply;
     unsigned argc = 3;
-    if (creation->has_quota) {
-        int size = snprintf(quota, sizeof quota, "%" PRIu64, creation->quota);
+    if (quota->is_given) {
+        int size = snprintf(number, sizeof number, "%" PRIu64, quota->number);
         argv[argc++] = slice_of("QUOTA");
-        argv[argc++] = slice_make(quota, (size_t)size);
+        argv[argc++] = slice_make(number, (size_t)size);
     }
-    if (creation->has_token) {
+    if (has_token) {
         argv[argc++] = slice_of("TOKEN");
-        argc += write_wish(&creation->wish, expires, &argv[argc]);
+        argc += write_wish(exchange, expires, &argv[argc]);
     }
     if (!api_connect(exchange) || !api_ask(exchange, argc, argv, &reply)) {
         return false;
     }
     struct buffer *out = api_json(exchange);
-    exchange->reply.status = 201;
-    buffer_append_slice(out, slice_of("{\"name\": "));
-    json_append_string(out, buffer_slice(&creation->name));
-    if (creation->has_token) {
+    json_open(out, NULL, '{');
+    json_put_bytes(out, "name", argv[2]);
+    if (has_token) {
         put_new_token(out, reply_next(&reply).text);
     }
-    buffer_append_slice(out, slice_of("}\n"));
+    json_end_line(out);
     return true;
 }
 
-bool api_project_create(struct exchange *exchange) {
-    struct creation creation = {.quota = 0};
-    bool is_good = take_creation(exchange, &creation) && create(exchange, &creation);
-    buffer_free(&creation.name);
-    buffer_free(&creation.wish.access);
-    return is_good;
-}
-
-/* The name stands in the query. */
-static bool with_name(struct exchange *exchange, const char *parameter,
-                      bool (*handle)(struct exchange *exchange, struct slice name)) {
-    struct buffer name = {0};
-    bool is_good = api_needs(exchange, parameter, &name) && handle(exchange, buffer_slice(&name));
-    buffer_free(&name);
-    return is_good;
-}
-
-static bool patch(struct exchange *exchange, struct slice name) {
+static bool patch_project(struct exchange *exchange) {
     char text[24];
     struct slice reply;
-    uint64_t quota = 0;
-    bool found = false;
-    if (!api_take_object(exchange, API_SMALL_BODY) ||
-        !api_member_number(exchange, "quota_bytes", INT64_MAX, &quota, &found)) {
-        return false;
-    }
-    if (!found) {
-        return api_fail(exchange, 400, "ERR", "quota_bytes is missing");
-    }
-    int size = snprintf(text, sizeof text, "%" PRIu64, quota);
+    struct slice name = api_asked(exchange, "name")->text;
+    int size = snprintf(text, sizeof text, "%" PRIu64, api_asked(exchange, "quota_bytes")->number);
     const struct slice argv[] = {slice_of("PROJECT"), slice_of("SET-QUOTA"), name,
                                  slice_make(text, (size_t)size)};
     return api_connect(exchange) && api_ask(exchange, 4, argv, &reply) &&
            answer_project(exchange, name);
 }
 
-bool api_project_patch(struct exchange *exchange) {
-    return with_name(exchange, "name", patch);
-}
-
-static bool delete_project(struct exchange *exchange, struct slice name) {
-    const struct slice argv[] = {slice_of("PROJECT"), slice_of("DELETE"), name};
+static bool delete_project(struct exchange *exchange) {
+    const struct slice argv[] = {slice_of("PROJECT"), slice_of("DELETE"),
+                                 api_asked(exchange, "name")->text};
     struct slice reply;
     if (!api_connect(exchange) || !api_ask(exchange, 3, argv, &reply)) {
         return false;
     }
-    exchange->reply.status = 204;
     return reply_next(&reply).integer > 0 ||
            api_fail(exchange, 404, "NOPROJECT", "there is no such project");
-}
-
-bool api_project_delete(struct exchange *exchange) {
-    return with_name(exchange, "name", delete_project);
 }
 
 /* --- tokens ----------------------------------------------------------------------------------- */
 
 static void put_token(struct buffer *out, struct slice *reply) {
     int64_t fields = reply_next(reply).integer / 2;
-    buffer_append_slice(out, slice_of(out->data[out->size - 1] == '[' ? "{" : ", {"));
+    json_open(out, NULL, '{');
     for (; fields > 0; fields--) {
         struct slice name = reply_next(reply).text;
         struct reply value = reply_next(reply);
+        bool is_end = slice_equal(name, slice_of("expires_ms"));
         if (slice_equal(name, slice_of("id"))) {
-            buffer_append_slice(out, slice_of("\"id\": "));
-            json_append_string(out, value.text);
+            json_put_bytes(out, "id", value.text);
         } else if (slice_equal(name, slice_of("access"))) {
-            buffer_printf(out, ", \"access\": \"%s\"",
-                          slice_equal(value.text, slice_of("READONLY")) ? "readonly" : "readwrite");
+            bool is_reader = slice_equal(value.text, slice_of("READONLY"));
+            json_put_text(out, "access", is_reader ? "readonly" : "readwrite");
         } else if (value.integer > 0) {
-            bool is_end = slice_equal(name, slice_of("expires_ms"));
-            buffer_printf(out, ", \"%s\": %" PRId64, is_end ? "expires_at_ms" : "created_at_ms",
-                          value.integer);
-        } else if (slice_equal(name, slice_of("expires_ms"))) {
-            buffer_append_slice(out, slice_of(", \"expires_at_ms\": null"));
+            json_put_integer(out, is_end ? "expires_at_ms" : "created_at_ms", value.integer);
+        } else if (is_end) {
+            json_put_null(out, "expires_at_ms");
         }
     }
-    buffer_put_u8(out, '}');
+    json_close(out, '}');
 }
 
-static bool list_tokens(struct exchange *exchange, struct slice project) {
-    const struct slice argv[] = {slice_of("PROJECT"), slice_of("TOKEN"), slice_of("LIST"), project};
+static bool list_tokens(struct exchange *exchange) {
+    const struct slice argv[] = {slice_of("PROJECT"), slice_of("TOKEN"), slice_of("LIST"),
+                                 api_asked(exchange, "project")->text};
     struct slice reply;
     if (!api_connect(exchange) || !api_ask(exchange, 4, argv, &reply)) {
         return false;
     }
     struct buffer *out = api_json(exchange);
-    buffer_append_slice(out, slice_of("{\"tokens\": ["));
+    json_open(out, NULL, '{');
+    json_open(out, "tokens", '[');
     for (int64_t n = reply_next(&reply).integer; n > 0; n--) {
         put_token(out, &reply);
     }
-    buffer_append_slice(out, slice_of("]}\n"));
+    json_close(out, ']');
+    json_end_line(out);
     return true;
 }
 
-bool api_tokens_list(struct exchange *exchange) {
-    return with_name(exchange, "project", list_tokens);
-}
-
-static bool add_token(struct exchange *exchange, struct slice project) {
-    struct slice argv[7] = {slice_of("PROJECT"), slice_of("TOKEN"), slice_of("ADD"), project};
-    struct wish wish = {.expires = false};
+static bool add_token(struct exchange *exchange) {
+    struct slice argv[7] = {slice_of("PROJECT"), slice_of("TOKEN"), slice_of("ADD"),
+                            api_asked(exchange, "project")->text};
     char expires[24];
     struct slice reply;
-    bool is_good = api_take_object(exchange, API_SMALL_BODY) && take_wish(exchange, &wish);
-    unsigned argc = 4 + write_wish(&wish, expires, &argv[4]);
-    is_good = is_good && api_connect(exchange) && api_ask(exchange, argc, argv, &reply);
-    if (is_good) {
-        struct buffer *out = api_json(exchange);
-        exchange->reply.status = 201;
-        buffer_append_slice(out, slice_of("{\"project\": "));
-        json_append_string(out, project);
-        put_new_token(out, reply_next(&reply).text);
-        buffer_append_slice(out, slice_of("}\n"));
+    unsigned argc = 4 + write_wish(exchange, expires, &argv[4]);
+    if (!api_connect(exchange) || !api_ask(exchange, argc, argv, &reply)) {
+        return false;
     }
-    buffer_free(&wish.access);
-    return is_good;
+    struct buffer *out = api_json(exchange);
+    json_open(out, NULL, '{');
+    json_put_bytes(out, "project", argv[3]);
+    put_new_token(out, reply_next(&reply).text);
+    json_end_line(out);
+    return true;
 }
 
-bool api_token_add(struct exchange *exchange) {
-    return with_name(exchange, "project", add_token);
-}
-
-static bool revoke_token(struct exchange *exchange, struct slice project) {
-    struct buffer id = {0};
-    struct slice reply;
-    bool is_good = api_needs(exchange, "id", &id);
+static bool revoke_token(struct exchange *exchange) {
     const struct slice argv[] = {slice_of("PROJECT"), slice_of("TOKEN"), slice_of("REVOKE"),
-                                 project, buffer_slice(&id)};
-    is_good = is_good && api_connect(exchange) && api_ask(exchange, 5, argv, &reply);
-    buffer_free(&id);
-    if (is_good) {
-        exchange->reply.status = 204;
-        is_good = reply_next(&reply).integer > 0 ||
-                  api_fail(exchange, 404, "NOTOKEN", "the project has no such token");
+                                 api_asked(exchange, "project")->text,
+                                 api_asked(exchange, "id")->text};
+    struct slice reply;
+    if (!api_connect(exchange) || !api_ask(exchange, 5, argv, &reply)) {
+        return false;
     }
-    return is_good;
+    return reply_next(&reply).integer > 0 ||
+           api_fail(exchange, 404, "NOTOKEN", "the project has no such token");
 }
 
-bool api_token_revoke(struct exchange *exchange) {
-    return with_name(exchange, "project", revoke_token);
-}
+/* --- routes ----------------------------------------------------------------------------------- */
+
+#define OF_TOKEN                                                                                   \
+    API_FIELD("access", CHOICE, "what the token allows", .choices = "readwrite readonly",          \
+              .is_needed = true),                                                                  \
+        API_FIELD("expires_ms", NUMBER, "how long it is good; null: until it is revoked",          \
+                  .most = INT64_MAX, .may_be_null = true)
+
+static const struct api_field of_token[] = {OF_TOKEN, {.name = NULL}};
+
+#define QUOTA(...) API_FIELD("quota_bytes", NUMBER, __VA_ARGS__, .most = INT64_MAX)
+#define NEEDED_NAME(parameter) API_FIELD(parameter, TEXT, "name of the project", .is_needed = true)
+
+static const struct api_field project_answer[] = {API_ALWAYS("name", API_TEXT),
+                                                  API_ALWAYS("keys", API_NUMBER),
+                                                  API_ALWAYS("used_bytes", API_NUMBER),
+                                                  API_ALWAYS("quota_bytes", API_NUMBER),
+                                                  API_ALWAYS("shard", API_NUMBER),
+                                                  API_ALWAYS("leader", API_NUMBER),
+                                                  API_FIELD("requests_per_second", DECIMAL, NULL),
+                                                  {.name = NULL}};
+static const struct api_field projects_answer[] = {
+    API_FIELD("projects", LIST, NULL, .members = project_answer, .is_needed = true),
+    API_ALWAYS("found", API_NUMBER),
+    API_OR_NULL("next", API_TEXT),
+    {.name = NULL}};
+static const struct api_field created_answer[] = {API_ALWAYS("name", API_TEXT),
+                                                  API_FIELD("id", TEXT, "of the token"),
+                                                  API_FIELD("token", TEXT, NULL),
+                                                  {.name = NULL}};
+static const struct api_field token_answer[] = {
+    API_ALWAYS("id", API_TEXT),
+    API_FIELD("access", CHOICE, NULL, .choices = "readwrite readonly", .is_needed = true),
+    API_FIELD("created_at_ms", NUMBER, NULL),
+    API_OR_NULL("expires_at_ms", API_NUMBER),
+    {.name = NULL}};
+static const struct api_field tokens_answer[] = {
+    API_FIELD("tokens", LIST, NULL, .members = token_answer, .is_needed = true), {.name = NULL}};
+static const struct api_field added_answer[] = {API_ALWAYS("project", API_TEXT),
+                                                API_ALWAYS("id", API_TEXT),
+                                                API_ALWAYS("token", API_TEXT),
+                                                {.name = NULL}};
+
+static const struct api_route routes[] = {
+    {"GET", "/projects", list_projects, API_READER,
+     .help = "Projects by name; a token's holder sees its own", .answer = projects_answer,
+     .query = {API_FIELD("search", TEXT, "part of the name; capitals make no difference"),
+               API_FIELD("after", TEXT, "`next` of the page before"),
+               API_FIELD("limit", NUMBER, "projects of a page", .most = PAGE_MAX, .initial = 100)}},
+    {"POST", "/projects", create_project, API_SERVICE,
+     .help = "Makes a project; the text of its token is shown this once", .status = 201,
+     .answer = created_answer,
+     .members = {API_FIELD("name", TEXT, "of the project", .is_needed = true, .least = 1),
+                 QUOTA("of keys and values; else default_quota of the configuration"),
+                 API_FIELD("token", OBJECT, "makes a first token", .may_be_null = true,
+                           .members = of_token)}},
+    {"GET", "/project", get_project, API_READER,
+     .help = "A project's size, quota and rate of requests", .answer = project_answer,
+     .query = {API_FIELD("name", TEXT, "of the project; a token's holder need not tell")}},
+    {"PATCH", "/project", patch_project, API_ADMIN, .help = "Changes a project's quota",
+     .answer = project_answer, .query = {NEEDED_NAME("name")},
+     .members = {QUOTA("of keys and values", .is_needed = true)}},
+    {"DELETE", "/project", delete_project, API_ADMIN,
+     .help = "Deletes a project with all its keys and tokens", .status = 204,
+     .query = {NEEDED_NAME("name")}},
+    {"GET", "/tokens", list_tokens, API_ADMIN, .help = "Tokens of a project, without their texts",
+     .answer = tokens_answer, .query = {NEEDED_NAME("project")}},
+    {"POST", "/tokens", add_token, API_ADMIN, .help = "Makes a token; its text is shown this once",
+     .status = 201, .answer = added_answer, .query = {NEEDED_NAME("project")},
+     .members = {OF_TOKEN}},
+    {"DELETE", "/tokens", revoke_token, API_ADMIN, .help = "Revokes a token", .status = 204,
+     .query = {NEEDED_NAME("project"),
+               API_FIELD("id", TEXT, "of the token, as the list tells it", .is_needed = true)}},
+};
+
+const struct api_theme api_projects = API_THEME(routes);

@@ -1,10 +1,9 @@
 /* /session: signing in and out, and who asks. */
-#include <openssl/crypto.h>
 #include <openssl/rand.h>
 
 #include "base/json.h"
 #include "node/http/api.h"
-#include "node/http/figures.h"
+#include "node/http/http_internal.h"
 #include "node/process/release.h"
 #include "node/sessions/access.h"
 #include "node/sessions/verb.h"
@@ -27,67 +26,65 @@ static const char *role_name(const struct identity *who) {
     return "admin";
 }
 
-static void put_right(struct buffer *out, const char *name, bool has_it, const char *end) {
-    buffer_printf(out, "\"%s\": %s%s", name, has_it ? "true" : "false", end);
-}
-
 /* The same as permission_of() says of the commands behind each. */
 static void put_rights(struct buffer *out, const struct identity *who) {
     bool is_admin = permission_of(who->role, VERB_ADMIN) == PERMISSION_GIVEN;
     bool is_service = permission_of(who->role, VERB_SERVICE) == PERMISSION_GIVEN;
-    buffer_append_slice(out, slice_of("\"may\": {"));
-    put_right(out, "cluster", is_service, ", ");
-    put_right(out, "projects", is_service, ", ");
-    put_right(out, "create", is_service, ", ");
-    put_right(out, "delete", is_admin, ", ");
-    put_right(out, "quota", is_admin, ", ");
-    put_right(out, "tokens", is_admin, ", ");
-    put_right(out, "write", is_service || who->may_write, "}");
+    json_open(out, "may", '{');
+    json_put_bool(out, "cluster", is_service);
+    json_put_bool(out, "projects", is_service);
+    json_put_bool(out, "create", is_service);
+    json_put_bool(out, "delete", is_admin);
+    json_put_bool(out, "quota", is_admin);
+    json_put_bool(out, "tokens", is_admin);
+    json_put_bool(out, "write", is_service || who->may_write);
+    json_close(out, '}');
 }
 
 /* Where a page can go on when this node dies. */
 static void put_nodes(struct buffer *out, struct http *http) {
-    buffer_append_slice(out, slice_of(", \"nodes\": ["));
+    json_open(out, "nodes", '[');
     pthread_mutex_lock(&http->mutex);
     for (unsigned i = 0; i < http->doors.n_nodes; i++) {
-        struct slice url = slice_of(http->doors.nodes[i].console);
-        if (url.size > 0) {
-            buffer_append_slice(out, slice_of(out->data[out->size - 1] == '[' ? "" : ", "));
-            json_append_string(out, url);
+        if (http->doors.nodes[i].console[0] != '\0') {
+            json_put_words(out, NULL, slice_of(http->doors.nodes[i].console));
         }
     }
     pthread_mutex_unlock(&http->mutex);
-    buffer_put_u8(out, ']');
+    json_close(out, ']');
 }
 
 static bool answer(struct exchange *exchange, bool with_session) {
     const struct http *http = exchange->http;
     const struct pass *pass = &exchange->pass;
     struct buffer *out = api_json(exchange);
-    buffer_printf(out, "{\"auth\": \"%s\", \"role\": \"%s\", \"project\": ",
-                  http->doors.has_auth ? "required" : "off", role_name(&pass->who));
+    json_open(out, NULL, '{');
+    json_put_text(out, "auth", http->doors.has_auth ? "required" : "off");
+    json_put_text(out, "role", role_name(&pass->who));
     if (pass->who.role == ROLE_TOKEN) {
-        json_append_string(out, slice_make(pass->who.project, pass->who.project_size));
+        json_put_bytes(out, "project", slice_make(pass->who.project, pass->who.project_size));
     } else {
-        json_append_text(out, "null");
+        json_put_null(out, "project");
     }
     if (pass->until_s > 0) {
-        buffer_printf(out, ", \"expires_at_ms\": %llu", (unsigned long long)pass->until_s * 1000);
+        json_put_unsigned(out, "expires_at_ms", pass->until_s * 1000);
     } else {
-        json_append_text(out, ", \"expires_at_ms\": null");
+        json_put_null(out, "expires_at_ms");
     }
-    buffer_printf(out, ", \"node\": %u, \"cluster\": \"%s\", \"version\": \"%s\", ", http->node_id,
-                  http->cluster, release_name());
+    json_put_unsigned(out, "node", http->node_id);
+    json_put_text(out, "cluster", http->cluster);
+    json_put_text(out, "version", release_name());
     put_rights(out, &pass->who);
     put_nodes(out, exchange->http);
     if (with_session) {
-        json_append_text(out, ", \"session\": \"");
         uint8_t key[PASS_KEY_SIZE];
-        api_key(exchange->http, key);
+        api_pass_key(exchange->http, key);
+        json_put_name(out, "session");
+        buffer_put_u8(out, '"');
         pass_write(key, pass, out);
         buffer_put_u8(out, '"');
     }
-    json_append_text(out, "}\n");
+    json_end_line(out);
     return true;
 }
 
@@ -101,37 +98,18 @@ static bool begin(struct exchange *exchange) {
            api_fail(exchange, 503, "BUSY", "the system has no random numbers");
 }
 
-/* Takes user and secret out of the body. */
-static bool take_login(struct exchange *exchange) {
-    struct buffer secret = {0};
-    bool has_user = false;
-    bool has_secret = false;
-    bool is_good = api_take_object(exchange, API_SMALL_BODY) &&
-                   api_member_bytes(exchange, "user", &exchange->login, &has_user) &&
-                   api_member_bytes(exchange, "secret", &secret, &has_secret);
-    exchange->user_size = exchange->login.size;
-    buffer_put_u8(&exchange->login, ':');
-    buffer_append_slice(&exchange->login, buffer_slice(&secret));
-    if (exchange->has_body) {
-        OPENSSL_cleanse((void *)(uintptr_t)exchange->body.data, exchange->body.size);
-    }
-    if (secret.size > 0) {
-        OPENSSL_cleanse(secret.data, secret.size);
-    }
-    buffer_free(&secret);
-    return is_good &&
-           ((has_user && has_secret && exchange->user_size > 0) ||
-            api_fail(exchange, 400, "ERR",
-                     "a sign-in takes \"user\" (admin, service or a project) and \"secret\""));
-}
-
-bool api_session_begin(struct exchange *exchange) {
+static bool begin_session(struct exchange *exchange) {
     if (!exchange->http->doors.has_auth) {
         return answer(exchange, false);
     }
+    struct slice user = api_asked(exchange, "user")->text;
     exchange->pass = (struct pass){.who = {.role = ROLE_NONE}};
-    return take_login(exchange) && api_connect(exchange) && begin(exchange) &&
-           answer(exchange, true);
+    exchange->login.size = 0; /* what a header says counts for other requests */
+    exchange->user_size = user.size;
+    buffer_append_slice(&exchange->login, user);
+    buffer_put_u8(&exchange->login, ':');
+    buffer_append_slice(&exchange->login, api_asked(exchange, "secret")->text);
+    return api_connect(exchange) && begin(exchange) && answer(exchange, true);
 }
 
 /* --- an open session -------------------------------------------------------------------------- */
@@ -144,7 +122,7 @@ static bool is_valid(struct exchange *exchange) {
            (api_connect(exchange) && api_ask(exchange, 2, argv, &reply));
 }
 
-bool api_session_get(struct exchange *exchange) {
+static bool get_session(struct exchange *exchange) {
     if (exchange->login.size > 0) {
         return api_connect(exchange) && answer(exchange, false);
     }
@@ -157,7 +135,7 @@ bool api_session_get(struct exchange *exchange) {
     return answer(exchange, false);
 }
 
-bool api_session_renew(struct exchange *exchange) {
+static bool renew_session(struct exchange *exchange) {
     struct pass *pass = &exchange->pass;
     uint64_t now_s = figures_wall_ms() / 1000;
     if (pass->until_s == 0) {
@@ -173,7 +151,7 @@ bool api_session_renew(struct exchange *exchange) {
     return answer(exchange, true);
 }
 
-bool api_session_end(struct exchange *exchange) {
+static bool end_session(struct exchange *exchange) {
     struct http *http = exchange->http;
     if (exchange->pass.until_s > 0) {
         pthread_mutex_lock(&http->mutex);
@@ -181,6 +159,47 @@ bool api_session_end(struct exchange *exchange) {
         http->has_sign_out = true;
         pthread_mutex_unlock(&http->mutex);
     }
-    exchange->reply.status = 204;
     return true;
 }
+
+static const char login_missing[] =
+    "a sign-in takes \"user\" (admin, service or a project) and \"secret\"";
+
+static const struct api_field rights[] = {
+    API_ALWAYS("cluster", API_FLAG), API_ALWAYS("projects", API_FLAG),
+    API_ALWAYS("create", API_FLAG),  API_ALWAYS("delete", API_FLAG),
+    API_ALWAYS("quota", API_FLAG),   API_ALWAYS("tokens", API_FLAG),
+    API_ALWAYS("write", API_FLAG),   {.name = NULL}};
+
+static const struct api_field session_answer[] = {
+    API_FIELD("auth", CHOICE, NULL, .choices = "off required", .is_needed = true),
+    API_FIELD("role", CHOICE, NULL, .choices = "none open reader writer service admin",
+              .is_needed = true),
+    API_OR_NULL("project", API_TEXT),
+    API_OR_NULL("expires_at_ms", API_NUMBER),
+    API_ALWAYS("node", API_NUMBER),
+    API_ALWAYS("cluster", API_TEXT),
+    API_ALWAYS("version", API_TEXT),
+    API_FIELD("may", OBJECT, NULL, .members = rights, .is_needed = true),
+    API_ALWAYS("nodes", API_LIST),
+    API_FIELD("session", TEXT, "after a sign-in: for Authorization: Bearer"),
+    {.name = NULL}};
+
+static const struct api_route routes[] = {
+    {"GET", "/session", get_session, API_ANYBODY,
+     .help = "Who asks, what that role may do, and where the other nodes serve the API",
+     .answer = session_answer},
+    {"POST", "/session", begin_session, API_ANYBODY,
+     .help = "Signs in: answers a session, which every node takes for ten minutes",
+     .members = {API_FIELD("user", TEXT, "admin, service or a project", .is_needed = true,
+                           .least = 1, .missing = login_missing),
+                 API_FIELD("secret", TEXT, "the user's secret, or a token of the project",
+                           .is_needed = true, .missing = login_missing)},
+     .takes_secrets = true, .answer = session_answer},
+    {"DELETE", "/session", end_session, API_READER,
+     .help = "Ends the session: here at once, on other nodes within a second", .status = 204},
+    {"POST", "/session/renew", renew_session, API_READER,
+     .help = "Another session, until 12 hours after the sign-in", .answer = session_answer},
+};
+
+const struct api_theme api_sessions = API_THEME(routes);

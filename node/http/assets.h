@@ -1,20 +1,13 @@
-/* The console's page: the files of console/dist, compressed, as parts of the program. Pure. */
-#ifndef NODE_HTTP_ASSETS_H
-#define NODE_HTTP_ASSETS_H
+/* The console's page: the files of console/dist, compressed, as parts of the program. The build
+ * makes this table of them (assets.cmake). */
+#pragma once
 
-#include <stdbool.h>
+#include <stdint.h>
 
-#include "base/bytes.h"
-
-struct asset {
-    struct slice bytes; /* gzip */
-    const char *type;
-    char tag[32]; /* for If-None-Match, with its quotes */
+struct asset_entry {
+    const char *name; /* NULL: the end of the table */
+    const uint8_t *begin;
+    const uint8_t *end;
 };
 
-/* What is at a path, such as /app.js. False: nothing is. */
-bool asset_find(struct slice path, struct asset *asset);
-/* Whether this Accept-Encoding takes gzip. */
-bool asset_suits(struct slice accept_encoding);
-
-#endif
+extern const struct asset_entry asset_table[];

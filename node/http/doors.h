@@ -8,8 +8,7 @@
  * - What changes something carries a header that pages of other sites cannot send.
  *
  * Pure. */
-#ifndef NODE_HTTP_DOORS_H
-#define NODE_HTTP_DOORS_H
+#pragma once
 
 #include <stdbool.h>
 
@@ -61,5 +60,3 @@ void doors_write_origins(const struct doors *doors, struct buffer *out);
 
 /* An address of loopback, or a name for it. */
 bool doors_is_loopback(struct slice host);
-
-#endif

@@ -1,10 +1,9 @@
-#include "node/http/figures.h"
-
 #include <dirent.h>
 #include <malloc.h>
 #include <sys/resource.h>
 #include <time.h>
 
+#include "node/http/http_internal.h"
 #include "node/process/crash.h"
 
 static uint64_t clock_of(clockid_t clock) {

@@ -1,5 +1,3 @@
-#include "node/http/http_internal.h"
-
 #include <errno.h>
 #include <netdb.h>
 #include <netinet/in.h>
@@ -9,7 +7,7 @@
 #include <unistd.h>
 
 #include "base/mem.h"
-#include "node/http/figures.h"
+#include "node/http/http_internal.h"
 #include "node/process/logging.h"
 
 enum {
@@ -18,42 +16,6 @@ enum {
     SHORTAGE_MS = 100,            /* without descriptors or threads, until the next try */
     HELD_LEAST = 16 * 1024 * 1024 /* bytes of bodies and long heads, all connections together */
 };
-
-/* --- bounds ----------------------------------------------------------------------------------- */
-
-bool http_hold(struct http_connection *connection, uint64_t size) {
-    struct http *http = connection->http;
-    pthread_mutex_lock(&http->mutex);
-    bool fits = size <= http->held_max && http->held <= http->held_max - size;
-    if (fits) {
-        http->held += size;
-        connection->held += size;
-    } else {
-        http->held -= connection->held;
-        connection->held = 0;
-    }
-    pthread_mutex_unlock(&http->mutex);
-    return fits;
-}
-
-void http_release(struct http_connection *connection) {
-    struct http *http = connection->http;
-    pthread_mutex_lock(&http->mutex);
-    http->held -= connection->held;
-    connection->held = 0;
-    pthread_mutex_unlock(&http->mutex);
-}
-
-bool http_become_long(struct http_connection *connection) {
-    struct http *http = connection->http;
-    pthread_mutex_lock(&http->mutex);
-    if (!connection->is_long && http->n_long < HTTP_LONG) {
-        connection->is_long = true;
-        http->n_long++;
-    }
-    pthread_mutex_unlock(&http->mutex);
-    return connection->is_long;
-}
 
 /* --- connections ------------------------------------------------------------------------------ */
 
@@ -86,18 +48,6 @@ static void know_visitor(struct http_connection *connection) {
     connection->visitor.is_local = doors_is_loopback(slice_of(host));
 }
 
-/* Under mutex. */
-static unsigned count_of_address(const struct http *http, const struct sockaddr_storage *address) {
-    struct slice wanted = address_of(address);
-    unsigned count = 0;
-    for (const struct list_node *node = http->connections.next; node != &http->connections;
-         node = node->next) {
-        const struct http_connection *other = LIST_ENTRY(node, const struct http_connection, link);
-        count += slice_equal(address_of(&other->address), wanted);
-    }
-    return count;
-}
-
 static void leave(struct http_connection *connection) {
     struct http *http = connection->http;
     http_release(connection);
@@ -106,11 +56,11 @@ static void leave(struct http_connection *connection) {
     pthread_mutex_unlock(&http->mutex);
     wire_close(&connection->wire);
     pthread_mutex_lock(&http->mutex);
-    http->n_long -= connection->is_long;
     if (--http->n_connections == 0) {
         pthread_cond_signal(&http->is_quiet);
     }
     pthread_mutex_unlock(&http->mutex);
+    buffer_free(&connection->project);
     mem_free(connection);
 }
 
@@ -143,8 +93,7 @@ static void begin(struct http *http, int fd, const struct sockaddr_storage *addr
     connection->address = *address;
     know_visitor(connection);
     pthread_mutex_lock(&http->mutex);
-    bool fits = http->n_connections < HTTP_CONNECTIONS &&
-                count_of_address(http, address) < HTTP_CONNECTIONS_PER_ADDRESS;
+    bool fits = http_make_room(http);
     if (fits) {
         list_push(&http->connections, &connection->link);
         http->n_connections++;
@@ -220,6 +169,7 @@ static struct http *http_new(const struct http_options *options) {
     pthread_mutex_init(&http->search_mutex, NULL);
     pthread_mutex_init(&http->key_mutex, NULL);
     pthread_cond_init(&http->is_quiet, NULL);
+    gzip_time_init(&http->gzip_time);
     list_init(&http->connections);
     http->credentials = *options->credentials;
     http->node_id = config->node_id;

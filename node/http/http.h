@@ -12,13 +12,13 @@
  * publishes. The API gives commands to sessions of its own, which the loop serves like those of
  * clients (link.h).
  *
- * Bounds: HTTP_CONNECTIONS at once, HTTP_CONNECTIONS_PER_ADDRESS of one address, of these a part
- * for what lasts (HTTP_LONG); HTTP_IDLE_S of silence, and for the head of a request to arrive;
- * memory for bodies and long heads of all connections together.
+ * Bounds: HTTP_CONNECTIONS, of which the idle ones make room for new ones; HTTP_REQUESTS of the API
+ * and the page at a time; HTTP_STREAMS of events, of which a project has as many at most as are
+ * left for the others; HTTP_IDLE_S of silence, and for the head of a request to arrive; memory for
+ * bodies and long heads of all connections together.
  *
  * Threads: the functions are for the loop thread. */
-#ifndef NODE_HTTP_HTTP_H
-#define NODE_HTTP_HTTP_H
+#pragma once
 
 #include "base/error.h"
 #include "node/config/config.h"
@@ -31,9 +31,9 @@ struct tls_keys;
 struct uv_loop_s;
 
 enum {
-    HTTP_CONNECTIONS = 128,
-    HTTP_CONNECTIONS_PER_ADDRESS = 32,
-    HTTP_LONG = 64, /* connections that do more than tell of health and figures */
+    HTTP_REQUESTS = 64,
+    HTTP_STREAMS = 128,
+    HTTP_CONNECTIONS = HTTP_REQUESTS + HTTP_STREAMS + 64,
     HTTP_IDLE_S = 10
 };
 
@@ -62,5 +62,3 @@ void http_write_sign_outs(struct http *http, struct buffer *out);
 void http_hear_sign_outs(struct http *http, struct slice report);
 /* Ends all connections. The loop has to go on for an iteration. */
 void http_close(struct http *http);
-
-#endif

@@ -1,7 +1,6 @@
 #include "node/http/link.h"
 
 #include <errno.h>
-#include <poll.h>
 #include <sys/socket.h>
 #include <unistd.h>
 
@@ -9,6 +8,12 @@
 #include "node/http/wire.h"
 
 enum { OUTPUT_MAX = 256 * 1024, RECEIVE_SIZE = 64 * 1024 };
+
+static bool await(const struct link *link, short events, uint64_t until_ms) {
+    struct pollfd fds[] = {{.fd = link->fd, .events = events},
+                           {.fd = link->client_fd, .events = link->client_events}};
+    return wire_await_any(fds, 2, until_ms) && fds[1].revents == 0;
+}
 
 /* Takes what has come. False at the end. */
 static bool take(struct link *link) {
@@ -33,7 +38,7 @@ static bool flush(struct link *link, uint64_t until_ms) {
             sent += (size_t)size;
         } else {
             is_fine = (errno == EAGAIN || errno == EINTR) &&
-                      wire_await(link->fd, POLLIN | POLLOUT, until_ms) && take(link);
+                      await(link, POLLIN | POLLOUT, until_ms) && take(link);
         }
     }
     link->output.size = 0;
@@ -76,7 +81,7 @@ bool link_receive(struct link *link, uint64_t wait_ms, struct slice *reply) {
             link->passed = size;
             return true;
         }
-        is_fine = wire_await(link->fd, POLLIN, until_ms) && take(link);
+        is_fine = await(link, POLLIN, until_ms) && take(link);
     }
     return false;
 }

@@ -2,8 +2,7 @@
  * and limits as every client has, over a pair of sockets, so that the loop serves it like one.
  *
  * Threads: the one that serves the request, but for the functions about the bridge. */
-#ifndef NODE_HTTP_LINK_H
-#define NODE_HTTP_LINK_H
+#pragma once
 
 #include "node/http/pass.h"
 #include "node/http/reply.h"
@@ -24,7 +23,9 @@ void bridge_close(struct bridge *bridge);
 int bridge_connect(struct bridge *bridge, const struct identity *who, const char *peer);
 
 struct link {
-    int fd; /* -1: none */
+    int fd;              /* -1: none */
+    int client_fd;       /* waiting ends when this client has gone; -1: it does not */
+    short client_events; /* ... or at what poll() calls so */
     struct buffer output;
     struct buffer input;
     size_t passed; /* of input: replies before the next one */
@@ -39,9 +40,7 @@ void link_send_words(struct link *link, unsigned argc, const char *const *words)
 #define link_say(link, ...)                                                                        \
     link_send_words((link), sizeof((const char *const[]){__VA_ARGS__}) / sizeof(const char *),     \
                     (const char *const[]){__VA_ARGS__})
-/* The next reply, whole; valid until the next call. False: the session has gone, or nothing came in
- * time. */
+/* The next reply, whole; valid until the next call. False: the session or the client has gone, or
+ * nothing came in time. */
 bool link_receive(struct link *link, uint64_t wait_ms, struct slice *reply);
 void link_close(struct link *link);
-
-#endif

@@ -1,8 +1,7 @@
 /* What a request over HTTP is answered: the part of node/http/http.c without sockets and threads.
  *
  * Method, path and query come from anybody who reaches the address. Pure. */
-#ifndef NODE_HTTP_PAGE_H
-#define NODE_HTTP_PAGE_H
+#pragma once
 
 #include "base/bytes.h"
 
@@ -21,6 +20,8 @@ struct http_reply {
     unsigned status;
     const char *type;      /* content type */
     const char *allow;     /* methods for the header Allow, NULL: none */
+    uint64_t version;      /* of a key, for the header ETag; 0: none */
+    bool is_gzip;          /* the body is compressed */
     struct buffer headers; /* more of them, each with its line's end; the caller's to free */
     struct buffer body;    /* as well */
 };
@@ -35,5 +36,3 @@ void http_page_write_metrics(const struct status *status, const struct metrics_p
                              struct http_reply *reply);
 /* Any of the others. */
 void http_page_write_fixed(enum http_page page, struct http_reply *reply);
-
-#endif

@@ -7,8 +7,7 @@
  *     since the Unix epoch), PASS_ID_SIZE random bytes, project; then HMAC-SHA-256 of all before
  *
  * in base64. Pure. */
-#ifndef NODE_HTTP_PASS_H
-#define NODE_HTTP_PASS_H
+#pragma once
 
 #include "base/limits.h"
 #include "node/sessions/credentials.h"
@@ -46,5 +45,3 @@ void pass_write(const uint8_t key[PASS_KEY_SIZE], const struct pass *pass, struc
 /* False: not signed here, damaged, over, or from the future. */
 bool pass_read(const uint8_t key[PASS_KEY_SIZE], struct slice text, uint64_t now_s,
                struct pass *pass);
-
-#endif

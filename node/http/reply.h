@@ -1,6 +1,5 @@
 /* Replies in RESP2, as a session answers them, for those who read them in this process. Pure. */
-#ifndef NODE_HTTP_REPLY_H
-#define NODE_HTTP_REPLY_H
+#pragma once
 
 #include <stdbool.h>
 #include <stdint.h>
@@ -30,5 +29,3 @@ size_t reply_size(struct slice bytes);
 struct reply reply_next(struct slice *rest);
 /* Passes one value with all that it holds. */
 void reply_skip(struct slice *rest);
-
-#endif

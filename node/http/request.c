@@ -60,6 +60,68 @@ static bool is_clean(struct slice text) {
     return true;
 }
 
+/* --- the query -------------------------------------------------------------------------------- */
+
+static bool decode(struct slice text, struct buffer *out) {
+    size_t start = out->size;
+    for (size_t i = 0; i < text.size; i++) {
+        uint8_t c = text.data[i] == '+' ? ' ' : text.data[i];
+        if (c == '%') {
+            int high = i + 2 < text.size ? number_hex_digit(text.data[i + 1]) : -1;
+            int low = high >= 0 ? number_hex_digit(text.data[i + 2]) : -1;
+            if (low < 0) {
+                out->size = start;
+                return false;
+            }
+            c = (uint8_t)(high << 4 | low);
+            i += 2;
+        }
+        buffer_put_u8(out, c);
+    }
+    return true;
+}
+
+bool http_query_next(struct slice *rest, struct slice *name, struct slice *value) {
+    while (rest->size > 0) {
+        struct slice part;
+        if (!cut(rest, '&', &part)) {
+            part = *rest;
+            rest->size = 0;
+        }
+        *value = part;
+        if (!cut(value, '=', name)) {
+            *name = part;
+            value->size = 0;
+        }
+        if (part.size > 0) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* The value of the first parameter of that name, as it stands there. */
+static bool find(struct slice query, const char *name, struct slice *value) {
+    struct slice key, text;
+    while (http_query_next(&query, &key, &text)) {
+        if (slice_equal(key, slice_of(name))) {
+            *value = text;
+            return true;
+        }
+    }
+    return false;
+}
+
+bool http_query_get(struct slice query, const char *name, struct buffer *out) {
+    struct slice value;
+    return find(query, name, &value) && decode(value, out);
+}
+
+bool http_query_has(struct slice query, const char *name) {
+    struct slice value;
+    return find(query, name, &value);
+}
+
 /* --- the first line --------------------------------------------------------------------------- */
 
 static unsigned parse_version(struct slice version, struct http_request *request,
@@ -107,6 +169,39 @@ static bool lists(struct slice text, const char *word) {
     return slice_equal_nocase(trim(text), word);
 }
 
+/* q=0 says what a client does not take. */
+static bool is_refused(struct slice parameter) {
+    struct slice name;
+    if (!cut(&parameter, '=', &name) || !slice_equal_nocase(trim(name), "q")) {
+        return false;
+    }
+    parameter = trim(parameter);
+    for (size_t i = 0; i < parameter.size; i++) {
+        if (parameter.data[i] != '0' && parameter.data[i] != '.') {
+            return false;
+        }
+    }
+    return parameter.size > 0;
+}
+
+bool http_accepts_gzip(struct slice accept_encoding) {
+    bool takes_others = false;
+    bool is_last = accept_encoding.size == 0;
+    while (!is_last) {
+        struct slice part, name;
+        is_last = !cut(&accept_encoding, ',', &part);
+        part = is_last ? accept_encoding : part;
+        bool has_quality = cut(&part, ';', &name);
+        name = trim(has_quality ? name : part);
+        bool is_taken = !has_quality || !is_refused(part);
+        if (slice_equal_nocase(name, "gzip") || slice_equal_nocase(name, "x-gzip")) {
+            return is_taken;
+        }
+        takes_others = takes_others || (is_taken && slice_equal(name, slice_of("*")));
+    }
+    return takes_others;
+}
+
 static bool take_length(struct slice value, struct http_request *request) {
     int64_t length;
     if (request->has_length || !number_parse_integer(value, &length) || length < 0) {
@@ -133,6 +228,7 @@ static unsigned take_header(struct slice name, struct slice value, struct http_r
     } texts[] = {{"Host", &request->host, false},
                  {"Origin", &request->origin, false},
                  {"Authorization", &request->authorization, false},
+                 {"If-Match", &request->if_match, true},
                  {"If-None-Match", &request->if_none_match, true},
                  {"Accept-Encoding", &request->accept_encoding, true},
                  {"Content-Type", &request->content_type, false},
@@ -200,6 +296,9 @@ unsigned http_request_parse(struct slice head, struct http_request *request, con
         }
         status = take_header(name, trim(line), request, reason);
     }
+    if (request->last_event_id.size == 0) { /* where pages cannot set headers */
+        (void)find(request->query, "lastEventId", &request->last_event_id);
+    }
     if (status == 0 && !is_sound) {
         *reason = "a line does not end in CR LF";
         return 400;
@@ -209,56 +308,4 @@ unsigned http_request_parse(struct slice head, struct http_request *request, con
 
 bool http_request_is(const struct http_request *request, const char *method) {
     return slice_equal(request->method, slice_of(method));
-}
-
-/* --- the query -------------------------------------------------------------------------------- */
-
-static bool decode(struct slice text, struct buffer *out) {
-    size_t start = out->size;
-    for (size_t i = 0; i < text.size; i++) {
-        uint8_t c = text.data[i] == '+' ? ' ' : text.data[i];
-        if (c == '%') {
-            int high = i + 2 < text.size ? number_hex_digit(text.data[i + 1]) : -1;
-            int low = high >= 0 ? number_hex_digit(text.data[i + 2]) : -1;
-            if (low < 0) {
-                out->size = start;
-                return false;
-            }
-            c = (uint8_t)(high << 4 | low);
-            i += 2;
-        }
-        buffer_put_u8(out, c);
-    }
-    return true;
-}
-
-/* The value of the first parameter of that name, as it stands there. */
-static bool find(struct slice query, const char *name, struct slice *value) {
-    struct slice rest = query;
-    while (rest.size > 0) {
-        struct slice part, key;
-        if (!cut(&rest, '&', &part)) {
-            part = rest;
-            rest.size = 0;
-        }
-        if (!cut(&part, '=', &key)) {
-            key = part;
-            part.size = 0;
-        }
-        if (slice_equal(key, slice_of(name))) {
-            *value = part;
-            return true;
-        }
-    }
-    return false;
-}
-
-bool http_query_get(struct slice query, const char *name, struct buffer *out) {
-    struct slice value;
-    return find(query, name, &value) && decode(value, out);
-}
-
-bool http_query_has(struct slice query, const char *name) {
-    struct slice value;
-    return find(query, name, &value);
 }

@@ -1,14 +1,15 @@
 /* Requests of one connection: what is asked, by whom, and the answer on its way. */
+#include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
 #include <time.h>
 
+#include "base/crc32c.h"
 #include "base/mem.h"
 #include "base/tls_stream.h"
 #include "node/http/assets.h"
-#include "node/http/figures.h"
 #include "node/http/http_internal.h"
-#include "node/http/readiness.h"
+#include "node/sessions/readiness.h"
 
 enum {
     HEAD_MAX = 208 * 1024, /* a key of LIMIT_KEY_SIZE with all its bytes as percents, and more */
@@ -36,6 +37,7 @@ static const char *phrase_of(unsigned status) {
                    {409, "Conflict"},
                    {410, "Gone"},
                    {411, "Length Required"},
+                   {412, "Precondition Failed"},
                    {413, "Content Too Large"},
                    {421, "Misdirected Request"},
                    {429, "Too Many Requests"},
@@ -68,6 +70,13 @@ static void write_head(const struct exchange *exchange, struct buffer *out) {
     if (reply->type != NULL) {
         buffer_printf(out, "Content-Type: %s\r\n", reply->type);
     }
+    if (reply->version > 0 && (reply->status == 200 || reply->status == 304)) {
+        buffer_printf(out, "ETag: \"%" PRIu64 "%s\"\r\n", reply->version,
+                      reply->is_gzip ? "-gzip" : "");
+    }
+    if (reply->is_gzip) {
+        buffer_append_slice(out, slice_of("Content-Encoding: gzip\r\n"));
+    }
     if (reply->allow != NULL) {
         buffer_printf(out, "Allow: %s\r\n", reply->allow);
     }
@@ -83,11 +92,39 @@ static void write_head(const struct exchange *exchange, struct buffer *out) {
     }
 }
 
+/* For an answer that others may get compressed, or otherwise. NULL: it is not. */
+static struct gzip *begin_gzip(struct exchange *exchange) {
+    static const char varies[] = "Vary: Accept-Encoding\r\n";
+    struct http_reply *reply = &exchange->reply;
+    if (reply->is_gzip || !gzip_suits(reply->type)) {
+        return NULL;
+    }
+    buffer_append_slice(&reply->headers, slice_make(varies, sizeof varies - 1));
+    struct gzip *gzip = http_accepts_gzip(exchange->request->accept_encoding)
+                            ? gzip_open(&exchange->http->gzip_time)
+                            : NULL;
+    reply->is_gzip = gzip != NULL;
+    return gzip;
+}
+
+static void compress_reply(struct exchange *exchange) {
+    struct http_reply *reply = &exchange->reply;
+    struct gzip *gzip = reply->body.size >= GZIP_LEAST ? begin_gzip(exchange) : NULL;
+    if (gzip != NULL) {
+        struct buffer body = {0};
+        gzip_write(gzip, buffer_slice(&reply->body), true, &body);
+        gzip_free(gzip);
+        buffer_free(&reply->body);
+        reply->body = body;
+    }
+}
+
 static bool send_reply(struct exchange *exchange) {
     const struct http_reply *reply = &exchange->reply;
     struct wire *wire = &exchange->connection->wire;
     struct buffer out = {0};
     bool has_body = reply->status != 204 && reply->status != 304;
+    compress_reply(exchange);
     write_head(exchange, &out);
     if (has_body) {
         buffer_printf(&out, "Content-Length: %zu\r\n", reply->body.size);
@@ -111,6 +148,7 @@ void http_begin_stream(struct exchange *exchange) {
     exchange->streams = true;
     exchange->has_chunks = !exchange->request->is_old;
     exchange->keeps_alive = exchange->keeps_alive && exchange->has_chunks;
+    exchange->gzip = begin_gzip(exchange);
     write_head(exchange, &out);
     if (exchange->has_chunks) {
         buffer_append_slice(&out, slice_of("Transfer-Encoding: chunked\r\n"));
@@ -120,12 +158,9 @@ void http_begin_stream(struct exchange *exchange) {
     buffer_free(&out);
 }
 
-bool http_stream(struct exchange *exchange, struct slice bytes) {
+static bool send_chunk(struct exchange *exchange, struct slice bytes) {
     struct wire *wire = &exchange->connection->wire;
     struct buffer chunk = {0};
-    if (http_request_is(exchange->request, "HEAD")) {
-        return false; /* it wanted the head alone */
-    }
     if (bytes.size == 0) {
         return !wire->is_broken;
     }
@@ -141,12 +176,31 @@ bool http_stream(struct exchange *exchange, struct slice bytes) {
     return sent;
 }
 
+static bool send_compressed(struct exchange *exchange, struct slice bytes, bool is_end) {
+    struct buffer out = {0};
+    gzip_write(exchange->gzip, bytes, is_end, &out);
+    bool sent = send_chunk(exchange, buffer_slice(&out));
+    buffer_free(&out);
+    return sent;
+}
+
+bool http_stream(struct exchange *exchange, struct slice bytes) {
+    if (http_request_is(exchange->request, "HEAD")) {
+        return false; /* it wanted the head alone */
+    }
+    return exchange->gzip != NULL ? send_compressed(exchange, bytes, false)
+                                  : send_chunk(exchange, bytes);
+}
+
 static bool end_stream(struct exchange *exchange) {
     static const char last[] = "0\r\n\r\n";
     struct wire *wire = &exchange->connection->wire;
-    return http_request_is(exchange->request, "HEAD") ||
-           (exchange->has_chunks && !exchange->is_cut &&
-            wire_send(wire, slice_make(last, sizeof last - 1)));
+    if (http_request_is(exchange->request, "HEAD")) {
+        return true;
+    }
+    bool is_whole = !exchange->is_cut &&
+                    (exchange->gzip == NULL || send_compressed(exchange, slice_of(""), true));
+    return is_whole && exchange->has_chunks && wire_send(wire, slice_make(last, sizeof last - 1));
 }
 
 /* --- receiving -------------------------------------------------------------------------------- */
@@ -300,6 +354,50 @@ static void answer_page(struct exchange *exchange, enum http_page page) {
 
 /* --- the console ------------------------------------------------------------------------------ */
 
+/* A file of the page: assets.h. */
+struct asset {
+    struct slice bytes; /* gzip */
+    const char *type;
+    char tag[32]; /* for If-None-Match, with its quotes */
+};
+
+static const char *type_of(struct slice name) {
+    static const struct {
+        const char *end;
+        const char *type;
+    } types[] = {{".html", "text/html; charset=utf-8"},
+                 {".js", "text/javascript; charset=utf-8"},
+                 {".css", "text/css; charset=utf-8"},
+                 {".svg", "image/svg+xml"},
+                 {".png", "image/png"},
+                 {".ico", "image/x-icon"},
+                 {".woff2", "font/woff2"},
+                 {".webmanifest", "application/manifest+json"}};
+    for (size_t i = 0; i < sizeof types / sizeof types[0]; i++) {
+        size_t size = strlen(types[i].end);
+        if (name.size > size && memcmp(name.data + name.size - size, types[i].end, size) == 0) {
+            return types[i].type;
+        }
+    }
+    return "application/octet-stream";
+}
+
+/* What is at a path, such as /app.js. False: nothing is. */
+static bool asset_find(struct slice path, struct asset *asset) {
+    struct slice name =
+        path.size > 1 ? slice_make(path.data + 1, path.size - 1) : slice_of("index.html");
+    for (const struct asset_entry *entry = asset_table; entry->name != NULL; entry++) {
+        if (slice_equal(name, slice_of(entry->name))) {
+            asset->bytes = slice_make(entry->begin, (size_t)(entry->end - entry->begin));
+            asset->type = type_of(name);
+            snprintf(asset->tag, sizeof asset->tag, "\"%08x-%zx\"",
+                     crc32c(0, asset->bytes.data, asset->bytes.size), asset->bytes.size);
+            return true;
+        }
+    }
+    return false;
+}
+
 /* Names the nodes to which the page may go on: nothing else is loaded from anywhere. */
 static void put_policy(struct exchange *exchange) {
     struct http *http = exchange->http;
@@ -326,13 +424,13 @@ static void answer_asset(struct exchange *exchange, const struct asset *asset) {
         reply->status = 304;
         return;
     }
-    if (!asset_suits(request->accept_encoding)) {
+    if (!http_accepts_gzip(request->accept_encoding)) {
         refuse(exchange, 406, "these files are compressed: ask with Accept-Encoding: gzip");
         return;
     }
     reply->status = 200;
     reply->type = asset->type;
-    buffer_append_slice(&reply->headers, slice_of("Content-Encoding: gzip\r\n"));
+    reply->is_gzip = true;
     buffer_append(&reply->body, asset->bytes.data, asset->bytes.size);
 }
 
@@ -371,8 +469,9 @@ static void answer_guest(struct exchange *exchange, const struct asset *asset) {
         answer_doors(exchange, door, words);
     } else if (exchange->request->is_bare) {
         refuse(exchange, 400, "a line does not end in CR LF");
-    } else if (!http_become_long(exchange->connection)) {
-        api_refuse(exchange, 429, "BUSY", "this node serves as many consoles as it can");
+    } else if (!http_begin_request(exchange->connection)) {
+        api_refuse(exchange, 429, "BUSY",
+                   "this node answers as many requests as it can; try again");
     } else if (asset != NULL) {
         answer_asset(exchange, asset);
     } else {
@@ -421,6 +520,7 @@ static void end_exchange(struct exchange *exchange) {
     if (connection->wire.input.size == 0) {
         buffer_free(&connection->wire.input);
     }
+    gzip_free(exchange->gzip);
     buffer_free(&exchange->reply.headers);
     buffer_free(&exchange->reply.body);
     http_release(connection);
@@ -432,7 +532,7 @@ static bool serve_one(struct http_connection *connection) {
     struct exchange exchange = {.connection = connection,
                                 .http = connection->http,
                                 .request = &request,
-                                .link = {.fd = -1}};
+                                .link = {.fd = -1, .client_fd = -1}};
     const char *reason = "the head of the request is too long";
     unsigned status;
     size_t size = receive_head(connection, &status);

@@ -4,8 +4,7 @@
  *
  * A node knows all sign-outs since a moment: its own start, or an earlier one once it has heard
  * from a node that knows more. A session that was made before may have ended unheard. */
-#ifndef NODE_HTTP_SIGN_OUTS_H
-#define NODE_HTTP_SIGN_OUTS_H
+#pragma once
 
 #include "node/http/pass.h"
 
@@ -31,5 +30,3 @@ enum sign_outs_say sign_outs_ask(const struct sign_outs *outs, const struct pass
 void sign_outs_write(const struct sign_outs *outs, uint64_t now_s, struct buffer *out);
 /* Learns from the line in another node's report, if it has one. */
 void sign_outs_hear(struct sign_outs *outs, struct slice report);
-
-#endif

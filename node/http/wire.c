@@ -1,7 +1,6 @@
 #include "node/http/wire.h"
 
 #include <errno.h>
-#include <poll.h>
 #include <sys/socket.h>
 #include <time.h>
 #include <unistd.h>
@@ -16,12 +15,11 @@ uint64_t wire_now_ms(void) {
     return (uint64_t)now.tv_sec * 1000 + (uint64_t)now.tv_nsec / 1000000;
 }
 
-bool wire_await(int fd, short events, uint64_t until_ms) {
+bool wire_await_any(struct pollfd *fds, unsigned n, uint64_t until_ms) {
     for (;;) {
         uint64_t now_ms = wire_now_ms();
         uint64_t left_ms = until_ms > now_ms ? until_ms - now_ms : 0;
-        struct pollfd poll_fd = {.fd = fd, .events = events};
-        int ready = poll(&poll_fd, 1, left_ms < INT32_MAX ? (int)left_ms : INT32_MAX);
+        int ready = poll(fds, n, left_ms < INT32_MAX ? (int)left_ms : INT32_MAX);
         if (ready > 0) {
             return true;
         }
@@ -29,6 +27,11 @@ bool wire_await(int fd, short events, uint64_t until_ms) {
             return false;
         }
     }
+}
+
+bool wire_await(int fd, short events, uint64_t until_ms) {
+    struct pollfd one = {.fd = fd, .events = events};
+    return wire_await_any(&one, 1, until_ms);
 }
 
 enum wire_first wire_first_byte(const struct wire *wire, uint64_t until_ms) {

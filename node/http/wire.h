@@ -3,9 +3,9 @@
  *
  * Threads: the one that serves the connection. Shutting the descriptor down from another one ends
  * every wait. */
-#ifndef NODE_HTTP_WIRE_H
-#define NODE_HTTP_WIRE_H
+#pragma once
 
+#include <poll.h>
 #include <stdbool.h>
 #include <stdint.h>
 
@@ -26,6 +26,8 @@ struct wire {
 uint64_t wire_now_ms(void);
 /* Waits for what poll() calls `events`. False: nothing came until then. */
 bool wire_await(int fd, short events, uint64_t until_ms);
+/* The same for one of several. */
+bool wire_await_any(struct pollfd *fds, unsigned n, uint64_t until_ms);
 
 enum wire_first { WIRE_GONE, WIRE_PLAIN, WIRE_TLS };
 /* Waits for the first byte, and leaves it there. */
@@ -40,5 +42,3 @@ bool wire_receive(struct wire *wire, uint64_t until_ms);
 bool wire_send(struct wire *wire, struct slice bytes);
 /* Closes the descriptor and frees what is held. */
 void wire_close(struct wire *wire);
-
-#endif

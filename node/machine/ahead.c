@@ -23,7 +23,7 @@ void ahead_fetch(const struct machine *machine, const struct command *commands, 
                 .project = project->id, .epoch = project->epoch, .key = command_next_arg(&args)};
         }
     }
-    row_cache_fetch(&machine->rows, places, n_places);
+    rows_fetch(machine->rows, places, n_places);
 }
 
 enum error_code ahead_next(const struct machine *machine, struct command_batch *batch,

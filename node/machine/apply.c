@@ -6,8 +6,8 @@
 #include "base/assert.h"
 #include "base/limits.h"
 #include "node/machine/access.h"
-#include "node/machine/digest.h"
 #include "node/machine/project_name.h"
+#include "node/rows/digest.h"
 
 /* What the commands share. */
 
@@ -114,7 +114,6 @@ struct project *apply_project(const struct batch_context *batch, const struct co
     }
     project = projects_add(&machine->projects, command->project, machine->projects.last_id + 1);
     project->quota = first_quota(batch, command);
-    project->is_new = true;
     projects_mark_dirty(&machine->projects, project);
     machine->state.digest += digest_project(project->seed, project->quota);
     return project;
@@ -132,8 +131,10 @@ enum error_code apply_store(const struct batch_context *batch, const struct comm
     if (project == NULL) {
         return ERROR_NONE;
     }
+    enum machine_event_kind event =
+        command->expiry_mode == COMMAND_EXPIRY_NONE ? MACHINE_EVENT_SET : MACHINE_EVENT_SET_TIMED;
     return row_put(batch->machine, project, target->key, old, value, expires_at_ms, batch->index,
-                   error);
+                   event, error);
 }
 
 enum error_code apply_remove(const struct batch_context *batch, const struct target *target,
@@ -141,20 +142,12 @@ enum error_code apply_remove(const struct batch_context *batch, const struct tar
     return row_remove(batch->machine, target->project, target->key, &target->row, error);
 }
 
-enum error_code apply_drop_rows(const struct batch_context *batch, struct project *project,
-                                struct error *error) {
+void apply_drop_rows(const struct batch_context *batch, struct project *project) {
     struct machine *machine = batch->machine;
     if (project->keys == 0) {
-        return ERROR_NONE;
+        return;
     }
-    struct database *database = &machine->database;
-    database_bind_u64(database, STATEMENT_GARBAGE_ADD, 1, project->id);
-    database_bind_u64(database, STATEMENT_GARBAGE_ADD, 2, project->epoch);
-    enum error_code code = database_run(database, STATEMENT_GARBAGE_ADD, error);
-    if (code != ERROR_NONE) {
-        return code;
-    }
-    machine->garbage++;
+    rows_clear(machine->rows, project->id, project->epoch, project->used_bytes);
     machine->state.keys -= project->keys;
     machine->state.used_bytes -= project->used_bytes;
     machine->state.digest -= project->digest;
@@ -162,17 +155,19 @@ enum error_code apply_drop_rows(const struct batch_context *batch, struct projec
     project->used_bytes = 0;
     project->digest = 0;
     project->epoch++;
-    projects_set_expiry(&machine->projects, project, 0);
     projects_mark_dirty(&machine->projects, project);
     machine_event_record(machine->events, project, MACHINE_EVENT_CLEAR, (struct slice){0});
-    return ERROR_NONE;
 }
 
 enum error_code apply_clear(const struct batch_context *batch, const struct command *command,
                             struct result *result, struct error *error) {
     (void)result;
+    (void)error;
     struct project *project = apply_existing_project(batch, command);
-    return project != NULL ? apply_drop_rows(batch, project, error) : ERROR_NONE;
+    if (project != NULL) {
+        apply_drop_rows(batch, project);
+    }
+    return ERROR_NONE;
 }
 
 enum error_code apply_fence(const struct batch_context *batch, const struct command *command,
@@ -202,13 +197,14 @@ enum error_code apply_raise_level(const struct batch_context *batch, const struc
                          level, machine->level_max);
     }
     machine->state.level = (unsigned)level;
-    return database_set_level(&machine->database, machine->state.level, error);
+    tables_u64_is(&machine->tables, level);
+    tables_note(&machine->tables, STATEMENT_LEVEL_PUT);
+    return ERROR_NONE;
 }
 
 static const apply_handler handlers[] = {
-#define COMMAND_HANDLER(name, number, traits, flags, args, handler) [COMMAND_##name] = handler,
-    COMMAND_WRITES(COMMAND_HANDLER)
-#undef COMMAND_HANDLER
+#define WRITE(name, number, traits, flags, args, function) [number] = function,
+#include "base/commands.h"
 };
 
 enum error_code apply_command(const struct batch_context *batch, const struct command *command,
@@ -283,13 +279,10 @@ static enum error_code apply_batch(struct machine *machine, const struct machine
     return code;
 }
 
-static enum error_code apply_config(struct machine *machine, const struct machine_entry *entry,
-                                    struct error *error) {
-    struct database *database = &machine->database;
-    database_bind_u64(database, STATEMENT_CONFIG_PUT, 1, entry->index);
-    database_bind_bytes(database, STATEMENT_CONFIG_PUT, 2, entry->payload);
+static void apply_config(struct machine *machine, const struct machine_entry *entry) {
     machine->state.config_index = entry->index;
-    return database_run(database, STATEMENT_CONFIG_PUT, error);
+    machine->config.size = 0;
+    buffer_append_slice(&machine->config, entry->payload);
 }
 
 static enum error_code apply_entry(struct machine *machine, const struct machine_entry *entry,
@@ -303,7 +296,7 @@ static enum error_code apply_entry(struct machine *machine, const struct machine
         code = apply_batch(machine, entry, sink, error);
         break;
     case MACHINE_CONFIG:
-        code = apply_config(machine, entry, error);
+        apply_config(machine, entry);
         break;
     case MACHINE_BARRIER:
         break;
@@ -331,40 +324,11 @@ static enum error_code apply_entries(struct machine *machine, const struct machi
     return code;
 }
 
-static enum error_code apply_all(struct machine *machine, const struct machine_entry *entries,
-                                 unsigned n, const struct result_sink *sink, struct error *error) {
-    size_t changed_before = machine->rows.n_changed;
-    uint64_t change_us_before = replay_change_us(&machine->rows);
-    machine_begin(machine);
-    machine->reads_many = true;
-    machine->is_applying = true;
-    enum error_code code = apply_entries(machine, entries, n, sink, error);
-    uint64_t change_us = replay_change_us(&machine->rows);
+/* Counts what a crash would cost: see machine_apply(). */
+static void note_replay(struct machine *machine, unsigned n, uint64_t change_us_before) {
+    uint64_t change_us = machine_change_us(machine);
     change_us = change_us > change_us_before ? change_us - change_us_before : 0;
     machine_note_work(machine, n * REPLAY_ENTRY_US + change_us, 0);
-    machine->is_applying = false;
-    machine->reads_many = false;
-    if (code == ERROR_NONE) {
-        code = write_back_share(machine, changed_before, error);
-    }
-    if (code == ERROR_NONE) {
-        code = write_back_excess(machine, error);
-    }
-    if (code == ERROR_NONE) {
-        code = stored_keys_read(machine, error);
-    }
-    return code == ERROR_NONE ? database_end_read(&machine->database, error) : code;
-}
-
-static void keep_last_config(struct machine *machine, const struct machine_entry *entries,
-                             unsigned n) {
-    for (unsigned i = n; i > 0; i--) {
-        if (entries[i - 1].kind == MACHINE_CONFIG) {
-            machine->config.size = 0;
-            buffer_append_slice(&machine->config, entries[i - 1].payload);
-            return;
-        }
-    }
 }
 
 enum error_code machine_apply(struct machine *machine, const struct machine_entry *entries,
@@ -373,28 +337,23 @@ enum error_code machine_apply(struct machine *machine, const struct machine_entr
     for (unsigned i = 0; i < n; i++) {
         ASSERT(entries[i].index == machine->state.applied_index + 1 + i);
     }
-    enum error_code code = machine_ready(machine, error);
-    if (code != ERROR_NONE || n == 0) {
-        return code;
+    if (n == 0) {
+        return ERROR_NONE;
     }
     uint64_t clock_before_ms = machine->state.clock_ms;
-    struct machine_events recorded = {0};
-    if (machine->events != NULL) {
-        recorded = *machine->events;
-    }
+    uint64_t change_us = machine_change_us(machine);
     const struct result_sink sink = {.call = on_result, .data = data};
-    code = apply_all(machine, entries, n, &sink, error);
+    machine->is_applying = true;
+    enum error_code code = apply_entries(machine, entries, n, &sink, error);
+    note_replay(machine, n, change_us);
+    machine->is_applying = false;
     if (code != ERROR_NONE) {
-        machine_rollback(machine);
-        if (machine->events != NULL) {
-            machine_events_rollback(machine->events, &recorded);
-        }
         return code;
     }
     for (unsigned i = 0; i < n; i++) {
         machine->uncommitted_bytes += entries[i].payload.size;
     }
-    keep_last_config(machine, entries, n);
+    machine_hold_to_limit(machine);
     ASSERT(machine->state.applied_index == entries[n - 1].index);
     ASSERT(machine->state.clock_ms >= clock_before_ms);
     return ERROR_NONE;

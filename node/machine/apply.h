@@ -2,8 +2,7 @@
  *
  * A command that is refused fills an error result and changes nothing; the functions return an
  * error only when the file cannot be read or written. */
-#ifndef NODE_MACHINE_APPLY_H
-#define NODE_MACHINE_APPLY_H
+#pragma once
 
 #include "node/machine/machine_internal.h"
 
@@ -63,10 +62,8 @@ struct project *apply_project(const struct batch_context *batch, const struct co
 enum error_code apply_store(const struct batch_context *batch, const struct command *command,
                             const struct target *target, struct slice value, uint64_t expires_at_ms,
                             struct result *result, struct error *error);
-/* Makes the rows of the project garbage: they stay where they are, under an epoch that nobody asks
- * for any more. */
-enum error_code apply_drop_rows(const struct batch_context *batch, struct project *project,
-                                struct error *error);
+/* Rows of the project stay where they are, under an epoch that nobody asks for any more. */
+void apply_drop_rows(const struct batch_context *batch, struct project *project);
 void apply_set_quota(const struct batch_context *batch, struct project *project, uint64_t quota);
 enum error_code apply_remove(const struct batch_context *batch, const struct target *target,
                              struct error *error);
@@ -86,10 +83,7 @@ enum error_code apply_check_watches(struct machine *machine, const struct comman
                                     uint32_t *n_nested, struct error *error);
 
 /* Those of all writes. */
-#define COMMAND_DECLARATION(name, number, traits, flags, args, handler)                            \
-    enum error_code handler(const struct batch_context *batch, const struct command *command,      \
-                            struct result *result, struct error *error);
-COMMAND_WRITES(COMMAND_DECLARATION)
-#undef COMMAND_DECLARATION
-
-#endif
+#define WRITE(name, number, traits, flags, args, function)                                         \
+    enum error_code function(const struct batch_context *batch, const struct command *command,     \
+                             struct result *result, struct error *error);
+#include "base/commands.h"

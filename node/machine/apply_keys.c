@@ -112,7 +112,7 @@ static enum error_code copy_row(const struct batch_context *batch, const struct 
     if (code == ERROR_NONE) {
         struct project *project = apply_existing_project(batch, command);
         code = row_put(batch->machine, project, to->key, &to->row, buffer_slice(&value),
-                       row.expires_at_ms, batch->index, error);
+                       row.expires_at_ms, batch->index, MACHINE_EVENT_SET, error);
     }
     buffer_free(&value);
     return code;

@@ -2,9 +2,9 @@
 #include "base/assert.h"
 #include "base/limits.h"
 #include "node/machine/apply.h"
-#include "node/machine/digest.h"
 #include "node/machine/project_name.h"
 #include "node/machine/tokens.h"
+#include "node/rows/digest.h"
 
 static void refuse_missing(const struct command *command, struct result *result) {
     result_set_error(result, ERROR_NOPROJECT, "there is no project '%s'",
@@ -38,6 +38,7 @@ static bool read_token(const struct batch_context *batch, const struct command *
 enum error_code apply_project_create(const struct batch_context *batch,
                                      const struct command *command, struct result *result,
                                      struct error *error) {
+    (void)error;
     struct reader args = reader_make(command->args);
     uint64_t quota = apply_next_number(&args);
     bool with_token = (command->flags & COMMAND_FLAG_TOKEN) != 0;
@@ -57,32 +58,21 @@ enum error_code apply_project_create(const struct batch_context *batch,
     if (quota != COMMAND_QUOTA_DEFAULT) {
         apply_set_quota(batch, project, quota);
     }
-    return with_token ? token_add(batch->machine, project, &token, error) : ERROR_NONE;
+    if (with_token) {
+        token_add(batch->machine, project, &token);
+    }
+    return ERROR_NONE;
 }
 
-/* The rows become garbage under the project's number, which no other project will ever have. */
-static enum error_code remove_project(const struct batch_context *batch, struct project *project,
-                                      struct error *error) {
+/* The rows stay for a while under the project's number, which no other project will ever have. */
+static void remove_project(const struct batch_context *batch, struct project *project) {
     struct machine *machine = batch->machine;
-    enum error_code code = apply_drop_rows(batch, project, error);
-    if (code == ERROR_NONE) {
-        code = token_remove_all(machine, project, error);
-    }
-    if (code == ERROR_NONE) {
-        database_bind_u64(&machine->database, STATEMENT_PROJECT_REMOVE, 1, project->id);
-        code = database_run(&machine->database, STATEMENT_PROJECT_REMOVE, error);
-    }
-    if (code == ERROR_NONE) {
-        database_bind_u64(&machine->database, STATEMENT_LAST_PROJECT_PUT, 1,
-                          machine->projects.last_id);
-        code = database_run(&machine->database, STATEMENT_LAST_PROJECT_PUT, error);
-    }
-    if (code != ERROR_NONE) {
-        return code;
-    }
+    apply_drop_rows(batch, project);
+    token_remove_all(machine, project);
+    tables_u64_is(&machine->tables, project->id);
+    tables_note(&machine->tables, STATEMENT_PROJECT_REMOVE);
     machine->state.digest -= digest_project(project->seed, project->quota);
     projects_remove(&machine->projects, project);
-    return ERROR_NONE;
 }
 
 /* The one with the texts of its scripts, NULL: there is none. */
@@ -99,13 +89,16 @@ enum error_code apply_project_delete(const struct batch_context *batch,
                                      struct error *error) {
     struct project *project = apply_existing_project(batch, command);
     struct project *scripts = find_scripts(batch, command);
-    enum error_code code = ERROR_NONE;
+    (void)error;
     result->kind = RESULT_INTEGER;
     result->integer = project != NULL;
     if (project != NULL) {
-        code = remove_project(batch, project, error);
+        remove_project(batch, project);
     }
-    return code == ERROR_NONE && scripts != NULL ? remove_project(batch, scripts, error) : code;
+    if (scripts != NULL) {
+        remove_project(batch, scripts);
+    }
+    return ERROR_NONE;
 }
 
 void apply_set_quota(const struct batch_context *batch, struct project *project, uint64_t quota) {
@@ -132,6 +125,7 @@ enum error_code apply_project_set_quota(const struct batch_context *batch,
 
 enum error_code apply_token_add(const struct batch_context *batch, const struct command *command,
                                 struct result *result, struct error *error) {
+    (void)error;
     struct reader args = reader_make(command->args);
     struct project *project = apply_existing_project(batch, command);
     struct token token;
@@ -152,11 +146,13 @@ enum error_code apply_token_add(const struct batch_context *batch, const struct 
         result_set_error(result, ERROR_GENERIC, "a token of this number exists; try again");
         return ERROR_NONE;
     }
-    return token_add(batch->machine, project, &token, error);
+    token_add(batch->machine, project, &token);
+    return ERROR_NONE;
 }
 
 enum error_code apply_token_revoke(const struct batch_context *batch, const struct command *command,
                                    struct result *result, struct error *error) {
+    (void)error;
     struct reader args = reader_make(command->args);
     uint64_t id = apply_next_number(&args);
     struct project *project = apply_existing_project(batch, command);
@@ -165,5 +161,6 @@ enum error_code apply_token_revoke(const struct batch_context *batch, const stru
         return ERROR_NONE;
     }
     result->integer = 1;
-    return token_remove(batch->machine, project, id, error);
+    token_remove(batch->machine, project, id);
+    return ERROR_NONE;
 }

@@ -74,8 +74,10 @@ static enum error_code store(const struct batch_context *batch, const struct com
     if (!is_time || apply_is_past(batch, set, expires_at_ms)) {
         return target.row.exists ? apply_remove(batch, &target, error) : ERROR_NONE;
     }
+    /* The key as the script left it, also with the expiry that it had before. */
+    bool is_timed = expires_at_ms != 0 && expires_at_ms != target.row.expires_at_ms;
     return row_put(batch->machine, project, key, &target.row, value, expires_at_ms, batch->index,
-                   error);
+                   is_timed ? MACHINE_EVENT_SET_TIMED : MACHINE_EVENT_SET, error);
 }
 
 static enum error_code carry_out(const struct batch_context *batch, const struct command *command,

@@ -264,7 +264,7 @@ static enum error_code store_pairs(const struct batch_context *batch, const stru
     enum error_code code = ERROR_NONE;
     for (uint32_t i = 0; i < count && project != NULL && code == ERROR_NONE; i++) {
         code = row_put(batch->machine, project, pairs[i].key, &pairs[i].row, pairs[i].value, 0,
-                       batch->index, error);
+                       batch->index, MACHINE_EVENT_SET, error);
     }
     return code;
 }

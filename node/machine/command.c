@@ -11,50 +11,48 @@ enum { BATCH_VERSION = 1, BATCH_TIME_AT = 1, BATCH_COUNT_AT = 1 + 8 + 8, ORIGIN_
 static_assert(COMMAND_FRAME_SIZE == 4 + ORIGIN_SIZE, "a frame is its size and its origin");
 static_assert(LIMIT_BATCH_COMMANDS <= UINT16_MAX, "the header counts commands in 16 bits");
 
-/* What each kind of command takes. */
-struct command_rule {
-    enum command_kind kind; /* 0: there is none of this number */
-    unsigned traits;        /* enum trait */
-    uint8_t flags;          /* those that may be set */
-    /* A letter for each argument: k key, v value, n number, p pattern, s session, c nested command,
-     * t salt, h hash. A condition (IFEQ, IFVER) adds one. */
-    const char *args;
+/* Of an operation. */
+enum operation_trait {
+    GROWS = 2,           /* may make the state larger */
+    EXPIRES = 4,         /* takes an expiry */
+    REPEATS = 8,         /* the arguments may come any number of times, but once */
+    PROJECTLESS = 16,    /* belongs to the shard, not to a project */
+    NESTS = 32,          /* the arguments are those of a transaction */
+    ALONE = 64,          /* not within another command */
+    UNSTEADY = 128,      /* not within a transaction that writes */
+    ADMINISTERS = 256,   /* is about projects and tokens, not about keys */
+    ANSWERS_VALUE = 512, /* a write that answers a value of a key */
+    /* Wants no more than the rows of its keys, and makes them no longer than rows in memory are. */
+    IN_MEMORY = 1024,
+    LEVEL_SHIFT = 16 /* the bits from here on are a feature level, 0 the first one */
 };
 
-enum trait {
-    WRITES = 1,
-    GROWS = 2,        /* may make the state larger */
-    EXPIRES = 4,      /* takes an expiry */
-    REPEATS = 8,      /* the arguments may come any number of times, but once */
-    PROJECTLESS = 16, /* belongs to the shard, not to a project */
-    NESTS = 32,       /* the arguments are those of a transaction */
-    ALONE = 64,       /* not within another command */
-    UNSTEADY = 128,   /* not within a transaction that writes */
-    ADMINISTERS = 256 /* is about projects and tokens, not about keys */
-};
+#define SINCE_LEVEL(level) ((level) << LEVEL_SHIFT)
 
 #define CONDITIONS (COMMAND_FLAG_IFEQ | COMMAND_FLAG_IFVER)
 #define TOKEN_ARGS "nnth"
 
-/* By kind. */
-static const struct command_rule rules[] = {
-#define READ_RULE(name, number, traits, flags, args)                                               \
-    [number] = {COMMAND_##name, (traits), (flags), (args)},
-#define WRITE_RULE(name, number, traits, flags, args, handler)                                     \
-    READ_RULE(name, number, traits, flags, args)
-    COMMAND_WRITES(WRITE_RULE) COMMAND_READS(READ_RULE)
-#undef WRITE_RULE
-#undef READ_RULE
+const struct command_rule command_rules[UINT8_MAX + 1] = {
+#define RULE(name, number, traits, flags, args, is_write)                                          \
+    [number] = {COMMAND_##name,                                                                    \
+                (traits),                                                                          \
+                (flags),                                                                           \
+                (traits) >> LEVEL_SHIFT,                                                           \
+                is_write,                                                                          \
+                ((traits)&REPEATS) != 0,                                                           \
+                ((traits)&IN_MEMORY) != 0,                                                         \
+                (args)},
+#define WRITE(name, number, traits, flags, args, function)                                         \
+    RULE(name, number, traits, flags, args, true)
+#define READ(name, number, traits, flags, args, function)                                          \
+    RULE(name, number, traits, flags, args, false)
+#include "base/commands.h"
 };
 
-static const struct command_rule *rule_of(unsigned kind) {
-    bool is_known = kind < sizeof(rules) / sizeof(rules[0]) && rules[kind].kind != 0;
-    return is_known ? &rules[kind] : NULL;
-}
-
-bool command_is_write(enum command_kind kind) {
-    const struct command_rule *rule = rule_of((unsigned)kind);
-    return rule != NULL && (rule->traits & WRITES) != 0;
+bool command_answers_value(const struct command *command) {
+    const struct command_rule *rule = command_rule_of((unsigned)command->kind);
+    return (rule != NULL && (rule->traits & ANSWERS_VALUE) != 0) ||
+           (command->kind == COMMAND_SET && (command->flags & COMMAND_FLAG_GET) != 0);
 }
 
 /* Reads the header of an encoded command; the reader is at the arguments then. */
@@ -117,8 +115,8 @@ static bool transaction_may_grow(struct slice bytes) {
     return false;
 }
 
-/* The nested command is the last argument. */
-static bool once_may_grow(struct slice bytes) {
+/* The write within a ONCE, its last argument; empty when there is none, or another ONCE. */
+static struct slice numbered_write(struct slice bytes) {
     struct reader args = reader_make(bytes);
     unsigned kind, mode;
     struct command command = read_header(&args, &kind, &mode);
@@ -126,17 +124,36 @@ static bool once_may_grow(struct slice bytes) {
     for (uint32_t i = 0; i < command.n_args && !args.failed; i++) {
         nested = reader_bytes(&args);
     }
-    return !args.failed && nested.size > 0 && nested.data[0] != COMMAND_ONCE &&
-           command_may_grow(nested);
+    if (args.failed || command_is(nested, COMMAND_ONCE)) {
+        nested = (struct slice){0};
+    }
+    return nested;
+}
+
+static bool atomic_may_grow(struct slice bytes) {
+    struct reader args = reader_make(bytes);
+    unsigned kind, mode;
+    struct command command = read_header(&args, &kind, &mode);
+    bool grows = false;
+    for (uint32_t i = 0; i < command.n_args && !args.failed && !grows; i++) {
+        struct slice part = reader_bytes(&args);
+        grows = command_is(part, COMMAND_SET) || command_is(part, COMMAND_INCREMENT);
+    }
+    return grows;
+}
+
+bool command_ends_entry(struct slice bytes) {
+    return command_is(bytes, COMMAND_ATOMIC) ||
+           (command_is(bytes, COMMAND_ONCE) && command_is(numbered_write(bytes), COMMAND_ATOMIC));
 }
 
 bool command_is_administrative(enum command_kind kind) {
-    const struct command_rule *rule = rule_of((unsigned)kind);
+    const struct command_rule *rule = command_rule_of((unsigned)kind);
     return rule != NULL && (rule->traits & ADMINISTERS) != 0;
 }
 
 bool command_may_grow(struct slice bytes) {
-    const struct command_rule *rule = bytes.size > 0 ? rule_of(bytes.data[0]) : NULL;
+    const struct command_rule *rule = bytes.size > 0 ? command_rule_of(bytes.data[0]) : NULL;
     if (rule == NULL) {
         return false;
     }
@@ -146,7 +163,9 @@ bool command_may_grow(struct slice bytes) {
     case COMMAND_SCRIPT:
         return transaction_may_grow(bytes);
     case COMMAND_ONCE:
-        return once_may_grow(bytes);
+        return command_may_grow(numbered_write(bytes));
+    case COMMAND_ATOMIC:
+        return atomic_may_grow(bytes);
     default:
         return (rule->traits & GROWS) != 0;
     }
@@ -163,9 +182,14 @@ struct slice command_project(struct slice bytes) {
 }
 
 bool command_may_nest(enum command_kind outer, enum command_kind kind) {
-    const struct command_rule *rule = rule_of((unsigned)kind);
-    if (outer == COMMAND_ONCE && kind == COMMAND_TRANSACTION) {
+    const struct command_rule *rule = command_rule_of((unsigned)kind);
+    if (outer == COMMAND_ONCE && (kind == COMMAND_TRANSACTION || kind == COMMAND_ATOMIC)) {
         return true;
+    }
+    if (outer == COMMAND_ATOMIC) {
+        return kind == COMMAND_CHECK || kind == COMMAND_GET_VERSION || kind == COMMAND_SET ||
+               kind == COMMAND_DELETE || kind == COMMAND_INCREMENT || kind == COMMAND_EXPIRE ||
+               kind == COMMAND_PERSIST;
     }
     if (rule == NULL || (rule->traits & ALONE) != 0) {
         return false;
@@ -177,7 +201,7 @@ bool command_may_nest(enum command_kind outer, enum command_kind kind) {
     if (outer == COMMAND_TRANSACTION) {
         return (rule->traits & UNSTEADY) == 0;
     }
-    bool writes = (rule->traits & WRITES) != 0;
+    bool writes = rule->is_write;
     return outer == COMMAND_ONCE ? writes : outer == COMMAND_READ_TRANSACTION && !writes;
 }
 
@@ -215,6 +239,7 @@ static bool flags_exclude_each_other(const struct command *command) {
                ((command->flags & COMMAND_FLAG_NX) &&
                 (command->flags & (COMMAND_FLAG_GT | COMMAND_FLAG_LT)));
     case COMMAND_DELETE_MATCHING:
+    case COMMAND_CHECK:
         return !conditional;
     default:
         return false;
@@ -306,8 +331,12 @@ static enum error_code check_arg(char letter, struct slice arg, struct error *er
     case 'k':
         return check_key(arg, error);
     case 'v':
+    case 'f':
         return check_value(arg, error);
     case 'n':
+    case 'i':
+    case 'o':
+    case 'l':
         return check_size(arg, sizeof(uint64_t), "number", error);
     case 't':
         return check_size(arg, COMMAND_SALT_SIZE, "salt", error);
@@ -340,7 +369,7 @@ static void expected_args(const struct command *command, const struct command_ru
 }
 
 static bool count_fits(uint32_t n_args, uint32_t round, const struct command_rule *rule) {
-    if (!(rule->traits & REPEATS)) {
+    if (!rule->repeats) {
         return n_args == round;
     }
     return n_args > 0 && n_args % round == 0 && n_args <= LIMIT_RESP_ARGS;
@@ -349,6 +378,15 @@ static bool count_fits(uint32_t n_args, uint32_t round, const struct command_rul
 uint64_t command_words(enum command_kind kind, uint32_t n_args) {
     bool walks = kind == COMMAND_KEYS || kind == COMMAND_SCAN;
     return 1 + (uint64_t)n_args + (walks ? LIMIT_TRANSACTION_WALK : 0);
+}
+
+/* Whether a command of a kind that ATOMIC has among its parts is one in all else. */
+static bool is_part(const struct command *command) {
+    unsigned flags = command->kind == COMMAND_CHECK ? CONDITIONS
+                     : command->kind == COMMAND_SET ? COMMAND_FLAG_KEEPTTL
+                                                    : 0;
+    return (command->flags & ~flags) == 0 &&
+           (command->kind != COMMAND_DELETE || command->n_args == 1);
 }
 
 enum error_code command_decode_nested(const struct command *outer, struct slice bytes,
@@ -364,6 +402,10 @@ enum error_code command_decode_nested(const struct command *outer, struct slice 
         (!slice_equal(nested->project, outer->project) || nested->token != outer->token)) {
         return error_set(error, ERROR_INVALID,
                          "command %u has another project or token than the command %u around it",
+                         kind, (unsigned)outer->kind);
+    }
+    if (code == ERROR_NONE && outer->kind == COMMAND_ATOMIC && !is_part(nested)) {
+        return error_set(error, ERROR_INVALID, "command %u is no part of a command %u as it is",
                          kind, (unsigned)outer->kind);
     }
     return code;
@@ -473,7 +515,7 @@ enum error_code command_decode(struct slice bytes, struct command *command, stru
     if (reader.failed) {
         return error_set(error, ERROR_INVALID, "command of %zu bytes is cut short", bytes.size);
     }
-    const struct command_rule *rule = rule_of(kind);
+    const struct command_rule *rule = command_rule_of(kind);
     if (rule == NULL) {
         return error_set(error, ERROR_INVALID, "unknown command %u", kind);
     }

@@ -29,19 +29,17 @@
  *
  * All decoding checks lengths first; a batch that does not decode is damage, not input, since
  * leaders check what they propose. */
-#ifndef NODE_MACHINE_COMMAND_H
-#define NODE_MACHINE_COMMAND_H
+#pragma once
 
 #include "base/bytes.h"
 #include "base/error.h"
 #include "base/payload.h"
-#include "node/machine/kinds.h"
 
-/* COMMAND_SET, COMMAND_GET and so on. */
+/* COMMAND_SET, COMMAND_GET and so on: the operations of base/commands.h. */
 enum command_kind {
-#define COMMAND_KIND(name, number, ...) COMMAND_##name = (number),
-    COMMAND_WRITES(COMMAND_KIND) COMMAND_READS(COMMAND_KIND)
-#undef COMMAND_KIND
+#define WRITE(name, number, ...) COMMAND_##name = (number),
+#define READ(name, number, ...) COMMAND_##name = (number),
+#include "base/commands.h"
 };
 
 /* Arguments of TRANSACTION and READ_TRANSACTION:
@@ -65,6 +63,11 @@ enum command_kind {
  * nothing: when a watched key has another version, and when a SCRIPT before it in the same entry
  * had no effect, since scripts of one entry saw what those before them had done. */
 
+/* Arguments of ATOMIC: its parts, which are nested commands: GET_VERSION, CHECK, SET, DELETE of one
+ * key, INCREMENT, EXPIRE and PERSIST, with no other flags than SET's KEEPTTL and CHECK's condition.
+ * Its answer tells versions, so nothing stands behind it in its entry: what wrote the same key
+ * there would leave it the version that was told. */
+
 /* A flag belongs to the kinds that are named with it: other kinds may use the same bit. */
 enum command_flags {
     COMMAND_FLAG_NX = 1,       /* SET, SET_MANY, RENAME: only when the key is missing;
@@ -74,15 +77,17 @@ enum command_flags {
     COMMAND_FLAG_KEEPTTL = 8,  /* SET keeps the expiry that the key has */
     COMMAND_FLAG_ROUND_S = 16, /* PTTL, EXPIRETIME answer seconds, rounded like Redis's TTL:
                                 * (ms + 500) / 1000 */
-    COMMAND_FLAG_IFEQ = 32,    /* SET, DELETE_MATCHING: only when the value equals the one that
-                                * follows as one more argument */
-    COMMAND_FLAG_IFVER = 64,   /* the same with the version, a number; 0: the key is missing */
-    COMMAND_FLAG_COUNT = 128,  /* SET answers 1 or 0 instead of OK or nil */
-    COMMAND_FLAG_GT = 4,       /* EXPIRE: only to a later time; no expiry is the latest */
-    COMMAND_FLAG_LT = 8,       /* EXPIRE: only to an earlier time */
-    COMMAND_FLAG_PERSIST = 4,  /* GETEX removes the expiry */
-    COMMAND_FLAG_REPLACE = 4,  /* COPY overwrites */
-    COMMAND_FLAG_TOKEN = 1     /* PROJECT_CREATE adds a token, whose arguments follow */
+    COMMAND_FLAG_IFEQ = 32,  /* SET, DELETE_MATCHING, CHECK: only when the value equals the one that
+                              * follows as one more argument */
+    COMMAND_FLAG_IFVER = 64, /* the same with the version, a number; 0: the key is missing */
+    COMMAND_FLAG_COUNT = 128, /* SET answers 1 or 0 instead of OK or nil */
+    COMMAND_FLAG_GT = 4,      /* EXPIRE: only to a later time; no expiry is the latest */
+    COMMAND_FLAG_LT = 8,      /* EXPIRE: only to an earlier time */
+    COMMAND_FLAG_PERSIST = 4, /* GETEX removes the expiry */
+    COMMAND_FLAG_REPLACE = 4, /* COPY overwrites */
+    COMMAND_FLAG_REVERSE = 1, /* BROWSE_RANGE goes backwards */
+    COMMAND_FLAG_VALUES = 4,  /* BROWSE_RANGE answers values, too */
+    COMMAND_FLAG_TOKEN = 1    /* PROJECT_CREATE adds a token, whose arguments follow */
 };
 
 enum command_expiry {
@@ -132,11 +137,35 @@ struct command_origin {
 
 enum { COMMAND_SESSION_SIZE = 16 };
 
-bool command_is_write(enum command_kind kind);
+/* What base/commands.h says of an operation. */
+struct command_rule {
+    enum command_kind kind;
+    unsigned traits; /* command.c */
+    uint8_t flags;   /* enum command_flags that may be set */
+    uint8_t level;   /* feature level since which all members know it; 0: the first one */
+    bool is_write;
+    bool repeats;     /* the arguments may come any number of times, but once */
+    bool in_memory;   /* where its rows are in memory, so is all that it needs; but see SET */
+    const char *args; /* a letter for each */
+};
+
+extern const struct command_rule command_rules[UINT8_MAX + 1]; /* by kind, which is one byte */
+
+/* NULL: there is none of that number. */
+static inline const struct command_rule *command_rule_of(unsigned kind) {
+    return kind <= UINT8_MAX && command_rules[kind].kind != 0 ? &command_rules[kind] : NULL;
+}
+static inline bool command_is_write(enum command_kind kind) {
+    return command_rules[(uint8_t)kind].is_write;
+}
+/* A write that answers a value of a key, which may be large. */
+bool command_answers_value(const struct command *command);
 /* About projects and tokens rather than about keys. */
 bool command_is_administrative(enum command_kind kind);
 /* Whether an encoded write may make the state larger: refused when disks run full. */
 bool command_may_grow(struct slice bytes);
+/* Whether an encoded write has to be the last one of its entry, see ATOMIC above. */
+bool command_ends_entry(struct slice bytes);
 /* Whether an encoded command is of that kind. */
 static inline bool command_is(struct slice bytes, enum command_kind kind) {
     return bytes.size > 0 && bytes.data[0] == (uint8_t)kind;
@@ -253,5 +282,3 @@ struct result_view result_next(struct reader *elements);
 void result_encode(struct buffer *out, const struct result *result);
 /* Copies what it keeps. */
 enum error_code result_decode(struct slice bytes, struct result *result, struct error *error);
-
-#endif

@@ -113,18 +113,6 @@ void machine_event_copy(struct buffer *bytes, const struct machine_event *event,
     put_event(bytes, event->kind, event->key);
 }
 
-void machine_events_rollback(struct machine_events *events, const struct machine_events *before) {
-    if (events->lost) {
-        return;
-    }
-    ASSERT(before->bytes.size <= events->bytes.size);
-    events->bytes.size = before->bytes.size;
-    events->told_index = before->told_index;
-    events->project_at = before->project_at;
-    events->project_size = before->project_size;
-    events->last_at = before->last_at;
-}
-
 bool machine_event_next(struct slice bytes, struct machine_event_cursor *cursor,
                         struct machine_event *event) {
     ASSERT(cursor->offset <= bytes.size);

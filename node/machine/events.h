@@ -11,8 +11,7 @@
  *
  * They begin with an index and a project; an index begins when its first event does. So whole
  * sequences can be put behind one another. They never leave the process. */
-#ifndef NODE_MACHINE_EVENTS_H
-#define NODE_MACHINE_EVENTS_H
+#pragma once
 
 #include <stdbool.h>
 #include <stdint.h>
@@ -33,7 +32,9 @@ enum machine_event_kind {
     MACHINE_EVENT_REVOKED = 7,
     /* Not for clients: more happened to the project in that log entry than may be told. The key is
      * empty. */
-    MACHINE_EVENT_UNKNOWN = 8
+    MACHINE_EVENT_UNKNOWN = 8,
+    /* MACHINE_EVENT_SET of a command that gave the key an expiry, too. */
+    MACHINE_EVENT_SET_TIMED = 9
 };
 
 /* Where a machine records. A zeroed struct with `limit_bytes` set is empty and ready. Projects
@@ -59,9 +60,6 @@ void machine_events_free(struct machine_events *events);
 /* Adds an event, or that something is unknown; does nothing without `events`. */
 void machine_event_record(struct machine_events *events, struct project *project,
                           enum machine_event_kind kind, struct slice key);
-/* Forgets what was recorded since `before` was copied from `events`, without owning its bytes. What
- * was lost meanwhile stays lost. */
-void machine_events_rollback(struct machine_events *events, const struct machine_events *before);
 
 struct machine_event {
     uint64_t index;
@@ -85,5 +83,3 @@ bool machine_event_next(struct slice bytes, struct machine_event_cursor *cursor,
 /* Puts the event behind others of the same project, whose name the bytes do not tell; with its
  * index, unless the one before has the same. */
 void machine_event_copy(struct buffer *bytes, const struct machine_event *event, bool with_index);
-
-#endif

@@ -1,18 +1,17 @@
-/* What can be done without a look at the database. */
+/* What can be done without a look at files. */
 #include "node/machine/machine_internal.h"
 
-/* Rows that a command changes may still grow within this. */
-enum { ROWS_SPARE_BYTES = 256 << 10 };
-
-/* Of values: to copy more would hold up whoever may not wait for the database. */
-enum { READ_BYTES_MAX = 256 << 10 };
+/* Of values: to copy more would hold up whoever may not wait for the disk. */
+enum { READ_BYTES_MAX = 256 << 10, VALUE_BYTES_MAX = 64 << 10 };
 
 /* Whether the row is known, with its value: *kept is NULL where there is none. */
 static bool row_is_in_memory(const struct machine *machine, const struct project *project,
                              struct slice key, const struct kept_row **kept) {
     struct row_place place = {.project = project->id, .epoch = project->epoch, .key = key};
-    *kept = row_cache_find(&machine->rows, place);
-    return *kept != NULL ? (*kept)->has_value : !stored_keys_may_have(machine, place);
+    struct kept_row *known;
+    bool is_there = rows_bring(machine->rows, place, &known);
+    *kept = known;
+    return is_there;
 }
 
 /* Takes the size of their values from *room, and ends when that does not do. */
@@ -33,31 +32,16 @@ static bool rows_are_in_memory(const struct machine *machine, const struct proje
 static bool command_reads_memory_only(const struct machine *machine, const struct command *command,
                                       uint64_t *room) {
     const struct project *project = projects_find(&machine->projects, command->project);
-    switch (command->kind) {
-    case COMMAND_GET:
-    case COMMAND_GET_MANY:
-    case COMMAND_EXISTS:
-    case COMMAND_PTTL:
-    case COMMAND_EXPIRETIME:
-    case COMMAND_STRLEN:
-    case COMMAND_TYPE:
-    case COMMAND_GET_VERSION:
-    case COMMAND_VERSIONS:
-    case COMMAND_ROWS:
-        return project == NULL || rows_are_in_memory(machine, project, command, room);
-    case COMMAND_DBSIZE:
-    case COMMAND_USAGE:
-        return true;
-    default:
-        return false;
-    }
+    const struct command_rule *rule = &command_rules[command->kind];
+    return rule->in_memory && !rule->is_write &&
+           (project == NULL || rows_are_in_memory(machine, project, command, room));
 }
 
 bool machine_reads_memory_only(const struct machine *machine, const struct slice *commands,
                                unsigned n) {
     struct command next[AHEAD_MAX];
     uint64_t room = READ_BYTES_MAX;
-    bool hold = !machine->is_stale;
+    bool hold = true;
     for (unsigned from = 0; from < n && hold; from += AHEAD_MAX) {
         unsigned n_next = n - from < AHEAD_MAX ? n - from : AHEAD_MAX;
         for (unsigned i = 0; i < n_next && hold; i++) {
@@ -73,20 +57,11 @@ bool machine_reads_memory_only(const struct machine *machine, const struct slice
     return hold;
 }
 
-/* When the first row to expire changes, the next one is searched for. */
-static bool may_be_first_to_expire(const struct machine *machine, const struct project *project,
-                                   const struct row *row) {
-    return row->exists && row->expires_at_ms != 0 &&
-           (row->expires_at_ms == project->next_expiry ||
-            row->expires_at_ms == machine->state.next_expiry_ms);
-}
-
 static bool changes_row_in_memory(const struct machine *machine, const struct project *project,
                                   struct slice key) {
     const struct kept_row *kept;
     return row_is_in_memory(machine, project, key, &kept) &&
-           (kept == NULL || (!may_be_first_to_expire(machine, project, &kept->row) &&
-                             !write_back_wants(machine, kept)));
+           (kept == NULL || !rows_is_next_due(machine->rows, kept));
 }
 
 static bool command_changes_memory_only(const struct machine *machine,
@@ -127,33 +102,14 @@ static bool command_changes_memory_only(const struct machine *machine,
     if (command->kind == COMMAND_SCRIPT) {
         return script_changes_memory_only(machine, project, command);
     }
-    struct slice key = command_next_arg(&args);
-    switch (command->kind) {
-    case COMMAND_SET:
-        return changes_row_in_memory(machine, project, key) &&
-               command_next_arg(&args).size <= ROW_VALUE_MAX;
-    case COMMAND_INCREMENT:
-    case COMMAND_GETDEL:
-    case COMMAND_GETEX:
-    case COMMAND_EXPIRE:
-    case COMMAND_PERSIST:
-        return changes_row_in_memory(machine, project, key);
-    case COMMAND_DELETE:
-        for (uint32_t i = 1; i < command->n_args; i++) {
-            if (!changes_row_in_memory(machine, project, command_next_arg(&args))) {
-                return false;
-            }
-        }
-        return changes_row_in_memory(machine, project, key);
-    default:
-        return false;
+    const struct command_rule *rule = &command_rules[command->kind];
+    uint32_t n_keys = rule->repeats ? command->n_args : 1;
+    bool hold = rule->in_memory;
+    for (uint32_t i = 0; i < n_keys && hold; i++) {
+        hold = changes_row_in_memory(machine, project, command_next_arg(&args));
     }
-}
-
-/* What it answers is kept: in memory while it is no value of a key. */
-static bool answers_value(const struct command *command) {
-    return command->kind == COMMAND_GETDEL || command->kind == COMMAND_GETEX ||
-           (command->kind == COMMAND_SET && (command->flags & COMMAND_FLAG_GET) != 0);
+    return hold &&
+           (command->kind != COMMAND_SET || command_next_arg(&args).size <= VALUE_BYTES_MAX);
 }
 
 static bool once_changes_memory_only(const struct machine *machine, const struct command *command) {
@@ -162,25 +118,21 @@ static bool once_changes_memory_only(const struct machine *machine, const struct
     uint64_t sequence = bytes_get_u64(command_next_arg(&args).data);
     uint64_t low = bytes_get_u64(command_next_arg(&args).data);
     struct command nested;
-    if (session == NULL || low > sequence || session->n_large > 0) { /* those have rows */
+    if (session == NULL || low > sequence) {
         return session == NULL;
     }
+    const struct once_result *kept = once_find_result(session, sequence);
+    if (kept != NULL && once_is_large(kept)) {
+        return false;
+    }
+    /* What it answers is kept: in memory while it is no value of a key. */
     return command_decode_nested(command, command_next_arg(&args), &nested, NULL) == ERROR_NONE &&
-           !answers_value(&nested) && command_changes_memory_only(machine, &nested);
-}
-
-static bool has_spare_room(const struct machine *machine) {
-    return !machine->makes_room &&
-           machine->rows.changed_bytes + ROWS_SPARE_BYTES < write_back_limit(machine);
+           !command_answers_value(&nested) && command_changes_memory_only(machine, &nested);
 }
 
 bool machine_changes_memory_only(const struct machine *machine, struct slice batch_bytes) {
     struct command_batch batch;
-    /* On the way to a commit, and when there are many, rows are written beside the entries, and
-     * sometimes all keys are read. */
-    if (machine->is_stale || machine->commits_soon || !has_spare_room(machine) ||
-        stored_keys_want_reading(machine) ||
-        command_batch_decode(batch_bytes, &batch, NULL) != ERROR_NONE ||
+    if (command_batch_decode(batch_bytes, &batch, NULL) != ERROR_NONE ||
         (machine->state.next_expiry_ms != 0 && machine->state.next_expiry_ms <= batch.time_ms)) {
         return false;
     }

@@ -1,10 +1,10 @@
 /* What the state machine keeps in memory, read from the file and checked against it. */
 #include "base/assert.h"
 #include "base/mem.h"
-#include "node/machine/digest.h"
 #include "node/machine/machine_internal.h"
 #include "node/machine/project_name.h"
 #include "node/machine/tokens.h"
+#include "node/rows/digest.h"
 
 enum {
     META_CLUSTER,
@@ -34,13 +34,13 @@ enum {
 static enum error_code damaged(const struct machine *machine, struct error *error,
                                const char *what) {
     return error_set(error, ERROR_CORRUPT, "%s is damaged: %s; rebuild it from its peers",
-                     machine->database.path, what);
+                     machine->tables.database.path, what);
 }
 
 /* Steps to the meta row, which the caller resets. */
 static enum error_code step_to_meta(struct machine *machine, struct error *error) {
     bool found = false;
-    enum error_code code = database_step(&machine->database, STATEMENT_META_GET, &found, error);
+    enum error_code code = tables_step(&machine->tables, STATEMENT_META_GET, &found, error);
     if (code == ERROR_NONE && !found) {
         return damaged(machine, error, "its meta row is missing");
     }
@@ -53,9 +53,9 @@ enum error_code machine_check_identity(struct machine *machine,
     if (code != ERROR_NONE) {
         return code;
     }
-    struct database *database = &machine->database;
-    struct slice cluster = database_bytes(database, STATEMENT_META_GET, META_CLUSTER);
-    uint64_t shard = database_u64(database, STATEMENT_META_GET, META_SHARD);
+    struct tables *tables = &machine->tables;
+    struct slice cluster = tables_bytes(tables, STATEMENT_META_GET, META_CLUSTER);
+    uint64_t shard = tables_u64(tables, STATEMENT_META_GET, META_SHARD);
     if (!slice_equal(cluster, slice_of(options->cluster))) {
         code =
             error_set(error, ERROR_MISMATCH, "%s belongs to cluster %.*s, not to %s", options->path,
@@ -64,7 +64,7 @@ enum error_code machine_check_identity(struct machine *machine,
         code = error_set(error, ERROR_MISMATCH, "%s holds shard %llu, not %u", options->path,
                          (unsigned long long)shard, options->shard);
     }
-    database_reset(database, STATEMENT_META_GET);
+    tables_reset(tables, STATEMENT_META_GET);
     return code;
 }
 
@@ -73,56 +73,56 @@ static enum error_code load_meta(struct machine *machine, struct error *error) {
     if (code != ERROR_NONE) {
         return code;
     }
-    struct database *database = &machine->database;
+    struct tables *tables = &machine->tables;
     const enum statement get = STATEMENT_META_GET;
     machine->state = (struct machine_state){
-        .applied_index = database_u64(database, get, META_APPLIED_INDEX),
-        .applied_term = database_u64(database, get, META_APPLIED_TERM),
-        .config_index = database_u64(database, get, META_CONFIG_INDEX),
-        .clock_ms = database_u64(database, get, META_CLOCK),
-        .digest = database_u64(database, get, META_DIGEST),
-        .keys = database_u64(database, get, META_KEYS),
-        .used_bytes = database_u64(database, get, META_USED_BYTES),
-        .wall_offset_ms = (int64_t)database_u64(database, get, META_WALL_OFFSET),
+        .applied_index = tables_u64(tables, get, META_APPLIED_INDEX),
+        .applied_term = tables_u64(tables, get, META_APPLIED_TERM),
+        .config_index = tables_u64(tables, get, META_CONFIG_INDEX),
+        .clock_ms = tables_u64(tables, get, META_CLOCK),
+        .digest = tables_u64(tables, get, META_DIGEST),
+        .keys = tables_u64(tables, get, META_KEYS),
+        .used_bytes = tables_u64(tables, get, META_USED_BYTES),
+        .wall_offset_ms = (int64_t)tables_u64(tables, get, META_WALL_OFFSET),
     };
     machine->config.size = 0;
-    buffer_append_slice(&machine->config, database_bytes(database, get, META_CONFIG));
+    buffer_append_slice(&machine->config, tables_bytes(tables, get, META_CONFIG));
     projects_free(&machine->projects);
-    machine->projects.last_id = database_u64(database, get, META_LAST_PROJECT);
-    database_reset(database, get);
-    return database_level(database, &machine->state.level, error);
+    machine->projects.last_id = tables_u64(tables, get, META_LAST_PROJECT);
+    tables_reset(tables, get);
+    machine->state.level = machine->tables.level;
+    return ERROR_NONE;
 }
 
 static enum error_code load_project(struct machine *machine, struct error *error) {
-    struct database *database = &machine->database;
+    struct tables *tables = &machine->tables;
     const enum statement all = STATEMENT_PROJECT_ALL;
-    struct slice name = database_bytes(database, all, PROJECT_NAME);
-    uint64_t id = database_u64(database, all, PROJECT_ID);
+    struct slice name = tables_bytes(tables, all, PROJECT_NAME);
+    uint64_t id = tables_u64(tables, all, PROJECT_ID);
     /* They come in the order of their ids, which differ and are positive as signed numbers. */
     if (id == 0 || id > INT64_MAX || !projects_have_room(&machine->projects, name) ||
         name.size > PROJECT_NAME_MAX || projects_find(&machine->projects, name) != NULL) {
         return damaged(machine, error, "its list of projects cannot be");
     }
     struct project *project = projects_add(&machine->projects, name, id);
-    project->epoch = database_u64(database, all, PROJECT_EPOCH);
-    project->quota = database_u64(database, all, PROJECT_QUOTA);
-    project->used_bytes = database_u64(database, all, PROJECT_USED_BYTES);
-    project->keys = database_u64(database, all, PROJECT_KEYS);
-    project->digest = database_u64(database, all, PROJECT_DIGEST);
+    project->epoch = tables_u64(tables, all, PROJECT_EPOCH);
+    project->quota = tables_u64(tables, all, PROJECT_QUOTA);
+    project->used_bytes = tables_u64(tables, all, PROJECT_USED_BYTES);
+    project->keys = tables_u64(tables, all, PROJECT_KEYS);
+    project->digest = tables_u64(tables, all, PROJECT_DIGEST);
     return ERROR_NONE;
 }
 
 static enum error_code load_projects(struct machine *machine, struct error *error) {
     for (;;) {
         bool found = false;
-        enum error_code code =
-            database_step(&machine->database, STATEMENT_PROJECT_ALL, &found, error);
+        enum error_code code = tables_step(&machine->tables, STATEMENT_PROJECT_ALL, &found, error);
         if (code != ERROR_NONE || !found) {
             return code;
         }
         code = load_project(machine, error);
         if (code != ERROR_NONE) {
-            database_reset(&machine->database, STATEMENT_PROJECT_ALL);
+            tables_reset(&machine->tables, STATEMENT_PROJECT_ALL);
             return code;
         }
     }
@@ -164,19 +164,14 @@ enum error_code machine_load(struct machine *machine, struct error *error) {
         code = check_totals(machine, error);
     }
     if (code == ERROR_NONE) {
-        code =
-            database_number(&machine->database, STATEMENT_GARBAGE_COUNT, &machine->garbage, error);
-    }
-    if (code == ERROR_NONE) {
-        code = expiry_load(machine, error);
-    }
-    if (code == ERROR_NONE) {
         code = expiry_settle(machine, error);
     }
     if (code == ERROR_NONE && machine->state.next_expiry_ms != 0 &&
         machine->state.next_expiry_ms <= machine->state.clock_ms) {
         code = damaged(machine, error, "it holds rows that have expired");
     }
-    machine->is_stale = code != ERROR_NONE;
+    machine->committed = machine->state;
+    machine->committed_config.size = 0;
+    buffer_append_slice(&machine->committed_config, buffer_slice(&machine->config));
     return code;
 }

@@ -1,133 +1,150 @@
-/* Opening, closing, and what is kept in memory beside the file. */
+/* Opening, closing, and memory. */
 #include "node/machine/machine.h"
 
 #include "base/assert.h"
 #include "base/limits.h"
 #include "base/mem.h"
-#include "node/machine/digest.h"
-#include "node/machine/files.h"
 #include "node/machine/machine_internal.h"
+#include "node/rows/files.h"
 
-/* The filter of keys takes so much of what rows may have, and beside that. */
-enum { FILTER_SHARE = 16 };
+/* Of the files that commits and merges write: a merge needs the room of a few. */
+#define FILE_BYTES (64 * MIB)
 
-enum error_code machine_ready(struct machine *machine, struct error *error) {
-    if (!machine->is_stale) {
-        return ERROR_NONE;
+/* Changed rows may always have so much. */
+#define ROWS_LEAST (256 * KIB)
+
+/* ---- opening ---- */
+
+struct machine *machine_new(const struct machine_options *options) {
+    struct machine *machine = mem_zalloc(1, sizeof *machine);
+    machine->level_max = options->level_max != 0 ? options->level_max : MACHINE_LEVEL_MAX;
+    machine->share =
+        (struct row_share){.budget = options->rows_bytes > 0 ? options->rows_budget : NULL,
+                           .own_bytes = options->rows_bytes};
+    machine->rows_limit = options->rows_bytes;
+    machine->ownership = options->ownership;
+    machine->is_in_memory = options->is_in_memory;
+    return machine;
+}
+
+static enum error_code open_tables(struct machine *machine, const struct machine_options *options,
+                                   struct error *error) {
+    const struct tables_options tables = {.path = options->path,
+                                          .cluster = options->cluster,
+                                          .shard = options->shard,
+                                          .level_max = machine->level_max,
+                                          .is_in_memory = options->is_in_memory};
+    enum error_code code = tables_open(&machine->tables, &tables, error);
+    if (code == ERROR_NONE) {
+        code = machine_check_identity(machine, options, error);
     }
-    struct machine_state before = machine->state;
-    enum error_code code = machine_load(machine, error);
-    if (code != ERROR_NONE) {
-        machine->state = before;
+    if (code == ERROR_NONE && machine->tables.is_old_form) {
+        code = tables_empty_wal(&machine->tables, error);
+        tables_close(&machine->tables);
+        code = code == ERROR_NONE ? old_form_convert(options, error) : code;
+        code = code == ERROR_NONE ? tables_open(&machine->tables, &tables, error) : code;
     }
     return code;
 }
 
-/* A fresh file must be in its directory, whole, before anybody relies on it. */
-static enum error_code create(struct machine *machine, const struct machine_options *options,
-                              struct error *error) {
-    enum error_code code =
-        database_create(&machine->database, options->cluster, options->shard, error);
-    if (code == ERROR_NONE) {
-        code = database_checkpoint(&machine->database, error);
+enum error_code machine_open_rows(struct machine *machine, const struct machine_options *options,
+                                  struct error *error) {
+    const struct rows_options rows = {.path = options->is_in_memory ? NULL : options->path,
+                                      .shard = machine->tables.database.handle,
+                                      .filter_bytes = options->filter_bytes,
+                                      .file_bytes = FILE_BYTES};
+    return rows_open(&machine->rows, &rows, error);
+}
+
+static enum error_code open_files(struct machine *machine, const struct machine_options *options,
+                                  struct error *error) {
+    enum error_code code = open_tables(machine, options, error);
+    if (code != ERROR_NONE) {
+        return code;
     }
-    if (code == ERROR_NONE && !options->is_in_memory) {
+    code = machine_open_rows(machine, options, error);
+    if (code == ERROR_NONE) {
+        code = machine_load(machine, error);
+    }
+    /* A fresh file must be in its directory before anybody relies on it. */
+    if (code == ERROR_NONE && !options->is_in_memory && machine->state.applied_index == 0) {
         code = files_sync_directory_of(options->path, error);
     }
     return code;
 }
 
-struct database_options machine_database_options(const struct machine_options *options) {
-    return (struct database_options){
-        .path = options->path,
-        .vfs = options->vfs,
-        .cache_bytes = options->cache_bytes,
-        .level_max = options->level_max != 0 ? options->level_max : MACHINE_LEVEL_MAX,
-    };
-}
-
 enum error_code machine_open_file(struct machine **machine, const struct machine_options *options,
                                   struct error *error) {
-    *machine = NULL;
-    struct machine *opened = mem_zalloc(1, sizeof(*opened));
-    struct database_options database = machine_database_options(options);
-    opened->level_max = database.level_max;
-    opened->share =
-        (struct row_share){.budget = options->rows_bytes > 0 ? options->rows_budget : NULL,
-                           .own_bytes = options->rows_bytes};
-    opened->rows_limit = options->rows_bytes;
-    opened->lease = options->lease;
-    opened->filter_bytes = options->rows_bytes / FILTER_SHARE;
-    row_cache_init(&opened->rows);
-    bool is_new = false;
-    enum error_code code = database_open(&opened->database, &database, &is_new, error);
-    if (code == ERROR_NONE && is_new) {
-        code = create(opened, options, error);
-    }
-    if (code == ERROR_NONE) {
-        code = database_prepare(&opened->database, error);
-    }
-    if (code == ERROR_NONE) {
-        code = machine_check_identity(opened, options, error);
-    }
-    if (code == ERROR_NONE) {
-        code = machine_load(opened, error);
-    }
+    *machine = machine_new(options);
+    enum error_code code = open_files(*machine, options, error);
     if (code != ERROR_NONE) {
-        database_close(&opened->database, true);
-        machine_close(opened);
-        return code;
+        machine_abandon(*machine);
+        *machine = NULL;
     }
-    *machine = opened;
-    return ERROR_NONE;
+    return code;
 }
 
 enum error_code machine_open(struct machine **machine, const struct machine_options *options,
                              struct error *error) {
     *machine = NULL;
-    enum error_code code = machine_finish_replacement(options, error);
+    enum error_code code =
+        options->is_in_memory ? ERROR_NONE : machine_finish_replacement(options, error);
     return code == ERROR_NONE ? machine_open_file(machine, options, error) : code;
 }
 
-void machine_close(struct machine *machine) {
-    if (machine == NULL) {
-        return;
+void machine_abandon(struct machine *machine) {
+    machine->ownership = NULL; /* nobody else may use it any more */
+    if (machine->rows != NULL) {
+        rows_close(machine->rows);
     }
-    machine->lease = NULL; /* nobody else may use it any more */
-    if (machine->in_transaction && machine_commit(machine, NULL) != ERROR_NONE) {
-        database_rollback(&machine->database); /* the log has what is lost with it */
-    }
-    /* Somebody may still be reading the file of a held snapshot. */
-    database_close(&machine->database, machine->pins > 0);
-    row_cache_free(&machine->rows);
+    tables_close(&machine->tables);
     row_share_note(&machine->share, 0);
-    stored_keys_free(machine);
-    buffer_free(&machine->written_key);
     projects_free(&machine->projects);
     once_free(&machine->once);
     tokens_free(&machine->tokens);
     scan_cursors_free(&machine->cursors);
     buffer_free(&machine->config);
-    buffer_free(&machine->pinned_config);
+    buffer_free(&machine->commit_config);
+    buffer_free(&machine->committed_config);
     mem_free(machine);
 }
+
+void machine_close(struct machine *machine) {
+    if (machine != NULL) {
+        (void)machine_commit_all(machine, NULL); /* the log has what is lost otherwise */
+        machine_abandon(machine);
+    }
+}
+
+enum error_code machine_check(struct machine *machine, struct error *error) {
+    enum error_code code = machine_recount(machine, error);
+    return code == ERROR_NONE ? database_check_pages(&machine->tables.database, error) : code;
+}
+
+/* ---- state ---- */
 
 void machine_set_wall_offset(struct machine *machine, int64_t offset_ms) {
     machine->state.wall_offset_ms = offset_ms;
 }
 
+uint64_t machine_change_us(const struct machine *machine) {
+    struct rows_memory memory = rows_memory(machine->rows);
+    return memory.n_changed_stored * REPLAY_STORED_US +
+           (memory.n_changed - memory.n_changed_stored) * REPLAY_NEW_US;
+}
+
 struct machine_state machine_state(const struct machine *machine) {
     struct machine_state state = machine->state;
-    state.unwritten = machine->rows.n_changed;
-    state.before_commit = write_back_left(machine);
-    state.has_many_rows = machine->rows.changed_bytes > machine->rows_limit / 4 * 3;
-    struct machine_state committed = machine_committed(machine);
-    state.committed_index =
-        committed.config_index == state.config_index ? committed.applied_index : 0;
+    struct rows_memory memory = rows_memory(machine->rows);
+    uint64_t limit = machine->rows_limit > ROWS_LEAST ? machine->rows_limit : ROWS_LEAST;
+    state.unwritten = memory.n_changed;
+    /* What leaves and what changes meanwhile need their room side by side. */
+    state.has_many_rows = memory.changed_bytes > limit / 8 * 3;
+    state.is_full = memory.changed_bytes + memory.leaving_bytes > limit + limit / 4;
+    state.committed_index = machine->committed.applied_index;
     state.replay_us = machine->replay_us;
-    state.change_us = replay_change_us(&machine->rows);
+    state.change_us = machine_change_us(machine);
     state.uncommitted_bytes = machine->uncommitted_bytes;
-    state.has_garbage = machine->garbage > 0;
     state.sessions = machine->once.count;
     state.session_bytes = machine->once.bytes;
     return state;
@@ -139,4 +156,44 @@ void machine_record_events(struct machine *machine, struct machine_events *event
 
 struct slice machine_config(const struct machine *machine) {
     return buffer_slice(&machine->config);
+}
+
+/* ---- memory ---- */
+
+/* When other machines want more, the limit falls from call to call: to let many rows go at once
+ * would hold up the shard. */
+static void follow_share(struct machine *machine, uint64_t bytes) {
+    enum { FALL_BYTES = 64 * KIB };
+    row_share_note(&machine->share, bytes);
+    uint64_t limit = row_share_limit(&machine->share);
+    uint64_t held = bytes < machine->rows_limit ? bytes : machine->rows_limit;
+    uint64_t lowest = held > FALL_BYTES ? held - FALL_BYTES : 0;
+    machine->rows_limit = limit > lowest ? limit : lowest;
+}
+
+/* While somebody else writes the tables, nothing may go: what comes next was found to be in memory.
+ */
+void machine_hold_to_limit(struct machine *machine) {
+    if (!machine->is_busy) {
+        (void)rows_settle(machine->rows);
+        follow_share(machine, rows_memory(machine->rows).bytes);
+        rows_shrink(machine->rows, machine->rows_limit);
+    }
+}
+
+bool machine_tidy(struct machine *machine) {
+    uint64_t before = rows_memory(machine->rows).bytes;
+    bool settles = rows_settle(machine->rows);
+    machine_hold_to_limit(machine);
+    return settles || rows_memory(machine->rows).bytes < before;
+}
+
+struct machine_room machine_room(const struct machine *machine) {
+    struct rows_figures figures;
+    rows_figures(machine->rows, &figures);
+    return (struct machine_room){
+        .file_bytes = figures.file_bytes + database_file_bytes(&machine->tables.database),
+        .wal_bytes = machine->is_in_memory ? 0 : tables_wal_bytes(&machine->tables),
+        .data_bytes = machine->state.used_bytes,
+        .is_behind = !machine->is_in_memory && rows_are_behind(machine->rows)};
 }

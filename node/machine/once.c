@@ -1,4 +1,4 @@
-/* Exactly-once writes: what the commands mean. docs/exactly-once.md has the rules.
+/* Exactly-once writes: what the commands mean. docs/guarantees.md has the rules.
  *
  * The log orders a retry behind the attempt before it, wherever the two were sent to, so looking
  * into the table when the retry is applied is all that is needed. */
@@ -151,11 +151,15 @@ enum error_code apply_once_open(const struct batch_context *batch, const struct 
 
 enum error_code apply_once_close(const struct batch_context *batch, const struct command *command,
                                  struct result *result, struct error *error) {
+    (void)error;
     struct reader args = reader_make(command->args);
     struct once_session *session = once_find(&batch->machine->once, command_next_arg(&args));
     result->kind = RESULT_INTEGER;
     result->integer = session != NULL;
-    return session != NULL ? once_remove(batch->machine, session, error) : ERROR_NONE;
+    if (session != NULL) {
+        once_remove(batch->machine, session);
+    }
+    return ERROR_NONE;
 }
 
 /* Coarse, so that a busy session's row is not written with every transaction. */
@@ -225,7 +229,7 @@ static enum error_code run_and_keep(const struct batch_context *batch,
     }
     struct buffer encoded = {0};
     result_encode(&encoded, result);
-    code = once_keep(batch->machine, session, sequence, buffer_slice(&encoded), error);
+    once_keep(batch->machine, session, sequence, buffer_slice(&encoded));
     buffer_free(&encoded);
     return code;
 }
@@ -252,10 +256,7 @@ enum error_code apply_once(const struct batch_context *batch, const struct comma
     }
     renew(batch, session);
     if (low > session->low) {
-        enum error_code code = once_forget(machine, session, low, error);
-        if (code != ERROR_NONE) {
-            return code;
-        }
+        once_forget(machine, session, low);
     }
     const struct once_result *kept = once_find_result(session, sequence);
     if (kept != NULL) {
@@ -267,23 +268,16 @@ enum error_code apply_once(const struct batch_context *batch, const struct comma
     return run_and_keep(batch, command, session, sequence, nested, result, error);
 }
 
-enum error_code once_purge(struct machine *machine, uint64_t now_ms, uint64_t *left_ms,
-                           struct error *error) {
+void once_purge(struct machine *machine, uint64_t now_ms, uint64_t *left_ms) {
+    struct once_session *session;
     uint64_t rows = 0;
     *left_ms = 0;
-    for (;;) {
-        struct once_session *session = once_first(&machine->once);
-        if (session == NULL || session->expires_at_ms > now_ms) {
-            return ERROR_NONE;
-        }
+    while ((session = once_first(&machine->once)) != NULL && session->expires_at_ms <= now_ms) {
         if (rows >= PURGE_ROWS) {
             *left_ms = session->expires_at_ms;
-            return ERROR_NONE;
+            return;
         }
         rows += 1 + session->n_chunks + session->n_large;
-        enum error_code code = once_remove(machine, session, error);
-        if (code != ERROR_NONE) {
-            return code;
-        }
+        once_remove(machine, session);
     }
 }

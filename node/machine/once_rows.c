@@ -8,7 +8,7 @@
  *     u8   place in the chunk
  *     u64  hash, see once_hash()
  *     u32  size of the encoded result
- *     ...  up to ONCE_APART_MAX: the encoded result; else u64, its row in `large`
+ *     ...  up to ONCE_APART_MAX: the encoded result; else u64, the number of its row
  *
  * Results below the session's `low` are forgotten, though they may stand in a row until it is
  * written again for another reason: a client that says DONE with every write would have two rows
@@ -26,7 +26,7 @@ enum { RESULTS_ID, RESULTS_SESSION, RESULTS_CHUNK, RESULTS_RESULTS };
 static enum error_code damaged(const struct machine *machine, struct error *error,
                                const char *what) {
     return error_set(error, ERROR_CORRUPT, "%s is damaged: %s; rebuild it from its peers",
-                     machine->database.path, what);
+                     machine->tables.database.path, what);
 }
 
 /* --- loading ---------------------------------------------------------------------------------- */
@@ -40,11 +40,11 @@ struct loading {
 };
 
 static enum error_code load_session(struct loading *loading, struct error *error) {
-    struct database *database = &loading->machine->database;
+    struct tables *tables = &loading->machine->tables;
     const enum statement all = STATEMENT_SESSION_ALL;
-    struct slice id = database_bytes(database, all, SESSION_ID);
-    uint64_t expires_at_ms = database_u64(database, all, SESSION_EXPIRES_AT);
-    uint64_t low = database_u64(database, all, SESSION_LOW);
+    struct slice id = tables_bytes(tables, all, SESSION_ID);
+    uint64_t expires_at_ms = tables_u64(tables, all, SESSION_EXPIRES_AT);
+    uint64_t low = tables_u64(tables, all, SESSION_LOW);
     struct reader reader = reader_make(id);
     id = reader_take(&reader, COMMAND_SESSION_SIZE);
     if (reader.failed || reader.rest.size > LIMIT_PROJECT_NAME || expires_at_ms == 0 || low == 0 ||
@@ -53,11 +53,12 @@ static enum error_code load_session(struct loading *loading, struct error *error
         return damaged(loading->machine, error, "a session is not as it was written");
     }
     struct once_session *session =
-        once_add(loading->once, id, database_u64(database, all, SESSION_TTL), expires_at_ms, low);
+        once_add(loading->once, id, tables_u64(tables, all, SESSION_TTL), expires_at_ms, low);
     if (reader.rest.size > 0) {
         once_charge(loading->once, session, reader.rest);
     }
-    session->row = database_u64(database, all, SESSION_NUMBER);
+    session->row = tables_u64(tables, all, SESSION_NUMBER);
+    loading->once->last_row = session->row;
     loading->by_row[loading->count++] = session;
     return ERROR_NONE;
 }
@@ -101,24 +102,26 @@ static bool load_result(struct once *once, struct once_session *session, struct 
     if (sequence < session->low) {
         return true;
     }
+    once->last_large = large > once->last_large ? large : once->last_large;
     once_put(once, session, chunk, place, hash, encoded, large);
     return true;
 }
 
 static enum error_code load_chunk(struct loading *loading, struct error *error) {
     struct machine *machine = loading->machine;
-    struct database *database = &machine->database;
+    struct tables *tables = &machine->tables;
     const enum statement all = STATEMENT_RESULTS_ALL;
-    struct once_session *session =
-        find_by_row(loading, database_u64(database, all, RESULTS_SESSION));
-    uint64_t number = database_u64(database, all, RESULTS_CHUNK);
-    struct reader reader = reader_make(database_bytes(database, all, RESULTS_RESULTS));
+    struct once_session *session = find_by_row(loading, tables_u64(tables, all, RESULTS_SESSION));
+    uint64_t number = tables_u64(tables, all, RESULTS_CHUNK);
+    struct reader reader = reader_make(tables_bytes(tables, all, RESULTS_RESULTS));
     if (session == NULL || number > INT64_MAX / ONCE_CHUNK || reader.rest.size == 0 ||
         once_find_chunk(session, number) != NULL) {
         return damaged(machine, error, "kept results belong to no session");
     }
     struct once_chunk *chunk = once_make_chunk(loading->once, session, number);
-    chunk->row = database_u64(database, all, RESULTS_ID);
+    chunk->row = tables_u64(tables, all, RESULTS_ID);
+    loading->once->last_row =
+        chunk->row > loading->once->last_row ? chunk->row : loading->once->last_row;
     while (reader.rest.size > 0) {
         if (!load_result(loading->once, session, chunk, &reader)) {
             return damaged(machine, error, "a kept result is not as it was written");
@@ -134,16 +137,16 @@ static enum error_code load_rows(struct loading *loading, enum statement stateme
                                  enum error_code (*load)(struct loading *loading,
                                                          struct error *error),
                                  struct error *error) {
-    struct database *database = &loading->machine->database;
+    struct tables *tables = &loading->machine->tables;
     for (;;) {
         bool found = false;
-        enum error_code code = database_step(database, statement, &found, error);
+        enum error_code code = tables_step(tables, statement, &found, error);
         if (code != ERROR_NONE || !found) {
             return code;
         }
         code = load(loading, error);
         if (code != ERROR_NONE) {
-            database_reset(database, statement);
+            tables_reset(tables, statement);
             return code;
         }
     }
@@ -177,30 +180,17 @@ static struct slice join_id(const struct once_session *session, uint8_t *joined)
     return slice_make(joined, COMMAND_SESSION_SIZE + name_size);
 }
 
-static enum error_code save_session(struct machine *machine, struct once_session *session,
-                                    struct error *error) {
-    struct database *database = &machine->database;
+static void save_session(struct machine *machine, struct once_session *session) {
+    struct tables *tables = &machine->tables;
     uint8_t id_and_payer[COMMAND_SESSION_SIZE + LIMIT_PROJECT_NAME];
-    struct slice id = join_id(session, id_and_payer);
-    enum error_code code;
-    if (session->row == 0) {
-        database_bind_bytes(database, STATEMENT_SESSION_ADD, 1, id);
-        database_bind_u64(database, STATEMENT_SESSION_ADD, 2, session->ttl_ms);
-        database_bind_u64(database, STATEMENT_SESSION_ADD, 3, session->expires_at_ms);
-        database_bind_u64(database, STATEMENT_SESSION_ADD, 4, session->low);
-        code = database_run(database, STATEMENT_SESSION_ADD, error);
-        database_bind_null(database, STATEMENT_SESSION_ADD, 1);
-        session->row = (uint64_t)sqlite3_last_insert_rowid(database->handle);
-    } else {
-        database_bind_u64(database, STATEMENT_SESSION_PUT, 1, session->row);
-        database_bind_bytes(database, STATEMENT_SESSION_PUT, 2, id);
-        database_bind_u64(database, STATEMENT_SESSION_PUT, 3, session->expires_at_ms);
-        database_bind_u64(database, STATEMENT_SESSION_PUT, 4, session->low);
-        code = database_run(database, STATEMENT_SESSION_PUT, error);
-        database_bind_null(database, STATEMENT_SESSION_PUT, 2);
-    }
+    session->row = session->row != 0 ? session->row : ++machine->once.last_row;
+    tables_u64_is(tables, session->row);
+    tables_bytes_are(tables, join_id(session, id_and_payer));
+    tables_u64_is(tables, session->ttl_ms);
+    tables_u64_is(tables, session->expires_at_ms);
+    tables_u64_is(tables, session->low);
+    tables_note(tables, STATEMENT_SESSION_PUT);
     session->is_changed = false;
-    return code;
 }
 
 static void encode_chunk(struct buffer *out, const struct once_chunk *chunk) {
@@ -220,67 +210,37 @@ static void encode_chunk(struct buffer *out, const struct once_chunk *chunk) {
     }
 }
 
-static enum error_code save_chunk(struct machine *machine, const struct once_session *session,
-                                  struct once_chunk *chunk, struct buffer *scratch,
-                                  struct error *error) {
-    struct database *database = &machine->database;
+static void save_chunk(struct machine *machine, const struct once_session *session,
+                       struct once_chunk *chunk, struct buffer *scratch) {
+    struct tables *tables = &machine->tables;
     scratch->size = 0;
     encode_chunk(scratch, chunk);
-    enum error_code code;
-    if (chunk->row == 0) {
-        database_bind_u64(database, STATEMENT_RESULTS_ADD, 1, session->row);
-        database_bind_u64(database, STATEMENT_RESULTS_ADD, 2, chunk->number);
-        database_bind_bytes(database, STATEMENT_RESULTS_ADD, 3, buffer_slice(scratch));
-        code = database_run(database, STATEMENT_RESULTS_ADD, error);
-        database_bind_null(database, STATEMENT_RESULTS_ADD, 3);
-        chunk->row = (uint64_t)sqlite3_last_insert_rowid(database->handle);
-    } else {
-        database_bind_u64(database, STATEMENT_RESULTS_PUT, 1, chunk->row);
-        database_bind_bytes(database, STATEMENT_RESULTS_PUT, 2, buffer_slice(scratch));
-        code = database_run(database, STATEMENT_RESULTS_PUT, error);
-        database_bind_null(database, STATEMENT_RESULTS_PUT, 2);
-    }
+    chunk->row = chunk->row != 0 ? chunk->row : ++machine->once.last_row;
+    tables_u64_is(tables, chunk->row);
+    tables_u64_is(tables, session->row);
+    tables_u64_is(tables, chunk->number);
+    tables_bytes_are(tables, buffer_slice(scratch));
+    tables_note(tables, STATEMENT_RESULTS_PUT);
     chunk->is_changed = false;
-    return code;
 }
 
-static enum error_code save_changes(struct machine *machine, struct once_session *session,
-                                    struct buffer *scratch, struct error *error) {
-    enum error_code code = ERROR_NONE;
-    if (session->is_changed || session->row == 0) {
-        code = save_session(machine, session, error);
-    }
-    for (unsigned i = 0; i < session->n_chunks && code == ERROR_NONE; i++) {
-        if (session->chunks[i]->is_changed) {
-            code = save_chunk(machine, session, session->chunks[i], scratch, error);
-        }
-    }
-    return code;
-}
-
-static enum error_code remove_dropped(struct machine *machine, struct error *error) {
-    struct reader rows = reader_make(buffer_slice(&machine->once.dropped));
-    enum error_code code = ERROR_NONE;
-    while (rows.rest.size > 0 && code == ERROR_NONE) {
-        database_bind_u64(&machine->database, STATEMENT_RESULTS_REMOVE, 1, reader_u64(&rows));
-        code = database_run(&machine->database, STATEMENT_RESULTS_REMOVE, error);
-    }
-    machine->once.dropped.size = 0;
-    return code;
-}
-
-enum error_code once_save(struct machine *machine, struct error *error) {
+void once_save(struct machine *machine) {
     struct once *once = &machine->once;
     struct buffer scratch = {0};
-    enum error_code code = remove_dropped(machine, error);
     struct list_node *node;
-    while (code == ERROR_NONE && (node = list_first(&once->changed)) != NULL) {
+    while ((node = list_first(&once->changed)) != NULL) {
+        struct once_session *session = LIST_ENTRY(node, struct once_session, changed_link);
         list_remove(node);
-        code = save_changes(machine, LIST_ENTRY(node, struct once_session, changed_link), &scratch,
-                            error);
+        if (session->is_changed || session->row == 0) {
+            save_session(machine, session);
+        }
+        for (unsigned i = 0; i < session->n_chunks; i++) {
+            if (session->chunks[i]->is_changed) {
+                save_chunk(machine, session, session->chunks[i], &scratch);
+            }
+        }
     }
     buffer_free(&scratch);
-    return code;
 }
 
 void once_settle(struct machine *machine) {
@@ -291,44 +251,35 @@ void once_settle(struct machine *machine) {
 
 /* --- results ---------------------------------------------------------------------------------- */
 
-static enum error_code add_large(struct machine *machine, struct slice encoded, uint64_t *large,
-                                 struct error *error) {
-    struct database *database = &machine->database;
-    database_bind_bytes(database, STATEMENT_LARGE_ADD, 1, encoded);
-    enum error_code code = database_run(database, STATEMENT_LARGE_ADD, error);
-    database_bind_null(database, STATEMENT_LARGE_ADD, 1);
-    *large = (uint64_t)sqlite3_last_insert_rowid(database->handle);
-    return code;
+/* Large ones are rows of no project. */
+static struct row_place place_of_large(const uint64_t *number, uint8_t key[sizeof(uint64_t)]) {
+    bytes_put_u64(key, __builtin_bswap64(*number)); /* in the order of their numbers */
+    return (struct row_place){.key = slice_make(key, sizeof *number)};
 }
 
-enum error_code once_keep(struct machine *machine, struct once_session *session, uint64_t sequence,
-                          struct slice encoded, struct error *error) {
+void once_keep(struct machine *machine, struct once_session *session, uint64_t sequence,
+               struct slice encoded) {
     uint64_t large = 0;
+    uint8_t key[sizeof large];
     if (encoded.size > ONCE_APART_MAX) {
-        enum error_code code = add_large(machine, encoded, &large, error);
-        if (code != ERROR_NONE) {
-            return code;
-        }
+        large = ++machine->once.last_large;
+        rows_put(machine->rows, place_of_large(&large, key), false, &(struct row){0}, encoded);
     }
     struct once_chunk *chunk = once_make_chunk(&machine->once, session, sequence / ONCE_CHUNK);
     once_put(&machine->once, session, chunk, (unsigned)(sequence % ONCE_CHUNK),
              once_hash(session, sequence, encoded), encoded, large);
     chunk->is_changed = true;
     once_mark(&machine->once, session);
-    return ERROR_NONE;
 }
 
 static enum error_code read_large(struct machine *machine, uint64_t large, struct buffer *encoded,
                                   struct error *error) {
-    struct database *database = &machine->database;
-    database_bind_u64(database, STATEMENT_LARGE_GET, 1, large);
-    bool found = false;
-    enum error_code code = database_step(database, STATEMENT_LARGE_GET, &found, error);
-    if (code == ERROR_NONE && found) {
-        buffer_append_slice(encoded, database_bytes(database, STATEMENT_LARGE_GET, 0));
-        database_reset(database, STATEMENT_LARGE_GET);
-    }
-    return code;
+    uint8_t key[sizeof large];
+    struct kept_row *kept;
+    enum error_code code =
+        rows_find(machine->rows, place_of_large(&large, key), false, &kept, NULL, error);
+    return code == ERROR_NONE && kept != NULL ? rows_value(machine->rows, &kept, encoded, error)
+                                              : code;
 }
 
 enum error_code once_recall(struct machine *machine, const struct once_session *session,
@@ -347,71 +298,71 @@ enum error_code once_recall(struct machine *machine, const struct once_session *
     return code;
 }
 
-static enum error_code forget_result(struct machine *machine, struct once_session *session,
-                                     struct once_chunk *chunk, unsigned place,
-                                     struct error *error) {
+static void forget_result(struct machine *machine, struct once_session *session,
+                          struct once_chunk *chunk, unsigned place) {
     const struct once_result *result = &chunk->results[place];
-    enum error_code code = ERROR_NONE;
+    uint8_t key[sizeof(uint64_t)];
     if (once_is_large(result)) {
-        database_bind_u64(&machine->database, STATEMENT_LARGE_REMOVE, 1, result->at.large);
-        code = database_run(&machine->database, STATEMENT_LARGE_REMOVE, error);
+        rows_remove(machine->rows, place_of_large(&result->at.large, key), true);
     }
     once_clear(&machine->once, session, chunk, place);
-    return code;
 }
 
 /* Forgets the results of a chunk below the sequence, and the chunk when none is left. */
-static enum error_code forget_in_chunk(struct machine *machine, struct once_session *session,
-                                       struct once_chunk *chunk, uint64_t low,
-                                       struct error *error) {
-    enum error_code code = ERROR_NONE;
-    for (unsigned i = 0; i < ONCE_CHUNK && code == ERROR_NONE; i++) {
+static void forget_in_chunk(struct machine *machine, struct once_session *session,
+                            struct once_chunk *chunk, uint64_t low) {
+    for (unsigned i = 0; i < ONCE_CHUNK; i++) {
         if (chunk->results[i].size > 0 && chunk->number * ONCE_CHUNK + i < low) {
-            code = forget_result(machine, session, chunk, i, error);
+            forget_result(machine, session, chunk, i);
         }
     }
-    if (code != ERROR_NONE || chunk->count > 0) {
-        return code;
+    if (chunk->count > 0) {
+        return;
     }
     if (chunk->row != 0) {
-        buffer_put_u64(&machine->once.dropped, chunk->row);
+        tables_u64_is(&machine->tables, chunk->row);
+        tables_note(&machine->tables, STATEMENT_RESULTS_REMOVE);
     }
     once_drop_chunk(&machine->once, session, chunk);
-    return ERROR_NONE;
 }
 
-enum error_code once_forget(struct machine *machine, struct once_session *session, uint64_t low,
-                            struct error *error) {
+void once_forget(struct machine *machine, struct once_session *session, uint64_t low) {
     ASSERT(low > session->low);
     once_set(&machine->once, session, session->expires_at_ms, low);
-    enum error_code code = ERROR_NONE;
-    while (code == ERROR_NONE && session->n_chunks > 0 &&
-           session->chunks[0]->number * ONCE_CHUNK < low) {
+    while (session->n_chunks > 0 && session->chunks[0]->number * ONCE_CHUNK < low) {
         struct once_chunk *first = session->chunks[0];
         bool ends_above = first->number * ONCE_CHUNK + ONCE_CHUNK > low;
-        code = forget_in_chunk(machine, session, first, low, error);
+        forget_in_chunk(machine, session, first, low);
         if (ends_above) {
             break;
         }
     }
-    return code;
 }
 
-enum error_code once_remove(struct machine *machine, struct once_session *session,
-                            struct error *error) {
-    enum error_code code = ERROR_NONE;
-    while (code == ERROR_NONE && session->n_chunks > 0) {
-        code = forget_in_chunk(machine, session, session->chunks[session->n_chunks - 1], UINT64_MAX,
-                               error);
+void once_remove(struct machine *machine, struct once_session *session) {
+    while (session->n_chunks > 0) {
+        forget_in_chunk(machine, session, session->chunks[session->n_chunks - 1], UINT64_MAX);
     }
-    if (code == ERROR_NONE && session->row != 0) {
-        database_bind_u64(&machine->database, STATEMENT_SESSION_REMOVE, 1, session->row);
-        code = database_run(&machine->database, STATEMENT_SESSION_REMOVE, error);
+    if (session->row != 0) {
+        tables_u64_is(&machine->tables, session->row);
+        tables_note(&machine->tables, STATEMENT_SESSION_REMOVE);
     }
-    if (code == ERROR_NONE) {
-        once_drop(&machine->once, session);
+    once_drop(&machine->once, session);
+}
+
+void once_adopt_large(struct machine *machine) {
+    for (size_t at = 0; at < machine->once.count; at++) {
+        const struct once_session *session = machine->once.heap[at];
+        for (unsigned i = 0; i < session->n_chunks * ONCE_CHUNK; i++) {
+            const struct once_result *result =
+                &session->chunks[i / ONCE_CHUNK]->results[i % ONCE_CHUNK];
+            uint8_t key[sizeof(uint64_t)];
+            if (once_is_large(result)) {
+                rows_adopt_value(machine->rows, place_of_large(&result->at.large, key),
+                                 result->at.large, result->size);
+            }
+        }
     }
-    return code;
 }
 
 /* --- recount ---------------------------------------------------------------------------------- */
@@ -442,8 +393,8 @@ static enum error_code compare(struct machine *machine, const struct once *count
                          "%s is damaged: sessions: %zu with %" PRIu64 " bytes and digest %" PRIx64
                          " by recount, %zu with %" PRIu64 " and %" PRIx64
                          " on record; rebuild it from its peers",
-                         machine->database.path, counted->count, counted->bytes, counted->digest,
-                         kept->count, kept->bytes, kept->digest);
+                         machine->tables.database.path, counted->count, counted->bytes,
+                         counted->digest, kept->count, kept->bytes, kept->digest);
     }
     return ERROR_NONE;
 }

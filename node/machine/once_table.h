@@ -7,8 +7,7 @@
  *
  * once_table.c is the memory alone. It keeps the counts and the sum of the digests; what is in the
  * file is the business of once_rows.c, what commands mean that of once.c. */
-#ifndef NODE_MACHINE_ONCE_TABLE_H
-#define NODE_MACHINE_ONCE_TABLE_H
+#pragma once
 
 #include <stdbool.h>
 #include <stdint.h>
@@ -17,7 +16,44 @@
 #include "base/limits.h"
 #include "base/list.h"
 #include "node/machine/command.h"
-#include "node/machine/once_payers.h"
+
+/* Who opened the sessions of a shard, and what these take together: projects share the bounds.
+ *
+ * A payer is known by its name, not by its project: a session may come before the first key of its
+ * project, and stays when that is deleted. */
+
+struct once_use {
+    uint64_t sessions;
+    uint64_t memory; /* bytes that their results take there */
+    uint64_t disk;   /* bytes of results that stand in the table `large` */
+};
+
+struct once_payer {
+    struct once_payer *next_in_bucket;
+    struct once_use use;
+    uint64_t seed; /* hash of the name */
+    size_t name_size;
+    uint8_t name[];
+};
+
+/* A zeroed struct is valid and empty. */
+struct once_payers {
+    struct once_payer **buckets;
+    struct once_use use; /* of all */
+};
+
+void once_payers_free(struct once_payers *payers);
+/* What the sessions of that name take. */
+struct once_use once_payers_use(const struct once_payers *payers, struct slice name);
+/* The payer of one more session, which takes so much already. */
+struct once_payer *once_payers_join(struct once_payers *payers, struct slice name, uint64_t memory,
+                                    uint64_t disk);
+/* A session of the payer, which takes nothing any more, goes; the last one takes the payer along.
+ */
+void once_payers_leave(struct once_payers *payers, struct once_payer *payer);
+/* Sessions of the payer take so many bytes more, or less. */
+void once_payers_count(struct once_payers *payers, struct once_payer *payer, int64_t memory,
+                       int64_t disk);
 
 enum {
     ONCE_CHUNK = 128,        /* numbers of a chunk */
@@ -74,7 +110,8 @@ struct once {
     size_t heap_capacity;
     struct once_payers payers;
     struct list_node changed; /* of sessions to write back */
-    struct buffer dropped;    /* rows of chunks that are no more, to remove from the database */
+    uint64_t last_row;        /* numbers in the tables, ... */
+    uint64_t last_large;      /* ... and of rows with large results */
     uint64_t bytes;           /* of all sessions */
     uint64_t digest;
     uint64_t settled_digest; /* the part of machine_state.digest that stands for them */
@@ -123,5 +160,3 @@ void once_clear(struct once *once, struct once_session *session, struct once_chu
 bool once_is_large(const struct once_result *result);
 /* The bytes of a result that is not large. */
 struct slice once_bytes(const struct once_result *result);
-
-#endif

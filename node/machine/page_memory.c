@@ -9,23 +9,23 @@
 #include <string.h>
 
 #include "base/assert.h"
-#include "node/machine/slots.h"
+#include "node/rows/pool.h"
 
-/* A slot has room for a database's page with what SQLite's cache notes of it; smaller and larger
+/* A block has room for a database's page with what SQLite's cache notes of it; smaller and larger
  * blocks come from malloc(). */
-enum { SLOT = 4096 + 384, PAGE = 4096 };
+enum { BLOCK = 4096 + 384, PAGE = 4096 };
 
 /* Before each block. */
 struct head {
-    alignas(16) bool is_slot;
+    alignas(16) bool is_pooled;
 };
 
 static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER;
-static struct slots slots = {.size = SLOT};
+static struct pool pool = {.size = BLOCK};
 
-static struct head *take_slot(void) {
+static struct head *take_pooled(void) {
     pthread_mutex_lock(&lock);
-    struct head *head = slots_take(&slots);
+    struct head *head = pool_take(&pool);
     pthread_mutex_unlock(&lock);
     return head;
 }
@@ -40,10 +40,10 @@ static void *block_of(struct head *head) {
 
 static void *block_new(int size) {
     size_t whole = sizeof(struct head) + (size_t)size;
-    bool is_slot = size >= PAGE && whole <= SLOT;
-    struct head *head = is_slot ? take_slot() : malloc(whole);
+    bool is_pooled = size >= PAGE && whole <= BLOCK;
+    struct head *head = is_pooled ? take_pooled() : malloc(whole);
     if (head != NULL) {
-        head->is_slot = is_slot;
+        head->is_pooled = is_pooled;
     }
     return block_of(head);
 }
@@ -53,12 +53,12 @@ static void block_free(void *block) {
         return;
     }
     struct head *head = head_of(block);
-    if (!head->is_slot) {
+    if (!head->is_pooled) {
         free(head);
         return;
     }
     pthread_mutex_lock(&lock);
-    slots_give(&slots, head);
+    pool_give(&pool, head);
     pthread_mutex_unlock(&lock);
 }
 
@@ -67,13 +67,13 @@ static int block_size(void *block) {
         return 0;
     }
     struct head *head = head_of(block);
-    size_t whole = head->is_slot ? SLOT : malloc_usable_size(head);
+    size_t whole = head->is_pooled ? BLOCK : malloc_usable_size(head);
     return (int)(whole - sizeof *head);
 }
 
 static void *block_resize(void *block, int size) {
     struct head *head = head_of(block);
-    if (!head->is_slot) {
+    if (!head->is_pooled) {
         return block_of(realloc(head, sizeof *head + (size_t)size));
     }
     void *moved = block_new(size);
@@ -107,7 +107,7 @@ void page_memory_install(void) {
 
 size_t page_memory_bytes(void) {
     pthread_mutex_lock(&lock);
-    size_t bytes = slots.chunks * SLOTS_CHUNK;
+    size_t bytes = pool.chunks * POOL_CHUNK;
     pthread_mutex_unlock(&lock);
     return bytes;
 }

@@ -1,8 +1,7 @@
 /* Where SQLite has its memory from. Its page caches take and give back blocks of one size by the
- * thousand, above all for large values: these come from slots.h, behind a lock that the event loop
+ * thousand, above all for large values: these come from pool.h, behind a lock that the event loop
  * never waits for. */
-#ifndef NODE_MACHINE_PAGE_MEMORY_H
-#define NODE_MACHINE_PAGE_MEMORY_H
+#pragma once
 
 #include <stddef.h>
 
@@ -10,5 +9,3 @@
 void page_memory_install(void);
 /* What the chunks take, whether in use or not. */
 size_t page_memory_bytes(void);
-
-#endif

@@ -1,8 +1,7 @@
 /* What a project may be called: 1 to LIMIT_PROJECT_CHARACTERS characters of valid UTF-8 without
  * control characters (U+0000 to U+001F, U+007F to U+009F), hence at most LIMIT_PROJECT_NAME bytes.
  * Names are compared byte by byte. */
-#ifndef NODE_MACHINE_PROJECT_NAME_H
-#define NODE_MACHINE_PROJECT_NAME_H
+#pragma once
 
 #include "base/bytes.h"
 #include "base/error.h"
@@ -26,5 +25,3 @@ struct project_label {
     char text[PROJECT_LABEL_SIZE];
 };
 struct project_label project_label(struct slice name);
-
-#endif

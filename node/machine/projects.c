@@ -3,14 +3,13 @@
 #include "base/assert.h"
 #include "base/limits.h"
 #include "base/mem.h"
-#include "node/machine/digest.h"
 #include "node/machine/project_name.h"
+#include "node/rows/digest.h"
 
 enum { BUCKETS_MIN = 16 };
 
 static void free_project(struct project *project) {
     mem_free(project->tokens);
-    buffer_free(&project->expiry_key);
     mem_free(project);
 }
 
@@ -33,7 +32,6 @@ void projects_free(struct projects *projects) {
     }
     mem_free(projects->by_id);
     mem_free(projects->buckets);
-    mem_free(projects->heap);
     *projects = (struct projects){0};
 }
 
@@ -160,87 +158,9 @@ void projects_remove(struct projects *projects, struct project *project) {
     projects->n_of_scripts -= project_is_of_scripts(project_name(project));
     memmove(&projects->by_id[at], &projects->by_id[at + 1],
             (projects->count - at) * sizeof projects->by_id[0]);
-    projects_set_expiry(projects, project, 0);
     if (project->is_dirty) {
         project->is_gone = true;
     } else {
         free_project(project);
     }
-}
-
-static bool expires_before(const struct project *a, const struct project *b) {
-    return a->next_expiry != b->next_expiry ? a->next_expiry < b->next_expiry : a->id < b->id;
-}
-
-static void heap_place(struct projects *projects, size_t at, struct project *project) {
-    projects->heap[at - 1] = project;
-    project->heap_at = at;
-}
-
-static void heap_sift_up(struct projects *projects, struct project *project) {
-    size_t at = project->heap_at;
-    while (at > 1 && expires_before(project, projects->heap[at / 2 - 1])) {
-        heap_place(projects, at, projects->heap[at / 2 - 1]);
-        at /= 2;
-    }
-    heap_place(projects, at, project);
-}
-
-static void heap_sift_down(struct projects *projects, struct project *project) {
-    size_t at = project->heap_at;
-    while (2 * at <= projects->heap_count) {
-        size_t child = 2 * at;
-        if (child < projects->heap_count &&
-            expires_before(projects->heap[child], projects->heap[child - 1])) {
-            child++;
-        }
-        if (!expires_before(projects->heap[child - 1], project)) {
-            break;
-        }
-        heap_place(projects, at, projects->heap[child - 1]);
-        at = child;
-    }
-    heap_place(projects, at, project);
-}
-
-static void heap_remove(struct projects *projects, struct project *project) {
-    struct project *last = projects->heap[--projects->heap_count];
-    size_t at = project->heap_at;
-    project->heap_at = 0;
-    if (last == project) {
-        return;
-    }
-    heap_place(projects, at, last);
-    heap_sift_up(projects, last);
-    heap_sift_down(projects, last);
-}
-
-static void heap_append(struct projects *projects, struct project *project) {
-    if (projects->heap_count == projects->heap_capacity) {
-        projects->heap_capacity =
-            projects->heap_capacity == 0 ? BUCKETS_MIN : 2 * projects->heap_capacity;
-        projects->heap =
-            mem_realloc(projects->heap, projects->heap_capacity * sizeof(projects->heap[0]));
-    }
-    heap_place(projects, ++projects->heap_count, project);
-}
-
-void projects_set_expiry(struct projects *projects, struct project *project, uint64_t next_expiry) {
-    if (project->next_expiry == next_expiry) {
-        return;
-    }
-    project->next_expiry = next_expiry;
-    if (next_expiry == 0) {
-        heap_remove(projects, project);
-        return;
-    }
-    if (project->heap_at == 0) {
-        heap_append(projects, project);
-    }
-    heap_sift_up(projects, project);
-    heap_sift_down(projects, project);
-}
-
-struct project *projects_first_expiring(const struct projects *projects) {
-    return projects->heap_count > 0 ? projects->heap[0] : NULL;
 }

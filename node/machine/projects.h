@@ -1,39 +1,65 @@
-/* The projects of a shard, all in memory: by name, by id, and by the expiry that falls due next.
+/* The projects of a shard, all in memory: by name and by id.
  *
  * LIMIT_PROJECTS bounds them, and as many again that hold scripts: about 200 bytes each, and 80 for
  * each token. What has changed is on the dirty list until the transaction that changed it writes it
  * back. */
-#ifndef NODE_MACHINE_PROJECTS_H
-#define NODE_MACHINE_PROJECTS_H
+#pragma once
 
 #include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 
 #include "base/bytes.h"
-#include "node/machine/request_rate.h"
+
+/* How many requests a project gets, as this replica sees it: over the last seconds of the shard's
+ * clock. Not part of the state: replicas differ, and a restart begins anew. Pure. */
+
+enum { REQUEST_RATE_MS = 8192 /* the time that the figure is about */ };
+
+/* A zeroed struct has seen none. */
+struct request_rate {
+    uint64_t window; /* number of the present one, since the Unix epoch */
+    uint32_t count;  /* in it ... */
+    uint32_t before; /* ... and in the one before */
+};
+
+static inline void request_rate_move(struct request_rate *rate, uint64_t now_ms) {
+    uint64_t window = now_ms / REQUEST_RATE_MS;
+    if (window > rate->window) {
+        rate->before = window == rate->window + 1 ? rate->count : 0;
+        rate->count = 0;
+        rate->window = window;
+    }
+}
+
+static inline void request_rate_add(struct request_rate *rate, uint64_t now_ms) {
+    request_rate_move(rate, now_ms);
+    rate->count += rate->count < UINT32_MAX;
+}
+
+/* Requests per 1000 seconds: those of the present window, and as many of the one before as bring
+ * the time to a whole one. */
+static inline uint64_t request_rate_of(struct request_rate rate, uint64_t now_ms) {
+    request_rate_move(&rate, now_ms);
+    uint64_t left_ms = REQUEST_RATE_MS - now_ms % REQUEST_RATE_MS;
+    uint64_t requests_ms = (uint64_t)rate.count * REQUEST_RATE_MS + rate.before * left_ms;
+    return requests_ms * 1000 / REQUEST_RATE_MS * 1000 / REQUEST_RATE_MS;
+}
 
 struct project {
     struct project *next_in_bucket;
     struct project *next_dirty;
     bool is_dirty;
-    bool is_new;  /* not in the database yet */
     bool is_gone; /* removed, while it was on the dirty list */
     uint64_t id;  /* 1, 2, ... in order of creation, hence the same on every replica */
     uint64_t epoch;
     uint64_t quota;
     uint64_t used_bytes;
     uint64_t keys;
-    uint64_t digest; /* sum of digest_row() over the live rows */
-    uint64_t seed;   /* digest_seed() of the name */
-    /* Of the rows that the database has as they are, none expires before this time, nor at it with
-     * a key before this one; 0: none expires. The first may come later unless it is exact. */
-    uint64_t next_expiry;
-    struct buffer expiry_key;
-    bool expiry_is_exact;
+    uint64_t digest;      /* sum of digest_row() over the live rows */
+    uint64_t seed;        /* digest_seed() of the name */
     struct token *tokens; /* in order of their numbers; see tokens.h */
     unsigned n_tokens;
-    size_t heap_at; /* place in the heap counted from 1; 0: not in it */
     /* Of events.h: what it has in the portion of events that begins with this index. */
     uint64_t events_from;
     size_t events_bytes;
@@ -50,10 +76,7 @@ struct projects {
     size_t capacity;
     uint64_t last_id; /* of all that ever were */
     struct project **buckets;
-    size_t n_buckets;      /* a power of two */
-    struct project **heap; /* those with expiring rows, least (next_expiry, id) first */
-    size_t heap_count;
-    size_t heap_capacity;
+    size_t n_buckets; /* a power of two */
     struct project *dirty;
 };
 
@@ -79,10 +102,3 @@ void projects_remove(struct projects *projects, struct project *project);
 void projects_mark_dirty(struct projects *projects, struct project *project);
 /* Next project to write back, taken from the list; NULL when there is none. */
 struct project *projects_take_dirty(struct projects *projects);
-
-/* Sets next_expiry and moves the project in the heap; 0 takes it out. */
-void projects_set_expiry(struct projects *projects, struct project *project, uint64_t next_expiry);
-/* The project with the least (next_expiry, id), NULL when none has expiring rows. */
-struct project *projects_first_expiring(const struct projects *projects);
-
-#endif

@@ -5,9 +5,9 @@
 #include "node/machine/access.h"
 #include "node/machine/machine_internal.h"
 
-static enum error_code read_get(struct machine *machine, const struct project *project,
-                                const struct command *command, struct result *result,
-                                struct error *error) {
+enum error_code read_get(struct machine *machine, const struct project *project,
+                         const struct command *command, struct result *result,
+                         struct error *error) {
     struct reader args = reader_make(command->args);
     struct slice key = command_next_arg(&args);
     struct row row;
@@ -16,9 +16,9 @@ static enum error_code read_get(struct machine *machine, const struct project *p
     return code;
 }
 
-static enum error_code read_exists(struct machine *machine, const struct project *project,
-                                   const struct command *command, struct result *result,
-                                   struct error *error) {
+enum error_code read_exists(struct machine *machine, const struct project *project,
+                            const struct command *command, struct result *result,
+                            struct error *error) {
     result->kind = RESULT_INTEGER;
     struct reader args = reader_make(command->args);
     enum error_code code = ERROR_NONE;
@@ -54,9 +54,9 @@ int64_t read_time_left(const struct machine *machine, const struct row *row) {
     return time_answer(row, &in_milliseconds, read_now_ms(machine));
 }
 
-static enum error_code read_time(struct machine *machine, const struct project *project,
-                                 const struct command *command, struct result *result,
-                                 struct error *error) {
+enum error_code read_time(struct machine *machine, const struct project *project,
+                          const struct command *command, struct result *result,
+                          struct error *error) {
     result->kind = RESULT_INTEGER;
     struct reader args = reader_make(command->args);
     struct row row;
@@ -66,9 +66,9 @@ static enum error_code read_time(struct machine *machine, const struct project *
     return code;
 }
 
-static enum error_code read_usage(struct machine *machine, const struct project *project,
-                                  const struct command *command, struct result *result,
-                                  struct error *error) {
+enum error_code read_usage(struct machine *machine, const struct project *project,
+                           const struct command *command, struct result *result,
+                           struct error *error) {
     (void)machine;
     (void)command;
     (void)error;
@@ -79,9 +79,9 @@ static enum error_code read_usage(struct machine *machine, const struct project 
     return ERROR_NONE;
 }
 
-static enum error_code read_dbsize(struct machine *machine, const struct project *project,
-                                   const struct command *command, struct result *result,
-                                   struct error *error) {
+enum error_code read_dbsize(struct machine *machine, const struct project *project,
+                            const struct command *command, struct result *result,
+                            struct error *error) {
     (void)machine;
     (void)command;
     (void)error;
@@ -98,9 +98,9 @@ static void add_row(struct result *result, const struct row *row, struct slice v
 }
 
 /* GET_MANY and ROWS. */
-static enum error_code read_many(struct machine *machine, const struct project *project,
-                                 const struct command *command, struct result *result,
-                                 struct error *error) {
+enum error_code read_many(struct machine *machine, const struct project *project,
+                          const struct command *command, struct result *result,
+                          struct error *error) {
     struct reader args = reader_make(command->args);
     struct buffer value = {0};
     enum error_code code = ERROR_NONE;
@@ -128,9 +128,9 @@ static enum error_code read_many(struct machine *machine, const struct project *
     return code;
 }
 
-static enum error_code read_strlen(struct machine *machine, const struct project *project,
-                                   const struct command *command, struct result *result,
-                                   struct error *error) {
+enum error_code read_strlen(struct machine *machine, const struct project *project,
+                            const struct command *command, struct result *result,
+                            struct error *error) {
     struct reader args = reader_make(command->args);
     struct row row;
     enum error_code code = row_find(machine, project, command_next_arg(&args), &row, error);
@@ -145,9 +145,9 @@ static int64_t position_of(int64_t index, int64_t size) {
     return position < size ? position : size;
 }
 
-static enum error_code read_getrange(struct machine *machine, const struct project *project,
-                                     const struct command *command, struct result *result,
-                                     struct error *error) {
+enum error_code read_getrange(struct machine *machine, const struct project *project,
+                              const struct command *command, struct result *result,
+                              struct error *error) {
     struct reader args = reader_make(command->args);
     struct slice key = command_next_arg(&args);
     int64_t first = (int64_t)bytes_get_u64(command_next_arg(&args).data);
@@ -171,9 +171,9 @@ static enum error_code read_getrange(struct machine *machine, const struct proje
     return code;
 }
 
-static enum error_code read_type(struct machine *machine, const struct project *project,
-                                 const struct command *command, struct result *result,
-                                 struct error *error) {
+enum error_code read_type(struct machine *machine, const struct project *project,
+                          const struct command *command, struct result *result,
+                          struct error *error) {
     struct reader args = reader_make(command->args);
     struct row row;
     enum error_code code = row_find(machine, project, command_next_arg(&args), &row, error);
@@ -182,9 +182,9 @@ static enum error_code read_type(struct machine *machine, const struct project *
     return code;
 }
 
-static enum error_code read_version(struct machine *machine, const struct project *project,
-                                    const struct command *command, struct result *result,
-                                    struct error *error) {
+enum error_code read_version(struct machine *machine, const struct project *project,
+                             const struct command *command, struct result *result,
+                             struct error *error) {
     struct reader args = reader_make(command->args);
     struct row row;
     struct buffer value = {0};
@@ -225,9 +225,9 @@ static enum error_code inspect_encoding(struct machine *machine, const struct pr
     return code;
 }
 
-static enum error_code read_inspect(struct machine *machine, const struct project *project,
-                                    const struct command *command, struct result *result,
-                                    struct error *error) {
+enum error_code read_inspect(struct machine *machine, const struct project *project,
+                             const struct command *command, struct result *result,
+                             struct error *error) {
     struct reader args = reader_make(command->args);
     struct slice key = command_next_arg(&args);
     uint64_t aspect = bytes_get_u64(command_next_arg(&args).data);
@@ -259,34 +259,25 @@ static enum error_code read_inspect(struct machine *machine, const struct projec
     }
 }
 
+/* A script is run by a node, not by its state machines. */
+enum error_code read_eval(struct machine *machine, const struct project *project,
+                          const struct command *command, struct result *result,
+                          struct error *error) {
+    (void)machine;
+    (void)project;
+    (void)command;
+    (void)error;
+    result_set_error(result, ERROR_INVALID, "a script is run by a node, not read");
+    return ERROR_NONE;
+}
+
 typedef enum error_code (*read_handler)(struct machine *machine, const struct project *project,
                                         const struct command *command, struct result *result,
                                         struct error *error);
 
 static const read_handler handlers[] = {
-    [COMMAND_GET] = read_get,
-    [COMMAND_EXISTS] = read_exists,
-    [COMMAND_PTTL] = read_time,
-    [COMMAND_DBSIZE] = read_dbsize,
-    [COMMAND_USAGE] = read_usage,
-    [COMMAND_GET_MANY] = read_many,
-    [COMMAND_STRLEN] = read_strlen,
-    [COMMAND_GETRANGE] = read_getrange,
-    [COMMAND_TYPE] = read_type,
-    [COMMAND_EXPIRETIME] = read_time,
-    [COMMAND_RANDOM_KEY] = read_random_key,
-    [COMMAND_KEYS] = read_keys,
-    [COMMAND_SCAN] = read_scan,
-    [COMMAND_INSPECT] = read_inspect,
-    [COMMAND_GET_VERSION] = read_version,
-    [COMMAND_READ_TRANSACTION] = read_transaction,
-    [COMMAND_VERSIONS] = read_versions,
-    [COMMAND_ROWS] = read_many,
-    [COMMAND_PROJECT_LIST] = read_project_list,
-    [COMMAND_PROJECT_INFO] = read_project_info,
-    [COMMAND_TOKEN_LIST] = read_token_list,
-    [COMMAND_AUTHENTICATE] = read_authenticate,
-    [COMMAND_BROWSE] = read_browse,
+#define READ(name, number, traits, flags, args, function) [number] = function,
+#include "base/commands.h"
 };
 
 /* Those who look at a project do not count as its use. */
@@ -312,28 +303,10 @@ enum error_code read_command(struct machine *machine, const struct command *comm
     return handlers[kind](machine, project, command, result, error);
 }
 
-static enum error_code end_read(struct machine *machine, enum error_code code,
-                                struct error *error) {
-    machine->reads_many = false;
-    if (code == ERROR_NONE) {
-        code = database_end_read(&machine->database, error);
-    }
-    if (code != ERROR_NONE) {
-        database_abandon_read(&machine->database);
-    }
-    /* SQLite may have ended the transaction of the entries that were applied together with it. */
-    if (database_lost_transaction(&machine->database)) {
-        machine_rollback(machine);
-    }
-    return code;
-}
-
 static enum error_code read_all(struct machine *machine, const struct command *commands, unsigned n,
                                 struct result *results, unsigned *n_done, struct error *error) {
     uint64_t bytes = 0;
-    enum error_code code = machine_ready(machine, error);
-    /* One read transaction saves each statement from opening its own; alone it would only cost. */
-    machine->reads_many = n > 1 || commands[0].kind == COMMAND_READ_TRANSACTION;
+    enum error_code code = ERROR_NONE;
     *n_done = 0;
     while (*n_done < n && code == ERROR_NONE && bytes < MACHINE_READ_BYTES) {
         if (*n_done % AHEAD_MAX == 0 && n > 1) {
@@ -344,8 +317,7 @@ static enum error_code read_all(struct machine *machine, const struct command *c
         bytes += results[*n_done].data.size;
         (*n_done)++;
     }
-    code = end_read(machine, code, error);
-    rows_hold_to_limit(machine);
+    machine_hold_to_limit(machine);
     return code;
 }
 

@@ -6,6 +6,8 @@
 
 /* A folder costs a search where a key costs a step. */
 enum { FOLDER_STEPS = 8, ENTRIES_MAX = 1000 };
+/* A page with values ends before this, unless its first one is larger. */
+#define VALUES_MAX (4 * MIB)
 
 struct browsing {
     struct machine *machine;
@@ -13,9 +15,14 @@ struct browsing {
     struct slice prefix;
     struct slice delimiter; /* empty: no folders */
     struct slice pattern;   /* of whole keys */
-    uint64_t most;          /* entries */
-    struct buffer place;    /* the first key that is not before it comes next */
-    struct buffer found;    /* for each entry: u8 1 for a folder, u32+ bytes */
+    struct slice from;      /* the first key is not before it */
+    struct slice to;        /* the last key is; empty: there is no end */
+    bool is_reverse;
+    bool has_values;
+    uint64_t most;       /* entries */
+    struct buffer place; /* the first key that is not before it comes next; backwards the last one
+                          * that is, where an empty place is the end of all keys */
+    struct buffer found; /* for each entry: u8 1 for a folder, u32+ bytes */
     uint64_t n_found;
     uint64_t steps;
     uint64_t bytes;
@@ -45,8 +52,8 @@ static void set_place(struct browsing *browsing, struct slice place) {
     buffer_append_slice(&browsing->place, place);
 }
 
-/* The place behind all keys that begin so. */
-static void pass_folder(struct browsing *browsing, struct slice folder) {
+/* The place behind all keys that begin so; empty where none is behind them. */
+static void set_place_behind(struct browsing *browsing, struct slice folder) {
     set_place(browsing, folder);
     struct buffer *place = &browsing->place;
     while (place->size > 0 && place->data[place->size - 1] == UINT8_MAX) {
@@ -55,7 +62,11 @@ static void pass_folder(struct browsing *browsing, struct slice folder) {
     if (place->size > 0) {
         place->data[place->size - 1]++;
     }
-    browsing->is_done = place->size == 0;
+}
+
+static void pass_folder(struct browsing *browsing, struct slice folder) {
+    set_place_behind(browsing, folder);
+    browsing->is_done = browsing->place.size == 0;
 }
 
 static void add(struct browsing *browsing, struct slice name, bool is_folder) {
@@ -79,7 +90,8 @@ static enum error_code walk(struct browsing *browsing, struct error *error) {
     browsing->place = (struct buffer){0};
     key_walk_begin(&walk, browsing->machine, browsing->project, buffer_slice(&from));
     while ((code = key_walk_next(&walk, &key, &found, error)) == ERROR_NONE) {
-        browsing->is_done = !found || !is_below(key, browsing->prefix);
+        browsing->is_done = !found || !is_below(key, browsing->prefix) ||
+                            (browsing->to.size > 0 && slice_compare(key, browsing->to) >= 0);
         if (browsing->is_done) {
             break;
         }
@@ -104,29 +116,88 @@ static enum error_code walk(struct browsing *browsing, struct error *error) {
     return code;
 }
 
-/* [folder], or [key, bytes of its value, milliseconds left, version]. */
-static enum error_code describe(const struct browsing *browsing, bool is_folder, struct slice name,
-                                struct result *result, struct error *error) {
-    struct machine *machine = browsing->machine;
-    struct row row;
-    if (is_folder) {
-        result_add_array(result, 1);
-        result_add_bulk(result, name);
-        return ERROR_NONE;
+/* The same backwards: the last key before the place, again and again. */
+static enum error_code walk_back(struct browsing *browsing, struct error *error) {
+    struct buffer last = {0};
+    struct slice key, folder;
+    enum error_code code;
+    while ((code = key_walk_last(browsing->machine, browsing->project,
+                                 buffer_slice(&browsing->place), &last, error)) == ERROR_NONE) {
+        key = buffer_slice(&last);
+        browsing->is_done = key.size == 0 || slice_compare(key, browsing->from) < 0;
+        if (browsing->is_done || !has_room(browsing)) {
+            break;
+        }
+        browsing->steps += FOLDER_STEPS;
+        browsing->bytes += key.size;
+        if (find_folder(browsing, key, &folder)) {
+            add(browsing, folder, true);
+            key = folder;
+        } else if (glob_match(browsing->pattern, key, false)) {
+            add(browsing, key, false);
+        }
+        set_place(browsing, key);
     }
-    enum error_code code = row_find(machine, browsing->project, name, &row, error);
-    result_add_array(result, 4);
-    result_add_bulk(result, name);
-    result_add_integer(result, (int64_t)row.size);
-    result_add_integer(result, read_time_left(machine, &row));
-    result_add_integer(result, (int64_t)row.version);
+    buffer_free(&last);
     return code;
 }
 
-static enum error_code answer(const struct browsing *browsing, struct result *result,
-                              struct error *error) {
+/* An entry of the page: [folder], or [key, bytes of its value, milliseconds left, version] and the
+ * value. *fits is false when a value is too much for the page. */
+static enum error_code describe(const struct browsing *browsing, bool is_folder, struct slice name,
+                                struct result *page, bool *fits, struct error *error) {
+    struct machine *machine = browsing->machine;
+    struct row row;
+    struct buffer value = {0};
+    *fits = true;
+    if (is_folder) {
+        result_add_array(page, 1);
+        result_add_bulk(page, name);
+        return ERROR_NONE;
+    }
+    enum error_code code = row_find(machine, browsing->project, name, &row, error);
+    if (code == ERROR_NONE && browsing->has_values) {
+        *fits = page->data.size == 0 || page->data.size + row.size <= VALUES_MAX;
+        code = *fits ? row_get(machine, browsing->project, name, &row, &value, error) : code;
+    }
+    if (code == ERROR_NONE && *fits) {
+        result_add_array(page, browsing->has_values ? 5 : 4);
+        result_add_bulk(page, name);
+        result_add_integer(page, (int64_t)row.size);
+        result_add_integer(page, read_time_left(machine, &row));
+        result_add_integer(page, (int64_t)row.version);
+        if (browsing->has_values) {
+            result_add_bulk(page, buffer_slice(&value));
+        }
+    }
+    buffer_free(&value);
+    return code;
+}
+
+/* Describes what was found, up to where the page is full: the place is there then. */
+static enum error_code fill(struct browsing *browsing, struct result *page, struct error *error) {
     struct reader found = reader_make(buffer_slice(&browsing->found));
+    struct slice last = {0};
     enum error_code code = ERROR_NONE;
+    for (uint64_t i = 0; i < browsing->n_found && code == ERROR_NONE; i++) {
+        bool is_folder = reader_u8(&found) != 0;
+        struct slice name = reader_bytes(&found);
+        bool fits;
+        code = describe(browsing, is_folder, name, page, &fits, error);
+        if (!fits) {
+            set_place(browsing, browsing->is_reverse ? last : name);
+            browsing->is_done = false;
+            browsing->n_found = i;
+        }
+        last = name;
+    }
+    return code;
+}
+
+static enum error_code answer(struct browsing *browsing, struct result *result,
+                              struct error *error) {
+    struct result page = {0};
+    enum error_code code = fill(browsing, &page, error);
     result_begin_array(result, 2);
     if (browsing->is_done) {
         result_add_nil(result);
@@ -134,28 +205,57 @@ static enum error_code answer(const struct browsing *browsing, struct result *re
         result_add_bulk(result, buffer_slice(&browsing->place));
     }
     result_add_array(result, (uint32_t)browsing->n_found);
-    for (uint64_t i = 0; i < browsing->n_found && code == ERROR_NONE; i++) {
-        bool is_folder = reader_u8(&found) != 0;
-        code = describe(browsing, is_folder, reader_bytes(&found), result, error);
-    }
+    buffer_append_slice(&result->data, buffer_slice(&page.data));
+    result_free(&page);
     return code;
+}
+
+static struct browsing begin(struct machine *machine, const struct project *project,
+                             const struct command *command) {
+    struct reader args = reader_make(command->args);
+    bool has_range = command->kind == COMMAND_BROWSE_RANGE;
+    struct browsing browsing = {.machine = machine, .project = project};
+    browsing.prefix = command_next_arg(&args);
+    browsing.delimiter = command_next_arg(&args);
+    browsing.pattern = command_next_arg(&args);
+    browsing.from = command_next_arg(&args);
+    if (has_range) {
+        browsing.to = command_next_arg(&args);
+        browsing.is_reverse = (command->flags & COMMAND_FLAG_REVERSE) != 0;
+        browsing.has_values = (command->flags & COMMAND_FLAG_VALUES) != 0;
+    }
+    uint64_t count = bytes_get_u64(command_next_arg(&args).data);
+    browsing.most = count < 1 ? 1 : count < ENTRIES_MAX ? count : ENTRIES_MAX;
+    browsing.is_done = project == NULL;
+    if (slice_compare(browsing.from, browsing.prefix) < 0) {
+        browsing.from = browsing.prefix;
+    }
+    return browsing;
+}
+
+/* Where the first page begins. */
+static void set_first_place(struct browsing *browsing) {
+    if (!browsing->is_reverse) {
+        set_place(browsing, browsing->from);
+        return;
+    }
+    set_place_behind(browsing, browsing->prefix);
+    struct slice end = buffer_slice(&browsing->place);
+    if (browsing->to.size > 0 && (end.size == 0 || slice_compare(browsing->to, end) < 0)) {
+        set_place(browsing, browsing->to);
+    }
 }
 
 enum error_code read_browse(struct machine *machine, const struct project *project,
                             const struct command *command, struct result *result,
                             struct error *error) {
-    struct reader args = reader_make(command->args);
-    struct browsing browsing = {.machine = machine, .project = project};
-    browsing.prefix = command_next_arg(&args);
-    browsing.delimiter = command_next_arg(&args);
-    browsing.pattern = command_next_arg(&args);
-    struct slice from = command_next_arg(&args);
-    uint64_t count = bytes_get_u64(command_next_arg(&args).data);
-    browsing.most = count < 1 ? 1 : count < ENTRIES_MAX ? count : ENTRIES_MAX;
-    browsing.is_done = project == NULL;
-    set_place(&browsing, slice_compare(from, browsing.prefix) > 0 ? from : browsing.prefix);
+    struct browsing browsing = begin(machine, project, command);
     enum error_code code = ERROR_NONE;
-    while (!browsing.is_done && has_room(&browsing) && code == ERROR_NONE) {
+    set_first_place(&browsing);
+    if (browsing.is_reverse && !browsing.is_done) {
+        code = walk_back(&browsing, error);
+    }
+    while (!browsing.is_reverse && !browsing.is_done && has_room(&browsing) && code == ERROR_NONE) {
         code = walk(&browsing, error);
     }
     if (code == ERROR_NONE) {

@@ -3,8 +3,7 @@
  * gets as much as any other that does.
  *
  * Threads: row_share_*() on the thread that has the machine, row_budget_is_contested() on any. */
-#ifndef NODE_MACHINE_ROW_BUDGET_H
-#define NODE_MACHINE_ROW_BUDGET_H
+#pragma once
 
 #include <stdatomic.h>
 #include <stdbool.h>
@@ -29,5 +28,3 @@ void row_share_note(struct row_share *share, uint64_t bytes);
 uint64_t row_share_limit(const struct row_share *share);
 /* Some take what others want: also machines that are not in use should look at their limits. */
 bool row_budget_is_contested(const struct row_budget *budget);
-
-#endif

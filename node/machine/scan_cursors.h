@@ -7,8 +7,7 @@
  * memory. One project has SCAN_SHARE_BYTES at most. When that is full its oldest cursors go, first
  * those that were used, since their scans stand behind others by now. When the table is, those of
  * the project go that scanned longest ago. */
-#ifndef NODE_MACHINE_SCAN_CURSORS_H
-#define NODE_MACHINE_SCAN_CURSORS_H
+#pragma once
 
 #include <stdbool.h>
 #include <stdint.h>
@@ -40,5 +39,3 @@ void scan_cursors_put(struct scan_cursors *cursors, struct scan_owner owner, uin
 /* Appends the place to the empty buffer; false when the cursor is not known. */
 bool scan_cursors_find(struct scan_cursors *cursors, struct scan_owner owner, uint64_t cursor,
                        struct buffer *place, bool *is_found);
-
-#endif

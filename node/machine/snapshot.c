@@ -1,120 +1,149 @@
-/* Checkpoints, and the database file as a snapshot. */
+/* Snapshots: a shard as one file of the old form, and such a file in place of a shard. */
+#include <stdio.h>
+#include <string.h>
+
 #include "base/assert.h"
 #include "base/mem.h"
-#include "node/machine/files.h"
 #include "node/machine/machine_internal.h"
+#include "node/rows/files.h"
+#include "node/rows/sealed.h"
 
-enum error_code machine_checkpoint(struct machine *machine, uint64_t *durable_index,
-                                   struct error *error) {
-    if (machine->pins > 0) {
-        *durable_index = machine->pinned.index;
-        return ERROR_NONE;
+/* ---- writing ---- */
+
+struct machine_export {
+    struct machine_snapshot about;
+    struct machine_state state;
+    struct database tables; /* reads the small tables as they were */
+    struct rows_snapshot *rows;
+};
+
+enum error_code machine_export_begin(struct machine *machine, struct machine_export **out,
+                                     struct error *error) {
+    struct machine_export *export = mem_zalloc(1, sizeof *export);
+    const struct machine_state *committed = &machine->committed;
+    struct database *tables = &export->tables;
+    int64_t n = 0;
+    ASSERT(!machine->is_in_memory);
+    export->about = (struct machine_snapshot){.index = committed->applied_index,
+                                              .term = committed->applied_term,
+                                              .config_index = committed->config_index};
+    export->state = *committed;
+    export->rows = rows_snapshot_take(machine->rows);
+    tables->path = mem_strdup(machine->tables.database.path);
+    int rc =
+        sqlite3_open_v2(tables->path, &tables->handle,
+                        SQLITE_OPEN_READONLY | SQLITE_OPEN_NOMUTEX | SQLITE_OPEN_EXRESCODE, NULL);
+    enum error_code code = rc == SQLITE_OK ? database_execute(tables, "BEGIN", error)
+                                           : database_error(tables, rc, error);
+    /* The first read says as of when it reads on. */
+    code =
+        code == ERROR_NONE ? database_query(tables, "SELECT count(*) FROM meta", &n, error) : code;
+    if (code != ERROR_NONE) {
+        machine_export_end(export);
+        export = NULL;
     }
-    enum error_code code = machine_finish_commit(machine, error);
-    if (code == ERROR_NONE) {
-        machine_part(machine);
-        code = database_checkpoint(&machine->database, error);
-        machine_join(machine);
-    }
-    if (code == ERROR_NONE) {
-        *durable_index = machine_committed(machine).applied_index;
-    }
+    *out = export;
     return code;
 }
 
-enum error_code machine_background_checkpoint(const struct machine_options *options,
-                                              uint64_t wal_bytes, const atomic_bool *hurries,
-                                              bool *complete, uint64_t *moved_bytes,
-                                              struct error *error) {
-    *complete = false;
-    *moved_bytes = 0;
-    return options->vfs != NULL ? ERROR_NONE
-                                : database_background_checkpoint(options->path, wal_bytes, hurries,
-                                                                 complete, moved_bytes, error);
+struct machine_snapshot machine_export_about(const struct machine_export *export) {
+    return export->about;
 }
 
-bool machine_take_overflow(struct machine *machine) {
-    return database_take_overflow(&machine->database);
+struct machine_state machine_export_state(const struct machine_export *export) {
+    return export->state;
 }
 
-uint64_t machine_wal_bytes(const struct machine *machine) {
-    return machine->database.wal_bytes;
+static enum error_code fill(struct machine_export *export, const struct database *to,
+                            struct error *error) {
+    char level[64];
+    snprintf(level, sizeof level, "PRAGMA user_version = %u", export->state.level + 1);
+    enum error_code code = tables_create(to, "", 0, error);
+    code = code == ERROR_NONE ? database_execute(to, rows_old_form_schema, error) : code;
+    code = code == ERROR_NONE ? database_execute(to, level, error) : code;
+    code = code == ERROR_NONE ? tables_copy(&export->tables, to, error) : code;
+    database_close(&export->tables); /* the WAL grows as long as somebody reads it as it was */
+    return code == ERROR_NONE ? rows_snapshot_export(export->rows, to->handle, error) : code;
 }
 
-uint32_t machine_wal_number(const struct machine *machine) {
-    return machine->database.wal_number;
-}
-
-enum error_code machine_snapshot_pin(struct machine *machine, struct machine_snapshot *snapshot,
-                                     struct buffer *config, struct error *error) {
-    if (machine->pins == 0) {
-        uint64_t durable_index;
-        enum error_code code = machine_checkpoint(machine, &durable_index, error);
-        if (code != ERROR_NONE) {
-            return code;
-        }
-        struct machine_state committed = machine_committed(machine);
-        ASSERT(committed.config_index == machine->state.config_index); /* see commit.c */
-        machine->pinned = (struct machine_snapshot){
-            .index = durable_index,
-            .term = committed.applied_term,
-            .config_index = committed.config_index,
-        };
-        machine->pinned_config.size = 0;
-        buffer_append_slice(&machine->pinned_config, buffer_slice(&machine->config));
+enum error_code machine_export_write(struct machine_export *export, const char *path,
+                                     struct error *error) {
+    struct database to;
+    uint64_t size;
+    enum error_code code = files_remove(path, "", error);
+    code = code == ERROR_NONE ? sealed_create(&to, path, "PRAGMA auto_vacuum = INCREMENTAL", error)
+                              : code;
+    if (code != ERROR_NONE) {
+        return code;
     }
-    machine->pins++;
-    *snapshot = machine->pinned;
-    config->size = 0;
-    buffer_append_slice(config, buffer_slice(&machine->pinned_config));
-    return ERROR_NONE;
+    code = fill(export, &to, error);
+    if (code != ERROR_NONE) {
+        sealed_abandon(&to);
+        return code;
+    }
+    return sealed_finish(&to, &size, error);
 }
 
-void machine_snapshot_unpin(struct machine *machine) {
-    ASSERT(machine->pins > 0);
-    machine->pins--;
+void machine_export_end(struct machine_export *export) {
+    if (export != NULL) {
+        rows_snapshot_release(export->rows);
+        database_close(&export->tables);
+        mem_free(export);
+    }
 }
 
-static enum error_code verify_opened(struct machine *machine, const struct machine_options *options,
-                                     bool recount, struct error *error) {
-    enum error_code code = database_prepare(&machine->database, error);
-    if (code == ERROR_NONE) {
-        code = machine_check_identity(machine, options, error);
-    }
-    if (code == ERROR_NONE) {
-        code = machine_load(machine, error);
-    }
-    if (code == ERROR_NONE && recount) {
-        code = database_check_pages(&machine->database, error);
-    }
-    if (code == ERROR_NONE && recount) {
-        code = machine_recount(machine, error);
-    }
+enum error_code machine_export(struct machine *machine, const char *path, struct error *error) {
+    struct machine_export *export = NULL;
+    enum error_code code = machine_commit(machine, error);
+    code = code == ERROR_NONE ? machine_export_begin(machine, &export, error) : code;
+    code = code == ERROR_NONE ? machine_export_write(export, path, error) : code;
+    machine_export_end(export);
     return code;
+}
+
+enum error_code machine_close_to_file(struct machine *machine, const char *path,
+                                      struct error *error) {
+    char *own = mem_strdup(machine->tables.database.path);
+    char *written = files_join(own, ".written");
+    const struct machine_options options = {.path = path};
+    enum error_code code = machine_export(machine, written, error);
+    machine_close(machine);
+    code = code == ERROR_NONE ? machine_replace(&options, written, error) : code;
+    code = code == ERROR_NONE ? rows_remove_files(own, error) : code;
+    if (code == ERROR_NONE && strcmp(own, path) != 0) {
+        code = files_remove(own, "", error);
+    }
+    mem_free(written);
+    mem_free(own);
+    return code;
+}
+
+/* ---- checking ---- */
+
+enum error_code machine_open_to_read(struct machine **machine,
+                                     const struct machine_options *options, struct error *error) {
+    return old_form_open(machine, options, error);
 }
 
 enum error_code machine_verify(const struct machine_options *options, bool recount,
                                struct machine_state *state, struct error *error) {
-    struct machine *machine = mem_zalloc(1, sizeof(*machine));
-    row_cache_init(&machine->rows);
-    struct database_options database = machine_database_options(options);
-    database.read_only = true;
-    bool is_new = false;
-    enum error_code code = database_open(&machine->database, &database, &is_new, error);
-    if (code == ERROR_NONE && is_new) {
-        code = error_set(error, ERROR_CORRUPT, "%s is empty", options->path);
+    struct machine *machine;
+    enum error_code code = old_form_open(&machine, options, error);
+    if (code != ERROR_NONE) {
+        return code;
     }
-    if (code == ERROR_NONE) {
-        code = verify_opened(machine, options, recount, error);
+    if (recount) {
+        code = database_check_pages(&machine->tables.database, error);
+        code = code == ERROR_NONE ? machine_recount(machine, error) : code;
     }
-    if (code == ERROR_NONE) {
-        *state = machine_state(machine);
-    }
-    machine_close(machine);
+    *state = machine_state(machine);
+    machine_abandon(machine);
     return code;
 }
 
-/* A received database from when it is complete until it has the old one's place. */
+/* ---- replacing ---- */
+
+/* A received file from when it is complete until it has the old database's place. */
 static const char received_suffix[] = ".received";
 
 bool machine_exists(const struct machine_options *options) {
@@ -138,6 +167,8 @@ static enum error_code put_in_place(const char *received, const char *path, stru
     if (files_exists(path, "-wal")) {
         code = remove_durably(path, "", error);
     }
+    /* The old rows are not wanted any more, and may have the room that comes next. */
+    code = code == ERROR_NONE ? rows_remove_files(path, error) : code;
     static const char *const suffixes[] = {"-wal", "-shm", "-journal"};
     for (size_t i = 0; i < sizeof(suffixes) / sizeof(suffixes[0]) && code == ERROR_NONE; i++) {
         code = remove_durably(path, suffixes[i], error);
@@ -183,8 +214,24 @@ static enum error_code is_ahead(const struct machine_options *options, const cha
     return *ahead ? ERROR_NONE : code;
 }
 
+/* Files that a crash left unfinished: see old_form.c and node/shard/jobs.c. */
+static enum error_code remove_unfinished(const char *path, struct error *error) {
+    static const char *const suffixes[] = {".written",       ".snapshot",
+                                           ".converted",     ".converted-wal",
+                                           ".converted-shm", ".converted-journal"};
+    enum error_code code = ERROR_NONE;
+    for (size_t i = 0; i < sizeof suffixes / sizeof suffixes[0] && code == ERROR_NONE; i++) {
+        code = files_remove(path, suffixes[i], error);
+    }
+    return code;
+}
+
 enum error_code machine_finish_replacement(const struct machine_options *options,
                                            struct error *error) {
+    enum error_code removed = remove_unfinished(options->path, error);
+    if (removed != ERROR_NONE) {
+        return removed;
+    }
     if (!files_exists(options->path, received_suffix)) {
         return ERROR_NONE;
     }
@@ -197,4 +244,31 @@ enum error_code machine_finish_replacement(const struct machine_options *options
     }
     mem_free(received);
     return code;
+}
+
+/* ---- the beginning of another cluster ---- */
+
+enum error_code machine_adopt(const struct machine_options *options, struct slice config,
+                              struct error *error) {
+    struct database database = {.path = mem_strdup(options->path)};
+    sqlite3_stmt *put = NULL;
+    int rc =
+        sqlite3_open_v2(options->path, &database.handle,
+                        SQLITE_OPEN_READWRITE | SQLITE_OPEN_NOMUTEX | SQLITE_OPEN_EXRESCODE, NULL);
+    enum error_code code = rc == SQLITE_OK
+                               ? database_execute(&database, "PRAGMA synchronous = EXTRA", error)
+                               : database_error(&database, rc, error);
+    if (code == ERROR_NONE) {
+        rc = sqlite3_prepare_v2(database.handle,
+                                "UPDATE meta SET cluster = ?1, config = ?2, "
+                                "config_index = applied_index",
+                                -1, &put, NULL);
+        (void)sqlite3_bind_text(put, 1, options->cluster, -1, SQLITE_STATIC);
+        (void)sqlite3_bind_blob64(put, 2, config.data, config.size, SQLITE_STATIC);
+        rc = rc == SQLITE_OK ? sqlite3_step(put) : rc;
+        code = rc == SQLITE_DONE ? ERROR_NONE : database_error(&database, rc, error);
+    }
+    database_close(&database);
+    code = code == ERROR_NONE ? files_sync(options->path, error) : code;
+    return code == ERROR_NONE ? files_sync_directory_of(options->path, error) : code;
 }

@@ -1,6 +1,5 @@
 /* Tokens of projects in memory; what they are is told in node/machine/tokens.h. Pure. */
-#ifndef NODE_MACHINE_TOKEN_TABLE_H
-#define NODE_MACHINE_TOKEN_TABLE_H
+#pragma once
 
 #include <stddef.h>
 #include <stdint.h>
@@ -47,5 +46,3 @@ uint64_t token_digest(uint64_t seed, const struct token *token);
 size_t token_place(const struct project *project, uint64_t id);
 /* NULL when the project is NULL or has no such token. Valid until a token is added or removed. */
 const struct token *token_find(const struct project *project, uint64_t id);
-
-#endif

@@ -5,8 +5,8 @@
 #include "base/assert.h"
 #include "base/limits.h"
 #include "base/mem.h"
-#include "node/machine/digest.h"
 #include "node/machine/machine_internal.h"
+#include "node/rows/digest.h"
 
 enum {
     COLUMN_PROJECT,
@@ -132,73 +132,47 @@ static void take_out(struct machine *machine, struct project *project, size_t at
     limit_heap(machine);
 }
 
-enum error_code token_add(struct machine *machine, struct project *project,
-                          const struct token *token, struct error *error) {
-    struct database *database = &machine->database;
-    const enum statement add = STATEMENT_TOKEN_ADD;
-    database_bind_u64(database, add, 1 + COLUMN_PROJECT, project->id);
-    database_bind_u64(database, add, 1 + COLUMN_ID, token->id);
-    database_bind_u64(database, add, 1 + COLUMN_ACCESS, token->access);
-    database_bind_u64(database, add, 1 + COLUMN_CREATED, token->created_ms);
-    database_bind_u64(database, add, 1 + COLUMN_EXPIRES_AT, token->expires_at_ms);
-    database_bind_bytes(database, add, 1 + COLUMN_SALT,
-                        slice_make(token->salt, sizeof token->salt));
-    database_bind_bytes(database, add, 1 + COLUMN_HASH,
-                        slice_make(token->hash, sizeof token->hash));
-    enum error_code code = database_run(database, add, error);
-    if (code == ERROR_NONE) {
-        insert(machine, project, token);
-        machine->state.digest += token_digest(project->seed, token);
-    }
-    return code;
+void token_add(struct machine *machine, struct project *project, const struct token *token) {
+    struct tables *tables = &machine->tables;
+    tables_u64_is(tables, project->id);
+    tables_u64_is(tables, token->id);
+    tables_u64_is(tables, token->access);
+    tables_u64_is(tables, token->created_ms);
+    tables_u64_is(tables, token->expires_at_ms);
+    tables_bytes_are(tables, slice_make(token->salt, sizeof token->salt));
+    tables_bytes_are(tables, slice_make(token->hash, sizeof token->hash));
+    tables_note(tables, STATEMENT_TOKEN_ADD);
+    insert(machine, project, token);
+    machine->state.digest += token_digest(project->seed, token);
 }
 
-enum error_code token_remove(struct machine *machine, struct project *project, uint64_t id,
-                             struct error *error) {
+void token_remove(struct machine *machine, struct project *project, uint64_t id) {
+    uint8_t number[sizeof id];
     ASSERT(token_find(project, id) != NULL);
-    struct database *database = &machine->database;
-    database_bind_u64(database, STATEMENT_TOKEN_REMOVE, 1, project->id);
-    database_bind_u64(database, STATEMENT_TOKEN_REMOVE, 2, id);
-    enum error_code code = database_run(database, STATEMENT_TOKEN_REMOVE, error);
-    if (code == ERROR_NONE) {
-        take_out(machine, project, token_place(project, id));
-        uint8_t number[sizeof id];
-        bytes_put_u64(number, id);
-        machine_event_record(machine->events, project, MACHINE_EVENT_REVOKED,
-                             slice_make(number, sizeof number));
-    }
-    return code;
+    tables_u64_is(&machine->tables, project->id);
+    tables_u64_is(&machine->tables, id);
+    tables_note(&machine->tables, STATEMENT_TOKEN_REMOVE);
+    take_out(machine, project, token_place(project, id));
+    bytes_put_u64(number, id);
+    machine_event_record(machine->events, project, MACHINE_EVENT_REVOKED,
+                         slice_make(number, sizeof number));
 }
 
-enum error_code token_remove_all(struct machine *machine, struct project *project,
-                                 struct error *error) {
+void token_remove_all(struct machine *machine, struct project *project) {
     while (project->n_tokens > 0) {
-        uint64_t last = project->tokens[project->n_tokens - 1].id;
-        enum error_code code = token_remove(machine, project, last, error);
-        if (code != ERROR_NONE) {
-            return code;
-        }
+        token_remove(machine, project, project->tokens[project->n_tokens - 1].id);
     }
-    return ERROR_NONE;
 }
 
-enum error_code tokens_purge(struct machine *machine, uint64_t now_ms, uint64_t *left_ms,
-                             struct error *error) {
+void tokens_purge(struct machine *machine, uint64_t now_ms, uint64_t *left_ms) {
+    const struct token_expiry *first;
     *left_ms = 0;
-    for (unsigned n = 0;; n++) {
-        const struct token_expiry *first = first_expiring(machine);
-        if (first == NULL || first->at_ms > now_ms) {
-            return ERROR_NONE;
-        }
+    for (unsigned n = 0; (first = first_expiring(machine)) != NULL && first->at_ms <= now_ms; n++) {
         if (n == MACHINE_PURGE_STEP) {
             *left_ms = first->at_ms;
-            return ERROR_NONE;
+            return;
         }
-        struct project *project = projects_by_id(&machine->projects, first->project);
-        enum error_code code = token_remove(machine, project, first->token, error);
-        if (code != ERROR_NONE) {
-            return code;
-        }
+        token_remove(machine, projects_by_id(&machine->projects, first->project), first->token);
     }
 }
 
@@ -208,24 +182,24 @@ static enum error_code damaged(const struct machine *machine, struct error *erro
     return error_set(error, ERROR_CORRUPT,
                      "%s is damaged: its tokens do not match its projects; rebuild it from its "
                      "peers",
-                     machine->database.path);
+                     machine->tables.database.path);
 }
 
 /* The current row of STATEMENT_TOKEN_ALL; false when it cannot be one. */
 static bool read_row(const struct machine *machine, struct token *token) {
-    const struct database *database = &machine->database;
+    const struct tables *tables = &machine->tables;
     const enum statement all = STATEMENT_TOKEN_ALL;
-    struct slice salt = database_bytes(database, all, COLUMN_SALT);
-    struct slice hash = database_bytes(database, all, COLUMN_HASH);
-    uint64_t access = database_u64(database, all, COLUMN_ACCESS);
+    struct slice salt = tables_bytes(tables, all, COLUMN_SALT);
+    struct slice hash = tables_bytes(tables, all, COLUMN_HASH);
+    uint64_t access = tables_u64(tables, all, COLUMN_ACCESS);
     if (salt.size != sizeof token->salt || hash.size != sizeof token->hash ||
         (access != COMMAND_ACCESS_READONLY && access != COMMAND_ACCESS_READWRITE)) {
         return false;
     }
     *token = (struct token){
-        .id = database_u64(database, all, COLUMN_ID),
-        .created_ms = database_u64(database, all, COLUMN_CREATED),
-        .expires_at_ms = database_u64(database, all, COLUMN_EXPIRES_AT),
+        .id = tables_u64(tables, all, COLUMN_ID),
+        .created_ms = tables_u64(tables, all, COLUMN_CREATED),
+        .expires_at_ms = tables_u64(tables, all, COLUMN_EXPIRES_AT),
         .access = (uint8_t)access,
     };
     memcpy(token->salt, salt.data, salt.size);
@@ -239,20 +213,20 @@ typedef bool (*row_visitor)(struct machine *machine, struct project *project,
 /* Visits every row of the table; one that the visitor does not accept is damage. */
 static enum error_code walk_table(struct machine *machine, row_visitor visit, void *data,
                                   struct error *error) {
-    struct database *database = &machine->database;
+    struct tables *tables = &machine->tables;
     const enum statement all = STATEMENT_TOKEN_ALL;
     for (;;) {
         bool found = false;
-        enum error_code code = database_step(database, all, &found, error);
+        enum error_code code = tables_step(tables, all, &found, error);
         if (code != ERROR_NONE || !found) {
             return code;
         }
         struct token token;
         struct project *project =
-            projects_by_id(&machine->projects, database_u64(database, all, COLUMN_PROJECT));
+            projects_by_id(&machine->projects, tables_u64(tables, all, COLUMN_PROJECT));
         if (project == NULL || !read_row(machine, &token) ||
             !visit(machine, project, &token, data)) {
-            database_reset(database, all);
+            tables_reset(tables, all);
             return damaged(machine, error);
         }
     }

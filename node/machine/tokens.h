@@ -5,8 +5,7 @@
  * the table `tokens`. Expiry is a replicated event like that of keys: a token that has expired by
  * the shard's clock is removed by the next batch, and the leader's tick comes when one falls due.
  * So a token that is there is valid. */
-#ifndef NODE_MACHINE_TOKENS_H
-#define NODE_MACHINE_TOKENS_H
+#pragma once
 
 #include "base/error.h"
 #include "node/machine/token_table.h"
@@ -14,25 +13,19 @@
 struct machine;
 
 /* The project must have less than LIMIT_PROJECT_TOKENS and none of that id. */
-enum error_code token_add(struct machine *machine, struct project *project,
-                          const struct token *token, struct error *error);
+void token_add(struct machine *machine, struct project *project, const struct token *token);
 /* The token must be there. */
-enum error_code token_remove(struct machine *machine, struct project *project, uint64_t id,
-                             struct error *error);
+void token_remove(struct machine *machine, struct project *project, uint64_t id);
 /* All of the project's. */
-enum error_code token_remove_all(struct machine *machine, struct project *project,
-                                 struct error *error);
+void token_remove_all(struct machine *machine, struct project *project);
 
 /* Reads all from the file; the projects must be there. */
 enum error_code tokens_load(struct machine *machine, struct error *error);
 /* Removes what has expired at `now_ms`, MACHINE_PURGE_STEP tokens at most. *left_ms is the expiry
  * of the first that has expired and stays, 0 when none does. */
-enum error_code tokens_purge(struct machine *machine, uint64_t now_ms, uint64_t *left_ms,
-                             struct error *error);
+void tokens_purge(struct machine *machine, uint64_t now_ms, uint64_t *left_ms);
 /* Of the first token to expire, 0 when none does. */
 uint64_t tokens_next_expiry(struct machine *machine);
 /* Compares the table with the memory; *next_expiry_ms is that of the table. */
 enum error_code tokens_recount(struct machine *machine, uint64_t *next_expiry_ms,
                                struct error *error);
-
-#endif

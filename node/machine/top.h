@@ -1,6 +1,5 @@
 /* The projects that use most, for metrics. */
-#ifndef NODE_MACHINE_TOP_H
-#define NODE_MACHINE_TOP_H
+#pragma once
 
 #include <stdbool.h>
 #include <stdint.h>
@@ -41,5 +40,3 @@ struct machine_top {
 void machine_top_step(const struct machine *machine, struct machine_top *top);
 /* Puts an entry into the list if it belongs there. */
 void machine_top_add(struct machine_top *top, const struct machine_top_entry *entry);
-
-#endif

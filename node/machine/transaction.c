@@ -38,10 +38,8 @@ static void refuse_answer(struct result *result) {
 /* The most bytes that a write's answer may have besides a number or a word. */
 static enum error_code answer_size(const struct batch_context *batch, const struct command *command,
                                    uint64_t *size, struct error *error) {
-    bool answers_value = command->kind == COMMAND_GETDEL || command->kind == COMMAND_GETEX ||
-                         (command->kind == COMMAND_SET && (command->flags & COMMAND_FLAG_GET));
     *size = command->kind == COMMAND_INCREMENT_FLOAT ? FLOAT_ANSWER_MAX : 0;
-    if (!answers_value) {
+    if (!command_answers_value(command)) {
         return ERROR_NONE;
     }
     struct reader args = reader_make(command->args);

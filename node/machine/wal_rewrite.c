@@ -1,17 +1,16 @@
 #include "node/machine/wal_rewrite.h"
 
-#include <stdbool.h>
+#include <sqlite3.h>
 #include <stdint.h>
 #include <stdio.h>
 #include <string.h>
 
 #include "base/mem.h"
-#include "node/machine/wal_vfs.h"
 
 enum {
-    FRAME_SIZE = WAL_FRAME_HEADER_SIZE + WAL_PAGE_SIZE,
-    /* SQLite's own VFS takes no write of 128 KiB. */
-    FRAMES_AT_ONCE = WAL_GATHER_BYTES / FRAME_SIZE
+    WAL_HEADER_SIZE = 32,
+    FRAME_SIZE = 24 + 4096,
+    FRAMES_AT_ONCE = 30 /* SQLite's own VFS takes no write of 128 KiB */
 };
 
 /* Frames name the salts of the header under which they were written. */
@@ -90,8 +89,8 @@ static int open_and_rewrite(sqlite3_vfs *vfs, const char *path, const char *name
     return rc;
 }
 
-int wal_rewrite(const char *path, const char *vfs_name) {
-    sqlite3_vfs *vfs = sqlite3_vfs_find(vfs_name);
+int wal_rewrite(const char *path) {
+    sqlite3_vfs *vfs = sqlite3_vfs_find(NULL);
     if (vfs == NULL) {
         return SQLITE_ERROR;
     }

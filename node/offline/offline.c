@@ -2,24 +2,28 @@
 
 #include <errno.h>
 #include <fcntl.h>
+#include <ftw.h>
 #include <inttypes.h>
+#include <pwd.h>
 #include <stdio.h>
 #include <string.h>
 #include <sys/random.h>
+#include <sys/stat.h>
 #include <unistd.h>
+
 #include <uv.h>
 
 #include "base/assert.h"
 #include "base/backup.h"
 #include "base/mem.h"
 #include "base/prng.h"
-#include "node/machine/files.h"
 #include "node/machine/machine.h"
 #include "node/offline/replay.h"
 #include "node/offline/source.h"
 #include "node/offline/until.h"
 #include "node/process/release.h"
-#include "node/server/server_internal.h"
+#include "node/rows/files.h"
+#include "node/server/cluster.h"
 #include "raft/rescue.h"
 
 enum { PATH_SIZE = CONFIG_PATH_SIZE + 64, DONE = 0, NOT_DONE = 1, DAMAGED = 2, CACHE = 16 << 20 };
@@ -99,7 +103,7 @@ static enum error_code check_shard(const char *backup_dir, const struct backup_m
     struct machine_options options = {.path = path,
                                       .cluster = manifest->cluster,
                                       .shard = shard,
-                                      .cache_bytes = CACHE,
+                                      .filter_bytes = CACHE,
                                       .level_max = release_level()};
     enum error_code code = backup_check_file(backup_dir, described, error);
     code = code == ERROR_NONE ? machine_verify(&options, true, &state, error) : code;
@@ -130,28 +134,6 @@ static enum error_code check_backup(const char *backup_dir, const struct config 
                : code;
 }
 
-static enum error_code copy_file(const char *from, const char *to, struct error *error) {
-    enum { PIECE = 1 << 20 };
-    int in = open(from, O_RDONLY | O_CLOEXEC);
-    int out = open(to, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0600);
-    uint8_t *piece = mem_alloc(PIECE);
-    ssize_t n = in < 0 || out < 0 ? -1 : 1;
-    while (n > 0 && (n = read(in, piece, PIECE)) > 0) {
-        errno = ENOSPC; /* when it takes but a part */
-        n = write(out, piece, (size_t)n) == n ? n : -1;
-    }
-    enum error_code code =
-        n < 0 ? error_set_errno(error, errno, "cannot copy %s to %s", from, to) : ERROR_NONE;
-    mem_free(piece);
-    if (in >= 0) {
-        close(in);
-    }
-    if (out >= 0) {
-        close(out);
-    }
-    return code;
-}
-
 /* Each shard begins with the configuration of the new cluster, as of its last entry. */
 static enum error_code place_shard(const char *backup_dir, bool moves, const struct config *config,
                                    const struct backup_shard *described, unsigned shard,
@@ -166,10 +148,10 @@ static enum error_code place_shard(const char *backup_dir, bool moves, const str
     struct machine_options options = {.path = unfinished,
                                       .cluster = config->cluster,
                                       .shard = shard,
-                                      .cache_bytes = CACHE,
+                                      .filter_bytes = CACHE,
                                       .level_max = release_level()};
     enum error_code code =
-        moves ? files_rename(from, unfinished, error) : copy_file(from, unfinished, error);
+        moves ? files_rename(from, unfinished, error) : files_copy(from, unfinished, error);
     code = code == ERROR_NONE ? machine_adopt(&options, members, error) : code;
     code = code == ERROR_NONE ? files_rename(unfinished, path, error) : code;
     return code == ERROR_NONE ? files_sync_directory_of(path, error) : code;
@@ -241,18 +223,22 @@ static enum error_code restore(const char *backup_dir, bool moves, const struct 
                ? identity_join(config->data_dir, &identity, restored_id(manifest, members),
                                IDENTITY_MEMBER, error)
                : code;
-    return code == ERROR_NONE ? identity_boot(config->data_dir, &identity, error) : code;
+    code = code == ERROR_NONE ? identity_boot(config->data_dir, &identity, error) : code;
+    /* The new cluster has no older release to go back to. */
+    const struct level_word word = {.known_ms = LEVEL_FOR_EVER, .after_ms = LEVEL_AFTER_MS};
+    return code == ERROR_NONE
+               ? level_word_save(config->data_dir, identity.boot, release_level(), &word, error)
+               : code;
 }
 
 /* Makes `dir` the backup that the place has of that moment. */
-static enum error_code bring(const char *place, const char *until, const struct config *config,
+static enum error_code bring(const struct source_wish *wish, const struct config *config,
                              const char *dir, int *lock, struct error *error) {
+    const char *until = wish->until;
     struct source *source = mem_zalloc(1, sizeof *source);
     uint64_t until_ms = UNTIL_LATEST;
     enum error_code code = until != NULL ? until_parse(until, &until_ms, error) : ERROR_NONE;
-    code = code == ERROR_NONE
-               ? source_open(source, place, config->cluster, until_ms, until != NULL, error)
-               : code;
+    code = code == ERROR_NONE ? source_open(source, wish, config->cluster, until_ms, error) : code;
     code = code == ERROR_NONE ? lock_empty(config, lock, error) : code;
     code = code == ERROR_NONE ? source_fetch(source, REPLAY_ALL_SHARDS, dir, error) : code;
     if (code == ERROR_NONE && until != NULL) {
@@ -265,16 +251,15 @@ static enum error_code bring(const char *place, const char *until, const struct 
     return code;
 }
 
-int offline_restore(const char *place, const char *until, const struct config *config) {
+int offline_restore(const struct source_wish *wish, const struct config *config) {
     struct backup_manifest *manifest = mem_zalloc(1, sizeof *manifest);
     struct error error = {0};
     char scratch[CONFIG_PATH_SIZE + 16];
     int lock = -1;
-    bool is_backup = until == NULL && source_is_backup(place);
-    const char *dir = is_backup ? place : scratch;
+    bool is_backup = wish->until == NULL && source_is_backup(wish->place);
+    const char *dir = is_backup ? wish->place : scratch;
     snprintf(scratch, sizeof scratch, "%s/restoring", config->data_dir);
-    enum error_code code =
-        is_backup ? ERROR_NONE : bring(place, until, config, scratch, &lock, &error);
+    enum error_code code = is_backup ? ERROR_NONE : bring(wish, config, scratch, &lock, &error);
     code = code == ERROR_NONE ? check_backup(dir, config, manifest, &error) : code;
     code = code == ERROR_NONE && lock < 0 ? lock_empty(config, &lock, &error) : code;
     if (code == ERROR_NONE) {
@@ -289,9 +274,10 @@ int offline_restore(const char *place, const char *until, const struct config *c
         close(lock);
     }
     if (code == ERROR_NONE) {
-        printf("restored node %u of cluster %s from the backup of %s: restore the other %u nodes "
-               "from the same backup, then start all\n",
-               config->node_id, config->cluster, manifest->created, config->n_nodes - 1);
+        printf("restored node %u of cluster %s from the backup of %s: %s\n", config->node_id,
+               config->cluster, manifest->created,
+               config->n_nodes > 1 ? "restore the others from the same backup, then start all"
+                                   : "it can be started");
     }
     mem_free(manifest);
     if (code != ERROR_NONE) {
@@ -311,15 +297,14 @@ static enum error_code recover_shard(struct log_tool *tool, const struct config 
     struct machine_options options = {.path = path,
                                       .cluster = config->cluster,
                                       .shard = shard,
-                                      .cache_bytes = CACHE,
+                                      .filter_bytes = CACHE,
                                       .level_max = release_level()};
     enum error_code code = machine_open(&machine, &options, error);
     if (code != ERROR_NONE) {
         return code;
     }
-    uint64_t durable_index;
     struct machine_state state = machine_state(machine);
-    code = machine_checkpoint(machine, &durable_index, error); /* the log may be reset behind it */
+    code = machine_commit(machine, error); /* the log may be reset behind it */
     machine_close(machine);
     if (code != ERROR_NONE) {
         return code;
@@ -365,6 +350,12 @@ static enum error_code recover(const struct config *config, struct error *error)
     struct known_peers peers = {.dir = NULL};
     uint64_t cluster_id = 0;
     int lock = -1;
+    if (config->role == CONFIG_ROLE_READER) {
+        return error_set(error, ERROR_INVALID,
+                         "node %" PRIu32 " is a reader, and a cluster of its own needs its vote: "
+                         "take `reader` out of its configuration first",
+                         config->node_id);
+    }
     enum error_code code = identity_read(config->data_dir, &identity, error);
     code = code == ERROR_NONE ? identity_lock(config->data_dir, &lock, error) : code;
     code = code == ERROR_NONE ? identity_open(config->data_dir, config->cluster, config->node_id,
@@ -395,4 +386,52 @@ int offline_recover(const struct config *config) {
            "directories (invoke-kv cluster add)\n",
            config->node_id);
     return DONE;
+}
+
+/* --- whose the directory is ------------------------------------------------------------------- */
+
+static const char package_user[] = "invoke-kv";
+
+struct owner owner_of(const char *dir) {
+    struct stat status;
+    struct owner owner = {.is_other = false};
+    if (geteuid() != 0) {
+        return owner;
+    }
+    if (stat(dir, &status) == 0) {
+        owner.user = status.st_uid;
+        owner.group = status.st_gid;
+    } else {
+        const struct passwd *user = getpwnam(package_user);
+        owner.user = user != NULL ? user->pw_uid : 0;
+        owner.group = user != NULL ? user->pw_gid : 0;
+    }
+    owner.is_other = owner.user != 0;
+    return owner;
+}
+
+/* nftw() hands nothing through. */
+static const struct owner *new_owner;
+
+/* A second name of a file may stand outside, where it is not ours to give. */
+static int give(const char *path, const struct stat *status, int kind, struct FTW *walk) {
+    bool is_ours = status->st_uid == 0 && (S_ISDIR(status->st_mode) || status->st_nlink == 1);
+    (void)kind;
+    (void)walk;
+    return is_ours && lchown(path, new_owner->user, new_owner->group) != 0 ? errno : 0;
+}
+
+bool owner_give(const struct owner *owner, const char *dir) {
+    enum { FILES = 16 };
+    if (!owner->is_other) {
+        return true;
+    }
+    new_owner = owner;
+    int reason = nftw(dir, give, FILES, FTW_PHYS);
+    if (reason != 0 && access(dir, F_OK) == 0) {
+        fprintf(stderr, "invoke-kvd: cannot give %s to the user of its node: %s\n", dir,
+                strerror(reason > 0 ? reason : errno));
+        return false;
+    }
+    return true;
 }

@@ -1,19 +1,21 @@
 /* Tools of invoke-kvd for a node that does not run. Each prints what it did or why it could not,
  * blocks, and returns the exit status: 0 done, 1 not done; verify
  * and offline_restore(): 2 damaged. */
-#ifndef NODE_OFFLINE_OFFLINE_H
-#define NODE_OFFLINE_OFFLINE_H
+#pragma once
+
+#include <stdbool.h>
+#include <sys/types.h>
 
 #include "node/config/config.h"
+#include "node/offline/source.h"
 
-/* Makes the node's data directory, which must be empty, from a backup. `place` is one, or has
- * several: then it is the newest; with `until`, the state of that moment (until.h), or NULL. All
- * nodes of the new cluster are made from the same backup with the same `node` lines. */
-int offline_restore(const char *place, const char *until, const struct config *config);
+/* Makes the node's data directory, which must be empty, from a backup. All nodes of the new cluster
+ * are made from the same one with the same `node` lines. */
+int offline_restore(const struct source_wish *wish, const struct config *config);
 
 /* Writes the keys of one project, as of the same moment, to standard output, in lines for
  * `invoke-kv import`. The node may run. */
-int offline_restore_project(const char *place, const char *until, const char *project,
+int offline_restore_project(const struct source_wish *wish, const char *project,
                             const struct config *config);
 
 /* Makes a cluster of this node alone from its data directory, when the majority is lost for good.
@@ -23,4 +25,25 @@ int offline_recover(const struct config *config);
 /* Checks identity, log and databases of a data directory. */
 int offline_verify(const char *dir);
 
-#endif
+/* Writes a shard's rows and tables to a new file, an SQLite database. As of the last commit, which
+ * a node that was stopped in order has all in. */
+int offline_export(const char *dir, const char *shard, const char *file);
+
+/* Writes all shards in the form that the release before opens, as long as the cluster's feature
+ * level is one that it knows. Can be repeated, also after a crash. */
+int offline_go_back(const struct config *config);
+
+/* Tools that root runs leave a data directory to the user of its node. */
+
+struct owner {
+    bool is_other; /* this process is root, and the directory is for somebody else */
+    uid_t user;
+    gid_t group;
+};
+
+/* Who owns the directory; while there is none, the package's user, if there is one. */
+struct owner owner_of(const char *dir);
+
+/* Gives the owner what root has made in the directory, or made of it. False: not all of it, with
+ * the reason printed. */
+bool owner_give(const struct owner *owner, const char *dir);

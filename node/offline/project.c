@@ -122,7 +122,8 @@ static enum error_code check_project(struct exporting *exporting, struct error *
     struct result info = {0};
     enum error_code code = read_one(exporting, COMMAND_PROJECT_INFO, NULL, 0, &info, error);
     if (code == ERROR_NONE && info.kind == RESULT_NIL) {
-        code = error_set(error, ERROR_NOPROJECT, "there was no project %.*s at that moment",
+        code = error_set(error, ERROR_NOPROJECT,
+                         "there was no project %.*s at that moment: --until names another",
                          (int)exporting->project.size, (const char *)exporting->project.data);
     }
     result_free(&info);
@@ -158,21 +159,22 @@ static enum error_code export_keys(const char *dir, const struct source *source,
     struct machine_options options = {.path = path,
                                       .cluster = source->manifest.cluster,
                                       .shard = shard,
-                                      .cache_bytes = 16 * MIB,
+                                      .filter_bytes = 16 * MIB,
                                       .level_max = release_level()};
-    enum error_code code = machine_open(&exporting.machine, &options, error);
+    enum error_code code = machine_open_to_read(&exporting.machine, &options, error);
     if (code == ERROR_NONE) {
         machine_set_read_time(exporting.machine, until_ms == UNTIL_LATEST ? 0 : until_ms);
         code = check_project(&exporting, error);
         code = code == ERROR_NONE ? put_keys(&exporting, error) : code;
-        machine_close(exporting.machine);
+        machine_abandon(exporting.machine);
     }
     buffer_free(&exporting.out);
     return code;
 }
 
-int offline_restore_project(const char *place, const char *until, const char *project,
+int offline_restore_project(const struct source_wish *wish, const char *project,
                             const struct config *config) {
+    const char *until = wish->until;
     struct source *source = mem_zalloc(1, sizeof *source);
     struct error error = {0};
     uint64_t until_ms = UNTIL_LATEST;
@@ -181,9 +183,7 @@ int offline_restore_project(const char *place, const char *until, const char *pr
     char dir[PATH_MAX / 2];
     snprintf(dir, sizeof dir, "%s/invoke-kv-XXXXXX", temporary != NULL ? temporary : "/var/tmp");
     enum error_code code = until != NULL ? until_parse(until, &until_ms, &error) : ERROR_NONE;
-    code = code == ERROR_NONE
-               ? source_open(source, place, config->cluster, until_ms, until != NULL, &error)
-               : code;
+    code = code == ERROR_NONE ? source_open(source, wish, config->cluster, until_ms, &error) : code;
     if (code == ERROR_NONE && source->manifest.n_shards != config->shards) {
         code = error_set(&error, ERROR_MISMATCH, "the backup has %u shards, the configuration %u",
                          source->manifest.n_shards, config->shards);

@@ -12,7 +12,11 @@
 #include "node/process/release.h"
 #include "store/archived.h"
 
-enum { BATCH = 256 };
+enum {
+    BATCH = 256,
+    LOOKS = 5, /* for files that an archiver joined while they were read ... */
+    LOOK_S = 1 /* ... so far apart */
+};
 #define CACHE_ALL (256 * MIB)   /* of all shards together */
 #define COMMIT_BYTES (64 * MIB) /* of entries: what a transaction gathers */
 
@@ -33,6 +37,7 @@ struct replaying {
     struct replayed shards[LIMIT_SHARDS];
     struct machine_entry batch[BATCH];
     unsigned n;
+    bool lacks_file; /* the list is too old, or a file is gone */
 };
 
 /* --- entries ---------------------------------------------------------------------------------- */
@@ -46,11 +51,8 @@ static enum error_code apply_batch(struct replaying *all, struct replayed *shard
     }
     enum error_code code = machine_apply(shard->machine, all->batch, n, NULL, NULL, error);
     shard->applied = code == ERROR_NONE ? all->batch[n - 1].index : shard->applied;
-    if (code == ERROR_NONE &&
-        (shard->uncommitted_bytes >= COMMIT_BYTES || machine_take_overflow(shard->machine))) {
-        uint64_t durable_index;
-        shard->uncommitted_bytes = 0;
-        code = machine_checkpoint(shard->machine, &durable_index, error);
+    if (code == ERROR_NONE && machine_state(shard->machine).has_many_rows) {
+        code = machine_commit(shard->machine, error);
     }
     return code;
 }
@@ -109,8 +111,9 @@ static uint64_t reached_ms(const struct replayed *shard) {
     return shard->covered_ms > before_ms ? shard->covered_ms : before_ms;
 }
 
-static enum error_code refuse_missing(const struct replayed *shard, const struct archive_part *part,
-                                      struct error *error) {
+static enum error_code refuse_missing(struct replaying *all, const struct replayed *shard,
+                                      const struct archive_part *part, struct error *error) {
+    all->lacks_file = true;
     return error_set(error, ERROR_MISSING,
                      "a file of the archive is missing: entries %" PRIu64 " to %" PRIu64
                      " of shard %u, which were archived",
@@ -148,7 +151,7 @@ static enum error_code take_part(struct replaying *all, struct replayed *shard,
         return shard->is_done ? ERROR_NONE : refuse_gap(shard, part, error);
     }
     if (part->last > shard->applied && part->first > shard->applied + 1) {
-        return refuse_missing(shard, part, error);
+        return refuse_missing(all, shard, part, error);
     }
     enum error_code code =
         part->last > shard->applied ? apply_part(all, shard, part, error) : ERROR_NONE;
@@ -167,18 +170,36 @@ static bool is_over(const struct replaying *all) {
     return true;
 }
 
-static enum error_code read_files(struct replaying *all, struct store *store,
-                                  const struct backup_manifest *manifest, struct error *error) {
+static enum error_code take_file(struct replaying *all, const struct archive_file *file,
+                                 struct error *error) {
+    enum error_code code = ERROR_NONE;
+    if (file->n_shards != all->n_shards) {
+        return error_set(error, ERROR_MISMATCH, "the archive has %u shards, the backup %u",
+                         file->n_shards, all->n_shards);
+    }
+    for (unsigned i = 0; i < all->n_shards && code == ERROR_NONE; i++) {
+        code = take_part(all, &all->shards[i], &file->parts[i], error);
+    }
+    return code;
+}
+
+/* `reached` says as a backup would what is there already. */
+static enum error_code read_listed(struct replaying *all, struct store *store,
+                                   const struct backup_manifest *reached, struct error *error) {
     char dir[ARCHIVED_DIR_SIZE];
     struct store_list list = {0};
     struct archived archived = {.bytes = {0}};
-    uint64_t id = strtoull(manifest->cluster_id, NULL, 16);
+    uint64_t id = strtoull(reached->cluster_id, NULL, 16);
     size_t at = 0;
-    archived_dir(dir, manifest->cluster, id);
+    archived_dir(dir, reached->cluster, id);
     enum error_code code = archived_list(store, dir, &list, error);
-    code = code == ERROR_NONE ? archived_find(store, &list, manifest, &at, error) : code;
+    if (code == ERROR_NONE) {
+        code = archived_find(store, &list, reached, &at, error);
+        all->lacks_file = code == ERROR_MISSING;
+    }
     for (; at < list.n && code == ERROR_NONE && !is_over(all); at++) {
         code = archived_get(store, list.entries[at].name, id, &archived, error);
+        all->lacks_file = code == ERROR_MISSING;
         if (code == ERROR_CORRUPT && at + 1 < list.n) {
             /* What is in it may have been archived again; else the next file shows what is missing.
              */
@@ -186,16 +207,30 @@ static enum error_code read_files(struct replaying *all, struct store *store,
             code = ERROR_NONE;
             continue;
         }
-        if (code == ERROR_NONE && archived.file.n_shards != all->n_shards) {
-            code = error_set(error, ERROR_MISMATCH, "the archive has %u shards, the backup %u",
-                             archived.file.n_shards, all->n_shards);
-        }
-        for (unsigned i = 0; i < all->n_shards && code == ERROR_NONE; i++) {
-            code = take_part(all, &all->shards[i], &archived.file.parts[i], error);
-        }
+        code = code == ERROR_NONE ? take_file(all, &archived.file, error) : code;
     }
     archived_free(&archived);
     store_list_free(&list);
+    return code;
+}
+
+/* An archiver may join files while they are listed and read, after which others have their entries:
+ * a new list shows these. */
+static enum error_code read_files(struct replaying *all, struct store *store,
+                                  struct backup_manifest *reached, struct error *error) {
+    const struct timespec pause = {.tv_sec = LOOK_S};
+    enum error_code code = read_listed(all, store, reached, error);
+    for (unsigned looks = 1; code == ERROR_MISSING && all->lacks_file && looks < LOOKS; looks++) {
+        for (unsigned i = 0; i < all->n_shards; i++) {
+            const struct replayed *shard = &all->shards[i];
+            uint64_t *index = &reached->shards[i].index;
+            looks = shard->machine != NULL && shard->applied > *index ? 0 : looks;
+            *index = shard->machine != NULL ? shard->applied : UINT64_MAX - 1;
+        }
+        all->lacks_file = false;
+        nanosleep(&pause, NULL);
+        code = read_listed(all, store, reached, error);
+    }
     return code;
 }
 
@@ -209,7 +244,7 @@ static enum error_code open_shard(struct replayed *shard, const char *dir,
     struct machine_options options = {.path = path,
                                       .cluster = manifest->cluster,
                                       .shard = shard->number,
-                                      .cache_bytes = cache_bytes / 2,
+                                      .filter_bytes = cache_bytes / 2,
                                       .rows_bytes = cache_bytes / 2,
                                       .level_max = release_level()};
     enum error_code code = machine_open(&shard->machine, &options, error);
@@ -224,10 +259,9 @@ static enum error_code open_shard(struct replayed *shard, const char *dir,
 static enum error_code close_shard(struct replayed *shard, const char *dir, struct error *error) {
     char path[PATH_MAX];
     struct backup_shard *to = shard->described;
-    uint64_t durable_index;
-    enum error_code code = machine_checkpoint(shard->machine, &durable_index, error);
     struct machine_state state = machine_state(shard->machine);
-    machine_close(shard->machine);
+    snprintf(path, sizeof path, "%s/%s", dir, to->file);
+    enum error_code code = machine_close_to_file(shard->machine, path, error);
     shard->machine = NULL;
     to->index = state.applied_index;
     to->term = state.applied_term;
@@ -235,7 +269,6 @@ static enum error_code close_shard(struct replayed *shard, const char *dir, stru
     to->keys = state.keys;
     to->used_bytes = state.used_bytes;
     snprintf(to->digest, sizeof to->digest, "%016" PRIx64, state.digest);
-    snprintf(path, sizeof path, "%s/%s", dir, to->file);
     return code == ERROR_NONE ? backup_hash_file(path, to->sha256, &to->size, error) : code;
 }
 

@@ -1,7 +1,6 @@
 /* Carries a backup on to a later moment, with archived entries: the state machine is deterministic,
  * so the same entries give the state that the cluster had. */
-#ifndef NODE_OFFLINE_REPLAY_H
-#define NODE_OFFLINE_REPLAY_H
+#pragma once
 
 #include <stdint.h>
 #include <stdio.h>
@@ -21,5 +20,3 @@ enum { REPLAY_ALL_SHARDS = LIMIT_SHARDS };
  * moments can be had. */
 enum error_code replay(struct store *store, const char *dir, struct backup_manifest *manifest,
                        uint64_t until_ms, unsigned shard, FILE *told, struct error *error);
-
-#endif

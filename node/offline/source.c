@@ -21,8 +21,6 @@ bool source_is_backup(const char *place) {
            (length < 0 || (size_t)length >= sizeof path || access(path, F_OK) != 0);
 }
 
-/* --- choosing --------------------------------------------------------------------------------- */
-
 /* Of the shard that is furthest. */
 static uint64_t clock_of(const struct backup_manifest *manifest) {
     uint64_t clock_ms = 0;
@@ -33,16 +31,77 @@ static uint64_t clock_of(const struct backup_manifest *manifest) {
     return clock_ms;
 }
 
-/* A cluster that was restored has its name with another id. */
-static bool is_candidate(const struct source *source, const struct backups_entry *entry) {
+/* The cluster's name without its id: one that was restored has its name with another. Size 0: the
+ * backup is not whole. */
+static struct slice name_of(const struct backups_entry *entry) {
     enum { ID = 1 + 16 };
     struct slice cluster;
     int64_t begun_s;
-    size_t size = strlen(source->cluster);
-    return entry->whole && (entry->proved || !source->needs_proof) &&
-           backups_parse_path(entry->path, &cluster, &begun_s) && cluster.size == size + ID &&
-           memcmp(cluster.data, source->cluster, size) == 0 && cluster.data[size] == '-';
+    bool good = entry->whole && backups_parse_path(entry->path, &cluster, &begun_s) &&
+                cluster.size > ID && cluster.data[cluster.size - ID] == '-';
+    return good ? slice_make(cluster.data, cluster.size - ID) : slice_of("");
 }
+
+static bool is_candidate(const struct source *source, const struct backups_entry *entry) {
+    return (entry->proved || !source->needs_proof) &&
+           slice_equal(name_of(entry), slice_of(source->cluster));
+}
+
+/* --- whose backups ---------------------------------------------------------------------------- */
+
+static bool has(const struct source *source, struct slice name) {
+    bool found = false;
+    for (size_t i = 0; i < source->backups.n && !found; i++) {
+        found = name.size > 0 && slice_equal(name_of(&source->backups.entries[i]), name);
+    }
+    return found;
+}
+
+/* Each name once; returns how many there are. */
+static unsigned list_names(const struct source *source, struct buffer *names) {
+    enum { SHOWN = 10 };
+    unsigned n = 0;
+    for (size_t i = 0; i < source->backups.n; i++) {
+        struct slice name = name_of(&source->backups.entries[i]);
+        bool is_new = name.size > 0;
+        for (size_t k = 0; k < i && is_new; k++) {
+            is_new = !slice_equal(name_of(&source->backups.entries[k]), name);
+        }
+        n += is_new;
+        if (is_new && n <= SHOWN) {
+            buffer_printf(names, "%s%.*s", n > 1 ? ", " : "", (int)name.size,
+                          (const char *)name.data);
+        }
+    }
+    if (n > SHOWN) {
+        buffer_printf(names, " and %u more", n - SHOWN);
+    }
+    buffer_put_u8(names, '\0');
+    return n;
+}
+
+static enum error_code choose_cluster(struct source *source, const char *wished, const char *own,
+                                      struct error *error) {
+    struct buffer names = {0};
+    enum error_code code = ERROR_NONE;
+    const char *cluster = wished != NULL ? wished : own;
+    unsigned n = list_names(source, &names);
+    if (wished == NULL && n == 1 && !has(source, slice_of(own))) {
+        cluster = (const char *)names.data;
+        fprintf(stderr, "invoke-kvd: there are backups of cluster %s only: one of them is taken\n",
+                cluster);
+    } else if (n > 0 && !has(source, slice_of(cluster))) {
+        code = error_set(error, ERROR_MISSING,
+                         "there is no backup of cluster %s there, but of %s: choose one with "
+                         "--cluster NAME",
+                         cluster, (const char *)names.data);
+    }
+    snprintf(source->cluster, sizeof source->cluster, "%s", cluster);
+    buffer_free(&names);
+    return code;
+}
+
+/* --- which of them ---------------------------------------------------------------------------- */
 
 static enum error_code refuse(const struct source *source, uint64_t oldest_ms,
                               struct error *error) {
@@ -79,15 +138,15 @@ static enum error_code choose(struct source *source, struct error *error) {
     return refuse(source, oldest_ms, error);
 }
 
-enum error_code source_open(struct source *source, const char *place, const char *cluster,
-                            uint64_t until_ms, bool follows, struct error *error) {
+enum error_code source_open(struct source *source, const struct source_wish *wish, const char *own,
+                            uint64_t until_ms, struct error *error) {
     memset(source, 0, sizeof *source);
     source->until_ms = until_ms;
-    snprintf(source->cluster, sizeof source->cluster, "%s", cluster);
-    enum error_code code = store_open(place, &source->store, error);
+    enum error_code code = store_open(wish->place, &source->store, error);
     code = code == ERROR_NONE ? backups_list(source->store, NULL, &source->backups, error) : code;
+    code = code == ERROR_NONE ? choose_cluster(source, wish->cluster, own, error) : code;
     source->at = source->backups.n;
-    for (size_t i = 0; i < source->backups.n && !follows; i++) {
+    for (size_t i = 0; i < source->backups.n && wish->until == NULL; i++) {
         const struct backups_entry *entry = &source->backups.entries[i];
         source->needs_proof = source->needs_proof || (entry->proved && is_candidate(source, entry));
     }

@@ -1,7 +1,6 @@
 /* Where a restore gets its backup: a directory that is one, or the place where backups and archived
  * entries of clusters are (store/store.h). */
-#ifndef NODE_OFFLINE_SOURCE_H
-#define NODE_OFFLINE_SOURCE_H
+#pragma once
 
 #include <stdbool.h>
 #include <stdint.h>
@@ -21,12 +20,20 @@ struct source {
 /* Whether `place` is a directory that is to be a backup, rather than to have several. */
 bool source_is_backup(const char *place);
 
-/* Chooses the newest whole backup of a cluster of this name, all of whose shards are as of
- * `until_ms` or before; UNTIL_LATEST: any, but if some are proved, the newest of these unless
- * `follows`: archived entries are to follow. ERROR_MISSING: there is none. source_close() in any
- * case. */
-enum error_code source_open(struct source *source, const char *place, const char *cluster,
-                            uint64_t until_ms, bool follows, struct error *error);
+/* What to restore: of a place, or a directory that is a backup. */
+struct source_wish {
+    const char *place;
+    const char *until;   /* a moment (until.h); NULL: as of the newest backup */
+    const char *cluster; /* whose backups; NULL: those of the node's cluster, or, if there are none,
+                          * of the only one that has any */
+};
+
+/* Chooses the newest whole backup of the cluster, `own` being that of the node, all of whose shards
+ * are as of `until_ms` or before; UNTIL_LATEST: any, but if some are proved, the newest of these
+ * unless archived entries are to follow. ERROR_MISSING: there is none. source_close() in any case.
+ */
+enum error_code source_open(struct source *source, const struct source_wish *wish, const char *own,
+                            uint64_t until_ms, struct error *error);
 void source_close(struct source *source);
 
 /* Brings its files into `dir`, which is made, and checks them; of REPLAY_ALL_SHARDS, or of one.
@@ -37,5 +44,3 @@ enum error_code source_fetch(struct source *source, unsigned shard, const char *
 enum error_code source_describe(const struct source *source, const char *dir, struct error *error);
 /* Removes the directory that source_fetch() made. */
 void source_drop(const char *dir);
-
-#endif

@@ -4,24 +4,52 @@
 #include <stdbool.h>
 #include <stdio.h>
 #include <string.h>
+#include <strings.h>
 #include <time.h>
 
-enum { YEAR_MIN = 2000, YEAR_MAX = 2999, HOUR_S = 3600, MINUTE_S = 60 };
+enum { YEAR_MIN = 2000, YEAR_MAX = 2999, HOUR_S = 3600, MINUTE_S = 60, NO_DAY = -1, ZONE = 6 };
+
+/* What the text says so far. Each part may stand there once. */
+struct moment {
+    struct tm date;
+    unsigned ms;
+    int weekday; /* NO_DAY: not said */
+    bool has_year, has_month, has_day, has_time;
+    bool has_half; /* AM or PM */
+    bool has_offset;
+    int offset_s;
+    char zone[ZONE]; /* of this machine, by its name; empty: not said */
+};
 
 static enum error_code refuse(const char *text, struct error *error) {
-    return error_set(error, ERROR_INVALID,
-                     "'%s' is no moment: write it like '2026-12-20 14:03:07', with Z behind it for "
-                     "UTC, or say latest",
-                     text);
+    return error_set(
+        error, ERROR_INVALID,
+        "'%s' is no moment that can be told: write it like '2026-12-20 14:03:07', with "
+        "an offset such as +01:00 behind it, or Z for UTC, unless it is local time; or "
+        "say latest",
+        text);
+}
+
+/* --- numbers ---------------------------------------------------------------------------------- */
+
+static size_t count_digits(const char *text) {
+    return strspn(text, "0123456789");
+}
+
+static int number_of(const char *text, size_t digits) {
+    int number = 0;
+    for (size_t i = 0; i < digits; i++) {
+        number = 10 * number + text[i] - '0';
+    }
+    return number;
 }
 
 /* Two digits that stand for 0 to `most`. */
 static bool take_pair(const char **at, int most, int *number) {
-    const char *text = *at;
-    if (!isdigit((unsigned char)text[0]) || !isdigit((unsigned char)text[1])) {
+    if (!isdigit((unsigned char)(*at)[0]) || !isdigit((unsigned char)(*at)[1])) {
         return false;
     }
-    *number = 10 * (text[0] - '0') + text[1] - '0';
+    *number = number_of(*at, 2);
     *at += 2;
     return *number <= most;
 }
@@ -34,48 +62,220 @@ static bool take_mark(const char **at, const char *marks) {
     return true;
 }
 
-/* 2026-12-20 14:03:07.250; seconds may be missing. */
-static bool take_date(const char **at, struct tm *date, unsigned *ms) {
-    int century;
-    int year;
-    if (!take_pair(at, 99, &century) || !take_pair(at, 99, &year) || !take_mark(at, "-") ||
-        !take_pair(at, 12, &date->tm_mon) || !take_mark(at, "-") ||
-        !take_pair(at, 31, &date->tm_mday) || !take_mark(at, " T") ||
-        !take_pair(at, 23, &date->tm_hour) || !take_mark(at, ":") ||
-        !take_pair(at, 59, &date->tm_min) ||
-        (take_mark(at, ":") && !take_pair(at, 59, &date->tm_sec))) {
+/* .250 or ,250 behind seconds. False: a mark without digits. */
+static bool take_fraction(const char **at, unsigned *ms) {
+    unsigned weight = 100;
+    if (!take_mark(at, ".,")) {
+        return true;
+    }
+    if (count_digits(*at) == 0) {
         return false;
     }
-    unsigned weight = 100;
-    for (bool is_fraction = take_mark(at, "."); is_fraction && isdigit((unsigned char)**at);
-         (*at)++) {
+    for (; isdigit((unsigned char)**at); (*at)++) {
         *ms += (unsigned)(**at - '0') * weight;
         weight /= 10;
     }
-    date->tm_year = 100 * century + year - 1900;
-    date->tm_mon--;
-    return 100 * century + year >= YEAR_MIN && 100 * century + year <= YEAR_MAX;
+    return true;
 }
 
-/* Z, UTC, +01:00 or +0100. False: something else, or nothing: a local time. */
-static bool take_zone(const char **at, int *offset_s) {
-    int hours = 0;
-    int minutes = 0;
-    *offset_s = 0;
-    while (**at == ' ') {
-        (*at)++;
-    }
-    if (strcmp(*at, "Z") == 0 || strcmp(*at, "UTC") == 0) {
-        *at += strlen(*at);
-        return true;
-    }
-    int sign = **at == '-' ? -1 : 1;
-    if (!take_mark(at, "+-") || !take_pair(at, 14, &hours)) {
+/* --- parts ------------------------------------------------------------------------------------ */
+
+static bool set_year(struct moment *moment, int year) {
+    bool good = !moment->has_year && year >= YEAR_MIN && year <= YEAR_MAX;
+    moment->has_year = true;
+    moment->date.tm_year = year - 1900;
+    return good;
+}
+
+/* From 1 on. */
+static bool set_month(struct moment *moment, int month) {
+    bool good = !moment->has_month && month >= 1 && month <= 12;
+    moment->has_month = true;
+    moment->date.tm_mon = month - 1;
+    return good;
+}
+
+static bool set_day(struct moment *moment, int day) {
+    bool good = !moment->has_day && day >= 1 && day <= 31;
+    moment->has_day = true;
+    moment->date.tm_mday = day;
+    return good;
+}
+
+/* 14:03:07.250, or 140307 after a date without marks. What follows is left. */
+static bool take_time(const char **at, bool has_marks, struct moment *moment) {
+    struct tm *date = &moment->date;
+    if (moment->has_time || !take_pair(at, 23, &date->tm_hour)) {
         return false;
     }
-    (void)take_mark(at, ":");
-    *offset_s = take_pair(at, 59, &minutes) ? sign * (hours * HOUR_S + minutes * MINUTE_S) : 0;
-    return **at == '\0';
+    moment->has_time = true;
+    bool has_minutes = has_marks ? take_mark(at, ":") : count_digits(*at) > 0;
+    if (!has_minutes) {
+        return true;
+    }
+    if (!take_pair(at, 59, &date->tm_min)) {
+        return false;
+    }
+    bool has_seconds = has_marks ? take_mark(at, ":") : count_digits(*at) > 0;
+    return !has_seconds || (take_pair(at, 59, &date->tm_sec) && take_fraction(at, &moment->ms));
+}
+
+/* +01, +0100 or +01:00 */
+static bool take_offset(const char *text, struct moment *moment) {
+    int hours = 0;
+    int minutes = 0;
+    int sign = *text == '-' ? -1 : 1;
+    if (moment->has_offset || moment->zone[0] != '\0' || !take_mark(&text, "+-") ||
+        !take_pair(&text, 14, &hours)) {
+        return false;
+    }
+    if (*text != '\0') {
+        (void)take_mark(&text, ":");
+        if (!take_pair(&text, 59, &minutes)) {
+            return false;
+        }
+    }
+    moment->has_offset = true;
+    moment->offset_s = sign * (hours * HOUR_S + minutes * MINUTE_S);
+    return *text == '\0';
+}
+
+/* Z, UTC and GMT, or the name of a zone. */
+static bool take_zone(const char *text, struct moment *moment) {
+    static const char *const utc[] = {"Z", "UTC", "GMT"};
+    if (*text == '+' || *text == '-') {
+        return take_offset(text, moment);
+    }
+    size_t size = strspn(text, "ABCDEFGHIJKLMNOPQRSTUVWXYZ");
+    bool is_name = (size >= 3 && size < ZONE && text[size] == '\0') || strcasecmp(text, "Z") == 0;
+    if (moment->has_offset || moment->zone[0] != '\0' || !is_name) {
+        return false;
+    }
+    for (unsigned i = 0; i < sizeof utc / sizeof utc[0]; i++) {
+        moment->has_offset = moment->has_offset || strcasecmp(text, utc[i]) == 0;
+    }
+    if (!moment->has_offset) {
+        memcpy(moment->zone, text, size + 1);
+    }
+    return true;
+}
+
+/* Numbers from 0 on, as struct tm has them; -1: no such name. */
+static int find_name(const char *text, const char *names, size_t size) {
+    for (int i = 0; names[3 * i] != '\0'; i++) {
+        if (size == 3 && strncasecmp(text, names + (size_t)3 * (size_t)i, 3) == 0) {
+            return i;
+        }
+    }
+    return -1;
+}
+
+/* Sun, Dec, PM, CET */
+static bool take_name(const char *text, struct moment *moment) {
+    size_t size = strlen(text);
+    int month = find_name(text, "JanFebMarAprMayJunJulAugSepOctNovDec", size);
+    int weekday = find_name(text, "SunMonTueWedThuFriSat", size);
+    bool is_pm = strcasecmp(text, "PM") == 0;
+    if (month >= 0) {
+        return set_month(moment, month + 1);
+    }
+    if (weekday >= 0) {
+        bool is_first = moment->weekday == NO_DAY;
+        moment->weekday = weekday;
+        return is_first;
+    }
+    if (is_pm || strcasecmp(text, "AM") == 0) {
+        int hour = moment->date.tm_hour;
+        bool good = !moment->has_half && moment->has_time && hour >= 1 && hour <= 12;
+        moment->has_half = true;
+        moment->date.tm_hour = hour % 12 + 12 * is_pm;
+        return good;
+    }
+    return take_zone(text, moment);
+}
+
+/* 2026-12-20 or, with its time, 2026-12-20T14:03:07Z or 20261220T140307Z. */
+static bool take_date(const char *text, struct moment *moment) {
+    bool has_marks = count_digits(text) == 4;
+    int month = 0;
+    int day = 0;
+    if (!set_year(moment, number_of(text, 4))) {
+        return false;
+    }
+    text += 4;
+    if ((has_marks && !take_mark(&text, "-")) || !take_pair(&text, 12, &month) ||
+        (has_marks && !take_mark(&text, "-")) || !take_pair(&text, 31, &day) ||
+        !set_month(moment, month) || !set_day(moment, day)) {
+        return false;
+    }
+    if (*text == '\0') {
+        return has_marks;
+    }
+    return take_mark(&text, "Tt") && take_time(&text, has_marks, moment) &&
+           (*text == '\0' || take_zone(text, moment));
+}
+
+/* A word between blanks. */
+static bool take_word(const char *text, struct moment *moment) {
+    size_t digits = count_digits(text);
+    char next = text[digits];
+    if (digits == 0) {
+        return *text == '+' || *text == '-' ? take_offset(text, moment) : take_name(text, moment);
+    }
+    if (next == '\0' && digits <= 2) {
+        return set_day(moment, number_of(text, digits));
+    }
+    if (next == '\0' && digits == 4) {
+        return set_year(moment, number_of(text, digits));
+    }
+    if (next == ':' && digits == 2) {
+        return take_time(&text, true, moment) && (*text == '\0' || take_zone(text, moment));
+    }
+    return ((digits == 4 && next == '-') || digits == 8) && take_date(text, moment);
+}
+
+/* --- the whole -------------------------------------------------------------------------------- */
+
+/* Words in any order: ISO 8601, PostgreSQL and `date` print them so, each in its own. */
+static bool take_words(const char *text, struct moment *moment) {
+    enum { WORD = 64 };
+    while (*(text += strspn(text, " ")) != '\0') {
+        char word[WORD];
+        size_t size = strcspn(text, " ");
+        size_t kept = text[size - 1] == ',' ? size - 1 : size; /* Sun, 20 Dec */
+        if (kept == 0 || kept >= WORD) {
+            return false;
+        }
+        memcpy(word, text, kept);
+        word[kept] = '\0';
+        if (!take_word(word, moment)) {
+            return false;
+        }
+        text += size;
+    }
+    return moment->has_year && moment->has_month && moment->has_day && moment->has_time;
+}
+
+/* Since the Unix epoch, as `date +%s` and programs tell it: 1797771787, 1797771787.25 or, in
+ * milliseconds, 1797771787250. */
+static bool take_epoch(const char *text, uint64_t *ms) {
+    enum { SECONDS = 10, MILLISECONDS = 13 };
+    text += *text == '@';
+    size_t digits = count_digits(text);
+    uint64_t number = 0;
+    unsigned fraction = 0;
+    if (digits != SECONDS && digits != MILLISECONDS) {
+        return false;
+    }
+    for (size_t i = 0; i < digits; i++) {
+        number = 10 * number + (uint64_t)(text[i] - '0');
+    }
+    text += digits;
+    if (digits == SECONDS && !take_fraction(&text, &fraction)) {
+        return false;
+    }
+    *ms = digits == SECONDS ? number * 1000 + fraction : number;
+    return *text == '\0';
 }
 
 static bool is_same(const struct tm *a, const struct tm *b) {
@@ -83,9 +283,27 @@ static bool is_same(const struct tm *a, const struct tm *b) {
            a->tm_hour == b->tm_hour && a->tm_min == b->tm_min && a->tm_sec == b->tm_sec;
 }
 
+static enum error_code refuse_local(const char *text, const char *zone, unsigned n,
+                                    struct error *error) {
+    if (zone[0] != '\0') {
+        return error_set(
+            error, ERROR_INVALID,
+            "%s: this machine had no %s then: write its offset instead, such as +01:00", text,
+            zone);
+    }
+    return error_set(error, ERROR_INVALID,
+                     n == 0 ? "%s was on no clock here, since it was set forward: name the moment "
+                              "in UTC, with Z behind it"
+                            : "%s was twice, when the clock was set back: name the moment in UTC, "
+                              "with Z behind it",
+                     text);
+}
+
 /* Clocks that are set back show some times twice, and others never when they are set forward. */
-static enum error_code from_local(const char *text, const struct tm *date, time_t *seconds,
+static enum error_code from_local(const char *text, const struct moment *moment, time_t *seconds,
                                   struct error *error) {
+    const struct tm *date = &moment->date;
+    const char *zone = moment->zone;
     unsigned n = 0;
     for (int summer = 0; summer < 2; summer++) {
         struct tm tried = *date;
@@ -93,54 +311,48 @@ static enum error_code from_local(const char *text, const struct tm *date, time_
         tried.tm_isdst = summer;
         time_t found = mktime(&tried);
         if (localtime_r(&found, &shown) != NULL && is_same(&shown, date) &&
+            (zone[0] == '\0' || strcasecmp(shown.tm_zone, zone) == 0) &&
             (n == 0 || found != *seconds)) {
             *seconds = found;
             n++;
         }
     }
-    if (n == 1) {
-        return ERROR_NONE;
-    }
-    return error_set(error, ERROR_INVALID,
-                     n == 0 ? "%s was on no clock here: it was set forward, or there is no such "
-                              "day; name the moment in UTC, with Z behind it"
-                            : "%s was twice, when the clock was set back: name the moment in UTC, "
-                              "with Z behind it",
-                     text);
+    return n == 1 ? ERROR_NONE : refuse_local(text, zone, n, error);
 }
 
-static enum error_code from_utc(const char *text, const struct tm *date, int offset_s,
-                                time_t *seconds, struct error *error) {
-    struct tm copy = *date;
+/* False: there is no such day, or it is another weekday. */
+static bool is_day(const struct moment *moment, time_t *as_utc) {
+    struct tm copy = moment->date;
     struct tm shown;
-    time_t found = timegm(&copy);
-    if (gmtime_r(&found, &shown) == NULL || !is_same(&shown, date)) {
-        return refuse(text, error); /* 31 February */
-    }
-    *seconds = found - offset_s;
-    return ERROR_NONE;
+    *as_utc = timegm(&copy);
+    return gmtime_r(as_utc, &shown) != NULL && is_same(&shown, &moment->date) &&
+           (moment->weekday == NO_DAY || moment->weekday == shown.tm_wday);
 }
 
 enum error_code until_parse(const char *text, uint64_t *ms, struct error *error) {
-    struct tm date = {0};
-    unsigned fraction_ms = 0;
-    int offset_s;
+    struct moment moment = {.weekday = NO_DAY};
     time_t seconds = 0;
-    const char *at = text;
+    enum error_code code = ERROR_NONE;
     if (strcmp(text, "latest") == 0) {
         *ms = UNTIL_LATEST;
         return ERROR_NONE;
     }
-    if (!take_date(&at, &date, &fraction_ms)) {
+    if (take_epoch(text, ms)) {
+        return ERROR_NONE;
+    }
+    if (!take_words(text, &moment)) {
         return refuse(text, error);
     }
-    bool is_local = *at == '\0';
-    if (!is_local && !take_zone(&at, &offset_s)) {
-        return refuse(text, error);
+    if (!is_day(&moment, &seconds)) {
+        return error_set(error, ERROR_INVALID, "%s: there is no such day, or it is another weekday",
+                         text);
     }
-    enum error_code code = is_local ? from_local(text, &date, &seconds, error)
-                                    : from_utc(text, &date, offset_s, &seconds, error);
-    *ms = (uint64_t)seconds * 1000 + fraction_ms;
+    if (moment.has_offset) {
+        seconds -= moment.offset_s;
+    } else {
+        code = from_local(text, &moment, &seconds, error);
+    }
+    *ms = (uint64_t)seconds * 1000 + moment.ms;
     return code;
 }
 

@@ -2,6 +2,7 @@
  *
  * After a failed sync the page cache holds what the disk does not. So the disk itself is asked,
  * where the file system lets one read past the cache. */
+#include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <inttypes.h>
@@ -10,10 +11,10 @@
 #include <unistd.h>
 
 #include "base/mem.h"
-#include "node/machine/files.h"
 #include "node/machine/machine.h"
 #include "node/offline/offline.h"
 #include "node/process/release.h"
+#include "node/rows/files.h"
 #include "raft/identity.h"
 #include "raft/log_recover.h"
 
@@ -195,11 +196,30 @@ static enum error_code check_terms(const struct log_index *index, unsigned shard
     return ERROR_NONE;
 }
 
-/* Checkpoints the WAL, as a start would: then the file alone has to be on the disk. */
-static enum error_code check_database(const struct machine_options *options,
+/* The database and the files of its rows, whose names begin like its own. */
+static enum error_code check_all_on_disk(const char *dir, const char *path, struct error *error) {
+    const char *base = path + strlen(dir) + 1;
+    const struct dirent *item;
+    enum error_code code = ERROR_NONE;
+    DIR *stream = opendir(dir);
+    if (stream == NULL) {
+        return error_set_errno(error, errno, "cannot open %s", dir);
+    }
+    while (code == ERROR_NONE && (item = readdir(stream)) != NULL) {
+        if (strncmp(item->d_name, base, strlen(base)) == 0) {
+            char file[PATH_SIZE + sizeof item->d_name];
+            snprintf(file, sizeof file, "%s/%s", dir, item->d_name);
+            code = check_on_disk(file, error);
+        }
+    }
+    (void)closedir(stream);
+    return code;
+}
+
+/* Ends what a start would: then the files alone have to be on the disk. */
+static enum error_code check_database(const char *dir, const struct machine_options *options,
                                       struct machine_state *state, struct error *error) {
     struct machine *machine = NULL;
-    uint64_t durable_index;
     if (!machine_exists(options)) {
         return error_set(error, ERROR_CORRUPT, "%s is missing", options->path);
     }
@@ -208,9 +228,8 @@ static enum error_code check_database(const struct machine_options *options,
         code = machine_check(machine, error);
         *state = machine_state(machine);
     }
-    code = code == ERROR_NONE ? machine_checkpoint(machine, &durable_index, error) : code;
     machine_close(machine);
-    return code == ERROR_NONE ? check_on_disk(options->path, error) : code;
+    return code == ERROR_NONE ? check_all_on_disk(dir, options->path, error) : code;
 }
 
 static int verify_shard(const char *dir, const struct identity *identity, unsigned shard,
@@ -224,14 +243,14 @@ static int verify_shard(const char *dir, const struct identity *identity, unsign
     struct machine_options options = {.path = path,
                                       .cluster = identity->cluster,
                                       .shard = shard,
-                                      .cache_bytes = CACHE,
+                                      .filter_bytes = CACHE,
                                       .level_max = release_level()};
     struct log_group_state log = log_index_state(index, shard);
     if (log.last == 0 && !machine_exists(&options)) {
         printf("%s: nothing yet: sound\n", name); /* its first start was cut short */
         return SOUND;
     }
-    enum error_code code = check_database(&options, &state, &error);
+    enum error_code code = check_database(dir, &options, &state, &error);
     if (code == ERROR_NONE && log.first > state.applied_index + 1) {
         code = error_set(&error, ERROR_CORRUPT,
                          "the database ends at entry %" PRIu64 ", the log starts at %" PRIu64,

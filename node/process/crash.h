@@ -3,8 +3,7 @@
  * docs/metrics.md tells how to read it.
  *
  * Does nothing in builds with sanitizers, which report themselves. */
-#ifndef NODE_PROCESS_CRASH_H
-#define NODE_PROCESS_CRASH_H
+#pragma once
 
 /* Handles SIGSEGV, SIGBUS, SIGABRT, SIGILL and SIGFPE from now on. Called once, before threads are
  * started: the calling thread gets a stack of its own for the report, so that an overflow of its
@@ -12,5 +11,3 @@
 void crash_install(void);
 /* The build id of this program in hex; empty when it was linked without one. */
 const char *crash_build_id(void);
-
-#endif

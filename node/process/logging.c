@@ -24,16 +24,6 @@ enum say_level say_level(void) {
     return (enum say_level)atomic_load_explicit(&current_level, memory_order_relaxed);
 }
 
-bool say_level_parse(struct slice text, enum say_level *level) {
-    for (unsigned i = 0; i < sizeof level_names / sizeof level_names[0]; i++) {
-        if (slice_equal_nocase(text, level_names[i])) {
-            *level = (enum say_level)i;
-            return true;
-        }
-    }
-    return false;
-}
-
 void say_set_descriptor(int fd) {
     atomic_store_explicit(&descriptor, fd, memory_order_relaxed);
 }

@@ -12,8 +12,7 @@
  * Functions are called say_* since log_* belongs to the replicated log (raft/log.h).
  *
  * Threads: any. A line leaves in a single write(2), so lines of several threads do not mix. */
-#ifndef NODE_PROCESS_LOGGING_H
-#define NODE_PROCESS_LOGGING_H
+#pragma once
 
 #include <stdbool.h>
 #include <stdint.h>
@@ -28,8 +27,6 @@ enum { SAY_LINE_SIZE = 4096 };
 /* Lines above `level` are dropped. Default: SAY_INFO. */
 void say_set_level(enum say_level level);
 enum say_level say_level(void);
-/* False when `text` is none of error, warn, info, debug. */
-bool say_level_parse(struct slice text, enum say_level *level);
 /* Where lines go; default 2 (stderr). The descriptor stays the caller's. */
 void say_set_descriptor(int fd);
 
@@ -49,5 +46,3 @@ size_t say_format(char *line, size_t size, uint64_t unix_ms, enum say_level leve
 #define say_debug(event, ...) SAY_IF(SAY_DEBUG, event, __VA_ARGS__)
 #define SAY_IF(level, event, ...)                                                                  \
     ((level) <= say_level() ? say((level), (event), __VA_ARGS__) : (void)0)
-
-#endif

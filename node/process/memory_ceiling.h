@@ -6,8 +6,7 @@
  * ceiling, so that what was taken already has room to end, and again only when there is some.
  *
  * Pure. Threads: the loop thread. */
-#ifndef NODE_PROCESS_MEMORY_CEILING_H
-#define NODE_PROCESS_MEMORY_CEILING_H
+#pragma once
 
 #include <stdbool.h>
 #include <stdint.h>
@@ -34,5 +33,3 @@ enum memory_level memory_ceiling_level(struct memory_ceiling *ceiling, uint64_t 
                                        uint64_t expected);
 /* What the process uses by now, as far as is known. */
 uint64_t memory_ceiling_used(const struct memory_ceiling *ceiling, uint64_t counted);
-
-#endif

@@ -1,4 +1,5 @@
-/* uv_get_constrained_memory() of Debian 12 knows control groups of version 1 only. */
+/* uv_get_constrained_memory() of Debian 12 knows control groups of version 1 only, and there not
+ * the limits of the groups around. */
 #include "node/process/memory_size.h"
 
 #include <limits.h>
@@ -8,48 +9,78 @@
 #include <string.h>
 #include <unistd.h>
 
-/* The first line of the file that begins with `start`, without that; false when there is none. */
-static bool read_line(const char *path, const char *start, char *line, size_t size) {
+/* UINT64_MAX: none ("max"), or it cannot be told. */
+static uint64_t limit_in(const char *path) {
     FILE *file = fopen(path, "re");
-    bool found = false;
-    while (file != NULL && !found && fgets(line, (int)size, file) != NULL) {
-        found = strncmp(line, start, strlen(start)) == 0;
-    }
-    if (found) {
-        size_t skipped = strlen(start);
-        memmove(line, line + skipped, strlen(line + skipped) + 1);
-        line[strcspn(line, "\n")] = '\0';
-    }
+    char text[64] = "";
+    char *end = text;
+    uint64_t limit = UINT64_MAX;
     if (file != NULL) {
+        limit = fgets(text, sizeof text, file) != NULL ? strtoull(text, &end, 10) : 0;
         (void)fclose(file);
     }
-    return found;
+    return end == text ? UINT64_MAX : limit;
 }
 
-/* UINT64_MAX: none ("max"), or it cannot be told. */
-static uint64_t limit_of(const char *root, const char *group) {
+/* The lowest limit of a group and those around it; cuts the group's name short. */
+static uint64_t lowest_limit(const char *folder, char *group, const char *name) {
     char path[2 * PATH_MAX];
-    char text[64];
-    char *end = text;
-    (void)snprintf(path, sizeof path, "%s/sys/fs/cgroup%s/memory.max", root, group);
-    uint64_t limit = read_line(path, "", text, sizeof text) ? strtoull(text, &end, 10) : 0;
-    return end == text ? UINT64_MAX : limit;
+    uint64_t lowest = UINT64_MAX;
+    char *end = group + strlen(group);
+    do {
+        *end = '\0';
+        (void)snprintf(path, sizeof path, "%s%s/%s", folder, group, name);
+        uint64_t limit = limit_in(path);
+        lowest = limit < lowest ? limit : lowest;
+        end = strrchr(group, '/');
+    } while (end != NULL);
+    return lowest;
+}
+
+static bool has_word(const char *list, const char *word) {
+    size_t size = strlen(word);
+    const char *at = list;
+    while ((at = strstr(at, word)) != NULL) {
+        if ((at == list || at[-1] == ',') && (at[size] == '\0' || at[size] == ',')) {
+            return true;
+        }
+        at += size;
+    }
+    return false;
+}
+
+/* A line of /proc/self/cgroup: number, controllers (none: version 2) and the group's name, between
+ * colons. */
+static uint64_t limit_of_line(const char *root, char *line) {
+    char folder[PATH_MAX];
+    char *controllers = strchr(line, ':');
+    char *group = controllers != NULL ? strchr(controllers + 1, ':') : NULL;
+    if (group == NULL) {
+        return UINT64_MAX;
+    }
+    *controllers++ = '\0';
+    *group++ = '\0';
+    group[strcspn(group, "\n")] = '\0';
+    if (controllers[0] == '\0') {
+        (void)snprintf(folder, sizeof folder, "%s/sys/fs/cgroup", root);
+        return lowest_limit(folder, group, "memory.max");
+    }
+    (void)snprintf(folder, sizeof folder, "%s/sys/fs/cgroup/memory", root);
+    return has_word(controllers, "memory") ? lowest_limit(folder, group, "memory.limit_in_bytes")
+                                           : UINT64_MAX;
 }
 
 uint64_t memory_size(const char *root) {
     uint64_t size = (uint64_t)sysconf(_SC_PHYS_PAGES) * (uint64_t)sysconf(_SC_PAGESIZE);
-    char path[PATH_MAX];
-    char group[PATH_MAX];
-    (void)snprintf(path, sizeof path, "%s/proc/self/cgroup", root);
-    if (!read_line(path, "0::", group, sizeof group)) {
-        return size;
-    }
-    char *end = group + strlen(group);
-    do { /* the groups around it count as well */
-        *end = '\0';
-        uint64_t limit = limit_of(root, group);
+    char line[PATH_MAX];
+    (void)snprintf(line, sizeof line, "%s/proc/self/cgroup", root);
+    FILE *file = fopen(line, "re");
+    while (file != NULL && fgets(line, sizeof line, file) != NULL) {
+        uint64_t limit = limit_of_line(root, line);
         size = limit < size ? limit : size;
-        end = strrchr(group, '/');
-    } while (end != NULL);
+    }
+    if (file != NULL) {
+        (void)fclose(file);
+    }
     return size;
 }

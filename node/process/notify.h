@@ -5,8 +5,7 @@
  * The watchdog: when $WATCHDOG_USEC is set, a ping leaves on each half of that time, as long as
  * notify_tick() is called. It is called by the event loop, so a stuck loop ends the pings, and the
  * manager ends the process. Times are milliseconds of a monotonic clock. Threads: one. */
-#ifndef NODE_PROCESS_NOTIFY_H
-#define NODE_PROCESS_NOTIFY_H
+#pragma once
 
 #include <stdbool.h>
 #include <stdint.h>
@@ -46,5 +45,3 @@ void notify_reloading(struct notify *notify, uint64_t now_us);
 void notify_reloaded(struct notify *notify);
 
 void notify_stopping(struct notify *notify);
-
-#endif

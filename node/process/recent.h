@@ -2,8 +2,7 @@
  * single clients are left out: not everybody who sees these may see who connects.
  *
  * Threads: any. */
-#ifndef NODE_PROCESS_RECENT_H
-#define NODE_PROCESS_RECENT_H
+#pragma once
 
 #include <stdint.h>
 
@@ -20,5 +19,3 @@ void recent_note(uint64_t unix_ms, struct slice line);
  *
  * with CR LF. */
 void recent_write(struct buffer *out);
-
-#endif

@@ -1,9 +1,11 @@
 /* Alone in its file, so that tests can link another release: tests/next/release.c. */
 #include "node/process/release.h"
+
+#include "base/version.h"
 #include "node/machine/machine.h"
 
 const char *release_name(void) {
-    return IKV_VERSION;
+    return version_name();
 }
 
 uint32_t release_level(void) {

@@ -5,17 +5,14 @@
  * levels work together, and others refuse the connection. What a level brings to the replicated
  * state is used from an entry of the log on, see node/server/level.c; between two nodes it may be
  * used as soon as both know it. */
-#ifndef NODE_PROCESS_RELEASE_H
-#define NODE_PROCESS_RELEASE_H
+#pragma once
 
 #include <stdbool.h>
 #include <stdint.h>
 
-/* "0.1.0"; async-signal-safe. */
+/* Like version_name(): "0.1.20261222001445"; async-signal-safe. */
 const char *release_name(void);
 uint32_t release_level(void);
 
 /* Whether nodes of these levels may run side by side. */
 bool release_is_neighbour(uint32_t level, uint32_t other);
-
-#endif

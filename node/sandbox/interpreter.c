@@ -3,8 +3,13 @@
 #include "base/mem.h"
 #include "base/resp.h"
 #include "node/sandbox/interpreter_internal.h"
+#include "node/scripts/shebang.h"
 
-enum { FUNCTIONS_MAX = 1000, ERROR_TEXT = 1024 };
+enum {
+    FUNCTIONS_MAX = 1000,
+    ERROR_TEXT = 1024,
+    GLOBALS = 10 /* that a script has of its own, or so */
+};
 
 static const char chunk_name[] = "@user_script";
 
@@ -28,8 +33,7 @@ static void *allocate(void *data, void *old, size_t old_size, size_t size) {
 }
 
 static int set_up(lua_State *lua) {
-    library_push(lua);
-    lua_setfield(lua, LUA_REGISTRYINDEX, "globals");
+    library_open(lua);
     lua_newtable(lua);
     lua_setfield(lua, LUA_REGISTRYINDEX, "functions");
     return 0;
@@ -62,6 +66,8 @@ static int describe_error(lua_State *lua) {
         lua_pushliteral(lua, "err");
         lua_rawget(lua, 1);
         text = lua_type(lua, -1) == LUA_TSTRING ? lua_tostring(lua, -1) : text;
+    } else if (lua_isnil(lua, 1)) {
+        text = "ERR nil"; /* error() */
     }
     bool found = false;
     for (int level = 1; !found && lua_getstack(lua, level, &place) != 0; level++) {
@@ -93,6 +99,19 @@ struct work {
     const struct interpreter_call *call;
     struct buffer *reply;
 };
+
+/* Leaves the end of the first line, so that the others keep their numbers. */
+static bool take_shebang(struct slice *text, struct shebang *shebang, struct buffer *reply) {
+    struct error error;
+    if (shebang_read(*text, shebang, &error) != ERROR_NONE) {
+        char line[ERROR_TEXT];
+        snprintf(line, sizeof line, "ERR %s", error.message);
+        write_error(reply, line);
+        return false;
+    }
+    *text = slice_make(text->data + shebang->size, text->size - shebang->size);
+    return true;
+}
 
 /* Pushes the function, or pops nothing and answers why it does not compile. */
 static bool push_function(lua_State *lua, struct slice sha, struct slice text,
@@ -129,14 +148,13 @@ static void push_words(lua_State *lua, const char *name, const struct slice *wor
 
 /* The function on top gets globals of its own for this call, and so does what it loads. */
 static void give_globals(lua_State *lua, const struct interpreter_call *call) {
-    lua_createtable(lua, 0, 3);
+    lua_createtable(lua, 0, GLOBALS);
     push_words(lua, "KEYS", call->keys, call->n_keys);
     push_words(lua, "ARGV", call->args, call->n_args);
     lua_pushliteral(lua, "_G");
     lua_pushvalue(lua, -2);
     lua_rawset(lua, -3);
-    lua_getfield(lua, LUA_REGISTRYINDEX, "globals");
-    lua_setmetatable(lua, -2);
+    library_give(lua);
     lua_pushvalue(lua, -1);
     lua_replace(lua, LUA_GLOBALSINDEX);
     lua_setfenv(lua, -2);
@@ -145,8 +163,22 @@ static void give_globals(lua_State *lua, const struct interpreter_call *call) {
 static int run(lua_State *lua) {
     const struct work *work = lua_touserdata(lua, 1);
     const struct interpreter_call *call = work->call;
-    if (!push_function(lua, call->sha, call->text, work->reply)) {
+    struct stage *stage = interpreter_of(lua)->stage;
+    struct slice text = call->text;
+    struct shebang shebang;
+    if (!take_shebang(&text, &shebang, work->reply)) {
         return 0;
+    }
+    if (!push_function(lua, call->sha, text, work->reply)) {
+        return 0;
+    }
+    if (shebang.size > 0 && !shebang.no_writes && stage_is_read_only(stage)) {
+        write_error(work->reply,
+                    "ERR Can not execute a script with write flag using *_ro command.");
+        return 0;
+    }
+    if (shebang.no_writes) {
+        stage_forbid_writes(stage);
     }
     give_globals(lua, call);
     lua_pushcfunction(lua, describe_error);
@@ -200,7 +232,11 @@ void interpreter_run(struct interpreter *interpreter, const struct interpreter_c
 
 static int compile(lua_State *lua) {
     const struct work *work = lua_touserdata(lua, 1);
-    (void)push_function(lua, work->call->sha, work->call->text, work->reply);
+    struct slice text = work->call->text;
+    struct shebang shebang;
+    if (take_shebang(&text, &shebang, work->reply)) {
+        (void)push_function(lua, work->call->sha, text, work->reply);
+    }
     return 0;
 }
 

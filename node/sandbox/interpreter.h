@@ -1,7 +1,6 @@
 /* Runs scripts in Lua 5.1 as Redis 7 does, with its functions, conversions and words for errors.
  * What a script sets anywhere but in keys is gone when it ends. */
-#ifndef NODE_SANDBOX_INTERPRETER_H
-#define NODE_SANDBOX_INTERPRETER_H
+#pragma once
 
 #include "node/sandbox/stage.h"
 
@@ -26,5 +25,3 @@ void interpreter_run(struct interpreter *interpreter, const struct interpreter_c
 /* Whether the text is Lua; otherwise appends the error. */
 bool interpreter_compiles(struct interpreter *interpreter, struct slice sha, struct slice text,
                           struct buffer *reply);
-
-#endif

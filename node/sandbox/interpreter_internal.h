@@ -1,6 +1,5 @@
 /* Shared by the files of the interpreter only. */
-#ifndef NODE_SANDBOX_INTERPRETER_INTERNAL_H
-#define NODE_SANDBOX_INTERPRETER_INTERNAL_H
+#pragma once
 
 #include <lauxlib.h>
 #include <lua.h>
@@ -38,9 +37,16 @@ void values_push_field(lua_State *lua, const char *field, struct slice text);
 
 /* library.c */
 
-/* Leaves the metatable of the table of a script's globals, which has all that it finds there. */
-void library_push(lua_State *lua);
+/* Makes what scripts find as globals, once for a state. */
+void library_open(lua_State *lua);
+/* Gives it to the table on top, a script's globals. */
+void library_give(lua_State *lua);
 /* Pushes the text as a function; false: why it is none. */
 bool library_load(lua_State *lua, struct slice text, const char *name);
 
-#endif
+/* library_redis.c */
+
+/* Pushes the table `redis`. */
+void library_push_redis(lua_State *lua);
+/* An error in Redis's form, raised or answered: for `return`. */
+int library_error(lua_State *lua, const char *text, bool raises);

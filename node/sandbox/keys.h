@@ -1,6 +1,5 @@
 /* Which keys a sandbox has heard of, and what the scripts of a batch did with them. */
-#ifndef NODE_SANDBOX_KEYS_H
-#define NODE_SANDBOX_KEYS_H
+#pragma once
 
 #include "node/scripts/messages.h"
 
@@ -48,5 +47,3 @@ void sandbox_keys_untouch(struct sandbox_keys *keys);
 /* Another batch begins: nothing is known of any key. */
 void sandbox_keys_forget(struct sandbox_keys *keys);
 void sandbox_keys_clear(struct sandbox_keys *keys);
-
-#endif

@@ -1,6 +1,7 @@
-/* What scripts find as globals: Redis's functions, and those of Lua that Redis leaves them. The
- * libraries are behind userdata, which nobody can write to: nothing that a script does to them
- * outlives it. */
+/* What scripts find as globals: Redis's functions, and those of Lua that Redis leaves them. Each
+ * script has tables of its own for the libraries, and for the globals: they are empty and read from
+ * those behind them, which nobody can write to. So nothing that a script does to them outlives it.
+ */
 #include <math.h>
 #include <stdio.h>
 
@@ -10,171 +11,7 @@
 #include <lua-bitop.h>
 #include <lua-cjson.h>
 
-enum { NUMBER_TEXT = 32, HEX_DIGITS = 8 };
-
-/* ---- redis.call() and redis.pcall() ---- */
-
-static int push_error(lua_State *lua, const char *text, bool raises) {
-    char line[256];
-    snprintf(line, sizeof line, "ERR %s", text);
-    values_push_field(lua, "err", slice_of(line));
-    return raises ? lua_error(lua) : 1;
-}
-
-/* Converts the arguments in their places, so that Lua keeps what the slices point to. */
-static bool take_args(lua_State *lua, struct slice *argv, int argc) {
-    for (int i = 0; i < argc; i++) {
-        if (lua_type(lua, i + 1) == LUA_TNUMBER) {
-            char text[NUMBER_TEXT];
-            snprintf(text, sizeof text, "%.17g", lua_tonumber(lua, i + 1));
-            lua_pushstring(lua, text);
-            lua_replace(lua, i + 1);
-        }
-        if (lua_type(lua, i + 1) != LUA_TSTRING) {
-            return false;
-        }
-        size_t size;
-        const char *bytes = lua_tolstring(lua, i + 1, &size);
-        argv[i] = slice_make(bytes, size);
-    }
-    return true;
-}
-
-static int call(lua_State *lua, bool raises) {
-    struct interpreter *interpreter = interpreter_of(lua);
-    int argc = lua_gettop(lua);
-    if (argc == 0) {
-        return push_error(lua, "Please specify at least one argument for this redis lib call",
-                          raises);
-    }
-    /* Lua's own memory, so that an error on the way leaves nothing behind. */
-    struct slice *argv = lua_newuserdata(lua, (size_t)argc * sizeof argv[0]);
-    if (!take_args(lua, argv, argc)) {
-        return push_error(lua, "Lua redis lib command arguments must be strings or integers",
-                          raises);
-    }
-    struct reader reply =
-        reader_make(stage_call(interpreter->stage, argv, (unsigned)argc, interpreter->version));
-    bool failed = reply.rest.data[0] == '-';
-    values_push(lua, &reply, interpreter->version);
-    return failed && raises ? lua_error(lua) : 1;
-}
-
-static int redis_call(lua_State *lua) {
-    return call(lua, true);
-}
-
-static int redis_pcall(lua_State *lua) {
-    return call(lua, false);
-}
-
-/* ---- the rest of `redis` ---- */
-
-static int push_reply(lua_State *lua, const char *field) {
-    if (lua_gettop(lua) != 1 || lua_type(lua, 1) != LUA_TSTRING) {
-        return push_error(lua, "wrong number or type of arguments", false);
-    }
-    size_t size;
-    const char *text = lua_tolstring(lua, 1, &size);
-    values_push_field(lua, field, slice_make(text, size));
-    return 1;
-}
-
-static int redis_status_reply(lua_State *lua) {
-    return push_reply(lua, "ok");
-}
-
-/* Errors begin with a code: of a text without a '-' in front and of one word, it is ERR. */
-static int redis_error_reply(lua_State *lua) {
-    if (lua_gettop(lua) == 1 && lua_type(lua, 1) == LUA_TSTRING) {
-        const char *text = lua_tostring(lua, 1);
-        if (text[0] == '-') {
-            lua_pushstring(lua, text + 1);
-            lua_replace(lua, 1);
-        } else if (strchr(text, ' ') == NULL) {
-            lua_pushfstring(lua, "ERR %s", text);
-            lua_replace(lua, 1);
-        }
-    }
-    return push_reply(lua, "err");
-}
-
-static int redis_sha1hex(lua_State *lua) {
-    if (lua_gettop(lua) != 1) {
-        return push_error(lua, "wrong number of arguments", true);
-    }
-    char sha[SCRIPT_SHA_SIZE];
-    size_t size;
-    const char *bytes = lua_tolstring(lua, 1, &size);
-    script_hash(bytes != NULL ? slice_make(bytes, size) : (struct slice){0}, sha);
-    lua_pushlstring(lua, sha, sizeof sha);
-    return 1;
-}
-
-/* Checks its arguments; a shared server keeps no log for scripts. */
-static int redis_log(lua_State *lua) {
-    if (lua_gettop(lua) < 2) {
-        return push_error(lua, "redis.log() requires two arguments or more.", true);
-    }
-    if (lua_type(lua, 1) != LUA_TNUMBER) {
-        return push_error(lua, "First argument must be a number (log level).", true);
-    }
-    lua_Number level = lua_tonumber(lua, 1);
-    return level < 0 || level > 3 ? push_error(lua, "Invalid debug level.", true) : 0;
-}
-
-static int redis_setresp(lua_State *lua) {
-    if (lua_gettop(lua) != 1) {
-        return push_error(lua, "redis.setresp() requires one argument.", true);
-    }
-    lua_Number version = lua_tonumber(lua, 1);
-    if (version != 2 && version != 3) {
-        return push_error(lua, "RESP version must be 2 or 3.", true);
-    }
-    interpreter_of(lua)->version = (int)version;
-    return 0;
-}
-
-/* Effects are always what is replicated, all of them. */
-static int redis_replicate_commands(lua_State *lua) {
-    lua_pushboolean(lua, 1);
-    return 1;
-}
-
-static int redis_set_repl(lua_State *lua) {
-    (void)lua;
-    return 0;
-}
-
-static const luaL_Reg redis_functions[] = {{"call", redis_call},
-                                           {"pcall", redis_pcall},
-                                           {"status_reply", redis_status_reply},
-                                           {"error_reply", redis_error_reply},
-                                           {"sha1hex", redis_sha1hex},
-                                           {"log", redis_log},
-                                           {"setresp", redis_setresp},
-                                           {"replicate_commands", redis_replicate_commands},
-                                           {"set_repl", redis_set_repl},
-                                           {NULL, NULL}};
-
-static void push_redis(lua_State *lua) {
-    static const struct {
-        const char *name;
-        int value;
-    } numbers[] = {{"LOG_DEBUG", 0},  {"LOG_VERBOSE", 1},
-                   {"LOG_NOTICE", 2}, {"LOG_WARNING", 3},
-                   {"REPL_NONE", 0},  {"REPL_AOF", 1},
-                   {"REPL_SLAVE", 2}, {"REPL_REPLICA", 2},
-                   {"REPL_ALL", 3},   {"REDIS_VERSION_NUM", 0x0007000f}};
-    lua_newtable(lua);
-    luaL_register(lua, NULL, redis_functions);
-    for (size_t i = 0; i < sizeof numbers / sizeof numbers[0]; i++) {
-        lua_pushinteger(lua, numbers[i].value);
-        lua_setfield(lua, -2, numbers[i].name);
-    }
-    lua_pushliteral(lua, "7.0.15");
-    lua_setfield(lua, -2, "REDIS_VERSION");
-}
+enum { HEX_DIGITS = 8 };
 
 /* ---- functions of Lua that are otherwise here ---- */
 
@@ -236,16 +73,93 @@ static int base_pcall(lua_State *lua) {
     return lua_gettop(lua);
 }
 
-/* A script's globals are a table of its own, which it cannot keep anything in. */
+static int refuse_write(lua_State *lua) {
+    return luaL_error(lua, "Attempt to modify a readonly table");
+}
+
+/* Pushes the table that a library, or the globals, read from; false: the value is neither. */
+static bool push_behind(lua_State *lua, int index) {
+    if (!lua_getmetatable(lua, index)) {
+        return false;
+    }
+    lua_pushliteral(lua, "__newindex");
+    lua_rawget(lua, -2);
+    bool is_ours = lua_tocfunction(lua, -1) == refuse_write;
+    lua_pop(lua, 1);
+    if (!is_ours) {
+        lua_pop(lua, 1);
+        return false;
+    }
+    lua_pushliteral(lua, "__index");
+    lua_rawget(lua, -2);
+    lua_remove(lua, -2);
+    return true;
+}
+
 static int base_rawset(lua_State *lua) {
     luaL_checktype(lua, 1, LUA_TTABLE);
     luaL_checkany(lua, 3);
     lua_settop(lua, 3);
-    if (lua_rawequal(lua, 1, LUA_GLOBALSINDEX)) {
-        return push_error(lua, "Attempt to modify a readonly table", true);
+    if (push_behind(lua, 1)) {
+        return library_error(lua, "Attempt to modify a readonly table", true);
     }
     lua_rawset(lua, 1);
     return 1;
+}
+
+static int base_rawget(lua_State *lua) {
+    luaL_checktype(lua, 1, LUA_TTABLE);
+    luaL_checkany(lua, 2);
+    lua_settop(lua, 2);
+    lua_pushvalue(lua, 2);
+    lua_rawget(lua, 1);
+    if (lua_isnil(lua, -1) && push_behind(lua, 1)) {
+        lua_pushvalue(lua, 2);
+        lua_rawget(lua, -2);
+    }
+    return 1;
+}
+
+static bool has_own(lua_State *lua, int table, int key) {
+    lua_pushvalue(lua, key);
+    lua_rawget(lua, table);
+    bool has = !lua_isnil(lua, -1);
+    lua_pop(lua, 1);
+    return has;
+}
+
+/* Pushes the pair that comes after the key, if there is one. */
+static bool push_next(lua_State *lua, int table, int key) {
+    lua_pushvalue(lua, key);
+    return lua_next(lua, table) != 0;
+}
+
+/* What stands behind a table comes after its own. */
+static int base_next(lua_State *lua) {
+    enum { TABLE = 1, KEY = 2, BEHIND = 3 };
+    luaL_checktype(lua, TABLE, LUA_TTABLE);
+    lua_settop(lua, KEY);
+    bool has_behind = push_behind(lua, TABLE);
+    if (!has_behind || lua_isnil(lua, KEY) || has_own(lua, TABLE, KEY)) {
+        if (push_next(lua, TABLE, KEY)) {
+            return 2;
+        }
+        lua_pushnil(lua);
+        lua_replace(lua, KEY);
+    }
+    if (has_behind && push_next(lua, BEHIND, KEY)) {
+        return 2;
+    }
+    lua_pushnil(lua);
+    return 1;
+}
+
+static int base_pairs(lua_State *lua) {
+    luaL_checktype(lua, 1, LUA_TTABLE);
+    lua_pushvalue(lua, lua_upvalueindex(1));
+    lua_pushvalue(lua, 1);
+    lua_pushnil(lua);
+    return 3;
 }
 
 /* What loading answers: the function, or nil and the message that is on top. */
@@ -268,7 +182,7 @@ static int base_loadstring(lua_State *lua) {
 /* The message on top becomes an error reply, as with Redis. */
 static int refuse_reader(lua_State *lua) {
     if (lua_type(lua, -1) == LUA_TSTRING) {
-        push_error(lua, lua_tostring(lua, -1), false);
+        library_error(lua, lua_tostring(lua, -1), false);
     }
     return answer_load(lua, false);
 }
@@ -348,10 +262,6 @@ static int spoil(lua_State *lua) {
 
 /* ---- libraries ---- */
 
-static int refuse_write(lua_State *lua) {
-    return luaL_error(lua, "Attempt to modify a readonly table");
-}
-
 static int refuse_read(lua_State *lua) {
     return luaL_error(lua, "Script attempted to access nonexistent global variable '%s'",
                       lua_isstring(lua, 2) ? lua_tostring(lua, 2) : luaL_typename(lua, 2));
@@ -369,24 +279,15 @@ static void make_metatable(lua_State *lua) {
     lua_setfield(lua, -2, "__metatable");
 }
 
-/* Puts a userdata in the place of the table on top that reads from it. */
-static void protect(lua_State *lua) {
-    make_metatable(lua);
-    (void)lua_newuserdata(lua, 0);
-    lua_insert(lua, -2);
-    lua_setmetatable(lua, -2);
-}
-
 static void open_library(lua_State *lua, const char *name, lua_CFunction open) {
     lua_pushcfunction(lua, open);
     lua_pushstring(lua, name);
     lua_call(lua, 1, 0);
 }
 
-/* The table `name` of the globals on top, protected, as that of the script's. */
-static void hand_over(lua_State *lua, const char *name) {
-    lua_getglobal(lua, name);
-    protect(lua);
+/* Puts the table on top into the list of libraries below it. */
+static void add_library(lua_State *lua, const char *name) {
+    make_metatable(lua);
     lua_setfield(lua, -2, name);
 }
 
@@ -433,11 +334,7 @@ static void protect_strings(lua_State *lua) {
     lua_pop(lua, 2);
 }
 
-void library_push(lua_State *lua) {
-    static const char *const functions[] = {
-        "assert",   "collectgarbage", "error",    "gcinfo",       "getmetatable", "ipairs",
-        "next",     "pairs",          "rawequal", "rawget",       "select",       "tonumber",
-        "tostring", "type",           "xpcall",   "setmetatable", "_VERSION"};
+static void open_libraries(lua_State *lua) {
     open_library(lua, "", luaopen_base);
     open_library(lua, LUA_TABLIBNAME, luaopen_table);
     open_library(lua, LUA_STRLIBNAME, luaopen_string);
@@ -448,36 +345,70 @@ void library_push(lua_State *lua) {
     replace_function(lua, LUA_STRLIBNAME, "dump", NULL);
     protect_strings(lua);
     guard_bit(lua);
+}
+
+/* The metatables of the libraries, by their names. */
+static void push_libraries(lua_State *lua) {
+    static const char *const names[] = {LUA_TABLIBNAME, LUA_STRLIBNAME, LUA_MATHLIBNAME,
+                                        LUA_COLIBNAME, "bit"};
+    lua_newtable(lua);
+    for (size_t i = 0; i < sizeof names / sizeof names[0]; i++) {
+        lua_getglobal(lua, names[i]);
+        add_library(lua, names[i]);
+    }
+    push_cjson(lua);
+    add_library(lua, "cjson");
+    library_push_redis(lua);
+    add_library(lua, "redis");
+}
+
+static void push_functions(lua_State *lua) {
+    static const char *const functions[] = {"assert",       "collectgarbage", "error",    "gcinfo",
+                                            "getmetatable", "ipairs",         "rawequal", "select",
+                                            "tonumber",     "tostring",       "type",     "xpcall",
+                                            "setmetatable", "_VERSION"};
+    static const luaL_Reg own[] = {{"pcall", base_pcall},   {"unpack", base_unpack},
+                                   {"rawset", base_rawset}, {"rawget", base_rawget},
+                                   {"next", base_next},     {"loadstring", base_loadstring},
+                                   {"load", base_load},     {NULL, NULL}};
     lua_newtable(lua);
     for (size_t i = 0; i < sizeof functions / sizeof functions[0]; i++) {
         lua_getglobal(lua, functions[i]);
         lua_setfield(lua, -2, functions[i]);
     }
-    lua_pushcfunction(lua, base_pcall);
-    lua_setfield(lua, -2, "pcall");
-    lua_pushcfunction(lua, base_unpack);
-    lua_setfield(lua, -2, "unpack");
-    lua_pushcfunction(lua, base_rawset);
-    lua_setfield(lua, -2, "rawset");
-    lua_pushcfunction(lua, base_loadstring);
-    lua_setfield(lua, -2, "loadstring");
-    lua_pushcfunction(lua, base_load);
-    lua_setfield(lua, -2, "load");
-    hand_over(lua, LUA_TABLIBNAME);
-    hand_over(lua, LUA_STRLIBNAME);
-    hand_over(lua, LUA_MATHLIBNAME);
-    hand_over(lua, LUA_COLIBNAME);
-    hand_over(lua, "bit");
-    push_cjson(lua);
-    protect(lua);
-    lua_setfield(lua, -2, "cjson");
-    push_redis(lua);
-    protect(lua);
-    lua_setfield(lua, -2, "redis");
+    luaL_register(lua, NULL, own);
+    lua_getfield(lua, -1, "next");
+    lua_pushcclosure(lua, base_pairs, 1);
+    lua_setfield(lua, -2, "pairs");
+}
+
+void library_open(lua_State *lua) {
+    open_libraries(lua);
+    push_libraries(lua);
+    lua_setfield(lua, LUA_REGISTRYINDEX, "libraries");
+    push_functions(lua);
     /* What is not there is a mistake, and not nil. */
     lua_createtable(lua, 0, 1);
     lua_pushcfunction(lua, refuse_read);
     lua_setfield(lua, -2, "__index");
     lua_setmetatable(lua, -2);
     make_metatable(lua);
+    lua_setfield(lua, LUA_REGISTRYINDEX, "globals");
+}
+
+void library_give(lua_State *lua) {
+    int globals = lua_gettop(lua);
+    lua_getfield(lua, LUA_REGISTRYINDEX, "libraries");
+    lua_pushnil(lua);
+    while (lua_next(lua, -2) != 0) {
+        lua_pushvalue(lua, -2); /* the name, which the next step needs */
+        lua_newtable(lua);
+        lua_pushvalue(lua, -3);
+        lua_setmetatable(lua, -2);
+        lua_rawset(lua, globals);
+        lua_pop(lua, 1);
+    }
+    lua_pop(lua, 1);
+    lua_getfield(lua, LUA_REGISTRYINDEX, "globals");
+    lua_setmetatable(lua, globals);
 }

@@ -1,9 +1,6 @@
 /* The process that runs scripts: a child of the node, which it serves over its standard input. It
  * has no files, no network and nothing that belongs to the node. */
-#ifndef NODE_SANDBOX_SANDBOX_H
-#define NODE_SANDBOX_SANDBOX_H
+#pragma once
 
 /* Serves until the node closes the connection; returns the exit status. */
 int sandbox_main(void);
-
-#endif

@@ -38,7 +38,7 @@ struct stage {
 static void open_machine(struct stage *stage) {
     const struct machine_options options = {.path = "/scripts",
                                             .cluster = "scripts",
-                                            .vfs = "memdb",
+
                                             .is_in_memory = true,
                                             .rows_bytes = FORGET_BYTES};
     struct error error;
@@ -249,8 +249,37 @@ static struct slice tell_time(struct stage *stage) {
     return buffer_slice(&stage->reply);
 }
 
+/* Why a script may not give the command, NULL: it may. */
+static const char *refusal_of(const struct stage *stage, const struct verb *leaf) {
+    if (walks(leaf)) {
+        return "A script sees single keys, not all keys of the project: this command is not "
+               "allowed from script";
+    }
+    /* What changes the connection would change the next script's. */
+    if ((leaf->first_key == 0 && !is_keyless(leaf)) || (leaf->flags & VERB_CONTROL) != 0) {
+        return "This Redis command is not allowed from script";
+    }
+    if (leaf->handler == verb_atomic) { /* it tells versions, which the keys do not have yet */
+        return "A script is one step by itself: ATOMIC is not allowed from script";
+    }
+    if (stage->is_read_only && (leaf->flags & VERB_WRITE) != 0) {
+        return "Write commands are not allowed from read-only scripts.";
+    }
+    return NULL;
+}
+
+static bool is_time(struct slice name) {
+    return slice_equal_nocase(name, "TIME");
+}
+
+bool stage_allows(const struct stage *stage, const struct slice *argv, unsigned argc, bool *known) {
+    const struct verb *leaf = verb_leaf(verb_find(argv[0]), argc, argv);
+    *known = is_time(argv[0]) || leaf != NULL;
+    return is_time(argv[0]) || (leaf != NULL && refusal_of(stage, leaf) == NULL);
+}
+
 struct slice stage_call(struct stage *stage, const struct slice *argv, unsigned argc, int version) {
-    if (slice_equal_nocase(argv[0], "TIME") && argc == 1) {
+    if (is_time(argv[0]) && argc == 1) {
         return tell_time(stage);
     }
     const struct verb *verb = verb_find(argv[0]);
@@ -261,16 +290,9 @@ struct slice stage_call(struct stage *stage, const struct slice *argv, unsigned 
     if (!verb_accepts(verb, argc) || !verb_accepts(leaf, argc)) {
         return refuse(stage, "Wrong number of args calling Redis command from script");
     }
-    if (walks(leaf)) {
-        return refuse(stage, "A script sees single keys, not all keys of the project: this command "
-                             "is not allowed from script");
-    }
-    /* What changes the connection would change the next script's. */
-    if ((leaf->first_key == 0 && !is_keyless(leaf)) || (leaf->flags & VERB_CONTROL) != 0) {
-        return refuse(stage, "This Redis command is not allowed from script");
-    }
-    if (stage->is_read_only && (leaf->flags & VERB_WRITE) != 0) {
-        return refuse(stage, "Write commands are not allowed from read-only scripts.");
+    const char *refusal = refusal_of(stage, leaf);
+    if (refusal != NULL) {
+        return refuse(stage, refusal);
     }
     if (machine_state(stage->machine).used_bytes > HELD_BYTES) {
         return refuse(stage, "the keys of this script, and of those that run with it, take too "
@@ -371,6 +393,14 @@ void stage_end_script(struct stage *stage, struct slice project, uint64_t token,
 void stage_begin_script(struct stage *stage, bool is_read_only) {
     stage->is_read_only = is_read_only;
     sandbox_keys_untouch(&stage->keys);
+}
+
+bool stage_is_read_only(const struct stage *stage) {
+    return stage->is_read_only;
+}
+
+void stage_forbid_writes(struct stage *stage) {
+    stage->is_read_only = true;
 }
 
 void stage_begin_batch(struct stage *stage, uint64_t time_ms, uint64_t max_value) {

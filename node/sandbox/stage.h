@@ -5,8 +5,7 @@
  *
  * Scripts of a batch run one behind the other, and each sees what those before it did. Times are
  * cluster time in milliseconds. */
-#ifndef NODE_SANDBOX_STAGE_H
-#define NODE_SANDBOX_STAGE_H
+#pragma once
 
 #include "base/bytes.h"
 #include "base/error.h"
@@ -27,11 +26,15 @@ void stage_begin_batch(struct stage *stage, uint64_t time_ms, uint64_t max_value
 void stage_bring(struct stage *stage, struct slice key, const struct script_row *row);
 
 void stage_begin_script(struct stage *stage, bool is_read_only);
+bool stage_is_read_only(const struct stage *stage);
+/* The script has said so itself. */
+void stage_forbid_writes(struct stage *stage);
 /* Carries out a command of the script. The reply, in RESP for `version`, is valid until the next
  * call. */
 struct slice stage_call(struct stage *stage, const struct slice *argv, unsigned argc, int version);
+/* Whether stage_call() would carry out the command, however many arguments it has. False in
+ * `known`: there is none of this name. */
+bool stage_allows(const struct stage *stage, const struct slice *argv, unsigned argc, bool *known);
 /* Appends the SCRIPT command, see node/machine/command.h. */
 void stage_end_script(struct stage *stage, struct slice project, uint64_t token, struct slice reply,
                       struct buffer *out);
-
-#endif

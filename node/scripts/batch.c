@@ -5,6 +5,7 @@
 #include "base/mem.h"
 #include "node/machine/project_name.h"
 #include "node/scripts/scripts_internal.h"
+#include "node/scripts/shebang.h"
 
 static const char no_script[] = "-NOSCRIPT No matching script. Please use EVAL.\r\n";
 static const char bad_script[] = "-ERR Error compiling script";
@@ -227,6 +228,15 @@ static void note_stored(struct line *line) {
     line->texts_used = bytes_get_u64(usage.data.data + sizeof(uint64_t));
 }
 
+/* Of those that may not write this node may know more than the shard. */
+static void note_recent(const struct line *line) {
+    for (uint32_t i = 0; i < line->n_texts && line->is_reads; i++) {
+        struct batch_text *text = &line->batch_texts[i];
+        text->is_known = text->is_known || recent_texts_find(line->scripts->recent, line_name(line),
+                                                             text->sha, &text->text);
+    }
+}
+
 static void put_texts(const struct line *line, struct buffer *frame) {
     buffer_put_u32(frame, line->n_texts);
     for (uint32_t i = 0; i < line->n_texts; i++) {
@@ -355,6 +365,7 @@ bool batch_write(struct line *line, struct buffer *frame) {
         return false;
     }
     note_stored(line);
+    note_recent(line);
     answer_unknown(line);
     if (list_empty(&line->batch) || line->effects != NULL) {
         return false;
@@ -416,9 +427,21 @@ static bool note_effects(struct run *run, struct slice bytes) {
 }
 
 static void note_text(struct line *line, const struct run *run) {
+    struct batch_text *text = find_text(line, run->call.sha);
+    struct shebang shebang;
     size_t size = sizeof bad_script - 1;
-    if (run->reply.size < size || memcmp(run->reply.data, bad_script, size) != 0) {
-        find_text(line, run->call.sha)->is_good = true;
+    if ((run->reply.size < size || memcmp(run->reply.data, bad_script, size) != 0) &&
+        shebang_read(text->text, &shebang, NULL) == ERROR_NONE) {
+        text->is_good = true;
+    }
+}
+
+/* Of a script that may not write, which runs alone. */
+static void keep_recent(const struct line *line) {
+    const struct script_call *call = &first_of(line)->call;
+    const struct batch_text *text = find_text(line, call->sha);
+    if ((call->flags & SCRIPT_CALL_TEXT) != 0 && text->is_good && !text->is_stored) {
+        recent_texts_keep(line->scripts->recent, line_name(line), call->sha, call->text);
     }
 }
 
@@ -490,6 +513,9 @@ bool batch_take(struct line *line, struct slice bytes) {
     uint32_t count = reader_u32(&done);
     if (!check_all(line, done, count)) {
         return false;
+    }
+    if (line->is_reads) {
+        keep_recent(line);
     }
     bool keeps = !line->is_reads && has_new_text(line);
     struct effects effects = {{0}, 0};

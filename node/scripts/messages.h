@@ -4,7 +4,7 @@
  *   CALL     u8 flags, 40 bytes SHA-1 of the text in hexadecimal, u32+ text (for flag TEXT, else
  * the shard has it), u32 number of keys, u32+ each, u32 number of arguments, u32+ each
  *
- * It is the argument of an EVAL command, see node/machine/kinds.h. Between the node and the process
+ * It is the argument of an EVAL command, see base/commands.h. Between the node and the process
  * that runs scripts there are frames, each after its size (u32):
  *
  *   BATCH    u64 cluster time, u64 max_value, u32+ project, u32 number of rows, each u32+ key and a
@@ -18,8 +18,7 @@
  *   u8 'a', u32+ key                   asks for a row, which is the next frame
  *   u8 'd', u32 count, u32+ each       what the first scripts did: SCRIPT commands
  *   u8 'k', u32 number                 that script took too long; the process has ended */
-#ifndef NODE_SCRIPTS_MESSAGES_H
-#define NODE_SCRIPTS_MESSAGES_H
+#pragma once
 
 #include "base/bytes.h"
 
@@ -77,5 +76,3 @@ enum script_answer {
     SCRIPT_DONE = 'd',
     SCRIPT_KILLED = 'k'
 };
-
-#endif

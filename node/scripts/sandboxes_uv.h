@@ -1,7 +1,6 @@
 /* The processes that run scripts: children of this node, started when the first script comes. Each
  * runs one batch at a time. node/scripts/messages.h has what is said to them. */
-#ifndef NODE_SCRIPTS_SANDBOXES_UV_H
-#define NODE_SCRIPTS_SANDBOXES_UV_H
+#pragma once
 
 #include <stdbool.h>
 #include <stdint.h>
@@ -49,5 +48,3 @@ bool sandboxes_has_begun(const struct sandboxes *sandboxes, const void *work);
 void sandboxes_kill(struct sandboxes *sandboxes, void *work, bool hard);
 /* What has happened, in order; false: nothing more. */
 bool sandboxes_take(struct sandboxes *sandboxes, struct sandbox_event *event);
-
-#endif

@@ -594,6 +594,7 @@ void scripts_run(struct scripts *scripts) {
 struct scripts *scripts_new(const struct scripts_options *options) {
     struct scripts *scripts = mem_zalloc(1, sizeof *scripts);
     scripts->options = *options;
+    scripts->recent = recent_texts_new(SCRIPTS_RECENT_BYTES);
     list_init(&scripts->queue);
     list_init(&scripts->busy);
     list_init(&scripts->submitted);
@@ -637,5 +638,6 @@ void scripts_free(struct scripts *scripts) {
             close_line(LIST_ENTRY(scripts->lines[i].next, struct line, link));
         }
     }
+    recent_texts_free(scripts->recent);
     mem_free(scripts);
 }

@@ -14,8 +14,7 @@
  * forgotten and the next is the first: clients send the text again when they hear NOSCRIPT.
  *
  * Nobody is called back: scripts_run() looks at what has happened. Threads: loop thread only. */
-#ifndef NODE_SCRIPTS_SCRIPTS_H
-#define NODE_SCRIPTS_SCRIPTS_H
+#pragma once
 
 #include "node/scripts/sandboxes_uv.h"
 #include "node/shard/router.h"
@@ -41,5 +40,3 @@ void scripts_free(struct scripts *scripts);
 void scripts_submit(struct scripts *scripts, struct op *op);
 /* At the end of each iteration of the loop, after what was applied and before what is proposed. */
 void scripts_run(struct scripts *scripts);
-
-#endif

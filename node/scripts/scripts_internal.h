@@ -1,9 +1,9 @@
 /* Shared by the files of this room only: scripts.c (who runs when), batch.c (what a sandbox is told
  * and what it answers). */
-#ifndef NODE_SCRIPTS_SCRIPTS_INTERNAL_H
-#define NODE_SCRIPTS_SCRIPTS_INTERNAL_H
+#pragma once
 
 #include "node/scripts/messages.h"
+#include "node/scripts/recent_texts.h"
 #include "node/scripts/scripts.h"
 
 enum {
@@ -20,6 +20,8 @@ enum {
 #define SCRIPTS_WAITING_BYTES ((uint64_t)64 << 20)
 /* Counts for each call besides its size. */
 #define SCRIPTS_CALL_BYTES 1024
+/* Of those that may not write, at this node. */
+#define SCRIPTS_RECENT_BYTES ((size_t)4 << 20)
 
 /* The text of a script. */
 struct batch_text {
@@ -109,6 +111,7 @@ struct scripts {
     struct list_node queue;     /* of lines */
     struct list_node busy;      /* of lines with a batch under way */
     struct list_node submitted; /* struct run, by scripts_submit() */
+    struct recent_texts *recent;
     uint64_t waiting_bytes;
     unsigned n_reading; /* lines that have a sandbox for certain */
 };
@@ -143,5 +146,3 @@ void run_refuse(struct line *line, struct run *run, enum error_code code, const 
 void run_again(struct line *line, struct list_node *from);
 /* Those of the batch are to run one by one. */
 void run_alone(struct line *line);
-
-#endif

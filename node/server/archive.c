@@ -10,7 +10,8 @@
 #include "base/mem.h"
 #include "base/resp.h"
 #include "node/process/logging.h"
-#include "node/server/server_internal.h"
+#include "node/server/backups.h"
+#include "node/server/state.h"
 
 enum {
     PIECE = 1 << 20, /* bytes of an answer, unless a single entry is larger */
@@ -121,10 +122,14 @@ static void read_entries(struct server *server, unsigned shard, uint64_t index, 
 
 /* --- state ------------------------------------------------------------------------------------ */
 
-/* For how long this node may lack something that was committed elsewhere. */
+/* For how long this node may lack something that was committed elsewhere. A leader that is cut off
+ * stays one for up to two election timeouts, in which the others may elect another: it goes by what
+ * a majority has answered, but those that still hear it do not know. */
 static uint64_t age_ms(const struct server *server, unsigned shard, uint64_t now_ms) {
+    bool leads = group_role(server->groups[shard]) == GROUP_LEADER;
     uint64_t fresh_ms = router_fresh_ms(server->router, shard);
-    return now_ms - (fresh_ms > 0 ? fresh_ms : server->started_ms);
+    return now_ms - (fresh_ms > 0 ? fresh_ms : server->started_ms) +
+           (leads ? 0 : 2 * server->config->election_ms);
 }
 
 /* What was acknowledged before this cluster time is committed as far as this node knows; 0: it
@@ -305,6 +310,7 @@ static void take_report(struct server *server, const struct archive_request *req
     if (!archive->is_on || archive->place != request->place) {
         turn_on(server, request->place);
     }
+    server_end_backup_troubles(server, BACKUP_TASK_ARCHIVE);
 }
 
 enum error_code server_archive(void *data, const struct archive_request *request,

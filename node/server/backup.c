@@ -1,7 +1,7 @@
-/* CLUSTER BACKUP: a shard's database for `invoke-kv backup`. The snapshot is copied beside the
- * database first, so that however slowly it is fetched, checkpoints go on and nobody waits. The
- * copy is read ahead, one piece, on libuv's pool: a piece that is not there yet is answered nil,
- * and asked for again. One backup of one shard at a time; a copy that nobody asks for goes. */
+/* CLUSTER BACKUP: a shard's snapshot for `invoke-kv backup`. It is a file of its own, so that
+ * however slowly it is fetched nobody waits. The file is read ahead, one piece, on libuv's pool: a
+ * piece that is not there yet is answered nil, and asked for again. One backup of one shard at a
+ * time; one that nobody asks for goes. */
 #include <errno.h>
 #include <fcntl.h>
 #include <stdio.h>
@@ -13,15 +13,13 @@
 #include "base/mem.h"
 #include "base/resp.h"
 #include "node/process/logging.h"
-#include "node/server/server_internal.h"
+#include "node/server/backups.h"
+#include "node/server/disk.h"
+#include "node/server/state.h"
 
-enum {
-    PIECE = 1 << 20,
-    IDLE_MS = 30000,
-    PAUSE_MAX_MS = 200 /* between two pieces of the copy */
-};
+enum { PIECE = 1 << 20, IDLE_MS = 30000 };
 
-enum backup_state { BACKUP_HOLDING, BACKUP_COPYING, BACKUP_READY, BACKUP_FAILED };
+enum backup_state { BACKUP_HOLDING, BACKUP_SUMMING, BACKUP_READY, BACKUP_FAILED };
 
 struct backup {
     uv_loop_t *loop;
@@ -33,11 +31,8 @@ struct backup {
     unsigned shard;
     bool working; /* `work` is under way */
     uint64_t asked_ms;
-    struct snapshot_file *from; /* until it is copied */
-    char *path;
-    int fd;
-    struct machine_snapshot snapshot;
-    uint64_t size; /* of the copy */
+    struct snapshot_file *file;
+    uint64_t size;
     struct machine_state machine;
     uint32_t crc; /* CRC-32C of the whole file */
     struct error error;
@@ -48,12 +43,7 @@ struct backup {
 };
 
 static void backup_free(struct backup *backup) {
-    if (backup->fd >= 0) {
-        close(backup->fd);
-    }
-    server_remove_file(backup->loop, backup->path);
-    snapshot_file_close(backup->from);
-    mem_free(backup->path);
+    snapshot_file_close(backup->file);
     mem_free(backup->piece);
     mem_free(backup);
 }
@@ -86,63 +76,27 @@ void server_update_backup(struct server *server, uint64_t now_ms) {
 
 /* --- on libuv's pool -------------------------------------------------------------------------- */
 
-static void fail(struct backup *backup, const char *what) {
-    (void)error_set_errno(&backup->error, errno, "%s %s", what, backup->path);
-}
-
-static uint64_t clock_us(void) {
-    struct timespec now;
-    clock_gettime(CLOCK_MONOTONIC, &now);
-    return (uint64_t)now.tv_sec * 1000000 + (uint64_t)now.tv_nsec / 1000;
-}
-
-/* Lets the disk have the piece and then rest for as long as that took: else gigabytes would pile up
- * that the syncs of the log have to wait behind. A failure shows when the copy is read. */
-static void give_way(const struct backup *backup, uint64_t offset, size_t size, uint64_t since_us) {
-    (void)sync_file_range(backup->fd, (off_t)offset, (off_t)size,
-                          SYNC_FILE_RANGE_WRITE | SYNC_FILE_RANGE_WAIT_AFTER);
-    uint64_t spent_us = clock_us() - since_us;
-    uint64_t pause_us = spent_us < PAUSE_MAX_MS * 1000 ? spent_us : PAUSE_MAX_MS * 1000;
-    struct timespec pause = {.tv_nsec = (long)(pause_us * 1000)};
-    nanosleep(&pause, NULL);
-}
-
-static void copy_work(uv_work_t *work) {
+/* The checksum of the whole, which may take a while. */
+static void sum_work(uv_work_t *work) {
     struct backup *backup = work->data;
-    backup->fd = open(backup->path, O_RDWR | O_CREAT | O_TRUNC | O_CLOEXEC, 0600);
-    if (backup->fd < 0) {
-        fail(backup, "cannot copy to");
-    }
     for (uint64_t offset = 0; offset < backup->size && backup->error.code == ERROR_NONE;) {
         uint64_t left = backup->size - offset;
         size_t size = left < PIECE ? (size_t)left : PIECE;
-        uint64_t since_us = clock_us();
-        if (snapshot_file_read(backup->from, offset, backup->piece, size, &backup->error) !=
+        if (snapshot_file_read(backup->file, offset, backup->piece, size, &backup->error) ==
             ERROR_NONE) {
-            break;
+            backup->crc = crc32c(backup->crc, backup->piece, size);
         }
-        ssize_t n = pwrite(backup->fd, backup->piece, size, (off_t)offset);
-        if (n != (ssize_t)size) {
-            errno = n < 0 ? errno : ENOSPC;
-            fail(backup, "cannot copy to");
-        }
-        backup->crc = crc32c(backup->crc, backup->piece, size);
-        give_way(backup, offset, size, since_us);
         offset += size;
     }
-    snapshot_file_close(backup->from); /* before the snapshot is released */
-    backup->from = NULL;
 }
 
 static void read_work(uv_work_t *work) {
     struct backup *backup = work->data;
-    ssize_t n = pread(backup->fd, backup->piece, PIECE, (off_t)backup->piece_offset);
-    if (n <= 0) {
-        errno = n == 0 ? EIO : errno;
-        fail(backup, "cannot read");
-        n = 0;
-    }
-    backup->piece_size = (size_t)n;
+    uint64_t left = backup->size - backup->piece_offset;
+    size_t size = left < PIECE ? (size_t)left : PIECE;
+    enum error_code code =
+        snapshot_file_read(backup->file, backup->piece_offset, backup->piece, size, &backup->error);
+    backup->piece_size = code == ERROR_NONE ? size : 0;
 }
 
 static void release(const struct backup *backup) {
@@ -185,11 +139,10 @@ static void read_piece(struct backup *backup, uint64_t offset) {
     start_work(backup, backup->server->loop, read_work, was_read);
 }
 
-static void was_copied(uv_work_t *work, int status) {
+static void was_summed(uv_work_t *work, int status) {
     struct backup *backup = work->data;
     (void)status;
-    release(backup);
-    if (come_back(backup) && backup->state == BACKUP_COPYING) {
+    if (come_back(backup) && backup->state == BACKUP_SUMMING) {
         backup->state = BACKUP_READY;
         read_piece(backup, 0);
     }
@@ -197,7 +150,7 @@ static void was_copied(uv_work_t *work, int status) {
 
 static void was_pinned(void *data, struct job *job) {
     struct backup *backup = data;
-    backup->state = BACKUP_COPYING;
+    backup->state = BACKUP_SUMMING;
     if (job->code != ERROR_NONE) {
         (void)error_set(&backup->error, job->code, "%s", job->error.message);
         (void)come_back(backup);
@@ -208,21 +161,13 @@ static void was_pinned(void *data, struct job *job) {
         backup_free(backup);
         return;
     }
-    backup->snapshot = job->snapshot;
-    backup->size = snapshot_file_size(job->snapshot_file);
-    backup->machine = job->snapshot_state;
-    struct server *server = backup->server;
-    if (server->disk.free < backup->size + server->config->min_free_disk) {
-        release(backup);
-        (void)error_set(&backup->error, ERROR_NOSPACE,
-                        "no room for a copy of shard %u: %llu bytes, %llu are free", backup->shard,
-                        (unsigned long long)backup->size, (unsigned long long)server->disk.free);
-        (void)come_back(backup);
-        return;
-    }
-    backup->from = job->snapshot_file;
+    release(backup);
+    backup->machine = job->committed;
+    backup->file = job->snapshot_file;
+    backup->size = snapshot_file_size(backup->file);
     job->snapshot_file = NULL;
-    start_work(backup, server->loop, copy_work, was_copied);
+    struct server *server = backup->server;
+    start_work(backup, server->loop, sum_work, was_summed);
 }
 
 /* --- commands --------------------------------------------------------------------------------- */
@@ -237,16 +182,12 @@ static enum error_code begin(struct server *server, unsigned shard, struct buffe
     }
     drop(server, false);
     struct backup *backup = mem_zalloc(1, sizeof *backup);
-    size_t size = strlen(server->db_paths[shard]) + sizeof ".backup";
     backup->server = server;
     backup->loop = server->loop;
     backup->held = &server->shards[shard];
     backup->shard = shard;
-    backup->fd = -1;
     backup->ticket = server_now(server) | 1;
     backup->asked_ms = server_now(server);
-    backup->path = mem_alloc(size);
-    snprintf(backup->path, size, "%s.backup", server->db_paths[shard]);
     backup->piece = mem_alloc(PIECE);
     if (!shard_pin_backup(&server->shards[shard], was_pinned, backup)) {
         backup_free(backup);
@@ -265,8 +206,8 @@ static void write_state(const struct backup *backup, struct buffer *out, int ver
     resp_write_bulk(out, slice_of("state"));
     resp_write_bulk(out, slice_of(words[backup->state]));
     resp_write_number_field(out, "size", backup->size);
-    resp_write_number_field(out, "index", backup->snapshot.index);
-    resp_write_number_field(out, "term", backup->snapshot.term);
+    resp_write_number_field(out, "index", backup->machine.applied_index);
+    resp_write_number_field(out, "term", backup->machine.applied_term);
     resp_write_number_field(out, "clock_ms", backup->machine.clock_ms);
     resp_write_number_field(out, "keys", backup->machine.keys);
     resp_write_number_field(out, "used_bytes", backup->machine.used_bytes);
@@ -298,8 +239,14 @@ enum error_code server_backup(void *data, const struct backup_request *request, 
     if (request->kind == BACKUP_BEGIN) {
         return begin(server, request->shard, out, error);
     }
-    if (request->kind == BACKUP_PROVED || request->kind == BACKUP_FORGET) {
+    if (request->kind == BACKUP_PROVED || request->kind == BACKUP_PLAN ||
+        request->kind == BACKUP_FORGET) {
         server_note_proved_backup(server, request);
+        resp_write_simple(out, "OK");
+        return ERROR_NONE;
+    }
+    if (request->kind == BACKUP_TROUBLE) {
+        server_note_backup_trouble(server, request);
         resp_write_simple(out, "OK");
         return ERROR_NONE;
     }

@@ -9,8 +9,8 @@
 
 enum {
     OF_PROCESS = 64, /* standard streams, the loop's own, data directory, log and its spares */
-    OF_HTTP = HTTP_CONNECTIONS + 16,
-    OF_SHARD = 16, /* database, WAL and index: open, checkpointed, sent, received */
+    OF_HTTP = HTTP_CONNECTIONS - HTTP_STREAMS + 16, /* many streams take some of the clients' */
+    OF_SHARD = 16, /* small database, first files with rows, a snapshot */
     OF_NODE = 16,  /* links, queues and handshakes in both directions */
     OF_SEGMENTS = 256,
     CONNECTIONS_MIN = 16
@@ -22,20 +22,17 @@ uint64_t descriptors_reserve(const struct config *config) {
            (uint64_t)OF_NODE * config->n_nodes + ACCEPTOR_PER_ITERATION + 64;
 }
 
-/* As much of `needed` as the process may have. */
+/* All that the process may have, since shards open more files the more rows they hold; where that
+ * is less than `needed`, more of it if it can be. */
 static rlim_t raise_limit(uint64_t needed) {
     struct rlimit limit;
     if (getrlimit(RLIMIT_NOFILE, &limit) != 0) {
         return 0;
     }
-    rlim_t wanted = (rlim_t)needed;
-    if (limit.rlim_cur >= wanted) {
-        return limit.rlim_cur;
-    }
-    struct rlimit raised = {.rlim_cur = wanted,
-                            .rlim_max = limit.rlim_max > wanted ? limit.rlim_max : wanted};
+    rlim_t most = limit.rlim_max > needed ? limit.rlim_max : (rlim_t)needed;
+    struct rlimit raised = {.rlim_cur = most, .rlim_max = most};
     if (setrlimit(RLIMIT_NOFILE, &raised) == 0) {
-        return wanted;
+        return most;
     }
     raised = (struct rlimit){.rlim_cur = limit.rlim_max, .rlim_max = limit.rlim_max};
     return setrlimit(RLIMIT_NOFILE, &raised) == 0 ? raised.rlim_cur : limit.rlim_cur;
@@ -56,7 +53,7 @@ enum error_code descriptors_provide(struct config *config, struct error *error) 
                          "LimitNOFILE= in the unit) to %" PRIu64,
                          given, reserve, needed);
     }
-    if (config->is_set[CONFIG_MAX_CONNECTIONS]) {
+    if (config->is_set[CONFIG_KEY_max_connections]) {
         return error_set(error, ERROR_INVALID,
                          "max_connections = '%u': needs %" PRIu64
                          " open files, and this process may have %" PRIu64

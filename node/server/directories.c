@@ -12,7 +12,8 @@
 #include <string.h>
 
 #include "node/process/logging.h"
-#include "node/server/server_internal.h"
+#include "node/server/cluster.h"
+#include "node/server/state.h"
 #include "raft/messages.h"
 
 uint64_t server_directory_of(const struct group *group, uint64_t id) {

@@ -7,17 +7,19 @@
 #include <string.h>
 
 #include "base/resp.h"
-#include "node/commands/info.h"
-#include "node/http/readiness.h"
+#include "node/commands/commands.h"
 #include "node/process/recent.h"
-#include "node/server/server_internal.h"
+#include "node/server/backups.h"
+#include "node/server/cluster.h"
+#include "node/server/parts.h"
+#include "node/server/state.h"
+#include "node/sessions/readiness.h"
 #include "node/shard/forward.h"
 
 enum {
     TELL_MS = 1000,
-    TELL_LEVEL = 2, /* peers of a lower level do not know the message */
-    REPORT_MAX = 64 * 1024,
-    REFUSAL_LASTS_MS = 5000 /* links are dialed again every second */
+    REPORT_MAX = 256 * 1024, /* of 64 shards with 48 members */
+    REFUSAL_LASTS_MS = 5000  /* links are dialed again every second */
 };
 
 /* --- reports ---------------------------------------------------------------------------------- */
@@ -69,30 +71,32 @@ static void put_members(const struct status_shard *shard, unsigned number, struc
     for (unsigned i = 0; i < shard->n_members; i++) {
         const struct status_member *member = &shard->members[i];
         uint64_t behind = shard->commit > member->match ? shard->commit - member->match : 0;
-        buffer_printf(out, member->is_voter ? ",%" PRIu64 "=%" PRIu64 : ",%" PRIu64 "=standby",
-                      member->id, behind);
+        if (member->is_voter || member->is_reader) {
+            buffer_printf(out, ",%" PRIu64 "=%s%" PRIu64, member->id,
+                          member->is_reader ? "reader+" : "", behind);
+        } else {
+            buffer_printf(out, ",%" PRIu64 "=standby", member->id);
+        }
     }
     buffer_printf(out, "\r\n");
 }
 
-/* What people want to see of a node beside whether it is well. */
-static void put_figures(const struct server *server, const struct status *status,
-                        struct buffer *out) {
+/* What is no figure of the table. */
+static void put_words(const struct server *server, struct buffer *out) {
     char console[STATUS_CONSOLE_SIZE];
     server_write_console(server, server->config->node_id, console);
     put_line(out, "console:%s", console);
-    put_line(out, "disk_total_bytes:%" PRIu64, status->disk_total_bytes);
-    put_line(out, "disk_reserve_bytes:%" PRIu64, status->disk_reserve_bytes);
-    put_line(out, "clients_certificate_s:%" PRIu64, status->clients_certificate_s);
-    put_line(out, "peers_certificate_s:%" PRIu64, status->peers_certificate_s);
+    level_word_write(&server->level.word, out);
+    server_write_backup_plan(server, out);
+    server_write_backup_troubles(server, out);
     http_write_sign_outs(server->http, out);
     pace_write(&server->health.pace, out);
     recent_write(out);
 }
 
 static void write_report(struct server *server, uint64_t now_ms, struct buffer *out) {
-    static const char *const sections[] = {"Server",      "Clients", "Memory",
-                                           "Persistence", "Cluster", "Shards"};
+    static const char *const sections[] = {"Server",  "Clients", "Memory", "Persistence",
+                                           "Cluster", "Figures", "Shards"};
     const struct status *status = server_status(server);
     put_readiness(status, out);
     put_line(out, "order:%s", status->order);
@@ -105,7 +109,7 @@ static void write_report(struct server *server, uint64_t now_ms, struct buffer *
             put_members(&status->shards[i], i, out);
         }
     }
-    put_figures(server, status, out);
+    put_words(server, out);
 }
 
 /* --- acquaintances ---------------------------------------------------------------------------- */
@@ -152,6 +156,26 @@ void server_forget_report(struct server *server, uint64_t node) {
     if (peer != NULL) {
         buffer_free(&peer->report);
     }
+}
+
+struct slice server_report_of(const struct server *server, uint64_t node) {
+    for (unsigned i = 0; i < LIMIT_NODES; i++) {
+        const struct server_acquaintance *peer = &server->health.acquaintances[i];
+        if (peer->node == node) {
+            return buffer_slice(&peer->report);
+        }
+    }
+    return (struct slice){0};
+}
+
+uint64_t server_heard_ms(const struct server *server, uint64_t node) {
+    for (unsigned i = 0; i < LIMIT_NODES; i++) {
+        const struct server_acquaintance *peer = &server->health.acquaintances[i];
+        if (peer->node == node && peer->heard_ms > 0) {
+            return peer->heard_ms;
+        }
+    }
+    return server->started_ms;
 }
 
 void server_free_reports(struct server *server) {
@@ -218,11 +242,12 @@ void server_tell_health(struct server *server, uint64_t now_ms) {
     write_report(server, now_ms, &report);
     struct peer_message message = {.type = PEER_MESSAGE_HEALTH, .header = buffer_slice(&report)};
     for (unsigned i = 0; i < config->n_nodes; i++) {
-        const struct server_peer *seen = server_seen(server, config->nodes[i].id);
-        if (seen != NULL && seen->level >= TELL_LEVEL) {
-            (void)peers_send(server->peers, seen->node, PEER_PRIORITY_NORMAL, &message);
+        if (config->nodes[i].id != config->node_id) {
+            (void)peers_send(server->peers, config->nodes[i].id, PEER_PRIORITY_NORMAL, &message);
         }
     }
+    server_note_history(server, buffer_slice(&report));
+    server_tell_load(server, now_ms);
     buffer_free(&report);
 }
 
@@ -256,7 +281,9 @@ bool server_receive_health(struct server *server, uint64_t from,
         buffer_append_slice(&peer->report, message->header);
         peer->heard_ms = server_now(server);
         take_console(peer);
+        server_hear_history(server, from, message->header);
         http_hear_sign_outs(server->http, message->header);
+        server_hear_level(server, message->header);
     }
     return true;
 }

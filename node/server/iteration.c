@@ -2,13 +2,35 @@
  * then leaves in one batch each: commands as one proposal per shard, log records as one write,
  * messages as one write per peer. */
 #include "node/process/logging.h"
-#include "node/server/server_internal.h"
+#include "node/server/cluster.h"
+#include "node/server/parts.h"
+#include "node/server/state.h"
 
-enum { ROUNDS_HERE = 4 /* in which the loop runs jobs of state machines itself */ };
+enum {
+    ROUNDS_HERE = 4, /* in which the loop runs jobs of state machines itself */
+    VOTERS_FIRST_MS = 5000
+};
 
-static bool may_send_snapshot(const struct server *server, unsigned shard, uint64_t to) {
+/* A shard sends one snapshot at a time, and to a reader far away that may take hours: it gives way
+ * to whoever votes, or is to. */
+static bool has_turn(struct server *server, unsigned shard, uint64_t to, uint64_t now_ms) {
+    uint64_t *asked_ms = &server->members.voter_asked_ms[shard];
+    if (server_is_reader(server, to)) {
+        return *asked_ms == 0 || now_ms >= *asked_ms + VOTERS_FIRST_MS;
+    }
+    *asked_ms = now_ms;
+    for (unsigned i = 0; i < server->config->n_nodes; i++) {
+        uint64_t id = server->config->nodes[i].id;
+        if (server_is_reader(server, id)) {
+            snapshot_streams_cancel(server->streams, id, (uint16_t)shard);
+        }
+    }
+    return true;
+}
+
+static bool may_send_snapshot(struct server *server, unsigned shard, uint64_t to, uint64_t now_ms) {
     return !server->closing && server->streams != NULL && peers_is_up(server->peers, to) &&
-           server_counts(server, shard, to);
+           server_counts(server, shard, to) && has_turn(server, shard, to, now_ms);
 }
 
 /* Consensus decided something: shards hand commits to their state machines. */
@@ -18,7 +40,8 @@ static bool take_group_events(struct server *server, uint64_t now_ms) {
         struct group_event event;
         while (group_take(server->groups[i], now_ms, &event)) {
             any = true;
-            if (event.kind != GROUP_SNAPSHOT_NEEDED || may_send_snapshot(server, i, event.node)) {
+            if (event.kind != GROUP_SNAPSHOT_NEEDED ||
+                may_send_snapshot(server, i, event.node, now_ms)) {
                 shard_on_group(&server->shards[i], &event);
             }
         }

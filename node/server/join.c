@@ -6,7 +6,11 @@
 #include "base/assert.h"
 #include "base/prng.h"
 #include "node/process/logging.h"
-#include "node/server/server_internal.h"
+#include "node/server/cluster.h"
+#include "node/server/parts.h"
+#include "node/server/state.h"
+
+enum { SAY_AGAIN_MS = 10000 /* between two lines about a peer that is refused again and again */ };
 
 /* --- the other nodes -------------------------------------------------------------------------- */
 
@@ -101,7 +105,7 @@ void server_take_nodes(struct server *server, const struct config *fresh) {
 /* --- who may talk to this node ---------------------------------------------------------------- */
 
 static void say_refused(struct server *server, uint64_t node, const struct error *error) {
-    if (server_now(server) >= server->members.refused_said_ms + SERVER_SAY_AGAIN_MS) {
+    if (server_now(server) >= server->members.refused_said_ms + SAY_AGAIN_MS) {
         server->members.refused_said_ms = server_now(server);
         say_error("refused a peer", "node=%llu reason=%s", (unsigned long long)node,
                   error->message);
@@ -125,6 +129,12 @@ static enum error_code check_cluster(struct server *server, uint64_t node, uint6
         say_info("found its cluster", "through_node=%llu cluster_id=%016llx",
                  (unsigned long long)node, (unsigned long long)theirs);
         return adopt(server, theirs, IDENTITY_JOINING, error);
+    }
+    if (own == 0 && theirs == 0 && server->config->role == CONFIG_ROLE_READER) {
+        return error_set(error, ERROR_INVALID,
+                         "node %u is a reader, and waits until there is a cluster; those who found "
+                         "it do not wait for a reader whose `node` line ends with `reader`",
+                         server->config->node_id);
     }
     if (own == 0 || theirs == 0 || own == theirs) {
         return ERROR_NONE;
@@ -161,7 +171,7 @@ static enum error_code check_incarnation(struct server *server, uint64_t node,
     return error_set(error, ERROR_MISMATCH,
                      "node %llu comes with another data directory than the one it had before: it "
                      "lost its disk, or somebody else uses its id; it must not vote under its old "
-                     "identity: see the replace procedure in docs/operations.md",
+                     "identity: see the replace procedure in docs/runbook.md",
                      (unsigned long long)node);
 }
 
@@ -223,15 +233,20 @@ bool server_check_peer(void *data, uint64_t node, const struct peer_identity *id
 
 /* --- founding --------------------------------------------------------------------------------- */
 
-/* Positions of the nodes in the configuration, by id. */
-static void order_nodes(const struct config *config, unsigned order[LIMIT_NODES]) {
+/* Positions in the configuration of those who vote, by id; returns their number. */
+static unsigned order_founders(const struct config *config, unsigned order[LIMIT_NODES]) {
+    unsigned n = 0;
     for (unsigned i = 0; i < config->n_nodes; i++) {
-        unsigned k = i;
+        if (config->nodes[i].role == CONFIG_ROLE_READER) {
+            continue;
+        }
+        unsigned k = n++;
         for (; k > 0 && config->nodes[order[k - 1]].id > config->nodes[i].id; k--) {
             order[k] = order[k - 1];
         }
         order[k] = i;
     }
+    return n;
 }
 
 /* The entry must be the same on every node, whatever the order in its file. */
@@ -239,13 +254,13 @@ struct payload *server_initial_config(const struct config *config) {
     struct group_server servers[LIMIT_NODES];
     char addresses[LIMIT_NODES][CONFIG_HOST_SIZE + 8];
     unsigned order[LIMIT_NODES];
-    order_nodes(config, order);
-    for (unsigned i = 0; i < config->n_nodes; i++) {
+    unsigned n = order_founders(config, order);
+    for (unsigned i = 0; i < n; i++) {
         const struct config_node *node = &config->nodes[order[i]];
         config_format_address(&node->peer, addresses[i], sizeof addresses[i]);
         servers[i] = (struct group_server){.id = node->id, .address = addresses[i], .voter = true};
     }
-    return group_encode_config(servers, config->n_nodes);
+    return group_encode_config(servers, n);
 }
 
 /* This directory was let into a cluster that was there, and may hold of the shard what is past. */
@@ -253,6 +268,22 @@ static bool is_joining(const struct server *server, unsigned shard) {
     const struct identity *identity = &server->identity;
     return identity->cluster_id == 0 ||
            (identity->standing == IDENTITY_JOINING && (identity->arrived >> shard & 1) == 0);
+}
+
+/* Others count on a voter: they would lose their majority to a line in its file. The other way is
+ * open: a reader that is none any more gets a vote like every standby. */
+static enum error_code check_role(const struct server *server, unsigned shard,
+                                  struct error *error) {
+    uint64_t self = server->config->node_id;
+    bool votes =
+        !is_joining(server, shard) && server_presence_of(server->groups[shard], self) == VOTER;
+    if (server->config->role != CONFIG_ROLE_READER || !votes) {
+        return ERROR_NONE;
+    }
+    return error_set(error, ERROR_INVALID,
+                     "role = reader, and this node votes in shard %u: take it out first "
+                     "(invoke-kv cluster remove %llu), empty its data directory, and add it again",
+                     shard, (unsigned long long)self);
 }
 
 static bool start_groups(struct server *server, struct error *error) {
@@ -265,6 +296,7 @@ static bool start_groups(struct server *server, struct error *error) {
         enum error_code code =
             group_start(server->groups[i], now_ms, state.applied_index, state.applied_term,
                         state.config_index, workers_initial_config(server->workers, i), error);
+        code = code == ERROR_NONE ? check_role(server, i, error) : code;
         if (code != ERROR_NONE) {
             return false;
         }
@@ -299,6 +331,7 @@ static unsigned count_blank(const struct server *server) {
 }
 
 static void write_bootstrap(struct server *server) {
+    server_found_level(server);
     server->members.bootstrapping = true;
     server->members.bootstrap_config = server_initial_config(server->config);
     server->members.bootstrap.done = bootstrapped;
@@ -321,8 +354,8 @@ static uint64_t founded_id(const struct server *server) {
     unsigned order[LIMIT_NODES];
     struct prng prng;
     uint64_t id = config->shards;
-    order_nodes(config, order);
-    for (unsigned i = 0; i < config->n_nodes; i++) {
+    unsigned n = order_founders(config, order);
+    for (unsigned i = 0; i < n; i++) {
         uint64_t node = config->nodes[order[i]].id;
         uint64_t incarnation = server->identity.incarnation;
         if (node != config->node_id &&
@@ -344,7 +377,7 @@ static void start_blank(struct server *server) {
     }
 }
 
-/* All nodes of the configuration are there. When one belongs to a cluster already, this one is a
+/* All founders are there. When one belongs to a cluster already, this one is a
  * latecomer with an empty disk, and must not found that cluster a second time. */
 static void found_or_join(struct server *server) {
     struct error error = {0};
@@ -381,7 +414,9 @@ void server_try_start(struct server *server) {
         return;
     }
     for (unsigned i = 0; i < config->n_nodes; i++) {
-        if (config->nodes[i].id != config->node_id && !server->members.accepted[i]) {
+        const struct config_node *node = &config->nodes[i];
+        bool founds = node->role == CONFIG_ROLE_VOTER && node->id != config->node_id;
+        if (founds && !server->members.accepted[i]) {
             return;
         }
     }
@@ -418,7 +453,7 @@ static enum error_code check_joined(const struct server *server, struct error *e
             workers_initial_state(server->workers, i).applied_index > 0) {
             return error_set(error, ERROR_CORRUPT,
                              "shard %u has data but no log: the log directory was lost; rebuild "
-                             "this node from its peers (docs/operations.md)",
+                             "this node from its peers (docs/runbook.md)",
                              i);
         }
     }

@@ -4,13 +4,16 @@
 #include <string.h>
 
 #include "node/process/logging.h"
+#include "node/server/cluster.h"
 #include "node/server/membership.h"
-#include "node/server/server_internal.h"
+#include "node/server/state.h"
 
 enum {
     MEMBERSHIP_MARK = '#',
+    READER_MARK = '~',
     LEAVING_MARK = '!',
     ADDRESS_SIZE = CONFIG_HOST_SIZE + 64, /* with port and marks */
+    MARKS_SIZE = 24,                      /* of those behind the number of the membership */
     CAUGHT_UP_ENTRIES = 64,
     SAY_MS = 5000 /* between two lines about a step that cannot be taken */
 };
@@ -55,17 +58,40 @@ enum server_presence server_presence_of(const struct group *group, uint64_t id) 
     return ABSENT;
 }
 
-/* Written behind the address, which nobody reads: nodes are found by their ids. */
-uint64_t server_membership_of(const struct group *group, uint64_t id) {
+/* A member's address with its marks; NULL: it is none. */
+static const char *marks_of(const struct group *group, uint64_t id) {
     struct group_server servers[LIMIT_NODES];
     unsigned n = group_servers(group, servers);
     for (unsigned i = 0; i < n; i++) {
-        const char *mark = servers[i].id == id ? strchr(servers[i].address, MEMBERSHIP_MARK) : NULL;
-        if (mark != NULL) {
-            return strtoull(mark + 1, NULL, 10);
+        if (servers[i].id == id) {
+            return servers[i].address;
         }
     }
-    return 0;
+    return NULL;
+}
+
+/* Written behind the address, which nobody reads: nodes are found by their ids. */
+uint64_t server_membership_of(const struct group *group, uint64_t id) {
+    const char *marks = marks_of(group, id);
+    const char *mark = marks != NULL ? strchr(marks, MEMBERSHIP_MARK) : NULL;
+    return mark != NULL ? strtoull(mark + 1, NULL, 10) : 0;
+}
+
+/* By its own word, which its configuration may be behind, or ahead of. */
+static bool reads_only(const struct group *group, uint64_t id) {
+    const char *marks = marks_of(group, id);
+    enum group_peer_role role = group_peer_role(group, id);
+    bool is_marked = marks != NULL && strchr(marks, READER_MARK) != NULL;
+    return role == GROUP_PEER_READS || (role == GROUP_PEER_UNKNOWN && is_marked);
+}
+
+bool server_is_reader(const struct server *server, uint64_t id) {
+    const struct config_node *node = config_find_node(server->config, (uint32_t)id);
+    const char *marks = marks_of(server->groups[0], id);
+    if (id == server->config->node_id || marks == NULL) {
+        return node != NULL && node->role == CONFIG_ROLE_READER;
+    }
+    return strchr(marks, READER_MARK) != NULL;
 }
 
 /* A leader knows how much log a standby's former self had, and counts on it; unless it had none. */
@@ -111,8 +137,12 @@ static bool add_server(struct server *server, struct group_server *to, uint64_t 
     }
     config_format_address(&node->peer, address, ADDRESS_SIZE);
     size_t size = strlen(address);
-    snprintf(address + size, ADDRESS_SIZE - size, "%c%llu", MEMBERSHIP_MARK,
-             (unsigned long long)membership);
+    size += (size_t)snprintf(address + size, ADDRESS_SIZE - size, "%c%llu", MEMBERSHIP_MARK,
+                             (unsigned long long)membership);
+    if (node->role == CONFIG_ROLE_READER) {
+        address[size++] = READER_MARK;
+        address[size] = '\0';
+    }
     *to = (struct group_server){.id = id, .address = address, .voter = false};
     return true;
 }
@@ -149,6 +179,11 @@ static void propose(struct server *server, unsigned shard, enum membership_step 
         say_info(what, "shard=%u node=%llu", shard, (unsigned long long)id);
     }
     payload_unref(config);
+}
+
+/* Releases before feature level 3 cannot read of more. */
+unsigned server_most_members(const struct server *server) {
+    return server->shards[0].state.level >= MACHINE_LEVEL_3 ? LIMIT_NODES : LIMIT_VOTERS;
 }
 
 /* --- who should be a member ------------------------------------------------------------------- */
@@ -198,14 +233,8 @@ static bool brings_in(const struct server_change *change) {
 }
 
 bool server_is_leaving(const struct server *server, uint64_t id) {
-    struct group_server servers[LIMIT_NODES];
-    unsigned n = group_servers(server->groups[0], servers);
-    for (unsigned i = 0; i < n; i++) {
-        if (servers[i].id == id) {
-            return strchr(servers[i].address, LEAVING_MARK) != NULL;
-        }
-    }
-    return false;
+    const char *marks = marks_of(server->groups[0], id);
+    return marks != NULL && strchr(marks, LEAVING_MARK) != NULL;
 }
 
 /* The node itself does not hear that it was taken out: who leads next judges that. */
@@ -259,40 +288,43 @@ static unsigned wanted_members(const struct server *server, unsigned shard, uint
     }
     /* A node that never was there has to be there to be added. */
     bool reachable = change->kind == CLUSTER_REPLACE || peers_is_up(server->peers, change->node);
-    if (brings_in(change) && shard == 0 && !has_id(ids, n, change->node) && n < LIMIT_NODES &&
-        reachable) {
+    if (brings_in(change) && shard == 0 && !has_id(ids, n, change->node) &&
+        n < server_most_members(server) && reachable) {
         ids[n++] = change->node;
     }
     return n;
 }
 
-/* What is to stand behind the address: the data directory, once it is known, and whether a change
- * is to take the node out. False: that stands there already. */
-static bool note_member(const struct server *server, unsigned shard, uint64_t id,
-                        char address[ADDRESS_SIZE]) {
+/* What is to stand behind the address: the data directory, once it is known, whether the node is a
+ * reader, and whether a change is to take it out. False: that stands there already. */
+static bool note_member(const struct server *server, unsigned shard,
+                        const struct group_server *member, char address[ADDRESS_SIZE]) {
+    static const char marks[] = {SERVER_DIRECTORY_MARK, READER_MARK, LEAVING_MARK, '\0'};
     const struct server_change *change = &server->members.change;
+    const struct group *group = server->groups[shard];
+    uint64_t id = member->id;
     bool is_meant = shard == 0 && change->node == id;
-    char *mark = strchr(address, LEAVING_MARK);
-    bool leaves = mark != NULL;
+    bool leaves = strchr(member->address, LEAVING_MARK) != NULL;
     bool is_to_leave = (leaves && !(is_meant && brings_in(change))) ||
                        (is_meant && takes_out(change) &&
                         server_former_presence(server, server->groups[0], id) != ABSENT);
-    uint64_t directory = server_directory_of(server->groups[shard], id) == 0
-                             ? server_directory_to_name(server, shard, id)
-                             : 0;
-    if (leaves == is_to_leave && directory == 0) {
-        return false;
-    }
-    size_t size = leaves ? (size_t)(mark - address) : strlen(address);
-    address[size] = '\0';
+    uint64_t directory = server_directory_of(group, id);
+    directory = directory != 0 ? directory : server_directory_to_name(server, shard, id);
+    size_t size = strcspn(member->address, marks);
+    size = size < ADDRESS_SIZE - MARKS_SIZE ? size : ADDRESS_SIZE - MARKS_SIZE;
+    memcpy(address, member->address, size);
     if (directory != 0) {
         size += (size_t)snprintf(address + size, ADDRESS_SIZE - size, "%c%016llx",
                                  SERVER_DIRECTORY_MARK, (unsigned long long)directory);
     }
-    if (is_to_leave) {
-        snprintf(address + size, ADDRESS_SIZE - size, "%c", LEAVING_MARK);
+    if (!member->voter && reads_only(group, id)) {
+        address[size++] = READER_MARK;
     }
-    return true;
+    if (is_to_leave) {
+        address[size++] = LEAVING_MARK;
+    }
+    address[size] = '\0';
+    return strcmp(address, member->address) != 0;
 }
 
 /* Writes down what the group's configuration does not tell of its members yet. False: nothing. */
@@ -303,9 +335,8 @@ static bool note_members(struct server *server, unsigned shard, uint64_t now_ms)
     unsigned n = group_servers(group, servers);
     unsigned noted = 0;
     for (unsigned i = 0; i < n; i++) {
-        snprintf(addresses[i], ADDRESS_SIZE, "%s", servers[i].address);
+        noted += note_member(server, shard, &servers[i], addresses[i]) ? 1 : 0;
         servers[i].address = addresses[i];
-        noted += note_member(server, shard, servers[i].id, addresses[i]) ? 1 : 0;
     }
     if (noted == 0) {
         return false;
@@ -355,7 +386,9 @@ static void update_group(struct server *server, unsigned shard, uint64_t now_ms)
                                    .is_caught_up = is_caught_up,
                                    .data = &context};
     for (unsigned i = 0; i < view.n_members; i++) {
-        members[i] = (struct member){.id = servers[i].id, .voter = servers[i].voter};
+        members[i] = (struct member){.id = servers[i].id,
+                                     .voter = servers[i].voter,
+                                     .reads_only = reads_only(group, servers[i].id)};
     }
     uint64_t id = 0;
     switch (membership_next(&view, &id)) {

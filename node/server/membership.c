@@ -61,7 +61,8 @@ static enum membership_step step_in(const struct membership_view *view, uint64_t
     for (unsigned i = 0; i < view->n_members; i++) {
         const struct member *member = &view->members[i];
         bool stays = view->n_wanted == 0 || is_wanted(view, member->id);
-        if (stays && !member->voter && view->is_connected(view->data, member->id) &&
+        if (stays && !member->voter && !member->reads_only &&
+            view->is_connected(view->data, member->id) &&
             view->is_caught_up(view->data, member->id)) {
             *id = member->id;
             return MEMBERSHIP_PROMOTE;

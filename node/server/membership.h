@@ -5,12 +5,12 @@
  * group there one server at a time: a node that is missing is added as a standby, which receives
  * the log but does not vote; a standby that has caught up is made a voter; a node that is not
  * wanted is taken out, but only while every voter that stays is there and has caught up. A leader
- * that is not wanted hands its leadership over first.
+ * that is not wanted hands its leadership over first. Readers are standbys for ever, and nothing
+ * waits for them.
  *
  * Taking a node out makes any promise of its former self void, and makes the leader forget how much
  * of the log it had. */
-#ifndef NODE_SERVER_MEMBERSHIP_H
-#define NODE_SERVER_MEMBERSHIP_H
+#pragma once
 
 #include <stdbool.h>
 #include <stdint.h>
@@ -18,6 +18,7 @@
 struct member {
     uint64_t id;
     bool voter;
+    bool reads_only; /* a reader: it stays a standby */
 };
 
 struct membership_view {
@@ -42,5 +43,3 @@ enum membership_step {
 
 /* Decides the next step and the server it concerns. */
 enum membership_step membership_next(const struct membership_view *view, uint64_t *id);
-
-#endif

@@ -6,7 +6,8 @@
 #include <string.h>
 
 #include "node/process/logging.h"
-#include "node/server/server_internal.h"
+#include "node/server/cluster.h"
+#include "node/server/state.h"
 #include "node/shard/forward.h"
 
 enum {
@@ -219,31 +220,40 @@ static void begin(struct server *server, enum cluster_change kind, uint64_t node
 
 /* --- asking for a change ---------------------------------------------------------------------- */
 
-/* All other members have to be there to take a node out safely. */
+/* All others that vote, or are to, have to be there to take one of them out safely. */
 static enum error_code check_leaving(const struct server *server, uint64_t node,
                                      struct error *error) {
     struct group_server servers[LIMIT_NODES];
     unsigned n = group_servers(server->groups[0], servers);
     unsigned stay = 0;
-    for (unsigned i = 0; i < n; i++) {
+    for (unsigned i = 0; i < n && !server_is_reader(server, node); i++) {
         uint64_t id = servers[i].id;
+        bool matters = id != node && !server_is_reader(server, id);
         stay += id != node && servers[i].voter;
-        if (id != server->config->node_id && id != node && !peers_is_up(server->peers, id)) {
+        if (matters && id != server->config->node_id && !peers_is_up(server->peers, id)) {
             return error_set(error, ERROR_INVALID,
                              "node %llu is not connected: all other nodes must be up to take node "
                              "%llu out safely",
                              (unsigned long long)id, (unsigned long long)node);
         }
     }
-    return stay > 0 ? ERROR_NONE
-                    : error_set(error, ERROR_INVALID, "node %llu is the last voter",
-                                (unsigned long long)node);
+    return stay > 0 || server_is_reader(server, node)
+               ? ERROR_NONE
+               : error_set(error, ERROR_INVALID, "node %llu is the last voter",
+                           (unsigned long long)node);
 }
 
 static enum error_code check_add(const struct server *server, uint64_t node, struct error *error) {
     const struct server_peer *seen = server_seen(server, node);
+    struct group_server servers[LIMIT_NODES];
     if (is_member(server, node)) {
         return ERROR_NONE;
+    }
+    unsigned most = server_most_members(server);
+    if (group_servers(server->groups[0], servers) >= most) {
+        return error_set(
+            error, ERROR_TOOBIG, "the cluster has %u members, the most that there may be%s", most,
+            most < LIMIT_NODES ? " before feature level 3 (invoke-kv cluster level)" : "");
     }
     if (!peers_is_up(server->peers, node)) {
         return error_set(error, ERROR_INVALID,
@@ -288,9 +298,10 @@ static enum error_code check_change(const struct server *server, enum cluster_ch
     if (kind == CLUSTER_ADD) {
         return check_add(server, node, error);
     }
-    if (kind == CLUSTER_REPLACE && config->n_nodes < 3) {
+    if (kind == CLUSTER_REPLACE && !server_is_reader(server, node) &&
+        config_count_nodes(config, CONFIG_ROLE_VOTER) < 3) {
         return error_set(error, ERROR_INVALID,
-                         "a node can be replaced in a cluster of three or more only");
+                         "a node that votes can be replaced where three or more do");
     }
     return check_leaving(server, node, error);
 }

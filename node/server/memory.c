@@ -6,7 +6,8 @@
 
 #include "base/mem.h"
 #include "node/process/logging.h"
-#include "node/server/server_internal.h"
+#include "node/server/parts.h"
+#include "node/server/state.h"
 
 enum { TRIM_AGAIN_MS = 1000 };
 

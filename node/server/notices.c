@@ -1,12 +1,19 @@
 /* What operators are told without asking: lines of the log, each only now and then, and figures for
  * the thread that serves HTTP. */
-#include <sys/stat.h>
-
 #include "base/mem.h"
 #include "node/commands/commands.h"
 #include "node/machine/project_name.h"
 #include "node/process/logging.h"
-#include "node/server/server_internal.h"
+#include "node/server/parts.h"
+#include "node/server/state.h"
+
+/* Between two ... */
+enum {
+    WALK_MS = 10000,  /* walks through the projects of a shard, for metrics */
+    SLOW_MS = 1000,   /* lines about slow operations */
+    LOGIN_MS = 1000,  /* about refused logins */
+    FOREIGN_MS = 1000 /* about clients of other protocols */
+};
 
 void server_notices_init(struct server *server) {
     unsigned count;
@@ -36,7 +43,7 @@ void server_on_slow(void *data, const struct session_slow *slow) {
     struct server *server = data;
     struct server_notices *notices = &server->notices;
     uint64_t now_ms = server_now(server);
-    if (notices->slow_said_ms != 0 && now_ms < notices->slow_said_ms + SERVER_SLOW_MS) {
+    if (notices->slow_said_ms != 0 && now_ms < notices->slow_said_ms + SLOW_MS) {
         notices->slow_unsaid++;
         return;
     }
@@ -55,7 +62,7 @@ void server_on_login_refused(void *data, const struct session_login *login) {
     struct server *server = data;
     struct server_notices *notices = &server->notices;
     uint64_t now_ms = server_now(server);
-    if (notices->login_said_ms != 0 && now_ms < notices->login_said_ms + SERVER_LOGIN_MS) {
+    if (notices->login_said_ms != 0 && now_ms < notices->login_said_ms + LOGIN_MS) {
         notices->login_unsaid++;
         return;
     }
@@ -80,7 +87,7 @@ void server_on_foreign(void *data, const char *peer) {
     struct server *server = data;
     uint64_t now_ms = server_now(server);
     if (server->notices.foreign_said_ms == 0 ||
-        now_ms >= server->notices.foreign_said_ms + SERVER_FOREIGN_MS) {
+        now_ms >= server->notices.foreign_said_ms + FOREIGN_MS) {
         server->notices.foreign_said_ms = now_ms;
         say_warn("connection closed that spoke another protocol", "peer=%s what=%s total=%llu",
                  peer, "a web page in a browser, or a client for HTTP",
@@ -114,7 +121,6 @@ static void walked(struct job *job) {
     struct machine_top *top = job->top;
     unsigned shard = job->shard;
     job->top = NULL;
-    shard_observe(&server->shards[shard], job);
     job_free(job);
     notices->walking[shard] = false;
     if (server->closing || group_role(server->groups[shard]) != GROUP_LEADER) {
@@ -144,7 +150,7 @@ static void update_walks(struct server *server, uint64_t now_ms) {
             forget_projects(notices, i);
             continue;
         }
-        bool due = notices->walked_ms[i] == 0 || now_ms >= notices->walked_ms[i] + SERVER_WALK_MS;
+        bool due = notices->walked_ms[i] == 0 || now_ms >= notices->walked_ms[i] + WALK_MS;
         if (due && !notices->walking[i] && shard_is_ready(&server->shards[i])) {
             struct machine_top *top = mem_zalloc(1, sizeof *top);
             top->shard = i;
@@ -174,19 +180,10 @@ static void gather_projects(struct server *server) {
     }
 }
 
-static void gather_sizes(struct server *server) {
-    struct stat file;
-    for (unsigned i = 0; i < server->config->shards; i++) {
-        server->status.shards[i].database_bytes =
-            stat(server->db_paths[i], &file) == 0 ? (uint64_t)file.st_size : 0;
-    }
-}
-
 void server_publish(struct server *server, uint64_t now_ms) {
     if (server->started) {
         update_walks(server, now_ms);
     }
     gather_projects(server);
-    gather_sizes(server);
     http_publish(server->http, server_status(server));
 }

@@ -1,9 +1,19 @@
 /* What a node does every few milliseconds, and twice a second. */
 #include "base/mem.h"
 #include "node/process/logging.h"
-#include "node/server/server_internal.h"
+#include "node/server/backups.h"
+#include "node/server/cluster.h"
+#include "node/server/disk.h"
+#include "node/server/parts.h"
+#include "node/server/state.h"
 #include "node/sessions/subscriptions.h"
 #include "node/shard/forward.h"
+
+enum {
+    IDLE_TICK_MAX_MS = 100,
+    PERIOD_MS = 500, /* disk space, leadership balance, cuts of the log */
+    BALANCE_AFTER_MS = 5000
+};
 
 unsigned server_leads(const struct server *server) {
     unsigned n = 0;
@@ -45,7 +55,7 @@ static void balance(struct server *server, uint64_t now_ms) {
     if (!wanted || server->stopping || change->kind != CLUSTER_CHANGE_NONE) {
         return;
     }
-    uint64_t calm_ms = now_ms < change->balance_until_ms ? 0 : SERVER_BALANCE_AFTER_MS;
+    uint64_t calm_ms = now_ms < change->balance_until_ms ? 0 : BALANCE_AFTER_MS;
     for (unsigned i = 0; i < server->config->shards; i++) {
         struct group *group = server->groups[i];
         uint64_t to = preferred_leader(server, i);
@@ -74,7 +84,7 @@ static void free_segments(struct server *server) {
                            server->config->segment_size);
     max_segments += (unsigned)(server->archive.waiting_bytes / server->config->segment_size);
     if (log_pinned_by(server->log, server->disk.is_short_of_room ? 1 : max_segments, &group)) {
-        shard_want_checkpoint(&server->shards[group]);
+        shard_want_cut(&server->shards[group]);
     }
 }
 
@@ -107,7 +117,7 @@ uint64_t server_next_tick(const struct server *server) {
         return SERVER_TICK_MS;
     }
     uint64_t every_ms = server->config->heartbeat_ms;
-    every_ms = every_ms < SERVER_IDLE_TICK_MAX_MS ? every_ms : SERVER_IDLE_TICK_MAX_MS;
+    every_ms = every_ms < IDLE_TICK_MAX_MS ? every_ms : IDLE_TICK_MAX_MS;
     uint64_t now_ms = server_now(NULL);
     return (now_ms + SERVER_TICK_MS + every_ms - 1) / every_ms * every_ms - now_ms;
 }
@@ -117,7 +127,7 @@ void server_on_tick(struct server *server) {
     if (server->closing) {
         return;
     }
-    bool period_is_over = now_ms >= server->last_period_ms + SERVER_PERIOD_MS;
+    bool period_is_over = now_ms >= server->last_period_ms + PERIOD_MS;
     server->is_idle = is_idle(server);
     if (server->started) {
         for (unsigned i = 0; i < server->config->shards; i++) {
@@ -149,7 +159,7 @@ void server_on_tick(struct server *server) {
             server_note_arrival(server);
             server_note_voters(server);
             server_follow_directories(server);
-            server_update_level(server);
+            server_update_level(server, now_ms);
             balance(server, now_ms);
             server_update_members(server, now_ms);
             server_update_backup(server, now_ms);

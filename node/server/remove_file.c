@@ -4,8 +4,9 @@
 #include <unistd.h>
 
 #include "base/mem.h"
-#include "node/machine/files.h"
-#include "node/server/server_internal.h"
+#include "node/rows/files.h"
+#include "node/server/disk.h"
+#include "node/server/state.h"
 
 struct removal {
     uv_work_t work;

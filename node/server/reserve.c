@@ -8,7 +8,8 @@
 #include <unistd.h>
 
 #include "node/process/logging.h"
-#include "node/server/server_internal.h"
+#include "node/server/disk.h"
+#include "node/server/state.h"
 
 enum {
     RESERVE_PART = 4, /* of min_free_disk, which it is in addition to */

@@ -2,44 +2,24 @@
 #include <sys/statvfs.h>
 
 #include "node/process/logging.h"
-#include "node/server/server_internal.h"
+#include "node/server/disk.h"
+#include "node/server/state.h"
 
-enum {
-    INSTALL_BYTES = 256 << 10, /* around a database that is put in place of another */
-    PAGE_BYTES = 4096
-};
+enum { INSTALL_BYTES = 256 << 10 }; /* around a snapshot that is put in place of the state */
 
-/* What the databases will grow by with their next commits and checkpoints is not free any more.
- * What is not committed goes into the WAL first. */
+/* What is not committed will be written: a row about as long as the entry that it came with. */
 static uint64_t left_bytes(const struct server *server) {
     uint64_t left = server->disk.free;
     for (unsigned i = 0; i < server->config->shards; i++) {
-        const struct machine_room *room = &server->shards[i].room;
-        uint64_t grows =
-            room->data_bytes > room->file_bytes ? room->data_bytes - room->file_bytes : 0;
-        grows += 2 * server->shards[i].state.uncommitted_bytes;
+        uint64_t grows = server->shards[i].state.uncommitted_bytes;
         left -= grows < left ? grows : left;
     }
     return left;
 }
 
-/* Rows that stand changed in memory only may each lie in a page of their own, all of which a commit
- * writes into the WAL. Shards that are short of room commit often, before these are many. */
+/* Before anything has to be refused. */
 static bool is_short_of_room(const struct server *server, uint64_t left) {
-    uint64_t wanted = server->config->min_free_disk / 2 * 3; /* before anything has to be refused */
-    for (unsigned i = 0; i < server->config->shards; i++) {
-        uint64_t rows_bytes = server->shards[i].state.unwritten * PAGE_BYTES;
-        uint64_t data_bytes = server->shards[i].room.data_bytes;
-        wanted += rows_bytes < data_bytes ? rows_bytes : data_bytes;
-    }
-    return left < wanted;
-}
-
-/* A shard writes over the free pages of its database. The log and the WAL need a part of the
- * reserve all the same. */
-static bool is_low(const struct server *server, unsigned shard, uint64_t left) {
-    uint64_t reserve = server->config->min_free_disk;
-    return left < reserve / 4 || left + server->shards[shard].room.free_bytes < reserve;
+    return left < server->config->min_free_disk / 2 * 3;
 }
 
 static void say_disk(const struct server *server) {
@@ -62,7 +42,7 @@ void server_check_disk(struct server *server) {
     bool any_low = false;
     server->disk.is_short_of_room = is_short_of_room(server, left);
     for (unsigned i = 0; i < server->config->shards; i++) {
-        server->disk.shard_low[i] = is_low(server, i, left);
+        server->disk.shard_low[i] = left < reserve;
         any_low = any_low || server->disk.shard_low[i];
         shard_set_short_of_room(&server->shards[i], server->disk.is_short_of_room);
     }
@@ -76,7 +56,7 @@ void server_check_disk(struct server *server) {
 bool server_has_room_for(const struct server *server, unsigned shard, uint64_t size) {
     const struct machine_room *room = &server->shards[shard].room;
     uint64_t reserve = server->config->min_free_disk;
-    uint64_t held = room->data_bytes > room->file_bytes ? room->data_bytes : room->file_bytes;
+    uint64_t held = room->file_bytes;
     /* A smaller database wins room, also where entries cannot be applied any more for the lack of
      * it: it only has to fit beside the one that it replaces. */
     if (size < held) {

@@ -1,5 +1,4 @@
 #include "node/server/server.h"
-#include "raft/rescue.h"
 
 #include <errno.h>
 #include <stdio.h>
@@ -11,11 +10,23 @@
 #include "base/assert.h"
 #include "base/mem.h"
 #include "base/prng.h"
+#include "node/history/busy_keys.h"
+#include "node/history/slow_log.h"
 #include "node/process/logging.h"
 #include "node/process/memory_size.h"
 #include "node/process/release.h"
-#include "node/server/server_internal.h"
+#include "node/server/backups.h"
+#include "node/server/cluster.h"
+#include "node/server/disk.h"
+#include "node/server/parts.h"
+#include "node/server/state.h"
 #include "node/sessions/project_limits.h"
+#include "raft/rescue.h"
+
+enum {
+    STOP_TRANSFER_MS = 3000, /* how long a stop waits for leaderships to be taken over */
+    STOP_GRACE_MS = 1000     /* and for replies to leave */
+};
 
 enum { LINK_QUEUE_BYTES = 32 << 20, LINK_RECONNECT_MIN_MS = 20, LINK_RECONNECT_MAX_MS = 1000 };
 
@@ -107,14 +118,17 @@ static enum error_code open_log(struct server *server, struct error *error) {
                                   .must_exist = server->identity.boot > 0};
     enum error_code code = log_open(&server->log, server->loop, &options, error);
     mem_free(dir);
-    return code != ERROR_NONE ? code
+    code = code != ERROR_NONE ? code
                               : identity_boot(server->config->data_dir, &server->identity, error);
+    if (code == ERROR_NONE) {
+        server_open_level(server);
+    }
+    return code;
 }
 
-/* A part of each shard's cache holds rows, and the rest pages of the database. The smallest caches
- * have no room for rows. */
+/* A part of each shard's cache holds rows, and the rest filters, which spare looks into files. */
 static uint64_t rows_of_cache(uint64_t cache_bytes) {
-    return cache_bytes >= 128 * KIB ? cache_bytes / 2 : 0;
+    return cache_bytes / 2;
 }
 
 /* For the rows of all shards. Where there are many shards and little memory, one alone does not get
@@ -136,7 +150,8 @@ static enum error_code open_machines(struct server *server, struct error *error)
             .path = server->db_paths[i],
             .cluster = server->config->cluster,
             .shard = i,
-            .cache_bytes = server->config->shard_cache - rows_of_cache(server->config->shard_cache),
+            .filter_bytes =
+                server->config->shard_cache - rows_of_cache(server->config->shard_cache),
             .rows_bytes = rows_of_cache(server->config->shard_cache),
             .rows_budget = &server->rows_budget,
         };
@@ -155,7 +170,7 @@ static enum error_code secure_databases(struct server *server, struct error *err
         if (rescue_log_fits(server->log, i, state.applied_index, state.applied_term)) {
             continue;
         }
-        enum error_code code = workers_checkpoint_initial(server->workers, i, error);
+        enum error_code code = workers_commit_initial(server->workers, i, error);
         if (code != ERROR_NONE) {
             return error_wrap(error, "shard %u", i);
         }
@@ -167,13 +182,6 @@ static enum error_code secure_databases(struct server *server, struct error *err
  * id, also before the node lost its disk and its boot counter with it. */
 static uint64_t process_tag(const struct server *server) {
     return server->identity.incarnation + server->identity.boot;
-}
-
-/* A few milliseconds of writing, and few enough for the cache: each may change pages of its own. */
-static uint64_t step_rows(const struct config *config) {
-    enum { PAGES_BYTES = 64 << 10, MOST = 512 };
-    uint64_t fit = (config->shard_cache - rows_of_cache(config->shard_cache)) / PAGES_BYTES;
-    return fit < MOST ? fit : MOST;
 }
 
 static void make_groups(struct server *server) {
@@ -188,6 +196,7 @@ static void make_groups(struct server *server) {
                                         .log = server->log,
                                         .heartbeat_ms = (unsigned)config->heartbeat_ms,
                                         .election_ms = (unsigned)config->election_ms,
+                                        .reads_only = config->role == CONFIG_ROLE_READER,
                                         .seed = prng_next(&prng),
                                         .port = server_group_port(server)};
         server->groups[i] = group_new(&options);
@@ -196,12 +205,11 @@ static void make_groups(struct server *server) {
                                       .boot = process_tag(server),
                                       .log = server->log,
                                       .group = server->groups[i],
+                                      .workers = server->workers,
                                       .port = server_shard_port(server),
                                       .replay = &server->replay,
                                       .snapshot_log_bytes = config->snapshot_log_bytes,
                                       .trailing_entries = (unsigned)config->trailing_entries,
-                                      .wal_bytes = SHARD_WAL_BYTES,
-                                      .step_rows = step_rows(config),
                                       .tick_ms = (unsigned)config->heartbeat_ms};
         shard.feed_bytes = (size_t)config->feed_history;
         struct machine_state state = workers_initial_state(server->workers, i);
@@ -330,18 +338,22 @@ static enum error_code open_clients(struct server *server, struct error *error) 
                                     .max_input = config->max_memory_inflight,
                                     .redirect = config->redirect,
                                     .slow_us = 1000 * config->slow_ms,
+                                    .slowlog_us = 1000 * config->slowlog_ms,
                                     .max_project_connections = config->max_connections_per_project,
                                     .requests_per_second = config->requests_per_second};
     struct session_port port = {.data = server,
                                 .submit = submit_op,
                                 .now_ms = server_now,
+                                .wall_ms = server_wall,
                                 .status = server_status,
                                 .random = draw_random,
                                 .find_leader = find_leader,
                                 .change_cluster = change_cluster,
                                 .backup = server_backup,
                                 .archive = server_archive,
+                                .order_level = server_order_level,
                                 .write_health = server_write_health,
+                                .write_history = server_write_history,
                                 .feed = server->feed,
                                 .replica_is_whole = replica_is_whole,
                                 .now_us = now_us,
@@ -357,6 +369,10 @@ static enum error_code open_clients(struct server *server, struct error *error) 
     server->logins = logins_new(config->login_failures, seed);
     session_host_init(&server->sessions, &limits, &port);
     server->sessions.logins = server->logins;
+    server->sessions.slow_log = slow_log_new(config->node_id);
+    server->sessions.busy_keys = busy_keys_new(server_now(server));
+    server->sessions.until_sample = 1;
+    server->sessions.sample_weight = 1;
     server->sessions.requests = &server->status.requests;
     server->sessions.credentials = &server->credentials;
     const struct project_shares shares = {.connections = config->max_connections,
@@ -444,6 +460,9 @@ static void free_server(struct server *server) {
     }
     known_peers_free(&server->members.known_peers);
     server_free_reports(server);
+    server_free_history(server);
+    slow_log_free(server->sessions.slow_log);
+    busy_keys_free(server->sessions.busy_keys);
     server_notices_free(server);
     notify_close(&server->notify);
     server_memory_close(server);
@@ -514,7 +533,7 @@ void server_close(struct server *server) {
     server->stopping = true;
     server->stop_deadline_ms = UINT64_MAX;
     uv_timer_start(&server->tick, on_tick, SERVER_TICK_MS, 0);
-    listener_close(server->listener, SERVER_STOP_GRACE_MS, listener_closed, server);
+    listener_close(server->listener, STOP_GRACE_MS, listener_closed, server);
 }
 
 /* The listener and the links look at the new keys before the old ones go. */
@@ -546,6 +565,24 @@ static void reload_credentials(struct server *server) {
     }
 }
 
+/* What was changed in the file and is not taken over now. */
+static void say_unread(const struct config *config, const struct config *fresh) {
+    struct buffer later = {0};
+    struct buffer never = {0};
+    config_write_changes(config, fresh, AT_START, &later);
+    config_write_changes(config, fresh, AT_FOUNDING, &never);
+    if (later.size > 0) {
+        say_info("changed settings wait for the next start", "keys=%.*s", (int)later.size,
+                 (const char *)later.data);
+    }
+    if (never.size > 0) {
+        say_warn("changed settings are fixed once the cluster has started", "keys=%.*s",
+                 (int)never.size, (const char *)never.data);
+    }
+    buffer_free(&later);
+    buffer_free(&never);
+}
+
 void server_reload(struct server *server, const struct config *fresh) {
     struct tls_files files;
     struct error error = {0};
@@ -554,6 +591,7 @@ void server_reload(struct server *server, const struct config *fresh) {
     }
     server_notify_reloading(server);
     server_take_nodes(server, fresh);
+    say_unread(server->config, fresh);
     if (tls_files_load(&files, server->config, &error) != ERROR_NONE) {
         say_error("certificates not reloaded, the old ones stay in use", "reason=%s",
                   error.message);
@@ -571,8 +609,10 @@ void server_stop(struct server *server) {
     }
     say_info("stopping", "leads=%u", server_leads(server));
     notify_stopping(&server->notify);
+    server_save_level(server);
+    server_save_history(server, true);
     server->stopping = true;
-    server->stop_deadline_ms = server_now(server) + SERVER_STOP_TRANSFER_MS;
+    server->stop_deadline_ms = server_now(server) + STOP_TRANSFER_MS;
     server->last_period_ms = 0; /* tell at once */
     server_on_tick(server);
 }
@@ -609,6 +649,7 @@ enum error_code server_open(struct server **out, struct uv_loop_s *loop, struct 
     tls_files_say_expiry(&server->tls);
     server_open_archive(server);
     server_open_proved_backup(server);
+    server_open_history(server);
     start_loop_handles(server);
     code = server_start_or_join(server, error);
     if (code != ERROR_NONE) {

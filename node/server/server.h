@@ -1,6 +1,5 @@
 /* The node: opens everything in the right order, wires it together, and closes it again. */
-#ifndef NODE_SERVER_SERVER_H
-#define NODE_SERVER_SERVER_H
+#pragma once
 
 #include "base/error.h"
 #include "node/config/config.h"
@@ -22,5 +21,3 @@ void server_reload(struct server *server, const struct config *fresh);
 /* Stops gracefully: hands leaderships over, answers what is under way, closes. The loop ends when
  * that is done, and the server is freed. A second call does nothing. */
 void server_stop(struct server *server);
-
-#endif

@@ -1,9 +1,14 @@
 /* Gathers what this node tells of itself: see node/sessions/status.h. */
 #include <stdio.h>
 #include <sys/resource.h>
+#include <time.h>
 
 #include "node/process/release.h"
-#include "node/server/server_internal.h"
+#include "node/server/backups.h"
+#include "node/server/cluster.h"
+#include "node/server/parts.h"
+#include "node/server/state.h"
+#include "node/sessions/readiness.h"
 
 /* --- shards ----------------------------------------------------------------------------------- */
 
@@ -19,7 +24,7 @@ static enum shard_fault fault_of(const struct server *server, unsigned shard,
     return status->staleness_ms >= STATUS_STALE_MS ? SHARD_BEHIND : SHARD_FINE;
 }
 
-static enum status_role role_of(enum group_role role, bool votes) {
+static enum status_role role_of(enum group_role role, bool votes, bool is_reader) {
     switch (role) {
     case GROUP_LEADER:
         return STATUS_LEADER;
@@ -28,7 +33,7 @@ static enum status_role role_of(enum group_role role, bool votes) {
     case GROUP_FOLLOWER:
         break;
     }
-    return votes ? STATUS_FOLLOWER : STATUS_STANDBY;
+    return votes ? STATUS_FOLLOWER : is_reader ? STATUS_READER : STATUS_STANDBY;
 }
 
 static void gather_members(const struct server *server, const struct group *group,
@@ -42,11 +47,12 @@ static void gather_members(const struct server *server, const struct group *grou
         bool is_self = id == server->config->node_id;
         to->members[i].id = id;
         to->members[i].is_voter = servers[i].voter;
+        to->members[i].is_reader = !servers[i].voter && server_is_reader(server, id);
         to->members[i].match = is_self ? to->last : group_match(group, id);
         to->voters += servers[i].voter ? 1 : 0;
         votes = votes || (is_self && servers[i].voter);
     }
-    to->role = role_of(group_role(group), votes);
+    to->role = role_of(group_role(group), votes, server->config->role == CONFIG_ROLE_READER);
 }
 
 static void gather_shard(struct server *server, unsigned i, uint64_t now_ms) {
@@ -65,10 +71,12 @@ static void gather_shard(struct server *server, unsigned i, uint64_t now_ms) {
     to->state = shard->state;
     to->apply_lag = to->commit > to->state.applied_index ? to->commit - to->state.applied_index : 0;
     to->stats = shard->stats;
+    to->knows_time = shard_knows_time(shard);
     to->clock_offset_ms = (int64_t)(shard_time_ms(shard) - server_wall(server));
     to->has_staleness = fresh_ms > 0;
     to->staleness_ms = now_ms > since_ms ? now_ms - since_ms : 0;
-    to->wal_bytes = shard->wal_bytes;
+    to->database_bytes = shard->room.file_bytes;
+    to->wal_bytes = shard->room.wal_bytes;
     to->feed_entries = feed_index(server->feed, i) - feed_oldest_of_all(server->feed, i);
     to->snapshot = snapshot_streams_progress(server->streams, (uint16_t)i);
     to->fault = fault_of(server, i, to);
@@ -88,6 +96,7 @@ static void gather_nodes(struct server *server) {
         to->id = id;
         to->client = config->nodes[i].client;
         to->peer = config->nodes[i].peer;
+        to->is_reader = server_is_reader(server, id);
         to->connected = is_self || peers_is_up(server->peers, id);
         to->queued_bytes = is_self ? 0 : peers_queued_bytes(server->peers, id);
         to->is_blank =
@@ -107,7 +116,7 @@ static void gather_clients(const struct server *server, struct status *to) {
     to->port = listener_port(server->listener);
     to->connections = host->n_sessions;
     to->connections_max = server->config->max_connections;
-    to->operations = host->n_slots;
+    to->operations = host->n_operations;
     to->input_bytes = host->input_bytes;
     to->reply_bytes = host->reply_bytes;
     to->clients = host->stats;
@@ -174,6 +183,8 @@ const struct status *server_status(void *data) {
     to->cluster_id = server->identity.cluster_id;
     to->node_id = server->config->node_id;
     to->level = server_level(server);
+    to->level_newest = release_level();
+    to->level_rises_ms = server_level_rises_ms(server);
     write_change(server, to->order);
     gather_clients(server, to);
     gather_resources(server, to);
@@ -186,4 +197,38 @@ const struct status *server_status(void *data) {
     gather_life(server, to);
     server_archive_status(server, to);
     return to;
+}
+
+/* --- for a service manager -------------------------------------------------------------------- */
+
+/* One line: the reasons for not being ready, or what it does. */
+static void describe(const struct server *server, char *text, size_t size) {
+    if (readiness_is_ready(&server->status)) {
+        snprintf(text, size, "serves; leads %u of %u shards", server_leads(server),
+                 server->config->shards);
+        return;
+    }
+    struct buffer reasons = {0};
+    readiness_write_text(&server->status, &reasons);
+    size_t length = reasons.size > 0 ? reasons.size - 1 : 0; /* without the last line feed */
+    for (size_t i = 0; i < length; i++) {
+        reasons.data[i] = reasons.data[i] == '\n' ? ';' : reasons.data[i];
+    }
+    snprintf(text, size, "%.*s", (int)length, (const char *)reasons.data);
+    buffer_free(&reasons);
+}
+
+void server_notify(struct server *server, uint64_t now_ms) {
+    char status[NOTIFY_STATUS_SIZE];
+    if (server->notify.fd >= 0) {
+        describe(server, status, sizeof status);
+        notify_tick(&server->notify, now_ms, server->started, status);
+    }
+}
+
+void server_notify_reloading(struct server *server) {
+    struct timespec now;
+    (void)clock_gettime(CLOCK_MONOTONIC, &now);
+    notify_reloading(&server->notify,
+                     (uint64_t)now.tv_sec * 1000000 + (uint64_t)now.tv_nsec / 1000);
 }

@@ -4,7 +4,10 @@
 #include <unistd.h>
 
 #include "node/process/logging.h"
-#include "node/server/server_internal.h"
+#include "node/server/cluster.h"
+#include "node/server/disk.h"
+#include "node/server/parts.h"
+#include "node/server/state.h"
 #include "node/shard/forward.h"
 #include "raft/messages.h"
 
@@ -35,11 +38,6 @@ static bool port_disk_full(void *data) {
     return ((struct server *)data)->disk.full;
 }
 
-static bool port_log_is_full(void *data) {
-    struct server *server = data;
-    return !log_has_space(server->log);
-}
-
 static void group_clock_port(void *data, unsigned group, struct group_clock *clock) {
     struct server *server = data;
     shard_clock(&server->shards[group], clock);
@@ -56,11 +54,6 @@ struct group_port server_group_port(struct server *server) {
 }
 
 /* --- shards ----------------------------------------------------------------------------------- */
-
-static void port_submit(void *data, struct job *job) {
-    struct server *server = data;
-    workers_submit(server->workers, job);
-}
 
 static enum error_code read_snapshot(void *file, uint64_t offset, uint8_t *bytes, size_t size,
                                      struct error *error) {
@@ -89,12 +82,19 @@ static void shard_discard(void *data, const char *path) {
     server_remove_file(((struct server *)data)->loop, path);
 }
 
+/* Half of what writes are refused at stays free for the log. */
+static uint64_t shard_room_bytes(void *data) {
+    const struct server *server = data;
+    uint64_t reserve = server->config->min_free_disk / 2;
+    return server->disk.free > reserve ? server->disk.free - reserve : 0;
+}
+
 struct shard_port server_shard_port(struct server *server) {
     return (struct shard_port){.data = server,
                                .now_ms = server_now,
                                .wall_ms = server_wall,
-                               .submit = port_submit,
                                .send_snapshot = shard_send_snapshot,
+                               .room_bytes = shard_room_bytes,
                                .discard = shard_discard};
 }
 
@@ -126,10 +126,8 @@ struct router_port server_router_port(struct server *server) {
                                 .now_ms = server_now,
                                 .send = port_send,
                                 .link_epoch = router_link_epoch,
-                                .submit = port_submit,
                                 .replies_are_full = router_replies_full,
                                 .queued_bytes = port_queued_bytes,
-                                .log_is_full = port_log_is_full,
                                 .disk_is_low = router_disk_low};
 }
 
@@ -170,6 +168,9 @@ static void peers_message(void *data, uint64_t from, struct peer_message *messag
         drop_message(message);
     } else if (message->type == PEER_MESSAGE_HEALTH) {
         sound = server_receive_health(server, from, message);
+        drop_message(message);
+    } else if (message->type == PEER_MESSAGE_LOAD) {
+        sound = server_receive_load(server, from, message);
         drop_message(message);
     } else {
         sound = server->started && router_receive(server->router, from, message);

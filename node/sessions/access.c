@@ -5,7 +5,7 @@
 #include "base/assert.h"
 #include "base/mem.h"
 #include "base/slot.h"
-#include "node/machine/digest.h"
+#include "node/rows/digest.h"
 #include "node/sessions/verb.h"
 
 /* The flags that a role lacks. */

@@ -3,8 +3,7 @@
  *
  * Roles decide which commands a connection may give (permission_of()); which keys it may touch is
  * decided where commands take effect, by the token that each carries (node/machine/access.h). */
-#ifndef NODE_SESSIONS_ACCESS_H
-#define NODE_SESSIONS_ACCESS_H
+#pragma once
 
 #include <stdbool.h>
 #include <stdint.h>
@@ -57,5 +56,3 @@ bool session_access_may_write(const struct session_access *access);
 /* What commands in that project carry. False when this connection may not work there. */
 bool session_access_find(const struct session_access *access, struct slice project,
                          uint64_t *token);
-
-#endif

@@ -1,11 +1,10 @@
 /* The bounds that a node's clients may run into, how often they did, and when to say so: a line
  * when one is first reached, and not before BOUNDS_SAY_AGAIN_MS another about the same one.
  *
- * Names are labels of /metrics and fields of INFO: docs/operations.md lists them, they are stable.
+ * Names are labels of /metrics and fields of INFO, and stable: docs/configuration.md lists them.
  *
  * Pure. Threads: the loop thread. */
-#ifndef NODE_SESSIONS_BOUNDS_H
-#define NODE_SESSIONS_BOUNDS_H
+#pragma once
 
 #include <stdbool.h>
 #include <stdint.h>
@@ -37,5 +36,3 @@ const char *bound_name(enum bound bound);
 
 /* Counts `times`. True when a line is due. */
 bool bounds_note(struct bounds *bounds, enum bound bound, uint64_t times, uint64_t now_ms);
-
-#endif

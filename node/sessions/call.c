@@ -7,16 +7,16 @@
 #include "base/mem.h"
 #include "base/resp.h"
 #include "base/slot.h"
+#include "node/history/slow_log.h"
 #include "node/machine/project_name.h"
 #include "node/sessions/project_limits.h"
-#include "node/sessions/render.h"
 #include "node/sessions/requests.h"
 #include "node/shard/op.h"
 
 /* The place of a reply that cannot be sent yet: that of an operation, or of local replies behind
  * one. Outlives its session when the operation does. */
-struct slot {
-    struct list_node link;   /* in session->slots */
+struct reply_place {
+    struct list_node link;   /* in session->places */
     struct session *session; /* NULL when the connection has gone */
     struct session_host *host;
     bool is_op;
@@ -24,7 +24,7 @@ struct slot {
     int version;
     size_t op_bytes;
     uint64_t project_key; /* for which the operation counts in host->projects, 0: none */
-    size_t counted;       /* bytes of this slot in session->queued */
+    size_t counted;       /* bytes of this place in session->queued */
     struct buffer local;
     struct result result;
     struct call_step *step; /* what becomes of the result, or NULL */
@@ -35,7 +35,7 @@ struct slot {
     uint32_t settle_number;
     unsigned verb;       /* its number in host->requests */
     uint64_t started_us; /* when the command was received */
-    struct slot *next_spare;
+    struct reply_place *next_spare;
     struct op op;
 };
 
@@ -43,9 +43,7 @@ struct slot {
 
 static unsigned pending_number(const struct session *session) {
     const struct requests *requests = session->host->requests;
-    return requests == NULL
-               ? 0
-               : requests_number(requests, session->pending_verb, session->pending_leaf);
+    return requests == NULL ? 0 : requests_number(requests, session->pending_leaf);
 }
 
 static unsigned result_number(const struct result *result) {
@@ -58,72 +56,73 @@ static unsigned result_number(const struct result *result) {
 /* ---- replies ---- */
 
 /* The results of a transaction, and between them the replies that were known before. */
-static void write_planned(struct buffer *out, const struct slot *slot) {
-    struct reader results = reader_make(buffer_slice(&slot->result.data));
-    struct reader parts = reader_make(buffer_slice(&slot->plan.parts));
+static void write_planned(struct buffer *out, const struct reply_place *place) {
+    struct reader results = reader_make(buffer_slice(&place->result.data));
+    struct reader parts = reader_make(buffer_slice(&place->plan.parts));
     uint32_t count = reader_u32(&results);
-    ASSERT(count == slot->plan.results);
-    buffer_reserve(out, slot->result.data.size + slot->plan.parts.size);
-    resp_write_array(out, slot->plan.count);
-    for (uint32_t i = 0; i < slot->plan.count; i++) {
+    ASSERT(count == place->plan.results);
+    buffer_reserve(out, place->result.data.size + place->plan.parts.size);
+    resp_write_array(out, place->plan.count);
+    for (uint32_t i = 0; i < place->plan.count; i++) {
         struct slice reply;
         if (transaction_plan_next(&parts, &reply)) {
             buffer_append_slice(out, reply);
         } else {
-            render_next_result(out, &results, slot->version);
+            render_next_result(out, &results, place->version);
         }
     }
 }
 
-static void write_exec(struct buffer *out, const struct slot *slot) {
-    struct result_view view = result_view_of(&slot->result);
+static void write_exec(struct buffer *out, const struct reply_place *place) {
+    struct result_view view = result_view_of(&place->result);
     if (view.kind == RESULT_RESULTS) {
-        write_planned(out, slot);
+        write_planned(out, place);
     } else if (view.kind == RESULT_NIL) {
-        resp_write_null_array(out, slot->version);
+        resp_write_null_array(out, place->version);
     } else {
-        render_result(out, &view, slot->version);
+        render_result(out, &view, place->version);
     }
 }
 
 /* An array may be long: it is written beside the output and moved there. */
-static void render_array(struct session *session, const struct slot *slot) {
+static void render_array(struct session *session, const struct reply_place *place) {
     struct buffer array = {0};
-    struct result_view view = result_view_of(&slot->result);
-    if (slot->is_exec) {
-        write_exec(&array, slot);
+    struct result_view view = result_view_of(&place->result);
+    if (place->is_exec) {
+        write_exec(&array, place);
     } else {
-        render_result(&array, &view, slot->version);
+        render_result(&array, &view, place->version);
     }
     session->unsent += array.size;
     output_move(&session->output, &array);
 }
 
-/* Writes the reply of a finished slot to the session's output. A large value is moved, not copied.
+/* Writes the reply of a finished place to the session's output. A large value is moved, not copied.
  */
-static void slot_render(struct session *session, struct slot *slot) {
-    if (!slot->is_op) {
-        session->unsent += slot->local.size;
-        output_move(&session->output, &slot->local);
+static void place_render(struct session *session, struct reply_place *place) {
+    if (!place->is_op) {
+        session->unsent += place->local.size;
+        output_move(&session->output, &place->local);
         return;
     }
-    if (slot->result.kind == RESULT_REPLY) {
-        session->unsent += slot->result.data.size;
-        output_move(&session->output, &slot->result.data);
+    if (place->result.kind == RESULT_REPLY) {
+        session->unsent += place->result.data.size;
+        output_move(&session->output, &place->result.data);
         return;
     }
-    if (slot->result.kind == RESULT_ARRAY || slot->result.kind == RESULT_RESULTS || slot->is_exec) {
-        render_array(session, slot);
+    if (place->result.kind == RESULT_ARRAY || place->result.kind == RESULT_RESULTS ||
+        place->is_exec) {
+        render_array(session, place);
         return;
     }
     struct buffer *tail = output_tail(&session->output);
     size_t before = tail->size;
-    struct result_view view = result_view_of(&slot->result);
-    render_result(tail, &view, slot->version);
+    struct result_view view = result_view_of(&place->result);
+    render_result(tail, &view, place->version);
     session->unsent += tail->size - before;
-    if (slot->result.kind == RESULT_BULK) {
-        session->unsent += slot->result.data.size + 2;
-        output_move(&session->output, &slot->result.data);
+    if (place->result.kind == RESULT_BULK) {
+        session->unsent += place->result.data.size + 2;
+        output_move(&session->output, &place->result.data);
         buffer_append(output_tail(&session->output), "\r\n", 2);
     }
 }
@@ -139,10 +138,10 @@ static void step_free(struct call_step *step) {
     mem_free(step);
 }
 
-/* ---- slots ---- */
+/* ---- places ---- */
 
 /* Allocating an operation and its text is a tenth of a pipelined GET: while there are sessions,
- * slots are used again, with the buffers of small commands. */
+ * places are used again, with the buffers of small commands. */
 enum { SPARES_MAX = 4096, SPARE_COMMAND_MAX = 256 };
 #ifdef IKV_SANITIZED
 #define KEEPS_SPARES false /* sanitizers have to see each one come and go */
@@ -151,73 +150,73 @@ enum { SPARES_MAX = 4096, SPARE_COMMAND_MAX = 256 };
 #endif
 
 /* Zeroed, but for the empty buffer of its command. */
-static struct slot *slot_take(struct session_host *host) {
-    struct slot *slot = host->spare_slots;
-    if (slot == NULL) {
-        return mem_zalloc(1, sizeof *slot);
+static struct reply_place *place_take(struct session_host *host) {
+    struct reply_place *place = host->spare_places;
+    if (place == NULL) {
+        return mem_zalloc(1, sizeof *place);
     }
-    host->spare_slots = slot->next_spare;
-    host->n_spare_slots--;
-    *slot = (struct slot){.op.command = slot->op.command};
-    return slot;
+    host->spare_places = place->next_spare;
+    host->n_spare_places--;
+    *place = (struct reply_place){.op.command = place->op.command};
+    return place;
 }
 
 /* The command has been carried out. */
-static void slot_free_command(struct slot *slot) {
-    if (slot->op.holder == NULL && slot->op.command.capacity <= SPARE_COMMAND_MAX) {
-        slot->op.command.size = 0;
+static void place_free_command(struct reply_place *place) {
+    if (place->op.holder == NULL && place->op.command.capacity <= SPARE_COMMAND_MAX) {
+        place->op.command.size = 0;
     } else {
-        op_free_command(&slot->op);
+        op_free_command(&place->op);
     }
 }
 
-static void slot_give(struct slot *slot) {
-    struct session_host *host = slot->host;
-    if (KEEPS_SPARES && host->n_sessions > 0 && host->n_spare_slots < SPARES_MAX) {
-        slot_free_command(slot);
-        slot->next_spare = host->spare_slots;
-        host->spare_slots = slot;
-        host->n_spare_slots++;
+static void place_give(struct reply_place *place) {
+    struct session_host *host = place->host;
+    if (KEEPS_SPARES && host->n_sessions > 0 && host->n_spare_places < SPARES_MAX) {
+        place_free_command(place);
+        place->next_spare = host->spare_places;
+        host->spare_places = place;
+        host->n_spare_places++;
     } else {
-        op_free_command(&slot->op);
-        mem_free(slot);
+        op_free_command(&place->op);
+        mem_free(place);
     }
 }
 
 void session_host_free_spares(struct session_host *host) {
-    while (host->spare_slots != NULL) {
-        struct slot *slot = host->spare_slots;
-        host->spare_slots = slot->next_spare;
-        op_free_command(&slot->op);
-        mem_free(slot);
+    while (host->spare_places != NULL) {
+        struct reply_place *place = host->spare_places;
+        host->spare_places = place->next_spare;
+        op_free_command(&place->op);
+        mem_free(place);
     }
-    host->n_spare_slots = 0;
+    host->n_spare_places = 0;
 }
 
-static struct slot *slot_new(struct session *session, bool is_op) {
-    struct slot *slot = slot_take(session->host);
-    slot->session = session;
-    slot->host = session->host;
-    slot->is_op = is_op;
-    slot->done = !is_op;
-    slot->version = session->version;
-    list_push(&session->slots, &slot->link);
-    return slot;
+static struct reply_place *place_new(struct session *session, bool is_op) {
+    struct reply_place *place = place_take(session->host);
+    place->session = session;
+    place->host = session->host;
+    place->is_op = is_op;
+    place->done = !is_op;
+    place->version = session->version;
+    list_push(&session->places, &place->link);
+    return place;
 }
 
-static void slot_free(struct slot *slot) {
-    step_free(slot->step);
-    buffer_free(&slot->local);
-    buffer_free(&slot->plan.parts);
-    result_free(&slot->result);
-    slot_give(slot);
+static void place_free(struct reply_place *place) {
+    step_free(place->step);
+    buffer_free(&place->local);
+    buffer_free(&place->plan.parts);
+    result_free(&place->result);
+    place_give(place);
 }
 
-/* Brings session->queued up to date with what the slot holds. */
-static void slot_count(struct slot *slot) {
-    size_t size = slot->local.size + slot->result.data.size + slot->plan.parts.size;
-    slot->session->queued += size - slot->counted;
-    slot->counted = size;
+/* Brings session->queued up to date with what the place holds. */
+static void place_count(struct reply_place *place) {
+    size_t size = place->local.size + place->result.data.size + place->plan.parts.size;
+    place->session->queued += size - place->counted;
+    place->counted = size;
 }
 
 /* Brings the host's sum up to date with what this session has to send. */
@@ -228,18 +227,18 @@ void session_count_replies(struct session *session) {
 }
 
 /* Moves the finished replies at the head of the queue to the output. */
-static void session_flush_slots(struct session *session) {
+static void session_flush_places(struct session *session) {
     struct list_node *node;
-    while ((node = list_first(&session->slots)) != NULL) {
-        struct slot *slot = LIST_ENTRY(node, struct slot, link);
-        if (!slot->done) {
+    while ((node = list_first(&session->places)) != NULL) {
+        struct reply_place *place = LIST_ENTRY(node, struct reply_place, link);
+        if (!place->done) {
             return;
         }
-        list_remove(&slot->link);
-        ASSERT(session->queued >= slot->counted);
-        session->queued -= slot->counted;
-        slot_render(session, slot);
-        slot_free(slot);
+        list_remove(&place->link);
+        ASSERT(session->queued >= place->counted);
+        session->queued -= place->counted;
+        place_render(session, place);
+        place_free(place);
     }
 }
 
@@ -262,28 +261,28 @@ static void session_adapt_window(struct session *session, size_t reply_size) {
 }
 
 /* The result of EXEC comes from another node, maybe, and must fit what was queued here. */
-static void check_exec(const struct slot *slot, struct result *result) {
+static void check_exec(const struct reply_place *place, struct result *result) {
     bool fits =
         result->kind == RESULT_ERROR || result->kind == RESULT_NIL ||
-        (result->kind == RESULT_RESULTS && bytes_get_u32(result->data.data) == slot->plan.results);
+        (result->kind == RESULT_RESULTS && bytes_get_u32(result->data.data) == place->plan.results);
     if (!fits) {
         result_set_error(result, ERROR_INVALID, "the answer does not fit the transaction");
     }
 }
 
-/* Lets the slot's step work on the result: the slot then holds a reply, or waits to be submitted
+/* Lets the place's step work on the result: the place then holds a reply, or waits to be submitted
  * again. */
-static void slot_take_step(struct slot *slot) {
-    struct session *session = slot->session;
-    struct call_step *step = slot->step;
+static void place_take_step(struct reply_place *place) {
+    struct session *session = place->session;
+    struct call_step *step = place->step;
     struct buffer reply = {0};
     step->again = false;
-    bool replies = step->done(step, session, &slot->result, &reply);
+    bool replies = step->done(step, session, &place->result, &reply);
     if (step->again) {
         ASSERT(step->blocks && session->again == NULL);
-        slot->done = false;
-        session->again = slot;
-        result_free(&slot->result);
+        place->done = false;
+        session->again = place;
+        result_free(&place->result);
         return;
     }
     if (step->blocks) {
@@ -291,57 +290,126 @@ static void slot_take_step(struct slot *slot) {
         session->blocked = false;
     }
     if (replies) {
-        slot->is_op = false;
-        slot->local = reply;
-        result_free(&slot->result);
+        place->is_op = false;
+        place->local = reply;
+        result_free(&place->result);
     }
 }
 
-static void tell_slow(const struct slot *slot, uint64_t took_us, bool failed) {
-    const struct session_host *host = slot->host;
+static void tell_slow(const struct reply_place *place, uint64_t took_us, bool failed) {
+    const struct session_host *host = place->host;
     struct command command = {0};
     /* A read that was given up at its deadline left its command with the state machine. */
-    if (slot->op.command.size > 0) {
-        (void)command_decode(buffer_slice(&slot->op.command), &command, NULL);
-    } else if (slot->session != NULL) {
-        command.project = session_project(slot->session);
+    if (place->op.command.size > 0) {
+        (void)command_decode(buffer_slice(&place->op.command), &command, NULL);
+    } else if (place->session != NULL) {
+        command.project = session_project(place->session);
     }
-    struct session_slow slow = {.command = host->requests->names[slot->verb],
+    struct session_slow slow = {.command = host->requests->names[place->verb],
                                 .project = command.project,
-                                .shard = slot->op.shard,
+                                .shard = place->op.shard,
                                 .duration_us = took_us,
                                 .failed = failed};
     host->requests->slow++;
     host->port.on_slow(host->port.data, &slow);
 }
 
-/* Of a finished slot: a step may have turned the result into a reply. */
-static unsigned slot_result_number(const struct slot *slot) {
-    return slot->is_op ? result_number(&slot->result)
-                       : requests_result_of(buffer_slice(&slot->local));
+/* What a client would call the argument of an operation. Neither secrets nor what the node has
+ * added have such a letter. False: nothing. */
+static bool put_word(struct buffer *words, char letter, struct slice arg) {
+    char number[24];
+    if (letter == 'i' || letter == 'o') {
+        int size = snprintf(number, sizeof number, "%lld", (long long)bytes_get_u64(arg.data));
+        slow_log_put_word(words, slice_make(number, (size_t)size));
+        return true;
+    }
+    if (letter == '\0' || strchr("kvpf", letter) == NULL) {
+        return false;
+    }
+    slow_log_put_word(words, arg);
+    return true;
 }
 
-static void count_op(const struct slot *slot, unsigned result, uint64_t took_us) {
-    if (slot->host->requests != NULL) {
-        requests_count(slot->host->requests, slot->verb, result, took_us);
+/* `command`: what the client's words became; kind 0: something else. */
+static uint32_t put_words(struct buffer *words, const char *name, const struct command *command) {
+    const struct command_rule *rule = command_rule_of((unsigned)command->kind);
+    struct reader args = reader_make(command->args);
+    size_t letters = rule != NULL ? strlen(rule->args) : 0;
+    uint32_t i = 0, n = 1;
+    slow_log_put_word(words, slice_of(name));
+    for (; i < command->n_args && n < SLOW_WORDS && letters > 0; i++) {
+        char letter = i < letters || rule->repeats ? rule->args[i % letters] : '\0';
+        n += put_word(words, letter, command_next_arg(&args));
+    }
+    if (n == SLOW_WORDS && i < command->n_args) {
+        char text[40];
+        snprintf(text, sizeof text, "... (of %u arguments)", command->n_args);
+        slow_log_put_word(words, slice_of(text));
+        n++;
+    }
+    return n;
+}
+
+static void keep_slow(const struct reply_place *place, uint64_t took_us, bool failed) {
+    const struct session_host *host = place->host;
+    const struct session *session = place->session;
+    struct command command = {0};
+    struct buffer words = {0};
+    if (place->op.command.size > 0) {
+        (void)command_decode(buffer_slice(&place->op.command), &command, NULL);
+    } else if (session != NULL) {
+        command.project = session_project(session);
+    }
+    if (place->step != NULL) {
+        command.kind = 0;
+    }
+    uint32_t n_words = put_words(&words, host->requests->names[place->verb], &command);
+    if (command.project.size > 0) {
+        const struct slow_operation slow = {.at_ms = host->port.wall_ms(host->port.data),
+                                            .duration_us = took_us,
+                                            .failed = failed,
+                                            .project = command.project,
+                                            .client =
+                                                slice_of(session != NULL ? session->peer : ""),
+                                            .name = slice_of(session != NULL ? session->name : ""),
+                                            .n_words = n_words,
+                                            .words = buffer_slice(&words)};
+        slow_log_add(host->slow_log, &slow);
+    }
+    buffer_free(&words);
+}
+
+/* Of a finished place: a step may have turned the result into a reply. */
+static unsigned place_result_number(const struct reply_place *place) {
+    return place->is_op ? result_number(&place->result)
+                        : requests_result_of(buffer_slice(&place->local));
+}
+
+static void count_op(const struct reply_place *place, unsigned result, uint64_t took_us) {
+    if (place->host->requests != NULL) {
+        requests_count(place->host->requests, place->verb, result, took_us);
     }
 }
 
-static uint64_t slot_took_us(const struct slot *slot, const struct result *result) {
-    const struct session_host *host = slot->host;
+static uint64_t place_took_us(const struct reply_place *place, const struct result *result) {
+    const struct session_host *host = place->host;
     if (host->requests == NULL) {
         return 0;
     }
-    uint64_t took_us = session_host_now_us(host) - slot->started_us;
+    uint64_t took_us = session_host_now_us(host) - place->started_us;
     if (host->limits.slow_us > 0 && took_us >= host->limits.slow_us) {
-        tell_slow(slot, took_us, result->kind == RESULT_ERROR);
+        tell_slow(place, took_us, result->kind == RESULT_ERROR);
+    }
+    if (host->limits.slowlog_us > 0 && took_us >= host->limits.slowlog_us &&
+        host->slow_log != NULL) {
+        keep_slow(place, took_us, result->kind == RESULT_ERROR);
     }
     return took_us;
 }
 
 static bool session_op_is_modest(const struct op *op) {
-    const struct slot *slot = op->data;
-    return slot->session == NULL || slot->session->reply_bytes < SESSION_MODEST_REPLIES;
+    const struct reply_place *place = op->data;
+    return place->session == NULL || place->session->reply_bytes < SESSION_MODEST_REPLIES;
 }
 
 static unsigned is_script(const struct op *op) {
@@ -354,52 +422,52 @@ static bool is_error(const struct result *result) {
 }
 
 static void session_op_done(struct op *op, struct result *result) {
-    struct slot *slot = op->data;
-    struct session *session = slot->session;
-    ASSERT(slot->is_op && !slot->done);
-    slot->host->n_slots--;
-    if (slot->project_key != 0) {
-        project_limits_end(slot->host->projects, slot->project_key, slot->op_bytes);
+    struct reply_place *place = op->data;
+    struct session *session = place->session;
+    ASSERT(place->is_op && !place->done);
+    place->host->n_operations--;
+    if (place->project_key != 0) {
+        project_limits_end(place->host->projects, place->project_key, place->op_bytes);
     }
-    uint64_t took_us = slot_took_us(slot, result);
+    uint64_t took_us = place_took_us(place, result);
     if (session == NULL) {
-        count_op(slot, result_number(result), took_us);
-        slot_free(slot); /* the router frees what it still holds of the result */
+        count_op(place, result_number(result), took_us);
+        place_free(place); /* the router frees what it still holds of the result */
         return;
     }
     session->scripts -= is_script(op);
-    slot_free_command(slot);
-    if (slot->is_exec) {
-        check_exec(slot, result);
+    place_free_command(place);
+    if (place->is_exec) {
+        check_exec(place, result);
     }
-    if (slot->settle != NULL) {
-        slot->settle(session, slot->settle_number, result);
+    if (place->settle != NULL) {
+        place->settle(session, place->settle_number, result);
     }
-    slot->done = true;
-    slot->result = *result;
+    place->done = true;
+    place->result = *result;
     *result = (struct result){.kind = RESULT_OK};
-    if (slot->step != NULL) {
-        slot_take_step(slot);
+    if (place->step != NULL) {
+        place_take_step(place);
     }
-    if (slot->done) {
-        count_op(slot, slot_result_number(slot), took_us);
+    if (place->done) {
+        count_op(place, place_result_number(place), took_us);
     }
-    slot_count(slot);
+    place_count(place);
 
     if (op->seen_index > session->seen[op->shard]) {
         session->seen[op->shard] = op->seen_index;
     }
     unsigned *under_way = op->is_write ? &session->writes : &session->reads;
-    ASSERT(*under_way > 0 && session->op_bytes >= slot->op_bytes);
+    ASSERT(*under_way > 0 && session->op_bytes >= place->op_bytes);
     --*under_way;
-    session->op_bytes -= slot->op_bytes;
+    session->op_bytes -= place->op_bytes;
     if (!op->is_write) {
-        session_adapt_window(session, slot->result.data.size);
+        session_adapt_window(session, place->result.data.size);
     }
-    if (is_error(&slot->result)) {
+    if (is_error(&place->result)) {
         session->host->stats.errors++;
     }
-    session_flush_slots(session); /* frees the slot, and the op in it, when its turn has come */
+    session_flush_places(session); /* frees the place, and the op in it, when its turn has come */
     session_count_replies(session);
     if (!session->running) {
         session->wake(session->wake_data);
@@ -414,20 +482,20 @@ struct command call_complete(const struct session *session, const struct command
     return complete;
 }
 
-/* Hands the slot's operation to the node. */
-static void slot_submit(struct slot *slot) {
-    struct session *session = slot->session;
+/* Hands the place's operation to the node. */
+static void place_submit(struct reply_place *place) {
+    struct session *session = place->session;
     struct session_host *host = session->host;
-    slot->op_bytes = slot->op.command.size;
-    slot->project_key = session->project_key;
-    if (slot->project_key != 0) {
-        project_limits_begin(host->projects, slot->project_key, slot->op_bytes, session->run_us);
+    place->op_bytes = place->op.command.size;
+    place->project_key = session->project_key;
+    if (place->project_key != 0) {
+        project_limits_begin(host->projects, place->project_key, place->op_bytes, session->run_us);
     }
-    *(slot->op.is_write ? &session->writes : &session->reads) += 1;
-    session->scripts += is_script(&slot->op);
-    session->op_bytes += slot->op_bytes;
-    host->n_slots++;
-    host->port.submit(host->port.data, &slot->op);
+    *(place->op.is_write ? &session->writes : &session->reads) += 1;
+    session->scripts += is_script(&place->op);
+    session->op_bytes += place->op_bytes;
+    host->n_operations++;
+    host->port.submit(host->port.data, &place->op);
 }
 
 void call_submit_as(struct call *call, struct submission *submission) {
@@ -436,29 +504,29 @@ void call_submit_as(struct call *call, struct submission *submission) {
     ASSERT(!session->answered && call->queueing == NULL);
     session->answered = true;
 
-    struct slot *slot = slot_new(session, true);
-    slot->is_exec = submission->is_exec;
-    slot->plan = submission->plan;
-    slot->settle = submission->settle;
-    slot->settle_number = submission->settle_number;
-    slot->verb = pending_number(session);
-    slot->started_us = session->pending_us;
-    slot_count(slot);
+    struct reply_place *place = place_new(session, true);
+    place->is_exec = submission->is_exec;
+    place->plan = submission->plan;
+    place->settle = submission->settle;
+    place->settle_number = submission->settle_number;
+    place->verb = pending_number(session);
+    place->started_us = session->pending_us;
+    place_count(place);
     struct command complete = call_complete(session, submission->command);
-    slot->op.is_write = command_is_write(complete.kind);
-    call_encode(call, &slot->op, &complete, submission);
-    slot->op.shard = slot_shard(session->access.slot, host->limits.n_shards);
-    slot->op.after_writes = !slot->op.is_write && session->writes > 0;
-    slot->op.level = submission->level;
-    slot->op.min_index = session->seen[slot->op.shard];
-    slot->op.max_stale_ms = session->max_stale_ms;
-    slot->op.is_modest = session_op_is_modest;
-    slot->op.client = session->id;
-    slot->op.done = session_op_done;
-    slot->op.data = slot;
-    ASSERT(!slot->op.is_write || session->reads == 0);
+    place->op.is_write = command_is_write(complete.kind);
+    call_encode(call, &place->op, &complete, submission);
+    place->op.shard = slot_shard(session->access.slot, host->limits.n_shards);
+    place->op.after_writes = !place->op.is_write && session->writes > 0;
+    place->op.level = submission->level;
+    place->op.min_index = session->seen[place->op.shard];
+    place->op.max_stale_ms = session->max_stale_ms;
+    place->op.is_modest = session_op_is_modest;
+    place->op.client = session->id;
+    place->op.done = session_op_done;
+    place->op.data = place;
+    ASSERT(!place->op.is_write || session->reads == 0);
 
-    slot_submit(slot);
+    place_submit(place);
 }
 
 void call_step_prepare(struct call_step *step, const struct session *session,
@@ -469,46 +537,46 @@ void call_step_prepare(struct call_step *step, const struct session *session,
     step->is_write = command_is_write(command->kind);
 }
 
-static void slot_send_step(struct slot *slot) {
-    struct session *session = slot->session;
-    struct call_step *step = slot->step;
-    op_free_command(&slot->op);
-    slot->op = (struct op){.command = step->command,
-                           .shard = step->shard,
-                           .is_write = step->is_write,
-                           .after_writes = !step->is_write && session->writes > 0,
-                           .level = step->is_local ? READ_SESSION : READ_LINEARIZABLE,
-                           .min_index = session->seen[step->shard],
-                           .is_modest = session_op_is_modest,
-                           .client = session->id,
-                           .done = session_op_done,
-                           .data = slot};
+static void place_send_step(struct reply_place *place) {
+    struct session *session = place->session;
+    struct call_step *step = place->step;
+    op_free_command(&place->op);
+    place->op = (struct op){.command = step->command,
+                            .shard = step->shard,
+                            .is_write = step->is_write,
+                            .after_writes = !step->is_write && session->writes > 0,
+                            .level = step->is_local ? READ_SESSION : READ_LINEARIZABLE,
+                            .min_index = session->seen[step->shard],
+                            .is_modest = session_op_is_modest,
+                            .client = session->id,
+                            .done = session_op_done,
+                            .data = place};
     step->command = (struct buffer){0};
     session->blocked = session->blocked || step->blocks;
-    slot_submit(slot);
+    place_submit(place);
 }
 
 void call_submit_step(struct call *call, struct call_step *step) {
     struct session *session = call->session;
     ASSERT(!session->answered && (!step->is_write || session->reads == 0));
     session->answered = true;
-    struct slot *slot = slot_new(session, true);
-    slot->step = step;
-    slot->verb = pending_number(session);
-    slot->started_us = session->pending_us;
-    slot_send_step(slot);
+    struct reply_place *place = place_new(session, true);
+    place->step = step;
+    place->verb = pending_number(session);
+    place->started_us = session->pending_us;
+    place_send_step(place);
 }
 
 /* ---- what handlers use ---- */
 
 /* Local replies go straight to the output, or behind the last operation. */
 static struct buffer *session_reply(struct session *session) {
-    if (list_empty(&session->slots)) {
+    if (list_empty(&session->places)) {
         return output_tail(&session->output);
     }
-    struct slot *last = LIST_ENTRY(session->slots.prev, struct slot, link);
+    struct reply_place *last = LIST_ENTRY(session->places.prev, struct reply_place, link);
     if (last->is_op) {
-        last = slot_new(session, false);
+        last = place_new(session, false);
     }
     return &last->local;
 }
@@ -534,9 +602,10 @@ int call_version(const struct call *call) {
 
 void call_error(struct call *call, const char *prefix, const char *format, ...) {
     char text[ERROR_MESSAGE_SIZE];
+    int named = call->part > 0 ? snprintf(text, sizeof text, "part %u: ", call->part) : 0;
     va_list arguments;
     va_start(arguments, format);
-    vsnprintf(text, sizeof text, format, arguments);
+    vsnprintf(text + named, sizeof text - (size_t)named, format, arguments);
     va_end(arguments);
     resp_write_error(call_reply(call), prefix, text);
     call->session->host->stats.errors++;
@@ -605,10 +674,10 @@ void session_count_reply(struct session *session) {
     if (session->reply == NULL) {
         return;
     }
-    if (list_empty(&session->slots)) {
+    if (list_empty(&session->places)) {
         session->unsent += session->reply->size - session->reply_start;
     } else {
-        slot_count(LIST_ENTRY(session->slots.prev, struct slot, link));
+        place_count(LIST_ENTRY(session->places.prev, struct reply_place, link));
     }
     session->reply = NULL;
 }
@@ -621,21 +690,21 @@ void call_end(struct session *session) {
 
 void session_send_again(struct session *session) {
     if (session->again != NULL) {
-        struct slot *slot = session->again;
+        struct reply_place *place = session->again;
         session->again = NULL;
-        slot_send_step(slot);
+        place_send_step(place);
     }
 }
 
 void session_abandon_operations(struct session *session) {
     struct list_node *node;
-    while ((node = list_first(&session->slots)) != NULL) {
-        struct slot *slot = LIST_ENTRY(node, struct slot, link);
-        list_remove(&slot->link);
-        if (slot->done || slot == session->again) {
-            slot_free(slot);
+    while ((node = list_first(&session->places)) != NULL) {
+        struct reply_place *place = LIST_ENTRY(node, struct reply_place, link);
+        list_remove(&place->link);
+        if (place->done || place == session->again) {
+            place_free(place);
         } else {
-            slot->session = NULL;
+            place->session = NULL;
         }
     }
 }

@@ -2,8 +2,7 @@
  * the commands.
  *
  * A large value is moved from the result to the socket, never copied. */
-#ifndef NODE_SESSIONS_CALL_H
-#define NODE_SESSIONS_CALL_H
+#pragma once
 
 #include "node/machine/command.h"
 #include "node/sessions/session.h"
@@ -33,8 +32,8 @@ struct call_step {
     void (*release)(struct call_step *step); /* frees what else it holds; may be NULL */
     bool blocks;                             /* the session takes no command until it is done */
     bool again;
-    /* Reads only, set by `done` for the next one: this node answers it, as soon as it has applied
-     * what the session has seen. Else the leader does. */
+    /* Reads only: this node answers it, as soon as it has applied what the session has seen. Else
+     * the leader does. */
     bool is_local;
 
     /* By call_step_prepare(). */
@@ -119,4 +118,10 @@ void session_host_free_spares(struct session_host *host);
 /* The connection goes: operations under way complete into nothing. */
 void session_abandon_operations(struct session *session);
 
-#endif
+/* Results of the state machine as RESP. Pure. */
+
+/* All of a result but the bytes of a bulk, which the caller may move instead of copying them. */
+void render_result(struct buffer *out, const struct result_view *result, int version);
+
+/* The next one of the results of a transaction, whole. */
+void render_next_result(struct buffer *out, struct reader *results, int version);

@@ -72,12 +72,12 @@ enum error_code credentials_load(struct credentials *credentials, const struct c
     };
     enum error_code code = ERROR_NONE;
     if (credentials->has_service) {
-        code = load_file(CONFIG_SERVICE_TOKEN_FILE, config->service_token_file,
+        code = load_file(CONFIG_KEY_service_token_file, config->service_token_file,
                          credentials->service, error);
     }
     if (code == ERROR_NONE && credentials->has_admin) {
-        code =
-            load_file(CONFIG_ADMIN_TOKEN_FILE, config->admin_token_file, credentials->admin, error);
+        code = load_file(CONFIG_KEY_admin_token_file, config->admin_token_file, credentials->admin,
+                         error);
     }
     return code;
 }

@@ -8,8 +8,7 @@
  *
  * with 16 lower-case hexadecimal digits and the base64url form, without padding, of 32 random
  * bytes. Only SHA-256 of a text is kept or sent on. Nothing here is ever logged. */
-#ifndef NODE_SESSIONS_CREDENTIALS_H
-#define NODE_SESSIONS_CREDENTIALS_H
+#pragma once
 
 #include <stdbool.h>
 #include <stdint.h>
@@ -74,5 +73,3 @@ void token_id_write(char text[TOKEN_ID_SIZE + 1], uint64_t id);
 bool token_id_read(struct slice digits, uint64_t *id);
 /* Number of the token, 0 when this is no token's text. */
 uint64_t token_text_id(struct slice text);
-
-#endif

@@ -1,6 +1,5 @@
 /* What all sessions of a node share, and what they need from it. */
-#ifndef NODE_SESSIONS_HOST_H
-#define NODE_SESSIONS_HOST_H
+#pragma once
 
 #include <stdbool.h>
 #include <stddef.h>
@@ -13,12 +12,15 @@
 #include "node/process/memory_ceiling.h"
 #include "node/sessions/bounds.h"
 
+struct busy_keys;
 struct credentials;
 struct feed;
+struct history_question;
 struct logins;
 struct op;
 struct project_limits;
 struct requests;
+struct slow_log;
 struct status;
 
 enum {
@@ -48,9 +50,20 @@ enum cluster_change {
     CLUSTER_REBALANCE = 5
 };
 
+enum backup_task { BACKUP_TASK_BACKUP, BACKUP_TASK_ARCHIVE };
+
 /* CLUSTER BACKUP. */
 struct backup_request {
-    enum { BACKUP_BEGIN, BACKUP_STATE, BACKUP_READ, BACKUP_END, BACKUP_PROVED, BACKUP_FORGET } kind;
+    enum {
+        BACKUP_BEGIN,
+        BACKUP_STATE,
+        BACKUP_READ,
+        BACKUP_END,
+        BACKUP_PROVED,
+        BACKUP_PLAN,
+        BACKUP_TROUBLE,
+        BACKUP_FORGET
+    } kind;
     unsigned shard;  /* BEGIN */
     uint64_t ticket; /* what BEGIN answered */
     uint64_t offset; /* READ */
@@ -58,6 +71,12 @@ struct backup_request {
     uint64_t begun_s; /* Unix time, 0: there is none */
     uint64_t size;
     uint64_t duration_ms;
+    /* PLAN: begun_s of the newest that is whole, proved or not, and when the next one is due. */
+    uint64_t next_s;
+    /* TROUBLE */
+    enum backup_task task;
+    struct slice host;
+    struct slice reason; /* empty: it is over */
 };
 
 /* CLUSTER ARCHIVE. */
@@ -73,6 +92,13 @@ struct archive_request {
     uint64_t archived[LIMIT_SHARDS];
 };
 
+/* CLUSTER LEVEL. */
+struct level_request {
+    enum { LEVEL_SHOW, LEVEL_RAISE, LEVEL_AFTER } kind;
+    uint64_t level;    /* RAISE */
+    uint64_t after_ms; /* AFTER: so long after the last member's upgrade; INT64_MAX: never */
+};
+
 struct session_limits {
     const char *cluster; /* its name */
     unsigned n_shards;
@@ -82,6 +108,7 @@ struct session_limits {
     uint64_t max_input;    /* bytes of half-received commands, all sessions together */
     bool redirect;         /* connections begin with CLUSTER REDIRECT ON */
     uint64_t slow_us;      /* operations that take as long are told to on_slow; 0: none are */
+    uint64_t slowlog_us;   /* ... and these stand in SLOWLOG */
     unsigned max_project_connections; /* as in `projects` of the host, for messages */
     unsigned requests_per_second;     /* as in `projects` of the host, for messages */
 };
@@ -109,6 +136,8 @@ struct session_port {
     void (*submit)(void *data, struct op *op);
     /* Monotonic milliseconds. */
     uint64_t (*now_ms)(void *data);
+    /* The same since the Unix epoch; only with session_host.slow_log. */
+    uint64_t (*wall_ms)(void *data);
     /* What the node tells of itself now; valid until the next call. */
     const struct status *(*status)(void *data);
     /* Client address of the shard's leader; false when this node leads or knows of no leader that
@@ -126,8 +155,14 @@ struct session_port {
     /* CLUSTER ARCHIVE: the same. */
     enum error_code (*archive)(void *data, const struct archive_request *request,
                                struct buffer *out, int version, struct error *error);
+    /* CLUSTER LEVEL: the same. */
+    enum error_code (*order_level)(void *data, const struct level_request *request,
+                                   struct buffer *out, int version, struct error *error);
     /* CLUSTER HEALTH: appends the RESP value. */
     void (*write_health)(void *data, struct buffer *out, int version);
+    /* CLUSTER HISTORY: the same. Times as in struct history_question; to_ms 0: now. */
+    void (*write_history)(void *data, const struct history_question *question, struct buffer *out,
+                          int version);
     /* The change feed; NULL: there is none. Must outlive the sessions. */
     struct feed *feed;
     /* This node's replica of the shard has the state of one: not so before its node was added to a
@@ -161,7 +196,7 @@ struct session_stats {
     uint64_t bad_certificates; /* of these, clients without a good certificate; by the shell too */
 };
 
-struct slot;
+struct reply_place;
 
 /* What all sessions of a node share. Must outlive the sessions and their operations. */
 struct session_host {
@@ -171,12 +206,16 @@ struct session_host {
     struct logins *logins; /* NULL: not bounded, not counted; set it before the first session */
     /* Where commands are counted, NULL: they are not; set it before the first session. */
     struct requests *requests;
+    struct slow_log *slow_log;   /* NULL: not kept */
+    struct busy_keys *busy_keys; /* NULL: the same */
+    uint32_t until_sample;     /* requests until the next whose keys count there; 0: none do ... */
+    uint32_t sample_weight;    /* ... and for how many it stands */
     struct list_node sessions; /* of struct session */
     struct list_node watches;  /* for node/sessions/subscriptions.c */
     unsigned n_sessions;
-    unsigned n_slots;         /* operations of live and of dead sessions that are not completed */
-    struct slot *spare_slots; /* see call.c */
-    unsigned n_spare_slots;
+    unsigned n_operations; /* operations of live and of dead sessions that are not completed */
+    struct reply_place *spare_places; /* see call.c */
+    unsigned n_spare_places;
     unsigned turn_commands; /* begun in this turn of the loop */
     uint64_t last_id;
     uint64_t input_bytes; /* held by the parsers */
@@ -186,4 +225,13 @@ struct session_host {
     struct session_stats stats;
 };
 
-#endif
+void session_host_init(struct session_host *host, const struct session_limits *limits,
+                       const struct session_port *port);
+
+/* `wake` is called, never from within another call on this session, when an operation completed:
+ * there may be output, or session_resume() has work. `peer` and `local` are addresses for humans.
+ */
+struct session *session_new(struct session_host *host, const char *peer, const char *local,
+                            void (*wake)(void *data), void *data);
+/* Operations under way complete into nothing. */
+void session_free(struct session *session);

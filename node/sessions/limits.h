@@ -4,8 +4,7 @@
  * A connection counts for its project from the first command that works there, or that changes to
  * it. Administrators count for none and have no rate, and what is about the node or the connection
  * (PING, INFO, CLIENT, CLUSTER, AUTH ...) is always taken, so that somebody can still look. */
-#ifndef NODE_SESSIONS_LIMITS_H
-#define NODE_SESSIONS_LIMITS_H
+#pragma once
 
 #include <stdbool.h>
 #include <stdint.h>
@@ -48,5 +47,3 @@ void session_limits_count_input(struct session *session, size_t memory);
  * the project that holds most, which may be the session's own. NULL: there is room, or will be in a
  * moment. */
 struct session *session_limits_heaviest(struct session *session, uint64_t held);
-
-#endif

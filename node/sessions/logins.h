@@ -14,8 +14,7 @@
  * used least is forgotten, first those whose kind has not succeeded lately.
  *
  * Pure. Threads: the loop thread. */
-#ifndef NODE_SESSIONS_LOGINS_H
-#define NODE_SESSIONS_LOGINS_H
+#pragma once
 
 #include <stdbool.h>
 #include <stdint.h>
@@ -72,5 +71,3 @@ void logins_end(struct logins *logins, uint64_t now_ms, const struct login *logi
                 enum login_outcome outcome);
 
 const struct logins_stats *logins_stats(const struct logins *logins);
-
-#endif

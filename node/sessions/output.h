@@ -1,7 +1,6 @@
 /* Bytes on their way to a socket, in order: a list of chunks. Small replies share a chunk; a large
  * buffer is linked as a chunk of its own, without copying. Pure. A zeroed struct is empty. */
-#ifndef NODE_SESSIONS_OUTPUT_H
-#define NODE_SESSIONS_OUTPUT_H
+#pragma once
 
 #include <stdbool.h>
 #include <stddef.h>
@@ -39,5 +38,3 @@ unsigned output_peek(const struct output *output, struct slice *slices, unsigned
 /* The first `size` bytes were sent; frees what is done. */
 void output_consume(struct output *output, size_t size);
 void output_free(struct output *output);
-
-#endif

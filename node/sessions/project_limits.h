@@ -9,8 +9,7 @@
  * secret seed, so that nobody can choose a name that shares another project's limits.
  *
  * Pure. Threads: the loop thread. */
-#ifndef NODE_SESSIONS_PROJECT_LIMITS_H
-#define NODE_SESSIONS_PROJECT_LIMITS_H
+#pragma once
 
 #include <stdbool.h>
 #include <stddef.h>
@@ -79,5 +78,3 @@ uint64_t project_limits_names(const struct project_limits *limits, uint64_t key)
 
 /* Of the table, whether used or not. */
 size_t project_limits_memory(const struct project_limits *limits);
-
-#endif

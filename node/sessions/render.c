@@ -1,7 +1,6 @@
-#include "node/sessions/render.h"
-
 #include "base/assert.h"
 #include "base/resp.h"
+#include "node/sessions/call.h"
 
 static void write_integers(struct buffer *out, struct slice numbers) {
     struct reader reader = reader_make(numbers);

@@ -2,6 +2,7 @@
 
 #include <assert.h>
 #include <ctype.h>
+#include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
 
@@ -38,39 +39,20 @@ static const char *const result_names[] = {
 enum { RESULT_NAMES = sizeof result_names / sizeof result_names[0] };
 static_assert((int)RESULT_NAMES <= (int)REQUESTS_RESULTS, "every result has its counter");
 
-static void add_name(struct requests *requests, const char *container, const char *name) {
-    ASSERT(requests->n_verbs < REQUESTS_VERBS);
-    char *to = requests->names[requests->n_verbs++];
-    int size =
-        snprintf(to, REQUESTS_NAME_SIZE, "%s%s%s", container, *container != '\0' ? "|" : "", name);
-    ASSERT(size > 0 && size < REQUESTS_NAME_SIZE);
-}
-
 void requests_init(struct requests *requests, const struct verb *verbs, unsigned count) {
+    ASSERT(count < REQUESTS_VERBS);
     memset(requests, 0, sizeof *requests);
     requests->table = verbs;
-    add_name(requests, "", "unknown");
-    for (unsigned i = 0; i < count; i++) {
-        add_name(requests, "", verbs[i].name);
-    }
-    for (unsigned i = 0; i < count; i++) {
-        requests->subcommands[i + 1] = (uint16_t)requests->n_verbs;
-        for (unsigned k = 0; k < verbs[i].n_subcommands; k++) {
-            add_name(requests, verbs[i].name, verbs[i].subcommands[k].name);
-        }
+    requests->n_verbs = count + 1;
+    for (unsigned i = 0; i <= count; i++) {
+        int size = snprintf(requests->names[i], REQUESTS_NAME_SIZE, "%s",
+                            i == 0 ? "unknown" : verbs[i - 1].name);
+        ASSERT(size < REQUESTS_NAME_SIZE);
     }
 }
 
-unsigned requests_number(const struct requests *requests, const struct verb *verb,
-                         const struct verb *leaf) {
-    if (verb == NULL) {
-        return 0;
-    }
-    unsigned number = 1 + (unsigned)(verb - requests->table);
-    if (leaf == NULL || leaf == verb) {
-        return number;
-    }
-    return requests->subcommands[number] + (unsigned)(leaf - verb->subcommands);
+unsigned requests_number(const struct requests *requests, const struct verb *verb) {
+    return verb != NULL ? 1 + (unsigned)(verb - requests->table) : 0;
 }
 
 unsigned requests_result(struct slice word) {
@@ -97,9 +79,88 @@ const char *requests_result_name(unsigned result) {
     return result < RESULT_NAMES ? result_names[result] : NULL;
 }
 
+uint64_t requests_unserved(const struct requests *requests, unsigned which, const char **name) {
+    static const char *const results[REQUESTS_UNSERVED] = {"NOLEADER", "UNCERTAIN", "BUSY",
+                                                           "NOSPACE"};
+    unsigned result = requests_result(slice_of(results[which]));
+    uint64_t count = 0;
+    for (unsigned verb = 0; verb < requests->n_verbs; verb++) {
+        const char *command = requests->names[verb];
+        bool is_login = strcmp(command, "auth") == 0 || strcmp(command, "hello") == 0;
+        count += is_login ? 0 : requests->verbs[verb].results[result];
+    }
+    *name = results[which];
+    return count;
+}
+
 void requests_count(struct requests *requests, unsigned verb, unsigned result,
                     uint64_t duration_us) {
     ASSERT(verb < requests->n_verbs && result < RESULT_NAMES);
     requests->verbs[verb].results[result]++;
     histogram_add(&requests->verbs[verb].duration, duration_us);
+}
+
+/* --- over the last seconds -------------------------------------------------------------------- */
+
+static void sum_up(const struct requests *requests, struct pace_mark *mark) {
+    struct histogram *all = &mark->all;
+    const char *name;
+    *mark = (struct pace_mark){.at_ms = mark->at_ms};
+    for (unsigned i = 0; i < requests->n_verbs; i++) {
+        const struct histogram *one = &requests->verbs[i].duration;
+        for (unsigned k = 0; k <= HISTOGRAM_BOUNDS; k++) {
+            all->counts[k] += one->counts[k];
+        }
+        for (unsigned k = RESULT_IS_OK + 1; k < RESULT_NAMES; k++) {
+            mark->errors += requests->verbs[i].results[k];
+        }
+    }
+    for (unsigned i = 0; i < REQUESTS_UNSERVED; i++) {
+        mark->unserved += requests_unserved(requests, i, &name);
+    }
+}
+
+/* The least of the buckets' bounds under which so many thousandths of the requests were. */
+static uint64_t quantile(const struct histogram *from, const struct histogram *to,
+                         unsigned thousandths) {
+    uint64_t total = histogram_count(to) - histogram_count(from);
+    uint64_t wanted = (total * thousandths + 999) / 1000;
+    uint64_t seen = 0;
+    for (unsigned i = 0; i < HISTOGRAM_BOUNDS && total > 0; i++) {
+        seen += to->counts[i] - from->counts[i];
+        if (seen >= wanted) {
+            return histogram_bounds_us[i];
+        }
+    }
+    return total > 0 ? histogram_bounds_us[HISTOGRAM_BOUNDS - 1] : 0;
+}
+
+void pace_note(struct pace *pace, const struct requests *requests, uint64_t now_ms) {
+    struct pace_mark *newest = &pace->marks[pace->next % PACE_MARKS];
+    newest->at_ms = now_ms;
+    sum_up(requests, newest);
+    pace->next++;
+}
+
+static void write_rate(struct buffer *out, const char *name, uint64_t count, uint64_t span_ms) {
+    buffer_printf(out, "%s_per_1000s:%" PRIu64 "\r\n", name,
+                  span_ms > 0 ? count * 1000000 / span_ms : 0);
+}
+
+void pace_write(const struct pace *pace, struct buffer *out) {
+    unsigned newest = pace->next - 1;
+    unsigned oldest = pace->next > PACE_MARKS ? pace->next - PACE_MARKS : 0;
+    if (pace->next == 0) {
+        return;
+    }
+    const struct pace_mark *to = &pace->marks[newest % PACE_MARKS];
+    const struct pace_mark *from = &pace->marks[oldest % PACE_MARKS];
+    uint64_t served = histogram_count(&to->all) - histogram_count(&from->all);
+    uint64_t span_ms = to->at_ms - from->at_ms;
+    buffer_printf(out, "requests:%" PRIu64 "\r\n", histogram_count(&to->all));
+    write_rate(out, "requests", served, span_ms);
+    write_rate(out, "errors", to->errors - from->errors, span_ms);
+    write_rate(out, "unserved", to->unserved - from->unserved, span_ms);
+    buffer_printf(out, "latency_p50_us:%" PRIu64 "\r\nlatency_p99_us:%" PRIu64 "\r\n",
+                  quantile(&from->all, &to->all, 500), quantile(&from->all, &to->all, 990));
 }

@@ -23,7 +23,7 @@ unsigned session_shard(const struct session *session) {
 void session_set_defaults(struct session *session) {
     transaction_end(&session->transaction);
     session->version = 2;
-    session->level = READ_LINEARIZABLE;
+    session->consistency = READ_LINEARIZABLE;
     session->max_stale_ms = 0;
     session->name[0] = '\0';
     session->reset_ms = session_host_now_ms(session->host);

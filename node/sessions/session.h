@@ -1,6 +1,5 @@
 /* The state of a client's connection: for dispatch and the handlers of commands. */
-#ifndef NODE_SESSIONS_SESSION_H
-#define NODE_SESSIONS_SESSION_H
+#pragma once
 
 #include "base/resp.h"
 #include "node/sessions/access.h"
@@ -9,7 +8,7 @@
 #include "node/sessions/transaction.h"
 #include "node/shard/op.h"
 
-struct slot;
+struct reply_place;
 struct subscriptions;
 struct verb;
 
@@ -36,8 +35,8 @@ struct session {
     const char *dropped; /* finished at once, for this reason */
     struct subscriptions *subscriptions; /* NULL before the first one */
 
-    /* What reads of this connection ask for; see docs/consistency.md. */
-    enum read_level level;
+    /* What reads of this connection ask for; see docs/guarantees.md. */
+    enum read_level consistency;
     uint64_t max_stale_ms; /* READ_EVENTUAL: 0: any age will do */
     uint64_t *seen;        /* per shard: highest log index that was written or read */
 
@@ -57,19 +56,19 @@ struct session {
     size_t input_memory; /* counted in host->input_bytes */
 
     /* Operations under way. */
-    struct list_node slots; /* replies not yet in `output`, in order of the commands */
+    struct list_node places; /* replies not yet in `output`, in order of the commands */
     unsigned reads;
     unsigned writes;
     unsigned scripts;     /* of these, calls of scripts */
     unsigned read_window; /* reads that may be under way */
     size_t op_bytes;      /* of the operations under way */
     bool blocked;         /* by a step that must be done before the next command; see call_step */
-    struct slot *again;   /* whose step goes on with another operation */
+    struct reply_place *again; /* whose step goes on with another operation */
 
     /* Replies. */
     struct output output;
     size_t unsent;        /* in `output` and at the shell */
-    size_t queued;        /* in slots */
+    size_t queued;        /* in places */
     size_t reply_bytes;   /* of these two, as counted in the host's sum */
     struct buffer *reply; /* where the current command writes, NULL before it did */
     size_t reply_start;
@@ -91,5 +90,3 @@ unsigned session_shard(const struct session *session);
 static inline struct slice session_project(const struct session *session) {
     return slice_make(session->access.project, session->access.project_size);
 }
-
-#endif

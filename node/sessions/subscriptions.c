@@ -1,73 +1,26 @@
-#include "node/sessions/subscriptions.h"
-
-#include <stdio.h>
+#include <stdbool.h>
+#include <string.h>
 
 #include "base/assert.h"
+#include "base/bytes.h"
 #include "base/glob.h"
 #include "base/mem.h"
 #include "node/sessions/call.h"
 #include "node/sessions/limits.h"
-#include "node/shard/feed.h"
+#include "node/sessions/subscriptions_internal.h"
 
-/* Projects whose subscribers go on in one call. */
-enum { RUNS_MAX = 8 };
+/* --- names ------------------------------------------------------------------------------------ */
 
-/* Memory of a name besides its bytes. */
-enum { NAME_OVERHEAD = 64 };
+/* Names in their order, each with memory of its own. A zeroed struct is empty. */
 
-/* Names in their order, each with memory of its own. */
 struct names {
     struct slice *list;
     unsigned count;
     unsigned capacity;
 };
 
-/* Subscriptions made in one project. */
-struct subscriber {
-    struct list_node link; /* in subscriptions->subscribers */
-    struct session *session;
-    struct feed_reader reader; /* closed while the feed is off */
-    uint64_t token;
-    uint64_t start; /* events behind this index are told */
-    struct buffer project;
-    uint64_t project_key;  /* for which it counts in host->projects, 0: none */
-    size_t kept;           /* bytes that it counts there */
-    struct names names[2]; /* channels, patterns */
-};
-
-struct watch {
-    struct list_node link; /* in host->watches */
-    struct session *session;
-    struct feed_reader reader;
-    struct buffer prefix;
-    uint64_t project_key; /* for which the prefix counts in host->projects, 0: none */
-    uint64_t token;
-    uint64_t start;   /* events behind this index are told */
-    uint64_t settled; /* everything up to this index has been told */
-    uint64_t told_ms; /* when anything was told last */
-    bool has_news;    /* an event was told since `settled` was */
-};
-
-struct subscriptions {
-    struct list_node subscribers;
-    unsigned count[2];
-    size_t bytes; /* of all names */
-    struct watch *watch;
-    struct buffer channel; /* of the event being told */
-};
-
-static struct subscriptions *subscriptions_of(struct session *session) {
-    if (session->subscriptions == NULL) {
-        session->subscriptions = mem_zalloc(1, sizeof *session->subscriptions);
-        list_init(&session->subscriptions->subscribers);
-    }
-    return session->subscriptions;
-}
-
-/* --- names ------------------------------------------------------------------------------------ */
-
 /* The place of a name, or where it would stand. */
-static unsigned names_place(const struct names *names, struct slice name, bool *found) {
+static unsigned place_of(const struct names *names, struct slice name, bool *found) {
     unsigned low = 0, high = names->count;
     while (low < high) {
         unsigned middle = low + (high - low) / 2;
@@ -88,14 +41,15 @@ static unsigned names_place(const struct names *names, struct slice name, bool *
 
 static bool names_has(const struct names *names, struct slice name) {
     bool found;
-    (void)names_place(names, name, &found);
+    (void)place_of(names, name, &found);
     return found;
 }
 
-/* False when it is there already. */
-static bool names_add(struct names *names, struct slice name) {
+/* False when it is there already. *place is where it stands in the list. */
+static bool names_add(struct names *names, struct slice name, unsigned *at_place) {
     bool found;
-    unsigned at = names_place(names, name, &found);
+    unsigned at = place_of(names, name, &found);
+    *at_place = at;
     if (found) {
         return false;
     }
@@ -113,9 +67,11 @@ static void free_name(struct slice name) {
     mem_free((void *)(uintptr_t)name.data);
 }
 
-static bool names_remove(struct names *names, struct slice name) {
+/* False when it is not there. *place is where it stood. */
+static bool names_remove(struct names *names, struct slice name, unsigned *at_place) {
     bool found;
-    unsigned at = names_place(names, name, &found);
+    unsigned at = place_of(names, name, &found);
+    *at_place = at;
     if (!found) {
         return false;
     }
@@ -132,17 +88,51 @@ static void names_free(struct names *names) {
     mem_free(names->list);
 }
 
+/* --- subscribers ------------------------------------------------------------------------------ */
+
+/* Projects whose subscribers go on in one call. */
+enum { RUNS_MAX = 8 };
+
+/* Memory of a name besides its bytes. */
+enum { NAME_OVERHEAD = 64 };
+
+/* Subscriptions made in one project. */
+struct subscriber {
+    struct list_node link; /* in subscriptions->subscribers */
+    struct session *session;
+    struct feed_reader reader; /* closed while the feed is off */
+    uint64_t token;
+    uint64_t start; /* events behind this index are told */
+    struct buffer project;
+    uint64_t project_key;  /* for which it counts in host->projects, 0: none */
+    size_t kept;           /* bytes that it counts there */
+    struct names names[2]; /* channels, patterns */
+    /* An event that was told in part, since the client has enough to read: so many of its messages,
+     * and of the next one to so many names: its channel, then patterns. */
+    unsigned told;
+    unsigned told_names;
+};
+
+struct subscriptions *subscriptions_of(struct session *session) {
+    if (session->subscriptions == NULL) {
+        session->subscriptions = mem_zalloc(1, sizeof *session->subscriptions);
+        list_init(&session->subscriptions->subscribers);
+    }
+    return session->subscriptions;
+}
+
 /* --- pushes ----------------------------------------------------------------------------------- */
 
-static bool has_room(const struct session *session) {
+bool subscriptions_have_room(const struct session *session) {
     size_t limit = session->host->limits.max_output;
     limit = limit < SUBSCRIPTIONS_OUTPUT ? limit : SUBSCRIPTIONS_OUTPUT;
     return session->unsent + session->queued < limit;
 }
 
-static const char *kind_name(enum machine_event_kind kind) {
+const char *subscriptions_kind(enum machine_event_kind kind) {
     switch (kind) {
     case MACHINE_EVENT_SET:
+    case MACHINE_EVENT_SET_TIMED:
         return "set";
     case MACHINE_EVENT_DELETE:
         return "del";
@@ -161,20 +151,8 @@ static const char *kind_name(enum machine_event_kind kind) {
     assert_fatal("an event of unknown kind %d", (int)kind);
 }
 
-static void push_watched(struct watch *watch, uint64_t index, const char *kind, struct slice key) {
-    struct session *session = watch->session;
-    struct buffer *out = session_begin_push(session);
-    resp_write_push(out, 4, session->version);
-    resp_write_bulk(out, slice_of("event"));
-    resp_write_integer(out, (int64_t)index);
-    resp_write_bulk(out, slice_of(kind));
-    resp_write_bulk(out, key);
-    session_end_push(session);
-    watch->told_ms = session_host_now_ms(session->host);
-}
-
 static void push_message(struct session *session, const struct slice *pattern, struct slice channel,
-                         const char *message) {
+                         struct slice message) {
     struct buffer *out = session_begin_push(session);
     resp_write_push(out, pattern != NULL ? 4 : 3, session->version);
     resp_write_bulk(out, slice_of(pattern != NULL ? "pmessage" : "message"));
@@ -182,14 +160,8 @@ static void push_message(struct session *session, const struct slice *pattern, s
         resp_write_bulk(out, *pattern);
     }
     resp_write_bulk(out, channel);
-    resp_write_bulk(out, slice_of(message));
+    resp_write_bulk(out, message);
     session_end_push(session);
-}
-
-/* The token under which a subscription was made is gone. */
-static bool is_revoked(uint64_t token, const struct machine_event *event) {
-    ASSERT(event->key.size == sizeof token);
-    return bytes_get_u64(event->key.data) == token;
 }
 
 static void end_access(struct session *session, const char *why) {
@@ -202,9 +174,14 @@ static void end_access(struct session *session, const char *why) {
     session_end_push(session);
 }
 
-static const char gone_token[] =
-    "a token of this connection's subscriptions was revoked or has expired, or its project was "
-    "deleted";
+void subscriptions_revoke(struct session *session, uint64_t token,
+                          const struct machine_event *event) {
+    ASSERT(event->key.size == sizeof token);
+    if (bytes_get_u64(event->key.data) == token) {
+        end_access(session, "a token of this connection's subscriptions was revoked or has "
+                            "expired, or its project was deleted");
+    }
+}
 
 static bool has_token(uint64_t token) {
     return token != COMMAND_TOKEN_OPEN && token != COMMAND_TOKEN_SERVICE;
@@ -212,39 +189,77 @@ static bool has_token(uint64_t token) {
 
 /* --- channels and patterns -------------------------------------------------------------------- */
 
-static void tell_subscriber(struct subscriber *subscriber, struct slice channel,
-                            const char *message) {
-    const struct names *patterns = &subscriber->names[true];
-    if (names_has(&subscriber->names[false], channel)) {
-        push_message(subscriber->session, NULL, channel, message);
-    }
-    for (unsigned i = 0; i < patterns->count; i++) {
-        if (glob_match(patterns->list[i], channel, false)) {
-            push_message(subscriber->session, &patterns->list[i], channel, message);
+/* What an event is for subscribers: a text on a channel. */
+struct message {
+    const char *view; /* what the channel begins with */
+    struct slice rest;
+    struct slice text;
+};
+enum { MESSAGES_MAX = 4 };
+
+/* As in Redis each kind comes on the channel of the key, then the key on that of the kind, and a
+ * value that comes with an expiry is two kinds. */
+static unsigned messages_of(const struct machine_event *event,
+                            struct message messages[MESSAGES_MAX]) {
+    const enum machine_event_kind kinds[] = {event->kind, MACHINE_EVENT_EXPIRE};
+    unsigned n_kinds = event->kind == MACHINE_EVENT_SET_TIMED ? 2 : 1;
+    unsigned n = 0;
+    for (unsigned i = 0; i < n_kinds; i++) {
+        struct slice kind = slice_of(subscriptions_kind(kinds[i]));
+        messages[n++] = (struct message){SUBSCRIPTIONS_KEYSPACE, event->key, kind};
+        if (event->kind != MACHINE_EVENT_CLEAR) { /* a client would take its "" for a key */
+            messages[n++] = (struct message){SUBSCRIPTIONS_KEYEVENT, kind, event->key};
         }
     }
+    return n;
+}
+
+/* False when there is no room for all of them. */
+static bool tell_message(struct subscriber *subscriber, const struct message *message) {
+    struct session *session = subscriber->session;
+    const struct names *patterns = &subscriber->names[true];
+    struct buffer *name = &session->subscriptions->channel;
+    name->size = 0;
+    buffer_append_slice(name, slice_of(message->view));
+    buffer_append_slice(name, message->rest);
+    struct slice channel = buffer_slice(name);
+    for (; subscriber->told_names <= patterns->count; subscriber->told_names++) {
+        if (!subscriptions_have_room(session)) {
+            return false;
+        }
+        if (subscriber->told_names == 0) {
+            if (names_has(&subscriber->names[false], channel)) {
+                push_message(session, NULL, channel, message->text);
+            }
+            continue;
+        }
+        const struct slice *pattern = &patterns->list[subscriber->told_names - 1];
+        if (glob_match(*pattern, channel, false)) {
+            push_message(session, pattern, channel, message->text);
+        }
+    }
+    subscriber->told_names = 0;
+    return true;
 }
 
 static bool subscriber_on_event(void *data, const struct machine_event *event) {
     struct subscriber *subscriber = data;
     struct session *session = subscriber->session;
     if (event->kind == MACHINE_EVENT_REVOKED) {
-        if (is_revoked(subscriber->token, event)) {
-            end_access(session, gone_token);
-        }
+        subscriptions_revoke(session, subscriber->token, event);
         return true;
     }
     if (session->closing || event->index <= subscriber->start) {
         return true;
     }
-    if (!has_room(session)) {
-        return false;
+    struct message messages[MESSAGES_MAX];
+    unsigned n = messages_of(event, messages);
+    for (; subscriber->told < n; subscriber->told++) {
+        if (!tell_message(subscriber, &messages[subscriber->told])) {
+            return false;
+        }
     }
-    struct buffer *channel = &session->subscriptions->channel;
-    channel->size = 0;
-    buffer_append_slice(channel, slice_of(SUBSCRIPTIONS_CHANNEL));
-    buffer_append_slice(channel, event->key);
-    tell_subscriber(subscriber, buffer_slice(channel), kind_name(event->kind));
+    subscriber->told = 0;
     return true;
 }
 
@@ -256,6 +271,8 @@ static void subscriber_on_settled(void *data, uint64_t index) {
 static void subscriber_on_lost(void *data, enum feed_loss loss, uint64_t index) {
     struct subscriber *subscriber = data;
     (void)index;
+    subscriber->told = 0; /* another event comes next */
+    subscriber->told_names = 0;
     if (loss == FEED_TOO_SLOW) {
         session_drop(subscriber->session,
                      "the client does not take its messages, and the change feed's history "
@@ -371,7 +388,9 @@ bool subscriptions_add(struct session *session, bool is_pattern, struct slice na
             return false;
         }
     }
-    if (names_add(&subscriber->names[is_pattern], name)) {
+    unsigned place;
+    if (names_add(&subscriber->names[is_pattern], name, &place)) {
+        subscriber->told_names += is_pattern && place + 1 < subscriber->told_names;
         subscriptions->count[is_pattern]++;
         subscriptions->bytes += name.size;
         keep(subscriber, name.size + NAME_OVERHEAD);
@@ -388,9 +407,11 @@ void subscriptions_remove(struct session *session, bool is_pattern, struct slice
     while (node != &subscriptions->subscribers) {
         struct subscriber *subscriber = LIST_ENTRY(node, struct subscriber, link);
         node = node->next;
-        if (!names_remove(&subscriber->names[is_pattern], name)) {
+        unsigned place;
+        if (!names_remove(&subscriber->names[is_pattern], name, &place)) {
             continue;
         }
+        subscriber->told_names -= is_pattern && place + 1 < subscriber->told_names;
         subscriptions->count[is_pattern]--;
         subscriptions->bytes -= name.size;
         let_go(subscriber, name.size + NAME_OVERHEAD);
@@ -421,159 +442,6 @@ unsigned subscriptions_count(const struct session *session, bool is_pattern) {
     return session->subscriptions != NULL ? session->subscriptions->count[is_pattern] : 0;
 }
 
-/* --- watches ---------------------------------------------------------------------------------- */
-
-static void tell_progress(struct watch *watch, uint64_t index) {
-    /* One that came from ahead has told everything up to there. */
-    if (index > watch->settled) {
-        watch->settled = index;
-    }
-    watch->has_news = false;
-    push_watched(watch, watch->settled, "progress", (struct slice){0});
-}
-
-static bool is_watched(const struct watch *watch, const struct machine_event *event) {
-    struct slice prefix = buffer_slice(&watch->prefix);
-    return event->kind == MACHINE_EVENT_CLEAR ||
-           (event->key.size >= prefix.size &&
-            slice_equal(slice_make(event->key.data, prefix.size), prefix));
-}
-
-static bool watch_on_event(void *data, const struct machine_event *event) {
-    struct watch *watch = data;
-    if (event->kind == MACHINE_EVENT_REVOKED) {
-        if (is_revoked(watch->token, event)) {
-            end_access(watch->session, gone_token);
-        }
-        return true;
-    }
-    if (watch->session->closing || event->index <= watch->start || !is_watched(watch, event)) {
-        return true;
-    }
-    if (!has_room(watch->session)) {
-        return false;
-    }
-    push_watched(watch, event->index, kind_name(event->kind), event->key);
-    watch->has_news = true;
-    return true;
-}
-
-static void watch_on_settled(void *data, uint64_t index) {
-    struct watch *watch = data;
-    if (watch->has_news && !watch->session->closing) {
-        tell_progress(watch, index);
-    }
-}
-
-/* Its memory counts for the project, or does no more. */
-static void count_watch(const struct watch *watch, int sign) {
-    session_limits_subscribe(watch->session, watch->project_key,
-                             sign * (int64_t)(sizeof *watch + watch->prefix.size));
-}
-
-static void free_watch(struct watch *watch) {
-    count_watch(watch, -1);
-    feed_reader_close(&watch->reader);
-    list_remove(&watch->link);
-    buffer_free(&watch->prefix);
-    watch->session->subscriptions->watch = NULL;
-    mem_free(watch);
-}
-
-static void watch_on_lost(void *data, enum feed_loss loss, uint64_t index) {
-    struct watch *watch = data;
-    struct session *session = watch->session;
-    char text[256];
-    const char *why = loss == FEED_TOO_SLOW ? "the history here has moved past what was delivered"
-                                            : "this replica has skipped entries";
-    snprintf(text, sizeof text,
-             "%llu is the oldest index to resume from here: %s; read the keys anew",
-             (unsigned long long)index, why);
-    if (session->closing) {
-        free_watch(watch);
-        return;
-    }
-    if (session->version == 3) {
-        push_watched(watch, index, "gone", slice_of(text));
-    } else {
-        resp_write_error(session_begin_push(session), "GONE", text);
-        session_end_push(session);
-    }
-    session->host->stats.errors++;
-    free_watch(watch);
-}
-
-static const struct feed_listener watch_listener = {
-    watch_on_event,
-    watch_on_settled,
-    watch_on_lost,
-};
-
-/* False when it cannot begin so early. */
-static bool open_watch(struct watch *watch, bool from_now, uint64_t *index, uint64_t since) {
-    const struct session *session = watch->session;
-    struct feed *feed = session->host->port.feed;
-    unsigned shard = session_shard(session);
-    if (from_now && since == SUBSCRIPTIONS_NOW) {
-        *index = feed_reader_open(feed, &watch->reader, shard, session_project(session));
-        return true;
-    }
-    *index = from_now ? feed_index(feed, shard) : *index;
-    return feed_reader_open_from(feed, &watch->reader, shard, session_project(session),
-                                 since < *index ? since : *index);
-}
-
-enum watch_start subscriptions_watch(struct session *session, struct slice prefix, bool from_now,
-                                     uint64_t *index, uint64_t since) {
-    struct subscriptions *subscriptions = subscriptions_of(session);
-    struct feed *feed = session->host->port.feed;
-    ASSERT(subscriptions->watch == NULL);
-    if (!feed_is_on(feed)) {
-        return WATCH_OFF;
-    }
-    struct watch *watch = mem_zalloc(1, sizeof *watch);
-    watch->session = session;
-    watch->reader.listener = &watch_listener;
-    watch->reader.data = watch;
-    watch->token = session_access_token(&session->access);
-    if (!open_watch(watch, from_now, index, since)) {
-        *index = feed_oldest(feed, session_shard(session), session_project(session));
-        mem_free(watch);
-        return WATCH_GONE;
-    }
-    buffer_append_slice(&watch->prefix, prefix);
-    watch->project_key = session->project_key;
-    count_watch(watch, 1);
-    watch->start = *index;
-    watch->settled = *index;
-    watch->told_ms = session_host_now_ms(session->host);
-    list_push(&session->host->watches, &watch->link);
-    subscriptions->watch = watch;
-    return WATCH_STARTED;
-}
-
-bool subscriptions_is_watching(const struct session *session) {
-    return session->subscriptions != NULL && session->subscriptions->watch != NULL;
-}
-
-struct slice subscriptions_prefix(const struct session *session) {
-    ASSERT(subscriptions_is_watching(session));
-    return buffer_slice(&session->subscriptions->watch->prefix);
-}
-
-/* At the end of the stream everything has been told; a reader that is behind knows only what it
- * told as its progress. */
-uint64_t subscriptions_unwatch(struct session *session) {
-    ASSERT(subscriptions_is_watching(session));
-    struct watch *watch = session->subscriptions->watch;
-    uint64_t index = feed_index(watch->reader.feed, watch->reader.shard);
-    if (feed_reader_is_behind(&watch->reader) || index < watch->settled) {
-        index = watch->settled;
-    }
-    free_watch(watch);
-    return index;
-}
-
 /* --- the session's side ----------------------------------------------------------------------- */
 
 bool subscriptions_exist(const struct session *session) {
@@ -583,7 +451,7 @@ bool subscriptions_exist(const struct session *session) {
 
 bool subscriptions_are_due(const struct session *session) {
     const struct subscriptions *subscriptions = session->subscriptions;
-    if (subscriptions == NULL || session->closing || !has_room(session)) {
+    if (subscriptions == NULL || session->closing || !subscriptions_have_room(session)) {
         return false;
     }
     if (subscriptions->watch != NULL && feed_reader_is_behind(&subscriptions->watch->reader)) {
@@ -634,20 +502,9 @@ void subscriptions_free(struct session *session) {
         free_subscriber(LIST_ENTRY(node, struct subscriber, link));
     }
     if (subscriptions->watch != NULL) {
-        free_watch(subscriptions->watch);
+        watch_free(subscriptions->watch);
     }
     buffer_free(&subscriptions->channel);
     mem_free(subscriptions);
     session->subscriptions = NULL;
-}
-
-void subscriptions_tick(struct session_host *host, uint64_t now_ms) {
-    for (struct list_node *node = host->watches.next; node != &host->watches; node = node->next) {
-        struct watch *watch = LIST_ENTRY(node, struct watch, link);
-        const struct feed_reader *reader = &watch->reader;
-        if (now_ms >= watch->told_ms + SUBSCRIPTIONS_PROGRESS_MS && has_room(watch->session) &&
-            !watch->session->closing && !feed_reader_is_behind(reader)) {
-            tell_progress(watch, feed_index(reader->feed, reader->shard));
-        }
-    }
 }

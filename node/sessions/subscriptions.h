@@ -1,4 +1,4 @@
-/* What a connection is subscribed to: channels and patterns of keyspace events, as Redis has them,
+/* What a connection is subscribed to: channels and patterns of events of keys, as Redis has them,
  * and at most one WATCHKEYS. Pushes go to the session's output between its replies.
  *
  * Each subscription belongs to the project that was current when it was made. While the client does
@@ -6,8 +6,7 @@
  * or falls out of it, which ends a WATCHKEYS with -GONE and drops a subscriber's connection.
  *
  * Threads: the loop thread. */
-#ifndef NODE_SESSIONS_SUBSCRIPTIONS_H
-#define NODE_SESSIONS_SUBSCRIPTIONS_H
+#pragma once
 
 #include <stdbool.h>
 #include <stdint.h>
@@ -24,7 +23,9 @@ enum {
     SUBSCRIPTIONS_PROGRESS_MS = 4000   /* a watch that is silent for so long tells its progress */
 };
 
-#define SUBSCRIPTIONS_CHANNEL "__keyspace@0__:"
+/* What channels begin with; behind it stands a key, or a kind of event. */
+#define SUBSCRIPTIONS_KEYSPACE "__keyspace@0__:"
+#define SUBSCRIPTIONS_KEYEVENT "__keyevent@0__:"
 
 /* Channels and patterns are kept apart: `is_pattern` tells them. */
 
@@ -67,5 +68,3 @@ void subscriptions_run(struct session *session);
 void subscriptions_free(struct session *session);
 /* Time passed: watches tell their progress. */
 void subscriptions_tick(struct session_host *host, uint64_t now_ms);
-
-#endif

@@ -1,7 +1,6 @@
 /* What a connection has queued between MULTI and EXEC, and what it watches. Pure: keeps and bounds
  * it; commands/transaction.c does the rest. */
-#ifndef NODE_SESSIONS_TRANSACTION_H
-#define NODE_SESSIONS_TRANSACTION_H
+#pragma once
 
 #include <stdbool.h>
 #include <stdint.h>
@@ -83,5 +82,3 @@ bool transaction_plan_next(struct reader *parts, struct slice *reply);
  * They point into the transaction and into `number`. */
 struct slice *transaction_args(const struct transaction *transaction,
                                uint8_t number[sizeof(uint64_t)], uint32_t *n_args);
-
-#endif

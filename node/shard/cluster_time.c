@@ -3,6 +3,7 @@
 #include <stdlib.h>
 
 #include "base/assert.h"
+#include "raft/quorum.h"
 
 void cluster_time_init(struct cluster_time *clock, uint64_t clock_ms, uint64_t now_ms) {
     *clock = (struct cluster_time){.base_ms = clock_ms, .base_mono = now_ms, .floor_ms = clock_ms};
@@ -121,7 +122,7 @@ bool cluster_time_settle(struct cluster_time *clock, unsigned n_voters, uint64_t
             largest_ms = sample->time_ms;
         }
     }
-    if (clock->n_samples <= n_voters / 2) {
+    if (!quorum_is_reached(clock->n_samples, n_voters)) {
         return false;
     }
     bool all = clock->n_samples >= n_voters;

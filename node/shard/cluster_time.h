@@ -17,8 +17,7 @@
  * fallen behind the wall clocks: else the keys would pay for that at once.
  *
  * Pure: monotonic and wall time are arguments. */
-#ifndef NODE_SHARD_CLUSTER_TIME_H
-#define NODE_SHARD_CLUSTER_TIME_H
+#pragma once
 
 #include <stdbool.h>
 #include <stdint.h>
@@ -76,5 +75,3 @@ void cluster_time_sample(struct cluster_time *clock, const struct cluster_time_s
 bool cluster_time_settle(struct cluster_time *clock, unsigned n_voters, uint64_t now_ms);
 /* No longer leader. */
 void cluster_time_abandon(struct cluster_time *clock);
-
-#endif

@@ -1,5 +1,5 @@
 /* The change feed of a node: what its replicas applied, in log order, to readers that follow one
- * project each, with a bounded history behind it. docs/change-feed.md tells clients what it
+ * project each, with a bounded history behind it. docs/guarantees.md tells clients what it
  * promises.
  *
  * The newest events of a project are kept (node/shard/feed_history.h). Readers either are at their
@@ -9,8 +9,7 @@
  * slowness.
  *
  * Pure. Threads: the loop thread. */
-#ifndef NODE_SHARD_FEED_H
-#define NODE_SHARD_FEED_H
+#pragma once
 
 #include <stdbool.h>
 #include <stdint.h>
@@ -95,5 +94,3 @@ bool feed_reader_is_behind(const struct feed_reader *reader);
 /* Delivers what a reader that is behind has missed, within bounds; does nothing otherwise. */
 void feed_reader_run(struct feed_reader *reader);
 struct slice feed_reader_project(const struct feed_reader *reader);
-
-#endif

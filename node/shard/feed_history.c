@@ -4,7 +4,7 @@
 
 #include "base/assert.h"
 #include "base/mem.h"
-#include "node/machine/digest.h"
+#include "node/rows/digest.h"
 
 enum {
     BUCKETS_MIN = 64,

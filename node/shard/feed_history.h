@@ -10,8 +10,7 @@
  * told, never an earlier one: no loss is silent.
  *
  * Every step takes constant time. Pure. Threads: the loop thread. */
-#ifndef NODE_SHARD_FEED_HISTORY_H
-#define NODE_SHARD_FEED_HISTORY_H
+#pragma once
 
 #include <stdint.h>
 
@@ -91,5 +90,3 @@ void feed_history_restart(struct feed_history *history, uint64_t index);
 struct feed_block *feed_block_next(const struct feed_block *block);
 /* The first block of the project with events behind `index`, NULL when there is none. */
 struct feed_block *feed_block_behind(const struct feed_project *project, uint64_t index);
-
-#endif

@@ -9,8 +9,7 @@
  *            highest bit is set, u64 log index (of the write's entry, or up to which the read saw),
  *            then the encoded result (kinds RESULT and FAILED), or a bulk result's bytes as the
  *            only attachment when they are large (kind BULK). Nodes up to 0.1 send no index. */
-#ifndef NODE_SHARD_FORWARD_H
-#define NODE_SHARD_FORWARD_H
+#pragma once
 
 #include "node/machine/command.h"
 #include "raft/peers.h"
@@ -20,7 +19,8 @@ enum {
     PEER_MESSAGE_REPLY = 17,
     PEER_MESSAGE_DIGEST = 18,
     PEER_MESSAGE_CHANGE = 19,
-    PEER_MESSAGE_HEALTH = 20 /* to peers of feature level 2 and later only */
+    PEER_MESSAGE_HEALTH = 20,
+    PEER_MESSAGE_LOAD = 21 /* to those who know feature level 3 */
 };
 
 enum {
@@ -79,5 +79,3 @@ enum peer_priority forward_reply_encode(const struct forward_reply *reply, uint1
                                         struct peer_message *message);
 /* Fills reply->result, which the caller frees. */
 bool forward_reply_decode(const struct peer_message *message, struct forward_reply *reply);
-
-#endif

@@ -5,6 +5,7 @@
 
 #include "base/assert.h"
 #include "base/mem.h"
+#include "node/rows/files.h"
 
 struct job *job_new(enum job_kind kind, unsigned shard, void (*done)(struct job *job), void *data) {
     struct job *job = mem_zalloc(1, sizeof *job);
@@ -33,6 +34,7 @@ void job_free(struct job *job) {
     mem_free(job->path);
     mem_free(job->top);
     snapshot_file_close(job->snapshot_file);
+    machine_export_end(job->export);
     buffer_free(&job->config);
     machine_events_free(&job->events);
     mem_free(job);
@@ -78,14 +80,6 @@ static void keep_result(void *data, uint64_t index, struct command_origin origin
     memset(&result->data, 0, sizeof result->data);
 }
 
-static void forget_results(struct job *job) {
-    for (unsigned i = 0; i < job->n_results; i++) {
-        result_free(&job->results[i].result);
-    }
-    job->n_results = 0;
-    job->digest.index = 0;
-}
-
 static void note_projects(struct job *job, struct command_batch *batch) {
     for (unsigned i = 0; i < batch->count && !job->several_projects; i++) {
         struct slice project = command_batch_next_project(batch);
@@ -123,21 +117,12 @@ static bool apply_range(struct job *job, struct machine *machine, unsigned from,
     }
     job->code = machine_apply(machine, entries, n, keep_result, job, &job->error);
     mem_free(entries);
-    if (job->code != ERROR_NONE) {
-        forget_results(job); /* also those of the ranges before, which are undone with this one */
-        return false;
-    }
-    return true;
+    return job->code == ERROR_NONE;
 }
 
 /* Ranges end where a digest is due, so that every replica takes it at the same index. */
 static void run_apply(struct job *job, struct machine *machine) {
     unsigned from = 0;
-    if (machine_state(machine).applied_index + 1 != job->entries[0].index) {
-        /* A job before this one failed for lack of space: wait for the retry. */
-        job->code = error_set(&job->error, ERROR_NOSPACE, "earlier entries are not applied yet");
-        return;
-    }
     note_batches(job);
     if (job->knows_time) {
         machine_set_wall_offset(machine, job->wall_offset_ms);
@@ -192,81 +177,31 @@ static void run_read(struct job *job, struct machine *machine) {
     machine_set_read_time(machine, 0); /* entries know no other time than theirs */
 }
 
-/* Rows changed at the last moment, or the commit had to begin anew. */
-static bool comes_early(struct job *job, const struct machine *machine) {
-    job->is_early = job->most_rows > 0 && machine_state(machine).before_commit > job->most_rows;
-    return job->is_early;
-}
-
-/* What was committed last, unless the configuration has changed since. */
-static void note_durable(struct job *job, const struct machine *machine) {
-    struct machine_state committed = machine_committed(machine);
-    if (committed.config_index == machine_state(machine).config_index) {
-        job->durable_index = committed.applied_index;
-        job->durable_config_index = committed.config_index;
-        job->durable_offset_ms = committed.wall_offset_ms;
-        buffer_append_slice(&job->config, machine_config(machine));
+static void run_end_commit(struct job *job, struct machine *machine) {
+    job->code = machine_end_commit(machine, job->is_written, &job->error);
+    if (job->code == ERROR_NONE && job->is_written) {
+        job->committed = machine_committed(machine);
+        buffer_append_slice(&job->config, machine_committed_config(machine));
     }
 }
 
-static void run_checkpoint(struct job *job, struct machine *machine) {
-    uint64_t durable_index = 0;
-    if (comes_early(job, machine)) {
-        return;
-    }
-    job->code = machine_checkpoint(machine, &durable_index, &job->error);
-    /* While a snapshot is held the file stays at an older index. */
-    if (job->code == ERROR_NONE && durable_index == machine_committed(machine).applied_index) {
-        note_durable(job, machine);
-    }
-    if (job->code == ERROR_NONE && job->is_short_of_room) {
-        machine_trim_wal(machine);
-    }
-}
-
-static void run_commit(struct job *job, struct machine *machine) {
-    machine_set_short_of_room(machine, job->is_short_of_room);
-    if (!comes_early(job, machine)) {
-        job->code = machine_finish_commit(machine, &job->error);
-        machine_cut_wal(machine);
-    }
-}
-
-static void run_mark(struct job *job, struct machine *machine) {
-    if (!job->takes_last) {
-        if (comes_early(job, machine)) {
-            return;
-        }
-        job->code = machine_finish_commit(machine, &job->error);
-    }
+static void run_pin(struct job *job, struct machine *machine) {
+    job->code = machine_export_begin(machine, &job->export, &job->error);
     if (job->code == ERROR_NONE) {
-        note_durable(job, machine);
+        job->committed = machine_committed(machine);
+        buffer_append_slice(&job->config, machine_committed_config(machine));
     }
 }
 
-static void run_write_back(struct job *job, struct machine *machine) {
-    if (job->begins_anew) {
-        machine_restart_commit(machine);
+static void run_export(struct job *job, const struct machine_options *options) {
+    char *path = files_join(options->path, ".snapshot");
+    job->code = machine_export_write(job->export, path, &job->error);
+    machine_export_end(job->export); /* its files may go */
+    job->export = NULL;
+    if (job->code == ERROR_NONE) {
+        job->code = snapshot_file_take(&job->snapshot_file, path, &job->error);
     }
-    job->code = machine_write_back(machine, job->most_rows, job->commits_soon, &job->error);
-    if (job->is_late && job->code == ERROR_NONE) {
-        machine_hurry_commit(machine);
-    }
-}
-
-static void run_pin(struct job *job, struct machine *machine,
-                    const struct machine_options *options) {
-    job->code = machine_snapshot_pin(machine, &job->snapshot, &job->config, &job->error);
-    if (job->code != ERROR_NONE) {
-        return;
-    }
-    job->code = snapshot_file_open(&job->snapshot_file, options, &job->error);
-    if (job->code != ERROR_NONE) {
-        machine_snapshot_unpin(machine);
-    }
-    job->snapshot_state = machine_committed(machine);
-    job->durable_index = job->snapshot.index;
-    job->durable_config_index = job->snapshot.config_index;
+    mem_free(path);
 }
 
 static void run_verify(struct job *job, const struct machine_options *options) {
@@ -277,7 +212,7 @@ static void run_verify(struct job *job, const struct machine_options *options) {
 
 static void run_install(struct job *job, struct machine **machine,
                         const struct machine_options *options) {
-    machine_close(*machine);
+    machine_abandon(*machine);
     *machine = NULL;
     job->code = machine_replace(options, job->path, &job->error);
     if (job->code != ERROR_NONE) {
@@ -286,7 +221,30 @@ static void run_install(struct job *job, struct machine **machine,
     job->code = machine_open(machine, options, &job->error);
 }
 
-void job_run(struct job *job, struct machine **machine, const struct machine_options *options) {
+bool job_runs_beside(enum job_kind kind) {
+    return kind == JOB_WRITE_COMMIT || kind == JOB_MERGE || kind == JOB_EXPORT ||
+           kind == JOB_VERIFY;
+}
+
+static void run_beside(struct job *job, struct machine *machine,
+                       const struct machine_options *options) {
+    switch (job->kind) {
+    case JOB_WRITE_COMMIT:
+        job->code = machine_write_commit(machine, &job->error);
+        break;
+    case JOB_MERGE:
+        job->code = machine_merge(machine, job->is_idle, &job->did, &job->error);
+        break;
+    case JOB_EXPORT:
+        run_export(job, options);
+        break;
+    default:
+        run_verify(job, options);
+        break;
+    }
+}
+
+static void run(struct job *job, struct machine **machine, const struct machine_options *options) {
     switch (job->kind) {
     case JOB_APPLY:
         machine_record_events(*machine, job->events.limit_bytes > 0 ? &job->events : NULL);
@@ -296,44 +254,40 @@ void job_run(struct job *job, struct machine **machine, const struct machine_opt
     case JOB_READ:
         run_read(job, *machine);
         break;
-    case JOB_WRITE_BACK:
-        run_write_back(job, *machine);
+    case JOB_BEGIN_COMMIT:
+        job->code = machine_list_merged(*machine, &job->error);
+        if (job->code == ERROR_NONE) {
+            machine_begin_commit(*machine);
+        }
         break;
-    case JOB_COMMIT:
-        run_commit(job, *machine);
+    case JOB_END_COMMIT:
+        run_end_commit(job, *machine);
         break;
-    case JOB_MARK:
-        run_mark(job, *machine);
-        break;
-    case JOB_BACKGROUND_CHECKPOINT:
-        job->code = machine_background_checkpoint(options, job->checkpoint_bytes, &job->hurries,
-                                                  &job->complete, &job->moved_bytes, &job->error);
-        return;
-    case JOB_CHECKPOINT:
-        run_checkpoint(job, *machine);
+    case JOB_LIST_MERGED:
+        job->code = machine_list_merged(*machine, &job->error);
         break;
     case JOB_PIN:
-        run_pin(job, *machine, options);
-        break;
-    case JOB_RELEASE:
-        machine_snapshot_unpin(*machine);
+        run_pin(job, *machine);
         break;
     case JOB_TOP:
         machine_top_step(*machine, job->top);
         break;
-    case JOB_VERIFY:
-        run_verify(job, options);
-        return;
-    case JOB_INSTALL:
+    default:
         run_install(job, machine, options);
         break;
     }
+}
+
+void job_run(struct job *job, struct machine **machine, const struct machine_options *options) {
+    if (job_runs_beside(job->kind)) {
+        run_beside(job, *machine, options);
+        return;
+    }
+    run(job, machine, options);
     if (*machine != NULL) {
         job->state = machine_state(*machine);
-        job->wal_bytes = machine_wal_bytes(*machine);
-        job->wal_number = machine_wal_number(*machine);
-        job->overflows = job->kind == JOB_APPLY && machine_take_overflow(*machine);
-        if (job->kind != JOB_APPLY && job->kind != JOB_READ && job->kind != JOB_WRITE_BACK) {
+        if (job->kind == JOB_END_COMMIT || job->kind == JOB_LIST_MERGED ||
+            job->kind == JOB_INSTALL) {
             job->room = machine_room(*machine);
         }
     }

@@ -1,7 +1,6 @@
 /* One operation of a client on its way through the node: made by the RESP front end, routed to the
  * shard's leader, answered exactly once. */
-#ifndef NODE_SHARD_OP_H
-#define NODE_SHARD_OP_H
+#pragma once
 
 #include <stdbool.h>
 #include <stdint.h>
@@ -28,7 +27,7 @@ enum op_state {
     OP_READING    /* read: waits for the leadership check or for the state machine */
 };
 
-/* Where a read may be answered; see docs/consistency.md. */
+/* Where a read may be answered; see docs/guarantees.md. */
 enum read_level {
     READ_LINEARIZABLE, /* by the leader, never stale */
     READ_SESSION,      /* by this node's replica, once it has applied `min_index` */
@@ -114,5 +113,3 @@ struct router;
 
 /* Takes the op until its `done`. */
 void router_submit(struct router *router, struct op *op);
-
-#endif

@@ -632,8 +632,7 @@ bool router_receive(struct router *router, uint64_t from, const struct peer_mess
             return false;
         }
         bool is_script = (forward.flags & FORWARD_SCRIPT) != 0;
-        lead_receive(&router->routes[message->group + (is_script ? router->options.n_shards : 0)],
-                     from, &forward);
+        lead_receive(router_route(router, message->group, is_script), from, &forward);
         return true;
     }
     struct forward_reply reply;

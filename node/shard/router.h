@@ -13,9 +13,8 @@
  * will, and is sent again. When the link to a living leader broke, or its answers were lost, a
  * fence sent behind the writes plays that part. docs/replication.md has the argument in full.
  *
- * Pure but for its port. Threads: loop thread only. */
-#ifndef NODE_SHARD_ROUTER_H
-#define NODE_SHARD_ROUTER_H
+ * No I/O of its own. Threads: loop thread only. */
+#pragma once
 
 #include "node/process/memory_ceiling.h"
 #include "node/shard/op.h"
@@ -31,16 +30,14 @@ struct router_port {
                  const struct peer_message *message);
     /* Epoch of the outgoing link, 0 while it is down. */
     uint64_t (*link_epoch)(void *data, uint64_t node);
-    void (*submit)(void *data, struct job *job);
-    /* Log without room for entries (hard), disk nearly full (soft: deletes still pass). */
-    bool (*log_is_full)(void *data);
+    /* Disk nearly full: deletes still pass. */
     bool (*disk_is_low)(void *data, unsigned shard);
     /* So many replies wait to be sent that no more values should be read for now, but for clients
-     * that take theirs (op.is_modest) and other nodes. May be NULL. */
+     * that take theirs (op.is_modest) and other nodes. */
     bool (*replies_are_full)(void *data);
-    /* How near memory is to its ceiling: what other nodes forward is refused then. May be NULL. */
+    /* How near memory is to its ceiling: what other nodes forward is refused then. */
     enum memory_level (*memory)(void *data);
-    /* Bytes that wait to be sent to a peer. May be NULL. */
+    /* Bytes that wait to be sent to a peer. */
     uint64_t (*queued_bytes)(void *data, uint64_t node);
 };
 
@@ -137,5 +134,3 @@ uint64_t router_applied(const struct router *router, unsigned shard);
  * left of the result. */
 void router_answer_script(struct router *router, const struct router_script *script,
                           struct result *result);
-
-#endif

@@ -1,6 +1,5 @@
 /* Shared by router*.c only. */
-#ifndef NODE_SHARD_ROUTER_INTERNAL_H
-#define NODE_SHARD_ROUTER_INTERNAL_H
+#pragma once
 
 #include "node/shard/forward.h"
 #include "node/shard/router.h"
@@ -133,9 +132,13 @@ struct router {
     struct list_node finished; /* operations with their result, see router_hand_out() */
 };
 
-/* Where the operation belongs; the scripts' routes stand behind the others. */
-static inline struct route *router_route_of(struct router *router, const struct op *op) {
-    return &router->routes[op->shard + (op->is_script ? router->options.n_shards : 0)];
+/* Each shard has two routes; those for scripts stand behind all others. */
+static inline struct route *router_route(const struct router *router, unsigned shard,
+                                         bool is_scripts) {
+    return &router->routes[shard + (is_scripts ? router->options.n_shards : 0)];
+}
+static inline struct route *router_route_of(const struct router *router, const struct op *op) {
+    return router_route(router, op->shard, op->is_script);
 }
 
 /* Nodes of the release before know no scripts. A new cluster is past that in a moment. */
@@ -230,5 +233,3 @@ void local_note_fresh(struct route *route);
 void local_expire(struct route *route, uint64_t now_ms);
 /* What waits is answered: this node stops. */
 void local_close(struct route *route);
-
-#endif

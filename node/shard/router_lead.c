@@ -75,11 +75,11 @@ static void refuse(struct route *route, uint64_t node, const struct forward *for
 
 static bool refuses_growth(const struct route *route, bool grows) {
     struct router_port *port = &route->router->options.port;
-    if (port->log_is_full(port->data)) {
+    if (!log_has_space(route->shard->options.log)) {
         return true;
     }
     return grows &&
-           (port->disk_is_low(port->data, route->number) || route->shard->stalled_until_ms > 0 ||
+           (port->disk_is_low(port->data, route->number) || route->shard->retry_after_ms > 0 ||
             !group_quorum_has_space(route->shard->group));
 }
 
@@ -138,6 +138,9 @@ static void add_to_batch(struct route *route, struct command_origin origin, stru
     }
     command_batch_add(&route->batch, origin, command);
     route->batch_commands++;
+    if (command_ends_entry(command)) {
+        close_batch(route);
+    }
 }
 
 /* An operation closes at most one batch besides its own, and the flush one more. */
@@ -396,7 +399,7 @@ static void note_remote(struct route *route, uint64_t from, const struct forward
  * Fences have no size and settle what is open. */
 static bool lacks_memory(const struct route *route, const struct forward *forward) {
     const struct router_port *port = &route->router->options.port;
-    if (port->memory == NULL || is_fence(forward)) {
+    if (is_fence(forward)) {
         return false;
     }
     bool is_write = (forward->flags & FORWARD_WRITE) != 0;
@@ -522,7 +525,6 @@ static void reads_done(struct job *job) {
     struct router *router = route->router;
     ASSERT(route->read_jobs > 0);
     route->read_jobs--;
-    shard_observe(route->shard, job);
     for (unsigned i = job->n_reads; i-- > job->n_done;) {
         if (job->reads[i].data != NULL) {
             read_again(route, job->reads[i].data);
@@ -565,7 +567,7 @@ void lead_expire_executing(struct route *route, uint64_t now_ms) {
 
 static bool is_runnable(const struct route *route, const struct op *op) {
     const struct router_port *port = &route->router->options.port;
-    if (op->is_remote && port->queued_bytes != NULL) {
+    if (op->is_remote) {
         const struct remote_read *read = op->data;
         if (port->queued_bytes(port->data, read->node) > ROUTER_REPLY_QUEUE) {
             return false; /* its reply would be dropped */
@@ -576,18 +578,17 @@ static bool is_runnable(const struct route *route, const struct op *op) {
 }
 
 static void submit_reads(struct route *route, struct job *job) {
-    struct router_port *port = &route->router->options.port;
     for (unsigned i = 0; i < job->n_reads; i++) {
         struct op *op = job->reads[i].data;
         op->job = &job->reads[i];
     }
     route->read_jobs++;
-    port->submit(port->data, job);
+    workers_submit(route->shard->options.workers, job);
 }
 
 void lead_run_reads(struct route *route) {
     const struct router_port *port = &route->router->options.port;
-    bool full = port->replies_are_full != NULL && port->replies_are_full(port->data);
+    bool full = port->replies_are_full(port->data);
     if (!shard_is_ready(route->shard) || (full && route->read_jobs > 0)) {
         return;
     }

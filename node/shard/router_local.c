@@ -128,7 +128,6 @@ static void local_done(struct job *job) {
     struct route *route = job->data;
     ASSERT(route->local_job);
     route->local_job = false;
-    shard_observe(route->shard, job);
     local_note_fresh(route);
     for (unsigned i = job->n_reads; i-- > job->n_done;) {
         struct op *op = job->reads[i].data;
@@ -155,7 +154,7 @@ static bool is_runnable(const struct route *route, const struct op *op) {
 
 void local_run(struct route *route) {
     const struct router_port *port = &route->router->options.port;
-    bool full = port->replies_are_full != NULL && port->replies_are_full(port->data);
+    bool full = port->replies_are_full(port->data);
     if (route->local_job) {
         return;
     }
@@ -184,7 +183,7 @@ void local_run(struct route *route) {
         op->job = &job->reads[i];
     }
     route->local_job = true;
-    port->submit(port->data, job);
+    workers_submit(route->shard->options.workers, job);
 }
 
 /* --- ends ------------------------------------------------------------------------------------- */

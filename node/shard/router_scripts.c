@@ -38,9 +38,8 @@ static bool take_from(struct route *route, struct router_script *script) {
 }
 
 bool router_take_script(struct router *router, struct router_script *script) {
-    unsigned n = router->options.n_shards;
-    for (unsigned i = n; i < 2 * n; i++) {
-        if (take_from(&router->routes[i], script)) {
+    for (unsigned i = 0; i < router->options.n_shards; i++) {
+        if (take_from(router_route(router, i, true), script)) {
             return true;
         }
     }
@@ -72,7 +71,7 @@ void lead_fence_scripts(struct route *route, uint64_t node) {
 }
 
 bool router_wants_script(const struct router *router, const struct router_script *script) {
-    const struct route *route = &router->routes[script->shard + router->options.n_shards];
+    const struct route *route = router_route(router, script->shard, true);
     bool wanted = script->ticket >= route->valid_from;
     for (unsigned i = 0; i < route->n_fenced; i++) {
         wanted = wanted && (route->fenced[i].node != script->origin.node ||
@@ -107,7 +106,7 @@ void lead_note_lost(struct route *route, struct command_origin origin) {
 
 bool router_take_lost(struct router *router, unsigned shard, struct command_origin *origin) {
     enum { SIZE = 4 + 8 + 8 };
-    struct buffer *lost = &router->routes[shard + router->options.n_shards].lost;
+    struct buffer *lost = &router_route(router, shard, true)->lost;
     if (lost->size == 0) {
         return false;
     }

@@ -1,7 +1,7 @@
 /* How much of a shard's writes this node has under way, so that no flood makes the others of the
  * shard, or of other shards, wait for all of it. */
 #include "base/assert.h"
-#include "node/machine/digest.h"
+#include "node/rows/digest.h"
 #include "node/shard/router_internal.h"
 
 static void note_use(struct recent_use *use, uint64_t who, uint64_t now_ms) {

@@ -8,11 +8,9 @@
 #include "node/shard/shard_internal.h"
 
 enum {
-    APPLY_ENTRIES = 1024,       /* entries of one job */
-    APPLY_BYTES = 64 << 10,     /* bytes of one job, unless a single entry is larger */
-    APPLY_BYTES_OUT = 32 << 20, /* bytes of all jobs under way */
-    STALL_RETRY_MS = 500,       /* after the state machine ran out of space */
-    LEVEL_RETRY_MS = 5000       /* between two tries to raise the feature level */
+    APPLY_ENTRIES = 1024,      /* entries of one job */
+    APPLY_BYTES = 64 << 10,    /* bytes of one job, unless a single entry is larger */
+    APPLY_BYTES_OUT = 32 << 20 /* bytes of all jobs under way */
 };
 
 uint64_t shard_now_of(const struct shard *shard) {
@@ -28,16 +26,16 @@ void shard_init(struct shard *shard, const struct shard_options *options,
     shard->applied_term = state.applied_term;
     shard->settled = state.applied_index;
     shard->next = state.applied_index + 1;
-    shard->durable_index = 0;
-    shard->durable_offset_ms = state.wall_offset_ms;
+    shard->durable = state;
+    shard->room = workers_initial_room(options->workers, options->number);
+    buffer_append_slice(&shard->durable_config,
+                        workers_initial_config(options->workers, options->number));
     list_init(&shard->applied);
-    list_init(&shard->commits);
     cluster_time_init(&shard->clock, state.clock_ms, shard_now_of(shard));
 }
 
 void shard_stop(struct shard *shard) {
     shard->stopped = true;
-    shard_go_on_committing(shard, shard_now_of(shard));
 }
 
 static void free_jobs(struct list_node *jobs) {
@@ -49,9 +47,12 @@ static void free_jobs(struct list_node *jobs) {
 }
 
 void shard_free(struct shard *shard) {
-    ASSERT(shard->mark == NULL);
     free_jobs(&shard->applied);
-    free_jobs(&shard->commits);
+    if (shard->waiting_pin != NULL) {
+        mem_free(shard->waiting_pin->data);
+        job_free(shard->waiting_pin);
+    }
+    buffer_free(&shard->durable_config);
     buffer_free(&shard->received_config);
     mem_free(shard->received_path);
 }
@@ -74,35 +75,10 @@ static enum machine_entry_kind machine_kind(enum log_entry_kind kind) {
     assert_fatal("an entry of unknown kind %d in the log", (int)kind);
 }
 
-static void stall(struct shard *shard) {
-    if (shard->stalled_until_ms == 0) {
-        say_info("no space to apply entries; retrying", "shard=%u number=%llu",
-                 shard->options.number, (unsigned long long)shard->next);
-    }
-    shard->stalled_until_ms = shard_now_of(shard) + STALL_RETRY_MS;
-}
-
 void shard_take_state(struct shard *shard, const struct job *job) {
-    bool fell_back = job->state.applied_index < shard->state.applied_index;
-    ASSERT(!job->is_commit || shard->commits_out > 0);
-    shard->commits_out -= job->is_commit;
     shard_note_replay(shard, &job->state);
     shard->state = job->state;
     shard->applied_term = job->state.applied_term;
-    if (job->wal_number != shard->wal_number) {
-        shard->wal_checkpointed = 0; /* nothing was left to move, and it started anew by itself */
-    }
-    shard->wal_bytes = job->wal_bytes;
-    shard->wal_number = job->wal_number;
-    if (fell_back) {
-        stall(shard);
-    }
-}
-
-void shard_observe(struct shard *shard, const struct job *job) {
-    if (job->state.applied_index < shard->state.applied_index) {
-        shard_take_state(shard, job);
-    }
 }
 
 static void apply_done(struct job *job) {
@@ -114,31 +90,23 @@ static void apply_done(struct job *job) {
     ASSERT(shard->applies_out > 0);
     shard->applies_out--;
     shard->bytes_out -= bytes;
-    if (job->code != ERROR_NONE && job->code != ERROR_NOSPACE) {
+    if (job->code != ERROR_NONE) {
         assert_fatal("shard %u: cannot apply entry %llu: %s", shard->options.number,
                      (unsigned long long)job->entries[0].index, job->error.message);
     }
     shard_take_state(shard, job);
-    if (job->code == ERROR_NOSPACE) {
-        stall(shard);
-    } else {
-        shard_note_applied(shard, job->overflows);
-    }
+    shard_note_applied(shard);
     uint64_t last = job->state.applied_index;
-    if (job->code == ERROR_NONE && last > shard->settled) {
+    if (last > shard->settled) {
         uint64_t now_ms = shard_now_of(shard);
         shard->settled = last;
         if (job->batch_time_ms > 0) {
             cluster_time_observe(&shard->clock, job->batch_time_ms, now_ms);
         }
-        shard_checkpoint_once_idle(shard);
         list_push(&shard->applied, &job->link);
         shard->reads_are_due = true;
     } else {
         job_free(job);
-    }
-    if (shard->stalled_until_ms > 0 && shard->applies_out == 0) {
-        shard->next = shard->state.applied_index + 1;
     }
     try_open(shard, shard_now_of(shard));
     end_opening(shard);
@@ -146,14 +114,14 @@ static void apply_done(struct job *job) {
     shard_pump(shard);
 }
 
-static bool knows_time(const struct shard *shard) {
+bool shard_knows_time(const struct shard *shard) {
     return shard->clock.anchored && !shard->clock.opening;
 }
 
 /* Kept with what is applied: what the time is by this node's wall clock, once all were down. */
 static void tell_offset(const struct shard *shard, struct job *job) {
     uint64_t wall_ms = shard->options.port.wall_ms(shard->options.port.data);
-    job->knows_time = knows_time(shard);
+    job->knows_time = shard_knows_time(shard);
     job->wall_offset_ms = (int64_t)(shard_time_ms(shard) - wall_ms);
 }
 
@@ -185,7 +153,7 @@ static void add_entry(struct shard *shard, struct job *job, const struct log_ent
 
 static void submit_apply(struct shard *shard, struct job *job) {
     shard->applies_out++;
-    shard->options.port.submit(shard->options.port.data, job);
+    workers_submit(shard->options.workers, job);
 }
 
 struct fetch {
@@ -209,7 +177,7 @@ static void fetched(void *data, enum error_code code, uint64_t first, struct log
     }
     /* The log ends its reads after the state machine's threads have ended. */
     bool takes = !shard->stopped && !group_is_installing(shard->group);
-    if (!current || n == 0 || first != shard->next || shard->stalled_until_ms > 0 || !takes) {
+    if (!current || n == 0 || first != shard->next || !takes) {
         for (unsigned i = 0; i < n; i++) {
             payload_unref(entries[i].payload);
         }
@@ -236,9 +204,10 @@ static void fetch_entries(struct shard *shard, uint64_t last) {
 }
 
 static bool can_apply(const struct shard *shard, uint64_t commit) {
-    return !shard->stopped && shard->next <= commit && !shard->fetching &&
-           shard->stalled_until_ms == 0 && !shard->receiving_job &&
-           !group_is_installing(shard->group) && shard->bytes_out < APPLY_BYTES_OUT;
+    return !shard->stopped && shard->next <= commit && !shard->fetching && !shard->receiving_job &&
+           !shard->state.is_full && (shard->paced_until_ms == 0 || shard->applies_out == 0) &&
+           shard_now_of(shard) >= shard->paced_until_ms && !group_is_installing(shard->group) &&
+           shard->bytes_out < APPLY_BYTES_OUT;
 }
 
 /* What is not applied here, or not held by a follower that keeps up, stays in memory. */
@@ -270,7 +239,7 @@ void shard_pump(struct shard *shard) {
 }
 
 uint64_t shard_enqueued(const struct shard *shard) {
-    return shard->stalled_until_ms > 0 ? shard->state.applied_index : shard->next - 1;
+    return shard->next - 1;
 }
 
 /* --- leading ---------------------------------------------------------------------------------- */
@@ -297,7 +266,7 @@ static uint64_t time_by_wall(const struct shard *shard) {
 void shard_clock(const struct shard *shard, struct group_clock *clock) {
     clock->time_ms = shard_time_ms(shard);
     clock->wall_ms = time_by_wall(shard);
-    clock->anchored = knows_time(shard);
+    clock->anchored = shard_knows_time(shard);
 }
 
 /* Something is to be removed from the state machine because its time has come. */
@@ -314,9 +283,15 @@ static bool propose_batch(struct shard *shard, struct buffer *batch, uint64_t no
     return proposed;
 }
 
+/* Once its index is applied, or a later term, the entry was, too, or never will be. */
+unsigned shard_level_asked(const struct shard *shard) {
+    bool is_settled = shard->state.applied_index >= shard->level_index ||
+                      shard->state.applied_term > shard->level_term;
+    return is_settled ? 0 : shard->level_asked;
+}
+
 void shard_raise_level(struct shard *shard, unsigned level) {
-    uint64_t now_ms = shard_now_of(shard);
-    if (!shard_is_ready(shard) || now_ms < shard->level_asked_ms + LEVEL_RETRY_MS) {
+    if (!shard_is_ready(shard) || shard_level_asked(shard) != 0) {
         return;
     }
     struct buffer number = {0};
@@ -330,10 +305,10 @@ void shard_raise_level(struct shard *shard, unsigned level) {
     command_batch_add(&batch, (struct command_origin){0}, buffer_slice(&command));
     buffer_free(&number);
     buffer_free(&command);
-    shard->level_asked = level;
-    shard->level_asked_ms = now_ms;
-    uint64_t index;
-    (void)propose_batch(shard, &batch, now_ms, &index);
+    shard->level_term = group_term(shard->group);
+    if (propose_batch(shard, &batch, shard_now_of(shard), &shard->level_index)) {
+        shard->level_asked = level;
+    }
 }
 
 /* An empty batch: moves the clock. */
@@ -528,14 +503,8 @@ void shard_tick(struct shard *shard, uint64_t now_ms) {
     ask_again(shard);
     tick_again(shard, now_ms);
     expire(shard, now_ms);
-    shard_go_on_committing(shard, now_ms);
     shard_commit_due(shard, now_ms);
-    if (shard->stalled_until_ms > 0 && now_ms >= shard->stalled_until_ms &&
-        shard->applies_out == 0) {
-        shard->stalled_until_ms = 0;
-        shard->next = shard->state.applied_index + 1;
-        shard_checkpoint(shard); /* lets the WAL be written over, and the log be cut */
-        shard_pump(shard);
-    }
-    shard_checkpoint_due(shard, now_ms);
+    shard_merge_due(shard, now_ms);
+    shard_submit_waiting_pin(shard);
+    shard_pump(shard);
 }

@@ -3,11 +3,10 @@
  * cut; a follower that fell behind gets the database; a received database replaces this one.
  *
  * Does no I/O of its own. Threads: loop thread only. */
-#ifndef NODE_SHARD_SHARD_H
-#define NODE_SHARD_SHARD_H
+#pragma once
 
 #include "node/shard/cluster_time.h"
-#include "node/shard/jobs.h"
+#include "node/shard/workers_uv.h"
 #include "raft/group.h"
 
 struct shard;
@@ -16,11 +15,12 @@ struct shard_port {
     void *data;
     uint64_t (*now_ms)(void *data);  /* monotonic */
     uint64_t (*wall_ms)(void *data); /* since the Unix epoch */
-    void (*submit)(void *data, struct job *job);
     /* Starts streaming the file of a snapshot and takes it over; false when that is not possible
      * now. */
     bool (*send_snapshot)(void *data, unsigned shard, uint64_t to, const struct snapshot_info *info,
                           struct snapshot_file *file);
+    /* What a snapshot may take of the disk. */
+    uint64_t (*room_bytes)(void *data);
     /* Removes a received file that is not wanted. */
     void (*discard)(void *data, const char *path);
 };
@@ -54,7 +54,7 @@ struct shard_replay {
     uint64_t log_bytes; /* the sum of their bytes_since_cut */
 };
 
-enum { SHARD_REPLAY_MOST_US = 3000000, SHARD_WAL_BYTES = 32 << 20 };
+enum { SHARD_REPLAY_MOST_US = 3000000 };
 
 struct shard_options {
     unsigned number;
@@ -62,19 +62,18 @@ struct shard_options {
     uint64_t boot;
     struct log *log;
     struct group *group;
+    struct workers *workers; /* run its state machine's jobs */
     struct shard_port port;
     struct shard_replay *replay;
     uint64_t snapshot_log_bytes; /* of entries to cut after, and what others leave */
     unsigned trailing_entries;
-    uint64_t wal_bytes; /* the WAL is checkpointed when it has grown by so much */
-    uint64_t step_rows; /* changed rows that the state machine writes at once, also in a commit */
-    unsigned tick_ms;   /* least time between two expiry ticks */
-    size_t feed_bytes;  /* of events that a job may hand over, 0: none are wanted */
+    unsigned tick_ms;  /* least time between two expiry ticks */
+    size_t feed_bytes; /* of events that a job may hand over, 0: none are wanted */
 };
 
 /* Since the start of the process. */
 struct shard_stats {
-    uint64_t checkpoints; /* that made entries durable */
+    uint64_t checkpoints; /* commits that made entries durable */
     uint64_t checkpoint_ms;
     uint64_t snapshots_sent;
     uint64_t snapshots_installed;
@@ -91,53 +90,44 @@ struct shard {
     /* Applying. */
     uint64_t next;         /* next entry to hand to the state machine */
     uint64_t applied_term; /* of the entry at state.applied_index */
-    /* Entries up to here were applied and their results handed out. The state machine may fall back
-     * behind it for lack of space, and is fed the same entries again. */
-    uint64_t settled;
-    unsigned applies_out; /* jobs under way */
-    uint64_t bytes_out;   /* of their entries */
-    bool fetching;        /* entries are being read from the log's files */
+    uint64_t settled;      /* entries up to here were applied and their results handed out */
+    unsigned applies_out;  /* jobs under way */
+    uint64_t bytes_out;    /* of their entries */
+    bool fetching;         /* entries are being read from the log's files */
     uint64_t fetch_epoch;
-    uint64_t stalled_until_ms; /* out of space: try again then; 0: not stalled */
-    uint64_t commit_after_ms;  /* what was applied is to be committed then; 0: nothing is */
+    uint64_t paced_until_ms; /* no more before, so that merges catch up; 0: at once */
     uint64_t last_applied_ms;
-    struct list_node commits; /* jobs that wait until the rows before them are written ... */
-    bool writes_rows;         /* ... in steps, of which one is under way */
-    unsigned commits_out;     /* those that do not wait any more */
-    bool commit_hurries;      /* they cannot wait long */
-    bool commit_begins_anew;  /* they are to hold what was applied by now */
-    uint64_t steps_began_ms;
-    uint64_t step_after_ms;
+
+    /* Commits and merges. */
+    bool is_committing;
+    bool is_merging;
+    bool has_merged_all; /* as of the last step, ... */
+    bool merged_idle;    /* ... which had time for more */
+    uint64_t commit_began_ms;
+    uint64_t commit_after_ms; /* what was applied is to be committed then; 0: nothing is */
+    uint64_t retry_after_ms;  /* there was no room; 0: there was */
+    struct machine_room room; /* as of the last of them */
+    bool is_short_of_room;    /* see shard_set_short_of_room() */
 
     /* Cutting the log. */
-    uint64_t durable_index;
-    int64_t durable_offset_ms; /* of cluster time from the wall clock, in the database file */
+    struct machine_state durable; /* of the last commit */
+    struct buffer durable_config;
     uint64_t bytes_since_cut;
     uint64_t entries_since_cut;
-    uint64_t wal_bytes; /* of the state machine, after its newest job */
-    uint32_t wal_number;
-    uint64_t wal_checkpointed; /* so much of that is in the database file already */
-    struct job *mark;  /* index and configuration that the checkpoint under way makes durable */
-    struct job *moves; /* the background checkpoint itself, or NULL */
-    uint64_t checkpoint_after_ms; /* an idle shard is checkpointed then, 0: nothing to do */
-    bool checkpointing;
-    bool is_short_of_room;    /* see shard_set_short_of_room() */
-    struct machine_room room; /* as of the last commit or checkpoint */
-    uint64_t room_after_ms;   /* not looked at again before */
-    uint64_t checkpoint_began_ms;
-    uint64_t blocked_until_ms; /* another process reads: no checkpoint before */
-    uint64_t pin_after_ms;     /* no snapshot could be pinned: not before this time again */
-    unsigned pins;             /* snapshots being sent */
-    struct job *waiting_pin;   /* of one that begins when the checkpoint under way is over */
-    uint64_t retain_for;       /* a follower that got a snapshot ... */
-    uint64_t retain_index;     /* ... up to here: keep the log behind that until it has it ... */
+    uint64_t pin_after_ms;   /* no snapshot could be made: not before this time again */
+    unsigned pins;           /* snapshots being written or sent */
+    struct job *waiting_pin; /* of one that waits for a commit ... */
+    uint64_t pin_index;      /* ... which has this entry */
+    uint64_t retain_for;     /* a follower that got a snapshot ... */
+    uint64_t retain_index;   /* ... up to here: keep the log behind that until it has it ... */
     uint64_t retain_until_ms;
     bool keeps_for_archive; /* keep the log behind this as well */
     uint64_t archived;
-    bool cut_is_due; /* what was kept for the archive may go now */
+    bool cut_is_due; /* what was kept for somebody may go, from this time on */
+    uint64_t cut_after_ms;
 
     /* Receiving a snapshot. */
-    bool receiving_job;     /* waiting for a checkpoint to end, verify or install is under way */
+    bool receiving_job;     /* waiting for files to be at rest, verify or install is under way */
     bool verify_is_waiting; /* ... the first of these */
     struct snapshot_info received;
     struct buffer received_config;
@@ -151,8 +141,9 @@ struct shard {
     /* Not ready before the state machine's clock has come so far; 0: does not wait for that. */
     uint64_t opening_clock_ms;
     uint64_t last_tick_ms;
-    unsigned level_asked; /* the highest feature level that this node proposed, 0: none ... */
-    uint64_t level_asked_ms;
+    unsigned level_asked; /* feature level that this node proposed last, 0: none ... */
+    uint64_t level_index; /* ... in the entry of this index */
+    uint64_t level_term;
     uint64_t tick_index; /* the newest tick, and its time; 0: none in this leadership */
     uint64_t tick_time_ms;
 
@@ -188,17 +179,18 @@ void shard_tick(struct shard *shard, uint64_t now_ms);
 bool shard_is_ready(const struct shard *shard);
 /* Cluster time for the next batch. Only while shard_is_ready(). */
 uint64_t shard_time_ms(const struct shard *shard);
+/* False just after a start: that time is what the database remembers. */
+bool shard_knows_time(const struct shard *shard);
 /* This replica's estimate, for probes. */
 void shard_clock(const struct shard *shard, struct group_clock *clock);
 /* Everything up to this index was handed to the state machine: a read job submitted now sees it. */
 uint64_t shard_enqueued(const struct shard *shard);
 
+/* The feature level that this node has proposed, while it may still come; 0: none. */
+unsigned shard_level_asked(const struct shard *shard);
 /* Proposes that the rules of this feature level hold from now on: all members must know them. Does
- * nothing while one was proposed a moment ago. */
+ * nothing while one is proposed. */
 void shard_raise_level(struct shard *shard, unsigned level);
-
-/* Looks at a finished job that somebody else submitted: did the state machine fall back? */
-void shard_observe(struct shard *shard, const struct job *job);
 
 /* Tells whether this node's disk is nearly full: what the shard holds and does not need is given
  * back then, down to the log that slow followers may want. */
@@ -207,10 +199,10 @@ void shard_set_short_of_room(struct shard *shard, bool is_short);
 /* The log keeps what is behind entry `archived` when it is cut, or need not do so any more. */
 void shard_keep_for_archive(struct shard *shard, bool keeps, uint64_t archived);
 
-/* Asks for a checkpoint soon, because the log is pinned by this shard. */
-void shard_want_checkpoint(struct shard *shard);
+/* Cuts the log soon, because this shard keeps old segments alive. */
+void shard_want_cut(struct shard *shard);
 
-/* Pins the database as a snapshot: `held` is told how that went, and when job->code is ERROR_NONE,
+/* Makes a snapshot: `held` is told how that went, and when job->code is ERROR_NONE,
  * shard_unpin_backup() must follow. It may take job->snapshot_file over. False: not now. */
 bool shard_pin_backup(struct shard *shard, void (*held)(void *data, struct job *job), void *data);
 void shard_unpin_backup(struct shard *shard);
@@ -222,5 +214,3 @@ void shard_on_snapshot_received(struct shard *shard, uint64_t from,
 void shard_on_snapshot_sent(struct shard *shard, uint64_t to, enum error_code code);
 /* One did not arrive. */
 void shard_on_snapshot_lost(struct shard *shard);
-
-#endif

@@ -1,140 +1,94 @@
-/* When the state machine commits what it has applied. A commit writes all rows that were changed
- * since the last one: the longer it waits, the more changes of a row are one write, and the more
- * entries are applied again after a crash. */
+/* When the state machine commits what it has applied, and what its files need after that. A commit
+ * writes all rows that were changed since the last one: the longer it waits, the more changes of a
+ * row are one write, and the more entries are applied again after a crash. What is committed is
+ * durable, so that the log can be cut: see shard_log.c. */
 #include "base/assert.h"
+#include "node/process/logging.h"
 #include "node/shard/shard_internal.h"
 
 enum {
-    IDLE_MS = 10000,   /* without new entries: what comes in bursts is one commit, ... */
-    QUIET_MS = 1000,   /* ... but this long when there is much to write, */
-    MUCH_STEPS = 16,   /* from so many steps on */
-    COMMIT_MS = 30000, /* after the first entry, at the latest */
-    STEP_MS = 20,      /* from one step to the next, so that clients do not feel them */
-    GROWTH_MS = 2000,  /* they grow by step_rows each time */
-    STEPS_MS = 10000,  /* then they follow at once */
-    EARLY_STEPS = 8    /* a commit with so many left does nothing */
+    IDLE_MS = 10000,      /* without new entries: what comes in bursts is one commit */
+    SHORT_MS = 200,       /* the same where room is short */
+    COMMIT_MS = 30000,    /* after the first entry, at the latest */
+    RETRY_MS = 500,       /* after there was no room */
+    IDLE_MERGE_MS = 5000, /* without entries: merges have time to leave little unused */
+    PACE_MS = 5           /* from one job of entries to the next, while merges are behind */
 };
 
-static void submit(struct shard *shard, struct job *job) {
-    shard->options.port.submit(shard->options.port.data, job);
+static void submit(struct shard *shard, enum job_kind kind, void (*done)(struct job *job)) {
+    workers_submit(shard->options.workers, job_new(kind, shard->options.number, done, shard));
 }
 
-/* While the rows are written in steps, as many may change again. Among shards that go on together,
- * those commit that have their share of the whole or more. */
+/* Lack of room only means that nothing became durable: the next attempt has all of it. */
+static bool has_worked(struct shard *shard, const struct job *job, const char *what) {
+    if (job->code != ERROR_NONE && job->code != ERROR_NOSPACE && job->code != ERROR_BUSY &&
+        job->code != ERROR_LOCKED) {
+        assert_fatal("shard %u: cannot %s: %s", shard->options.number, what, job->error.message);
+    }
+    if (job->code != ERROR_NONE && shard->retry_after_ms == 0) {
+        say_info("cannot write to the shard's files; retrying", "shard=%u reason=%s",
+                 shard->options.number, job->error.message);
+    }
+    shard->retry_after_ms = job->code != ERROR_NONE ? shard_now_of(shard) + RETRY_MS : 0;
+    return job->code == ERROR_NONE;
+}
+
+/* ---- commits ---- */
+
+static void commit_ended(struct job *job) {
+    struct shard *shard = job->data;
+    shard_take_state(shard, job);
+    shard->room = job->room;
+    shard->is_committing = false;
+    shard->has_merged_all = false;
+    if (job->is_written && has_worked(shard, job, "commit")) {
+        shard_note_commit(shard, job);
+    }
+    job_free(job);
+    shard_go_on(shard);
+    shard_pump(shard); /* which may have waited for this */
+}
+
+static void commit_written(struct job *job) {
+    struct shard *shard = job->data;
+    struct job *end = job_new(JOB_END_COMMIT, shard->options.number, commit_ended, shard);
+    end->is_written = has_worked(shard, job, "write changed rows");
+    job_free(job);
+    workers_submit(shard->options.workers, end);
+}
+
+static void commit_begun(struct job *job) {
+    struct shard *shard = job->data;
+    shard_take_state(shard, job);
+    bool has_begun = has_worked(shard, job, "begin a commit");
+    job_free(job);
+    if (has_begun) {
+        submit(shard, JOB_WRITE_COMMIT, commit_written);
+    } else {
+        shard->is_committing = false;
+    }
+}
+
+static bool is_committed(const struct shard *shard) {
+    return shard->state.committed_index == shard->state.applied_index;
+}
+
+void shard_commit(struct shard *shard) {
+    if (shard->is_committing || shard->stopped || shard->receiving_job || is_committed(shard) ||
+        shard_now_of(shard) < shard->retry_after_ms) {
+        return;
+    }
+    shard->is_committing = true;
+    shard->commit_began_ms = shard_now_of(shard);
+    shard->commit_after_ms = 0;
+    submit(shard, JOB_BEGIN_COMMIT, commit_begun);
+}
+
+/* Among shards that go on together, those commit that have their share of the whole or more. */
 static bool replays_much(const struct shard *shard) {
     const struct shard_replay *replay = shard->options.replay;
     return replay->us + replay->change_us >= replay->most_us &&
            shard->state.replay_us * replay->shards >= replay->us;
-}
-
-/* There is nobody to disturb, or more to lose than a moment. */
-static bool hurries(const struct shard *shard, uint64_t now_ms) {
-    return shard->commit_hurries || shard->is_short_of_room || replays_much(shard) ||
-           now_ms >= shard->last_applied_ms + STEP_MS ||
-           now_ms >= shard->steps_began_ms + STEPS_MS || shard_log_is_long(shard);
-}
-
-static void step_done(struct job *job) {
-    struct shard *shard = job->data;
-    if (job->code != ERROR_NONE && job->code != ERROR_NOSPACE) {
-        assert_fatal("shard %u: cannot write changed rows: %s", shard->options.number,
-                     job->error.message);
-    }
-    shard_take_state(shard, job);
-    job_free(job);
-    shard->writes_rows = false;
-    shard_go_on_committing(shard, shard_now_of(shard));
-}
-
-/* One at a time: jobs behind a commit would keep entries from being applied while it is written. */
-static void submit_next(struct shard *shard) {
-    struct job *job = LIST_ENTRY(list_first(&shard->commits), struct job, link);
-    list_remove(&job->link);
-    job->most_rows = shard->stopped ? 0 : EARLY_STEPS * shard->options.step_rows;
-    job->is_commit = true;
-    shard->commits_out++;
-    submit(shard, job);
-}
-
-void shard_go_on_committing(struct shard *shard, uint64_t now_ms) {
-    while (shard->stopped && !shard->writes_rows && !list_empty(&shard->commits)) {
-        submit_next(shard);
-    }
-    if (list_empty(&shard->commits) || shard->writes_rows || shard->commits_out > 0) {
-        return;
-    }
-    if (shard_commit_is_short(shard) && !shard->commit_begins_anew) {
-        shard->commit_after_ms = 0;
-        shard->commit_hurries = false;
-        submit_next(shard);
-        return;
-    }
-    bool at_once = hurries(shard, now_ms);
-    if (at_once || now_ms >= shard->step_after_ms) {
-        struct job *step = job_new(JOB_WRITE_BACK, shard->options.number, step_done, shard);
-        step->most_rows =
-            shard->options.step_rows * (1 + (now_ms - shard->steps_began_ms) / GROWTH_MS);
-        step->commits_soon = at_once;
-        step->is_late = shard->options.replay->us >= shard->options.replay->most_us;
-        step->begins_anew = shard->commit_begins_anew;
-        shard->commit_begins_anew = false;
-        shard->writes_rows = true;
-        shard->step_after_ms = now_ms + STEP_MS;
-        submit(shard, step);
-    }
-}
-
-void shard_submit_commit(struct shard *shard, struct job *job) {
-    uint64_t now_ms = shard_now_of(shard);
-    if (list_empty(&shard->commits)) {
-        shard->steps_began_ms = now_ms;
-    }
-    if (job->kind == JOB_PIN) { /* somebody waits, for what is there now */
-        shard->commit_hurries = true;
-        shard->commit_begins_anew = true;
-    }
-    list_push(&shard->commits, &job->link);
-    shard_go_on_committing(shard, now_ms);
-}
-
-/* A checkpoint that became due before the commit ended takes that one. */
-static void mark_last(struct shard *shard) {
-    struct list_node *first = list_first(&shard->commits);
-    struct job *job = first != NULL ? LIST_ENTRY(first, struct job, link) : NULL;
-    if (job != NULL && job->kind == JOB_MARK) {
-        list_remove(&job->link);
-        job->takes_last = true;
-        submit(shard, job);
-    }
-}
-
-static void commit_done(struct job *job) {
-    struct shard *shard = job->data;
-    if (job->code != ERROR_NONE && job->code != ERROR_NOSPACE) {
-        assert_fatal("shard %u: cannot commit: %s", shard->options.number, job->error.message);
-    }
-    shard_take_state(shard, job);
-    shard->room = job->room;
-    if (job->is_early) {
-        shard->commit_after_ms = shard_now_of(shard);
-    } else {
-        mark_last(shard);
-    }
-    job_free(job);
-    shard_go_on_committing(shard, shard_now_of(shard));
-}
-
-void shard_commit(struct shard *shard) {
-    if (!list_empty(&shard->commits) || shard->commits_out > 0) {
-        return;
-    }
-    struct job *job = job_new(JOB_COMMIT, shard->options.number, commit_done, shard);
-    job->is_short_of_room = shard->is_short_of_room;
-    shard_submit_commit(shard, job);
-}
-
-bool shard_commit_is_short(const struct shard *shard) {
-    return shard->state.before_commit <= shard->options.step_rows;
 }
 
 void shard_note_replay(struct shard *shard, const struct machine_state *state) {
@@ -146,25 +100,81 @@ void shard_note_replay(struct shard *shard, const struct machine_state *state) {
     }
 }
 
-void shard_note_applied(struct shard *shard, bool overflows) {
-    shard->last_applied_ms = shard_now_of(shard);
-    if (overflows || replays_much(shard)) {
-        shard->commit_hurries = true;
+void shard_note_applied(struct shard *shard) {
+    uint64_t now_ms = shard_now_of(shard);
+    shard->last_applied_ms = now_ms;
+    shard->paced_until_ms = shard->room.is_behind ? now_ms + PACE_MS : 0;
+    if (shard->state.has_many_rows || replays_much(shard)) {
         shard_commit(shard);
-    } else if (shard->state.has_many_rows) {
-        shard_commit(shard); /* while there is room for others */
     }
 }
 
-static uint64_t idle_ms(const struct shard *shard) {
-    bool is_much = shard->state.before_commit >= MUCH_STEPS * shard->options.step_rows;
-    return is_much ? QUIET_MS : IDLE_MS;
+void shard_commit_due(struct shard *shard, uint64_t now_ms) {
+    /* What was deleted makes room only behind a commit. */
+    uint64_t idle_ms = shard->is_short_of_room ? SHORT_MS : IDLE_MS;
+    bool is_due = shard->commit_after_ms > 0 &&
+                  (now_ms >= shard->commit_after_ms || now_ms >= shard->last_applied_ms + idle_ms);
+    if (is_due || replays_much(shard) || shard->state.has_many_rows) {
+        shard_commit(shard);
+    } else if (shard_cut_is_due(shard, now_ms)) {
+        shard_want_cut(shard);
+    }
 }
 
-void shard_commit_due(struct shard *shard, uint64_t now_ms) {
-    if (shard->commit_after_ms > 0 && !shard->stopped &&
-        (now_ms >= shard->commit_after_ms || now_ms >= shard->last_applied_ms + idle_ms(shard) ||
-         replays_much(shard))) {
-        shard_commit(shard);
+/* ---- merges ---- */
+
+static void merged_listed(struct job *job) {
+    struct shard *shard = job->data;
+    shard_take_state(shard, job);
+    shard->room = job->room;
+    shard->is_merging = false;
+    (void)has_worked(shard, job, "list merged files");
+    job_free(job);
+    shard_go_on(shard);
+    shard_merge_due(shard, shard_now_of(shard)); /* the next step */
+}
+
+static void merged(struct job *job) {
+    struct shard *shard = job->data;
+    bool did = has_worked(shard, job, "merge files") && job->did;
+    shard->has_merged_all = job->code == ERROR_NONE && !job->did;
+    shard->merged_idle = shard->has_merged_all && job->is_idle;
+    job_free(job);
+    if (did) {
+        submit(shard, JOB_LIST_MERGED, merged_listed);
+    } else {
+        shard->is_merging = false;
+        shard_go_on(shard);
+    }
+}
+
+void shard_merge_due(struct shard *shard, uint64_t now_ms) {
+    bool is_idle = shard->is_short_of_room || now_ms >= shard->last_applied_ms + IDLE_MERGE_MS;
+    bool is_done = shard->has_merged_all && (shard->merged_idle || !is_idle);
+    if (shard->is_merging || is_done || shard->stopped || shard->receiving_job ||
+        now_ms < shard->retry_after_ms) {
+        return;
+    }
+    struct job *job = job_new(JOB_MERGE, shard->options.number, merged, shard);
+    job->is_idle = is_idle;
+    shard->is_merging = true;
+    workers_submit(shard->options.workers, job);
+}
+
+/* ---- both ---- */
+
+bool shard_uses_files(const struct shard *shard) {
+    return shard->is_committing || shard->is_merging;
+}
+
+/* What waited until files are at rest, or until a commit was over. */
+void shard_go_on(struct shard *shard) {
+    if (shard->stopped) {
+        return;
+    }
+    shard_submit_waiting_pin(shard);
+    if (shard->verify_is_waiting && !shard_uses_files(shard)) {
+        shard->verify_is_waiting = false;
+        shard_verify_received(shard);
     }
 }

@@ -1,6 +1,5 @@
-/* A shard's database as a snapshot: pinned while it is sent or backed up, and received in the place
- * of the own one. */
-
+/* A shard's state as one file: written to be sent or backed up, and received in place of the own
+ * one. */
 #include "base/assert.h"
 #include "base/mem.h"
 #include "node/process/logging.h"
@@ -8,51 +7,31 @@
 
 enum {
     RETAIN_MS = 60000,   /* how long the log waits for a follower that got a snapshot */
-    PIN_RETRY_MS = 1000, /* after a snapshot could not be pinned */
+    PIN_RETRY_MS = 1000, /* after a snapshot could not be made */
+    ROW_BYTES = 40       /* that a file takes for a row besides key and value */
 };
 
+/* Who wants a snapshot. */
 struct pin {
     struct shard *shard;
-    uint64_t to;
-};
-
-struct backup_pin {
-    struct shard *shard;
+    uint64_t to; /* a follower; 0: a backup, which is told by: */
     void (*held)(void *data, struct job *job);
     void *data;
 };
 
-static void release_done(struct job *job) {
-    struct shard *shard = job->data;
+static void release(struct shard *shard) {
     ASSERT(shard->pins > 0);
     shard->pins--;
-    job_free(job);
 }
 
-static void release(struct shard *shard) {
-    shard->options.port.submit(shard->options.port.data,
-                               job_new(JOB_RELEASE, shard->options.number, release_done, shard));
-}
-
-static void pin_done(struct job *job) {
-    struct pin *pin = job->data;
-    struct shard *shard = pin->shard;
+/* Sends the file to a follower. */
+static void send(struct shard *shard, uint64_t to, struct job *job) {
     struct shard_port *port = &shard->options.port;
-    uint64_t to = pin->to;
-    mem_free(pin);
-    shard_take_state(shard, job);
-    if (job->code != ERROR_NONE) {
-        say_info("cannot hold a snapshot", "shard=%u number=%llu", shard->options.number,
-                 (unsigned long long)to);
-        shard->pin_after_ms = shard_now_of(shard) + PIN_RETRY_MS;
-        shard->pins--;
-        job_free(job);
-        return;
-    }
+    const struct machine_state *committed = &job->committed;
     struct snapshot_info info = {.leader_term = group_term(shard->group),
-                                 .index = job->snapshot.index,
-                                 .term = job->snapshot.term,
-                                 .config_index = job->snapshot.config_index,
+                                 .index = committed->applied_index,
+                                 .term = committed->applied_term,
+                                 .config_index = committed->config_index,
                                  .config = buffer_slice(&job->config),
                                  .size = snapshot_file_size(job->snapshot_file)};
     if (group_role(shard->group) == GROUP_LEADER &&
@@ -64,26 +43,79 @@ static void pin_done(struct job *job) {
     } else {
         release(shard);
     }
+}
+
+static void refuse(struct shard *shard, uint64_t to, const struct job *job) {
+    say_info("cannot make a snapshot", "shard=%u number=%llu reason=%s", shard->options.number,
+             (unsigned long long)to, job->error.message);
+    shard->pin_after_ms = shard_now_of(shard) + PIN_RETRY_MS;
+    release(shard);
+}
+
+static void end_pin(struct job *job) {
+    struct pin pin = *(struct pin *)job->data;
+    mem_free(job->data);
+    if (pin.held != NULL) {
+        if (job->code != ERROR_NONE) {
+            release(pin.shard);
+        }
+        pin.held(pin.data, job);
+    } else if (job->code != ERROR_NONE) {
+        refuse(pin.shard, pin.to, job);
+    } else {
+        send(pin.shard, pin.to, job);
+    }
     job_free(job);
 }
 
-/* A checkpoint under way comes first, and no other one before the pin: under load, checkpoints
- * follow each other so closely that asking again would meet the next one. */
-static void submit_pin(struct shard *shard, struct job *job) {
-    shard->pins++;
-    if (shard->checkpointing) {
-        shard->waiting_pin = job;
-    } else {
-        shard_submit_commit(shard, job);
+static void pinned(struct job *job) {
+    struct pin *pin = job->data;
+    shard_take_state(pin->shard, job);
+    if (job->code != ERROR_NONE) {
+        end_pin(job);
+        return;
     }
+    uint64_t room = pin->shard->options.port.room_bytes(pin->shard->options.port.data);
+    uint64_t wanted = job->committed.used_bytes + job->committed.keys * ROW_BYTES;
+    if (wanted > room) {
+        job->code = error_set(&job->error, ERROR_NOSPACE,
+                              "no room for a snapshot of about %llu bytes, %llu are free",
+                              (unsigned long long)wanted, (unsigned long long)room);
+        end_pin(job);
+        return;
+    }
+    struct job *write = job_new(JOB_EXPORT, pin->shard->options.number, end_pin, pin);
+    write->export = job->export;
+    write->committed = job->committed;
+    write->config = job->config;
+    job->export = NULL;
+    job->config = (struct buffer){0};
+    job_free(job);
+    workers_submit(pin->shard->options.workers, write);
+}
+
+/* A snapshot holds what was applied when it was asked for. */
+static void submit_pin(struct shard *shard, struct pin pin) {
+    struct pin *kept = mem_alloc(sizeof *kept);
+    *kept = pin;
+    kept->shard = shard;
+    shard->pins++;
+    shard->pin_index = shard->state.applied_index;
+    shard->waiting_pin = job_new(JOB_PIN, shard->options.number, pinned, kept);
+    shard_submit_waiting_pin(shard);
 }
 
 void shard_submit_waiting_pin(struct shard *shard) {
     struct job *job = shard->waiting_pin;
-    if (job != NULL) {
-        shard->waiting_pin = NULL;
-        shard_submit_commit(shard, job);
+    if (job == NULL || shard->is_committing) {
+        return;
     }
+    if (shard->state.committed_index < shard->pin_index) {
+        shard_commit(shard);
+        return;
+    }
+    shard->waiting_pin = NULL;
+    workers_submit(shard->options.workers, job);
 }
 
 void shard_send_snapshot(struct shard *shard, uint64_t to) {
@@ -92,21 +124,7 @@ void shard_send_snapshot(struct shard *shard, uint64_t to) {
         shard_now_of(shard) < shard->pin_after_ms) {
         return;
     }
-    struct pin *pin = mem_zalloc(1, sizeof *pin);
-    pin->shard = shard;
-    pin->to = to;
-    submit_pin(shard, job_new(JOB_PIN, shard->options.number, pin_done, pin));
-}
-
-static void backup_pin_done(struct job *job) {
-    struct backup_pin pin = *(struct backup_pin *)job->data;
-    mem_free(job->data);
-    shard_take_state(pin.shard, job);
-    if (job->code != ERROR_NONE) {
-        pin.shard->pins--;
-    }
-    pin.held(pin.data, job);
-    job_free(job);
+    submit_pin(shard, (struct pin){.to = to});
 }
 
 bool shard_pin_backup(struct shard *shard, void (*held)(void *data, struct job *job), void *data) {
@@ -114,9 +132,7 @@ bool shard_pin_backup(struct shard *shard, void (*held)(void *data, struct job *
         shard->state.config_index == 0) {
         return false;
     }
-    struct backup_pin *pin = mem_alloc(sizeof *pin);
-    *pin = (struct backup_pin){.shard = shard, .held = held, .data = data};
-    submit_pin(shard, job_new(JOB_PIN, shard->options.number, backup_pin_done, pin));
+    submit_pin(shard, (struct pin){.held = held, .data = data});
     return true;
 }
 
@@ -169,11 +185,10 @@ static void install_done(struct job *job) {
         shard->settled = job->state.applied_index;
     }
     shard->next = job->state.applied_index + 1;
-    shard->stalled_until_ms = 0;
-    shard->durable_index = job->state.applied_index;
-    shard->durable_offset_ms = job->state.wall_offset_ms;
-    shard_count_log_from(shard, shard->durable_index);
-    shard->wal_checkpointed = 0;
+    shard->durable = job->state;
+    shard->durable_config.size = 0;
+    buffer_append_slice(&shard->durable_config, buffer_slice(&shard->received_config));
+    shard_count_log_from(shard, job->state.applied_index);
     cluster_time_observe(&shard->clock, job->state.clock_ms, shard_now_of(shard));
     job_free(job);
     end_receiving(shard);
@@ -208,13 +223,13 @@ static void verify_done(struct job *job) {
     shard->fetching = false;
     struct job *install = job_new(JOB_INSTALL, shard->options.number, install_done, shard);
     install->path = mem_strdup(shard->received_path);
-    port->submit(port->data, install);
+    workers_submit(shard->options.workers, install);
 }
 
 void shard_verify_received(struct shard *shard) {
     struct job *verify = job_new(JOB_VERIFY, shard->options.number, verify_done, shard);
     verify->path = mem_strdup(shard->received_path);
-    shard->options.port.submit(shard->options.port.data, verify);
+    workers_submit(shard->options.workers, verify);
 }
 
 void shard_on_snapshot_received(struct shard *shard, uint64_t from,
@@ -231,8 +246,8 @@ void shard_on_snapshot_received(struct shard *shard, uint64_t from,
     buffer_free(&shard->received_config);
     buffer_append_slice(&shard->received_config, info->config);
     shard->received.config = buffer_slice(&shard->received_config);
-    /* A checkpoint works on the file that would be replaced. */
-    if (shard->checkpointing) {
+    /* Commits and merges work on the files that would be replaced. */
+    if (shard_uses_files(shard)) {
         shard->verify_is_waiting = true;
     } else {
         shard_verify_received(shard);

@@ -2,8 +2,7 @@
  * node whose disk is not, instead of refusing writes that the others have room for.
  *
  * Pure: no clock, no I/O. One for each node, for all of its shards. */
-#ifndef NODE_SHARD_SPACE_H
-#define NODE_SHARD_SPACE_H
+#pragma once
 
 #include "base/limits.h"
 #include "raft/group.h"
@@ -42,5 +41,3 @@ uint64_t space_update(struct space *space, struct group *group, unsigned shard, 
  * for SPACE_CALM_MS. */
 bool space_may_lead(const struct space *space, const struct group *group, uint64_t node,
                     uint64_t now_ms);
-
-#endif

@@ -6,8 +6,7 @@
  * credit and then misses turns: the size of an operation does not matter for whether it may go.
  *
  * Pure. Threads: loop thread only. */
-#ifndef NODE_SHARD_TURNS_H
-#define NODE_SHARD_TURNS_H
+#pragma once
 
 #include "node/shard/op.h"
 
@@ -49,5 +48,3 @@ void turns_give_back(struct turns *turns, struct op *op);
 void turns_take_late(struct turns *turns, uint64_t now_ms, struct list_node *late);
 /* The earliest deadline, or `otherwise` if that is earlier. */
 uint64_t turns_deadline(const struct turns *turns, uint64_t otherwise);
-
-#endif

@@ -6,12 +6,8 @@
 
 #include "base/assert.h"
 #include "base/mem.h"
-#include "node/machine/lease.h"
+#include "node/machine/ownership.h"
 #include "raft/waker.h"
-
-/* Rows of cleared epochs deleted at a time while a thread has nothing else to do: short enough not
- * to delay a job that arrives meanwhile. */
-enum { RECLAIM_STEP = 256 };
 
 /* Jobs, and results in them, that are handed out in one turn of the loop, which has others to
  * serve. One job may pass the bound that was not reached before it. */
@@ -41,20 +37,28 @@ struct shard_jobs {
     bool has_heavy; /* some are not for the loop, although the thread waits for the disk */
 };
 
+/* Jobs that run beside those of the threads, in libuv's pool. Of each kind one at a time: others
+ * need the pool's threads, and the disk. */
+struct lane {
+    struct list_node waiting;
+    struct job *running; /* or NULL */
+    uv_work_t work;
+};
+
+enum { LANE_COMMITS, LANE_MERGES, LANE_SNAPSHOTS, LANES };
+
 struct workers {
     struct worker *threads;
     unsigned n_threads;
     struct machine **machines;
-    struct lease *leases; /* of the machines */
+    struct ownership *ownerships; /* of the machines */
     struct machine_options *options;
     unsigned n_shards;
     struct shard_jobs *jobs; /* loop thread */
     unsigned n_waiting;      /* loop thread: in all of these */
     uv_loop_t *loop;
     struct waker *waker;
-    struct list_node checkpoints; /* JOB_BACKGROUND_CHECKPOINT: those that wait, ... */
-    struct job *checkpointing;    /* ... and the one under way, or NULL */
-    uv_work_t checkpoint;
+    struct lane lanes[LANES];
     pthread_mutex_t done_mutex;
     struct list_node done; /* under done_mutex */
     uint64_t outstanding;  /* loop thread */
@@ -70,20 +74,16 @@ static void hand_back(struct workers *workers, struct job *job) {
     waker_wake(workers->waker);
 }
 
-/* One step of deleting cleared rows, or of giving back what that left; true when more is left. */
+/* Gives back some memory that others want; true when more is to do. */
 static bool tidy_shard(const struct workers *workers, unsigned shard) {
     struct machine *machine = workers->machines[shard];
-    bool more = false;
     if (machine == NULL) {
         return false;
     }
-    lease_tidy(&workers->leases[shard]);
-    /* Without space all stays until there is some. */
-    bool reclaims = machine_state(machine).has_garbage;
-    enum error_code code = reclaims ? machine_reclaim(machine, RECLAIM_STEP, &more, NULL)
-                                    : machine_shrink(machine, &more, NULL);
-    lease_end_tidying(&workers->leases[shard]);
-    return code == ERROR_NONE && (reclaims || more);
+    ownership_tidy(&workers->ownerships[shard]);
+    bool more = machine_tidy(machine);
+    ownership_end_tidying(&workers->ownerships[shard]);
+    return more;
 }
 
 static bool tidy(struct worker *worker) {
@@ -143,9 +143,7 @@ static void *worker_main(void *data) {
             untidy = tidy(worker);
         } else {
             job_run(job, &workers->machines[job->shard], &workers->options[job->shard]);
-            /* What a commit leaves is looked at, too: not after every job, as that takes a while.
-             */
-            untidy = job->state.has_garbage || job->kind == JOB_COMMIT;
+            untidy = job->kind == JOB_END_COMMIT; /* which leaves rows that may go */
             hand_back(workers, job);
         }
         if (untidy) {
@@ -157,11 +155,11 @@ static void *worker_main(void *data) {
 
 static void free_all(struct workers *workers) {
     for (unsigned i = 0; i < workers->n_shards; i++) {
-        lease_destroy(&workers->leases[i]);
+        ownership_destroy(&workers->ownerships[i]);
     }
     mem_free(workers->jobs);
     mem_free(workers->machines);
-    mem_free(workers->leases);
+    mem_free(workers->ownerships);
     mem_free(workers->options);
     mem_free(workers->threads);
     mem_free(workers);
@@ -273,11 +271,11 @@ enum error_code workers_open(struct workers **out, struct uv_loop_s *loop, unsig
     workers->n_shards = n_shards;
     workers->threads = mem_zalloc(workers->n_threads, sizeof *workers->threads);
     workers->machines = mem_zalloc(n_shards, sizeof *workers->machines);
-    workers->leases = mem_alloc(n_shards * sizeof *workers->leases);
+    workers->ownerships = mem_alloc(n_shards * sizeof *workers->ownerships);
     workers->options = mem_dup(options, n_shards * sizeof *options);
     for (unsigned i = 0; i < n_shards; i++) {
-        lease_init(&workers->leases[i], on_part, workers);
-        workers->options[i].lease = &workers->leases[i];
+        ownership_init(&workers->ownerships[i], on_part, workers);
+        workers->options[i].ownership = &workers->ownerships[i];
     }
     for (unsigned i = 0; i < n_shards; i++) {
         enum error_code code = machine_open(&workers->machines[i], &workers->options[i], error);
@@ -290,7 +288,9 @@ enum error_code workers_open(struct workers **out, struct uv_loop_s *loop, unsig
         }
     }
     list_init(&workers->done);
-    list_init(&workers->checkpoints);
+    for (unsigned i = 0; i < LANES; i++) {
+        list_init(&workers->lanes[i].waiting);
+    }
     workers->jobs = mem_zalloc(n_shards, sizeof *workers->jobs);
     for (unsigned i = 0; i < n_shards; i++) {
         list_init(&workers->jobs[i].waiting);
@@ -311,58 +311,50 @@ struct slice workers_initial_config(const struct workers *workers, unsigned shar
     return machine_config(workers->machines[shard]);
 }
 
-enum error_code workers_checkpoint_initial(struct workers *workers, unsigned shard,
-                                           struct error *error) {
-    uint64_t durable_index = 0;
-    return machine_checkpoint(workers->machines[shard], &durable_index, error);
+struct machine_room workers_initial_room(const struct workers *workers, unsigned shard) {
+    return machine_room(workers->machines[shard]);
 }
 
-/* A checkpoint has its own connection to the database: libuv's pool runs it. Only one at a time:
- * others need the pool's threads, and the disk. */
-static void checkpoint_work(uv_work_t *work) {
+enum error_code workers_commit_initial(struct workers *workers, unsigned shard,
+                                       struct error *error) {
+    return machine_commit(workers->machines[shard], error);
+}
+
+static struct lane *lane_of(struct workers *workers, const struct job *job) {
+    return &workers->lanes[job->kind == JOB_WRITE_COMMIT ? LANE_COMMITS
+                           : job->kind == JOB_MERGE      ? LANE_MERGES
+                                                         : LANE_SNAPSHOTS];
+}
+
+static void run_in_lane(uv_work_t *work) {
     struct workers *workers = work->data;
-    struct job *job = workers->checkpointing;
-    job_run(job, NULL, &workers->options[job->shard]);
+    struct job *job = LIST_ENTRY(work, struct lane, work)->running;
+    job_run(job, &workers->machines[job->shard], &workers->options[job->shard]);
 }
 
-static void checkpoint_finished(uv_work_t *work, int status);
+static void lane_finished(uv_work_t *work, int status);
 
-/* It rests only as long as nobody waits for it. */
-static void hurry_checkpoint(struct workers *workers) {
-    if (workers->checkpointing != NULL &&
-        (workers->closing || !list_empty(&workers->checkpoints))) {
-        atomic_store(&workers->checkpointing->hurries, true);
-    }
-}
-
-static void begin_checkpoint(struct workers *workers) {
-    if (workers->checkpointing != NULL || list_empty(&workers->checkpoints)) {
+static void begin_next(struct workers *workers, struct lane *lane) {
+    if (lane->running != NULL || list_empty(&lane->waiting)) {
         return;
     }
-    struct list_node *first = list_first(&workers->checkpoints);
+    struct list_node *first = list_first(&lane->waiting);
     list_remove(first);
-    workers->checkpointing = LIST_ENTRY(first, struct job, link);
-    workers->checkpoint.data = workers;
-    int rv =
-        uv_queue_work(workers->loop, &workers->checkpoint, checkpoint_work, checkpoint_finished);
+    lane->running = LIST_ENTRY(first, struct job, link);
+    lane->work.data = workers;
+    int rv = uv_queue_work(workers->loop, &lane->work, run_in_lane, lane_finished);
     ASSERT(rv == 0);
 }
 
-static void checkpoint_finished(uv_work_t *work, int status) {
+static void lane_finished(uv_work_t *work, int status) {
     struct workers *workers = work->data;
-    struct job *job = workers->checkpointing;
+    struct lane *lane = LIST_ENTRY(work, struct lane, work);
+    struct job *job = lane->running;
     (void)status;
-    workers->checkpointing = NULL;
-    begin_checkpoint(workers);
-    hurry_checkpoint(workers);
+    lane->running = NULL;
+    begin_next(workers, lane);
     end_job(workers, job);
     waker_wake(workers->waker); /* a close may wait for this */
-}
-
-static void submit_background_checkpoint(struct workers *workers, struct job *job) {
-    list_push(&workers->checkpoints, &job->link);
-    begin_checkpoint(workers);
-    hurry_checkpoint(workers);
 }
 
 void workers_tidy(struct workers *workers) {
@@ -374,8 +366,10 @@ void workers_tidy(struct workers *workers) {
 void workers_submit(struct workers *workers, struct job *job) {
     ASSERT(job->shard < workers->n_shards);
     workers->outstanding++;
-    if (job->kind == JOB_BACKGROUND_CHECKPOINT) {
-        submit_background_checkpoint(workers, job);
+    if (job_runs_beside(job->kind)) {
+        struct lane *lane = lane_of(workers, job);
+        list_push(&lane->waiting, &job->link);
+        begin_next(workers, lane);
         return;
     }
     list_push(&workers->jobs[job->shard].waiting, &job->link);
@@ -468,13 +462,13 @@ static bool is_for_loop(struct workers *workers, struct worker *worker, unsigned
 static bool run_here(struct workers *workers, struct worker *worker, unsigned shard) {
     struct list_node done;
     struct list_node *node;
-    struct lease *lease = &workers->leases[shard];
+    struct ownership *ownership = &workers->ownerships[shard];
     const struct shard_jobs *jobs = &workers->jobs[shard];
-    if (jobs->has_heavy || !lease_borrow(lease, jobs->n_out > 0)) {
+    if (jobs->has_heavy || !ownership_borrow(ownership, jobs->n_out > 0)) {
         return false;
     }
     if (!is_for_loop(workers, worker, shard)) {
-        lease_return(lease);
+        ownership_return(ownership);
         return false;
     }
     list_init(&done);
@@ -484,11 +478,7 @@ static bool run_here(struct workers *workers, struct worker *worker, unsigned sh
         job_run(job, &workers->machines[shard], &workers->options[shard]);
         workers->n_waiting--;
     }
-    bool has_garbage = machine_state(workers->machines[shard]).has_garbage;
-    lease_return(lease);
-    if (has_garbage) {
-        note_untidy(worker);
-    }
+    ownership_return(ownership);
     while ((node = list_first(&done)) != NULL) {
         list_remove(node);
         end_job(workers, LIST_ENTRY(node, struct job, link));
@@ -537,6 +527,5 @@ void workers_close(struct workers *workers, void (*closed)(void *data), void *da
     workers->closed = closed;
     workers->closed_data = data;
     workers->closing = true;
-    hurry_checkpoint(workers);
     waker_wake(workers->waker);
 }

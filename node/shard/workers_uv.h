@@ -1,6 +1,5 @@
 /* The state machine threads: a small pool; a shard always runs on the same thread. */
-#ifndef NODE_SHARD_WORKERS_UV_H
-#define NODE_SHARD_WORKERS_UV_H
+#pragma once
 
 #include "base/error.h"
 #include "node/shard/jobs.h"
@@ -17,13 +16,14 @@ enum error_code workers_open(struct workers **workers, struct uv_loop_s *loop, u
 /* State of a shard's machine; only before the first job was submitted. */
 struct machine_state workers_initial_state(const struct workers *workers, unsigned shard);
 struct slice workers_initial_config(const struct workers *workers, unsigned shard);
+struct machine_room workers_initial_room(const struct workers *workers, unsigned shard);
 
 /* Makes all that the machine has durable; only before the first job was submitted. */
-enum error_code workers_checkpoint_initial(struct workers *workers, unsigned shard,
-                                           struct error *error);
+enum error_code workers_commit_initial(struct workers *workers, unsigned shard,
+                                       struct error *error);
 
-/* Takes a job over. It begins with the next workers_flush(); a JOB_BACKGROUND_CHECKPOINT at once,
- * in libuv's pool. */
+/* Takes a job over. It begins with the next workers_flush(); one that runs beside the others, with
+ * the next turn of libuv's pool. */
 void workers_submit(struct workers *workers, struct job *job);
 
 /* Begins what was submitted. If it may, it runs little jobs of a shard whose thread has nothing to
@@ -40,5 +40,3 @@ void workers_tidy(struct workers *workers);
 /* Lets the threads finish their jobs, closes the machines; `closed` runs on the loop after the last
  * `done`. */
 void workers_close(struct workers *workers, void (*closed)(void *data), void *data);
-
-#endif

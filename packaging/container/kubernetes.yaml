@@ -99,6 +99,10 @@ spec:
           readinessProbe:
             httpGet: {path: /readyz, port: http}
             periodSeconds: 2
+          # Until all have heard that the pod goes, clients are still sent to it.
+          lifecycle:
+            preStop:
+              exec: {command: [sleep, "10"]}
           # A large log takes its time to be read.
           startupProbe:
             httpGet: {path: /livez, port: http}

@@ -11,7 +11,7 @@ LOCAL_NODES="1 2 3"
 # Debian's packages that a build needs, but for libraft-dev. packaging/container/Containerfile has them too.
 # shellcheck disable=SC2034
 BUILD_PACKAGES="build-essential pkg-config cmake ninja-build libuv1-dev libsqlite3-dev
-    libssl-dev libhiredis-dev libcurl4-openssl-dev file
+    libssl-dev libhiredis-dev libcurl4-openssl-dev zlib1g-dev file
     liblua5.1-0-dev lua-cjson-dev lua-bitop-dev"
 
 say() {

@@ -6,8 +6,4 @@ foreach(source ${CLIENT_PROGRAMS})
   target_link_libraries(client_${name} PRIVATE ikv_flags invokekv_shared)
 endforeach()
 
-# One that was compiled with the header of the first release, and runs with the library of today.
-add_executable(client_released operations.c)
-target_include_directories(client_released BEFORE PRIVATE released)
-target_link_libraries(client_released PRIVATE ikv_flags invokekv_shared)
 target_link_libraries(client_beside_hiredis PRIVATE PkgConfig::HIREDIS)

@@ -1,6 +1,5 @@
 /* Small checks for the programs that integration tests run against a cluster. */
-#ifndef CLIENT_CHECK_H
-#define CLIENT_CHECK_H
+#pragma once
 
 #include <stdio.h>
 #include <stdlib.h>
@@ -40,5 +39,3 @@ static inline int check_is(const ikv_value *value, const char *text) {
     return value->type == IKV_STRING && value->size == strlen(text) &&
            memcmp(value->data, text, value->size) == 0;
 }
-
-#endif

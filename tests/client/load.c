@@ -1,31 +1,29 @@
-/* Counters under load, from several threads over many projects, blocking and asynchronous:
+/* Counters that know what they must be:
  *
- *     load SEEDS PROJECTS THREADS SECONDS [DEADLINE_MS]
+ *     client_load [-c CA_FILE -s SECRET_FILE] [-p PAUSE_US] SEEDS NAME PROJECTS THREADS SECONDS
  *
- * Each thread adds 1 to the counters of its projects in turn and keeps what it was told. At the end
- * every counter must be at least the acknowledged additions, and at most those plus the ones of
- * unknown outcome. It prints: acknowledged unknown failed, and "exact" when nothing was unknown. */
+ * Each thread adds 1 to the counters of the projects NAME-0, NAME-1 ... in turn, which must be
+ * empty, reads them, and keeps what it was told: a counter is at least the acknowledged additions,
+ * and at most those plus the ones whose outcome is not known. With a pause all calls block, else
+ * most are asynchronous. SECONDS 0: until SIGTERM. At the end it prints a JSON object; the exit
+ * status is 1 when a counter was wrong. -s: of the user admin. */
 #include "check.h"
 
 #include <pthread.h>
+#include <signal.h>
 #include <stdatomic.h>
 #include <stdbool.h>
 #include <time.h>
 #include <unistd.h>
 
-enum { PROJECTS_MAX = 512, WINDOW = 64 };
+enum { PROJECTS_MAX = 512, THREADS_MAX = 64, WINDOW = 64, DEADLINE_MS = 20000 };
 
 struct counter {
     ikv_project *project;
+    atomic_llong begun;
     atomic_llong acknowledged;
     atomic_llong unknown;
-    atomic_llong failed;
 };
-
-static struct counter counters[PROJECTS_MAX];
-static int n_projects;
-static uint32_t deadline_ms;
-static atomic_bool stopping;
 
 struct worker {
     pthread_t thread;
@@ -38,26 +36,46 @@ struct one {
     struct counter *counter;
 };
 
-static void note(struct counter *counter, int error) {
-    switch (ikv_outcome(error)) {
-    case IKV_OUTCOME_DONE:
+static struct counter counters[PROJECTS_MAX];
+static int n_projects;
+static useconds_t pause_us;
+static atomic_llong done, failed, unknown, wrong, longest_ms;
+static atomic_bool stopping;
+
+static void on_signal(int number) {
+    (void)number;
+    atomic_store(&stopping, true);
+}
+
+static long long now_ms(void) {
+    struct timespec now;
+    (void)clock_gettime(CLOCK_MONOTONIC, &now);
+    return (long long)now.tv_sec * 1000 + now.tv_nsec / 1000000;
+}
+
+static void note(const struct counter *counter, int error, const char *message) {
+    atomic_llong *count = ikv_outcome(error) == IKV_OUTCOME_DONE      ? &done
+                          : ikv_outcome(error) == IKV_OUTCOME_UNKNOWN ? &unknown
+                                                                      : &failed;
+    atomic_fetch_add(count, 1);
+    if (error != IKV_OK) {
+        fprintf(stderr, "%s: %s: %s\n", ikv_project_name(counter->project), ikv_strerror(error),
+                message);
+    }
+}
+
+static void note_addition(struct counter *counter, int error, const char *message) {
+    note(counter, error, message);
+    if (ikv_outcome(error) == IKV_OUTCOME_DONE) {
         atomic_fetch_add(&counter->acknowledged, 1);
-        return;
-    case IKV_OUTCOME_UNKNOWN:
+    } else if (ikv_outcome(error) == IKV_OUTCOME_UNKNOWN) {
         atomic_fetch_add(&counter->unknown, 1);
-        return;
-    case IKV_OUTCOME_NOT_DONE:
-        atomic_fetch_add(&counter->failed, 1);
-        return;
     }
 }
 
 static void added(void *data, ikv_reply *reply) {
     struct one *one = data;
-    note(one->counter, ikv_reply_error(reply));
-    if (ikv_reply_error(reply) != IKV_OK) {
-        fprintf(stderr, "%s: %s\n", ikv_strerror(ikv_reply_error(reply)), ikv_reply_message(reply));
-    }
+    note_addition(one->counter, ikv_reply_error(reply), ikv_reply_message(reply));
     atomic_fetch_sub(&one->worker->under_way, 1);
     free(one);
 }
@@ -66,13 +84,52 @@ static void add_async(struct worker *worker, struct counter *counter) {
     struct one *one = malloc(sizeof *one);
     CHECK(one != NULL);
     *one = (struct one){worker, counter};
+    atomic_fetch_add(&counter->begun, 1);
     atomic_fetch_add(&worker->under_way, 1);
     int error =
-        ikv_increment_async(counter->project, ikv_text("counter"), 1, deadline_ms, added, one);
+        ikv_increment_async(counter->project, ikv_text("counter"), 1, DEADLINE_MS, added, one);
     if (error != IKV_OK) {
-        note(counter, error);
+        note_addition(counter, error, "not sent");
         atomic_fetch_sub(&worker->under_way, 1);
         free(one);
+    }
+}
+
+static void add(struct counter *counter) {
+    atomic_fetch_add(&counter->begun, 1);
+    int error = ikv_increment(counter->project, ikv_text("counter"), 1, DEADLINE_MS, NULL);
+    note_addition(counter, error, ikv_last_message());
+}
+
+/* `most`: may grow while the answer is on its way. */
+static void check(const struct counter *counter, const atomic_llong *most, long long more) {
+    long long least = atomic_load(&counter->acknowledged);
+    ikv_reply *reply = NULL;
+    int error = ikv_get(counter->project, ikv_text("counter"), DEADLINE_MS, &reply);
+    note(counter, error, ikv_reply_message(reply));
+    if (error == IKV_OK) {
+        const ikv_value *value = ikv_reply_value(reply);
+        long long found = value->type == IKV_STRING ? atoll(value->data) : 0;
+        if (found < least || found > atomic_load(most) + more) {
+            atomic_fetch_add(&wrong, 1);
+            fprintf(stderr, "%s: the counter is %lld, not %lld to %lld\n",
+                    ikv_project_name(counter->project), found, least, atomic_load(most) + more);
+        }
+    }
+    ikv_reply_free(reply);
+}
+
+/* Eventual reads, of every third project, may be older than what was acknowledged. */
+static void call(int i, struct counter *counter) {
+    long long started_ms = now_ms();
+    if (i / n_projects % 2 == 0 || (counter - counters) % 3 == IKV_EVENTUAL) {
+        add(counter);
+    } else {
+        check(counter, &counter->begun, 0);
+    }
+    long long took_ms = now_ms() - started_ms;
+    long long longest = atomic_load(&longest_ms);
+    while (took_ms > longest && !atomic_compare_exchange_weak(&longest_ms, &longest, took_ms)) {
     }
 }
 
@@ -80,9 +137,9 @@ static void *run(void *data) {
     struct worker *worker = data;
     for (int i = worker->number; !atomic_load(&stopping); i++) {
         struct counter *counter = &counters[i % n_projects];
-        if (i % 16 == 0) {
-            note(counter,
-                 ikv_increment(counter->project, ikv_text("counter"), 1, deadline_ms, NULL));
+        if (pause_us > 0 || i % 16 == 0) {
+            call(i, counter);
+            usleep(pause_us);
         } else if (atomic_load(&worker->under_way) < WINDOW) {
             add_async(worker, counter);
         } else {
@@ -96,63 +153,74 @@ static void *run(void *data) {
     return NULL;
 }
 
-static void check_counter(struct counter *counter) {
-    ikv_reply *reply = NULL;
-    CHECK_OK(ikv_get(counter->project, ikv_text("counter"), 30000, &reply));
-    const ikv_value *value = ikv_reply_value(reply);
-    long long found = value->type == IKV_STRING ? atoll(value->data) : 0;
-    long long least = atomic_load(&counter->acknowledged);
-    long long most = least + atomic_load(&counter->unknown);
-    if (found < least || found > most) {
-        fprintf(stderr, "%s: the counter is %lld, acknowledged were %lld, unknown %lld\n",
-                ikv_project_name(counter->project), found, least, most - least);
-        exit(1);
+static void open_counters(ikv_client *client, const char *name, bool is_judge) {
+    for (int i = 0; i < n_projects; i++) {
+        char project[64];
+        enum ikv_level level = is_judge ? IKV_LINEARIZABLE : (enum ikv_level)(i % 3);
+        snprintf(project, sizeof project, "%s-%d", name, i);
+        ikv_project_close(counters[i].project);
+        CHECK_OK(ikv_project_open(client, project, NULL, level, 0, &counters[i].project));
     }
-    ikv_reply_free(reply);
+}
+
+static void set_secret(ikv_options *options, const char *path) {
+    char secret[300] = "";
+    FILE *file = fopen(path, "r");
+    CHECK(file != NULL && fgets(secret, sizeof secret, file) != NULL);
+    (void)fclose(file);
+    secret[strcspn(secret, "\n")] = '\0';
+    CHECK_OK(ikv_options_set_text(options, IKV_OPTION_USER, "admin"));
+    CHECK_OK(ikv_options_set_text(options, IKV_OPTION_SECRET, secret));
 }
 
 int main(int argc, char **argv) {
-    CHECK(argc >= 5);
-    n_projects = atoi(argv[2]);
-    int n_threads = atoi(argv[3]);
-    deadline_ms = argc > 5 ? (uint32_t)atoi(argv[5]) : 20000;
-    CHECK(n_projects >= 1 && n_projects <= PROJECTS_MAX && n_threads >= 1 && n_threads <= 64);
-    ikv_client *client = check_open(argv[1], NULL);
-    for (int i = 0; i < n_projects; i++) {
-        char name[32];
-        snprintf(name, sizeof name, "load-%d", i);
-        CHECK_OK(
-            ikv_project_open(client, name, NULL, (enum ikv_level)(i % 3), 0, &counters[i].project));
+    ikv_options *options = ikv_options_new();
+    for (int c; (c = getopt(argc, argv, "c:s:p:")) != -1;) {
+        CHECK(c != '?');
+        if (c == 'c') {
+            CHECK_OK(ikv_options_set_text(options, IKV_OPTION_CA_FILE, optarg));
+        } else if (c == 's') {
+            set_secret(options, optarg);
+        } else {
+            pause_us = (useconds_t)atoi(optarg);
+        }
     }
-    struct worker workers[64] = {0};
+    CHECK(argc - optind == 5);
+    const char *seeds = argv[optind], *name = argv[optind + 1];
+    n_projects = atoi(argv[optind + 2]);
+    int n_threads = atoi(argv[optind + 3]), seconds = atoi(argv[optind + 4]);
+    CHECK(n_projects >= 1 && n_projects <= PROJECTS_MAX);
+    CHECK(n_threads >= 1 && n_threads <= THREADS_MAX);
+    (void)signal(SIGTERM, on_signal);
+    ikv_client *client = check_open(seeds, options);
+    open_counters(client, name, false);
+
+    struct worker workers[THREADS_MAX] = {0};
     for (int i = 0; i < n_threads; i++) {
         workers[i].number = i * 7919;
         CHECK(pthread_create(&workers[i].thread, NULL, run, &workers[i]) == 0);
     }
-    sleep((unsigned)atoi(argv[4]));
+    for (long long end_ms = now_ms() + seconds * 1000LL;
+         !atomic_load(&stopping) && (seconds == 0 || now_ms() < end_ms);) {
+        usleep(20000);
+    }
     atomic_store(&stopping, true);
-    long long acknowledged = 0;
-    long long unknown = 0;
-    long long failed = 0;
     for (int i = 0; i < n_threads; i++) {
         pthread_join(workers[i].thread, NULL);
     }
-    ikv_client *judge = check_open(argv[1], NULL);
+
+    ikv_client *judge = check_open(seeds, options);
+    open_counters(judge, name, true);
     for (int i = 0; i < n_projects; i++) {
-        struct counter *counter = &counters[i];
-        char name[32];
-        ikv_project_close(counter->project);
-        snprintf(name, sizeof name, "load-%d", i);
-        CHECK_OK(ikv_project_open(judge, name, NULL, IKV_LINEARIZABLE, 0, &counter->project));
-        check_counter(counter);
-        ikv_project_close(counter->project);
-        acknowledged += atomic_load(&counter->acknowledged);
-        unknown += atomic_load(&counter->unknown);
-        failed += atomic_load(&counter->failed);
+        check(&counters[i], &counters[i].acknowledged, atomic_load(&counters[i].unknown));
+        ikv_project_close(counters[i].project);
     }
     CHECK_OK(ikv_close(judge));
     CHECK_OK(ikv_close(client));
-    printf("acknowledged %lld unknown %lld failed %lld%s\n", acknowledged, unknown, failed,
-           unknown == 0 ? " exact" : "");
-    return 0;
+    ikv_options_free(options);
+    printf("{\"done\": %lld, \"failed\": %lld, \"unknown\": %lld, \"wrong\": %lld, "
+           "\"longest_ms\": %lld}\n",
+           atomic_load(&done), atomic_load(&failed), atomic_load(&unknown), atomic_load(&wrong),
+           atomic_load(&longest_ms));
+    return atomic_load(&wrong) == 0 ? 0 : 1;
 }

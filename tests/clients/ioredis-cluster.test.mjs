@@ -27,18 +27,6 @@ test('it sees one leader and its replicas', async () => {
   assert.match(await cluster.cluster('INFO'), /cluster_state:ok/);
 });
 
-test('strings, expiry, counters', async () => {
-  const k = prefix();
-  assert.equal(await cluster.set(k, 'v', 'EX', 100, 'NX'), 'OK');
-  assert.equal(await cluster.set(k, 'w', 'NX'), null);
-  assert.equal(await cluster.get(k), 'v');
-  assert.ok((await cluster.ttl(k)) > 90);
-  assert.equal(await cluster.pexpire(k, 80), 1);
-  await until(async () => (await cluster.exists(k)) === 0, 'the key to expire');
-  const answers = await Promise.all(Array.from({ length: 100 }, () => cluster.incr(k)));
-  assert.deepEqual(answers, Array.from({ length: 100 }, (_, i) => i + 1));
-});
-
 test('several keys, also of different slots', async () => {
   const k = prefix();
   assert.equal(await cluster.mset(`{${k}}a`, '1', `{${k}}b`, '2'), 'OK');
@@ -78,13 +66,6 @@ test('scans of the leader', async () => {
     }
   }
   assert.equal(found.size, 200);
-});
-
-test('errors are those of Redis', async () => {
-  const k = prefix();
-  await cluster.set(k, 'text');
-  await assert.rejects(cluster.incr(k), { message: 'ERR value is not an integer or out of range' });
-  await assert.rejects(cluster.lpush(k, 'v'), { message: /^ERR unknown command 'lpush'/ });
 });
 
 test('replicas answer reads when asked to', async () => {

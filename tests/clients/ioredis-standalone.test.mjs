@@ -18,80 +18,6 @@ after(() => opened.forEach((client) => client.disconnect()));
 
 const redis = open();
 
-test('strings', async () => {
-  const k = prefix();
-  assert.equal(await redis.get(k), null);
-  assert.equal(await redis.set(k, 'grün'), 'OK');
-  assert.equal(await redis.get(k), 'grün');
-  assert.equal(await redis.strlen(k), 5);
-  assert.equal(await redis.append(k, '!'), 6);
-  assert.equal(await redis.getrange(k, 0, 1), 'gr');
-  assert.equal(await redis.setrange(k, 0, 'GR'), 6);
-  assert.equal(await redis.getset(k, 'x'), 'GRün!');
-  assert.equal(await redis.getdel(k), 'x');
-  assert.equal(await redis.exists(k), 0);
-  const bytes = Buffer.from([0, 255, 13, 10, 128]);
-  await redis.set(k, bytes);
-  assert.deepEqual(await redis.getBuffer(k), bytes);
-  assert.equal(await redis.type(k), 'string');
-  assert.equal(await redis.rename(k, `${k}2`), 'OK');
-  assert.equal(await redis.unlink(`${k}2`), 1);
-  const large = Buffer.alloc(3 << 20, 'v');
-  await redis.set(k, large);
-  assert.ok((await redis.getBuffer(k)).equals(large));
-});
-
-test('expiry', async () => {
-  const k = prefix();
-  await redis.set(k, 'v', 'EX', 100);
-  const ttl = await redis.ttl(k);
-  assert.ok(ttl > 90 && ttl <= 100, `ttl ${ttl}`);
-  assert.equal(await redis.persist(k), 1);
-  assert.equal(await redis.ttl(k), -1);
-  assert.equal(await redis.expire(k, 50), 1);
-  assert.equal(await redis.expire(k, 60, 'NX'), 0);
-  assert.equal(await redis.getex(k, 'PX', 80), 'v');
-  await until(async () => (await redis.get(k)) === null, 'the key to expire');
-  assert.equal(await redis.pttl(k), -2);
-  assert.equal(await redis.setex(k, 100, 'v'), 'OK');
-  assert.ok((await redis.expiretime(k)) > Date.now() / 1000);
-});
-
-test('options of SET', async () => {
-  const k = prefix();
-  assert.equal(await redis.set(k, '1', 'XX'), null);
-  assert.equal(await redis.set(k, '1', 'NX'), 'OK');
-  assert.equal(await redis.set(k, '2', 'NX'), null);
-  assert.equal(await redis.set(k, '2', 'EX', 100, 'GET'), '1');
-  assert.equal(await redis.set(k, '3', 'KEEPTTL'), 'OK');
-  assert.ok((await redis.ttl(k)) > 0);
-  assert.equal(await redis.set(k, '4', 'PXAT', Date.now() + 100000), 'OK');
-  assert.equal(await redis.call('SET', k, '5', 'IFEQ', 'nope'), null);
-  assert.equal(await redis.call('SET', k, '5', 'IFEQ', '4'), 'OK');
-  const [value, version] = await redis.call('GETVER', k);
-  assert.equal(value, '5');
-  assert.equal(await redis.call('SET', k, '6', 'IFVER', version), 'OK');
-  assert.equal(await redis.call('SET', k, '7', 'IFVER', version), null);
-});
-
-test('counters', async () => {
-  const k = prefix();
-  const answers = await Promise.all(Array.from({ length: 200 }, () => redis.incr(k)));
-  assert.deepEqual(answers, Array.from({ length: 200 }, (_, i) => i + 1));
-  assert.equal(await redis.incrby(k, 10), 210);
-  assert.equal(await redis.decrby(k, 5), 205);
-  assert.equal(await redis.incrbyfloat(k, '0.5'), '205.5');
-});
-
-test('several keys', async () => {
-  const k = prefix();
-  assert.equal(await redis.mset({ [`${k}a`]: '1', [`${k}b`]: '2' }), 'OK');
-  assert.deepEqual(await redis.mget(`${k}a`, `${k}x`, `${k}b`), ['1', null, '2']);
-  assert.equal(await redis.msetnx(`${k}b`, '3', `${k}c`, '3'), 0);
-  assert.equal(await redis.exists(`${k}a`, `${k}b`, `${k}c`), 2);
-  assert.equal(await redis.del(`${k}a`, `${k}b`, `${k}c`), 2);
-});
-
 test('pipelines keep their order, errors among the answers', async () => {
   const k = prefix();
   const answers = await redis
@@ -111,13 +37,12 @@ test('pipelines keep their order, errors among the answers', async () => {
   ]);
 });
 
-test('auto-pipelining', async () => {
+test('values, pipelined by the client', async () => {
   const k = prefix();
   const auto = open({ enableAutoPipelining: true });
-  const each = Array.from({ length: 500 }, (_, i) => i);
-  await Promise.all(each.map((i) => auto.set(`${k}-${i}`, i)));
-  const values = await Promise.all(each.map((i) => auto.get(`${k}-${i}`)));
-  assert.deepEqual(values, each.map(String));
+  const values = [Buffer.from([0, 255, 13, 10, 128]), Buffer.alloc(3 << 20, 'v'), ...Array(500).fill(Buffer.from('ü'))];
+  await Promise.all(values.map((value, i) => auto.set(`${k}-${i}`, value)));
+  assert.deepEqual(await Promise.all(values.map((_, i) => auto.getBuffer(`${k}-${i}`))), values);
 });
 
 test('scans', async () => {
@@ -129,18 +54,6 @@ test('scans', async () => {
   }
   assert.equal(found.size, 300);
   assert.equal((await redis.keys(`${k}:1?`)).length, 10);
-});
-
-test('errors are those of Redis', async () => {
-  const k = prefix();
-  await redis.set(k, 'text');
-  await assert.rejects(redis.incr(k), { message: 'ERR value is not an integer or out of range' });
-  await assert.rejects(redis.set(k, 'v', 'EX', 'x'), { message: /^ERR value is not an integer/ });
-  await assert.rejects(redis.set(k, 'v', 'NX', 'XX'), { message: 'ERR syntax error' });
-  await assert.rejects(redis.lpush(k, 'v'), { message: /^ERR unknown command 'lpush'/ });
-  await assert.rejects(redis.call('GET'), { message: "ERR wrong number of arguments for 'get' command" });
-  await assert.rejects(redis.set('', 'v'), { message: /^TOOBIG key of 0 bytes/ });
-  assert.equal(await redis.get(k), 'text');
 });
 
 test('user names are projects', async () => {

@@ -26,22 +26,6 @@ test('it sees one leader and its replicas', async () => {
   assert.equal(client.replicas.length, nodes().length - 1);
 });
 
-for (const RESP of [2, 3]) {
-  test(`strings, expiry, counters, over RESP${RESP}`, async () => {
-    const k = prefix();
-    const client = await open({ RESP });
-    const expiration = { type: 'EX', value: 100 };
-    assert.equal(await client.set(k, 'v', { expiration, condition: 'NX' }), 'OK');
-    assert.equal(await client.set(k, 'w', { condition: 'NX' }), null);
-    assert.equal(await client.get(k), 'v');
-    assert.ok((await client.ttl(k)) > 90);
-    assert.equal(await client.pExpire(k, 80), 1);
-    await until(async () => (await client.exists(k)) === 0, 'the key to expire');
-    const answers = await Promise.all(Array.from({ length: 100 }, () => client.incr(k)));
-    assert.deepEqual(answers, Array.from({ length: 100 }, (_, i) => i + 1));
-    });
-}
-
 test('several keys, also of different slots', async () => {
   const k = prefix();
   assert.equal(await cluster.mSet({ [`{${k}}a`]: '1', [`{${k}}b`]: '2' }), 'OK');
@@ -79,13 +63,6 @@ test('commands that the client does not know', async () => {
   const [value, version] = await cluster.sendCommand(k, true, ['GETVER', k]);
   assert.equal(value, 'v');
   assert.equal(await cluster.sendCommand(k, false, ['DELEX', k, 'IFVER', `${version}`]), 1);
-});
-
-test('errors are those of Redis', async () => {
-  const k = prefix();
-  await cluster.set(k, 'text');
-  await assert.rejects(cluster.incr(k), { message: 'ERR value is not an integer or out of range' });
-  await assert.rejects(cluster.lPush(k, 'v'), { message: /^ERR unknown command 'LPUSH'/ });
 });
 
 test('replicas answer reads when asked to', async () => {

@@ -21,87 +21,19 @@ after(() => opened.forEach((client) => client.isOpen && client.destroy()));
 for (const RESP of [2, 3]) {
   const client = await open({ RESP });
 
-  test(`strings, RESP${RESP}`, async () => {
-    const k = prefix();
-    assert.equal(await client.get(k), null);
-    assert.equal(await client.set(k, 'grün'), 'OK');
-    assert.equal(await client.get(k), 'grün');
-    assert.equal(await client.strLen(k), 5);
-    assert.equal(await client.append(k, '!'), 6);
-    assert.equal(await client.getRange(k, 0, 1), 'gr');
-    assert.equal(await client.setRange(k, 0, 'GR'), 6);
-    assert.equal(await client.getSet(k, 'x'), 'GRün!');
-    assert.equal(await client.getDel(k), 'x');
-    assert.equal(await client.exists(k), 0);
-    const bytes = Buffer.from([0, 255, 13, 10, 128]);
-    await client.set(k, bytes);
-    const buffers = client.withTypeMapping({ [RESP_TYPES.BLOB_STRING]: Buffer });
-    assert.deepEqual(await buffers.get(k), bytes);
-    assert.equal(await client.type(k), 'string');
-    assert.equal(await client.rename(k, `${k}2`), 'OK');
-    assert.equal(await client.copy(`${k}2`, `${k}3`), 1);
-    assert.equal(await client.unlink([`${k}2`, `${k}3`]), 2);
-    const large = 'v'.repeat(3 << 20);
-    await client.set(k, large);
-    assert.equal(await client.get(k), large);
-  });
-
-  test(`expiry, RESP${RESP}`, async () => {
-    const k = prefix();
-    await client.set(k, 'v', { expiration: { type: 'EX', value: 100 } });
-    const ttl = await client.ttl(k);
-    assert.ok(ttl > 90 && ttl <= 100, `ttl ${ttl}`);
-    assert.equal(await client.persist(k), 1);
-    assert.equal(await client.ttl(k), -1);
-    assert.equal(await client.expire(k, 50), 1);
-    assert.equal(await client.expire(k, 60, 'NX'), 0);
-    assert.equal(await client.getEx(k, { type: 'PX', value: 80 }), 'v');
-    await until(async () => (await client.get(k)) === null, 'the key to expire');
-    assert.equal(await client.pTTL(k), -2);
-    assert.equal(await client.setEx(k, 100, 'v'), 'OK');
-    assert.ok((await client.expireTime(k)) > Date.now() / 1000);
-  });
-
-  test(`options of SET, RESP${RESP}`, async () => {
-    const k = prefix();
-    assert.equal(await client.set(k, '1', { condition: 'XX' }), null);
-    assert.equal(await client.set(k, '1', { condition: 'NX' }), 'OK');
-    assert.equal(await client.set(k, '2', { condition: 'NX' }), null);
-    const expiration = { type: 'EX', value: 100 };
-    assert.equal(await client.set(k, '2', { expiration, GET: true }), '1');
-    assert.equal(await client.set(k, '3', { expiration: 'KEEPTTL' }), 'OK');
-    assert.ok((await client.ttl(k)) > 0);
-    assert.equal(await client.sendCommand(['SET', k, '4', 'IFEQ', 'nope']), null);
-    assert.equal(await client.sendCommand(['SET', k, '4', 'IFEQ', '3']), 'OK');
-    const [value, version] = await client.sendCommand(['GETVER', k]);
-    assert.equal(value, '4');
-    assert.equal(await client.sendCommand(['SET', k, '5', 'IFVER', `${version}`]), 'OK');
-    assert.equal(await client.sendCommand(['SET', k, '6', 'IFVER', `${version}`]), null);
-  });
-
-  test(`counters, RESP${RESP}`, async () => {
+  test(`values and errors, RESP${RESP}`, async () => {
     const k = prefix();
     // Commands of one turn of the event loop leave as one pipeline.
     const answers = await Promise.all(Array.from({ length: 200 }, () => client.incr(k)));
     assert.deepEqual(answers, Array.from({ length: 200 }, (_, i) => i + 1));
-    assert.equal(await client.incrBy(k, 10), 210);
-    assert.equal(await client.decrBy(k, 5), 205);
-    assert.equal(await client.incrByFloat(k, 0.5), '205.5');
-  });
-
-  test(`several keys, RESP${RESP}`, async () => {
-    const k = prefix();
-    assert.equal(await client.mSet({ [`${k}a`]: '1', [`${k}b`]: '2' }), 'OK');
-    assert.deepEqual(await client.mGet([`${k}a`, `${k}x`, `${k}b`]), ['1', null, '2']);
-    assert.equal(await client.mSetNX([[`${k}b`, '3'], [`${k}c`, '3']]), 0);
-    assert.equal(await client.exists([`${k}a`, `${k}b`, `${k}c`]), 2);
-    assert.equal(await client.del([`${k}a`, `${k}b`, `${k}c`]), 2);
-  });
-
-  test(`pipelines, RESP${RESP}`, async () => {
-    const k = prefix();
-    const answers = await client.multi().set(k, 'one').append(k, '!').get(k).execAsPipeline();
-    assert.deepEqual(answers, ['OK', 4, 'one!']);
+    const bytes = Buffer.from([0, 255, 13, 10, 128]);
+    await client.mSet([[`${k}bytes`, bytes], [`${k}large`, 'ü'.repeat(2 << 20)]]);
+    const buffers = client.withTypeMapping({ [RESP_TYPES.BLOB_STRING]: Buffer });
+    assert.deepEqual(await buffers.get(`${k}bytes`), bytes);
+    assert.deepEqual(await client.mGet([k, `${k}none`, `${k}large`]), ['200', null, 'ü'.repeat(2 << 20)]);
+    await client.expire(k, 100);
+    assert.ok((await client.expireTime(k)) > Date.now() / 1000);
+    await assert.rejects(client.incr(`${k}bytes`), { message: 'ERR value is not an integer or out of range' });
   });
 
   test(`scans, RESP${RESP}`, async () => {
@@ -113,19 +45,6 @@ for (const RESP of [2, 3]) {
     }
     assert.equal(found.size, 300);
     assert.equal((await client.keys(`${k}:1?`)).length, 10);
-  });
-
-  test(`errors are those of Redis, RESP${RESP}`, async () => {
-    const k = prefix();
-    await client.set(k, 'text');
-    await assert.rejects(client.incr(k), { message: 'ERR value is not an integer or out of range' });
-    await assert.rejects(client.sendCommand(['SET', k, 'v', 'NX', 'XX']), { message: 'ERR syntax error' });
-    await assert.rejects(client.lPush(k, 'v'), { message: /^ERR unknown command 'LPUSH'/ });
-    await assert.rejects(client.sendCommand(['GET']), {
-      message: "ERR wrong number of arguments for 'get' command",
-    });
-    await assert.rejects(client.set('', 'v'), { message: /^TOOBIG key of 0 bytes/ });
-    assert.equal(await client.get(k), 'text');
   });
 
   test(`user names are projects, RESP${RESP}`, async () => {
@@ -163,6 +82,17 @@ for (const RESP of [2, 3]) {
     await subscriber.pUnsubscribe();
     // (Over RESP2 the client answers buffers from now on, with Redis as well.)
     assert.equal(String(await subscriber.get(`${k}-2`)), 'v');
+  });
+
+  test(`keys that expire, RESP${RESP}`, async () => {
+    const k = prefix();
+    const subscriber = RESP === 3 ? client : await open({ RESP });
+    const seen = [];
+    await client.configSet('notify-keyspace-events', 'Ex');
+    await subscriber.pSubscribe('__keyevent@*__:expired', (key) => seen.push(key));
+    await client.set(k, 'v', { expiration: { type: 'PX', value: 1 } });
+    await until(() => seen.includes(k), 'the event');
+    await subscriber.pUnsubscribe();
   });
 
   test(`transactions, RESP${RESP}`, async () => {

@@ -1,15 +1,17 @@
-// Debian's Chromium, and what must hold on every page: no error on its console, no violation of the
+// Debian's Chromium, or with BROWSER=firefox its Firefox, and what must hold on every page: no error on its console, no violation of the
 // Content-Security-Policy, nothing that axe finds.
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { createRequire } from "node:module";
 import { after } from "node:test";
 
-import { chromium } from "playwright-core";
+import { chromium, firefox } from "playwright-core";
 
 const AXE = readFileSync(createRequire(import.meta.url).resolve("axe-core/axe.min.js"), "utf8");
 const RULES = ["wcag2a", "wcag2aa", "wcag21a", "wcag21aa", "wcag22aa", "best-practice"];
 const WAIT_MS = 30_000;
+/** Later releases of Playwright than the one here ask it for what it cannot do. */
+const IS_FIREFOX = process.env.BROWSER === "firefox";
 
 export const WIDE = { width: 1280, height: 860 };
 export const PHONE = { width: 375, height: 740 };
@@ -19,15 +21,27 @@ let browser;
 /** @type {string[]} */
 const complaints = [];
 
+function complain(text) {
+    // In Firefox the page also refuses the style that Playwright adds for a picture.
+    if (!IS_FIREFOX || !text.includes("blocked an inline style")) {
+        complaints.push(text);
+    }
+}
+
 after(async () => {
     await (await browser)?.close();
 });
 
-export async function open(url, { theme = "light", size = WIDE } = {}) {
-    browser ??= chromium.launch({
-        executablePath: process.env.CHROMIUM ?? "/usr/bin/chromium",
-        args: ["--no-sandbox", "--disable-dev-shm-usage"],
-    });
+/** @param {string} url
+ *  @param {{theme?: string, size?: {width: number, height: number}, now_ms?: number}} how `now_ms`: the page's
+ *         clock stands still there */
+export async function open(url, { theme = "light", size = WIDE, now_ms } = {}) {
+    browser ??= IS_FIREFOX
+        ? firefox.launch({ channel: "moz-firefox", executablePath: process.env.FIREFOX ?? "/usr/bin/firefox-esr" })
+        : chromium.launch({
+              executablePath: process.env.CHROMIUM ?? "/usr/bin/chromium",
+              args: ["--no-sandbox", "--disable-dev-shm-usage"],
+          });
     const context = await (await browser).newContext({
         viewport: size,
         colorScheme: theme === "dark" ? "dark" : "light",
@@ -35,13 +49,16 @@ export async function open(url, { theme = "light", size = WIDE } = {}) {
     });
     context.setDefaultTimeout(WAIT_MS);
     const page = await context.newPage();
-    page.on("pageerror", (error) => complaints.push(String(error)));
+    page.on("pageerror", (error) => complain(String(error)));
     page.on("console", (message) => {
         // Answers with an error, and dead nodes, are told there as well.
         if (message.type() === "error" && !message.text().startsWith("Failed to load resource")) {
-            complaints.push(message.text());
+            complain(message.text());
         }
     });
+    if (now_ms !== undefined) {
+        await page.clock.setFixedTime(now_ms);
+    }
     await page.goto(url);
     return page;
 }

@@ -245,7 +245,7 @@ test("many keys are scrolled to the end, with a few of them on the page", async 
     }
     await last.waitFor();
     assert.ok((await page.getByRole("treeitem").count()) < 100);
-    await page.getByLabel("Find keys").fill("k01199?");
+    await page.getByLabel("Find keys").fill("k01199*");
     await page.getByRole("treeitem", { name: "k011989" }).waitFor({ state: "detached" });
     await page.getByRole("treeitem").nth(9).waitFor();
     assert.equal(await page.getByRole("treeitem").count(), 10);

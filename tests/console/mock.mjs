@@ -13,7 +13,8 @@ const TYPES = { ".html": "text/html; charset=utf-8", ".js": "text/javascript", "
 const CSP =
     "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self' data: blob:; connect-src 'self'; " +
     "base-uri 'none'; form-action 'none'; frame-ancestors 'none'";
-const DAY_MS = 86_400_000;
+const HOUR_MS = 3_600_000;
+const DAY_MS = 24 * HOUR_MS;
 const GIB = 2 ** 30;
 
 const MAY = {
@@ -25,8 +26,99 @@ const MAY = {
     reader: [],
 };
 
+/** Since when something is wrong. */
+const AGO_MS = 95_000;
+
+const NO_TROUBLE = { down: [], full: [], kind: "", problems: [] };
+
+/** Texts and cures are those of base/cluster_health.c.
+ * @type {Record<string, {down: number[], full: number[], kind: string, problems: any[]}>} */
+const TROUBLES = {
+    none: NO_TROUBLE,
+    node: {
+        ...NO_TROUBLE, down: [2], kind: "down",
+        problems: [
+            {
+                severity: "warning", text: "node 2 is down: connection refused", down: [2],
+                cure: "Start it: systemctl start invoke-kv. The last line of its journal says why it stopped.",
+            },
+            {
+                severity: "warning", text: "the certificate of node 1 for clients expires in 5 days", down: [],
+                cure: "Put a new certificate in the place of the old one, and reload the node.",
+            },
+        ],
+    },
+    majority: {
+        ...NO_TROUBLE, down: [2, 3], kind: "down",
+        problems: [
+            {
+                severity: "critical", text: "no key can be read or written: nodes 2 and 3 are down (connection refused)", down: [2, 3],
+                cure:
+                    "Start one of them, or repair the network: half of the nodes or more are down or cut off. " +
+                    "Wipe nothing, it may hold the only copy.",
+            },
+        ],
+    },
+    disk: {
+        ...NO_TROUBLE, full: [1, 2], kind: "disk_full",
+        problems: [
+            {
+                severity: "critical", text: "no key can be written: the disks of nodes 1 and 2 are nearly full", down: [],
+                cure: "Make room on the disks, enlarge them, or delete keys.",
+            },
+        ],
+    },
+    backup: {
+        ...NO_TROUBLE, kind: "backup_failed",
+        problems: [
+            {
+                severity: "warning", text: "there is no backup yet: backups fail on kv-1: access denied", down: [],
+                cure: "Mend that, then try on that host: invoke-kv backup --check /etc/invoke-kv/backup.conf",
+            },
+        ],
+    },
+};
+
+const FIGURES = ["requests_per_second", "errors_per_second", "latency_p99_us", "memory_bytes", "disk_free_bytes", "leads"];
+
+/** What a node would have told: the same at each moment, whoever asks. */
+function figureOf(name, id, at_ms, { down, full }, begun_ms = 0) {
+    const minutes = at_ms / 60_000;
+    const wave = Math.sin(minutes / 9 + id) + 0.4 * Math.sin(minutes / 2.3 + 2 * id) + 0.2 * Math.sin(minutes / 0.9 + id);
+    const is_lost = down.length > 1 && at_ms > begun_ms;
+    switch (name) {
+        case "requests_per_second":
+            return is_lost ? 0 : 1500 + 300 * wave;
+        case "errors_per_second":
+            return (is_lost || (full.length > 1 && at_ms > begun_ms)) ? 420 + 60 * wave : 0;
+        case "latency_p99_us":
+            return 5200 + 900 * wave;
+        case "memory_bytes":
+            return 3.4e8 * id + 2e7 * wave;
+        case "disk_free_bytes":
+            return full.includes(id) ? Math.max(6e7, (begun_ms + AGO_MS - at_ms) * 1500) : (52 - id) * GIB;
+        default:
+            return is_lost ? 0 : 8 / 3;
+    }
+}
+
 function failure(status, code, message) {
     return Object.assign(new Error(message), { status, code });
+}
+
+/** A sign of a pattern, with the backslash before it, as a regular expression has it. */
+function glob(sign) {
+    return { "*": ".*", "?": "." }[sign] ?? `\\u${sign.at(-1).charCodeAt(0).toString(16).padStart(4, "0")}`;
+}
+
+export async function withMock(options, work) {
+    const mock = new Mock(options);
+    const url = await mock.start();
+    try {
+        await work(url, mock);
+    } finally {
+        mock.stop();
+    }
 }
 
 export class Mock {
@@ -35,18 +127,30 @@ export class Mock {
     projects = new Map();
     /** @type {any} the keys of the project that was listed last, in order */
     sorted = null;
-    server = createServer((request, response) => void this.serve(request, response));
+    leaderless = false;
+    /** Sessions have come to their end. */
+    ended = false;
+    /** It takes requests, and never answers. */
+    hangs = false;
+    server = createServer({ maxHeaderSize: 2 ** 20 }, (request, response) => void this.serve(request, response));
 
-    constructor({ auth = "off", nodes = 3, shards = 8, wrong = false, projects = 40, keys = 2000 } = {}) {
+    /** @param {{auth?: string, nodes?: number, shards?: number, trouble?: keyof typeof TROUBLES,
+     *           projects?: number, keys?: number, flat?: boolean, now_ms?: number}} options
+     *        `flat`: most keys are in no folder; `now_ms`: the clock stands still there */
+    constructor({ auth = "off", nodes = 3, shards = 8, trouble = "none", projects = 40, keys = 2000, flat = false, now_ms } = {}) {
         this.auth = auth;
-        this.wrong = wrong;
+        this.trouble = TROUBLES[trouble];
+        this.now = () => now_ms ?? Date.now();
         this.n_nodes = nodes;
         this.n_shards = shards;
         for (let at = 0; at < projects; at++) {
             this.projects.set(`project-${String(at).padStart(6, "0")}`, { quota: GIB, keys: new Map(), tokens: [] });
         }
         this.projects.set("shop", { quota: 64 * 1024 * 1024, keys: new Map(), tokens: [] });
-        this.fill("shop", keys);
+        this.fill("shop", flat ? 2000 : keys);
+        for (let at = 0; flat && at < keys - 2000; at++) {
+            this.set("shop", `flat-${String(at).padStart(6, "0")}`, Buffer.from("value"), null);
+        }
     }
 
     fill(project, count) {
@@ -72,6 +176,9 @@ export class Mock {
     }
 
     project(query) {
+        if (this.leaderless) {
+            throw failure(503, "NOLEADER", "shard 3 has no leader");
+        }
         const name = query.get("project") ?? query.get("name");
         const found = this.projects.get(name);
         if (found === undefined) {
@@ -90,51 +197,81 @@ export class Mock {
     }
 
     session(request) {
-        const role = this.auth === "off" ? "open" : (/^Bearer (\w+)/.exec(request.headers.authorization ?? "")?.[1] ?? "none");
+        const role = this.auth === "off" ? "open" : this.ended ? "none" : (/^Bearer (\w+)/.exec(request.headers.authorization ?? "")?.[1] ?? "none");
         const may = Object.fromEntries(MAY.open.map((what) => [what, MAY[role].includes(what)]));
         const project = role === "reader" || role === "writer" ? "shop" : null;
         return { auth: this.auth, role, project, expires_at_ms: null, node: 1, cluster: "prod", version: "0.1.0", may };
     }
 
+    get ids() {
+        return Array.from({ length: this.n_nodes }, (_, at) => at + 1);
+    }
+
+    leaderOf(shard) {
+        const { down } = this.trouble;
+        const up = this.ids.filter((id) => !down.includes(id));
+        const first = (shard % this.n_nodes) + 1;
+        return 2 * up.length <= this.n_nodes ? 0 : up.includes(first) ? first : up[shard % up.length];
+    }
+
     cluster() {
-        const now = Date.now();
-        const ids = Array.from({ length: this.n_nodes }, (_, at) => at + 1);
-        const is_up = (id) => !this.wrong || id !== 2;
-        const wave = (id) => 1500 + 400 * Math.sin(now / 9000 + id) + 150 * Math.random();
-        const node = (id) => ({
-            id, address: `10.0.0.${id}:7101`, url: null, up: is_up(id), heard_ms: is_up(id) ? 0 : 95_000, ready: is_up(id),
-            reasons: [], version: "0.1.0", uptime_s: 86400 * 12 + 5000, requests_total: 1, requests_per_second: is_up(id) ? wave(id) : null,
-            latency_p50_us: 800 + id, latency_p99_us: 5200, connections: 120, connections_max: 10000,
-            memory_bytes: 3.4e8 * id, memory_max_bytes: 4 * GIB, disk_total_bytes: 80 * GIB, disk_reserve_bytes: 64 * 2 ** 20,
-            disk_free_bytes: (this.wrong && id === 3 ? 1.2 : 52) * GIB,
-            certificates: [{ use: "clients", expires_at_ms: now + (this.wrong ? 5 : 300) * DAY_MS }],
-            leads: Array.from({ length: this.n_shards }, (_, at) => at).filter((at) => at % this.n_nodes === id - 1),
-        });
-        const replica = (shard, id) => {
-            const leads = shard % this.n_nodes === id - 1;
-            return is_up(id)
-                ? { node: id, role: leads ? "leader" : "follower", votes: true, lag: leads ? 0 : shard % 5 }
-                : { node: id, role: "unknown", votes: true, lag: null };
+        const now = this.now();
+        const { down, full, problems } = this.trouble;
+        const node = (id) => {
+            const is_up = !down.includes(id);
+            const last = (figure) => (is_up ? figureOf(figure, id, now, this.trouble) : null);
+            return {
+                id, address: `10.0.0.${id}:7101`, url: null, up: is_up, heard_ms: is_up ? 0 : AGO_MS, ready: is_up && !full.includes(id),
+                reasons: full.includes(id) ? ["disk nearly full: 60 MiB free"] : [], version: "0.1.0", uptime_s: 86400 * 12 + 5000, requests_total: 1,
+                requests_per_second: last("requests_per_second"), latency_p50_us: 800 + id, latency_p99_us: last("latency_p99_us"),
+                connections: 120, connections_max: 10000, memory_bytes: last("memory_bytes"), memory_max_bytes: 4 * GIB,
+                disk_total_bytes: 80 * GIB, disk_reserve_bytes: 64 * 2 ** 20, disk_free_bytes: last("disk_free_bytes"),
+                certificates: [{ use: "clients", expires_at_ms: now + (problems.length > 1 && id === 1 ? 5 : 300) * DAY_MS }],
+                leads: Array.from({ length: this.n_shards }, (_, at) => at).filter((at) => this.leaderOf(at) === id),
+            };
         };
+        const replica = (shard, id) => {
+            const leads = this.leaderOf(shard) === id;
+            const role = leads ? "leader" : this.leaderOf(shard) === 0 ? "candidate" : "follower";
+            return down.includes(id)
+                ? { node: id, role: "unknown", votes: true, lag: null }
+                : { node: id, role, votes: true, lag: leads ? 0 : shard % 5 };
+        };
+        const { kind } = this.trouble;
         return {
-            name: "prod", node: 1, time_ms: now, state: this.wrong ? "degraded" : "good",
-            problems: this.wrong
-                ? [
-                      { severity: "critical", text: "Node 2 is silent for 95 s", cure: "Look whether its host is up, then start it: systemctl start invoke-kv" },
-                      { severity: "warning", text: "The certificate of node 1 for clients expires in 5 days", cure: "Put a new one in its place, then: systemctl reload invoke-kv" },
-                  ]
-                : [],
-            nodes: ids.map(node),
+            name: "prod", node: 1, time_ms: now, state: down.length > 1 ? "down" : problems.length > 0 ? "degraded" : "good", problems,
+            nodes: this.ids.map(node),
             shards: Array.from({ length: this.n_shards }, (_, id) => ({
-                id, leader: is_up((id % this.n_nodes) + 1) ? (id % this.n_nodes) + 1 : 0, term: 7, keys: 1200 * id, used_bytes: 9e7 * id,
-                replicas: ids.map((one) => replica(id, one)),
+                id, leader: this.leaderOf(id), term: 7, keys: 1200 * id, used_bytes: 9e7 * id,
+                replicas: this.ids.map((one) => replica(id, one)),
             })),
             events: [
-                { at_ms: now - 95_000, node: 1, level: "warn", event: "node silent", text: "node=2" },
-                { at_ms: now - 96_000, node: 3, level: "info", event: "leads", text: "shard=1 term=7" },
+                ...down.map((id) => ({ at_ms: now - AGO_MS, node: 1, level: "warn", event: "node silent", text: `node=${id}` })),
                 { at_ms: now - 86_400_000, node: 1, level: "info", event: "started", text: "version=0.1.0" },
             ],
+            backups: {
+                wanted: true, newest_ms: kind === "backup_failed" ? null : now - 5 * HOUR_MS, proved_ms: kind === "backup_failed" ? null : now - 5 * HOUR_MS,
+                archive_behind_ms: kind === "backup_failed" ? null : 3000, next_ms: now + 19 * HOUR_MS,
+            },
         };
+    }
+
+    history(query) {
+        const from_ms = Number(query.get("from"));
+        const step_ms = Math.max(10_000, Number(query.get("step")));
+        const times = [];
+        for (let at_ms = from_ms; at_ms <= this.now(); at_ms += step_ms) {
+            times.push(at_ms);
+        }
+        const { down, full, kind } = this.trouble;
+        const begun_ms = this.now() - AGO_MS;
+        const is_gone = (id, at_ms) => down.includes(id) && at_ms > begun_ms;
+        const pointsOf = (id) =>
+            FIGURES.map((name) => [name, times.map((at_ms) => (is_gone(id, at_ms) ? null : figureOf(name, id, at_ms, this.trouble, begun_ms)))]);
+        const mark = (node) => ({ at_ms: begun_ms, node, kind, text: kind === "backup_failed" ? "kv-1: access denied" : "", shards: [] });
+        const marks = [...down, ...full, ...(kind === "backup_failed" ? [1] : [])].map(mark);
+        const leads = { at_ms: this.now() - 0.6 * HOUR_MS, node: 2, kind: "leads", text: "", shards: [1, 4] };
+        return { from_ms, step_ms, nodes: this.ids.map((id) => ({ id, ...Object.fromEntries(pointsOf(id)) })), marks: [leads, ...marks] };
     }
 
     listProjects(query) {
@@ -151,17 +288,18 @@ export class Mock {
         const delimiter = query.get("delimiter");
         const limit = Number(query.get("limit") ?? 100);
         const match = query.get("match");
-        const pattern = match && new RegExp(`^${match.replace(/[.+^${}()|\\]/g, "\\$&").replace(/\*/g, ".*").replace(/\?/g, ".")}$`, "s");
+        const pattern = match && new RegExp(`^${match.replace(/\\?./gs, glob)}$`, "s");
         if (this.sorted?.name !== name) {
             this.sorted = { name, all: [...keys.keys()].sort() };
         }
         const { all } = this.sorted;
         let at = query.has("after") ? Number(query.get("after")) : all.findIndex((key) => key >= prefix);
         const entries = [];
-        for (; at >= 0 && at < all.length && all[at].startsWith(prefix) && entries.length < limit; at++) {
+        const last = at + 10_000; // a page looks at no more keys
+        for (; at < last && at >= 0 && at < all.length && all[at].startsWith(prefix) && entries.length < limit; at++) {
             const key = all[at];
             const end = delimiter ? key.indexOf(delimiter, prefix.length) : -1;
-            if (pattern && !pattern.test(key)) {
+            if ((pattern && !pattern.test(key)) || (end < 0 && query.has("folders_only"))) {
                 continue;
             }
             if (end >= 0) {
@@ -188,7 +326,8 @@ export class Mock {
         }
         if (method === "PUT") {
             const value = body.value_base64 === undefined ? Buffer.from(body.value) : Buffer.from(body.value_base64, "base64");
-            const ttl_ms = body.ttl_ms === undefined && old?.expires ? old.expires - Date.now() : body.ttl_ms;
+            const asked = query.has("ttl_ms") ? Number(query.get("ttl_ms")) : body.ttl_ms;
+            const ttl_ms = asked === undefined && old?.expires ? old.expires - Date.now() : asked;
             this.set(name, key, value, ttl_ms ?? null);
             return { version: this.version };
         }
@@ -209,7 +348,7 @@ export class Mock {
         const text = old.value.toString();
         const is_text = Buffer.from(text).equals(old.value);
         return {
-            key, ...(is_text ? { value: text } : { value_base64: old.value.toString("base64") }),
+            key, ...(text.length > 2 ** 20 ? {} : is_text ? { value: text } : { value_base64: old.value.toString("base64") }),
             size: old.value.length, version: old.version, ttl_ms: old.expires && old.expires - Date.now(),
         };
     }
@@ -229,6 +368,9 @@ export class Mock {
     }
 
     answer(request, path, query, body) {
+        if (this.ended && path !== "session") {
+            throw failure(401, "NOAUTH", "the session has ended");
+        }
         switch (`${request.method} ${path}`) {
             case "GET session":
             case "POST session/renew":
@@ -238,9 +380,27 @@ export class Mock {
                     throw failure(401, "WRONGPASS", "wrong");
                 }
                 request.headers.authorization = `Bearer ${body.secret}`;
+                this.ended = false;
                 return { ...this.session(request), session: body.secret };
             case "GET cluster":
                 return this.cluster();
+            case "GET hotkeys":
+                return { requests_per_second: 900, keys: [{ key: "user:000001:visits", is_cut: false, requests_per_second: 412.5 }] };
+            case "GET slowlog":
+                return {
+                    operations: [
+                        {
+                            id: 7, at_ms: this.now() - 61_000, node: 2, project: "shop", duration_us: 41_000, failed: false, client: "10.0.0.9:4711",
+                            name: "checkout", words: ["MGET", "user:1:<b>cart</b>", "... (998 more arguments)"],
+                        },
+                    ],
+                };
+            case "GET bigkeys": {
+                const all = [...this.project(query).keys].map(([key, { value }]) => ({ key, size: value.length, ttl_ms: null, version: 1 }));
+                return { keys: all.sort((one, other) => other.size - one.size).slice(0, 20), seen: all.length, next: null };
+            }
+            case "GET history":
+                return this.history(query);
             case "GET projects":
                 return this.listProjects(query);
             case "GET project":
@@ -257,10 +417,17 @@ export class Mock {
             case "DELETE project":
                 this.projects.delete(query.get("name"));
                 return null;
+            case "DELETE keys": {
+                const page = this.listKeys(new URLSearchParams([...query, ["limit", "300"]]));
+                page.entries.forEach((entry) => this.projects.get(query.get("project")).keys.delete(entry.key));
+                const left = page.next === null ? null : "0";
+                this.sorted = null;
+                return { deleted: page.entries.length, next: left };
+            }
             case "GET keys":
                 return this.listKeys(query);
         }
-        if (path === "key") {
+        if (path === "key" || path === "value") {
             return this.key(request.method, query, body);
         }
         if (path === "tokens") {
@@ -281,6 +448,9 @@ export class Mock {
             createReadStream(file).pipe(response);
             return;
         }
+        if (this.hangs) {
+            return;
+        }
         const path = url.pathname.slice("/api/v1/".length);
         if (path === "changes") {
             response.writeHead(200, { "Content-Type": "text/event-stream" });
@@ -289,10 +459,16 @@ export class Mock {
             request.on("close", () => this.listeners.delete(response));
             return;
         }
-        let text = "";
+        const parts = [];
         for await (const chunk of request) {
-            text += chunk;
+            parts.push(chunk);
         }
+        const bytes = Buffer.concat(parts);
+        if (path === "value" && request.method === "GET") {
+            response.end(this.project(url.searchParams).keys.get(url.searchParams.get("key")).value);
+            return;
+        }
+        const text = path === "value" ? JSON.stringify({ value_base64: bytes.toString("base64") }) : String(bytes);
         let status = 200;
         let answer;
         try {

@@ -2,19 +2,17 @@
 // bring about with real nodes.
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { readdirSync, readFileSync } from "node:fs";
+import { gzipSync } from "node:zlib";
 
 import { button, audit, close, open, PHONE, sees, WIDE } from "./browser.mjs";
-import { Mock } from "./mock.mjs";
+import { Mock, withMock } from "./mock.mjs";
 
-async function withMock(options, work) {
-    const mock = new Mock(options);
-    const url = await mock.start();
-    try {
-        await work(url, mock);
-    } finally {
-        mock.stop();
-    }
-}
+test("the first load is small", () => {
+    const folder = new URL("../../console/dist/", import.meta.url);
+    const sizes = readdirSync(folder).map((name) => gzipSync(readFileSync(new URL(name, folder))).length);
+    assert.ok(sizes.reduce((sum, size) => sum + size) < 60_000);
+});
 
 const PAGES = [
     ["the cluster", "#/", "All is well"],
@@ -22,6 +20,7 @@ const PAGES = [
     ["keys", "#/projects/shop", "user:"],
     ["a key", "#/projects/shop/key/user%3A000001%3Aprofile", "User 501"],
     ["a new key", "#/projects/shop/new", "A colon makes folders"],
+    ["load", "#/projects/shop/load", "Of all 2,000 keys"],
     ["settings", "#/projects/shop/settings", "New token"],
 ];
 
@@ -40,7 +39,7 @@ for (const theme of ["light", "dark"]) {
                 }
                 await close(page);
             });
-            await withMock({ wrong: true }, async (url) => {
+            await withMock({ trouble: "node" }, async (url) => {
                 const page = await open(url, { theme, size });
                 await sees(page, "systemctl start invoke-kv");
                 found.push(...(await audit(page, "a cluster with problems")));
@@ -56,6 +55,27 @@ for (const theme of ["light", "dark"]) {
         });
     }
 }
+
+test("the worst problem is the headline, on every page and in the tab", async () => {
+    await withMock({ trouble: "majority" }, async (url) => {
+        const page = await open(url, { size: PHONE });
+        await page.getByRole("heading", { name: "No key can be read or written: nodes 2 and 3 are down (connection refused)" }).waitFor();
+        await sees(page, /1 min 35 s ago/);
+        await sees(page, "Start one of them");
+        assert.ok(((await page.getByRole("heading", { name: "Node 1" }).boundingBox())?.y ?? Infinity) < PHONE.height);
+        await page.goto(`${url}/#/projects`);
+        await page.getByRole("img", { name: "needs care" }).waitFor();
+        assert.match((await page.locator("link[rel=icon]").getAttribute("href")) ?? "", /^data:image/);
+        await close(page);
+    });
+    await withMock({ trouble: "node" }, async (url) => {
+        const page = await open(url);
+        await page.getByRole("heading", { name: "Node 2 is down: connection refused" }).waitFor();
+        await sees(page, "every key is served");
+        await sees(page, "2 of 3 nodes up");
+        await close(page);
+    });
+});
 
 test("without a node the page says so, keeps what it knew, and goes on by itself", async () => {
     const mock = new Mock();
@@ -154,21 +174,191 @@ test("what changed while the page did not listen is there when it does again", a
         mock.set("shop", "added", Buffer.from("1"), null);
         await button(page, "Live").click();
         await sees(page, "theirs");
+        await page.getByRole("tree").press("End");
         await page.getByRole("treeitem", { name: "added" }).waitFor();
         await close(page);
     });
 });
 
-test("a key that somebody else changes while it is edited is not overwritten by chance", async () => {
+const VISITS = "#/projects/shop/key/user%3A000001%3Avisits";
+
+test("what is typed for a key stays until it is saved or thrown away", async () => {
     await withMock({}, async (url, mock) => {
-        const page = await open(`${url}/#/projects/shop/key/user%3A000001%3Avisits`);
+        const page = await open(`${url}/${VISITS}`);
+        const typed = async () => assert.equal(await page.getByLabel("Value", { exact: true }).inputValue(), "mine");
         await button(page, "Edit").click();
         await page.getByLabel("Value", { exact: true }).fill("mine");
+        await page.goto(`${url}/#/projects/shop/key/user%3A000001%3Aprofile`);
+        await sees(page, "User 501");
+        await page.goBack();
+        await typed();
+        await page.reload();
+        await typed();
+
         mock.set("shop", "user:000001:visits", Buffer.from("theirs"), null);
         await sees(page, "Somebody else changed this key meanwhile");
         assert.equal(await button(page, "Save").count(), 0);
         await button(page, "Show theirs").click();
         await sees(page, "theirs");
+        await button(page, "Go on with it").click();
+        await typed();
+        await button(page, "Overwrite it with mine").click();
+        await button(page, "Edit").click();
+        await typed();
+
+        await page.getByLabel("Value", { exact: true }).fill("a third one");
+        await button(page, "Cancel").click();
+        await button(page, "Throw it away").click();
+        await button(page, "Edit").click();
+        await typed();
+        assert.equal(String(mock.projects.get("shop").keys.get("user:000001:visits").value), "mine");
+        await close(page);
+    });
+});
+
+test("a new key that was begun is there after a reload", async () => {
+    await withMock({}, async (url) => {
+        const page = await open(`${url}/#/projects/shop/new`);
+        await page.getByLabel("Key", { exact: true }).fill("begun");
+        await page.getByLabel("Value", { exact: true }).fill("half of it");
+        await page.reload();
+        await button(page, "Add").click();
+        await page.waitForURL(/key\/begun$/);
+        await sees(page, "half of it");
+        await close(page);
+    });
+});
+
+test("a key that is gone can be written anew with what was typed for it", async () => {
+    await withMock({}, async (url, mock) => {
+        const page = await open(`${url}/${VISITS}`);
+        await button(page, "Edit").click();
+        await page.getByLabel("Value", { exact: true }).fill("mine");
+        mock.projects.get("shop").keys.delete("user:000001:visits");
+        await page.reload();
+        await sees(page, "This key is gone");
+        await button(page, "Save").click();
+        await button(page, "Edit").waitFor();
+        assert.equal(String(mock.projects.get("shop").keys.get("user:000001:visits").value), "mine");
+        await close(page);
+    });
+});
+
+test("lines keep their ends when a value is changed", async () => {
+    /** @type {[string, (text: string) => string, string][]} */
+    const cases = [
+        ["GET / HTTP/1.1\r\nHost: x\r\n\r\n", (text) => `x${text}`, "xGET / HTTP/1.1\r\nHost: x\r\n\r\n"],
+        ["a\r\nb\nc\rd", (text) => text.replace("c", "c\nnew"), "a\r\nb\nc\rnew\nd"],
+        ["a\r\nb\r\n", (text) => `${text}c\n`, "a\r\nb\r\nc\r\n"],
+        ["a\r\nb\r\nc", () => "c", "c"],
+        ["a\nb", (text) => `${text}\n`, "a\nb\n"],
+    ];
+    await withMock({}, async (url, mock) => {
+        for (const [at, [before, change, after]] of cases.entries()) {
+            mock.set("shop", `lines${at}`, Buffer.from(before), null);
+            const page = await open(`${url}/#/projects/shop/key/lines${at}`);
+            await button(page, "Edit").click();
+            const field = page.getByLabel("Value", { exact: true });
+            assert.ok(await button(page, "Save").isDisabled());
+            await field.fill(change(await field.inputValue()));
+            await button(page, "Save").click();
+            await button(page, "Edit").waitFor();
+            assert.equal(String(mock.projects.get("shop").keys.get(`lines${at}`).value), after);
+            await close(page);
+        }
+    });
+});
+
+test("keys are found as they are typed", async () => {
+    await withMock({}, async (url, mock) => {
+        for (const key of ["cart[7]", "cart7", "hash?x", "hashex", "two  spaces ", "k".repeat(60_000)]) {
+            mock.set("shop", key, Buffer.from("1"), null);
+        }
+        const page = await open(`${url}/#/projects/shop`);
+        const names = async (typed, expected) => {
+            await page.getByLabel("Find keys").fill(typed);
+            await page.getByRole("treeitem").nth(1).waitFor({ state: "detached" });
+            await page.getByRole("treeitem", { name: expected }).waitFor();
+        };
+        await names("cart[7]", "cart[7]");
+        await names("h?x", "hash?x");
+        await names("*sh?x", "hash?x");
+        await names("two", "two␣␣spaces␣");
+        await names("kkkk", "k");
+        await page.getByRole("treeitem").click();
+        await button(page, "Edit").waitFor();
+        assert.ok(((await page.locator(".key-head").boundingBox())?.height ?? Infinity) < 250);
+        await close(page);
+    });
+});
+
+test("an outage that is over is over on the page", async () => {
+    await withMock({}, async (url, mock) => {
+        mock.leaderless = true;
+        const page = await open(`${url}/${VISITS}`);
+        await sees(page, "The project's shard has no leader");
+        mock.leaderless = false;
+        await page.getByText("no leader").first().waitFor({ state: "detached" });
+        await button(page, "Edit").waitFor();
+        await sees(page, "000001:");
+        await close(page);
+    });
+});
+
+test("a key is duplicated into another project, and renamed, but never over one that is there", async () => {
+    await withMock({}, async (url, mock) => {
+        const here = mock.projects.get("shop").keys;
+        mock.set("shop", "bytes", Buffer.from([0, 255, 65]), 3_600_000);
+        const page = await open(`${url}/#/projects/shop/key/bytes`);
+        await button(page, "Duplicate").click();
+        await page.getByRole("textbox", { name: "Project" }).fill("project-000001");
+        await page.getByRole("dialog").getByRole("button", { name: "Duplicate" }).click();
+        await page.waitForURL(/project-000001\/key\/bytes$/);
+        const copied = mock.projects.get("project-000001").keys.get("bytes");
+        assert.deepEqual([...copied.value], [0, 255, 65]);
+        assert.ok(copied.expires > Date.now());
+
+        await page.goto(`${url}/#/projects/shop/key/bytes`);
+        await button(page, "Rename").click();
+        await page.getByLabel("New name").fill("user:000001:visits");
+        await page.getByRole("dialog").getByRole("button", { name: "Rename" }).click();
+        await sees(page, "There is a key of this name already");
+        await page.getByLabel("New name").fill("user:000001:renamed");
+        await page.getByRole("dialog").getByRole("button", { name: "Rename" }).click();
+        await page.waitForURL(/renamed$/);
+        assert.ok(here.has("user:000001:renamed") && !here.has("bytes"));
+        await close(page);
+    });
+});
+
+test("the beginning of a large value can be looked at", async () => {
+    await withMock({}, async (url, mock) => {
+        mock.set("shop", "large", Buffer.from("begin " + "ä".repeat(2 ** 20)), null);
+        const page = await open(`${url}/#/projects/shop/key/large`);
+        await sees(page, "The first 64 KiB of 2 MiB");
+        await sees(page, "begin ää");
+        await button(page, "Show more").click();
+        await sees(page, "The first 512 KiB of 2 MiB");
+        await close(page);
+    });
+});
+
+test("a folder is deleted after it was counted", async () => {
+    await withMock({}, async (url, mock) => {
+        const page = await open(`${url}/#/projects/shop`);
+        await page.getByRole("treeitem", { name: "000001:" }).click();
+        await button(page, "Delete keys").click();
+        const dialog = page.getByRole("dialog");
+        assert.equal(await dialog.getByLabel("Keys").inputValue(), "user:000001:*");
+        await dialog.getByRole("button", { name: "Delete 4 keys" }).click();
+        await sees(page, "4 keys deleted");
+        await dialog.getByRole("button", { name: "Done" }).click();
+        await page.getByRole("treeitem", { name: "000001:" }).waitFor({ state: "detached" });
+        assert.equal(mock.projects.get("shop").keys.size, 1996);
+        await button(page, "Delete keys").click();
+        await dialog.getByLabel("Keys").fill("visits");
+        await dialog.getByRole("button", { name: "Delete 499 keys" }).click();
+        await sees(page, "499 keys deleted");
         await close(page);
     });
 });

@@ -21,14 +21,14 @@ enum kind { CSV, COPY, SQL, KINDS };
 
 static enum row_status read_row(enum kind kind, struct sql_dump *sql, struct slice text,
                                 bool is_whole, struct row *row, size_t *used) {
-    bool are_names;
+    enum sql_names names;
     switch (kind) {
     case CSV:
         return csv_read(text, is_whole, ',', row, used);
     case COPY:
         return copy_text_read(text, is_whole, row, used);
     default:
-        return sql_dump_read(sql, text, is_whole, row, &are_names, used);
+        return sql_dump_read(sql, text, is_whole, row, &names, used);
     }
 }
 
@@ -62,7 +62,7 @@ static bool read_all(enum kind kind, struct slice text, size_t step, struct buff
 static void convert(struct slice value) {
     for (enum keyv_kind kind = KEYV_NONE; kind <= KEYV_KV; kind++) {
         struct keyv keyv = {.kind = kind, .project = "a"};
-        struct entry entry = {slice_of("a:b"), value, 0};
+        struct entry entry = {.key = slice_of("a:b"), .value = value};
         require(keyv_convert(&keyv, &entry, 1000) != KEYV_TAKEN || entry.ttl_ms >= 0);
         struct slice key = value;
         keyv_from_redis(&keyv, &key);

@@ -4,9 +4,9 @@
 
 #include "base/mem.h"
 #include "node/commands/commands.h"
-#include "node/http/metrics.h"
 #include "node/http/page.h"
-#include "node/http/readiness.h"
+#include "node/sessions/metrics.h"
+#include "node/sessions/readiness.h"
 
 static void expect(bool holds) {
     if (!holds) {
@@ -91,6 +91,7 @@ static void take_status(struct status *status) {
         shard->role = (enum status_role)(take_u8() % STATUS_ROLES);
         shard->has_staleness = take_u8() % 2 != 0;
         shard->staleness_ms = take_u64();
+        shard->knows_time = shard->has_staleness;
         shard->clock_offset_ms = (int64_t)(take_u64() >> 1) - (int64_t)(UINT64_C(1) << 62);
         shard->has_projects = take_u8() % 2 != 0;
         shard->projects = take_u64();

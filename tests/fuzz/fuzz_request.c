@@ -6,6 +6,7 @@
 #include "node/http/doors.h"
 #include "node/http/pass.h"
 #include "node/http/reply.h"
+#include "node/http/tags.h"
 
 static void expect(bool holds) {
     if (!holds) {
@@ -67,6 +68,8 @@ static void try_head(struct slice input) {
     expect(request.method.size > 0 && request.path.size > 0 && request.path.data[0] == '/');
     try_query(request.query);
     try_doors(&request);
+    bool is_any = tags_read(request.if_none_match) == TAGS_ANY;
+    expect(!is_any || !tags_name(request.if_none_match, 1, false));
 }
 
 static void try_reply(struct slice input) {

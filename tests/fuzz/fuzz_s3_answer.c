@@ -8,10 +8,14 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size) {
     struct store_list list = {0};
-    struct buffer next = {0};
+    struct s3_more more = {.is_cut = false};
+    struct buffer text = {0};
+    struct buffer id = {0};
+    struct slice versions = slice_make(data, size);
+    bool is_latest;
     struct error error = {0};
     size_t skipped = size > 0 ? data[0] % 4 : 0;
-    if (s3_answer_list(slice_make(data, size), skipped, &list, &next, &error) != ERROR_NONE &&
+    if (s3_answer_list(slice_make(data, size), skipped, &list, &more, &error) != ERROR_NONE &&
         error.message[0] == '\0') {
         abort();
     }
@@ -20,8 +24,17 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size) {
             abort();
         }
     }
-    (void)s3_answer_text(slice_make(data, size), "Code", &next);
-    buffer_free(&next);
+    (void)s3_answer_text(slice_make(data, size), "Code", &text);
+    (void)s3_answer_judge(size > 0 ? 100 + 4 * data[0] : 0, slice_make(data, size));
+    while (s3_answer_version(&versions, "Version", &text, &id, &is_latest)) {
+        if (text.data[0] == '\0' || id.data[0] == '\0') {
+            abort();
+        }
+    }
+    buffer_free(&more.token);
+    buffer_free(&more.last);
+    buffer_free(&text);
+    buffer_free(&id);
     store_list_free(&list);
     return 0;
 }

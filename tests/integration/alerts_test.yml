@@ -109,7 +109,7 @@ tests:
           - exp_labels: {severity: page, instance: a}
             exp_annotations:
               summary: "a: a replica differs from its leader"
-              description: "Keep the data directories and see docs/operations.md, 'replicas differ'."
+              description: "Keep the data directories and see docs/runbook.md, 'replicas differ'."
       - eval_time: 3m
         alertname: InvokeKvDiskFull
         exp_alerts:
@@ -180,3 +180,111 @@ tests:
           - exp_labels: {severity: ticket, job: kv, cluster: shop}
             exp_annotations:
               summary: "The archive of shop has a gap: moments in it cannot be restored"
+
+  - name: readers that are down take no majority away, nor make one
+    interval: 15s
+    input_series:
+      - series: 'invokekv_build_info{job="kv", instance="a", cluster="shop"}'
+        values: "1x80"
+      - series: 'up{job="kv", instance="a"}'
+        values: "1x80"
+      - series: 'invokekv_build_info{job="kv", instance="b", cluster="shop"}'
+        values: "1x40 stale"
+      - series: 'up{job="kv", instance="b"}'
+        values: "1x40 0x40"
+      - series: 'invokekv_build_info{job="kv", instance="r", cluster="shop"}'
+        values: "1x8 stale"
+      - series: 'up{job="kv", instance="r"}'
+        values: "1x8 0x72"
+      - series: 'invokekv_raft_role{job="kv", instance="r", shard="0", role="reader"}'
+        values: "1x8 stale"
+      - series: 'invokekv_build_info{job="kv", instance="s", cluster="shop"}'
+        values: "1x8 stale"
+      - series: 'up{job="kv", instance="s"}'
+        values: "1x8 0x72"
+      - series: 'invokekv_raft_role{job="kv", instance="s", shard="0", role="reader"}'
+        values: "1x8 stale"
+      - series: 'invokekv_build_info{job="kv", instance="t", cluster="shop"}'
+        values: "1x8 stale"
+      - series: 'up{job="kv", instance="t"}'
+        values: "1x8 0x72"
+      - series: 'invokekv_raft_role{job="kv", instance="t", shard="0", role="reader"}'
+        values: "1x8 stale"
+    alert_rule_test:
+      - eval_time: 8m
+        alertname: InvokeKvMajorityLost
+        exp_alerts: []
+      - eval_time: 12m
+        alertname: InvokeKvMajorityLost
+        exp_alerts:
+          - exp_labels: {severity: page, job: kv, cluster: shop}
+            exp_annotations:
+              summary: "Half of the nodes of shop or more are down: nothing is answered"
+  - name: a leader, and half of the nodes, that only Prometheus cannot reach
+    interval: 15s
+    input_series:
+      - series: 'invokekv_build_info{job="kv", instance="a", cluster="shop", node="1"}'
+        values: "1x80"
+      - series: 'up{job="kv", instance="a"}'
+        values: "1x80"
+      - series: 'invokekv_build_info{job="kv", instance="b", cluster="shop", node="2"}'
+        values: "1x8 stale"
+      - series: 'up{job="kv", instance="b"}'
+        values: "1x8 0x72"
+      - series: 'invokekv_build_info{job="kv", instance="c", cluster="shop", node="3"}'
+        values: "1x8 stale"
+      - series: 'up{job="kv", instance="c"}'
+        values: "1x8 0x72"
+      - series: 'invokekv_peer_connected{job="kv", instance="a", node="2"}'
+        values: "1x80"
+      - series: 'invokekv_peer_connected{job="kv", instance="a", node="3"}'
+        values: "1x40 0x40"
+      - series: 'invokekv_raft_role{job="kv", instance="a", shard="1", role="leader"}'
+        values: "0x80"
+      - series: 'invokekv_raft_role{job="kv", instance="b", shard="1", role="leader"}'
+        values: "1x8 stale"
+      - series: 'invokekv_raft_leader{job="kv", instance="a", shard="1"}'
+        values: "2x60 0x20"
+    alert_rule_test:
+      - eval_time: 9m
+        alertname: InvokeKvShardWithoutLeader
+        exp_alerts: []
+      - eval_time: 9m
+        alertname: InvokeKvMajorityLost
+        exp_alerts: []
+      - eval_time: 12m
+        alertname: InvokeKvMajorityLost
+        exp_alerts: []
+      - eval_time: 18m
+        alertname: InvokeKvShardWithoutLeader
+        exp_alerts:
+          - exp_labels: {severity: page, job: kv, cluster: shop, shard: "1"}
+            exp_annotations:
+              summary: "Shard 1 of shop has no leader: its projects are not served"
+
+  - name: nodes that answer nobody and that others lost, too
+    interval: 15s
+    input_series:
+      - series: 'invokekv_build_info{job="kv", instance="a", cluster="shop", node="1"}'
+        values: "1x80"
+      - series: 'up{job="kv", instance="a"}'
+        values: "1x80"
+      - series: 'invokekv_build_info{job="kv", instance="b", cluster="shop", node="2"}'
+        values: "1x8 stale"
+      - series: 'up{job="kv", instance="b"}'
+        values: "1x8 0x72"
+      - series: 'invokekv_build_info{job="kv", instance="c", cluster="shop", node="3"}'
+        values: "1x8 stale"
+      - series: 'up{job="kv", instance="c"}'
+        values: "1x8 0x72"
+      - series: 'invokekv_peer_connected{job="kv", instance="a", node="2"}'
+        values: "1x8 0x72"
+      - series: 'invokekv_peer_connected{job="kv", instance="a", node="3"}'
+        values: "1x8 0x72"
+    alert_rule_test:
+      - eval_time: 3m
+        alertname: InvokeKvMajorityLost
+        exp_alerts:
+          - exp_labels: {severity: page, job: kv, cluster: shop}
+            exp_annotations:
+              summary: "Half of the nodes of shop or more are down: nothing is answered"

@@ -15,8 +15,8 @@ import unittest
 
 from harness.case import alone, big, long
 from harness.cluster import ROOT, free_port
+from harness.conversations import Conversation
 from harness.load import Key, Load
-from harness.redis_cli import SecondsLeft
 from harness.resp import Client, ConnectionLost, ReplyError, encode, shard_of, slot_of
 from harness.segments import BLOCK, ENTRY, RECORD_HEADER, flip_bit, records
 from harness.server import REPORTS
@@ -117,11 +117,20 @@ class RespTest(unittest.TestCase):
         self.assertEqual(shard_of("123456789", 8), 0x31C3 * 8 // 16384)
 
 
-    def test_seconds_left(self):
-        for shown in ("(integer) 100", "(integer) 85"):
-            self.assertEqual(shown, SecondsLeft(100))
-        for shown in ("(integer) 101", "(integer) 2", "(integer) -2", "(nil)"):
-            self.assertNotEqual(shown, SecondsLeft(100))
+class ConversationTest(unittest.TestCase):
+    def test_wrong_answers_are_found(self):
+        talk = Conversation("process", 0, 2)
+        for wanted, came in (
+            ("OK nil", "OK nil"), ("ERR*", "ERR syntax error"), ("[~100]", "[100]"), ('{"a": *}', '["a", 1]'), ("[$v, 1]", "[7, 1]"),
+        ):  # fmt: skip
+            self.assertTrue(talk.matches(wanted, came), wanted)
+        self.assertEqual(talk.names["v"], "7")
+        for wanted, came in (
+            ("OK", "OK OK"), ("ERR*", "OK"), ("~100", "99"), ("~100", "101"), ("~100", "nil"), ('{"a": 1}', '["a", 2]'), ("1.5", "115"),
+        ):  # fmt: skip
+            self.assertFalse(talk.matches(wanted, came), wanted)
+        self.assertTrue(Conversation("cluster", 0, 3).matches("~100", "81"))
+        self.assertFalse(Conversation("cluster", 0, 3).matches("~100", "79"))
 
 
 class LoadTest(unittest.TestCase):

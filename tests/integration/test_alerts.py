@@ -125,15 +125,18 @@ class AlertsTest(ClusterTest):
                 begun_s = int(time.time()) - 2 * 86400
                 client.call("CLUSTER", "BACKUP", "PROVED", str(begun_s), "1000", "1000")
         self.wait_fires("InvokeKvBackupTooOld")
-        os.mkdir(os.path.join(cluster.directory, "backups"))
         settings = os.path.join(cluster.directory, "backup.conf")
         with open(settings, "w", encoding="utf-8") as file:
             file.write(f"target = {cluster.directory}/backups\nscratch = {cluster.directory}\n")
+        code, _, err = invoke_kv(cluster.nodes, "backup", "--check", settings)
+        self.assertEqual(code, 6, err)  # there is no such directory
+        self.wait_fires("InvokeKvBackupFails")
+        os.mkdir(os.path.join(cluster.directory, "backups"))
         code, _, err = invoke_kv(
             cluster.nodes, "backup", "--scheduled", settings, "--program", Options.binary
         )
         self.assertEqual(code, 0, err)
-        self.wait_clears("InvokeKvBackupTooOld")
+        self.wait_clears("InvokeKvBackupTooOld", "InvokeKvBackupFails")
 
         for days, wait in ((10, self.wait_fires), (100, self.wait_clears)):
             self.renew_certificates(days)

@@ -3,15 +3,15 @@
 import base64
 import http.client
 import json
-import os
 import select
 import socket
 import ssl
 import subprocess
-import threading
+import timeit
 from urllib.parse import quote, urlencode
 
 from harness.case import ClusterTest, asan, quick
+from harness.cli import invoke_kv
 from harness.wait import wait_for
 
 MARKUP = '<img src=x onerror="alert(1)">&amp;\u2028'
@@ -96,6 +96,8 @@ class OpenTest(ClusterTest):
 
         self.assertEqual(names(delimiter=":"), ["a", "user:", "/wA="])
         self.assertEqual(names(delimiter=":", prefix="user:"), ["user:1:", "user:2:"])
+        self.assertEqual(names(delimiter=":", folders_only=1), ["user:"])
+        self.assertEqual(names(folders_only=1), [])
         self.assertEqual(names(prefix="user:1:"), ["user:1:age", "user:1:name"])
         self.assertEqual(names(match="*name", delimiter=":"), ["user:1:name", "user:2:name"])
         self.assertEqual(names(prefix="a", limit=1), ["a"])
@@ -160,6 +162,28 @@ class OpenTest(ClusterTest):
                 found += [entry.get("prefix", entry.get("key")) for entry in page["entries"]]
                 after = {"after": page["next"]} if page["next"] else None
             self.assertEqual(found, expected)
+
+    @asan
+    @quick
+    def test_keys_are_deleted_in_steps(self):
+        node = self.start_cluster(1, shards=1)[1]
+        api = Api(node)
+        with node.client("many") as client:
+            for number in range(300):
+                client.call("MSET", f"a{number}", "v", f"b{number}", "v")
+            client.call("SET", b"b\xff", "v")
+            client.call("SET", "b", "v")
+            self.assertEqual(code(api("DELETE", "keys", project="many")), (400, "ERR"))
+            for query, left in (({"prefix": "a", "match": "*9"}, 572), ({"match": "b*"}, 270)):
+                deleted, after = [], {}
+                while after is not None:
+                    asked = {"project": "many", "limit": 100, **query, **after}
+                    status, step = api("DELETE", "keys", **asked)
+                    self.assertEqual(status, 200, step)
+                    deleted.append(step["deleted"])
+                    after = {"after": step["next"]} if step["next"] else None
+                self.assertLessEqual(max(deleted), 100)
+                self.assertEqual(client.call("DBSIZE"), left)
 
     @asan
     @quick
@@ -299,6 +323,51 @@ class OpenTest(ClusterTest):
         self.assertEqual(send(exported, project="small", strategy="replace")[0], 507)
 
     @quick
+    def test_an_export_is_as_fast_as_the_command_lines(self):
+        """Many keys, long ones and large values among them, each once and in order."""
+        cluster = self.start_cluster(1, shards=1)
+        node = cluster[1]
+        keys = {f"k{number:05}".encode(): b"v" * (number % 50) for number in range(10000)}
+        keys |= {b"long" + bytes([65 + n]) * 65000: b"v" for n in range(20)}
+        keys |= {f"large{n}".encode(): b"v" * 700000 for n in range(5)}
+        with node.client("many") as client:
+            for key, value in keys.items():
+                client.send("SET", key, value)
+            for _ in keys:
+                client.read()
+
+        def export():
+            return Api(node).raw("GET", "/api/v1/export?project=many&format=lines")[2]
+
+        def export_by_command():
+            return invoke_kv([node], "--project", "many", "export", "--format", "lines")[1]
+
+        def least_s(run):
+            return min(timeit.repeat(run, number=1, repeat=3))
+
+        lines = [json.loads(line) for line in export().splitlines()]
+        found = [(line["key"].encode(), line["value"].encode()) for line in lines[1:-1]]
+        self.assertEqual(found, sorted(keys.items()))
+        self.assertLess(least_s(export), 5 * least_s(export_by_command))
+
+    @quick
+    def test_tables(self):
+        api = Api(self.start_cluster(1, shards=1)[1])
+
+        def send(query, text):
+            status, _, answer = api.raw("POST", f"/api/v1/import?project=p&{query}", text)
+            self.assertEqual(status, 200, answer)
+            return json.loads(answer)
+
+        dump = "INSERT INTO `kv` (`key`, `value`, `note`) VALUES ('a', 'J\\'\u00fc', 'x');\n"
+        answer = send("table=kv&encoding=latin1&dry_run=1", dump.encode("latin1"))
+        self.assertEqual((answer["stored"], answer["left_out_columns"]), (False, ["note"]))
+        self.assertTrue(send("table=kv&encoding=latin1&dry_run=0", dump.encode("latin1"))["stored"])
+        status, headers, table = api.raw("GET", "/api/v1/export?project=p&format=csv")
+        self.assertEqual((status, headers["Content-Type"]), (200, "text/csv; charset=utf-8"))
+        self.assertEqual(table.decode(), 'key,value,ttl_ms\n"a","J\'\u00fc",\n')
+
+    @quick
     def test_imports_hold_little(self):
         """Whoever may write could else have a node gather hundreds of megabytes for one value."""
         node = self.start_cluster(1, shards=1, max_value=2**20)[1]
@@ -371,6 +440,49 @@ class OpenTest(ClusterTest):
         self.assertEqual(node.call("EXISTS", "k", project="p"), 0)
 
     @quick
+    def test_names_that_are_not_known_are_refused(self):
+        """Whoever names something counts on it: a lock is not taken twice, and ends."""
+        node = self.start_cluster(1, shards=1)[1]
+        api = Api(node)
+        key = {"project": "p", "key": "k"}
+        node.call("SET", "k", "old", project="p")
+        for method, path, body, query, hint in (
+            ("PUT", "key", {"value": "v", "ttl": 60000}, key, "did you mean 'ttl_ms'?"),
+            ("PUT", "key", {"value": "v", "nx": True}, key, "there are: value "),
+            ("PUT", "key", {"value": "v"}, {**key, "if_version": 0}, "stands in the body"),
+            ("PUT", "key", {"value": "v", "project": "q"}, key, "stands in the query"),
+            ("PUT", "value", {"value": "v"}, {**key, "ttl": 60000}, "did you mean 'ttl_ms'?"),
+            ("PATCH", "key", {"ttl_ms": 5, "ifVersion": 1}, key, "did you mean 'if_version'?"),
+            ("DELETE", "key", None, {**key, "version": 1}, "did you mean 'if_version'?"),
+            ("DELETE", "key", {"if_version": 1}, key, "stands in the query"),
+            ("GET", "keys", None, {"project": "p", "prefx": "a"}, "did you mean 'prefix'?"),
+            ("GET", "cluster", None, {"nodes": 1}, "there are none here"),
+            ("POST", "import", {"a": 1}, {"project": "p", "dryrun": 1}, "did you mean 'dry_run'?"),
+            (
+                "POST",
+                "projects",
+                {"name": "n", "token": {"access": "readonly", "expires": 5}},
+                {},
+                "did you mean 'expires_ms'?",
+            ),
+        ):
+            with self.subTest(method=method, path=path, body=body, query=query):
+                status, answer = api(method, path, body, **query)
+                self.assertEqual(status, 400, answer)
+                self.assertIn(hint, answer["error"]["message"])
+        form = {"Content-Type": "multipart/form-data; boundary=x"}
+        for method, path in (("PUT", "value?project=p&key=k"), ("POST", "import?project=p")):
+            status, _, answer = api.raw(method, f"/api/v1/{path}", "--x", form)
+            self.assertEqual(status, 400)
+            self.assertIn(b"--data-binary", answer)
+        status, answer = api("DELETE", "project", None, {"If-Match": "*"}, name="p")
+        self.assertEqual(status, 400)
+        self.assertIn("If-Match", answer["error"]["message"])
+        self.assertEqual(node.call("GET", "k", project="p"), b"old")
+        self.assertEqual(api("GET", "key", **key, _=17)[0], 200)
+        self.assertEqual(api("DELETE", "key", {}, **key)[0], 204)
+
+    @quick
     def test_other_sites_get_nothing(self):
         node = self.start_cluster(1, shards=1)[1]
         api = Api(node)
@@ -392,12 +504,6 @@ class RolesTest(ClusterTest):
     def start_protected(self, size=1, **settings):
         cluster = self.make_cluster(size, shards=2, **settings)
         cluster.require_authentication()
-        path = os.path.join(cluster.directory, "service-secret")
-        with open(os.open(path, os.O_WRONLY | os.O_CREAT, 0o600), "w", encoding="ascii") as file:
-            file.write("secret-of-the-service\n")
-        cluster.settings.update(service_token_file=path)
-        for node in cluster.nodes:
-            node.write_config()
         return cluster
 
     def sign_in(self, node, user, secret):
@@ -423,7 +529,7 @@ class RolesTest(ClusterTest):
         )[1]
         users = {
             "admin": ("admin", cluster.admin_secret),
-            "service": ("service", "secret-of-the-service"),
+            "service": ("service", cluster.service_secret),
             "writer": ("shop", writer["token"]),
             "reader": ("shop", reader["token"]),
         }
@@ -579,7 +685,7 @@ class RolesTest(ClusterTest):
             self.assertEqual(plain.raw("GET", path)[0], 403, path)
         self.assertEqual(tls.raw("GET", "/livez")[0], 200)
         self.assertEqual(tls.raw("GET", "/metrics")[0], 401)
-        login = ("service", "secret-of-the-service")
+        login = ("service", cluster.service_secret)
         self.assertEqual(Api(node, address, context, login=login).raw("GET", "/metrics")[0], 200)
         self.assertEqual(tls.get("session")["role"], "none")
         self.assertEqual(Api(node).raw("GET", "/metrics")[0], 200)  # loopback is as it always was
@@ -617,39 +723,40 @@ class ClusterViewTest(ClusterTest):
         self.assertFalse(api.get("cluster")["nodes"][2]["up"])
 
     @quick
-    def test_figures_and_health_stay_while_others_fill_the_port(self):
+    def test_event_streams_leave_the_rest_alone(self):
+        """Behind a proxy all clients have one address."""
         node = self.start_cluster(1, shards=1)[1]
-        streams = [
-            http.client.HTTPConnection(
-                "127.0.0.1", node.http_port, source_address=(f"127.0.0.{2 + number // 20}", 0)
-            )
-            for number in range(100)
-        ]
-        for stream in streams:
-            try:
-                stream.request("GET", "/api/v1/changes?project=p")
-            except OSError:
-                pass
-        answers = []
-        threads = [
-            threading.Thread(target=lambda: answers.append(Api(node).raw("GET", "/livez")[0]))
-            for _ in range(3)
-        ]
-        for thread in threads:
-            thread.start()
-        for thread in threads:
-            thread.join()
-        self.assertEqual(answers, [200, 200, 200])
 
-        def begin(**headers):
+        def follow(project, **headers):
             connection = http.client.HTTPConnection("127.0.0.1", node.http_port, timeout=30)
             self.addCleanup(connection.close)
-            connection.request("GET", "/api/v1/changes?project=p", headers=headers)
-            return connection.getresponse()
+            connection.request("GET", f"/api/v1/changes?project={project}", headers=headers)
+            answer = connection.getresponse()
+            return answer.status, answer, connection
 
-        wait_for(lambda: begin().status == 429, "all places to be taken")
+        streams = [follow("p") for _ in range(64)]
+        self.assertEqual({status for status, _, _ in streams}, {200})
+        wait_for(lambda: Api(node).raw("GET", "/readyz")[0] == 200, "the node to be ready")
+        for path in ("/metrics", "/api/v1/session"):
+            self.assertEqual(Api(node).raw("GET", path)[0], 200, path)
+        status, answer, _ = follow("p")
+        self.assertEqual((status, answer.headers["Retry-After"]), (429, "1"))
+        self.assertIn("another node", json.load(answer)["error"]["message"])
+        self.assertEqual(follow("another")[0], 200)
         # Who was listening already is told to come back, not to go away.
-        answer = begin(**{"Last-Event-ID": "5"})
+        _, answer, _ = follow("p", **{"Last-Event-ID": "5"})
         self.assertEqual((answer.status, answer.readline()), (200, b"retry: 1000\n"))
-        for stream in streams:
-            stream.close()
+        for _, answer, connection in streams:
+            answer.close()
+            connection.close()
+        wait_for(lambda: follow("p")[0] == 200, "the streams that were closed to end")
+
+    @quick
+    def test_idle_connections_make_room(self):
+        node = self.start_cluster(1, shards=1)[1]
+        address = ("127.0.0.1", node.http_port)
+        idle = [socket.create_connection(address, 30) for _ in range(300)]
+        for path in ("/livez", "/api/v1/session"):
+            self.assertEqual(Api(node).raw("GET", path)[0], 200, path)
+        for connection in idle:
+            connection.close()

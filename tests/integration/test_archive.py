@@ -7,6 +7,7 @@ import glob
 import os
 import re
 import shutil
+import signal
 import subprocess
 import threading
 import time
@@ -89,12 +90,13 @@ class Counter(threading.Thread):
 class Archiver:
     """What runs on each host."""
 
-    def __init__(self, test: ArchiveTest, cluster: Cluster, place: str) -> None:
+    def __init__(self, test: Archives, cluster: Cluster, place: str, *options: str) -> None:
         servers = ",".join(f"127.0.0.1:{node.port}" for node in cluster.nodes)
+        options = options or ("--server", servers)
         self.log = os.path.join(cluster.directory, f"archive-{time.monotonic_ns()}.log")
         with open(self.log, "w", encoding="utf-8") as log:
             self.process = subprocess.Popen(
-                [program(), "--server", servers, "archive", place],
+                [program(), *options, "archive", place],
                 stdout=subprocess.DEVNULL,
                 stderr=log,
             )
@@ -111,15 +113,15 @@ class Archiver:
 
         return wait_for(found, "the archiver to make a backup", 30, 0.01)
 
-    def wait_says(self, words: str) -> None:
+    def wait_says(self, words: str, times: int = 1) -> None:
         def says() -> bool:
             with open(self.log, encoding="utf-8") as file:
-                return words in file.read()
+                return file.read().count(words) >= times
 
         wait_for(says, f"the archiver to say: {words}", 30)
 
 
-class ArchiveTest(CommandLineTest):
+class Archives(CommandLineTest):
     def wait_backups(self, place: str, n: int) -> None:
         """An archive gets a backup when it begins, and after a gap."""
         whole = os.path.join(place, "backups/*/*/backup.json")
@@ -144,6 +146,8 @@ class ArchiveTest(CommandLineTest):
         self.assertEqual(status, 0, out + err)
         return target.start()[1]
 
+
+class ArchiveTest(Archives):
     @quick
     @long
     def test_moments_under_load_while_the_archiving_host_dies(self) -> None:
@@ -288,6 +292,40 @@ class ArchiveTest(CommandLineTest):
         with self.restore(cluster, place, "latest").client() as client:
             self.assertEqual(client.call("MGET", "before", "after"), [b"1", b"2"])
 
+    def test_settings_that_are_wrong_for_a_moment_end_nothing(self) -> None:
+        """The playbooks replace one file after the other."""
+        cluster = self.start_cluster(3, shards=1)
+        place = os.path.join(cluster.directory, "place")
+        settings = os.path.join(cluster.directory, "backup.conf")
+        client = os.path.join(cluster.directory, "client.conf")
+        servers = [f"127.0.0.1:{node.port}" for node in cluster.nodes]
+
+        def write(path: str, text: str) -> None:
+            with open(path + ".new", "w", encoding="utf-8") as file:
+                file.write(text)
+            os.rename(path + ".new", path)
+
+        os.mkdir(place)
+        write(client, f"server = {servers[0]}\ntimeout = 5s\n")
+        write(settings, f"target = {place}\nclient = {client}\n")
+        archiver = Archiver(self, cluster, settings, "--config", client)
+        archiver.wait_says("archiving cluster")
+        self.wait_backups(place, 1)
+        write(settings, "target = nowhere://\n")
+        archiver.wait_says("'nowhere://' is no place for backups")
+        cluster[1].call("SET", "meanwhile", "1")
+        self.wait_archived(cluster)
+        write(client, f"server = {','.join(servers)}\n")
+        write(settings, f"target = {place}\nclient = {client}\n# as before\n")
+        archiver.wait_says("archiving cluster", 2)
+        os.remove(client)
+        archiver.wait_says("cannot read")
+        write(client, f"server = {servers[2]}\n")
+        cluster[1].call("SET", "later", "1")
+        archiver.wait_says("archiving cluster", 3)
+        self.wait_archived(cluster)
+        self.assertIsNone(archiver.process.poll())
+
     def flood(self, node: Node, project: str, mebibytes: int) -> None:
         with node.client(project) as client:
             for i in range(mebibytes):
@@ -323,6 +361,37 @@ class ArchiveTest(CommandLineTest):
         self.assertEqual(metric(hasty, "invokekv_archive_gaps_total"), 0)
         with self.restore(cluster, place, "latest").client("much") as client:
             self.assertEqual(client.call("DBSIZE"), 128)
+
+    @quick
+    def test_an_archive_that_ends_early_promises_no_more(self) -> None:
+        """A place that is full has the first of many writes. That shows, and the moment after them
+        cannot be restored."""
+        if SmallDisk.why_not():
+            self.skipTest(SmallDisk.why_not())
+        cluster = self.start_cluster(1, shards=1)
+        place = os.path.join(cluster.directory, "place")
+        disk = SmallDisk(place, 16)
+        self.addCleanup(disk.remove)
+        archiver = Archiver(self, cluster, place)
+        self.wait_backups(place, 1)
+        archiver.process.send_signal(signal.SIGSTOP)
+        with cluster[1].client() as client:
+            for i in range(20):
+                client.pipeline([("SET", f"{i}-{k}", os.urandom(65000)) for k in range(16)])
+        time.sleep(0.3)
+        moment = time.time()
+        time.sleep(0.3)
+        goes_on = time.time()
+        archiver.process.send_signal(signal.SIGCONT)
+        archiver.wait_says("cannot write")
+        time.sleep(0.6)  # the page is half a second old
+        age_s = metric(cluster[1], "invokekv_archive_age_seconds")
+        self.assertGreater(age_s, time.time() - goes_on)
+        target = self.make_cluster(1, shards=1, name=cluster.name)
+        words = ("restore", place, "--config", target[1].config_path, "--until", text_of(moment))
+        status, out, err = run_server(*words, timeout_s=60)
+        self.assertEqual(status, 1, out + err)
+        self.assertIn("the archive of shard 0 ends at", err)
 
     def take_away(self, mount: str) -> None:
         """Nothing can be written there."""

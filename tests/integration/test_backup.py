@@ -220,9 +220,15 @@ class BackupTest(Tools):
         # A copy that nobody fetches does not stay in the way.
         ticket = cluster[1].call("CLUSTER", "BACKUP", "BEGIN", "0")
         self.assertIsInstance(ticket, int)
-        wait_for(lambda: os.path.exists(os.path.join(cluster[1].data, "shard-0.db.backup")), "the copy")
+        descriptors = f"/proc/{cluster[1].process.pid}/fd"
+
+        def holds_copy():
+            files = [os.path.join(descriptors, name) for name in os.listdir(descriptors)]
+            return any("shard-0.db.snapshot (deleted)" in os.readlink(file) for file in files if os.path.lexists(file))
+
+        wait_for(holds_copy, "the copy")
         self.assertEqual(cluster[1].call("CLUSTER", "BACKUP", "END", str(ticket)), "OK")
-        wait_for(lambda: not os.path.exists(os.path.join(cluster[1].data, "shard-0.db.backup")), "the copy to go")
+        wait_for(lambda: not holds_copy(), "the copy to go")
 
 
 class RecoverTest(Tools):

@@ -11,6 +11,7 @@ from harness.cli import INTERRUPTED, LOCAL, NO, USAGE, CliTest
 from harness.cluster import Options
 from harness.s3 import FaultyWay, S3Store
 from harness.wait import wait_for
+from test_api import Api
 from test_metrics import figures
 
 HOUR = 3600
@@ -33,6 +34,29 @@ class Places(CliTest):
 
     def assert_no_scratch(self):
         self.assertEqual(glob.glob(os.path.join(self.folder, "invoke-kv-scratch*")), [])
+
+    def configure(self, **settings):
+        lines = "".join(f"{name} = {value}\n" for name, value in settings.items())
+        return self.path("backup.conf", lines)
+
+    def timer(self, conf, *options, **how):
+        words = ("backup", "--scheduled", conf, "--program", Options.binary, *options)
+        return self.run_cli(*words, **how)
+
+    def age(self, node):
+        return figures(node).value("invokekv_backup_age_seconds")
+
+    def size(self, node):
+        return figures(node).value("invokekv_backup_size_bytes")
+
+    def age_backups(self, cluster, seconds):
+        """Renames them as if they had been begun earlier."""
+        for path in glob.glob(os.path.join(self.folder, "all/backups/*/*")):
+            begun, drawn = os.path.basename(path).split("-")
+            when = time.strptime(begun + "+0000", "%Y%m%dT%H%M%SZ%z")
+            earlier = time.gmtime(time.mktime(when) - time.timezone - seconds)
+            name = time.strftime("%Y%m%dT%H%M%SZ", earlier)
+            os.rename(path, os.path.join(os.path.dirname(path), f"{name}-{drawn}"))
 
 
 class PlacesTest(Places):
@@ -100,25 +124,16 @@ class PlacesTest(Places):
 
 
 class TimerTest(Places):
-    def configure(self, **settings):
-        lines = "".join(f"{name} = {value}\n" for name, value in settings.items())
-        return self.path("backup.conf", lines)
-
-    def timer(self, conf, *options, **how):
-        words = ("backup", "--scheduled", conf, "--program", Options.binary, *options)
-        return self.run_cli(*words, **how)
-
-    def age(self, node):
-        return figures(node).value("invokekv_backup_age_seconds")
-
-    def age_backups(self, cluster, seconds):
-        """Renames them as if they had been begun earlier."""
-        for path in glob.glob(os.path.join(self.folder, "all/backups/*/*")):
-            begun, drawn = os.path.basename(path).split("-")
-            when = time.strptime(begun + "+0000", "%Y%m%dT%H%M%SZ%z")
-            earlier = time.gmtime(time.mktime(when) - time.timezone - seconds)
-            name = time.strftime("%Y%m%dT%H%M%SZ", earlier)
-            os.rename(path, os.path.join(os.path.dirname(path), f"{name}-{drawn}"))
+    def test_the_last_word_of_a_backup_is_the_one_that_stays(self):
+        node = self.start_cluster(1, shards=1)[1]
+        begun = int(time.time()) - 60
+        with node.client() as client:
+            for size in range(1, 400):  # the file of the one before is still being written
+                self.assertEqual(client.call("CLUSTER", "BACKUP", "PROVED", begun, size, 1), "OK")
+        node.stop()
+        node.start()
+        wait_for(lambda: self.size(node) > 0, "the node to tell of the backup")
+        self.assertEqual(self.size(node), 399)
 
     def test_the_timer_makes_and_proves_what_is_due(self):
         cluster = self.start_cluster(3, shards=2)
@@ -137,12 +152,18 @@ class TimerTest(Places):
         found = self.listed(conf)
         self.assertEqual([backup["state"] for backup in found], ["proved"])
         self.assert_no_scratch()
+        backups = Api(cluster[3]).get("cluster")["backups"]
+        self.assertTrue(backups["wanted"])
+        self.assertEqual(backups["newest_ms"], backups["proved_ms"])
+        self.assertLess(abs(backups["proved_ms"] / 1000 - time.time()), 600)
+        self.assertTrue(0 < backups["next_ms"] / 1000 - time.time() < 25 * HOUR)
+        self.assertIsNone(backups["archive_behind_ms"])
 
         cluster[2].stop()  # every node tells of it, also after a restart
         cluster.start()
         for node in cluster.nodes:
-            wait_for(lambda node=node: 0 < self.age(node) < 600, "the age of the backup")
-            self.assertGreater(figures(node).value("invokekv_backup_size_bytes"), 8192)
+            wait_for(lambda node=node: self.size(node) > 8192, "the size of the backup")
+            self.assertTrue(0 < self.age(node) < 600)
 
         self.age_backups(cluster, 24 * HOUR)
         self.assertIn("proved: ", self.timer(conf).text)
@@ -151,6 +172,8 @@ class TimerTest(Places):
         self.assertEqual(len(self.listed(conf)), 2)
         self.run_cli("backup", "--forget", conf)
         wait_for(lambda: self.age(cluster[3]) == 0, "nodes to forget it")
+        backups = Api(cluster[1]).get("cluster")["backups"]
+        self.assertEqual((backups["wanted"], backups["newest_ms"]), (False, None))
 
     def test_uploads_that_are_stopped_or_die_leave_nothing(self):
         way = FaultyWay(self, S3Store(self))

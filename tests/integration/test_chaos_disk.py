@@ -169,6 +169,19 @@ class ChaosDiskTest(unittest.TestCase):
         self.assertEqual((self._names(), os.listdir(self._path("folder"))), (["folder"], []))
 
     @quick
+    def test_two_names_of_a_file(self):
+        self._write("one", b"x")
+        os.link(self._path("one"), self._path("other"))
+        self.assertEqual(os.stat(self._path("other")).st_nlink, 2)
+        self._sync_names()
+        os.unlink(self._path("one"))
+        self.assertEqual(self._read("other"), b"x")
+        self.disk.unplug(1, chaos_disk.SURVIVE_NONE)
+        self.assertEqual(self._names(), ["one", "other"])
+        with self.assertRaises(FileExistsError):
+            os.link(self._path("one"), self._path("other"))
+
+    @quick
     def test_changes_of_names_survive_in_their_order(self):
         lengths = set()
         for seed in range(30):

@@ -80,7 +80,7 @@ class CommandsTest(CliTest):
         self.assertEqual(set(self._complete("invoke-kv", "ex")), {"export"})
         self.assertEqual(set(self._complete("invoke-kv", "project", "token", "")), {"add", "list", "revoke"})
         self.assertEqual(set(self._complete("invoke-kv", "import", "--strategy", "")), {"merge", "replace"})
-        self.assertEqual(set(self._complete("invoke-kv", "export", "--format", "")), {"object", "lines"})
+        self.assertEqual(set(self._complete("invoke-kv", "export", "--format", "")), {"object", "lines", "csv"})
         self.assertEqual(set(self._complete("invoke-kv", "-p", "x", "set", "--ttl", "5m", "--if-m")), {"--if-missing"})
 
     @quick
@@ -149,6 +149,23 @@ class CommandsTest(CliTest):
         self.run_cli("incr", "n", expect=REFUSED)
         self.assertEqual(self.run_cli("delete", "a", "n", "none").out, b"2\n")
         self.assertEqual(self.json("delete", "a", expect=NO), {"deleted": 0})
+
+    @quick
+    @asan
+    def test_atomic(self):
+        cluster = self.start_cluster(1)
+        cluster.wait_newest_level()
+        self.use(cluster)
+        version = int(self.run_cli("atomic", "set", "stock", "9", "px", "60000").out)
+        sold = self.run_cli("atomic", "check", "stock", version, "sum", "stock", "-2", "get", "stock", "get", "none")
+        new = int(sold.out.split()[0])
+        self.assertEqual(sold.out.decode(), f"{new}\n{new} 7\n0\n")
+        self.assertIn("part 2 does not hold", self.run_cli("atomic", "sum", "n", "1", "check", "stock", "1", expect=NO).err)
+        self.assertEqual(self.json("atomic", "equal", "stock", "x", expect=NO), {"done": False, "unmet": 1})
+        parts = [{"version": 0}, {"version": new, "value": "7"}]
+        self.assertEqual(self.json("atomic", "del", "none", "get", "stock"), {"done": True, "parts": parts})
+        self.assertIn("part 2: value is not an integer", self.run_cli("atomic", "del", "stock", "sum", "stock", "x", expect=REFUSED).err)
+        self.assertEqual(self.run_cli("get", "stock").out, b"7")
 
     @quick
     @asan

@@ -97,6 +97,42 @@ class FilesTest(CliTest):
             self.assertEqual(json.loads(self.run_cli("export", "-p", strategy, "--prefix", "a").out), {"a": 3})
 
     @quick
+    def test_a_table_round_trip(self):
+        cluster = self.start_cluster(1)
+        self.use(cluster)
+        expected = {"key": "value", " ": "", "a,b;\"c\"\t": ' {"json": "x\r\ny"}', "ü": "1"}
+        for key, value in expected.items():
+            cluster[1].call("SET", key, value)
+        cluster[1].call("SET", "soon", "x", "PX", 3600000)
+        path = self.path("all.CSV")
+        self.assertEqual(self.json("export", path)["expiries_left_out"], 0)
+        self.assertEqual(self.json("import", path, "-p", "copy")["imported"], 5)
+        for key, value in expected.items():
+            self.assertEqual(cluster[1].call("GET", key, project="copy"), value.encode())
+        self.assertGreater(cluster[1].call("PTTL", "soon", project="copy"), 3000000)
+        self.assertIn("name it .json", self.run_cli("export", self.path("all.xlsx"), expect=USAGE).err)
+        self.run_cli("export", "--format", "object", "--prefix", "ü", self.path("all.txt"))
+        cluster[1].call("SET", "a", b"\xff")
+        self.assertIn("use --format lines", self.run_cli("export", path, expect=LOCAL).err)
+
+    @quick
+    def test_what_could_mean_two_things(self):
+        cluster = self.start_cluster(1)
+        self.use(cluster)
+        line = self.path("sessions.json", '{"key":"a","value":"x"}\n')
+        self.assertIn("--format lines or --format object", self.run_cli("import", line, expect=LOCAL).err)
+        self.run_cli("import", line, "--format", "lines")
+        self.assertEqual(self.run_cli("list").text, "a\n")
+        for column in ("ttl", "expires_at", "Expiry"):
+            table = self.path("t.csv", f"key,value,{column}\na,y,3600000\n")
+            self.assertIn(f"'{column}'", self.run_cli("import", table, expect=LOCAL).err)
+        table = self.path("t.csv", "key,value,TTL (ms),note\nb,y,3600000,x\n")
+        self.assertIn("TTL (ms)", self.run_cli("import", table).err)
+        self.assertEqual(self.json("import", table)["left_out_columns"], ["note"])
+        self.assertGreater(cluster[1].call("PTTL", "b"), 3000000)
+        self.assertIn("--match", self.run_cli("import", table, "--match", "x", expect=USAGE).err)
+
+    @quick
     @asan
     def test_replace_keeps_all_when_the_export_failed(self):
         self.use(self.start_cluster())

@@ -1,5 +1,6 @@
 """libinvokekv against real clusters: the programs of tests/client/ and the examples, built in C."""
 
+import json
 import os
 import re
 import subprocess
@@ -39,10 +40,18 @@ def declarations_of(header):
     with all their fields, types, and the numbers of enumerations and macros."""
     text = re.sub(r"/\*.*?\*/", " ", header, flags=re.DOTALL)
     numbers = {" ".join(found.split()) for found in re.findall(r"\bIKV_\w+\s*=\s*\w+", text)}
-    text = re.sub(r"^enum \w+ \{.*?\};", "", text, flags=re.DOTALL | re.MULTILINE)
+    text = re.sub(r"^enum \w+ \{.*?\};|^static inline .*?^\}", "", text, flags=re.DOTALL | re.MULTILINE)
     text = re.sub(r"^\s*#.*$", "", text, flags=re.MULTILINE)
     whole = re.findall(r"(?:[^;{}]|\{[^{}]*\})+", text)
-    return numbers | {" ".join(found.split()) for found in whole} - {""}
+    return numbers | {" ".join(found.split()).removeprefix("IKV_API ") for found in whole} - {""}
+
+
+def released():
+    """The declarations of the first release, and the names of its functions."""
+    with open(os.path.join(ROOT, "tests/client/released.txt"), encoding="utf-8") as file:
+        lines = [line.strip() for line in file if not line.startswith("#")]
+    found = {part for line in lines for part in (line.split(", ") if line.startswith("IKV_") else [line])}
+    return found, {match[1] for part in found if (match := re.match(r"(?!typedef)[^(]*\b(ikv_\w+)\(", part))}
 
 
 class Running:
@@ -90,11 +99,6 @@ class ClientLibraryTest(ClusterTest):
                 self.run_program("operations", seeds(cluster), f"operations-{level}", level)
 
     @quick
-    def test_a_program_of_the_first_release(self):
-        cluster = self.start_cluster()
-        self.run_program("released", seeds(cluster), "released", 0)
-
-    @quick
     @asan
     def test_one_seed_is_enough(self):
         cluster = self.start_cluster()
@@ -106,9 +110,15 @@ class ClientLibraryTest(ClusterTest):
     def test_many_projects_and_threads(self):
         cluster = self.start_cluster()
         projects = 40 if Options.sanitizer() else 300
-        output = self.run_program("load", seeds(cluster), projects, 8, 4)
-        self.report(output.strip().splitlines()[-1])
-        self.assertRegex(output, r"acknowledged [1-9]\d* unknown 0 failed 0 exact")
+        self.check_load(self.run_program("load", seeds(cluster), "load", projects, 8, 4))
+
+    def check_load(self, output):
+        """Nothing failed, and every counter is exact."""
+        result = json.loads(output.strip().splitlines()[-1])
+        self.report(str(result))
+        self.assertGreater(result["done"], 0)
+        wrong = (result["failed"], result["unknown"], result["wrong"])
+        self.assertEqual(wrong, (0, 0, 0), output[-4000:])
 
     @quick
     @sanitizer
@@ -117,6 +127,23 @@ class ClientLibraryTest(ClusterTest):
         output = self.run_program("transactions", seeds(cluster), 4)
         self.report(output.strip())
         self.assertRegex(output, r"[1-9]\d* conflicts")
+
+    @asan
+    def test_atomic_writes_happen_once_when_leaders_are_killed(self):
+        kills = 2
+        cluster = self.start_cluster()
+        cluster.wait_newest_level()
+        moving = Running(self, program("atomic"), seeds(cluster), 4, 4 * kills)
+        for _ in range(kills):
+            time.sleep(1)
+            leader = cluster.leader_of("atomic")
+            leader.kill()
+            time.sleep(1)
+            leader.start()
+            cluster.wait_ready()
+        output = moving.wait()
+        self.report(output.strip())
+        self.assertRegex(output, r"[1-9]\d* moves, [1-9]\d* conflicts")
 
     @quick
     @asan
@@ -190,13 +217,11 @@ class ClientLibraryTest(ClusterTest):
     def _load_with(self, disturb, seconds, projects=24):
         """Runs the counters while disturb(cluster, load) does its work; they must end exact."""
         cluster = self.start_cluster()
-        load = Running(self, program("load"), seeds(cluster), projects, 4, seconds, timeout_s=200)
+        load = Running(
+            self, program("load"), seeds(cluster), "load", projects, 4, seconds, timeout_s=200
+        )
         disturb(cluster, load)
-        output = load.wait()
-        self.report(output.strip().splitlines()[-1])
-        counts = re.search(r"acknowledged (\d+) unknown (\d+) failed (\d+)", output)
-        self.assertGreater(int(counts[1]), 0)
-        self.assertEqual((counts[2], counts[3]), ("0", "0"), output[-4000:])
+        self.check_load(load.wait())
 
     @long
     @sanitizer
@@ -273,13 +298,12 @@ class ClientPackageTest(ClusterTest):
         """What the first release declares stands in today's header as it was, so that programs compile;
         structures have the same size, numbers the same meaning and functions the same version, so that
         those which were compiled before run."""
-        released = self._read("tests/client/released/invoke_kv.h")
-        today = self._read("client/include/invoke_kv.h")
-        self.assertEqual(declarations_of(released) - declarations_of(today), set())
+        declarations, functions = released()
+        self.assertEqual(declarations - declarations_of(self._read("client/include/invoke_kv.h")), set())
         path = os.path.join(build_directory(), "client/libinvokekv.so")
         symbols = subprocess.run(["nm", "-D", "--defined-only", path], check=True, capture_output=True, text=True)
         first = set(re.findall(r"\b(ikv_\w+)@@INVOKEKV_0\.1$", symbols.stdout, re.MULTILINE))
-        self.assertEqual(first, functions_of(released))
+        self.assertEqual(first, functions)
 
     @quick
     def test_a_changed_interface_is_seen(self):
@@ -337,6 +361,10 @@ class ClientPackageTest(ClusterTest):
         hello = os.path.join(examples, "example_hello")
         self.assertIn("visits: 1\n", Running(self, hello, seeds(cluster)).wait())
         self.assertIn("visits: 2\n", Running(self, hello, seeds(cluster)).wait())
+        cluster.wait_newest_level()
+        atomic = os.path.join(examples, "example_atomic")
+        sold = [Running(self, atomic, seeds(cluster), "shop", "ann").wait() for _ in range(4)]
+        self.assertEqual(sold, [f"sold to ann, {left} left\n" for left in (2, 1, 0)] + ["none left\n"])
         pipeline = os.path.join(examples, "example_pipeline")
         self.assertIn("5000 written, 0 failed", Running(self, pipeline, seeds(cluster), 5000).wait())
         watch = Running(self, os.path.join(examples, "example_watch"), seeds(cluster), "watched", "a", 3)

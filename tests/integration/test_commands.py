@@ -1,53 +1,41 @@
-"""Every command, through redis-cli on every node and over raw connections."""
+"""Redis's own tools with three nodes, and projects beside each other. What commands answer:
+tests/conversations."""
 
 import subprocess
 
 from harness.case import ClusterTest, asan, quick
-from harness.redis_cli import SecondsLeft, check_redis_cli
-from harness.resp import ReplyError, Status
 
 
 class CommandTest(ClusterTest):
     @quick
     @asan
     def test_redis_cli_on_every_node(self):
-        """The five operations and their neighbours as a user types them, in RESP2 and RESP3."""
+        """What redis-cli shows, in RESP2 and RESP3; Redis shows the same."""
         cluster = self.start_cluster()
-        conversation = [
-            (("PING",), "PONG"),
-            (("PING", "hey"), '"hey"'),
-            (("ECHO", "hello world"), '"hello world"'),
-            (("SET", "k", "v1"), "OK"),
-            (("GET", "k"), '"v1"'),
-            (("GET", "missing"), "(nil)"),
-            (("SET", "k", "v2", "NX"), "(nil)"),
-            (("SET", "k", "v2", "XX", "GET"), '"v1"'),
-            (("EXISTS", "k", "missing", "k"), "(integer) 2"),
-            (("TTL", "k"), "(integer) -1"),
-            (("TTL", "missing"), "(integer) -2"),
-            (("PTTL", "missing"), "(integer) -2"),
-            (("SET", "t", "x", "EX", "100"), "OK"),
-            (("TTL", "t"), SecondsLeft(100)),
-            (("SET", "t", "y", "KEEPTTL"), "OK"),
-            (("TTL", "t"), SecondsLeft(100)),
-            (("SET", "t", "z"), "OK"),
-            (("TTL", "t"), "(integer) -1"),
-            (("DBSIZE",), "(integer) 2"),
-            (("DEL", "k", "missing"), "(integer) 1"),
-            (("UNLINK", "t"), "(integer) 1"),
-            (("SET", "a", "1"), "OK"),
-            (("FLUSHDB",), "OK"),
-            (("DBSIZE",), "(integer) 0"),
-            (("SELECT", "0"), "OK"),
-        ]
-        check_redis_cli(self, cluster, conversation)
-
-    def test_interactive_session(self):
-        """redis-cli fed from a pipe keeps one connection; AUTH changes the project midway."""
-        cluster = self.start_cluster()
-        text = "SET k default-value\nAUTH shop anything\nGET k\nSET k shop-value\nGET k\nAUTH default x\nGET k\n"
-        answer = cluster[2].cli(stdin=text)
-        self.assertEqual(answer, "OK\nOK\n\nOK\nshop-value\nOK\ndefault-value")
+        text = (
+            "FLUSHALL\nSET text abc\nMULTI\nSET a 1\nINCR a\nINCR text\nGET a\nGET none\nMGET a none\nEXEC\n"
+            "MULTI\nSET a 5\nNOSUCH\nEXEC\nGET a\nMULTI\nSET a 6\nDISCARD\nEXEC\nGET a\n"
+            "WATCH a\nSET a 7\nMULTI\nSET a 8\nEXEC\nGET a\nWATCH a\nMULTI\nINCR a\nGET a\nEXEC\n"
+            "MULTI\nMULTI\nWATCH a\nEXEC\n"
+        )
+        shown = (
+            "OK\nOK\nOK\nQUEUED\nQUEUED\nQUEUED\nQUEUED\nQUEUED\nQUEUED\n"
+            '1) OK\n2) (integer) 2\n3) (error) ERR value is not an integer or out of range\n4) "2"\n5) (nil)\n'
+            '6) 1) "2"\n   2) (nil)\n'
+            "OK\nQUEUED\n(error) ERR unknown command 'NOSUCH', with args beginning with: \n"
+            '(error) EXECABORT Transaction discarded because of previous errors.\n"2"\n'
+            'OK\nQUEUED\nOK\n(error) ERR EXEC without MULTI\n"2"\n'
+            'OK\nOK\nOK\nQUEUED\n(nil)\n"7"\nOK\nOK\nQUEUED\nQUEUED\n1) (integer) 8\n2) "8"\n'
+            "OK\n(error) ERR MULTI calls can not be nested\n(error) ERR WATCH inside MULTI is not allowed\n"
+        )
+        for protocol in ("-2", "-3"):
+            for node in cluster.nodes:
+                with self.subTest(node=node.id, protocol=protocol):
+                    answer = node.cli(stdin=text, options=(protocol, "--no-raw"))
+                    # Errors stand between blank lines or not, by redis-cli's version.
+                    lines = [line.rstrip() for line in answer.splitlines() if line.strip()]
+                    expected = [line.rstrip() for line in shown.splitlines()] + ["(empty array)"]
+                    self.assertEqual(lines, expected)
 
     def test_projects_are_apart(self):
         """One project never sees, counts or clears another's keys, whatever shards they live in."""
@@ -67,114 +55,6 @@ class CommandTest(ClusterTest):
         for project in projects[1:]:
             with cluster[3].client(project) as client:
                 self.assertEqual(client.call("DBSIZE"), 2, project)
-
-    def test_set_options(self):
-        cluster = self.start_cluster(shards=1)
-        for node in cluster.nodes:
-            with self.subTest(node=node.id), node.client() as client:
-                self._check_set_options(client)
-
-    def _check_set_options(self, client):
-        client.call("FLUSHDB")
-        self.assertIsNone(client.call("SET", "k", "v", "XX"))
-        self.assertIsNone(client.call("SET", "k", "v1", "NX", "GET"))
-        self.assertEqual(client.call("SET", "k", "v2", "NX", "GET"), b"v1")
-        self.assertEqual(client.call("GET", "k"), b"v1")
-        self.assertEqual(client.call("SET", "k", "v3", "GET"), b"v1")
-        self.assertEqual(client.call("set", "k", "v4", "px", "60000"), "OK")
-        self.assertTrue(40000 <= client.call("PTTL", "k") <= 60000)
-        self.assertEqual(client.call("SET", "k", "v5", "EXAT", "4102444800"), "OK")
-        self.assertGreater(client.call("TTL", "k"), 1000000)
-        self.assertEqual(client.call("SET", "k", "v6", "PXAT", "4102444800000"), "OK")
-        self.assertGreater(client.call("PTTL", "k"), 1000000000)
-        # A time that has passed: the key is gone at once.
-        self.assertEqual(client.call("SET", "k", "v7", "PXAT", "1000"), "OK")
-        self.assertIsNone(client.call("GET", "k"))
-        self.assertEqual(client.call("EXISTS", "k"), 0)
-        for wrong in (
-            ("NX", "XX"),
-            ("EX",),
-            ("EX", "10", "PX", "10"),
-            ("EX", "10", "KEEPTTL"),
-            ("NOSUCH",),
-        ):
-            with self.assertRaisesRegex(ReplyError, "syntax error", msg=f"SET k v {wrong}"):
-                client.call("SET", "k", "v", *wrong)
-
-    def test_keys_and_values_of_all_kinds(self):
-        cluster = self.start_cluster(shards=1)
-        every_byte = bytes(range(256))
-        largest_key = every_byte * 256
-        cases = [
-            (every_byte, every_byte * 100),
-            (b"empty", b""),
-            (b"\0", b"\r\n+OK\r\n"),
-            (largest_key, b"largest key"),
-            ("grüße".encode(), "日本語".encode()),
-            (b"*3\r\n$3\r\nSET\r\n", b"$-1\r\n"),
-        ]
-        for writer in cluster.nodes:
-            reader = cluster.others(writer)[0]
-            with writer.client() as client, reader.client() as other:
-                client.call("FLUSHDB")
-                for key, value in cases:
-                    self.assertEqual(client.call("SET", key, value), "OK")
-                    self.assertEqual(other.call("GET", key), value)
-                self.assertEqual(other.call("DBSIZE"), len(cases))
-
-    @asan
-    def test_large_values(self):
-        """Up to the limit of 16 MiB through leader and followers; one byte more is refused in words
-        and the connection goes on."""
-        # Sanitizers make large values slow; a timeout here would be about them.
-        cluster = self.start_cluster(shards=1)
-        for node in cluster.nodes:
-            with self.subTest(node=node.id), node.client(timeout_s=60) as client:
-                for size in (1 << 20, (1 << 24) - 1, 1 << 24):
-                    value = bytes([node.id]) * size
-                    self.assertEqual(client.call("SET", "large", value), "OK")
-                    self.assertEqual(client.call("GET", "large"), value)
-                with self.assertRaisesRegex(ReplyError, "^TOOBIG .*16777217.*16777216"):
-                    client.call("SET", "large", b"x" * ((1 << 24) + 1))
-                self.assertEqual(client.call("GET", "large"), value)
-
-    @quick
-    def test_connection_commands(self):
-        cluster = self.start_cluster(shards=1)
-        with cluster[1].client() as client:
-            hello = client.call("HELLO", 3)
-            self.assertIsInstance(hello, dict)
-            self.assertEqual(hello[b"proto"], 3)
-            hello = client.call("HELLO", 2)
-            self.assertIsInstance(hello, list)
-            with self.assertRaisesRegex(ReplyError, "^NOPROTO"):
-                client.call("HELLO", 4)
-            self.assertEqual(client.call("CLIENT", "SETNAME", "tester"), "OK")
-            self.assertEqual(client.call("CLIENT", "GETNAME"), b"tester")
-            number = client.call("CLIENT", "ID")
-            self.assertGreater(number, 0)
-            self.assertIn(b"name=tester", client.call("CLIENT", "LIST"))
-            self.assertEqual(client.call("CLIENT", "SETINFO", "LIB-NAME", "x"), "OK")
-            self.assertEqual(client.call("CLIENT", "NO-EVICT", "on"), "OK")
-            self.assertGreater(client.call("COMMAND", "COUNT"), 10)
-            self.assertEqual(len(client.call("COMMAND")), client.call("COMMAND", "COUNT"))
-            self.assertIsInstance(client.call("CONFIG", "GET", "save"), list)
-            self.assertIsInstance(client.call("CONFIG", "GET", "appendonly"), list)
-            self.assertEqual(client.call("SELECT", "0"), "OK")
-            with self.assertRaisesRegex(ReplyError, "^ERR"):
-                client.call("SELECT", "1")
-            self.assertEqual(client.call("AUTH", "somebody", "anything"), "OK")
-            self.assertEqual(client.call("QUIT"), "OK")
-            self.assertEqual(client.read_rest(), b"")
-
-    def test_unknown_commands_keep_the_connection(self):
-        cluster = self.start_cluster(shards=1)
-        with cluster[1].client() as client:
-            with self.assertRaisesRegex(ReplyError, "^ERR unknown command 'NOSUCH'"):
-                client.call("NOSUCH", "a", "b")
-            with self.assertRaisesRegex(ReplyError, "^ERR wrong number of arguments for 'get' command"):
-                client.call("GET")
-            self.assertEqual(client.call("PING"), Status("PONG"))
 
     @quick
     def test_info(self):

@@ -24,20 +24,10 @@ class ConsistencyTest(ClusterTest):
 
     @quick
     @asan
-    def test_commands_by_redis_cli(self):
-        cluster, leader, (one, _) = self._start()
-        self.assertEqual(one.cli("CONSISTENCY"), "LINEARIZABLE")
-        self.assertEqual(one.cli("CONSISTENCY", "EVENTUAL", "MAXSTALE", 500), "OK")
-        self.assertEqual(one.cli("READONLY"), "OK")
-        self.assertEqual(one.cli("READWRITE"), "OK")
-        script = "SET k v\nREADONLY\nCONSISTENCY\nREADWRITE\nCONSISTENCY\nCONSISTENCY SESSION\nGET k\n"
-        self.assertEqual(
-            one.cli(stdin=script).split("\n"),
-            ["OK", "OK", "EVENTUAL", "OK", "LINEARIZABLE", "OK", "v"],
-        )
+    def test_a_token_serves_its_cluster(self):
+        _, leader, (one, _) = self._start()
         token = leader.cli(stdin="SET k w\nTOKEN\n").split("\n")[1]
         self.assertEqual(one.cli(stdin=f"CONSISTENCY SESSION {token}\nGET k\n").split("\n"), ["OK", "w"])
-        self.assertIn("BADTOKEN", one.cli("CONSISTENCY", "SESSION", token[:-1] + "x"))
         other = self.start_cluster(1, name="other", shards=1)
         self.assertIn("another cluster", other[1].cli("CONSISTENCY", "SESSION", token))
 

@@ -39,11 +39,30 @@ def prepare():
 
 
 class Pages(unittest.TestCase):
+    def run_pages(self, *files, **options):
+        prepare()
+        result = TESTS.run_tool("node", "--test-reporter=tap", *files, timeout_s=600, **options)
+        self.assertEqual(result.returncode, 0, result.stdout + result.stderr)
+
     @long
     def test_made_up_clusters_in_a_browser(self):
-        prepare()
-        result = TESTS.run_tool("node", "--test-reporter=tap", "pages.test.mjs", timeout_s=600)
-        self.assertEqual(result.returncode, 0, result.stdout + result.stderr)
+        self.run_pages("pages.test.mjs")
+
+    @long
+    def test_work_in_a_browser(self):
+        self.run_pages("work.test.mjs")
+
+    @long
+    def test_what_the_first_screen_answers(self):
+        self.run_pages("situations.test.mjs")
+
+    @long
+    def test_work_in_firefox(self):
+        self.run_pages("work.test.mjs", environment={"BROWSER": "firefox"})
+
+    @long
+    def test_what_the_first_screen_answers_in_firefox(self):
+        self.run_pages("situations.test.mjs", environment={"BROWSER": "firefox"})
 
 
 def spread_ports(cluster):
@@ -70,11 +89,8 @@ def trust(authority, home):
 
 def spread_with_authentication(cluster):
     spread(cluster)
-    cluster.require_authentication()
-    path = os.path.join(cluster.directory, "service-secret")
-    with open(os.open(path, os.O_WRONLY | os.O_CREAT, 0o600), "w", encoding="ascii") as file:
-        file.write(cluster.admin_secret[::-1])
-    cluster.settings["service_token_file"] = path
+    secret = os.urandom(16).hex()
+    cluster.require_authentication(secret, secret[::-1])
     cluster.write_configs()
 
 

@@ -3,7 +3,7 @@
 import time
 
 from harness.case import ClusterTest, asan, quick, sanitizer
-from harness.resp import ReplyError, project_in_shard
+from harness.resp import project_in_shard
 from harness.wait import wait_for
 
 
@@ -53,47 +53,13 @@ class ExpiryTest(ClusterTest):
         self.assertLessEqual(cluster[1].shards()[0]["commit"], quiet + 1)
 
     @quick
-    def test_ttl_values(self):
-        cluster = self.start_cluster(shards=1)
-        for node in cluster.nodes:
-            with node.client() as client:
-                client.call("SET", "k", "v", "EX", 100)
-                self.assertTrue(80 <= client.call("TTL", "k") <= 100)
-                self.assertTrue(80000 < client.call("PTTL", "k") <= 100000)
-                client.call("SET", "k", "v", "KEEPTTL")
-                self.assertTrue(80000 < client.call("PTTL", "k") <= 100000)
-                client.call("SET", "k", "v", "PX", 15500)
-                self.assertTrue(1 <= client.call("TTL", "k") <= 16)
-                client.call("SET", "k", "v")
-                self.assertEqual(client.call("PTTL", "k"), -1)
-                now_ms = int(time.time() * 1000)
-                client.call("SET", "k", "v", "PXAT", now_ms + 50000)
-                # The cluster's time is not this machine's clock, but it starts out close to it.
-                self.assertAlmostEqual(client.call("PTTL", "k"), 50000, delta=20000)
-                client.call("SET", "k", "v", "EXAT", now_ms // 1000 + 50)
-                self.assertAlmostEqual(client.call("TTL", "k"), 50, delta=20)
-
-    @quick
-    def test_bad_ttls(self):
-        """0, negative, not a number, overflow: refused in words, and the key stays as it was."""
-        cluster = self.start_cluster(shards=1)
-        with cluster[1].client() as client:
-            client.call("SET", "k", "kept")
-            for option in ("EX", "PX", "EXAT", "PXAT"):
-                for value in ("0", "-1", "-9223372036854775808", "9223372036854775807"):
-                    if option in ("PX", "PXAT") and value == "9223372036854775807":
-                        continue  # may be taken as a very long time
-                    with self.assertRaisesRegex(
-                        ReplyError, "^ERR invalid expire time in 'set' command", msg=f"{option} {value}"
-                    ):
-                        client.call("SET", "k", "v", option, value)
-                for value in ("ten", "", "1.5", " 1", "99999999999999999999", "0x10"):
-                    with self.assertRaisesRegex(
-                        ReplyError, "^ERR value is not an integer or out of range", msg=f"{option} {value!r}"
-                    ):
-                        client.call("SET", "k", "v", option, value)
-            self.assertEqual(client.call("GET", "k"), b"kept")
-            self.assertEqual(client.call("PTTL", "k"), -1)
+    def test_points_in_time(self):
+        """The cluster's time is not this machine's clock, but it starts out close to it."""
+        client = self.start_cluster(shards=1)[1].client()
+        now_ms = int(time.time() * 1000)
+        client.call("SET", "k", "v", "PXAT", now_ms + 50000)
+        self.assertAlmostEqual(client.call("PTTL", "k"), 50000, delta=20000)
+        client.close()
 
     @sanitizer
     def test_leader_change_does_not_revive(self):

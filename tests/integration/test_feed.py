@@ -1,14 +1,14 @@
 """The change feed on real nodes: in order, resumed without gap or repetition, bounded."""
 
 import itertools
-import os
 import random
-import subprocess
+import tempfile
 import threading
 import time
 
 from harness.case import ClusterTest, asan, long, quick, sanitizer
 from harness.cluster import Options
+from harness.redis_server import Redis
 from harness.resp import Client, ConnectionLost, ReplyError
 from harness.wait import wait_for
 from test_restart import fill
@@ -69,7 +69,7 @@ class Writer(threading.Thread):
 
 class Watcher(threading.Thread):
     """Follows all keys, and goes on at the next node whenever it is told to or its connection breaks,
-    as docs/change-feed.md says."""
+    as docs/guarantees.md says."""
 
     def __init__(self, nodes, protocol):
         super().__init__(daemon=True)
@@ -184,40 +184,38 @@ class FeedTest(ClusterTest):
             told = [(push[2][len(CHANNEL) :], push[3]) for push in messages]
             self.assertIn((b"other", b"set"), told)
             self.assertIn((b"z", b"set"), told)
-            self.assertEqual(
-                [(kind, key) for key, kind in told if key.startswith(b"k") and kind != b"expired"],
-                events[:-1],
-            )
+            told = [(kind, key) for key, kind in told if key.startswith(b"k") and kind != b"expired"]
+            # A value that comes with an expiry is two messages, as in Redis.
+            self.assertEqual(told[:2], [(b"set", b"k1"), (b"expire", b"k1")])
+            self.assertEqual([told[0], *told[2:]], events[:-1])
             self.assertEqual(plain.call("RESET"), "RESET")
             read_until(watcher, lambda push: push[2] == b"progress")
             self.assertIsNone(watcher.call("GET", "k3"))
 
     @quick
-    def test_redis_cli(self):
-        """What redis-cli shows, in both protocols."""
-        cluster, leader, (one, _) = self._start()
-        for options, protocol in (((), 2), (("-3",), 3)):
-            process = subprocess.Popen(
-                ["redis-cli", "-p", str(one.port), *options, "SUBSCRIBE", "__keyspace@0__:k"],
-                stdin=subprocess.DEVNULL,
-                stdout=subprocess.PIPE,
-                text=True,
-                env={**os.environ, "FAKETTY": "1"},
-            )
-            try:
-                seen = []
-                wait_for(lambda: "sub=1" in one.call("CLIENT", "LIST").decode(), "the subscription")
-                self.assertRegex(one.call("CLIENT", "LIST").decode(), f"sub=1 .* resp={protocol} ")
-                leader.call("SET", "k", "v")
-                while not seen or not seen[-1].endswith('"set"'):
-                    line = process.stdout.readline()
-                    self.assertTrue(line, seen)
-                    seen.append(line.rstrip("\n"))
-            finally:
-                process.kill()
-                process.wait()
-                process.stdout.close()
-            self.assertEqual(seen[-3:], ['1) "message"', '2) "__keyspace@0__:k"', '3) "set"'])
+    def test_events_are_those_of_redis(self):
+        """Both views of what happens to keys, for commands whose events have the same names."""
+
+        def told(client, writer):
+            client.call("CONFIG", "SET", "notify-keyspace-events", "KEA")
+            client.call("PSUBSCRIBE", "__key*__:*")
+            for command in (
+                ("SET", "a", 1), ("SET", "a", 1, "EX", 100), ("SET", "a", 2, "KEEPTTL"), ("SETEX", "b", 100, 1),
+                ("GETEX", "b", "PERSIST"), ("GETEX", "b", "PX", 100000), ("EXPIRE", "b", -1), ("MSET", "b", 1, "c", 1),
+                ("DEL", "b", "c", "missing"), ("SETNX", "a", 1), ("EXPIRE", "a", 100), ("PERSIST", "a"),
+                ("EVAL", "redis.call('SET', KEYS[1], 1, 'EX', 100)", 1, "d"), ("GETDEL", "d"),
+                ("SET", "last", 1, "PX", 1),
+            ):  # fmt: skip
+                writer.call(*command)
+            return read_until(client, lambda push: push[2:] == [b"__keyevent@0__:expired", b"last"])
+
+        with tempfile.TemporaryDirectory(prefix="ikv-redis-") as self.folder:
+            redis = Redis(self)
+            cluster = self.start_cluster(n=1)
+            with redis.client() as client, redis.client() as writer:
+                expected = told(client, writer)
+            with cluster[1].client() as client, cluster[1].client() as writer:
+                self.assertEqual(told(client, writer), expected)
 
     @quick
     @sanitizer
@@ -456,76 +454,6 @@ class FeedTest(ClusterTest):
             self.assertEqual(raised.exception.code, "GONE")
             self.assertEqual(client.call("PING"), "PONG")
             client.close()
-
-    @quick
-    def test_projects_are_apart(self):
-        cluster, leader, (one, _) = self._start()
-        with one.client("red") as red, one.client("blue") as blue:
-            red.call("WATCHKEYS", "")
-            blue.call("PSUBSCRIBE", "*")
-            leader.call("SET", "k", 1, project="red")
-            leader.call("SET", "k", 1, project="other")
-            leader.call("SET", "mine", 1, project="blue")
-            leader.call("SET", "last", 1, project="red")
-            self.assertEqual(blue.read()[2:], [CHANNEL + b"mine", b"set"])
-            pushes = read_until(red, lambda push: push[3] == b"last")
-            self.assertEqual([push[3] for push in pushes if push[2] == b"set"], [b"k", b"last"])
-
-    @quick
-    @asan
-    def test_a_revoked_token_ends_what_was_subscribed_with_it(self):
-        """On whatever node: no event behind the revocation, and a reason."""
-        cluster = self.make_cluster(shards=1, auth="required")
-        secret = os.path.join(cluster.directory, "admin")
-        with open(secret, "w", encoding="ascii", opener=lambda p, f: os.open(p, f, 0o600)) as file:
-            file.write("the-admin-secret-of-this-test\n")
-        for node in cluster.nodes:
-            node.write_config(admin_token_file=secret)
-            node.start()
-        admin = wait_for(lambda: self._admin(cluster[1]), "the cluster", 30)
-        tokens = []
-        for _ in range(2):
-            tokens.append(wait_for(lambda: self._new_token(admin), "a token", 30).decode())
-        with (
-            cluster[2].client(timeout_s=30) as watcher,
-            cluster[3].client(timeout_s=30) as plain,
-            cluster[1].client() as writer,
-        ):
-            with self.assertRaises(ReplyError) as raised:
-                watcher.call("WATCHKEYS", "")
-            self.assertEqual(raised.exception.code, "NOAUTH")
-            watcher.call("AUTH", "blue", tokens[0])
-            plain.call("AUTH", "blue", tokens[0])
-            writer.call("AUTH", "blue", tokens[1])
-            watcher.call("WATCHKEYS", "")
-            plain.call("PSUBSCRIBE", "*")
-            writer.call("SET", "before", 1)
-            read_until(watcher, lambda push: push[3] == b"before")
-            self.assertEqual(plain.read()[2], CHANNEL + b"before")
-            revoked = tokens[0].split("_")[1]
-            self.assertEqual(admin.call("PROJECT", "TOKEN", "REVOKE", "blue", revoked), 1)
-            writer.call("SET", "behind", 1)
-            for client in (watcher, plain):
-                with self.assertRaises(ReplyError) as raised:
-                    while True:
-                        push = client.read()
-                        self.assertNotIn(b"behind", push[-2] + push[-1])
-                self.assertEqual(raised.exception.code, "NOAUTH")
-                self.assertEqual(client.read_rest(), b"")
-        admin.close()
-
-    def _admin(self, node):
-        client = node.client()
-        client.call("AUTH", "admin", "the-admin-secret-of-this-test")
-        return client
-
-    def _new_token(self, admin):
-        try:
-            admin.call("PROJECT", "CREATE", "blue")
-        except ReplyError as error:
-            if "exists" not in error.text:
-                raise
-        return admin.call("PROJECT", "TOKEN", "ADD", "blue", "READWRITE")
 
     @quick
     def test_off(self):

@@ -5,7 +5,7 @@ import json
 import shutil
 
 from harness.case import ClusterTest, asan, quick
-from harness.cli import invoke_kv, program
+from harness.cli import invoke_kv
 from harness.cluster import free_port
 from harness.wait import wait_for
 from test_members import as_map
@@ -104,13 +104,3 @@ class HealthTest(ClusterTest):
         cluster[3].pause()
         self.addCleanup(cluster[3].resume)
         wait_for(lambda: self.wait(cluster[1], "1ms")[0] != HEALTHY, "the silence to be noticed", 10)
-
-    @quick
-    def test_older_release_beside_this_one(self):
-        """It is not told what it cannot read, and asked for what it knows."""
-        cluster = self.make_cluster(shards=2)
-        cluster[2].binary = program("tests/next/invoke-kvd-former")
-        cluster.start()
-        wait_for(lambda: self.reports(cluster[1])[3] is not None, "the first report")
-        self.assertIsNone(self.reports(cluster[2])[1])
-        self.assertEqual(self.wait(cluster[1]), (HEALTHY, "healthy\n"))

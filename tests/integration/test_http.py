@@ -57,7 +57,7 @@ class HttpTest(ClusterTest):
         node.call("SET", "k", "old", project="p")
         put = b"PUT /api/v1/value?project=p&key=k HTTP/1.%d\r\n" + HOST + MARK
         answer = self.ask(node, put % 1 + b"\r\n")  # as `curl -X PUT` without a file
-        self.assertRegex(answer, rb"(?s)^HTTP/1.1 411 .*\r\n\r\n\{\"error\": ")
+        self.assertRegex(answer, rb"(?s)^HTTP/1.1 411 .*\r\n\r\n\{\"error\":")
         self.assertEqual(node.call("GET", "k", project="p"), b"old")
         expecting = b"Expect: 100-continue\r\nContent-Length: 3\r\n\r\n"
         self.assertTrue(self.ask(node, put % 1 + expecting).startswith(b"HTTP/1.1 100 Continue"))

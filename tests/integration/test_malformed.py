@@ -62,7 +62,7 @@ class MalformedTest(ClusterTest):
             text = page.read().decode()
         names = ("invokekv_connections", "invokekv_input_bytes", "invokekv_reply_bytes")
         figures = {name: int(re.search(rf"^{name} (\d+)$", text, re.M)[1]) for name in names}
-        # Of all ports, and the links to the other nodes; files may come with checkpoints.
+        # Of all ports, and the links to the other nodes; files may come with commits.
         return {"sockets": len(node.sockets()), **figures}
 
     @asan

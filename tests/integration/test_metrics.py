@@ -121,6 +121,19 @@ class PagesTest(ClusterTest):
         self.assertEqual(promtool("check", "metrics", stdin=text), (0, ""))
 
     @quick
+    def test_the_time_is_told_once_it_is_known(self):
+        """A node that is up alone remembers what its database had when it ended."""
+        cluster = self.start_cluster(3, shards=1)
+        offset = "invokekv_cluster_time_offset_seconds"
+        wait_for(lambda: figures(cluster[1]).samples[offset], "the time to be known")
+        self.assertLess(abs(figures(cluster[1]).value(offset)), 60)
+        for node in cluster.nodes:
+            node.kill()
+        cluster[1].start()
+        page = wait_for(lambda: figures(cluster[1]), "its figures")
+        self.assertEqual(page.samples[offset], [])
+
+    @quick
     def test_certificates(self):
         cluster = self.make_cluster(1, shards=1)
         cluster.use_tls(clients="required")
@@ -161,10 +174,10 @@ class PagesTest(ClusterTest):
 
     @quick
     def test_alerts_fire(self):
-        status, output = promtool(
-            "test", "rules", os.path.join(ROOT, "tests/integration/alerts_test.yml")
-        )
-        self.assertEqual(status, 0, output)
+        for name in ("alerts_test.yml", "alerts_days_test.yml"):
+            path = os.path.join(ROOT, "tests/integration", name)
+            status, output = promtool("test", "rules", path)
+            self.assertEqual(status, 0, output)
 
     @quick
     @sanitizer

@@ -78,18 +78,23 @@ class NodePackage(ClusterTest):
         modules = os.path.join(folder, "node_modules")
         os.mkdir(modules)
         os.symlink(DIRECTORY, os.path.join(modules, "invoke-kv"))
-        for name in ("@types", "undici-types", "keyv"):
+        for name in ("@types", "undici-types", "keyv", "typescript"):
             os.symlink(os.path.join(DIRECTORY, "node_modules", name), os.path.join(modules, name))
         tsc = [os.path.join(DIRECTORY, "node_modules/.bin/tsc"), "--noEmit", "--strict", "--preserveSymlinks"]
         for options in (
             "--module nodenext --target es2022 --lib es2022,esnext.disposable --types node "
-            "module.mts function.cts",
+            "module.mts function.cts earlier.mts doubtful.mts",
             "--module commonjs --moduleResolution node10 --target es2022 --types node,invoke-kv/global global.ts",
         ):
             result = subprocess.run(
                 [*tsc, *options.split()], cwd=folder, capture_output=True, text=True, timeout=240, check=False
             )
             self.assertEqual(result.returncode, 0, result.stdout + result.stderr)
+        doubtful = os.path.join(folder, "doubtful.mts")
+        with open(doubtful, encoding="utf-8") as file:
+            marked = [number for number, line in enumerate(file, 1) if line.endswith("// deprecated\n")]
+        shown = PACKAGE.run_tool("node", os.path.join(folder, "editor.cjs"), doubtful, timeout_s=240)
+        self.assertEqual([int(line) for line in shown.stdout.split()], marked, shown.stderr)
 
     @quick
     def test_sources_compile_with_another_c_library(self):

@@ -7,6 +7,7 @@ import os
 import re
 import shutil
 import subprocess
+import tarfile
 import tempfile
 
 from harness.case import ClusterTest, long, quick
@@ -35,7 +36,6 @@ MANAGERS = {
 RUNTIMES = ("node", NODE, f"{MODULES}/node24/bin/node", BUN, DENO)
 ALL = "linux-x64,linux-arm64"
 ENTRIES = ["napi_register_module_v1", "node_api_module_get_api_version_v1"]
-DOCS = "docs/nodejs.md"
 README = "client/nodejs/README.md"
 PROGRAMS = ("first.mjs", "use.cjs", "use.mjs", "worker.cjs", "local.mjs")
 GREETING = r"\{\s*text: ['\"]hello['\"],?\s*\}"
@@ -83,7 +83,7 @@ class Installed(ClusterTest):
         with open(os.path.join(self.project, "package.json"), "w", encoding="ascii") as file:
             json.dump({"name": "user", "private": True, "type": "module"}, file)
         with open(os.path.join(self.project, "first.mjs"), "w", encoding="utf-8") as file:
-            file.write(programs(DOCS)[0])
+            file.write(programs(README)[0])
         with open(os.path.join(self.project, "tests.mjs"), "w", encoding="utf-8") as file:
             file.write(programs(README)[1])
         for name in os.listdir(INSTALLED):
@@ -116,6 +116,10 @@ class NodePackageInstalled(Installed):
     def test_without_compiler(self):
         """By the npm that is here. startLocal's own tests run there, too."""
         tarball = pack("linux-x64")
+        with tarfile.open(tarball) as files:
+            packed = json.load(files.extractfile("package/package.json"))
+        self.assertRegex(packed["version"], r"^0\.1\.20\d{12}$", "that of the commit")
+        self.assertEqual(read_json(DIRECTORY, "package.json")["version"], "0.1.0")
         commands = ("node first.mjs", "node tests.mjs", "node local.mjs")
         output = self.run_alone(f"npm install {tarball}", *commands)
         self.assertRegex(output, GREETING + r"\nfalse\n")
@@ -124,13 +128,19 @@ class NodePackageInstalled(Installed):
         self.assertEqual(output.splitlines()[-1], "fine")
 
     @quick
-    def test_the_lock_file_names_no_place_to_download_from(self):
-        TOOLS.check_lock(self)
+    def test_packing_says_what_it_lacks(self):
+        """All of it, before anything is compiled."""
+        node = shutil.which("node")
+        packed = PACKAGE.run_tool(node, "scripts/pack.js", "add", environment={"PATH": self.folder})
+        self.assertEqual(packed.returncode, 1)
+        tools = "dpkg, dpkg-query, pkg-config, readelf, cmake, ninja"
+        compilers = "x86_64-linux-gnu-gcc, aarch64-linux-gnu-gcc"
+        self.assertIn(f"npm pack lacks {tools}, {compilers}", packed.stderr)
+        self.assertIn(": scripts/install-deps --npm and npm ci install it\n", packed.stderr)
 
     @quick
-    def test_the_first_program_is_the_same_everywhere(self):
-        self.assertIn("await connect(", programs(DOCS)[0])
-        self.assertEqual(programs(DOCS)[0], programs(README)[0])
+    def test_the_lock_file_names_no_place_to_download_from(self):
+        TOOLS.check_lock(self)
 
     @quick
     def test_the_repository_leads_to_the_package(self):

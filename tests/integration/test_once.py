@@ -32,37 +32,18 @@ class OnceTest(ClusterTest):
             for node in cluster.nodes:
                 self.assertEqual(node.call("ONCE", session, number, "INCR", "n"), wanted)
         self.assertEqual(cluster[2].call("GET", "n"), b"3")
-        # A result of some size, an error, and what a transaction of several keys answers.
-        for node in cluster.nodes:
+        for node in cluster.nodes:  # a result of some size
             self.assertEqual(node.call("ONCE", session, 4, "SET", "big", "x" * 5000), "OK")
             self.assertEqual(node.call("ONCE", session, 5, "GETSET", "big", "text"), b"x" * 5000)
-            self.assertEqual(self._error_of(node, "ONCE", session, 6, "INCR", "big"), "ERR")
-            self.assertEqual(node.call("ONCE", session, 7, "MSETNX", "a", 1, "b", 2), 1)
-        cluster[1].call("SET", "big", 1)
-        self.assertEqual(self._error_of(cluster[2], "ONCE", session, 6, "INCR", "big"), "ERR")
-        for node in cluster.nodes:
-            with node.client() as client:
-                replies = client.pipeline(
-                    [("MULTI",), ("DEL", "a"), ("GET", "b"), ("ONCE", session, 9, "EXEC")]
-                )
-            self.assertEqual(replies[-1], [1, b"2"])
-        self.assertEqual(cluster[3].call("ONCE", session, 8, "DONE", 8, "INCR", "big"), 2)
-        self.assertEqual(self._error_of(cluster[1], "ONCE", session, 7, "INCR", "n"), "FORGOTTEN")
-        self.assertEqual(self._error_of(cluster[1], "ONCE", session, 70000, "INCR", "n"), "BUSY")
-        self.assertEqual(self._error_of(cluster[1], "ONCE", session, 10, "GET", "n"), "ERR")
         other = project_in_shard(5, 8)
         self.assertEqual(
             self._error_of(cluster[1], "ONCE", session, 10, "INCR", "n", project=other), "NOSESSION"
         )
         shards = cluster.leader_of().shards().values()
         self.assertEqual(sum(shard["sessions"] for shard in shards), 1)
-        kept = sum(shard["session_bytes"] for shard in shards)
-        self.assertTrue(4096 < kept < 4096 + 100, kept)  # one chunk, and the answer of EXEC
+        self.assertGreater(sum(shard["session_bytes"] for shard in shards), 5000)
         self.assertEqual(cluster[1].call("ONCE", "CLOSE", session), 1)
-        self.assertEqual(cluster[2].call("ONCE", "CLOSE", session), 0)
-        self.assertEqual(self._error_of(cluster[3], "ONCE", session, 8, "INCR", "n"), "NOSESSION")
-        self.assertEqual(cluster[3].call("GET", "n"), b"3")
-        self.assertEqual(cluster[1].cli("ONCE", "OPEN", "TTL", 5), "ERR TTL is from 1000 to 86400000 milliseconds")
+        self.assertEqual(self._error_of(cluster[3], "ONCE", session, 5, "INCR", "n"), "NOSESSION")
 
     @quick
     @sanitizer

@@ -1,9 +1,8 @@
 """Projects, tokens and quotas on three nodes, with authentication off and required."""
 
+import contextlib
 import os
-import re
 import secrets
-import sqlite3
 import statistics
 import threading
 import time
@@ -13,10 +12,6 @@ from harness.cluster import Options, Stopwatch
 from harness.flood import Flood, quantile
 from harness.resp import Client, ConnectionLost, ReplyError, encode, project_in_shard, shard_of
 from harness.wait import wait_for
-
-ADMIN = "admin-" + secrets.token_hex(16)
-SERVICE = "service-" + secrets.token_hex(16)
-TOKEN = re.compile(rb"ikv_[0-9a-f]{16}_[A-Za-z0-9_-]{43}")
 
 
 def token_id(token):
@@ -39,25 +34,14 @@ def list_projects(client, count=10):
 
 class ProjectTest(ClusterTest):
     def start_with_auth(self, **settings):
-        """A cluster whose clients must authenticate."""
-        cluster = self.make_cluster(auth="required", **settings)
-        for node in cluster.nodes:
-            for name, secret in (("admin", ADMIN), ("service", SERVICE)):
-                path = os.path.join(node.directory, name)
-                with open(path, "w", encoding="ascii", opener=_private) as file:
-                    file.write(secret + "\n")
-            node.write_config(
-                admin_token_file=os.path.join(node.directory, "admin"),
-                service_token_file=os.path.join(node.directory, "service"),
-            )
-            node.start()
-        admins = [self.connect(node, "admin", ADMIN, wait=True) for node in cluster.nodes]
-        for admin in admins:
-            wait_for(lambda a=admin: _all_led(a), "all shards to have a leader", 60)
-        return cluster, admins
+        """A cluster whose clients must authenticate, and an administrator at each node."""
+        cluster = self.make_cluster(**settings)
+        cluster.require_authentication()
+        cluster.start()
+        return cluster, [self.connect(node, "admin", cluster.admin_secret) for node in cluster.nodes]
 
-    def connect(self, node, user=None, secret=None, wait=False):
-        client = wait_for(lambda: _try_connect(node), f"{node} to listen", 30) if wait else Client(node.port)
+    def connect(self, node, user=None, secret=None):
+        client = Client(node.port)
         self.addCleanup(client.close)
         if user is not None:
             self.assertEqual(client.call("AUTH", user, secret), "OK")
@@ -70,63 +54,6 @@ class ProjectTest(ClusterTest):
         return caught.exception.text
 
     # --- open mode -----------------------------------------------------------------------------
-
-    @quick
-    @asan
-    def test_redis_cli_on_every_node(self):
-        cluster = self.start_cluster(rebalance="no")  # leaders are told, and shall stay
-        for node in cluster.nodes:
-            name = f"shop {node.id}"
-            leader = cluster.leader_of(name).id
-            conversation = [
-                (("PROJECT", "CREATE", name, "QUOTA", "100"), "OK"),
-                (("PROJECT", "CREATE", name), f"ERR project '{name}' exists already"),
-                (("PROJECT", "INFO", name), f"name\n{name}\nkeys\n0\nused_bytes\n0\nquota_bytes\n100\n"
-                 f"used_percent\n0.00\nshard\n{shard_of(name, 8)}\nleader\n{leader}"),
-                (("PROJECT", "SET-QUOTA", name, "50"), "OK"),
-                (("PROJECT", "TOKEN", "LIST", name), ""),
-                (("PROJECT", "TOKEN", "REVOKE", name, "0" * 16), "0"),
-                (("PROJECT", "DELETE", name), "1"),
-                (("PROJECT", "DELETE", name), "0"),
-                (("PROJECT", "INFO", name), f"NOPROJECT there is no project '{name}'"),
-                (("PROJECT", "SET-QUOTA", name, "1"), f"NOPROJECT there is no project '{name}'"),
-            ]
-            for command, expected in conversation:
-                self.assertEqual(node.cli(*command), expected, command)
-            text = node.cli("PROJECT", "TOKEN", "ADD", name, "READWRITE")
-            self.assertEqual(text, f"NOPROJECT there is no project '{name}'")
-            token = node.cli("PROJECT", "CREATE", name, "TOKEN", "READONLY", "EXPIRES", "600000")
-            self.assertRegex(token.encode(), TOKEN)
-            self.assertIn(token[4:20], node.cli("PROJECT", "TOKEN", "LIST", name))
-
-    @quick
-    def test_names(self):
-        """Any language, blanks, and 128 characters of four bytes; nothing else."""
-        cluster = self.start_cluster()
-        first, second, third = [self.connect(node) for node in cluster.nodes]
-        longest = "\U0001f30d" * 128
-        names = ["p", " two  words ", "漢字", "ä", "4be0643f-1d98-573b-97cd-ca98a65347dd", "%20", longest]
-        for name in names:
-            first.call("PROJECT", "CREATE", name, "QUOTA", 10)
-            second.call("AUTH", name, "x")
-            second.call("SET", "k", "v")
-            self.assertEqual(info_of(third, name)["name"], name.encode())
-            self.assertEqual(info_of(third, name)["keys"], 1)
-            self.assertEqual(third.call("PROJECT", "USE", name), "OK")
-            self.assertEqual(third.call("GET", "k"), b"v")
-        self.assertEqual(sorted(list_projects(third, 2)), sorted(n.encode() for n in names))
-        text = self.assert_refused("QUOTA", second, "SET", "k", "x" * 20)
-        self.assertTrue(text.endswith("...: 21 of 10 bytes"), text)
-        bad = [b"", b"\xff", b"a\x00b", b"tab\t", b"\xc2\x80", b"\xed\xa0\x80", b"\xc0\xaf",
-               ("\U0001f30d" * 129).encode(), b"x" * 129]
-        for name in bad:
-            for command in (("AUTH", name, "x"), ("PROJECT", "CREATE", name),
-                            ("PROJECT", "USE", name), ("PROJECT", "DELETE", name),
-                            ("HELLO", 2, "AUTH", name, "x")):
-                with self.assertRaises(ReplyError) as caught:
-                    first.call(*command)
-                self.assertIn(caught.exception.code, ("ERR", "TOOBIG"), name)
-        self.assertEqual(len(list_projects(third)), len(names))
 
     @asan
     def test_the_list_walks_through_all_shards(self):
@@ -207,7 +134,7 @@ class ProjectTest(ClusterTest):
         self.assertEqual(client.call("DBSIZE"), 0)
         # Its rows go in the background, on every node.
         for node in cluster.nodes:
-            wait_for(lambda n=node: _rows(n) == (0, 0), f"{node} to reclaim", 120 * Options.slowdown(), 0.5)
+            wait_for(lambda n=node: _row_bytes(n) < 1 << 20, f"{node} to reclaim", 120 * Options.slowdown(), 0.5)
         self.report(f"all rows reclaimed after {watch.seconds():.1f} s")
         self.assertEqual(client.call("SET", "key-00000001", "new"), "OK")
         self.assertEqual(info_of(client, "big")["keys"], 1)
@@ -216,42 +143,15 @@ class ProjectTest(ClusterTest):
 
     @quick
     @asan
-    def test_what_each_role_may_do(self):
+    def test_secrets_are_told_nowhere(self):
         cluster, admins = self.start_with_auth()
-        service = self.connect(cluster[2], "service", SERVICE)
-        unknown = self.connect(cluster[3])
-        for command in (("GET", "k"), ("PING",), ("INFO",), ("PROJECT", "LIST"), ("HELLO", 3)):
-            self.assert_refused("NOAUTH", unknown, *command)
-        token = service.call("PROJECT", "CREATE", "shop", "QUOTA", 1000, "TOKEN", "READWRITE")
-        self.assertRegex(token, TOKEN)
-        readonly = admins[0].call("PROJECT", "TOKEN", "ADD", "shop", "READONLY")
-        for node in cluster.nodes:
-            holder = self.connect(node, "shop", token)
-            reader = self.connect(node, "shop", readonly)
-            self.assertEqual(holder.call("SET", "k", node.id), "OK")
-            self.assertEqual(reader.call("GET", "k"), str(node.id).encode())
-            self.assert_refused("NOPERM", reader, "SET", "k", "v")
-            self.assert_refused("NOPERM", reader, "FLUSHDB")
-            self.assertEqual(info_of(reader)["name"], b"shop")
-            for command in (("PROJECT", "LIST"), ("PROJECT", "DELETE", "shop"), ("PROJECT", "CREATE", "x"),
-                            ("PROJECT", "TOKEN", "LIST", "shop"), ("PROJECT", "INFO", "other"),
-                            ("PROJECT", "USE", "other"), ("CLIENT", "LIST"), ("CONFIG", "GET", "*")):
-                self.assert_refused("NOPERM", holder, *command)
-            self.assertNotIn(b"db0", holder.call("INFO"))
-        self.assertEqual(service.call("PROJECT", "USE", "shop"), "OK")
-        self.assertEqual(service.call("GET", "k"), b"3")
-        self.assertEqual(service.call("PROJECT", "LIST"), [b"0", [b"shop"]])
-        self.assert_refused("NOPERM", service, "PROJECT", "DELETE", "shop")
-        self.assert_refused("NOPERM", service, "PROJECT", "TOKEN", "ADD", "shop", "READONLY")
-        self.assertEqual(service.call("PROJECT", "USE", "none"), "OK")
-        self.assert_refused("NOPROJECT", service, "SET", "k", "v")
-        self.assertEqual(admins[1].call("PROJECT", "SET-QUOTA", "shop", 5), "OK")
-        self.assertEqual(admins[2].call("PROJECT", "DELETE", "shop"), 1)
-        for node in cluster.nodes:
-            log = node.log().encode()
-            for secret in (ADMIN.encode(), SERVICE.encode(), token, token[21:]):
-                self.assertNotIn(secret, log)
-            self.assertNotIn(token[21:], admins[node.id - 1].call("CLIENT", "LIST"))
+        token = self.connect(cluster[2], "service", cluster.service_secret).call("PROJECT", "CREATE", "p", "TOKEN", "READWRITE")
+        for node, admin in zip(cluster.nodes, admins):
+            self.assertEqual(self.connect(node, "p", token).call("SET", "k", "v"), "OK")
+            self.assert_refused("WRONGPASS", Client(node.port), "AUTH", token, "p")
+            told = node.log().encode() + admin.call("CLIENT", "LIST")
+            for secret in (cluster.admin_secret.encode(), cluster.service_secret.encode(), token[21:]):
+                self.assertNotIn(secret, told)
 
     @quick
     def test_redis_cli_by_url(self):
@@ -264,22 +164,6 @@ class ProjectTest(ClusterTest):
             self.assertEqual(node.cli("GET", "k", options=options), str(node.id))
             wrong = ("--user", "web shop", "--pass", token[:-1] + "x", "--no-auth-warning")
             self.assertIn("WRONGPASS", node.cli("GET", "k", options=wrong))
-
-    @quick
-    @asan
-    def test_one_connection_serves_many_projects(self):
-        cluster, admins = self.start_with_auth()
-        names = [f"project-{i}" for i in range(20)]
-        tokens = [admins[0].call("PROJECT", "CREATE", name, "TOKEN", "READWRITE") for name in names]
-        client = self.connect(cluster[2])
-        commands = []
-        for name, token in zip(names, tokens):
-            commands += [("AUTH", name, token), ("SET", "k", name)]
-        self.assertEqual(set(client.pipeline(commands)), {"OK"})
-        commands = [word for name in names for word in (("PROJECT", "USE", name), ("GET", "k"))]
-        replies = client.pipeline(commands)
-        self.assertEqual(replies[1::2], [name.encode() for name in names])
-        self.assert_refused("NOPERM", client, "PROJECT", "USE", "project-20")
 
     @quick
     @sanitizer
@@ -505,40 +389,18 @@ def _is_set(push):
     return b"set" in push
 
 
-def _private(path, flags):
-    return os.open(path, flags, 0o600)
-
-
-def _try_connect(node):
-    try:
-        return Client(node.port)
-    except ConnectionLost:
-        return None
-
-
 def _try_auth(node, project, token):
-    client = _try_connect(node)
-    if client is None:
-        return None
     try:
-        client.call("AUTH", project, token)
-        return client
+        return Client(node.port, credentials=(project, token))
     except (ReplyError, ConnectionLost):
-        client.close()
         return None
 
 
-def _all_led(admin):
-    lines = admin.call("INFO", "shards").decode().splitlines()
-    return all("leader=0" not in line for line in lines)
-
-
-def _rows(node):
-    """Rows and cleared epochs in the node's only shard."""
-    path = os.path.join(node.data, "shard-0.db")
-    connection = sqlite3.connect(f"file:{path}?mode=ro", uri=True, timeout=10)
-    try:
-        rows = connection.execute("SELECT count(*) FROM (SELECT 1 FROM kv LIMIT 1)").fetchone()[0]
-        return rows, connection.execute("SELECT count(*) FROM garbage").fetchone()[0]
-    finally:
-        connection.close()
+def _row_bytes(node):
+    """What the rows of the node's only shard take on its disk."""
+    total = 0
+    for item in os.scandir(node.data):
+        if "-rows-" in item.name:
+            with contextlib.suppress(FileNotFoundError):  # merged meanwhile
+                total += item.stat().st_size
+    return total

@@ -1,5 +1,6 @@
 """EVAL and its like on three nodes: what Redis answers, exactly once, on every node."""
 
+import hashlib
 import os
 import random
 import signal
@@ -84,6 +85,29 @@ x = 1
 string.x = 1
 redis.x = 1
 rawset(_G, 'x', 1) return 1
+rawset(string, 'x', 1) return 1
+string.format = 1
+return {type(string), type(redis), type(cjson), type(_G)}
+local t = {} for name in pairs(math) do t[#t + 1] = name end table.sort(t) return t
+local t = {} for name, value in pairs(redis) do t[#t + 1] = name .. type(value) end \
+table.sort(t) return t
+local t, missing = {}, {struct = 1, cmsgpack = 1, __redis__err__handler = 1} \
+for name in pairs(_G) do if not missing[name] then t[#t + 1] = name end end table.sort(t) return t
+local n = 0 for key, value in next, {5, 6, a = 7} do n = n + value end return n
+return {next({}), next({'a'}), next({'a'}, 1)}
+return {rawget(string, 'len') == string.len, rawget({4}, 1), rawget(_G, 'type') == type, \
+rawget(string, 'nope')}
+for key in pairs(nil) do end
+return redis.acl_check_cmd('get', 'x')
+return redis.acl_check_cmd('SET')
+return redis.acl_check_cmd('nosuch')
+return redis.acl_check_cmd()
+return redis.acl_check_cmd({})
+return {redis.breakpoint(), redis.debug('a', 1)}
+return redis.set_repl(redis.REPL_ALL)
+return redis.set_repl(9)
+return redis.set_repl()
+error()
 this is no Lua
 return #ARGV
 return cjson.encode({1, 'a', true})
@@ -107,6 +131,18 @@ return table.concat({1, 2}, '-')
 local t = {3, 1, 2} table.sort(t) return t
 return select('#', 1, 2)
 """.strip().splitlines()
+
+
+# First lines that name an engine and flags.
+FLAGGED = (
+    "#!lua\nreturn 1", "#!lua", "#!lua\n",
+    "#!lua flags=no-writes\nreturn redis.call('get', 'text')",
+    "#!lua flags=no-writes\nreturn redis.call('set', 'x', 1)", "#!lua flags=\nreturn 1",
+    "#!lua flags=allow-stale,no-writes,no-cluster,allow-oom,allow-cross-slot-keys\nreturn 1",
+    "#!lua flags=no-writes,\nreturn 1", "#!lua flags=nosuch\nreturn 1", "#!lua name=x\nreturn 1",
+    "#!js\nreturn 1", "#! lua\nreturn 1", " #!lua\nreturn 1", "#!lua\nreturn nothing",
+    "#!lua\nno Lua",
+)  # fmt: skip
 
 
 def plain(reply):
@@ -178,6 +214,14 @@ class ScriptTest(ClusterTest):
                     with self.subTest(script=script, protocol=protocol):
                         command = ("EVAL", script, 0)
                         self.assertEqual(answer(ours, *command), answer(theirs, *command))
+                for script in FLAGGED:
+                    for name in ("EVAL", "EVAL_RO"):
+                        with self.subTest(command=name, script=script, protocol=protocol):
+                            command = (name, script, 0)
+                            self.assertEqual(answer(ours, *command), answer(theirs, *command))
+                    with self.subTest(command="SCRIPT LOAD", script=script):
+                        command = ("SCRIPT", "LOAD", script)
+                        self.assertEqual(answer(ours, *command), answer(theirs, *command))
                 for command in (
                     ("EVAL", "return 1"), ("EVAL", "return 1", "x"), ("EVAL", "return 1", -1),
                     ("EVAL", "return 1", 1), ("EVALSHA", "a" * 40, 0), ("EVALSHA", "a", 0),
@@ -208,6 +252,23 @@ class ScriptTest(ClusterTest):
                 self.assertEqual(ours.call(*values), theirs.call(*values))
                 for key in "abc":
                     self.assertEqual(ours.call("TTL", key) < 0, theirs.call("TTL", key) < 0, key)
+
+    @quick
+    def test_a_text_that_only_read_is_known_at_its_node(self):
+        cluster = self.start_cluster(n=1)
+        text = "return redis.call('GET', KEYS[1])"
+        sha = hashlib.sha1(text.encode()).hexdigest()
+        with cluster[1].client() as client, cluster[1].client(project="other") as other:
+            client.call("SET", "k", "v")
+            self.assertIn("NOSCRIPT", answer(client, "EVALSHA_RO", sha, 1, "k"))
+            self.assertEqual(client.call("EVAL_RO", text, 1, "k"), b"v")
+            self.assertEqual(client.call("EVALSHA_RO", sha, 1, "k"), b"v")
+            self.assertIn("NOSCRIPT", answer(other, "EVALSHA_RO", sha, 1, "k"))
+            self.assertIn("NOSCRIPT", answer(client, "EVALSHA", sha, 1, "k"))
+            bad = "no Lua"
+            answer(client, "EVAL_RO", bad, 0)
+            sha = hashlib.sha1(bad.encode()).hexdigest()
+            self.assertIn("NOSCRIPT", answer(client, "EVALSHA_RO", sha, 0))
 
     @quick
     def test_a_text_is_known_on_every_node(self):
@@ -316,7 +377,7 @@ class ScriptTest(ClusterTest):
             large = "return string.rep('a', 1e9)"
             self.assertRegex(answer(client, "EVAL", large, 0), "memory|processor time")
             self.assertIn("TOOBIG", answer(client, "EVAL", "--" + "x" * 600000, 0))
-            for command in ("'keys', '*'", "'flushdb'"):
+            for command in ("'keys', '*'", "'flushdb'", "'atomic', 'del', 'a'"):
                 text = answer(client, "EVAL", f"return redis.call({command})", 0)
                 self.assertIn("not allowed", text)
             # One text of 10 MB, thirty times.

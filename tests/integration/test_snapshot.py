@@ -107,19 +107,18 @@ class SnapshotTest(ClusterTest):
 
     @quick
     def test_another_process_reads_for_long(self):
-        """Its transaction puts checkpoints off; when it is over the log is cut again."""
+        """Commits go on beside its transaction, and the log is cut behind them."""
         cluster = self.start_cluster(1, shards=1, segment_size="1MiB", snapshot_log_bytes="256KiB", trailing_entries=16)
         node = cluster[1]
         node.call("SET", "a", "1")
         with contextlib.closing(sqlite3.connect(os.path.join(node.data, "shard-0.db"), isolation_level=None)) as reader:
             reader.execute("BEGIN")
             reader.execute("SELECT applied_index FROM meta").fetchone()
+            oldest = node.segments()[0]
             fill(node, "default", 12 / 1024)
-            node.wait_for_log("another process reads the database")
             self.assertEqual(node.call("GET", "a"), b"1")
-            kept = node.segments()
+            wait_for(lambda: oldest not in node.segments(), "the log to be cut")
             reader.execute("COMMIT")
-        wait_for(lambda: len(node.segments()) < len(kept), "the log to be cut")
         node.kill()
         node.start()
         cluster.wait_ready()
@@ -164,7 +163,10 @@ class SnapshotTest(ClusterTest):
         cluster.wait_caught_up()
         for number in (0, 1600, 3199):
             self.assertEqual(follower.call("GET", f"big:{number}"), value_of(number, 1 << 16))
-        files = [sorted(os.listdir(node.data)) for node in (follower, cluster.others(follower, sender)[0])]
+        files = [
+            {re.sub("-(rows|values)-[0-9]+$", "", name) for name in os.listdir(node.data)}
+            for node in (follower, cluster.others(follower, sender)[0])
+        ]
         self.assertEqual(files[0], files[1], "something was left behind")
 
     def _start_until_receiving(self, node):

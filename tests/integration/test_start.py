@@ -35,6 +35,18 @@ class CommandLineTest(ClusterTest):
                 self.assertNotEqual(status, 0)
                 self.assertIn("--help", err)
 
+    @quick
+    def test_options_that_would_do_nothing(self):
+        for arguments, hint in (
+            (("--confg", "x"), "Did you mean --config?"),
+            (("--single", "/proc/none", "--until", "latest"), "for restore"),
+            (("recover", "--config", "x", "--i-accept-data-loss", "--check-config"), "wrong words"),
+        ):
+            with self.subTest(arguments=arguments):
+                status, _, err = run_server(*arguments)
+                self.assertEqual(status, 64)
+                self.assertIn(hint, err)
+
 
 class ConfigErrorTest(ClusterTest):
     GOOD = [

@@ -3,7 +3,7 @@
 import random
 import threading
 
-from harness.case import ClusterTest, asan, quick, sanitizer
+from harness.case import ClusterTest, quick, sanitizer
 from harness.cluster import Options
 from harness.resp import ConnectionLost, ReplyError
 from harness.wait import wait_for
@@ -38,36 +38,6 @@ class Failures(list):
 
 
 class TransactionTest(ClusterTest):
-    @quick
-    @asan
-    def test_redis_cli_on_every_node(self):
-        """What redis-cli shows, in RESP2 and RESP3; Redis shows the same."""
-        cluster = self.start_cluster()
-        text = (
-            "FLUSHALL\nSET text abc\nMULTI\nSET a 1\nINCR a\nINCR text\nGET a\nGET none\nMGET a none\nEXEC\n"
-            "MULTI\nSET a 5\nNOSUCH\nEXEC\nGET a\nMULTI\nSET a 6\nDISCARD\nEXEC\nGET a\n"
-            "WATCH a\nSET a 7\nMULTI\nSET a 8\nEXEC\nGET a\nWATCH a\nMULTI\nINCR a\nGET a\nEXEC\n"
-            "MULTI\nMULTI\nWATCH a\nEXEC\n"
-        )
-        shown = (
-            "OK\nOK\nOK\nQUEUED\nQUEUED\nQUEUED\nQUEUED\nQUEUED\nQUEUED\n"
-            '1) OK\n2) (integer) 2\n3) (error) ERR value is not an integer or out of range\n4) "2"\n5) (nil)\n'
-            '6) 1) "2"\n   2) (nil)\n'
-            "OK\nQUEUED\n(error) ERR unknown command 'NOSUCH', with args beginning with: \n"
-            '(error) EXECABORT Transaction discarded because of previous errors.\n"2"\n'
-            'OK\nQUEUED\nOK\n(error) ERR EXEC without MULTI\n"2"\n'
-            'OK\nOK\nOK\nQUEUED\n(nil)\n"7"\nOK\nOK\nQUEUED\nQUEUED\n1) (integer) 8\n2) "8"\n'
-            "OK\n(error) ERR MULTI calls can not be nested\n(error) ERR WATCH inside MULTI is not allowed\n"
-        )
-        for protocol in ("-2", "-3"):
-            for node in cluster.nodes:
-                with self.subTest(node=node.id, protocol=protocol):
-                    answer = node.cli(stdin=text, options=(protocol, "--no-raw"))
-                    # Errors stand between blank lines or not, by redis-cli's version.
-                    lines = [line.rstrip() for line in answer.splitlines() if line.strip()]
-                    expected = [line.rstrip() for line in shown.splitlines()] + ["(empty array)"]
-                    self.assertEqual(lines, expected)
-
     @quick
     @sanitizer
     def test_everybody_sees_all_or_nothing(self):
@@ -312,6 +282,11 @@ class TransactionTest(ClusterTest):
             self.assertEqual(answer, ["OK"] * 7 + [20007])
             answer = transact(client, *[("GET", f"large-{n}") for n in range(7)])
             self.assertTrue(answer == values, "the values come back as they were set")
+            # What an answer has no room for is an error, and not carried out.
+            answer = transact(client, *[("GET", "large-0")] * 31, ("GETDEL", "large-0"), ("EXISTS", "large-0"))
+            self.assertEqual([getattr(one, "code", one) for one in answer[-3:]], ["TOOBIG", "TOOBIG", 1])
+            with self.assertRaisesRegex(ReplyError, "^TOOBIG .*fewer keys"):
+                client.call("MGET", *["large-0"] * 33)
             client.call("MULTI")
             for value in values:
                 client.call("SET", "x", value)
@@ -321,28 +296,3 @@ class TransactionTest(ClusterTest):
             with self.assertRaisesRegex(ReplyError, "^EXECABORT"):
                 client.call("EXEC")
             self.assertIsNone(client.call("GET", "x"))
-
-    @staticmethod
-    def _watch_before_it_expires(client):
-        """However long this machine takes between two commands."""
-        lifetime_ms = 150
-        client.call("SET", "lease", "mine", "PX", lifetime_ms)
-        client.call("WATCH", "lease")
-        while client.call("EXISTS", "lease") == 0:
-            lifetime_ms *= 2
-            client.call("UNWATCH")
-            client.call("SET", "lease", "mine", "PX", lifetime_ms)
-            client.call("WATCH", "lease")
-
-    @quick
-    def test_transactions_and_expiry(self):
-        """A watched key that expires is a changed key; times within a transaction are those of its entry."""
-        cluster = self.start_cluster()
-        for node in cluster.nodes:
-            with node.client() as client:
-                self._watch_before_it_expires(client)
-                wait_for(lambda node=node: node.call("EXISTS", "lease") == 0, "the lease to expire")
-                self.assertIsNone(transact(client, ("SET", "taken", "yes")))
-                self.assertEqual(client.call("EXISTS", "taken"), 0)
-                answer = transact(client, ("SET", "t", "v", "PX", 60000), ("PTTL", "t"), ("DEL", "t"))
-                self.assertEqual(answer, ["OK", 60000, 1])

@@ -1,19 +1,25 @@
 """Neighbouring releases side by side: a rolling upgrade under load, and the way back."""
 
+import contextlib
+import itertools
 import os
+import random
 import sqlite3
 import subprocess
+import tempfile
+import time
 
 from harness.case import ClusterTest, quick
-from harness.cluster import Options
+from harness.cli import invoke_kv
+from harness.cluster import Options, run_server
 from harness.load import Load
 from harness.once_per_run import once_per_run
+from harness.resp import ReplyError
 from harness.wait import wait_for
-from test_api import Api
 from test_members import as_map
 
 ROOT = os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
-RELEASE_BEFORE = "d6eee99"
+RELEASE_BEFORE = "4cc8fe9"
 
 
 def next_release(name="next"):
@@ -37,12 +43,14 @@ def digests(node):
     found = []
     for name in sorted(os.listdir(node.data)):
         if name.endswith(".db"):
-            with sqlite3.connect(os.path.join(node.data, name)) as database:
+            with contextlib.closing(sqlite3.connect(os.path.join(node.data, name))) as database:
                 found.append((name, *database.execute("SELECT digest, keys FROM meta").fetchone()))
     return found
 
 
 class UpgradeTest(ClusterTest):
+    old = None  # the server of the release before, where a test has it
+
     def releases(self, node):
         nodes = map(as_map, as_map(node.call("CLUSTER", "MEMBERS"))["nodes"])
         return {each["id"]: each["release"].decode() for each in nodes}
@@ -50,8 +58,14 @@ class UpgradeTest(ClusterTest):
     def level(self, node):
         return as_map(node.call("CLUSTER", "MEMBERS"))["level"]
 
+    def go_back(self, node):
+        status, out, err = run_server("go-back", "--config", node.config_path, timeout_s=120)
+        self.assertEqual(status, 0, out + err)
+
     def restart(self, cluster, node, binary):
         node.stop()
+        if binary is not None and binary == self.old:
+            self.go_back(node)
         node.binary = binary
         node.start()
         cluster.wait_ready(60)
@@ -59,60 +73,129 @@ class UpgradeTest(ClusterTest):
     def wait_for_level(self, cluster, level):
         wait_for(lambda: {self.level(node) for node in cluster.running()} == {level}, "the common level", 60)
 
-    def assert_keys_are_seen(self, node, projects):
-        """In the console, while nodes that do not know how to tell them lead."""
-        api = Api(node)
-        for project in projects:
-            (entry,) = api.get("keys", project=project, limit=1)["entries"]
-            self.assertEqual(api.get("key", project=project, key=entry["key"])["key"], entry["key"])
-        self.assertEqual(api.get("projects")["found"], len(projects))
+    def waiting(self, node):
+        return as_map(node.call("CLUSTER", "LEVEL"))
+
+    def use_everything(self, node, name):
+        """Whatever reaches logs, databases and other nodes in a form of its own."""
+        client = node.client(name)
+        client.call("MSET", "a", "1", "b", "2" * 70000)
+        client.call("SET", "short", "x", "PX", "60000")
+        client.call("INCRBYFLOAT", "a", "0.5")
+        client.call("EVAL", "redis.call('SET', KEYS[1], ARGV[1]); return redis.call('GET', KEYS[1])", "1", "lua", name)
+        session = client.call("ONCE", "OPEN")
+        self.assertEqual(client.call("ONCE", session, "1", "INCR", "once"), client.call("ONCE", session, "1", "INCR", "once"))
+        client.call("MULTI")
+        client.call("APPEND", "a", "x")
+        client.call("DEL", "b")
+        self.assertEqual(len(client.call("EXEC")), 2)
+        node.call("PROJECT", "CREATE", f"{name}-made", "QUOTA", "1000000", "TOKEN", "READONLY")
 
     def test_from_the_release_before(self):
-        old = release_before()
-        cluster = self.make_cluster(shards=4)
+        """Each node, and all of them, can go back until the new level is used."""
+        self.old = old = release_before()
+        cluster = self.make_cluster(shards=4, trailing_entries=0, snapshot_log_bytes="64KiB")
         for node in cluster.nodes:
             node.binary = old
         cluster.start()
         first, second, third = cluster.nodes
         projects = [f"project-{i}" for i in range(4)]
-        with Load([first], projects, writers_per_project=1, pause_s=0.002) as load:
+        number = itertools.count()
+
+        def move(node, binary):
+            self.restart(cluster, node, binary)
             load.wait_for_writes(20, 60)
-            for node, binary in ((second, None), (third, None), (second, old), (second, None)):
-                self.restart(cluster, node, binary)
-                load.wait_for_writes(20, 60)
-                self.assertEqual({self.level(node) for node in cluster.nodes}, {1})
-            self.assert_keys_are_seen(third, projects)
-        self.assertEqual([text for _, _, text in load.errors()], [])
-        with Load([second, third], projects, writers_per_project=1, pause_s=0.002) as later:
-            self.restart(cluster, first, None)
-            self.wait_for_level(cluster, 2)
-            later.wait_for_writes(20, 60)
+            self.assertEqual({self.level(each) for each in cluster.nodes}, {2})
+            for each in cluster.nodes:
+                self.use_everything(each, f"all-{next(number)}")
+
+        self.wait_for_level(cluster, 2)
+        with Load([first, second, third], projects, writers_per_project=1, pause_s=0.002) as load:
+            load.wait_for_writes(20, 60)
+            move(second, None)
+            # Asked through a node that does not know the command.
+            code, out, _ = invoke_kv([first], "cluster", "level")
+            self.assertEqual(code, 0, out)
+            self.assertIn("level 3 waits for node 1 (release 0.1.0), node 3 (release 0.1.0)\n", out)
+            for node, binary in ((third, None), (second, old), (second, None), (first, None)):
+                move(node, binary)
+            self.assertGreater(self.waiting(first)["rises_in_ms"], 80000000)
+            for binary in (old, None):
+                for node in cluster.nodes:
+                    move(node, binary)
+            # Databases of either release went to nodes of the other.
+            self.assertIn("snapshot installed", first.log())
+            self.assertEqual(first.call("CLUSTER", "LEVEL", "RAISE", "3"), "OK")
+            self.wait_for_level(cluster, 3)
+            load.wait_for_writes(20, 60)
             # What the log holds from here on the release before cannot apply.
             first.stop()
+            status, _, err = run_server("go-back", "--config", first.config_path)
+            self.assertEqual((status, "feature level 3, which the release before does not know" in err), (1, True), err)
             first.binary = old
             first.start()
             self.assertNotEqual(first.wait_exit(), 0)
-            first.wait_for_log("has format 3, this release reads format 2; start the release that wrote it")
-            later.wait_for_writes(20, 60)
+            first.wait_for_log("has format 4, this release reads formats 2 to 3; start the release that wrote it")
+            load.wait_for_writes(20, 60)
             first.binary = None
             first.start()
             cluster.wait_ready(60)
-        self.assertEqual([text for _, _, text in later.errors()], [])
         cluster.wait_caught_up()
         for node in cluster.nodes:
             self.assertEqual(load.lost(node), [])
-            self.assertEqual(later.lost(node), [])
+            self.assertEqual(node.info("cluster")["digest_mismatches"], "0")
         for node in cluster.nodes:
             node.stop()
         self.assertEqual(len(digests(first)), 4)
         self.assertEqual(digests(first), digests(second))
         self.assertEqual(digests(first), digests(third))
 
+    def test_going_back_is_killed(self):
+        """Whenever that is, another attempt ends it, and nothing is lost."""
+        cluster = self.make_cluster(n=1, shards=2)
+        node = cluster[1]
+        node.binary = release_before()
+        cluster.start()
+        self.wait_for_level(cluster, 2)
+        for number in range(8):
+            project = f"project-{number}"
+            with node.client(project) as client:
+                for first in range(0, 4000, 500):
+                    client.call("MSET", *[word for i in range(first, first + 500) for word in (f"key-{i}", f"{project}-{i}")])
+                client.call("SET", "long", project * 10000)
+        before = None
+        for round_number in range(4):
+            self.restart(cluster, node, None)
+            node.call("SET", "round", str(round_number))
+            node.stop()
+            for _ in range(5):
+                process = subprocess.Popen(
+                    [Options.binary, "go-back", "--config", node.config_path], stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL
+                )
+                time.sleep(random.random() * 0.3)
+                process.kill()
+                process.wait()
+            self.go_back(node)
+            files = [name for name in os.listdir(node.data) if name.startswith("shard-") and not name.endswith(".db")]
+            self.assertEqual(files, [])
+            self.go_back(node)  # there is nothing to do
+            node.binary = release_before()
+            node.start()
+            cluster.wait_ready(60)
+            self.assertEqual(node.call("GET", "round"), str(round_number).encode())
+            found = []
+            for number in range(8):
+                with node.client(f"project-{number}") as client:
+                    found.append((client.call("DBSIZE"), client.call("GET", "key-3999"), client.call("GET", "long")))
+            self.assertEqual(found[0], (4001, b"project-0-3999", b"project-0" * 10000))
+            self.assertIn(before, (None, found))
+            before = found
+
     @quick
     def test_rolling_upgrade_under_load_and_back(self):
         cluster = self.start_cluster(shards=4)
         stays = cluster[1]
-        self.wait_for_level(cluster, 2)
+        self.wait_for_level(cluster, 3)
         own = self.releases(stays)[1]
         projects = [f"project-{i}" for i in range(4)]
         with Load([stays], projects, writers_per_project=1, pause_s=0.002) as load:
@@ -122,7 +205,7 @@ class UpgradeTest(ClusterTest):
                 load.wait_for_writes(20, 60)
             wait_for(lambda: self.releases(stays) == {1: own, 2: "99.0.0", 3: "99.0.0"}, "the releases")
             # What the next release brings has to wait for the last one.
-            self.assertEqual([self.level(node) for node in cluster.nodes], [2, 2, 2])
+            self.assertEqual([self.level(node) for node in cluster.nodes], [3, 3, 3])
         self.assertEqual([text for _, _, text in load.errors()], [])
         with Load([cluster[3]], projects, writers_per_project=1, pause_s=0.002) as later:
             # One goes back: nothing was written yet that it could not read.
@@ -130,7 +213,8 @@ class UpgradeTest(ClusterTest):
             later.wait_for_writes(20, 60)
             self.restart(cluster, cluster[2], next_release())
             self.restart(cluster, stays, next_release())
-            self.wait_for_level(cluster, 3)
+            self.assertEqual(stays.call("CLUSTER", "LEVEL", "RAISE", "4"), "OK")
+            self.wait_for_level(cluster, 4)
             later.wait_for_writes(20, 60)
         self.assertEqual([text for _, _, text in later.errors()], [])
         cluster.wait_caught_up()
@@ -143,7 +227,7 @@ class UpgradeTest(ClusterTest):
         """A release that skips a level is refused by nodes of the old one, and they by it, until
         all have gone through the level between."""
         cluster = self.start_cluster(shards=1)
-        self.wait_for_level(cluster, 2)
+        self.wait_for_level(cluster, 3)
         third = cluster[3]
         cluster[1].call("SET", "before", "1")
         third.stop()
@@ -152,20 +236,60 @@ class UpgradeTest(ClusterTest):
         refusal = r"only neighbouring levels work together; upgrade one after the other"
         for node in cluster.nodes:
             node.wait_for_log(refusal)
-        third.wait_for_log("node 1 runs release [0-9.]+ .level 2., node 3 release 99.0.0 .level 4.")
+        third.wait_for_log("node 1 runs release [0-9.]+ .level 3., node 3 release 99.0.0 .level 5.")
         # The others go on, and the level gates nothing else: what it says to clients it says.
         self.assertEqual(cluster[2].call("SET", "meanwhile", "2"), "OK")
         self.assertEqual(third.call("PING"), "PONG")
-        self.assertEqual(self.level(cluster[1]), 2)
+        self.assertEqual(self.level(cluster[1]), 3)
         third.stop()
         third.binary = None
         third.start()
         cluster.wait_ready(60)
         for number in (1, 2, 3):
             self.restart(cluster, cluster[number], next_release())
-        # Nobody has level 2 any more: now it is a neighbour.
-        self.wait_for_level(cluster, 3)
+        # Nobody has level 3 any more: now it is a neighbour, and there is nothing to go back to.
         self.restart(cluster, third, next_release("far"))
-        self.assertEqual({self.level(node) for node in cluster.nodes}, {3})
+        self.wait_for_level(cluster, 4)
         self.assertEqual(third.call("GET", "before"), b"1")
         self.assertEqual(third.call("GET", "meanwhile"), b"2")
+
+    @quick
+    def test_operators_say_when(self):
+        cluster = self.start_cluster(shards=2)
+        first, second, third = cluster.nodes
+        self.wait_for_level(cluster, 3)
+        for node in (first, second):
+            self.restart(cluster, node, next_release())
+        with self.assertRaisesRegex(ReplyError, "node 3 runs release .* up to 3: upgrade it first"):
+            first.call("CLUSTER", "LEVEL", "RAISE", "4")
+        self.restart(cluster, third, next_release())
+        wait_for(lambda: self.waiting(second)["rises_in_ms"] > 0, "the day to begin")
+        # Told to one node, it holds for all, and through restarts.
+        self.assertEqual(third.call("CLUSTER", "LEVEL", "AFTER", "NEVER"), "OK")
+        wait_for(lambda: {self.waiting(node)["after_ms"] for node in cluster.nodes} == {-1}, "all to hear of it")
+        self.restart(cluster, second, next_release())
+        self.assertEqual(self.waiting(second)["after_ms"], -1)
+        self.assertEqual(self.waiting(second)["level"], 3)
+        code, out, _ = invoke_kv([first], "cluster", "status")
+        self.assertEqual((code, "  (feature level 4 waits" in out), (0, True), out)
+        code, out, _ = invoke_kv([first], "cluster", "level", "--after", "1s")
+        self.assertEqual(code, 0, out)
+        self.wait_for_level(cluster, 4)
+        code, out, _ = invoke_kv([first], "cluster", "level")
+        self.assertEqual((code, out), (0, "feature level 4 is used, the newest that the nodes know\n"))
+
+    @quick
+    def test_a_restored_cluster_waits_for_nobody(self):
+        """It has no release before to go back to."""
+        before = self.start_cluster(n=1, shards=1)
+        self.wait_for_level(before, 3)
+        with tempfile.TemporaryDirectory() as directory:
+            backup = os.path.join(directory, "backup")
+            self.assertEqual(invoke_kv(before.nodes, "backup", backup)[0], 0)
+            after = self.make_cluster(n=1, shards=1)
+            after[1].binary = next_release()
+            where = ("--node-config", after[1].config_path, "--program", next_release())
+            code, _, err = invoke_kv(after.nodes, "restore", backup, *where)
+            self.assertEqual(code, 0, err)
+        after.start()
+        self.wait_for_level(after, 4)

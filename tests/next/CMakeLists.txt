@@ -5,10 +5,5 @@ target_link_libraries(invoke-kvd-next PRIVATE sandbox node)
 
 # One that is two levels on, too far for this release to work with.
 add_executable(invoke-kvd-far ${PROJECT_SOURCE_DIR}/node/main.c release.c)
-target_compile_definitions(invoke-kvd-far PRIVATE RELEASE_LEVEL=4)
+target_compile_definitions(invoke-kvd-far PRIVATE RELEASE_LEVEL=5)
 target_link_libraries(invoke-kvd-far PRIVATE sandbox node)
-
-# This release, but its peers take it for the one before.
-add_executable(invoke-kvd-former ${PROJECT_SOURCE_DIR}/node/main.c release.c)
-target_compile_definitions(invoke-kvd-former PRIVATE RELEASE_LEVEL=1)
-target_link_libraries(invoke-kvd-former PRIVATE sandbox node)

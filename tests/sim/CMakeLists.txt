@@ -3,20 +3,21 @@
 set(SIM_WRAPPED
   malloc calloc realloc free
   open close read pread write pwrite pwritev fsync fdatasync sync_file_range ftruncate fallocate flock fstat stat
-  access mkdir rename unlink statvfs opendir readdir closedir
+  access mkdir rename link unlink statvfs opendir readdir closedir
   clock_gettime usleep getrandom getpid
   pthread_create pthread_join pthread_mutex_init pthread_mutex_destroy pthread_mutex_lock
   pthread_mutex_unlock pthread_cond_init pthread_cond_destroy pthread_cond_signal
   pthread_cond_wait
-  # Of the server itself: what nodes tell each other, and when a log begins anew, see messages.h.
-  peers_send log_reset)
+  # Of the server itself: what nodes tell each other, and when a log begins anew, see messages.h;
+  # and what their state machines are to do, see held.h.
+  peers_send log_reset workers_submit)
 set(SIM_LINK_OPTIONS)
 foreach(function ${SIM_WRAPPED})
   list(APPEND SIM_LINK_OPTIONS "LINKER:--wrap=${function}")
 endforeach()
 
-file(GLOB SIM_SOURCES CONFIGURE_DEPENDS *.c)
-add_library(sim_objects OBJECT ${SIM_SOURCES} ${PROJECT_SOURCE_DIR}/chaos/check/search.c)
+file(GLOB SIM_SOURCES CONFIGURE_DEPENDS *.c scenarios/*.c)
+add_library(sim_objects OBJECT ${SIM_SOURCES})
 # The fortified longjmp() refuses to change stacks.
 set_source_files_properties(kernel.c PROPERTIES COMPILE_OPTIONS "-U_FORTIFY_SOURCE")
 target_link_libraries(sim_objects PUBLIC ikv_flags PkgConfig::RAFT PkgConfig::SQLITE)
@@ -25,16 +26,17 @@ target_include_directories(sim_objects PUBLIC ${UV_INCLUDE_DIRS})
 # Libraries by file, so that the real libuv does not come along with them: what the simulator does
 # not have is an error of the linker.
 function(add_simulator name)
-  add_executable(${name} ${ARGN} $<TARGET_OBJECTS:sim_objects>)
-  add_dependencies(${name} node machine consensus base)
+  add_executable(${name} ${ARGN} $<TARGET_OBJECTS:sim_objects>
+                 $<TARGET_OBJECTS:ikv_chaos_check>)
+  add_dependencies(${name} node rows machine consensus base)
   target_link_options(${name} PRIVATE ${SIM_LINK_OPTIONS})
   target_link_libraries(${name} PRIVATE
-    ikv_flags $<TARGET_FILE:node> $<TARGET_FILE:machine> $<TARGET_FILE:consensus>
+    ikv_flags $<TARGET_FILE:node> $<TARGET_FILE:machine> $<TARGET_FILE:rows> $<TARGET_FILE:consensus>
     $<TARGET_FILE:base> PkgConfig::RAFT PkgConfig::SQLITE PkgConfig::OPENSSL
     Threads::Threads m)
 endfunction()
 
-# Deliberate bugs: `ninja sim_bug_NAME` is the simulator of a server with that bug. Its objects take
+# Deliberate bugs that it finds: `ninja bug_NAME` is the simulator of a server with that bug. Its objects take
 # the place of the library's.
 set(SIM_BUG "" CACHE STRING "Build `sim` with this deliberate bug (tests/sim/bugs.py sources)")
 set(mutants)
@@ -43,9 +45,11 @@ if(SIM_BUG)
 endif()
 add_simulator(sim ${mutants})
 foreach(bug ${BUGS})
-  bug_sources(${bug} mutants)
-  add_simulator(sim_bug_${bug} ${mutants})
-  set_target_properties(sim_bug_${bug} PROPERTIES EXCLUDE_FROM_ALL ON)
+  if(BUG_TEST_${bug} MATCHES "^(sim$|scenario/)")
+    bug_sources(${bug} mutants)
+    add_simulator(bug_${bug} ${mutants})
+    set_target_properties(bug_${bug} PROPERTIES EXCLUDE_FROM_ALL ON)
+  endif()
 endforeach()
 
 # A deliberate bug whose text has moved on would be found by nobody.
@@ -55,5 +59,6 @@ add_test(NAME sim/bugs COMMAND ${Python3_EXECUTABLE} ${BUGS_PY} check ${PROJECT_
 add_test(NAME sim/replay COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/check-replay $<TARGET_FILE:sim>)
 add_test(NAME sim/regressions
          COMMAND sim --list ${CMAKE_CURRENT_SOURCE_DIR}/regressions.txt)
-set_tests_properties(sim/replay sim/regressions PROPERTIES TIMEOUT 900 ENVIRONMENT
+add_test(NAME sim/scenarios COMMAND sim --scenarios)
+set_tests_properties(sim/replay sim/regressions sim/scenarios PROPERTIES TIMEOUT 900 ENVIRONMENT
                      "ASAN_OPTIONS=detect_leaks=0:detect_stack_use_after_return=0")

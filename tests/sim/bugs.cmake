@@ -1,4 +1,5 @@
-# The deliberate bugs of bugs.py, for the simulator and for real servers. BUGS has their names.
+# The deliberate bugs of bugs.py, for the tests that find them. BUGS has their names, BUG_TEST_NAME the
+# test.
 find_package(Python3 REQUIRED COMPONENTS Interpreter)
 set(BUGS_PY ${CMAKE_CURRENT_LIST_DIR}/bugs.py)
 set_property(DIRECTORY APPEND PROPERTY CMAKE_CONFIGURE_DEPENDS ${BUGS_PY})
@@ -8,8 +9,9 @@ string(REPLACE "\n" ";" lines "${lines}")
 set(BUGS)
 foreach(line ${lines})
   string(REPLACE " " ";" files "${line}")
-  list(POP_FRONT files bug)
+  list(POP_FRONT files bug test)
   list(APPEND BUGS ${bug})
+  set(BUG_TEST_${bug} ${test})
   set(BUG_FILES_${bug} ${files})
 endforeach()
 

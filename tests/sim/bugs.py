@@ -1,17 +1,20 @@
 #!/usr/bin/env python3
-"""Deliberate bugs, each of which the simulator has to find: the check of its checks.
+"""Deliberate bugs, each of which a test has to find: the check of its checks.
 
-    bugs.py sources                 one a line: a name and the files of the source tree that the bug is in
+    bugs.py sources                 one a line: a name, its test, and the files that the bug is in
     bugs.py check ROOT              whether all of them still apply
     bugs.py apply NAME ROOT FILE OUT   writes one of these files with the bug in it to OUT
     bugs.py table ROOT BUILD [NAME ...]   builds and runs them, all or some, and prints a table;
+                                    `unit/` stands for those that unit tests find.
                                     LIMIT_S in the environment: seconds of processor time for each
-                                    (240, which are two minutes on two cores that have nothing else
-                                    to do)
+                                    that the simulator has to find (240, which are two minutes on
+                                    two cores that have nothing else to do)
 
-A bug replaces a piece of text that must occur exactly once: when the code moves on, the build of the
-bug fails and the table below has to follow.
+A bug replaces a piece of text that must occur exactly once: when the code moves on, the build of
+the bug fails and the table below has to follow.
 """
+
+from __future__ import annotations
 
 import os
 import re
@@ -20,10 +23,11 @@ import subprocess
 import sys
 
 LIMIT_S = int(os.environ.get("LIMIT_S", "240"))
+HANGS_S = 300  # a test that does not end has found something, too
 
-# name: (what it is, file, text, what comes in its place, and perhaps more such pairs, or another
-# file and its pairs)
-BUGS = {
+# name: (what it is, perhaps the test that finds it instead of the simulator, file, text, what comes
+# in its place, and perhaps more such pairs, or another file and its pairs)
+BUGS: dict[str, tuple[str, ...]] = {
     "ack-before-fsync": (
         "entries are acknowledged without having been synced", "raft/log_writer.c",
         "    result = writer->files.storage->sync(writer->files.storage->context, tail->file);\n",
@@ -53,9 +57,10 @@ BUGS = {
         "        wanted = wanted || script->ticket > 0;\n"),
     "apply-twice": (
         "the last entry is applied again after a restart", "node/machine/load.c",
-        "        .applied_index = database_u64(database, get, META_APPLIED_INDEX),\n",
-        "        .applied_index = database_u64(database, get, META_APPLIED_INDEX) -\n"
-        "                         (database_u64(database, get, META_APPLIED_INDEX) > 2 ? 1 : 0),\n"),
+        "        .applied_index = tables_u64(tables, get, META_APPLIED_INDEX),\n",
+        "        .applied_index = tables_u64(tables, get, META_APPLIED_INDEX) -\n"
+        "                         (tables_u64(tables, get, META_APPLIED_INDEX) > 2 "
+        "? 1 : 0),\n"),
     "local-clock-expiry": (
         "a replica expires keys by its own clock", "node/machine/apply.c",
         "    if (context.now_ms < machine->state.clock_ms) {\n",
@@ -88,7 +93,8 @@ BUGS = {
         "    for (unsigned i = 0; i < n; i++) {\n"
         "        if (voters[i] != group->options.self &&\n"
         "            (group->reads_asked_all ||\n"
-        "             read_index_is_first(&group->reads, voters[i], voters, n, group->options.self))) {\n"
+        "             read_index_is_first(&group->reads, voters[i], voters, n, "
+        "group->options.self))) {\n"
         "            group_send_wire(group, voters[i], &wire);\n        }\n    }\n",
         "    for (unsigned i = 0; i < group->n_peers; i++) {\n"
         "        group_send_wire(group, group->peers[i].id, &wire);\n    }\n",
@@ -106,7 +112,8 @@ BUGS = {
     "replaced-by-id": (
         "answers count by the node's id, whichever data directory the members' log names",
         "node/server/directories.c",
-        "    return is_from_leader(message->type) || server_counts(server, message->group, from);\n",
+        "    return is_from_leader(message->type) || server_counts(server, "
+        "message->group, from);\n",
         "    (void)server;\n    (void)from;\n    (void)message;\n    return true;\n"),
     "replaced-for-ever": (
         "who missed that a node was replaced goes on refusing it", "node/server/join.c",
@@ -131,11 +138,11 @@ BUGS = {
     "quorum-of-one-less": (
         "a read is confirmed by half of the voters",
         "raft/read_index.c",
-        "    if (answered <= n_voters / 2) {\n",
-        "    if (answered + 1 <= n_voters / 2) {\n"),
+        "    if (!quorum_is_reached(answered, n_voters)) {\n",
+        "    if (!quorum_is_reached(answered + 1, n_voters)) {\n"),
     "reads-unconfirmed": (
         "a leader answers reads without asking whether it still leads", "raft/read_index.c",
-        "    if (answered <= n_voters / 2) {\n",
+        "    if (!quorum_is_reached(answered, n_voters)) {\n",
         "    if (answered == 0 && n_voters > 0) {\n"),
     "wiped-node-votes": (
         "a node that lost its disk is let in under its old identity", "node/server/join.c",
@@ -143,29 +150,87 @@ BUGS = {
         "    if (!met || known != 0) {\n"),
     "lost-clock": (
         "the shard's clock is lost with a restart and in snapshots", "node/machine/load.c",
-        "        .clock_ms = database_u64(database, get, META_CLOCK),\n", ""),
-    "checkpoint-without-sync": (
-        "the log is cut behind a checkpoint that is not on disk", "node/machine/database.c",
-        '"SELECT 1 FROM meta", NULL, NULL, NULL);',
-        '"PRAGMA synchronous = OFF; SELECT 1 FROM meta", NULL, NULL,\n'
-        "                          NULL);",
-        "node/machine/checkpoint_vfs.c",
-        "    checkpoint->unsynced = 0;\n    rc = checkpoint->lower->xSync(file, SQLITE_SYNC_NORMAL);\n",
-        "    checkpoint->unsynced = 0;\n    rc = SQLITE_OK;\n"),
+        "        .clock_ms = tables_u64(tables, get, META_CLOCK),\n", ""),
+    "commit-without-sync": (
+        "the log is cut behind a commit that is not on disk",
+        "scenario/a_machine_keeps", "node/rows/open.c",
+        '"UPDATE row_numbers SET id = id"',
+        '"UPDATE row_numbers SET id = id; PRAGMA synchronous = OFF"'),
+    "cut-before-commit": (
+        "the log is cut behind what is applied and not committed",
+        "scenario/the_log_waits", "node/shard/shard_log.c",
+        "    const struct machine_state *durable = &shard->durable;\n",
+        "    const struct machine_state *durable = &shard->state;\n"),
+    "listed-before-sync": (
+        "a commit lists files that are not on disk yet",
+        "scenario/rows_survive", "node/rows/sealed.c",
+        "    CHECKED(file_of(file)->pMethods->xSync(file_of(file), SQLITE_SYNC_NORMAL), "
+        "file, error);\n",
+        ""),
+    "marks-dropped-early": (
+        "a merge drops the mark of a deleted row that an older run still has",
+        "scenario/rows_survive", "node/rows/merge.c",
+        "    return row->row.exists || !step->is_oldest\n",
+        "    return row->row.exists\n"),
+    "changed-meanwhile": (
+        "rows that change while a commit writes them count as written",
+        "scenario/rows_survive", "node/rows/row_cache.c",
+        "    if (kept->is_replaced) {\n        drop_row(cache, kept);\n"
+        "    } else if (!is_written) {\n",
+        "    if (kept->is_replaced) {\n        struct kept_row *newer = row_cache_find(cache, "
+        "kept_row_place(kept));\n"
+        "        if (is_written && newer != NULL && newer->is_changed) {\n"
+        "            take_out(cache, newer);\n            mark_clean(cache, newer);\n        }\n"
+        "        drop_row(cache, kept);\n    } else if (!is_written) {\n"),
+    "failed-commit-forgotten": (
+        "rows that a commit had no room for are not in the next one",
+        "scenario/a_full_disk", "node/rows/commit.c",
+        "    while (row_cache_settle(&rows->cache, false)) {\n",
+        "    while (row_cache_settle(&rows->cache, true)) {\n"),
+    "failed-tables-forgotten": (
+        "sessions and projects of a commit that failed are not in the next one",
+        "scenario/sessions_survive", "node/machine/tables.c",
+        "    tables->noted = tables->leaving;\n    tables->leaving = (struct buffer){0};\n",
+        "    buffer_free(&tables->leaving);\n"),
+    "index-of-later-rows": (
+        "a commit has the applied index of a later state than its rows",
+        "scenario/a_machine_keeps", "node/machine/commit.c",
+        "    code = code == ERROR_NONE ? rows_commit_list(machine->rows, error) : code;\n",
+        "    char later[64];\n"
+        "    (void)sqlite3_snprintf(sizeof later, later, \"UPDATE meta SET"
+        " applied_index = %lld\",\n"
+        "                           (long long)machine->state.applied_index);\n"
+        "    code = code == ERROR_NONE ?"
+        " database_execute(&machine->tables.database, later, error)\n"
+        "                              : code;\n"
+        "    code = code == ERROR_NONE ? rows_commit_list(machine->rows, error) : code;\n"),
+    "merged-file-goes": (
+        "a file that was merged goes although a snapshot reads it",
+        "scenario/a_snapshot_stays", "node/rows/commit.c",
+        '#include "base/assert.h"\n', '#include "base/assert.h"\n#include "node/rows/files.h"\n',
+        "    for (unsigned i = 0; i < next->n_values; i++) {\n"
+        "        next->values[i]->is_dropped = false;\n    }\n",
+        "    for (unsigned i = 0; i < next->n_values; i++) {\n"
+        "        next->values[i]->is_dropped = false;\n    }\n"
+        "    for (unsigned i = 0; i < old->n_parts; i++) {\n"
+        "        if (old->parts[i].file->is_dropped) {\n"
+        "            (void)files_remove(old->parts[i].file->rows.file.path, \"\", NULL);\n"
+        "        }\n    }\n"),
     "log-from-cache": (
         "after a failed sync a start believes the end of the log that is in memory only",
         "raft/log_recover.c",
         "    int result = write_last_batch(recover, newest->file);\n",
         "    int result = remains.same ? write_last_batch(recover, newest->file) : 0;\n"),
     "wal-from-cache": (
-        "after a failed sync a checkpoint relies on a WAL that is in memory only",
-        "node/machine/database.c",
-        "    int rc = options->read_only ? SQLITE_OK : wal_rewrite(options->path, options->vfs);\n",
+        "after a failed sync a start relies on a WAL that is in memory only",
+        "scenario/a_machine_keeps", "node/machine/tables.c",
+        "    int rc = options->is_in_memory ? SQLITE_OK : wal_rewrite(options->path);\n",
         "    int rc = SQLITE_OK;\n"),
     "reset-not-durable": (
         "the log is reset behind a database that is not on disk yet", "node/server/server.c",
         "    code = code != ERROR_NONE ? code : secure_databases(server, error);\n",
-        "    code = code != ERROR_NONE || error != NULL ? code : secure_databases(server, error);\n"),
+        "    code = code != ERROR_NONE || error != NULL ? code : "
+        "secure_databases(server, error);\n"),
     "lost-results": (
         "what exactly-once sessions remember is lost with a restart and in snapshots",
         "node/machine/once_rows.c",
@@ -181,8 +246,17 @@ BUGS = {
         "a bounded read is answered however old the replica is", "node/shard/router_local.c",
         "           (route->fresh_ms == 0 || now_ms > route->fresh_ms + op->max_stale_ms);\n",
         "           now_ms == 0 && route->fresh_ms == 0;\n"),
+    "level-too-soon": (
+        "a new feature level is used a while after the first upgrade, not the last one",
+        "node/server/level.c",
+        "        least_ms = word.known_ms < least_ms ? word.known_ms : least_ms;\n",
+        "        least_ms = i == 0 || word.known_ms > least_ms ? word.known_ms : least_ms;\n"),
+    "level-not-held": (
+        "a new feature level is used as soon as all members know it", "node/server/level.c",
+        "    return level < newest;\n", "    return level <= newest;\n"),
     "retry-too-soon": (
-        "a write is sent again before the outcome of its first attempt is known", "node/shard/router.c",
+        "a write is sent again before the outcome of its first attempt is known",
+        "node/shard/router.c",
         "    return op->state == OP_FORWARDED && op->fence < fence;\n",
         "    (void)fence;\n    return op->state == OP_FORWARDED;\n"),
     "revoked-token-reads": (
@@ -196,15 +270,157 @@ BUGS = {
         "        token->access != COMMAND_ACCESS_READWRITE) {\n"),
     "corrupt-frames": (
         "peers believe frames without looking at their checksum", "raft/wire.c",
-        "    return decoder->crc == bytes_get_u32(decoder->header + 8) ? NULL : \"checksum mismatch\";\n",
+        "    return decoder->crc == bytes_get_u32(decoder->header + 8) ? NULL : "
+        "\"checksum mismatch\";\n",
         "    return NULL;\n"),
+    "suffix-acknowledged": (
+        "entries count as written although others have come to their places",
+        "scenario/conflicting_suffix", "raft/group.c",
+        "    clip_persists(group, first);\n",
+        ""),
+    "busy-node-elects": (
+        "a node that was busy takes the others for silent",
+        "scenario/busy_nodes", "raft/group.c",
+        "group->heard_until_ms >= due_ms)",
+        "group->heard_until_ms > 0)"),
+    "lost-entries-unseen": (
+        "a leader waits for ever for a follower that lost what it had acknowledged",
+        "scenario/lost_what_it_acknowledged", "raft/group_receive.c",
+        "    return quorum_is_reached(n, n_voters);\n"
+        "}\n"
+        "\n"
+        "/* As when",
+        "    return n > 100;\n"
+        "}\n"
+        "\n"
+        "/* As when"),
+    "rejection-sends-back": (
+        "a late rejection sends the leader back behind what the follower holds",
+        "scenario/late_rejections", "raft/group_receive.c",
+        "        rejected = rejected <= match_before ? 0 : rejected;\n"
+        "        last_index = last_index < match_before ? match_before : last_index;\n",
+        ""),
+    "late-word-is-fresh": (
+        "what was long on its way counts as heard now",
+        "scenario/late_words", "raft/group_receive.c",
+        "    return is_own ? heard_ms : 0;\n",
+        "    return is_own ? group->now_ms : 0;\n"),
+    "standby-deposes": (
+        "a standby helps to depose a leader that it hears",
+        "scenario/standby_keeps", "raft/group_receive.c",
+        "    if (group->now_ms >= group->contact_ms + group->options.election_ms) {\n",
+        "    if (group->now_ms > 0) {\n"),
+    "reader-votes": (
+        "a reader gives its vote to whoever takes it for a voter",
+        "scenario/reader_never_votes", "raft/group_receive.c",
+        "    if (group->options.reads_only && is_for_voters(wire->kind)) {\n",
+        "    if (group->options.reads_only && is_for_voters(0)) {\n"),
+    "reader-fresh-by-arrival": (
+        "a reader takes what it hears for as new as its arrival",
+        "scenario/reader_knows", "raft/group_receive.c",
+        "    return is_own ? heard_ms : 0;\n",
+        "    return is_own ? group->now_ms : 0;\n"),
+    "deposed-leader-vouches": (
+        "a leader that hears of no majority tells its followers that they are up to date",
+        "scenario/reader_knows", "raft/group_send.c",
+        "    uint64_t silent_ms = peer->heard_ms > followed_ms ? "
+        "peer->heard_ms - followed_ms : 0;\n",
+        "    uint64_t silent_ms = 0;\n"),
+    "torn-batch-stays": (
+        "what is left of a torn batch can complete a later one",
+        "scenario/torn_batch", "raft/log_recover.c",
+        "    if (remains.same) {\n"
+        "        replace_torn_batch(recover, newest->number);\n"
+        "    }\n",
+        "    (void)replace_torn_batch;\n"),
+    "segment-gone-early": (
+        "a segment goes although the loop has not heard of entries in it",
+        "scenario/not_yet_told", "raft/log_segments_uv.c",
+        "    while (log_index_segment_oldest(log->index) < log->settled_segment &&",
+        "    while (log_index_segment_oldest(log->index) <\n"
+        "               log_index_segment_newest(log->index) &&"),
+    "recycled-too-soon": (
+        "a segment is written over before its old name is gone for good",
+        "scenario/log_keeps", "raft/log_files.c",
+        "        /* The old name must be gone for good before the header under it changes. */\n"
+        "        result = storage->sync_dir(storage->context, files->dir);\n",
+        "        result = 0;\n"),
+    "newest-segment-unseen": (
+        "nobody misses the newest segment of a log",
+        "scenario/missing_segments", "raft/log_recover.c",
+        ">= recover->recorded) {",
+        ">= 0 * recover->recorded) {"),
+    "loop-overtakes-job": (
+        "the loop runs a job although one before it has ended and is not handed out yet",
+        "scenario/a_loop_goes_on", "node/shard/workers_uv.c",
+        "    if (jobs->n_out > 1) {\n", "    if (workers == NULL) {\n"),
+    "taken-back-behind": (
+        "jobs that the loop takes back from a thread come behind later ones",
+        "scenario/a_loop_goes_on", "node/shard/workers_uv.c",
+        "    list_take(&taken, &jobs->waiting);\n", ""),
+    "rows-go-meanwhile": (
+        "rows leave the memory while only that can be read",
+        "scenario/a_loop_goes_on", "node/machine/machine.c",
+        "    if (!machine->is_busy) {\n", "    if (machine != NULL) {\n"),
+    "snapshot-of-now": (
+        "a snapshot is named after the newest term, not after its own",
+        "scenario/a_snapshot_stays", "node/machine/snapshot.c",
+        ".term = committed->applied_term", ".term = machine->state.applied_term"),
+    "covers-what-it-lacks": (
+        "a node that lags behind says that it has all for the archive", "node/server/archive.c",
+        "age_ms(server, shard, now_ms) + CLOCK_SLACK_MS",
+        "0 * age_ms(server, shard, now_ms) + CLOCK_SLACK_MS"),
+    "covers-what-is-to-come": (
+        "a file of the archive covers a moment although entries from before it are in the next one",
+        "integration/ends_early", "client/cli/command_archive.c",
+        "    if (part->last >= there->commit && there->commit > 0 &&",
+        "    if (there->commit > 0 &&"),
+    "archived-too-soon": (
+        "nodes hear that all is archived although entries are missing",
+        "integration/ends_early", "client/cli/command_archive.c",
+        "bool has_all = there->commit > 0 && archiver->file.parts[i].last >= there->commit;",
+        "bool has_all = there->commit > 0;"),
+    "unsent-snapshot-stays": (
+        "a snapshot that is not sent after all is held for ever, and no other one is made",
+        "scenario/a_snapshot_that", "node/shard/shard_snapshots.c",
+        "    } else {\n        release(shard);\n    }\n", "    }\n"),
+    "refused-stream-goes-on": (
+        "a leader that refused a write takes those that were sent behind it",
+        "scenario/the_order", "node/shard/router_lead.c",
+        "                    !is_refused(route, from, forward);", "                    true;"),
+    "late-refusal-counts": (
+        "a late refusal of an earlier attempt is taken for the answer to the present one",
+        "scenario/a_late_refusal", "node/shard/router.c",
+        "(op->state != OP_FORWARDED || op->term != reply->term || op->stream != reply->stream)",
+        "op->state != OP_FORWARDED"),
+    "gathering-is-refused": (
+        "a write whose time is over is called not carried out, and then proposed",
+        "scenario/a_gathering_write", "node/shard/router_late.c",
+        "op->deadline_ms <= now_ms && op->state != OP_BATCHED", "op->deadline_ms <= now_ms"),
+    "one-project-floods": (
+        "a project's flood goes on its way at once although others use the shard",
+        "scenario/a_flood_beside_another_project", "node/shard/router_window.c",
+        "           is_alone(&route->projects, op->project, now_ms) && fits_alone(route, op);",
+        "           fits_alone(route, op);"),
+    "reserve-stays-lent": (
+        "blocks that were lent to a snapshot are not held again when that is lost",
+        "unit/reserve", "node/server/reserve.c",
+        "        server->reserve.is_lent = false;\n        hold_reserve(server);",
+        "        server->reserve.is_lent = false;\n"),
 }
 
 
-def changes_of(name):
+def test_of(name: str) -> str:
+    """Of ctest, or integration/ or scenario/ and the word that chooses it."""
+    second = BUGS[name][1]
+    return "sim" if second.endswith(".c") else second
+
+
+def changes_of(name: str) -> dict[str, list[tuple[str, str]]]:
     """File and its pairs, for each file."""
-    changes = {}
-    left = list(BUGS[name][1:])
+    changes: dict[str, list[tuple[str, str]]] = {}
+    left = list(BUGS[name][1 if test_of(name) == "sim" else 2 :])
+    path = ""
     while left:
         if left[0].endswith(".c"):
             path = left.pop(0)
@@ -212,63 +428,102 @@ def changes_of(name):
     return changes
 
 
-def with_bug(name, root, path):
+def with_bug(name: str, root: str, path: str) -> str:
     with open(os.path.join(root, path), encoding="utf-8") as file:
         text = file.read()
     for old, new in changes_of(name)[path]:
         if text.count(old) != 1:
-            sys.exit(f"bugs.py: the text of {name} occurs {text.count(old)} times in {path}, "
-                     "not once: the code has moved on")
+            sys.exit(
+                f"bugs.py: the text of {name} occurs {text.count(old)} times in {path}, "
+                "not once: the code has moved on"
+            )
         text = text.replace(old, new)
     if name == "local-clock-expiry":
         text = "#include <time.h>\n" + text
     return text
 
 
-def apply(name, root, path, out):
+def apply(name: str, root: str, path: str, out: str) -> None:
     text = with_bug(name, root, path)
     os.makedirs(os.path.dirname(out), exist_ok=True)
     with open(out, "w", encoding="utf-8") as file:
         file.write(text)
 
 
-def run_one(build, name):
-    program = os.path.join(build, "tests", "sim", f"sim_bug_{name}")
+def command_of(name: str, root: str, build: str) -> list[str]:
+    kind, _, word = test_of(name).partition("/")
+    if kind == "integration":
+        runner = os.path.join(root, "tests/integration/run.py")
+        return [runner, "--jobs", "1", "--binary", f"{build}/bugs/{name}/node/invoke-kvd", word]
+    program = os.path.join(build, "tests", "unit" if kind == "unit" else "sim", f"bug_{name}")
+    if kind == "scenario":
+        return [program, "--scenarios", word]
+    limits = ["--swarm", "--cpu", "--minutes", str(LIMIT_S / 60), "--no-shrink"]
+    return [program, *limits] if kind == "sim" else [program]
+
+
+# What found it, in the output of the simulator, of a unit test, of integration tests.
+FOUND = re.compile(
+    r"^FAILED at [0-9.]+ s: (.*)$|^seed \d+ failed: (\S+)|^(assertion failed: .*)$"
+    r"|^\[  FAILED  \] (\w+)$|^Failed:\n\s*(\S+)",
+    re.M,
+)
+
+
+def run_one(name: str, root: str, build: str) -> tuple[float, str | None]:
+    """Seconds of processor time, and what found it."""
     before = resource.getrusage(resource.RUSAGE_CHILDREN)
-    result = subprocess.run([program, "--swarm", "--cpu", "--minutes", str(LIMIT_S / 60),
-                             "--no-shrink"],
-                            stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True,
-                            check=False)
+    limit_s = None if test_of(name) == "sim" else HANGS_S
+    try:
+        result = subprocess.run(
+            command_of(name, root, build),
+            stdout=subprocess.PIPE,
+            stderr=subprocess.STDOUT,
+            text=True,
+            errors="replace",
+            timeout=limit_s,
+            check=False,
+        )
+        found = FOUND.search(result.stdout) if result.returncode != 0 else None
+        by = next(filter(None, found.groups())) if found else None
+    except subprocess.TimeoutExpired:
+        by = "it does not end"
     after = resource.getrusage(resource.RUSAGE_CHILDREN)
-    took = after.ru_utime + after.ru_stime - before.ru_utime - before.ru_stime
-    failed = re.search(r"^FAILED at [0-9.]+ s: (.*)$", result.stdout, re.M)
-    seeds = re.search(r"^(\d+) seeds in", result.stdout, re.M)
-    crashed = re.search(r"^seed \d+ failed: (\S+)", result.stdout, re.M)
-    kind = failed.group(1) if failed else crashed.group(1) if crashed else None
-    return took, seeds.group(1) if seeds else "?", kind
+    return after.ru_utime + after.ru_stime - before.ru_utime - before.ru_stime, by
 
 
-def table(root, build, names):
-    del root
-    names = names or list(BUGS)
-    targets = [f"sim_bug_{name}" for name in names]
-    subprocess.run(["cmake", "--build", build, "--target"] + targets, check=True,
-                   stdout=subprocess.DEVNULL)
+def chosen(words: list[str]) -> list[str]:
+    return [
+        name
+        for name in BUGS
+        if not words
+        or name in words
+        or any("/" in word and test_of(name).startswith(word) for word in words)
+    ]
+
+
+def table(root: str, build: str, words: list[str]) -> int:
+    names = chosen(words)
+    if not names:
+        sys.exit("bugs.py: there is no such bug")
+    targets = [f"bug_{name}" for name in names]
+    build_them = ["cmake", "--build", build, "--target", *targets]
+    subprocess.run(build_them, check=True, stdout=subprocess.DEVNULL)
     missed = 0
-    print(f"{'bug':20} {'processor time':>14} {'seeds':>6}  by")
+    print(f"{'bug':24} {'test':22} {'processor time':>14}  by")
     for name in names:
-        took, seeds, kind = run_one(build, name)
-        found = f"{took:.0f} s" if kind else "NOT FOUND"
-        missed += 0 if kind else 1
-        print(f"{name:20} {found:>14} {seeds:>6}  {(kind or '')[:80]}", flush=True)
+        took, by = run_one(name, root, build)
+        found = f"{took:.0f} s" if by else "NOT FOUND"
+        missed += by is None
+        print(f"{name:24} {test_of(name):22} {found:>14}  {(by or '')[:80]}", flush=True)
     print(f"{len(names) - missed} of {len(names)} deliberate bugs found")
     return 1 if missed else 0
 
 
-def main(arguments):
+def main(arguments: list[str]) -> int:
     if arguments == ["sources"]:
         for name in BUGS:
-            print(name, *changes_of(name))
+            print(name, test_of(name), *changes_of(name))
         return 0
     if arguments[:1] == ["check"] and len(arguments) == 2:
         for name in BUGS:
@@ -279,7 +534,7 @@ def main(arguments):
         apply(*arguments[1:])
         return 0
     if arguments[:1] == ["table"] and len(arguments) >= 3:
-        return table(arguments[1], arguments[2], arguments[3:])
+        return table(arguments[1], os.path.abspath(arguments[2]), arguments[3:])
     print(__doc__)
     return 64
 

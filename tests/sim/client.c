@@ -5,7 +5,6 @@
 #include <string.h>
 
 #include "base/assert.h"
-#include "base/crc32c.h"
 #include "tests/sim/client_internal.h"
 #include "tests/sim/cluster.h"
 
@@ -39,12 +38,12 @@ struct pending *client_ask_with(struct client *client, enum pending_kind kind, s
     ASSERT(client->n_pending < PENDING_MAX);
     line_add_command(&client->out, value, text);
     struct pending *pending = &client->pending[client->n_pending++];
-    *pending = (struct pending){.kind = kind, .called = kernel_now()};
+    *pending = (struct pending){.kind = kind};
     return pending;
 }
 
 struct pending *client_ask(struct client *client, enum pending_kind kind, const char *format, ...) {
-    char text[OP_TEXT + MODEL_VALUE + 50];
+    char text[OP_TEXT + SHORT_TEXT + 50];
     va_list arguments;
     va_start(arguments, format);
     int size = vsnprintf(text, sizeof text, format, arguments);
@@ -88,7 +87,7 @@ void client_log_in(struct client *client, const char *project) {
 }
 
 void client_make_project(struct client *client, struct generation *generation) {
-    const char *name = generation != NULL ? generation->history.name : OWNERS;
+    const char *name = generation != NULL ? generation->name : OWNERS;
     client_log_in(client, name);
     client_ask(client, PENDING_PROJECT, "PROJECT CREATE %s", name)->generation = generation;
     if (generation != NULL) {
@@ -98,21 +97,16 @@ void client_make_project(struct client *client, struct generation *generation) {
 
 /* ---- replies ---- */
 
-void client_fail(const struct client *client, const char *what, const struct reply *reply) {
-    size_t size = reply->bulk.size < MODEL_VALUE ? reply->bulk.size : MODEL_VALUE;
-    sim_fail("REPLY client %u: %s: %.*s", client->number, what, (int)size, reply->bulk.data);
+void client_fail(const struct client *client, const char *what, const struct line_value *reply) {
+    sim_fail("REPLY client %u: %s: %.*s", client->number, what,
+             (int)(reply->text.size < 100 ? reply->text.size : 100), reply->text.data);
 }
 
-bool reply_is_error(const struct reply *reply, const char *prefix) {
-    return reply->kind == REPLY_ERROR && reply->bulk.size >= strlen(prefix) &&
-           memcmp(reply->bulk.data, prefix, strlen(prefix)) == 0;
-}
-
-bool reply_is_refusal(const struct reply *reply) {
+bool reply_is_refusal(const struct line_value *reply) {
     static const char *const prefixes[] = {"NOLEADER", "BUSY",   "NOSPACE",          "QUOTA",
                                            "STALE",    "TOOBIG", "ERR scripts begin"};
     for (unsigned i = 0; i < sizeof prefixes / sizeof prefixes[0]; i++) {
-        if (reply_is_error(reply, prefixes[i])) {
+        if (line_is_error(reply, prefixes[i])) {
             cover_add("refused operations", 1);
             return true;
         }
@@ -121,13 +115,13 @@ bool reply_is_refusal(const struct reply *reply) {
 }
 
 /* "MOVED slot 10.0.0.N:port": nothing was done, node N is said to lead. */
-bool client_is_redirected(struct client *client, const struct reply *reply) {
-    char text[MODEL_VALUE + 1] = "";
+bool client_is_redirected(struct client *client, const struct line_value *reply) {
+    char text[80];
     unsigned node = 0;
-    if (!reply_is_error(reply, "MOVED ")) {
+    if (!line_is_error(reply, "MOVED ")) {
         return false;
     }
-    memcpy(text, reply->bulk.data, reply->bulk.size < MODEL_VALUE ? reply->bulk.size : MODEL_VALUE);
+    snprintf(text, sizeof text, "%.*s", (int)reply->text.size, reply->text.data);
     if (!client->follows || sscanf(text, "MOVED %*u 10.0.0.%u:", &node) != 1 || node == 0 ||
         node > cluster_options()->n_nodes) {
         sim_fail("REPLY client %u: %s", client->number, text);
@@ -139,9 +133,9 @@ bool client_is_redirected(struct client *client, const struct reply *reply) {
 }
 
 static void project_answered(struct client *client, const struct pending *pending,
-                             const struct reply *reply) {
-    bool exists = reply->kind == REPLY_OK || reply_is_error(reply, "ERR project");
-    if (!exists && !reply_is_refusal(reply) && !reply_is_error(reply, "UNCERTAIN") &&
+                             const struct line_value *reply) {
+    bool exists = reply->kind == LINE_TEXT || line_is_error(reply, "ERR project");
+    if (!exists && !reply_is_refusal(reply) && !line_is_error(reply, "UNCERTAIN") &&
         !client_is_redirected(client, reply)) {
         client_fail(client, "PROJECT CREATE", reply);
     }
@@ -155,38 +149,8 @@ static void project_answered(struct client *client, const struct pending *pendin
     generation_release(pending->generation);
 }
 
-static void set_value(struct model_value *value, const void *data, size_t size) {
-    memset(value, 0, sizeof *value);
-    value->size = (uint32_t)size;
-    value->crc = crc32c(0, data, size);
-    memcpy(value->data, data, size < MODEL_VALUE ? size : MODEL_VALUE);
-}
-
-static struct reply reply_of(const struct line_value *value) {
-    static const enum reply_kind kinds[] = {
-        [LINE_NIL] = REPLY_NIL,         [LINE_TEXT] = REPLY_OK,   [LINE_ERROR] = REPLY_ERROR,
-        [LINE_INTEGER] = REPLY_INTEGER, [LINE_BULK] = REPLY_BULK, [LINE_ARRAY] = REPLY_ARRAY};
-    struct reply reply = {.kind = kinds[value->kind]};
-    if (value->kind == LINE_INTEGER) {
-        reply.integer = value->integer;
-    } else if (value->kind == LINE_ERROR || value->kind == LINE_BULK) {
-        set_value(&reply.bulk, value->text.data, value->text.size);
-    } else if (value->kind == LINE_ARRAY) {
-        ASSERT(value->integer <= MODEL_KEYS);
-        reply.n = (uint8_t)value->integer;
-        const struct line_value *item = value + 1;
-        for (unsigned i = 0; i < reply.n; i++, item = item->next) {
-            reply.is_nil[i] = item->kind == LINE_NIL;
-            set_value(&reply.items[i], item->text.data, reply.is_nil[i] ? 0 : item->text.size);
-        }
-    }
-    return reply;
-}
-
-static void on_reply(void *data, const struct line_value *value) {
+static void on_reply(void *data, const struct line_value *reply) {
     struct client *client = data;
-    const struct reply answer = reply_of(value);
-    const struct reply *reply = &answer;
     if (client->n_pending == 0) {
         sim_fail("REPLY client %u: a reply that it did not ask for", client->number);
     }
@@ -195,15 +159,15 @@ static void on_reply(void *data, const struct line_value *value) {
     memmove(client->pending, client->pending + 1, client->n_pending * sizeof client->pending[0]);
     client->n_done++;
     if (pending.kind == PENDING_SESSION) {
-        if (reply->kind == REPLY_BULK) {
-            snprintf(client->session, sizeof client->session, "%.*s", (int)reply->bulk.size,
-                     reply->bulk.data);
+        if (reply->kind == LINE_BULK) {
+            snprintf(client->session, sizeof client->session, "%.*s", (int)reply->text.size,
+                     reply->text.data);
             cover("sessions opened");
         }
         return;
     }
     if (pending.kind == PENDING_META) {
-        if (reply->kind == REPLY_ERROR) {
+        if (reply->kind == LINE_ERROR) {
             client_fail(client, "to begin with", reply);
         }
         return;
@@ -213,7 +177,7 @@ static void on_reply(void *data, const struct line_value *value) {
         return;
     }
     client_counts.operations++;
-    client->n_since += reply->kind != REPLY_ERROR ? 1 : 0;
+    client->n_since += reply->kind != LINE_ERROR ? 1 : 0;
     if (pending.kind == PENDING_MODEL) {
         model_answered(client, &pending, reply);
     } else {

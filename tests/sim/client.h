@@ -2,11 +2,10 @@
  * reconnect when they hear nothing.
  *
  * Model clients share small projects and write down what they did; the histories are checked by
- * model.c. Owners have keys that nobody else writes and know therefore what each kind of read may
- * answer: linearizable, session (with tokens carried from node to node) and eventual, with and
+ * chaos/check. Owners have keys that nobody else writes and know therefore what each kind of read
+ * may answer: linearizable, session (with tokens carried from node to node) and eventual, with and
  * without a bound. Some of what they write is large, so that logs and databases grow. */
-#ifndef SIM_CLIENT_H
-#define SIM_CLIENT_H
+#pragma once
 
 #include "tests/sim/kernel.h"
 
@@ -22,7 +21,7 @@ struct client_options {
     unsigned n_per_check; /* operations of a project until its history is checked */
     uint32_t large_bytes; /* largest value of owners */
     /* How much older than their bound eventual reads may be: leaders that were deposed without
-     * knowing it (docs/consistency.md). Messages that were read late come on top. */
+     * knowing it (docs/guarantees.md). Messages that were read late come on top. */
     uint64_t stale_slack_ns;
     double multi_key; /* share of projects with operations on several keys */
     double numbering; /* share of model clients that number their writes (ONCE) */
@@ -53,5 +52,3 @@ uint64_t clients_progress(void);
 uint64_t clients_operations(void);
 uint64_t clients_checked(void);
 uint64_t clients_unchecked(void);
-
-#endif

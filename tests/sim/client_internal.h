@@ -1,15 +1,19 @@
 /* What the parts of the clients share: client.c has their connections and replies, client_model.c
  * those whose histories are checked, client_ops.c what these do, client_owner.c those that have
  * keys for themselves. */
-#ifndef SIM_CLIENT_INTERNAL_H
-#define SIM_CLIENT_INTERNAL_H
+#pragma once
 
 #include "base/bytes.h"
+#include "chaos/check/history.h"
 #include "tests/sim/client.h"
 #include "tests/sim/line.h"
-#include "tests/sim/model.h"
 
-enum { PENDING_MAX = 8, OWNED_KEYS = 3 };
+enum {
+    PENDING_MAX = 8,
+    PROJECT_KEYS = 4, /* of a project whose history is checked */
+    OWNED_KEYS = 3,
+    SHORT_TEXT = 40 /* a value of such a project, a session */
+};
 
 enum pending_kind {
     PENDING_META,
@@ -23,7 +27,9 @@ enum pending_kind {
 
 /* A project at a time: it gets a new name, and an empty store, when its history is long. */
 struct generation {
+    char name[32];
     struct history history;
+    bool multi_key; /* operations on several keys occur: it is checked as a whole */
     unsigned users; /* operations under way */
     bool exists;    /* its project can be worked in */
     bool closed;
@@ -55,12 +61,13 @@ enum level { LEVEL_LINEARIZABLE, LEVEL_SESSION, LEVEL_EVENTUAL, LEVEL_BOUNDED };
 struct pending {
     enum pending_kind kind;
     struct op op;
+    bool other_name; /* asked for by another command that means the same */
+    bool by_script;  /* and by a script of tests/sim/sandboxes.c */
     struct generation *generation;
     unsigned key;      /* of an owner */
     uint64_t sequence; /* of its write */
     uint64_t number;   /* of a numbered write, 0: not one */
     uint64_t reflects; /* its read must reflect what was acknowledged before this time */
-    uint64_t called;
 };
 
 struct client {
@@ -80,10 +87,10 @@ struct client {
 
     /* Those that number their writes: one at a time, sent again until it is answered. */
     bool numbers_writes;
-    bool only_reads;           /* goes on where a writer would wait: at a leader that is cut off */
-    bool follows;              /* wants to be sent to the leader (CLUSTER REDIRECT) */
-    unsigned sent_to;          /* by a node that does not lead; 0: nowhere */
-    char session[MODEL_VALUE]; /* empty: none */
+    bool only_reads;          /* goes on where a writer would wait: at a leader that is cut off */
+    bool follows;             /* wants to be sent to the leader (CLUSTER REDIRECT) */
+    unsigned sent_to;         /* by a node that does not lead; 0: nowhere */
+    char session[SHORT_TEXT]; /* empty: none */
     uint64_t n_numbered;
     bool has_retry;
     struct pending retry;
@@ -125,27 +132,25 @@ void client_make_project(struct client *client, struct generation *generation);
 void client_forget(const struct generation *generation);
 
 _Noreturn void client_fail(const struct client *client, const char *what,
-                           const struct reply *reply);
-bool reply_is_error(const struct reply *reply, const char *prefix);
+                           const struct line_value *reply);
 /* The server says that nothing was done. */
-bool reply_is_refusal(const struct reply *reply);
+bool reply_is_refusal(const struct line_value *reply);
 /* Nothing was done, and the client is led to another node. */
-bool client_is_redirected(struct client *client, const struct reply *reply);
+bool client_is_redirected(struct client *client, const struct line_value *reply);
 
 /* ---- model clients ---- */
 
-/* Draws an operation that the client may begin now. */
-void op_draw(struct client *client, struct op *op);
-bool op_writes(enum op_kind kind);
+/* Draws an operation that the client may begin now, in the project that it is bound to. */
+void op_draw(struct client *client, struct pending *pending);
 /* The command, as words between blanks. */
 enum { OP_TEXT = 512 };
-void op_text(const struct op *op, char text[OP_TEXT]);
+void op_text(const struct pending *pending, char text[OP_TEXT]);
 
 void model_start(void);
 void model_finish(void);
 struct project *model_project(unsigned number);
 void model_send(struct client *client);
-void model_answered(struct client *client, struct pending *pending, const struct reply *reply);
+void model_answered(struct client *client, struct pending *pending, const struct line_value *reply);
 /* The outcome stays unknown. */
 void model_lost(struct pending *pending);
 void generation_release(struct generation *generation);
@@ -158,7 +163,5 @@ void generation_release(struct generation *generation);
 void owner_start(struct client *client);
 void owner_send(struct client *client);
 void owner_set_level(struct client *client);
-void owner_answered(struct client *client, struct pending *pending, const struct reply *reply);
+void owner_answered(struct client *client, struct pending *pending, const struct line_value *reply);
 void owner_project_exists(void);
-
-#endif

@@ -5,7 +5,11 @@
 #include <string.h>
 
 #include "base/assert.h"
+#include "chaos/check/report.h"
 #include "tests/sim/cluster.h"
+
+/* Of the search through one history. */
+enum { PAIRS_MAX = 300000, STEPS_MAX = 100 * PAIRS_MAX };
 
 static struct project projects[PROJECTS_MAX];
 static uint64_t strict_from = UINT64_MAX;
@@ -15,9 +19,8 @@ static uint64_t early_until;
 
 static struct generation *generation_new(struct project *project) {
     struct generation *generation = sim_alloc(sizeof *generation);
-    generation->history.multi_key = project->multi_key;
-    generation->history.drift = clients_options()->drift;
-    snprintf(generation->history.name, sizeof generation->history.name, "p%u.%u", project->number,
+    generation->multi_key = project->multi_key;
+    snprintf(generation->name, sizeof generation->name, "p%u.%u", project->number,
              project->n_generations++);
     generation->exists = !cluster_options()->auth;
     return generation;
@@ -25,21 +28,33 @@ static struct generation *generation_new(struct project *project) {
 
 static void generation_check(struct generation *generation) {
     struct history *history = &generation->history;
-    static char why[4000];
-    history->strict_from = strict_from;
-    history->early_until = early_until;
-    enum verdict verdict = history_check(history, why, sizeof why);
-    if (verdict == VERDICT_VIOLATION) {
-        sim_fail("LINEARIZABILITY project %s: %s", history->name, why);
+    const struct doubt early = {.to = early_until - 1, .early_only = true};
+    const struct check_options options = {.limits = {.steps = STEPS_MAX, .states = PAIRS_MAX},
+                                          .early_ms = 5,
+                                          .late_ms = 5000,
+                                          .late_from_ns = strict_from,
+                                          .drift = clients_options()->drift,
+                                          .doubts = &early,
+                                          .n_doubts = early_until > 0 ? 1 : 0};
+    struct report report;
+    struct error error = {0};
+    if (check_workload(history, generation->multi_key ? WORKLOAD_STORE : WORKLOAD_KEY, &options,
+                       &report, &error) != ERROR_NONE) {
+        sim_fail("HISTORY project %s: %s", generation->name, error.message);
     }
-    if (verdict == VERDICT_UNDECIDED) {
+    if (report.verdict == VERDICT_VIOLATION) {
+        sim_fail("LINEARIZABILITY project %s:\n%.*s", generation->name, (int)report.text.size,
+                 report.text.data);
+    }
+    if (report.verdict == VERDICT_UNDECIDED) {
         client_counts.unchecked += history->n;
         cover("history too hard to check");
     } else {
         client_counts.checked += history->n;
         cover("histories checked");
     }
-    sim_free(history->ops);
+    report_free(&report);
+    history_free(history);
     sim_free(generation);
 }
 
@@ -62,8 +77,40 @@ static void project_turn(struct project *project) {
     }
 }
 
-static void note_op(struct generation *generation, const struct op *op) {
-    (void)history_add(&generation->history, op);
+/* What an answer says, in the words of a history. */
+static struct value value_of(struct history *history, const struct line_value *reply) {
+    struct value value = {.type = VALUE_NIL};
+    const struct line_value *item = reply + 1;
+    switch (reply->kind) {
+    case LINE_TEXT: /* OK */
+        return (struct value){.type = VALUE_INTEGER, .integer = 1};
+    case LINE_INTEGER:
+        return (struct value){.type = VALUE_INTEGER, .integer = reply->integer};
+    case LINE_BULK:
+        return (struct value){.type = VALUE_TEXT, .text = texts_add(&history->texts, reply->text)};
+    case LINE_ARRAY:
+        value.type = VALUE_TEXTS;
+        for (int64_t i = 0; i < reply->integer; i++, item = item->next) {
+            bool is_nil = item->kind == LINE_NIL;
+            history_add_item(history, &value, is_nil ? 0 : texts_add(&history->texts, item->text));
+        }
+        return value;
+    default:
+        return value;
+    }
+}
+
+/* `reply`: NULL when the outcome stays unknown. */
+static void note_op(struct pending *pending, const struct line_value *reply) {
+    struct history *history = &pending->generation->history;
+    struct op *op = &pending->op;
+    op->number = history->n + 1;
+    op->end = reply != NULL ? kernel_now() : TIME_NEVER;
+    op->outcome = reply != NULL ? OUTCOME_OK : OUTCOME_UNKNOWN;
+    if (reply != NULL) {
+        op->out = value_of(history, reply);
+    }
+    history_add(history, op);
 }
 
 /* ---- sending ---- */
@@ -76,40 +123,37 @@ static bool bind_project(struct client *client) {
         return false;
     }
     client->bound = generation;
-    client_log_in(client, generation->history.name);
+    client_log_in(client, generation->name);
     return true;
 }
 
-static struct pending *send_op(struct client *client, const struct op *op, uint64_t number) {
+static void send_op(struct client *client, const struct pending *wanted) {
     char text[OP_TEXT];
-    op_text(op, text);
-    struct pending *pending = number > 0
+    op_text(wanted, text);
+    struct pending *pending = wanted->number > 0
                                   ? client_ask(client, PENDING_MODEL, "ONCE %s %" PRIu64 " %s",
-                                               client->session, number, text)
+                                               client->session, wanted->number, text)
                                   : client_ask(client, PENDING_MODEL, "%s", text);
-    pending->op = *op;
-    pending->number = number;
-    return pending;
+    *pending = *wanted;
 }
 
 static void send_new(struct client *client) {
-    struct op op = {0};
-    op_draw(client, &op);
-    op.called = kernel_now();
-    bool is_numbered = client->session[0] != '\0' && op_writes(op.kind);
-    op.by_script = !is_numbered && op.other_name && (op.kind == OP_INCRBY || op.kind == OP_GET);
-    struct pending *pending = send_op(client, &op, is_numbered ? ++client->n_numbered : 0);
-    pending->generation = client->bound;
-    pending->generation->users++;
+    struct pending wanted = {.kind = PENDING_MODEL, .generation = client->bound};
+    op_draw(client, &wanted);
+    enum op_kind kind = (enum op_kind)wanted.op.kind;
+    bool is_numbered = client->session[0] != '\0' && !op_kind_is_read(kind);
+    wanted.by_script = !is_numbered && wanted.other_name && (kind == OP_ADD || kind == OP_GET);
+    wanted.number = is_numbered ? ++client->n_numbered : 0;
+    client->bound->users++;
+    send_op(client, &wanted);
 }
 
 static void send_again(struct client *client) {
-    const struct pending retry = client->retry;
     client->has_retry = false;
-    client->bound = retry.generation;
-    client_log_in(client, client->bound->history.name);
+    client->bound = client->retry.generation;
+    client_log_in(client, client->bound->name);
     cover("numbered writes sent again");
-    *send_op(client, &retry.op, retry.number) = retry;
+    send_op(client, &client->retry);
 }
 
 static void numbering_send(struct client *client) {
@@ -157,31 +201,30 @@ void model_send(struct client *client) {
 }
 
 static bool may_err(enum op_kind kind) {
-    return kind == OP_INCRBY || kind == OP_RENAME || kind == OP_RENAMENX;
+    return kind == OP_ADD || kind == OP_RENAME || kind == OP_RENAMENX;
 }
 
 void model_lost(struct pending *pending) {
-    pending->op.returned = UINT64_MAX;
-    note_op(pending->generation, &pending->op);
+    note_op(pending, NULL);
     generation_release(pending->generation);
 }
 
 /* An answer about the attempt, not about the write: it is sent again, or, when the session is gone,
  * its outcome stays unknown. */
 static bool is_about_attempt(struct client *client, struct pending *pending,
-                             const struct reply *reply) {
+                             const struct line_value *reply) {
     if (pending->number == 0) {
         return false;
     }
-    if (reply_is_error(reply, "NOSESSION")) {
+    if (line_is_error(reply, "NOSESSION")) {
         cover("sessions lost");
         client->session[0] = '\0';
         client->bound = NULL;
         model_lost(pending);
         return true;
     }
-    if (reply_is_error(reply, "NOLEADER") || reply_is_error(reply, "NOSPACE") ||
-        reply_is_error(reply, "BUSY") || reply_is_error(reply, "UNCERTAIN") ||
+    if (line_is_error(reply, "NOLEADER") || line_is_error(reply, "NOSPACE") ||
+        line_is_error(reply, "BUSY") || line_is_error(reply, "UNCERTAIN") ||
         client_is_redirected(client, reply)) {
         client->retry = *pending;
         client->has_retry = true;
@@ -190,23 +233,21 @@ static bool is_about_attempt(struct client *client, struct pending *pending,
     return false;
 }
 
-void model_answered(struct client *client, struct pending *pending, const struct reply *reply) {
+void model_answered(struct client *client, struct pending *pending,
+                    const struct line_value *reply) {
     if (is_about_attempt(client, pending, reply)) {
         return;
     }
-    if (reply_is_error(reply, "UNCERTAIN")) {
+    if (line_is_error(reply, "UNCERTAIN")) {
         cover("uncertain outcomes");
-        pending->op.returned = UINT64_MAX;
-        note_op(pending->generation, &pending->op);
+        note_op(pending, NULL);
     } else if (client_is_redirected(client, reply)) {
         client->n_since++; /* it is led on */
-    } else if (reply->kind == REPLY_ERROR && !reply_is_refusal(reply) &&
-               !may_err(pending->op.kind)) {
+    } else if (reply->kind == LINE_ERROR && !reply_is_refusal(reply) &&
+               !may_err((enum op_kind)pending->op.kind)) {
         client_fail(client, "unexpected error", reply);
-    } else if (reply->kind != REPLY_ERROR || !reply_is_refusal(reply)) {
-        pending->op.returned = kernel_now();
-        pending->op.reply = *reply;
-        note_op(pending->generation, &pending->op);
+    } else if (reply->kind != LINE_ERROR || !reply_is_refusal(reply)) {
+        note_op(pending, reply);
     }
     generation_release(pending->generation);
 }

@@ -7,42 +7,27 @@
 
 #include "base/assert.h"
 
-static void unique_value(struct client *client, struct model_value *value) {
-    char text[MODEL_VALUE];
-    int n = snprintf(text, sizeof text, "%u%07" PRIu64, client->number + 1, ++client->counter);
-    value->size = (uint32_t)n;
-    memcpy(value->data, text, (size_t)n);
-}
-
-bool op_writes(enum op_kind kind) {
-    switch (kind) {
-    case OP_GET:
-    case OP_EXISTS:
-    case OP_STRLEN:
-    case OP_PTTL:
-    case OP_GETRANGE:
-    case OP_MGET:
-    case OP_DBSIZE:
-        return false;
-    default:
-        return true;
-    }
+/* A value that nobody wrote before, by its number in the history. */
+static uint32_t unique_value(struct client *client) {
+    char text[SHORT_TEXT];
+    snprintf(text, sizeof text, "%u%07" PRIu64, client->number + 1, ++client->counter);
+    return texts_add(&client->bound->history.texts, slice_of(text));
 }
 
 static enum op_kind draw_kind(const struct client *client) {
-    static const enum op_kind single[] = {
-        OP_GET,     OP_GET,    OP_GET,      OP_SET,    OP_SET,      OP_DEL,
-        OP_EXISTS,  OP_INCRBY, OP_APPEND,   OP_STRLEN, OP_GETDEL,   OP_PERSIST,
-        OP_PEXPIRE, OP_PTTL,   OP_GETRANGE, OP_DELEX,  OP_SETRANGE, OP_GETEX};
-    static const enum op_kind multi[] = {OP_GET,    OP_SET,     OP_DEL,    OP_MSET,   OP_MSETNX,
-                                         OP_MGET,   OP_MGET,    OP_RENAME, OP_COPY,   OP_DBSIZE,
-                                         OP_DBSIZE, OP_FLUSHDB, OP_INCRBY, OP_EXISTS, OP_RENAMENX};
+    static const enum op_kind single[] = {OP_GET,    OP_GET,      OP_GET,    OP_SET,    OP_SET,
+                                          OP_DELETE, OP_EXISTS,   OP_ADD,    OP_APPEND, OP_STRLEN,
+                                          OP_GETDEL, OP_PERSIST,  OP_EXPIRE, OP_TTL,    OP_GETRANGE,
+                                          OP_DELEX,  OP_SETRANGE, OP_GETEX};
+    static const enum op_kind multi[] = {OP_GET,   OP_SET,   OP_DELETE, OP_MSET,   OP_MSETNX,
+                                         OP_MGET,  OP_MGET,  OP_RENAME, OP_COPY,   OP_COUNT,
+                                         OP_COUNT, OP_CLEAR, OP_ADD,    OP_EXISTS, OP_RENAMENX};
     for (unsigned tries = 0; tries < 100; tries++) {
         enum op_kind kind = client->project->multi_key
                                 ? multi[kernel_random(sizeof multi / sizeof multi[0])]
                                 : single[kernel_random(sizeof single / sizeof single[0])];
         bool wanted = (clients_options()->kinds & ((uint64_t)1 << kind)) != 0;
-        if (wanted && (!client->only_reads || !op_writes(kind))) {
+        if (wanted && (!client->only_reads || op_kind_is_read(kind))) {
             return kind;
         }
     }
@@ -53,119 +38,136 @@ static int64_t draw_ttl_ms(void) {
     return (int64_t)(50 + kernel_random(kernel_random(2) == 0 ? 500 : 2000));
 }
 
-static void draw_keys(struct op *op, unsigned n) {
-    unsigned first = (unsigned)kernel_random(MODEL_KEYS);
-    unsigned step = kernel_random(2) == 0 ? 1 : MODEL_KEYS - 1;
-    op->n_keys = (uint8_t)n;
+static uint32_t key_name(struct history *history, unsigned key) {
+    const char name[] = {'k', (char)('0' + key % PROJECT_KEYS), '\0'};
+    return texts_add(&history->texts, slice_of(name));
+}
+
+struct keys {
+    unsigned first;
+    unsigned step;
+};
+
+static struct keys draw_keys(void) {
+    struct keys keys = {.first = (unsigned)kernel_random(PROJECT_KEYS)};
+    keys.step = kernel_random(2) == 0 ? 1 : PROJECT_KEYS - 1;
+    return keys;
+}
+
+/* One key, or a list of several; of MSET a list with values. */
+static void draw_list(struct client *client, struct op *op, unsigned n) {
+    struct history *history = &client->bound->history;
+    const struct keys keys = draw_keys();
+    bool has_values = op->kind == OP_MSET || op->kind == OP_MSETNX;
+    op->key = n == 1 && !has_values ? key_name(history, keys.first) : 0;
+    if (op->key != 0) {
+        return;
+    }
+    op->in = (struct value){.type = VALUE_TEXTS};
     for (unsigned i = 0; i < n; i++) {
-        op->keys[i] = (uint8_t)((first + i * step) % MODEL_KEYS);
+        history_add_item(history, &op->in, key_name(history, keys.first + i * keys.step));
+        if (has_values) {
+            history_add_item(history, &op->in, unique_value(client));
+        }
     }
 }
 
 static void draw_set(struct client *client, struct op *op) {
-    unique_value(client, &op->values[0]);
-    switch (kernel_random(8)) {
-    case 0:
-        op->flags = SET_NX;
-        break;
-    case 1:
-        op->flags = SET_XX;
-        break;
-    case 2:
-        op->flags = SET_GET;
-        break;
-    case 3:
-        op->flags = SET_IFEQ;
-        unique_value(client, &op->expected);
-        break;
-    case 4:
-        op->flags = SET_KEEPTTL;
-        return;
-    default:
-        break;
+    static const enum op_kind kinds[] = {OP_SETNX, OP_SETXX, OP_GETSET, OP_CAS, OP_SETKEEP};
+    uint64_t choice = kernel_random(8);
+    op->kind = choice < sizeof kinds / sizeof kinds[0] ? (uint8_t)kinds[choice] : OP_SET;
+    if (op->kind == OP_CAS) {
+        op->other = unique_value(client);
     }
-    if (kernel_chance(clients_options()->expiry)) {
-        op->flags |= SET_PX;
-        op->number = draw_ttl_ms();
+    if (op->kind != OP_SETKEEP && kernel_chance(clients_options()->expiry)) {
+        op->arg = draw_ttl_ms();
     }
 }
 
 /* The newest value that some client wrote or saw: conditions should hold now and then. */
-static void likely_value(const struct history *history, unsigned key, struct model_value *value) {
+static void likely_value(const struct history *history, const struct op *wanted, uint32_t *value) {
     for (size_t i = history->n; i-- > 0 && history->n - i < 12;) {
         const struct op *op = &history->ops[i];
-        if (op->keys[0] == key && op->n_keys > 0) {
-            if (op->kind == OP_SET) {
-                *value = op->values[0];
-                return;
-            }
-            if (op->kind == OP_GET && op->reply.kind == REPLY_BULK &&
-                op->reply.bulk.size <= MODEL_VALUE) {
-                *value = op->reply.bulk;
-                value->crc = 0;
-                return;
-            }
+        bool is_set = op->kind == OP_SET || (op->kind >= OP_SETNX && op->kind <= OP_CAS);
+        const struct value *seen = is_set ? &op->in : &op->out;
+        if (op->key == wanted->key && (is_set || op->kind == OP_GET) && seen->type == VALUE_TEXT &&
+            texts_get(&history->texts, seen->text).size <= SHORT_TEXT) {
+            *value = seen->text;
+            return;
         }
     }
 }
 
-void op_draw(struct client *client, struct op *op) {
-    op->kind = draw_kind(client);
-    op->other_name = kernel_random(4) == 0;
-    op->client = client->number;
-    draw_keys(op, 1);
+static struct value text_value(uint32_t text) {
+    return (struct value){.type = VALUE_TEXT, .text = text};
+}
+
+static void draw_more(struct client *client, struct op *op) {
+    struct history *history = &client->bound->history;
+    struct keys keys;
     switch (op->kind) {
     case OP_SET:
+        op->in = text_value(unique_value(client));
         draw_set(client, op);
-        if (op->flags == SET_IFEQ) {
-            likely_value(&client->bound->history, op->keys[0], &op->expected);
+        if (op->kind == OP_CAS && op->arg == 0) {
+            likely_value(history, op, &op->other);
         }
-        break;
+        return;
     case OP_DELEX:
-        unique_value(client, &op->expected);
-        likely_value(&client->bound->history, op->keys[0], &op->expected);
-        break;
-    case OP_INCRBY:
-        op->number = (int64_t)kernel_random(5) - 1;
-        break;
+        op->other = unique_value(client);
+        likely_value(history, op, &op->other);
+        return;
+    case OP_ADD:
+        op->in = (struct value){.type = VALUE_INTEGER, .integer = (int64_t)kernel_random(5) - 1};
+        return;
     case OP_APPEND:
-    case OP_SETRANGE:
-        op->values[0].size = 1;
-        op->values[0].data[0] = (char)('0' + kernel_random(10));
-        break;
-    case OP_PEXPIRE:
+    case OP_SETRANGE: {
+        const char digit[] = {(char)('0' + kernel_random(10)), '\0'};
+        op->in = text_value(texts_add(&history->texts, slice_of(digit)));
+        return;
+    }
+    case OP_EXPIRE:
     case OP_GETEX:
-        op->number = draw_ttl_ms();
-        break;
+        op->arg = draw_ttl_ms();
+        return;
     case OP_GETRANGE:
-        op->number = (int64_t)kernel_random(12);
-        break;
+        op->arg = (int64_t)kernel_random(12);
+        return;
+    case OP_DELETE:
+    case OP_EXISTS:
+        draw_list(client, op, client->project->multi_key ? 1 + (unsigned)kernel_random(3) : 1);
+        return;
     case OP_MSET:
     case OP_MSETNX:
-        draw_keys(op, 1 + (unsigned)kernel_random(3));
-        for (unsigned i = 0; i < op->n_keys; i++) {
-            unique_value(client, &op->values[i]);
-        }
-        break;
+        draw_list(client, op, 1 + (unsigned)kernel_random(3));
+        return;
     case OP_MGET:
-        draw_keys(op, MODEL_KEYS);
-        break;
-    case OP_DEL:
-    case OP_EXISTS:
-        draw_keys(op, client->project->multi_key ? 1 + (unsigned)kernel_random(3) : 1);
-        break;
+        draw_list(client, op, PROJECT_KEYS);
+        return;
     case OP_RENAME:
     case OP_RENAMENX:
     case OP_COPY:
-        draw_keys(op, 2);
-        break;
-    case OP_DBSIZE:
-    case OP_FLUSHDB:
-        op->n_keys = 0;
-        break;
+        keys = draw_keys();
+        op->key = key_name(history, keys.first);
+        op->other = key_name(history, keys.first + keys.step);
+        return;
+    case OP_COUNT:
+    case OP_CLEAR:
+        op->key = 0;
+        return;
     default:
-        break;
+        return;
     }
+}
+
+void op_draw(struct client *client, struct pending *pending) {
+    pending->op = (struct op){.kind = (uint8_t)draw_kind(client),
+                              .workload = client->bound->multi_key ? WORKLOAD_STORE : WORKLOAD_KEY,
+                              .client = client->number,
+                              .start = kernel_now()};
+    pending->other_name = kernel_random(4) == 0;
+    pending->op.key = key_name(&client->bound->history, draw_keys().first);
+    draw_more(client, &pending->op);
 }
 
 /* ---- commands ---- */
@@ -179,114 +181,131 @@ static void add(char text[OP_TEXT], const char *format, ...) {
     ASSERT(size > 0 && (size_t)size < OP_TEXT - used);
 }
 
-/* Values have no blanks in them. */
-static void add_value(char text[OP_TEXT], const struct model_value *value) {
-    add(text, " %.*s", (int)value->size, value->data);
+/* A key or a value: they have no blanks in them. */
+static void add_word(char text[OP_TEXT], const struct pending *pending, uint32_t number) {
+    struct slice word = texts_get(&pending->generation->history.texts, number);
+    add(text, " %.*s", (int)word.size, word.data);
 }
 
-static void add_set(char text[OP_TEXT], const struct op *op) {
-    bool is_getset = op->other_name && op->flags == SET_GET;
-    bool is_psetex = op->other_name && op->flags == SET_PX;
+static void add_set(char text[OP_TEXT], const struct pending *pending) {
+    static const char *const options[OP_KINDS] = {[OP_SETNX] = " NX",
+                                                  [OP_SETXX] = " XX",
+                                                  [OP_GETSET] = " GET",
+                                                  [OP_SETKEEP] = " KEEPTTL",
+                                                  [OP_CAS] = " IFEQ"};
+    const struct op *op = &pending->op;
+    bool is_getset = pending->other_name && op->kind == OP_GETSET && op->arg == 0;
+    bool is_psetex = pending->other_name && op->kind == OP_SET && op->arg > 0;
     /* By SETNX it would have another answer. */
-    add(text, "%s k%u", is_getset ? "GETSET" : is_psetex ? "PSETEX" : "SET", op->keys[0]);
+    add(text, is_getset ? "GETSET" : is_psetex ? "PSETEX" : "SET");
+    add_word(text, pending, op->key);
     if (is_psetex) {
-        add(text, " %" PRId64, op->number);
+        add(text, " %" PRId64, op->arg);
     }
-    add_value(text, &op->values[0]);
+    add_word(text, pending, op->in.text);
     if (is_getset || is_psetex) {
         return;
     }
-    if ((op->flags & SET_NX) != 0) {
-        add(text, " NX");
-    } else if ((op->flags & SET_XX) != 0) {
-        add(text, " XX");
-    } else if ((op->flags & SET_GET) != 0) {
-        add(text, " GET");
-    } else if ((op->flags & SET_KEEPTTL) != 0) {
-        add(text, " KEEPTTL");
+    if (options[op->kind] != NULL) {
+        add(text, "%s", options[op->kind]);
     }
-    if ((op->flags & SET_IFEQ) != 0) {
-        add(text, " IFEQ");
-        add_value(text, &op->expected);
+    if (op->kind == OP_CAS) {
+        add_word(text, pending, op->other);
     }
-    if ((op->flags & SET_PX) != 0) {
-        add(text, " PX %" PRId64, op->number);
+    if (op->arg > 0) {
+        add(text, " PX %" PRId64, op->arg);
     }
 }
 
-static void add_increment(char text[OP_TEXT], const struct op *op) {
-    if (op->by_script) {
-        add(text, "EVAL add 1 k%u %" PRId64, op->keys[0], op->number);
-    } else if (!op->other_name) {
-        add(text, "INCRBY k%u %" PRId64, op->keys[0], op->number);
-    } else if (op->number == 1 || op->number == -1) {
-        add(text, "%s k%u", op->number == 1 ? "INCR" : "DECR", op->keys[0]);
+static void add_increment(char text[OP_TEXT], const struct pending *pending) {
+    int64_t number = pending->op.in.integer;
+    bool is_by_one = pending->other_name && (number == 1 || number == -1);
+    if (pending->by_script) {
+        add(text, "EVAL add 1");
+    } else if (is_by_one) {
+        add(text, number == 1 ? "INCR" : "DECR");
     } else {
-        add(text, "DECRBY k%u %" PRId64, op->keys[0], -op->number);
+        add(text, pending->other_name ? "DECRBY" : "INCRBY");
+    }
+    add_word(text, pending, pending->op.key);
+    if (pending->by_script || !is_by_one) {
+        add(text, " %" PRId64, pending->other_name && !pending->by_script ? -number : number);
     }
 }
 
-static void add_with_keys(char text[OP_TEXT], const struct op *op) {
-    static const char *const names[OP_KINDS][2] = {[OP_DEL] = {"DEL", "UNLINK"},
+/* What follows the keys. */
+static void add_rest(char text[OP_TEXT], const struct pending *pending) {
+    const struct op *op = &pending->op;
+    switch (op->kind) {
+    case OP_GETEX:
+        add(text, " PX %" PRId64, op->arg);
+        return;
+    case OP_EXPIRE:
+        add(text, " %" PRId64, op->arg);
+        return;
+    case OP_GETRANGE:
+        add(text, " 0 %" PRId64, op->arg);
+        return;
+    case OP_SETRANGE:
+        add(text, " 0");
+        add_word(text, pending, op->in.text);
+        return;
+    case OP_APPEND:
+        add_word(text, pending, op->in.text);
+        return;
+    default:
+        return;
+    }
+}
+
+void op_text(const struct pending *pending, char text[OP_TEXT]) {
+    static const char *const names[OP_KINDS][2] = {[OP_GET] = {"GET"},
+                                                   [OP_GETEX] = {"GETEX"},
+                                                   [OP_EXPIRE] = {"PEXPIRE"},
+                                                   [OP_GETRANGE] = {"GETRANGE", "SUBSTR"},
+                                                   [OP_APPEND] = {"APPEND"},
+                                                   [OP_SETRANGE] = {"SETRANGE"},
+                                                   [OP_DELEX] = {"DELEX"},
+                                                   [OP_DELETE] = {"DEL", "UNLINK"},
                                                    [OP_EXISTS] = {"EXISTS", "TOUCH"},
                                                    [OP_STRLEN] = {"STRLEN"},
                                                    [OP_GETDEL] = {"GETDEL"},
                                                    [OP_PERSIST] = {"PERSIST"},
-                                                   [OP_PTTL] = {"PTTL"},
+                                                   [OP_TTL] = {"PTTL"},
                                                    [OP_MSET] = {"MSET"},
                                                    [OP_MSETNX] = {"MSETNX"},
                                                    [OP_MGET] = {"MGET"},
                                                    [OP_RENAME] = {"RENAME"},
                                                    [OP_COPY] = {"COPY"},
-                                                   [OP_DBSIZE] = {"DBSIZE"},
-                                                   [OP_FLUSHDB] = {"FLUSHDB", "FLUSHALL"},
+                                                   [OP_COUNT] = {"DBSIZE"},
+                                                   [OP_CLEAR] = {"FLUSHDB", "FLUSHALL"},
                                                    [OP_RENAMENX] = {"RENAMENX"}};
+    const struct op *op = &pending->op;
     const char *const *name = names[op->kind];
-    ASSERT(name[0] != NULL);
-    add(text, "%s", op->other_name && name[1] != NULL ? name[1] : name[0]);
-    for (unsigned i = 0; i < op->n_keys; i++) {
-        add(text, " k%u", op->keys[i]);
-        if (op->kind == OP_MSET || op->kind == OP_MSETNX) {
-            add_value(text, &op->values[i]);
-        }
-    }
-}
-
-void op_text(const struct op *op, char text[OP_TEXT]) {
-    unsigned key = op->keys[0];
     text[0] = '\0';
-    switch (op->kind) {
-    case OP_SET:
-        add_set(text, op);
+    if (op->kind == OP_ADD) {
+        add_increment(text, pending);
         return;
-    case OP_INCRBY:
-        add_increment(text, op);
-        return;
-    case OP_GET:
-        add(text, op->by_script ? "EVAL_RO tell 1 k%u" : "GET k%u", key);
-        return;
-    case OP_GETEX:
-        add(text, "GETEX k%u PX %" PRId64, key, op->number);
-        return;
-    case OP_PEXPIRE:
-        add(text, "PEXPIRE k%u %" PRId64, key, op->number);
-        return;
-    case OP_GETRANGE:
-        add(text, "%s k%u 0 %" PRId64, op->other_name ? "SUBSTR" : "GETRANGE", key, op->number);
-        return;
-    case OP_APPEND:
-        add(text, "APPEND k%u", key);
-        add_value(text, &op->values[0]);
-        return;
-    case OP_SETRANGE:
-        add(text, "SETRANGE k%u 0", key);
-        add_value(text, &op->values[0]);
-        return;
-    case OP_DELEX:
-        add(text, "DELEX k%u IFEQ", key);
-        add_value(text, &op->expected);
-        return;
-    default:
-        add_with_keys(text, op);
     }
+    if (name[0] == NULL) {
+        add_set(text, pending);
+        return;
+    }
+    add(text, "%s",
+        pending->by_script                       ? "EVAL_RO tell 1"
+        : pending->other_name && name[1] != NULL ? name[1]
+                                                 : name[0]);
+    if (op->key != 0) {
+        add_word(text, pending, op->key);
+    }
+    if (op->other != 0) {
+        if (op->kind == OP_DELEX) {
+            add(text, " IFEQ");
+        }
+        add_word(text, pending, op->other);
+    }
+    for (unsigned i = 0; op->in.type == VALUE_TEXTS && i < op->in.n; i++) {
+        add_word(text, pending, (uint32_t)value_list_at(&pending->generation->history, &op->in, i));
+    }
+    add_rest(text, pending);
 }

@@ -5,15 +5,12 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "base/crc32c.h"
 #include "tests/sim/cluster.h"
 
 static bool project_exists;
 
 static void fill_value(struct buffer *value, uint64_t sequence, uint32_t size) {
-    char head[32];
-    int n = snprintf(head, sizeof head, "w%" PRIu64 "-", sequence);
-    buffer_append(value, head, (size_t)n);
+    buffer_printf(value, "w%" PRIu64 "-", sequence);
     uint8_t run[64];
     for (unsigned k = 0; value->size < size; k++) {
         size_t left = size - value->size;
@@ -129,10 +126,10 @@ void owner_send(struct client *client) {
     }
 }
 
-static bool value_is_intact(const struct model_value *got, uint64_t sequence, uint32_t size) {
+static bool value_is_intact(struct slice got, uint64_t sequence, uint32_t size) {
     struct buffer value = {0};
     fill_value(&value, sequence, size);
-    bool intact = got->size == value.size && got->crc == crc32c(0, value.data, value.size);
+    bool intact = slice_equal(got, buffer_slice(&value));
     buffer_free(&value);
     return intact;
 }
@@ -157,23 +154,23 @@ static bool may_see(const struct owned *owned, uint64_t sequence, uint64_t refle
 
 static const char *const level_names[] = {"linearizable", "session", "eventual", "bounded"};
 
-static void owner_saw(struct client *client, struct pending *pending, const struct reply *reply) {
+static void owner_saw(struct client *client, struct pending *pending,
+                      const struct line_value *reply) {
     struct owned *owned = &client->owned[pending->key];
     bool good = false;
     char what[80] = "nil";
-    if (reply->kind == REPLY_NIL) {
+    if (reply->kind == LINE_NIL) {
         for (uint64_t i = 0; i < owned->n && !good; i++) {
             bool is_nothing = i == 0 || owned->attempts[i].is_delete;
             good = is_nothing && may_see(owned, i, pending->reflects);
         }
-    } else if (reply->kind == REPLY_BULK && reply->bulk.data[0] == 'w') {
-        char text[MODEL_VALUE + 1] = "";
-        memcpy(text, reply->bulk.data,
-               reply->bulk.size < MODEL_VALUE ? reply->bulk.size : MODEL_VALUE);
+    } else if (reply->kind == LINE_BULK && reply->text.size > 0 && reply->text.data[0] == 'w') {
+        char text[24];
+        snprintf(text, sizeof text, "%.*s", (int)reply->text.size, reply->text.data);
         uint64_t sequence = strtoull(text + 1, NULL, 10);
         snprintf(what, sizeof what, "w%" PRIu64 " of %" PRIu64, sequence, owned->n);
         good = sequence > 0 && sequence < owned->n && !owned->attempts[sequence].is_delete &&
-               value_is_intact(&reply->bulk, sequence, owned->attempts[sequence].size) &&
+               value_is_intact(reply->text, sequence, owned->attempts[sequence].size) &&
                may_see(owned, sequence, pending->reflects);
     }
     if (!good) {
@@ -189,20 +186,21 @@ static void owner_saw(struct client *client, struct pending *pending, const stru
                                               : "owner reads: bounded");
 }
 
-void owner_answered(struct client *client, struct pending *pending, const struct reply *reply) {
+void owner_answered(struct client *client, struct pending *pending,
+                    const struct line_value *reply) {
     struct owned *owned = &client->owned[pending->key];
     if (pending->kind == PENDING_READ && client->level != LEVEL_LINEARIZABLE &&
-        reply_is_error(reply, "NOPROJECT")) {
+        line_is_error(reply, "NOPROJECT")) {
         /* This replica has not heard of the project yet: it holds nothing of it. */
-        const struct reply nothing = {.kind = REPLY_NIL};
+        const struct line_value nothing = {.kind = LINE_NIL};
         owner_saw(client, pending, &nothing);
         return;
     }
-    if (reply->kind == REPLY_ERROR) {
-        if (!reply_is_error(reply, "UNCERTAIN") && !reply_is_refusal(reply)) {
+    if (reply->kind == LINE_ERROR) {
+        if (!line_is_error(reply, "UNCERTAIN") && !reply_is_refusal(reply)) {
             client_fail(client, "unexpected error", reply);
         }
-        if (pending->kind == PENDING_WRITE && !reply_is_error(reply, "UNCERTAIN")) {
+        if (pending->kind == PENDING_WRITE && !line_is_error(reply, "UNCERTAIN")) {
             owned->attempts[pending->sequence].refused = true;
         }
         return;
@@ -215,9 +213,9 @@ void owner_answered(struct client *client, struct pending *pending, const struct
         if (client->level == LEVEL_LINEARIZABLE) {
             client->session_since = pending->reflects;
         }
-    } else if (reply->kind == REPLY_BULK && reply->bulk.size < MODEL_VALUE) {
-        snprintf(client->token, sizeof client->token, "%.*s", (int)reply->bulk.size,
-                 reply->bulk.data);
+    } else if (reply->kind == LINE_BULK && reply->text.size < sizeof client->token) {
+        snprintf(client->token, sizeof client->token, "%.*s", (int)reply->text.size,
+                 reply->text.data);
         client->token_since = client->session_since;
         cover("session tokens taken along");
     }

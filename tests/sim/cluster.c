@@ -7,11 +7,12 @@
 
 #include "base/assert.h"
 #include "node/server/server.h"
-#include "node/server/server_internal.h"
+#include "node/server/state.h"
 #include "node/sessions/logins.h"
 #include "tests/sim/disk.h"
 #include "tests/sim/network.h"
 #include "tests/sim/posix.h"
+#include "tests/sim/upgrades.h"
 #include "tests/sim/uv.h"
 
 #define SERVICE_FILE "/service"
@@ -58,7 +59,8 @@ static void make_config(const struct node *node, struct config *config) {
         if (!nodes[i].listed) {
             continue;
         }
-        set(config, "node=%u 10.0.0.%u:%d 10.0.0.%u:%d", i, i, CLIENT_PORT, i, PEER_PORT);
+        set(config, "node=%u 10.0.0.%u:%d 10.0.0.%u:%d %s", i, i, CLIENT_PORT, i, PEER_PORT,
+            nodes[i].reads ? "reader" : "");
     }
     set(config, "shards=%u", options.n_shards);
     set(config, "heartbeat_ms=%llu", (unsigned long long)options.heartbeat_ms);
@@ -133,6 +135,7 @@ void node_start(struct node *node) {
     node->refused = false;
     node->clean_stop = false;
     node->host->powered = true;
+    upgrades_on_start(node);
     make_config(node, &node->config);
     if (options.auth) {
         provide_secret(node->host->disk, SERVICE_FILE, CLUSTER_SERVICE_SECRET);
@@ -224,6 +227,8 @@ void node_set_ready(struct node *node, bool ready) {
 static void on_iteration(struct process *process) {
     if (process->node->server != NULL) {
         invariants_check(process->node);
+        covered_check(process->node);
+        upgrades_check(process->node);
     }
 }
 
@@ -238,6 +243,7 @@ void cluster_start(const struct cluster_options *wanted) {
         nodes[i].listed = i <= options.n_founders;
         nodes[i].member = nodes[i].listed;
     }
+    upgrades_start(options.upgrades);
     for (unsigned i = 1; i <= options.n_founders; i++) {
         node_start(&nodes[i]);
     }
@@ -309,12 +315,15 @@ bool cluster_transfer(unsigned shard, unsigned to) {
 static bool are_members(const struct group *group) {
     struct group_server servers[LIMIT_NODES];
     unsigned n = group_servers(group, servers);
+    unsigned n_voters = 0;
     for (unsigned i = 0; i < n; i++) {
-        if (!servers[i].voter || !nodes[servers[i].id].member) {
+        const struct node *node = &nodes[servers[i].id];
+        if (servers[i].voter ? !node->member : !node->reads) {
             return false;
         }
+        n_voters += servers[i].voter;
     }
-    return n == cluster_count_members();
+    return n_voters == cluster_count_members();
 }
 
 bool cluster_has_all_voters(void) {
@@ -394,7 +403,7 @@ static void verify_main(void *data) {
         struct error error = {0};
         snprintf(path, sizeof path, "/data/shard-%u.db", k);
         struct machine_options machine_options = {
-            .path = path, .cluster = "sim", .shard = k, .cache_bytes = 1 << 20};
+            .path = path, .cluster = "sim", .shard = k, .filter_bytes = 1 << 20};
         struct machine *machine = NULL;
         if (machine_open(&machine, &machine_options, &error) != ERROR_NONE ||
             machine_recount(machine, &error) != ERROR_NONE) {

@@ -1,6 +1,5 @@
 /* The nodes of the simulated cluster, and what must always hold of them. */
-#ifndef SIM_CLUSTER_H
-#define SIM_CLUSTER_H
+#pragma once
 
 #include "node/config/config.h"
 #include "tests/sim/kernel.h"
@@ -30,8 +29,10 @@ struct node {
     bool clean_stop; /* the last end was an orderly one */
     bool listed;     /* the files of all nodes have its line: it may run */
     bool joins;      /* its file says join = yes */
+    bool reads;      /* its file says role = reader; it is no `member`, which votes */
     bool member;     /* one of those that make up the cluster */
     uint64_t starts;
+    unsigned release; /* the newest feature level that it knows */
 };
 
 /* What a seed decides about the cluster. */
@@ -50,7 +51,8 @@ struct cluster_options {
     bool rebalance;
     uint64_t request_timeout_ms;
     uint64_t default_quota;
-    bool auth; /* clients must show a token, or one of the secrets above */
+    bool upgrades; /* it begins with the release before: upgrades.h */
+    bool auth;     /* clients must show a token, or one of the secrets above */
 };
 
 void cluster_start(const struct cluster_options *options);
@@ -75,7 +77,7 @@ bool cluster_is_even(void);
 /* Of `shard` as nodes see it: 0 when none leads. */
 unsigned cluster_leader(unsigned shard);
 bool cluster_transfer(unsigned shard, unsigned to);
-/* At every member the voters of every shard are the members, and nobody else. */
+/* At every member the voters of every shard are the members, and nobody else, but for readers. */
 bool cluster_has_all_voters(void);
 /* All other members have links to it: none refuses its data directory. */
 bool cluster_is_met_by_all(const struct node *node);
@@ -95,7 +97,8 @@ void invariants_forget_node(const struct node *node);
 bool invariants_walls_may_decide(void);
 uint64_t invariants_checked(void);
 
+/* covered.c: the same. */
+void covered_check(const struct node *node);
+
 /* origins.c: of each committed entry with commands, once. */
 void origins_note_committed(unsigned shard, uint64_t index, struct slice entry);
-
-#endif

@@ -156,6 +156,25 @@ int disk_rename(struct disk *disk, const char *from, const char *to) {
     return 0;
 }
 
+int disk_link(struct disk *disk, const char *from, const char *to) {
+    struct pending_name change = {.change = NAME_SET, .inode = disk_find(disk, from)};
+    if (change.inode == NULL || disk_find(disk, to) != NULL) {
+        return change.inode == NULL ? -ENOENT : -EEXIST;
+    }
+    snprintf(change.path, sizeof change.path, "%s", to);
+    note_change(disk, change);
+    names_change(disk, &disk->names, &change);
+    return 0;
+}
+
+unsigned disk_count_names(const struct disk *disk, const struct inode *inode) {
+    unsigned n = 0;
+    for (size_t i = 0; i < disk->names.n; i++) {
+        n += disk->names.items[i].inode == inode ? 1 : 0;
+    }
+    return n;
+}
+
 int disk_unlink(struct disk *disk, const char *path) {
     struct pending_name change = {.change = NAME_REMOVED, .inode = disk_find(disk, path)};
     if (change.inode == NULL) {
@@ -168,6 +187,9 @@ int disk_unlink(struct disk *disk, const char *path) {
 }
 
 int disk_sync_dir(struct disk *disk, const char *dir) {
+    if (disk_call(disk) != 0) {
+        return -EIO;
+    }
     disk_wait(disk, kernel_delay(disk->faults.sync_ns));
     settle_dir(disk, dir, SIZE_MAX);
     return 0;
@@ -198,6 +220,17 @@ void disk_wait(struct disk *disk, uint64_t ns) {
     }
     process_io_point();
     thread_sleep(ns > 0 ? ns : kernel_delay(disk->faults.write_ns));
+}
+
+int disk_call(struct disk *disk) {
+    disk_wait(disk, 0);
+    return disk->fails_after > 0 && --disk->fails_after == 0 ? -EIO : 0;
+}
+
+void disk_wait_while_held(const struct disk *disk) {
+    while (disk->faults.holds) {
+        thread_sleep(SIM_MS);
+    }
 }
 
 static void grow(uint8_t **data, uint64_t *capacity, uint64_t size) {
@@ -260,7 +293,9 @@ static void keep_promised(struct inode *inode, uint64_t from, uint64_t to) {
 
 ssize_t disk_read(struct disk *disk, struct inode *inode, void *data, size_t size,
                   uint64_t offset) {
-    disk_wait(disk, 0);
+    if (disk_call(disk) != 0) {
+        return -EIO;
+    }
     if (offset >= inode->size) {
         return 0;
     }
@@ -294,13 +329,24 @@ int disk_resize(struct disk *disk, struct inode *inode, uint64_t size) {
     return 0;
 }
 
+static bool write_finds_no_room(struct disk *disk) {
+    if (disk->full_after == 0 || --disk->full_after > 0) {
+        return false;
+    }
+    disk->full_after = disk->stays_full ? 1 : 0;
+    return true;
+}
+
 ssize_t disk_write(struct disk *disk, struct inode *inode, const void *data, size_t size,
                    uint64_t offset) {
     /* The crash of this call comes before its bytes are there, that of the next one behind them. */
-    disk_wait(disk, 0);
-    if (call_fails(disk->faults.write_error)) {
+    int failure = disk_call(disk);
+    if (failure != 0 || call_fails(disk->faults.write_error)) {
         cover("failed write");
         return -EIO;
+    }
+    if (write_finds_no_room(disk)) {
+        return -ENOSPC;
     }
     if (size > 4096 && kernel_random(200) == 0) {
         size = 1 + (size_t)kernel_random(size); /* a short write */
@@ -343,6 +389,10 @@ static void settle_sectors(struct inode *inode, uint32_t to, bool fails) {
 }
 
 int disk_sync(struct disk *disk, struct inode *inode) {
+    if (disk->faults.lies) {
+        disk_wait(disk, 0);
+        return 0;
+    }
     uint32_t generation = disk->generation++;
     uint64_t size = inode->size;
     inode->sync_begun = generation;
@@ -353,10 +403,12 @@ int disk_sync(struct disk *disk, struct inode *inode) {
     }
     if (thread_current() != NULL) {
         disk_wait(disk, ns);
+        disk_wait_while_held(disk);
         process_io_point();
     }
-    if (call_fails(inode->is_database ? disk->faults.database_sync_error
-                                      : disk->faults.sync_error)) {
+    bool is_last = disk->fails_after > 0 && --disk->fails_after == 0;
+    if (is_last || call_fails(inode->is_database ? disk->faults.database_sync_error
+                                                 : disk->faults.sync_error)) {
         cover("failed sync");
         disk->forgot = true;
         disk->forgot_database = disk->forgot_database || inode->is_database;

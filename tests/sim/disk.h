@@ -7,8 +7,7 @@
  * the power fails, and no later sync writes it, unless it is written again.
  *
  * Functions return -errno on failure and take simulated time when a thread calls them. */
-#ifndef SIM_DISK_H
-#define SIM_DISK_H
+#pragma once
 
 #include <stdbool.h>
 #include <stddef.h>
@@ -67,6 +66,8 @@ struct disk_faults {
     double sync_error;
     double database_sync_error; /* of databases and their WALs, which are synced rarely */
     double survives; /* chance of an unsynced sector to survive a power loss; < 0: drawn anew */
+    bool holds;      /* syncs, and writes to databases, do not end before this is false */
+    bool lies;       /* syncs say that they have written what they have not */
 };
 
 struct disk {
@@ -82,6 +83,9 @@ struct disk {
     bool forgot;          /* a sync failed, and the power has not since */
     bool forgot_database; /* that of a database or its WAL */
     struct disk_faults faults;
+    uint64_t fails_after; /* so many calls one fails, of any kind; 0: none does */
+    uint64_t full_after;  /* so many writes one finds no room ... */
+    bool stays_full;      /* ... and so do all that follow */
 };
 
 struct disk *disk_new(struct host *host);
@@ -90,7 +94,9 @@ void disk_plain_path(const char *path, char plain[DISK_PATH]);
 struct inode *disk_find(struct disk *disk, const char *path);
 int disk_create(struct disk *disk, const char *path, bool is_dir, struct inode **inode);
 int disk_rename(struct disk *disk, const char *from, const char *to);
+int disk_link(struct disk *disk, const char *from, const char *to);
 int disk_unlink(struct disk *disk, const char *path);
+unsigned disk_count_names(const struct disk *disk, const struct inode *inode);
 int disk_sync_dir(struct disk *disk, const char *dir);
 void inode_ref(struct inode *inode);
 void inode_unref(struct disk *disk, struct inode *inode);
@@ -103,6 +109,10 @@ int disk_sync(struct disk *disk, struct inode *inode);
 bool disk_is_synced(struct disk *disk, const char *path);
 /* Calls take this time; 0: a usual one. */
 void disk_wait(struct disk *disk, uint64_t ns);
+/* The same for a call that may be the one to fail, see disk.fails_after: 0 or -EIO. */
+int disk_call(struct disk *disk);
+/* Waits while the disk stands still, see disk_faults.holds. */
+void disk_wait_while_held(const struct disk *disk);
 
 /* Everything that was not synced is at risk. */
 void disk_lose_power(struct disk *disk);
@@ -112,5 +122,3 @@ void disk_wipe(struct disk *disk);
 bool disk_flip_bit(struct disk *disk, const char *word, char *path, uint64_t *offset);
 /* Removes such a file. *is_oldest tells that it was the first by name of several. */
 bool disk_lose_file(struct disk *disk, const char *word, char *path, bool *is_oldest);
-
-#endif

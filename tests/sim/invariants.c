@@ -4,7 +4,7 @@
 
 #include "base/assert.h"
 #include "base/crc32c.h"
-#include "node/server/server_internal.h"
+#include "node/server/state.h"
 #include "raft/group_internal.h"
 #include "tests/sim/cluster.h"
 #include "tests/sim/members.h"
@@ -30,11 +30,20 @@ struct members {
     uint64_t all;
 };
 
+/* From this time on, so much was committed. */
+struct commit {
+    uint64_t at_ns;
+    uint64_t index;
+};
+
 /* What is known of a shard for all nodes together. */
 struct shard_facts {
     struct entry *entries; /* by index */
     uint64_t n_entries;
     uint64_t committed;     /* largest index seen committed */
+    struct commit *commits; /* by time */
+    unsigned n_commits;
+    unsigned commits_capacity;
     struct members members; /* the newest committed ones */
     struct term_leader *leaders;
     unsigned n_leaders;
@@ -49,11 +58,11 @@ struct node_facts {
     uint64_t commit;
     uint64_t applied;
     uint64_t settled;
+    uint64_t fresh_ms;   /* as it claims, see check_fresh() */
     uint64_t led_term;   /* the one that it led in after the iteration before, 0: none */
     uint64_t led_voters; /* ... and by these voters */
     uint64_t reads;      /* newest round of reads that was confirmed then */
     uint64_t changing;   /* entry of the change of members that was open then, 0: none */
-    bool checkpointing;
 };
 
 static struct shard_facts shards[SIM_SHARDS];
@@ -394,6 +403,65 @@ static void check_digest(struct shard_facts *facts, const struct node *node, uns
     n_checked++;
 }
 
+/* ---- readers ---- */
+
+/* Who only reads takes part in no decision. */
+static void check_reader(const struct node *node, unsigned k) {
+    const struct group *group = node->server->groups[k];
+    if (group_role(group) != GROUP_FOLLOWER || raft_voted_for(&group->raft) != 0 ||
+        (members_of(group).voters >> node->id & 1) != 0) {
+        sim_fail("READER shard %u: node %u takes part in decisions: role %d, its vote is for %llu",
+                 k, node->id, (int)group_role(group),
+                 (unsigned long long)raft_voted_for(&group->raft));
+    }
+}
+
+static void note_commit(struct shard_facts *facts, uint64_t index) {
+    if (index <= facts->committed) {
+        return;
+    }
+    if (facts->n_commits == facts->commits_capacity) {
+        facts->commits_capacity = facts->commits_capacity == 0 ? 1024 : 2 * facts->commits_capacity;
+        facts->commits =
+            sim_realloc(facts->commits, facts->commits_capacity * sizeof *facts->commits);
+    }
+    facts->commits[facts->n_commits++] = (struct commit){kernel_now(), index};
+    facts->committed = index;
+}
+
+static uint64_t committed_at(const struct shard_facts *facts, uint64_t at_ns) {
+    unsigned n = facts->n_commits;
+    while (n > 0 && facts->commits[n - 1].at_ns > at_ns) {
+        n--;
+    }
+    return n > 0 ? facts->commits[n - 1].index : 0;
+}
+
+/* What MAXSTALE goes by: a replica that takes its state for that of a time, by its own clock, has
+ * all that anybody had committed by then. */
+static void check_fresh(const struct shard_facts *facts, struct node_facts *own,
+                        const struct node *node, unsigned k) {
+    enum { DRIFT_MS = 5 }; /* of two clocks, while a leader waits for answers */
+    const struct shard *shard = &node->server->shards[k];
+    uint64_t fresh_ms = router_fresh_ms(node->server->router, k);
+    uint64_t now_ms = host_monotonic_ns(node->host) / SIM_MS;
+    if (fresh_ms == own->fresh_ms || fresh_ms == 0) {
+        return;
+    }
+    own->fresh_ms = fresh_ms;
+    uint64_t age_ns = host_to_real(node->host, (now_ms - fresh_ms + DRIFT_MS) * SIM_MS);
+    uint64_t held =
+        shard->state.applied_index > shard->settled ? shard->state.applied_index : shard->settled;
+    uint64_t expected = committed_at(facts, kernel_now() > age_ns ? kernel_now() - age_ns : 0);
+    if (held < expected) {
+        sim_fail("FRESH shard %u: node %u takes its state for %llu ms old, and has entry %llu of "
+                 "%llu that were committed by then",
+                 k, node->id, (unsigned long long)(now_ms - fresh_ms), (unsigned long long)held,
+                 (unsigned long long)expected);
+    }
+    n_checked++;
+}
+
 static void check_shard(const struct node *node, unsigned k) {
     struct shard_facts *facts = &shards[k];
     struct node_facts *own = &node_facts[node->id][k];
@@ -405,6 +473,7 @@ static void check_shard(const struct node *node, unsigned k) {
         own->commit = 0;
         own->applied = 0;
         own->settled = 0;
+        own->fresh_ms = 0;
         own->led_term = 0;
         own->changing = 0;
     }
@@ -451,18 +520,23 @@ static void check_shard(const struct node *node, unsigned k) {
             check_complete(facts, node, k, state.last);
         }
     }
-    facts->committed = commit > facts->committed ? commit : facts->committed;
-    /* What was applied may be undone by a transaction that finds no space, and is applied again;
-     * what was answered stays. */
-    if (shard->settled < own->settled) {
+    note_commit(facts, commit);
+    if (node->reads) {
+        check_reader(node, k);
+    }
+    /* 0: a scenario has the node say that it has nothing. */
+    uint64_t applied = shard->state.applied_index;
+    if (shard->settled < own->settled || (applied > 0 && applied < own->applied)) {
         sim_fail("APPLIED shard %u: node %u went back from %llu to %llu", k, node->id,
                  (unsigned long long)own->settled, (unsigned long long)shard->settled);
     }
-    own->settled = shard->settled;
-    if (shard->mark != NULL && !own->checkpointing) {
-        cover("checkpoints beside the state machine");
+    if (state.first > shard->durable.applied_index + 1 && !group_is_installing(group)) {
+        sim_fail("CUT shard %u: node %u has its log from %llu on, and has committed %llu", k,
+                 node->id, (unsigned long long)state.first,
+                 (unsigned long long)shard->durable.applied_index);
     }
-    own->checkpointing = shard->mark != NULL;
+    own->settled = shard->settled;
+    check_fresh(facts, own, node, k);
     if (shard->state.applied_index != own->applied) {
         own->applied = shard->state.applied_index;
         check_digest(facts, node, k, &shard->state);

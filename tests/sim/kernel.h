@@ -6,8 +6,7 @@
  *
  * What a process allocates is listed under it (memory.c), so that killing it leaves nothing behind
  * and an orderly end can be checked for leaks. */
-#ifndef SIM_KERNEL_H
-#define SIM_KERNEL_H
+#pragma once
 
 #include <stdbool.h>
 #include <stddef.h>
@@ -103,6 +102,8 @@ void thread_join(struct thread *thread);
 /* The event log (log.c). Lines are kept in a ring that a failure prints. */
 void sim_log(const char *format, ...) __attribute__((format(printf, 1, 2)));
 void sim_log_to_output(bool on);
+/* Arguments that replay this run, for its failures, and whether they print the event log, too. */
+void sim_tell_failures(const char *command, bool with_log);
 /* Something is wrong: says what, prints the end of the event log and ends the run with status 1.
  * The first word names the kind of failure, by which shrinking compares. */
 _Noreturn void sim_fail(const char *format, ...) __attribute__((format(printf, 1, 2)));
@@ -120,5 +121,3 @@ void memory_install(void);
 void cover(const char *name);
 void cover_add(const char *name, uint64_t n);
 void cover_print(void *file, const char *prefix);
-
-#endif

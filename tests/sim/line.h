@@ -1,7 +1,6 @@
 /* A connection of a simulated client that speaks RESP2: one command after the other, replies as
  * trees. */
-#ifndef SIM_LINE_H
-#define SIM_LINE_H
+#pragma once
 
 #include <stdbool.h>
 #include <stddef.h>
@@ -52,5 +51,3 @@ bool line_is(const struct line_value *value, const char *text);
 int64_t line_field(const struct line_value *map, const char *name);
 /* An error that begins with this word. */
 bool line_is_error(const struct line_value *value, const char *prefix);
-
-#endif

@@ -7,13 +7,14 @@
 
 #include "base/assert.h"
 #include "tests/sim/kernel.h"
-#include "tests/sim/run.h"
 
 enum { RING = 400, LINE = 400, COUNTERS = 256 };
 
 static char ring[RING][LINE];
 static uint64_t n_lines;
 static bool to_output;
+static char replay[600];
+static bool quiet;
 
 static struct {
     const char *name;
@@ -23,6 +24,11 @@ static unsigned n_counters;
 
 void sim_log_to_output(bool on) {
     to_output = on;
+}
+
+void sim_tell_failures(const char *command, bool with_log) {
+    snprintf(replay, sizeof replay, "%s", command);
+    quiet = !with_log;
 }
 
 void sim_log(const char *format, ...) {
@@ -54,12 +60,13 @@ void sim_fail(const char *format, ...) {
     va_start(arguments, format);
     vsnprintf(text, sizeof text, format, arguments);
     va_end(arguments);
-    if (!to_output && run_prints_failures()) {
+    if (!to_output && !quiet) {
         sim_print_log_tail();
     }
     printf("FAILED at %" PRIu64 ".%03" PRIu64 " s: %s\n", kernel_now() / SIM_S,
            kernel_now() % SIM_S / SIM_MS, text);
-    run_report_failure(text);
+    printf("replay with: sim %s --log\n", replay);
+    cover_print(stdout, "COVER ");
     fflush(stdout);
     _Exit(1);
 }

@@ -7,6 +7,7 @@
 #include "tests/sim/kernel.h"
 #include "tests/sim/nemesis.h"
 #include "tests/sim/run.h"
+#include "tests/sim/scenario.h"
 #include "tests/sim/swarm.h"
 
 #ifdef __SANITIZE_ADDRESS__
@@ -17,16 +18,13 @@ const char *__asan_default_options(void) {
 }
 #endif
 
-static uint64_t seed_of_run;
-static struct run_limits limits;
-static bool quiet;
-
 static void usage(FILE *to) {
     fputs("Usage: sim --seed N [--log] [--nodes N] [--clients N] [--shards N] [--seconds N]\n"
           "           [--without FAULT,FAULT...] [--shrink]\n"
           "       sim --swarm [--minutes M [--cpu]] [--jobs N] [--first SEED] [--seeds N]\n"
           "           [--no-shrink]\n"
           "       sim --list FILE\n"
+          "       sim --scenarios [WORD] [--log]\n"
           "\n"
           "Simulates a cluster with faults, from a seed: the same seed gives the same run.\n"
           "  --seed N      one run; --log prints its events, else only the last ones of a failure\n"
@@ -34,6 +32,7 @@ static void usage(FILE *to) {
           "  --swarm       many seeds on all cores; coverage and totals at the end\n"
           "  --cpu         minutes of processor time instead of real ones\n"
           "  --list FILE   the seeds of a file, with their options, one line each\n"
+          "  --scenarios   what tests/sim/scenarios/ sets up; WORD: those with it in their name\n"
           "Exit status: 0 no failure, 1 a run failed, 2 coverage is missing, 64 wrong usage.\n"
           "Faults:",
           to);
@@ -43,23 +42,11 @@ static void usage(FILE *to) {
     fputc('\n', to);
 }
 
-bool run_prints_failures(void) {
-    return !quiet;
-}
-
-void run_report_failure(const char *text) {
-    (void)text;
+int main_run_one(uint64_t seed, const struct run_limits *limits, bool is_quiet) {
     char command[600];
-    swarm_format_command(command, sizeof command, seed_of_run, &limits);
-    printf("replay with: sim %s --log\n", command);
-    cover_print(stdout, "COVER ");
-}
-
-int main_run_one(uint64_t seed, const struct run_limits *wanted, bool is_quiet) {
-    seed_of_run = seed;
-    limits = *wanted;
-    quiet = is_quiet;
-    struct run_result result = run_seed(seed, &limits);
+    swarm_format_command(command, sizeof command, seed, limits);
+    sim_tell_failures(command, !is_quiet);
+    struct run_result result = run_seed(seed, limits);
     printf("seed %" PRIu64 " ok: %.1f s simulated, %" PRIu64 " events, %" PRIu64
            " operations, %" PRIu64 " checked, %" PRIu64 " unchecked, %" PRIu64
            " invariants, digest %016" PRIx64 "\n",
@@ -95,6 +82,10 @@ int main(int argc, char **argv) {
     bool is_swarm = false;
     bool shrink = false;
     bool log = false;
+    if (argc > 1 && strcmp(argv[1], "--scenarios") == 0) {
+        log = strcmp(argv[argc - 1], "--log") == 0;
+        return scenarios_run(argc - (log ? 1 : 0) > 2 ? argv[2] : NULL, log);
+    }
     for (int i = 1; i < argc; i++) {
         const char *name = argv[i];
         const char *value = i + 1 < argc ? argv[i + 1] : NULL;

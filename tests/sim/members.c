@@ -1,6 +1,7 @@
 #include "tests/sim/members.h"
 
-#include "node/server/server_internal.h"
+#include "node/server/cluster.h"
+#include "node/server/state.h"
 #include "tests/sim/cluster.h"
 #include "tests/sim/disk.h"
 #include "tests/sim/nemesis.h"

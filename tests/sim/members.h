@@ -1,8 +1,7 @@
 /* What operators do to the membership while everything else goes wrong: nodes with empty disks are
  * added, nodes are removed, run on for a while without being members, are stopped and may come back
  * later as fresh ones. One change at a time, as docs/operations.md tells. */
-#ifndef SIM_MEMBERS_H
-#define SIM_MEMBERS_H
+#pragma once
 
 #include "tests/sim/kernel.h"
 
@@ -22,5 +21,3 @@ void members_on_proposal(const struct node *leader);
 void members_on_election(const struct node *leader);
 /* Its end is near, and must not look like damage: a node whose disk is to be cleared. */
 bool members_let_restart(const struct node *node);
-
-#endif

@@ -2,10 +2,12 @@
 
 #include <stdio.h>
 
-#include "raft/log.h"
+#include "node/server/state.h"
+#include "raft/log_internal.h"
 #include "raft/messages.h"
 #include "tests/sim/cluster.h"
 #include "tests/sim/disk.h"
+#include "tests/sim/held.h"
 #include "tests/sim/nemesis.h"
 
 bool __real_peers_send(struct peers *peers, uint64_t to, enum peer_priority priority,
@@ -19,6 +21,12 @@ enum { TERMS = 4096 };
 
 /* In which terms a node has asked whether it still leads. */
 static bool asked_in[SIM_NODES + 1][SIM_SHARDS][TERMS];
+
+static struct raft_wire last_said[SIM_NODES + 1];
+
+const struct raft_wire *messages_last_of(const struct node *node) {
+    return &last_said[node->id];
+}
 
 /* Who says that a leader still leads says it of a term in which that one has asked: else the leader
  * may be one of the past. */
@@ -35,13 +43,33 @@ static void note_probe(const struct node *node, uint64_t to, unsigned shard,
     }
 }
 
+/* Entries that a follower says it holds are on its disk, as far as its log has told it. */
+static void check_held(const struct node *node, unsigned shard, const struct raft_wire *wire) {
+    if (node->server == NULL) {
+        return;
+    }
+    const struct group *group = node->server->groups[shard];
+    if (wire->kind != PEER_MESSAGE_APPEND_RESULT || wire->append_result.rejected != 0 ||
+        wire->term != group_term(group) || group_is_installing(group)) {
+        return;
+    }
+    uint64_t last = wire->append_result.last_index;
+    const struct log_index_entry *entry = log_index_get(node->server->log->index, shard, last);
+    if (entry != NULL && entry->pending) {
+        sim_fail("HELD shard %u: node %u acknowledges entry %llu, which is not on its disk yet",
+                 shard, node->id, (unsigned long long)last);
+    }
+}
+
 /* What a node tells must be on its disk: whatever happens to it from now on. */
 static void note_promise(struct node *node, uint64_t to, const struct peer_message *message) {
     struct raft_wire wire;
     if (!raft_wire_decode(message->type, message->header, &wire)) {
         sim_fail("MESSAGE node %u sends what nobody can read", node->id);
     }
+    last_said[node->id] = wire;
     note_probe(node, to, message->group, &wire);
+    check_held(node, message->group, &wire);
     bool votes = false;
     uint64_t voted_for = 0;
     if (wire.kind == PEER_MESSAGE_VOTE) {
@@ -99,6 +127,9 @@ void __wrap_log_reset(struct log *log, unsigned group, uint64_t index, uint64_t 
 bool __wrap_peers_send(struct peers *peers, uint64_t to, enum peer_priority priority,
                        const struct peer_message *message) {
     struct node *node = process_current() != NULL ? process_current()->node : NULL;
+    if (node != NULL && message_is_lost(node->id, (unsigned)to, message)) {
+        return true;
+    }
     bool sent = __real_peers_send(peers, to, priority, message);
     if (!sent || node == NULL || !is_consensus(message) || to > SIM_NODES) {
         return sent;

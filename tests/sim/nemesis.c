@@ -3,13 +3,15 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "node/server/server_internal.h"
+#include "node/server/cluster.h"
+#include "node/server/state.h"
 #include "raft/group_internal.h"
 #include "tests/sim/client.h"
 #include "tests/sim/cluster.h"
 #include "tests/sim/disk.h"
 #include "tests/sim/members.h"
 #include "tests/sim/network.h"
+#include "tests/sim/upgrades.h"
 #include "tests/sim/uv.h"
 
 enum { WATCH_MS = 20 };
@@ -119,7 +121,7 @@ void nemesis_on_reset(struct node *node, bool at_start) {
 void nemesis_on_database_write(struct node *node) {
     if (node->state == NODE_UP && node->host->disk->forgot_database && may_crash(node) &&
         kernel_random(4) == 0) {
-        cover("power lost during a checkpoint after a failed sync");
+        cover("power lost while a database is written after a failed sync");
         node->process->die_by_power = true;
         node->process->die_after_ios = 1 + kernel_random(12);
     }
@@ -568,6 +570,9 @@ static void strike(enum fault fault) {
     case FAULT_MEMBERS:
         members_want_change();
         break;
+    case FAULT_UPGRADE:
+        upgrades_strike();
+        break;
     case FAULTS:
         break;
     }
@@ -629,6 +634,7 @@ static void watch(void *data) {
     }
     watch_replacement();
     members_watch(replaced == 0 && damage_after_stop == 0);
+    upgrades_watch();
     restart_nodes();
     kernel_at(kernel_now() + WATCH_MS * SIM_MS, NULL, watch, NULL);
 }
@@ -643,6 +649,7 @@ void nemesis_start(uint64_t wanted, uint64_t mean) {
 void nemesis_heal(void) {
     healing = true;
     members_heal();
+    upgrades_heal();
     epoch++;
     all_paths(repair_path);
     for (unsigned i = 1; i <= n_nodes(); i++) {

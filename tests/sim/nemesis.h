@@ -1,6 +1,5 @@
 /* What goes wrong during a run. Each seed draws which kinds of fault occur, and how often. */
-#ifndef SIM_NEMESIS_H
-#define SIM_NEMESIS_H
+#pragma once
 
 #include "tests/sim/kernel.h"
 
@@ -29,7 +28,8 @@ struct node;
     X(FAULT_WIPE, "wipe")                                                                          \
     X(FAULT_BIT_FLIP, "bit-flip")                                                                  \
     X(FAULT_LOST_FILE, "lost-file")                                                                \
-    X(FAULT_MEMBERS, "members")
+    X(FAULT_MEMBERS, "members")                                                                    \
+    X(FAULT_UPGRADE, "upgrade")
 
 enum fault {
 #define FAULT_ENUM(symbol, name) symbol,
@@ -48,8 +48,8 @@ void nemesis_on_promise(struct node *node, bool is_vote);
 /* The node's log begins anew behind its database, which must be on the disk before: now and then
  * its power goes right then. `at_start`: since the database was found ahead of the log. */
 void nemesis_on_reset(struct node *node, bool at_start);
-/* A checkpoint changes the database, and relies on a WAL that a failed sync may have forgotten: now
- * and then the power goes before it is done. */
+/* SQLite moves pages into the database, and relies on a WAL that a failed sync may have forgotten:
+ * now and then the power goes before it is done. */
 void nemesis_on_database_write(struct node *node);
 /* No more faults; what is broken gets repaired, all nodes are started. */
 void nemesis_heal(void);
@@ -63,5 +63,3 @@ void nemesis_stall_disk(struct node *node, uint64_t ns);
 void nemesis_depose(unsigned shard);
 /* A node is being replaced, added or removed. */
 bool nemesis_is_replacing(void);
-
-#endif

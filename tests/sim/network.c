@@ -43,6 +43,8 @@ struct endpoint {
     uint64_t attempts_since;
     size_t unacknowledged;
     bool wants_room;
+    struct segment *flying; /* these are on a long way, and arrive in order */
+    struct segment **last_flying;
 
     /* Arrived here. */
     uint8_t *arrived;
@@ -90,13 +92,18 @@ static bool path_is_cut(unsigned from, unsigned to) {
     return from != to && (paths[from][to].cut || !host_get(to)->powered);
 }
 
-static uint64_t path_delay(unsigned from, unsigned to, size_t size) {
+/* Until a segment is on its way, and nothing is behind it. */
+static uint64_t path_entry(unsigned from, unsigned to, size_t size) {
     const struct net_path *path = &paths[from][to];
     uint64_t delay = path->latency_ns / 5 + kernel_delay(path->latency_ns);
     if (path->bytes_per_s > 0) {
         delay += size * SIM_S / path->bytes_per_s;
     }
     return delay;
+}
+
+static uint64_t path_delay(unsigned from, unsigned to, size_t size) {
+    return path_entry(from, to, size) + paths[from][to].distance_ns;
 }
 
 static bool is_peer_link(const struct endpoint *endpoint) {
@@ -121,6 +128,7 @@ static struct endpoint *endpoint_new(unsigned host, uint16_t port) {
     endpoint->host = host;
     endpoint->port = port;
     endpoint->last = &endpoint->first;
+    endpoint->last_flying = &endpoint->flying;
     endpoint->owned = true;
     endpoint->next = endpoints;
     endpoints = endpoint;
@@ -218,18 +226,8 @@ static void send_reset(unsigned from, struct endpoint *to) {
 static void try_send(struct endpoint *sender);
 static void try_acknowledge(struct endpoint *endpoint);
 
-static void on_arrival(struct endpoint *sender) {
-    struct segment *segment = sender->first;
+static void arrive(struct endpoint *sender, struct segment *segment) {
     struct endpoint *receiver = sender->other;
-    sender->sending = false;
-    if (sender->broken || segment == NULL) {
-        return;
-    }
-    sender->first = segment->next;
-    if (sender->first == NULL) {
-        sender->last = &sender->first;
-    }
-    sender->attempts = 0;
     if (receiver != NULL) {
         receiver->heard_at = kernel_now();
     }
@@ -264,6 +262,38 @@ static void on_arrival(struct endpoint *sender) {
     }
     sim_free(segment->data);
     sim_free(segment);
+}
+
+static void on_landing(struct endpoint *sender) {
+    struct segment *segment = sender->flying;
+    sender->flying = segment->next;
+    if (sender->flying == NULL) {
+        sender->last_flying = &sender->flying;
+    }
+    arrive(sender, segment);
+}
+
+static void on_entry(struct endpoint *sender) {
+    struct segment *segment = sender->first;
+    sender->sending = false;
+    if (sender->broken || segment == NULL) {
+        return;
+    }
+    sender->first = segment->next;
+    if (sender->first == NULL) {
+        sender->last = &sender->first;
+    }
+    sender->attempts = 0;
+    uint64_t distance_ns =
+        sender->other != NULL ? paths[sender->host][sender->other->host].distance_ns : 0;
+    if (distance_ns > 0 || sender->flying != NULL) {
+        segment->next = NULL;
+        *sender->last_flying = segment;
+        sender->last_flying = &segment->next;
+        plan(sender, kernel_now() + distance_ns, on_landing);
+    } else {
+        arrive(sender, segment);
+    }
     if (sender->first != NULL) {
         sender->sending = true;
         sender->attempts_since = kernel_now();
@@ -283,8 +313,8 @@ static void try_send(struct endpoint *sender) {
     double drop = sender->host == receiver->host ? 0 : paths[sender->host][receiver->host].drop;
     bool lost = path_is_cut(sender->host, receiver->host) || (drop > 0 && kernel_chance(drop));
     if (!lost) {
-        uint64_t at = kernel_now() + path_delay(sender->host, receiver->host, sender->first->size);
-        plan(sender, at, on_arrival);
+        uint64_t at = kernel_now() + path_entry(sender->host, receiver->host, sender->first->size);
+        plan(sender, at, on_entry);
         return;
     }
     cover("dropped segment");

@@ -7,8 +7,7 @@
  * twice or in another order are put right by TCP and cannot be seen, so they are not simulated;
  * corruption that TCP's checksum misses is. A path may be cut in one direction only: then bytes
  * arrive and their acknowledgements do not. */
-#ifndef SIM_NETWORK_H
-#define SIM_NETWORK_H
+#pragma once
 
 #include <stdbool.h>
 #include <stddef.h>
@@ -32,7 +31,9 @@ typedef void (*net_event_fn)(void *data, enum net_event event);
 typedef void (*net_accept_fn)(void *data, struct endpoint *endpoint);
 
 struct net_path {
-    uint64_t latency_ns; /* mean, on top of a fifth of it that is always there */
+    uint64_t latency_ns; /* mean, on top of a fifth of it that is always there: of one segment after
+                            the other */
+    uint64_t distance_ns; /* and of all at the same time */
     double drop;
     double corrupt;
     uint64_t bytes_per_s; /* 0: any */
@@ -66,5 +67,3 @@ bool net_reset_some(unsigned a, unsigned b);
 /* What a process had open is closed by its kernel, or, when the power went, is just not there any
  * more. */
 void net_process_ended(struct process *process, bool by_power);
-
-#endif

@@ -1,4 +1,6 @@
-/* A client's write stands in the log once. Its origin sends it again only when the attempt before
+/* What must hold of the committed entries with commands. Their times never fall, whoever leads.
+ *
+ * A client's write stands in the log once. Its origin sends it again only when the attempt before
  * can have no effect any more, so a second entry with the same origin is a write done twice, also
  * when no client could tell. */
 #include <string.h>
@@ -11,6 +13,12 @@ struct place {
     unsigned shard;
     uint64_t index; /* of the entry */
 };
+
+/* The newest entry of each shard. */
+static struct newest {
+    uint64_t index;
+    uint64_t time_ms;
+} newest[SIM_SHARDS];
 
 /* Open addressing; at most half of the places are taken. */
 static struct place *places;
@@ -69,6 +77,11 @@ void origins_note_committed(unsigned shard, uint64_t index, struct slice entry) 
         sim_fail("ENTRY shard %u: %llu is no batch: %s", shard, (unsigned long long)index,
                  error.message);
     }
+    if (index > newest[shard].index && batch.time_ms < newest[shard].time_ms) {
+        sim_fail("TIME shard %u: entry %llu is from before the one in front of it", shard,
+                 (unsigned long long)index);
+    }
+    newest[shard] = (struct newest){index, batch.time_ms};
     for (unsigned i = 0; i < batch.count; i++) {
         if (command_batch_next(&batch, &place.origin, &command, &error) != ERROR_NONE) {
             sim_fail("ENTRY shard %u: command %u of %llu: %s", shard, i, (unsigned long long)index,

@@ -81,7 +81,9 @@ void posix_process_ended(struct process *process) {
 
 int __wrap_open(const char *path, int flags, ...) {
     struct disk *disk = disk_here();
-    disk_wait(disk, 0);
+    if (disk_call(disk) != 0) {
+        return result_of(-EIO);
+    }
     struct inode *inode = disk_find(disk, path);
     if (inode == NULL && (flags & O_CREAT) == 0) {
         return result_of(-ENOENT);
@@ -115,13 +117,14 @@ int __wrap_close(int fd) {
 }
 
 ssize_t __wrap_pread(int fd, void *data, size_t size, off_t offset) {
-    return disk_read(disk_here(), file_of(fd)->inode, data, size, (uint64_t)offset);
+    ssize_t n = disk_read(disk_here(), file_of(fd)->inode, data, size, (uint64_t)offset);
+    return n < 0 ? result_of((int)n) : n;
 }
 
 ssize_t __wrap_read(int fd, void *data, size_t size) {
     struct open_file *file = file_of(fd);
-    ssize_t n = disk_read(disk_here(), file->inode, data, size, file->at);
-    file->at += (uint64_t)n;
+    ssize_t n = __wrap_pread(fd, data, size, (off_t)file->at);
+    file->at += n > 0 ? (uint64_t)n : 0;
     return n;
 }
 
@@ -180,7 +183,9 @@ int __wrap_ftruncate(int fd, off_t size) {
 int __wrap_fallocate(int fd, int mode, off_t offset, off_t size) {
     ASSERT(mode == 0);
     struct inode *inode = file_of(fd)->inode;
-    disk_wait(disk_here(), 0);
+    if (disk_call(disk_here()) != 0) {
+        return result_of(-EIO);
+    }
     uint64_t end = (uint64_t)(offset + size);
     return end <= inode->size ? 0 : result_of(disk_resize(disk_here(), inode, end));
 }
@@ -197,6 +202,7 @@ int __wrap_flock(int fd, int operation) {
 
 static void fill_stat(const struct inode *inode, struct stat *info) {
     memset(info, 0, sizeof *info);
+    info->st_nlink = disk_count_names(disk_here(), inode);
     info->st_size = (off_t)inode->size;
     info->st_mode = inode->is_dir ? S_IFDIR | 0700 : S_IFREG | 0600;
 }
@@ -223,7 +229,9 @@ int __wrap_access(const char *path, int mode) {
 int __wrap_mkdir(const char *path, mode_t mode) {
     (void)mode;
     struct inode *inode;
-    disk_wait(disk_here(), 0);
+    if (disk_call(disk_here()) != 0) {
+        return result_of(-EIO);
+    }
     if (disk_find(disk_here(), path) != NULL) {
         return result_of(-EEXIST);
     }
@@ -231,13 +239,18 @@ int __wrap_mkdir(const char *path, mode_t mode) {
 }
 
 int __wrap_rename(const char *from, const char *to) {
-    disk_wait(disk_here(), 0);
-    return result_of(disk_rename(disk_here(), from, to));
+    int failure = disk_call(disk_here());
+    return result_of(failure != 0 ? failure : disk_rename(disk_here(), from, to));
+}
+
+int __wrap_link(const char *from, const char *to) {
+    int failure = disk_call(disk_here());
+    return result_of(failure != 0 ? failure : disk_link(disk_here(), from, to));
 }
 
 int __wrap_unlink(const char *path) {
-    disk_wait(disk_here(), 0);
-    return result_of(disk_unlink(disk_here(), path));
+    int failure = disk_call(disk_here());
+    return result_of(failure != 0 ? failure : disk_unlink(disk_here(), path));
 }
 
 int __wrap_statvfs(const char *path, struct statvfs *info) {
@@ -251,7 +264,10 @@ int __wrap_statvfs(const char *path, struct statvfs *info) {
 
 DIR *__wrap_opendir(const char *path) {
     struct disk *disk = disk_here();
-    disk_wait(disk, 0);
+    if (disk_call(disk) != 0) {
+        errno = EIO;
+        return NULL;
+    }
     struct inode *inode = disk_find(disk, path);
     if (inode == NULL || !inode->is_dir) {
         errno = inode == NULL ? ENOENT : ENOTDIR;
@@ -259,10 +275,10 @@ DIR *__wrap_opendir(const char *path) {
     }
     struct listing *listing = mem_zalloc(1, sizeof *listing);
     listing->names = mem_zalloc(disk->names.n + 1, sizeof *listing->names);
-    size_t size = strlen(path);
+    size_t size = strcmp(path, "/") == 0 ? 0 : strlen(path);
     for (size_t i = 0; i < disk->names.n; i++) {
         const char *name = disk->names.items[i].path;
-        if (strncmp(name, path, size) == 0 && name[size] == '/' &&
+        if (strncmp(name, path, size) == 0 && name[size] == '/' && name[size + 1] != '\0' &&
             strchr(name + size + 1, '/') == NULL) {
             snprintf(listing->names[listing->n++], DISK_PATH, "%s", name + size + 1);
         }

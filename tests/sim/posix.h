@@ -1,6 +1,5 @@
 /* Functions of the simulated operating system: the linker calls them instead of the C library's. */
-#ifndef SIM_POSIX_H
-#define SIM_POSIX_H
+#pragma once
 
 #include <dirent.h>
 #include <pthread.h>
@@ -34,6 +33,7 @@ int __wrap_stat(const char *path, struct stat *info);
 int __wrap_access(const char *path, int mode);
 int __wrap_mkdir(const char *path, mode_t mode);
 int __wrap_rename(const char *from, const char *to);
+int __wrap_link(const char *from, const char *to);
 int __wrap_unlink(const char *path);
 int __wrap_statvfs(const char *path, struct statvfs *info);
 DIR *__wrap_opendir(const char *path);
@@ -54,5 +54,3 @@ int __wrap_pthread_cond_init(pthread_cond_t *condition, const pthread_condattr_t
 int __wrap_pthread_cond_destroy(pthread_cond_t *condition);
 int __wrap_pthread_cond_signal(pthread_cond_t *condition);
 int __wrap_pthread_cond_wait(pthread_cond_t *condition, pthread_mutex_t *mutex);
-
-#endif

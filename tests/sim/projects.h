@@ -1,7 +1,6 @@
 /* Projects that come and go, and the tokens that were ever made for them: what the administrator of
  * work_projects.c knows and the clients of work_tokens.c use. */
-#ifndef SIM_PROJECTS_H
-#define SIM_PROJECTS_H
+#pragma once
 
 #include <stddef.h>
 
@@ -27,5 +26,3 @@ struct project_token *projects_some_token(void);
 /* Fails when the answer is not what the token's administrator expects. */
 void projects_judge(const struct worker *worker, const struct token *token,
                     const struct token_use *use, const struct line_value *value);
-
-#endif

@@ -3,11 +3,12 @@
 #include <stdio.h>
 
 #include "base/assert.h"
+#include "chaos/check/history.h"
 #include "tests/sim/client.h"
 #include "tests/sim/cluster.h"
-#include "tests/sim/model.h"
 #include "tests/sim/nemesis.h"
 #include "tests/sim/network.h"
+#include "tests/sim/upgrades.h"
 #include "tests/sim/vfs.h"
 #include "tests/sim/workloads.h"
 
@@ -71,6 +72,15 @@ static void plan_members(uint64_t seed, struct plan *plan, const struct run_limi
     }
     plan->faults |= bit;
     plan->cluster.n_founders = 1 + (unsigned)prng_below(&prng, plan->cluster.n_nodes);
+}
+
+/* So does the release in some. */
+static void plan_upgrades(uint64_t seed, struct plan *plan, const struct run_limits *limits) {
+    const uint64_t bit = (uint64_t)1 << FAULT_UPGRADE;
+    struct prng prng;
+    prng_seed(&prng, seed ^ 0x75706772);
+    plan->cluster.upgrades = prng_below(&prng, 3) == 0 && (limits->faults_off & bit) == 0;
+    plan->faults = plan->cluster.upgrades ? plan->faults | bit : plan->faults & ~bit;
 }
 
 /* With no rows in memory, with so few that they come and go all the time, and with enough. */
@@ -153,6 +163,7 @@ static struct plan make_plan(uint64_t seed, const struct run_limits *limits) {
         plan.clients.n_owners = 1;
     }
     plan_members(seed, &plan, limits);
+    plan_upgrades(seed, &plan, limits);
     plan.workloads = plan_workloads(seed, &plan.clients);
     plan.cluster.auth = plan.workloads.tokens;
     if (limits->seconds > 0) {
@@ -197,6 +208,10 @@ static char reason[200];
 static bool is_healthy(void) {
     if (nemesis_is_replacing()) {
         snprintf(reason, sizeof reason, "a node is being replaced, added or removed");
+        return false;
+    }
+    if (!upgrades_are_done()) {
+        snprintf(reason, sizeof reason, "the new feature level is not used");
         return false;
     }
     return cluster_is_healthy(reason, sizeof reason);

@@ -1,7 +1,6 @@
 /* One run of the simulator: a seed's cluster, its clients, its faults, and the checks at the end.
  */
-#ifndef SIM_RUN_H
-#define SIM_RUN_H
+#pragma once
 
 #include <stdbool.h>
 #include <stdint.h>
@@ -27,9 +26,3 @@ struct run_result {
 
 /* Returns when all is well; a failure ends the process (sim_fail). */
 struct run_result run_seed(uint64_t seed, const struct run_limits *limits);
-
-/* How failures are told: set by main.c. */
-bool run_prints_failures(void);
-void run_report_failure(const char *text);
-
-#endif

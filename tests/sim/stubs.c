@@ -6,8 +6,8 @@
 
 #include "base/assert.h"
 #include "node/http/http.h"
-#include "node/http/readiness.h"
 #include "node/process/logging.h"
+#include "node/sessions/readiness.h"
 #include "tests/sim/cluster.h"
 #include "tests/sim/kernel.h"
 
@@ -45,17 +45,6 @@ void say_set_level(enum say_level level) {
 
 enum say_level say_level(void) {
     return SAY_DEBUG;
-}
-
-bool say_level_parse(struct slice text, enum say_level *level) {
-    static const char *const names[] = {"error", "warn", "info", "debug"};
-    for (unsigned i = 0; i < 4; i++) {
-        if (slice_equal_nocase(text, names[i])) {
-            *level = (enum say_level)i;
-            return true;
-        }
-    }
-    return false;
 }
 
 void say(enum say_level level, const char *event, const char *format, ...) {

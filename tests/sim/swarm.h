@@ -1,6 +1,5 @@
 /* Many runs, each in a process of its own: swarms, shrinking, lists of seeds. */
-#ifndef SIM_SWARM_H
-#define SIM_SWARM_H
+#pragma once
 
 #include <stddef.h>
 
@@ -27,5 +26,3 @@ void swarm_format_command(char *text, size_t size, uint64_t seed, const struct r
 
 /* main.c: one run in this process. */
 int main_run_one(uint64_t seed, const struct run_limits *wanted, bool is_quiet);
-
-#endif

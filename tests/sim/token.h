@@ -1,7 +1,6 @@
 /* What a project's token must and must not do, by what its administrator knows of it: the judge of
  * work_tokens.c. Times are simulated ns. Pure. */
-#ifndef SIM_TOKEN_H
-#define SIM_TOKEN_H
+#pragma once
 
 #include <stdbool.h>
 #include <stdint.h>
@@ -30,7 +29,7 @@ struct token_use {
     enum token_answer answer;
 };
 
-/* When tokens may and must expire, as keys do (struct history in model.h). */
+/* When tokens may and must expire, as keys do (struct model_context). */
 struct token_clocks {
     uint64_t strict_from;
     uint64_t early_until;
@@ -40,5 +39,3 @@ struct token_clocks {
 /* NULL when the answer is right, else what is wrong with it. */
 const char *token_judge(const struct token *token, const struct token_use *use,
                         const struct token_clocks *clocks);
-
-#endif

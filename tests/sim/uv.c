@@ -190,9 +190,11 @@ static void run_ready(struct loop *loop, struct ready *ready) {
     }
 }
 
-static void poll_phase(uv_loop_t *uv) {
+static void poll_phase(uv_loop_t *uv, bool waits) {
     struct loop *loop = uv_own_loop(uv);
-    wait_for_events(loop);
+    if (waits) {
+        wait_for_events(loop);
+    }
     /* The processor takes its time. */
     thread_sleep(SIM_US + kernel_random(10 * SIM_US));
     uv_update_time(uv);
@@ -244,17 +246,19 @@ static void closing_phase(struct loop *loop) {
 
 int uv_run(uv_loop_t *uv, uv_run_mode mode) {
     struct loop *loop = uv_own_loop(uv);
-    ASSERT(mode == UV_RUN_DEFAULT);
     uv_update_time(uv);
     while (loop_is_alive(loop)) {
         uv_update_time(uv);
         run_timers(loop);
         run_phase(loop, UV_IDLE);
         run_phase(loop, UV_PREPARE);
-        poll_phase(uv);
+        poll_phase(uv, mode != UV_RUN_NOWAIT);
         run_phase(loop, UV_CHECK);
         closing_phase(loop);
         uv_loop_observer(loop->process);
+        if (mode != UV_RUN_DEFAULT) {
+            return 1;
+        }
     }
     uv_pool_end(loop);
     return 0;

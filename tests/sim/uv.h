@@ -1,6 +1,5 @@
 /* What the simulator's own code needs of its libuv. */
-#ifndef SIM_UV_H
-#define SIM_UV_H
+#pragma once
 
 #include "tests/sim/kernel.h"
 
@@ -9,5 +8,3 @@ void uv_loop_signal(struct process *process, void (*run)(void *data), void *data
 
 /* Called after each iteration of a loop. */
 extern void (*uv_loop_observer)(struct process *process);
-
-#endif

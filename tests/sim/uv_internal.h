@@ -1,6 +1,5 @@
 /* What the parts of the simulated libuv share: its handles and its loop. */
-#ifndef SIM_UV_INTERNAL_H
-#define SIM_UV_INTERNAL_H
+#pragma once
 
 #include <uv.h>
 
@@ -112,5 +111,3 @@ void uv_tcp_cancel_writes(struct handle *handle);
 
 /* Ends the pool's threads. */
 void uv_pool_end(struct loop *loop);
-
-#endif

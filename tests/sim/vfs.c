@@ -129,6 +129,7 @@ static int sim_write(sqlite3_file *file, const void *data, int size, sqlite3_int
     if (f->shared != NULL && process_current()->node != NULL) {
         nemesis_on_database_write(process_current()->node);
     }
+    disk_wait_while_held(f->disk);
     while (size > 0) {
         ssize_t n = disk_write(f->disk, f->inode, from, (size_t)size, (uint64_t)offset);
         if (n < 0) {
@@ -147,6 +148,14 @@ static int sim_truncate(sqlite3_file *file, sqlite3_int64 size) {
     return disk_resize(f->disk, f->inode, (uint64_t)size) == 0 ? SQLITE_OK : SQLITE_IOERR_TRUNCATE;
 }
 
+static void sync_dir_of(struct disk *disk, const char *path) {
+    char dir[DISK_PATH];
+    snprintf(dir, sizeof dir, "%s", path);
+    char *slash = strrchr(dir, '/');
+    slash[slash == dir ? 1 : 0] = '\0';
+    (void)disk_sync_dir(disk, dir);
+}
+
 static int sim_sync(sqlite3_file *file, int flags) {
     struct vfs_file *f = own(file);
     (void)flags;
@@ -154,10 +163,7 @@ static int sim_sync(sqlite3_file *file, int flags) {
         return SQLITE_IOERR_FSYNC;
     }
     if (f->sync_dir) {
-        char dir[DISK_PATH];
-        snprintf(dir, sizeof dir, "%s", f->path);
-        *strrchr(dir, '/') = '\0';
-        (void)disk_sync_dir(f->disk, dir);
+        sync_dir_of(f->disk, f->path);
         f->sync_dir = false;
     }
     return SQLITE_OK;
@@ -362,10 +368,7 @@ static int sim_delete(sqlite3_vfs *vfs, const char *name, int sync_dir) {
         return SQLITE_IOERR_DELETE_NOENT;
     }
     if (sync_dir != 0) {
-        char dir[DISK_PATH];
-        snprintf(dir, sizeof dir, "%s", name);
-        *strrchr(dir, '/') = '\0';
-        (void)disk_sync_dir(disk, dir);
+        sync_dir_of(disk, name);
     }
     return SQLITE_OK;
 }

@@ -1,6 +1,7 @@
-/* Money moves between accounts by WATCH (or GETVER and WATCHVER), MULTI and EXEC, or by scripts,
- * and is counted within transactions that only read. What a transaction answers follows to the unit
- * from what was read under its WATCH, and the sum is the same for everybody at all times. */
+/* Money moves between accounts by WATCH (or GETVER and WATCHVER), MULTI and EXEC, by ATOMIC or by
+ * scripts, and is counted within transactions that only read. What a transaction answers follows to
+ * the unit from what was read under its WATCH, and the sum is the same for everybody at all times.
+ */
 #include <stdio.h>
 #include <stdlib.h>
 
@@ -19,6 +20,7 @@ struct bank {
     int64_t amount;
     bool by_version;
     bool by_script;
+    bool by_atomic;
     int64_t versions[2]; /* of what it had */
     unsigned last;       /* of the commands under way, EXEC */
     bool refused;        /* one of the commands under way */
@@ -52,6 +54,16 @@ static void read_accounts(struct bank *bank) {
     }
 }
 
+static void ask_atomic(struct bank *bank) {
+    bank->last = 0;
+    worker_ask(&bank->worker,
+               "ATOMIC CHECK a%u %lld SUM a%u %lld SUM a%u %lld SUM n 1 GET a%u GET a%u "
+               "CHECK a%u %lld",
+               bank->from, (long long)bank->versions[0], bank->from, (long long)-bank->amount,
+               bank->to, (long long)bank->amount, bank->from, bank->to, bank->to,
+               (long long)bank->versions[1]);
+}
+
 static void bank_act(struct worker *worker) {
     struct bank *bank = (struct bank *)worker;
     bank->refused = false;
@@ -76,6 +88,11 @@ static void bank_act(struct worker *worker) {
             worker_ask(worker, "UNWATCH");
             worker_ask(worker, "EVAL move 4 a%u a%u n m%u %lld", bank->from, bank->to, bank->number,
                        (long long)bank->amount);
+            return;
+        }
+        bank->by_atomic = bank->by_version && kernel_random(2) == 0;
+        if (bank->by_atomic) {
+            ask_atomic(bank);
             return;
         }
         worker_ask(worker, "MULTI");
@@ -124,6 +141,31 @@ static void transferred(struct bank *bank, const struct line_value *value) {
     cover(bank->by_version ? "transactions by versions carried out" : "transactions carried out");
 }
 
+/* The answer: the versions of three keys, then value and version of the accounts. Whoever changes
+ * one of them later gives it another version, so the next transfer may go on from here. */
+static void moved_by_atomic(struct bank *bank, const struct line_value *value) {
+    const struct line_value *from = value + 4;
+    const struct line_value *to = value + 7;
+    if (value->kind == LINE_INTEGER && (value->integer == 1 || value->integer == 7)) {
+        cover("atomic writes in conflict");
+        return;
+    }
+    if (value->kind != LINE_ARRAY || value->integer != 5 || value[1].integer != from[2].integer ||
+        value[2].integer != to[2].integer ||
+        number_of(&bank->worker, &from[1]) != bank->had[0] - bank->amount ||
+        number_of(&bank->worker, &to[1]) != bank->had[1] + bank->amount) {
+        worker_fail(&bank->worker, "an atomic write went on although what it checks had changed",
+                    value);
+    }
+    bank->had[0] -= bank->amount;
+    bank->had[1] += bank->amount;
+    bank->versions[0] = value[1].integer;
+    bank->versions[1] = value[2].integer;
+    bank->stage = kernel_random(2) == 0 ? BANK_EXEC : BANK_WATCH;
+    n_carried_out++;
+    cover("atomic writes carried out");
+}
+
 /* What a script answers follows from what it saw, which nobody else knows but for the last: how
  * many of this worker took effect. */
 static void moved(struct bank *bank, const struct line_value *value) {
@@ -164,7 +206,8 @@ static void bank_reply(struct worker *worker, unsigned at, const struct line_val
             n_unknown++;
             bank->n_unsure++;
         }
-        if (!worker_is_refusal(value) && !line_is_error(value, "EXECABORT")) {
+        bool is_too_early = line_is_error(value, "ERR 'atomic' needs feature level");
+        if (!worker_is_refusal(value) && !line_is_error(value, "EXECABORT") && !is_too_early) {
             worker_fail(worker, "unexpected error", value);
         }
         bank->refused = true;
@@ -189,6 +232,8 @@ static void bank_reply(struct worker *worker, unsigned at, const struct line_val
             bank->stage = BANK_WATCH;
             if (value->kind != LINE_ERROR && bank->by_script) {
                 moved(bank, value);
+            } else if (value->kind != LINE_ERROR && bank->by_atomic) {
+                moved_by_atomic(bank, value);
             } else if (value->kind != LINE_ERROR) {
                 transferred(bank, value);
             }

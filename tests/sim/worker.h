@@ -1,7 +1,6 @@
 /* What the clients of workloads.h have in common: a line to some node, time to think, patience, and
  * numbered writes that are sent again until they are answered. */
-#ifndef SIM_WORKER_H
-#define SIM_WORKER_H
+#pragma once
 
 #include "tests/sim/kernel.h"
 #include "tests/sim/line.h"
@@ -70,5 +69,3 @@ _Noreturn void worker_fail(const struct worker *worker, const char *what,
 
 extern const struct worker_kind worker_bank, worker_quota, worker_scan, worker_feed_writer,
     worker_feed_reader, worker_projects, worker_tokens;
-
-#endif

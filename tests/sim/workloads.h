@@ -9,8 +9,7 @@
  *   tokens  projects that come and go, and who may work in them: only in a cluster that asks for
  *           tokens
  */
-#ifndef SIM_WORKLOADS_H
-#define SIM_WORKLOADS_H
+#pragma once
 
 #include <stdbool.h>
 #include <stdint.h>
@@ -34,5 +33,3 @@ void workloads_finish(void);
 /* Answers of the worker that has the fewest since the last call; UINT64_MAX: there is none. */
 uint64_t workloads_progress(void);
 uint64_t workloads_operations(void);
-
-#endif

@@ -1,6 +1,5 @@
 /* A session (session_fixture.h) where connections show tokens and secrets. */
-#ifndef TESTS_UNIT_ACCESS_FIXTURE_H
-#define TESTS_UNIT_ACCESS_FIXTURE_H
+#pragma once
 
 #include <openssl/sha.h>
 #include <stdio.h>
@@ -112,5 +111,3 @@ static inline void authenticate(const char *project, uint64_t id) {
     complete_integer(at, COMMAND_ACCESS_READWRITE);
     assert_string_equal(sent(), "+OK\r\n");
 }
-
-#endif

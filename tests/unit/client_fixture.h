@@ -1,6 +1,5 @@
 /* A client and the servers that it speaks to, which do what the test says. */
-#ifndef TESTS_UNIT_CLIENT_FIXTURE_H
-#define TESTS_UNIT_CLIENT_FIXTURE_H
+#pragma once
 
 #include "tests/unit/fake_server.h"
 
@@ -82,5 +81,3 @@ static inline void wait_for_answers(int n) {
     }
     assert_int_equal(atomic_load(&answers), n);
 }
-
-#endif

@@ -1,8 +1,7 @@
 /* A RESP server of the test's own, in a thread: it answers what every node answers (PING, topology,
  * projects, sessions of numbered writes) and asks the test for the rest, which may answer nonsense,
  * close, or never answer at all. Each test has one or more of them. */
-#ifndef TESTS_FAKE_SERVER_H
-#define TESTS_FAKE_SERVER_H
+#pragma once
 
 #include <arpa/inet.h>
 #include <netinet/tcp.h>
@@ -342,5 +341,3 @@ static inline void fake_start(struct fake_server *server, fake_handler handler, 
     fake_name_each_other(server, 1);
     fake_serve(server, handler, data);
 }
-
-#endif

@@ -1,7 +1,6 @@
 /* Ports for tests that listen at a known place. Not such as the kernel gives to whoever asks for
  * any: by the time of the test another process may have got it, since tests run side by side. */
-#ifndef TESTS_UNIT_FREE_PORT_H
-#define TESTS_UNIT_FREE_PORT_H
+#pragma once
 
 #include <arpa/inet.h>
 #include <netinet/in.h>
@@ -54,5 +53,3 @@ static inline uint16_t free_port(void) {
         }
     }
 }
-
-#endif

@@ -1,10 +1,11 @@
 /* What the tests of the state machine share: a directory for the database, building batches, and
  * collecting results. */
-#ifndef TESTS_UNIT_MACHINE_FIXTURE_H
-#define TESTS_UNIT_MACHINE_FIXTURE_H
+#pragma once
 
+#include <dirent.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <string.h>
 #include <sys/stat.h>
 #include <time.h>
 #include <unistd.h>
@@ -13,9 +14,11 @@
 #include "base/error.h"
 #include "base/mem.h"
 #include "node/machine/machine.h"
+#ifndef assert_true /* a scenario of the simulator has its own */
 #include "tests/unit/test.h"
+#endif
 
-enum { FIXTURE_PATH_SIZE = 128, FIXTURE_CACHE_BYTES = 256 * 1024, FIXTURE_ROWS_BYTES = 64 * 1024 };
+enum { FIXTURE_PATH_SIZE = 128, FIXTURE_FILTER_BYTES = 256 * 1024, FIXTURE_ROWS_BYTES = 64 * 1024 };
 #define FIXTURE_QUOTA UINT64_C(1000000000)
 
 struct fixture {
@@ -38,18 +41,24 @@ static inline void fixture_open(struct fixture *fixture) {
     }
 }
 
-static inline void fixture_make(struct fixture *fixture) {
+/* For a machine in this directory, which is not opened yet. */
+static inline void fixture_begin(struct fixture *fixture, const char *directory) {
     *fixture = (struct fixture){0};
-    snprintf(fixture->directory, sizeof(fixture->directory), "/tmp/test-machine-XXXXXX");
-    assert_non_null(mkdtemp(fixture->directory));
-    snprintf(fixture->path, sizeof(fixture->path), "%s/shard", fixture->directory);
+    snprintf(fixture->directory, sizeof(fixture->directory), "%s", directory);
+    snprintf(fixture->path, sizeof(fixture->path), "%s/shard", directory);
     fixture->options = (struct machine_options){
         .path = fixture->path,
         .cluster = "test",
         .shard = 3,
-        .cache_bytes = FIXTURE_CACHE_BYTES,
+        .filter_bytes = FIXTURE_FILTER_BYTES,
         .rows_bytes = FIXTURE_ROWS_BYTES,
     };
+}
+
+static inline void fixture_make(struct fixture *fixture) {
+    char directory[] = "/tmp/test-machine-XXXXXX";
+    assert_non_null(mkdtemp(directory));
+    fixture_begin(fixture, directory);
     fixture_open(fixture);
 }
 
@@ -60,29 +69,75 @@ static inline void fixture_drop_results(struct fixture *fixture) {
     fixture->n_results = 0;
 }
 
+/* Closes the machine; its files stay. */
+static inline void fixture_end(struct fixture *fixture) {
+    machine_close(fixture->machine);
+    fixture_drop_results(fixture);
+    mem_free(fixture->results);
+    buffer_free(&fixture->batch);
+}
+
 static inline void fixture_unlink(const struct fixture *fixture, const char *name) {
     char path[2 * FIXTURE_PATH_SIZE];
     snprintf(path, sizeof(path), "%s/%s", fixture->directory, name);
     unlink(path);
 }
 
-static inline void fixture_destroy(struct fixture *fixture) {
-    static const char *const names[] = {"shard",         "shard-wal", "shard-shm",
-                                        "shard-journal", "staged",    "staged-wal",
-                                        "image",         "image-wal", "image-journal"};
-    machine_close(fixture->machine);
-    for (size_t i = 0; i < sizeof(names) / sizeof(names[0]); i++) {
-        fixture_unlink(fixture, names[i]);
+/* Whether a machine at `shard`, or a copy of its file, may leave this name behind. */
+static inline bool fixture_may_leave(const char *name) {
+    static const char *const names[] = {"shard", "shard-wal", "shard-shm", "staged", "image"};
+    bool may = strncmp(name, "shard-rows-", 11) == 0 || strncmp(name, "shard-values-", 13) == 0;
+    for (size_t i = 0; i < sizeof(names) / sizeof(names[0]) && !may; i++) {
+        may = strcmp(name, names[i]) == 0;
     }
+    return may;
+}
+
+/* Removes the files; one that nobody should have left fails the test. */
+static inline void fixture_remove_files(const struct fixture *fixture) {
+    DIR *directory = opendir(fixture->directory);
+    const struct dirent *entry;
+    assert_non_null(directory);
+    while ((entry = readdir(directory)) != NULL) {
+        if (fixture_may_leave(entry->d_name)) {
+            assert_int_equal(unlinkat(dirfd(directory), entry->d_name, 0), 0);
+        } else if (entry->d_name[0] != '.') {
+            fail_msg("%s/%s is left over", fixture->directory, entry->d_name);
+        }
+    }
+    closedir(directory);
+}
+
+static inline void fixture_destroy(struct fixture *fixture) {
+    fixture_end(fixture);
+    fixture_remove_files(fixture);
     assert_int_equal(rmdir(fixture->directory), 0);
-    fixture_drop_results(fixture);
-    mem_free(fixture->results);
-    buffer_free(&fixture->batch);
 }
 
 static inline void fixture_reopen(struct fixture *fixture) {
     machine_close(fixture->machine);
     fixture_open(fixture);
+}
+
+/* Loses what was not committed. */
+static inline void fixture_crash(struct fixture *fixture) {
+    machine_abandon(fixture->machine);
+    fixture_open(fixture);
+}
+
+/* Until files need nothing more, which has to come. */
+static inline void fixture_merge_all(struct fixture *fixture) {
+    bool did = true;
+    for (unsigned steps = 0; did; steps++) {
+        assert_true(steps < 1000);
+        enum error_code code = machine_merge(fixture->machine, true, &did, &fixture->error);
+        if (code == ERROR_NONE) {
+            code = machine_list_merged(fixture->machine, &fixture->error);
+        }
+        if (code != ERROR_NONE) {
+            fail_msg("merge: %s", fixture->error.message);
+        }
+    }
 }
 
 /* Batches. */
@@ -226,5 +281,3 @@ static inline void fixture_expect(struct fixture *fixture, const char *project, 
     }
     result_free(&result);
 }
-
-#endif

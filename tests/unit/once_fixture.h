@@ -1,6 +1,5 @@
 /* What the tests of exactly-once sessions share: commands for a batch, and a session's writes. */
-#ifndef TESTS_UNIT_ONCE_FIXTURE_H
-#define TESTS_UNIT_ONCE_FIXTURE_H
+#pragma once
 
 #include "tests/unit/machine_fixture.h"
 
@@ -153,5 +152,3 @@ static inline void tick(uint64_t at_ms) {
     begin();
     fixture_apply(&f);
 }
-
-#endif

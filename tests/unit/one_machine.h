@@ -1,7 +1,6 @@
 /* What tests share that are about one state machine: `f`, made anew for each test, and short words
  * for what they apply to it and expect. */
-#ifndef TESTS_UNIT_ONE_MACHINE_H
-#define TESTS_UNIT_ONE_MACHINE_H
+#pragma once
 
 #include "tests/unit/machine_fixture.h"
 
@@ -95,7 +94,6 @@ static inline void assert_same_state(struct machine_state a, struct machine_stat
     assert_true(a.config_index == b.config_index && a.clock_ms == b.clock_ms);
     assert_true(a.digest == b.digest && a.next_expiry_ms == b.next_expiry_ms);
     assert_true(a.keys == b.keys && a.used_bytes == b.used_bytes);
-    assert_true(a.has_garbage == b.has_garbage);
 }
 
 static inline void expect_open_error(enum error_code code) {
@@ -103,5 +101,3 @@ static inline void expect_open_error(enum error_code code) {
     assert_null(f.machine);
     assert_non_null(strstr(f.error.message, f.path));
 }
-
-#endif

@@ -1,6 +1,5 @@
 /* Nodes whose links the tests look at: several on one loop, over real sockets on loopback. */
-#ifndef TESTS_UNIT_PEERS_FIXTURE_H
-#define TESTS_UNIT_PEERS_FIXTURE_H
+#pragma once
 
 #include <arpa/inet.h>
 #include <netinet/in.h>
@@ -310,5 +309,3 @@ static inline int raw_listen(uint16_t port) {
     assert_int_equal(listen(fd, 16), 0);
     return fd;
 }
-
-#endif

@@ -2,8 +2,7 @@
  *
  * `t` is what all such tests have; what a test needs besides stands in a struct of its own. A test
  * includes this once, and its setup calls session_fixture_begin(). */
-#ifndef TESTS_UNIT_SESSION_FIXTURE_H
-#define TESTS_UNIT_SESSION_FIXTURE_H
+#pragma once
 
 #include <stdio.h>
 
@@ -167,7 +166,7 @@ static inline int session_fixture_end(void **state) {
             complete_ok(i);
         }
     }
-    return t.host.n_sessions == 0 && t.host.n_slots == 0 && t.host.input_bytes == 0 ? 0 : -1;
+    return t.host.n_sessions == 0 && t.host.n_operations == 0 && t.host.input_bytes == 0 ? 0 : -1;
 }
 
 static inline void feed_bytes(struct session *session, const void *bytes, size_t size) {
@@ -216,5 +215,3 @@ static inline void assert_reply(const char *input, const char *output) {
     feed(input);
     assert_string_equal(sent(), output);
 }
-
-#endif

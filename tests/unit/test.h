@@ -1,7 +1,6 @@
 /* TEST(name) { ... } defines a unit test and has it run: those of a program in the order of their
  * lines. main() is that of test.c, unless the program has its own and calls tests_run(). */
-#ifndef TESTS_UNIT_TEST_H
-#define TESTS_UNIT_TEST_H
+#pragma once
 
 #include <setjmp.h>
 #include <stdarg.h>
@@ -25,5 +24,3 @@ void tests_add(const struct CMUnitTest *test);
 /* Returns how many failed. Both functions may be NULL; they run before the first test and after the
  * last one. */
 int tests_run(CMFixtureFunction setup, CMFixtureFunction teardown);
-
-#endif

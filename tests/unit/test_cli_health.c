@@ -1,4 +1,5 @@
-/* What nodes tell of themselves and of each other, and whether that makes a healthy cluster. */
+/* What nodes tell of themselves and of each other, and whether that makes a healthy cluster. Lines
+ * of what is critical begin with "!". */
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -47,10 +48,14 @@ static void says(unsigned id, const char *text) {
     node_info_parse(&nodes[id - 1], slice_of(text));
 }
 
-static void add_line(void *data, const char *problem) {
+static void add_line(void *data, const struct health_problem *problem) {
     (void)data;
     size_t size = strlen(told);
-    snprintf(told + size, sizeof told - size, "%s\n", problem);
+    snprintf(told + size, sizeof told - size, "%s%s\n", problem->is_critical ? "!" : "",
+             problem->text);
+    if (problem->cure[0] == '\0') {
+        fail_msg("no cure for: %s", problem->text);
+    }
 }
 
 static void assert_health(enum health health, const struct health_question *question,
@@ -107,14 +112,62 @@ TEST_WITH(own_word, setup, NULL) {
     says(2, "unready:shard 1: no leader known\r\norder:remove 3\r\n");
     assert_health(HEALTH_DEGRADED, &health_now,
                   "node 2 is not ready: draining (1 of 2 reasons)\nnode 2 is at work: remove 3\n");
-    /* Without a word figures have to do. */
-    assert_int_equal(setup(state), 0);
-    nodes[1].has_word = false;
+}
+
+/* They are told before they do harm. */
+TEST_WITH(certificates, setup, NULL) {
+    cluster.now_s = 1800000000;
+    says(1, "clients_certificate_s:1801209601\r\npeers_certificate_s:1800864000\r\n");
+    says(2, "clients_certificate_s:1799999999\r\n");
+    assert_health(HEALTH_GOOD, &health_now,
+                  "the certificate of node 1 for nodes expires in 10 days\n"
+                  "!the certificate of node 2 for clients has expired\n");
+    assert_health(HEALTH_GOOD, &health_to_spare, "");
+}
+
+TEST_WITH(backups, setup, NULL) {
+    /* Nobody wants any, or all is well with them. */
+    says(1, "backup_age_s:0\r\nbackup_is_missing:0\r\narchive_age_s:0\r\n");
     assert_health(HEALTH_GOOD, &health_now, "");
-    says(2, "disk_has_space:0\r\ndigest_mismatches:1\r\n");
+    says(1, "backup_age_s:80000\r\narchive_age_s:3\r\n");
+    says(2, "backup_age_s:200000\r\narchive_age_s:900\r\n"); /* it was down, and has not heard */
+    says(3, "backup_age_s:200000\r\nbackup_is_missing:1\r\n");
+    assert_health(HEALTH_GOOD, &health_now, "");
+    /* Late. */
+    says(1, "backup_age_s:180000\r\narchive_age_s:660\r\n");
     assert_health(HEALTH_DEGRADED, &health_now,
-                  "node 2 says that replicas differ: see its log\n"
-                  "the disk of node 2 is nearly full\n");
+                  "the newest proved backup was begun 2 days ago\n"
+                  "what was written in the last 11 minutes is not archived\n");
+    assert_health(HEALTH_GOOD, &health_to_spare, "");
+    /* None ever. */
+    assert_int_equal(setup(state), 0);
+    says(1, "backup_age_s:3600\r\nbackup_is_missing:1\r\n");
+    assert_health(HEALTH_GOOD, &health_now, "");
+    assert_true(cluster_backups(&cluster).is_missing);
+    says(2, "backup_age_s:36000\r\nbackup_is_missing:1\r\n");
+    assert_health(HEALTH_DEGRADED, &health_now,
+                  "there is no proved backup, though one is wanted for 10 hours\n");
+}
+
+/* Each once, whoever tells of it; and nothing of what a store answered steers a terminal. */
+TEST_WITH(troubles_of_backups, setup, NULL) {
+    const char *said =
+        "trouble:backup kv1 no directory /srv/\xd0\xb1: \x1b[2J\xc2\x9b\xff 100%s\r\n"
+        "trouble:backup kv2 full\r\ntrouble:backup kv3 full\r\n";
+    says(1, said);
+    says(2, said);
+    says(2, "trouble:archive kv1 no access\r\n");
+    assert_health(HEALTH_DEGRADED, &health_now,
+                  "backups fail on kv1: no directory /srv/\xd0\xb1: ?[2J??? 100%s\n"
+                  "backups fail on kv2: full\nbackups fail on kv3 as well\n"
+                  "archiving fails on kv1: no access\n");
+    assert_health(HEALTH_GOOD, &health_to_spare, "");
+    assert_int_equal(setup(state), 0);
+    says(3, "backup_age_s:60\r\nbackup_is_missing:1\r\ntrouble:backup kv1 full\r\n"
+            "trouble:backup kv2 full\r\n");
+    assert_health(HEALTH_DEGRADED, &health_now,
+                  "there is no backup yet: backups fail on kv1: full\n"
+                  "backups fail on kv2 as well\n");
 }
 
 TEST_WITH(replicas, setup, NULL) {
@@ -143,13 +196,17 @@ TEST_WITH(members, setup, NULL) {
     says(1, "members0:changing=0,1=0,2=0,4=0\r\n");
     assert_health(HEALTH_DEGRADED, &health_to_spare,
                   "node 4 is a member, and the node asked has no `node` line for it\n");
-    /* Not told: voters are counted. */
-    assert_int_equal(setup(state), 0);
-    nodes[0].shards[0].n_members = 0;
-    nodes[1].shards[1].n_members = 0;
-    assert_health(HEALTH_GOOD, &health_now, "");
-    says(1, "shard0:voters=2\r\n");
-    assert_health(HEALTH_DEGRADED, &health_now, "shard 0 has 2 voters of 3 nodes\n");
+}
+
+/* A shard's leader refuses writes when its disk is full; most nodes' disks stop all of them. */
+TEST_WITH(full_disks, setup, NULL) {
+    const char *full = "ready:0\r\nunready:disk nearly full: 5 bytes free; writes are refused\r\n";
+    says(2, full);
+    assert_health(HEALTH_DEGRADED, &health_now,
+                  "!node 2 is not ready: disk nearly full: 5 bytes free; writes are refused\n");
+    says(1, full);
+    assert_health(HEALTH_DEGRADED, &health_now,
+                  "!no key can be written: the disks of nodes 1 and 2 are nearly full\n");
 }
 
 TEST_WITH(silence, setup, NULL) {
@@ -160,7 +217,15 @@ TEST_WITH(silence, setup, NULL) {
     nodes[1].is_up = false;
     says(1, "node2:connected=0\r\n");
     assert_health(HEALTH_DOWN, &health_to_spare,
-                  "node 2 is down: gone\nnode 3 is down: gone\nshard 1 has no leader\n");
+                  "!no key of shard 1 can be read or written: nodes 2 and 3 are down (gone)\n");
+    says(1, "ready:0\r\nunready:shard 0: no leader known\r\nunready:shard 1: no leader known\r\n"
+            "shard0:role=follower,leader=0\r\n");
+    assert_health(HEALTH_DOWN, &health_now,
+                  "!no key can be read or written: nodes 2 and 3 are down (gone)\n");
+    assert_int_equal(setup(state), 0);
+    nodes[1].is_up = false;
+    nodes[2].is_up = false;
+    says(1, "node3:connected=0\r\n");
     /* Others follow it: whoever cannot ask it knows no more. */
     says(1, "node2:connected=1\r\n");
     assert_health(HEALTH_DEGRADED, &health_to_spare,

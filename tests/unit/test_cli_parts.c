@@ -335,8 +335,10 @@ TEST(lines_form) {
          "line 1: key and value are strings; for any JSON as a value "
          "use the object form"},
         {"{\"key\":\"a\",\"key\":\"a\"}", "line 1: a member comes twice"},
-        {"{\"key\":\"a\",\"value\":\"b\",\"x\":1}",
-         "line 1: unknown member; a line has key or key_base64, value or value_base64, ttl_ms"},
+        {"{\"key\":\"a\",\"value\":\"b\",\"x\":1}", "line 1: unknown member \"x\"; a line has key "
+                                                    "or key_base64, value or value_base64, ttl_ms"},
+        {"{\"key\":\"a\",\"value\":\"b\",\"ttl\":1}",
+         "line 1: unknown member \"ttl\"; did you mean 'ttl_ms'?"},
         {"{\"key\":\"a\",\"value\":\"b\",\"ttl_ms\":0}",
          "line 1: ttl_ms is a whole number of milliseconds, from 1 to 100 years"},
         {"{\"key\":\"a\",\"value\":\"b\",\"ttl_ms\":9223372036854775807}",
@@ -350,6 +352,16 @@ TEST(lines_form) {
     for (size_t i = 0; i < COUNT(wrong); i++) {
         check_entries(wrong[i][0], ENTRIES_LINES, wrong[i][1]);
     }
+}
+
+TEST(entries_that_end_now_are_over) {
+    struct entry entry = {.expires_ms = 5000};
+    assert_false(entry_settle(&entry, 5000));
+    entry = (struct entry){.expires_ms = 5000};
+    assert_true(entry_settle(&entry, 4999));
+    assert_int_equal(entry.ttl_ms, 1);
+    entry = (struct entry){.ttl_ms = 0};
+    assert_true(entry_settle(&entry, 5000));
 }
 
 TEST(entries_have_a_bound) {
@@ -390,8 +402,9 @@ TEST(object_form_refuses_what_it_cannot_hold) {
 
 /* --- settings --------------------------------------------------------------------------------- */
 
+/* As Docker passes a file of variables on. */
 static char *environment(const char *name) {
-    static char server[] = "environment:1";
+    static char server[] = "\"environment:1\"\r";
     static char level[] = "eventual";
     if (strcmp(name, "INVOKE_KV_SERVER") == 0) {
         return server;
@@ -419,6 +432,41 @@ TEST(settings_precedence) {
     settings_free(&settings);
 }
 
+TEST(variables_that_were_mistyped) {
+    static char *const strange[] = {"PATH=/bin",
+                                    "INVOKE_KV_SERVER=x",
+                                    "INVOKE_KV_CONFIG=x",
+                                    "INVOKE_KV_PORT_7101_TCP=tcp://10.0.0.1",
+                                    "INVOKE_KV_SERVICE_HOST=x",
+                                    "INVOKE_KV_CA_FILE=x",
+                                    "INVOKE_KV_PROJECT_ID=x",
+                                    NULL};
+    static char *const bad[] = {"INVOKE_KV_PROJCT=shop", NULL};
+    struct error error = {0};
+    assert_int_equal(settings_check_environment(strange, &error), ERROR_NONE);
+    assert_int_equal(settings_check_environment(bad, &error), ERROR_INVALID);
+    assert_string_equal(error.message, "the variable INVOKE_KV_PROJCT is not known; did you mean "
+                                       "that of --project?");
+}
+
+/* Who goes on with a file that has changed forgets what it said before. */
+TEST(settings_of_a_later_file_count_more) {
+    struct settings first = {.origins = {FROM_NOWHERE}};
+    struct settings later = {.origins = {FROM_NOWHERE}};
+    struct error error = {0};
+    settings_set(&first, SETTING_TIMEOUT, "250ms", FROM_OPTION);
+    assert_int_equal(settings_parse(&first, "f", slice_of("server=a:1\nproject=shop"), &error),
+                     ERROR_NONE);
+    settings_inherit(&later, &first);
+    assert_int_equal(settings_parse(&later, "f", slice_of("server=a:1,b:1\ntimeout=9s"), &error),
+                     ERROR_NONE);
+    assert_string_equal(later.values[SETTING_SERVER], "a:1,b:1");
+    assert_string_equal(later.values[SETTING_PROJECT], "shop");
+    assert_string_equal(later.values[SETTING_TIMEOUT], "250ms");
+    settings_free(&first);
+    settings_free(&later);
+}
+
 static void check_settings_error(const char *text, const char *message) {
     struct settings settings = {.origins = {FROM_NOWHERE}};
     struct connection_settings connection;
@@ -434,7 +482,7 @@ static void check_settings_error(const char *text, const char *message) {
 
 TEST(settings_errors) {
     check_settings_error("\nnonsense", "f:2: expected `key = value`");
-    check_settings_error("servers = x", "f:1: unknown key 'servers'; see invoke-kv --help");
+    check_settings_error("servers = x", "f:1: unknown key 'servers'; did you mean 'server'?");
     check_settings_error("server = a\n\nServer = a\nserver = b",
                          "f:4: 'server' has another value further up");
     check_settings_error("server =", "f:1: a key without a value; take the line out instead");

@@ -4,67 +4,10 @@
 
 #include "formats/copy_text.h"
 #include "formats/csv.h"
-#include "formats/entries.h"
 #include "formats/keyv.h"
-#include "formats/text_input.h"
-#include "tests/source.h"
-#include "tests/unit/test.h"
+#include "tests/unit/entries_fixture.h"
 
 #define COUNT(array) (sizeof(array) / sizeof((array)[0]))
-
-enum { OUT = 2048 };
-
-/* How a file is read. */
-struct way {
-    enum table_form table; /* TABLE_NONE: by its beginning */
-    const char *encoding;
-    size_t piece;
-};
-
-/* "key=value@ttl;" for each entry, then the error's text. */
-static void read_file(struct slice file, const struct way *way, char *out) {
-    struct source source = {file, way->piece};
-    struct text_input text;
-    struct entries entries;
-    struct entry entry;
-    struct error error = {0};
-    bool found = true;
-    size_t used = 0;
-    assert_true(text_input_init(&text, way->encoding, read_source, &source));
-    entries_init(&entries, way->table != TABLE_NONE ? ENTRIES_TABLE : ENTRIES_AUTO, text_input_read,
-                 &text);
-    entries.table.form = way->table;
-    out[0] = '\0';
-    while (found) {
-        if (entries_next(&entries, &entry, &found, &error) != ERROR_NONE) {
-            const char *cause = text.error.code != ERROR_NONE ? text.error.message : error.message;
-            snprintf(out + used, OUT - used, "%s", cause);
-            break;
-        }
-        if (found) {
-            used += (size_t)snprintf(out + used, OUT - used, "%.*s=%.*s@%d;", (int)entry.key.size,
-                                     (const char *)entry.key.data, (int)entry.value.size,
-                                     (const char *)entry.value.data, (int)entry.ttl_ms);
-        }
-    }
-    entries_free(&entries);
-    text_input_free(&text);
-}
-
-/* The beginning of an error's text is enough. */
-static void check_bytes(struct slice file, struct way way, const char *expected) {
-    char out[OUT];
-    for (way.piece = 1; way.piece < 100; way.piece = way.piece * 3 + 1) {
-        read_file(file, &way, out);
-        if (strncmp(out, expected, strlen(expected)) != 0 || expected[0] == '\0') {
-            assert_string_equal(out, expected);
-        }
-    }
-}
-
-static void check(const char *text, enum table_form table, const char *expected) {
-    check_bytes(slice_of(text), (struct way){.table = table}, expected);
-}
 
 /* --- CSV -------------------------------------------------------------------------------------- */
 
@@ -80,12 +23,20 @@ TEST(csv) {
     check("key,value,remark,,\na,1,seen,,\n  ,\n,,,,\n\"b \",\" 2\"\n", TABLE_NONE,
           "a=1@0;b = 2@0;");
     check("key,value\n", TABLE_NONE, "");
+    check("key,value,TTL (ms),ttl\na,1,50,\n", TABLE_NONE, "a=1@50;");
+    check("ttl_seconds,key,value\n5,a,1\n", TABLE_NONE, "a=1@5000;");
+    check("id,value\na,1\nid,value\n", TABLE_NONE, "a=1@0;id=value@0;");
+    check("key,value\n\"key\",\"value\"\n\" \",\"\"\n", TABLE_NONE, "key=value@0; =@0;");
 }
 
 TEST(csv_that_is_refused) {
     check("My keys;\nkey;value\na;1\n", TABLE_CSV, "line 1: expected two columns");
     check("My,keys\nkey,value\na,1\n", TABLE_CSV, "My=keys@0;line 2: the names of the columns");
     check("a,1,x\n", TABLE_CSV, "line 1: expected two columns");
+    check("name,value\na,1\n", TABLE_CSV, "line 1: if these are names of columns");
+    check("key,ttl_ms\na,1\n", TABLE_CSV, "line 1: if these are names of columns");
+    check("key,value,expiry\na,1,5\n", TABLE_NONE, "line 1: the column 'expiry' looks like an");
+    check("key,value,ttl (s)\na,1,5\n", TABLE_NONE, "line 1: the column 'ttl (s)' looks like an");
     check("\"{\"\"value\"\":1}\",a\n", TABLE_CSV, "line 1: expected two columns");
     check("key,value\na,1,2\n", TABLE_NONE, "line 2: more columns");
     check("key,value\na\n", TABLE_NONE, "line 2: a key or a value is missing");
@@ -112,37 +63,6 @@ TEST(text_of_copy) {
     check("a\t{\"value\":\"x\\ny\"}\n", TABLE_COPY, "line 1: a backslash that PostgreSQL");
 }
 
-static const char by_sqlite[] =
-    "PRAGMA foreign_keys=OFF;\nBEGIN TRANSACTION;\n"
-    "CREATE TABLE keyv(key VARCHAR(255) PRIMARY KEY, value TEXT );\n"
-    "INSERT INTO keyv VALUES('a;''1','{\"value\":\"(),\"}');\n"
-    "INSERT INTO keyv VALUES('b',17);\n"
-    "CREATE TABLE other(a,b);\nINSERT INTO other VALUES('x;','(',NULL);\nCOMMIT;\n";
-
-static const char by_pg_dump[] =
-    "--\n-- PostgreSQL database dump; it's one\n--\n\n\\restrict ab'c\n\n"
-    "SET client_encoding = 'UTF8';\n"
-    "CREATE FUNCTION public.f() RETURNS integer\n    AS $_$ select ';'; $_$;\n"
-    "COPY public.\"Other\" (a, b) FROM stdin;\nx\t\\\\x28\n\\.\n\n"
-    "COPY public.keyv (value, key) FROM stdin;\n1\ta\n{\"value\":\"\\\\n\"}\tb\n\\.\n\n"
-    "INSERT INTO public.keyv (key, value) VALUES\n\t('c', '3'),\n\t('d', E'\\\\4')\n"
-    "  ON CONFLICT DO NOTHING;\n\\unrestrict abc\n";
-
-TEST(dumps_of_sql) {
-    check(by_sqlite, TABLE_NONE, "a;'1={\"value\":\"(),\"}@0;b=17@0;");
-    check(by_pg_dump, TABLE_NONE, "a=1@0;b={\"value\":\"\\n\"}@0;c=3@0;d=\\4@0;");
-    check(
-        "CREATE TABLE a(b);\nINSERT INTO a VALUES(1);\n", TABLE_NONE,
-        "line 3: the dump ends, and has no rows of a table keyv, but of a; name one with --table");
-    check("CREATE TABLE a(b);\n", TABLE_NONE, "line 2: the dump ends, and has no rows");
-    check("INSERT INTO keyv VALUES('a','b');\nINSERT INTO keyv VALUES('a',", TABLE_NONE,
-          "a=b@0;line 2: the dump ends within a statement");
-    check("INSERT INTO keyv VALUES('a',replace('b','c','d'));\n", TABLE_NONE,
-          "line 1: a value that is no text, number or NULL");
-    check("INSERT INTO keyv VALUES('a',NULL);\n", TABLE_NONE,
-          "line 1: a key or a value is missing");
-}
-
 TEST(arrays) {
     check("[{\"key\":\"a\",\"value\":\"1\"},\n{\"key\":\"b\",\"value\":\"{}\"}]\n", TABLE_NONE,
           "a=1@0;b={}@0;");
@@ -150,6 +70,24 @@ TEST(arrays) {
     check("[{\"key\":\"a\",\"value\":\"1\"}\n", TABLE_NONE, "a=1@0;line 2: the file ends within");
     check("[{\"key\":\"a\",\"value\":1}]", TABLE_NONE, "line 1: key and value are strings");
     check("[{\"invoke_kv_end\":1}]", TABLE_NONE, "line 1: this is no key and value");
+}
+
+TEST(entries_of_other_stores) {
+    check(
+        "[{\"key\":\"a\",\"base64\":true,\"value\":\"Yg==\",\"expiration_ttl\":5,\"metadata\":{}}]",
+        TABLE_NONE, "a=b@5000;");
+    check("[{\"name\":\"a\"}]", TABLE_NONE, "line 1: these are names alone");
+    check("[{\xE2\x80\x9Ckey\xE2\x80\x9D:1}]", TABLE_NONE, "line 1: the quotes of JSON");
+    check("[{\"key\":\"a\",\"value\":'b'}]", TABLE_NONE, "line 1: the quotes of JSON");
+    check("{\"key\":[\"a\",1],\"value\":{\"b\":\"c\"},\"versionstamp\":\"01\"}\n", TABLE_NONE,
+          "a:1={\"b\":\"c\"}@0;");
+    check(
+        "{\"key\":[{\"type\":\"string\",\"value\":\"a\"}],\"value\":{\"type\":\"bigint\",\"value\":"
+        "\"7\"}}\n{\"key\":[{\"type\":\"Uint8Array\",\"value\":7}],\"value\":1}",
+        TABLE_NONE, "a=7@0;line 2: bytes of Deno KV are no base64");
+    check("\xE2\x9B\x85 wrangler 4\n---\n{\"a\": \"b\",\n\"c\": {\"value\": null}}\nSuccess!\n",
+          TABLE_NONE, "a=b@0;");
+    check("\xE2\x9B\x85 wrangler 4\n", TABLE_NONE, "line 2: there is no JSON");
 }
 
 /* A reader that sees a part of the text says so, or finds what it finds in the whole. */
@@ -168,39 +106,6 @@ TEST(rows_do_not_depend_on_what_is_read) {
         assert_int_equal(status, size < sizeof copy - 1 ? ROW_MORE : ROW_OK);
     }
     row_free(&row);
-}
-
-/* Rows of a dump of which the reader sees `step` more bytes whenever it asks for more. */
-static size_t count_rows(struct slice dump, size_t step) {
-    struct sql_dump sql = {.table = "keyv"};
-    struct row row = {.count = 0};
-    size_t rows = 0;
-    size_t seen = 0;
-    for (size_t at = 0; at < dump.size;) {
-        bool are_names;
-        size_t used = 0;
-        bool is_whole = seen == dump.size;
-        enum row_status status = sql_dump_read(&sql, slice_make(dump.data + at, seen - at),
-                                               is_whole, &row, &are_names, &used);
-        assert_int_not_equal(status, ROW_BAD);
-        if (status == ROW_MORE) {
-            assert_false(is_whole);
-            seen = seen + step < dump.size ? seen + step : dump.size;
-            continue;
-        }
-        rows += status == ROW_OK && !are_names;
-        at += used;
-    }
-    row_free(&row);
-    sql_dump_free(&sql);
-    return rows;
-}
-
-TEST(dumps_do_not_depend_on_what_is_read) {
-    for (size_t step = 1; step < 40; step++) {
-        assert_int_equal(count_rows(slice_of(by_sqlite), step), 2);
-        assert_int_equal(count_rows(slice_of(by_pg_dump), step), 4);
-    }
 }
 
 /* --- encodings -------------------------------------------------------------------------------- */
@@ -226,7 +131,6 @@ TEST(other_files_are_named) {
     static const char sqlite[] = "SQLite format 3\0\x10";
     check("PK\3\4xxxxxxxxxxxxxx", TABLE_CSV, "this is a workbook or a ZIP archive");
     check("PGDMPxxxxxxxxxxxxx", TABLE_NONE, "this is a PostgreSQL archive");
-    check("-- MariaDB dump 10", TABLE_SQL, "dumps of MySQL are not read");
     check_bytes(slice_make(sqlite, sizeof sqlite - 1), (struct way){.table = TABLE_NONE},
                 "this is a database");
 }
@@ -237,7 +141,7 @@ static void check_keyv(enum keyv_kind kind, const char *key, const char *value,
                        const char *expected) {
     static const char *const results[] = {"", "expired", "foreign", "bad"};
     struct keyv keyv = {.kind = kind, .project = "shop"};
-    struct entry entry = {slice_of(key), slice_of(value), 0};
+    struct entry entry = {.key = slice_of(key), .value = slice_of(value)};
     char out[OUT];
     enum keyv_result result = keyv_convert(&keyv, &entry, 1000);
     snprintf(out, sizeof out, "%.*s=%.*s@%d", (int)entry.key.size, (const char *)entry.key.data,

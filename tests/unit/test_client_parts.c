@@ -6,11 +6,11 @@
 
 #include "base/slot.h"
 #include "client/src/backoff.h"
+#include "client/src/call.h"
 #include "client/src/errors.h"
 #include "client/src/identity_map.h"
 #include "client/src/node.h"
 #include "client/src/topology.h"
-#include "client/src/verbs.h"
 #include "tests/unit/test.h"
 
 /* --- seeds ----------------------------------------------------------------------------------- */
@@ -287,31 +287,31 @@ TEST(backoff) {
 
 /* --- commands -------------------------------------------------------------------------------- */
 
-static enum verb_kind kind_of(const char *one, const char *two, const char *three) {
+static enum call_kind kind_of(const char *one, const char *two, const char *three) {
     ikv_bytes words[3];
     size_t n = 0;
     const char *texts[] = {one, two, three};
     for (int i = 0; i < 3 && texts[i] != NULL; i++) {
         words[n++] = ikv_text(texts[i]);
     }
-    return verb_kind_of(n, words);
+    return call_kind_of(n, words);
 }
 
 TEST(verbs) {
-    assert_int_equal(kind_of("get", "k", NULL), VERB_READ);
-    assert_int_equal(kind_of("SeT", "k", "v"), VERB_WRITE);
-    assert_int_equal(kind_of("setx", "k", "v"), VERB_ACT);
-    assert_int_equal(kind_of("getex", "k", NULL), VERB_READ);
-    assert_int_equal(kind_of("getex", "k", "persist"), VERB_WRITE);
-    assert_int_equal(kind_of("client", "list", NULL), VERB_ASK);
-    assert_int_equal(kind_of("client", "reply", "off"), VERB_CONNECTION);
-    assert_int_equal(kind_of("client", NULL, NULL), VERB_CONNECTION);
-    assert_int_equal(kind_of("project", "use", "x"), VERB_CONNECTION);
-    assert_int_equal(kind_of("project", "create", "x"), VERB_ACT);
-    assert_int_equal(kind_of("project", "token", "list"), VERB_ASK);
-    assert_int_equal(kind_of("project", "token", "add"), VERB_ACT);
-    assert_int_equal(kind_of("multi", NULL, NULL), VERB_CONNECTION);
-    assert_int_equal(kind_of("once", "open", NULL), VERB_CONNECTION);
+    assert_int_equal(kind_of("get", "k", NULL), CALL_READS);
+    assert_int_equal(kind_of("SeT", "k", "v"), CALL_WRITES);
+    assert_int_equal(kind_of("setx", "k", "v"), CALL_ACTS);
+    assert_int_equal(kind_of("getex", "k", NULL), CALL_READS);
+    assert_int_equal(kind_of("getex", "k", "persist"), CALL_WRITES);
+    assert_int_equal(kind_of("client", "list", NULL), CALL_ASKS);
+    assert_int_equal(kind_of("client", "reply", "off"), CALL_REFUSED);
+    assert_int_equal(kind_of("client", NULL, NULL), CALL_REFUSED);
+    assert_int_equal(kind_of("project", "use", "x"), CALL_REFUSED);
+    assert_int_equal(kind_of("project", "create", "x"), CALL_ACTS);
+    assert_int_equal(kind_of("project", "token", "list"), CALL_ASKS);
+    assert_int_equal(kind_of("project", "token", "add"), CALL_ACTS);
+    assert_int_equal(kind_of("multi", NULL, NULL), CALL_REFUSED);
+    assert_int_equal(kind_of("once", "open", NULL), CALL_REFUSED);
 }
 
 TEST(encoding) {

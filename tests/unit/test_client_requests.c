@@ -22,6 +22,56 @@ TEST(nobody_there) {
     free(server.log);
 }
 
+/* Nobody listens for longer than a restart takes: calls end long before their deadline, until
+ * somebody does. */
+TEST(nodes_that_are_down) {
+    enum { PATIENT_MS = 120000 };
+    struct fixture fixture = {.n = 1};
+    struct fake_server *server = &fixture.servers[0];
+    fake_bind(server);
+    open_client(&fixture, NULL);
+    uint64_t before = now_ms();
+    assert_int_equal(get(&fixture, PATIENT_MS), IKV_ERR_UNREACHABLE);
+    assert_int_equal(set(&fixture, PATIENT_MS), IKV_ERR_UNREACHABLE);
+    assert_int_equal(ikv_ping(fixture.client, PATIENT_MS, NULL), IKV_ERR_UNREACHABLE);
+    assert_true(now_ms() - before < PATIENT_MS);
+    assert_non_null(strstr(ikv_last_message(), server->seed));
+    assert_non_null(strstr(ikv_last_message(), "Connection refused"));
+    fake_serve(server, NULL, NULL);
+    before = now_ms();
+    while (get(&fixture, PATIENT_MS) != IKV_OK) {
+        assert_true(now_ms() - before < PATIENT_MS);
+        usleep(10000);
+    }
+    stop(&fixture);
+}
+
+struct late {
+    struct fake_server *server;
+    unsigned pause_ms;
+};
+
+static void *serve_late(void *data) {
+    struct late *late = data;
+    usleep(late->pause_ms * 1000);
+    fake_serve(late->server, NULL, NULL);
+    return NULL;
+}
+
+/* A restart is waited for. */
+TEST(node_that_restarts) {
+    struct fixture fixture = {.n = 1};
+    struct late late = {.server = &fixture.servers[0], .pause_ms = 1500};
+    pthread_t thread;
+    fake_bind(late.server);
+    open_client(&fixture, NULL);
+    assert_int_equal(pthread_create(&thread, NULL, serve_late, &late), 0);
+    assert_int_equal(get(&fixture, 60000), IKV_OK);
+    assert_int_equal(set(&fixture, 60000), IKV_OK);
+    pthread_join(thread, NULL);
+    stop(&fixture);
+}
+
 static enum fake_action never(struct fake_server *server, struct fake_command *command) {
     (void)server;
     (void)command;

@@ -294,18 +294,40 @@ static void note_line(void *data, int level, const char *line) {
     snprintf(lines + used, sizeof lines - used, "%d %s\n", level, line);
 }
 
-TEST(log) {
+static void lose_a_connection(ikv_options *options) {
     struct fixture fixture = {.n = 1};
-    ikv_options *options = quick_options();
     fake_start(&fixture.servers[0], answer, NULL);
-    ikv_options_set_log(options, note_line, NULL);
     open_client(&fixture, options);
     check_get(fixture.project, "key");
     atomic_store(&fixture.servers[0].closes_all, true);
     usleep(100000);
     check_get(fixture.project, "key");
     stop(&fixture);
+}
+
+TEST(log) {
+    ikv_options *options = quick_options();
+    ikv_options_set_log(options, note_line, NULL);
+    lose_a_connection(options);
     assert_non_null(strstr(lines, "1 made: read connection to 127.0.0.1:"));
     assert_non_null(strstr(lines, "1 cluster "));
     assert_non_null(strstr(lines, "2 lost: read connection to 127.0.0.1:"));
+}
+
+static char notices[256];
+
+static void note_notice(void *data, const ikv_notice *notice) {
+    size_t size = strlen(notices);
+    assert_null(data);
+    assert_non_null(strstr(notice->node, "127.0.0.1:"));
+    (void)snprintf(notices + size, sizeof notices - size, "%d%s ", notice->type,
+                   notice->message[0] != '\0' ? "!" : "");
+}
+
+TEST(nodes_that_come_and_go_are_told) {
+    ikv_options *options = quick_options();
+    ikv_options_set_notice(options, note_notice, NULL);
+    lose_a_connection(options);
+    /* The last one goes when the client is closed. */
+    assert_string_equal(notices, "1 2! 1 2! ");
 }

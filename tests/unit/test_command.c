@@ -100,6 +100,9 @@ TEST(each_kind_takes_its_arguments) {
         {COMMAND_GET_VERSION, false, false, 0, "k"},
         {COMMAND_VERSIONS, false, false, 0, "k*"},
         {COMMAND_BROWSE, false, false, 0, "vvvvn"},
+        {COMMAND_BROWSE_RANGE, false, false, COMMAND_FLAG_REVERSE, "vvvvvn"},
+        {COMMAND_CHECK, false, false, COMMAND_FLAG_IFEQ, "kv"},
+        {COMMAND_CHECK, false, false, COMMAND_FLAG_IFVER, "kn"},
     };
     for (size_t i = 0; i < sizeof(kinds) / sizeof(kinds[0]); i++) {
         struct command command = {
@@ -187,6 +190,64 @@ TEST(once_holds_a_write) {
     assert_int_equal(decode_once(&open, args, 1), ERROR_INVALID);
     assert_int_equal(decode_once(&close, args, 1), ERROR_NONE);
     assert_int_equal(decode_once(&close, args + 1, 1), ERROR_INVALID);
+}
+
+/* Parts are commands of one key as they are, of the same project and token. */
+TEST(atomic_holds_parts) {
+    static const struct {
+        enum command_kind kind;
+        uint8_t flags;
+        uint32_t n_args;
+        enum error_code code;
+        bool may_grow;
+    } parts[] = {
+        {COMMAND_SET, 0, 2, ERROR_NONE, true},
+        {COMMAND_SET, COMMAND_FLAG_KEEPTTL, 2, ERROR_NONE, true},
+        {COMMAND_SET, COMMAND_FLAG_NX, 2, ERROR_INVALID, true},
+        {COMMAND_SET, COMMAND_FLAG_GET, 2, ERROR_INVALID, true},
+        {COMMAND_CHECK, COMMAND_FLAG_IFEQ, 2, ERROR_NONE, false},
+        {COMMAND_CHECK, 0, 1, ERROR_INVALID, false},
+        {COMMAND_DELETE, 0, 1, ERROR_NONE, false},
+        {COMMAND_DELETE, 0, 2, ERROR_INVALID, false},
+        {COMMAND_PERSIST, 0, 1, ERROR_NONE, false},
+        {COMMAND_GET_VERSION, 0, 1, ERROR_NONE, false},
+        {COMMAND_GET, 0, 1, ERROR_INVALID, false},
+        {COMMAND_APPEND, 0, 2, ERROR_INVALID, false},
+        {COMMAND_ATOMIC, 0, 1, ERROR_INVALID, false},
+    };
+    struct slice words[] = {slice_of("k"), slice_of("v")};
+    for (size_t i = 0; i < sizeof(parts) / sizeof(parts[0]); i++) {
+        const struct command part = {
+            .kind = parts[i].kind, .flags = parts[i].flags, .project = slice_of("p"), .token = 7};
+        struct command atomic = {.kind = COMMAND_ATOMIC, .project = slice_of("p"), .token = 7};
+        struct command once = atomic;
+        once.kind = COMMAND_ONCE;
+        struct buffer nested = encode(&part, words, parts[i].n_args);
+        struct slice args[] = {buffer_slice(&nested), buffer_slice(&nested)};
+        assert_int_equal(decode_once(&atomic, args, 2), parts[i].code);
+        assert_int_equal(decode_once(&atomic, args, 0), ERROR_INVALID);
+        struct buffer whole = encode(&atomic, args, 2);
+        struct slice numbered[] = {slice_of("16 bytes of id.."), slice_of("8 bytes."),
+                                   slice_of("8 bytes."), buffer_slice(&whole)};
+        assert_int_equal(decode_once(&once, numbered, 4), parts[i].code);
+        struct buffer outer = encode(&once, numbered, 4);
+        assert_int_equal(command_may_grow(buffer_slice(&whole)), parts[i].may_grow);
+        assert_int_equal(command_may_grow(buffer_slice(&outer)), parts[i].may_grow);
+        assert_true(command_ends_entry(buffer_slice(&whole)));
+        assert_true(command_ends_entry(buffer_slice(&outer)));
+        assert_false(command_ends_entry(slice_make(outer.data, outer.size - 1)));
+        numbered[3] = buffer_slice(&nested);
+        buffer_free(&outer);
+        outer = encode(&once, numbered, 4);
+        assert_int_equal(command_ends_entry(buffer_slice(&outer)), part.kind == COMMAND_ATOMIC);
+        atomic.token = 8;
+        assert_int_equal(decode_once(&atomic, args, 2), ERROR_INVALID);
+        buffer_free(&outer);
+        buffer_free(&whole);
+        buffer_free(&nested);
+    }
+    assert_false(command_may_nest(COMMAND_TRANSACTION, COMMAND_ATOMIC));
+    assert_false(command_may_nest(COMMAND_READ_TRANSACTION, COMMAND_CHECK));
 }
 
 TEST(flags_and_expiry_are_checked) {

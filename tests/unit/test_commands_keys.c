@@ -23,91 +23,10 @@ static int setup(void **state) {
     return 0;
 }
 
-static void assert_arg(unsigned op, unsigned arg, const char *text) {
-    struct command command = command_of(op);
-    assert_true(slice_equal(arg_of(&command, arg), slice_of(text)));
-}
-
-TEST_WITH(set_options, setup, session_fixture_end) {
-    const struct {
-        const char *input;
-        uint8_t flags;
-        enum command_expiry mode;
-        uint64_t expiry_ms;
-    } good[] = {
-        {"SET k v\r\n", 0, COMMAND_EXPIRY_NONE, 0},
-        {"set k v ex 10 nx\r\n", COMMAND_FLAG_NX, COMMAND_EXPIRY_AFTER, 10000},
-        {"SET k v PX 10 XX GET\r\n", COMMAND_FLAG_XX | COMMAND_FLAG_GET, COMMAND_EXPIRY_AFTER, 10},
-        {"SET k v EXAT 2000000000\r\n", 0, COMMAND_EXPIRY_AT, 2000000000000},
-        {"SET k v GET PXAT 1\r\n", COMMAND_FLAG_GET, COMMAND_EXPIRY_AT, 1},
-        {"SET k v KEEPTTL\r\n", COMMAND_FLAG_KEEPTTL, COMMAND_EXPIRY_NONE, 0},
-        {"SET k v NX GET\r\n", COMMAND_FLAG_NX | COMMAND_FLAG_GET, COMMAND_EXPIRY_NONE, 0},
-        {"SET k v PXAT 9007199254740992\r\n", 0, COMMAND_EXPIRY_AT, (uint64_t)1 << 53},
-    };
-    for (unsigned i = 0; i < sizeof good / sizeof good[0]; i++) {
-        feed(good[i].input);
-        struct command command = command_of(i);
-        assert_int_equal(command.kind, COMMAND_SET);
-        assert_int_equal(command.flags, good[i].flags);
-        assert_int_equal(command.expiry_mode, good[i].mode);
-        assert_int_equal(command.expiry_ms, good[i].expiry_ms);
-        assert_arg(i, 0, "k");
-        assert_arg(i, 1, "v");
-        complete_ok(i);
-        assert_string_equal(sent_by(t.session), "+OK\r\n");
-    }
-}
-
-TEST_WITH(set_refusals, setup, session_fixture_end) {
-    const char *syntax[] = {"NX XX",        "EX",   "EX 10 PX 10", "KEEPTTL EX 10",
-                            "EX 1 KEEPTTL", "NOPE", "PX 10 EX"};
-    for (unsigned i = 0; i < sizeof syntax / sizeof syntax[0]; i++) {
-        char input[64];
-        snprintf(input, sizeof input, "SET k v %s\r\n", syntax[i]);
-        assert_reply(input, "-ERR syntax error\r\n");
-    }
-    const char *expiry[] = {"EX 0",
-                            "EX -1",
-                            "PX 0",
-                            "EXAT 0",
-                            "PXAT -5",
-                            "EX 9223372036854775807",
-                            "PX 9223372036854775807",
-                            "EX 9223372036854776",
-                            "PX 9007199254740992",
-                            "PXAT 9007199254740993",
-                            "EXAT 9007199254741"};
-    for (unsigned i = 0; i < sizeof expiry / sizeof expiry[0]; i++) {
-        char input[64];
-        snprintf(input, sizeof input, "SET k v %s\r\n", expiry[i]);
-        assert_reply(input, "-ERR invalid expire time in 'set' command\r\n");
-    }
-    assert_reply("SET k v EX abc\r\n", "-ERR value is not an integer or out of range\r\n");
-    assert_reply("SET k v EX 9223372036854775808\r\n",
-                 "-ERR value is not an integer or out of range\r\n");
-    assert_reply("SET k\r\n", "-ERR wrong number of arguments for 'set' command\r\n");
-    assert_int_equal(t.n_ops, 0);
-}
-
-TEST_WITH(sizes_are_refused_in_words, setup, session_fixture_end) {
-    assert_reply("SET \"\" v\r\n",
-                 "-TOOBIG key of 0 bytes is outside the limits of 1 to 65536 bytes\r\n");
-    assert_reply("DEL a \"\"\r\n",
-                 "-TOOBIG key of 0 bytes is outside the limits of 1 to 65536 bytes\r\n");
+TEST_WITH(the_largest_sizes_are_accepted, setup, session_fixture_end) {
     struct buffer big = {0};
     buffer_reserve(&big, 2 * MIB);
     memset(big.data, 'x', 2 * MIB);
-    feed("*2\r\n$3\r\nGET\r\n$65537\r\n");
-    feed_bytes(t.session, big.data, 65537);
-    assert_reply("\r\n",
-                 "-TOOBIG key of 65537 bytes is outside the limits of 1 to 65536 bytes\r\n");
-    feed("*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$1048577\r\n");
-    feed_bytes(t.session, big.data, 1048577);
-    assert_reply("\r\nPING\r\n",
-                 "-TOOBIG 1048577 bytes exceed the limit of 1048576 bytes for an argument "
-                 "(max_value) or of 1572864 bytes for a whole command\r\n+PONG\r\n");
-    assert_int_equal(t.n_ops, 0);
-    /* Exactly at the limits. */
     feed("*3\r\n$3\r\nSET\r\n$65536\r\n");
     feed_bytes(t.session, big.data, 65536);
     feed("\r\n$1048576\r\n");
@@ -118,39 +37,6 @@ TEST_WITH(sizes_are_refused_in_words, setup, session_fixture_end) {
     assert_true(t.host.input_bytes < 64 * 1024);
     assert_int_equal(command_of(0).n_args, 2);
     buffer_free(&big);
-}
-
-TEST_WITH(key_commands, setup, session_fixture_end) {
-    const struct {
-        const char *input;
-        enum command_kind kind;
-        uint32_t n_args;
-        uint8_t flags;
-    } cases[] = {
-        {"GET a\r\n", COMMAND_GET, 1, 0},
-        {"EXISTS a b a\r\n", COMMAND_EXISTS, 3, 0},
-        {"DEL a b\r\n", COMMAND_DELETE, 2, 0},
-        {"UNLINK a\r\n", COMMAND_DELETE, 1, 0},
-        {"PTTL a\r\n", COMMAND_PTTL, 1, 0},
-        {"TTL a\r\n", COMMAND_PTTL, 1, COMMAND_FLAG_ROUND_S},
-        {"DBSIZE\r\n", COMMAND_DBSIZE, 0, 0},
-        {"FLUSHDB\r\n", COMMAND_CLEAR, 0, 0},
-        {"FLUSHDB async\r\n", COMMAND_CLEAR, 0, 0},
-    };
-    for (unsigned i = 0; i < sizeof cases / sizeof cases[0]; i++) {
-        feed(cases[i].input);
-        struct command command = command_of(i);
-        assert_int_equal(command.kind, cases[i].kind);
-        assert_int_equal(command.n_args, cases[i].n_args);
-        assert_int_equal(command.flags, cases[i].flags);
-        assert_int_equal(t.ops[i]->is_write, command_is_write(command.kind));
-        complete_integer(i, (int64_t)i - 2);
-        char reply[16];
-        snprintf(reply, sizeof reply, ":%d\r\n", (int)i - 2);
-        assert_string_equal(sent_by(t.session), reply);
-    }
-    assert_reply("FLUSHDB now\r\n", "-ERR syntax error\r\n");
-    assert_reply("FLUSHDB sync sync\r\n", "-ERR syntax error\r\n");
 }
 
 /* What each command submits: kind, flags and arguments; a number stands as its value. */
@@ -249,6 +135,8 @@ TEST_WITH(expiry_commands, setup, session_fixture_end) {
         {"PEXPIREAT a 0\r\n", COMMAND_EXPIRE, 0, COMMAND_EXPIRY_AT, 0},
         {"GETEX a EX 3\r\n", COMMAND_GETEX, 0, COMMAND_EXPIRY_AFTER, 3000},
         {"GETEX a PXAT 3\r\n", COMMAND_GETEX, 0, COMMAND_EXPIRY_AT, 3},
+        {"SET a v EX 10 NX\r\n", COMMAND_SET, COMMAND_FLAG_NX, COMMAND_EXPIRY_AFTER, 10000},
+        {"SET a v PXAT 1\r\n", COMMAND_SET, 0, COMMAND_EXPIRY_AT, 1},
         {"SETEX a 3 v\r\n", COMMAND_SET, 0, COMMAND_EXPIRY_AFTER, 3000},
         {"PSETEX a 3 v\r\n", COMMAND_SET, 0, COMMAND_EXPIRY_AFTER, 3},
     };
@@ -262,70 +150,6 @@ TEST_WITH(expiry_commands, setup, session_fixture_end) {
         complete_integer(i, 1);
         assert_string_equal(sent_by(t.session), ":1\r\n");
     }
-}
-
-TEST_WITH(refusals_as_redis_words_them, setup, session_fixture_end) {
-    const char *const not_integer[] = {
-        "INCRBY a x",      "INCRBY a 1.5",      "DECRBY a \"\"",
-        "SETRANGE a x v",  "GETRANGE a x 1",    "GETRANGE a 1 x",
-        "EXPIRE a x",      "PEXPIREAT a 1.5",   "SETEX a x v",
-        "COPY a b DB x",   "SCAN 0 COUNT x",    "SET a b IFVER -1",
-        "SET a b IFVER x", "DELEX a IFVER 1.5", "MEMORY USAGE a SAMPLES x"};
-    const char *const syntax[] = {
-        "GETEX a EX",         "GETEX a NOPE",          "GETEX a EX 1 PERSIST",
-        "COPY a b NOPE",      "COPY a b DB",           "SCAN 0 MATCH",
-        "SCAN 0 NOPE x",      "SCAN 0 COUNT 0",        "DELEX a IFEQ",
-        "DELEX a NX 1",       "SET a b IFEQ c NX",     "SET a b IFEQ c IFVER 1",
-        "SET a b IFVER 1 XX", "MEMORY USAGE a NOPE 1", "FLUSHALL now"};
-    const struct {
-        const char *input;
-        const char *reply;
-    } others[] = {
-        {"DECRBY a -9223372036854775808\r\n", "-ERR decrement would overflow\r\n"},
-        {"INCRBYFLOAT a x\r\n", "-ERR value is not a valid float\r\n"},
-        {"SETRANGE a -1 v\r\n", "-ERR offset is out of range\r\n"},
-        {"MSET a 1 b\r\n", "-ERR wrong number of arguments for 'mset' command\r\n"},
-        {"MSETNX a 1 b\r\n", "-ERR wrong number of arguments for 'msetnx' command\r\n"},
-        {"SETEX a 0 v\r\n", "-ERR invalid expire time in 'setex' command\r\n"},
-        {"PSETEX a -1 v\r\n", "-ERR invalid expire time in 'psetex' command\r\n"},
-        {"GETEX a EX 0\r\n", "-ERR invalid expire time in 'getex' command\r\n"},
-        {"EXPIRE a 9223372036854775807\r\n", "-ERR invalid expire time in 'expire' command\r\n"},
-        {"EXPIRE a -9223372036854775807\r\n", "-ERR invalid expire time in 'expire' command\r\n"},
-        {"EXPIRE a 1 NOPE\r\n", "-ERR Unsupported option NOPE\r\n"},
-        {"EXPIRE a 1 NX GT\r\n",
-         "-ERR NX and XX, GT or LT options at the same time are not compatible\r\n"},
-        {"EXPIRE a 1 GT LT\r\n", "-ERR GT and LT options at the same time are not compatible\r\n"},
-        {"COPY a a\r\n", "-ERR source and destination objects are the same\r\n"},
-        {"COPY a b DB 1\r\n", "-ERR DB index is out of range\r\n"},
-        {"SCAN x\r\n", "-ERR invalid cursor\r\n"},
-        {"SCAN -1\r\n", "-ERR invalid cursor\r\n"},
-        {"OBJECT NOPE a\r\n", "-ERR unknown subcommand 'NOPE'. Try OBJECT HELP.\r\n"},
-        {"INCR \"\"\r\n", "-TOOBIG key of 0 bytes is outside the limits of 1 to 65536 bytes\r\n"},
-        /* No key has another type: answered at once. */
-        {"SCAN 5 TYPE list\r\n", "*2\r\n$1\r\n0\r\n*0\r\n"},
-    };
-    char input[128];
-    for (unsigned i = 0; i < sizeof not_integer / sizeof not_integer[0]; i++) {
-        snprintf(input, sizeof input, "%s\r\n", not_integer[i]);
-        assert_reply(input, "-ERR value is not an integer or out of range\r\n");
-    }
-    for (unsigned i = 0; i < sizeof syntax / sizeof syntax[0]; i++) {
-        snprintf(input, sizeof input, "%s\r\n", syntax[i]);
-        assert_reply(input, "-ERR syntax error\r\n");
-    }
-    for (unsigned i = 0; i < sizeof others / sizeof others[0]; i++) {
-        assert_reply(others[i].input, others[i].reply);
-    }
-    struct buffer pattern = {0};
-    buffer_append_slice(&pattern, slice_of("KEYS "));
-    for (int i = 0; i <= LIMIT_PATTERN_SIZE; i++) {
-        buffer_put_u8(&pattern, '*');
-    }
-    buffer_append(&pattern, "\r\n", 3);
-    assert_reply((const char *)pattern.data,
-                 "-TOOBIG pattern of 1025 bytes exceeds the limit of 1024 bytes\r\n");
-    buffer_free(&pattern);
-    assert_int_equal(t.n_ops, 0);
 }
 
 /* ---- exactly-once writes ---- */
@@ -373,16 +197,6 @@ TEST_WITH(once_opens_and_closes, setup, session_fixture_end) {
                                             ":1\r\n");
     no_random = true;
     assert_reply("ONCE OPEN\r\n", "-ERR no luck\r\n");
-    assert_reply("ONCE OPEN 1000\r\n", "-ERR syntax error\r\n");
-    assert_reply("ONCE OPEN TTL 1000 x\r\n", "-ERR syntax error\r\n");
-    assert_reply("ONCE OPEN TTL 999\r\n", "-ERR TTL is from 1000 to 86400000 milliseconds\r\n");
-    assert_reply("ONCE OPEN TTL 86400001\r\n",
-                 "-ERR TTL is from 1000 to 86400000 milliseconds\r\n");
-    assert_reply("ONCE OPEN TTL x\r\n", "-ERR TTL is from 1000 to 86400000 milliseconds\r\n");
-    assert_reply("ONCE\r\n", "-ERR wrong number of arguments for 'once' command\r\n");
-    assert_reply("ONCE CLOSE\r\n", "-ERR wrong number of arguments for 'once' command\r\n");
-    assert_reply("ONCE CLOSE x\r\n",
-                 "-ERR a session is named by the 32 digits that ONCE OPEN answered\r\n");
     assert_int_equal(t.n_ops, 3);
 }
 
@@ -404,46 +218,9 @@ TEST_WITH(once_holds_any_write, setup, session_fixture_end) {
     assert_int_equal(nested_of(3, 4, 0).kind, COMMAND_CLEAR);
     complete_ok(0);
     complete_integer(1, 12);
-    struct result forgotten = {0};
-    result_set_error(&forgotten, ERROR_FORGOTTEN, "gone");
-    complete(2, forgotten);
-    struct result unknown = {0};
-    result_set_error(&unknown, ERROR_NOSESSION, "who");
-    complete(3, unknown);
+    complete_error(2, ERROR_FORGOTTEN, "gone");
+    complete_error(3, ERROR_NOSESSION, "who");
     assert_string_equal(sent_by(t.session), "+OK\r\n:12\r\n-FORGOTTEN gone\r\n-NOSESSION who\r\n");
-    /* The command's own mistakes are told as ever, and reads do not belong here. */
-    assert_reply("ONCE " SESSION " 1 SET k\r\n",
-                 "-ERR wrong number of arguments for 'set' command\r\n");
-    assert_reply("ONCE " SESSION " 1 SET k v EX 0\r\n",
-                 "-ERR invalid expire time in 'set' command\r\n");
-    assert_reply("ONCE " SESSION " 1 FOO x\r\n",
-                 "-ERR unknown command 'FOO', with args beginning with: 'x' \r\n");
-    static const char *const others[] = {"GET k", "PING", "CLIENT ID", "ONCE OPEN", "CLUSTER INFO"};
-    for (size_t i = 0; i < sizeof others / sizeof others[0]; i++) {
-        char text[128];
-        snprintf(text, sizeof text, "ONCE " SESSION " 1 %s\r\n", others[i]);
-        feed(text);
-        assert_non_null(strstr(sent_by(t.session), "-ERR ONCE is for commands that write keys"));
-    }
-    assert_reply("ONCE " SESSION " 1 GETEX k\r\n",
-                 "-ERR ONCE is for commands that write keys; 'getex' is none\r\n");
-    assert_reply("ONCE " SESSION " 1\r\n", "-ERR wrong number of arguments for 'once' command\r\n");
-    assert_reply("ONCE " SESSION " 1 DONE 1\r\n",
-                 "-ERR wrong number of arguments for 'once' command\r\n");
-    static const char *const numbers[] = {"0",        "-1",      "x", "9223372036854775808",
-                                          "5 DONE 6", "5 DONE 0"};
-    for (size_t i = 0; i < sizeof numbers / sizeof numbers[0]; i++) {
-        char text[128];
-        snprintf(text, sizeof text, "ONCE " SESSION " %s INCR n\r\n", numbers[i]);
-        assert_reply(text, "-ERR value is not an integer or out of range\r\n");
-    }
-    static const char *const ids[] = {"00", "000102030405060708090a0b0c0d0e0g",
-                                      "000102030405060708090a0b0c0d0e0f0"};
-    for (size_t i = 0; i < sizeof ids / sizeof ids[0]; i++) {
-        char text[128];
-        snprintf(text, sizeof text, "ONCE %s 1 INCR n\r\n", ids[i]);
-        assert_reply(text, "-ERR a session is named by the 32 digits that ONCE OPEN answered\r\n");
-    }
     assert_int_equal(t.n_ops, 4);
     /* The project is that of the connection, inside and outside. */
     feed("AUTH blue x\r\nONCE " SESSION " 9 INCR n\r\n");

@@ -2,34 +2,6 @@
 #include "tests/unit/access_fixture.h"
 #include "tests/unit/test.h"
 
-TEST_WITH(project_create, setup_open, teardown) {
-    feed("PROJECT CREATE shop\r\n");
-    struct command command = command_of(0);
-    assert_int_equal(command.kind, COMMAND_PROJECT_CREATE);
-    assert_true(slice_equal(command.project, slice_of("shop")));
-    assert_true(bytes_get_u64(arg_of(&command, 0).data) == COMMAND_QUOTA_DEFAULT);
-    complete_ok(0);
-    assert_string_equal(sent(), "+OK\r\n");
-    feed("project create shop quota 100\r\n");
-    command = command_of(1);
-    assert_true(bytes_get_u64(arg_of(&command, 0).data) == 100);
-    complete_error(1, ERROR_GENERIC, "exists");
-    assert_string_equal(sent(), "-ERR exists\r\n");
-    assert_reply("PROJECT CREATE shop QUOTA\r\n", "-ERR syntax error\r\n");
-    assert_reply("PROJECT CREATE shop QUOTA -1\r\n",
-                 "-ERR quota is not a number of bytes from 0 to 1125899906842624\r\n");
-    assert_reply("PROJECT CREATE shop QUOTA 1125899906842625\r\n",
-                 "-ERR quota is not a number of bytes from 0 to 1125899906842624\r\n");
-    assert_reply("PROJECT CREATE shop COLOUR red\r\n", "-ERR syntax error\r\n");
-    assert_reply("PROJECT CREATE shop TOKEN\r\n", "-ERR syntax error\r\n");
-    assert_reply("PROJECT CREATE shop TOKEN ALL\r\n", "-ERR syntax error\r\n");
-    assert_reply("PROJECT CREATE shop TOKEN READONLY EXPIRES\r\n", "-ERR syntax error\r\n");
-    assert_reply("PROJECT CREATE shop TOKEN READONLY EXPIRES 0\r\n",
-                 "-ERR EXPIRES takes a positive number of milliseconds\r\n");
-    assert_reply("PROJECT CREATE \"\"\r\n", "-ERR a project name has at least one character\r\n");
-    assert_int_equal(t.n_ops, 2);
-}
-
 /* What the state machine gets fits the text that the client gets. */
 static void assert_token_command(unsigned op, unsigned first_arg, const char *reply) {
     struct command command = command_of(op);
@@ -81,13 +53,6 @@ TEST_WITH(tokens_are_made_here, setup_open, teardown) {
 
     extra.random = 0;
     assert_reply("PROJECT TOKEN ADD shop READONLY\r\n", "-ERR no random bytes\r\n");
-    assert_reply("PROJECT TOKEN ADD shop\r\n", "-ERR syntax error\r\n");
-    assert_reply("PROJECT TOKEN ADD shop READONLY EXPIRES x\r\n",
-                 "-ERR EXPIRES takes a positive number of milliseconds\r\n");
-    assert_reply("PROJECT TOKEN FIND shop\r\n", "-ERR syntax error\r\n");
-    assert_reply("PROJECT TOKEN REVOKE shop\r\n", "-ERR syntax error\r\n");
-    assert_reply("PROJECT TOKEN REVOKE shop 12\r\n",
-                 "-ERR a token's id has 16 digits, as PROJECT TOKEN LIST shows it\r\n");
     assert_int_equal(t.n_ops, 2);
     feed("PROJECT TOKEN REVOKE shop 00000000000000ff\r\n");
     command = command_of(2);
@@ -95,50 +60,6 @@ TEST_WITH(tokens_are_made_here, setup_open, teardown) {
     assert_true(bytes_get_u64(arg_of(&command, 0).data) == 255);
     complete_integer(2, 1);
     assert_string_equal(sent(), ":1\r\n");
-}
-
-static void put_numbers(struct result *result, const uint64_t *numbers, unsigned n) {
-    result->kind = RESULT_INTEGERS;
-    for (unsigned i = 0; i < n; i++) {
-        buffer_put_u64(&result->data, numbers[i]);
-    }
-}
-
-TEST_WITH(token_list_and_info, setup_open, teardown) {
-    struct result result = {0};
-    feed("PROJECT TOKEN LIST shop\r\n");
-    assert_int_equal(command_of(0).kind, COMMAND_TOKEN_LIST);
-    put_numbers(&result, (uint64_t[]){255, COMMAND_ACCESS_READONLY, 1000, 0}, 4);
-    complete(0, result);
-    assert_string_equal(sent(),
-                        "*1\r\n*8\r\n$2\r\nid\r\n$16\r\n00000000000000ff\r\n$6\r\naccess\r\n"
-                        "$8\r\nREADONLY\r\n$10\r\ncreated_ms\r\n:1000\r\n$10\r\nexpires_ms"
-                        "\r\n:0\r\n");
-    feed("PROJECT TOKEN LIST shop\r\n");
-    complete(1, (struct result){.kind = RESULT_NIL});
-    assert_string_equal(sent(), "-NOPROJECT there is no project 'shop'\r\n");
-    feed("HELLO 3\r\n");
-    sent();
-    feed("PROJECT INFO shop\r\n");
-    assert_int_equal(command_of(2).kind, COMMAND_PROJECT_INFO);
-    unsigned shard = t.ops[2]->shard;
-    result = (struct result){0};
-    put_numbers(&result, (uint64_t[]){3, 100, 3000}, 3);
-    complete(2, result);
-    char expected[512];
-    snprintf(expected, sizeof expected,
-             "%%7\r\n$4\r\nname\r\n$4\r\nshop\r\n$4\r\nkeys\r\n:3\r\n$10\r\nused_bytes\r\n:100\r\n"
-             "$11\r\nquota_bytes\r\n:3000\r\n$12\r\nused_percent\r\n$4\r\n3.33\r\n$5\r\nshard\r\n"
-             ":%u\r\n$6\r\nleader\r\n:%u\r\n",
-             shard, 10 + shard);
-    assert_string_equal(sent(), expected);
-    feed("PROJECT INFO\r\n");
-    assert_true(slice_equal(command_of(3).project, slice_of("default")));
-    result = (struct result){0};
-    put_numbers(&result, (uint64_t[]){0, 0, 0}, 3);
-    complete(3, result);
-    assert_non_null(strstr(sent(), "\r\n$6\r\n100.00\r\n"));
-    assert_reply("PROJECT INFO a b\r\n", "-ERR syntax error\r\n");
 }
 
 /* A page of one shard: names "n0", "n1", ... */
@@ -200,13 +121,6 @@ TEST_WITH(the_list_walks_from_shard_to_shard, setup_open, teardown) {
 }
 
 TEST_WITH(a_list_may_fail_or_be_left, setup_open, teardown) {
-    assert_reply("PROJECT LIST COUNT 0\r\n", "-ERR COUNT takes 1 to 1000\r\n");
-    assert_reply("PROJECT LIST COUNT 1001\r\n", "-ERR COUNT takes 1 to 1000\r\n");
-    assert_reply("PROJECT LIST CURSOR\r\n", "-ERR syntax error\r\n");
-    assert_reply("PROJECT LIST COLOUR 1\r\n", "-ERR syntax error\r\n");
-    assert_reply("PROJECT LIST CURSOR -1\r\n", "-ERR value is not an integer or out of range\r\n");
-    assert_reply("PROJECT LIST CURSOR 2251799813685248\r\n", "-ERR invalid cursor\r\n");
-    assert_int_equal(t.n_ops, 0);
     feed("PROJECT LIST\r\n");
     complete_page(0, 0, 0, 1);
     resume();

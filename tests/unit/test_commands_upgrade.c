@@ -1,5 +1,5 @@
 /* Commands that nodes of the release before do not know, while those may still lead: a new cluster
- * is past that in a moment, so nobody is refused for it. */
+ * is past that in a moment, so what can be answered in another way is. */
 #include "node/machine/machine.h"
 #include "tests/unit/session_fixture.h"
 #include "tests/unit/test.h"
@@ -40,6 +40,20 @@ TEST_WITH(browse_asks_a_leader_that_knows_it, setup, session_fixture_end) {
     feed("BROWSE a\r\n");
     assert_int_equal(command_of(0).kind, COMMAND_BROWSE);
     assert_int_equal(t.ops[0]->level, READ_LINEARIZABLE);
+}
+
+TEST_WITH(what_has_no_older_words_is_refused, setup, session_fixture_end) {
+    static const char *const texts[] = {"ATOMIC SUM n 1\r\n", "BROWSE a TO b\r\n",
+                                        "BROWSE a VALUES\r\n"};
+    t.status.level = MACHINE_LEVEL_3 - 1;
+    for (size_t i = 0; i < sizeof texts / sizeof texts[0]; i++) {
+        feed(texts[i]);
+        assert_non_null(strstr(sent(), " needs feature level 3, see CLUSTER LEVEL"));
+    }
+    assert_int_equal(t.n_ops, 0);
+    t.status.level = MACHINE_LEVEL_3;
+    feed("ATOMIC SUM n 1\r\n");
+    assert_int_equal(command_of(0).kind, COMMAND_ATOMIC);
 }
 
 TEST_WITH(script_flush_waits, setup, session_fixture_end) {

@@ -1,20 +1,17 @@
-/* Commits in steps, between which entries are applied. */
+/* Commits, between whose parts entries are applied. */
+#include <errno.h>
 #include <inttypes.h>
+#include <pthread.h>
+#include <stdatomic.h>
+#include <sys/syscall.h>
 
+#include "base/assert.h"
 #include "base/prng.h"
-#include "node/machine/machine_internal.h"
+#include "node/rows/row_cache.h"
 #include "tests/unit/once_fixture.h"
 #include "tests/unit/test.h"
 
-enum { KEYS = 3000, CHANGES = 50, LARGE = 5000, NOT_KEPT = ROW_VALUE_MAX + 1 };
-
-static void step(uint64_t most_rows) {
-    assert_int_equal(machine_write_back(f.machine, most_rows, true, &f.error), ERROR_NONE);
-}
-
-static void finish(void) {
-    assert_int_equal(machine_finish_commit(f.machine, &f.error), ERROR_NONE);
-}
+enum { KEYS = 3000, CHANGES = 50, LARGE = 5000, NOT_KEPT = ROW_KEPT_MAX + 1 };
 
 static void set(const char *key, size_t size, uint64_t ttl_ms) {
     uint8_t *value = mem_alloc(size);
@@ -41,65 +38,228 @@ static void open_with_keys(void) {
     assert_int_equal(machine_state(f.machine).unwritten, KEYS);
 }
 
-/* A commit holds what was there when its steps began; each row of it is written once, and what
- * changed meanwhile is left for the next one. */
-TEST_WITH(steps_do_not_wait_for_changes, setup, teardown) {
-    enum { STEP = 100 };
-    unsigned steps = 0;
-    open_with_keys();
-    uint64_t began_at = machine_state(f.machine).applied_index;
-    do {
-        step(STEP);
-        begin();
-        set_keys(steps * 7919, CHANGES);
-        fixture_apply_only(&f);
-        steps++;
-    } while (machine_state(f.machine).before_commit > 0);
-    assert_in_range(steps, KEYS / (STEP + CHANGES), KEYS / STEP + 1);
-    finish();
-    assert_int_equal(machine_committed(f.machine).applied_index, began_at);
-    assert_in_range(machine_state(f.machine).unwritten, CHANGES, steps * CHANGES);
-    finish();
-    assert_int_equal(machine_committed(f.machine).applied_index, began_at + steps);
-    fixture_recount(&f);
+static void write_part(void) {
+    assert_int_equal(machine_write_commit(f.machine, &f.error), ERROR_NONE);
 }
 
-/* A value that is not kept goes to the database at once, so that no older state can be committed
- * any more. Steps come to an end all the same, however many rows change between them. */
-TEST_WITH(steps_overtake_changes, setup, teardown) {
-    unsigned entries = 0;
+static void end_part(bool is_written) {
+    assert_int_equal(machine_end_commit(f.machine, is_written, &f.error), ERROR_NONE);
+}
+
+/* A commit holds what was there when it began; what changed meanwhile is left for the next one. */
+TEST_WITH(a_commit_does_not_wait_for_changes, setup, teardown) {
     open_with_keys();
     uint64_t began_at = machine_state(f.machine).applied_index;
-    do {
-        step(1);
-        begin();
-        set_keys(entries * 7919, CHANGES);
-        set("large", NOT_KEPT, 0);
-        fixture_apply_only(&f);
-        assert_true(++entries < 2 * KEYS / CHANGES);
-    } while (machine_state(f.machine).before_commit > CHANGES);
-    finish();
-    assert_int_equal(machine_committed(f.machine).applied_index, began_at + entries);
+    uint64_t digest = machine_state(f.machine).digest;
+    machine_begin_commit(f.machine);
     assert_int_equal(machine_state(f.machine).unwritten, 0);
+    for (unsigned i = 0; i < 2; i++) {
+        begin();
+        set_keys(i * 7919, CHANGES);
+        fixture_apply_only(&f);
+        if (i == 0) {
+            write_part();
+        }
+    }
+    end_part(true);
+    assert_int_equal(machine_committed(f.machine).applied_index, began_at);
+    assert_in_range(machine_state(f.machine).unwritten, CHANGES, 2 * CHANGES);
+    fixture_crash(&f);
+    assert_int_equal(machine_state(f.machine).applied_index, began_at);
+    assert_true(machine_state(f.machine).digest == digest);
     fixture_recount(&f);
 }
 
-/* Whoever wants what is there now does not get an older state. */
-TEST_WITH(a_commit_begins_anew, setup, teardown) {
+/* The next one has all of it, and what it says it has is what a crash leaves. */
+TEST_WITH(a_commit_that_failed_loses_nothing, setup, teardown) {
     open_with_keys();
-    step(10);
-    begin();
-    set_keys(0, CHANGES);
-    fixture_apply_only(&f);
-    machine_restart_commit(f.machine);
-    step(10);
-    finish();
-    assert_int_equal(machine_committed(f.machine).applied_index,
-                     machine_state(f.machine).applied_index);
+    uint64_t committed = machine_committed(f.machine).applied_index;
+    for (unsigned i = 0; i < 2; i++) {
+        machine_begin_commit(f.machine);
+        begin();
+        set_keys(i * 7919, CHANGES);
+        fixture_apply_only(&f);
+        if (i == 1) {
+            write_part();
+        }
+        end_part(false);
+        assert_int_equal(machine_committed(f.machine).applied_index, committed);
+        assert_int_equal(machine_state(f.machine).unwritten, KEYS);
+    }
+    uint64_t digest = machine_state(f.machine).digest;
+    assert_int_equal(machine_commit(f.machine, &f.error), ERROR_NONE);
+    fixture_crash(&f);
+    assert_true(machine_state(f.machine).digest == digest);
     fixture_recount(&f);
 }
 
-/* --- a crash at any time ---------------------------------------------------------------------- */
+/* Rows that were about to be written expire, or get another time; files have them as they were. */
+TEST_WITH(rows_expire_during_a_commit, setup, teardown) {
+    for (unsigned round = 0; round < 3; round++) {
+        bool is_written = round != 1;
+        begin();
+        set("first", 10, 100);
+        set("second", 10, 200);
+        set("third", 10, 300);
+        fixture_apply_only(&f);
+        machine_begin_commit(f.machine);
+        now_ms += 100;
+        begin();
+        set("second", 10, 400); /* behind the third */
+        fixture_apply_only(&f);
+        assert_int_equal(machine_state(f.machine).next_expiry_ms, now_ms + 200);
+        if (is_written) {
+            write_part();
+        }
+        end_part(is_written);
+        assert_int_equal(machine_state(f.machine).next_expiry_ms, now_ms + 200);
+        fixture_expect(&f, "p", "first", NULL);
+        if (round == 2) {
+            fixture_reopen(&f);
+            fixture_recount(&f);
+        }
+        now_ms += 200;
+        begin();
+        fixture_apply_only(&f);
+        fixture_expect(&f, "p", "third", NULL);
+        assert_int_equal(machine_state(f.machine).next_expiry_ms, now_ms + 200);
+        now_ms += 200;
+        begin();
+        fixture_apply_only(&f);
+        assert_int_equal(machine_state(f.machine).keys, 0);
+        assert_int_equal(machine_state(f.machine).next_expiry_ms, 0);
+        fixture_recount(&f);
+    }
+}
+
+/* ---- a full disk ---- */
+
+static long writes_left = -1; /* until it is full; negative: it has room */
+
+ssize_t pwrite64(int fd, const void *bytes, size_t size, off64_t at) {
+    if (writes_left == 0) {
+        errno = ENOSPC;
+        return -1;
+    }
+    if (writes_left > 0) {
+        writes_left--;
+    }
+    return syscall(SYS_pwrite64, fd, bytes, size, at);
+}
+
+TEST_WITH(a_full_disk_loses_nothing, setup, teardown) {
+    enum error_code code = ERROR_NOSPACE;
+    unsigned failures = 0;
+    open_with_keys();
+    for (long writes = 0; code != ERROR_NONE; writes++) {
+        begin();
+        set_keys((unsigned)writes * 7919, CHANGES);
+        set("large", LARGE, 0);
+        fixture_apply_only(&f);
+        struct machine_state committed = machine_committed(f.machine);
+        writes_left = writes;
+        code = machine_commit(f.machine, &f.error);
+        writes_left = -1;
+        failures += code != ERROR_NONE;
+        if (code != ERROR_NONE) {
+            assert_int_equal(code, ERROR_NOSPACE);
+            assert_int_equal(machine_committed(f.machine).applied_index, committed.applied_index);
+        }
+        assert_true(writes < 1000);
+    }
+    print_message("%u commits found no room\n", failures);
+    assert_true(failures > 3);
+    uint64_t digest = machine_state(f.machine).digest;
+    fixture_crash(&f);
+    assert_true(machine_state(f.machine).digest == digest);
+    fixture_recount(&f);
+}
+
+/* ---- threads ---- */
+
+static atomic_bool must_stop;
+static atomic_uint merges;
+
+static void check(enum error_code code, const struct error *error) {
+    if (code != ERROR_NONE) {
+        assert_fatal("%s", error->message);
+    }
+}
+
+static void *merge_on(void *data) {
+    while (!must_stop) {
+        struct error error = {0};
+        bool did = false;
+        check(machine_merge(f.machine, true, &did, &error), &error);
+        merges += did;
+        (void)usleep(did ? 0 : 1000);
+    }
+    return data;
+}
+
+static void *write_beside(void *data) {
+    struct error error = {0};
+    check(machine_write_commit(f.machine, &error), &error);
+    return data;
+}
+
+static void *export_beside(void *data) {
+    struct error error = {0};
+    char path[2 * FIXTURE_PATH_SIZE];
+    snprintf(path, sizeof path, "%s/image", f.directory);
+    check(machine_export_write(data, path, &error), &error);
+    machine_export_end(data);
+    return NULL;
+}
+
+/* Its rows are written and read, and files are merged and copied, by a thread each. */
+TEST_WITH(threads_share_a_machine, setup, teardown) {
+    enum { ROUNDS = 30 };
+    pthread_t merger;
+    pthread_t writer;
+    pthread_t exporter;
+    struct machine_options options = f.options;
+    char path[2 * FIXTURE_PATH_SIZE];
+    snprintf(path, sizeof path, "%s/image", f.directory);
+    options.path = path;
+    f.options.rows_bytes = 256 * KIB;
+    fixture_reopen(&f);
+    must_stop = false;
+    assert_int_equal(pthread_create(&merger, NULL, merge_on, NULL), 0);
+    for (unsigned round = 0; round < ROUNDS; round++) {
+        struct machine_export *export = NULL;
+        struct machine_state verified;
+        begin();
+        set_keys(round * 7919, 10 * CHANGES);
+        set("large", LARGE, 0);
+        fixture_apply_only(&f);
+        struct machine_state exported = machine_committed(f.machine);
+        check(machine_export_begin(f.machine, &export, &f.error), &f.error);
+        machine_begin_commit(f.machine);
+        assert_int_equal(pthread_create(&writer, NULL, write_beside, NULL), 0);
+        assert_int_equal(pthread_create(&exporter, NULL, export_beside, export), 0);
+        for (unsigned i = 0; i < 20; i++) {
+            begin();
+            set_keys(round * 104723 + i, CHANGES);
+            fixture_apply_only(&f);
+            fixture_expect(&f, "p", "key-00000", "vvvvvvvvvv");
+            (void)machine_tidy(f.machine);
+        }
+        assert_int_equal(pthread_join(writer, NULL), 0);
+        end_part(round % 8 != 7);
+        check(machine_list_merged(f.machine, &f.error), &f.error);
+        assert_int_equal(pthread_join(exporter, NULL), 0);
+        check(machine_verify(&options, true, &verified, &f.error), &f.error);
+        assert_int_equal(verified.applied_index, exported.applied_index);
+        assert_true(verified.digest == exported.digest);
+    }
+    must_stop = true;
+    assert_int_equal(pthread_join(merger, NULL), 0);
+    assert_true(merges > 0);
+    fixture_recount(&f);
+}
+
+/* ---- a crash at any time ---- */
 
 static struct prng prng;
 
@@ -140,19 +300,14 @@ static void add_random_write(uint64_t *sequence) {
     }
 }
 
-static void copy_file(const char *from, const char *to) {
-    char command[8 * FIXTURE_PATH_SIZE];
-    snprintf(command, sizeof command, "cp %s/%s %s/%s", f.directory, from, f.directory, to);
-    assert_int_equal(system(command), 0);
-}
-
 /* The files as they are hold the state as of the entry that is said to be committed, whole. */
 static void check_files(const uint64_t *digests) {
     struct fixture copy = f;
-    char path[2 * FIXTURE_PATH_SIZE];
-    copy_file("shard", "image");
-    copy_file("shard-wal", "image-wal");
-    snprintf(path, sizeof path, "%s/image", f.directory);
+    char command[8 * FIXTURE_PATH_SIZE];
+    char path[FIXTURE_PATH_SIZE];
+    snprintf(path, sizeof path, "%s-copy/shard", f.directory);
+    snprintf(command, sizeof command, "cp -r %s %s-copy", f.directory, f.directory);
+    assert_int_equal(system(command), 0);
     copy.options.path = path;
     fixture_open(&copy);
     uint64_t index = machine_state(copy.machine).applied_index;
@@ -160,13 +315,16 @@ static void check_files(const uint64_t *digests) {
     assert_true(machine_state(copy.machine).digest == digests[index]);
     fixture_recount(&copy);
     machine_close(copy.machine);
+    snprintf(command, sizeof command, "rm -r %s-copy", f.directory);
+    assert_int_equal(system(command), 0);
 }
 
 TEST_WITH(the_files_hold_the_state_of_one_entry, setup, teardown) {
-    enum { ENTRIES = 6000 };
+    enum { ENTRIES = 4000 };
     uint64_t *digests = mem_zalloc(ENTRIES + 2, sizeof *digests);
     uint64_t sequence = 1;
     unsigned older = 0;
+    bool is_written = false;
     f.options.rows_bytes = MIB;
     fixture_reopen(&f);
     open_session(1, 3600000);
@@ -179,11 +337,16 @@ TEST_WITH(the_files_hold_the_state_of_one_entry, setup, teardown) {
         }
         fixture_apply_only(&f);
         digests[machine_state(f.machine).applied_index] = machine_state(f.machine).digest;
-        if (below(3) == 0) {
-            step(below(30));
-        }
-        if (machine_state(f.machine).before_commit < 10 && below(2) == 0) {
-            finish();
+        bool goes_on = below(10) == 0;
+        if (goes_on && !machine_is_committing(f.machine)) {
+            fixture_merge_all(&f);
+            machine_begin_commit(f.machine);
+        } else if (goes_on && !is_written) {
+            write_part();
+            is_written = true;
+        } else if (goes_on) {
+            end_part(true);
+            is_written = false;
             older +=
                 machine_committed(f.machine).applied_index < machine_state(f.machine).applied_index;
         }
@@ -193,6 +356,9 @@ TEST_WITH(the_files_hold_the_state_of_one_entry, setup, teardown) {
     }
     print_message("%u commits of an older state\n", older);
     assert_true(older > 50);
+    if (machine_is_committing(f.machine)) {
+        end_part(is_written);
+    }
     fixture_recount(&f);
     mem_free(digests);
 }

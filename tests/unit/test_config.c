@@ -1,3 +1,4 @@
+#include <glob.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/stat.h>
@@ -175,14 +176,62 @@ TEST(bad_nodes) {
                    "port of 1 to 65535");
     assert_refused("node = 1 a:1\n",
                    "node.conf:1: node = '1 a:1': the peer address must be HOST:PORT with a port "
-                   "of 1 to 65535, and nothing may follow it");
-    char text[4096] = "";
-    for (int i = 1; i <= LIMIT_NODES + 1; i++) {
+                   "of 1 to 65535, and nothing but `reader` may follow it");
+    assert_refused("node = 1 a:1 b:2 writer\n",
+                   "node.conf:1: node = '1 a:1 b:2 writer': the peer address must be HOST:PORT "
+                   "with a port of 1 to 65535, and nothing but `reader` may follow it");
+}
+
+/* `n` lines from node `first` on. */
+static void add_nodes(char text[8192], int first, int n, const char *end) {
+    for (int i = first; i < first + n; i++) {
         char line[64];
-        snprintf(line, sizeof line, "node = %d h%d:1 h%d:2\n", i, i, i);
+        snprintf(line, sizeof line, "node = %d h%d:1 h%d:2%s\n", i, i, i, end);
         strcat(text, line);
     }
-    assert_refused(text, "node.conf:17: node = '17 h17:1 h17:2': a cluster has at most 16 nodes");
+}
+
+TEST(as_many_nodes_as_there_may_be) {
+    char text[8192] = "";
+    add_nodes(text, 1, 17, "");
+    assert_refused(text, "node.conf:17: node = '17 h17:1 h17:2': a cluster has at most 16 nodes "
+                         "that vote, and 32 readers");
+    text[0] = '\0';
+    add_nodes(text, 1, 33, " reader");
+    assert_refused(text, "node.conf:33: node = '33 h33:1 h33:2 reader': a cluster has at most 16 "
+                         "nodes that vote, and 32 readers");
+    strcpy(text, "cluster = a\nnode_id = 2\ndata_dir = /x\ninsecure_listen = yes\n");
+    add_nodes(text, 1, 16, "");
+    add_nodes(text, 17, 32, " reader");
+    assert_int_equal(parse(text), ERROR_NONE);
+    assert_int_equal(config.n_nodes, LIMIT_NODES);
+    assert_int_equal(config_count_nodes(&config, CONFIG_ROLE_READER), LIMIT_READERS);
+    assert_int_equal(config.role, CONFIG_ROLE_VOTER);
+    assert_false(config.join);
+}
+
+#define READS "node = 4 127.0.0.1:7104 127.0.0.1:7204"
+
+TEST(a_reader_says_so_in_either_place) {
+    static const char *const files[] = {"role = reader\n" READS "\n", READS " reader\n",
+                                        "role = reader\n" READS " READER\n"};
+    char text[1024];
+    for (size_t i = 0; i < 3; i++) {
+        snprintf(text, sizeof text, "cluster = a\nnode_id = 4\ndata_dir = /x\n" NODES "%s",
+                 files[i]);
+        assert_int_equal(parse(text), ERROR_NONE);
+        assert_int_equal(config.role, CONFIG_ROLE_READER);
+        assert_int_equal(config_find_node(&config, 4)->role, CONFIG_ROLE_READER);
+        assert_int_equal(config_find_node(&config, 1)->role, CONFIG_ROLE_VOTER);
+        assert_true(config.join);
+    }
+    assert_refused("role = voter\ncluster = a\nnode_id = 4\ndata_dir = /x\n" NODES READS
+                   " reader\n",
+                   "node.conf:1: role = 'voter': the `node` line of node 4 says that it is a "
+                   "reader");
+    assert_refused("role = reader\ncluster = a\nnode_id = 4\ndata_dir = /x\n" READS "\n",
+                   "node.conf:1: role = 'reader': a reader copies from nodes that vote, and no "
+                   "`node` line is that of one");
 }
 
 TEST(checks_across_keys) {
@@ -503,6 +552,115 @@ TEST(data_dir) {
     assert_non_null(strstr(error.message, "No such file or directory"));
     assert_int_not_equal(config_load(&config, dir, &error), ERROR_NONE);
     rmdir(dir);
+}
+
+TEST(changes_are_told_by_when_they_count) {
+    static struct config fresh;
+    struct buffer names = {0};
+    assert_int_equal(parse("slow_ms = 1s\nmax_connections = 5\n" MINIMAL), ERROR_NONE);
+    fresh = config;
+    /* As where the host allows fewer than the default. */
+    fresh.max_pipeline--;
+    config_write_changes(&config, &fresh, AT_START, &names);
+    assert_int_equal(names.size, 0);
+    assert_int_equal(parse("shards = 4\njoin = yes\nslow_ms = 1000\n" MINIMAL), ERROR_NONE);
+    config_write_changes(&config, &fresh, AT_START, &names);
+    assert_true(slice_equal(buffer_slice(&names), slice_of("join,max_connections")));
+    names.size = 0;
+    config_write_changes(&config, &fresh, AT_FOUNDING, &names);
+    assert_true(slice_equal(buffer_slice(&names), slice_of("shards")));
+    buffer_free(&names);
+}
+
+/* The next line of a file of the source tree, without its end; NULL: no more. */
+static char *next_line(FILE *file, char line[1024]) {
+    char *text = fgets(line, 1024, file);
+    if (text != NULL) {
+        text[strcspn(text, "\n")] = '\0';
+    }
+    return text;
+}
+
+static FILE *open_source(const char *path) {
+    FILE *file = fopen(path, "r");
+    assert_non_null(file);
+    return file;
+}
+
+TEST(the_installed_example_is_valid) {
+    char line[1024];
+    struct buffer text = {0};
+    FILE *file = open_source(SOURCE_DIR "/packaging/invoke-kvd.conf");
+    while (next_line(file, line) != NULL) {
+        if (line[0] == '#' && line[1] != ' ' && line[1] != '\0') {
+            buffer_printf(&text, "%s\n", line + 1);
+        }
+    }
+    fclose(file);
+    buffer_put_u8(&text, '\0');
+    if (parse((const char *)text.data) != ERROR_NONE) {
+        fail_msg("%s", error.message);
+    }
+    assert_int_equal(config.n_nodes, 3);
+    buffer_free(&text);
+}
+
+TEST(the_role_writes_keys_that_there_are) {
+    char line[1024];
+    unsigned found = 0;
+    FILE *file = open_source(SOURCE_DIR "/ansible/roles/invoke_kv/templates/invoke-kvd.conf.j2");
+    while (next_line(file, line) != NULL) {
+        if (line[0] < 'a' || line[0] > 'z') {
+            continue;
+        }
+        config_init(&config);
+        if (config_set(&config, line, &error) != ERROR_NONE &&
+            strstr(error.message, "unknown key") != NULL) {
+            fail_msg("%s", error.message);
+        }
+        found++;
+    }
+    fclose(file);
+    assert_true(found > 10);
+}
+
+/* Of a row "| `KEY` | VALUE: REMARK | ...". */
+static void check_default(const char *row) {
+    char name[64], value[64], assignment[160];
+    struct buffer changed = {0};
+    if (sscanf(row, "| `%63[^`]` | %63[^:| ]", name, value) == 2) {
+        config_init(&config);
+        struct config initial = config;
+        snprintf(assignment, sizeof assignment, "%s=%s", name, value);
+        if (config_set(&config, assignment, &error) != ERROR_NONE) {
+            fail_msg("%s", error.message);
+        }
+        config_write_changes(&initial, &config, AT_START, &changed);
+        if (changed.size > 0) {
+            fail_msg("the documentation has another default: %s", row);
+        }
+    }
+}
+
+TEST(defaults_stand_in_the_documentation) {
+    char line[1024];
+    glob_t pages;
+    unsigned found = 0;
+    assert_int_equal(glob(SOURCE_DIR "/docs/*.md", 0, NULL, &pages), 0);
+    for (size_t i = 0; i < pages.gl_pathc; i++) {
+        bool is_table = false;
+        FILE *file = open_source(pages.gl_pathv[i]);
+        while (next_line(file, line) != NULL) {
+            if (is_table) {
+                check_default(line);
+                found++;
+            }
+            is_table = strncmp(line, "| key | default |", 17) == 0 || (is_table && line[0] == '|');
+        }
+        fclose(file);
+    }
+    globfree(&pages);
+    assert_true(found > 10);
 }
 
 TEST(describe_lists_every_key) {

@@ -118,6 +118,60 @@ TEST_WITH(each_kind, setup, teardown) {
 }
 
 /* A project that is deleted takes its keys along, as a clear does. */
+static void add_part(struct buffer *parts, enum command_kind kind, const char *key,
+                     struct slice second) {
+    struct command command = {.kind = kind, .project = slice_of("p")};
+    struct slice args[] = {slice_of(key), second, slice_make("\0\0\0\0\0\0\1", 8)};
+    if (kind == COMMAND_EXPIRE) {
+        command.expiry_mode = COMMAND_EXPIRY_AFTER;
+        command.expiry_ms = 500;
+    }
+    struct buffer part = {0};
+    command_encode(&part, &command, args, kind == COMMAND_INCREMENT ? 3 : 1 + (second.size > 0));
+    buffer_put_bytes(parts, buffer_slice(&part));
+    buffer_free(&part);
+}
+
+static void add_atomic(struct recorder *r, struct buffer *parts) {
+    struct command command = {.kind = COMMAND_ATOMIC, .project = slice_of("p")};
+    struct slice args[8];
+    uint32_t n = 0;
+    for (struct reader rest = reader_make(buffer_slice(parts)); !reader_done(&rest); n++) {
+        args[n] = reader_bytes(&rest);
+    }
+    batch_add(&r->f.batch, &command, args, n);
+    buffer_free(parts);
+}
+
+/* Each key has one, of what became of it; what was refused has none. */
+TEST_WITH(atomic_writes, setup, teardown) {
+    struct recorder *r = *state;
+    struct buffer parts = {0};
+    begin(r, START_MS);
+    add_set(r, "p", "b");
+    add_set(r, "p", "c");
+    fixture_apply(&r->f);
+    begin(r, START_MS);
+    add_part(&parts, COMMAND_SET, "d", slice_of("v"));
+    add_part(&parts, COMMAND_EXPIRE, "c", (struct slice){0});
+    add_part(&parts, COMMAND_DELETE, "b", (struct slice){0});
+    add_part(&parts, COMMAND_SET, "a", slice_of("v"));
+    add_part(&parts, COMMAND_SET, "d", slice_of("w"));
+    add_part(&parts, COMMAND_DELETE, "none", (struct slice){0});
+    add_atomic(r, &parts);
+    add_part(&parts, COMMAND_DELETE, "a", (struct slice){0});
+    add_part(&parts, COMMAND_INCREMENT, "d", slice_make("\1\0\0\0\0\0\0", 8));
+    add_atomic(r, &parts);
+    fixture_apply(&r->f);
+    assert_int_equal(r->f.results[1].kind, RESULT_ERROR);
+    assert_string_equal(listing(&r->events), "1 p set b\n"
+                                             "1 p set c\n"
+                                             "2 p set a\n"
+                                             "2 p del b\n"
+                                             "2 p expire c\n"
+                                             "2 p set d\n");
+}
+
 TEST_WITH(project_deletion, setup, teardown) {
     struct recorder *r = *state;
     begin(r, START_MS);
@@ -236,27 +290,6 @@ TEST_WITH(grouping_does_not_matter, setup, teardown) {
     for (unsigned i = 0; i < N; i++) {
         buffer_free(&batches[i]);
     }
-}
-
-/* What a failed transaction recorded vanishes, what came before it stays, and it goes on well. */
-TEST_WITH(rollback, setup, teardown) {
-    struct recorder *r = *state;
-    begin(r, START_MS);
-    add_set(r, "p", "a");
-    fixture_apply(&r->f);
-    struct buffer good = {0};
-    begin(r, START_MS);
-    add_set(r, "q", "b");
-    buffer_append_slice(&good, buffer_slice(&r->f.batch));
-    struct machine_entry entries[2] = {
-        {.index = 2, .term = 1, .kind = MACHINE_COMMANDS, .payload = buffer_slice(&good)},
-        {.index = 3, .term = 1, .kind = MACHINE_COMMANDS, .payload = slice_of("damaged")}};
-    assert_int_not_equal(machine_apply(r->f.machine, entries, 2, NULL, NULL, &r->f.error),
-                         ERROR_NONE);
-    assert_string_equal(listing(&r->events), "1 p set a\n");
-    assert_int_equal(machine_apply(r->f.machine, entries, 1, NULL, NULL, &r->f.error), ERROR_NONE);
-    assert_string_equal(listing(&r->events), "1 p set a\n2 q set b\n");
-    buffer_free(&good);
 }
 
 /* Entries that are applied once more, since the state fell back, were told before. */

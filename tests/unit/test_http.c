@@ -1,16 +1,18 @@
 /* What HTTP decides without a socket: heads and queries, whom the doors let in, what a pass is
- * worth, replies of sessions, cures. */
+ * worth, replies of sessions. */
 #include <stdio.h>
 #include <stdlib.h>
+#include <zlib.h>
 
-#include "base/cluster_health.h"
 #include "base/mem.h"
-#include "node/http/cures.h"
+#include "node/http/api.h"
 #include "node/http/doors.h"
 #include "node/http/http_internal.h"
 #include "node/http/pass.h"
 #include "node/http/reply.h"
 #include "node/http/sign_outs.h"
+#include "node/http/tags.h"
+#include "tests/unit/docs_table.h"
 #include "tests/unit/test.h"
 #include "tests/unit/tls_fixture.h"
 
@@ -127,13 +129,127 @@ TEST(queries) {
     buffer_free(&out);
 }
 
-/* ---- room for bodies ---- */
+/* ---- compression ---- */
+
+TEST(clients_say_whether_they_take_gzip) {
+    static const char *const takes[] = {
+        "gzip",   "br, GZIP;q=0.5", "deflate ,gzip; q=1", "*",
+        "x-gzip", "br;q=0, *",      "gzip;level=1",       "gzip;q=0.001"};
+    static const char *const refuses[] = {
+        "", "br", "gzip;q=0", "*, gzip;q=0.000", "*;q=0", "gzip2", "identity", ",", "gzip; q = 0"};
+    for (size_t i = 0; i < sizeof takes / sizeof takes[0]; i++) {
+        assert_true(http_accepts_gzip(slice_of(takes[i])));
+    }
+    for (size_t i = 0; i < sizeof refuses / sizeof refuses[0]; i++) {
+        assert_false(http_accepts_gzip(slice_of(refuses[i])));
+    }
+}
+
+TEST(compression_has_its_share_of_time) {
+    struct gzip_time time;
+    gzip_time_init(&time);
+    uint64_t now_ms = time.since_ms;
+    gzip_time_use(&time, 2 * GZIP_US_MOST);
+    assert_false(gzip_time_is_left(&time, now_ms));
+    assert_false(gzip_time_is_left(&time, now_ms + GZIP_US_MOST / GZIP_US_EACH_MS));
+    assert_true(gzip_time_is_left(&time, now_ms + GZIP_US_MOST / GZIP_US_EACH_MS + 1));
+    assert_true(gzip_time_is_left(&time, now_ms + 1000000000)); /* does not gather for ever */
+    gzip_time_use(&time, GZIP_US_MOST);
+    assert_false(gzip_time_is_left(&time, now_ms + 1000000000));
+}
+
+static void inflate_all(struct slice bytes, struct buffer *out) {
+    z_stream stream = {.next_in = (Bytef *)(uintptr_t)bytes.data, .avail_in = (uInt)bytes.size};
+    int result = inflateInit2(&stream, MAX_WBITS + 16);
+    while (result == Z_OK) {
+        buffer_reserve(out, 65536);
+        stream.next_out = out->data + out->size;
+        stream.avail_out = 65536;
+        result = inflate(&stream, Z_NO_FLUSH);
+        out->size = (size_t)(stream.next_out - out->data);
+    }
+    assert_int_equal(result, Z_STREAM_END);
+    assert_int_equal(stream.avail_in, 0);
+    (void)inflateEnd(&stream);
+}
+
+/* Time that ends and comes back within an answer leaves no mark in what the client reads. */
+TEST(a_stream_stays_whole_without_time) {
+    struct gzip_time time;
+    struct buffer text = {0}, sent = {0}, read = {0};
+    gzip_time_init(&time);
+    assert_null((gzip_time_use(&time, INT32_MAX), gzip_open(&time)));
+    gzip_time_init(&time);
+    struct gzip *gzip = gzip_open(&time);
+    for (unsigned i = 0; i < 40; i++) {
+        size_t before = text.size;
+        for (unsigned k = 0; k < 5000 * (i % 7); k++) {
+            buffer_printf(&text, "%u,", k * i);
+        }
+        time.left_us = i % 3 == 0 ? INT64_MIN / 2 : GZIP_US_MOST;
+        gzip_write(gzip, slice_make(text.data + before, text.size - before), i == 39, &sent);
+    }
+    gzip_free(gzip);
+    assert_true(sent.size < text.size);
+    inflate_all(buffer_slice(&sent), &read);
+    assert_int_equal(read.size, text.size);
+    assert_memory_equal(read.data, text.data, text.size);
+    buffer_free(&text);
+    buffer_free(&sent);
+    buffer_free(&read);
+}
+
+/* ---- entity tags ---- */
+
+TEST(tags_name_versions) {
+    static const struct {
+        const char *list;
+        bool for_reads;
+        bool for_writes;
+    } cases[] = {{"\"12\"", true, true},
+                 {"\"12-gzip\"", true, true},
+                 {"W/\"12\"", true, false},
+                 {"\"1\", \"12\"", true, true},
+                 {"\"a,b\" ,W/\"\",, \"12\"", true, true},
+                 {"\"1\"", false, false},
+                 {"\"012\"", false, false},
+                 {"\"12\" \"13\"", false, false},
+                 {"12", false, false}};
+    for (size_t i = 0; i < sizeof cases / sizeof cases[0]; i++) {
+        struct slice list = slice_of(cases[i].list);
+        assert_int_equal(tags_name(list, 12, false), cases[i].for_reads);
+        assert_int_equal(tags_name(list, 12, true), cases[i].for_writes);
+    }
+}
+
+TEST(lists_of_tags_are_checked) {
+    static const char *const bad[] = {"",       "12",       "\"12", "'12'",     "\"1\" \"2\"",
+                                      "\"1\"2", "w/\"12\"", ",",    "\"1\", *", "W/"};
+    assert_int_equal(tags_read(slice_of("*")), TAGS_ANY);
+    assert_int_equal(tags_read(slice_of("\"1\", W/\"2\" , \"\"")), TAGS_LIST);
+    for (size_t i = 0; i < sizeof bad / sizeof bad[0]; i++) {
+        if (tags_read(slice_of(bad[i])) != TAGS_BAD) {
+            fail_msg("'%s' was taken", bad[i]);
+        }
+    }
+}
+
+/* ---- bounds ---- */
+
+static void arrive(struct http *http, struct http_connection *connection) {
+    *connection = (struct http_connection){.http = http, .wire = {.fd = -1}};
+    list_push(&http->connections, &connection->link);
+    http->n_connections++;
+}
 
 /* Bodies that grow together until nothing fits: one of them gives way, and the others get on. */
 TEST(who_finds_no_room_makes_some) {
     struct http http = {.held_max = 100, .mutex = PTHREAD_MUTEX_INITIALIZER};
-    struct http_connection one = {.http = &http};
-    struct http_connection other = {.http = &http};
+    struct http_connection one;
+    struct http_connection other;
+    list_init(&http.connections);
+    arrive(&http, &one);
+    arrive(&http, &other);
     assert_true(http_hold(&one, 50));
     assert_true(http_hold(&other, 50));
     assert_false(http_hold(&one, 1));
@@ -142,6 +258,47 @@ TEST(who_finds_no_room_makes_some) {
     assert_int_equal(http.held, 100);
     http_release(&other);
     assert_int_equal(http.held, 0);
+}
+
+/* Whoever is at work stays; of the others the one that has been silent for longest goes. */
+TEST(idle_connections_make_room) {
+    static struct http_connection connections[HTTP_CONNECTIONS];
+    struct http http = {.mutex = PTHREAD_MUTEX_INITIALIZER};
+    list_init(&http.connections);
+    for (unsigned i = 0; i < HTTP_CONNECTIONS; i++) {
+        assert_true(http_make_room(&http));
+        arrive(&http, &connections[i]);
+    }
+    assert_true(http_begin_request(&connections[0]));
+    http_release(&connections[1]); /* has just been answered */
+    assert_true(http_make_room(&http));
+    assert_false(connections[0].has_ended || connections[1].has_ended || connections[3].has_ended);
+    assert_true(connections[2].has_ended);
+    assert_false(http_begin_request(&connections[2])); /* its request came too late */
+}
+
+TEST(a_project_leaves_streams_to_others) {
+    static struct http_connection connections[HTTP_STREAMS];
+    struct http http = {.mutex = PTHREAD_MUTEX_INITIALIZER};
+    unsigned n_of_shop = 0;
+    list_init(&http.connections);
+    for (unsigned i = 0; i < HTTP_STREAMS; i++) {
+        arrive(&http, &connections[i]);
+        assert_true(http_begin_request(&connections[i]));
+        bool is_stream = http_become_stream(&connections[i], slice_of("shop"));
+        n_of_shop += is_stream;
+        if (!is_stream) {
+            http_release(&connections[i]);
+        }
+    }
+    assert_int_equal(n_of_shop, HTTP_STREAMS / 2);
+    assert_true(http_begin_request(&connections[HTTP_STREAMS - 1]));
+    assert_true(http_become_stream(&connections[HTTP_STREAMS - 1], slice_of("other")));
+    for (unsigned i = 0; i < HTTP_STREAMS; i++) {
+        http_release(&connections[i]);
+        buffer_free(&connections[i].project);
+    }
+    assert_int_equal(http.n_requests + http.n_streams, 0);
 }
 
 /* ---- doors ---- */
@@ -422,37 +579,64 @@ TEST(replies_are_measured_and_read) {
     assert_true(reply_size(slice_of("\r\n")) == SIZE_MAX);
 }
 
-/* ---- cures ---- */
+/* --- the API's routes ------------------------------------------------------------------------- */
 
-static void expect_cure(void *data, const char *problem) {
-    ++*(unsigned *)data;
-    if (cure_find(problem)[0] == '\0') {
-        fail_msg("no cure for: %s", problem);
+static void put_members(struct buffer *out, const struct api_field *field) {
+    const char *between = "{";
+    for (; field->name != NULL; field++) {
+        buffer_printf(out, "%s\"%s\"%s", between, field->name, field->is_needed ? "" : "?");
+        bool is_list = field->type == API_LIST;
+        if (is_list || field->members != NULL) {
+            buffer_append_slice(out, slice_of(is_list ? ": [" : ": "));
+            if (field->members != NULL) {
+                put_members(out, field->members);
+            }
+            buffer_append_slice(out, slice_of(!is_list                 ? ""
+                                              : field->members != NULL ? ", ...]"
+                                                                       : "...]"));
+        }
+        between = ", ";
+    }
+    buffer_put_u8(out, '}');
+}
+
+/* As docs/api.md has it. */
+static void put_route(struct buffer *out, const struct api_route *route) {
+    const char *between = "?";
+    buffer_printf(out, "| `%s %s", route->method, route->path);
+    for (const struct api_field *field = route->query; field->name != NULL; field++) {
+        buffer_printf(out, "%s%s=", between, field->name);
+        between = "&";
+    }
+    buffer_put_u8(out, '`');
+    if (route->members[0].name != NULL) {
+        buffer_append_slice(out, slice_of(" `"));
+        put_members(out, route->members);
+        buffer_put_u8(out, '`');
+    }
+    buffer_printf(out, " | %s | %s |\n", api_role_name(route->role), route->help);
+}
+
+/* /openapi.json has an object for each path. */
+TEST(routes_of_a_path_stand_together) {
+    const struct api_route *route;
+    for (size_t i = 1; (route = api_route_at(i)) != NULL; i++) {
+        bool is_next = strcmp(route->path, api_route_at(i - 1)->path) == 0;
+        for (size_t k = 0; k < i && !is_next; k++) {
+            assert_string_not_equal(route->path, api_route_at(k)->path);
+        }
     }
 }
 
-/* Every kind of problem that can be found in a cluster has its cure. */
-TEST(problems_have_cures) {
-    static const char *const reports[] = {
-        "ready:0\r\nunready:disk nearly full: 5 bytes free\r\norder:add 4\r\nnode_id:1\r\n"
-        "node2:connected=0\r\nnode3:connected=1\r\nnode4:connected=1\r\n"
-        "shard0:role=leader,leader=1,term=3,commit=90000,applied=90000,voters=2\r\n"
-        "shard1:role=follower,leader=0,term=3\r\n"
-        "members0:changing=1,1=0,2=standby,3=90000,9=0\r\nrefuses:3 other cluster\r\n",
-        "ready:1\r\nnode_id:2\r\nnode1:connected=0\r\nnode3:connected=1\r\n",
-        ("node_id:3\r\ndigest_mismatches:1\r\ndisk_has_space:0\r\nnode1:connected=1\r\n"
-         "node2:connected=0\r\n"),
-        "", "node_id:5\r\n"};
-    enum { NODES = sizeof reports / sizeof reports[0] };
-    struct node_info *nodes = mem_zalloc(NODES, sizeof *nodes);
-    struct cluster_info cluster = {.n_nodes = NODES, .n_shards = 2, .nodes = nodes};
-    unsigned told = 0;
-    for (unsigned i = 0; i < NODES; i++) {
-        node_info_parse(&nodes[i], slice_of(reports[i]));
-        nodes[i].id = i + 1;
-        nodes[i].is_up = i != 3;
+TEST(routes_stand_in_the_documentation) {
+    struct buffer rows = {0};
+    const struct api_route *route;
+    for (size_t i = 0; (route = api_route_at(i)) != NULL; i++) {
+        /* Lists end within the room that they have. */
+        assert_null(route->query[API_FIELDS - 1].name);
+        assert_null(route->members[API_FIELDS - 1].name);
+        put_route(&rows, route);
     }
-    (void)cluster_health(&cluster, &health_now, expect_cure, &told);
-    assert_true(told > 10);
-    mem_free(nodes);
+    docs_check_table("api.md", "| request | role | |\n|---|---|---|\n", buffer_slice(&rows));
+    buffer_free(&rows);
 }

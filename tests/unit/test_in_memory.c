@@ -1,23 +1,12 @@
-/* What the state machine says it does in memory alone must not look at the database. */
+/* What the state machine says it does in memory alone must not look at files. */
 #include "base/prng.h"
 #include "node/machine/machine_internal.h"
+#include "node/rows/row_cache.h"
+#include "tests/unit/file_looks.h"
 #include "tests/unit/once_fixture.h"
 #include "tests/unit/test.h"
 
-enum { KEYS = 60, ROUNDS = 30000, VALUE_MAX = ROW_VALUE_MAX + 1, SESSION = 1 };
-
-static int pages_looked_at(void) {
-    int sum = 0;
-    const int counts[] = {SQLITE_DBSTATUS_CACHE_HIT, SQLITE_DBSTATUS_CACHE_MISS};
-    for (unsigned i = 0; i < 2; i++) {
-        int now = 0;
-        int highest = 0;
-        int rc = sqlite3_db_status(f.machine->database.handle, counts[i], &now, &highest, 0);
-        assert_int_equal(rc, SQLITE_OK);
-        sum += now;
-    }
-    return sum;
-}
+enum { KEYS = 60, ROUNDS = 30000, VALUE_MAX = ROW_KEPT_MAX + 1, SESSION = 1 };
 
 struct write {
     struct command command;
@@ -53,9 +42,9 @@ static bool apply_next(void) {
                                   .kind = MACHINE_COMMANDS,
                                   .payload = buffer_slice(&f.batch)};
     bool promised = machine_changes_memory_only(f.machine, entry.payload);
-    int before = pages_looked_at();
+    unsigned before = file_looks;
     assert_int_equal(machine_apply(f.machine, &entry, 1, NULL, NULL, &f.error), ERROR_NONE);
-    assert_true(!promised || pages_looked_at() == before);
+    assert_true(!promised || file_looks == before);
     return promised;
 }
 
@@ -83,9 +72,9 @@ static bool get_keys(const struct slice *keys, uint32_t n) {
     command_encode(&encoded, &get, keys, n);
     struct slice bytes = buffer_slice(&encoded);
     bool promised = machine_reads_memory_only(f.machine, &bytes, 1);
-    int before = pages_looked_at();
+    unsigned before = file_looks;
     struct result result = fixture_read(&f, get.kind, 0, "p", keys, n);
-    assert_true(!promised || pages_looked_at() == before);
+    assert_true(!promised || file_looks == before);
     result_free(&result);
     buffer_free(&encoded);
     return promised;
@@ -93,6 +82,21 @@ static bool get_keys(const struct slice *keys, uint32_t n) {
 
 static bool read_once(struct slice key) {
     return get_keys(&key, 1);
+}
+
+/* Its three parts, one at a time. */
+static void go_on_with_commit(void) {
+    static bool is_written;
+    if (!machine_is_committing(f.machine)) {
+        machine_begin_commit(f.machine);
+    } else if (!is_written) {
+        assert_int_equal(machine_write_commit(f.machine, &f.error), ERROR_NONE);
+        is_written = true;
+    } else {
+        assert_int_equal(machine_end_commit(f.machine, true, &f.error), ERROR_NONE);
+        fixture_merge_all(&f);
+        is_written = false;
+    }
 }
 
 TEST_WITH(promises_hold, setup, teardown) {
@@ -111,9 +115,12 @@ TEST_WITH(promises_hold, setup, teardown) {
         writes += write_once(&prng, slice_of(name)) ? 1 : 0;
         snprintf(name, sizeof name, "%u", (unsigned)prng_below(&prng, KEYS));
         reads += read_once(slice_of(name)) ? 1 : 0;
-        if (prng_below(&prng, 500) == 0) {
-            assert_int_equal(machine_commit(f.machine, &f.error), ERROR_NONE);
+        if (prng_below(&prng, 100) == 0) {
+            go_on_with_commit();
         }
+    }
+    while (machine_is_committing(f.machine)) {
+        go_on_with_commit();
     }
     fixture_recount(&f);
     /* The promise is given often enough to be of use. */
@@ -128,34 +135,69 @@ static void set_sized(struct slice key, size_t size) {
     fixture_apply(&f);
 }
 
-/* A value that stands apart in the database is read there once, if it is not too large to be kept,
- * and written there only when it changes. */
+/* A value that stands apart is read from its file once, if it is not too large to be kept, and not
+ * written again when something else changes. */
 TEST_WITH(values_that_stand_apart_are_kept, setup, teardown) {
     struct slice kept = slice_of("kept");
     struct slice too_large = slice_of("too large");
     f.options.rows_bytes = MIB;
-    set_sized(kept, ROW_VALUE_MAX);
-    set_sized(too_large, ROW_VALUE_MAX + 1);
+    set_sized(kept, ROW_KEPT_MAX);
+    set_sized(too_large, ROW_KEPT_MAX + 1);
     fixture_reopen(&f);
     assert_false(read_once(kept));
     assert_true(read_once(kept));
     assert_false(read_once(too_large));
     assert_false(read_once(too_large));
+    uint64_t before = machine_room(f.machine).file_bytes;
     begin();
     batch_add(&f.batch,
               &(struct command){.kind = COMMAND_EXPIRE,
                                 .project = slice_of("p"),
                                 .expiry_mode = COMMAND_EXPIRY_AFTER,
                                 .expiry_ms = 1000},
-              &kept, 1);
-    assert_true(apply_next());
-    int before = sqlite3_total_changes(f.machine->database.handle);
+              &too_large, 1);
+    (void)apply_next();
     assert_int_equal(machine_commit(f.machine, &f.error), ERROR_NONE);
-    assert_in_range(sqlite3_total_changes(f.machine->database.handle) - before, 1, 3);
+    assert_in_range(machine_room(f.machine).file_bytes - before, 1, ROW_KEPT_MAX / 2);
+    assert_false(read_once(too_large));
     fixture_recount(&f);
 }
 
-/* Who may not wait for the database may not copy megabytes either. */
+/* Filters tell of keys that no file has; keys that exist are never taken for new ones. */
+TEST_WITH(new_keys_need_no_look_at_files, setup, teardown) {
+    enum { OLD = 5000, NEW = 2000 };
+    unsigned in_memory = 0;
+    char key[32];
+    f.options.rows_bytes = 64 * KIB;
+    fixture_reopen(&f);
+    for (unsigned i = 0; i < OLD; i++) {
+        begin();
+        snprintf(key, sizeof key, "old-%u", i);
+        batch_set(&f.batch, "p", slice_of(key), slice_of("v"), 0, COMMAND_EXPIRY_NONE, 0);
+        fixture_apply_only(&f);
+    }
+    fixture_reopen(&f);
+    for (unsigned i = 0; i < NEW; i++) {
+        begin();
+        snprintf(key, sizeof key, "new-%u", i);
+        batch_set(&f.batch, "p", slice_of(key), slice_of("v"), COMMAND_FLAG_NX, COMMAND_EXPIRY_NONE,
+                  0);
+        in_memory += apply_next();
+    }
+    assert_true(in_memory > NEW / 10 * 9);
+    assert_int_equal(machine_state(f.machine).keys, OLD + NEW);
+    for (unsigned i = 0; i < OLD; i++) {
+        begin();
+        snprintf(key, sizeof key, "old-%u", i);
+        batch_set(&f.batch, "p", slice_of(key), slice_of("v"), COMMAND_FLAG_NX, COMMAND_EXPIRY_NONE,
+                  0);
+        (void)apply_next();
+    }
+    assert_int_equal(machine_state(f.machine).keys, OLD + NEW);
+    fixture_recount(&f);
+}
+
+/* Who may not wait for the disk may not copy megabytes either. */
 TEST_WITH(many_large_values_are_not_read_at_once, setup, teardown) {
     enum { MANY = 5 };
     static char names[MANY][8];
@@ -165,7 +207,7 @@ TEST_WITH(many_large_values_are_not_read_at_once, setup, teardown) {
     for (unsigned i = 0; i < MANY; i++) {
         snprintf(names[i], sizeof names[i], "%u", i);
         keys[i] = slice_of(names[i]);
-        set_sized(keys[i], ROW_VALUE_MAX);
+        set_sized(keys[i], ROW_KEPT_MAX);
     }
     assert_true(get_keys(keys, MANY - 1));
     assert_false(get_keys(keys, MANY));

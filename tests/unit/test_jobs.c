@@ -1,6 +1,7 @@
 /* Jobs of the state machine threads, run by hand against a real machine. */
 #include "node/shard/jobs.h"
 #include "tests/unit/machine_fixture.h"
+#include "tests/unit/snapshot_copy.h"
 #include "tests/unit/test.h"
 
 enum { SELF = 2, OTHER = 3 };
@@ -121,18 +122,6 @@ TEST_WITH(digests_do_not_depend_on_the_jobs, setup, teardown) {
     mem_free(g);
 }
 
-/* A job behind one that failed is not applied out of turn. */
-TEST_WITH(entries_out_of_turn_wait, setup, teardown) {
-    struct fixture *f = *state;
-    struct job *job = apply_job(1, 0);
-    add(job, 2, 1, batch_of(START_MS, SELF, BOOT, 1, "a", "v"));
-    run(f, job);
-    assert_int_equal(job->code, ERROR_NOSPACE);
-    assert_int_equal(job->n_results, 0);
-    assert_int_equal(job->state.applied_index, 0);
-    job_free(job);
-}
-
 static struct buffer get_command(const char *key) {
     struct buffer out = {0};
     struct command command = {.kind = COMMAND_GET, .project = slice_of("p")};
@@ -204,93 +193,99 @@ static struct job *run_simple(struct fixture *f, enum job_kind kind) {
     return job;
 }
 
-static void take_step(struct fixture *f) {
-    struct job *step = job_new(JOB_WRITE_BACK, 0, never_done, NULL);
-    step->most_rows = 1;
-    run(f, step);
-    assert_int_equal(step->code, ERROR_NONE);
-    job_free(step);
+static struct job *end_commit(struct fixture *f, bool is_written) {
+    struct job *end = job_new(JOB_END_COMMIT, 0, never_done, NULL);
+    end->is_written = is_written;
+    run(f, end);
+    assert_int_equal(end->code, ERROR_NONE);
+    return end;
 }
 
-/* A commit that was begun does not hold what was applied since, and whoever asks for its file, or
- * cuts the log behind it, is not told otherwise. */
+static void commit(struct fixture *f) {
+    job_free(run_simple(f, JOB_BEGIN_COMMIT));
+    job_free(run_simple(f, JOB_WRITE_COMMIT));
+    job_free(end_commit(f, true));
+}
+
+/* A commit does not hold what was applied since it began, and whoever asks for its file, or cuts
+ * the log behind it, is not told otherwise. */
 TEST_WITH(an_older_state_is_described_as_it_is, setup, teardown) {
     struct fixture *f = *state;
+    char copy[FIXTURE_PATH_SIZE + 16];
     apply_config(f, 1, "servers");
     apply_one(f, 2, "key", "value");
-    take_step(f);
-    apply_one(f, 3, "other", "value");
-    struct job *mark = run_simple(f, JOB_MARK);
-    assert_int_equal(mark->durable_index, 2);
-    assert_int_equal(mark->state.committed_index, 2);
-    job_free(mark);
-    take_step(f);
     uint64_t digest = machine_state(f->machine).digest;
-    apply_one(f, 4, "other", "another value");
+    job_free(run_simple(f, JOB_BEGIN_COMMIT));
+    apply_one(f, 3, "other", "value");
+    job_free(run_simple(f, JOB_WRITE_COMMIT));
+    apply_config(f, 4, "other servers");
+    struct job *end = end_commit(f, true);
+    assert_int_equal(end->committed.applied_index, 2);
+    assert_int_equal(end->committed.config_index, 1);
+    assert_true(slice_equal(buffer_slice(&end->config), slice_of("servers")));
+    assert_int_equal(end->state.applied_index, 4);
+    assert_int_equal(end->state.committed_index, 2);
+    assert_true(end->room.file_bytes > 0);
+    job_free(end);
+
     struct job *pin = run_simple(f, JOB_PIN);
-    assert_int_equal(pin->snapshot.index, 3);
-    assert_int_equal(pin->snapshot_state.applied_index, 3);
-    assert_int_equal(pin->snapshot_state.keys, 2);
-    assert_true(pin->snapshot_state.digest == digest);
-    assert_int_equal(pin->state.applied_index, 4);
+    assert_int_equal(pin->committed.applied_index, 2);
+    assert_true(pin->committed.digest == digest);
+    assert_true(slice_equal(buffer_slice(&pin->config), slice_of("servers")));
+    commit(f);
+    struct job *export = job_new(JOB_EXPORT, 0, never_done, NULL);
+    export->export = pin->export;
+    pin->export = NULL;
+    run(f, export);
+    assert_int_equal(export->code, ERROR_NONE);
+    snprintf(copy, sizeof copy, "%s/staged", f->directory);
+    snapshot_copy(export->snapshot_file, copy);
     job_free(pin);
-    job_free(run_simple(f, JOB_RELEASE));
+    job_free(export);
+    struct job *verify = job_new(JOB_VERIFY, 0, never_done, NULL);
+    verify->path = mem_strdup(copy);
+    run(f, verify);
+    assert_int_equal(verify->code, ERROR_NONE);
+    assert_int_equal(verify->state.applied_index, 2);
+    assert_true(verify->state.digest == digest);
+    job_free(verify);
 }
 
-/* With too much to write it would hold up others. */
-TEST_WITH(a_commit_may_come_too_early, setup, teardown) {
-    static const enum job_kind kinds[] = {JOB_COMMIT, JOB_MARK, JOB_CHECKPOINT};
-    struct fixture *f = *state;
-    apply_config(f, 1, "servers");
-    for (unsigned i = 0; i < 3; i++) {
-        apply_one(f, 2 + 2 * i, "a", "value");
-        apply_one(f, 3 + 2 * i, "b", "value");
-        for (uint64_t most_rows = 1; most_rows <= 2; most_rows++) {
-            struct job *job = job_new(kinds[i], 0, never_done, NULL);
-            job->most_rows = most_rows;
-            run(f, job);
-            assert_int_equal(job->code, ERROR_NONE);
-            assert_int_equal(job->is_early, most_rows == 1);
-            assert_int_equal(job->state.unwritten, most_rows == 1 ? 2 : 0);
-            assert_true(most_rows == 2 || job->durable_index == 0);
-            job_free(job);
-        }
-    }
-}
-
-/* While a snapshot is held the file stays at an older index, whose configuration is not at hand: a
- * checkpoint then reports nothing. */
-TEST_WITH(checkpoint_and_hold, setup, teardown) {
+/* Nothing became durable, so that the log has to stay. */
+TEST_WITH(a_commit_that_was_not_written_says_so, setup, teardown) {
     struct fixture *f = *state;
     apply_config(f, 1, "servers");
     apply_one(f, 2, "key", "value");
-    struct job *checkpoint = run_simple(f, JOB_CHECKPOINT);
-    assert_int_equal(checkpoint->durable_index, 2);
-    assert_int_equal(checkpoint->durable_config_index, 1);
-    assert_true(slice_equal(buffer_slice(&checkpoint->config), slice_of("servers")));
-    job_free(checkpoint);
-
-    struct job *hold = run_simple(f, JOB_PIN);
-    assert_int_equal(hold->durable_index, 2);
-    assert_int_equal(hold->snapshot.index, 2);
-    assert_true(snapshot_file_size(hold->snapshot_file) > 0);
-    job_free(hold);
-    apply_config(f, 3, "other servers");
-    checkpoint = run_simple(f, JOB_CHECKPOINT);
-    assert_int_equal(checkpoint->durable_index, 0);
-    assert_int_equal(checkpoint->config.size, 0);
-    job_free(checkpoint);
-    job_free(run_simple(f, JOB_RELEASE));
-    checkpoint = run_simple(f, JOB_CHECKPOINT);
-    assert_int_equal(checkpoint->durable_index, 3);
-    assert_true(slice_equal(buffer_slice(&checkpoint->config), slice_of("other servers")));
-    job_free(checkpoint);
+    job_free(run_simple(f, JOB_BEGIN_COMMIT));
+    struct job *end = end_commit(f, false);
+    assert_int_equal(end->committed.applied_index, 0);
+    assert_int_equal(end->config.size, 0);
+    assert_int_equal(end->state.committed_index, 0);
+    assert_int_equal(end->state.unwritten, 1);
+    job_free(end);
+    commit(f);
+    assert_int_equal(machine_committed(f->machine).applied_index, 2);
 }
 
-static void copy_file(const char *from, const char *to) {
-    char command[3 * FIXTURE_PATH_SIZE];
-    snprintf(command, sizeof command, "cp %s %s", from, to);
-    assert_int_equal(system(command), 0);
+TEST_WITH(merges_end_when_all_is_merged, setup, teardown) {
+    struct fixture *f = *state;
+    bool did = true;
+    unsigned steps = 0;
+    for (uint64_t index = 1; index <= 20; index++) {
+        apply_one(f, index, index % 2 == 0 ? "a" : "b", "value");
+        commit(f);
+    }
+    for (; did; steps++) {
+        struct job *merge = job_new(JOB_MERGE, 0, never_done, NULL);
+        merge->is_idle = true;
+        run(f, merge);
+        assert_int_equal(merge->code, ERROR_NONE);
+        did = merge->did;
+        job_free(merge);
+        job_free(run_simple(f, JOB_LIST_MERGED));
+    }
+    assert_in_range(steps, 2, 100);
+    fixture_recount(f);
 }
 
 TEST_WITH(verify_and_install, setup, teardown) {
@@ -300,8 +295,7 @@ TEST_WITH(verify_and_install, setup, teardown) {
     snprintf(staged, sizeof staged, "%s.incoming", g->path);
     apply_config(f, 1, "servers");
     apply_one(f, 2, "key", "value");
-    job_free(run_simple(f, JOB_CHECKPOINT));
-    copy_file(f->path, staged);
+    assert_int_equal(machine_export(f->machine, staged, &f->error), ERROR_NONE);
 
     struct job *verify = job_new(JOB_VERIFY, 0, never_done, NULL);
     verify->path = mem_strdup(staged);

@@ -1,6 +1,7 @@
 /* Limits: the tables and ceilings by themselves, and what sessions make of them. */
 #include <stdio.h>
 #include <string.h>
+#include <sys/resource.h>
 
 #include "base/limits.h"
 #include "base/mem.h"
@@ -212,10 +213,17 @@ TEST(descriptors) {
     config.n_nodes = 3;
     assert_true(descriptors_reserve(&config) < 1000);
     config.max_connections = 10;
+    /* Enough for now, and not for the files of large shards. */
+    struct rlimit limit;
+    assert_int_equal(getrlimit(RLIMIT_NOFILE, &limit), 0);
+    limit.rlim_cur = 1000;
+    assert_int_equal(setrlimit(RLIMIT_NOFILE, &limit), 0);
     assert_int_equal(descriptors_provide(&config, &error), ERROR_NONE);
+    assert_int_equal(getrlimit(RLIMIT_NOFILE, &limit), 0);
+    assert_int_equal(limit.rlim_cur, limit.rlim_max);
     /* More than any system gives. */
     config.max_connections = UINT32_MAX;
-    config.is_set[CONFIG_MAX_CONNECTIONS] = true;
+    config.is_set[CONFIG_KEY_max_connections] = true;
     assert_int_equal(descriptors_provide(&config, &error), ERROR_INVALID);
     assert_non_null(strstr(error.message, "max_connections = '4294967295': needs 42949"));
     assert_non_null(strstr(error.message, "LimitNOFILE="));
@@ -530,7 +538,7 @@ TEST(requests_per_second) {
         complete_all();
         ask(a, "INCR n\r\n");
         complete_all();
-        (void)ask(a, "PING\r\nINFO\r\n");
+        (void)ask(a, "PING\r\nINFO server\r\n");
     }
     const char *refusal =
         "-BUSY project 'default' sends this node more than 10 requests per second "

@@ -129,7 +129,7 @@ static int teardown(void **state) {
     uv_close((uv_handle_t *)&t.tick, NULL);
     uv_run(&t.loop, UV_RUN_DEFAULT);
     assert_int_equal(uv_loop_close(&t.loop), 0);
-    return t.host.n_sessions == 0 && t.host.n_slots == 0 ? 0 : -1;
+    return t.host.n_sessions == 0 && t.host.n_operations == 0 ? 0 : -1;
 }
 
 static int dial(void) {
@@ -447,10 +447,10 @@ TEST_WITH(disconnect_with_operations_under_way, setup, teardown) {
     setsockopt(fd, SOL_SOCKET, SO_LINGER, &hard, sizeof hard);
     close(fd);
     AWAIT(listener_connections(t.listener) == 0);
-    assert_int_equal(t.host.n_slots, 2);
+    assert_int_equal(t.host.n_operations, 2);
     complete_bulk(1, 100);
     complete_bulk(0, 100);
-    assert_int_equal(t.host.n_slots, 0);
+    assert_int_equal(t.host.n_operations, 0);
 }
 
 TEST_WITH(half_closed_client_gets_its_reply, setup, teardown) {
@@ -494,7 +494,7 @@ TEST_WITH(close_gives_up_after_the_grace, setup, teardown) {
     AWAIT(t.is_closed);
     t.listener = NULL;
     AWAIT(client_is_closed(busy));
-    assert_int_equal(t.host.n_slots, 1);
+    assert_int_equal(t.host.n_operations, 1);
     close(busy);
 }
 

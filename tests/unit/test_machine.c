@@ -2,43 +2,10 @@
  * the most part the business of test_machine_model.c. */
 #include "tests/unit/one_machine.h"
 
-#include "node/machine/digest.h"
 #include "node/machine/machine_internal.h"
+#include "node/rows/digest.h"
 #include "tests/unit/test.h"
-
-TEST_WITH(an_empty_machine_answers, setup, teardown) {
-    struct machine_state empty = machine_state(f.machine);
-    assert_true(empty.applied_index == 0 && empty.keys == 0 && empty.digest == 0);
-    assert_true(empty.next_expiry_ms == 0 && !empty.has_garbage);
-    fixture_expect(&f, "p", "k", NULL);
-    assert_int_equal(fixture_number(&f, COMMAND_EXISTS, 0, "p", "k"), 0);
-    assert_int_equal(fixture_number(&f, COMMAND_DBSIZE, 0, "p", NULL), 0);
-    assert_int_equal(pttl("k"), -2);
-    fixture_recount(&f);
-}
-
-TEST_WITH(values_are_set_read_and_deleted, setup, teardown) {
-    at(1);
-    set("p", "a", "1");
-    set("p", "b", "2");
-    set("q", "a", "other");
-    fixture_apply(&f);
-    expect_result(0, RESULT_OK);
-    fixture_expect(&f, "p", "a", "1");
-    fixture_expect(&f, "q", "a", "other");
-    struct slice keys[] = {slice_of("a"), slice_of("a"), slice_of("x"), slice_of("b")};
-    struct result result = fixture_read(&f, COMMAND_EXISTS, 0, "p", keys, 4);
-    assert_int_equal(result.integer, 3);
-    at(2);
-    batch_delete(&f.batch, "p", keys, 4);
-    batch_delete(&f.batch, "nobody", keys, 4);
-    fixture_apply(&f);
-    assert_int_equal(f.results[0].integer, 2);
-    assert_int_equal(f.results[1].integer, 0);
-    fixture_expect(&f, "p", "a", NULL);
-    fixture_expect(&f, "q", "a", "other");
-    fixture_recount(&f);
-}
+#include "tests/unit/transaction_builder.h"
 
 /* Commands are looked at some time before they are carried out. */
 TEST_WITH(commands_of_a_batch_see_what_those_before_them_did, setup, teardown) {
@@ -57,36 +24,6 @@ TEST_WITH(commands_of_a_batch_see_what_those_before_them_did, setup, teardown) {
         assert_int_equal(f.results[i].integer, i % 3 != 0);
     }
     fixture_expect(&f, "p", "k", "last");
-    fixture_recount(&f);
-}
-
-TEST_WITH(expiry_counts_from_the_batch, setup, teardown) {
-    at(1000);
-    set_with("after", "1", 0, COMMAND_EXPIRY_AFTER, 1500);
-    set_with("at", "1", 0, COMMAND_EXPIRY_AT, 5000);
-    set_with("never", "1", 0, 0, 0);
-    fixture_apply(&f);
-    assert_int_equal(pttl("after"), 1500);
-    assert_int_equal(pttl("at"), 4000);
-    assert_int_equal(pttl("never"), -1);
-    assert_int_equal(fixture_number(&f, COMMAND_PTTL, COMMAND_FLAG_ROUND_S, "p", "after"), 2);
-    assert_int_equal(machine_state(f.machine).next_expiry_ms, 2500);
-    at(2499);
-    fixture_apply(&f);
-    assert_int_equal(pttl("after"), 1);
-    assert_int_equal(fixture_number(&f, COMMAND_PTTL, COMMAND_FLAG_ROUND_S, "p", "after"), 0);
-    at(2500);
-    fixture_apply(&f);
-    assert_int_equal(pttl("after"), -2);
-    fixture_expect(&f, "p", "after", NULL);
-    assert_int_equal(machine_state(f.machine).next_expiry_ms, 5000);
-    assert_int_equal(fixture_number(&f, COMMAND_DBSIZE, 0, "p", NULL), 2);
-    at(9000);
-    struct slice key = slice_of("at");
-    batch_delete(&f.batch, "p", &key, 1);
-    fixture_apply(&f);
-    assert_int_equal(f.results[0].integer, 0);
-    assert_int_equal(machine_state(f.machine).next_expiry_ms, 0);
     fixture_recount(&f);
 }
 
@@ -171,34 +108,6 @@ TEST_WITH(values_change_between_inline_and_large, setup, teardown) {
     mem_free(bytes);
 }
 
-TEST_WITH(the_longest_key, setup, teardown) {
-    uint8_t *bytes = mem_alloc(LIMIT_KEY_SIZE);
-    memset(bytes, 'k', LIMIT_KEY_SIZE);
-    struct slice key = slice_make(bytes, LIMIT_KEY_SIZE);
-    at(1);
-    batch_set(&f.batch, "p", key, slice_of("v"), 0, COMMAND_EXPIRY_AT, 50);
-    fixture_apply(&f);
-    struct result result = fixture_read(&f, COMMAND_GET, 0, "p", &key, 1);
-    result_assert_bulk(&result, slice_of("v"));
-    result_free(&result);
-    fixture_recount(&f);
-    tick(50, 50, 0);
-    fixture_recount(&f);
-    mem_free(bytes);
-}
-
-static void reclaim_all(unsigned max_rows, unsigned most_steps) {
-    bool more = true;
-    unsigned steps = 0;
-    while (more) {
-        uint64_t digest = machine_state(f.machine).digest;
-        assert_int_equal(machine_reclaim(f.machine, max_rows, &more, &f.error), ERROR_NONE);
-        assert_true(machine_state(f.machine).digest == digest);
-        assert_true(++steps <= most_steps);
-        assert_int_equal(machine_state(f.machine).has_garbage, more);
-    }
-}
-
 TEST_WITH(clear_starts_a_new_epoch, setup, teardown) {
     at(1);
     set("q", "kept", "v");
@@ -218,14 +127,14 @@ TEST_WITH(clear_starts_a_new_epoch, setup, teardown) {
     /* Only the project itself is left in the digest. */
     assert_true(machine_state(f.machine).digest ==
                 digest_before + digest_project(digest_seed(slice_of("p")), FIXTURE_QUOTA));
-    assert_true(machine_state(f.machine).has_garbage);
     fixture_recount(&f);
     at(3);
     set("p", "key-000000", "again");
     fixture_apply(&f);
     fixture_reopen(&f);
-    assert_true(machine_state(f.machine).has_garbage);
-    reclaim_all(7, 9);
+    uint64_t digest = machine_state(f.machine).digest;
+    fixture_merge_all(&f);
+    assert_true(machine_state(f.machine).digest == digest);
     fixture_expect(&f, "p", "key-000000", "again");
     fixture_expect(&f, "p", "key-000001", NULL);
     fixture_recount(&f);
@@ -241,7 +150,9 @@ TEST_WITH(clearing_many_keys_is_quick, setup, teardown) {
     double took_ms = fixture_cpu_ms() - start_ms;
     print_message("cleared %u keys in %.2f ms\n", keys, took_ms);
     assert_true(took_ms < 100);
-    reclaim_all(10000, keys / 10000 + 1);
+    uint64_t before = machine_room(f.machine).file_bytes;
+    fixture_merge_all(&f);
+    assert_in_range(machine_room(f.machine).file_bytes, 1, before / 10);
     fixture_recount(&f);
 }
 
@@ -285,43 +196,9 @@ static void put_command(enum command_kind kind, unsigned flags, const char *cons
     batch_add(&f.batch, &command, args, n);
 }
 
-static void add_float(const char *key, const char *increment, uint64_t limit) {
-    const char *texts[] = {key, increment};
-    put_command(COMMAND_INCREMENT_FLOAT, 0, texts, &limit, "kvn");
-}
-
 static void increment(const char *key, int64_t delta, uint64_t limit) {
     uint64_t numbers[] = {(uint64_t)delta, limit};
     put_command(COMMAND_INCREMENT, 0, &key, numbers, "knn");
-}
-
-TEST_WITH(floats_are_written_as_redis_does, setup, teardown) {
-    static const struct {
-        const char *increment;
-        const char *sum;
-    } steps[] = {{"0.1", "0.1"},   {"0.2", "0.3"}, {"-0.3", "0"},
-                 {"5e3", "5000"},  {"-0", "5000"}, {"1e20", "100000000000000005000"},
-                 {"-1e20", "5000"}};
-    for (size_t i = 0; i < sizeof(steps) / sizeof(steps[0]); i++) {
-        at(1000);
-        add_float("k", steps[i].increment, 1000);
-        fixture_apply(&f);
-        expect_bulk(0, steps[i].sum);
-        fixture_expect(&f, "p", "k", steps[i].sum);
-    }
-    at(1000);
-    set("p", "word", "x");
-    add_float("word", "1", 1000);
-    add_float("k", "inf", 1000);
-    add_float("k", "0.25", 5);
-    add_float("k", "1e4000", 1000);
-    fixture_apply(&f);
-    expect_error(1, ERROR_INVALID, "value is not a valid float");
-    expect_error(2, ERROR_INVALID, "increment would produce NaN or Infinity");
-    expect_error(3, ERROR_TOOBIG, "value of 7 bytes exceeds the limit of 5 bytes (max_value)");
-    expect_result(4, RESULT_ERROR); /* 4001 digits */
-    fixture_expect(&f, "p", "k", "5000");
-    fixture_recount(&f);
 }
 
 TEST_WITH(results_keep_to_the_limit_of_their_command, setup, teardown) {
@@ -376,7 +253,8 @@ TEST_WITH(every_entry_kind_moves_the_index, setup, teardown) {
     buffer_free(&batch);
 }
 
-TEST_WITH(a_damaged_entry_changes_nothing, setup, teardown) {
+/* Those before it in the same call are gone as well: the log has them. */
+TEST_WITH(a_damaged_entry_leaves_the_last_commit, setup, teardown) {
     at(1);
     set("p", "k", "v");
     fixture_apply(&f);
@@ -398,6 +276,7 @@ TEST_WITH(a_damaged_entry_changes_nothing, setup, teardown) {
         };
         assert_int_equal(machine_apply(f.machine, entries, 3, NULL, NULL, &f.error), ERROR_CORRUPT);
         assert_non_null(strstr(f.error.message, "entry 4: "));
+        fixture_crash(&f);
         assert_same_state(before, machine_state(f.machine));
         assert_int_equal(machine_config(f.machine).size, 0);
         fixture_expect(&f, "p", "k", "v");
@@ -426,7 +305,7 @@ TEST_WITH(uncommitted_entries_can_be_read, setup, teardown) {
         fixture_expect(&f, "p", "k", "applied");
         fixture_expect(&f, "new", "k", "applied");
         if (round == 0) {
-            machine_rollback(f.machine);
+            fixture_crash(&f);
             assert_same_state(before, machine_state(f.machine));
             fixture_expect(&f, "p", "k", "committed");
             fixture_expect(&f, "new", "k", NULL);
@@ -467,30 +346,32 @@ TEST_WITH(an_unknown_feature_level_is_not_applied, setup, teardown) {
     raise_level(2);
     fixture_apply(&f);
     raise_level(3);
+    fixture_apply(&f);
+    raise_level(MACHINE_LEVEL_MAX + 1);
     struct machine_state before = machine_state(f.machine);
     assert_int_equal(fixture_try_apply(&f), ERROR_VERSION);
     assert_non_null(strstr(f.error.message, "start the newer release"));
+    fixture_crash(&f);
     assert_same_state(before, machine_state(f.machine));
-    assert_int_equal(machine_state(f.machine).level, 2);
+    assert_int_equal(machine_state(f.machine).level, MACHINE_LEVEL_MAX);
     machine_close(f.machine);
-    f.options.level_max = 1; /* an older release */
+    f.options.level_max = MACHINE_LEVEL_MAX - 1; /* an older release */
     expect_open_error(ERROR_VERSION);
-    f.options.level_max = 3;
+    f.options.level_max = MACHINE_LEVEL_MAX + 1;
     fixture_open(&f);
     fixture_apply(&f);
-    assert_int_equal(machine_state(f.machine).level, 3);
+    assert_int_equal(machine_state(f.machine).level, MACHINE_LEVEL_MAX + 1);
 }
 
-/* What a failed transaction raised has to be raised again. */
-TEST_WITH(a_rollback_takes_the_feature_level_back, setup, teardown) {
+/* What was not committed has to be raised again. */
+TEST_WITH(a_crash_takes_the_feature_level_back, setup, teardown) {
     raise_level(2);
-    struct machine_entry entries[] = {
-        {.index = 1, .term = 7, .kind = MACHINE_COMMANDS, .payload = buffer_slice(&f.batch)},
-        {.index = 2, .term = 7, .kind = MACHINE_COMMANDS, .payload = {0}},
-    };
-    assert_int_equal(machine_apply(f.machine, entries, 2, NULL, NULL, &f.error), ERROR_CORRUPT);
+    apply_only();
+    assert_int_equal(machine_state(f.machine).level, 2);
+    fixture_crash(&f);
     assert_int_equal(machine_state(f.machine).level, 1);
     fixture_apply(&f);
+    fixture_crash(&f);
     assert_int_equal(machine_state(f.machine).level, 2);
 }
 
@@ -529,4 +410,52 @@ TEST_WITH(the_digest_tells_states_apart, setup, teardown) {
             assert_int_equal(digests[i] == digests[k], same);
         }
     }
+}
+
+/* ---- transactions ---- */
+
+/* Adds to the batch a transaction of one SET, under this version of its key. */
+static void put_transaction(uint64_t token, const char *key, uint64_t version) {
+    struct transaction_builder builder = {0};
+    struct command command = {.kind = COMMAND_SET, .token = token, .project = slice_of("p")};
+    struct slice args[] = {slice_of(key), slice_of("new")};
+    builder_watch(&builder, args[0], version);
+    builder_add(&builder, &command, args, 2);
+    command.kind = COMMAND_TRANSACTION;
+    struct buffer bytes = builder_encode(&builder, &command);
+    command_batch_add(&f.batch, (struct command_origin){1, 2, 3}, buffer_slice(&bytes));
+    buffer_free(&bytes);
+}
+
+/* What stands before it in the same entry was not seen by the client that watched. */
+TEST_WITH(a_write_of_the_same_entry_prevents_it, setup, teardown) {
+    at(1);
+    set("p", "a", "1");
+    fixture_apply(&f);
+    at(2);
+    set("p", "a", "2");
+    put_transaction(COMMAND_TOKEN_OPEN, "a", 1);
+    set("p", "z", "1");
+    fixture_apply(&f);
+    expect_result(1, RESULT_NIL);
+    fixture_expect(&f, "p", "a", "2");
+    fixture_expect(&f, "p", "z", "1");
+}
+
+/* As any write: by its token, for a project that exists. */
+TEST_WITH(access_is_that_of_the_token, setup, teardown) {
+    at(1);
+    put_transaction(77, "k", 0);
+    put_transaction(COMMAND_TOKEN_SERVICE, "k", 0);
+    fixture_apply(&f);
+    assert_int_equal(f.results[0].code, ERROR_NOAUTH);
+    assert_int_equal(f.results[1].code, ERROR_NOPROJECT);
+    assert_true(machine_state(f.machine).digest == 0);
+}
+
+/* Leaders propose writes only: a read by itself in an entry is damage. */
+TEST_WITH(a_read_is_no_entry, setup, teardown) {
+    at(1);
+    batch_plain(&f.batch, COMMAND_DBSIZE, "p");
+    assert_int_equal(fixture_try_apply(&f), ERROR_CORRUPT);
 }

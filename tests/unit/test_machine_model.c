@@ -1,13 +1,14 @@
 /* Random operations on two machines and on a plain model of what they should do. The machines get
- * the same entries in different transactions, reopen and checkpoint at different times, and one
- * reclaims cleared rows while the other keeps them; results, counts and digest must stay equal.
+ * the same entries in different portions, and commit, merge, crash and start again at different
+ * times; results, counts and digest must stay equal.
  *
  * Run it with a seed as its argument to repeat a failure. */
 #include <ctype.h>
 #include <time.h>
 
-#include "node/machine/machine_internal.h"
+#include "tests/unit/file_looks.h"
 #include "tests/unit/machine_model/operations.h"
+#include "tests/unit/machine_model/storage.h"
 #include "tests/unit/test.h"
 
 enum {
@@ -18,6 +19,8 @@ enum {
 
 static struct fixture left;
 static struct fixture right;
+static struct storage left_storage = {.fixture = &left};
+static struct storage right_storage = {.fixture = &right};
 static struct buffer pending[MAX_PENDING];
 static struct machine_entry entries[MAX_PENDING];
 static unsigned n_pending;
@@ -64,6 +67,8 @@ static void random_batch(struct buffer *batch) {
             random_transaction(batch, now_ms, quota);
         } else if (pick < 850) {
             random_change(batch, now_ms, quota);
+        } else if (pick < 890) {
+            random_atomic(batch, now_ms, quota);
         } else if (pick < 990) {
             random_delete(batch);
         } else if (pick < 995) {
@@ -126,49 +131,37 @@ static void describe_command(size_t at, char *text, size_t size) {
              (const char *)first.data, batch.time_ms);
 }
 
-/* What was said to need memory alone must not begin a statement. */
+/* What was said to need memory alone must not look at files. */
 
-static unsigned statements;
 static uint64_t applied_in_memory;
 static uint64_t read_in_memory;
-
-static int count_statement(unsigned event, void *context, void *statement, void *sql) {
-    (void)event;
-    (void)context;
-    (void)statement;
-    (void)sql;
-    statements++;
-    return 0;
-}
-
-static void watch_statements(struct fixture *fixture) {
-    statements = 0;
-    sqlite3_trace_v2(fixture->machine->database.handle, SQLITE_TRACE_STMT, count_statement, NULL);
-}
 
 static enum error_code apply_some(struct fixture *fixture, unsigned first, unsigned n) {
     bool in_memory =
         n == 1 && machine_changes_memory_only(fixture->machine, entries[first].payload);
-    watch_statements(fixture);
+    unsigned looks = file_looks;
     enum error_code code = machine_apply(fixture->machine, entries + first, n, fixture_collect,
                                          fixture, &fixture->error);
-    assert_true(!in_memory || statements == 0);
+    assert_true(!in_memory || file_looks == looks);
     applied_in_memory += in_memory;
     return code;
 }
 
-/* Applies what is pending in transactions of random size, or in one. */
-static void apply_to(struct fixture *fixture, bool at_once) {
+/* Applies what is pending in portions of random size, or in one. */
+static void apply_to(struct storage *storage, bool at_once) {
+    struct fixture *fixture = storage->fixture;
     fixture_drop_results(fixture);
     for (unsigned i = 0; i < n_pending;) {
         unsigned n = at_once ? n_pending : 1 + (unsigned)below(n_pending - i);
         if (apply_some(fixture, i, n) != ERROR_NONE) {
             fail_msg("apply: %s", fixture->error.message);
         }
+        for (unsigned k = i; k < i + n; k++) {
+            storage_note(storage, &entries[k]);
+        }
         i += n;
-        if (!at_once && below(4) == 0 &&
-            machine_commit(fixture->machine, &fixture->error) != ERROR_NONE) {
-            fail_msg("commit: %s", fixture->error.message);
+        if (!at_once) {
+            storage_step(storage);
         }
     }
     assert_int_equal(fixture->n_results, n_expected);
@@ -224,9 +217,9 @@ static struct result get(struct fixture *fixture, unsigned p, struct slice key) 
     struct slice bytes = buffer_slice(&encoded);
     bool in_memory = machine_reads_memory_only(fixture->machine, &bytes, 1);
     buffer_free(&encoded);
-    watch_statements(fixture);
+    unsigned looks = file_looks;
     struct result result = fixture_read(fixture, COMMAND_GET, 0, project_names[p], &key, 1);
-    assert_true(!in_memory || statements == 0);
+    assert_true(!in_memory || file_looks == looks);
     read_in_memory += in_memory;
     return result;
 }
@@ -325,34 +318,6 @@ static void compare_keys(struct fixture *fixture, unsigned p) {
     result_free(&key);
 }
 
-/* What a node does besides applying. */
-static void housekeeping(struct fixture *fixture, bool reclaims) {
-    static const uint64_t rows_bytes[] = {0, 4 * KIB, 20 * KIB, 8 * MIB};
-    uint64_t pick = below(40);
-    if (pick == 0) {
-        fixture->options.rows_bytes = rows_bytes[below(4)];
-        fixture_reopen(fixture);
-    } else if (pick >= 32) {
-        assert_int_equal(
-            machine_write_back(fixture->machine, below(100), below(2) == 0, &fixture->error),
-            ERROR_NONE);
-    } else if (pick >= 31) {
-        assert_int_equal(machine_finish_commit(fixture->machine, &fixture->error), ERROR_NONE);
-    } else if (pick >= 28) {
-        compare_keys(fixture, (unsigned)below(PROJECTS));
-    } else if (pick < 4) {
-        uint64_t durable_index = 0;
-        assert_int_equal(machine_checkpoint(fixture->machine, &durable_index, &fixture->error),
-                         ERROR_NONE);
-        assert_int_equal(durable_index, machine_committed(fixture->machine).applied_index);
-    } else if (pick < 12 && reclaims) {
-        bool more;
-        assert_int_equal(
-            machine_reclaim(fixture->machine, 1 + (unsigned)below(700), &more, &fixture->error),
-            ERROR_NONE);
-    }
-}
-
 static void run_transaction(uint64_t *index) {
     n_pending = 1 + (unsigned)below(MAX_PENDING);
     for (unsigned i = 0; i < n_pending; i++) {
@@ -363,8 +328,8 @@ static void run_transaction(uint64_t *index) {
                                             .kind = MACHINE_COMMANDS,
                                             .payload = buffer_slice(&pending[i])};
     }
-    apply_to(&left, true);
-    apply_to(&right, false);
+    apply_to(&left_storage, true);
+    apply_to(&right_storage, false);
     for (size_t i = 0; i < n_expected; i++) {
         result_free(&expected[i]);
     }
@@ -376,11 +341,15 @@ static void run_transaction(uint64_t *index) {
 
 static void compare_everything(void) {
     uint64_t digest = model_digest();
-    struct fixture *fixtures[] = {&left, &right};
+    struct storage *storages[] = {&left_storage, &right_storage};
     for (int i = 0; i < 2; i++) {
-        assert_true(machine_state(fixtures[i]->machine).digest == digest);
-        compare_reads(fixtures[i]);
-        fixture_recount(fixtures[i]);
+        struct fixture *fixture = storages[i]->fixture;
+        assert_true(machine_state(fixture->machine).digest == digest);
+        compare_reads(fixture);
+        if (below(2) == 0) {
+            storage_finish(storages[i]);
+            fixture_recount(fixture);
+        }
     }
 }
 
@@ -390,23 +359,35 @@ TEST(machine_follows_the_model) {
     for (unsigned round = 1; operations < OPERATIONS || (applied_in_memory == 0 && round < 5000);
          round++) {
         run_transaction(&index);
-        housekeeping(&left, true);
-        housekeeping(&right, false);
+        storage_step(&left_storage);
+        storage_step(&right_storage);
+        if (below(10) == 0) {
+            compare_keys(below(2) == 0 ? &left : &right, (unsigned)below(PROJECTS));
+        }
         if (round % (RECOUNT_EVERY / MAX_PENDING) == 0) {
             compare_everything();
         }
     }
     compare_everything();
-    print_message("%" PRIu64 " operations in %" PRIu64 " entries; %" PRIu64
-                  " rows expired, %" PRIu64 " purges left rows over, %" PRIu64
-                  " refusals by quota, %" PRIu64 " clears, %" PRIu64 " retries, %" PRIu64
-                  " sessions expired, %" PRIu64 " projects deleted, %" PRIu64
-                  " writes by token, %" PRIu64 " refused, %" PRIu64 " tokens expired, %" PRIu64
-                  " transactions, %" PRIu64 " refused\n",
-                  operations, index, reached.purged_rows, reached.partial_purges,
-                  reached.quota_refusals, reached.clears, reached.retries, reached.sessions_expired,
-                  reached.project_deletions, reached.token_uses, reached.token_refusals,
-                  reached.expired_tokens, reached.transactions, reached.transactions_refused);
+    print_message(
+        "%" PRIu64 " operations in %" PRIu64 " entries; %" PRIu64 " rows expired, %" PRIu64
+        " purges left rows over, %" PRIu64 " refusals by quota, %" PRIu64 " clears, %" PRIu64
+        " retries, %" PRIu64 " sessions expired, %" PRIu64 " projects deleted, %" PRIu64
+        " writes by token, %" PRIu64 " refused, %" PRIu64 " tokens expired, %" PRIu64
+        " transactions, %" PRIu64 " refused, %" PRIu64 " atomic writes, %" PRIu64 " refused\n",
+        operations, index, reached.purged_rows, reached.partial_purges, reached.quota_refusals,
+        reached.clears, reached.retries, reached.sessions_expired, reached.project_deletions,
+        reached.token_uses, reached.token_refusals, reached.expired_tokens, reached.transactions,
+        reached.transactions_refused, reached.atomics, reached.atomics_refused);
+    const struct storage_reached *files = &storage_reached;
+    print_message("%" PRIu64 " commits, %" PRIu64 " of an older state, %" PRIu64 " failed; %" PRIu64
+                  " merges, %" PRIu64 " snapshots, %" PRIu64 " conversions, %" PRIu64
+                  " crashes with %" PRIu64 " entries to replay\n",
+                  files->commits, files->older, files->failures, files->merges, files->exports,
+                  files->conversions, files->crashes, files->replayed);
+    assert_true(files->commits > 0 && files->older > 0 && files->failures > 0);
+    assert_true(files->merges > 0 && files->exports > 0 && files->conversions > 0);
+    assert_true(files->crashes > 0 && files->replayed > 0);
     assert_true(reached.purged_rows > 0 && reached.partial_purges > 0 &&
                 reached.quota_refusals > 0 && reached.clears > 0);
     print_message("%" PRIu64 " times applied and %" PRIu64 " times read in memory\n",
@@ -418,6 +399,7 @@ TEST(machine_follows_the_model) {
                 reached.token_refusals > 0);
     assert_true(reached.expired_tokens > 0 && reached.transactions > 0 &&
                 reached.transactions_refused > 0);
+    assert_true(reached.atomics > 0 && reached.atomics_refused > 0);
 }
 
 static int setup(void **state) {
@@ -435,6 +417,8 @@ static int setup(void **state) {
 
 static int teardown(void **state) {
     (void)state;
+    storage_free(&left_storage);
+    storage_free(&right_storage);
     fixture_destroy(&left);
     fixture_destroy(&right);
     for (unsigned p = 0; p < PROJECTS; p++) {

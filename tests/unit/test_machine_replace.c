@@ -1,13 +1,14 @@
-/* A received database takes the place of a shard's, and the process dies meanwhile. */
+/* A received database takes the place of a shard's, a shard's form changes, and the process dies
+ * meanwhile. */
 #include "tests/unit/machine_fixture.h"
 
-#include <sqlite3.h>
 #include <sys/socket.h>
 #include <sys/syscall.h>
 #include <sys/wait.h>
 
 #include "base/assert.h"
-#include "tests/unit/snapshot_copy.h"
+#include "node/machine/machine_internal.h"
+#include "tests/unit/shard_files.h"
 #include "tests/unit/test.h"
 
 enum { WHOLE = 10, FOLDED = 20, OLD = 30, NEW = 60, KEYS = 200 };
@@ -26,35 +27,72 @@ static void teardown(void) {
 
 /* --- a process that dies ---------------------------------------------------------------------- */
 
-/* Changes of names that are still made; the next one ends the process. Negative: all are. */
+/* With a sanitizer each death takes a second: there a part of them has to do. */
+#if defined(__SANITIZE_ADDRESS__) || defined(__SANITIZE_THREAD__)
+enum { STEP = 11 };
+#else
+enum { STEP = 1 };
+#endif
+
+/* Changes that are still made; the next one ends the process. Negative: all are. */
 static long changes_left = -1;
+static bool counts_writes; /* besides changes of names */
 static bool is_synced = true;
 
-/* No change relies on one that the disk may not have. */
-static void before_change(void) {
-    if (changes_left < 0) {
-        return;
-    }
-    if (changes_left-- == 0) {
+static void count_change(void) {
+    if (changes_left >= 0 && changes_left-- == 0) {
         _exit(1);
     }
-    ASSERT(is_synced);
-    is_synced = false;
+}
+
+/* No change of a received file's place relies on one that the disk may not have. */
+static void before_name(void) {
+    count_change();
+    if (changes_left >= 0 && !counts_writes) {
+        ASSERT(is_synced);
+        is_synced = false;
+    }
+}
+
+static void before_write(void) {
+    if (counts_writes) {
+        count_change();
+    }
 }
 
 int unlink(const char *path) {
-    before_change();
+    /* Files with rows that nobody wants go in any order. */
+    if (strstr(path, "-rows-") != NULL || strstr(path, "-values-") != NULL) {
+        count_change();
+    } else {
+        before_name();
+    }
     return (int)syscall(SYS_unlink, path);
 }
 
 int rename(const char *from, const char *to) {
-    before_change();
+    before_name();
     return (int)syscall(SYS_rename, from, to);
+}
+
+int link(const char *from, const char *to) {
+    before_name();
+    return (int)syscall(SYS_link, from, to);
 }
 
 int fsync(int fd) {
     is_synced = true;
     return (int)syscall(SYS_fsync, fd);
+}
+
+int ftruncate64(int fd, off64_t size) {
+    before_write();
+    return (int)syscall(SYS_ftruncate, fd, size);
+}
+
+ssize_t pwrite64(int fd, const void *bytes, size_t size, off64_t at) {
+    before_write();
+    return syscall(SYS_pwrite64, fd, bytes, size, at);
 }
 
 /* --- a process that reads --------------------------------------------------------------------- */
@@ -69,7 +107,8 @@ _Noreturn static void look_on(int socket) {
     sqlite3 *handle = NULL;
     char byte;
     if (read(socket, &byte, 1) != 1 || sqlite3_open(f.path, &handle) != SQLITE_OK ||
-        sqlite3_exec(handle, "BEGIN; SELECT count(*) FROM kv", NULL, NULL, NULL) != SQLITE_OK ||
+        sqlite3_exec(handle, "BEGIN; SELECT count(*) FROM projects", NULL, NULL, NULL) !=
+            SQLITE_OK ||
         write(socket, "", 1) != 1) {
         _exit(1);
     }
@@ -137,27 +176,30 @@ static uint64_t open_and_check(void) {
     return machine_state(f.machine).applied_index;
 }
 
+static bool checkpoint(void) {
+    int frames;
+    int moved;
+    int rc = sqlite3_wal_checkpoint_v2(f.machine->tables.database.handle, NULL,
+                                       SQLITE_CHECKPOINT_PASSIVE, &frames, &moved);
+    assert_int_equal(rc, SQLITE_OK);
+    return moved == frames;
+}
+
 /* A received database as of NEW, and one as of OLD whose file is damaged without its WAL: the
  * onlooker kept a checkpoint from getting further than half-way. */
 static struct onlooker prepare(void) {
-    struct machine_snapshot snapshot;
-    struct buffer config = {0};
-    uint64_t durable_index = 0;
     apply_up_to(NEW);
-    assert_int_equal(machine_snapshot_pin(f.machine, &snapshot, &config, &f.error), ERROR_NONE);
-    (void)snapshot_copy_held(&f.options, staged);
-    machine_snapshot_unpin(f.machine);
-    buffer_free(&config);
+    assert_int_equal(machine_export(f.machine, staged, &f.error), ERROR_NONE);
     close_machine();
     fixture_unlink(&f, "shard");
     struct onlooker onlooker = start_onlooker();
     fixture_open(&f);
     apply_up_to(WHOLE);
-    assert_int_equal(machine_checkpoint(f.machine, &durable_index, &f.error), ERROR_NONE);
+    assert_true(checkpoint());
     apply_up_to(FOLDED);
     let_read(&onlooker);
     apply_up_to(OLD);
-    assert_int_equal(machine_checkpoint(f.machine, &durable_index, &f.error), ERROR_LOCKED);
+    assert_false(checkpoint());
     close_machine();
     return onlooker;
 }
@@ -215,7 +257,7 @@ static void check_death_after(long changes, bool earlier_release, bool *died) {
 TEST(the_next_start_finishes_it) {
     bool died = true;
     long changes = 0;
-    for (; died; changes++) {
+    for (; died; changes += STEP) {
         check_death_after(changes, false, &died);
         check_death_after(changes, true, &died);
     }
@@ -237,6 +279,96 @@ TEST(nothing_to_replace_it_with) {
     apply_up_to(OLD);
     close_machine();
     assert_int_not_equal(machine_replace(&f.options, staged, &f.error), ERROR_NONE);
+    assert_int_equal(open_and_check(), OLD);
+    teardown();
+}
+
+/* --- forms ------------------------------------------------------------------------------------ */
+
+/* A process that dies after so many changes of files; false when it needs no more. */
+static bool die_during(void (*change)(void), long changes) {
+    pid_t child = fork();
+    int status;
+    assert_true(child >= 0);
+    if (child == 0) {
+        counts_writes = true;
+        changes_left = changes;
+        change();
+        _exit(0);
+    }
+    assert_int_equal(waitpid(child, &status, 0), child);
+    assert_true(WIFEXITED(status) && WEXITSTATUS(status) < 2);
+    return WEXITSTATUS(status) == 1;
+}
+
+static bool is_whole_file(void) {
+    struct machine_state state;
+    return machine_verify(&f.options, true, &state, &f.error) == ERROR_NONE &&
+           state.applied_index == OLD;
+}
+
+static void convert(void) {
+    if (machine_open(&f.machine, &f.options, &f.error) != ERROR_NONE) {
+        _exit(2);
+    }
+}
+
+/* What an earlier release left stays whole until all of it has the new form. */
+TEST(a_conversion_may_end_anywhere) {
+    long changes = 0;
+    setup();
+    apply_up_to(OLD);
+    make_old_form(&f);
+    while (die_during(convert, changes) && is_whole_file()) {
+        changes += STEP;
+    }
+    print_message("%ld changes of files\n", changes);
+    assert_true(changes > 20);
+    assert_int_equal(open_and_check(), OLD);
+    apply_up_to(OLD + 5);
+    fixture_merge_all(&f);
+    close_machine();
+    assert_int_equal(open_and_check(), OLD + 5);
+    teardown();
+}
+
+static void make_file(void) {
+    long changes = changes_left;
+    changes_left = -1;
+    convert();
+    changes_left = changes;
+    if (machine_close_to_file(f.machine, f.options.path, &f.error) != ERROR_NONE) {
+        _exit(2);
+    }
+}
+
+/* For an earlier release: the shard is there, or the file. */
+TEST(the_way_back_may_end_anywhere) {
+    long changes = 0;
+    setup();
+    apply_up_to(OLD);
+    close_machine();
+    for (; die_during(make_file, changes) && !is_whole_file(); changes += STEP) {
+        assert_int_equal(open_and_check(), OLD);
+        close_machine();
+    }
+    print_message("%ld changes of files\n", changes);
+    assert_true(changes > 20);
+    assert_true(is_whole_file());
+    assert_int_equal(open_and_check(), OLD);
+    teardown();
+}
+
+/* Its changes would be lost with the WAL. */
+TEST(a_file_in_use_is_not_converted) {
+    setup();
+    apply_up_to(OLD);
+    make_old_form(&f);
+    struct onlooker onlooker = start_onlooker();
+    let_read(&onlooker);
+    assert_int_equal(machine_open(&f.machine, &f.options, &f.error), ERROR_LOCKED);
+    assert_non_null(strstr(f.error.message, "in use by another process"));
+    end_onlooker(&onlooker);
     assert_int_equal(open_and_check(), OLD);
     teardown();
 }

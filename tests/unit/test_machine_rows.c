@@ -1,15 +1,9 @@
-/* Rows that were changed in memory and are not in the database yet, beside those that are. */
+/* Rows that were changed in memory and are not in files yet, beside those that are. */
 #include "base/prng.h"
 #include "node/machine/machine_internal.h"
+#include "tests/unit/file_looks.h"
 #include "tests/unit/one_machine.h"
 #include "tests/unit/test.h"
-
-static void reclaim_all(void) {
-    bool more = true;
-    while (more) {
-        assert_int_equal(machine_reclaim(f.machine, 10, &more, &f.error), ERROR_NONE);
-    }
-}
 
 static void set_sized(const char *key, char fill, size_t size) {
     char *value = mem_alloc(size);
@@ -18,7 +12,7 @@ static void set_sized(const char *key, char fill, size_t size) {
     mem_free(value);
 }
 
-/* Nothing is left to clear when the project goes, and yet the database still has the rows. */
+/* Nothing is left to clear when the project goes, and yet files still have the rows. */
 TEST_WITH(a_project_is_deleted_right_after_its_keys, setup, teardown) {
     struct slice keys[] = {slice_of("a"), slice_of("b")};
     at(1);
@@ -47,7 +41,8 @@ TEST_WITH(a_cleared_row_takes_no_large_value_with_it, setup, teardown) {
     batch_plain(&f.batch, COMMAND_CLEAR, "p");
     set_sized("is-large", 'b', LARGE);
     apply_only();
-    reclaim_all();
+    assert_int_equal(machine_commit(f.machine, &f.error), ERROR_NONE);
+    fixture_merge_all(&f);
     fixture_recount(&f);
     struct slice key = slice_of("is-large");
     struct result result = fixture_read(&f, COMMAND_GET, 0, "p", &key, 1);
@@ -55,7 +50,7 @@ TEST_WITH(a_cleared_row_takes_no_large_value_with_it, setup, teardown) {
     result_free(&result);
 }
 
-/* Half of the rows are in the database, and of those half changed in memory since. All expire at
+/* Half of the rows are in files, and of those half changed in memory since. All expire at
  * the same time, more of them than one step removes: it has to be the first keys that go. */
 TEST_WITH(rows_expire_in_order_wherever_they_are, setup, teardown) {
     enum { ROWS = MACHINE_PURGE_STEP + 100 };
@@ -100,14 +95,6 @@ static void reopen_with_room(void) {
     fixture_reopen(&f);
 }
 
-static int count_statement(unsigned event, void *count, void *statement, void *sql) {
-    (void)event;
-    (void)statement;
-    (void)sql;
-    ++*(unsigned *)count;
-    return 0;
-}
-
 static void add_random_write(struct prng *prng) {
     static const enum command_kind kinds[] = {COMMAND_DELETE, COMMAND_GETDEL, COMMAND_PERSIST,
                                               COMMAND_EXPIRE, COMMAND_GETEX,  COMMAND_SET,
@@ -134,31 +121,25 @@ static void add_random_write(struct prng *prng) {
     batch_add(&f.batch, &command, args, command.kind == COMMAND_SET ? 2 : 1);
 }
 
-/* What is said to need memory alone begins no statement, and most small batches of hot keys do. */
-TEST_WITH(hot_keys_need_no_database, setup, teardown) {
+/* What is said to need memory alone looks at no file, and most small batches of hot keys do. */
+TEST_WITH(hot_keys_need_no_files, setup, teardown) {
     enum { BATCHES = 20000 };
     struct prng prng;
     unsigned in_memory = 0;
-    unsigned statements = 0;
     prng_seed(&prng, 1);
     reopen_with_room();
-    sqlite3_trace_v2(f.machine->database.handle, SQLITE_TRACE_STMT, count_statement, &statements);
     for (unsigned i = 0; i < BATCHES; i++) {
         at(1000 + 10 * i);
         for (uint64_t n = 1 + prng_below(&prng, 3); n > 0; n--) {
             add_random_write(&prng);
         }
         bool can = machine_changes_memory_only(f.machine, buffer_slice(&f.batch));
-        statements = 0;
+        unsigned looks = file_looks;
         apply_only();
-        assert_true(!can || statements == 0);
+        assert_true(!can || file_looks == looks);
         in_memory += can;
-        if (prng_below(&prng, 50) == 0) {
-            assert_int_equal(machine_write_back(f.machine, prng_below(&prng, 20), true, &f.error),
-                             ERROR_NONE);
-        }
-        if (prng_below(&prng, 100) == 0) {
-            assert_int_equal(machine_finish_commit(f.machine, &f.error), ERROR_NONE);
+        if (prng_below(&prng, 500) == 0) {
+            assert_int_equal(machine_commit(f.machine, &f.error), ERROR_NONE);
         }
     }
     print_message("%u of %u batches applied in memory\n", in_memory, BATCHES);
@@ -166,8 +147,8 @@ TEST_WITH(hot_keys_need_no_database, setup, teardown) {
     fixture_recount(&f);
 }
 
-/* Where more rows change than are kept in memory, the database is not needed for each of them. */
-TEST_WITH(most_changes_need_no_database_when_rows_are_many, setup, teardown) {
+/* Where more rows change than are kept in memory, files are not needed for each of them. */
+TEST_WITH(most_changes_need_no_files_when_rows_are_many, setup, teardown) {
     enum { BATCHES = 20000, KEYS = 36000, SIZE = 600 };
     struct prng prng;
     unsigned in_memory = 0;
@@ -182,7 +163,7 @@ TEST_WITH(most_changes_need_no_database_when_rows_are_many, setup, teardown) {
         in_memory += i >= KEYS && machine_changes_memory_only(f.machine, buffer_slice(&f.batch));
         apply_only();
     }
-    assert_true(f.machine->rows.changed_bytes > write_back_limit(f.machine) / 2);
+    assert_true(machine_state(f.machine).has_many_rows);
     print_message("%u of %u batches applied in memory\n", in_memory, BATCHES);
     assert_true(in_memory > BATCHES / 4 * 3);
     fixture_recount(&f);
@@ -204,20 +185,55 @@ TEST_WITH(rows_take_memory_that_others_leave, setup, teardown) {
         apply_only();
     }
     assert_int_equal(machine_commit(f.machine, &f.error), ERROR_NONE);
-    assert_int_equal(f.machine->rows.count, ROWS);
-    assert_in_range(f.machine->rows.bytes, 2 * OWN + OWN / 4, 4 * OWN);
+    while (rows_settle(f.machine->rows)) {
+    }
+    assert_in_range(rows_memory(f.machine->rows).bytes, 2 * OWN + OWN / 4, 4 * OWN);
     row_share_note(&other, OWN);
-    uint64_t before = f.machine->rows.bytes;
+    uint64_t before = rows_memory(f.machine->rows).bytes;
     bool more = true;
     for (unsigned steps = 0; more; steps++) {
-        assert_int_equal(machine_shrink(f.machine, &more, &f.error), ERROR_NONE);
-        assert_true(f.machine->rows.bytes + OWN / 2 >= before);
-        before = f.machine->rows.bytes;
+        more = machine_tidy(f.machine);
+        assert_true(rows_memory(f.machine->rows).bytes + OWN / 2 >= before);
+        before = rows_memory(f.machine->rows).bytes;
     }
-    assert_in_range(f.machine->rows.bytes, OWN, 2 * OWN);
+    assert_in_range(before, OWN, 2 * OWN);
     assert_in_range(row_share_limit(&other), 2 * OWN, 2 * OWN + OWN / 8);
     fixture_recount(&f);
     machine_close(f.machine);
     assert_int_equal(atomic_load(&budget.taken_bytes), OWN);
     fixture_open(&f);
+}
+
+/* Changed rows stay until a commit has them. It is told when that is wanted, and when entries had
+ * better wait for it. */
+TEST_WITH(changed_rows_ask_for_a_commit, setup, teardown) {
+    enum { LIMIT = MIB, SIZE = 1000 };
+    unsigned n = 0;
+    char name[16];
+    f.options.rows_bytes = LIMIT;
+    fixture_reopen(&f);
+    while (!machine_state(f.machine).has_many_rows) {
+        at(1);
+        snprintf(name, sizeof name, "%u", n++);
+        set_sized(name, 'v', SIZE);
+        apply_only();
+    }
+    assert_in_range(n * SIZE, LIMIT / 4, LIMIT / 2);
+    machine_begin_commit(f.machine);
+    assert_false(machine_state(f.machine).has_many_rows);
+    while (!machine_state(f.machine).is_full) {
+        at(1);
+        snprintf(name, sizeof name, "%u", n++);
+        set_sized(name, 'v', SIZE);
+        apply_only();
+    }
+    assert_in_range(n * SIZE, LIMIT / 2, 2 * LIMIT);
+    assert_int_equal(machine_write_commit(f.machine, &f.error), ERROR_NONE);
+    assert_int_equal(machine_end_commit(f.machine, true, &f.error), ERROR_NONE);
+    assert_int_equal(machine_commit(f.machine, &f.error), ERROR_NONE);
+    while (machine_tidy(f.machine)) {
+    }
+    assert_in_range(rows_memory(f.machine->rows).bytes, LIMIT / 2, LIMIT);
+    assert_int_equal(machine_state(f.machine).keys, n);
+    fixture_recount(&f);
 }

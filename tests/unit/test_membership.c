@@ -7,7 +7,7 @@
 /* A text has the digits of the nodes that are meant; node 1 leads. */
 struct situation {
     const char *voters;
-    const char *standbys;
+    const char *standbys; /* those behind a slash are readers */
     const char *wanted;
     const char *connected;
     const char *caught_up;
@@ -38,6 +38,11 @@ static const struct situation situations[] = {
     /* While it is not known who is wanted nobody comes or goes, but who was added gets its vote. */
     {"15", "2", "", "25", "5", MEMBERSHIP_NONE, 0},
     {"15", "2", "", "25", "25", MEMBERSHIP_PROMOTE, 2},
+    /* A reader stays what it is, and holds up nobody. */
+    {"13", "/2", "123", "2", "2", MEMBERSHIP_NONE, 0},
+    {"13", "4/2", "1234", "24", "24", MEMBERSHIP_PROMOTE, 4},
+    {"135", "/2", "123", "3", "3", MEMBERSHIP_REMOVE, 5},
+    {"13", "/2", "13", "", "", MEMBERSHIP_REMOVE, 2},
 };
 
 static bool has(const char *ids, uint64_t id) {
@@ -55,6 +60,7 @@ static bool is_caught_up(void *data, uint64_t id) {
 TEST(next_steps) {
     for (size_t i = 0; i < sizeof situations / sizeof situations[0]; i++) {
         struct situation now = situations[i];
+        const char *readers = strchr(now.standbys, '/');
         struct member members[5];
         uint64_t wanted[5];
         struct membership_view view = {.members = members,
@@ -65,7 +71,8 @@ TEST(next_steps) {
                                        .data = &now};
         for (uint64_t id = 1; id <= 5; id++) {
             if (has(now.voters, id) || has(now.standbys, id)) {
-                members[view.n_members++] = (struct member){id, has(now.voters, id)};
+                bool reads_only = readers != NULL && has(readers, id);
+                members[view.n_members++] = (struct member){id, has(now.voters, id), reads_only};
             }
             if (has(now.wanted, id)) {
                 wanted[view.n_wanted++] = id;

@@ -8,10 +8,21 @@
 
 #include "tests/unit/test.h"
 
-static const char *const folders[] = {
-    "proc", "proc/self", "sys", "sys/fs", "sys/fs/cgroup", "sys/fs/cgroup/a", "sys/fs/cgroup/a/b"};
-static const char *const files[] = {"proc/self/cgroup", "sys/fs/cgroup/memory.max",
-                                    "sys/fs/cgroup/a/memory.max", "sys/fs/cgroup/a/b/memory.max"};
+static const char *const folders[] = {"proc",
+                                      "proc/self",
+                                      "sys",
+                                      "sys/fs",
+                                      "sys/fs/cgroup",
+                                      "sys/fs/cgroup/a",
+                                      "sys/fs/cgroup/a/b",
+                                      "sys/fs/cgroup/memory",
+                                      "sys/fs/cgroup/memory/a"};
+static const char *const files[] = {"proc/self/cgroup",
+                                    "sys/fs/cgroup/memory.max",
+                                    "sys/fs/cgroup/a/memory.max",
+                                    "sys/fs/cgroup/a/b/memory.max",
+                                    "sys/fs/cgroup/memory/memory.limit_in_bytes",
+                                    "sys/fs/cgroup/memory/a/memory.limit_in_bytes"};
 enum { N_FOLDERS = sizeof folders / sizeof folders[0], N_FILES = sizeof files / sizeof files[0] };
 
 /* What memory_size() says where these files have these texts; NULL: there is none. */
@@ -48,16 +59,30 @@ TEST(the_lowest_limit_around_counts) {
     (void)state;
     uint64_t machine = size_with((const char *[N_FILES]){NULL});
     assert_true(machine > 64 << 20);
-    const char *none[] = {"0::/a/b\n", NULL, "max\n", "max\n"};
+    const char *none[N_FILES] = {"0::/a/b\n", NULL, "max\n", "max\n"};
     assert_int_equal(size_with(none), machine);
-    const char *own[] = {"1:name=systemd:/x\n0::/a/b\n", NULL, "max\n", "1048576\n"};
+    const char *own[N_FILES] = {"1:name=systemd:/x\n0::/a/b\n", NULL, "max\n", "1048576\n"};
     assert_int_equal(size_with(own), 1048576);
-    const char *around[] = {"0::/a/b\n", NULL, "65536\n", "1048576\n"};
+    const char *around[N_FILES] = {"0::/a/b\n", NULL, "65536\n", "1048576\n"};
     assert_int_equal(size_with(around), 65536);
-    const char *container[] = {"0::/\n", "4096000\n", NULL, NULL};
+    const char *container[N_FILES] = {"0::/\n", "4096000\n", NULL, NULL};
     assert_int_equal(size_with(container), 4096000);
-    const char *huge[] = {"0::/a\n", NULL, "18446744073709551615\n", NULL};
+    const char *huge[N_FILES] = {"0::/a\n", NULL, "18446744073709551615\n", NULL};
     assert_int_equal(size_with(huge), machine);
-    const char *broken[] = {"0::/a\n", NULL, "much\n", NULL};
+    const char *broken[N_FILES] = {"0::/a\n", NULL, "much\n", NULL};
     assert_int_equal(size_with(broken), machine);
+}
+
+TEST(limits_of_version_1_count) {
+    (void)state;
+    uint64_t machine = size_with((const char *[N_FILES]){NULL});
+    const char *none[N_FILES] = {"4:memory:/a\n0::/\n", [4] = "9223372036854771712\n"};
+    assert_int_equal(size_with(none), machine);
+    const char *own[N_FILES] = {"5:cpu,cpuacct:/a\n4:memory:/a\n0::/\n", [5] = "4096000\n"};
+    assert_int_equal(size_with(own), 4096000);
+    /* Its own group stands at the root there, whatever its name outside is. */
+    const char *container[N_FILES] = {"3:hugetlb,memory:/pod/x\n", [4] = "8192000\n"};
+    assert_int_equal(size_with(container), 8192000);
+    const char *others[N_FILES] = {"3:memoryless:/a\n", [5] = "8192000\n"};
+    assert_int_equal(size_with(others), machine);
 }

@@ -1,9 +1,11 @@
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 
 #include "base/mem.h"
 #include "node/commands/commands.h"
-#include "node/http/metrics.h"
+#include "node/sessions/metrics.h"
+#include "tests/unit/docs_table.h"
 #include "tests/unit/test.h"
 
 static struct status *status; /* too large for the stack */
@@ -76,6 +78,8 @@ TEST_WITH(shards, setup, teardown) {
     status->shards[1].term = 7;
     status->shards[1].has_staleness = true;
     status->shards[1].staleness_ms = 1500;
+    expect_none("invokekv_cluster_time_offset_seconds{");
+    status->shards[0].knows_time = status->shards[1].knows_time = true;
     status->shards[0].clock_offset_ms = -61001;
     status->shards[1].clock_offset_ms = 500;
     expect_line("invokekv_raft_role{shard=\"0\",role=\"leader\"} 1");
@@ -113,7 +117,7 @@ TEST_WITH(lag_is_told_by_the_leader_of_the_others, setup, teardown) {
 
 TEST_WITH(requests, setup, teardown) {
     struct requests *requests = &status->requests;
-    unsigned get = requests_number(requests, verb_find(slice_of("GET")), NULL);
+    unsigned get = requests_number(requests, verb_find(slice_of("GET")));
     requests_count(requests, get, requests_result(slice_of("OK")), 80);
     requests_count(requests, get, requests_result(slice_of("NOLEADER")), 3000000);
     requests_count(requests, get, requests_result(slice_of("NOLEADER")), 60000000);
@@ -183,67 +187,46 @@ TEST_WITH(every_error_has_its_word, setup, teardown) {
 TEST_WITH(every_verb_has_its_number, setup, teardown) {
     const struct requests *requests = &status->requests;
     unsigned count;
-    unsigned expected = 0;
     const struct verb *verbs = verb_table(&count);
-    assert_string_equal(requests->names[requests_number(requests, NULL, NULL)], "unknown");
+    assert_string_equal(requests->names[requests_number(requests, NULL)], "unknown");
     for (unsigned i = 0; i < count; i++) {
-        expected++;
-        unsigned number = requests_number(requests, &verbs[i], &verbs[i]);
-        assert_int_equal(number, expected);
+        unsigned number = requests_number(requests, &verbs[i]);
+        assert_int_equal(number, i + 1);
         assert_string_equal(requests->names[number], verbs[i].name);
     }
-    for (unsigned i = 0; i < count; i++) {
-        for (unsigned k = 0; k < verbs[i].n_subcommands; k++) {
-            char name[64];
-            expected++;
-            snprintf(name, sizeof name, "%s|%s", verbs[i].name, verbs[i].subcommands[k].name);
-            unsigned number = requests_number(requests, &verbs[i], &verbs[i].subcommands[k]);
-            assert_int_equal(number, expected);
-            assert_string_equal(requests->names[number], name);
-        }
-    }
-    assert_int_equal(requests->n_verbs, expected + 1);
+    assert_int_equal(requests->n_verbs, count + 1);
+}
+
+/* --- INFO ------------------------------------------------------------------------------------- */
+
+static const char *info(enum info_section section) {
+    text.size = 0;
+    metrics_write_info(status, section, &text);
+    buffer_put_u8(&text, '\0');
+    return (const char *)text.data;
+}
+
+TEST_WITH(figures_have_their_place_in_info, setup, teardown) {
+    status->uptime_ms = 61001;
+    status->port = 7101;
+    assert_string_equal(info(SECTION_SERVER), "tcp_port:7101\r\nuptime_in_seconds:62\r\n");
+    status->archive_gaps = 3;
+    assert_non_null(strstr(info(SECTION_FIGURES), "\r\narchive_gaps_total:3\r\n"));
+    const struct status_shard shard = {.leader = 2, .term = 7, .apply_lag = 1, .voters = 3};
+    text.size = 0;
+    metrics_write_shard_info(&shard, &text);
+    buffer_put_u8(&text, '\0');
+    assert_string_equal((const char *)text.data,
+                        ",leader=2,term=7,commit=0,applied=0,last=0,voters=3,clock=0,keys=0,"
+                        "bytes=0,sessions=0,session_bytes=0");
 }
 
 /* --- the page --------------------------------------------------------------------------------- */
 
-static void read_page(struct buffer *page) {
-    FILE *file = fopen(SOURCE_DIR "/docs/metrics.md", "r");
-    char piece[4096];
-    size_t size;
-    assert_non_null(file);
-    while ((size = fread(piece, 1, sizeof piece, file)) > 0) {
-        buffer_append(page, piece, size);
-    }
-    fclose(file);
-    buffer_put_u8(page, '\0');
-}
-
-/* Fails with the first row that the page lacks: the message has not room for all. */
-static void check_rows(const char *page, char *table) {
-    char *rest = table;
-    for (char *row = strtok_r(table, "\n", &rest); row != NULL; row = strtok_r(NULL, "\n", &rest)) {
-        if (strstr(page, row) == NULL) {
-            fail_msg("docs/metrics.md lacks the row:\n%s", row);
-        }
-    }
-}
-
-/* The whole table, no row more or less, in the order of what is served. */
 TEST(the_page_has_this_table) {
-    struct buffer page = {0};
     struct buffer table = {0};
-    read_page(&page);
-    buffer_append_slice(&table, slice_of("|---|---|\n"));
     metrics_describe(&table);
-    buffer_append_slice(&table, slice_of("\n"));
-    buffer_put_u8(&table, '\0');
-    bool is_equal = strstr((const char *)page.data, (const char *)table.data) != NULL;
-    if (!is_equal) {
-        check_rows((const char *)page.data, (char *)table.data);
-        fail_msg(
-            "docs/metrics.md has other rows, another order, or no empty line behind the table");
-    }
-    buffer_free(&page);
+    docs_check_table("metrics.md", "| metric, with its labels | meaning |\n|---|---|\n",
+                     buffer_slice(&table));
     buffer_free(&table);
 }

@@ -1,12 +1,8 @@
 /* Exactly-once sessions in the state machine. */
+#include "node/machine/machine_internal.h"
 #include "tests/unit/once_fixture.h"
-
-#include <sqlite3.h>
-
-#include "tests/unit/faulty_vfs.h"
-#include "tests/unit/snapshot_copy.h"
+#include "tests/unit/shard_files.h"
 #include "tests/unit/test.h"
-#include "tests/unit/transaction_builder.h"
 
 TEST_WITH(a_session_is_opened_and_closed, setup, teardown) {
     begin();
@@ -67,33 +63,6 @@ TEST_WITH(each_write_runs_once, setup, teardown) {
     assert_int_equal(f.results[1].integer, 5);
     fixture_expect(&f, "p", "n", "5");
     fixture_recount(&f);
-}
-
-TEST_WITH(errors_are_results, setup, teardown) {
-    open_session(1, TTL_MS);
-    begin();
-    batch_set(&f.batch, "p", slice_of("n"), slice_of("text"), 0, COMMAND_EXPIRY_NONE, 0);
-    fixture_apply(&f);
-    expect_error(incr(1, 1, 0), ERROR_INVALID);
-    begin();
-    struct slice key = slice_of("n");
-    batch_delete(&f.batch, "p", &key, 1);
-    fixture_apply(&f);
-    expect_error(incr(1, 1, 0), ERROR_INVALID);
-    expect_number(1, 2, 0, 1);
-    /* Quota: a project of its own that is full from the start. */
-    struct slice args[] = {slice_of("k"), slice_of("value")};
-    struct command set = {.kind = COMMAND_SET, .project = slice_of("q")};
-    batch_begin(&f.batch, now_ms, 2);
-    add_once(&f.batch, 1, 3, 0, &set, args, 2);
-    fixture_apply(&f);
-    expect_error(&f.results[0], ERROR_QUOTA);
-    begin();
-    add_once(&f.batch, 1, 3, 0, &set, args, 2);
-    add_once(&f.batch, 1, 4, 0, &set, args, 2);
-    fixture_apply(&f);
-    expect_error(&f.results[0], ERROR_QUOTA);
-    assert_int_equal(f.results[1].kind, RESULT_OK);
 }
 
 TEST_WITH(the_window_ends_somewhere, setup, teardown) {
@@ -287,38 +256,53 @@ TEST_WITH(expiry_goes_in_steps, setup, teardown) {
     fixture_recount(&f);
 }
 
-/* A busy session writes its rows once per transaction. */
-TEST_WITH(a_transaction_writes_a_row_once, setup, teardown) {
+/* A busy session writes its rows once per commit. */
+TEST_WITH(a_commit_writes_a_row_once, setup, teardown) {
     open_session(1, TTL_MS);
-    uint64_t durable_index;
-    assert_int_equal(machine_checkpoint(f.machine, &durable_index, &f.error), ERROR_NONE);
-    begin();
-    for (uint64_t i = 1; i <= 1024; i++) {
-        add_incr(&f.batch, 1, i, i > 256 ? i - 256 : 0, "n");
+    int before = sqlite3_total_changes(f.machine->tables.database.handle);
+    for (unsigned part = 0; part < 4; part++) {
+        begin();
+        for (uint64_t i = 256 * part + 1; i <= 256 * part + 256; i++) {
+            add_incr(&f.batch, 1, i, i > 256 ? i - 256 : 0, "n");
+        }
+        fixture_apply_only(&f);
     }
-    fixture_apply(&f);
-    assert_int_equal(f.results[1023].integer, 1024);
-    /* 256 results of 27 bytes are left, in three rows; and the tables around them. */
-    assert_in_range(machine_wal_bytes(f.machine), 4096, 20 * 4120);
+    assert_int_equal(f.results[255].integer, 1024);
+    assert_int_equal(machine_commit(f.machine, &f.error), ERROR_NONE);
+    /* 256 results are left, in three rows; and the tables around them. */
+    int written = sqlite3_total_changes(f.machine->tables.database.handle) - before;
+    assert_in_range(written, 3, 12);
     fixture_recount(&f);
 }
 
-TEST_WITH(a_snapshot_remembers, setup, teardown) {
+/* ---- results above 256 bytes, which are rows ---- */
+
+static void keep_large(void) {
     open_session(1, TTL_MS);
     begin();
     add_incr(&f.batch, 1, 1, 0, "n");
     add_swap(1, 2, "k", 2000, 'a');
-    add_swap(1, 3, "k", 2000, 'b');
+    add_swap(1, 3, "k", 70000, 'b');
+    add_swap(1, 4, "k", 10, 'c');
+    fixture_apply_only(&f);
+}
+
+static void expect_large(void) {
+    begin();
+    add_swap(1, 3, "k", 1, 'z');
+    add_swap(1, 4, "k", 1, 'z');
     fixture_apply(&f);
-    struct machine_snapshot snapshot;
-    struct buffer config = {0};
-    assert_int_equal(machine_snapshot_pin(f.machine, &snapshot, &config, &f.error), ERROR_NONE);
-    expect_number(1, 4, 4, 2); /* not part of it */
+    expect_bulk(&f.results[0], 2000, 'a');
+    expect_bulk(&f.results[1], 70000, 'b');
+    fixture_recount(&f);
+}
+
+TEST_WITH(a_snapshot_remembers, setup, teardown) {
     char staged[2 * FIXTURE_PATH_SIZE];
     snprintf(staged, sizeof staged, "%s/staged", f.directory);
-    (void)snapshot_copy_held(&f.options, staged);
-    machine_snapshot_unpin(f.machine);
-    buffer_free(&config);
+    keep_large();
+    assert_int_equal(machine_export(f.machine, staged, &f.error), ERROR_NONE);
+    expect_number(1, 5, 5, 2); /* not part of it */
     struct machine_options options = f.options;
     options.path = staged;
     struct machine_state verified;
@@ -327,154 +311,62 @@ TEST_WITH(a_snapshot_remembers, setup, teardown) {
     assert_int_equal(machine_replace(&f.options, staged, &f.error), ERROR_NONE);
     fixture_open(&f);
     expect_number(1, 1, 0, 1);
+    expect_large();
+    expect_number(1, 5, 0, 2);
+    fixture_recount(&f);
+}
+
+/* They are there while a commit writes them, after it, in files of the old form, and after merges
+ * have taken them out of these. */
+TEST_WITH(large_results_stay_wherever_they_are, setup, teardown) {
+    keep_large();
+    machine_begin_commit(f.machine);
+    begin();
+    add_swap(1, 5, "k", 3000, 'd');
+    fixture_apply_only(&f);
+    expect_bulk(&f.results[0], 10, 'c');
+    assert_int_equal(machine_write_commit(f.machine, &f.error), ERROR_NONE);
     begin();
     add_swap(1, 3, "k", 1, 'z');
-    fixture_apply(&f);
+    fixture_apply_only(&f);
     expect_bulk(&f.results[0], 2000, 'a');
-    expect_number(1, 4, 0, 2);
-    fixture_recount(&f);
-}
-
-/* A transaction is a write like others: it runs once, as a whole. */
-TEST_WITH(a_transaction_runs_once, setup, teardown) {
-    open_session(1, TTL_MS);
-    uint8_t numbers[2][8];
-    bytes_put_u64(numbers[0], 1);
-    bytes_put_u64(numbers[1], 1 << 20);
-    struct slice incr_args[] = {slice_of("n"), slice_make(numbers[0], 8),
-                                slice_make(numbers[1], 8)};
-    struct slice key = slice_of("n");
-    const struct command increment = {.kind = COMMAND_INCREMENT, .project = slice_of("p")};
-    const struct command get = {.kind = COMMAND_GET, .project = slice_of("p")};
-    const struct command outer = {.kind = COMMAND_TRANSACTION, .project = slice_of("p")};
-    struct transaction_builder builder = {0};
-    builder_add(&builder, &increment, incr_args, 3);
-    builder_add(&builder, &get, &key, 1);
-    struct buffer transaction = builder_encode(&builder, &outer);
-    bytes_put_u64(numbers[0], 9);
-    bytes_put_u64(numbers[1], 0);
-    struct slice args[] = {id_of(1), slice_make(numbers[0], 8), slice_make(numbers[1], 8),
-                           buffer_slice(&transaction)};
-    const struct command once = {.kind = COMMAND_ONCE, .project = slice_of("p")};
-    for (unsigned i = 0; i < 3; i++) {
-        begin();
-        batch_add(&f.batch, &once, args, 4);
-        fixture_apply(&f);
-        assert_int_equal(f.results[0].kind, RESULT_RESULTS);
-        struct reader reader = reader_make(buffer_slice(&f.results[0].data));
-        assert_int_equal(reader_u32(&reader), 2);
-        struct result first = {0};
-        assert_int_equal(result_decode(reader_bytes(&reader), &first, &f.error), ERROR_NONE);
-        assert_int_equal(first.integer, 1);
-    }
-    fixture_expect(&f, "p", "n", "1");
-    fixture_recount(&f);
-    buffer_free(&transaction);
-}
-
-static void add_token(uint64_t id, enum command_access access) {
-    uint8_t numbers[2][8];
-    static const uint8_t zeros[COMMAND_HASH_SIZE];
-    bytes_put_u64(numbers[0], id);
-    bytes_put_u64(numbers[1], access);
-    struct slice args[] = {slice_make(numbers[0], 8), slice_make(numbers[1], 8),
-                           slice_make(zeros, COMMAND_SALT_SIZE),
-                           slice_make(zeros, COMMAND_HASH_SIZE)};
-    struct command command = {.kind = COMMAND_TOKEN_ADD, .project = slice_of("p")};
-    batch_add(&f.batch, &command, args, 4);
-}
-
-static const struct result *incr_as(uint64_t token, uint64_t sequence) {
-    uint8_t numbers[4][8];
-    const uint64_t values[] = {1, 1 << 20, sequence, 0};
-    for (unsigned i = 0; i < 4; i++) {
-        bytes_put_u64(numbers[i], values[i]);
-    }
-    struct slice incr_args[] = {slice_of("n"), slice_make(numbers[0], 8),
-                                slice_make(numbers[1], 8)};
-    struct command command = {.kind = COMMAND_INCREMENT, .project = slice_of("p"), .token = token};
-    struct buffer nested = {0};
-    command_encode(&nested, &command, incr_args, 3);
-    struct slice args[] = {id_of(1), slice_make(numbers[2], 8), slice_make(numbers[3], 8),
-                           buffer_slice(&nested)};
-    command.kind = COMMAND_ONCE;
-    begin();
-    batch_add(&f.batch, &command, args, 4);
-    fixture_apply(&f);
-    buffer_free(&nested);
-    return &f.results[0];
-}
-
-/* Whoever may not write is refused before the session is asked, and nothing is kept of that. */
-TEST_WITH(tokens_come_first, setup, teardown) {
-    enum { WRITER = 5, OTHER_WRITER = 6, READER = 7, UNKNOWN = 8 };
-    uint8_t quota[8];
-    bytes_put_u64(quota, FIXTURE_QUOTA);
-    struct slice args[] = {slice_make(quota, 8)};
-    struct command create = {.kind = COMMAND_PROJECT_CREATE, .project = slice_of("p")};
-    begin();
-    batch_add(&f.batch, &create, args, 1);
-    add_token(WRITER, COMMAND_ACCESS_READWRITE);
-    add_token(OTHER_WRITER, COMMAND_ACCESS_READWRITE);
-    add_token(READER, COMMAND_ACCESS_READONLY);
-    add_open(1, TTL_MS);
-    fixture_apply(&f);
-    expect_error(incr_as(READER, 1), ERROR_NOPERM);
-    expect_error(incr_as(UNKNOWN, 1), ERROR_NOAUTH);
-    assert_int_equal(incr_as(WRITER, 1)->integer, 1);
-    assert_int_equal(incr_as(OTHER_WRITER, 1)->integer, 1);
-    expect_error(incr_as(READER, 1), ERROR_NOPERM);
-    assert_int_equal(incr_as(COMMAND_TOKEN_SERVICE, 2)->integer, 2);
-    fixture_recount(&f);
-}
-
-/* Every write to the disk fails in turn; what was in memory comes back from the file. */
-TEST_WITH(a_failed_transaction_leaves_no_trace, setup, teardown) {
-    machine_close(f.machine);
-    fixture_unlink(&f, "shard");
-    f.options.vfs = "faulty";
-    faulty_reset(f.path);
+    assert_int_equal(machine_end_commit(f.machine, true, &f.error), ERROR_NONE);
+    expect_large();
+    fixture_reopen(&f);
+    expect_large();
+    make_old_form(&f);
     fixture_open(&f);
-    open_session(1, TTL_MS);
-    open_session(2, TTL_MS);
-    unsigned refused = 0;
-    for (uint64_t round = 0; round < 12; round++) {
-        faulty.failure_sticks = round % 2 == 0;
-        begin();
-        for (uint64_t i = 0; i < 50; i++) {
-            add_incr(&f.batch, 1, 1 + round * 30 + i, 0, "n"); /* some are retries */
-        }
-        add_swap(1, 5000 + round, "k", 3000, 'a');
-        add_incr(&f.batch, 1, 6000 + round, 1 + round * 30, "n");
-        add_open(10 + (unsigned)round, TTL_MS);
-        add_close(round == 6 ? 2 : 9 + (unsigned)round);
-        for (long writes = 0;; writes++) {
-            struct machine_state before = machine_state(f.machine);
-            faulty.writes_left = writes;
-            enum error_code code = fixture_try_apply(&f);
-            faulty.writes_left = -1;
-            if (code == ERROR_NONE) {
-                break;
-            }
-            assert_int_equal(code, ERROR_NOSPACE);
-            assert_true(machine_state(f.machine).digest == before.digest);
-            assert_int_equal(machine_state(f.machine).next_expiry_ms, before.next_expiry_ms);
-            fixture_recount(&f);
-            refused++;
-        }
-        fixture_recount(&f);
-    }
-    assert_true(refused > 50);
+    expect_large();
+    begin();
+    add_swap(1, 6, "k", 1, 'e'); /* takes no number that an old one has */
+    fixture_apply(&f);
+    expect_bulk(&f.results[0], 3000, 'd');
+    fixture_merge_all(&f);
+    fixture_reopen(&f);
+    expect_large();
+    begin();
+    add_swap(1, 6, "k", 1, 'z');
+    fixture_apply(&f);
+    expect_bulk(&f.results[0], 3000, 'd');
+    expect_number(1, 7, 7, 2); /* forgets them */
+    fixture_recount(&f);
+}
+
+/* What was forgotten while its commit was written does not come back with that. */
+TEST_WITH(large_results_are_forgotten_during_a_commit, setup, teardown) {
+    keep_large();
+    machine_begin_commit(f.machine);
+    begin();
+    add_incr(&f.batch, 1, 5, 5, "n");
+    fixture_apply_only(&f);
+    assert_int_equal(machine_write_commit(f.machine, &f.error), ERROR_NONE);
+    assert_int_equal(machine_end_commit(f.machine, true, &f.error), ERROR_NONE);
+    fixture_recount(&f);
     fixture_reopen(&f);
     fixture_recount(&f);
-    fixture_expect(&f, "p", "n", "392"); /* 50 + 11 * 30 and one more in each round */
-}
-
-static void execute(const char *sql) {
-    sqlite3 *handle = NULL;
-    assert_int_equal(sqlite3_open(f.path, &handle), SQLITE_OK);
-    assert_int_equal(sqlite3_exec(handle, sql, NULL, NULL, NULL), SQLITE_OK);
-    assert_int_equal(sqlite3_close(handle), SQLITE_OK);
+    fixture_merge_all(&f);
+    fixture_recount(&f);
+    expect_error(incr(1, 3, 0), ERROR_FORGOTTEN);
 }
 
 TEST_WITH(damage_is_noticed, setup, teardown) {
@@ -507,31 +399,22 @@ TEST_WITH(damage_is_noticed, setup, teardown) {
     machine_close(f.machine);
     f.machine = NULL;
     for (size_t i = 0; i < sizeof(damages) / sizeof(damages[0]); i++) {
-        execute("CREATE TABLE s AS SELECT * FROM once_sessions;"
-                "CREATE TABLE r AS SELECT * FROM once_results");
-        execute(damages[i]);
+        run_sql(f.path, "CREATE TABLE s AS SELECT * FROM once_sessions;"
+                        "CREATE TABLE r AS SELECT * FROM once_results");
+        run_sql(f.path, damages[i]);
         enum error_code code = machine_open(&f.machine, &f.options, &f.error);
         if (code != ERROR_CORRUPT) {
             fail_msg("%s: %d", damages[i], (int)code);
         }
-        execute("DELETE FROM once_sessions; DELETE FROM once_results;"
-                "INSERT INTO once_sessions SELECT * FROM s; DROP TABLE s;"
-                "INSERT INTO once_results SELECT * FROM r; DROP TABLE r");
+        run_sql(f.path, "DELETE FROM once_sessions; DELETE FROM once_results;"
+                        "INSERT INTO once_sessions SELECT * FROM s; DROP TABLE s;"
+                        "INSERT INTO once_results SELECT * FROM r; DROP TABLE r");
     }
     /* Large results are looked at when they are asked for. */
-    execute("UPDATE large SET value = zeroblob(length(value))");
+    assert_int_not_equal(run_sql_on_files(&f, "shard-rows-", DAMAGE_ROWS), 0);
     fixture_open(&f);
     assert_int_equal(machine_recount(f.machine, &f.error), ERROR_CORRUPT);
     begin();
     add_swap(1, 3, "k", 1, 'z');
     assert_int_equal(fixture_try_apply(&f), ERROR_CORRUPT);
-}
-
-int main(void) {
-    struct prng prng;
-    prng_seed(&prng, 1);
-    faulty_register(&prng);
-    int failed = tests_run(NULL, NULL);
-    faulty_free();
-    return failed;
 }

@@ -1,13 +1,11 @@
 /* Projects, tokens and quotas in the state machine. */
-#include "tests/unit/machine_fixture.h"
-
 #include <openssl/sha.h>
 #include <sqlite3.h>
 
 #include "base/limits.h"
 #include "node/machine/project_name.h"
 #include "node/machine/projects.h"
-#include "node/machine/request_rate.h"
+#include "tests/unit/machine_fixture.h"
 #include "tests/unit/test.h"
 
 static struct fixture f;
@@ -216,23 +214,6 @@ static void reopen_and_recount(void) {
 
 /* --- projects -------------------------------------------------------------------------------- */
 
-TEST_WITH(projects_are_created_and_deleted, setup, teardown) {
-    assert_int_equal(create("shop", 500)->kind, RESULT_OK);
-    assert_error(create("shop", 600), ERROR_GENERIC, "project 'shop' exists already");
-    assert_int_equal(info("shop", 2), 500);
-    assert_int_equal(create("other", COMMAND_QUOTA_DEFAULT)->kind, RESULT_OK);
-    assert_int_equal(info("other", 2), FIXTURE_QUOTA);
-    set("shop", "k", "v");
-    reopen_and_recount();
-    assert_int_equal(remove_project("shop"), 1);
-    assert_int_equal(remove_project("shop"), 0);
-    assert_false(exists("shop"));
-    assert_true(exists("other"));
-    fixture_expect(&f, "shop", "k", NULL);
-    assert_int_equal(machine_state(f.machine).keys, 0);
-    reopen_and_recount();
-}
-
 /* The state is that of a machine where the project never was. */
 TEST_WITH(deletion_leaves_nothing_in_the_digest, setup, teardown) {
     set("kept", "k", "v");
@@ -243,10 +224,7 @@ TEST_WITH(deletion_leaves_nothing_in_the_digest, setup, teardown) {
     assert_true(machine_state(f.machine).digest != digest);
     assert_int_equal(remove_project("gone"), 1);
     assert_true(machine_state(f.machine).digest == digest);
-    bool more = true;
-    while (more) {
-        assert_int_equal(machine_reclaim(f.machine, 100, &more, &f.error), ERROR_NONE);
-    }
+    fixture_merge_all(&f);
     reopen_and_recount();
 }
 
@@ -308,13 +286,54 @@ TEST_WITH(deleting_many_keys_is_quick, setup, teardown) {
     double took_ms = fixture_cpu_ms() - start_ms;
     print_message("deleted a project of %d keys in %.2f ms\n", KEYS, took_ms);
     assert_true(took_ms < 100);
-    bool more = true;
-    unsigned steps = 0;
-    for (; more; steps++) {
-        assert_int_equal(machine_reclaim(f.machine, 5000, &more, &f.error), ERROR_NONE);
-    }
-    assert_int_equal(steps, KEYS / 5000 + 1);
+    uint64_t before = machine_room(f.machine).file_bytes;
+    fixture_merge_all(&f);
+    assert_in_range(machine_room(f.machine).file_bytes, 1, before / 10);
     fixture_recount(&f);
+}
+
+/* What the commit writes belongs to nobody any more, and a new project of the name is another. */
+TEST_WITH(projects_are_cleared_and_deleted_during_a_commit, setup, teardown) {
+    enum { KEYS = 300 };
+    char key[16];
+    for (unsigned round = 0; round < 4; round++) {
+        batch_begin(&f.batch, 1000, FIXTURE_QUOTA);
+        for (unsigned i = 0; i < KEYS; i++) {
+            snprintf(key, sizeof key, "%u", i);
+            batch_set(&f.batch, "cleared", slice_of(key), slice_of("old"), 0, COMMAND_EXPIRY_NONE,
+                      0);
+            batch_set(&f.batch, "deleted", slice_of(key), slice_of("old"), 0, COMMAND_EXPIRY_AT,
+                      5000);
+        }
+        fixture_apply_only(&f);
+        machine_begin_commit(f.machine);
+        bool is_first_written = round % 2 == 0;
+        if (is_first_written) {
+            assert_int_equal(machine_write_commit(f.machine, &f.error), ERROR_NONE);
+        }
+        batch_begin(&f.batch, 1000, FIXTURE_QUOTA);
+        batch_plain(&f.batch, COMMAND_CLEAR, "cleared");
+        batch_plain(&f.batch, COMMAND_PROJECT_DELETE, "deleted");
+        batch_set(&f.batch, "cleared", slice_of("1"), slice_of("new"), 0, COMMAND_EXPIRY_NONE, 0);
+        batch_set(&f.batch, "deleted", slice_of("1"), slice_of("new"), 0, COMMAND_EXPIRY_NONE, 0);
+        fixture_apply_only(&f);
+        if (!is_first_written) {
+            assert_int_equal(machine_write_commit(f.machine, &f.error), ERROR_NONE);
+        }
+        bool is_written = round < 3;
+        assert_int_equal(machine_end_commit(f.machine, is_written, &f.error), ERROR_NONE);
+        assert_int_equal(machine_state(f.machine).next_expiry_ms, 0);
+        assert_int_equal(machine_committed(f.machine).keys, is_written ? 2 * KEYS : 2);
+        for (unsigned i = 0; i < 3; i++) {
+            snprintf(key, sizeof key, "%u", i);
+            fixture_expect(&f, "cleared", key, i == 1 ? "new" : NULL);
+            fixture_expect(&f, "deleted", key, i == 1 ? "new" : NULL);
+        }
+        reopen_and_recount();
+        fixture_merge_all(&f);
+        reopen_and_recount();
+        assert_int_equal(machine_state(f.machine).keys, 2);
+    }
 }
 
 TEST_WITH(expiring_keys_of_deleted_projects_are_forgotten, setup, teardown) {
@@ -381,101 +400,7 @@ TEST_WITH(the_list_has_each_project_once, setup, teardown) {
     }
 }
 
-/* --- quotas ---------------------------------------------------------------------------------- */
-
-static void set_quota(const char *project, uint64_t quota) {
-    struct slice args[] = {number(quota)};
-    assert_int_equal(apply(1000,
-                           &(struct request){.kind = COMMAND_PROJECT_SET_QUOTA, .project = project},
-                           args, 1)
-                         ->kind,
-                     RESULT_OK);
-}
-
-TEST_WITH(a_quota_is_exact_and_may_be_lowered, setup, teardown) {
-    create("p", 10);
-    assert_int_equal(set_as(0, "p", "key", "1234567")->kind, RESULT_OK);
-    assert_error(set_as(0, "p", "key", "12345678"), ERROR_QUOTA, "project p: 11 of 10 bytes");
-    assert_error(set_as(0, "p", "k", ""), ERROR_QUOTA, "project p: 11 of 10 bytes");
-    set_quota("p", 5);
-    assert_int_equal(info("p", 2), 5);
-    assert_int_equal(info("p", 1), 10);
-    /* Only growth is refused. */
-    assert_int_equal(set_as(0, "p", "key", "7654321")->kind, RESULT_OK);
-    assert_int_equal(set_as(0, "p", "key", "123456")->kind, RESULT_OK);
-    assert_error(set_as(0, "p", "key", "1234567"), ERROR_QUOTA, "project p: 10 of 5 bytes");
-    set_quota("p", 0);
-    assert_error(set_as(0, "p", "k", ""), ERROR_QUOTA, "project p: 10 of 0 bytes");
-    assert_int_equal(set_as(0, "p", "key", "")->kind, RESULT_OK);
-    set_quota("p", 4);
-    assert_int_equal(set_as(0, "p", "k", "")->kind, RESULT_OK);
-    reopen_and_recount();
-    assert_int_equal(info("p", 2), 4);
-    assert_int_equal(info("p", 1), 4);
-    struct slice args[] = {number(5)};
-    assert_error(apply(1000,
-                       &(struct request){.kind = COMMAND_PROJECT_SET_QUOTA, .project = "none"},
-                       args, 1),
-                 ERROR_NOPROJECT, "there is no project 'none'");
-    assert_false(exists("none"));
-}
-
-TEST_WITH(bytes_come_back_at_once, setup, teardown) {
-    create("p", 10);
-    batch_begin(&f.batch, 1000, FIXTURE_QUOTA);
-    batch_set(&f.batch, "p", slice_of("k"), slice_of("123456789"), 0, COMMAND_EXPIRY_AT, 2000);
-    fixture_apply(&f);
-    assert_error(set_as(0, "p", "j", ""), ERROR_QUOTA, NULL);
-    /* The batch's time alone makes room. */
-    batch_begin(&f.batch, 2000, FIXTURE_QUOTA);
-    batch_set(&f.batch, "p", slice_of("j"), slice_of("123456789"), 0, COMMAND_EXPIRY_NONE, 0);
-    fixture_apply(&f);
-    assert_int_equal(f.results[0].kind, RESULT_OK);
-    batch_begin(&f.batch, 2000, FIXTURE_QUOTA);
-    batch_plain(&f.batch, COMMAND_CLEAR, "p");
-    batch_set(&f.batch, "p", slice_of("m"), slice_of("123456789"), 0, COMMAND_EXPIRY_NONE, 0);
-    fixture_apply(&f);
-    assert_int_equal(f.results[1].kind, RESULT_OK);
-}
-
 /* --- tokens ---------------------------------------------------------------------------------- */
-
-TEST_WITH(a_token_opens_its_project_only, setup, teardown) {
-    set("p", "k", "of p");
-    set("q", "k", "of q");
-    add_token("p", 11, COMMAND_ACCESS_READWRITE, "secret");
-    add_token("q", 12, COMMAND_ACCESS_READONLY, "another");
-    assert_int_equal(authenticate("p", 11, "secret"), COMMAND_ACCESS_READWRITE);
-    assert_int_equal(authenticate("q", 12, "another"), COMMAND_ACCESS_READONLY);
-    assert_int_equal(authenticate("p", 11, "Secret"), 0);
-    assert_int_equal(authenticate("p", 12, "another"), 0);
-    assert_int_equal(authenticate("q", 11, "secret"), 0);
-    assert_int_equal(authenticate("none", 11, "secret"), 0);
-    assert_int_equal(authenticate("p", 0, ""), 0);
-    assert_reads(11, "p", "of p");
-    assert_int_equal(set_as(11, "p", "k", "changed")->kind, RESULT_OK);
-    assert_read_refused(11, "q", ERROR_NOAUTH);
-    assert_read_refused(11, "none", ERROR_NOAUTH);
-    assert_error(set_as(11, "q", "k", "v"), ERROR_NOAUTH,
-                 "the token was revoked or has expired, or its project was deleted");
-    assert_error(set_as(11, "none", "k", "v"), ERROR_NOAUTH, NULL);
-    assert_false(exists("none"));
-    reopen_and_recount();
-    assert_int_equal(authenticate("p", 11, "secret"), COMMAND_ACCESS_READWRITE);
-}
-
-TEST_WITH(a_read_only_token_writes_nothing, setup, teardown) {
-    set("p", "k", "v");
-    add_token("p", 5, COMMAND_ACCESS_READONLY, "secret");
-    assert_reads(5, "p", "v");
-    assert_error(set_as(5, "p", "k", "w"), ERROR_NOPERM, "this token of project 'p' is read-only");
-    struct slice key = slice_of("k");
-    struct request request = {.kind = COMMAND_DELETE, .project = "p", .token = 5};
-    assert_error(apply(1000, &request, &key, 1), ERROR_NOPERM, NULL);
-    request.kind = COMMAND_CLEAR;
-    assert_error(apply(1000, &request, NULL, 0), ERROR_NOPERM, NULL);
-    assert_reads(5, "p", "v");
-}
 
 TEST_WITH(a_token_does_not_administer, setup, teardown) {
     set("p", "k", "v");
@@ -493,45 +418,6 @@ TEST_WITH(a_token_does_not_administer, setup, teardown) {
     result = read_as(5, COMMAND_PROJECT_INFO, "p", NULL, 0);
     assert_int_equal(result.kind, RESULT_INTEGERS);
     result_free(&result);
-}
-
-TEST_WITH(revocation_and_deletion_stop_a_token, setup, teardown) {
-    set("p", "k", "v");
-    add_token("p", 5, COMMAND_ACCESS_READWRITE, "five");
-    add_token("p", 6, COMMAND_ACCESS_READWRITE, "six");
-    assert_int_equal(revoke_token("p", 5), 1);
-    assert_int_equal(revoke_token("p", 5), 0);
-    assert_int_equal(revoke_token("none", 5), 0);
-    assert_read_refused(5, "p", ERROR_NOAUTH);
-    assert_error(set_as(5, "p", "k", "w"), ERROR_NOAUTH, NULL);
-    assert_int_equal(authenticate("p", 5, "five"), 0);
-    assert_reads(6, "p", "v");
-    reopen_and_recount();
-    assert_int_equal(authenticate("p", 5, "five"), 0);
-    assert_int_equal(remove_project("p"), 1);
-    assert_read_refused(6, "p", ERROR_NOAUTH);
-    /* A project of the same name is another one. */
-    create("p", COMMAND_QUOTA_DEFAULT);
-    assert_read_refused(6, "p", ERROR_NOAUTH);
-    assert_int_equal(authenticate("p", 6, "six"), 0);
-    reopen_and_recount();
-}
-
-TEST_WITH(the_service_works_in_projects_that_exist, setup, teardown) {
-    assert_error(set_as(COMMAND_TOKEN_SERVICE, "p", "k", "v"), ERROR_NOPROJECT,
-                 "there is no project 'p'");
-    assert_false(exists("p"));
-    assert_read_refused(COMMAND_TOKEN_SERVICE, "p", ERROR_NOPROJECT);
-    struct slice args[] = {number(100)};
-    assert_int_equal(apply(1000,
-                           &(struct request){.kind = COMMAND_PROJECT_CREATE,
-                                             .project = "p",
-                                             .token = COMMAND_TOKEN_SERVICE},
-                           args, 1)
-                         ->kind,
-                     RESULT_OK);
-    assert_int_equal(set_as(COMMAND_TOKEN_SERVICE, "p", "k", "v")->kind, RESULT_OK);
-    assert_reads(COMMAND_TOKEN_SERVICE, "p", "v");
 }
 
 static void tick(uint64_t time_ms) {

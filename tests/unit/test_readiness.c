@@ -1,6 +1,6 @@
 #include <stdio.h>
 
-#include "node/http/readiness.h"
+#include "node/sessions/readiness.h"
 #include "tests/unit/test.h"
 
 static void expect_text(const struct status *status, const char *text) {
@@ -23,8 +23,8 @@ TEST(ready) {
     struct status status = {.taken_ms = 1, .n_shards = 2};
     assert_true(readiness_is_ready(&status));
     expect_text(&status, "ok\n");
-    expect_json(&status, "{\"ready\": true, \"reasons\": [], \"shards\": [{\"shard\": 0, "
-                         "\"ready\": true}, {\"shard\": 1, \"ready\": true}]}\n");
+    expect_json(&status, "{\"ready\":true,\"reasons\":[],\"shards\":[{\"shard\":0,\"ready\":true},"
+                         "{\"shard\":1,\"ready\":true}]}\n");
 }
 
 TEST(every_reason_counts) {
@@ -59,13 +59,13 @@ TEST(reasons_in_words) {
                          "shard 0: no leader known\n"
                          "shard 2: replica far behind: its state is 12 s old\n"
                          "shard 3: installing a snapshot\n");
-    expect_json(&status,
-                "{\"ready\": false, \"reasons\": [\"draining: this node stops\", \"disk nearly "
-                "full: 77 bytes free; writes are refused\"], \"shards\": [{\"shard\": 0, "
-                "\"ready\": false, \"reason\": \"no leader known\"}, {\"shard\": 1, \"ready\": "
-                "true}, {\"shard\": 2, \"ready\": false, \"reason\": \"replica far behind: its "
-                "state is 12 s old\"}, {\"shard\": 3, \"ready\": false, \"reason\": \"installing "
-                "a snapshot\"}]}\n");
+    expect_json(
+        &status,
+        "{\"ready\":false,\"reasons\":[\"draining: this node stops\",\"disk nearly full: 77 "
+        "bytes free; writes are refused\"],\"shards\":[{\"shard\":0,\"ready\":false,"
+        "\"reason\":\"no leader known\"},{\"shard\":1,\"ready\":true},{\"shard\":2,"
+        "\"ready\":false,\"reason\":\"replica far behind: its state is 12 s old\"},"
+        "{\"shard\":3,\"ready\":false,\"reason\":\"installing a snapshot\"}]}\n");
 }
 
 /* The words of a peer may be anything. */
@@ -73,7 +73,6 @@ TEST(json_escapes) {
     struct status status = {.taken_ms = 1, .is_joining = true, .n_shards = 1};
     snprintf(status.refusal, sizeof status.refusal, "a \"b\" \\ \n \xff");
     expect_json(&status,
-                "{\"ready\": false, \"reasons\": [\"waiting until all other nodes have accepted "
-                "this one\", \"a peer refused this node: a \\u0022b\\u0022 \\u005c \\u000a "
-                "\\u00ff\"], \"shards\": []}\n");
+                "{\"ready\":false,\"reasons\":[\"waiting until all other nodes have accepted this "
+                "one\",\"a peer refused this node: a \\\"b\\\" \\\\ \\n \"],\"shards\":[]}\n");
 }

@@ -4,7 +4,8 @@
 #include <unistd.h>
 
 #include "base/limits.h"
-#include "node/server/server_internal.h"
+#include "node/server/disk.h"
+#include "node/server/state.h"
 #include "tests/unit/test.h"
 
 static off_t size_of(int fd) {

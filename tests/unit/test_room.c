@@ -1,6 +1,7 @@
 /* Which snapshots a follower has room for: node/server/room.c. */
 #include "base/limits.h"
-#include "node/server/server_internal.h"
+#include "node/server/disk.h"
+#include "node/server/state.h"
 #include "tests/unit/test.h"
 
 static struct config config = {.shards = 1, .min_free_disk = 16 * MIB};
@@ -21,8 +22,8 @@ TEST(a_new_replica_needs_the_reserve_beside_it) {
 
 TEST(what_is_applied_and_not_committed_takes_room) {
     server.shards[0].state.uncommitted_bytes = MIB;
-    assert_true(has_room(39, 0, 20));
-    assert_false(has_room(37, 0, 20));
+    assert_true(has_room(38, 0, 20));
+    assert_false(has_room(36, 0, 20));
     server.shards[0].state.uncommitted_bytes = 0;
 }
 

@@ -3,18 +3,23 @@
 #include <stdlib.h>
 
 #include "base/prng.h"
-#include "node/machine/row_cache.h"
+#include "node/rows/row_cache.h"
 #include "tests/unit/test.h"
 
 enum { PROJECTS = 2, EPOCHS = 2, KEYS = 300, PLACES = PROJECTS * EPOCHS * KEYS, STEPS = 200000 };
 enum { VALUE_MAX = 400, LARGE_MIN = 300, LEAST_BYTES = 1000 };
 
-struct expected {
-    struct row stored; /* what the database has */
+/* A row, and a value all of whose bytes are `fill`. row.large tells where files have that apart. */
+struct version {
     struct row row;
-    char stored_fill;
-    char fill; /* every byte of the value */
-    bool has_stored_value;
+    char fill;
+};
+
+struct expected {
+    struct version stored; /* what files have */
+    struct version now;
+    struct version leaving; /* what the commit under way has, ... */
+    bool leaves;            /* ... if it has the row */
 };
 
 static struct row_cache cache;
@@ -53,40 +58,47 @@ static struct row random_row(void) {
     return row;
 }
 
-static bool is_same(const struct row *a, const struct row *b) {
-    return a->exists == b->exists && a->version == b->version && a->size == b->size &&
-           a->expires_at_ms == b->expires_at_ms && a->large == b->large;
+static bool is_same(const struct version *a, const struct version *b) {
+    return a->row.exists == b->row.exists && a->row.version == b->row.version &&
+           a->row.size == b->row.size && a->row.expires_at_ms == b->row.expires_at_ms &&
+           (a->row.size == 0 || a->fill == b->fill);
 }
 
 static void check_row(const struct kept_row *kept, const struct expected *expected) {
-    assert_true(is_same(&kept->row, &expected->row));
+    const struct version *now = &expected->now;
+    const struct version found = {kept->row, now->fill};
+    assert_true(is_same(&found, now));
     if (kept->has_value) {
-        assert_true(slice_equal(kept_row_value(kept), value_of(&expected->row, expected->fill)));
+        assert_true(slice_equal(kept_row_value(kept), value_of(&now->row, now->fill)));
     } else {
-        assert_true(kept->has_stored_value && kept->row.large != 0);
+        assert_int_equal(kept->row.large, now->row.large);
+        assert_int_not_equal(kept->row.large, 0);
     }
     if (!kept->is_changed) {
-        assert_true(is_same(&expected->stored, &expected->row));
+        assert_true(is_same(&expected->stored, now));
+        assert_int_equal(kept->is_stored, now->row.exists);
     }
-    assert_int_equal(kept->is_stored, expected->stored.exists);
-    assert_int_equal(kept->has_stored_value, expected->has_stored_value || !kept->is_changed);
+    /* Who takes it for new leaves an older row in a file. */
+    bool is_stored =
+        expected->stored.row.exists || (expected->leaves && expected->leaving.row.exists);
+    assert_true(kept->is_stored || !is_stored || row_is_leaving(&cache, kept));
 }
 
-/* Finds the row, or reads it from the database; a value that stands apart only sometimes. */
+/* Finds the row, or reads it from a file; a value that stands apart only sometimes. */
 static struct kept_row *look_up(unsigned at) {
     char key[16];
     struct row_place place = place_of(at, key);
+    const struct version *stored = &rows[at].stored;
     struct kept_row *kept = row_cache_find(&cache, place);
-    struct slice value = value_of(&rows[at].stored, rows[at].stored_fill);
+    struct slice value = value_of(&stored->row, stored->fill);
     bool wants_value = prng_below(&prng, 2) == 0;
     if (kept == NULL) {
-        assert_true(is_same(&rows[at].stored, &rows[at].row)); /* no change was lost */
-        bool leaves_out = rows[at].stored.large != 0 && !wants_value;
-        kept = row_cache_learn(&cache, place, &rows[at].stored,
-                               leaves_out ? (struct slice){0} : value);
+        assert_true(is_same(stored, &rows[at].now)); /* no change was lost */
+        bool leaves_out = stored->row.large != 0 && !wants_value;
+        kept = row_cache_learn(&cache, place, &stored->row, leaves_out ? (struct slice){0} : value);
     } else if (!kept->has_value && !kept->is_changed && wants_value) {
-        row_cache_learn_value(&cache, kept, value);
-        kept = row_cache_find(&cache, place);
+        kept = row_cache_learn_value(&cache, kept, value);
+        assert_ptr_equal(kept, row_cache_find(&cache, place));
         assert_true(kept->has_value);
     }
     check_row(kept, &rows[at]);
@@ -96,66 +108,132 @@ static struct kept_row *look_up(unsigned at) {
 static void change(unsigned at, const struct row *row) {
     char key[16];
     char fill = (char)('a' + prng_below(&prng, 26));
-    uint64_t large = rows[at].row.large;
-    row_cache_change(&cache, place_of(at, key), &rows[at].row, row, value_of(row, fill));
-    rows[at].row = *row;
-    rows[at].row.large = large; /* stays until the row is written */
-    rows[at].fill = fill;
-    rows[at].has_stored_value = false;
+    bool is_stored = rows[at].now.row.exists;
+    rows[at].now = (struct version){*row, fill};
+    (void)row_cache_change(&cache, place_of(at, key), is_stored, row, value_of(row, fill));
 }
 
-static void write_row(struct kept_row *kept) {
-    static uint64_t next_large = 1;
-    struct expected *expected = &rows[number_of(kept)];
-    check_row(kept, expected);
-    bool is_large = kept->row.size >= LARGE_MIN;
-    kept->row.large = !is_large ? 0 : kept->row.large != 0 ? kept->row.large : next_large++;
-    expected->row.large = kept->row.large;
-    expected->has_stored_value = true;
-    expected->stored = expected->row;
-    expected->stored_fill = expected->fill;
-    row_cache_written(&cache, kept);
+static void touch(unsigned at) {
+    struct kept_row *kept = look_up(at);
+    struct row row = random_row();
+    if (kept->row.exists) {
+        rows[at].now.row.expires_at_ms = row.expires_at_ms;
+        rows[at].now.row.version = row.version;
+        kept = row_cache_touch(&cache, kept, &rows[at].now.row);
+        check_row(kept, &rows[at]);
+    }
 }
+
+/* ---- commits ---- */
+
+static enum { AT_REST, LEAVING, SETTLING } phase;
+
+/* All that is changed leaves, and nothing else. */
+static void leave(void) {
+    char key[16];
+    size_t n = 0;
+    for (unsigned at = 0; at < PLACES; at++) {
+        const struct kept_row *kept = row_cache_find(&cache, place_of(at, key));
+        rows[at].leaves = kept != NULL && kept->is_changed;
+        rows[at].leaving = rows[at].now;
+        n += rows[at].leaves;
+    }
+    assert_int_equal(n, cache.n_changed);
+    row_cache_leave(&cache);
+    assert_int_equal(cache.n_changed + cache.n_changed_stored + cache.changed_bytes, 0);
+    phase = LEAVING;
+}
+
+/* What leaves stays as it was, for the thread that writes it. */
+static void write_leaving(void) {
+    static uint64_t last_large;
+    struct kept_row *found[PLACES];
+    unsigned n = row_order_list(&cache.leaving, (struct row_place){0}, found, PLACES);
+    unsigned next = 0;
+    for (unsigned at = 0; at < PLACES; at++) {
+        struct version *leaving = &rows[at].leaving;
+        if (!rows[at].leaves) {
+            continue;
+        }
+        assert_true(next < n);
+        const struct kept_row *kept = found[next++];
+        const struct version written = {kept->row, leaving->fill};
+        assert_int_equal(number_of(kept), at);
+        assert_true(is_same(&written, leaving));
+        assert_true(kept->is_replaced || is_same(leaving, &rows[at].now));
+        if (kept->has_value) {
+            assert_true(slice_equal(kept_row_value(kept), value_of(&leaving->row, leaving->fill)));
+            leaving->row.large = leaving->row.size >= LARGE_MIN ? ++last_large : 0;
+        } else {
+            assert_int_equal(kept->row.large, leaving->row.large);
+        }
+    }
+    assert_int_equal(next, n);
+}
+
+/* What did not change since has its value where the commit put it. */
+static void note_written(void) {
+    for (unsigned at = 0; at < PLACES; at++) {
+        if (rows[at].leaves) {
+            rows[at].stored = rows[at].leaving;
+            rows[at].now.row.large = is_same(&rows[at].leaving, &rows[at].now)
+                                         ? rows[at].leaving.row.large
+                                         : rows[at].now.row.large;
+        }
+        rows[at].leaves = false;
+    }
+}
+
+static void go_on_with_commit(void) {
+    if (phase == AT_REST) {
+        leave();
+    } else if (phase == SETTLING) {
+        phase = row_cache_settle(&cache, true) ? SETTLING : AT_REST;
+    } else if (prng_below(&prng, 4) == 0) {
+        while (row_cache_settle(&cache, false)) {
+        }
+        for (unsigned at = 0; at < PLACES; at++) {
+            rows[at].leaves = false;
+        }
+        phase = AT_REST;
+    } else {
+        write_leaving();
+        note_written();
+        phase = SETTLING;
+    }
+}
+
+/* ---- all of it ---- */
 
 static void random_step(void) {
     unsigned at = (unsigned)prng_below(&prng, PLACES);
-    char key[16];
     struct row row = random_row();
-    struct kept_row *kept = NULL;
     switch (prng_below(&prng, 8)) {
     case 0:
     case 1:
         change(at, &row); /* whether the row is known or not */
         break;
     case 2:
-        look_up(at);
+        (void)look_up(at);
         change(at, &row);
         break;
     case 3:
-        look_up(at);
+        (void)look_up(at);
         change(at, &(struct row){0});
         break;
     case 4:
-        kept = look_up(at);
-        if (kept->row.exists) {
-            rows[at].row.expires_at_ms = row.expires_at_ms;
-            rows[at].row.version = row.version;
-            row_cache_touch(&cache, kept, &rows[at].row);
-        }
+        touch(at);
         break;
     case 5:
-        kept = row_order_from(&cache.changed, place_of(at, key));
-        for (unsigned i = 0; i < 5 && kept != NULL; i++) {
-            struct kept_row *next = row_order_next(kept);
-            write_row(kept);
-            kept = next;
+        if (prng_below(&prng, 10) == 0) {
+            go_on_with_commit();
         }
         break;
     case 6:
         row_cache_shrink(&cache, LEAST_BYTES + prng_below(&prng, 100000));
         break;
     default:
-        look_up(at);
+        (void)look_up(at);
         break;
     }
 }
@@ -176,13 +254,17 @@ static void check_orders(void) {
         if (found == NULL || !found->is_changed) {
             continue;
         }
+        /* Projects come before epochs in the one order, and epochs do not count in the other. */
+        if (found->row.exists && found->row.expires_at_ms != 0 &&
+            (due == NULL || found->row.expires_at_ms < due->row.expires_at_ms)) {
+            due = found;
+        }
+        if (row_is_leaving(&cache, found)) {
+            assert_ptr_equal(row_order_from(&cache.leaving, place), found);
+            continue;
+        }
         assert_ptr_equal(found, kept);
         assert_ptr_equal(row_order_previous(kept), previous);
-        /* Projects come before epochs in the one order, and epochs do not count in the other. */
-        if (kept->row.exists && kept->row.expires_at_ms != 0 &&
-            (due == NULL || kept->row.expires_at_ms < due->row.expires_at_ms)) {
-            due = kept;
-        }
         changed_bytes += sizeof *kept + kept->capacity;
         previous = kept;
         kept = row_order_next(kept);
@@ -205,10 +287,55 @@ TEST(rows_are_as_they_were_left) {
         }
     }
     for (unsigned at = 0; at < PLACES; at++) {
-        look_up(at);
+        (void)look_up(at);
+    }
+    while (phase != AT_REST) {
+        go_on_with_commit();
+    }
+    for (unsigned at = 0; at < PLACES; at++) {
+        (void)look_up(at);
+    }
+    check_orders();
+    row_cache_shrink(&cache, 0);
+    assert_int_equal(cache.count, cache.n_changed);
+    row_cache_free(&cache);
+    memset(rows, 0, sizeof rows);
+}
+
+/* Where a commit ends early, nothing that left or came since may be lost to the memory either. */
+TEST(rows_go_while_others_leave) {
+    row_cache_init(&cache);
+    struct row row = {.exists = true, .size = 100};
+    for (unsigned at = 0; at < PLACES; at++) {
+        change(at, &row);
+    }
+    row_cache_leave(&cache);
+    for (unsigned at = 0; at < PLACES; at += 2) {
+        change(at, &row);
     }
     row_cache_free(&cache);
     memset(rows, 0, sizeof rows);
+}
+
+/* Files have it, and it would take the place of a thousand others. */
+TEST(a_large_value_goes_once_it_is_written) {
+    static uint8_t value[ROW_KEPT_MAX + 1];
+    const struct row_place kept = {.project = 1, .key = slice_of("kept")};
+    const struct row_place gone = {.project = 1, .key = slice_of("gone")};
+    struct row row = {.exists = true, .expires_at_ms = 5};
+    row_cache_init(&cache);
+    row.size = ROW_KEPT_MAX;
+    (void)row_cache_change(&cache, kept, false, &row, slice_make(value, row.size));
+    row.size = ROW_KEPT_MAX + 1;
+    (void)row_cache_change(&cache, gone, false, &row, slice_make(value, row.size));
+    row_cache_leave(&cache);
+    assert_non_null(row_cache_find(&cache, gone));
+    while (row_cache_settle(&cache, true)) {
+    }
+    assert_null(row_cache_find(&cache, gone));
+    assert_non_null(row_cache_find(&cache, kept));
+    assert_null(row_due_first(&cache.due));
+    row_cache_free(&cache);
 }
 
 /* In the order of expiry, project and key, however they came. */
@@ -219,7 +346,7 @@ TEST(rows_fall_due_in_order) {
         unsigned at = i * 7 % PLACES; /* each of them once */
         struct row row = {.exists = true, .expires_at_ms = 1 + at % 3};
         if (at / KEYS % EPOCHS == 1) {
-            row_cache_change(&cache, place_of(at, key), &(struct row){0}, &row, (struct slice){0});
+            (void)row_cache_change(&cache, place_of(at, key), false, &row, (struct slice){0});
         }
     }
     uint64_t last = 0;
@@ -229,11 +356,11 @@ TEST(rows_fall_due_in_order) {
         uint64_t order = kept->row.expires_at_ms * PLACES + number_of(kept);
         assert_true(order > last);
         last = order;
-        row_cache_written(&cache, kept);
+        (void)row_cache_change(&cache, kept_row_place(kept), true, &(struct row){0},
+                               (struct slice){0});
         n++;
     }
     assert_int_equal(n, PLACES / EPOCHS);
-    assert_int_equal(cache.n_changed, 0);
     row_cache_free(&cache);
 }
 
@@ -244,7 +371,7 @@ TEST(a_walk_begins_before_all_keys) {
     row_cache_init(&cache);
     for (unsigned i = 0; i < 3; i++) {
         struct row_place place = {.project = 1, .key = slice_of(keys[i])};
-        row_cache_change(&cache, place, &(struct row){0}, &row, (struct slice){0});
+        (void)row_cache_change(&cache, place, false, &row, (struct slice){0});
     }
     const struct kept_row *kept = row_order_from(&cache.changed, (struct row_place){.project = 1});
     for (unsigned i = 0; i < 3; i++) {
@@ -261,7 +388,7 @@ TEST(unused_rows_go_first) {
     struct row row = {.exists = true, .size = 100};
     row_cache_init(&cache);
     for (unsigned at = 0; at < KEYS; at++) {
-        row_cache_learn(&cache, place_of(at, key), &row, value_of(&row, 'x'));
+        (void)row_cache_learn(&cache, place_of(at, key), &row, value_of(&row, 'x'));
     }
     change(KEYS - 1, &row);
     for (unsigned at = 0; at < 10; at++) {

@@ -2,8 +2,8 @@
 #include <string.h>
 
 #include "base/prng.h"
-#include "node/machine/row_memory.h"
-#include "node/machine/slots.h"
+#include "node/rows/pool.h"
+#include "node/rows/row_memory.h"
 #include "tests/unit/test.h"
 
 enum { BLOCKS = 20000, ROUNDS = 400000, SIZE_MAX_TRIED = 6000 };
@@ -53,18 +53,18 @@ TEST(blocks_keep_their_bytes) {
 
 /* Slots are packed, used again, and all but the last chunk go once they are free. */
 TEST(chunks_come_and_go) {
-    enum { SIZE = 240, PER_CHUNK = SLOTS_CHUNK / SIZE - 1 };
+    enum { SIZE = 240, PER_CHUNK = POOL_CHUNK / SIZE - 1 };
     static void *taken[BLOCKS];
-    struct slots slots = {.size = SIZE};
+    struct pool pool = {.size = SIZE};
     for (unsigned round = 0; round < 3; round++) {
         for (unsigned i = 0; i < BLOCKS; i++) {
-            taken[i] = slots_take(&slots);
+            taken[i] = pool_take(&pool);
         }
-        assert_int_equal(slots.chunks, BLOCKS / PER_CHUNK + 1);
+        assert_int_equal(pool.chunks, BLOCKS / PER_CHUNK + 1);
         for (unsigned i = 0; i < BLOCKS; i++) {
-            slots_give(&slots, taken[(i * 7919) % BLOCKS]);
+            pool_give(&pool, taken[(i * 7919) % BLOCKS]);
         }
-        assert_int_equal(slots.chunks, 1);
+        assert_int_equal(pool.chunks, 1);
     }
 }
 

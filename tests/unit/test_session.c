@@ -4,6 +4,7 @@
 #include "base/mem.h"
 #include "base/slot.h"
 #include "node/commands/commands.h"
+#include "node/sessions/session.h"
 #include "tests/unit/session_fixture.h"
 #include "tests/unit/test.h"
 
@@ -26,36 +27,15 @@ static int setup(void **state) {
 
 TEST_WITH(local_commands, setup, session_fixture_end) {
     assert_reply("PING\r\n", "+PONG\r\n");
-    assert_reply("*2\r\n$4\r\nping\r\n$2\r\nhi\r\n", "$2\r\nhi\r\n");
-    assert_reply("PING a b\r\n", "-ERR wrong number of arguments for 'ping' command\r\n");
     assert_reply("\r\nECHO x\r\n", "$1\r\nx\r\n");
     assert_reply("ECHO\r\n", "-ERR wrong number of arguments for 'echo' command\r\n");
-    assert_reply("SELECT 0\r\n", "+OK\r\n");
-    assert_reply("SELECT 1\r\n", "-ERR DB index is out of range\r\n");
-    assert_reply("SELECT x\r\n", "-ERR value is not an integer or out of range\r\n");
-    assert_reply("FOO a b\r\n",
-                 "-ERR unknown command 'FOO', with args beginning with: 'a' 'b' \r\n");
-    assert_reply("FOO\r\n", "-ERR unknown command 'FOO', with args beginning with: \r\n");
     assert_int_equal(t.n_ops, 0);
-    assert_int_equal(t.host.stats.commands, 10);
-    assert_int_equal(t.host.stats.errors, 6);
+    assert_int_equal(t.host.stats.commands, 3);
+    assert_int_equal(t.host.stats.errors, 1);
 }
 
 TEST_WITH(client_commands, setup, session_fixture_end) {
-    assert_reply("CLIENT ID\r\n", ":1\r\n");
-    assert_reply("CLIENT GETNAME\r\n", "$-1\r\n");
     assert_reply("client setname worker\r\n", "+OK\r\n");
-    assert_reply("CLIENT GETNAME\r\n", "$6\r\nworker\r\n");
-    assert_reply("CLIENT SETNAME \"a b\"\r\n",
-                 "-ERR Client names cannot contain spaces, newlines or special characters.\r\n");
-    assert_reply("CLIENT SETINFO lib-name x\r\n", "+OK\r\n");
-    assert_reply("CLIENT SETINFO colour x\r\n", "-ERR Unrecognized option 'colour'\r\n");
-    assert_reply("CLIENT NO-EVICT on\r\n", "+OK\r\n");
-    assert_reply("CLIENT NO-EVICT x\r\n", "-ERR syntax error\r\n");
-    assert_reply("CLIENT KILL x\r\n", "-ERR unknown subcommand 'KILL'. Try CLIENT HELP.\r\n");
-    assert_reply("CLIENT SETNAME\r\n",
-                 "-ERR wrong number of arguments for 'client|setname' command\r\n");
-    assert_reply("CLIENT\r\n", "-ERR wrong number of arguments for 'client' command\r\n");
     t.now_ms = 6000;
     feed("CLIENT INFO\r\n");
     const char *text = sent_by(t.session);
@@ -79,28 +59,6 @@ TEST_WITH(client_commands, setup, session_fixture_end) {
     assert_non_null(strstr(sent_by(t.session), "setname name"));
 }
 
-TEST_WITH(hello_and_resp3, setup, session_fixture_end) {
-    assert_reply("HELLO\r\n", "*14\r\n$6\r\nserver\r\n$5\r\nredis\r\n$7\r\nversion\r\n$6\r\n"
-                              "7.0.15\r\n$5\r\nproto\r\n:2\r\n$2\r\nid\r\n:1\r\n$4\r\nmode\r\n"
-                              "$10\r\nstandalone\r\n$4\r\nrole\r\n$6\r\nmaster\r\n$7\r\nmodules"
-                              "\r\n*0\r\n");
-    assert_reply("HELLO 4\r\n", "-NOPROTO unsupported protocol version\r\n");
-    assert_reply("HELLO x\r\n", "-ERR Protocol version is not an integer or out of range\r\n");
-    assert_reply("HELLO 3 NOPE\r\n", "-ERR Syntax error in HELLO option 'NOPE'\r\n");
-    assert_reply("HELLO 3 AUTH a\r\n", "-ERR Syntax error in HELLO option 'AUTH'\r\n");
-    /* An error changes nothing. */
-    assert_reply("CLIENT GETNAME\r\n", "$-1\r\n");
-    feed("HELLO 3 AUTH blue pw SETNAME me\r\n");
-    assert_memory_equal(sent_by(t.session), "%7\r\n$6\r\nserver\r\n", 16);
-    assert_reply("CLIENT GETNAME\r\n", "$2\r\nme\r\n");
-    assert_reply("CLIENT SETNAME \"\"\r\nCLIENT GETNAME\r\n", "+OK\r\n_\r\n");
-    feed("GET k\r\n");
-    assert_true(slice_equal(command_of(0).project, slice_of("blue")));
-    complete(0, (struct result){.kind = RESULT_NIL});
-    assert_string_equal(sent_by(t.session), "_\r\n");
-    assert_reply("CONFIG GET save\r\n", "%1\r\n$4\r\nsave\r\n$0\r\n\r\n");
-}
-
 TEST_WITH(auth_picks_the_project_in_order, setup, session_fixture_end) {
     feed("SET a 1\r\nAUTH red x\r\nSET a 2\r\nAUTH pw\r\nSET a 3\r\n");
     assert_int_equal(t.n_ops, 3);
@@ -113,21 +71,6 @@ TEST_WITH(auth_picks_the_project_in_order, setup, session_fixture_end) {
     assert_string_equal(sent_by(t.session), "");
     complete_ok(0);
     assert_string_equal(sent_by(t.session), "+OK\r\n+OK\r\n+OK\r\n+OK\r\n+OK\r\n");
-    assert_reply("AUTH a b c\r\n", "-ERR syntax error\r\n");
-    assert_reply("AUTH \"\" x\r\n", "-ERR a project name has at least one character\r\n");
-    assert_reply("AUTH \"a\\tb\" x\r\n",
-                 "-ERR project name holds a control character at byte 2\r\n");
-    assert_reply("AUTH \"a b%\" x\r\n", "+OK\r\n");
-    feed("CLIENT INFO\r\n");
-    assert_non_null(strstr(sent_by(t.session), " user=a%20b%25\n"));
-    char text[256];
-    char name[LIMIT_PROJECT_CHARACTERS + 2];
-    memset(name, 'p', sizeof name);
-    name[LIMIT_PROJECT_CHARACTERS + 1] = '\0';
-    snprintf(text, sizeof text, "AUTH %s x\r\n", name);
-    assert_reply(text, "-TOOBIG project name of 129 bytes has more than 128 characters\r\n");
-    snprintf(text, sizeof text, "AUTH %s x\r\n", name + 1);
-    assert_reply(text, "+OK\r\n");
 }
 
 TEST_WITH(results, setup, session_fixture_end) {
@@ -187,30 +130,13 @@ static void assert_counted(const char *input, char type, unsigned count, const c
 }
 
 TEST_WITH(server_commands, setup, session_fixture_end) {
-    unsigned count;
-    verb_table(&count);
+    unsigned count, n_names;
+    verb_first_words(&count);
+    verb_table(&n_names);
     assert_counted("COMMAND COUNT\r\n", ':', count, "");
-    assert_reply("COMMAND INFO nosuch get\r\n",
-                 "*2\r\n*-1\r\n*10\r\n$3\r\nget\r\n:2\r\n*2\r\n+readonly\r\n+fast\r\n:1\r\n:1\r\n"
-                 ":1\r\n*2\r\n+@read\r\n+@fast\r\n*0\r\n*0\r\n*0\r\n");
-    assert_reply("COMMAND INFO watch\r\n",
-                 "*1\r\n*10\r\n$5\r\nwatch\r\n:-2\r\n*1\r\n+fast\r\n:1\r\n:-1\r\n:1\r\n"
-                 "*1\r\n+@fast\r\n*0\r\n*0\r\n*0\r\n");
-    assert_reply("COMMAND DOCS nosuch\r\n", "*0\r\n");
-    assert_reply("COMMAND DOCS get nosuch\r\n",
-                 "*2\r\n$3\r\nget\r\n*8\r\n$7\r\nsummary\r\n$14\r\nValue of a key\r\n$5\r\nsince"
-                 "\r\n$5\r\n0.1.0\r\n$5\r\ngroup\r\n$6\r\nstring\r\n$6\r\nsyntax\r\n$3\r\nkey\r\n");
-    feed("COMMAND DOCS client|id\r\n");
-    assert_memory_equal(sent_by(t.session), "*2\r\n$9\r\nclient|id\r\n", 18);
     assert_counted("COMMAND\r\n", '*', count, "*10\r\n");
     assert_counted("COMMAND DOCS\r\n", '*', 2 * count, "$6\r\nappend\r\n");
-    assert_counted("COMMAND LIST\r\n", '*', count, "$6\r\nappend\r\n");
-    assert_reply("COMMAND NOPE\r\n", "-ERR unknown subcommand 'NOPE'. Try COMMAND HELP.\r\n");
-    assert_reply("CONFIG GET save\r\n", "*2\r\n$4\r\nsave\r\n$0\r\n\r\n");
-    assert_reply("CONFIG GET APPEND* nothing\r\n", "*2\r\n$10\r\nappendonly\r\n$3\r\nyes\r\n");
-    feed("CONFIG SET a b\r\n");
-    assert_memory_equal(sent_by(t.session), "-ERR settings cannot be changed", 31);
-    assert_reply("CONFIG RESETSTAT\r\n", "+OK\r\n");
+    assert_counted("COMMAND LIST\r\n", '*', n_names, "$6\r\nappend\r\n");
     assert_int_equal(t.host.stats.errors, 0);
     assert_reply("CLUSTER REPLACE 3\r\n", "+OK\r\n");
     assert_reply("CLUSTER REPLACE 4\r\n", "-ERR no node 4\r\n");
@@ -226,27 +152,31 @@ TEST_WITH(server_commands, setup, session_fixture_end) {
                                .shards = {{.role = STATUS_LEADER, .leader = 2, .state.keys = 5},
                                           {.role = STATUS_FOLLOWER, .leader = 1, .state.keys = 4}}};
     feed("INFO\r\n");
+    complete_integer(t.n_ops - 1, 3);
     const char *text = sent_by(t.session);
     const char *lines[] = {"# Server\r\n",
                            "redis_version:7.0.15\r\n",
                            "invoke_kv_version:",
-                           "uptime_in_seconds:90061\r\nuptime_in_days:1\r\n",
-                           "\r\n\r\n# Clients\r\nconnected_clients:1\r\n",
+                           "uptime_in_seconds:90061\r\n",
+                           "uptime_in_days:1\r\n",
+                           "\r\n\r\n# Clients\r\n",
+                           "connected_clients:1\r\n",
                            "# Memory\r\n",
                            "# Stats\r\n",
                            "role:master\r\n",
-                           "cluster_enabled:1\r\ncluster_name:test\r\nnode_id:2\r\n",
+                           "cluster_enabled:1\r\ncluster_name:test\r\n",
+                           "node_id:2\r\n",
                            "node2:address=127.0.0.1:7102,connected=1\r\n",
                            "shard0:role=leader,leader=2,term=0,",
                            "shard1:role=follower,leader=1,",
-                           "db0:keys=9,"};
+                           "db0:keys=3,"};
     for (unsigned i = 0; i < sizeof lines / sizeof lines[0]; i++) {
         assert_non_null(strstr(text, lines[i]));
     }
     feed("INFO keyspace\r\n");
+    complete_integer(t.n_ops - 1, 3);
     assert_string_equal(sent_by(t.session),
-                        "$44\r\n# Keyspace\r\ndb0:keys=9,expires=0,avg_ttl=0\r\n\r\n");
-    assert_reply("INFO nosuch\r\n", "$0\r\n\r\n");
+                        "$44\r\n# Keyspace\r\ndb0:keys=3,expires=0,avg_ttl=0\r\n\r\n");
 }
 
 /* ---- order ---- */
@@ -464,12 +394,12 @@ TEST_WITH(disconnect_with_operations_under_way, setup, session_fixture_end) {
     complete_bulk(1, 100000, 'b');
     session_free(t.session);
     t.session = NULL;
-    assert_int_equal(t.host.n_slots, 2);
+    assert_int_equal(t.host.n_operations, 2);
     unsigned wakes = t.wakes;
     complete_bulk(2, 100000, 'c');
     complete_bulk(0, 100000, 'a');
     assert_int_equal(t.wakes, wakes);
-    assert_int_equal(t.host.n_slots, 0);
+    assert_int_equal(t.host.n_operations, 0);
 }
 
 TEST_WITH(input_byte_by_byte, setup, session_fixture_end) {

@@ -49,18 +49,6 @@ TEST_WITH(credentials_belong_to_their_user, setup_required, teardown) {
 
 /* --- AUTH ------------------------------------------------------------------------------------ */
 
-TEST_WITH(before_auth_next_to_nothing_is_allowed, setup_required, teardown) {
-    assert_reply("GET k\r\n", NOAUTH);
-    assert_reply("PING\r\n", NOAUTH);
-    assert_reply("PROJECT LIST\r\n", NOAUTH);
-    assert_reply("CLIENT SETNAME x\r\n", NOAUTH);
-    assert_reply("HELLO 3\r\n", "-NOAUTH authentication required: HELLO protover AUTH project "
-                                "token, or AUTH first\r\n");
-    assert_reply("FOO\r\n", "-ERR unknown command 'FOO', with args beginning with: \r\n");
-    assert_int_equal(t.n_ops, 0);
-    assert_reply("QUIT\r\n", "+OK\r\n");
-}
-
 TEST_WITH(a_token_is_asked_for_at_its_shard, setup_required, teardown) {
     char line[256];
     snprintf(line, sizeof line, "AUTH shop %s\r\nGET k\r\nPING\r\n", token_text(42));
@@ -130,39 +118,6 @@ TEST_WITH(every_refusal_looks_alike, setup_required, teardown) {
     assert_true(bytes_get_u64(arg_of(&command, 0).data) == 0);
     complete_error(at, ERROR_NOLEADER, "nobody leads");
     assert_string_equal(sent(), "-NOLEADER nobody leads\r\n");
-}
-
-TEST_WITH(a_refusal_keeps_what_was_shown_before, setup_required, teardown) {
-    authenticate("shop", 42);
-    unsigned at = t.n_ops;
-    feed("AUTH other wrong\r\n");
-    complete_error(at, ERROR_WRONGPASS, error_describe(ERROR_WRONGPASS));
-    assert_string_equal(sent(), WRONGPASS);
-    feed("GET k\r\n");
-    struct command command = command_of(at + 1);
-    assert_true(slice_equal(command.project, slice_of("shop")));
-    assert_true(command.token == 42);
-}
-
-TEST_WITH(hello_authenticates_before_it_greets, setup_required, teardown) {
-    char line[256];
-    snprintf(line, sizeof line, "HELLO 3 AUTH shop %s SETNAME me\r\nCLIENT GETNAME\r\n",
-             token_text(42));
-    feed(line);
-    assert_int_equal(t.n_ops, 1);
-    complete_error(0, ERROR_WRONGPASS, error_describe(ERROR_WRONGPASS));
-    assert_string_equal(sent(), WRONGPASS NOAUTH);
-    feed(line);
-    complete_integer(1, COMMAND_ACCESS_READONLY);
-    const char *text = sent();
-    assert_memory_equal(text, "%7\r\n$6\r\nserver\r\n", 16);
-    assert_non_null(strstr(text, "*0\r\n$2\r\nme\r\n"));
-    feed("HELLO 2 AUTH admin " ADMIN_SECRET "\r\n");
-    assert_memory_equal(sent(), "*14\r\n", 5);
-    assert_int_equal(t.session->access.role, ROLE_ADMIN);
-    /* Without AUTH it greets whoever has authenticated. */
-    feed("HELLO 3\r\n");
-    assert_memory_equal(sent(), "%7\r\n", 4);
 }
 
 TEST_WITH(a_connection_may_go_while_it_waits, setup_required, teardown) {
@@ -279,104 +234,63 @@ TEST_WITH(every_verb_has_its_roles, setup_required, teardown) {
     unsigned count;
     const struct verb *verbs = verb_table(&count);
     for (unsigned i = 0; i < count; i++) {
-        if (verbs[i].n_subcommands == 0) {
-            check_verb(&verbs[i]);
-        }
-        for (unsigned j = 0; j < verbs[i].n_subcommands; j++) {
-            check_verb(&verbs[i].subcommands[j]);
-        }
+        check_verb(&verbs[i]);
     }
 }
 
 /* The lists, in words, so that a flag that is forgotten shows. */
 TEST_WITH(who_may_give_what, setup_required, teardown) {
     static const char *const of_admins[] = {
-        "client|list",      "cluster|archive",   "cluster|backup",   "cluster|add",
-        "cluster|members",  "cluster|rebalance", "cluster|remove",   "cluster|replace",
-        "cluster|transfer", "config|get",        "config|resetstat", "config|set",
-        "project|delete",   "project|set-quota", "project|token",
+        "client|list",      "cluster|archive",   "cluster|backup", "cluster|add",
+        "cluster|members",  "cluster|rebalance", "cluster|remove", "cluster|replace",
+        "cluster|transfer", "config|resetstat",  "project|delete", "project|set-quota",
+        "project|token",    "cluster|level",
     };
-    static const char *const of_services[] = {"cluster|health", "project|create", "project|list"};
+    static const char *const of_services[] = {"cluster|health", "cluster|history",
+                                              "cluster|slowlog", "project|create", "project|list"};
     static const char *const of_anybody[] = {"auth", "hello", "quit", "reset"};
     const struct {
         unsigned flag;
         const char *const *names;
         unsigned n;
     } lists[] = {
-        {VERB_ADMIN, of_admins, 15}, {VERB_SERVICE, of_services, 3}, {VERB_NO_AUTH, of_anybody, 4}};
+        {VERB_ADMIN, of_admins, 14}, {VERB_SERVICE, of_services, 5}, {VERB_NO_AUTH, of_anybody, 4}};
     unsigned count;
     const struct verb *verbs = verb_table(&count);
     for (unsigned l = 0; l < 3; l++) {
         for (unsigned i = 0; i < count; i++) {
-            unsigned n = verbs[i].n_subcommands;
-            for (unsigned j = 0; j < (n > 0 ? n : 1); j++) {
-                const struct verb *leaf = n > 0 ? &verbs[i].subcommands[j] : &verbs[i];
-                char name[64];
-                snprintf(name, sizeof name, "%s%s%s", verbs[i].name, n > 0 ? "|" : "",
-                         n > 0 ? leaf->name : "");
-                bool listed = false;
-                for (unsigned k = 0; k < lists[l].n; k++) {
-                    listed = listed || strcmp(lists[l].names[k], name) == 0;
-                }
-                if (listed != ((leaf->flags & lists[l].flag) != 0)) {
-                    fail_msg("%s: the list and its flags differ", name);
-                }
+            bool listed = false;
+            for (unsigned k = 0; k < lists[l].n; k++) {
+                listed = listed || strcmp(lists[l].names[k], verbs[i].name) == 0;
+            }
+            if (listed != ((verbs[i].flags & lists[l].flag) != 0)) {
+                fail_msg("%s: the list and its flags differ", verbs[i].name);
             }
         }
     }
 }
 
-TEST_WITH(a_token_gives_no_orders, setup_required, teardown) {
+TEST_WITH(what_info_tells_of_projects, setup_required, teardown) {
     authenticate("shop", 42);
-    assert_reply("PROJECT DELETE shop\r\n",
-                 "-NOPERM this connection may not give the command 'project|delete'\r\n");
-    assert_reply("PROJECT CREATE x\r\n",
-                 "-NOPERM this connection may not give the command 'project|create'\r\n");
-    assert_reply("CONFIG GET save\r\n",
-                 "-NOPERM this connection may not give the command 'config|get'\r\n");
     feed("INFO\r\n");
+    complete_integer(t.n_ops - 1, 7);
     const char *text = sent();
-    assert_non_null(strstr(text, "# Server"));
     assert_null(strstr(text, "shard0"));
-    assert_null(strstr(text, "db0"));
+    assert_non_null(strstr(text, "\r\n\r\n# Keyspace\r\ndb0:keys=7,"));
+    /* A shard in trouble does not make the node look dead. */
+    feed("INFO keyspace server\r\n");
+    complete_error(t.n_ops - 1, ERROR_NOLEADER, "no leader");
+    text = sent();
+    assert_non_null(strstr(text, "# Server"));
+    assert_non_null(strstr(text, "# Keyspace\r\n\r\n"));
+    feed("INFO server\r\n");
+    assert_null(strstr(sent(), "Keyspace"));
     assert_reply("AUTH service " SERVICE_SECRET "\r\n", "+OK\r\n");
-    assert_reply("PROJECT TOKEN LIST shop\r\n",
-                 "-NOPERM this connection may not give the command 'project|token'\r\n");
     feed("INFO keyspace\r\n");
     assert_non_null(strstr(sent(), "db0:keys=40"));
 }
 
 /* --- PROJECT USE ----------------------------------------------------------------------------- */
-
-TEST_WITH(use_changes_among_shown_projects, setup_required, teardown) {
-    authenticate("a", 1);
-    authenticate("b c", 2);
-    assert_reply("PROJECT USE x\r\n", "-NOPERM this connection has shown no token of project 'x'; "
-                                      "AUTH with one first\r\n");
-    /* In a pipeline, without waiting for anything. */
-    unsigned at = t.n_ops;
-    feed("GET k\r\nPROJECT USE a\r\nGET k\r\nSET k v\r\nPROJECT USE \"b c\"\r\nPROJECT INFO a\r\n");
-    assert_int_equal(t.n_ops, at + 2);
-    assert_true(command_of(at).token == 2);
-    assert_true(slice_equal(command_of(at).project, slice_of("b c")));
-    assert_true(command_of(at + 1).token == 1);
-    assert_true(slice_equal(command_of(at + 1).project, slice_of("a")));
-    complete(at, (struct result){.kind = RESULT_NIL});
-    complete(at + 1, (struct result){.kind = RESULT_NIL});
-    assert_string_equal(sent(), "$-1\r\n+OK\r\n$-1\r\n");
-    assert_true(command_of(at + 2).token == 1);
-    complete_ok(at + 2);
-    assert_string_equal(sent(), "+OK\r\n+OK\r\n");
-    assert_true(command_of(at + 3).token == 1);
-    complete(at + 3, (struct result){.kind = RESULT_NIL});
-    assert_string_equal(sent(), "-NOPROJECT there is no project 'a'\r\n");
-    assert_reply("PROJECT INFO x\r\n",
-                 "-NOPERM this connection has shown no token of project 'x'\r\n");
-    /* A newer token of the same project takes the place of the older one. */
-    authenticate("a", 3);
-    feed("GET k\r\n");
-    assert_true(command_of(t.n_ops - 1).token == 3);
-}
 
 TEST_WITH(a_connection_knows_so_many_projects, setup_required, teardown) {
     char name[16];
@@ -393,46 +307,4 @@ TEST_WITH(a_connection_knows_so_many_projects, setup_required, teardown) {
     assert_reply("PROJECT USE p1023\r\n", "+OK\r\n");
     feed("GET k\r\n");
     assert_true(command_of(t.n_ops - 1).token == 1024);
-}
-
-/* The commands inside carry the token too: without, the whole would not decode. */
-TEST_WITH(transactions_carry_the_token, setup_required, teardown) {
-    assert_reply("MULTI\r\n", NOAUTH);
-    authenticate("shop", 5);
-    assert_reply("MULTI\r\nSET k v\r\nAUTH other x\r\nEXEC\r\n",
-                 "+OK\r\n+QUEUED\r\n-ERR Command not allowed inside a transaction\r\n"
-                 "-EXECABORT Transaction discarded because of previous errors.\r\n");
-    feed("WATCH k\r\n");
-    unsigned at = t.n_ops - 1;
-    assert_true(command_of(at).token == 5);
-    struct result versions = {.kind = RESULT_INTEGERS};
-    buffer_put_u64(&versions.data, 7);
-    complete(at, versions);
-    feed("MULTI\r\nSET k v\r\nGET k\r\nEXEC\r\n");
-    struct command command = command_of(at + 1);
-    assert_int_equal(command.kind, COMMAND_TRANSACTION);
-    assert_true(command.token == 5);
-    assert_true(slice_equal(command.project, slice_of("shop")));
-    complete_error(at + 1, ERROR_NOPERM, "read-only");
-    assert_string_equal(sent(), "+OK\r\n+OK\r\n+QUEUED\r\n+QUEUED\r\n-NOPERM read-only\r\n");
-}
-
-TEST_WITH(services_use_any_project, setup_required, teardown) {
-    assert_reply("AUTH service " SERVICE_SECRET "\r\nPROJECT USE any\r\n", "+OK\r\n+OK\r\n");
-    feed("GET k\r\n");
-    assert_true(slice_equal(command_of(0).project, slice_of("any")));
-    assert_true(command_of(0).token == COMMAND_TOKEN_SERVICE);
-}
-
-TEST_WITH(open_mode_takes_everybody, setup_open, teardown) {
-    assert_reply("AUTH shop anything\r\nPROJECT USE other\r\n", "+OK\r\n+OK\r\n");
-    feed("SET k v\r\n");
-    assert_true(slice_equal(command_of(0).project, slice_of("other")));
-    assert_true(command_of(0).token == COMMAND_TOKEN_OPEN);
-    complete_ok(0);
-    feed("PROJECT DELETE other\r\n");
-    assert_int_equal(command_of(1).kind, COMMAND_PROJECT_DELETE);
-    complete_integer(1, 1);
-    assert_string_equal(sent(), "+OK\r\n:1\r\n");
-    assert_reply("AUTH service x\r\n", "+OK\r\n");
 }

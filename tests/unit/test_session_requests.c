@@ -59,7 +59,7 @@ static uint64_t count_of(const char *command, const char *result) {
 }
 
 static uint64_t sum_of(const char *command) {
-    unsigned number = requests_number(&extra.requests, verb_find(slice_of(command)), NULL);
+    unsigned number = requests_number(&extra.requests, verb_find(slice_of(command)));
     return extra.requests.verbs[number].duration.sum_us;
 }
 

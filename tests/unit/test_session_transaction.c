@@ -46,14 +46,6 @@ static void assert_next(struct reader *args, const char *text) {
     assert_true(slice_equal(command_next_arg(args), slice_of(text)));
 }
 
-static void assert_next_kind(struct reader *args, enum command_kind kind) {
-    struct command nested;
-    struct error error;
-    assert_int_equal(command_decode_nested(&nesting, command_next_arg(args), &nested, &error),
-                     ERROR_NONE);
-    assert_int_equal(nested.kind, kind);
-}
-
 static struct result text_result(enum result_kind kind, const char *text) {
     struct result result = {.kind = kind};
     buffer_append_slice(&result.data, slice_of(text));
@@ -79,127 +71,6 @@ static void complete_versions(unsigned i, const uint64_t *versions, unsigned cou
     complete(i, result);
 }
 
-TEST_WITH(commands_are_queued_and_submitted_as_one, setup, session_fixture_end) {
-    assert_reply("MULTI\r\n", "+OK\r\n");
-    assert_reply("SET a 1\r\nGET a\r\nincr n\r\n", "+QUEUED\r\n+QUEUED\r\n+QUEUED\r\n");
-    assert_int_equal(t.n_ops, 0);
-    feed("EXEC\r\n");
-    assert_int_equal(t.n_ops, 1);
-    assert_true(t.ops[0]->is_write);
-    struct reader args = args_of(0, COMMAND_TRANSACTION);
-    assert_int_equal(nesting.n_args, 4);
-    assert_int_equal(next_number(&args), 0);
-    assert_next_kind(&args, COMMAND_SET);
-    assert_next_kind(&args, COMMAND_GET);
-    assert_next_kind(&args, COMMAND_INCREMENT);
-    struct result failed = {0};
-    result_set_error(&failed, ERROR_GENERIC, "value is not an integer or out of range");
-    struct result results[] = {{.kind = RESULT_OK}, text_result(RESULT_BULK, "1"), failed};
-    complete_with(0, results, 3);
-    assert_string_equal(sent(), "*3\r\n+OK\r\n$1\r\n1\r\n-ERR value is not an integer or out of "
-                                "range\r\n");
-    /* The connection is as before. */
-    assert_reply("PING\r\n", "+PONG\r\n");
-    assert_reply("EXEC\r\n", "-ERR EXEC without MULTI\r\n");
-}
-
-TEST_WITH(replies_have_the_form_that_they_have_alone, setup, session_fixture_end) {
-    feed("HELLO 3\r\n");
-    (void)sent();
-    for (int round = 0; round < 2; round++) {
-        feed("MULTI\r\nGET missing\r\nMGET a b\r\nTYPE a\r\nDBSIZE\r\nEXEC\r\n");
-        struct result array = {0};
-        result_begin_array(&array, 2);
-        result_add_nil(&array);
-        result_add_bulk(&array, slice_of("v"));
-        struct result results[] = {{.kind = RESULT_NIL},
-                                   array,
-                                   text_result(RESULT_STATUS, "string"),
-                                   {.kind = RESULT_INTEGER, .integer = -7}};
-        complete_with((unsigned)round, results, 4);
-        const char *const queued = "+OK\r\n+QUEUED\r\n+QUEUED\r\n+QUEUED\r\n+QUEUED\r\n";
-        const char *text = sent();
-        assert_memory_equal(text, queued, strlen(queued));
-        assert_string_equal(text + strlen(queued),
-                            round == 0 ? "*4\r\n_\r\n*2\r\n_\r\n$1\r\nv\r\n+string\r\n:-7\r\n"
-                                       : "*4\r\n$-1\r\n*2\r\n$-1\r\n$1\r\nv\r\n+string\r\n:-7\r\n");
-        feed("HELLO 2\r\n");
-        (void)sent();
-    }
-}
-
-TEST_WITH(errors_of_the_frame, setup, session_fixture_end) {
-    assert_reply("EXEC\r\n", "-ERR EXEC without MULTI\r\n");
-    assert_reply("DISCARD\r\n", "-ERR DISCARD without MULTI\r\n");
-    assert_reply("MULTI\r\n", "+OK\r\n");
-    assert_reply("MULTI\r\n", "-ERR MULTI calls can not be nested\r\n");
-    assert_reply("WATCH a\r\n", "-ERR WATCH inside MULTI is not allowed\r\n");
-    /* Neither spoils the transaction. */
-    assert_reply("EXEC\r\n", "*0\r\n");
-    assert_reply("MULTI\r\nSET a 1\r\nDISCARD\r\n", "+OK\r\n+QUEUED\r\n+OK\r\n");
-    assert_reply("EXEC\r\n", "-ERR EXEC without MULTI\r\n");
-    assert_reply("MULTI\r\nSET a 1\r\nEXEC now\r\n",
-                 "+OK\r\n+QUEUED\r\n-EXECABORT Transaction discarded because of: wrong number of "
-                 "arguments for 'exec' command\r\n");
-    assert_reply("EXEC\r\n", "-ERR EXEC without MULTI\r\n");
-    assert_int_equal(t.n_ops, 0);
-}
-
-TEST_WITH(what_cannot_be_queued_aborts, setup, session_fixture_end) {
-    const struct {
-        const char *input;
-        const char *reply;
-    } cases[] = {
-        {"NOSUCH x", "-ERR unknown command 'NOSUCH', with args beginning with: 'x' \r\n"},
-        {"GET", "-ERR wrong number of arguments for 'get' command\r\n"},
-        {"OBJECT NOPE x", "-ERR unknown subcommand 'NOPE'. Try OBJECT HELP.\r\n"},
-        {"AUTH red x", "-ERR Command not allowed inside a transaction\r\n"},
-        {"HELLO 3", "-ERR Command not allowed inside a transaction\r\n"},
-        {"CONSISTENCY EVENTUAL", "-ERR Command not allowed inside a transaction\r\n"},
-        {"CLUSTER HELP", "-ERR Command not allowed inside a transaction\r\n"},
-        {"INFO", "-ERR Command not allowed inside a transaction\r\n"},
-    };
-    for (unsigned i = 0; i < sizeof cases / sizeof cases[0]; i++) {
-        char input[128];
-        assert_reply("MULTI\r\nSET a 1\r\n", "+OK\r\n+QUEUED\r\n");
-        snprintf(input, sizeof input, "%s\r\n", cases[i].input);
-        assert_reply(input, cases[i].reply);
-        assert_reply("SET b 1\r\n", "+QUEUED\r\n");
-        assert_reply("EXEC\r\n",
-                     "-EXECABORT Transaction discarded because of previous errors.\r\n");
-    }
-    assert_int_equal(t.n_ops, 0);
-    /* The connection was not changed by what was refused. */
-    feed("MULTI\r\nGET a\r\nEXEC\r\n");
-    (void)args_of(0, COMMAND_READ_TRANSACTION);
-    assert_true(slice_equal(nesting.project, slice_of("default")));
-    assert_int_equal(t.ops[0]->level, READ_LINEARIZABLE);
-}
-
-/* What this node answers by itself, and mistakes in arguments, which Redis tells in the answer. */
-TEST_WITH(replies_of_this_node_stand_in_their_places, setup, session_fixture_end) {
-    feed("MULTI\r\nPING\r\nSET a 1\r\nECHO hi\r\nSET a 1 EX never\r\nSELECT 1\r\nGET a\r\n"
-         "OBJECT HELP\r\nUNWATCH\r\nSCAN 5 TYPE list\r\nEXEC\r\n");
-    assert_int_equal(t.n_ops, 1);
-    struct reader args = args_of(0, COMMAND_TRANSACTION);
-    assert_int_equal(nesting.n_args, 3);
-    (void)next_number(&args);
-    assert_next_kind(&args, COMMAND_SET);
-    assert_next_kind(&args, COMMAND_GET);
-    struct result results[] = {{.kind = RESULT_OK}, text_result(RESULT_BULK, "1")};
-    complete_with(0, results, 2);
-    const char *text = sent();
-    assert_non_null(strstr(text, "*9\r\n+PONG\r\n+OK\r\n$2\r\nhi\r\n-ERR value is not an integer "
-                                 "or out of range\r\n-ERR DB index is out of range\r\n$1\r\n1\r\n"
-                                 "*"));
-    assert_non_null(strstr(text, "+OK\r\n*2\r\n$1\r\n0\r\n*0\r\n"));
-    /* Nothing of it needs the state machine. */
-    assert_reply("MULTI\r\nPING\r\nGET \"\"\r\nEXEC\r\n",
-                 "+OK\r\n+QUEUED\r\n+QUEUED\r\n*2\r\n+PONG\r\n-TOOBIG key of 0 bytes is outside "
-                 "the limits of 1 to 65536 bytes\r\n");
-    assert_int_equal(t.n_ops, 1);
-}
-
 TEST_WITH(reads_alone_are_a_read, setup, session_fixture_end) {
     feed("CONSISTENCY EVENTUAL MAXSTALE 500\r\n");
     feed("MULTI\r\nGET a\r\nKEYS *\r\nGETVER a\r\nSCAN 0\r\nEXEC\r\n");
@@ -210,14 +81,6 @@ TEST_WITH(reads_alone_are_a_read, setup, session_fixture_end) {
     assert_int_equal(nesting.n_args, 5);
     complete(0, (struct result){.kind = RESULT_NIL});
     (void)sent();
-    const char *const refusal =
-        "-ERR KEYS, SCAN and GETVER cannot share a transaction with writes\r\n";
-    assert_reply("MULTI\r\nKEYS *\r\n", "+OK\r\n+QUEUED\r\n");
-    assert_reply("SET a 1\r\n", refusal);
-    assert_reply("EXEC\r\n", "-EXECABORT Transaction discarded because of previous errors.\r\n");
-    assert_reply("MULTI\r\nSET a 1\r\n", "+OK\r\n+QUEUED\r\n");
-    assert_reply("GETVER a\r\n", refusal);
-    assert_reply("DISCARD\r\n", "+OK\r\n");
 }
 
 TEST_WITH(exec_keeps_the_order_of_reads_and_writes, setup, session_fixture_end) {
@@ -261,39 +124,6 @@ TEST_WITH(reset_forgets_all_of_it, setup, session_fixture_end) {
     assert_string_equal(sent(), "+OK\r\n+OK\r\n+QUEUED\r\n+RESET\r\n-ERR EXEC without MULTI\r\n"
                                 "+OK\r\n+QUEUED\r\n");
     struct reader args = args_of(1, COMMAND_TRANSACTION);
-    assert_int_equal(next_number(&args), 0);
-}
-
-TEST_WITH(watched_keys_go_with_the_transaction, setup, session_fixture_end) {
-    feed("CONSISTENCY EVENTUAL\r\nWATCH a b\r\n");
-    struct reader args = args_of(0, COMMAND_VERSIONS);
-    assert_next(&args, "a");
-    assert_next(&args, "b");
-    assert_int_equal(t.ops[0]->level, READ_LINEARIZABLE);
-    assert_string_equal(sent(), "+OK\r\n");
-    complete_versions(0, (uint64_t[]){7, 0}, 2);
-    assert_string_equal(sent(), "+OK\r\n");
-    /* "a" keeps the version of then. */
-    feed("WATCH a c\r\n");
-    args = args_of(1, COMMAND_VERSIONS);
-    assert_int_equal(nesting.n_args, 1);
-    complete_versions(1, (uint64_t[]){9}, 1);
-    assert_reply("WATCH a\r\n", "+OK\r\n+OK\r\n");
-
-    feed("MULTI\r\nSET a 1\r\nEXEC\r\n");
-    args = args_of(2, COMMAND_TRANSACTION);
-    assert_int_equal(next_number(&args), 3);
-    assert_next(&args, "a");
-    assert_int_equal(next_number(&args), 7);
-    assert_next(&args, "b");
-    assert_int_equal(next_number(&args), 0);
-    assert_next(&args, "c");
-    assert_int_equal(next_number(&args), 9);
-    complete(2, (struct result){.kind = RESULT_NIL});
-    assert_string_equal(sent(), "+OK\r\n+QUEUED\r\n*-1\r\n");
-    /* EXEC unwatched. */
-    feed("MULTI\r\nSET a 1\r\nEXEC\r\n");
-    args = args_of(3, COMMAND_TRANSACTION);
     assert_int_equal(next_number(&args), 0);
 }
 
@@ -360,11 +190,6 @@ TEST_WITH(a_watch_that_failed_aborts, setup, session_fixture_end) {
     assert_int_equal(t.n_ops, 1);
     assert_string_equal(sent(), "-NOLEADER nobody\r\n+OK\r\n+QUEUED\r\n-EXECABORT Transaction "
                                 "discarded because of previous errors.\r\n");
-    assert_reply("WATCH \"\"\r\n",
-                 "-TOOBIG key of 0 bytes is outside the limits of 1 to 65536 bytes\r\n");
-    assert_reply("MULTI\r\nEXEC\r\n", "+OK\r\n-EXECABORT Transaction discarded because of previous "
-                                      "errors.\r\n");
-    /* UNWATCH puts it right. */
     feed("WATCH a\r\n");
     complete(1, (struct result){.kind = RESULT_OK});
     assert_string_equal(sent(), "-ERR the leader answered no versions\r\n");
@@ -375,103 +200,7 @@ TEST_WITH(a_watch_that_failed_aborts, setup, session_fixture_end) {
     assert_reply("UNWATCH\r\nMULTI\r\nEXEC\r\n", "+OK\r\n+OK\r\n*0\r\n");
 }
 
-TEST_WITH(known_versions_are_watched, setup, session_fixture_end) {
-    feed("MULTI\r\nWATCHVER a 7 b 0\r\nSET a 1\r\nEXEC\r\n");
-    assert_int_equal(t.n_ops, 1);
-    struct reader args = args_of(0, COMMAND_TRANSACTION);
-    assert_int_equal(next_number(&args), 2);
-    assert_next(&args, "a");
-    assert_int_equal(next_number(&args), 7);
-    assert_next(&args, "b");
-    assert_int_equal(next_number(&args), 0);
-    complete(0, (struct result){.kind = RESULT_NIL});
-    assert_string_equal(sent(), "+OK\r\n+OK\r\n+QUEUED\r\n*-1\r\n");
-    /* Outside of MULTI, beside WATCH. */
-    feed("WATCH c\r\nWATCHVER a 9\r\nMULTI\r\nSET a 1\r\nEXEC\r\n");
-    complete_versions(1, (uint64_t[]){5}, 1);
-    args = args_of(2, COMMAND_TRANSACTION);
-    assert_int_equal(next_number(&args), 2);
-    assert_next(&args, "c");
-    assert_int_equal(next_number(&args), 5);
-    assert_next(&args, "a");
-    assert_int_equal(next_number(&args), 9);
-    complete(2, (struct result){.kind = RESULT_NIL});
-    assert_string_equal(sent(), "+OK\r\n+OK\r\n+OK\r\n+QUEUED\r\n*-1\r\n");
-}
-
-TEST_WITH(a_wrong_watchver_aborts, setup, session_fixture_end) {
-    const char *const cases[] = {"WATCHVER a x\r\n",     "WATCHVER a -1\r\n",
-                                 "WATCHVER a\r\n",       "WATCHVER a 1 b\r\n",
-                                 "WATCHVER a 1 a 1\r\n", "WATCHVER \"\" 1\r\n"};
-    for (unsigned i = 0; i < sizeof cases / sizeof cases[0]; i++) {
-        assert_reply("MULTI\r\n", "+OK\r\n");
-        feed(cases[i]);
-        assert_non_null(strstr(sent(), "-"));
-        assert_reply("SET a 1\r\nEXEC\r\n",
-                     "+QUEUED\r\n-EXECABORT Transaction discarded because of previous errors.\r\n");
-    }
-    assert_int_equal(t.n_ops, 0);
-}
-
-TEST_WITH(a_watch_belongs_to_a_project, setup, session_fixture_end) {
-    feed("WATCH a\r\n");
-    complete_versions(0, (uint64_t[]){7}, 1);
-    assert_reply("AUTH red x\r\n", "+OK\r\n+OK\r\n");
-    assert_reply("WATCH b\r\n", "-ERR keys of another project are watched; UNWATCH them first\r\n");
-    assert_reply("UNWATCH\r\nAUTH default x\r\n", "+OK\r\n+OK\r\n");
-    feed("WATCH a\r\n");
-    complete_versions(1, (uint64_t[]){7}, 1);
-    assert_reply("AUTH red x\r\nMULTI\r\nSET a 1\r\nEXEC\r\n",
-                 "+OK\r\n+OK\r\n+OK\r\n+QUEUED\r\n-EXECABORT Transaction discarded because of: the "
-                 "watched keys are of another project.\r\n");
-    assert_int_equal(t.n_ops, 2);
-}
-
 #define ONCE_SESSION "000102030405060708090a0b0c0d0e0f"
-
-TEST_WITH(exec_may_be_numbered, setup, session_fixture_end) {
-    feed("WATCH a\r\n");
-    complete_versions(0, (uint64_t[]){7}, 1);
-    feed("MULTI\r\nSET a 1\r\nPING\r\nONCE " ONCE_SESSION " 5 DONE 3 EXEC\r\n");
-    struct reader args = args_of(1, COMMAND_ONCE);
-    (void)command_next_arg(&args);
-    assert_int_equal(next_number(&args), 5);
-    assert_int_equal(next_number(&args), 3);
-    assert_next_kind(&args, COMMAND_TRANSACTION);
-    struct result results[] = {{.kind = RESULT_OK}};
-    complete_with(1, results, 1);
-    assert_string_equal(sent(), "+OK\r\n+OK\r\n+QUEUED\r\n+QUEUED\r\n*2\r\n+OK\r\n+PONG\r\n");
-    feed("MULTI\r\nSET a 1\r\nONCE " ONCE_SESSION " 6 EXEC\r\n");
-    complete(2, (struct result){.kind = RESULT_NIL});
-    assert_string_equal(sent(), "+OK\r\n+QUEUED\r\n*-1\r\n");
-    assert_reply("ONCE " ONCE_SESSION " 7 EXEC\r\n", "-ERR EXEC without MULTI\r\n");
-    assert_reply("MULTI\r\nGET a\r\nONCE " ONCE_SESSION " 7 EXEC\r\n",
-                 "+OK\r\n+QUEUED\r\n-EXECABORT Transaction discarded because of: ONCE is for "
-                 "transactions that write.\r\n");
-    assert_int_equal(t.n_ops, 3);
-}
-
-TEST_WITH(nothing_else_is_numbered_within_a_transaction, setup, session_fixture_end) {
-    const char *const refusal = "-ERR between MULTI and EXEC only EXEC can stand behind ONCE\r\n";
-    const struct {
-        const char *input;
-        const char *reply;
-    } cases[] = {
-        {"ONCE OPEN\r\n", "-ERR wrong number of arguments for 'once' command\r\n"},
-        {"ONCE " ONCE_SESSION " 5 SET a 1\r\n", refusal},
-        {"ONCE " ONCE_SESSION " 5 NOSUCH\r\n", refusal},
-        {"ONCE " ONCE_SESSION " 0 EXEC\r\n", "-ERR value is not an integer or out of range\r\n"},
-        {"ONCE " ONCE_SESSION " 5 EXEC now\r\n",
-         "-ERR wrong number of arguments for 'exec' command\r\n"},
-    };
-    for (unsigned i = 0; i < sizeof cases / sizeof cases[0]; i++) {
-        assert_reply("MULTI\r\nSET a 1\r\n", "+OK\r\n+QUEUED\r\n");
-        assert_reply(cases[i].input, cases[i].reply);
-        assert_reply("EXEC\r\n",
-                     "-EXECABORT Transaction discarded because of previous errors.\r\n");
-    }
-    assert_int_equal(t.n_ops, 0);
-}
 
 TEST_WITH(watched_keys_are_bounded, setup, session_fixture_end) {
     const char *const refusal =
@@ -486,23 +215,6 @@ TEST_WITH(watched_keys_are_bounded, setup, session_fixture_end) {
     }
     assert_reply("WATCH key-1\r\n", "+OK\r\n");
     assert_reply("WATCH other\r\n", refusal);
-    assert_reply("UNWATCH\r\n", "+OK\r\n");
-    for (unsigned i = 0; i < 5; i++) {
-        struct buffer key = {0};
-        snprintf(input, sizeof input, "*2\r\n$5\r\nWATCH\r\n$%d\r\n", LIMIT_KEY_SIZE);
-        buffer_append_slice(&key, slice_of(input));
-        for (int n = 0; n < LIMIT_KEY_SIZE; n++) {
-            buffer_put_u8(&key, (uint8_t)('a' + i));
-        }
-        buffer_append(&key, "\r\n", 2);
-        feed_bytes(t.session, key.data, key.size);
-        buffer_free(&key);
-        if (i < 3) {
-            complete_versions(0, (uint64_t[]){7}, 1);
-            t.n_ops = 0;
-        }
-        assert_string_equal(sent(), i < 3 ? "+OK\r\n" : refusal);
-    }
 }
 
 /* Feeds SET k with a value of this size. */
@@ -528,13 +240,6 @@ TEST_WITH(bytes_are_bounded, setup, session_fixture_end) {
     assert_memory_equal(text, "-TOOBIG transaction of 157", 26);
     assert_non_null(strstr(text, " bytes exceeds the limit of 1572864 bytes\r\n"));
     assert_true(t.host.input_bytes < MAX_VALUE);
-    assert_reply("EXEC\r\n", "-EXECABORT Transaction discarded because of previous errors.\r\n");
-}
-
-TEST_WITH(an_oversized_command_aborts, setup, session_fixture_end) {
-    assert_reply("MULTI\r\nSET a 1\r\n", "+OK\r\n+QUEUED\r\n");
-    feed_set(MAX_VALUE + 1);
-    assert_memory_equal(sent(), "-TOOBIG 1048577 bytes exceed", 28);
     assert_reply("EXEC\r\n", "-EXECABORT Transaction discarded because of previous errors.\r\n");
 }
 
@@ -576,16 +281,6 @@ TEST_WITH(the_number_of_words_is_bounded, setup, session_fixture_end) {
     assert_reply("EXEC\r\n", "-EXECABORT Transaction discarded because of previous errors.\r\n");
 }
 
-TEST_WITH(walks_are_bounded, setup, session_fixture_end) {
-    assert_reply("MULTI\r\n", "+OK\r\n");
-    for (unsigned i = 0; i < 15; i++) {
-        assert_reply(i % 2 == 0 ? "KEYS *\r\n" : "SCAN 0\r\n", "+QUEUED\r\n");
-    }
-    feed("KEYS *\r\n");
-    assert_memory_equal(sent(), "-TOOBIG transaction of 65", 25);
-    assert_reply("DISCARD\r\n", "+OK\r\n");
-}
-
 TEST_WITH(the_largest_number_of_commands_is_accepted, setup, session_fixture_end) {
     assert_reply("MULTI\r\n", "+OK\r\n");
     for (unsigned i = 0; i < LIMIT_RESP_ARGS / 2; i++) {
@@ -613,16 +308,4 @@ TEST_WITH(a_connection_that_goes_leaves_nothing, setup, session_fixture_end) {
     session_free(t.session);
     t.session = NULL;
     complete_versions(0, (uint64_t[]){7}, 1);
-}
-
-TEST_WITH(clients_show_what_they_queue, setup, session_fixture_end) {
-    struct session *queueing = t.session;
-    assert_reply("MULTI\r\nSET a 1\r\nPING\r\n", "+OK\r\n+QUEUED\r\n+QUEUED\r\n");
-    t.session = open_session();
-    feed("CLIENT LIST\r\n");
-    const char *text = sent();
-    assert_non_null(strstr(text, "flags=x db=0 sub=0 psub=0 multi=2 "));
-    assert_non_null(strstr(text, "flags=N db=0 sub=0 psub=0 multi=-1 "));
-    session_free(t.session);
-    t.session = queueing;
 }

@@ -8,10 +8,10 @@
 #include <unistd.h>
 
 #include "base/mem.h"
-#include "store/place.h"
 #include "store/seal.h"
 #include "store/settings.h"
 #include "store/store.h"
+#include "store/store_internal.h"
 #include "tests/unit/test.h"
 
 static char root[] = "/tmp/invoke-kv-store-XXXXXX";
@@ -280,6 +280,27 @@ STORE_TEST(files_are_encrypted) {
     store_close(store);
 }
 
+STORE_TEST(the_beginning_of_a_file_is_enough) {
+    enum { SIZE = 3 * SEAL_CHUNK, FIRST = 100 };
+    struct store *stores[] = {open_store(path_in("plain")), open_sealed(SECRET_A)};
+    uint8_t *data = mem_zalloc(SIZE, 1);
+    data[FIRST - 1] = 'x';
+    for (unsigned i = 0; i < 2; i++) {
+        struct buffer got = {0};
+        assert_int_equal(store_put(stores[i], "f", slice_make(data, SIZE), &error), ERROR_NONE);
+        assert_int_equal(store_get_first(stores[i], "f", FIRST, &got, &error), ERROR_NONE);
+        assert_true(slice_equal(buffer_slice(&got), slice_make(data, FIRST)));
+        assert_int_equal(store_put(stores[i], "g", slice_of("less"), &error), ERROR_NONE);
+        got.size = 0;
+        assert_int_equal(store_get_first(stores[i], "g", FIRST, &got, &error), ERROR_NONE);
+        assert_true(slice_equal(buffer_slice(&got), slice_of("less")));
+        assert_int_equal(store_get_first(stores[i], "h", FIRST, &got, &error), ERROR_MISSING);
+        buffer_free(&got);
+        store_close(stores[i]);
+    }
+    mem_free(data);
+}
+
 STORE_TEST(a_wrong_key_is_told_from_damage) {
     struct store *store = open_sealed(SECRET_A);
     assert_int_equal(store_put(store, "f", slice_of("text"), &error), ERROR_NONE);
@@ -367,13 +388,58 @@ TEST(settings_are_read) {
     assert_int_equal(settings.keep_weekly, 4);
     assert_int_equal(settings.keep_monthly, 12);
     backup_settings_free(&settings);
-    static const char *const wrong[] = {"at = 24:00",         "at = 3:00",   "keep_daily = -1",
-                                        "keep_weekly = 1001", "tarket = /x", "rate = 5",
-                                        "rate = MiB",         "rate = 0MiB", "rate = 5 TiB"};
+    static const char *const wrong[] = {
+        "at = 24:00", "at = 3",        "keep_daily = -1", "keep_weekly = 1001", "tarket = /x",
+        "rate = 5",   "rate = MiB",    "rate = 0MiB",     "rate = 5 TiB",       "at = 3:5",
+        "at = 9:60",  "at = 22:30:15", "at = 10:30 PM",   "at = 86400",         "at = 0330",
+        "at = 1800",  "at = 1350"};
     for (unsigned i = 0; i < sizeof wrong / sizeof wrong[0]; i++) {
         assert_int_equal(backup_settings_parse("f", slice_of(wrong[i]), &settings, &error),
                          ERROR_INVALID);
         assert_int_equal(memcmp(error.message, "f:1: ", 5), 0);
+        backup_settings_free(&settings);
+    }
+}
+
+/* Each line "KEY = ..." of a file of the source tree, after `mark`, has a key that there is. */
+static void check_keys(const char *path, char mark) {
+    struct backup_settings settings;
+    char line[256];
+    unsigned found = 0;
+    FILE *file = fopen(path, "r");
+    assert_non_null(file);
+    while (fgets(line, sizeof line, file) != NULL) {
+        const char *text = line + (mark != '\0');
+        if ((mark == '\0' || line[0] == mark) && *text >= 'a' && *text <= 'z') {
+            if (backup_settings_parse(path, slice_of(text), &settings, &error) != ERROR_NONE &&
+                strstr(error.message, "no such key") != NULL) {
+                fail_msg("%s", error.message);
+            }
+            backup_settings_free(&settings);
+            found++;
+        }
+    }
+    fclose(file);
+    assert_true(found >= 4);
+}
+
+TEST(files_of_packages_and_playbooks_have_keys_that_there_are) {
+    check_keys(SOURCE_DIR "/packaging/backup.conf", '#');
+    check_keys(SOURCE_DIR "/ansible/roles/invoke_kv/templates/backup.conf.j2", '\0');
+}
+
+TEST(times_of_the_day_are_read_as_people_and_yaml_write_them) {
+    static const struct {
+        const char *text;
+        unsigned minute;
+    } times[] = {{"at = 03:00", 180},     {"at = 3:00", 180},  {"at = '22:30'", 1350},
+                 {"at = 22:30:00", 1350}, {"at = 1380", 1380}, {"at = 81000", 1350},
+                 {"at = 180", 180},       {"at = 00:05", 5}};
+    for (unsigned i = 0; i < sizeof times / sizeof times[0]; i++) {
+        struct backup_settings settings;
+        assert_int_equal(backup_settings_parse("f", slice_of(times[i].text), &settings, &error),
+                         ERROR_NONE);
+        assert_int_equal(settings.at_minute, times[i].minute);
         backup_settings_free(&settings);
     }
 }

@@ -192,6 +192,57 @@ TEST_WITH(subscribe, setup, teardown) {
                  "-ERR unknown command 'PUBLISH', with args beginning with: 'c' 'm'  ");
 }
 
+/* Each change on the channel of its key, then on that of its kind. */
+TEST_WITH(events_of_kinds, setup, teardown) {
+    feed_text("SUBSCRIBE __keyevent@0__:expired __keyevent@0__:expire __keyevent@0__:clear\r\n");
+    sent();
+    happen(MACHINE_EVENT_SET, "a");
+    happen(MACHINE_EVENT_EXPIRED, "a");
+    assert_string_equal(sent(), "*3 $7 message $22 __keyevent@0__:expired $1 a ");
+    /* A value that comes with an expiry is two events. */
+    happen(MACHINE_EVENT_SET_TIMED, "b");
+    assert_string_equal(sent(), "*3 $7 message $21 __keyevent@0__:expire $1 b ");
+    happen(MACHINE_EVENT_CLEAR, "");
+    assert_string_equal(sent(), "");
+    feed_text("UNSUBSCRIBE\r\nPSUBSCRIBE __key*__:*\r\n");
+    sent();
+    happen(MACHINE_EVENT_SET_TIMED, "b");
+    assert_string_equal(sent(), "*4 $8 pmessage $10 __key*__:* $16 __keyspace@0__:b $3 set "
+                                "*4 $8 pmessage $10 __key*__:* $18 __keyevent@0__:set $1 b "
+                                "*4 $8 pmessage $10 __key*__:* $16 __keyspace@0__:b $6 expire "
+                                "*4 $8 pmessage $10 __key*__:* $21 __keyevent@0__:expire $1 b ");
+}
+
+static void assert_setting(const char *flags, const char *reply) {
+    char command[128];
+    snprintf(command, sizeof command, "CONFIG SET notify-keyspace-events \"%s\"\r\n", flags);
+    feed_text(command);
+    const char *text = sent();
+    if (strstr(text, reply) == NULL) {
+        fail_msg("'%s': %s", flags, text);
+    }
+}
+
+/* Clients ask for events before they subscribe. */
+TEST_WITH(setting_of_events, setup, teardown) {
+    assert_reply("CONFIG GET notify-keyspace-events\r\n",
+                 "*2 $22 notify-keyspace-events $5 g$xKE ");
+    const char *const good[] = {"", "Egx", "KEA", "g$xKE", "Ex", "KEg$lshzxetd"};
+    for (size_t i = 0; i < sizeof good / sizeof good[0]; i++) {
+        assert_setting(good[i], "+OK ");
+    }
+    assert_setting("KEAm", "new keys (n) and missed ones (m) are not told here");
+    assert_setting("En", "new keys (n) and missed ones (m) are not told here");
+    assert_setting("Eq", "Invalid event class character");
+    assert_reply("CONFIG SET notify-keyspace-events\r\n",
+                 "-ERR wrong number of arguments for 'config|set' command ");
+    assert_reply("CONFIG SET notify-keyspace-events Ex save\r\n", "-ERR syntax error ");
+    feed_text("CONFIG SET notify-keyspace-events Ex save 1\r\n");
+    assert_non_null(strstr(sent(), "settings cannot be changed"));
+    assert_reply("CONFIG GET notify-keyspace-events\r\n",
+                 "*2 $22 notify-keyspace-events $5 g$xKE ");
+}
+
 TEST_WITH(resp2_while_subscribed, setup, teardown) {
     assert_reply("SUBSCRIBE c\r\n", "*3 $9 subscribe $1 c :1 ");
     assert_reply("PING\r\nPING hi\r\n", "*2 $4 pong $0  *2 $4 pong $2 hi ");
@@ -308,8 +359,8 @@ TEST_WITH(progress, setup, teardown) {
 
 /* Subscriptions stay with the project in which they were made. */
 TEST_WITH(projects, setup, teardown) {
-    feed_text("HELLO 3 AUTH blue x\r\nPSUBSCRIBE *\r\nWATCHKEYS k\r\nAUTH red x\r\n"
-              "PSUBSCRIBE *\r\n");
+    feed_text("HELLO 3 AUTH blue x\r\nPSUBSCRIBE *space*\r\nWATCHKEYS k\r\nAUTH red x\r\n"
+              "PSUBSCRIBE *space*\r\n");
     sent();
     happen(MACHINE_EVENT_SET, "k");
     assert_string_equal(sent(), "");
@@ -317,13 +368,13 @@ TEST_WITH(projects, setup, teardown) {
     record("blue", MACHINE_EVENT_SET, "k");
     hand_over();
     const char *text = sent();
-    assert_non_null(strstr(text, ">4 $8 pmessage $1 * $16 __keyspace@0__:k $3 set "));
+    assert_non_null(strstr(text, ">4 $8 pmessage $7 *space* $16 __keyspace@0__:k $3 set "));
     assert_non_null(strstr(text, ">4 $5 event :2 $3 set $1 k "));
     t.events.index = ++t.index;
     record("red", MACHINE_EVENT_SET, "k");
     hand_over();
-    assert_string_equal(sent(), ">4 $8 pmessage $1 * $16 __keyspace@0__:k $3 set ");
-    assert_reply("PUNSUBSCRIBE *\r\n", ">3 $12 punsubscribe $1 * :0 ");
+    assert_string_equal(sent(), ">4 $8 pmessage $7 *space* $16 __keyspace@0__:k $3 set ");
+    assert_reply("PUNSUBSCRIBE *space*\r\n", ">3 $12 punsubscribe $7 *space* :0 ");
     t.events.index = ++t.index;
     record("blue", MACHINE_EVENT_SET, "other");
     record("red", MACHINE_EVENT_SET, "k");
@@ -388,6 +439,51 @@ TEST_WITH(slow_subscriber, setup, teardown) {
     assert_true(session_is_finished(t.session));
     assert_false(session_needs_resume(t.session));
     sent();
+}
+
+/* Counts the messages for patterns of `stars` stars and an x in `seen`. */
+static void count_stars(const char *text, unsigned *seen, unsigned n) {
+    while ((text = strstr(text, " pmessage $")) != NULL) {
+        text = strchr(text, '*');
+        size_t stars = strspn(text, "*");
+        assert_in_range(stars, 1, n - 1);
+        seen[stars]++;
+    }
+}
+
+/* One event for many patterns is more than may wait: it comes in parts, to each pattern once,
+ * whatever the client unsubscribes from meanwhile. */
+TEST_WITH(an_event_in_parts, setup, teardown) {
+    enum { PATTERNS = 100, KEY = 4000 };
+    static char key[KEY + 1];
+    char stars[PATTERNS + 1];
+    char text[2 * PATTERNS + 64];
+    unsigned seen[PATTERNS + 1] = {0};
+    memset(key, 'x', KEY);
+    memset(stars, '*', PATTERNS);
+    stars[PATTERNS] = '\0';
+    feed_text("HELLO 3\r\n");
+    for (unsigned i = 1; i <= PATTERNS; i++) {
+        snprintf(text, sizeof text, "PSUBSCRIBE %.*sx\r\n", (int)i, stars);
+        feed_text(text);
+    }
+    sent();
+    happen(MACHINE_EVENT_SET, key);
+    assert_true(output_size(session_output(t.session)) < SUBSCRIPTIONS_OUTPUT + 2 * KEY);
+    /* The longest pattern is the first in their order, and has been told. */
+    snprintf(text, sizeof text, "PUNSUBSCRIBE %sx\r\n", stars);
+    feed_text(text);
+    for (const char *part = sent(); part[0] != '\0'; part = sent()) {
+        count_stars(part, seen, PATTERNS + 1);
+        session_resume(t.session);
+    }
+    for (unsigned i = 1; i <= PATTERNS; i++) {
+        assert_int_equal(seen[i], 1);
+    }
+    happen(MACHINE_EVENT_DELETE, "x");
+    count_stars(sent(), seen, PATTERNS + 1);
+    assert_int_equal(seen[1], 2);
+    assert_int_equal(seen[PATTERNS], 1);
 }
 
 /* Subscribers in many projects that are behind all get their turn. */

@@ -23,7 +23,7 @@ static int setup(void **state) {
     fixture_make(&reading->machine);
     machine_close(reading->machine.machine);
     reading->machine.options.rows_bytes = 64 * MIB;
-    reading->machine.options.cache_bytes = 64 * MIB;
+    reading->machine.options.filter_bytes = 64 * MIB;
     assert_int_equal(uv_loop_init(&reading->loop), 0);
     enum error_code code = workers_open(&reading->workers, &reading->loop, 1,
                                         &reading->machine.options, 1, &reading->machine.error);
@@ -101,11 +101,20 @@ static void apply_done(struct job *job) {
     job_free(job);
 }
 
+/* Each part of a commit sends the next one. */
 static void commit_done(struct job *job) {
     struct reading *reading = job->data;
+    enum job_kind kind = job->kind;
     assert_int_equal(job->code, ERROR_NONE);
-    reading->has_committed = true;
     job_free(job);
+    if (kind == JOB_END_COMMIT) {
+        reading->has_committed = true;
+        return;
+    }
+    bool is_begun = kind == JOB_BEGIN_COMMIT;
+    job = job_new(is_begun ? JOB_WRITE_COMMIT : JOB_END_COMMIT, 0, commit_done, reading);
+    job->is_written = !is_begun;
+    workers_submit(reading->workers, job);
 }
 
 static void submit_entry(struct reading *reading, uint64_t index, unsigned keys) {
@@ -138,7 +147,7 @@ TEST_WITH(entries_do_not_wait_for_a_commit, setup, teardown) {
     bool came_first = false;
     for (unsigned i = 0; i < TRIES && !came_first; i++) {
         submit_entry(reading, ++index, MANY);
-        workers_submit(reading->workers, job_new(JOB_COMMIT, 0, commit_done, reading));
+        workers_submit(reading->workers, job_new(JOB_BEGIN_COMMIT, 0, commit_done, reading));
         submit_entry(reading, ++index, 2);
         reading->has_committed = false;
         workers_flush(reading->workers, true);

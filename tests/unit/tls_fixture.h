@@ -1,6 +1,5 @@
 /* Authorities and certificates made in memory, for tests and fuzz targets that speak TLS. */
-#ifndef TESTS_TLS_FIXTURE_H
-#define TESTS_TLS_FIXTURE_H
+#pragma once
 
 #include <openssl/pem.h>
 #include <openssl/x509v3.h>
@@ -122,5 +121,3 @@ static struct tls_settings tls_settings_of(const struct tls_pair *pair,
                                  .authorities = buffer_slice(&authority->pem),
                                  .verify = verify};
 }
-
-#endif

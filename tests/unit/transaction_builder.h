@@ -1,6 +1,5 @@
 /* Puts a transaction together, command by command. A zeroed struct is empty; freed when encoded. */
-#ifndef TESTS_UNIT_TRANSACTION_BUILDER_H
-#define TESTS_UNIT_TRANSACTION_BUILDER_H
+#pragma once
 
 #include "base/bytes.h"
 #include "base/mem.h"
@@ -52,5 +51,3 @@ static inline struct buffer builder_encode(struct transaction_builder *builder,
     *builder = (struct transaction_builder){0};
     return bytes;
 }
-
-#endif

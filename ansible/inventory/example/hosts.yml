@@ -11,3 +11,8 @@ invoke_kv:
     kv3.example.org:
       invoke_kv_node_id: 3
       invoke_kv_address: 10.0.0.3
+    # One that only holds copies, for reads far away and backups:
+    # kv4.example.org:
+    #   invoke_kv_node_id: 4
+    #   invoke_kv_address: 10.9.0.4
+    #   invoke_kv_role: reader

@@ -1,6 +1,7 @@
 // Finds the built addon, and says what to do where none runs.
 'use strict';
 
+const { bundled } = require('./bundle.js');
 const { execFileSync } = require('node:child_process');
 const fs = require('node:fs');
 const path = require('node:path');
@@ -52,10 +53,7 @@ function find() {
     return path.join(PREBUILT, `${process.platform}-${process.arch}`, 'invoke_kv.node');
   }
   if (!fs.existsSync(BUILT) && !fs.existsSync(BUILD)) {
-    throw new Error(
-      `invoke-kv: ${__filename} is a bundle, where the addon cannot be: leave the package out of it, ` +
-        "with esbuild by --external:invoke-kv, with webpack by externals: { 'invoke-kv': 'commonjs invoke-kv' }",
-    );
+    throw bundled();
   }
   if (!fs.existsSync(BUILT)) {
     build();

@@ -5,7 +5,7 @@
 // tables of this class.
 'use strict';
 
-const { addon, FIELDS, Kind, META_FIELDS, META_RECORDS } = require('./native.js');
+const { addon, FIELDS, Kind, META_FIELDS, META_RECORDS, STORE_EVENTS } = require('./native.js');
 const { errorOf, REQUEST_MAX, requestTooBig } = require('./errors.js');
 const { Call, isTraced } = require('./trace.js');
 
@@ -40,6 +40,7 @@ class Batch {
     this.pending = 0;
     // By number of the watch.
     this.watches = new Map();
+    this.tell = () => {}; // events of the store
     this.alive = false;
     // For those who listen.
     this.seeds = '';
@@ -256,7 +257,11 @@ class Batch {
       const id = meta[at];
       const kind = meta[at + 1];
       if (kind === Kind.EVENT) {
-        this.watches.get(id)?.told(meta[at + 2], extras[meta[at + 3]]);
+        if (id === STORE_EVENTS) {
+          this.tell(meta[at + 2], extras[meta[at + 3]]);
+        } else {
+          this.watches.get(id)?.told(meta[at + 2], extras[meta[at + 3]]);
+        }
         continue;
       }
       if (kind === Kind.RESENT) {

@@ -47,8 +47,8 @@ function keys(values) {
   return values;
 }
 
-// A Map, a Set, an Error or a promise is `{}` in JSON: stored all the same, since there are programs that do
-// not mind, and said once for each kind.
+// A Map, a Set, an Error or a promise is `{}` in JSON, and bytes are an object of numbers: stored all the same,
+// since there are programs that do not mind, and said once for each kind.
 const said = new Set();
 const LOOKED_AT_MAX = 10000; // objects within one value
 
@@ -58,20 +58,33 @@ function isLost(value, kind) {
   return !WHOLE.has(kind) && value.size !== 0 && Object.keys(value).length === 0;
 }
 
+// What bytes are in JSON: a Buffer's, other typed arrays'; those of an ArrayBuffer are lost.
+const LOOKS_LOST = ['{}', '{"type":"Buffer","data":[', '{"0":'];
+
+function sayOnce(kind, text) {
+  if (!said.has(kind)) {
+    said.add(kind);
+    process.emitWarning(text, { type: 'KvWarning', code: 'KV_CONTENT_LOST' });
+  }
+}
+
 function sayWhatIsLost(root) {
   const rest = [root];
   for (let i = 0; i < rest.length && i < LOOKED_AT_MAX; i++) {
     const value = rest[i];
-    if (value === null || typeof value !== 'object' || typeof value.toJSON === 'function') {
+    if (value === null || typeof value !== 'object') {
       continue;
     }
-    const kind = Object.prototype.toString.call(value).slice(8, -1);
-    if (isLost(value, kind) && !said.has(kind)) {
-      said.add(kind);
-      process.emitWarning(`kv stores {} for the ${kind} in a value: JSON has no form for its content`, {
-        type: 'KvWarning',
-        code: 'KV_CONTENT_LOST',
-      });
+    const kind = Buffer.isBuffer(value) ? 'Buffer' : Object.prototype.toString.call(value).slice(8, -1);
+    if (ArrayBuffer.isView(value) || value instanceof ArrayBuffer) {
+      sayOnce(kind, `kv.get() does not give back the ${kind} in a value: setBytes() and getBytes() are for bytes`);
+      continue;
+    }
+    if (typeof value.toJSON === 'function') {
+      continue;
+    }
+    if (isLost(value, kind)) {
+      sayOnce(kind, `kv stores {} for the ${kind} in a value: JSON has no form for its content`);
     }
     for (const name of Object.keys(value)) {
       rest.push(value[name]);
@@ -97,10 +110,18 @@ function json(value) {
   if (text === undefined) {
     throw new TypeError(`${describe(value)} is not a JSON value`);
   }
-  if (text.includes('{}')) {
+  if (LOOKS_LOST.some((part) => text.includes(part))) {
     sayWhatIsLost(value);
   }
   return text;
+}
+
+// How values are stored.
+function form(value = 'json') {
+  if (value !== 'json' && value !== 'rich') {
+    throw new TypeError(`values must be 'json' or 'rich', not ${typeof value === 'string' ? JSON.stringify(value) : describe(value)}`);
+  }
+  return value;
 }
 
 function text(value) {
@@ -121,6 +142,14 @@ function bytes(value) {
   throw new TypeError(`bytes must be a Buffer, another typed array or an ArrayBuffer, not ${describe(value)}`);
 }
 
+// A stream, or anything else that gives chunks.
+function source(value) {
+  if (value === null || typeof value !== 'object' || !(Symbol.asyncIterator in value || Symbol.iterator in value) || ArrayBuffer.isView(value)) {
+    throw new TypeError(`a source must be a stream or another iterable of bytes, not ${describe(value)}`);
+  }
+  return value;
+}
+
 // Milliseconds of Unix time. What lies before it began has passed like the rest.
 function time(value) {
   const ms = value instanceof Date ? value.getTime() : value;
@@ -139,12 +168,22 @@ function ttl(value) {
     return 0;
   }
   if (typeof value !== 'number') {
-    throw new TypeError(`a ttl must be a number of milliseconds, not ${describe(value)}`);
+    const hint = typeof value === 'object' && Object.keys(value).length > 0 ? ': options come after it' : '';
+    throw new TypeError(`a ttl must be a number of milliseconds, not ${describe(value)}${hint}`);
   }
   if (!(value > 0) || value > TTL_MAX) {
     throw new RangeError(`a ttl must be more than 0 and at most 2^52 milliseconds, not ${value}`);
   }
   return Math.ceil(value);
+}
+
+// Of calls that change nothing but how long a key lives.
+function life(value) {
+  const ms = ttl(value);
+  if (ms === 0) {
+    throw new RangeError(`expire() needs milliseconds, not ${value}: persist() has a key live for ever`);
+  }
+  return ms;
 }
 
 // 0 stands for the default of the store.
@@ -190,5 +229,5 @@ function signal(value) {
 }
 
 module.exports = {
-  bytes, describe, integer, json, key, keys, KEYS_MAX, prefix, signal, text, time, timeout, ttl, version,
+  bytes, describe, form, integer, json, key, keys, KEYS_MAX, life, prefix, signal, source, text, time, timeout, ttl, version,
 };

@@ -29,9 +29,27 @@ function errorOf(number, message) {
   return new KvError(code, message || text, retryable);
 }
 
+const KEYS_TOLD = 5;
+const KEY_TOLD = 100; // characters
+
+/**
+ * Values that kv.set() has not written.
+ * @param {string[]} keys
+ * @param {unknown} cause
+ */
+function notJson(keys, cause) {
+  const told = keys.slice(0, KEYS_TOLD).map((key) => JSON.stringify(key.length > KEY_TOLD ? `${key.slice(0, KEY_TOLD)}...` : key));
+  const more = keys.length > KEYS_TOLD ? ` and of ${keys.length - KEYS_TOLD} more` : '';
+  const message =
+    keys.length === 1
+      ? `the value of ${told[0]} is not JSON: it was not written by kv.set()`
+      : `the values of ${told.join(', ')}${more} are not JSON: they were not written by kv.set()`;
+  return Object.assign(new KvError('NOT_JSON', message), { keys, cause });
+}
+
 const REQUEST_MAX = 65 * 1024 * 1024; // more than any server takes
 
 const requestTooBig = () =>
   new KvError('TOO_BIG', `a request of more than ${REQUEST_MAX} bytes is larger than any server takes`);
 
-module.exports = { errorOf, KvError, REQUEST_MAX, requestTooBig };
+module.exports = { errorOf, KvError, notJson, REQUEST_MAX, requestTooBig };

@@ -1,5 +1,6 @@
 'use strict';
 
+require('./bundle.js');
 const { KvError } = require('./errors.js');
 const { createMemoryKv } = require('./memory.js');
 const { addon } = require('./native.js');

@@ -34,7 +34,7 @@ export class KeyvInvoke extends EventEmitter {
   has(key: string): Promise<boolean>;
   hasMany(keys: string[]): Promise<boolean[]>;
   clear(): Promise<void>;
-  readonly iterator: (namespace?: string) => AsyncGenerator<[string, any], void>;
+  iterator(namespace?: string): AsyncGenerator<[string, any], void>;
   disconnect(): Promise<void>;
 }
 

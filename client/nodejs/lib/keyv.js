@@ -5,13 +5,19 @@
 // expiry is the store's own, and envelopes come back without it.
 'use strict';
 
+require('./bundle.js');
 const { EventEmitter } = require('node:events');
+const { nearest, refuseUnknown } = require('./options.js');
 const { connect } = require('./store.js');
 
 const PAGE = 1000;
 const EXPIRES = /,?"expires":(\d+|null)\}$/; // the end of what JSON serializers make of an envelope
 const KINDS = ['prefixes', 'projects'];
 const FORMATS = ['keyv', 'kv'];
+const OPTIONS = [
+  'store', 'connection', 'namespaces', 'project', 'token', 'tokens', 'format', 'consistency', 'timeout',
+];
+const CREATE_OPTIONS = ['connection', 'namespace', 'token', 'tokens', 'consistency', 'timeout'];
 
 // The cluster alone knows what has expired, whatever the clock here. Only where a test has put another Date in
 // the place of the real one, to move time on, its time counts as well.
@@ -71,14 +77,11 @@ class KeyvInvoke extends EventEmitter {
 
   constructor(options) {
     super();
+    refuseUnknown('KeyvInvoke', options ?? {}, OPTIONS);
     const {
       store, connection, namespaces = 'prefixes', project = 'default', token, tokens, format = 'keyv',
-      consistency, timeout, ...others
+      consistency, timeout,
     } = options ?? {};
-    const [unknown] = Object.keys(others);
-    if (unknown !== undefined) {
-      throw new TypeError(`KeyvInvoke has no option ${unknown}`);
-    }
     if ((store === undefined) === (connection === undefined)) {
       throw new TypeError('KeyvInvoke needs either a store, from connect(), or options for connect() as connection');
     }
@@ -379,6 +382,13 @@ class KeyvInvoke extends EventEmitter {
 // A Keyv over a project, as the execution service makes one for each: its values are those that the
 // global `kv` of the project's functions sees, and a write that fails is an error.
 function createKeyv({ store, connection, namespace, token, tokens, consistency, timeout, Keyv, ...options }) {
+  // The others are Keyv's, and those of any class that takes its place.
+  for (const name of Object.keys(options)) {
+    const meant = nearest(name, CREATE_OPTIONS, 2);
+    if (meant !== undefined) {
+      throw new TypeError(`createKeyv() has no option ${name}; the nearest is ${meant}`);
+    }
+  }
   if (typeof namespace !== 'string' || namespace === '') {
     throw new TypeError('createKeyv() needs the name of the project as namespace');
   }

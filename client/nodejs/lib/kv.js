@@ -1,38 +1,67 @@
 // A project's keys: what functions know as the global `kv`, and more.
 'use strict';
 
+const { onAbort } = require('./abort.js');
+const { Atomic } = require('./atomic.js');
 const check = require('./check.js');
-const { errorOf, KvError } = require('./errors.js');
+const { errorOf, KvError, notJson } = require('./errors.js');
+const { whenKnown } = require('./level.js');
 const { List } = require('./list.js');
+const { takeLock } = require('./lock.js');
+const { CALL, optionsBehindKey, optionsOf, SET, WRITE } = require('./options.js');
+const { Ordered } = require('./ordered.js');
 const { Op, SetFlag } = require('./protocol.js');
+const rich = require('./rich.js');
+const { getStream, setStream } = require('./streams.js');
+const { EntryWatch, ValuedWatch } = require('./watch-values.js');
 const { Watch } = require('./watch.js');
 
 const TRANSACTION_MAX = 10000;
 const KEEP = -1; // as a time to live: the one that the key has
+const RANGE = ['start', 'end', 'reverse'];
+const LIST = [...CALL, 'cursor', 'limit', 'values', ...RANGE];
+const WATCH = ['from', 'signal', 'values'];
+const WATCH_KEYS = ['signal'];
 
 // Taken before tests can put fakes in their places.
 const now = performance.now.bind(performance);
 
 // --- answers as results ------------------------------------------------------------------------
 
-function toJson(text) {
+function toJson(text, key) {
   if (text === null) {
     return null;
   }
   try {
-    return JSON.parse(text);
+    return rich.decode(text);
   } catch (error) {
-    const wrong = new KvError('NOT_JSON', 'the value is not JSON: it was not written by kv.set()');
-    wrong.cause = error;
-    throw wrong;
+    throw notJson([key], error);
   }
+}
+
+// All or none: a null in the place of a foreign value would say that the key is missing.
+function toValues(texts, keys) {
+  const foreign = [];
+  let cause;
+  const values = texts.map((text, i) => {
+    try {
+      return text === null ? null : rich.decode(text);
+    } catch (error) {
+      foreign.push(keys[i]);
+      cause ??= error;
+      return undefined;
+    }
+  });
+  if (foreign.length > 0) {
+    throw notJson(foreign, cause);
+  }
+  return values;
 }
 const toNothing = () => undefined;
 const toBoolean = (integer) => integer === 1;
 const toStored = (status) => status !== null;
 const toSame = (value) => value;
-const toValues = (texts) => texts.map(toJson);
-const toVersioned = (pair) => (pair === null ? null : { value: toJson(pair[0]), version: pair[1] });
+const toVersioned = (pair, key) => (pair === null ? null : { value: toJson(pair[0], key), version: pair[1] });
 
 function toTtl(ms) {
   if (ms === -2) {
@@ -77,12 +106,11 @@ function toEntries(entries, encode) {
       throw new TypeError('each entry must be an array of key, value and, if it expires, ttl');
     }
     const [key, value, ttl] = pair;
-    return [check.key(key), encode(value), check.ttl(ttl)];
+    return [check.key(key), encode(value, key), check.ttl(ttl)];
   });
 }
 
-// Methods may be passed on: keys.map(kv.get), const { get, set } = kv. What map() hands over besides the
-// key is no object, or an array, and counts as no options.
+// Methods may be passed on: keys.map(kv.get), const { get, set } = kv.
 function bindMethods(kv) {
   for (const name of Object.getOwnPropertyNames(Kv.prototype)) {
     if (name !== 'constructor') {
@@ -95,11 +123,15 @@ class Kv {
   #batch;
   #project;
   #timeout;
+  #encode;
+  #leading; // gives the same keys, read at the shard's leader
 
-  constructor(batch, project, name, timeout) {
+  constructor(batch, project, name, timeout, { values = 'json', leading = () => this } = {}) {
     this.#batch = batch;
     this.#project = project;
     this.#timeout = timeout;
+    this.#encode = values === 'rich' ? rich.encode : check.json;
+    this.#leading = leading;
     Object.defineProperty(this, 'name', { value: name, enumerable: true });
     bindMethods(this);
   }
@@ -109,20 +141,21 @@ class Kv {
   get(key, options) {
     return new Promise((resolve, reject) => {
       check.key(key);
+      const decode = (text) => toJson(text, key);
       if (options === undefined) {
         const batch = this.#batch;
         const size = batch.text(key);
-        batch.add(Op.GET, this.#project, this.#timeout, size, 0, 0, 0, resolve, reject, toJson);
+        batch.add(Op.GET, this.#project, this.#timeout, size, 0, 0, 0, resolve, reject, decode);
         return;
       }
-      this.#request(Op.GET, key, '', 0, 0, options, resolve, reject, toJson);
+      this.#request(Op.GET, key, '', 0, 0, options, resolve, reject, decode);
     });
   }
 
   set(key, value, ttl, options) {
     return new Promise((resolve, reject) => {
       check.key(key);
-      const text = check.json(value);
+      const text = this.#encode(value, key);
       if (options === undefined) {
         const ttlMs = check.ttl(ttl);
         const batch = this.#batch;
@@ -138,7 +171,9 @@ class Kv {
   // `value` is a text or bytes.
   #set(key, value, ttl, options, resolve, reject) {
     const ttlMs = check.ttl(ttl);
-    const { ifMissing = false, ifExists = false, keepTtl = false, expiresAt } = options ?? {};
+    const given = optionsOf(options, SET) ?? {};
+    const { ifMissing = false, ifExists = false, keepTtl = false, expiresAt, timeout, signal } = given;
+    const limits = { timeout, signal };
     if (ifMissing && ifExists) {
       throw new TypeError('ifMissing excludes ifExists');
     }
@@ -149,14 +184,14 @@ class Kv {
     if (expiresAt != null) {
       const words = ['SET', key, value, 'PXAT', String(check.time(expiresAt))];
       words.push(...(ifMissing ? ['NX'] : []), ...(ifExists ? ['XX'] : []));
-      this.#command(words, options, resolve, reject, decode);
+      this.#command(words, limits, resolve, reject, decode);
       return;
     }
     const flags =
       (ifMissing ? SetFlag.IF_MISSING : 0) |
       (ifExists ? SetFlag.IF_EXISTS : 0) |
       (keepTtl ? SetFlag.KEEP_TTL : 0);
-    this.#request(Op.SET, key, value, ttlMs, flags, options, resolve, reject, decode);
+    this.#request(Op.SET, key, value, ttlMs, flags, limits, resolve, reject, decode);
   }
 
   has(key, options) {
@@ -180,7 +215,7 @@ class Kv {
   // --- several keys in one step ------------------------------------------------------------------
 
   getMany(keys, options) {
-    return this.#getMany(keys, options, toValues);
+    return this.#getMany(keys, options, (texts) => toValues(texts, keys));
   }
 
   #getMany(keys, options, decode) {
@@ -196,7 +231,7 @@ class Kv {
   }
 
   setMany(entries, options) {
-    return this.#setMany(entries, options, check.json);
+    return this.#setMany(entries, options, this.#encode);
   }
 
   #setMany(entries, options, encode) {
@@ -226,14 +261,18 @@ class Kv {
     if (all.length > TRANSACTION_MAX) {
       throw new RangeError(`${all.length} entries with a ttl are more than ${TRANSACTION_MAX} in one call`);
     }
+    const commands = all.map(([key, text, ttl]) => ['SET', key, text, ...(ttl > 0 ? ['PX', String(ttl)] : [])]);
+    this.#transaction(commands, options, resolve, reject, toExecuted);
+  }
+
+  #transaction(commands, options, resolve, reject, decode, asBytes = false) {
     const pieces = () => {
-      for (const [key, text, ttl] of all) {
-        const words = ttl > 0 ? ['SET', key, text, 'PX', String(ttl)] : ['SET', key, text];
+      for (const words of commands) {
         this.#batch.number(words.length);
         words.forEach((word) => this.#batch.piece(word));
       }
     };
-    this.#requestPieces(Op.TRANSACTION, all.length, pieces, options, resolve, reject, toExecuted);
+    this.#requestPieces(Op.TRANSACTION, commands.length, pieces, options, resolve, reject, decode, asBytes ? 1 : 0);
   }
 
   deleteMany(keys, options) {
@@ -276,6 +315,30 @@ class Kv {
     });
   }
 
+  // --- values that are too large to be whole in memory ---------------------------------------------
+
+  async getStream(key, options) {
+    return getStream(this.#leading().#streamLink(optionsBehindKey(options) ?? undefined), check.key(key));
+  }
+
+  async setStream(key, source, ttl, options) {
+    check.key(key);
+    const ttlMs = check.ttl(ttl);
+    const given = optionsOf(options, WRITE) ?? undefined;
+    return setStream(this.#streamLink(given), key, check.source(source), ttlMs, (bytes) => this.setBytes(key, bytes, ttlMs, given));
+  }
+
+  #streamLink(options) {
+    return {
+      ask: (words) => this.#askNewer(Op.COMMAND_BYTES, words, options),
+      transact: (commands) => new Promise((resolve, reject) => {
+        this.#transaction(commands, options, resolve, reject, toSame, true);
+      }),
+      check: toExecuted,
+      remove: (key) => this.#askNewer(Op.COMMAND, ['DEL', key]),
+    };
+  }
+
   getManyText(keys, options) {
     return this.#getMany(keys, options, toSame);
   }
@@ -294,10 +357,11 @@ class Kv {
       throw new TypeError(`update() needs a function from the old value to the new one, not ${check.describe(change)}`);
     }
     const ttlMs = ttl == null ? KEEP : check.ttl(ttl);
-    const deadline = now() + (check.timeout(options?.timeout) || this.#timeout || this.#batch.timeout);
+    const { timeout, signal } = optionsOf(options, WRITE) ?? {};
+    const deadline = now() + (check.timeout(timeout) || this.#timeout || this.#batch.timeout);
     let slowest = 0; // write; what has less time left than that would end in an unknown outcome
     for (;;) {
-      const left = { signal: options?.signal, timeout: Math.max(1, deadline - now()) };
+      const left = { signal, timeout: Math.max(1, deadline - now()) };
       const old = await this.getVersioned(key, left);
       const value = await change(old === null ? null : old.value);
       const began = now();
@@ -305,7 +369,7 @@ class Kv {
       if (left.timeout <= 2 * slowest) {
         throw errorOf(10, `others, or the function, took all the time that update() had for ${JSON.stringify(key)}`);
       }
-      if (await this.#replace(key, old?.version ?? 0, check.json(value), ttlMs, left)) {
+      if (await this.#replace(key, old?.version ?? 0, this.#encode(value, key), ttlMs, left)) {
         return value;
       }
       slowest = Math.max(slowest, now() - began);
@@ -323,6 +387,16 @@ class Kv {
     });
   }
 
+  // Several keys at once, all or nothing: what it is told, commit() does.
+  atomic() {
+    const ask = (words, options) => this.#askNewer(Op.COMMAND, words, options);
+    return new Atomic({ ask, encode: this.#encode, decode: toJson });
+  }
+
+  lock(name, options) {
+    return takeLock(this.#leading(), name, options, this.#timeout || this.#batch.timeout);
+  }
+
   incr(key, by = 1, options = undefined) {
     return new Promise((resolve, reject) => {
       check.key(key);
@@ -336,7 +410,8 @@ class Kv {
 
   getVersioned(key, options) {
     return new Promise((resolve, reject) => {
-      this.#request(Op.GET_VERSION, check.key(key), '', 0, 0, options, resolve, reject, toVersioned);
+      const decode = (pair) => toVersioned(pair, key);
+      this.#request(Op.GET_VERSION, check.key(key), '', 0, 0, options, resolve, reject, decode);
     });
   }
 
@@ -344,8 +419,8 @@ class Kv {
     return new Promise((resolve, reject) => {
       check.key(key);
       check.version(version);
-      const text = check.json(value);
-      this.#request(Op.CAS, key, text, check.ttl(ttl), version, options, resolve, reject, toStored);
+      const text = this.#encode(value, key);
+      this.#request(Op.CAS, key, text, check.ttl(ttl), version, optionsOf(options, WRITE), resolve, reject, toStored);
     });
   }
 
@@ -365,6 +440,21 @@ class Kv {
     });
   }
 
+  // Prolongs or shortens a life without the value crossing over; whether the key was there.
+  expire(key, ttl, options) {
+    return new Promise((resolve, reject) => {
+      check.key(key);
+      this.#command(['PEXPIRE', key, String(check.life(ttl))], optionsOf(options, WRITE), resolve, reject, toBoolean);
+    });
+  }
+
+  // Whether the key had a time to live.
+  persist(key, options) {
+    return new Promise((resolve, reject) => {
+      this.#command(['PERSIST', check.key(key)], options, resolve, reject, toBoolean);
+    });
+  }
+
   usage(options) {
     return new Promise((resolve, reject) => {
       this.#request(Op.USAGE, '', '', 0, 0, options, resolve, reject, toUsage);
@@ -372,7 +462,10 @@ class Kv {
   }
 
   list(prefix, options) {
-    return new List(this, check.prefix(prefix), options ?? {}, toJson);
+    const given = optionsBehindKey(options, LIST) ?? {};
+    const isOrdered = RANGE.some((name) => given[name] !== undefined);
+    const source = isOrdered ? new Ordered((...call) => this.#askNewer(Op.COMMAND_BYTES, ...call), given) : this;
+    return new List(source, check.prefix(prefix), given, toJson);
   }
 
   // One page of list(): [next cursor, keys].
@@ -384,8 +477,17 @@ class Kv {
   }
 
   watch(prefix, options) {
-    const { from = 0, signal } = options ?? {};
-    return new Watch(this.#batch, this.#project, check.prefix(prefix), check.version(from), check.signal(signal), this);
+    if (Array.isArray(prefix)) {
+      const { signal } = optionsBehindKey(options, WATCH_KEYS) ?? {};
+      return new EntryWatch(prefix, (common) => this.#watch(common, 0, signal), this.#leading());
+    }
+    const { from = 0, signal, values = false } = optionsBehindKey(options, WATCH) ?? {};
+    const watch = this.#watch(check.prefix(prefix), check.version(from), signal);
+    return values ? new ValuedWatch(watch, this.#leading()) : watch;
+  }
+
+  #watch(prefix, from, signal) {
+    return new Watch(this.#batch, this.#project, prefix, from, check.signal(signal), this);
   }
 
   // Any command on the project's keys, as docs/commands.md has it. Resolves to what the server says.
@@ -395,16 +497,25 @@ class Kv {
     });
   }
 
-  #command(words, options, resolve, reject, decode) {
+  #command(words, options, resolve, reject, decode, op = Op.COMMAND) {
     const pieces = () => words.forEach((word) => this.#batch.piece(word));
-    this.#requestPieces(Op.COMMAND, words.length, pieces, options, resolve, reject, decode);
+    this.#requestPieces(op, words.length, pieces, options, resolve, reject, decode);
+  }
+
+  // A command that earlier releases do not have.
+  #askNewer(op, words, options, unknown) {
+    const ask = () => new Promise((resolve, reject) => {
+      this.#command(words, options, resolve, reject, toSame, op);
+    });
+    return whenKnown(this.#batch, ask, unknown);
   }
 
   // --- requests ------------------------------------------------------------------------------------
 
   #request(op, key, value, number, extra, options, resolve, reject, decode) {
-    const timeout = options == null ? this.#timeout : check.timeout(options.timeout) || this.#timeout;
-    const signal = options == null ? undefined : check.signal(options.signal);
+    const given = options === undefined ? null : optionsBehindKey(options);
+    const timeout = given === null ? this.#timeout : check.timeout(given.timeout) || this.#timeout;
+    const signal = given === null ? undefined : check.signal(given.signal);
     const batch = this.#batch;
     const size = key === '' ? 0 : batch.text(key);
     const valueSize = typeof value === 'string' ? batch.text(value) : batch.bytes(value);
@@ -417,12 +528,13 @@ class Kv {
     );
   }
 
-  #requestPieces(op, n, write, options, resolve, reject, decode) {
-    const timeout = options == null ? this.#timeout : check.timeout(options.timeout) || this.#timeout;
-    const signal = options == null ? undefined : check.signal(options.signal);
+  #requestPieces(op, n, write, options, resolve, reject, decode, extra = 0) {
+    const given = options === undefined ? null : optionsBehindKey(options);
+    const timeout = given === null ? this.#timeout : check.timeout(given.timeout) || this.#timeout;
+    const signal = given === null ? undefined : check.signal(given.signal);
     const batch = this.#batch;
     write();
-    const add = (done, failed) => batch.add(op, this.#project, timeout, n, 0, 0, 0, done, failed, decode);
+    const add = (done, failed) => batch.add(op, this.#project, timeout, n, 0, 0, extra, done, failed, decode);
     if (signal === undefined) {
       add(resolve, reject);
     } else {
@@ -435,17 +547,16 @@ class Kv {
 // carried out all the same.
 function addAbortable(batch, signal, resolve, reject, add) {
   let id = -1;
-  const onAbort = () => {
+  const forget = onAbort(signal, () => {
     if (id >= 0) {
       batch.abandon(id, signal.reason);
     }
     reject(signal.reason);
-  };
+  });
   const behind = (settle) => (value) => {
-    signal.removeEventListener('abort', onAbort);
+    forget();
     settle(value);
   };
-  signal.addEventListener('abort', onAbort, { once: true });
   id = add(behind(resolve), behind(reject));
 }
 

@@ -2,8 +2,10 @@
 'use strict';
 
 const check = require('./check.js');
-const { KvError } = require('./errors.js');
+const { errorOf, KvError } = require('./errors.js');
+const { isUnfinished } = require('./streams.js');
 
+const NOT_THE_PROTOCOL = 13; // of ERRORS
 const PAGE = 1000; // keys that one step asks for
 const PAGE_WITH_VALUES = 100;
 
@@ -12,18 +14,20 @@ const PAGE_WITH_VALUES = 100;
  * @typedef {object} Source
  * @property {(prefix: string, cursor: string, count: number, options: object) => Promise<[string, string[]]>} listPage
  * @property {(keys: string[], options: object) => Promise<(string | null)[]>} getManyText
+ * @property {(cursor: string) => boolean} [isCursor] where cursors are no numbers
  */
 
-// `cursor` is where to go on: at the keys that have not been handed out, and perhaps some that have.
+// `cursor` is where to go on: at the keys that have not been handed out, and perhaps some that have. A value that
+// cannot be decoded fails its own step alone: the next one goes on behind it.
 class List {
   /** @type {Source} */
   #kv;
   #prefix;
   #options;
   #left;
-  /** @type {((text: string | null) => unknown) | null} */
+  /** @type {((text: string, key: string) => unknown) | null} */
   #decode;
-  /** @type {unknown[]} */
+  /** @type {(string | [string, string])[]} with its text where values are wanted */
   #page = [];
   #at = 0;
   #next;
@@ -32,11 +36,12 @@ class List {
    * @param {Source} kv
    * @param {string} prefix
    * @param {{cursor?: string | null, limit?: number, values?: boolean, timeout?: number, signal?: AbortSignal}} options
-   * @param {(text: string | null) => unknown} decode
+   * @param {(text: string, key: string) => unknown} decode
    */
   constructor(kv, prefix, options, decode) {
     const { cursor, limit = Infinity, values = false, timeout, signal } = options;
-    if (cursor !== undefined && cursor !== null && !/^\d{1,20}$/.test(String(cursor))) {
+    const isCursor = kv.isCursor?.bind(kv) ?? ((/** @type {string} */ text) => /^\d{1,20}$/.test(text));
+    if (cursor !== undefined && cursor !== null && !isCursor(String(cursor))) {
       throw new TypeError('a cursor must be one that a list has shown');
     }
     if (limit !== Infinity && (!Number.isSafeInteger(limit) || limit < 0)) {
@@ -60,10 +65,13 @@ class List {
   async next() {
     while (!this.done && this.#left > 0) {
       if (this.#at < this.#page.length) {
-        this.#left--;
-        const value = this.#page[this.#at++];
+        const item = this.#page[this.#at++];
         this.#turn();
-        return { value, done: false };
+        if (isUnfinished(typeof item === 'string' ? item : item[0], this.#prefix)) {
+          continue;
+        }
+        this.#left--;
+        return { value: this.#decode === null ? item : [item[0], this.#decode(item[1], item[0])], done: false };
       }
       await this.#load();
     }
@@ -73,7 +81,10 @@ class List {
   async #load() {
     const count = Math.min(this.#decode === null ? PAGE : PAGE_WITH_VALUES, this.#left);
     const [next, keys] = await this.#kv.listPage(this.#prefix, this.#next, count, this.#options);
-    const page = this.#decode === null ? keys : await this.#entries(keys, this.#decode);
+    if (keys.some((key) => typeof key !== 'string')) {
+      throw errorOf(NOT_THE_PROTOCOL);
+    }
+    const page = this.#decode === null ? keys : await this.#entries(keys);
     this.cursor = this.#next;
     this.#next = next;
     this.#page = page;
@@ -82,13 +93,12 @@ class List {
   }
 
   /**
-   * Pairs of key and value. A key that has gone meanwhile is left out; values that are too large for one
+   * Pairs of key and text. A key that has gone meanwhile is left out; values that are too large for one
    * answer come in several.
    * @param {string[]} keys
-   * @param {(text: string | null) => unknown} decode
-   * @returns {Promise<[string, unknown][]>}
+   * @returns {Promise<[string, string][]>}
    */
-  async #entries(keys, decode) {
+  async #entries(keys) {
     let texts;
     try {
       texts = await this.#kv.getManyText(keys, this.#options);
@@ -97,14 +107,14 @@ class List {
         throw error;
       }
       const middle = keys.length >> 1;
-      const first = await this.#entries(keys.slice(0, middle), decode);
-      return [...first, ...(await this.#entries(keys.slice(middle), decode))];
+      const first = await this.#entries(keys.slice(0, middle));
+      return [...first, ...(await this.#entries(keys.slice(middle)))];
     }
-    /** @type {[string, unknown][]} */
+    /** @type {[string, string][]} */
     const entries = [];
     texts.forEach((text, i) => {
       if (text !== null) {
-        entries.push([keys[i], decode(text)]);
+        entries.push([keys[i], text]);
       }
     });
     return entries;

@@ -2,11 +2,14 @@
 // It is gone with this process, however that ends.
 'use strict';
 
+const { bundled } = require('./bundle.js');
 const { spawn } = require('node:child_process');
 const fs = require('node:fs');
 const net = require('node:net');
 const os = require('node:os');
 const path = require('node:path');
+
+const { refuseUnknown } = require('./options.js');
 
 const PACKAGE = path.dirname(__dirname);
 const TRIES = 5;
@@ -40,6 +43,9 @@ function findServer() {
   const built = path.resolve(PACKAGE, '../../build/node/invoke-kvd');
   if (fs.existsSync(built)) {
     return [built];
+  }
+  if (!fs.existsSync(path.join(PACKAGE, 'lib/local.js'))) {
+    throw bundled();
   }
   throw new Error(
     `invoke-kv: there is no server for ${process.platform} on ${process.arch} in ${folder}; name one in the option server`,
@@ -203,7 +209,9 @@ class LocalCluster {
  * @param {{ server?: string, config?: Record<string, string | number>, timeout?: number }} [options]
  * @returns {Promise<LocalCluster>}
  */
-async function startLocal({ server, config = {}, timeout = 30000 } = {}) {
+async function startLocal(options = {}) {
+  refuseUnknown('startLocal()', options, ['config', 'server', 'timeout']);
+  const { server, config = {}, timeout = 30000 } = options;
   const program = server === undefined ? findServer() : [server];
   for (let tries = 1; ; tries += 1) {
     const ports = await freePorts(3);

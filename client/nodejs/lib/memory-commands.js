@@ -4,11 +4,15 @@
 // another status, a BigInt for an integer, bytes for a string, and arrays of these.
 'use strict';
 
+const TABLE = require('./command-table.js');
+const { atomic } = require('./memory-atomic.js');
+const { browse } = require('./memory-browse.js');
 const { addFloats } = require('./memory-floats.js');
 const { matches } = require('./memory-glob.js');
 const { Refusal } = require('./memory-rows.js');
 const {
-  bytesOfKey, checkSize, integer, integerOf, INTEGER_MAX, keyOf, keysOf, notInteger, patternOf, refuse, syntaxError, upper,
+  bytesOfKey, checkSize, EXPIRIES, expiryOf, integer, integerOf, INTEGER_MAX, keyOf, keysOf, notInteger, patternOf, refuse,
+  syntaxError, upper,
 } = require('./memory-words.js');
 
 /** @typedef {import('./memory-rows.js').Rows} Rows */
@@ -18,8 +22,6 @@ const {
 
 const ANSWER_MAX = 64 * 1024 * 1024;
 const SCAN_MAX = 10000;
-const EXPIRY_AT_MAX = 2n ** 53n;
-const EXPIRY_AFTER_MAX = EXPIRY_AT_MAX - 2n ** 43n;
 
 // --- writing -----------------------------------------------------------------------------------
 
@@ -60,30 +62,6 @@ function removeAll(rows, keys) {
 }
 
 // --- expiry ------------------------------------------------------------------------------------
-
-/** @type {ReadonlyMap<string, {unit: bigint, after: boolean}>} */
-const EXPIRIES = new Map([
-  ['EX', { unit: 1000n, after: true }],
-  ['PX', { unit: 1n, after: true }],
-  ['EXAT', { unit: 1000n, after: false }],
-  ['PXAT', { unit: 1n, after: false }],
-]);
-
-/**
- * The time at which a key expires.
- * @param {Rows} rows
- * @param {string} option
- * @param {Buffer} word
- * @param {string} command
- */
-function expiryOf(rows, option, word, command) {
-  const { unit, after } = /** @type {{unit: bigint, after: boolean}} */ (EXPIRIES.get(option));
-  const number = integer(word);
-  if (number <= 0n || number > (after ? EXPIRY_AFTER_MAX : EXPIRY_AT_MAX) / unit) {
-    throw refuse(`invalid expire time in '${command}' command`);
-  }
-  return Number(number * unit) + (after ? rows.now : 0);
-}
 
 /** @param {string[]} flags */
 function checkExpireFlags(flags) {
@@ -549,6 +527,14 @@ function project(rows, words) {
   ]);
 }
 
+/** @type {Handler} */
+function ping(_, words) {
+  if (words.length > 2) {
+    throw refuse("wrong number of arguments for 'ping' command");
+  }
+  return words[1] ?? 'PONG';
+}
+
 // --- what clients ask about keys -----------------------------------------------------------------
 
 /** @param {Uint8Array} value */
@@ -598,83 +584,79 @@ function memory(rows, words) {
   if (words.length !== 3 && (words.length !== 5 || upper(words[3]) !== 'SAMPLES')) {
     throw syntaxError();
   }
-  if (words.length === 5) {
-    integer(words[4]);
+  if (words.length === 5 && integer(words[4]) < 0n) {
+    throw syntaxError();
   }
   const key = keyOf(words[2]);
   return rows.find(key) === undefined ? null : BigInt(rows.bytesOf(key));
 }
 
-/**
- * Name: least number of words, whether there may be more, handler.
- * @type {ReadonlyMap<string, readonly [words: number, more: boolean, handler: Handler]>}
- */
-const COMMANDS = new Map([
-  ['append', [3, false, append]],
-  ['copy', [3, true, copy]],
-  ['dbsize', [1, false, (rows) => BigInt(rows.size)]],
-  ['decr', [2, false, (rows, words) => increment(rows, words[1], -1n)]],
-  ['decrby', [3, false, decrementBy]],
-  ['del', [2, true, (rows, words) => removeAll(rows, keysOf(words))]],
-  ['delex', [2, true, deleteMatching]],
-  ['echo', [2, false, (_, words) => words[1]]],
-  ['exists', [2, true, (rows, words) => BigInt(keysOf(words).filter((key) => rows.find(key) !== undefined).length)]],
-  ['expire', [3, true, expire('EX', 'expire')]],
-  ['expireat', [3, true, expire('EXAT', 'expireat')]],
-  ['expiretime', [2, false, time(() => 0, true)]],
-  ['flushall', [1, true, flush]],
-  ['flushdb', [1, true, flush]],
-  ['get', [2, false, (rows, words) => rows.find(keyOf(words[1]))?.value ?? null]],
-  ['getdel', [2, false, (rows, words) => {
+/** @type {ReadonlyMap<string, Handler>} */
+const HANDLERS = new Map([
+  ['append', append],
+  ['atomic', atomic],
+  ['browse', browse],
+  ['copy', copy],
+  ['dbsize', (rows) => BigInt(rows.size)],
+  ['decr', (rows, words) => increment(rows, words[1], -1n)],
+  ['decrby', decrementBy],
+  ['del', (rows, words) => removeAll(rows, keysOf(words))],
+  ['delex', deleteMatching],
+  ['echo', (_, words) => words[1]],
+  ['exists', (rows, words) => BigInt(keysOf(words).filter((key) => rows.find(key) !== undefined).length)],
+  ['expire', expire('EX', 'expire')],
+  ['expireat', expire('EXAT', 'expireat')],
+  ['expiretime', time(() => 0, true)],
+  ['flushall', flush],
+  ['flushdb', flush],
+  ['get', (rows, words) => rows.find(keyOf(words[1]))?.value ?? null],
+  ['getdel', (rows, words) => {
     const value = rows.find(keyOf(words[1]))?.value ?? null;
     removeAll(rows, keysOf(words));
     return value;
-  }]],
-  ['getex', [2, true, getAndExpire]],
-  ['getrange', [4, false, getRange]],
-  ['getset', [3, false, (rows, words) => set(rows, [...words, Buffer.from('GET')])]],
-  ['getver', [2, false, getVersion]],
-  ['incr', [2, false, (rows, words) => increment(rows, words[1], 1n)]],
-  ['incrby', [3, false, (rows, words) => increment(rows, words[1], integer(words[2]))]],
-  ['incrbyfloat', [3, false, incrementFloat]],
-  ['keys', [2, false, (rows, words) => {
+  }],
+  ['getex', getAndExpire],
+  ['getrange', getRange],
+  ['getset', (rows, words) => set(rows, [...words, Buffer.from('GET')])],
+  ['getver', getVersion],
+  ['incr', (rows, words) => increment(rows, words[1], 1n)],
+  ['incrby', (rows, words) => increment(rows, words[1], integer(words[2]))],
+  ['incrbyfloat', incrementFloat],
+  ['keys', (rows, words) => {
     const pattern = patternOf(words[1]);
     return rows.sorted().filter((key) => matches(pattern, key)).map(bytesOfKey);
-  }]],
-  ['memory', [2, true, memory]],
-  ['mget', [2, true, getMany]],
-  ['mset', [3, true, setMany(false, 'mset')]],
-  ['msetnx', [3, true, setMany(true, 'msetnx')]],
-  ['object', [2, true, object]],
-  ['persist', [2, false, persist]],
-  ['pexpire', [3, true, expire('PX', 'pexpire')]],
-  ['pexpireat', [3, true, expire('PXAT', 'pexpireat')]],
-  ['pexpiretime', [2, false, time(() => 0, false)]],
-  ['ping', [1, true, (_, words) => words[1] ?? 'PONG']],
-  ['project', [2, true, project]],
-  ['psetex', [4, false, setExpiring('PX', 'psetex')]],
-  ['pttl', [2, false, time((rows) => rows.now, false)]],
-  ['randomkey', [1, false, (rows) => {
+  }],
+  ['memory', memory],
+  ['mget', getMany],
+  ['mset', setMany(false, 'mset')],
+  ['msetnx', setMany(true, 'msetnx')],
+  ['object', object],
+  ['persist', persist],
+  ['pexpire', expire('PX', 'pexpire')],
+  ['pexpireat', expire('PXAT', 'pexpireat')],
+  ['pexpiretime', time(() => 0, false)],
+  ['ping', ping],
+  ['project', project],
+  ['psetex', setExpiring('PX', 'psetex')],
+  ['pttl', time((rows) => rows.now, false)],
+  ['randomkey', (rows) => {
     const keys = rows.sorted();
     return keys.length === 0 ? null : bytesOfKey(keys[Math.floor(Math.random() * keys.length)]);
-  }]],
-  ['rename', [3, false, rename(false)]],
-  ['renamenx', [3, false, rename(true)]],
-  ['scan', [2, true, scan]],
-  ['set', [3, true, set]],
-  ['setex', [4, false, setExpiring('EX', 'setex')]],
-  ['setnx', [3, false, (rows, words) => BigInt(set(rows, [...words, Buffer.from('NX')]) === true)]],
-  ['setrange', [4, false, setRange]],
-  ['strlen', [2, false, (rows, words) => BigInt(rows.find(keyOf(words[1]))?.value.length ?? 0)]],
-  ['substr', [4, false, getRange]],
-  ['touch', [2, true, (rows, words) => BigInt(keysOf(words).filter((key) => rows.find(key) !== undefined).length)]],
-  ['ttl', [2, false, time((rows) => rows.now, true)]],
-  ['type', [2, false, (rows, words) => (rows.find(keyOf(words[1])) === undefined ? 'none' : 'string')]],
-  ['unlink', [2, true, (rows, words) => removeAll(rows, keysOf(words))]],
+  }],
+  ['rename', rename(false)],
+  ['renamenx', rename(true)],
+  ['scan', scan],
+  ['set', set],
+  ['setex', setExpiring('EX', 'setex')],
+  ['setnx', (rows, words) => BigInt(set(rows, [...words, Buffer.from('NX')]) === true)],
+  ['setrange', setRange],
+  ['strlen', (rows, words) => BigInt(rows.find(keyOf(words[1]))?.value.length ?? 0)],
+  ['substr', getRange],
+  ['touch', (rows, words) => BigInt(keysOf(words).filter((key) => rows.find(key) !== undefined).length)],
+  ['ttl', time((rows) => rows.now, true)],
+  ['type', (rows, words) => (rows.find(keyOf(words[1])) === undefined ? 'none' : 'string')],
+  ['unlink', (rows, words) => removeAll(rows, keysOf(words))],
 ]);
-
-// Commands that the servers have and these rows have not.
-const LEFT_OUT = new Set(['client', 'cluster', 'command', 'config', 'info']);
 
 /**
  * The beginning of a word, as far as there is no NUL.
@@ -702,12 +684,15 @@ function unknownCommand(words) {
  */
 function run(rows, words) {
   const name = words[0].toString('latin1').toLowerCase();
-  const command = COMMANDS.get(name);
-  if (command === undefined) {
-    throw LEFT_OUT.has(name) ? refuse(`the in-memory kv has no ${name}`) : unknownCommand(words);
+  const handler = HANDLERS.get(name);
+  if (!Object.hasOwn(TABLE, name)) {
+    throw unknownCommand(words);
   }
-  const [least, more, handler] = command;
-  if (words.length < least || (words.length > least && !more)) {
+  if (handler === undefined) {
+    throw refuse(`the in-memory kv has no ${name}`);
+  }
+  const [count] = TABLE[name];
+  if (words.length !== count && (count > 0 || words.length < -count)) {
     throw refuse(`wrong number of arguments for '${name}' command`);
   }
   return handler(rows, words);

@@ -4,6 +4,7 @@
 // do not hold back.
 'use strict';
 
+const TABLE = require('./command-table.js');
 const { errorOf, REQUEST_MAX, requestTooBig } = require('./errors.js');
 const { run } = require('./memory-commands.js');
 const { Refusal, Rows } = require('./memory-rows.js');
@@ -14,6 +15,7 @@ const { EventType, Op, SetFlag } = require('./protocol.js');
 /** @typedef {{resolve: (value: any) => void, reject: (error: any) => void, decode: (value: any) => any}} Waiting */
 /** @typedef {{told: (type: number, event: [number, number, string, string, string]) => void}} Watch */
 
+const WATCH_VERSION = Buffer.from('WATCHVER');
 const PREFIX_MAX = 500;
 const ARGUMENTS_MAX = 65520;
 const HISTORY_MAX = 65536; // events that a watch can still begin with
@@ -21,12 +23,14 @@ const TIMER_MAX = 2 ** 31 - 1;
 const PROGRESS_MS = 5000; // at most between two events of a watch
 const NUMBERS = new Map([['NOPROJECT', 20], ['QUOTA', 22], ['TOOBIG', 23]]); // of errors; all others are REFUSED
 
-// Commands that change a connection; the client library refuses them.
-const OF_CONNECTIONS = new Set([
-  'ASKING', 'AUTH', 'CONSISTENCY', 'DISCARD', 'EXEC', 'HELLO', 'MONITOR', 'MULTI', 'ONCE', 'PSUBSCRIBE', 'PUNSUBSCRIBE',
-  'QUIT', 'READONLY', 'READWRITE', 'RESET', 'SELECT', 'SSUBSCRIBE', 'SUBSCRIBE', 'SUNSUBSCRIBE', 'TOKEN', 'UNSUBSCRIBE',
-  'UNWATCH', 'UNWATCHKEYS', 'WATCH', 'WATCHKEYS',
-]);
+/**
+ * Whether a command is about the connection; the client library refuses those.
+ * @param {Buffer} word
+ */
+function isOfConnection(word) {
+  const name = word.toString('latin1').toLowerCase();
+  return name !== 'client' && Object.hasOwn(TABLE, name) && TABLE[name][1] === true;
+}
 
 /** @param {(string | number | Buffer)[]} words */
 const wordsOf = (...words) => words.map((word) => (Buffer.isBuffer(word) ? word : Buffer.from(String(word))));
@@ -37,16 +41,21 @@ const patternOf = (prefix) => Buffer.from(`${prefix.toString('latin1').replace(/
 /**
  * As the addon hands answers on.
  * @param {Answer} answer
+ * @param {boolean} [asBytes] strings as Buffers
  * @returns {any}
  */
-function valueOf(answer) {
+function valueOf(answer, asBytes = false) {
   if (Array.isArray(answer)) {
-    return answer.map((element) => (element === true ? 'OK' : valueOf(element)));
+    return answer.map((element) => (element === true ? 'OK' : valueOf(element, asBytes)));
   }
   if (typeof answer === 'bigint') {
     return Number.isSafeInteger(Number(answer)) ? Number(answer) : answer;
   }
-  return answer instanceof Uint8Array ? Buffer.from(answer).toString() : answer;
+  if (answer instanceof Uint8Array) {
+    const bytes = Buffer.from(answer);
+    return asBytes ? bytes : bytes.toString();
+  }
+  return answer;
 }
 
 /** @param {unknown} error */
@@ -151,7 +160,7 @@ class MemoryLink {
         op === Op.TRANSACTION
           ? this.#transaction(parts, counts)
           : this.#run(this.#command(op, parts, size, valueSize, number, extra));
-      const value = op === Op.GET_BYTES && answer !== null ? Buffer.from(/** @type {Buffer} */ (answer)) : valueOf(answer);
+      const value = valueOf(answer, op === Op.GET_BYTES || op === Op.COMMAND_BYTES || (op === Op.TRANSACTION && extra === 1));
       this.#settle(id, ({ resolve: done, decode: made }) => done(made(value)));
     } catch (error) {
       this.#settle(id, ({ reject: failed }) => failed(failureOf(error)));
@@ -195,7 +204,7 @@ class MemoryLink {
    * @param {number} extra
    */
   #command(op, parts, size, valueSize, number, extra) {
-    if (op === Op.COMMAND) {
+    if (op === Op.COMMAND || op === Op.COMMAND_BYTES) {
       return this.#anyCommand(parts);
     }
     if (op === Op.GET_MANY || op === Op.DELETE_MANY) {
@@ -278,7 +287,7 @@ class MemoryLink {
     if (words.length > ARGUMENTS_MAX) {
       throw errorOf(23);
     }
-    if (words[0].length === 0 || OF_CONNECTIONS.has(words[0].toString('latin1').toUpperCase())) {
+    if (words[0].length === 0 || isOfConnection(words[0])) {
       throw errorOf(1);
     }
     return words;
@@ -292,8 +301,13 @@ class MemoryLink {
    */
   #transaction(parts, counts) {
     let at = 0;
-    const commands = counts.map((count) => parts.slice(at, (at += count)));
-    commands.forEach(checkWords);
+    const all = counts.map((count) => parts.slice(at, (at += count)));
+    all.forEach(checkWords);
+    const isWatch = (/** @type {Buffer[]} */ [name]) => name.equals(WATCH_VERSION);
+    if (!all.filter(isWatch).every(([, key, version]) => (this.#rows.find(key.toString('latin1'))?.version ?? 0) === Number(version))) {
+      return null;
+    }
+    const commands = all.filter((words) => !isWatch(words));
     return commands.map((words) => {
       try {
         return run(this.#rows, words);

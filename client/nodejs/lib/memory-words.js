@@ -9,6 +9,9 @@ const VALUE_MAX = 16 * 1024 * 1024; // what `max_value` is by default
 const COMMAND_MAX = VALUE_MAX + 512 * 1024; // all words together
 const INTEGER_MAX = 2n ** 63n - 1n;
 
+const EXPIRY_AT_MAX = 2n ** 53n;
+const EXPIRY_AFTER_MAX = EXPIRY_AT_MAX - 2n ** 43n;
+
 /** @param {string} text */
 const refuse = (text) => new Refusal('ERR', text);
 const syntaxError = () => refuse('syntax error');
@@ -84,7 +87,31 @@ function patternOf(word) {
   return word.toString('latin1');
 }
 
+/** @type {ReadonlyMap<string, {unit: bigint, after: boolean}>} */
+const EXPIRIES = new Map([
+  ['EX', { unit: 1000n, after: true }],
+  ['PX', { unit: 1n, after: true }],
+  ['EXAT', { unit: 1000n, after: false }],
+  ['PXAT', { unit: 1n, after: false }],
+]);
+
+/**
+ * The time at which a key expires.
+ * @param {import('./memory-rows.js').Rows} rows
+ * @param {string} option
+ * @param {Buffer} word
+ * @param {string} command
+ */
+function expiryOf(rows, option, word, command) {
+  const { unit, after } = /** @type {{unit: bigint, after: boolean}} */ (EXPIRIES.get(option));
+  const number = integer(word);
+  if (number <= 0n || number > (after ? EXPIRY_AFTER_MAX : EXPIRY_AT_MAX) / unit) {
+    throw refuse(`invalid expire time in '${command}' command`);
+  }
+  return Number(number * unit) + (after ? rows.now : 0);
+}
+
 module.exports = {
-  bytesOfKey, checkSize, checkWords, integer, integerOf, INTEGER_MAX, keyOf, keysOf, KEY_MAX, notInteger, patternOf, refuse,
-  syntaxError, upper,
+  bytesOfKey, checkSize, checkWords, EXPIRIES, expiryOf, integer, integerOf, INTEGER_MAX, keyOf, keysOf, KEY_MAX, notInteger,
+  patternOf, refuse, syntaxError, upper,
 };

@@ -1,4 +1,4 @@
-import type { Kv } from './index.js';
+import type { Kv, RichKv } from './index.js';
 
 export { KvError } from './index.js';
 
@@ -9,6 +9,8 @@ export interface MemoryKvOptions {
   quota?: number;
   /** Milliseconds of Unix time; default: Date.now(), also a fake one. */
   now?: () => number;
+  /** As that of a project. */
+  values?: 'json' | 'rich';
 }
 
 export interface MemoryKv extends Kv {
@@ -16,5 +18,8 @@ export interface MemoryKv extends Kv {
   advance(ms: number): void;
 }
 
+export type RichMemoryKv = RichKv & Pick<MemoryKv, 'advance'>;
+
 /** A `kv` in memory, for tests: results, errors, limits and times to live are those of a cluster. */
+export function createMemoryKv(options: MemoryKvOptions & { values: 'rich' }): RichMemoryKv;
 export function createMemoryKv(options?: MemoryKvOptions): MemoryKv;

@@ -6,17 +6,15 @@ const check = require('./check.js');
 const { KvError } = require('./errors.js');
 const { Kv } = require('./kv.js');
 const { MemoryLink } = require('./memory-link.js');
+const { refuseUnknown } = require('./options.js');
 
 /**
  * `now` gives the milliseconds of Unix time; without it Date does, which fake timers move.
- * @param {{name?: string, quota?: number, now?: () => number}} [options]
+ * @param {{name?: string, quota?: number, now?: () => number, values?: 'json' | 'rich'}} [options]
  */
 function createMemoryKv(options) {
-  const { name = 'default', quota, now = () => Date.now(), ...others } = options ?? {};
-  const [unknown] = Object.keys(others);
-  if (unknown !== undefined) {
-    throw new TypeError(`createMemoryKv() has no option ${unknown}`);
-  }
+  refuseUnknown('createMemoryKv()', options ?? {}, ['name', 'quota', 'now', 'values']);
+  const { name = 'default', quota, now = () => Date.now(), values } = options ?? {};
   if (typeof now !== 'function') {
     throw new TypeError(`now must be a function, not ${check.describe(now)}`);
   }
@@ -25,7 +23,7 @@ function createMemoryKv(options) {
   }
   let moved = 0;
   const link = new MemoryLink(String(name), quota, () => Math.floor(now()) + moved);
-  const kv = new Kv(link, 0, String(name), 0);
+  const kv = new Kv(link, 0, String(name), 0, { values: check.form(values) });
   /** @param {number} ms */
   const advance = (ms) => {
     if (check.integer(ms, 'the time to go forward') < 0) {

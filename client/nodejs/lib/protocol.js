@@ -22,11 +22,16 @@ const Op = Object.freeze({
   NODE_COMMAND: 17,
   TRANSACTION: 18,
   GET_BYTES: 19,
+  COMMAND_BYTES: 20,
 });
 
 const Kind = Object.freeze({ NIL: 0, TEXT: 1, STATUS: 2, INTEGER: 3, REPLY: 4, ERROR: 5, EVENT: 6, RESENT: 7 });
 
 const EventType = Object.freeze({ READY: 1, CHANGE: 2, PROGRESS: 3, GAP: 4, END: 5 });
+
+// Events of the store itself come in the place of a watch with this number, under these types.
+const STORE_EVENTS = 0xffffffff;
+const StoreEvent = Object.freeze({ CONNECT: 1, DISCONNECT: 2, LEADER: 3 });
 
 const SetFlag = Object.freeze({ IF_MISSING: 1, IF_EXISTS: 2, KEEP_TTL: 16 });
 
@@ -54,4 +59,4 @@ const ERRORS = new Map([
   [40, ['UNKNOWN_OUTCOME', false, 'the write may or may not have been carried out']],
 ]);
 
-module.exports = { ERRORS, EventType, Kind, Op, SetFlag };
+module.exports = { ERRORS, EventType, Kind, Op, SetFlag, STORE_EVENTS, StoreEvent };

@@ -1,11 +1,14 @@
 // A cluster: opened by connect(), closed by close(); its projects are what requests go to.
 'use strict';
 
+const { EventEmitter } = require('node:events');
+
 const { Batch } = require('./batch.js');
 const check = require('./check.js');
 const { errorOf } = require('./errors.js');
 const { addAbortable, commandWords, Kv } = require('./kv.js');
-const { addon, Op, Option } = require('./native.js');
+const { addon, Op, Option, StoreEvent } = require('./native.js');
+const { CALL, optionsOf, refuseUnknown } = require('./options.js');
 const { isDebugged } = require('./trace.js');
 
 const DEFAULT_TIMEOUT = 5000; // the library's
@@ -14,7 +17,9 @@ const NUMBERS = [
   'timeout', 'connectTimeout', 'probeInterval', 'stallTimeout', 'topologyInterval', 'maxRequests',
   'maxBytes', 'maxReply',
 ];
-const KNOWN = new Set([...NUMBERS, 'nodes', 'user', 'secret', 'tls', 'exactlyOnce']);
+const KNOWN = ['nodes', 'user', 'secret', 'tls', 'exactlyOnce', ...NUMBERS];
+const PROJECT = ['token', 'consistency', 'maxStale', 'timeout', 'values'];
+const COMMAND = [...CALL, 'node'];
 const TLS_FILES = ['ca', 'cert', 'key', 'servername'];
 
 function seedsOf(nodes, tls) {
@@ -33,11 +38,8 @@ function text(value, name) {
 }
 
 // [option, value, ...] for the addon.
-function optionsOf(options) {
-  const unknown = Object.keys(options).find((name) => !KNOWN.has(name));
-  if (unknown !== undefined) {
-    throw new TypeError(`connect() has no option ${unknown}`);
-  }
+function settingsOf(options) {
+  refuseUnknown('connect()', options, KNOWN);
   const pairs = isDebugged ? [Option.debug, 1] : [];
   for (const name of NUMBERS) {
     if (options[name] !== undefined) {
@@ -53,16 +55,21 @@ function optionsOf(options) {
     }
   }
   const tls = options.tls === true || !options.tls ? {} : options.tls;
+  refuseUnknown('tls', tls, TLS_FILES);
   for (const name of Object.keys(tls)) {
-    if (!TLS_FILES.includes(name)) {
-      throw new TypeError(`tls has no option ${name}`);
-    }
     pairs.push(Option[name], text(tls[name], `tls.${name}`));
   }
   return pairs;
 }
 
-class Store {
+// Of an event of the store: its name, and what its listeners get.
+const EVENTS = new Map([
+  [StoreEvent.CONNECT, ['connect', (_, node) => ({ node })]],
+  [StoreEvent.DISCONNECT, ['disconnect', (_, node, reason) => ({ node, reason })]],
+  [StoreEvent.LEADER, ['leader', (shard, node) => ({ shard, node: node || null })]],
+]);
+
+class Store extends EventEmitter {
   #batch = new Batch();
   #closing = null;
   #projects = new Map(); // identity -> WeakRef of a Kv: equal handles are shared
@@ -76,8 +83,14 @@ class Store {
   });
 
   constructor(options) {
+    super();
+    this.#batch.tell = (type, [, shard, , node, message]) => {
+      const [name, make] = EVENTS.get(type);
+      // What a listener throws is its own matter.
+      queueMicrotask(() => this.closed || this.emit(name, make(shard, node, message)));
+    };
     this.#batch.timeout = options.timeout ?? DEFAULT_TIMEOUT;
-    this.#batch.open(seedsOf(options.nodes, options.tls), optionsOf(options));
+    this.#batch.open(seedsOf(options.nodes, options.tls), settingsOf(options));
   }
 
   get closed() {
@@ -85,11 +98,8 @@ class Store {
   }
 
   project(name, options) {
-    const { token = '', consistency = 'linearizable', maxStale = 0, timeout, ...others } = options ?? {};
-    const [unknown] = Object.keys(others);
-    if (unknown !== undefined) {
-      throw new TypeError(`project() has no option ${unknown}`);
-    }
+    refuseUnknown('project()', options ?? {}, PROJECT);
+    const { token = '', consistency = 'linearizable', maxStale = 0, timeout, values } = options ?? {};
     if (typeof name !== 'string' || name === '' || !name.isWellFormed()) {
       throw new TypeError(`a project's name must be a well-formed string that is not empty, not ${check.describe(name)}`);
     }
@@ -101,7 +111,8 @@ class Store {
     if (check.integer(maxStale, 'maxStale') < 0 || maxStale > 0xffffffff) {
       throw new RangeError(`maxStale must be from 0 to 4294967295 milliseconds, not ${maxStale}`);
     }
-    const identity = JSON.stringify([name, token, consistency, maxStale, timeoutMs]);
+    const form = check.form(values);
+    const identity = JSON.stringify([name, token, consistency, maxStale, timeoutMs, form]);
     const known = this.#projects.get(identity)?.deref();
     if (known !== undefined) {
       return known;
@@ -114,7 +125,9 @@ class Store {
       throw errorOf(-number, number === -1 ? `a project cannot have the name ${JSON.stringify(name)} or these options` : '');
     }
     this.#batch.projects[number] = name;
-    const kv = new Kv(this.#batch, number, name, timeoutMs);
+    const isLeading = consistency === 'linearizable';
+    const leading = isLeading ? undefined : () => this.project(name, { ...options, consistency: 'linearizable', maxStale: 0 });
+    const kv = new Kv(this.#batch, number, name, timeoutMs, { values: form, leading });
     this.#projects.set(identity, new WeakRef(kv));
     this.#dropped.register(kv, { identity, number });
     return kv;
@@ -128,7 +141,7 @@ class Store {
   command(words, options) {
     return new Promise((resolve, reject) => {
       const texts = commandWords(words);
-      const { node = '', timeout, signal } = options ?? {};
+      const { node = '', timeout, signal } = optionsOf(options, COMMAND) ?? {};
       const timeoutMs = check.timeout(timeout);
       const checked = check.signal(signal);
       const batch = this.#batch;

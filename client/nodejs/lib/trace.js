@@ -45,6 +45,7 @@ const OPERATIONS = new Map([
   [Op.TRANSACTION, { name: 'setMany', key: 'transaction' }],
   // Of these only the command's name: what follows may be anything.
   [Op.COMMAND, { name: 'command', word: 0 }],
+  [Op.COMMAND_BYTES, { name: 'command', word: 0 }],
   [Op.NODE_COMMAND, { name: 'command', word: 1 }],
 ]);
 
@@ -166,6 +167,18 @@ function keyOf({ key }, texts) {
   return key === 'transaction' ? pieceOf({ ...texts, start: texts.start + 4 }, 1) : undefined;
 }
 
+/**
+ * @param {{ name: string, key?: string, word?: number }} operation
+ * @param {Texts} texts
+ */
+function nameOf({ name, key, word }, texts) {
+  if (key === 'transaction') {
+    const first = pieceOf({ ...texts, start: texts.start + 4 }, 0);
+    return first === 'SET' ? name : first === 'WATCHVER' ? 'getStream' : 'setStream';
+  }
+  return word === undefined ? name : pieceOf(texts, word);
+}
+
 // A request that somebody listens to.
 class Call {
   #started = now();
@@ -182,7 +195,7 @@ class Call {
    */
   constructor(op, project, texts, seeds) {
     const operation = OPERATIONS.get(op) ?? { name: 'command' };
-    const name = operation.word === undefined ? operation.name : pieceOf(texts, operation.word);
+    const name = nameOf(operation, texts);
     if (isDebugged) {
       const key = keyOf(operation, texts);
       const more = operation.key === 'piece' || operation.key === 'transaction' ? texts.size - 1 : 0;

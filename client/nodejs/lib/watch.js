@@ -1,8 +1,10 @@
 // Changes of keys, as an async iterator of events.
 'use strict';
 
+const { onAbort } = require('./abort.js');
 const { EventType } = require('./protocol.js');
 const { errorOf } = require('./errors.js');
+const { isUnfinished } = require('./streams.js');
 const { tellWatch } = require('./trace.js');
 
 const BUFFER_MAX = 65536; // events that wait for the reader; beyond it they are dropped for a gap
@@ -17,7 +19,6 @@ const TYPES = new Map([
 class Watch {
   #batch;
   #number;
-  #signal;
   #owner; // keeps the project open
   #prefix;
   #events = [];
@@ -25,10 +26,7 @@ class Watch {
   #waiting = []; // calls of next() without an event
   #error = null;
   #ended = false;
-  #onAbort = () => {
-    this.#error = this.#signal.reason;
-    this.close();
-  };
+  #forgetSignal = () => {};
 
   constructor(batch, project, prefix, from, signal, owner) {
     if (batch.closed) {
@@ -40,17 +38,25 @@ class Watch {
     }
     this.#batch = batch;
     this.#number = number;
-    this.#signal = signal;
     this.#owner = owner;
     this.#prefix = prefix;
     tellWatch('begins', owner.name, prefix);
-    signal?.addEventListener('abort', this.#onAbort, { once: true });
+    if (signal !== undefined) {
+      this.#forgetSignal = onAbort(signal, () => {
+        this.#error = signal.reason;
+        this.close();
+      });
+    }
     batch.watches.set(number, this);
     batch.keepAlive(true);
   }
 
   [Symbol.asyncIterator]() {
     return this;
+  }
+
+  get ended() {
+    return this.#ended;
   }
 
   // Called by the batch.
@@ -61,6 +67,9 @@ class Watch {
     if (type === EventType.END) {
       this.#error = errorOf(error, message);
       this.#finish();
+      return;
+    }
+    if (isUnfinished(key, this.#prefix)) {
       return;
     }
     const event = { type: TYPES.get(type), index };
@@ -84,14 +93,23 @@ class Watch {
     this.#events.push(event);
   }
 
+  // The next event if it is there already.
+  take() {
+    if (this.#at === this.#events.length) {
+      return undefined;
+    }
+    const event = this.#events[this.#at++];
+    if (this.#at > 1024 && this.#at * 2 > this.#events.length) {
+      this.#events = this.#events.slice(this.#at);
+      this.#at = 0;
+    }
+    return event;
+  }
+
   // Events, then the end: an error that ended the watch is thrown once.
   next() {
-    if (this.#at < this.#events.length) {
-      const value = this.#events[this.#at++];
-      if (this.#at > 1024 && this.#at * 2 > this.#events.length) {
-        this.#events = this.#events.slice(this.#at);
-        this.#at = 0;
-      }
+    const value = this.take();
+    if (value !== undefined) {
       return Promise.resolve({ value, done: false });
     }
     if (this.#ended) {
@@ -127,7 +145,7 @@ class Watch {
     }
     this.#ended = true;
     tellWatch('ends', this.#owner.name, this.#prefix, this.#error);
-    this.#signal?.removeEventListener('abort', this.#onAbort);
+    this.#forgetSignal();
     this.#batch.watches.delete(this.#number);
     this.#batch.closeWatch(this.#number);
     this.#batch.rest();

@@ -19,6 +19,8 @@ const { PACKAGE } = sources;
 const CC = process.env.CC || 'cc';
 const SANITIZE = process.argv.includes('--sanitize');
 const SYSTEM = process.argv.includes('--system') || sources.find() === null;
+// While it is packed, the package has a version that is not in its file yet.
+const VERSION = process.env.IKV_PACK_VERSION || require('../package.json').version;
 const OUTPUT = process.argv.indexOf('--output');
 const OUT = OUTPUT > 0 ? path.resolve(process.argv[OUTPUT + 1]) : path.join(PACKAGE, SANITIZE ? 'build-asan' : 'build');
 const words = (text = '') => text.split(/\s+/).filter(Boolean);
@@ -68,7 +70,7 @@ function listC(folder) {
 
 function compilation() {
   const common = [
-    '-std=c11', '-D_GNU_SOURCE', `-DIKV_VERSION="${require('../package.json').version}"`, '-fPIC',
+    '-std=c11', '-D_GNU_SOURCE', `-DIKV_VERSION="${VERSION}"`, '-fPIC',
     '-fvisibility=hidden', '-ffunction-sections', '-fdata-sections', '-fno-omit-frame-pointer',
     '-fstack-protector-strong', '-Wall', '-Wextra', '-g',
     ...(SANITIZE ? ['-O1', '-fsanitize=address,undefined', '-fno-sanitize-recover=all'] : ['-O2']),

@@ -1,4 +1,4 @@
-// What `npm pack` adds to the package, and takes away again: the C sources, and for each platform the
+// What `npm pack` adds to the package, and takes away again: the commit's version, the C sources, and for each platform the
 // built addon and a server for tests with its libraries and their loader. Needs what
 // `scripts/install-deps --npm` installs.
 //
@@ -8,12 +8,14 @@
 const { execFileSync, spawnSync } = require('node:child_process');
 const fs = require('node:fs');
 const path = require('node:path');
-const { PACKAGE, TREE, copy, remove } = require('./sources.js');
+const { PACKAGE, TREE, copy, findHeaders, remove } = require('./sources.js');
 
 const PREBUILT = path.join(PACKAGE, 'prebuilt');
 const NOTICES = path.join(PREBUILT, 'licences');
 // Where ccache is installed, objects that were compiled before are taken from it, in any clone.
 const CCACHE = { PATH: `/usr/lib/ccache:${process.env.PATH}`, CCACHE_BASEDIR: TREE, CCACHE_NOHASHDIR: '1' };
+
+const TOOLS = ['dpkg', 'dpkg-query', 'pkg-config', 'readelf', 'cmake', 'ninja'];
 
 /** @typedef {{ name: string, debian: string, triplet: string }} Platform */
 /** @type {Platform[]} */
@@ -44,6 +46,92 @@ function run(command, parameters, environment = {}) {
     maxBuffer: 1 << 28,
     stdio: ['ignore', 'pipe', 'inherit'],
   });
+}
+
+/** That of the commit; of what is not committed, one between this commit and the next. */
+function versionToPack() {
+  const changed = run('scripts/lib/version', ['--changed']).trim();
+  const version = run('scripts/lib/version', []).trim();
+  return changed ? version.replace(/\d+$/, changed) : version;
+}
+
+/** @param {string} version */
+function writeVersion(version) {
+  const file = path.join(PACKAGE, 'package.json');
+  const text = fs.readFileSync(file, 'utf8');
+  fs.writeFileSync(file, text.replace(/^( {2}"version": ")[^"]*/m, `$1${version}`));
+}
+
+/** @returns {Platform[]} */
+function wantedPlatforms() {
+  const wanted = process.env.IKV_PLATFORMS?.split(',') ?? PLATFORMS.map(({ name }) => name);
+  const unknown = wanted.find((name) => !PLATFORMS.some((platform) => platform.name === name));
+  if (unknown !== undefined) {
+    fail(`IKV_PLATFORMS has ${unknown}; known are ${PLATFORMS.map(({ name }) => name).join(' and ')}`);
+  }
+  return PLATFORMS.filter(({ name }) => wanted.includes(name));
+}
+
+/** What the server's build asks pkg-config for. */
+function modules() {
+  const rules = fs.readFileSync(path.join(TREE, 'CMakeLists.txt'), 'utf8');
+  return [...rules.matchAll(/^pkg_check_modules\(\w+ REQUIRED IMPORTED_TARGET (\S+?)>=(.+)\)$/gm)].map(
+    ([, name, version]) => `${name} >= ${version}`,
+  );
+}
+
+/**
+ * Whether the command runs, here with that for its standard input.
+ * @param {string} command
+ * @param {string[]} parameters
+ * @param {{ input?: string, env?: Record<string, string | undefined> }} [options]
+ */
+function works(command, parameters, options) {
+  return spawnSync(command, parameters, { stdio: ['pipe', 'ignore', 'ignore'], ...options }).status === 0;
+}
+
+/**
+ * Says all that is missing before the first of the minutes that compiling takes.
+ * @param {Platform[]} platforms
+ */
+function checkTools(platforms) {
+  const program = { input: '#include <stdlib.h>\nint main(void) { return 0; }\n' };
+  const missing = [
+    ...TOOLS.filter((tool) => !works(tool, ['--version'])),
+    ...platforms
+      .map(({ triplet }) => `${triplet}-gcc`)
+      .filter((compiler) => !works(compiler, ['-x', 'c', '-', '-o', '/dev/null'], program)),
+    ...(findHeaders() === undefined ? ['node_api.h'] : []),
+  ];
+  if (missing.length > 0) {
+    fail(`npm pack lacks ${missing.join(', ')}: scripts/install-deps --npm and npm ci install it`);
+  }
+}
+
+/**
+ * The same for libraries.
+ * @param {Platform} platform
+ * @param {string} system
+ */
+function checkLibraries(platform, system) {
+  const env = { ...process.env, ...toolsOf(platform, system) };
+  const missing = [
+    ...modules().filter((name) => !works('pkg-config', ['--exists', name], { env })),
+    ...archivesOf(platform, system).filter((file) => !fs.existsSync(file)),
+  ];
+  if (missing.length > 0) {
+    fail(`npm pack lacks ${missing.join(', ')} for ${platform.name}: scripts/install-deps --npm and npm ci install it`);
+  }
+}
+
+/**
+ * Linked into the addon, and into the server.
+ * @param {Platform} platform
+ * @param {string} system
+ */
+function archivesOf({ triplet }, system) {
+  const names = ['libssl.a', 'libhiredis.a', 'liblua5.1.a', 'liblua5.1-cjson.a', 'liblua5.1-bitop.a'];
+  return names.map((name) => path.join(system, 'usr/lib', triplet, name));
 }
 
 /**
@@ -158,16 +246,11 @@ function keepLicences(files, system) {
 
 /**
  * @param {Platform} platform
+ * @param {string} system
  * @returns {string[]} the source packages of what comes from Debian
  */
-function addPlatform(platform) {
+function addPlatform(platform, system) {
   const { name, triplet } = platform;
-  try {
-    run(`${triplet}-gcc`, ['--version']);
-  } catch {
-    fail(`${triplet}-gcc is missing: run scripts/install-deps --npm`);
-  }
-  const system = systemOf(platform);
   const folder = path.join(PREBUILT, name);
   const server = path.join(folder, 'server');
   fs.mkdirSync(server, { recursive: true });
@@ -180,32 +263,42 @@ function addPlatform(platform) {
   fs.copyFileSync(program, path.join(server, 'invoke-kvd'));
   fs.chmodSync(path.join(server, 'loader'), 0o755);
   run(`${triplet}-strip`, [path.join(server, 'invoke-kvd'), path.join(folder, 'invoke_kv.node')]);
-  // Linked into the addon, and into the server.
-  const lua = ['liblua5.1.a', 'liblua5.1-cjson.a', 'liblua5.1-bitop.a'];
-  const archives = ['libssl.a', 'libhiredis.a', ...lua].map((file) => path.join(system, 'usr/lib', triplet, file));
-  return keepLicences([...libraries.values(), ...archives], system);
+  return keepLicences([...libraries.values(), ...archivesOf(platform, system)], system);
 }
 
 function add() {
+  const platforms = wantedPlatforms();
+  checkTools(platforms);
+  const systems = platforms.map(systemOf);
+  platforms.forEach((platform, i) => checkLibraries(platform, systems[i]));
+  // The addon says it, too: build.js reads this.
+  const version = (process.env.IKV_PACK_VERSION = versionToPack());
   copy();
   take();
   fs.mkdirSync(NOTICES, { recursive: true });
-  const wanted = process.env.IKV_PLATFORMS?.split(',');
-  const sources = PLATFORMS.filter(({ name }) => wanted?.includes(name) ?? true).flatMap(addPlatform);
+  const sources = platforms.flatMap((platform, i) => addPlatform(platform, systems[i]));
   fs.writeFileSync(
     path.join(NOTICES, 'README.txt'),
     'The folders beside this one contain libraries of Debian, unchanged. Their licences are here, and Debian has\n' +
       `their sources, in these versions:\n\n${[...new Set(sources)].sort().join('\n')}\n`,
   );
+  // Last: whatever fails before leaves the file as it is.
+  writeVersion(version);
 }
 
 function take() {
   fs.rmSync(PREBUILT, { recursive: true, force: true });
 }
 
-if (process.argv[2] === 'add') {
-  add();
-} else {
-  take();
-  remove();
+try {
+  if (process.argv[2] === 'add') {
+    add();
+  } else {
+    take();
+    remove();
+    writeVersion(require('../package-lock.json').version);
+  }
+} catch (error) {
+  console.error(error instanceof Error ? error.message : error);
+  process.exitCode = 1;
 }

@@ -2,7 +2,6 @@
  * only, and nothing of the event loop beneath it: wakeups go through one thread-safe function for
  * each store. */
 #include "store.h"
-#include "values.h"
 
 #include <stdio.h>
 #include <stdlib.h>
@@ -70,11 +69,11 @@ static bool describe(napi_env env, const struct record *record, size_t text_star
         extra = value_integer(env, record->integer);
         break;
     case RECORD_REPLY:
-        extra = value_convert(env, ikv_reply_value(record->reply));
+        extra = value_convert(env, ikv_reply_value(record->reply), false);
         break;
     case RECORD_BYTES:
         meta[1] = RECORD_REPLY;
-        extra = value_bytes(env, ikv_reply_value(record->reply));
+        extra = value_convert(env, ikv_reply_value(record->reply), true);
         break;
     case RECORD_ERROR: {
         int error = record->reply != NULL ? ikv_reply_error(record->reply) : IKV_ERR_NOMEM;
@@ -268,6 +267,17 @@ static void print_log(void *data, int level, const char *line) {
     (void)fprintf(stderr, "%s.%03ldZ invoke-kv %s\n", time, now.tv_nsec / 1000000, line);
 }
 
+/* A notice travels as an event of a watch: the shard as its index, the node as its key. On the
+ * client's thread. One that finds no room is lost. */
+static void notified(void *data, const ikv_notice *notice) {
+    struct store *store = data;
+    ikv_event event = {.type = notice->type,
+                       .index = notice->shard,
+                       .key = ikv_text(notice->node),
+                       .message = notice->message};
+    (void)queue_push_event(&store->queue, STORE_EVENTS, &event);
+}
+
 static int set_options(napi_env env, napi_value pairs, ikv_options *options) {
     uint32_t n = 0;
     if (napi_get_array_length(env, pairs, &n) != napi_ok)
@@ -343,6 +353,7 @@ static napi_value addon_open(napi_env env, napi_callback_info info) {
     }
     char message[512] = "an option is outside its range";
     ikv_options_set_burst(options, burst, store);
+    ikv_options_set_notice(options, notified, store);
     int error = size + 1 < sizeof seeds ? set_options(env, arguments[1], options) : IKV_ERR_INVALID;
     if (error == IKV_OK)
         error = ikv_open(seeds, options, &store->client, message, sizeof message);

@@ -105,7 +105,7 @@ void queue_push_reply(struct queue *queue, uint32_t id, ikv_reply *reply, bool w
     } else if (value->type == IKV_NIL || is_ok(value)) {
         record->kind = value->type == IKV_NIL ? RECORD_NIL : RECORD_STATUS;
     } else {
-        keep_reply(record, is_string && wants_bytes ? RECORD_BYTES : RECORD_REPLY, reply);
+        keep_reply(record, wants_bytes ? RECORD_BYTES : RECORD_REPLY, reply);
     }
     (void)pthread_mutex_unlock(&queue->lock);
 }

@@ -3,8 +3,7 @@
  * The client's thread pushes; JavaScript's takes all there is in one go and hands it on in batches.
  * Short ASCII values are copied into one text, so that JavaScript makes one string of many answers;
  * whatever else has to be converted one by one travels as the reply itself. */
-#ifndef QUEUE_H
-#define QUEUE_H
+#pragma once
 
 #include <invoke_kv.h>
 #include <pthread.h>
@@ -21,7 +20,7 @@ enum record_kind {
     RECORD_ERROR = 5,
     RECORD_EVENT = 6,  /* of a watch */
     RECORD_RESENT = 7, /* before its answer: how often the request was sent again */
-    RECORD_BYTES = 8   /* a string that becomes a Buffer; told as RECORD_REPLY */
+    RECORD_BYTES = 8   /* whose strings become Buffers; told as RECORD_REPLY */
 };
 
 struct record {
@@ -80,5 +79,3 @@ void queue_take(struct queue *queue, struct records *emptied);
 /* Frees what the records hold from `first` on. */
 void records_drop(struct records *records, size_t first);
 void records_destroy(struct records *records);
-
-#endif

@@ -1,7 +1,6 @@
 /* A client of the library as JavaScript holds it: projects and watches by number, requests by the
  * number that JavaScript gave them. */
-#ifndef STORE_H
-#define STORE_H
+#pragma once
 
 #include "queue.h"
 
@@ -49,6 +48,9 @@ struct store {
     struct store *next, *previous;   /* in the environment's list */
 };
 
+/* In the place of a watch's number: events of the store itself. */
+#define STORE_EVENTS 0xffffffffU
+
 /* Beside those of enum ikv_option, whose numbers are smaller. */
 #define OPTION_DEBUG 1000
 
@@ -75,7 +77,8 @@ enum operation {
     OP_COMMAND = 16,
     OP_NODE_COMMAND = 17,
     OP_TRANSACTION = 18,
-    OP_GET_BYTES = 19 /* GET whose value becomes a Buffer */
+    OP_GET_BYTES = 19,    /* GET whose value becomes a Buffer */
+    OP_COMMAND_BYTES = 20 /* COMMAND whose strings become Buffers, also those in arrays */
 };
 
 /* Fields of one operation, all doubles. Its bytes lie in the arena, one operation's behind the
@@ -90,7 +93,7 @@ enum field {
     FIELD_SIZE = 4,   /* bytes of the key, or number of pieces */
     FIELD_VALUE = 5,  /* bytes of the value */
     FIELD_NUMBER = 6, /* time to live, addend, count */
-    FIELD_EXTRA = 7,  /* flags of a set, version */
+    FIELD_EXTRA = 7,  /* flags of a set, version; of a transaction 1: strings become Buffers */
     FIELDS = 8
 };
 
@@ -98,4 +101,12 @@ enum field {
 uint32_t store_submit(struct store *store, double *fields, uint32_t n, const char *arena,
                       size_t arena_size);
 
-#endif
+/* values.c: values of the library as JavaScript values. NULL when N-API failed. */
+napi_value value_text(napi_env env, const char *data, size_t size);
+/* Strings become texts, or with `as_bytes` Buffers with a copy. Integers that a number cannot hold
+ * become BigInt; errors within arrays become {error: text}. */
+napi_value value_convert(napi_env env, const ikv_value *value, bool as_bytes);
+napi_value value_event(napi_env env, const struct event *event);
+/* A number for numbers up to 2^53, else a BigInt. */
+napi_value value_integer(napi_env env, int64_t integer);
+bool value_is_safe(int64_t integer);

@@ -71,21 +71,46 @@ static void answered_bytes(void *data, ikv_reply *reply) {
     queue_push_reply(&request->store->queue, request->id, reply, true);
 }
 
+/* 64 bits as decimal digits, which are more than JavaScript's numbers hold. */
+static bool parse_digits(ikv_bytes text, uint64_t *number) {
+    const char *digits = text.data;
+    *number = 0;
+    for (size_t i = 0; i < text.size; i++) {
+        unsigned digit = (unsigned)(digits[i] - '0');
+        if (digit > 9 || *number > (UINT64_MAX - digit) / 10)
+            return false;
+        *number = *number * 10 + digit;
+    }
+    return true;
+}
+
+/* `WATCHVER key version` has it happen only while that is so. */
+static int add_to_transaction(ikv_transaction *transaction, size_t argc, const ikv_bytes *argv) {
+    static const char verb[] = "WATCHVER";
+    bool watches = argc == 3 && argv[0].size == sizeof verb - 1 &&
+                   memcmp(argv[0].data, verb, sizeof verb - 1) == 0;
+    uint64_t version;
+    if (!watches)
+        return ikv_transaction_add(transaction, argc, argv);
+    return parse_digits(argv[2], &version) ? ikv_transaction_watch(transaction, argv[1], version)
+                                           : IKV_ERR_INVALID;
+}
+
 static int submit_transaction(ikv_project *project, struct arena *arena, size_t n,
-                              uint32_t timeout_ms, struct request *request) {
+                              uint32_t timeout_ms, ikv_callback callback, struct request *request) {
     ikv_transaction *transaction = project != NULL ? ikv_transaction_new(project) : NULL;
     int error = project == NULL ? IKV_ERR_CLOSED : transaction == NULL ? IKV_ERR_NOMEM : IKV_OK;
     for (size_t i = 0; i < n && !arena->broken; i++) {
         uint32_t argc = arena_take_u32(arena);
         ikv_bytes *argv = arena_take_pieces(arena, argc);
         if (argv != NULL && error == IKV_OK)
-            error = ikv_transaction_add(transaction, argc, argv);
+            error = add_to_transaction(transaction, argc, argv);
         free(argv);
     }
     if (arena->broken)
         error = IKV_ERR_INVALID;
     if (error == IKV_OK)
-        error = ikv_transaction_run_async(transaction, timeout_ms, answered, request);
+        error = ikv_transaction_run_async(transaction, timeout_ms, callback, request);
     ikv_transaction_free(transaction);
     return error;
 }
@@ -122,6 +147,8 @@ static int submit_pieces(struct store *store, ikv_project *project, enum operati
         error = ikv_delete_many_async(project, n, pieces, timeout_ms, answered, request);
     else if (operation == OP_COMMAND)
         error = ikv_command_async(project, n, pieces, timeout_ms, answered, request);
+    else if (operation == OP_COMMAND_BYTES)
+        error = ikv_command_async(project, n, pieces, timeout_ms, answered_bytes, request);
     free(pieces);
     return error;
 }
@@ -161,17 +188,12 @@ static int submit_simple(ikv_project *project, const double *fields, ikv_bytes k
     }
 }
 
-/* The cursor is 64 bits wide and comes as decimal digits in the place of a value. */
+/* The cursor comes in the place of a value. */
 static int submit_list(ikv_project *project, const double *fields, ikv_bytes prefix, ikv_bytes text,
                        uint32_t timeout_ms, struct request *request) {
-    uint64_t cursor = 0;
-    const char *digits = text.data;
-    for (size_t i = 0; i < text.size; i++) {
-        unsigned digit = (unsigned)(digits[i] - '0');
-        if (digit > 9 || cursor > (UINT64_MAX - digit) / 10)
-            return IKV_ERR_INVALID;
-        cursor = cursor * 10 + digit;
-    }
+    uint64_t cursor;
+    if (!parse_digits(text, &cursor))
+        return IKV_ERR_INVALID;
     return ikv_list_async(project, prefix, cursor, (uint32_t)fields[FIELD_NUMBER], timeout_ms,
                           answered, request);
 }
@@ -189,8 +211,10 @@ static int submit_one(struct store *store, const double *fields, struct arena *a
         return IKV_ERR_NOMEM;
     }
     if (operation == OP_TRANSACTION)
-        return submit_transaction(project, arena, (size_t)fields[FIELD_SIZE], timeout_ms, request);
-    bool pieces = operation == OP_COMMAND || operation == OP_NODE_COMMAND ||
+        return submit_transaction(project, arena, (size_t)fields[FIELD_SIZE], timeout_ms,
+                                  fields[FIELD_EXTRA] != 0 ? answered_bytes : answered, request);
+    bool pieces = operation == OP_COMMAND || operation == OP_COMMAND_BYTES ||
+                  operation == OP_NODE_COMMAND ||
                   (operation >= OP_GET_MANY && operation <= OP_DELETE_MANY);
     if (pieces)
         return submit_pieces(store, project, (enum operation)operation, (size_t)fields[FIELD_SIZE],

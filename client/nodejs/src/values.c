@@ -1,4 +1,4 @@
-#include "values.h"
+#include "store.h"
 
 #define SAFE_INTEGER_MAX (((int64_t)1 << 53) - 1)
 
@@ -12,7 +12,7 @@ napi_value value_text(napi_env env, const char *data, size_t size) {
     return text;
 }
 
-napi_value value_bytes(napi_env env, const ikv_value *string) {
+static napi_value bytes_of(napi_env env, const ikv_value *string) {
     napi_value buffer = NULL;
     const char *data = string->size > 0 ? string->data : "";
     return napi_create_buffer_copy(env, string->size, data, NULL, &buffer) == napi_ok ? buffer
@@ -30,8 +30,10 @@ napi_value value_integer(napi_env env, int64_t integer) {
     return status == napi_ok ? result : NULL;
 }
 
-static napi_value convert(napi_env env, const ikv_value *value, int depth) {
+static napi_value convert(napi_env env, const ikv_value *value, bool as_bytes, int depth) {
     napi_value result = NULL;
+    if (value->type == IKV_STRING && as_bytes)
+        return bytes_of(env, value);
     if (value->type == IKV_STRING || value->type == IKV_STATUS)
         return value_text(env, value->data, value->size);
     if (value->type == IKV_INTEGER)
@@ -51,7 +53,7 @@ static napi_value convert(napi_env env, const ikv_value *value, int depth) {
         napi_handle_scope scope;
         if (napi_open_handle_scope(env, &scope) != napi_ok)
             return NULL;
-        napi_value element = convert(env, &value->elements[i], depth + 1);
+        napi_value element = convert(env, &value->elements[i], as_bytes, depth + 1);
         bool set =
             element != NULL && napi_set_element(env, result, (uint32_t)i, element) == napi_ok;
         (void)napi_close_handle_scope(env, scope);
@@ -61,8 +63,8 @@ static napi_value convert(napi_env env, const ikv_value *value, int depth) {
     return result;
 }
 
-napi_value value_convert(napi_env env, const ikv_value *value) {
-    return convert(env, value, 0);
+napi_value value_convert(napi_env env, const ikv_value *value, bool as_bytes) {
+    return convert(env, value, as_bytes, 0);
 }
 
 napi_value value_event(napi_env env, const struct event *event) {

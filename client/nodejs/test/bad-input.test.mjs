@@ -42,6 +42,22 @@ test('a name that nobody knows', async () => {
   nothingOpen();
 });
 
+test('nobody listens for long: the call ends before its deadline, and names each node', async () => {
+  const nobody = ['127.0.0.1:1', '127.0.0.1:2'];
+  const error = await fails(['UNREACHABLE'], connect({ nodes: nobody, timeout: 60000 }), 20000);
+  assert.equal(error.message, nobody.map((node) => `${node}: cannot connect: Connection refused`).join('; '));
+  nothingOpen();
+});
+
+test('the port for HTTP', async () => {
+  const http = nodes().map(({ url }) => new URL(url).host);
+  const error = await fails(['PROTOCOL'], connect({ nodes: http, timeout: 60000 }), 30000);
+  assert.match(error.message, /^127\.0\.0\.1:\d+ speaks HTTP: clients need the node's other port, 7101 by default/);
+  const store = await open({ nodes: [http[0], ...seeds()] });
+  await store.close();
+  nothingOpen();
+});
+
 test('one seed of three is enough', async () => {
   const store = await connect({ nodes: ['127.0.0.1:1', seeds()[0], '127.0.0.1:2'] });
   const kv = store.project(projectName());
@@ -54,9 +70,11 @@ test('bad options', async () => {
   for (const bad of [undefined, null, {}, { nodes: [] }, { nodes: [''] }, { nodes: [1] }, { nodes: 5 }]) {
     await assert.rejects(connect(bad), TypeError);
   }
-  for (const extra of [{ wrong: 1 }, { timeout: 'x' }, { user: 1 }, { tls: { wrong: 1 } }]) {
+  for (const extra of [{ wrong: 1 }, { tiemout: 5 }, { timeout: 'x' }, { user: 1 }, { tls: { wrong: 1 } }]) {
     await assert.rejects(connect({ nodes: seeds(), ...extra }), TypeError);
   }
+  await assert.rejects(connect({ nodes: seeds(), tls: { sername: 'x' } }), { message: 'tls has no option sername; the nearest is servername' });
+  await assert.rejects(connect({ nodes: seeds(), password: 'x' }), { message: /^connect\(\) has no option password; it has nodes, user, secret, / });
   for (const extra of [{ timeout: 0 }, { timeout: -5 }, { maxBytes: 1 }, { user: 'nobody', secret: 'x' }, { user: 'admin', secret: 'x\0y' },
     { user: 'admin', secret: 'x'.repeat(5000) }]) {
     await assert.rejects(connect({ nodes: seeds(), ...extra }), { name: 'KvError', code: 'INVALID' });

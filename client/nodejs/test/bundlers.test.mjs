@@ -39,7 +39,7 @@ async function run(bundle) {
 async function runWhole(bundle, line) {
   const failed = await run(bundle).catch((error) => error);
   assert.match(failed.stderr, /is a bundle/);
-  assert.ok(failed.stderr.includes(line));
+  assert.ok(failed.stderr.includes(line) && failed.stderr.includes("serverExternalPackages: ['invoke-kv']"));
 }
 
 /** @param {{ format: 'cjs' | 'esm', external?: string[] }} options */
@@ -55,6 +55,7 @@ test('esbuild', async () => {
   await run(await bundleByEsbuild({ format: 'cjs', external: ['invoke-kv'] }));
   await run(await bundleByEsbuild({ format: 'esm', external: ['invoke-kv'] }));
   await runWhole(await bundleByEsbuild({ format: 'cjs' }), '--external:invoke-kv');
+  await runWhole(await bundleByEsbuild({ format: 'esm' }), '--external:invoke-kv');
 });
 
 async function bundleByWebpack(options) {

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { createMemoryKv, KvError, version } from 'invoke-kv';
-import { open, projectName, seeds, sleep, SLOW, until } from './lib/store.mjs';
+import { kill, leader, open, projectName, restart, seeds, sleep, SLOW, until } from './lib/store.mjs';
 
 const store = await open();
 const fresh = (options) => store.project(projectName(), options);
@@ -112,6 +112,36 @@ test('stores', async () => {
   await assert.rejects(kv.set('key', 1), { code: 'CLOSED', outcome: 'not-done' });
   assert.throws(() => other.project('q'), { code: 'CLOSED' });
   assert.throws(() => kv.watch(''), { code: 'CLOSED' });
+});
+
+test('a store tells of nodes and leaders', async () => {
+  const other = await open();
+  const kv = other.project(projectName());
+  const told = [];
+  for (const name of ['connect', 'disconnect', 'leader']) {
+    other.on(name, (event) => told.push({ name, ...event }));
+  }
+  await kv.set('key', 1);
+  const chief = await leader();
+  const node = `127.0.0.1:${chief.port}`;
+  const isTold = (name, where) => told.some((event) => event.name === name && event.node === where);
+  kill(chief);
+  await until(() => isTold('disconnect', node), 'the loss of a node');
+  assert.ok(told.find(({ name }) => name === 'disconnect').reason.length > 0);
+  await kv.set('key', 2);
+  await until(() => told.some((event) => event.name === 'leader' && event.shard === 0 && event.node && event.node !== node), 'a leader');
+  await restart(chief);
+  const back = `127.0.0.1:${chief.port}`;
+  await until(async () => {
+    await other.ping({ timeout: 1000 }).catch(() => {});
+    await other.command(['PING'], { node: back });
+    return told.findLastIndex((event) => event.name === 'connect' && event.node === back) >
+      told.findIndex((event) => event.name === 'disconnect' && event.node === back);
+  }, 'the node to come back');
+  await other.close();
+  const { length } = told;
+  await sleep(50);
+  assert.equal(told.length, length, 'a closed store says nothing');
 });
 
 test('handles of projects are freed', { skip: !globalThis.gc }, async () => {

@@ -240,5 +240,9 @@ test('bad options', () => {
   assert.throws(() => new KeyvInvoke(), TypeError);
   assert.throws(() => new KeyvInvoke({ store, connection: {} }), TypeError);
   assert.throws(() => new KeyvInvoke({ store, namespaces: 'x' }), TypeError);
-  assert.throws(() => new KeyvInvoke({ store, wrong: 1 }), TypeError);
+  const wrong = (message) => ({ name: 'TypeError', message });
+  const near = wrong('KeyvInvoke has no option namespace; the nearest is namespaces');
+  assert.throws(() => new KeyvInvoke({ store, namespace: 'projects' }), near);
+  const token = wrong('createKeyv() has no option tokn; the nearest is token');
+  assert.throws(() => createKeyv({ store, namespace: 'p', tokn: 'x' }), token);
 });

@@ -58,7 +58,7 @@ serve('slow', 'await new Promise((resolve) => setTimeout(resolve, 60000)); res.j
  */
 const ENDS = {
   forgotten: ["kv.set('key', undefined); res.json('fine');", 200, /^a promise without await failed: TypeError: undefined is not a JSON value at .*forgotten\.js:2/],
-  dropped: ["await kv.setText('text', 'no JSON'); kv.get('text'); res.json('fine');", 200, /^a promise without await failed: KvError: the value is not JSON/],
+  dropped: ["await kv.setText('text', 'no JSON'); kv.get('text'); res.json('fine');", 200, /^a promise without await failed: KvError: the value of "text" is not JSON/],
   late: ["setTimeout(() => { throw new Error('too\\nlate'); }, 10); res.json('fine');", 200, /^uncaught: Error: too at .*late\.js:2/],
   early: ["setTimeout(() => { throw new Error('early'); }, 10); await new Promise(() => {});", 500, /^uncaught: Error: early at .*early\.js:2/],
   endless: ['await null; for (;;);', 500, /^keeps its thread for more than \d+ ms, an endless loop\? at .*endless\.js:2$/],

@@ -47,6 +47,16 @@ export function fromQuery(text: string): Bytes {
     }
 }
 
+/** A name is shown whole up to here. */
+const SHOWN_LETTERS = 400;
+
+/** A key's or a project's name: spaces that nobody would see can be seen, and a very long one leaves room for
+ * the rest of the page. */
+export function toName(value: Bytes): string {
+    const text = toShown(value).replace(/^ +| +$| {2,}/g, (spaces) => "␣".repeat(spaces.length));
+    return text.length <= SHOWN_LETTERS ? text : `${text.slice(0, SHOWN_LETTERS - 60)} … ${text.slice(-50)}`;
+}
+
 /** The order in which nodes answer keys. */
 export function compare(left: Uint8Array, right: Uint8Array): number {
     const common = Math.min(left.length, right.length);

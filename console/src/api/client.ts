@@ -25,6 +25,7 @@ export interface Options {
 }
 
 const TIMEOUT_MS = 8000;
+const SLOW_MS = 2500;
 const RENEW_MS = 4 * 60 * 1000;
 const STORED = "invoke-kv-session";
 
@@ -34,6 +35,8 @@ let secret = sessionStorage.getItem(STORED);
 let renewed_at = Date.now();
 const signed_out = new Set<() => void>();
 const moved = new Set<() => void>();
+const slow = new Set<(n_waiting: number) => void>();
+let n_slow = 0;
 
 /** Calls back when the session has come to its end. */
 export function onSignedOut(callback: () => void): () => void {
@@ -45,6 +48,31 @@ export function onSignedOut(callback: () => void): () => void {
 export function onMoved(callback: () => void): () => void {
     moved.add(callback);
     return () => moved.delete(callback);
+}
+
+/** Calls back with how many requests have been without an answer for seconds. */
+export function onSlow(callback: (n_waiting: number) => void): () => void {
+    slow.add(callback);
+    return () => slow.delete(callback);
+}
+
+/** Answers what ends it. */
+function beginWaiting(): () => void {
+    let is_slow = false;
+    const count = (change: number): void => {
+        n_slow += change;
+        slow.forEach((callback) => callback(n_slow));
+    };
+    const timer = setTimeout(() => {
+        is_slow = true;
+        count(1);
+    }, SLOW_MS);
+    return () => {
+        clearTimeout(timer);
+        if (is_slow) {
+            count(-1);
+        }
+    };
 }
 
 export function learnNodes(urls: (string | null)[]): void {
@@ -180,6 +208,8 @@ async function askOne(path: string, options: Options): Promise<Response> {
 
 export async function request(path: string, options: Options = {}): Promise<Response> {
     const is_read = (options.method ?? "GET") === "GET";
+    const is_file = options.body instanceof Blob; // which takes its time
+    const endWaiting = is_file ? () => undefined : beginWaiting();
     try {
         return is_read
             ? await askAny(path, options, options.timeout_ms ?? TIMEOUT_MS)
@@ -190,6 +220,8 @@ export async function request(path: string, options: Options = {}): Promise<Resp
             signed_out.forEach((callback) => callback());
         }
         throw error;
+    } finally {
+        endWaiting();
     }
 }
 

@@ -29,6 +29,8 @@ export interface Problem {
     severity: "warning" | "critical";
     text: string;
     cure: string;
+    /** Nodes that are the cause, and do not answer. */
+    down?: number[];
 }
 
 export interface Certificate {
@@ -38,6 +40,7 @@ export interface Certificate {
 
 export interface ClusterNode {
     id: number;
+    role: "voter" | "reader";
     address: string;
     url: string | null;
     up: boolean;
@@ -63,7 +66,7 @@ export interface ClusterNode {
 
 export interface Replica {
     node: number;
-    role: "leader" | "follower" | "candidate" | "standby" | "unknown";
+    role: "leader" | "follower" | "candidate" | "standby" | "reader" | "unknown";
     votes: boolean;
     lag: number | null;
 }
@@ -85,6 +88,52 @@ export interface ClusterEvent {
     text: string;
 }
 
+export const FIGURES = [
+    "requests_per_second",
+    "errors_per_second",
+    "latency_p99_us",
+    "memory_bytes",
+    "disk_free_bytes",
+    "leads",
+] as const;
+export type Figure = (typeof FIGURES)[number];
+export type Points = (number | null)[];
+
+/** Something that happened to a node. */
+export interface Mark {
+    at_ms: number;
+    node: number;
+    kind:
+        | "started"
+        | "down"
+        | "up"
+        | "leads"
+        | "disk_full"
+        | "disk_has_room"
+        | "backup_failed"
+        | "archive_failed"
+        | "level";
+    text: string;
+    shards: number[];
+}
+
+/** A point for each `step_ms`, null where nothing is known. */
+export interface History {
+    from_ms: number;
+    step_ms: number;
+    nodes: ({ id: number } & Record<Figure, Points>)[];
+    marks: Mark[];
+}
+
+/** Times are those of a backup's begin. */
+export interface Backups {
+    wanted: boolean;
+    newest_ms: number | null;
+    proved_ms: number | null;
+    next_ms: number | null;
+    archive_behind_ms: number | null;
+}
+
 export interface Cluster {
     name: string;
     node: number;
@@ -94,6 +143,7 @@ export interface Cluster {
     nodes: ClusterNode[];
     shards: Shard[];
     events: ClusterEvent[];
+    backups?: Backups;
 }
 
 export interface Project {
@@ -141,4 +191,35 @@ export interface KeyValue {
     size: number;
     version: number;
     ttl_ms: number | null;
+}
+
+export interface KeyName {
+    key?: string;
+    key_base64?: string;
+}
+
+export interface HotKeys {
+    requests_per_second: number;
+    keys: (KeyName & { is_cut: boolean; requests_per_second: number })[];
+}
+
+export interface SlowOperations {
+    operations: {
+        id: number;
+        at_ms: number;
+        node: number;
+        duration_us: number;
+        failed: boolean;
+        client: string;
+        name: string;
+        words: string[];
+    }[];
+}
+
+export type BigKey = KeyName & { size: number };
+
+export interface BigKeys {
+    keys: BigKey[];
+    seen: number;
+    next: string | null;
 }

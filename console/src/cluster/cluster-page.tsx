@@ -1,128 +1,160 @@
 /** The cluster at a glance: first whether all is well, then what is wrong and its cure, then the figures. */
 import type { JSX } from "preact";
 
-import { get, learnNodes } from "../api/client";
-import type { Cluster } from "../api/types";
-import { bytes, duration, latency, number, plural, rate } from "../format";
-import { useLoaded, useNow, useTitle } from "../ui/hooks";
-import { Failure, Icon, Notice, Spark, type Tone, Waiting } from "../ui/parts";
+import type { Cluster, Problem } from "../api/types";
+import { clock, duration, plural } from "../format";
+import { type Loaded, useNow, useTitle } from "../ui/hooks";
+import { Failure, Icon, type Tone, Waiting } from "../ui/parts";
+import { BackupsView } from "./backups";
+import { Charts } from "./charts";
 import { Events } from "./events";
-import { History, KEPT, SECONDS_KEPT } from "./history";
+import { isDiskFull, sinceOf, useMarks } from "./history";
 import { NodeCard } from "./node-card";
 import { Shards } from "./shards";
 
-const EVERY_MS = 2000;
-const TIMEOUT_MS = 4000;
-
-const history = new History();
-
-async function load(signal: AbortSignal): Promise<Cluster> {
-    const cluster = await get<Cluster>("cluster", {}, { signal, timeout_ms: TIMEOUT_MS });
-    learnNodes(cluster.nodes.map((node) => node.url));
-    history.add(cluster);
-    return cluster;
+interface Headline {
+    tone: Tone;
+    title: string;
+    /** The cause. */
+    why: string;
+    /** Questions of whoever is on call, and their answers. */
+    answers: [string, string][];
+    seen: string;
 }
 
-const VERDICTS: Record<Cluster["state"], [Tone, string]> = {
-    good: ["good", "All is well"],
-    degraded: ["warning", "Every key is served, but something needs care"],
-    down: ["critical", "Some keys cannot be served"],
-};
+/** "node 2 is down: connection refused": what, and why. */
+function partsOf(text: string): [string, string] {
+    const at = text.indexOf(": ");
+    const what = at < 0 ? text : text.slice(0, at);
+    return [what.charAt(0).toUpperCase() + what.slice(1), at < 0 ? "" : text.slice(at)];
+}
 
-function Verdict({ cluster, silent_ms }: { cluster: Cluster; silent_ms: number | null }): JSX.Element {
-    const [tone, words] = silent_ms === null ? VERDICTS[cluster.state] : (["critical", "No node answers"] as const);
+/** Commands can be told from the words around them. */
+function Cure({ text }: { text: string }): JSX.Element {
+    const parts = text.split(/(\b(?:invoke-kv|systemctl)(?: [\w./-]*\w)+)/);
+    return <>{parts.map((part, at) => (at % 2 === 1 ? <code key={at}>{part}</code> : part))}</>;
+}
+
+function whoOf(cluster: Cluster): string {
+    const lost = cluster.shards.filter((shard) => shard.leader === 0).length;
+    if (lost > 0) {
+        return lost === cluster.shards.length
+            ? "Everybody"
+            : `Projects in ${lost} of ${plural(cluster.shards.length, "shard")}; the others go on`;
+    }
+    const full = cluster.nodes.filter((node) => isDiskFull(node.reasons)).length;
+    if (full > 0) {
+        return 2 * full > cluster.nodes.length
+            ? "Everybody who writes; reading and deleting go on"
+            : "Who writes to the shards that it leads; the others go on";
+    }
+    return "Nobody yet: every key is served";
+}
+
+function headlineOf(cluster: Cluster, problem: Problem | undefined, since_ms: number | null): Headline {
     const up = cluster.nodes.filter((node) => node.up).length;
-    const nodes =
-        up === cluster.nodes.length
-            ? plural(up, "node")
-            : `${up} of ${plural(cluster.nodes.length, "node")} up`;
+    const nodes = up === cluster.nodes.length ? plural(up, "node") : `${up} of ${plural(cluster.nodes.length, "node")} up`;
+    const seen = `${nodes}, ${plural(cluster.shards.length, "shard")}, as node ${cluster.node} sees it`;
+    if (problem === undefined) {
+        return { tone: "good", title: "All is well", why: "", answers: [], seen };
+    }
+    const [title, why] = partsOf(problem.text);
+    const since: [string, string][] =
+        since_ms === null ? [] : [["Since", `${clock(since_ms)}, ${duration(cluster.time_ms - since_ms)} ago`]];
+    return {
+        tone: cluster.state === "down" ? "critical" : problem.severity,
+        title,
+        why,
+        answers: [["What to do", problem.cure], ["Who is affected", whoOf(cluster)], ...since],
+        seen,
+    };
+}
+
+function offline(silent_ms: number): Headline {
+    return {
+        tone: "critical",
+        title: "No node answers",
+        why: " this page",
+        answers: [
+            ["What to do", "See whether the nodes are up, and the network. The page tries again by itself."],
+            ["Since", `${clock(Date.now() - silent_ms)}, ${duration(silent_ms)} ago`],
+        ],
+        seen: "Below is what was known before",
+    };
+}
+
+function Verdict({ headline }: { headline: Headline }): JSX.Element {
+    const { tone, title, why, answers, seen } = headline;
     return (
         <section class={`verdict ${tone}`} aria-label="State of the cluster">
             <span class="badge">
                 <Icon name={tone === "plain" ? "good" : tone} />
             </span>
             <div role="status">
-                <h1>{words}</h1>
-                <p>
-                    {silent_ms === null
-                        ? `${nodes}, ${plural(cluster.shards.length, "shard")}, as node ${cluster.node} sees it`
-                        : `For ${duration(silent_ms)}. Below is what was known before; the page tries again by itself.`}
-                </p>
+                <h1>
+                    {title}
+                    {why !== "" && <span class="why">{why}</span>}
+                </h1>
+                {answers.length > 0 && (
+                    <dl>
+                        {answers.map(([question, answer]) => (
+                            <div key={question}>
+                                <dt>{question}</dt>
+                                <dd>
+                                    <Cure text={answer} />
+                                </dd>
+                            </div>
+                        ))}
+                    </dl>
+                )}
+                <p>{seen}</p>
             </div>
         </section>
     );
 }
 
-function sum(values: (number | null)[]): number {
-    return values.reduce<number>((total, value) => total + (value ?? 0), 0);
-}
-
-function Summary({ cluster }: { cluster: Cluster }): JSX.Element {
-    const { nodes, shards } = cluster;
-    const slowest = nodes.reduce<number | null>(
-        (most, node) => (node.latency_p99_us === null ? most : Math.max(most ?? 0, node.latency_p99_us)),
-        null,
-    );
-    const minutes = Math.round(SECONDS_KEPT / 60);
+function Problems({ problems }: { problems: Problem[] }): JSX.Element {
     return (
-        <dl class="summary">
-            <div class="wide">
-                <dt>Requests per second</dt>
-                <dd>{rate(sum(nodes.map((node) => node.requests_per_second)))}</dd>
-                <dd class="trend">
-                    <Spark values={history.total()} kept={KEPT} label={`Requests in the last ${minutes} minutes`} />
-                </dd>
-            </div>
-            <div>
-                <dt>Latency, 99 %</dt>
-                <dd>{latency(slowest)}</dd>
-            </div>
-            <div>
-                <dt>Keys</dt>
-                <dd>{number(sum(shards.map((shard) => shard.keys)))}</dd>
-            </div>
-            <div>
-                <dt>Data</dt>
-                <dd>{bytes(sum(shards.map((shard) => shard.used_bytes)))}</dd>
-            </div>
-            <div>
-                <dt>Connections</dt>
-                <dd>{number(sum(nodes.map((node) => node.connections)))}</dd>
-            </div>
-        </dl>
+        <ul class="problems card" aria-label="What else is wrong">
+            {problems.map((problem) => (
+                <li key={problem.text} class={problem.severity}>
+                    <strong>{partsOf(problem.text).join("")}</strong> <span class="hint">
+                        <Cure text={problem.cure} />
+                    </span>
+                </li>
+            ))}
+        </ul>
     );
 }
 
-export function ClusterPage(): JSX.Element {
+export function ClusterPage({ loaded }: { loaded: Loaded<Cluster | null> }): JSX.Element {
     useTitle("Cluster");
-    const { data, error, at_ms, reload } = useLoaded("cluster", load, EVERY_MS);
+    const { data, error, at_ms, reload } = loaded;
     const now = useNow();
+    const worst = data?.problems.find((problem) => problem.severity === "critical") ?? data?.problems[0];
+    const marks = useMarks(worst !== undefined);
     if (data === null) {
         return error !== null ? <Failure error={error} retry={reload} /> : <Waiting lines={8} />;
     }
     const is_offline = error !== null && error.status === 0;
+    const since_ms = worst === undefined ? null : sinceOf(worst, data, marks);
+    const headline = is_offline ? offline(now - at_ms) : headlineOf(data, worst, since_ms);
+    const rest = is_offline ? [] : data.problems.filter((problem) => problem !== worst);
     return (
         <div class={is_offline ? "cluster offline" : "cluster"}>
-            <Verdict cluster={data} silent_ms={is_offline ? now - at_ms : null} />
+            <Verdict headline={headline} />
             {error !== null && !is_offline && <Failure error={error} />}
-            {data.problems.length > 0 && (
-                <section class="problems" aria-label="What is wrong">
-                    {data.problems.map((problem) => (
-                        <Notice key={problem.text} tone={problem.severity} title={problem.text}>
-                            <p>{problem.cure}</p>
-                        </Notice>
-                    ))}
-                </section>
-            )}
-            <Summary cluster={data} />
+            {rest.length > 0 && <Problems problems={rest} />}
             <section aria-labelledby="nodes">
                 <h2 id="nodes">Nodes</h2>
                 <ul class="nodes">
                     {data.nodes.map((node) => (
-                        <NodeCard key={node.id} node={node} cluster={data} rates={history.of(node.id)} />
+                        <NodeCard key={node.id} node={node} cluster={data} />
                     ))}
                 </ul>
             </section>
+            <BackupsView cluster={data} />
+            <Charts />
             <Shards cluster={data} />
             <Events cluster={data} />
         </div>

@@ -1,29 +1,76 @@
-import type { Cluster } from "../api/types";
+/** How the nodes were before the page was opened: each keeps some days of it. */
+import { get } from "../api/client";
+import { type Cluster, type Figure, FIGURES, type History, type Mark, type Points, type Problem } from "../api/types";
+import { type Loaded, useLoaded } from "../ui/hooks";
 
-const STEP_S = 2;
-export const SECONDS_KEPT = 120;
-export const KEPT = SECONDS_KEPT / STEP_S;
+const HOUR_MS = 3_600_000;
+const POINTS = 180;
+const MARKS_EVERY_MS = 10_000;
 
-/** Rates since the page was opened: nodes tell the present only. */
-export class History {
-    private readonly nodes = new Map<number, number[]>();
-    private all: number[] = [];
+export const RANGES = [
+    ["hour", HOUR_MS, 10_000],
+    ["day", 24 * HOUR_MS, 60_000],
+    ["week", 7 * 24 * HOUR_MS, 600_000],
+] as const;
+export type Range = (typeof RANGES)[number][0];
 
-    add(cluster: Cluster): void {
-        let total = 0;
-        for (const node of cluster.nodes) {
-            const value = node.requests_per_second ?? 0;
-            total += value;
-            this.nodes.set(node.id, [...this.of(node.id), value].slice(-KEPT));
-        }
-        this.all = [...this.all, total].slice(-KEPT);
+/** Answers begin where something is known; an hour is as wide as ever. */
+function widen(history: History, from_ms: number): History {
+    const missing = Math.max(0, Math.floor((history.from_ms - from_ms) / history.step_ms));
+    const gap = new Array<null>(missing).fill(null);
+    const nodes = history.nodes.map((node) => {
+        const lists = FIGURES.map((figure) => [figure, [...gap, ...node[figure]]]);
+        return { ...node, ...(Object.fromEntries(lists) as Record<Figure, Points>) };
+    });
+    return { ...history, nodes, from_ms: history.from_ms - missing * history.step_ms };
+}
+
+export function useHistory(range: Range): Loaded<History> {
+    const [, span_ms, every_ms] = RANGES.find(([name]) => name === range) ?? RANGES[0];
+    const load = async (signal: AbortSignal): Promise<History> => {
+        const from_ms = Date.now() - span_ms;
+        const query = { from: String(from_ms), step: String(span_ms / POINTS) };
+        return widen(await get<History>("history", query, { signal }), from_ms);
+    };
+    return useLoaded(range, load, every_ms);
+}
+
+/** Marks of the last days, asked for only while something is wrong. */
+export function useMarks(is_needed: boolean): Mark[] {
+    const load = async (signal: AbortSignal): Promise<Mark[]> => {
+        const span_ms = 7 * 24 * HOUR_MS;
+        const query = { from: String(Date.now() - span_ms), step: String(span_ms) };
+        return (await get<History>("history", query, { signal })).marks;
+    };
+    const { data } = useLoaded(
+        is_needed ? "marks" : "no marks",
+        is_needed ? load : () => Promise.resolve([]),
+        is_needed ? MARKS_EVERY_MS : undefined,
+    );
+    return data ?? [];
+}
+
+export function isDiskFull(reasons: string[] | null): boolean {
+    return reasons?.some((reason) => reason.includes("disk nearly full")) === true;
+}
+
+/** When the problem began, by the clock of the nodes; null: nobody remembers. */
+export function sinceOf(problem: Problem, cluster: Cluster, marks: Mark[]): number | null {
+    const down = cluster.nodes.filter((node) => problem.down?.includes(node.id) === true);
+    const last = (kind: Mark["kind"], node?: number): number[] =>
+        marks.filter((mark) => mark.kind === kind && (node === undefined || mark.node === node)).map(({ at_ms }) => at_ms).slice(-1);
+    let times: number[] = [];
+    if (down.length > 0) {
+        // The last one to go made it one.
+        const gone = down.flatMap((node) => (node.heard_ms === null ? last("down", node.id) : cluster.time_ms - node.heard_ms));
+        return gone.length === 0 ? null : Math.max(...gone);
     }
-
-    of(node: number): number[] {
-        return this.nodes.get(node) ?? [];
+    if (problem.text.includes("disk")) {
+        times = cluster.nodes.filter((node) => isDiskFull(node.reasons)).flatMap((node) => last("disk_full", node.id));
+    } else if (/archiving|archived/.test(problem.text)) {
+        times = last("archive_failed");
+    } else if (problem.text.includes("backup")) {
+        times = last("backup_failed");
     }
-
-    total(): number[] {
-        return this.all;
-    }
+    return times.length === 0 ? null : Math.max(...times);
 }

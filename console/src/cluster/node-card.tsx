@@ -2,11 +2,12 @@ import type { JSX } from "preact";
 
 import type { Certificate, Cluster, ClusterNode } from "../api/types";
 import { bytes, duration, latency, number, plural, rate } from "../format";
-import { Meter, Spark, type Tone } from "../ui/parts";
-import { KEPT } from "./history";
+import { Meter, type Tone } from "../ui/parts";
 
 const DAY_MS = 86_400_000;
 const CERTIFICATE_SOON_MS = 14 * DAY_MS;
+/** Of the connections that a node takes. */
+const MANY = 0.8;
 
 function stateOf(node: ClusterNode): [Tone, string] {
     if (!node.up) {
@@ -15,37 +16,33 @@ function stateOf(node: ClusterNode): [Tone, string] {
     return node.ready === false ? ["warning", "not ready"] : ["good", "ready"];
 }
 
-function Certificates({ all, now_ms }: { all: Certificate[]; now_ms: number }): JSX.Element | null {
-    const next = all.reduce<Certificate | null>(
-        (first, one) => (first === null || one.expires_at_ms < first.expires_at_ms ? one : first),
-        null,
-    );
-    if (next === null) {
-        return null;
-    }
-    const left_ms = next.expires_at_ms - now_ms;
-    const words = left_ms <= 0 ? "has expired" : `for ${plural(Math.floor(left_ms / DAY_MS), "more day")}`;
-    return (
-        <div class={left_ms < CERTIFICATE_SOON_MS ? "soon" : ""}>
-            <dt>Certificate for {next.use}</dt>
-            <dd>{words}</dd>
-        </div>
-    );
+/** One that does not end soon is no news. */
+function Certificates({ all, now_ms }: { all: Certificate[]; now_ms: number }): JSX.Element[] {
+    return all
+        .filter(({ expires_at_ms }) => expires_at_ms - now_ms < CERTIFICATE_SOON_MS)
+        .map(({ use, expires_at_ms }) => {
+            const left_ms = expires_at_ms - now_ms;
+            const words = left_ms <= 0 ? "has expired" : `ends in ${plural(Math.floor(left_ms / DAY_MS), "day")}`;
+            return (
+                <p key={use} class="soon">
+                    Its certificate for {use} {words}
+                </p>
+            );
+        });
 }
 
 /** What a silent node said last is history: only its name and state stay. */
-function Figures({ node, cluster, rates }: { node: ClusterNode; cluster: Cluster; rates: number[] }): JSX.Element {
+function Figures({ node, cluster }: { node: ClusterNode; cluster: Cluster }): JSX.Element {
     const { disk_total_bytes: disk, disk_free_bytes: free, memory_bytes: memory } = node;
     const reserve = node.disk_reserve_bytes ?? 0;
     const ceiling = node.memory_max_bytes ?? 0;
+    const has_many = (node.connections ?? 0) > MANY * (node.connections_max ?? Infinity);
     return (
         <>
-            <div class="load">
-                <p>
-                    <strong>{rate(node.requests_per_second)}</strong> requests/s
-                </p>
-                <Spark values={rates} kept={KEPT} label={`Requests to node ${node.id} in the last minutes`} />
-            </div>
+            <p class="load">
+                <strong>{rate(node.requests_per_second)}</strong> requests/s
+                <span>99 % within {latency(node.latency_p99_us)}</span>
+            </p>
             {disk !== null && free !== null && (
                 <Meter
                     label="Disk"
@@ -62,49 +59,36 @@ function Figures({ node, cluster, rates }: { node: ClusterNode; cluster: Cluster
                     text={ceiling > 0 ? `${bytes(memory)} of ${bytes(ceiling)}` : bytes(memory)}
                 />
             )}
-            <dl class="facts">
-                <div>
-                    <dt>Latency, 50 % and 99 %</dt>
-                    <dd>
-                        {latency(node.latency_p50_us)}, {latency(node.latency_p99_us)}
-                    </dd>
-                </div>
-                <div>
-                    <dt>Connections</dt>
-                    <dd>
-                        {number(node.connections)} of {number(node.connections_max)}
-                    </dd>
-                </div>
-                <div>
-                    <dt>Leads</dt>
-                    <dd>
-                        {node.leads?.length ?? 0} of {plural(cluster.shards.length, "shard")}
-                    </dd>
-                </div>
-                <div>
-                    <dt>Up for</dt>
-                    <dd>{duration(node.uptime_s === null ? null : node.uptime_s * 1000)}</dd>
-                </div>
-                <Certificates all={node.certificates ?? []} now_ms={cluster.time_ms} />
-            </dl>
+            <p class="hint">
+                leads {node.leads?.length ?? 0} of {plural(cluster.shards.length, "shard")} ·{" "}
+                <span class={has_many ? "soon" : ""}>
+                    {has_many
+                        ? `${number(node.connections)} of ${plural(node.connections_max ?? 0, "connection")}`
+                        : plural(node.connections ?? 0, "connection")}
+                </span>{" "}
+                · up {duration(node.uptime_s === null ? null : node.uptime_s * 1000)}
+            </p>
+            <Certificates all={node.certificates ?? []} now_ms={cluster.time_ms} />
         </>
     );
 }
 
-export function NodeCard(props: { node: ClusterNode; cluster: Cluster; rates: number[] }): JSX.Element {
+export function NodeCard(props: { node: ClusterNode; cluster: Cluster }): JSX.Element {
     const { node } = props;
     const [tone, words] = stateOf(node);
     return (
-        <li class={node.up ? "card node" : "card node away"} data-node={node.id}>
+        <li class={`card node ${tone}`} data-node={node.id}>
             <header>
-                <h3>Node {node.id}</h3>
+                <h3>
+                    Node {node.id}
+                    {node.role === "reader" && ", reader"}
+                </h3>
                 <span class={`state ${tone}`}>{words}</span>
             </header>
             <p class="address">
                 {node.address}
                 {node.version && <span> · {node.version}</span>}
             </p>
-            {node.up ? <Figures {...props} /> : <p class="hint">Its figures come back when it does.</p>}
             {(node.reasons ?? []).length > 0 && (
                 <ul class="reasons">
                     {node.reasons?.map((reason) => (
@@ -112,6 +96,7 @@ export function NodeCard(props: { node: ClusterNode; cluster: Cluster; rates: nu
                     ))}
                 </ul>
             )}
+            {node.up ? <Figures {...props} /> : <p class="hint">Its figures come back when it does.</p>}
         </li>
     );
 }

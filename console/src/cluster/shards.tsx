@@ -2,7 +2,7 @@ import type { JSX } from "preact";
 import { useState } from "preact/hooks";
 
 import type { Cluster, Replica, Shard } from "../api/types";
-import { bytes, number } from "../format";
+import { bytes, number, plural } from "../format";
 
 const SHOWN = 16;
 /** As `invoke-kv cluster status` has it. */
@@ -36,6 +36,7 @@ function wordsOf(replica: Replica | undefined): string {
             return "silent";
         case "standby":
             return replica.lag === null ? "joins" : `joins, ${number(replica.lag)} behind`;
+        case "reader":
         case "follower":
             return replica.lag === null || replica.lag < LAG_USUAL ? "in step" : `${number(replica.lag)} behind`;
     }
@@ -66,7 +67,17 @@ function Row({ shard, nodes }: { shard: Shard; nodes: number[] }): JSX.Element {
     );
 }
 
-/** Who leads what, and who is behind; those that need a look first. */
+function sum(values: (number | null)[]): number {
+    return values.reduce<number>((total, value) => total + (value ?? 0), 0);
+}
+
+function summaryOf(shards: Shard[], n_wrong: number): string {
+    const data = `${plural(sum(shards.map((shard) => shard.keys)), "key")}, ${bytes(sum(shards.map((shard) => shard.used_bytes)))}`;
+    const state = n_wrong === 0 ? "each has a leader, and its replicas are in step" : `${n_wrong} of them need a look`;
+    return `${plural(shards.length, "shard")} with ${data}: ${state}`;
+}
+
+/** Who leads what, and who is behind; those that need a look first. While all are fine, in one line. */
 export function Shards({ cluster }: { cluster: Cluster }): JSX.Element {
     const [all, setAll] = useState(false);
     const nodes = cluster.nodes.map((node) => node.id);
@@ -76,36 +87,39 @@ export function Shards({ cluster }: { cluster: Cluster }): JSX.Element {
     return (
         <section aria-labelledby="shards">
             <h2 id="shards">Shards</h2>
-            <div class="scrolls card" tabIndex={0} role="region" aria-label="Who leads what">
-                <table class="shards">
-                    <thead>
-                        <tr>
-                            <th scope="col">Shard</th>
-                            <th scope="col" class="figure">
-                                Keys
-                            </th>
-                            <th scope="col" class="figure data">
-                                Data
-                            </th>
-                            {nodes.map((node) => (
-                                <th scope="col" key={node}>
-                                    Node {node}
+            <details class="card" open={wrong.length > 0}>
+                <summary>{summaryOf(cluster.shards, wrong.length)}</summary>
+                <div class="scrolls" tabIndex={0} role="region" aria-label="Who leads what">
+                    <table class="shards">
+                        <thead>
+                            <tr>
+                                <th scope="col">Shard</th>
+                                <th scope="col" class="figure">
+                                    Keys
                                 </th>
+                                <th scope="col" class="figure data">
+                                    Data
+                                </th>
+                                {nodes.map((node) => (
+                                    <th scope="col" key={node}>
+                                        Node {node}
+                                    </th>
+                                ))}
+                            </tr>
+                        </thead>
+                        <tbody>
+                            {shown.map((shard) => (
+                                <Row key={shard.id} shard={shard} nodes={nodes} />
                             ))}
-                        </tr>
-                    </thead>
-                    <tbody>
-                        {shown.map((shard) => (
-                            <Row key={shard.id} shard={shard} nodes={nodes} />
-                        ))}
-                    </tbody>
-                </table>
-            </div>
-            {ordered.length > SHOWN && (
-                <button type="button" class="quiet" onClick={() => setAll(!all)} aria-expanded={all}>
-                    {all ? "Show fewer" : `Show all ${ordered.length} shards`}
-                </button>
-            )}
+                        </tbody>
+                    </table>
+                </div>
+                {ordered.length > SHOWN && (
+                    <button type="button" class="quiet" onClick={() => setAll(!all)} aria-expanded={all}>
+                        {all ? "Show fewer" : `Show all ${ordered.length} shards`}
+                    </button>
+                )}
+            </details>
         </section>
     );
 }

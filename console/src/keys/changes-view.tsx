@@ -1,6 +1,6 @@
 import type { JSX } from "preact";
 
-import { toShown } from "../api/bytes";
+import { toName } from "../api/bytes";
 import { ago } from "../format";
 import { link } from "../route";
 import { useNow } from "../ui/hooks";
@@ -37,7 +37,7 @@ export function ChangesView({ project, live, is_on }: { project: string; live: L
                             <span class={`kind ${change.kind}`}>{WORDS[change.kind] ?? change.kind}</span>
                             {change.key !== null && (
                                 <a class="code" href={link({ name: "keys", project, show: { key: change.key } })}>
-                                    {toShown(change.key)}
+                                    {toName(change.key)}
                                 </a>
                             )}
                             <span class="hint">{ago(now - change.at_ms)}</span>

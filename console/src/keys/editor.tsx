@@ -1,13 +1,16 @@
 /** Writes a value, and only over the one that was seen. */
 import type { JSX } from "preact";
-import { useMemo, useState } from "preact/hooks";
+import { useEffect, useMemo, useRef, useState } from "preact/hooks";
 
-import type { Bytes } from "../api/bytes";
+import { type Bytes, toName } from "../api/bytes";
 import { send } from "../api/client";
+import { clock } from "../format";
 import { useAction } from "../ui/hooks";
 import { Failure, Field, Notice, TextField } from "../ui/parts";
+import { useKept } from "../ui/kept";
 import { ExpiryField, readExpiry } from "./expiry";
 import { parseJson, tidy } from "./json";
+import { fromField, toField } from "./line-ends";
 
 function Text(props: { text: string; was_json: boolean; onText: (text: string) => void }): JSX.Element {
     const json = useMemo(() => parseJson(props.text), [props.text]);
@@ -19,6 +22,7 @@ function Text(props: { text: string; was_json: boolean; onText: (text: string) =
                     <textarea
                         {...attributes}
                         class="code"
+                        data-focus
                         rows={10}
                         spellcheck={false}
                         value={props.text}
@@ -35,36 +39,61 @@ function Text(props: { text: string; was_json: boolean; onText: (text: string) =
     );
 }
 
+/** What was typed for a key that is there. */
+export interface Draft {
+    text: string;
+    /** The value that it was made from, and its version. */
+    from: string;
+    version: number;
+    /** It is put aside, while the key's value is looked at. */
+    is_aside: boolean;
+}
+
+export function newDraft(value: string, version: number): Draft {
+    return { text: toField(value), from: value, version, is_aside: false };
+}
+
+export function isChanged(draft: Draft): boolean {
+    return draft.text !== toField(draft.from);
+}
+
 export function Editor(props: {
     project: string;
     name: Bytes;
-    text: string;
-    version: number;
+    draft: Draft;
+    /** Null when it is saved, or not wanted. */
+    keep: (draft: Draft | null) => void;
     /** Somebody has written the key since it was opened. */
     has_changed: boolean;
     onDone: () => void;
 }): JSX.Element {
-    const [text, setText] = useState(props.text);
+    const { draft, keep } = props;
     const { busy, error, run } = useAction();
-    const was_json = useMemo(() => parseJson(props.text) !== null, [props.text]);
+    const was_json = useMemo(() => parseJson(draft.from) !== null, [draft.from]);
     const save = (version: number | null): Promise<void> =>
         run(async () => {
             await send("PUT", "key", { project: props.project, key: props.name }, {
-                value: text,
+                value: fromField(draft.text, draft.from),
                 ...(version === null ? {} : { if_version: version }),
             });
+            keep(null);
             props.onDone();
         });
+    const leave = (): void => {
+        keep(isChanged(draft) ? { ...draft, is_aside: true } : null);
+        props.onDone();
+    };
     const is_conflict = error?.code === "CHANGED" || (props.has_changed && !busy);
+    const conflict_at_ms = useMemo(() => Date.now(), [is_conflict]);
     return (
         <form
             class="editor"
             onSubmit={(event) => {
                 event.preventDefault();
-                void save(props.version);
+                void save(draft.version);
             }}
         >
-            <Text text={text} was_json={was_json} onText={setText} />
+            <Text text={draft.text} was_json={was_json} onText={(text) => keep({ ...draft, text })} />
             {is_conflict ? (
                 <Notice
                     tone="warning"
@@ -72,7 +101,7 @@ export function Editor(props: {
                     role="alert"
                     actions={
                         <>
-                            <button type="button" onClick={props.onDone}>
+                            <button type="button" onClick={leave}>
                                 Show theirs
                             </button>
                             <button type="button" class="danger" disabled={busy} onClick={() => void save(null)}>
@@ -81,16 +110,19 @@ export function Editor(props: {
                         </>
                     }
                 >
-                    <p>Nothing of yours was saved yet.</p>
+                    <p>
+                        Since {clock(conflict_at_ms)} it has another value than the one that you began with. Yours is not
+                        saved, and kept while you look at theirs.
+                    </p>
                 </Notice>
             ) : (
                 <>
                     {error !== null && <Failure error={error} />}
                     <div class="buttons">
-                        <button type="submit" class="primary" disabled={busy || text === props.text}>
+                        <button type="submit" class="primary" disabled={busy || !isChanged(draft)}>
                             {busy ? "Saving…" : "Save"}
                         </button>
-                        <button type="button" onClick={props.onDone}>
+                        <button type="button" onClick={leave}>
                             Cancel
                         </button>
                     </div>
@@ -100,12 +132,42 @@ export function Editor(props: {
     );
 }
 
+/** Above the value of a key for which something was typed. */
+export function PutAside(props: { draft: Draft; keep: (draft: Draft | null) => void }): JSX.Element {
+    const { draft, keep } = props;
+    return (
+        <Notice
+            tone="plain"
+            title="What you typed for this key is not saved"
+            role="status"
+            actions={
+                <>
+                    <button type="button" data-focus onClick={() => keep({ ...draft, is_aside: false })}>
+                        Go on with it
+                    </button>
+                    <button type="button" class="quiet" onClick={() => keep(null)}>
+                        Throw it away
+                    </button>
+                </>
+            }
+        />
+    );
+}
+
+interface NewDraft {
+    key: string;
+    text: string;
+    expiry: string;
+}
+
 /** A new key; refused when there is one of that name. */
 export function NewKey(props: { project: string; onDone: (key: string) => void; onCancel: () => void }): JSX.Element {
-    const [key, setKey] = useState("");
-    const [text, setText] = useState("");
+    const [draft, keep] = useKept<NewDraft>(`${props.project} new`);
+    const { key, text, expiry } = draft ?? { key: "", text: "", expiry: "" };
+    const change = (changed: Partial<NewDraft>): void => keep({ key, text, expiry, ...changed });
     const [file, setFile] = useState<File | null>(null);
-    const [expiry, setExpiry] = useState("");
+    const form = useRef<HTMLFormElement>(null);
+    useEffect(() => form.current?.querySelector("input")?.focus(), []);
     const { busy, error, run } = useAction();
     const ttl_ms = readExpiry(expiry);
     const add = (): Promise<void> =>
@@ -117,10 +179,12 @@ export function NewKey(props: { project: string; onDone: (key: string) => void; 
                 const ttl = typeof ttl_ms === "number" ? { ttl_ms: String(ttl_ms) } : {};
                 await send("PUT", "value", { project: props.project, key, if_version: "0", ...ttl }, file);
             }
+            keep(null);
             props.onDone(key);
         });
     return (
         <form
+            ref={form}
             class="editor"
             onSubmit={(event) => {
                 event.preventDefault();
@@ -130,12 +194,14 @@ export function NewKey(props: { project: string; onDone: (key: string) => void; 
             <h2>New key</h2>
             <TextField
                 label="Key"
-                hint="A colon makes folders: user:123:profile"
+                hint={
+                    toName(key) === key ? "A colon makes folders: user:123:profile" : `With what cannot be seen: ${toName(key)}`
+                }
                 text={key}
-                onText={setKey}
+                onText={(typed) => change({ key: typed })}
                 input={{ class: "code", required: true, spellcheck: false }}
             />
-            {file === null && <Text text={text} was_json={false} onText={setText} />}
+            {file === null && <Text text={text} was_json={false} onText={(typed) => change({ text: typed })} />}
             <Field label="Or the bytes of a file">
                 {(attributes) => (
                     <input
@@ -145,7 +211,7 @@ export function NewKey(props: { project: string; onDone: (key: string) => void; 
                     />
                 )}
             </Field>
-            <ExpiryField label="Expires after" text={expiry} onText={setExpiry} />
+            <ExpiryField label="Expires after" text={expiry} onText={(typed) => change({ expiry: typed })} />
             {error !== null &&
                 (error.code === "CHANGED" ? (
                     <Notice tone="critical" title="There is a key of this name already" role="alert" />
@@ -159,6 +225,11 @@ export function NewKey(props: { project: string; onDone: (key: string) => void; 
                 <button type="button" onClick={props.onCancel}>
                     Cancel
                 </button>
+                {draft !== null && (
+                    <button type="button" class="quiet" onClick={() => keep(null)}>
+                        Clear
+                    </button>
+                )}
             </div>
         </form>
     );

@@ -2,11 +2,11 @@
 import type { JSX } from "preact";
 import { useEffect, useMemo, useReducer, useRef, useState } from "preact/hooks";
 
-import { type Bytes, toQuery, toShown } from "../api/bytes";
-import { get } from "../api/client";
+import { type Bytes, toQuery, toName } from "../api/bytes";
+import { ApiError, get } from "../api/client";
 import type { KeyPage } from "../api/types";
 import { bytes, duration } from "../format";
-import { asApiError, useNow } from "../ui/hooks";
+import { AGAIN_MS, asApiError, useNow } from "../ui/hooks";
 import { Empty, Failure, Icon } from "../ui/parts";
 import { type Scroller, VirtualRows } from "../ui/virtual-rows";
 import { type Entry, restOf, type Row, Tree } from "./tree";
@@ -15,31 +15,51 @@ const PAGE_KEYS = 500;
 /** Rows whose size is asked for again at a time. */
 const REFRESHED = 4;
 
-/** What somebody types is a part of the key, unless it is a pattern already. */
+/** What somebody types is a part of the key as it stands, cart[7] or hash?x too. With a * it is the whole key,
+ * and that is any text. */
 export function patternOf(filter: string): string {
-    return /[*?[]/.test(filter) ? filter : `*${filter.replace(/\\/g, "\\\\")}*`;
+    const text = filter.replace(/[\\?[\]]/g, "\\$&");
+    return filter.includes("*") ? text : `*${text}*`;
 }
 
-/** The part before the first sign of a pattern: keys that begin otherwise need no look. */
-function beginOf(filter: string): string {
-    return /[*?[]/.test(filter) ? (/^[^*?[\\]*/.exec(filter)?.[0] ?? "") : "";
+/** The part before the first *: keys that begin otherwise need no look. */
+export function beginOf(filter: string): string {
+    return filter.includes("*") ? (filter.split("*")[0] ?? "") : "";
 }
 
-function makeTree(project: string, filter: string, delimiter: string, changed: () => void): Tree {
+/** Nodes of the release before do not know how to leave keys out: folders then come with the keys. */
+function withoutFolders(error: unknown): KeyPage {
+    if (error instanceof ApiError && error.status === 400) {
+        return { entries: [], next: null };
+    }
+    throw error;
+}
+
+function makeTree(
+    project: string,
+    filter: string,
+    delimiter: string,
+    opened: string[],
+    changed: () => void,
+): Tree {
     const is_filtered = filter !== "";
     return new Tree({
         delimiter: is_filtered ? "" : delimiter,
         takes_new: !is_filtered,
         changed,
-        load: (prefix, after) =>
-            get<KeyPage>("keys", {
+        opened,
+        load: (prefix, after, folders_only) => {
+            const page = get<KeyPage>("keys", {
                 project,
                 prefix: is_filtered ? beginOf(filter) : prefix,
                 limit: String(PAGE_KEYS),
                 ...(is_filtered ? { match: patternOf(filter) } : {}),
                 ...(is_filtered || delimiter === "" ? {} : { delimiter }),
-                ...(after === null ? {} : { after }),
-            }),
+                ...(after === "" ? {} : { after }),
+                ...(folders_only ? { folders_only: "1" } : {}),
+            });
+            return folders_only ? page.catch(withoutFolders) : page;
+        },
     });
 }
 
@@ -52,15 +72,25 @@ export function useTree(
     chosen: Bytes | null,
 ): Tree {
     const [, draw] = useReducer<number, undefined>((count) => count + 1, 0);
-    const tree = useMemo(
-        () => makeTree(project, filter, delimiter, () => draw(undefined)),
-        [project, filter, delimiter, round],
-    );
+    const before = useRef<{ view: string; tree: Tree } | null>(null);
+    const view = JSON.stringify([project, filter, delimiter]);
+    const tree = useMemo(() => {
+        const opened = before.current?.view === view ? before.current.tree.opened : [];
+        return makeTree(project, filter, delimiter, opened, () => draw(undefined));
+    }, [view, round]);
+    before.current = { view, tree };
     const chosen_id = chosen === null ? null : toQuery(chosen);
     useEffect(() => {
         const is_read = tree.root.state === "idle" ? Promise.resolve() : tree.more(tree.root);
         void is_read.then(() => (chosen === null ? undefined : tree.reveal(chosen)));
     }, [tree, chosen_id]);
+    useEffect(() => {
+        if (tree.root.state !== "failed") {
+            return undefined;
+        }
+        const timer = setTimeout(() => void tree.more(tree.root), AGAIN_MS);
+        return () => clearTimeout(timer);
+    }, [tree, tree.root.state]);
     return tree;
 }
 
@@ -81,7 +111,7 @@ function More({ row, retry }: { row: Row; retry: () => void }): JSX.Element {
 
 function nameOf(entry: Entry, row: Row): string {
     const rest = restOf(entry.name, row.within.prefix);
-    return rest.length === 0 ? toShown(entry.name) : toShown(rest);
+    return rest.length === 0 ? toName(entry.name) : toName(rest);
 }
 
 interface RowProps {
@@ -107,7 +137,7 @@ function KeyRow({ row, entry, id, is_active, is_chosen, is_open, now, onPick }: 
             aria-expanded={is_folder ? is_open : undefined}
             aria-selected={is_chosen}
             style={{ "--depth": row.within.depth }}
-            title={toShown(entry.name)}
+            title={toName(entry.name)}
             onClick={onPick}
         >
             <span class={`twist ${is_open ? "open" : ""}`}>{is_folder && <Icon name="next" />}</span>
@@ -149,6 +179,8 @@ export function KeyList(props: {
     filter: string;
     chosen: Bytes | null;
     onChoose: (key: Bytes) => void;
+    /** The keyboard, or a click, stands on a folder; null: on something else. */
+    onFolder: (prefix: Bytes | null) => void;
 }): JSX.Element {
     const { tree } = props;
     const now = useNow();
@@ -158,7 +190,11 @@ export function KeyList(props: {
     const stale: Entry[] = [];
     const chosen = props.chosen === null ? null : toQuery(props.chosen);
     const count = tree.count;
-    useEffect(() => setActive(0), [tree]);
+    const is_read = tree.root.state === "idle";
+    // Read anew, the list is as it was: so are the row in use and its place.
+    useEffect(() => scroller.current?.show(Math.min(active, Math.max(0, count - 1))), [tree, is_read]);
+    const folder = tree.rowAt(active)?.entry?.folder?.prefix ?? null;
+    useEffect(() => props.onFolder(folder), [folder]);
     useRefreshed(props.project, stale, () => redraw((number) => number + 1));
 
     const pick = (number: number): void => {
@@ -251,7 +287,7 @@ export function KeyList(props: {
             </Empty>
         ) : (
             <Empty title="No key matches">
-                <p>* stands for any text, ? for one letter: user:*:name</p>
+                <p>* stands for any text: user:*:name</p>
             </Empty>
         );
     }

@@ -2,16 +2,20 @@
 import type { JSX } from "preact";
 import { useEffect, useState } from "preact/hooks";
 
-import { type Bytes, either, toQuery, toShown } from "../api/bytes";
+import { type Bytes, either, toName, toQuery, toShown } from "../api/bytes";
 import { get, send } from "../api/client";
 import type { KeyValue } from "../api/types";
 import { bytes, number } from "../format";
 import { download } from "../ui/download";
+import { go, link } from "../route";
 import { useAction, useLoaded } from "../ui/hooks";
+import { useKept } from "../ui/kept";
 import { Copy, Dialog, Empty, Failure, Waiting } from "../ui/parts";
 import type { Change } from "./changes";
-import { Editor } from "./editor";
+import { CopyKey } from "./copy-key";
+import { type Draft, Editor, newDraft, PutAside } from "./editor";
 import { Expiry } from "./expiry";
+import { LargeValue } from "./large-value";
 import { ValueView } from "./value-view";
 
 interface Known {
@@ -36,7 +40,7 @@ function Delete(props: { project: string; name: Bytes; version: number; onClose:
     const { busy, error, run } = useAction();
     return (
         <Dialog title="Delete this key?" onClose={props.onClose}>
-            <p class="code wraps">{toShown(props.name)}</p>
+            <p class="code wraps">{toName(props.name)}</p>
             {error !== null && <Failure error={error} />}
             <div class="buttons">
                 <button
@@ -65,6 +69,8 @@ export function KeyPanel(props: {
     project: string;
     name: Bytes;
     may_write: boolean;
+    /** Whoever asks may open other projects as well. */
+    may_leave_project: boolean;
     /** The last one of this project. */
     change: Change | null;
     /** Counts how often the keys were read anew. */
@@ -73,8 +79,11 @@ export function KeyPanel(props: {
     const { project, name, round } = props;
     const id = toQuery(name);
     const { data, error, reload } = useLoaded(`${project}/${id}`, (signal) => load(project, name, signal));
-    const [is_editing, setEditing] = useState(false);
-    const [is_deleting, setDeleting] = useState(false);
+    const [draft, keep] = useKept<Draft>(`${project}/${id}`);
+    const is_editing = draft !== null && !draft.is_aside;
+    /** What stands there since before it was saved. */
+    const [old, setOld] = useState<Known | null>(null);
+    const [dialog, setDialog] = useState<"copy" | "rename" | "delete" | null>(null);
     const saving = useAction();
     const { change } = props;
     const is_mine = change !== null && (change.key === null || toQuery(change.key) === id);
@@ -85,11 +94,10 @@ export function KeyPanel(props: {
             reload();
         }
     }, [is_mine ? change.id : 0, round, is_editing]);
-    useEffect(() => setEditing(false), [project, id]);
 
     const head = (
         <header class="key-head">
-            <h2 class="code wraps">{toShown(name)}</h2>
+            <h2 class="code wraps">{toName(name)}</h2>
             {typeof name === "string" && <Copy text={name} label="Copy" />}
         </header>
     );
@@ -98,9 +106,24 @@ export function KeyPanel(props: {
             <>
                 {head}
                 {error.code === "NOKEY" ? (
-                    <Empty title="This key is gone">
-                        <p>{is_gone && change.kind === "expired" ? "Its time had come." : "Somebody deleted it, or it expired."}</p>
-                    </Empty>
+                    <>
+                        <Empty title="This key is gone">
+                            <p>{is_gone && change.kind === "expired" ? "Its time had come." : "Somebody deleted it, or it expired."}</p>
+                            <a data-focus href={link({ name: "keys", project })}>
+                                See the others
+                            </a>
+                        </Empty>
+                        {draft !== null && (
+                            <Editor
+                                project={project}
+                                name={name}
+                                draft={{ ...draft, version: 0 }}
+                                keep={keep}
+                                has_changed={false}
+                                onDone={reload}
+                            />
+                        )}
+                    </>
                 ) : (
                     <Failure error={error} retry={reload} />
                 )}
@@ -143,23 +166,24 @@ export function KeyPanel(props: {
                     </dd>
                 </div>
             </dl>
-            {is_editing && typeof value === "string" ? (
+            {draft?.is_aside === true && <PutAside draft={draft} keep={keep} />}
+            {is_editing ? (
                 <Editor
                     project={project}
                     name={name}
-                    text={value}
-                    version={version}
-                    has_changed={is_newer}
+                    draft={draft}
+                    keep={keep}
+                    has_changed={is_newer || version !== draft.version}
                     onDone={() => {
-                        setEditing(false);
+                        setOld(data);
                         reload();
                     }}
                 />
             ) : (
                 <>
                     <div class="buttons">
-                        {props.may_write && typeof value === "string" && (
-                            <button type="button" onClick={() => setEditing(true)}>
+                        {props.may_write && typeof value === "string" && draft === null && (
+                            <button type="button" data-focus disabled={data === old} onClick={() => keep(newDraft(value, version))}>
                                 Edit
                             </button>
                         )}
@@ -172,29 +196,48 @@ export function KeyPanel(props: {
                         >
                             Download
                         </button>
+                        {typeof value === "string" && <Copy text={value} label="Copy value" />}
                         {props.may_write && (
-                            <button type="button" class="danger" onClick={() => setDeleting(true)}>
-                                Delete
-                            </button>
+                            <>
+                                <button type="button" onClick={() => setDialog("copy")}>
+                                    Duplicate
+                                </button>
+                                <button type="button" onClick={() => setDialog("rename")}>
+                                    Rename
+                                </button>
+                                <button type="button" class="danger" onClick={() => setDialog("delete")}>
+                                    Delete
+                                </button>
+                            </>
                         )}
                     </div>
                     {saving.error !== null && <Failure error={saving.error} />}
                     {value === null ? (
-                        <Empty title={`${bytes(data.size)} are too much to show here`}>
-                            <p>Download the value to look at it.</p>
-                        </Empty>
+                        <LargeValue project={project} name={name} version={version} size={data.size} />
                     ) : (
                         <ValueView value={value} />
                     )}
                 </>
             )}
-            {is_deleting && (
+            {(dialog === "copy" || dialog === "rename") && (
+                <CopyKey
+                    source={{ project, name, version, expires_at_ms: data.expires_at_ms }}
+                    is_move={dialog === "rename"}
+                    may_leave_project={props.may_leave_project}
+                    onClose={() => setDialog(null)}
+                    onDone={(to, key) => {
+                        setDialog(null);
+                        go({ name: "keys", project: to, show: { key } });
+                    }}
+                />
+            )}
+            {dialog === "delete" && (
                 <Delete
                     project={project}
                     name={name}
                     version={version}
                     onClose={() => {
-                        setDeleting(false);
+                        setDialog(null);
                         reload();
                     }}
                 />

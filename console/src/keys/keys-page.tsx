@@ -2,6 +2,7 @@
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
 
+import type { Bytes } from "../api/bytes";
 import { get } from "../api/client";
 import type { Project, Session } from "../api/types";
 import { ProjectHead } from "../projects/project-head";
@@ -10,6 +11,7 @@ import { useLoaded, useSettled, useTitle } from "../ui/hooks";
 import { Empty, Failure, Icon } from "../ui/parts";
 import { ChangesView } from "./changes-view";
 import { NewKey } from "./editor";
+import { DeleteMany } from "./delete-many";
 import { KeyList, useTree } from "./key-list";
 import { KeyPanel } from "./key-panel";
 import { Export, Import } from "./transfer";
@@ -44,6 +46,7 @@ function Beside(props: {
                 project={project}
                 name={shown.key}
                 may_write={props.session.may.write}
+                may_leave_project={props.session.may.projects}
                 change={live.of_chosen}
                 round={props.round}
             />
@@ -103,7 +106,8 @@ export function KeysPage(props: { name: string; shown: Shown | undefined; sessio
     const [delimiter, setDelimiter] = useState<string>(":");
     const [round, setRound] = useState(0);
     const [is_on, setOn] = useState(true);
-    const [dialog, setDialog] = useState<"import" | "export" | null>(null);
+    const [dialog, setDialog] = useState<"import" | "export" | "delete" | null>(null);
+    const [folder, setFolder] = useState<Bytes | null>(null);
     const settled = useSettled(filter.trim());
     const reread = (): void => setRound((count) => count + 1);
     const chosen = typeof shown === "object" ? shown.key : null;
@@ -133,11 +137,13 @@ export function KeysPage(props: { name: string; shown: Shown | undefined; sessio
                         onReload={reread}
                     />
                     <KeyList
+                        key={`${delimiter} ${settled}`}
                         project={name}
                         tree={tree}
                         filter={settled}
                         chosen={chosen}
                         onChoose={(key) => go({ name: "keys", project: name, show: { key } })}
+                        onFolder={setFolder}
                     />
                     <footer>
                         {session.may.write && (
@@ -156,6 +162,11 @@ export function KeysPage(props: { name: string; shown: Shown | undefined; sessio
                         <button type="button" class="quiet" onClick={() => setDialog("export")}>
                             Export
                         </button>
+                        {session.may.write && (
+                            <button type="button" class="quiet" onClick={() => setDialog("delete")}>
+                                Delete keys
+                            </button>
+                        )}
                     </footer>
                 </section>
                 <section class="card beside" aria-label="Details">
@@ -166,6 +177,16 @@ export function KeysPage(props: { name: string; shown: Shown | undefined; sessio
                 </section>
             </div>
             {dialog === "export" && <Export project={name} onClose={() => setDialog(null)} />}
+            {dialog === "delete" && (
+                <DeleteMany
+                    project={name}
+                    typed={settled !== "" ? settled : typeof folder === "string" ? `${folder}*` : ""}
+                    onClose={() => {
+                        setDialog(null);
+                        reread();
+                    }}
+                />
+            )}
             {dialog === "import" && <Import project={name} onClose={() => setDialog(null)} onDone={reread} />}
         </div>
     );

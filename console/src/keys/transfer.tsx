@@ -11,20 +11,22 @@ import { Dialog, Failure, Field, Notice, TextField } from "../ui/parts";
 interface Counted {
     keys: number;
     bytes: number;
+    left_out_columns?: string[];
 }
 
 const FORMATS = [
-    ["lines", "Lines", "One line for each key; keeps every byte and expiry"],
-    ["object", "Object", "One JSON object; for values that are JSON, without expiries"],
+    ["lines", "Lines", "One line for each key; keeps every byte and expiry", "jsonl"],
+    ["object", "Object", "One JSON object; for values that are JSON, without expiries", "json"],
+    ["csv", "Table", "CSV for spreadsheets; for values that are text", "csv"],
 ] as const;
 
 export function Export({ project, onClose }: { project: string; onClose: () => void }): JSX.Element {
-    const [format, setFormat] = useState<"lines" | "object">("lines");
+    const [format, setFormat] = useState<(typeof FORMATS)[number][0]>("lines");
     const [prefix, setPrefix] = useState("");
     const { busy, error, run } = useAction();
     const save = (): Promise<void> =>
         run(async () => {
-            const name = `${project}.${format === "lines" ? "jsonl" : "json"}`;
+            const name = `${project}.${FORMATS.find(([value]) => value === format)?.[3] ?? format}`;
             await download("export", { project, format, ...(prefix === "" ? {} : { prefix }) }, name);
             onClose();
         });
@@ -117,7 +119,7 @@ export function Import(props: { project: string; onClose: () => void; onDone: ()
                     void start();
                 }}
             >
-                <Field label="File" hint="an export, or a table: CSV, a dump by pg_dump or sqlite3">
+                <Field label="File" hint="an export, or a table: CSV, a dump of PostgreSQL, MySQL or SQLite">
                     {(attributes) => (
                         <input
                             {...attributes}
@@ -147,6 +149,9 @@ export function Import(props: { project: string; onClose: () => void; onDone: ()
                         <p>
                             {plural(checked.keys, "key")}, {bytes(checked.bytes)}
                         </p>
+                        {checked.left_out_columns !== undefined && (
+                            <p>Left out: {checked.left_out_columns.join(", ")}</p>
+                        )}
                     </Notice>
                 )}
                 {error !== null && <Failure error={error} />}

@@ -1,7 +1,7 @@
-/** The keys of a project as folders that are read page by page. Knows nothing of the screen: it has rows
- * by their number, however many there are. */
-import { type Bytes, compare, either, encode } from "../api/bytes";
-import type { KeyEntry, KeyPage } from "../api/types";
+/** The keys of a project as folders that are read page by page, each with its folders first. Knows nothing of
+ * the screen: it has rows by their number, however many there are. */
+import { type Bytes, compare, either, encode, toQuery } from "../api/bytes";
+import type { KeyPage } from "../api/types";
 
 export interface Entry {
     name: Bytes;
@@ -17,8 +17,12 @@ export interface Folder {
     children: Entry[];
     /** Those among the children that show what they hold, by position. */
     opened: { at: number; folder: Folder }[];
-    /** What the next page begins behind; null once all is there. */
+    /** What the next page begins behind, "" at first; null once all is there. */
     next: string | null;
+    /** The same for its folders alone, which are read before. */
+    next_folders: string | null;
+    /** They are read on while keys are shown: once, however many pages of keys come meanwhile. */
+    is_finding: boolean;
     state: "unread" | "loading" | "idle" | "failed";
     reading: Promise<void> | null;
 }
@@ -30,11 +34,12 @@ export interface Row {
     position: number;
 }
 
-export type Load = (prefix: Bytes, after: string | null) => Promise<KeyPage>;
+export type Load = (prefix: Bytes, after: string, folders_only: boolean) => Promise<KeyPage>;
 
-function newFolder(prefix: Bytes, depth: number): Folder {
-    return { prefix, depth, children: [], opened: [], next: null, state: "unread", reading: null };
-}
+/** So many folders are shown before more are read. */
+const MANY_FOLDERS = 500;
+/** A few folders among millions of keys take longer to find: from then on they come above the first keys. */
+const FOUND_SOON_MS = 700;
 
 function countOf(folder: Folder): number {
     const own = folder.children.length + (folder.next !== null || folder.state !== "idle" ? 1 : 0);
@@ -42,13 +47,15 @@ function countOf(folder: Folder): number {
 }
 
 /** Where a name is among the children, or would have to be. */
-function placeOf(folder: Folder, name: Bytes): { at: number; found: boolean } {
+function placeOf(folder: Folder, name: Bytes, is_folder: boolean): { at: number; found: boolean } {
     const wanted = encode(name);
     let low = 0;
     let high = folder.children.length;
     while (low < high) {
         const middle = (low + high) >> 1;
-        const order = compare(encode(folder.children[middle]?.name ?? ""), wanted);
+        const child = folder.children[middle];
+        const is_other = (child?.folder !== null) !== is_folder;
+        const order = is_other ? (is_folder ? 1 : -1) : compare(encode(child?.name ?? ""), wanted);
         if (order === 0) {
             return { at: middle, found: true };
         }
@@ -95,13 +102,38 @@ export class Tree {
     /** With a filter, nobody here can tell whether a new key belongs to the list. */
     private readonly takes_new: boolean;
     private readonly changed: () => void;
+    /** Folders that are to be open as soon as they are found. */
+    private readonly to_open: Set<string>;
 
-    constructor(options: { load: Load; delimiter: string; takes_new: boolean; changed: () => void }) {
-        this.root = newFolder("", 0);
+    /** `opened`: what another tree of the same keys had open. */
+    constructor(options: { load: Load; delimiter: string; takes_new: boolean; changed: () => void; opened: string[] }) {
         this.load = options.load;
         this.delimiter = options.delimiter;
         this.takes_new = options.takes_new;
         this.changed = options.changed;
+        this.to_open = new Set(options.opened);
+        this.root = this.newFolder("", 0);
+    }
+
+    private newFolder(prefix: Bytes, depth: number): Folder {
+        const next_folders = this.delimiter === "" ? null : "";
+        return {
+            prefix,
+            depth,
+            children: [],
+            opened: [],
+            next: "",
+            next_folders,
+            is_finding: false,
+            state: "unread",
+            reading: null,
+        };
+    }
+
+    get opened(): string[] {
+        const namesIn = (folder: Folder): string[] =>
+            folder.opened.flatMap((one) => [toQuery(one.folder.prefix), ...namesIn(one.folder)]);
+        return [...this.to_open, ...namesIn(this.root)];
     }
 
     get count(): number {
@@ -138,26 +170,6 @@ export class Tree {
         }
     }
 
-    /** The row's number within the list; -1 when it is not there. */
-    numberOf(wanted: Entry): number {
-        const look = (folder: Folder, first: number): number => {
-            const own = folder.children.indexOf(wanted);
-            let before = 0;
-            for (const opened of folder.opened) {
-                if (own >= 0 && own <= opened.at) {
-                    break;
-                }
-                const found = own >= 0 ? -1 : look(opened.folder, first + opened.at + 1 + before);
-                if (found >= 0) {
-                    return found;
-                }
-                before += countOf(opened.folder);
-            }
-            return own < 0 ? -1 : first + own + before;
-        };
-        return look(this.root, 0);
-    }
-
     /** Reads the folder's next page, if there is one. Who comes while it is read waits for the same. */
     more(folder: Folder): Promise<void> {
         if (folder.state === "idle" && folder.next === null) {
@@ -171,12 +183,13 @@ export class Tree {
         folder.state = "loading";
         this.changed();
         try {
-            const page = await this.load(folder.prefix, folder.next);
-            const now = Date.now();
-            for (const entry of page.entries) {
-                this.append(folder, entry, now);
+            const found = folder.is_finding ? 0 : await this.findFolders(folder, Date.now() + FOUND_SOON_MS);
+            if (found < MANY_FOLDERS) {
+                this.findOn(folder);
+                const page = await this.load(folder.prefix, folder.next ?? "", false);
+                this.take(folder, page);
+                folder.next = page.next;
             }
-            folder.next = page.next;
             folder.state = "idle";
             this.openOnly(folder);
         } catch (error) {
@@ -184,6 +197,28 @@ export class Tree {
             folder.state = "failed";
         }
         this.changed();
+    }
+
+    private findOn(folder: Folder): void {
+        if (folder.next_folders === null || folder.is_finding) {
+            return;
+        }
+        folder.is_finding = true;
+        void this.findFolders(folder, Infinity)
+            .finally(() => (folder.is_finding = false))
+            .then(this.changed, () => undefined);
+    }
+
+    /** Answers how many there were. */
+    private async findFolders(folder: Folder, until_ms: number): Promise<number> {
+        let found = 0;
+        while (folder.next_folders !== null && found < MANY_FOLDERS && Date.now() < until_ms) {
+            const page = await this.load(folder.prefix, folder.next_folders, true);
+            this.take(folder, page);
+            folder.next_folders = page.next;
+            found += page.entries.length;
+        }
+        return found;
     }
 
     /** A folder that holds nothing but one folder has nothing to choose from. */
@@ -195,22 +230,20 @@ export class Tree {
         }
     }
 
-    private append(folder: Folder, entry: KeyEntry, now: number): void {
-        const is_folder = entry.prefix !== undefined || entry.prefix_base64 !== undefined;
-        const name = is_folder
-            ? either(entry.prefix, entry.prefix_base64)
-            : either(entry.key, entry.key_base64);
-        const last = folder.children.at(-1);
-        // What a change has put here already.
-        if (last !== undefined && compare(encode(last.name), encode(name)) >= 0) {
-            return;
+    private take(folder: Folder, page: KeyPage): void {
+        const now = Date.now();
+        for (const entry of page.entries) {
+            const is_folder = entry.prefix !== undefined || entry.prefix_base64 !== undefined;
+            const name = is_folder
+                ? either(entry.prefix, entry.prefix_base64)
+                : either(entry.key, entry.key_base64);
+            // Folders come again among the keys, and a change may have put either here.
+            const { at, found } = placeOf(folder, name, is_folder);
+            if (!found) {
+                const expires_at_ms = typeof entry.ttl_ms === "number" ? now + entry.ttl_ms : null;
+                this.insert(folder, at, name, is_folder, entry.size, expires_at_ms);
+            }
         }
-        folder.children.push({
-            name,
-            folder: is_folder ? newFolder(name, folder.depth + 1) : null,
-            size: entry.size,
-            expires_at_ms: typeof entry.ttl_ms === "number" ? now + entry.ttl_ms : null,
-        });
     }
 
     isOpen(row: Row): boolean {
@@ -240,7 +273,7 @@ export class Tree {
         let folder = this.root;
         for (;;) {
             const { child, is_folder } = this.childOf(folder, name, bytes);
-            const { at, found } = placeOf(folder, child);
+            const { at, found } = placeOf(folder, child, is_folder);
             const inner = folder.children[at]?.folder;
             if (!is_folder || !found || !inner) {
                 return;
@@ -261,7 +294,7 @@ export class Tree {
         const bytes = encode(name);
         for (;;) {
             const { child, is_folder } = this.childOf(folder, name, bytes);
-            const { at, found } = placeOf(folder, child);
+            const { at, found } = placeOf(folder, child, is_folder);
             if (is_folder && found) {
                 const inner = folder.children[at]?.folder;
                 if (!inner || inner.state === "unread") {
@@ -273,8 +306,9 @@ export class Tree {
             if (found) {
                 this.update(folder, at, is_gone);
             } else if (!is_gone && this.takes_new && folder.state === "idle") {
-                if (at < folder.children.length || folder.next === null) {
-                    this.insert(folder, at, child, is_folder);
+                const next = is_folder ? folder.next_folders : folder.next;
+                if (at < folder.children.length || next === null) {
+                    this.insert(folder, at, child, is_folder, undefined, null);
                 }
             }
             return;
@@ -304,15 +338,21 @@ export class Tree {
         }
     }
 
-    private insert(folder: Folder, at: number, name: Bytes, is_folder: boolean): void {
-        folder.children.splice(at, 0, {
-            name,
-            folder: is_folder ? newFolder(name, folder.depth + 1) : null,
-            size: undefined,
-            expires_at_ms: null,
-        });
+    private insert(
+        folder: Folder,
+        at: number,
+        name: Bytes,
+        is_folder: boolean,
+        size: number | undefined,
+        expires_at_ms: number | null,
+    ): void {
+        const inner = is_folder ? this.newFolder(name, folder.depth + 1) : null;
+        folder.children.splice(at, 0, { name, folder: inner, size, expires_at_ms });
         for (const opened of folder.opened) {
             opened.at += opened.at >= at ? 1 : 0;
+        }
+        if (inner !== null && this.to_open.delete(toQuery(name))) {
+            this.toggle({ entry: folder.children[at] ?? null, within: folder, position: at });
         }
     }
 }

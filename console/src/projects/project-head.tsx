@@ -10,7 +10,7 @@ export function ProjectHead(props: {
     name: string;
     project: Project | null;
     session: Session;
-    page: "keys" | "settings";
+    page: "keys" | "load" | "settings";
 }): JSX.Element {
     const { name, project, session } = props;
     return (
@@ -44,6 +44,9 @@ export function ProjectHead(props: {
             <nav aria-label="Project" class="tabs">
                 <a href={link({ name: "keys", project: name })} aria-current={props.page === "keys" ? "page" : undefined}>
                     Keys
+                </a>
+                <a href={link({ name: "load", project: name })} aria-current={props.page === "load" ? "page" : undefined}>
+                    Load
                 </a>
                 {(session.may.tokens || session.may.quota || session.may.delete) && (
                     <a

@@ -2,7 +2,7 @@
 import type { JSX } from "preact";
 import { useEffect, useRef, useState } from "preact/hooks";
 
-import { toShown } from "../api/bytes";
+import { toName } from "../api/bytes";
 import { type ApiError, get } from "../api/client";
 import type { Project, ProjectPage, Session } from "../api/types";
 import { bytes, number, plural, rate } from "../format";
@@ -93,7 +93,7 @@ function Line({ project, id, is_active }: { project: Project; id: string; is_act
             class={is_active ? "row line active" : "row line"}
             onClick={() => go({ name: "keys", project: project.name })}
         >
-            <strong class="name">{toShown(project.name)}</strong>
+            <strong class="name">{toName(project.name)}</strong>
             <span class="keys">{plural(project.keys, "key")}</span>
             {typeof project.requests_per_second === "number" && (
                 <span class="rate">{rate(project.requests_per_second)}/s</span>

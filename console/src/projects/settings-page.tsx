@@ -123,7 +123,7 @@ function Tokens({ project }: { project: string }): JSX.Element {
                     </div>
                 </form>
             ) : (
-                <button type="button" class="start" onClick={() => setAdding(true)}>
+                <button type="button" class="start" data-focus onClick={() => setAdding(true)}>
                     New token
                 </button>
             )}

@@ -25,6 +25,7 @@ export function TokenFields(props: {
                     <label key={value}>
                         <input
                             type="radio"
+                            data-focus
                             name="access"
                             checked={props.access === value}
                             onChange={() => props.onAccess(value)}

@@ -11,12 +11,19 @@ export interface Loaded<T> {
     reload: () => void;
 }
 
+/** After a failure that may pass by itself. */
+export const AGAIN_MS = 3000;
+
+function mayPass(error: ApiError): boolean {
+    return error.status === 0 || error.status === 429 || error.status >= 500;
+}
+
 export function asApiError(error: unknown): ApiError {
     return error instanceof ApiError ? error : new ApiError(0, "ERR", String(error));
 }
 
-/** Calls `load` now, whenever `key` changes, and every `every_ms` while the page can be seen. The last
- * answer stays until the next one has come, so nothing flickers. */
+/** Calls `load` now, whenever `key` changes, every `every_ms` while the page can be seen, and again after a
+ * failure that may pass. The last answer stays until the next one has come, so nothing flickers. */
 export function useLoaded<T>(
     key: string,
     load: (signal: AbortSignal) => Promise<T>,
@@ -34,32 +41,35 @@ export function useLoaded<T>(
     useEffect(() => {
         const abort = new AbortController();
         let timer: ReturnType<typeof setTimeout> | undefined;
-        const next = (): void => {
-            if (every_ms !== undefined && !abort.signal.aborted) {
-                timer = setTimeout(() => void turn(), every_ms);
+        const next = (after_ms: number | undefined): void => {
+            if (after_ms !== undefined && !abort.signal.aborted) {
+                timer = setTimeout(() => void turn(), after_ms);
             }
         };
         const turn = async (): Promise<void> => {
             if (document.hidden && every_ms !== undefined) {
-                next();
+                next(every_ms);
                 return;
             }
+            let after_ms = every_ms;
             try {
                 const data = await latest.current(abort.signal);
                 if (!abort.signal.aborted) {
                     setState({ key, data, error: null, at_ms: Date.now() });
                 }
-            } catch (error) {
+            } catch (caught) {
+                const error = asApiError(caught);
+                after_ms ??= mayPass(error) ? AGAIN_MS : undefined;
                 if (!abort.signal.aborted) {
                     setState((old) => ({
                         key,
                         data: old.key === key ? old.data : null,
-                        error: asApiError(error),
+                        error,
                         at_ms: old.at_ms,
                     }));
                 }
             }
-            next();
+            next(after_ms);
         };
         void turn();
         return () => {

@@ -129,25 +129,6 @@ export function Meter(props: { label: string; used: number; limit: number; text:
     );
 }
 
-/** The last minutes of a figure, up to now at the right end. `kept`: how many values there can be. */
-export function Spark({ values, kept, label }: { values: number[]; kept: number; label: string }): JSX.Element {
-    const top = Math.max(1, ...values);
-    const first = kept - values.length;
-    const xOf = (at: number): string => (((first + at) / (kept - 1)) * 100).toFixed(1);
-    const points = values.map((value, at) => `${xOf(at)},${(23 - (value / top) * 21).toFixed(1)}`);
-    return (
-        <svg class="spark" viewBox="0 0 100 24" preserveAspectRatio="none" role="img" aria-label={label}>
-            <path class="floor" d="M0 23.5h100" />
-            {points.length > 1 && (
-                <>
-                    <polygon points={`${xOf(0)},24 ${points.join(" ")} 100,24`} />
-                    <polyline points={points.join(" ")} />
-                </>
-            )}
-        </svg>
-    );
-}
-
 export function Dialog(props: {
     title: string;
     onClose: () => void;

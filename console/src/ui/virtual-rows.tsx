@@ -125,7 +125,7 @@ export function VirtualRows(props: {
         }
     }
     return (
-        <div {...props.attributes} ref={element} onScroll={look}>
+        <div {...props.attributes} ref={element} data-focus onScroll={look}>
             <div role="presentation" class="room" style={{ height: `${Math.min(rows_px, HEIGHT_MAX_PX)}px` }}>
                 {rows}
             </div>

@@ -206,7 +206,7 @@ class Node(Server):
                     database.execute("SELECT applied_index FROM meta").fetchone()
         descriptors = f"/proc/{self.process.pid}/fd"
         files = [os.readlink(os.path.join(descriptors, fd)) for fd in os.listdir(descriptors)]
-        return [file for file in files if ".db" in file and file.endswith("(deleted)")]
+        return [file for file in files if re.search(r"\.db(-wal|-shm)? \(deleted\)$", file)]
 
     def segments(self):
         """Paths of the log's segment files, oldest first."""
@@ -271,13 +271,16 @@ class Cluster:
 
             wait_for(reads_again, f"{node} to read its file again")
 
-    def require_authentication(self):
-        """Before start(): auth = required, with a secret of this cluster for administrators."""
-        self.admin_secret = secrets.token_hex(16)
-        path = os.path.join(self.directory, "admin-secret")
-        with open(os.open(path, os.O_WRONLY | os.O_CREAT, 0o600), "w", encoding="ascii") as file:
-            file.write(self.admin_secret + "\n")
-        self.settings.update(auth="required", admin_token_file=path)
+    def require_authentication(self, admin=None, service=None):
+        """Before start(): auth = required, with secrets for administrators and services."""
+        self.admin_secret = admin or secrets.token_hex(16)
+        self.service_secret = service or secrets.token_hex(16)
+        self.settings["auth"] = "required"
+        for user, secret in (("admin", self.admin_secret), ("service", self.service_secret)):
+            path = os.path.join(self.directory, f"{user}-secret")
+            with open(os.open(path, os.O_WRONLY | os.O_CREAT, 0o600), "w", encoding="ascii") as file:
+                file.write(secret + "\n")
+            self.settings[f"{user}_token_file"] = path
         for node in self.nodes:
             node.write_config()
 
@@ -361,6 +364,15 @@ class Cluster:
             return None
 
         return wait_for(find, f"a leader of shard {shard}", timeout_s * Options.slowdown())
+
+    def wait_newest_level(self):
+        """A new cluster begins at the first feature level, which lacks some commands, and rises soon."""
+
+        def is_newest():
+            replies = [node.call("CLUSTER", "LEVEL") for node in self.running()]
+            return all(reply[1] == reply[3] for reply in replies)
+
+        wait_for(is_newest, "the newest feature level", 30 * Options.slowdown())
 
     def wait_caught_up(self, timeout_s=60):
         """Until every running node has applied what its shards' leaders have committed."""

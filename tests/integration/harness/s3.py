@@ -2,12 +2,16 @@
 
 from __future__ import annotations
 
+import hashlib
+import hmac
 import os
 import re
 import socket
 import subprocess
 import tempfile
 import threading
+import time
+import urllib.request
 from typing import TYPE_CHECKING
 
 from harness.cluster import free_port
@@ -48,6 +52,30 @@ class S3Store:
     @staticmethod
     def keys(secret: str = "secret") -> dict[str, str]:
         return {"AWS_ACCESS_KEY_ID": "test:key", "AWS_SECRET_ACCESS_KEY": secret}
+
+    def versions(self) -> tuple[list[str], list[str]]:
+        """What the bucket `versions` shows, and what it hides: names of files that are there, and
+        of versions and markers of others."""
+        now = time.strftime("%Y%m%dT%H%M%SZ", time.gmtime())
+        host, scope = f"127.0.0.1:{self.port}", f"{now[:8]}/test-1/s3/aws4_request"
+        headers = {"host": host, "x-amz-content-sha256": "UNSIGNED-PAYLOAD", "x-amz-date": now}
+        names = ";".join(headers)
+        lines = "".join(f"{name}:{value}\n" for name, value in headers.items())
+        request = f"GET\n/versions\nversions=\n{lines}\n{names}\nUNSIGNED-PAYLOAD"
+        digest = hashlib.sha256(request.encode()).hexdigest()
+        key = b"AWS4secret"
+        for word in (*scope.split("/"), f"AWS4-HMAC-SHA256\n{now}\n{scope}\n{digest}"):
+            key = hmac.digest(key, word.encode(), "sha256")
+        signed = f"Credential=test:key/{scope},SignedHeaders={names},Signature={key.hex()}"
+        headers["authorization"] = f"AWS4-HMAC-SHA256 {signed}"
+        url = f"http://{host}/versions?versions="
+        with urllib.request.urlopen(urllib.request.Request(url, headers=headers)) as answer:
+            text = answer.read().decode()
+        assert "<IsTruncated>false" in text
+        found = re.findall("<(Version|DeleteMarker)>.*?<Key>(.*?)<.*?<IsLatest>(.*?)<", text)
+        shown = [name for kind, name, latest in found if (kind, latest) == ("Version", "true")]
+        hidden = [name for kind, name, latest in found if (kind, latest) != ("Version", "true")]
+        return shown, hidden
 
     def stop(self) -> None:
         self.process.kill()

@@ -2,8 +2,9 @@
 
     /usr/bin/python3 -P s3_server.py DIRECTORY PORT [ADDRESS]
 
-It has the bucket `backups`, for the access key test:key with the secret `secret`, and says so with
-a line. Debian has Swift for the system's Python only, so that this is a program of its own."""
+It has the buckets `backups` and `versions`, which keeps them, for the access key test:key with the
+secret `secret`, and says so with a line. Debian has Swift for the system's Python only, so that
+this is a program of its own."""
 
 # mypy: ignore-errors
 import os
@@ -19,11 +20,13 @@ from swift.common import utils  # noqa: E402
 from swift.common.http_protocol import SwiftHttpProtocol  # noqa: E402
 from swift.common.ring import RingBuilder  # noqa: E402
 from swift.common.swob import Request  # noqa: E402
+from swift.common.middleware.versioned_writes import VersionedWritesMiddleware  # noqa: E402
 from swift.common.wsgi import loadapp  # noqa: E402
 from swift.container.server import ContainerController  # noqa: E402
 from swift.obj.server import ObjectController  # noqa: E402
 
-FILTERS = ["catch_errors", "gatekeeper", "listing_formats", "s3api", "tempauth", "slo", "copy"]
+FILTERS = ["catch_errors", "gatekeeper", "listing_formats", "s3api", "tempauth", "copy", "slo"]
+FILTERS += ["versioned_writes", "symlink"]
 PARTS = {"account": AccountController, "container": ContainerController, "object": ObjectController}
 
 
@@ -80,16 +83,19 @@ def make_proxy(directory):
             file.write(f"[filter:{name}]\nuse = egg:swift#{name}\n")
             if name == "s3api":
                 file.write("location = test-1\n")
+            if name == "versioned_writes":
+                file.write("allow_object_versioning = true\n")
             if name == "tempauth":
                 file.write("user_test_key = secret .admin\n")
     return loadapp(path)
 
 
-def make_bucket(app):
-    while hasattr(app, "app"):
+def make_bucket(app, name, headers):
+    while not isinstance(app, VersionedWritesMiddleware):
         app = app.app
     environ = {"REQUEST_METHOD": "PUT", "swift.authorize_override": True}
-    assert Request.blank("/v1/AUTH_test/backups", environ=environ).get_response(app).is_success
+    request = Request.blank(f"/v1/AUTH_test/{name}", environ=environ, headers=headers)
+    assert request.get_response(app).is_success
 
 
 def main(directory, port, address="127.0.0.1"):
@@ -99,7 +105,8 @@ def main(directory, port, address="127.0.0.1"):
         start_part(directory, name)
     proxy = make_proxy(directory)
     serve(with_memory(proxy), int(port), address)
-    make_bucket(proxy)
+    make_bucket(proxy, "backups", {})
+    make_bucket(proxy, "versions", {"X-Versions-Enabled": "true"})
     print("ready", flush=True)
     while True:
         eventlet.sleep(3600)

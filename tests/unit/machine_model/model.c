@@ -1,7 +1,7 @@
 #include "tests/unit/machine_model/model.h"
 
-#include "node/machine/digest.h"
 #include "node/machine/once_table.h"
+#include "node/rows/digest.h"
 
 const char *const project_names[PROJECTS] = {"alpha", "beta", "gamma", "bulk"};
 struct prng prng;

@@ -1,6 +1,5 @@
 /* A plain model of what the state machine should do, and what it expects of the results. */
-#ifndef TESTS_UNIT_MACHINE_MODEL_MODEL_H
-#define TESTS_UNIT_MACHINE_MODEL_MODEL_H
+#pragma once
 
 #include <inttypes.h>
 
@@ -82,6 +81,8 @@ struct reached {
     uint64_t conditions_held;
     uint64_t transactions;
     uint64_t transactions_refused;
+    uint64_t atomics;
+    uint64_t atomics_refused;
     uint64_t retries;
     uint64_t sessions_expired;
     uint64_t project_deletions;
@@ -122,5 +123,3 @@ void model_forget_session(struct model_session *session);
 
 uint64_t model_next_expiry(void);
 uint64_t model_digest(void);
-
-#endif

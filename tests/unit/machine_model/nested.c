@@ -131,7 +131,7 @@ static void send_first_attempt(struct buffer *batch, unsigned s, uint64_t sequen
                                uint64_t now_ms, uint64_t quota) {
     struct buffer alone = {0};
     batch_begin(&alone, now_ms, quota);
-    switch (below(4)) {
+    switch (below(5)) {
     case 0:
         random_set(&alone, now_ms, quota);
         break;
@@ -140,6 +140,9 @@ static void send_first_attempt(struct buffer *batch, unsigned s, uint64_t sequen
         break;
     case 2:
         random_transaction(&alone, now_ms, quota);
+        break;
+    case 3:
+        random_atomic(&alone, now_ms, quota);
         break;
     default:
         random_change(&alone, now_ms, quota);

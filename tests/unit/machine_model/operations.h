@@ -1,6 +1,5 @@
 /* Random operations: each goes into a batch and through the model. */
-#ifndef TESTS_UNIT_MACHINE_MODEL_OPERATIONS_H
-#define TESTS_UNIT_MACHINE_MODEL_OPERATIONS_H
+#pragma once
 
 #include "tests/unit/machine_model/model.h"
 
@@ -26,6 +25,5 @@ void random_administration(struct buffer *batch, uint64_t now_ms, uint64_t quota
 void set_with_token(struct buffer *batch, uint64_t now_ms, uint64_t quota);
 
 void random_transaction(struct buffer *batch, uint64_t now_ms, uint64_t quota);
+void random_atomic(struct buffer *batch, uint64_t now_ms, uint64_t quota);
 void random_once(struct buffer *batch, uint64_t now_ms, uint64_t quota);
-
-#endif

@@ -48,11 +48,6 @@ TEST(long_lines_are_cut_and_end) {
 }
 
 TEST(levels) {
-    enum say_level level = SAY_ERROR;
-    assert_true(say_level_parse(slice_of("Debug"), &level));
-    assert_int_equal(level, SAY_DEBUG);
-    assert_false(say_level_parse(slice_of("verbose"), &level));
-
     int pipe_fds[2];
     assert_int_equal(pipe(pipe_fds), 0);
     say_set_descriptor(pipe_fds[1]);

@@ -16,6 +16,7 @@ invoke_kv_repository_suite: ./
 invoke_kv_repository_components: ""
 invoke_kv_repository_key: ""
 invoke_kv_backports: true
+invoke_kv_level_after: ""
 
 # --- the node
 invoke_kv_shards: 8
@@ -55,6 +56,9 @@ invoke_kv_backup_at: "03:00"
 invoke_kv_backup_keep_daily: 7
 invoke_kv_backup_keep_weekly: 4
 invoke_kv_backup_keep_monthly: 12
+invoke_kv_backup_keep_archive_days: 0
+invoke_kv_backup_rate: ""
+invoke_kv_backup_scratch: ""
 
 # --- patience
 invoke_kv_wait_s: 180

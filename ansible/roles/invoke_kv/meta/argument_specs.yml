@@ -13,6 +13,13 @@ argument_specs:
         description: Number of this host's node, different on every host. Never changes, is never used again.
         type: int
         required: true
+      invoke_kv_role:
+        description:
+          - A reader holds copies of all data and answers reads nearby, but never votes, and nobody waits for it.
+          - To change it, remove the node, empty its data directory and add it again.
+        type: str
+        choices: [voter, reader]
+        default: voter
       invoke_kv_group:
         description: Group of the inventory whose hosts are the cluster's nodes.
         type: str
@@ -38,7 +45,10 @@ argument_specs:
         elements: path
         default: []
       invoke_kv_version:
-        description: Version of the package that apt installs, such as 0.1.0-1+deb12. Empty means the newest.
+        description:
+          - Version of the package, such as 0.1.20261222001445-1+deb12. upgrade.yml takes it from invoke_kv_package_files,
+            from what the hosts have kept in /var/cache/invoke-kv, or from apt.
+          - Empty means that of invoke_kv_package_files, else the newest that apt knows.
         type: str
         default: ""
       invoke_kv_repository:
@@ -168,7 +178,7 @@ argument_specs:
         no_log: true
         default: ""
       invoke_kv_backup_at:
-        description: Time of the day, by the hosts' clocks, from which on the backup of the day is made.
+        description: Time of the day, by the hosts' clocks, from which on the backup of the day is made, such as 22:30.
         type: str
         default: "03:00"
       invoke_kv_backup_keep_daily:
@@ -183,11 +193,35 @@ argument_specs:
         description: How many months keep one.
         type: int
         default: 12
+      invoke_kv_backup_keep_archive_days:
+        description: How many days back any moment can be restored. 0 means back to the oldest backup.
+        type: int
+        default: 0
+      invoke_kv_backup_rate:
+        description: What backups take from nodes and target in a second, such as 32MiB, which is what empty means.
+        type: str
+        default: ""
+      invoke_kv_backup_scratch:
+        description:
+          - Directory on each host with room for twice the data, where backups are made and proved. It is made where there
+            is none.
+          - Empty means /var/cache/invoke-kv-backup.
+        type: str
+        default: ""
+      invoke_kv_level_after:
+        description:
+          - How long after the last node's upgrade the cluster uses the new feature level by itself, such as 12h or 7d, or
+            never. Until then each node can go back to the release before. invoke-kv cluster level uses it at once.
+          - Empty leaves it as it is, a day when nobody said otherwise.
+        type: str
+        default: ""
       invoke_kv_wait_s:
         description: Seconds to wait for a cluster to be well.
         type: int
         default: 180
       invoke_kv_prometheus_targets_file:
-        description: File on the controller to which the targets for Prometheus (file_sd) are written. Empty means none.
+        description:
+          - File on the controller to which the targets for Prometheus (file_sd) are written, as JSON when its name ends in
+            .json, else as YAML. Empty means none.
         type: str
         default: ""

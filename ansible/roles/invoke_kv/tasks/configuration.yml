@@ -27,11 +27,4 @@
     checked: /run/invoke-kv-checked.conf
 
 - name: Write the targets for Prometheus
-  ansible.builtin.template:
-    src: prometheus-targets.yml.j2
-    dest: "{{ invoke_kv_prometheus_targets_file }}"
-    mode: "0644"
-  delegate_to: localhost
-  become: false
-  run_once: true
-  when: invoke_kv_prometheus_targets_file | length > 0
+  ansible.builtin.import_tasks: targets.yml

@@ -1,3 +1,6 @@
+- name: Take the readers in
+  ansible.builtin.import_tasks: add_readers.yml
+
 # What a new cluster is handed over with, once: a project, its token, and how an application uses them.
 - name: Make the first project
   ansible.builtin.import_tasks: first_project.yml

@@ -28,7 +28,7 @@
     blank: "{{ looked_at | selectattr('invoke_kv_is_blank') | map(attribute='inventory_hostname') | list }}"
     are_all_blank: "{{ groups[invoke_kv_group] | difference(blank) | length == 0 }}"
     missing: "{{ invoke_kv_package_files | select('match', '/') | reject('exists') | list }}"
-    are_enough: "{{ invoke_kv_members | length >= 3 or fewer_than_three | default(false) | bool }}"
+    are_enough: "{{ invoke_kv_members | rejectattr('role', 'equalto', 'reader') | length >= 3 or fewer_than_three | default(false) | bool }}"
     others: >-
       {{ (query('ansible.builtin.fileglob', invoke_kv_pki_dir ~ '/node-*.pem') if invoke_kv_pki_dir is directory else [])
       | map('basename') | sort | difference(invoke_kv_members | map(attribute='id') | map('regex_replace', '^(.*)$', 'node-\1.pem') | list) }}

@@ -1,5 +1,12 @@
 # Backups that the nodes make by themselves, and the archive of what is written in between. Both read these files
 # whenever they are changed.
+# One that is there stays as it is: it may have other uses.
+- name: Make the directory where backups are made
+  ansible.builtin.command:
+    argv: [install, -d, -o, invoke-kv, -g, invoke-kv, -m, "0700", "{{ invoke_kv_backup_scratch }}"]
+    creates: "{{ invoke_kv_backup_scratch }}"
+  when: invoke_kv_backup_target | length > 0 and invoke_kv_backup_scratch | length > 0
+
 - name: Write where backups go, and which stay
   invoke_kv_files:
     files: "{{ (key if invoke_kv_backup_key else []) + (credentials if invoke_kv_backup_access_key else []) + settings }}"

@@ -1,38 +1,20 @@
-# The package may be newer than the process: a run was cut off between the two, or apt upgraded it. Where dpkg was cut
-# off it first ends what it was in the middle of.
-- name: Ask which version is installed, and whether the node runs it
-  ansible.builtin.command:
-    argv:
-      - sh
-      - -euc
-      - |
-        [ "$1" = True ] || dpkg --force-confdef --force-confold --configure -a >&2
-        dpkg-query --show --showformat='${Version}\n' invoke-kv
-        readlink "/proc/$(systemctl show --property=MainPID --value invoke-kv.service)/exe" || true
-      - sh
-      - "{{ ansible_check_mode }}"
-  environment:
-    DEBIAN_FRONTEND: noninteractive
-  register: invoke_kv_query
-  changed_when: false
-  check_mode: false
-
-- name: Make the repository known
-  ansible.builtin.include_tasks: repository.yml
-  when: invoke_kv_repository | length > 0
-
-- name: Find out which version is wanted
-  ansible.builtin.import_tasks: wanted.yml
-
+# upgrade_look.yml comes first.
 - name: Restart a node that runs what was installed before
   ansible.builtin.include_tasks: restart.yml
-  when: invoke_kv_wanted == invoke_kv_installed and '(deleted)' in invoke_kv_query.stdout and not ansible_check_mode
+  when: invoke_kv_step == 'restart' and not ansible_check_mode
 
 - name: Upgrade, or go back
-  when: invoke_kv_wanted != invoke_kv_installed
+  when: invoke_kv_step == 'upgrade'
   block:
-    - name: Keep the package that is installed, for a way back
-      ansible.builtin.include_tasks: keep_package.yml
+    - name: Find the package that is installed, for a way back
+      ansible.builtin.include_tasks: find_package.yml
+      vars:
+        invoke_kv_find: "{{ invoke_kv_installed }}"
+      when: invoke_kv_installed | length > 0
+
+    - name: Remember the way back
+      ansible.builtin.set_fact:
+        invoke_kv_kept: "{{ invoke_kv_brought if invoke_kv_installed else invoke_kv_new }}"
 
     - name: Wait until the cluster can spare the node
       ansible.builtin.import_tasks: wait_healthy.yml
@@ -40,16 +22,10 @@
     - name: Upgrade this node
       when: not ansible_check_mode
       block:
-        - name: Install from files
-          ansible.builtin.include_tasks: install_files.yml
-          when: invoke_kv_package_files | length > 0
-
-        - name: Install from the repository
-          ansible.builtin.apt:
-            name: "invoke-kv={{ invoke_kv_wanted }}"
-            install_recommends: false
-            allow_downgrade: true
-          when: invoke_kv_package_files | length == 0
+        - name: Install the packages
+          ansible.builtin.include_tasks: install_package.yml
+          vars:
+            invoke_kv_to_install: "{{ invoke_kv_new }}"
 
         - name: The new version takes the configuration
           ansible.builtin.command: runuser -u invoke-kv -- invoke-kvd --check-config --config {{ invoke_kv_etc }}/invoke-kvd.conf
@@ -71,13 +47,10 @@
             state: absent
           changed_when: false
       rescue:
-        - name: Put the old package back # noqa command-instead-of-module
-          ansible.builtin.command:
-            argv: [apt-get, install, -y, -q, --allow-downgrades, --no-install-recommends,
-                   -o, 'Dpkg::Options::=--force-confdef', -o, 'Dpkg::Options::=--force-confold', "{{ invoke_kv_kept }}"]
-          environment:
-            DEBIAN_FRONTEND: noninteractive
-          changed_when: true
+        - name: Put the old package back
+          ansible.builtin.include_tasks: install_package.yml
+          vars:
+            invoke_kv_to_install: "{{ invoke_kv_kept }}"
 
         # It may be in the middle of starting, or have given up.
         - name: Restart the node with the old version

@@ -1,4 +1,4 @@
-# Goes on once every node is a caught-up voter of every shard, by its own word and by that of all others:
+# Goes on once every node but readers is a caught-up voter of every shard, by its own word and by that of all others:
 # then one more can be stopped.
 - name: Wait until the cluster is well
   ansible.builtin.command:

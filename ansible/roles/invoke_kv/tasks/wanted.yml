@@ -1,15 +1,18 @@
-- name: Ask the files for their version
+# Which version is wanted, and its packages, brought to the host: invoke_kv_wanted, invoke_kv_new and the feature level
+# that it knows, invoke_kv_wanted_level.
+- name: Ask the files what they are
   ansible.builtin.command:
-    argv: [dpkg-deb, --field, "{{ item }}", Version]
-  loop: "{{ invoke_kv_package_files | select('search', '/invoke-kv_[^/]*[.]deb$') | list }}"
-  register: invoke_kv_file_versions
+    argv: [dpkg-deb, --show, '--showformat=${Package} ${Version} ${Architecture} ${Provides}', "{{ item }}"]
+  loop: "{{ invoke_kv_package_files }}"
+  register: invoke_kv_files
   delegate_to: localhost
   become: false
+  run_once: true
   changed_when: false
   check_mode: false
 
 - name: Ask the repository for its version
-  when: invoke_kv_package_files | length == 0
+  when: invoke_kv_package_files | length == 0 and invoke_kv_version | length == 0
   block:
     - name: Read the lists of packages
       ansible.builtin.apt:
@@ -24,16 +27,26 @@
       changed_when: false
       check_mode: false
 
-    - name: Apt knows a version
-      ansible.builtin.assert:
-        that: invoke_kv_version | length > 0 or invoke_kv_candidate.stdout is search('Candidate.[ ][0-9]')
-        fail_msg: >-
-          apt knows no package invoke-kv on {{ inventory_hostname }}: set invoke_kv_repository, or
-          invoke_kv_package_files
-        quiet: true
+- name: A version is known
+  ansible.builtin.assert:
+    that: invoke_kv_version | length > 0 or invoke_kv_offered | length > 0
+    fail_msg: >-
+      {% if invoke_kv_package_files %}
+      none of invoke_kv_package_files is a package invoke-kv
+      {% else %}
+      apt knows no package invoke-kv on {{ inventory_hostname }}: set invoke_kv_repository, or invoke_kv_package_files
+      {% endif %}
+    quiet: true
 
-- name: Remember the version
+- name: Bring the packages to the host
+  ansible.builtin.include_tasks: "{{ 'bring_files.yml' if is_in_files else 'find_package.yml' }}"
+  vars:
+    is_in_files: "{{ invoke_kv_package_files | length > 0 and invoke_kv_version in ['', invoke_kv_offered] }}"
+    invoke_kv_find: "{{ invoke_kv_version or invoke_kv_offered }}"
+
+- name: Remember what is wanted
   ansible.builtin.set_fact:
-    invoke_kv_wanted: >-
-      {{ invoke_kv_file_versions.results[0].stdout if invoke_kv_package_files | length > 0
-      else (invoke_kv_version or invoke_kv_candidate.stdout | regex_search('Candidate: (\S+)', '\1') | first) }}
+    invoke_kv_wanted: "{{ invoke_kv_version or invoke_kv_offered }}"
+    invoke_kv_new: "{{ invoke_kv_brought }}"
+    # Packages from before level 3 do not tell it.
+    invoke_kv_wanted_level: "{{ invoke_kv_provides | regex_search('invoke-kv-level \\(= ([0-9]+)\\)', '\\1') | default(['2'], true) | first }}"

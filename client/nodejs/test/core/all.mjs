@@ -1,14 +1,20 @@
 // One suite for every kv: over a cluster, over a local node and in memory. So they cannot drift apart.
 //
-// fresh({ quota }) gives a kv without keys, later(kv, ms) lets time pass.
+// fresh({ quota, values }) gives a kv without keys, later(kv, ms) lets time pass.
+import { atomic } from './atomic.mjs';
 import { changes } from './changes.mjs';
 import { commands } from './commands.mjs';
 import { expiry } from './expiry.mjs';
 import { keys } from './keys.mjs';
+import { locks } from './locks.mjs';
+import { options } from './options.mjs';
+import { rich } from './rich.mjs';
+import { streams } from './streams.mjs';
 import { values } from './values.mjs';
+import { watches } from './watches.mjs';
 
 export function suite(target) {
-  for (const part of [keys, values, expiry, changes, commands]) {
+  for (const part of [keys, values, streams, rich, expiry, changes, atomic, locks, watches, commands, options]) {
     part(target);
   }
 }

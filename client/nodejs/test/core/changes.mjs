@@ -108,52 +108,6 @@ export function changes({ fresh, later }) {
     await assert.rejects(kv.incr('n', '1'), { name: 'TypeError', message: 'what is added must be a number, not a value of type string' });
   });
 
-  test('watch', async () => {
-    const kv = await fresh();
-    const watch = kv.watch('w:');
-    assert.equal((await watch.next()).value.type, 'ready');
-    await kv.set('other', 1);
-    await kv.set('w:ü', 1);
-    await kv.set('w:ü', 2, 200);
-    await kv.command(['PERSIST', 'w:ü']);
-    await kv.command(['PEXPIRE', 'w:ü', 100]);
-    await later(kv, 100);
-    await kv.set('w:1', 1);
-    await kv.delete('w:1');
-    await kv.clear();
-    const seen = [];
-    for await (const event of watch) {
-      if (event.type === 'change') {
-        assert.ok(event.index > 0);
-        seen.push(`${event.kind} ${event.key}`);
-      }
-      if (seen.length === 8) {
-        break;
-      }
-    }
-    assert.deepEqual(seen, [
-      'set w:ü', 'set w:ü', 'persist w:ü', 'expire w:ü', 'expired w:ü', 'set w:1', 'del w:1', 'clear ',
-    ]);
-    assert.deepEqual(await watch.next(), { value: undefined, done: true });
-  });
-
-  test('a watch goes on where another one ended', async () => {
-    const kv = await fresh();
-    const first = kv.watch();
-    const { value: ready } = await first.next();
-    first.close();
-    await kv.setMany({ a: 1 });
-    await kv.set('b', 1);
-    const seen = [];
-    for await (const event of kv.watch('', { from: ready.index })) {
-      seen.push(...(event.type === 'change' ? [event.key] : []));
-      if (seen.length === 2) {
-        break;
-      }
-    }
-    assert.deepEqual(seen, ['a', 'b']);
-  });
-
   test('signals and timeouts', async () => {
     const kv = await fresh();
     await kv.set('key', 1, null, { timeout: 10000 });

@@ -16,6 +16,27 @@ export function expiry({ fresh, later }) {
     assert.equal(await kv.ttl('nothing'), null);
   });
 
+  test('another life for a key', async () => {
+    const kv = await fresh();
+    assert.deepEqual([await kv.expire('nothing', 1000), await kv.persist('nothing')], [false, false]);
+    await kv.set('session', { user: 7 }, 300);
+    assert.equal(await kv.expire('session', 500000), true);
+    await later(kv, 300);
+    assert.deepEqual(await kv.get('session'), { user: 7 });
+    const left = await kv.ttl('session');
+    assert.ok(left > 400000 && left <= 500000, `${left}`);
+    assert.deepEqual([await kv.persist('session'), await kv.persist('session'), await kv.ttl('session')], [true, false, Infinity]);
+    assert.equal(await kv.expire('session', 0.5), true);
+    await later(kv, 1);
+    assert.equal(await kv.has('session'), false);
+    for (const ttl of [0, null, undefined, Infinity]) {
+      const message = `expire() needs milliseconds, not ${ttl}: persist() has a key live for ever`;
+      await assert.rejects(kv.expire('key', ttl), { name: 'RangeError', message });
+    }
+    await assert.rejects(kv.expire('key', -1), RangeError);
+    await assert.rejects(kv.expire('key', '5'), TypeError);
+  });
+
   test('a key expires, for every method', async () => {
     const kv = await fresh();
     await kv.set('key', 1, 300);

@@ -26,6 +26,7 @@ const calls = (kv, key) => [
   () => kv.setMany([[key, 1]]), () => kv.deleteMany([key]), () => kv.getText(key), () => kv.setText(key, 'x'),
   () => kv.getBytes(key), () => kv.setBytes(key, new Uint8Array(1)), () => kv.incr(key), () => kv.getVersioned(key),
   () => kv.cas(key, 0, 1), () => kv.casDelete(key, 1), () => kv.update(key, () => 1), () => kv.ttl(key),
+  () => kv.expire(key, 1000), () => kv.persist(key),
 ];
 
 async function collect(list) {
@@ -57,7 +58,7 @@ export function keys({ fresh }) {
       }
     }
     const long = 'k'.repeat(65537);
-    const tooBig = { name: 'KvError', code: 'TOO_BIG', retryable: false, message: 'larger than a limit' };
+    const tooBig = { name: 'KvError', code: 'TOO_BIG', retryable: false, message: /^larger than a limit$|^TOOBIG key of 65537 bytes / };
     for (const call of calls(kv, long)) {
       await assert.rejects(call, tooBig, `${call}`);
     }

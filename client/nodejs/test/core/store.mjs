@@ -5,12 +5,12 @@ let projects = 0;
 
 export function overStore(store) {
   return {
-    async fresh(options) {
+    async fresh({ quota = undefined, ...options } = {}) {
       const name = `suite-${process.pid}-${(projects += 1)}`;
-      if (options !== undefined) {
-        await store.command(['PROJECT', 'CREATE', name, 'QUOTA', options.quota]);
+      if (quota !== undefined) {
+        await store.command(['PROJECT', 'CREATE', name, 'QUOTA', quota]);
       }
-      return store.project(name);
+      return store.project(name, options);
     },
     // The servers' clock and this one need not agree to the millisecond.
     later: (kv, ms) => sleep(ms + 200),

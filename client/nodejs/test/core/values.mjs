@@ -105,14 +105,40 @@ export function values({ fresh }) {
     assert.equal(await kv.setText('raw', 'not JSON, grün'), undefined);
     assert.equal(await kv.getText('raw'), 'not JSON, grün');
     assert.equal(await kv.getText('nothing'), null);
-    const message = 'the value is not JSON: it was not written by kv.set()';
+    const message = 'the value of "raw" is not JSON: it was not written by kv.set()';
     for (const call of [kv.get('raw'), kv.getMany(['raw']), kv.getVersioned('raw'), kv.list('', { values: true }).next()]) {
-      await assert.rejects(call, { name: 'KvError', code: 'NOT_JSON', retryable: false, message });
+      await assert.rejects(call, { name: 'KvError', code: 'NOT_JSON', retryable: false, message, keys: ['raw'] });
     }
     await kv.setManyText([['a', 'x'], ['b', '', 100000]]);
     assert.deepEqual(await kv.getManyText(['a', 'b', 'c']), ['x', '', null]);
     await assert.rejects(kv.setText('raw', 1), { name: 'TypeError', message: 'a text must be a well-formed string, not 1' });
     await assert.rejects(kv.setText('raw', '\ud800'), TypeError);
+  });
+
+  test('texts of others among JSON', async () => {
+    const kv = await fresh();
+    const all = Array.from({ length: 250 }, (_, i) => `k${i}`);
+    await kv.setMany(all.map((key) => [key, key]));
+    await kv.setManyText([['k7', 'plain'], ['k200', '{']]);
+    const foreign = await kv.getMany(all).catch((error) => error);
+    assert.equal(foreign.message, 'the values of "k7", "k200" are not JSON: they were not written by kv.set()');
+    assert.deepEqual([foreign.code, foreign.keys], ['NOT_JSON', ['k7', 'k200']]);
+    // A list goes on behind them.
+    const list = kv.list('', { values: true });
+    const seen = new Set();
+    const told = [];
+    while (!list.done) {
+      try {
+        for await (const [key, value] of list) {
+          assert.equal(value, key);
+          seen.add(key);
+        }
+      } catch (/** @type {any} */ error) {
+        assert.equal(error.code, 'NOT_JSON');
+        told.push(...error.keys);
+      }
+    }
+    assert.deepEqual([seen.size, new Set(told)], [248, new Set(['k7', 'k200'])]);
   });
 
   test('bytes', async () => {

@@ -43,6 +43,10 @@ function parser(command) {
     }
     const words = [];
     let at = head.next;
+    if (at === 2) { // an empty line is nothing
+      buffer = buffer.subarray(at);
+      return true;
+    }
     for (let i = 0; i < head.value; i++) {
       const size = line(at);
       if (size === null || buffer.length < size.next + size.value + 2) {

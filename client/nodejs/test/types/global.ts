@@ -8,5 +8,5 @@ export async function start(): Promise<void> {
   globalThis.kv = createMemoryKv();
   await kv.set('a', 1);
   // @ts-expect-error
-  await kv.set('a', undefined);
+  await kv.put('a', 1);
 }

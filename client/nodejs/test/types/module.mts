@@ -1,5 +1,7 @@
+/// <reference types="invoke-kv/global" />
 // Compiled, never run: what the types of the package allow, and what they refuse.
 import invokeKv, { connect, createMemoryKv, KvError, type Kv, type Storable, type Watch } from 'invoke-kv';
+import { createReadStream } from 'node:fs';
 import KeyvDefault, { createKeyv, KeyvInvoke } from 'invoke-kv/keyv';
 import { startLocal, type LocalCluster } from 'invoke-kv/local';
 import { createMemoryKv as fromMemory, type MemoryKv } from 'invoke-kv/memory';
@@ -25,30 +27,8 @@ async function values(kv: Kv): Promise<void> {
   await kv.set('a', true, null, { expiresAt: new Date(), timeout: 5 });
   const save = <T extends Storable>(value: T) => kv.set('a', value);
   await save(user);
-  // @ts-expect-error there may be nothing to store
-  await kv.set('a', found);
-  // @ts-expect-error
-  await kv.set('a', undefined);
   // @ts-expect-error
   await kv.set('a');
-  // @ts-expect-error
-  await kv.set('a', 10n);
-  // @ts-expect-error
-  await kv.set('a', () => 1);
-  // @ts-expect-error
-  await kv.set('a', class {});
-  // @ts-expect-error
-  await kv.set('a', Symbol('x'));
-  // @ts-expect-error a forgotten `await`
-  await kv.set('a', kv.get('b'));
-  // @ts-expect-error it would be stored as {}
-  await kv.set('a', new Map([['b', 1]]));
-  // @ts-expect-error
-  await kv.set('a', new Set([1]));
-  // @ts-expect-error for setBytes()
-  await kv.set('a', new Uint8Array(1));
-  // @ts-expect-error
-  await kv.cas('a', 1, undefined);
   // @ts-expect-error a ttl is a number
   await kv.set('a', 1, '1000');
   // @ts-expect-error a key is a string
@@ -82,12 +62,74 @@ async function calls(kv: Kv): Promise<void> {
   await kv.setMany([['a', 1, 1000]]);
   await kv.setMany({ a: 1 });
   const sum: number = await kv.update('n', (n: number | null) => (n ?? 0) + 1);
+  const changed: User = await kv.update<User>('u', (old) => ({ name: old?.name ?? 'x', seen: new Date() }));
+  const counted: number = await kv.update<number>('n', async (n) => (n ?? 0) + 1);
   await kv.update('cart', async (cart) => ({ ...cart, items: 1 }), 60000, { timeout: 100 });
   // @ts-expect-error a function that returns nothing
   await kv.update('cart', (cart) => {
     cart.items = 1;
   });
-  void [name, stored, created, deleted, bytes, all, sum];
+  void [name, stored, created, deleted, bytes, all, sum, changed, counted];
+}
+
+async function richValues(): Promise<void> {
+  await using store = await connect('127.0.0.1:7101');
+  const kv = store.project('p', { values: 'rich', token: 't' });
+  await kv.set('a', new Map([['b', new Set([1n])]]), 1000);
+  await kv.set('a', { at: new Date(), left: undefined, bytes: new Uint8Array(1) });
+  const created: boolean = await kv.set('a', 10n, null, { ifMissing: true });
+  const seen: Set<string> = await kv.update<Set<string>>('seen', (old) => new Set([...(old ?? []), 'x']));
+  const anyKv: Kv = kv; // also as the global
+  globalThis.kv = kv;
+  const memory = createMemoryKv({ values: 'rich' });
+  memory.advance(5);
+  await memory.set('a', 1n);
+  // @ts-expect-error
+  store.project('p', { values: 'yaml' });
+  store.on('leader', ({ shard, node }) => void [shard + 1, node?.length]).once('disconnect', ({ reason }) => reason.length);
+  // @ts-expect-error there is no such event
+  store.on('conect', () => {});
+  void [created, seen, anyKv];
+}
+
+async function steps(kv: Kv): Promise<void> {
+  const { ok, versions } = await kv.atomic().check('stock', 412).set('order:7', user, 1000).sum('stock', -1).commit();
+  const version: number | undefined = versions.get('stock');
+  const result = await kv.atomic().get('a').set('b', 1, null, { keepTtl: true }).commit({ timeout: 5 });
+  const why: string = result.ok ? String(result.entries.get('a')?.value) : result.failed;
+  for await (const key of kv.list('user:', { start: 'user:1', end: 'user:5', reverse: true, limit: 5 })) {
+    key.length;
+  }
+  await using lock = await kv.lock('report', { ttl: 1000 });
+  await kv.atomic().check(lock).delete('a').commit({ signal: lock.signal });
+  const held: boolean = await lock.unlock();
+  // @ts-expect-error a key needs a version
+  kv.atomic().check('stock');
+  void [ok, version, why, held, lock.number + 1];
+}
+
+async function streams(kv: Kv): Promise<void> {
+  const stream: ReadableStream<Uint8Array> | null = await kv.getStream('film');
+  if (stream !== null) {
+    await kv.setStream('copy', stream, 1000);
+  }
+  await kv.setStream('log', createReadStream('/var/log/messages'), null, { timeout: 1000 });
+  // @ts-expect-error a text is no source
+  await kv.setStream('log', 5);
+}
+
+async function watches(kv: Kv): Promise<void> {
+  for await (const event of kv.watch<User>('user:', { values: true })) {
+    if (event.type === 'change' && event.value !== null) {
+      event.value.name.length + event.version + event.kind.length;
+    }
+  }
+  for await (const [user, other] of kv.watch<User>(['user:1', 'user:2'])) {
+    const name: string | undefined = user.value?.name;
+    void [name, other.key.length];
+  }
+  // @ts-expect-error events have no values unless they are asked for
+  for await (const event of kv.watch('x')) event.value;
 }
 
 export async function use(): Promise<void> {
@@ -97,7 +139,7 @@ export async function use(): Promise<void> {
   store.project('p', { consistency: 'strict' });
   const memory: MemoryKv = createMemoryKv({ now: () => 5, quota: 1000 });
   memory.advance(1000);
-  await Promise.all([values(kv), calls(fromMemory())]);
+  await Promise.all([values(kv), calls(fromMemory()), richValues(), watches(kv), steps(kv), streams(kv)]);
   const adapter = new KeyvInvoke({ store, namespaces: 'projects' });
   new KeyvDefault({ connection: { nodes: [] } });
   // @ts-expect-error either a store or a connection

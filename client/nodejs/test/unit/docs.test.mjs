@@ -1,7 +1,9 @@
 // The functions in docs/nodejs.md do what the text around them says.
 import assert from 'node:assert/strict';
+import { EventEmitter } from 'node:events';
 import fs from 'node:fs';
 import { createRequire } from 'node:module';
+import { Writable } from 'node:stream';
 import { test } from 'node:test';
 import memory from '../../lib/memory.js';
 
@@ -16,6 +18,22 @@ function functionWith(word, kv) {
   new Function('module', 'require', 'kv', code)(module, require, kv);
   return module.exports;
 }
+
+// Runs the indented block with this word in it. A comment that is a value says what its line gives.
+async function runBlock(word, scope) {
+  const block = text.split(/\n(?=\S)/).flatMap((part) => part.split(/\n\n(?= {4}\S)/)).find((part) => part.startsWith('    ') && part.includes(word)) ?? '';
+  let checked = 0;
+  const same = (value, expected) => {
+    assert.deepEqual(value, expected);
+    checked += 1;
+  };
+  const code = block.replace(/^ *(.*); \/\/ (\d+n?|null|true|false|[[{'].*)$/gm, (_, expression, value) => `same(${expression}, ${value});`);
+  const run = Object.getPrototypeOf(async () => {}).constructor;
+  await new run('same', ...Object.keys(scope), code)(same, ...Object.values(scope));
+  return checked;
+}
+
+const store = { project: (name, options) => memory.createMemoryKv({ name, ...options }) };
 
 function response() {
   return {
@@ -43,6 +61,7 @@ test('the lock is held by one, and given back', async () => {
   assert.deepEqual(codes.sort(), [200, 409, 409, 409, 409]);
   assert.equal(await kv.has('lock:report'), false);
   assert.equal((await call(handler)).code, 200);
+  assert.equal(typeof (await kv.get('report')).madeAt, 'number');
   // Somebody else's lock stays.
   await kv.set('lock:report', 'another', 30000);
   assert.equal((await call(handler)).code, 409);
@@ -57,4 +76,80 @@ test('the limit holds, however many come at once', async () => {
   const answers = await Promise.all(Array.from({ length: 120 }, () => call(handler, { ip: '::1' })));
   assert.equal(answers.filter(({ code }) => code === 429).length, 20);
   assert.equal((await call(handler, { ip: '::2' })).code, 200);
+});
+
+test('a session lives as long as it is used', async () => {
+  const kv = memory.createMemoryKv();
+  const handler = functionWith('session:', kv);
+  const ask = async () => (await call(handler, { query: { id: 1 } })).code;
+  await kv.set('session:1', { user: 7 }, 1800000);
+  for (let i = 0; i < 3; i++) {
+    kv.advance(1700000);
+    assert.equal(await ask(), 200);
+  }
+  kv.advance(1800000);
+  assert.equal(await ask(), 401);
+});
+
+test('values come back as they were', async () => {
+  assert.equal(await runBlock("values: 'rich'", { store }), 3);
+});
+
+test('files come and go', async () => {
+  const kv = memory.createMemoryKv();
+  const handler = /** @type {any} */ (functionWith('setStream(', kv));
+  const ask = async (req) => {
+    const written = /** @type {Buffer[]} */ ([]);
+    const write = (piece, _, done) => {
+      written.push(piece);
+      done();
+    };
+    const { code, status } = response();
+    const res = Object.assign(new Writable({ write }), { code, status });
+    await handler({ query: { name: 'a' }, ...req }, res);
+    return [res.code, Buffer.concat(written).toString()];
+  };
+  assert.deepEqual(await ask({ method: 'GET' }), [404, '']);
+  assert.deepEqual(await ask({ method: 'PUT', [Symbol.iterator]: () => ['hello ', 'there'].values() }), [204, '']);
+  assert.deepEqual(await ask({ method: 'GET' }), [200, 'hello there']);
+});
+
+test('an order is taken as a whole', async () => {
+  const kv = memory.createMemoryKv();
+  await kv.set('stock', 5);
+  assert.equal(await runBlock(".sum('stock'", { kv }), 2);
+  assert.deepEqual(await kv.getMany(['stock', 'order:7']), [3, { apples: 2, of: 5 }]);
+});
+
+test('a page of the last orders', async () => {
+  const kv = memory.createMemoryKv();
+  await kv.setMany(Object.fromEntries(Array.from({ length: 9 }, (_, i) => [`order:${i}`, i])));
+  const shown = [];
+  await runBlock("end: 'order:8'", { kv, show: (...entry) => shown.push(entry) });
+  assert.deepEqual([shown.length, shown[0], shown[7]], [8, ['order:7', 7], ['order:0', 0]]);
+});
+
+test('a loop over the latest state of some keys', async () => {
+  const kv = memory.createMemoryKv();
+  await kv.set('theme', 'dark');
+  const seen = [];
+  const use = (...values) => {
+    seen.push(values);
+    if (seen.length === 2) {
+      throw new Error('seen');
+    }
+    void kv.set('plan', 'large');
+  };
+  await assert.rejects(runBlock("kv.watch(['theme'", { kv, use }), { message: 'seen' });
+  assert.deepEqual(seen, [['dark', null], ['dark', 'large']]);
+});
+
+test('listeners of a store', async () => {
+  const events = new EventEmitter();
+  const lines = [];
+  await runBlock("store.on('connect'", { store: events, log: (line) => lines.push(line) });
+  events.emit('connect', { node: 'a:1' });
+  events.emit('disconnect', { node: 'a:1', reason: 'closed' });
+  events.emit('leader', { shard: 0, node: null });
+  assert.deepEqual(lines, ['a:1 answers', 'a:1 is lost: closed', 'nobody leads shard 0']);
 });

@@ -6,6 +6,21 @@ import { suite } from '../core/all.mjs';
 
 const { createMemoryKv, KvError } = /** @type {any} */ (memory);
 
+// Before the suite, which would have it said already.
+test('bytes that JSON makes numbers of are stored, and said once', async () => {
+  const kv = createMemoryKv();
+  const kinds = [];
+  const take = ({ code, message }) => kinds.push(code, /the (\w+) in a value: setBytes\(\)/.exec(message)?.[1]);
+  process.on('warning', take);
+  await kv.set('a', Buffer.from('x'));
+  await kv.set('b', { deep: [Buffer.from('y')], words: new Uint16Array([1, 2]) });
+  await kv.set('c', { 0: 1, type: 'Buffer', data: [{ type: 'Buffer', data: [] }] });
+  await new Promise(setImmediate);
+  process.off('warning', take);
+  assert.deepEqual(kinds, ['KV_CONTENT_LOST', 'Buffer', 'KV_CONTENT_LOST', 'Uint16Array']);
+  assert.deepEqual(await kv.get('a'), { type: 'Buffer', data: [120] });
+});
+
 suite({
   fresh: async (options) => createMemoryKv(options),
   later: async (kv, ms) => kv.advance(ms),
@@ -51,7 +66,7 @@ test('each has keys of its own, and bad options are refused', async () => {
   const [one, two] = [createMemoryKv(), createMemoryKv()];
   await one.set('key', 1);
   assert.equal(await two.get('key'), null);
-  assert.throws(() => createMemoryKv({ wrong: 1 }), TypeError);
+  assert.throws(() => createMemoryKv({ quotas: 1 }), { name: 'TypeError', message: 'createMemoryKv() has no option quotas; the nearest is quota' });
   assert.throws(() => createMemoryKv({ now: 5 }), TypeError);
   await assert.rejects(one.incr('x', 0.5), RangeError);
   await assert.rejects(one.command(['INFO']), KvError);

@@ -1,0 +1,14 @@
+# Readers take no part in the founding of a cluster, nor in that of one from a backup.
+- name: Add each reader
+  ansible.builtin.command:
+    argv: "{{ invoke_kv_cli + ['cluster', 'add', item.id | string] }}"
+  loop: "{{ invoke_kv_members | selectattr('role', 'equalto', 'reader') | list }}"
+  loop_control:
+    label: "{{ item.host }}"
+  register: invoke_kv_added
+  until: invoke_kv_added.rc == 0
+  retries: 6
+  delay: 5
+  changed_when: true
+  run_once: true
+  when: not ansible_check_mode

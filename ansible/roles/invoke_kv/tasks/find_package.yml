@@ -1,0 +1,43 @@
+# The package of version invoke_kv_find, which the host has kept or apt has: invoke_kv_brought, invoke_kv_provides.
+- name: Find the package
+  ansible.builtin.command:
+    argv:
+      - sh
+      - -euc
+      - |
+        is_there() {
+          for file in /var/cache/invoke-kv/*.deb; do
+            found=$(dpkg-deb --show --showformat='${Package} ${Version}' "$file" 2>/dev/null) || continue
+            [ "$found" != "invoke-kv $1" ] || return 0
+          done
+          return 1
+        }
+        if ! is_there "$1"; then
+          [ "$2" != True ] || exit 0
+          install -d /var/cache/invoke-kv
+          cd /var/cache/invoke-kv
+          apt-get download -q "invoke-kv=$1" >&2
+          is_there "$1"
+        fi
+        echo "$file"
+        dpkg-deb --field "$file" Provides
+      - sh
+      - "{{ invoke_kv_find }}"
+      - "{{ ansible_check_mode }}"
+  register: invoke_kv_package
+  changed_when: false
+  failed_when: false
+  check_mode: false
+
+- name: It is there
+  ansible.builtin.assert:
+    that: invoke_kv_package.rc == 0
+    fail_msg: >-
+      {{ inventory_hostname }} finds no package invoke-kv {{ invoke_kv_find }}: neither in /var/cache/invoke-kv, where it
+      keeps those that it had, nor does apt know it. Name its file in invoke_kv_package_files. Nothing was changed
+    quiet: true
+
+- name: Remember where it is
+  ansible.builtin.set_fact:
+    invoke_kv_brought: "{{ invoke_kv_package.stdout_lines[:1] }}"
+    invoke_kv_provides: "{{ invoke_kv_package.stdout_lines[1:] | join }}"

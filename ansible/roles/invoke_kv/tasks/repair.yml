@@ -1,0 +1,50 @@
+# A node that does not run has nothing to lose: it gets the wanted version, whole, and starts. Others may be in the same
+# state, so nobody is waited for.
+- name: Install the packages
+  ansible.builtin.include_tasks: install_package.yml
+  vars:
+    invoke_kv_to_install: "{{ invoke_kv_new }}"
+  when: invoke_kv_installed != invoke_kv_wanted or 'Damaged=yes' in invoke_kv_query.stdout
+
+- name: The version takes the configuration
+  ansible.builtin.command: runuser -u invoke-kv -- invoke-kvd --check-config --config {{ invoke_kv_etc }}/invoke-kvd.conf
+  changed_when: false
+
+- name: Start the node # noqa command-instead-of-module
+  ansible.builtin.command: "{{ item }}"
+  loop:
+    - systemctl daemon-reload
+    - systemctl reset-failed invoke-kv.service
+    - systemctl restart --no-block invoke-kv.service
+    - rm -f {{ invoke_kv_restart_mark }}
+  changed_when: true
+
+- name: Wait until it runs
+  ansible.builtin.command:
+    argv:
+      - sh
+      - -euc
+      - |
+        for _ in $(seq "$1"); do
+          state=$(systemctl show --property=ActiveState,NRestarts invoke-kv.service)
+          case $state in
+            *ActiveState=active*) exit 0 ;;
+            *ActiveState=failed* | *NRestarts=[3-9]*) break ;;
+          esac
+          sleep 1
+        done
+        journalctl --unit=invoke-kv --lines=8 --output=cat --no-pager >&2
+        exit 1
+      - sh
+      - "{{ invoke_kv_wait_s }}"
+  register: invoke_kv_started
+  changed_when: false
+  failed_when: false
+
+- name: It runs
+  ansible.builtin.assert:
+    that: invoke_kv_started.rc == 0
+    fail_msg: >-
+      {{ inventory_hostname }} does not start with {{ invoke_kv_wanted }} either; no node that runs was touched. The end of its
+      journal: {{ invoke_kv_started.stderr }}
+    quiet: true

@@ -1,0 +1,24 @@
+# Whether backups can be made as backup.conf says. Only a cluster that serves can tell.
+- name: Try where backups go
+  ansible.builtin.command:
+    argv:
+      - sh
+      - -euc
+      - |
+        # A release before this one cannot try.
+        invoke-kv backup --help | grep -q -e --check || exit 0
+        exec runuser -u invoke-kv -- invoke-kv backup --check "$1"
+      - sh
+      - "{{ invoke_kv_etc }}/backup.conf"
+  register: invoke_kv_tried
+  changed_when: false
+  failed_when: false
+  when: invoke_kv_backup_target | length > 0 and not ansible_check_mode
+
+- name: Backups can be made
+  ansible.builtin.assert:
+    that: invoke_kv_tried is skipped or invoke_kv_tried.rc == 0
+    fail_msg: >-
+      The cluster serves, but {{ inventory_hostname }} cannot back it up to {{ invoke_kv_backup_target }}:
+      {{ invoke_kv_tried.stderr | default('') | trim }}. Correct invoke_kv_backup_*, then run site.yml again
+    quiet: true

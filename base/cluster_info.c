@@ -1,0 +1,128 @@
+/* What the nodes say together: see base/node_info.h. */
+#include <string.h>
+
+#include "base/node_info.h"
+
+const struct node_info *cluster_leader(const struct cluster_info *cluster, unsigned shard) {
+    const struct node_info *leader = NULL;
+    for (unsigned i = 0; i < cluster->n_nodes; i++) {
+        const struct node_info *node = &cluster->nodes[i];
+        bool leads = node->is_up && strcmp(node->shards[shard].role, "leader") == 0;
+        if (leads && (leader == NULL || node->shards[shard].term > leader->shards[shard].term)) {
+            leader = node;
+        }
+    }
+    return leader;
+}
+
+const struct member_info *cluster_member(const struct cluster_info *cluster, unsigned shard,
+                                         uint64_t id) {
+    const struct node_info *leader = cluster_leader(cluster, shard);
+    for (unsigned i = 0; leader != NULL && i < leader->shards[shard].n_members; i++) {
+        if (leader->shards[shard].members[i].id == id) {
+            return &leader->shards[shard].members[i];
+        }
+    }
+    return NULL;
+}
+
+bool cluster_is_reader(const struct cluster_info *cluster, uint64_t id) {
+    for (unsigned i = 0; i < cluster->n_nodes; i++) {
+        const struct node_info *node = &cluster->nodes[i];
+        const struct link_info *link = node_info_link(node, id);
+        if (node->is_up && link != NULL && link->is_reader) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* Nodes do not tell at the same instant, so that only figures of one node can be compared. */
+bool cluster_lag(const struct cluster_info *cluster, const struct node_info *node, unsigned shard,
+                 uint64_t *lag) {
+    const struct node_info *leader = cluster_leader(cluster, shard);
+    const struct member_info *member = cluster_member(cluster, shard, node->id);
+    const struct shard_info *own = &node->shards[shard];
+    if (leader == NULL || !node->is_up || !own->is_known) {
+        return false;
+    }
+    uint64_t known = member != NULL ? own->commit : leader->shards[shard].commit;
+    *lag = known > own->applied ? known - own->applied : 0;
+    *lag += member != NULL ? member->behind : 0;
+    return true;
+}
+
+static bool knows_better(const struct node_info *node, const struct backup_summary *known) {
+    if (!known->is_wanted || node->backup_is_missing != known->is_missing) {
+        return !known->is_wanted || known->is_missing;
+    }
+    return known->is_missing ? node->backup_age_s > known->age_s
+                             : node->backup_age_s < known->age_s;
+}
+
+static void take_newest(uint64_t *to, uint64_t time_s) {
+    *to = time_s > *to ? time_s : *to;
+}
+
+/* Who knows of the latest is right: only timers tell, and nodes that are down do not hear them. */
+static void take_times(const struct cluster_info *cluster, struct backup_summary *backups) {
+    for (unsigned i = 0; i < cluster->n_nodes; i++) {
+        const struct node_info *node = &cluster->nodes[i];
+        if (node->is_up) {
+            take_newest(&backups->proved_s, node->backup_proved_s);
+            take_newest(&backups->newest_s, node->backup_newest_s);
+            take_newest(&backups->next_s, node->backup_next_s);
+        }
+    }
+    take_newest(&backups->newest_s, backups->proved_s);
+}
+
+/* A node that was down when a backup was proved may know of older ones only, or of none. */
+struct backup_summary cluster_backups(const struct cluster_info *cluster) {
+    struct backup_summary best = {.is_wanted = false};
+    for (unsigned i = 0; i < cluster->n_nodes; i++) {
+        const struct node_info *node = &cluster->nodes[i];
+        if (node->is_up && node->backup_age_s > 0 && knows_better(node, &best)) {
+            best = (struct backup_summary){.is_wanted = true,
+                                           .is_missing = node->backup_is_missing,
+                                           .age_s = node->backup_age_s};
+        }
+    }
+    take_times(cluster, &best);
+    return best;
+}
+
+uint64_t cluster_archive_age(const struct cluster_info *cluster) {
+    uint64_t age_s = UINT64_MAX;
+    for (unsigned i = 0; i < cluster->n_nodes; i++) {
+        const struct node_info *node = &cluster->nodes[i];
+        if (node->is_up && node->knows_archive && node->archive_age_s < age_s) {
+            age_s = node->archive_age_s;
+        }
+    }
+    return age_s == UINT64_MAX ? 0 : age_s;
+}
+
+bool cluster_reaches(const struct cluster_info *cluster, uint64_t id) {
+    for (unsigned i = 0; i < cluster->n_nodes; i++) {
+        const struct node_info *node = &cluster->nodes[i];
+        const struct link_info *link = node->id != id ? node_info_link(node, id) : NULL;
+        if (node->is_up && link != NULL && link->is_up) {
+            return true;
+        }
+    }
+    return false;
+}
+
+bool cluster_has_unseen_leader(const struct cluster_info *cluster, unsigned shard) {
+    for (unsigned i = 0; i < cluster->n_nodes; i++) {
+        uint64_t leader = cluster->nodes[i].is_up ? cluster->nodes[i].shards[shard].leader : 0;
+        for (unsigned k = 0; k < cluster->n_nodes; k++) {
+            const struct node_info *node = &cluster->nodes[k];
+            if (node->id == leader && !node->is_up && cluster_reaches(cluster, leader)) {
+                return true;
+            }
+        }
+    }
+    return false;
+}

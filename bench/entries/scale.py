@@ -1,0 +1,344 @@
+"""How the figures change with the number of keys and of projects, against the goals of the project.
+
+    bench/run scale --only rates        GET and SET among few keys and among many, and what a SET
+                                        writes to the disk of each node
+    bench/run scale --only clear        FLUSHDB and PROJECT DELETE of many keys, quotas beside them
+    bench/run scale --only projects     memory and latency with many projects
+    bench/run scale --keys 1000000 --clear-keys 100000 --projects 10000      smaller
+    bench/run scale --setting 'shard_cache = 16MiB'      another configuration; may be repeated
+"""
+
+import argparse
+import array
+import contextlib
+import functools
+import glob
+import os
+import random
+import statistics
+import sys
+import time
+from collections.abc import Callable, Iterator, Sequence
+from typing import Any
+
+from common import (
+    PROJECT,
+    Cluster,
+    Figures,
+    give_up,
+    lift_quota,
+    project_in,
+    redis_benchmark,
+    say,
+    serving,
+    shard_of,
+    sync_latency_ms,
+    verdict,
+    wait_until,
+    written_bytes,
+)
+
+MANY_CLIENTS = 50  # on a machine that all three nodes share, as many as it can serve
+FEW_CLIENTS = 4  # processors and disk have time left: what one call takes decides the rate
+VALUE = b"x" * 100
+FEW_KEYS = 10000
+FEW_PROJECTS = 1000
+PORTION = 500  # keys of one MSET, projects of one pipeline
+LOAD_AHEAD = 8  # MSETs under way
+CALLS = 3000  # of which a latency is the median
+CLEAR_QUOTA = 1 << 30
+CLEAR_REST_S = 2  # between loading and clearing, for what the load left to do
+LONGEST_REST_S = 300
+REST_BYTES = 1 << 16  # a second of them on all nodes is rest
+
+SLOWDOWN_GOAL = 0.75  # rate among many keys to rate among few
+ACKNOWLEDGE_GOAL_MS = 20
+RESIDENT_GOAL_MIB = 200
+
+
+def add_options(parser: argparse.ArgumentParser) -> None:
+    def number(name: str, default: int, what: str) -> None:
+        parser.add_argument(name, type=int, default=default, help=f"{what} ({default:,})")
+
+    parser.add_argument("--only", choices=MEASURES)
+    number("--keys", 10000000, "many keys, for the rates")
+    number("--clear-keys", 1000000, "keys to clear")
+    number("--projects", 100000, "many projects")
+    number("--rounds", 3, "of each rate, the median counts")
+    number("--requests", 200000, "of a round")
+    number("--clear-rounds", 5, "of FLUSHDB and of PROJECT DELETE")
+    number("--settle-s", 10, "seconds without writes to the disk that end a rest")
+    parser.add_argument("--random-order", action="store_true", help="keys are loaded in no order")
+    parser.add_argument("--setting", action="append", default=[], help="of the configuration")
+
+
+def connect(cluster: Cluster, project: str) -> Any:
+    return cluster.leader_of(project).client(project, timeout_s=60)
+
+
+def portions(what: str, numbers: Sequence[int]) -> Iterator[Sequence[int]]:
+    """Slices of the numbers; a terminal shows how many are done."""
+    started = time.monotonic()
+    for start in range(0, len(numbers), PORTION):
+        if sys.stdout.isatty():
+            print(f"\r  {what}: {start:,} of {len(numbers):,}", end="", flush=True)
+        yield numbers[start : start + PORTION]
+    rate = len(numbers) / (time.monotonic() - started)
+    say(f"{chr(13) if sys.stdout.isatty() else ''}  {what}: {len(numbers):,} ({rate:,.0f}/s)")
+
+
+def load(cluster: Cluster, project: str, first: int, end: int, in_order: bool = True) -> None:
+    """Writes the keys that redis-benchmark uses, from number `first` to `end`."""
+    numbers = array.array("I", range(first, end))
+    if not in_order:
+        random.shuffle(numbers)
+    with connect(cluster, project) as connection:
+        under_way = 0
+        for portion in portions(f"keys of project {project}", numbers):
+            pairs = ((b"key:%012d" % number, VALUE) for number in portion)
+            connection.send(b"MSET", *(word for pair in pairs for word in pair))
+            under_way += 1
+            if under_way == LOAD_AHEAD:
+                connection.read()
+                under_way -= 1
+        for _ in range(under_way):
+            connection.read()
+    cluster.wait_caught_up(600)
+
+
+# --- rates ---------------------------------------------------------------------------------------
+
+
+def rest(cluster: Cluster, calm_s: int) -> None:
+    """Until commits and merges of what was written are done."""
+    started = calm_since = time.monotonic()
+    before = sum(written_bytes(cluster))
+    while (now := time.monotonic()) < min(calm_since + calm_s, started + LONGEST_REST_S):
+        time.sleep(1)
+        written = sum(written_bytes(cluster))
+        if written - before > REST_BYTES:
+            calm_since = now
+        before = written
+
+
+class Rates:
+    """Of SET and GET, the round with the median rate; and what the disks had to write for a SET."""
+
+    def __init__(self, cluster: Cluster, clients: int, keys: int, options: argparse.Namespace):
+        requests = options.requests // (1 if clients == MANY_CLIENTS else 4)
+        port = cluster.leader_of().port
+        before = written_bytes(cluster)
+        rounds = [
+            redis_benchmark(port, clients, keys, requests, "-t", "set,get")
+            for _ in range(options.rounds)
+        ]
+        rest(cluster, options.settle_s)
+        sets = requests * options.rounds
+        self.title = f"-r {keys:,}, as many keys"
+        self.written = [(b - a) / sets for a, b in zip(before, written_bytes(cluster))]
+        self.figures: dict[str, Figures] = {
+            test: sorted(figures[test] for figures in rounds)[options.rounds // 2]
+            for test in ("SET", "GET")
+        }
+
+    def show(self) -> None:
+        for test, figures in self.figures.items():
+            say(f"  {self.title:<34} {test}  {figures}")
+        each = ", ".join(f"{size:,.0f}" for size in self.written)
+        say(f"  {self.title:<34} bytes to disk for a SET, each node: {each}")
+
+
+def measure_rates(directory: str, options: argparse.Namespace) -> bool:
+    rates: dict[int, list[Rates]] = {FEW_CLIENTS: [], MANY_CLIENTS: []}
+    with serving(directory, settings=options.setting) as cluster:
+        lift_quota(cluster)
+        for keys, loaded in ((FEW_KEYS, 0), (options.keys, FEW_KEYS)):
+            load(cluster, PROJECT, loaded, keys, not options.random_order)
+            rest(cluster, options.settle_s)
+            for clients, found in rates.items():
+                found.append(Rates(cluster, clients, keys, options))
+        resident_mib = max(node.rss_mib() for node in cluster.nodes)
+    met = all([show_rates(clients, *found) for clients, found in rates.items()])
+    say(f"  resident memory of the largest node: {resident_mib:.0f} MiB")
+    return met
+
+
+def show_rates(clients: int, few: Rates, many: Rates) -> bool:
+    """True unless a goal is missed; a machine that has nothing left to give has none to meet."""
+    has_goal = clients == FEW_CLIENTS
+    say(f"\nredis-benchmark -c {clients} -d {len(VALUE)} -t set,get, through the leader")
+    few.show()
+    many.show()
+    met = True
+    for test in ("SET", "GET"):
+        ratio = many.figures[test].rate / few.figures[test].rate
+        is_met = ratio >= SLOWDOWN_GOAL
+        met = met and (is_met or not has_goal)
+        goal = f"   (goal: at least {SLOWDOWN_GOAL}) {verdict(is_met)}" if has_goal else ""
+        say(f"  {test} with many keys to with few: {ratio:5.2f}{goal}")
+    return met
+
+
+# --- clearing ------------------------------------------------------------------------------------
+
+
+FEW_BYTES = 1 << 20
+
+
+def row_bytes(data: str, shard: int) -> int:
+    """What the rows of a shard take on the disk."""
+    total = 0
+    for file in glob.glob(f"{data}/shard-{shard}.db-rows-*"):
+        with contextlib.suppress(FileNotFoundError):  # merged meanwhile
+            total += os.path.getsize(file)
+    return total
+
+
+def median_us(calls: int, call: Callable[[int], object]) -> float:
+    """Of one connection, which has nothing else under way."""
+    times = []
+    for number in range(calls):
+        started = time.perf_counter()
+        call(number)
+        times.append((time.perf_counter() - started) * 1e6)
+    return statistics.median(times)
+
+
+def measure_removal(
+    cluster: Cluster, project: str, keys: int, command: Sequence[str]
+) -> tuple[float, float, float]:
+    """(ms until acknowledged, s until no row is left on any node, ms that a SET took before)."""
+
+    def is_reclaimed() -> bool:
+        return all(row_bytes(node.data, shard_of(project)) < FEW_BYTES for node in cluster.nodes)
+
+    load(cluster, project, 0, keys)
+    time.sleep(CLEAR_REST_S)
+    with connect(cluster, project) as connection:
+        set_us = median_us(1, lambda _: connection.call("SET", "key:000000000000", VALUE))
+        acknowledged_us = median_us(1, lambda _: connection.call(*command))
+        started = time.monotonic()
+        if connection.call("DBSIZE") != 0:
+            give_up(f"{' '.join(command)} left keys behind")
+    wait_until(is_reclaimed, "the rows to be reclaimed", 600, 0.25)
+    return acknowledged_us / 1000, time.monotonic() - started, set_us / 1000
+
+
+def measure_quota(cluster: Cluster, project: str) -> tuple[float, float]:
+    """Median us of a SET that the project's quota allows, and of one that it refuses."""
+    with connect(cluster, project) as connection:
+        connection.call("SET", "key:000000000000", VALUE)
+        allowed = median_us(CALLS, lambda _: connection.call("SET", "key:000000000000", VALUE))
+        connection.call("PROJECT", "SET-QUOTA", project, "1")
+        refused = median_us(CALLS, lambda n: connection.pipeline([("SET", f"more:{n}", VALUE)]))
+        if "QUOTA" not in str(connection.pipeline([("SET", "more", VALUE)])[0]):
+            give_up("a SET beyond the quota was not refused")
+        connection.call("PROJECT", "SET-QUOTA", project, str(CLEAR_QUOTA))
+    return allowed, refused
+
+
+def show_removals(name: str, keys: int, rounds: Sequence[tuple[float, float, float]]) -> bool:
+    median_ms, median_s, set_ms = (float(statistics.median(each)) for each in zip(*rounds))
+    is_met = median_ms < ACKNOWLEDGE_GOAL_MS
+    say(
+        f"  {f'{name} of {keys:,} keys':<34} acknowledged: median {median_ms:.1f} ms, "
+        f"longest {max(rounds)[0]:.1f} ms of {len(rounds)} (a SET just before: {set_ms:.1f} ms)   "
+        f"(goal: less than {ACKNOWLEDGE_GOAL_MS} ms) {verdict(is_met)}; "
+        f"reclaimed on all nodes: median {median_s:.1f} s"
+    )
+    return is_met
+
+
+def measure_clear(directory: str, options: argparse.Namespace) -> bool:
+    """The quota is measured in two projects of one shard: one with a key, one with many."""
+    keys, project = options.clear_keys, "large"
+    small = project_in(shard_of(project))
+    removals = {"FLUSHDB": ("FLUSHDB",), "PROJECT DELETE": ("PROJECT", "DELETE", project)}
+    with serving(directory, settings=options.setting) as cluster:
+        found = {
+            name: [
+                measure_removal(cluster, project, keys, command)
+                for _ in range(options.clear_rounds)
+            ]
+            for name, command in removals.items()
+        }
+        load(cluster, project, 0, keys)
+        quotas = {1: measure_quota(cluster, small), keys: measure_quota(cluster, project)}
+    say("")
+    met = all([show_removals(name, keys, rounds) for name, rounds in found.items()])
+    for count, (allowed, refused) in quotas.items():
+        title = f"SET in a project of {count:,} keys"
+        say(f"  {title:<34} median {allowed:.0f} us; refused by its quota {refused:.0f} us")
+    return met
+
+
+# --- projects ------------------------------------------------------------------------------------
+
+
+def name_of(number: int) -> str:
+    return f"4be0643f-1d98-573b-97cd-{number:012x}"
+
+
+def create_projects(cluster: Cluster, count: int) -> None:
+    with cluster[1].client(timeout_s=60) as connection:
+        for portion in portions("projects", range(count)):
+            uses = [(("PROJECT", "USE", name_of(n)), ("SET", "k", VALUE)) for n in portion]
+            connection.pipeline([command for use in uses for command in use])
+    cluster.wait_caught_up(600)
+
+
+def latencies_us(cluster: Cluster, numbers_of: Sequence[int]) -> dict[int, float]:
+    """Median latency of PROJECT USE and GET, in turns, so that both meet the same machine: for each
+    number of projects among which one is chosen at random."""
+    times: dict[int, list[float]] = {among: [] for among in numbers_of}
+    with cluster[1].client(timeout_s=60) as connection:
+
+        def read(among: int, _: int) -> None:
+            name = name_of(random.randrange(among))
+            if connection.pipeline([("PROJECT", "USE", name), ("GET", "k")])[1] != VALUE:
+                give_up(f"project {name} has lost its key")
+
+        for _ in range(CALLS):
+            for among, sample in times.items():
+                sample.append(median_us(1, functools.partial(read, among)))
+    return {among: statistics.median(sample) for among, sample in times.items()}
+
+
+def measure_projects(directory: str, options: argparse.Namespace) -> bool:
+    with serving(directory, settings=options.setting) as cluster:
+
+        def resident_mib() -> list[float]:
+            return [node.rss_mib() for node in cluster.nodes]
+
+        before = resident_mib()
+        create_projects(cluster, options.projects)
+        after = resident_mib()
+        few = min(FEW_PROJECTS, options.projects)
+        latencies = latencies_us(cluster, [few, options.projects])
+        most = [max(pair) for pair in zip(after, resident_mib())]
+    say("")
+    for n, (empty, full) in enumerate(zip(before, most)):
+        say(
+            f"  node {n + 1}: resident {empty:.0f} MiB without projects, "
+            f"{full:.0f} MiB with {options.projects:,}"
+        )
+    for among, median in latencies.items():
+        say(f"  {f'GET in one of {among:,} projects':<34} median {median:.0f} us, one at a time")
+    is_met = max(most) < RESIDENT_GOAL_MIB
+    say(f"  memory of each node: goal: less than {RESIDENT_GOAL_MIB} MiB, {verdict(is_met)}")
+    return is_met
+
+
+MEASURES = {"rates": measure_rates, "clear": measure_clear, "projects": measure_projects}
+
+
+def measure(directory: str, options: argparse.Namespace) -> bool:
+    median, worst = sync_latency_ms(directory)
+    say(f"{os.cpu_count()} CPUs; fdatasync: median {median:.2f} ms, worst {worst:.2f} ms")
+    met = True
+    for name, part in MEASURES.items():
+        if options.only in (None, name):
+            say(f"\n{name}")
+            met = part(directory, options) and met
+    say(f"\n{'all goals are met' if met else 'NOT every goal is met'}")
+    return met

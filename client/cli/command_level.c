@@ -1,0 +1,209 @@
+/* cluster level: the feature level that the cluster uses, and when it uses the next one. */
+#include <inttypes.h>
+#include <stdio.h>
+#include <string.h>
+#include <time.h>
+
+#include "base/json.h"
+#include "client/cli/commands.h"
+#include "client/cli/gather.h"
+#include "client/cli/units.h"
+
+enum { LOOK_MS = 500 /* between two looks at the nodes */ };
+
+static int64_t now_ms(void) {
+    return (int64_t)(cli_now_ns() / 1000000u);
+}
+
+/* --- asking ----------------------------------------------------------------------------------- */
+
+/* An error of the server that says so: its release is older than the command. */
+static bool is_unknown(const ikv_reply *reply) {
+    return reply != NULL && strstr(ikv_reply_message(reply), "unknown subcommand") != NULL;
+}
+
+/* Gives the command to the first node that knows it: in the middle of an upgrade not all do. */
+static int ask(struct cli *cli, size_t argc, const ikv_bytes *argv, ikv_reply **reply) {
+    struct cluster_info cluster;
+    int code = cluster_gather(cli, &cluster);
+    int error = IKV_ERR_UNREACHABLE;
+    *reply = NULL;
+    for (unsigned i = 0; i < cluster.n_nodes && code == EXIT_OK && error != IKV_OK; i++) {
+        const struct node_info *node = &cluster.nodes[i];
+        if (node->is_reached && (*reply == NULL || is_unknown(*reply))) {
+            ikv_reply_free(*reply);
+            error = ikv_node_command(cli->client, node->address, argc, argv, 0, reply);
+        }
+    }
+    if (code == EXIT_OK && is_unknown(*reply)) {
+        code = cli_fail(cli, EXIT_REFUSED,
+                        "no node knows this command: their release uses its feature level by "
+                        "itself");
+    } else if (code == EXIT_OK && error != IKV_OK) {
+        code = cli_fail_reply(cli, error, *reply, NULL);
+    }
+    cluster_free(&cluster);
+    return code;
+}
+
+/* --- showing ---------------------------------------------------------------------------------- */
+
+static int64_t signed_field(const ikv_value *map, const char *name) {
+    const ikv_value *value = cli_field(map, name);
+    int64_t number = -1;
+    return value != NULL && cli_number(value, &number) ? number : -1;
+}
+
+/* Calls `tell` for each member that does not know the level, or is not there to say so. */
+static unsigned each_lacking(const ikv_value *map, uint64_t level,
+                             void (*tell)(struct cli *cli, const ikv_value *member, unsigned n),
+                             struct cli *cli) {
+    const ikv_value *members = cli_field(map, "members");
+    unsigned n = 0;
+    for (size_t i = 0; members != NULL && members->type == IKV_ARRAY && i < members->size; i++) {
+        if (cli_field_number(&members->elements[i], "knows") < level) {
+            tell(cli, &members->elements[i], n++);
+        }
+    }
+    return n;
+}
+
+static void print_lacking(struct cli *cli, const ikv_value *member, unsigned n) {
+    const ikv_value *release = cli_field(member, "release");
+    cli_print(cli, n == 0 ? " waits for node %" PRIu64 : ", node %" PRIu64,
+              cli_field_number(member, "id"));
+    if (cli_field_number(member, "knows") == 0) {
+        cli_print(cli, " (not connected)");
+    } else if (release != NULL && release->type == IKV_STRING) {
+        cli_print(cli, " (release %.*s)", (int)release->size, release->data);
+    }
+}
+
+static void json_lacking(struct cli *cli, const ikv_value *member, unsigned n) {
+    (void)n;
+    json_put_unsigned(&cli->out, NULL, cli_field_number(member, "id"));
+}
+
+static void print_text(struct cli *cli, const ikv_value *map) {
+    uint64_t used = cli_field_number(map, "level");
+    uint64_t newest = cli_field_number(map, "newest");
+    int64_t rises_in_ms = signed_field(map, "rises_in_ms");
+    char text[UNITS_TEXT_SIZE];
+    if (used >= newest) {
+        cli_print(cli, "feature level %" PRIu64 " is used, the newest that the nodes know\n", used);
+        return;
+    }
+    cli_print(cli, "feature level %" PRIu64 " is used; level %" PRIu64, used, newest);
+    if (each_lacking(map, newest, print_lacking, cli) > 0) {
+        cli_print(cli, "\n");
+    } else if (rises_in_ms >= 0) {
+        cli_print(cli, " will be in %s, or now: invoke-kv cluster level %" PRIu64 "\n",
+                  units_format_duration((uint64_t)rises_in_ms, text), newest);
+    } else {
+        cli_print(cli, " waits for an order: invoke-kv cluster level %" PRIu64 "\n", newest);
+    }
+    cli_print(cli, "until then each node can go back to the release before\n");
+}
+
+static void print_json(struct cli *cli, const ikv_value *map) {
+    uint64_t newest = cli_field_number(map, "newest");
+    json_open(&cli->out, NULL, '{');
+    json_put_unsigned(&cli->out, "level", cli_field_number(map, "level"));
+    json_put_unsigned(&cli->out, "newest", newest);
+    json_put_integer(&cli->out, "rises_in_ms", signed_field(map, "rises_in_ms"));
+    json_put_integer(&cli->out, "after_ms", signed_field(map, "after_ms"));
+    json_open(&cli->out, "waits_for_nodes", '[');
+    (void)each_lacking(map, newest, json_lacking, cli);
+    json_close(&cli->out, ']');
+    cli_json_close(cli);
+}
+
+static int show(struct cli *cli) {
+    ikv_bytes words[] = {ikv_text("CLUSTER"), ikv_text("LEVEL")};
+    ikv_reply *reply;
+    int code = ask(cli, 2, words, &reply);
+    if (code == EXIT_OK && cli->json) {
+        print_json(cli, ikv_reply_value(reply));
+    } else if (code == EXIT_OK) {
+        print_text(cli, ikv_reply_value(reply));
+    }
+    ikv_reply_free(reply);
+    return code;
+}
+
+/* --- saying when ------------------------------------------------------------------------------ */
+
+static int set_after(struct cli *cli, const char *text) {
+    char number[24] = "NEVER";
+    int64_t after_ms = 0;
+    if (strcmp(text, "never") != 0) {
+        if (!units_parse_duration(text, &after_ms)) {
+            return cli_fail(cli, EXIT_USAGE, "--after: '%s' is no time, such as 12h, nor never",
+                            text);
+        }
+        snprintf(number, sizeof number, "%" PRId64, after_ms);
+    }
+    ikv_bytes words[] = {ikv_text("CLUSTER"), ikv_text("LEVEL"), ikv_text("AFTER"),
+                         ikv_text(number)};
+    ikv_reply *reply;
+    int code = ask(cli, 4, words, &reply);
+    ikv_reply_free(reply);
+    return code;
+}
+
+/* Every node that answers uses it. */
+static int is_used(struct cli *cli, uint64_t level, bool *used) {
+    struct cluster_info cluster;
+    int code = cluster_gather(cli, &cluster);
+    *used = code == EXIT_OK;
+    for (unsigned i = 0; i < cluster.n_nodes; i++) {
+        *used = *used && (!cluster.nodes[i].is_reached || cluster.nodes[i].level >= level);
+    }
+    cluster_free(&cluster);
+    return code;
+}
+
+static int raise_to(struct cli *cli, const char *text, int64_t within_ms) {
+    ikv_bytes words[] = {ikv_text("CLUSTER"), ikv_text("LEVEL"), ikv_text("RAISE"), ikv_text(text)};
+    int64_t deadline_ms = now_ms() + within_ms;
+    ikv_reply *reply;
+    int64_t level;
+    bool used = false;
+    if (!units_parse_number(text, 1, UINT32_MAX, &level)) {
+        return cli_fail(cli, EXIT_USAGE, "'%s' is no feature level: they are numbers from 1 on",
+                        text);
+    }
+    int code = ask(cli, 4, words, &reply);
+    ikv_reply_free(reply);
+    cli_catch_signals();
+    while (code == EXIT_OK) {
+        struct timespec pause = {.tv_nsec = LOOK_MS * 1000000};
+        code = is_used(cli, (uint64_t)level, &used);
+        if (code != EXIT_OK || used) {
+            return code;
+        }
+        if (now_ms() >= deadline_ms || cli_interrupted) {
+            return cli_fail(cli, EXIT_NO,
+                            "not every shard uses feature level %s yet: see "
+                            "invoke-kv cluster status, then give the command again",
+                            text);
+        }
+        nanosleep(&pause, NULL);
+    }
+    return code;
+}
+
+int run_cluster_level(struct cli *cli, const struct arguments *arguments) {
+    const char *after = argument_option(arguments, "after");
+    const char *within = argument_option(arguments, "within");
+    int64_t within_ms = 60000;
+    int code = EXIT_OK;
+    if (within != NULL && !units_parse_duration(within, &within_ms)) {
+        return cli_fail(cli, EXIT_USAGE, "--within: '%s' is no time, such as 60s", within);
+    }
+    code = after != NULL ? set_after(cli, after) : code;
+    if (code == EXIT_OK && arguments->n_words > 0) {
+        code = raise_to(cli, arguments->words[0], within_ms);
+    }
+    return code == EXIT_OK ? show(cli) : code;
+}

@@ -1,0 +1,156 @@
+// Checks, reads and writes of several keys: all of them happen, or none.
+'use strict';
+
+const check = require('./check.js');
+const { holderOf } = require('./lock.js');
+const { CALL, optionsOf } = require('./options.js');
+
+const PARTS_MAX = 1000;
+const SET = ['expiresAt', 'keepTtl'];
+
+/** @typedef {import('./index.js').CommitResult} CommitResult */
+
+/**
+ * What it needs of a kv.
+ * @typedef {object} Link
+ * @property {(words: string[], options: object | undefined) => Promise<any>} ask
+ * @property {(value: unknown, key: string) => string} encode
+ * @property {(text: string, key: string) => unknown} decode
+ */
+
+/** @typedef {{ key: string, kind: 'check' | 'read' | 'write' }} Part */
+
+class Atomic {
+  #link;
+  /** @type {Part[]} */
+  #parts = [];
+  #words = ['ATOMIC'];
+
+  /** @param {Link} link */
+  constructor(link) {
+    this.#link = link;
+  }
+
+  /**
+   * @param {Part['kind']} kind
+   * @param {string} word
+   * @param {string} key
+   * @param {string[]} more
+   */
+  #add(kind, word, key, ...more) {
+    check.key(key);
+    if (this.#parts.length === PARTS_MAX) {
+      throw new RangeError(`an atomic step has at most ${PARTS_MAX} parts`);
+    }
+    this.#parts.push({ key, kind });
+    this.#words.push(word, key, ...more);
+    return this;
+  }
+
+  /**
+   * Holds while the key has this version, 0: while it is missing; or while a lock is held.
+   * @param {string | object} key
+   * @param {number} [version]
+   */
+  check(key, version) {
+    if (typeof key === 'object' && key !== null) {
+      const { name, text } = holderOf(key);
+      return this.#add('check', 'EQUAL', name, text);
+    }
+    return this.#add('check', 'CHECK', check.key(key), String(check.version(version)));
+  }
+
+  /** @param {string} key */
+  get(key) {
+    return this.#add('read', 'GET', key);
+  }
+
+  /**
+   * @param {string} key
+   * @param {unknown} value
+   * @param {number | null} [ttl]
+   * @param {{ expiresAt?: Date | number | null, keepTtl?: boolean }} [options]
+   */
+  set(key, value, ttl, options) {
+    check.key(key);
+    const { expiresAt = null, keepTtl = false } = optionsOf(options, SET) ?? {};
+    const ttlMs = check.ttl(ttl);
+    const lives = [
+      ...(ttlMs > 0 ? [['PX', String(ttlMs)]] : []),
+      ...(expiresAt === null ? [] : [['PXAT', String(check.time(expiresAt))]]),
+      ...(keepTtl ? [['KEEPTTL']] : []),
+    ];
+    if (lives.length > 1) {
+      throw new TypeError('a ttl, keepTtl and expiresAt exclude each other');
+    }
+    return this.#add('write', 'SET', key, this.#link.encode(value, key), ...lives.flat());
+  }
+
+  /**
+   * Adds to a number, 0 when the key is missing.
+   * @param {string} key
+   * @param {number} by
+   */
+  sum(key, by) {
+    return this.#add('write', 'SUM', key, String(check.integer(by, 'what is added')));
+  }
+
+  /** @param {string} key */
+  delete(key) {
+    return this.#add('write', 'DEL', key);
+  }
+
+  /**
+   * @param {string} key
+   * @param {number} ttl
+   */
+  expire(key, ttl) {
+    return this.#add('write', 'EXPIRE', key, 'PX', String(check.life(ttl)));
+  }
+
+  /** @param {string} key */
+  persist(key) {
+    return this.#add('write', 'PERSIST', key);
+  }
+
+  /**
+   * @param {{ timeout?: number, signal?: AbortSignal }} [options]
+   * @returns {Promise<CommitResult>}
+   */
+  async commit(options) {
+    const given = optionsOf(options, CALL) ?? undefined;
+    /** @type {Map<string, any>} */
+    const versions = new Map();
+    /** @type {Map<string, any>} */
+    const entries = new Map();
+    const answer = this.#parts.length === 0 ? [] : await this.#link.ask(this.#words, given);
+    if (!Array.isArray(answer)) {
+      return { ok: false, failed: this.#parts[answer - 1].key, versions, entries };
+    }
+    this.#parts.filter(({ kind }) => kind !== 'check').forEach(({ key, kind }, i) => {
+      if (kind === 'write') {
+        versions.set(key, answer[i]);
+      } else {
+        const [text, version] = answer[i] ?? [];
+        entries.set(key, answer[i] === null ? null : { value: this.#decode(text, key), version });
+      }
+    });
+    return { ok: true, versions, entries };
+  }
+
+  /**
+   * What cannot be decoded was read by a step that has happened, with all that it wrote.
+   * @param {string} text
+   * @param {string} key
+   */
+  #decode(text, key) {
+    try {
+      return this.#link.decode(text, key);
+    } catch (error) {
+      const hasWritten = this.#parts.some(({ kind }) => kind === 'write');
+      throw hasWritten ? Object.assign(/** @type {Error} */ (error), { outcome: 'unknown' }) : error;
+    }
+  }
+}
+
+module.exports = { Atomic };

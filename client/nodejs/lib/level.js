@@ -1,0 +1,47 @@
+// What a cluster learns later than others: commands of feature level 3, which a new cluster has after two seconds, and
+// one with nodes of an earlier release not at all.
+'use strict';
+
+const { KvError } = require('./errors.js');
+
+const WAIT_MS = 5000;
+const PAUSE_MS = 50;
+
+// As they were before tests put others in their places.
+const now = performance.now.bind(performance);
+const { setTimeout } = globalThis;
+
+/** @type {WeakMap<object, number>} since when the cluster behind a connection has refused them */
+const refusedSince = new WeakMap();
+
+/**
+ * Carries out a call that needs such commands, and waits for a new cluster to know them. Later calls do not wait in vain
+ * again.
+ * @template Result
+ * @param {object} connection
+ * @param {() => Promise<Result>} ask
+ * @param {RegExp} [unknown] how a release says that it does not know what is asked
+ * @returns {Promise<Result>}
+ */
+async function whenKnown(connection, ask, unknown = /^ERR unknown command /) {
+  for (;;) {
+    try {
+      return await ask();
+    } catch (error) {
+      const isUnknown = error instanceof KvError && error.code === 'REFUSED' && unknown.test(error.message);
+      const isEarly = error instanceof KvError && error.code === 'REFUSED' && error.message.includes(' needs feature level ');
+      if (!isUnknown && !isEarly) {
+        throw error;
+      }
+      const since = refusedSince.get(connection) ?? now();
+      refusedSince.set(connection, since);
+      if (isUnknown || now() - since > WAIT_MS) {
+        const text = `the cluster is older than this call: upgrade all its nodes (${error.message})`;
+        throw Object.assign(new KvError('UNSUPPORTED', text), { cause: error });
+      }
+      await new Promise((resolve) => setTimeout(resolve, PAUSE_MS));
+    }
+  }
+}
+
+module.exports = { whenKnown };

@@ -1,0 +1,98 @@
+// Options that callers give by name. One that nobody knows is refused: ignored, it would have a lock overwritten.
+'use strict';
+
+const CALL = ['timeout', 'signal'];
+// Of calls with a time to live before them.
+const WRITE = [...CALL];
+const SET = [...CALL, 'expiresAt', 'ifMissing', 'ifExists', 'keepTtl'];
+
+// Under other stores' names, in lower case, whose nearest one here may say the opposite.
+const ELSEWHERE = new Map([
+  ['ifnotexists', 'ifMissing'], ['ifabsent', 'ifMissing'], ['nx', 'ifMissing'],
+  ['ifpresent', 'ifExists'], ['xx', 'ifExists'],
+]);
+const TTL = /^(ttl|[ep]x|expir(es?|ation|y)(in|ttl))(_?ms)?$/i;
+
+/**
+ * How many letters of a have to be added, left out or changed to make b.
+ * @param {string} a
+ * @param {string} b
+ */
+function distance(a, b) {
+  let row = Array.from({ length: b.length + 1 }, (_, i) => i);
+  for (let i = 1; i <= a.length; i++) {
+    const next = [i];
+    for (let j = 1; j <= b.length; j++) {
+      next.push(Math.min(row[j] + 1, next[j - 1] + 1, row[j - 1] + (a[i - 1] === b[j - 1] ? 0 : 1)));
+    }
+    row = next;
+  }
+  return row[b.length];
+}
+
+/**
+ * The known name that somebody may have meant; undefined when none is near.
+ * @param {string} name
+ * @param {readonly string[]} known
+ * @param {number} [most] letters that may differ
+ */
+function nearest(name, known, most = Math.ceil(name.length / 3)) {
+  const given = name.slice(0, 100).toLowerCase();
+  const same = ELSEWHERE.get(given);
+  if (same !== undefined && known.includes(same)) {
+    return same;
+  }
+  const [best] = known
+    .map((word) => ({ word, far: distance(given, word.toLowerCase()) }))
+    .sort((one, other) => one.far - other.far);
+  return best !== undefined && best.far <= most ? best.word : undefined;
+}
+
+/**
+ * @param {string} what that takes options
+ * @param {object} given
+ * @param {readonly string[]} known
+ */
+function refuseUnknown(what, given, known) {
+  const unknown = Object.keys(given).find((name) => !known.includes(name));
+  if (unknown === undefined) {
+    return;
+  }
+  const meant = nearest(unknown, known);
+  let hint = meant === undefined ? `it has ${known.join(', ')}` : `the nearest is ${meant}`;
+  if ((known === SET || known === WRITE) && TTL.test(unknown)) {
+    hint = 'the milliseconds to live stand before the options';
+  }
+  throw new TypeError(`${what} has no option ${unknown}; ${hint}`);
+}
+
+/**
+ * The options of a call on keys, null when there are none.
+ * @template {object} Options
+ * @param {Options | null | undefined} given
+ * @param {readonly string[]} [known]
+ */
+function optionsOf(given, known = CALL) {
+  if (given === undefined || given === null) {
+    return null;
+  }
+  const kind = Object.prototype.toString.call(given).slice(8, -1);
+  if (kind !== 'Object' && kind !== 'Module') {
+    throw new TypeError(`options are an object such as { ${known[0]}: ... }, not of type ${kind}`);
+  }
+  refuseUnknown('this call', given, known);
+  return given;
+}
+
+/**
+ * The same where Array.map() and its like may hand over a number, a text or their collection besides the key:
+ * that counts as no options.
+ * @template {object} Options
+ * @param {Options | null | undefined} given
+ * @param {readonly string[]} [known]
+ */
+function optionsBehindKey(given, known) {
+  return typeof given !== 'object' || Array.isArray(given) ? null : optionsOf(given, known);
+}
+
+module.exports = { CALL, nearest, optionsBehindKey, optionsOf, refuseUnknown, SET, WRITE };

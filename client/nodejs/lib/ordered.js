@@ -1,0 +1,60 @@
+// Pages of keys in their order, for lib/list.js. Places between keys are bytes: not every client writes text.
+'use strict';
+
+const check = require('./check.js');
+
+// How a release without TO, REVERSE and VALUES refuses them.
+const UNKNOWN = /^ERR (syntax error$|unknown command )/;
+
+/** @typedef {[place: Buffer | null, entries: [key: Buffer, size: number, left: number, version: number, value?: Buffer][]]} Answer */
+
+class Ordered {
+  #ask;
+  #start;
+  #end;
+  #isReverse;
+  #hasValues;
+  /** @type {(string | null)[]} */
+  #texts = []; // of the last page
+
+  /**
+   * @param {(words: (string | Buffer)[], options: object, unknown: RegExp) => Promise<Answer>} ask
+   * @param {{ start?: string | null, end?: string | null, reverse?: boolean, values?: boolean }} options
+   */
+  constructor(ask, { start, end, reverse = false, values = false }) {
+    this.#ask = ask;
+    this.#start = check.prefix(start);
+    this.#end = check.prefix(end);
+    this.#isReverse = reverse;
+    this.#hasValues = values;
+  }
+
+  /** @param {string} cursor */
+  isCursor(cursor) {
+    return cursor === '0' || /^@[\w-]*$/.test(cursor);
+  }
+
+  /**
+   * @param {string} prefix
+   * @param {string} cursor '0' at the beginning and at the end
+   * @param {number} count
+   * @param {object} options
+   * @returns {Promise<[string, string[]]>}
+   */
+  async listPage(prefix, cursor, count, options) {
+    const place = cursor === '0' ? null : Buffer.from(cursor.slice(1), 'base64url');
+    const [from, to] = this.#isReverse ? [this.#start, place ?? this.#end] : [place ?? this.#start, this.#end];
+    const words = ['BROWSE', prefix, 'FROM', from, 'TO', to, 'COUNT', String(count)];
+    words.push(...(this.#isReverse ? ['REVERSE'] : []), ...(this.#hasValues ? ['VALUES'] : []));
+    const [next, entries] = await this.#ask(words, options, UNKNOWN);
+    this.#texts = entries.map(([, , , , value]) => value?.toString() ?? null);
+    return [next === null ? '0' : `@${next.toString('base64url')}`, entries.map(([key]) => key.toString())];
+  }
+
+  // The page brought them along.
+  async getManyText() {
+    return this.#texts;
+  }
+}
+
+module.exports = { Ordered };

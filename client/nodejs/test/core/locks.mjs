@@ -1,0 +1,60 @@
+// Locks. They are renewed by the clock of this process, also those of a kv in memory.
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { setTimeout as sleep } from 'node:timers/promises';
+
+export function locks({ fresh }) {
+  test('a lock has one holder, and a number that grows', async () => {
+    const kv = await fresh();
+    let inside = 0;
+    const numbers = [];
+    const work = async () => {
+      const lock = await kv.lock('lock', { timeout: 60000 });
+      inside += 1;
+      assert.equal(inside, 1);
+      numbers.push(lock.number);
+      await sleep(5);
+      inside -= 1;
+      assert.equal(await lock.unlock(), true);
+      assert.equal(await lock.unlock(), true);
+      assert.equal(lock.signal.aborted, false);
+    };
+    await Promise.all(Array.from({ length: 5 }, work));
+    assert.deepEqual(numbers, [...numbers].sort((a, b) => a - b));
+    assert.deepEqual([new Set(numbers).size, await kv.has('lock')], [5, false]);
+  });
+
+  test('a lock is renewed while it is held, and guards writes', async () => {
+    const kv = await fresh();
+    const lock = await kv.lock('lock', { ttl: 900 });
+    const message = 'somebody else holds the lock "lock"';
+    await assert.rejects(kv.lock('lock', { timeout: 1500 }), { name: 'KvError', code: 'LOCKED', retryable: true, message });
+    assert.equal((await kv.atomic().check(lock).set('report', 'mine').commit()).ok, true);
+    await kv.delete('lock');
+    const next = await kv.lock('lock');
+    assert.ok(next.number > lock.number);
+    const late = await kv.atomic().check(lock).set('report', 'late').commit();
+    assert.deepEqual([late.ok, late.failed, await kv.get('report')], [false, 'lock', 'mine']);
+    while (!lock.signal.aborted) {
+      await sleep(20); // a lock alone keeps no process from ending
+    }
+    assert.deepEqual([lock.signal.reason.code, lock.signal.reason.message], ['LOCK_LOST', 'the lock "lock" is lost: it is gone']);
+    assert.equal(await lock.unlock(), false);
+    assert.equal(await next.unlock(), true);
+  });
+
+  test('what ends the wait for a lock', async () => {
+    const kv = await fresh();
+    const lock = await kv.lock('lock');
+    const controller = new AbortController();
+    const waiting = kv.lock('lock', { signal: controller.signal });
+    setTimeout(() => controller.abort(new Error('enough')), 50);
+    await assert.rejects(waiting, { message: 'enough' });
+    await assert.rejects(kv.lock('lock', { wait: 0 }), { code: 'LOCKED' });
+    await lock[Symbol.asyncDispose ?? Symbol.for('Symbol.asyncDispose')]();
+    assert.equal(await kv.has('lock'), false);
+    await assert.rejects(kv.lock('lock', { ttl: 50 }), { name: 'RangeError', message: 'a lock lives for 100 ms at least, not 50' });
+    await assert.rejects(kv.lock(''), TypeError);
+    await assert.rejects(kv.lock('lock', { wait: -1 }), { name: 'RangeError', message: 'the wait for a lock is a number of milliseconds, not -1' });
+  });
+}

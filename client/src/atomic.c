@@ -1,0 +1,131 @@
+/* Several keys, all or none: typed parts become the words of ATOMIC. */
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "client/src/call.h"
+#include "client/src/errors.h"
+
+enum { PARTS_MAX = 1000, PART_WORDS = 5, NUMBER_SIZE = 24 };
+
+/* Room for all words, with that of a number for each part. */
+struct atomic_words {
+    size_t argc;
+    ikv_bytes argv[1 + PARTS_MAX * PART_WORDS];
+    char numbers[PARTS_MAX][NUMBER_SIZE];
+};
+
+static const char *const names[] = {
+    [IKV_PART_CHECK] = "CHECK",  [IKV_PART_EQUAL] = "EQUAL", [IKV_PART_GET] = "GET",
+    [IKV_PART_SET] = "SET",      [IKV_PART_SUM] = "SUM",     [IKV_PART_DELETE] = "DEL",
+    [IKV_PART_EXPIRE] = "EXPIRE"};
+
+static int refuse(size_t number, int error, const char *reason) {
+    char text[128];
+    snprintf(text, sizeof text, "part %zu: %s", number, reason);
+    return message_set(error, text);
+}
+
+static int check_part(const ikv_part *part, size_t number) {
+    bool has_ttl = part->type == IKV_PART_SET || part->type == IKV_PART_EXPIRE;
+    int64_t least = part->type == IKV_PART_SET ? IKV_KEEP_TTL : 0;
+    if (part->type < IKV_PART_CHECK || part->type > IKV_PART_EXPIRE) {
+        return refuse(number, IKV_ERR_INVALID, "there is no such type");
+    }
+    if (part->type == IKV_PART_CHECK && part->version > INT64_MAX) {
+        return refuse(number, IKV_ERR_INVALID, "no such version");
+    }
+    if (has_ttl && part->ttl_ms < least) {
+        return refuse(number, IKV_ERR_INVALID, "no such time to live");
+    }
+    int error = call_check_key(part->key);
+    if (error != IKV_OK) {
+        char reason[96];
+        snprintf(reason, sizeof reason, "%s", ikv_last_message());
+        return refuse(number, error, reason);
+    }
+    return IKV_OK;
+}
+
+static void add(struct atomic_words *words, ikv_bytes word) {
+    words->argv[words->argc++] = word;
+}
+
+static void add_number(struct atomic_words *words, size_t part, int64_t number) {
+    char *text = words->numbers[part];
+    snprintf(text, NUMBER_SIZE, "%" PRId64, number);
+    add(words, ikv_text(text));
+}
+
+static void add_part(struct atomic_words *words, const ikv_part *part, size_t i) {
+    bool persists = part->type == IKV_PART_EXPIRE && part->ttl_ms == 0;
+    add(words, ikv_text(persists ? "PERSIST" : names[part->type]));
+    add(words, part->key);
+    if (part->type == IKV_PART_SET || part->type == IKV_PART_EQUAL) {
+        add(words, part->value);
+    } else if (part->type == IKV_PART_CHECK) {
+        add_number(words, i, (int64_t)part->version);
+    } else if (part->type == IKV_PART_SUM) {
+        add_number(words, i, part->number);
+    }
+    if (part->type != IKV_PART_SET && part->type != IKV_PART_EXPIRE) {
+        return;
+    }
+    if (part->ttl_ms > 0) {
+        add(words, ikv_text("PX"));
+        add_number(words, i, part->ttl_ms);
+    } else if (part->ttl_ms == IKV_KEEP_TTL) {
+        add(words, ikv_text("KEEPTTL"));
+    }
+}
+
+static int call_atomic(ikv_project *project, const ikv_part *parts, size_t n, struct call *call) {
+    if (n < 1 || n > PARTS_MAX || parts == NULL) {
+        return call_refuse(call, n > PARTS_MAX
+                                     ? message_set(IKV_ERR_TOO_BIG, "more than 1000 parts")
+                                     : message_set(IKV_ERR_INVALID, "no parts"));
+    }
+    for (size_t i = 0; i < n; i++) {
+        int error = check_part(&parts[i], i + 1);
+        if (error != IKV_OK) {
+            return call_refuse(call, error);
+        }
+    }
+    struct atomic_words *words = malloc(sizeof *words);
+    if (words == NULL) {
+        return call_refuse(call, message_set(IKV_ERR_NOMEM, NULL));
+    }
+    words->argc = 0;
+    add(words, ikv_text("ATOMIC"));
+    for (size_t i = 0; i < n; i++) {
+        add_part(words, &parts[i], i);
+    }
+    struct command command = {.is_write = true, .argc = words->argc, .argv = words->argv};
+    int error = call_command(project, &command, call);
+    free(words);
+    return error;
+}
+
+int ikv_atomic(ikv_project *project, const ikv_part *parts, size_t n, uint32_t timeout_ms,
+               size_t *unmet, ikv_reply **reply) {
+    struct call call = {.timeout_ms = timeout_ms};
+    int error = call_atomic(project, parts, n, &call);
+    size_t number = 0;
+    if (error == IKV_OK) {
+        const ikv_value *value = ikv_reply_value(call.reply);
+        bool is_check = value->type == IKV_INTEGER && value->integer > 0;
+        number = is_check ? (size_t)value->integer : 0;
+        error = is_check || value->type == IKV_ARRAY ? IKV_OK : call_mismatch(&call);
+    }
+    if (unmet != NULL) {
+        *unmet = number;
+    }
+    return call_hand_out(&call, error, reply);
+}
+
+int ikv_atomic_async(ikv_project *project, const ikv_part *parts, size_t n, uint32_t timeout_ms,
+                     ikv_callback callback, void *data) {
+    struct call call = {
+        .timeout_ms = timeout_ms, .is_async = true, .callback = callback, .data = data};
+    return call_atomic(project, parts, n, &call);
+}

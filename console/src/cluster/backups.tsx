@@ -1,0 +1,68 @@
+/** Whether the cluster could be brought back. */
+import type { JSX } from "preact";
+
+import type { Backups, Cluster } from "../api/types";
+import { ago, duration } from "../format";
+
+/** As the cluster's own problems have it. */
+const LATE_MS = 36 * 3_600_000;
+const ARCHIVE_LATE_MS = 5 * 60_000;
+
+function Fact(props: { name: string; text: string; hint?: string; is_bad?: boolean }): JSX.Element {
+    return (
+        <div class={props.is_bad === true ? "soon" : ""}>
+            <dt>{props.name}</dt>
+            <dd>
+                {props.text} {props.hint !== undefined && <span class="hint">{props.hint}</span>}
+            </dd>
+        </div>
+    );
+}
+
+/** Only a backup that was restored and counted is known to be one. */
+function Newest({ backups, now_ms }: { backups: Backups; now_ms: number }): JSX.Element {
+    const { newest_ms, proved_ms } = backups;
+    const at_ms = newest_ms ?? proved_ms;
+    if (at_ms === null) {
+        return <Fact name="Last backup" text="none yet" is_bad />;
+    }
+    const is_proved = proved_ms !== null && proved_ms >= at_ms;
+    const before = proved_ms === null ? "none was" : `the last one that was: ${ago(now_ms - proved_ms)}`;
+    return (
+        <Fact
+            name="Last backup"
+            text={ago(now_ms - at_ms)}
+            hint={is_proved ? "proved" : `not proved; ${before}`}
+            is_bad={proved_ms === null || now_ms - proved_ms > LATE_MS}
+        />
+    );
+}
+
+export function BackupsView({ cluster }: { cluster: Cluster }): JSX.Element | null {
+    const { backups, time_ms } = cluster;
+    if (backups === undefined) {
+        return null; // a node of the release before
+    }
+    const { archive_behind_ms: behind_ms, next_ms } = backups;
+    return (
+        <section aria-labelledby="backups">
+            <h2 id="backups">Backups</h2>
+            {backups.wanted ? (
+                <dl class="card backups">
+                    <Newest backups={backups} now_ms={time_ms} />
+                    <Fact
+                        name="Archive"
+                        text={behind_ms === null ? "none" : `${duration(behind_ms)} behind`}
+                        is_bad={behind_ms !== null && behind_ms > ARCHIVE_LATE_MS}
+                    />
+                    <Fact
+                        name="Next backup"
+                        text={next_ms === null ? "not known" : next_ms > time_ms ? `in ${duration(next_ms - time_ms)}` : "now"}
+                    />
+                </dl>
+            ) : (
+                <p class="hint">None are made on a schedule.</p>
+            )}
+        </section>
+    );
+}

@@ -1,0 +1,182 @@
+/** The last hour, day or week in a few graphs above one time, with what happened as marks on it. */
+import type { JSX } from "preact";
+import { useState } from "preact/hooks";
+
+import type { Figure, History, Mark, Points } from "../api/types";
+import { bytes, clock, latency, number, rate } from "../format";
+import { Failure, Waiting } from "../ui/parts";
+import { type Range, RANGES, useHistory } from "./history";
+
+type Fold = (...values: number[]) => number;
+
+const HEIGHT = 40;
+const sum: Fold = (...values) => values.reduce((total, value) => total + value, 0);
+
+interface Graph {
+    title: string;
+    figure: Figure;
+    /** What its nodes amount to. */
+    fold: Fold;
+    /** One line for all nodes, or one for each. */
+    is_one: boolean;
+    say: (value: number) => string;
+    is_bad?: boolean;
+}
+
+const GRAPHS: Graph[] = [
+    { title: "Requests per second", figure: "requests_per_second", fold: sum, is_one: true, say: rate },
+    { title: "Errors per second", figure: "errors_per_second", fold: sum, is_one: true, say: rate, is_bad: true },
+    { title: "Latency, 99 %", figure: "latency_p99_us", fold: Math.max, is_one: true, say: latency },
+    { title: "Least free disk", figure: "disk_free_bytes", fold: Math.min, is_one: false, say: bytes },
+    { title: "Most memory", figure: "memory_bytes", fold: Math.max, is_one: false, say: bytes },
+    { title: "Shards with a leader", figure: "leads", fold: sum, is_one: false, say: number },
+];
+
+const BAD = ["down", "disk_full", "backup_failed", "archive_failed"];
+
+function wordsOf({ kind, node, shards, text }: Mark): string {
+    const words: Record<Mark["kind"], string> = {
+        started: `node ${node} started`,
+        down: `node ${node} fell silent`,
+        up: `node ${node} was heard again`,
+        leads: `node ${node} leads ${shards.length === 1 ? "shard" : "shards"} ${shards.join(", ")}`,
+        disk_full: `the disk of node ${node} was nearly full`,
+        disk_has_room: `the disk of node ${node} had room again`,
+        backup_failed: `a backup failed on ${text}`,
+        archive_failed: `archiving failed on ${text}`,
+        level: "a new feature level was used",
+    };
+    return words[kind];
+}
+
+function folded(lists: Points[], fold: Fold): Points {
+    return (lists[0] ?? []).map((_, at) => {
+        const known = lists.map((list) => list[at] ?? null).filter((value) => value !== null);
+        return known.length === 0 ? null : fold(...known);
+    });
+}
+
+/** With a gap where nothing is known. */
+function lineOf(points: Points, top: number): string {
+    let is_drawn = false;
+    let line = "";
+    points.forEach((value, at) => {
+        if (value !== null) {
+            const x = (at / Math.max(1, points.length - 1)) * 100;
+            const y = HEIGHT - 1 - (value / top) * (HEIGHT - 3);
+            line += `${is_drawn ? "L" : "M"}${x.toFixed(2)} ${y.toFixed(2)}`;
+        }
+        is_drawn = value !== null;
+    });
+    return line;
+}
+
+function GraphView(props: { graph: Graph; history: History; at: number; onAt: (at: number | null) => void }): JSX.Element {
+    const { graph, history, at } = props;
+    const lists = history.nodes.map((node) => node[graph.figure]);
+    const all = folded(lists, graph.fold);
+    const count = all.length;
+    const lines = graph.is_one ? [all] : lists;
+    const top = Math.max(1, ...lines.flat().map((value) => value ?? 0));
+    const value = all[at] ?? null;
+    const placeOf = (at_ms: number): number => ((at_ms - history.from_ms) / history.step_ms / Math.max(1, count - 1)) * 100;
+    return (
+        <figure
+            onPointerMove={(event) => {
+                const box = event.currentTarget.getBoundingClientRect();
+                props.onAt(Math.round(((event.clientX - box.left) / box.width) * (count - 1)));
+            }}
+            onPointerLeave={() => props.onAt(null)}
+        >
+            <figcaption>
+                {graph.title} <strong>{value === null ? "–" : graph.say(value)}</strong>
+            </figcaption>
+            <svg
+                class={graph.is_bad === true && top > 1 ? "graph bad" : "graph"}
+                viewBox={`0 0 100 ${HEIGHT}`}
+                preserveAspectRatio="none"
+                role="img"
+                aria-label={`${graph.title}: up to ${graph.say(top)}`}
+            >
+                <path class="floor" d={`M0 ${HEIGHT - 0.5}h100`} />
+                {history.marks.map((mark) => (
+                    <path
+                        key={`${mark.at_ms} ${mark.node} ${mark.kind}`}
+                        class={BAD.includes(mark.kind) ? "mark bad" : "mark"}
+                        d={`M${placeOf(mark.at_ms).toFixed(2)} 0v${HEIGHT}`}
+                    />
+                ))}
+                {lines.map((points, line) => (
+                    <path key={line} class="line" d={lineOf(points, top)} />
+                ))}
+                {at < count - 1 && <path class="moment" d={`M${((at / (count - 1)) * 100).toFixed(2)} 0v${HEIGHT}`} />}
+            </svg>
+        </figure>
+    );
+}
+
+/** What happened around a moment; without one, the last thing that was bad. */
+function happened(history: History, at_ms: number | null): string {
+    const near_ms = Math.max(history.step_ms * 2, 20_000);
+    const marks =
+        at_ms === null
+            ? history.marks.filter(({ kind }) => BAD.includes(kind)).slice(-1)
+            : history.marks.filter((mark) => Math.abs(mark.at_ms - at_ms) <= near_ms).slice(0, 3);
+    if (at_ms === null && marks.length === 0) {
+        return "Nothing went wrong in this time";
+    }
+    return marks.map((mark) => `${clock(mark.at_ms)} ${wordsOf(mark)}`).join("; ");
+}
+
+export function Charts(): JSX.Element {
+    const [range, setRange] = useState<Range>("hour");
+    const { data, error } = useHistory(range);
+    const [chosen, setChosen] = useState<number | null>(null);
+    const choose = (name: Range): void => {
+        setRange(name);
+        setChosen(null);
+    };
+    const count = data?.nodes[0]?.requests_per_second.length ?? 0;
+    const at = Math.max(0, Math.min(chosen ?? count - 1, count - 1));
+    const is_now = at === count - 1;
+    const at_ms = data === null ? 0 : data.from_ms + at * data.step_ms;
+    return (
+        <section aria-labelledby="history" class="history">
+            <header>
+                <h2 id="history">History</h2>
+                <fieldset class="choice small">
+                    <legend class="hidden">How far back</legend>
+                    {RANGES.map(([name]) => (
+                        <label key={name}>
+                            <input type="radio" name="range" checked={name === range} onChange={() => choose(name)} />
+                            <span>{name}</span>
+                        </label>
+                    ))}
+                </fieldset>
+            </header>
+            {data === null && (error === null ? <Waiting /> : <Failure error={error} />)}
+            {data !== null && count < 2 && <p class="hint">The nodes have just begun to keep it.</p>}
+            {data !== null && count >= 2 && (
+                <div class="card graphs">
+                    {GRAPHS.map((graph) => (
+                        <GraphView key={graph.figure} graph={graph} history={data} at={at} onAt={setChosen} />
+                    ))}
+                    <div class="axis">
+                        <span>{clock(data.from_ms)}</span>
+                        <input
+                            type="range"
+                            aria-label="Moment"
+                            aria-valuetext={is_now ? "now" : `${clock(at_ms)} ${happened(data, at_ms)}`}
+                            min={0}
+                            max={count - 1}
+                            value={at}
+                            onInput={(event) => setChosen(Number(event.currentTarget.value))}
+                        />
+                        <span>{is_now ? "now" : clock(at_ms)}</span>
+                        <p class="hint">{happened(data, is_now ? null : at_ms)}</p>
+                    </div>
+                </div>
+            )}
+        </section>
+    );
+}

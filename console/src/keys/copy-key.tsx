@@ -1,0 +1,85 @@
+/** Copies a key, also to another project, or gives it another name. */
+import type { JSX } from "preact";
+import { useState } from "preact/hooks";
+
+import { type Bytes, toName, toQuery } from "../api/bytes";
+import { ApiError, request, send } from "../api/client";
+import { useAction } from "../ui/hooks";
+import { Dialog, Failure, Notice, TextField } from "../ui/parts";
+
+interface Source {
+    project: string;
+    name: Bytes;
+    version: number;
+    expires_at_ms: number | null;
+}
+
+/** Never over a key that is there. The old one goes last, and only as it was when it was copied. */
+async function copy(from: Source, project: string, key: string, is_move: boolean): Promise<void> {
+    const value = await (await request("value", { query: { project: from.project, key: from.name } })).blob();
+    const ttl_ms = from.expires_at_ms === null ? {} : { ttl_ms: String(Math.max(1, from.expires_at_ms - Date.now())) };
+    await send("PUT", "value", { project, key, if_version: "0", ...ttl_ms }, value);
+    if (is_move) {
+        const query = { project: from.project, key: from.name, if_version: String(from.version) };
+        try {
+            await send("DELETE", "key", query);
+        } catch (error) {
+            if (error instanceof ApiError && error.code === "CHANGED") {
+                throw new ApiError(409, "LEFT", "Somebody changed it meanwhile. Compare the two.");
+            }
+            throw error;
+        }
+    }
+}
+
+export function CopyKey(props: {
+    source: Source;
+    is_move: boolean;
+    may_leave_project: boolean;
+    onClose: () => void;
+    onDone: (project: string, key: string) => void;
+}): JSX.Element {
+    const { source, is_move } = props;
+    const [project, setProject] = useState(source.project);
+    const [key, setKey] = useState(typeof source.name === "string" ? source.name : "");
+    const { busy, error, run } = useAction();
+    const is_same = project === source.project && key === source.name;
+    const verb = is_move ? "Rename" : "Duplicate";
+    return (
+        <Dialog title={`${verb} this key`} onClose={props.onClose}>
+            <form
+                class="editor"
+                onSubmit={(event) => {
+                    event.preventDefault();
+                    void run(async () => {
+                        await copy(source, project, key, is_move);
+                        props.onDone(project, key);
+                    });
+                }}
+            >
+                <p class="code wraps">{toName(source.name)}</p>
+                <TextField label="New name" text={key} onText={setKey} input={{ class: "code", spellcheck: false }} />
+                {!is_move && props.may_leave_project && (
+                    <TextField label="Project" text={project} onText={setProject} input={{ spellcheck: false }} />
+                )}
+                {error?.code === "CHANGED" ? (
+                    <Notice tone="critical" title="There is a key of this name already" role="alert" />
+                ) : error?.code === "LEFT" ? (
+                    <Notice tone="warning" title="The old key is still there" role="alert">
+                        <p>{error.message}</p>
+                    </Notice>
+                ) : (
+                    error !== null && <Failure error={error} />
+                )}
+                <div class="buttons">
+                    <button type="submit" class="primary" disabled={busy || is_same || toQuery(key) === ""}>
+                        {verb}
+                    </button>
+                    <button type="button" onClick={props.onClose}>
+                        Cancel
+                    </button>
+                </div>
+            </form>
+        </Dialog>
+    );
+}

@@ -1,0 +1,66 @@
+/** The beginning of a value that is too large to be shown whole. */
+import type { JSX } from "preact";
+import { useState } from "preact/hooks";
+
+import { type Bytes, toQuery } from "../api/bytes";
+import { stream } from "../api/client";
+import { bytes } from "../format";
+import { useLoaded } from "../ui/hooks";
+import { Failure, Waiting } from "../ui/parts";
+import { decode } from "./tree";
+import { ValueView } from "./value-view";
+
+const FIRST_BYTES = 64 * 1024;
+const GROWTH = 8;
+
+async function readBegin(project: string, key: Bytes, wanted: number, signal: AbortSignal): Promise<Uint8Array> {
+    const response = await stream("value", { query: { project, key }, signal });
+    const reader = (response.body ?? new ReadableStream<Uint8Array>()).getReader();
+    const begin = new Uint8Array(wanted);
+    let size = 0;
+    while (size < wanted) {
+        const { done, value } = await reader.read();
+        if (done) {
+            break;
+        }
+        const part = value.subarray(0, wanted - size);
+        begin.set(part, size);
+        size += part.length;
+    }
+    await reader.cancel();
+    return begin.subarray(0, size);
+}
+
+/** As text, when it is some: the last letter may be cut in two. */
+function textOf(begin: Uint8Array): Bytes {
+    for (let cut = 0; cut < 4; cut++) {
+        const text = decode(begin.subarray(0, begin.length - cut));
+        if (typeof text === "string") {
+            return text;
+        }
+    }
+    return begin;
+}
+
+export function LargeValue(props: { project: string; name: Bytes; version: number; size: number }): JSX.Element {
+    const { project, name, version, size } = props;
+    const [wanted, setWanted] = useState(FIRST_BYTES);
+    const id = `${project}/${toQuery(name)} ${version} ${wanted}`;
+    const { data, error, reload } = useLoaded(id, (signal) => readBegin(project, name, Math.min(wanted, size), signal));
+    if (error !== null) {
+        return <Failure error={error} retry={reload} />;
+    }
+    return (
+        <>
+            <p class="hint">
+                The first {bytes(Math.min(wanted, size))} of {bytes(size)}.{" "}
+                {wanted < size && (
+                    <button type="button" class="quiet inline" onClick={() => setWanted(wanted * GROWTH)}>
+                        Show more
+                    </button>
+                )}
+            </p>
+            {data === null ? <Waiting /> : <ValueView value={textOf(data)} />}
+        </>
+    );
+}

@@ -1,0 +1,24 @@
+/* Shared by entries.c, which reads, entries_wrangler.c and entries_write.c. */
+#pragma once
+
+#include "formats/entries.h"
+
+/* Members of the first and the last line. */
+#define ENTRIES_HEADER "invoke_kv_lines"
+#define ENTRIES_END "invoke_kv_end"
+
+enum { ENTRIES_LABEL_BYTES = 48, ENTRIES_LABEL_SIZE = 96 };
+
+/* For messages: a key in quotes, cut and escaped. Returns `text`. */
+const char *entries_label(struct slice key, char text[ENTRIES_LABEL_SIZE]);
+
+/* --- what `wrangler kv bulk get` prints: {"key": value, ...}, or that as a member "values" --- */
+
+/* Whether a text begins with wrangler's name. */
+bool wrangler_is(struct slice text);
+/* Whether a member holds the entries, which then come one by one. */
+bool wrangler_open_inner(struct entries *entries, const struct entry *member);
+bool wrangler_next_inner(struct entries *entries, struct entry *entry);
+/* Makes the value out of its JSON: a text, null for none (*found false), or {"value": either}. The
+ * reason when it is something else. */
+const char *wrangler_take_value(struct entries *entries, struct entry *entry, bool *found);

@@ -1,0 +1,84 @@
+#include <string.h>
+
+#include "base/json.h"
+#include "formats/entries_internal.h"
+
+bool wrangler_is(struct slice text) {
+    static const char name[] = "wrangler ";
+    const uint8_t *json = text.size > 0 ? memchr(text.data, '{', text.size) : NULL;
+    size_t size = json != NULL ? (size_t)(json - text.data) : text.size;
+    return size < 1024 && memmem(text.data, size, name, sizeof name - 1) != NULL &&
+           text.data[0] >= 0x80;
+}
+
+/* The next member of an object that is known to be one. */
+static bool next_member(struct json_cursor *cursor, struct slice *name, struct slice *value) {
+    return json_expect(cursor, cursor->at == 0 ? '{' : ',') == JSON_OK &&
+           json_skip_string(cursor, name) == JSON_OK && json_expect(cursor, ':') == JSON_OK &&
+           json_skip_value(cursor, value) == JSON_OK;
+}
+
+/* "value" alone would be an entry: the entries of "values" are objects or texts by their keys. */
+bool wrangler_open_inner(struct entries *entries, const struct entry *member) {
+    struct json_cursor cursor = json_cursor_make(member->value, true);
+    struct slice name, value;
+    bool is_first = entries->count == 1;
+    if (!is_first || !slice_equal(member->key, slice_of("values")) ||
+        member->value.data[0] != '{' ||
+        (next_member(&cursor, &name, &value) && slice_equal(name, slice_of("\"value\"")))) {
+        return false;
+    }
+    entries->inner.size = 0;
+    entries->inner_at = 0;
+    buffer_append_slice(&entries->inner, member->value);
+    return true;
+}
+
+bool wrangler_next_inner(struct entries *entries, struct entry *entry) {
+    struct json_cursor cursor = json_cursor_make(buffer_slice(&entries->inner), true);
+    struct slice name;
+    cursor.at = entries->inner_at;
+    if (entries->inner.size == 0 || !next_member(&cursor, &name, &entry->value)) {
+        entries->inner.size = 0;
+        return false;
+    }
+    entries->inner_at = cursor.at;
+    entries->key.size = 0;
+    (void)json_decode_string(name, &entries->key); /* half a surrogate pair: an empty key */
+    entry->key = buffer_slice(&entries->key);
+    return true;
+}
+
+const char *wrangler_take_value(struct entries *entries, struct entry *entry, bool *found) {
+    struct slice raw = entry->value;
+    struct slice name, member;
+    if (raw.data[0] == '{') {
+        struct json_cursor cursor = json_cursor_make(raw, true);
+        raw = slice_of("");
+        while (next_member(&cursor, &name, &member)) {
+            bool is_value = slice_equal(name, slice_of("\"value\""));
+            bool is_metadata = slice_equal(name, slice_of("\"metadata\""));
+            if (!is_value && !is_metadata) {
+                return "this is nothing that `wrangler kv bulk get` prints; for any JSON as a "
+                       "value "
+                       "say --format object";
+            }
+            raw = is_value ? member : raw;
+            if (is_metadata && !slice_equal(member, slice_of("null"))) {
+                key_set_add(&entries->table.columns.others, slice_of("metadata"));
+            }
+        }
+    }
+    *found = raw.size > 0 && !slice_equal(raw, slice_of("null"));
+    if (!*found) {
+        return NULL; /* the key was asked for, and is not there */
+    }
+    entries->value.size = 0;
+    if (raw.data[0] != '"') {
+        buffer_append_slice(&entries->value, raw); /* --type json */
+    } else if (!json_decode_string(raw, &entries->value)) {
+        return "half of a surrogate pair is no character";
+    }
+    entry->value = buffer_slice(&entries->value);
+    return NULL;
+}

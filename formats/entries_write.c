@@ -1,0 +1,118 @@
+/* What export writes. */
+#include <stdio.h>
+
+#include "base/json.h"
+#include "formats/csv.h"
+#include "formats/entries_internal.h"
+
+const char *entries_label(struct slice key, char text[ENTRIES_LABEL_SIZE]) {
+    size_t size = 0;
+    size_t n = key.size < ENTRIES_LABEL_BYTES ? key.size : ENTRIES_LABEL_BYTES;
+    text[size++] = '"';
+    for (size_t i = 0; i < n && size < ENTRIES_LABEL_SIZE - 8; i++) {
+        uint8_t c = key.data[i];
+        if (c >= 0x20 && c < 0x7F && c != '"' && c != '\\') {
+            text[size++] = (char)c;
+        } else {
+            size += (size_t)snprintf(text + size, 8, "\\x%02x", (unsigned)c);
+        }
+    }
+    snprintf(text + size, ENTRIES_LABEL_SIZE - size, "%s", n < key.size ? "\"..." : "\"");
+    return text;
+}
+
+static void write_mark(struct buffer *out, const char *name, uint64_t number) {
+    json_append_text(out, "{");
+    json_append_string(out, slice_of(name));
+    json_append_text(out, ":");
+    json_append_unsigned(out, number);
+    json_append_text(out, "}\n");
+}
+
+void entries_write_header(struct buffer *out, enum entries_form form) {
+    if (form == ENTRIES_LINES) {
+        write_mark(out, ENTRIES_HEADER, 1);
+    } else if (form == ENTRIES_TABLE) {
+        json_append_text(out, "key,value,ttl_ms\n");
+    } else {
+        json_append_text(out, "{");
+    }
+}
+
+void entries_write_end(struct buffer *out, enum entries_form form, uint64_t count) {
+    if (form == ENTRIES_LINES) {
+        write_mark(out, ENTRIES_END, count);
+    } else if (form != ENTRIES_TABLE) {
+        json_append_text(out, count > 0 ? "\n}\n" : "}\n");
+    }
+}
+
+static void write_bytes(struct buffer *out, const char *name, struct slice bytes) {
+    bool is_text = utf8_is_valid(bytes);
+    json_append_text(out, "\"");
+    json_append_text(out, name);
+    json_append_text(out, is_text ? "\":" : "_base64\":\"");
+    if (is_text) {
+        json_append_string(out, bytes);
+    } else {
+        base64_encode(bytes, out);
+        json_append_text(out, "\"");
+    }
+}
+
+static enum error_code write_member(struct buffer *out, const struct entry *entry, bool is_first,
+                                    struct error *error) {
+    char label[ENTRIES_LABEL_SIZE];
+    if (!utf8_is_valid(entry->key)) {
+        return error_set(error, ERROR_INVALID, "the key %s is not UTF-8; use --format lines",
+                         entries_label(entry->key, label));
+    }
+    if (!json_is_value(entry->value)) {
+        return error_set(error, ERROR_INVALID, "the value of %s is not JSON; use --format lines",
+                         entries_label(entry->key, label));
+    }
+    json_append_text(out, is_first ? "\n  " : ",\n  ");
+    json_append_string(out, entry->key);
+    json_append_text(out, ": ");
+    buffer_append_slice(out, entry->value);
+    return ERROR_NONE;
+}
+
+static enum error_code write_row(struct buffer *out, const struct entry *entry,
+                                 struct error *error) {
+    char label[ENTRIES_LABEL_SIZE];
+    if (!utf8_is_valid(entry->key) || !utf8_is_valid(entry->value)) {
+        return error_set(error, ERROR_INVALID,
+                         "the key %s or its value is not UTF-8; use --format lines",
+                         entries_label(entry->key, label));
+    }
+    csv_write(out, entry->key);
+    json_append_text(out, ",");
+    csv_write(out, entry->value);
+    json_append_text(out, ",");
+    if (entry->ttl_ms > 0) {
+        json_append_integer(out, entry->ttl_ms);
+    }
+    json_append_text(out, "\n");
+    return ERROR_NONE;
+}
+
+enum error_code entries_write(struct buffer *out, enum entries_form form, const struct entry *entry,
+                              bool is_first, struct error *error) {
+    if (form == ENTRIES_TABLE) {
+        return write_row(out, entry, error);
+    }
+    if (form != ENTRIES_LINES) {
+        return write_member(out, entry, is_first, error);
+    }
+    json_append_text(out, "{");
+    write_bytes(out, "key", entry->key);
+    json_append_text(out, ",");
+    write_bytes(out, "value", entry->value);
+    if (entry->ttl_ms > 0) {
+        json_append_text(out, ",\"ttl_ms\":");
+        json_append_integer(out, entry->ttl_ms);
+    }
+    json_append_text(out, "}\n");
+    return ERROR_NONE;
+}

@@ -1,0 +1,347 @@
+#include "node/history/busy_keys.h"
+
+#include <stdlib.h>
+
+#include "base/crc32c.h"
+#include "base/prng.h"
+
+enum {
+    SAMPLE_US = 10000, /* between two requests that are looked at, at least */
+    GAP_MIN = 16,      /* requests between them, on average */
+    GAP_MAX = 4096,
+    FADES_OVER_S = 50 /* what is counted was on average so long ago, in the end */
+};
+
+/* Of a key. */
+struct counter {
+    uint32_t sum;  /* of all its bytes */
+    uint32_t size; /* all its bytes */
+    float count;
+    float error; /* so much of the count may be others' */
+    struct buffer key;
+};
+
+struct busy_project {
+    struct buffer name; /* empty: free */
+    float count;
+    unsigned n;
+    struct counter keys[BUSY_KEYS];
+};
+
+struct neighbour {
+    uint32_t node; /* 0: none */
+    uint64_t heard_ms;
+    struct buffer news;
+};
+
+struct busy_keys {
+    uint32_t gap;
+    uint64_t noted_us;
+    struct prng prng;
+    uint64_t told_ms;             /* counts have faded then ... */
+    float span_s;                 /* ... and are of so much time before */
+    uint32_t sums[BUSY_PROJECTS]; /* of the projects' names */
+    struct busy_project projects[BUSY_PROJECTS];
+    struct neighbour neighbours[LIMIT_NODES];
+    struct buffer own; /* for busy_keys_list() */
+};
+
+struct busy_keys *busy_keys_new(uint64_t now_ms) {
+    struct busy_keys *busy = mem_zalloc(1, sizeof *busy);
+    busy->told_ms = now_ms;
+    busy->gap = GAP_MIN;
+    prng_seed(&busy->prng, 1);
+    return busy;
+}
+
+static void empty(struct busy_project *project) {
+    for (unsigned i = 0; i < project->n; i++) {
+        buffer_free(&project->keys[i].key);
+    }
+    buffer_free(&project->name);
+    *project = (struct busy_project){.n = 0};
+}
+
+void busy_keys_free(struct busy_keys *busy) {
+    for (unsigned i = 0; busy != NULL && i < BUSY_PROJECTS; i++) {
+        empty(&busy->projects[i]);
+    }
+    for (unsigned i = 0; busy != NULL && i < LIMIT_NODES; i++) {
+        buffer_free(&busy->neighbours[i].news);
+    }
+    if (busy != NULL) {
+        buffer_free(&busy->own);
+    }
+    mem_free(busy);
+}
+
+/* --- counting --------------------------------------------------------------------------------- */
+
+static uint32_t sum_of(struct slice bytes) {
+    return crc32c(0, bytes.data, bytes.size);
+}
+
+/* NULL: it has no place. */
+static struct busy_project *find(struct busy_keys *busy, struct slice name) {
+    uint32_t sum = sum_of(name);
+    for (unsigned i = 0; i < BUSY_PROJECTS; i++) {
+        if (busy->sums[i] == sum && slice_equal(buffer_slice(&busy->projects[i].name), name)) {
+            return &busy->projects[i];
+        }
+    }
+    return NULL;
+}
+
+static struct busy_project *find_or_add(struct busy_keys *busy, struct slice name) {
+    struct busy_project *project = find(busy, name);
+    if (project != NULL) {
+        return project;
+    }
+    project = &busy->projects[0];
+    for (unsigned i = 1; i < BUSY_PROJECTS; i++) {
+        project = busy->projects[i].count < project->count ? &busy->projects[i] : project;
+    }
+    empty(project);
+    busy->sums[project - busy->projects] = sum_of(name);
+    buffer_append_slice(&project->name, name);
+    return project;
+}
+
+static struct counter *add_counter(struct busy_project *project) {
+    struct counter *least = &project->keys[0];
+    if (project->n < BUSY_KEYS) {
+        return &project->keys[project->n++];
+    }
+    for (unsigned i = 1; i < BUSY_KEYS; i++) {
+        least = project->keys[i].count < least->count ? &project->keys[i] : least;
+    }
+    least->error = least->count;
+    return least;
+}
+
+static struct counter *find_counter(struct busy_project *project, struct slice key) {
+    uint32_t sum = sum_of(key);
+    struct slice begin = slice_make(key.data, key.size < BUSY_KEY_SIZE ? key.size : BUSY_KEY_SIZE);
+    for (unsigned i = 0; i < project->n; i++) {
+        struct counter *counter = &project->keys[i];
+        if (counter->sum == sum && counter->size == key.size &&
+            slice_equal(buffer_slice(&counter->key), begin)) {
+            return counter;
+        }
+    }
+    struct counter *counter = add_counter(project);
+    counter->sum = sum;
+    counter->size = (uint32_t)key.size;
+    counter->key.size = 0;
+    buffer_append_slice(&counter->key, begin);
+    return counter;
+}
+
+void busy_keys_note(struct busy_keys *busy, struct slice project, struct slice key,
+                    uint32_t weight) {
+    struct busy_project *known = find_or_add(busy, project);
+    known->count += (float)weight;
+    find_counter(known, key)->count += (float)weight;
+}
+
+uint32_t busy_keys_next(struct busy_keys *busy, uint64_t now_us, uint32_t *weight) {
+    if (now_us < busy->noted_us + SAMPLE_US) {
+        busy->gap = busy->gap < GAP_MAX ? busy->gap * 2 : GAP_MAX;
+    } else {
+        busy->gap = busy->gap > GAP_MIN ? busy->gap / 2 : GAP_MIN;
+    }
+    busy->noted_us = now_us;
+    *weight = busy->gap;
+    /* Not each n-th: clients repeat themselves, too. */
+    return 1 + (uint32_t)prng_below(&busy->prng, 2 * (uint64_t)busy->gap - 1);
+}
+
+/* --- telling ---------------------------------------------------------------------------------- */
+
+static float span_of(const struct busy_keys *busy, uint64_t now_ms) {
+    float span_s = busy->span_s + (float)(now_ms - busy->told_ms) / 1000;
+    return span_s > 1 ? span_s : 1;
+}
+
+static uint64_t rate_of(float count, float span_s) {
+    return count > 0 ? (uint64_t)(count / span_s * 1000) : 0;
+}
+
+static void put_project(const struct busy_project *project, float span_s, struct buffer *out) {
+    buffer_put_bytes(out, buffer_slice(&project->name));
+    buffer_put_u64(out, rate_of(project->count, span_s));
+    buffer_put_u32(out, project->n);
+    for (unsigned i = 0; i < project->n; i++) {
+        const struct counter *counter = &project->keys[i];
+        buffer_put_u32(out, counter->size);
+        buffer_put_bytes(out, buffer_slice(&counter->key));
+        buffer_put_u64(out, rate_of(counter->count - counter->error, span_s));
+    }
+}
+
+static void fade(struct busy_project *project, float by) {
+    project->count *= by;
+    for (unsigned i = 0; i < project->n; i++) {
+        project->keys[i].count *= by;
+        project->keys[i].error *= by;
+    }
+    if (project->count < 0.5F) {
+        empty(project);
+    }
+}
+
+static int compare_projects(const void *a, const void *b) {
+    const struct busy_project *const *first = a;
+    const struct busy_project *const *second = b;
+    return ((*first)->count < (*second)->count) - ((*first)->count > (*second)->count);
+}
+
+void busy_keys_tell(struct busy_keys *busy, uint64_t now_ms, struct buffer *out) {
+    struct busy_project *sorted[BUSY_PROJECTS];
+    float span_s = span_of(busy, now_ms);
+    float by = span_s > FADES_OVER_S ? FADES_OVER_S / span_s : 1;
+    for (unsigned i = 0; i < BUSY_PROJECTS; i++) {
+        sorted[i] = &busy->projects[i];
+    }
+    qsort(sorted, BUSY_PROJECTS, sizeof sorted[0], compare_projects);
+    for (unsigned i = 0; i < BUSY_PROJECTS && sorted[i]->name.size > 0; i++) {
+        size_t before = out->size;
+        put_project(sorted[i], span_s, out);
+        if (out->size > BUSY_NEWS) {
+            out->size = before;
+            break;
+        }
+    }
+    for (unsigned i = 0; i < BUSY_PROJECTS; i++) {
+        if (busy->projects[i].name.size > 0) {
+            fade(&busy->projects[i], by);
+        }
+    }
+    busy->span_s = span_s * by;
+    busy->told_ms = now_ms;
+}
+
+/* --- hearing ---------------------------------------------------------------------------------- */
+
+struct told_project {
+    struct slice name;
+    uint64_t per_1000s;
+    uint32_t n; /* keys, which follow */
+};
+
+static bool take_project(struct reader *reader, struct told_project *project) {
+    project->name = reader_bytes(reader);
+    project->per_1000s = reader_u64(reader);
+    project->n = reader_u32(reader);
+    return !reader->failed && project->n <= BUSY_KEYS;
+}
+
+static struct busy_key take_key(struct reader *reader) {
+    struct busy_key key = {.size = reader_u32(reader)};
+    key.key = reader_bytes(reader);
+    key.per_1000s = reader_u64(reader);
+    return key;
+}
+
+static bool is_sound(struct slice news) {
+    struct reader reader = reader_make(news);
+    struct told_project project;
+    while (reader.rest.size > 0) {
+        if (!take_project(&reader, &project)) {
+            return false;
+        }
+        for (uint32_t i = 0; i < project.n; i++) {
+            if (take_key(&reader).key.size > BUSY_KEY_SIZE) {
+                return false;
+            }
+        }
+    }
+    return !reader.failed;
+}
+
+bool busy_keys_hear(struct busy_keys *busy, uint32_t node, uint64_t now_ms, struct slice news) {
+    struct neighbour *neighbour = &busy->neighbours[0];
+    if (news.size > BUSY_NEWS || !is_sound(news)) {
+        return false;
+    }
+    for (unsigned i = 0; i < LIMIT_NODES && neighbour->node != node; i++) {
+        struct neighbour *other = &busy->neighbours[i];
+        bool is_better = other->node == node || other->heard_ms < neighbour->heard_ms;
+        neighbour = is_better ? other : neighbour;
+    }
+    neighbour->node = node;
+    neighbour->heard_ms = now_ms;
+    neighbour->news.size = 0;
+    buffer_append_slice(&neighbour->news, news);
+    return true;
+}
+
+/* --- answering -------------------------------------------------------------------------------- */
+
+struct busy_list {
+    struct slice project;
+    uint64_t per_1000s;
+    unsigned n;
+    struct busy_key keys[BUSY_KEYS * (1 + LIMIT_NODES)];
+};
+
+static void merge(struct busy_list *list, const struct busy_key *key) {
+    unsigned i = 0;
+    while (i < list->n &&
+           (list->keys[i].size != key->size || !slice_equal(list->keys[i].key, key->key))) {
+        i++;
+    }
+    if (i == list->n) {
+        list->keys[list->n++] = (struct busy_key){.key = key->key, .size = key->size};
+    }
+    list->keys[i].per_1000s += key->per_1000s;
+}
+
+/* Only what is_sound(). A project stands in each news once. */
+static void gather(struct busy_list *list, struct slice news) {
+    struct reader reader = reader_make(news);
+    struct told_project project;
+    while (reader.rest.size > 0 && take_project(&reader, &project)) {
+        bool is_it = slice_equal(project.name, list->project);
+        list->per_1000s += is_it ? project.per_1000s : 0;
+        for (uint32_t i = 0; i < project.n; i++) {
+            struct busy_key key = take_key(&reader);
+            if (is_it && key.per_1000s > 0) {
+                merge(list, &key);
+            }
+        }
+        if (is_it) {
+            return;
+        }
+    }
+}
+
+static int compare_keys(const void *a, const void *b) {
+    const struct busy_key *first = a;
+    const struct busy_key *second = b;
+    return (first->per_1000s < second->per_1000s) - (first->per_1000s > second->per_1000s);
+}
+
+unsigned busy_keys_list(struct busy_keys *busy, struct slice project, uint64_t now_ms,
+                        struct busy_key *keys, unsigned most, uint64_t *per_1000s) {
+    struct busy_list *list = mem_zalloc(1, sizeof *list);
+    const struct busy_project *own = find(busy, project);
+    list->project = project;
+    busy->own.size = 0;
+    if (own != NULL) {
+        put_project(own, span_of(busy, now_ms), &busy->own);
+        gather(list, buffer_slice(&busy->own));
+    }
+    for (unsigned i = 0; i < LIMIT_NODES; i++) {
+        const struct neighbour *neighbour = &busy->neighbours[i];
+        if (neighbour->node != 0 && now_ms < neighbour->heard_ms + BUSY_TOLD_MS) {
+            gather(list, buffer_slice(&neighbour->news));
+        }
+    }
+    qsort(list->keys, list->n, sizeof list->keys[0], compare_keys);
+    unsigned n = list->n < most ? list->n : most;
+    memcpy(keys, list->keys, n * sizeof keys[0]);
+    *per_1000s = list->per_1000s;
+    mem_free(list);
+    return n;
+}

@@ -1,0 +1,620 @@
+#include "node/history/history.h"
+
+#include <assert.h>
+#include <inttypes.h>
+#include <math.h>
+#include <stdio.h>
+
+#include "base/crc32c.h"
+#include "base/resp.h"
+#include "node/history/marks.h"
+
+enum {
+    UNHEARD_MS = 5000, /* nodes tell each other every second */
+    REPORTED_S = 2,    /* until then every node that lives has told how it was */
+    MERGED_MS = 10000, /* what happens again to a node within this time is the same mark */
+    OFTEN_MS = 600000, /* ... and in this time there are so many of a kind at most: */
+    OFTEN = 5,
+    STEP_S = 10, /* of the first ring */
+    TO_MARKS = 0,
+    TO_NODES = HISTORY_MARKS * HISTORY_MARK
+};
+
+static const struct ring {
+    unsigned step_s;
+    unsigned count;
+    unsigned first; /* record of a node */
+} rings[HISTORY_RINGS] = {{STEP_S, 720, 1}, {60, 1500, 721}, {600, 1100, 2221}};
+
+/* --- figures ---------------------------------------------------------------------------------- */
+
+enum fold { UNUSED, MEAN, MOST, LEAST, LAST };
+
+static const struct figure {
+    const char *name;
+    enum fold fold;
+} figures[HISTORY_FIGURES] = {
+#define KEPT(number, name, fold, value, help) [number] = {name, fold},
+#include "node/history/kept.def"
+};
+
+/* Several values of a figure on their way to one. */
+struct folded {
+    unsigned n[HISTORY_FIGURES]; /* known ones */
+    float values[HISTORY_FIGURES];
+};
+
+static void fold_in(struct folded *folded, const float values[HISTORY_FIGURES]) {
+    for (unsigned i = 0; i < HISTORY_FIGURES; i++) {
+        float value = values[i];
+        float *to = &folded->values[i];
+        if (isnan(value)) {
+            continue;
+        }
+        bool replaces = figures[i].fold == LAST || folded->n[i] == 0 ||
+                        (figures[i].fold == MOST && value > *to) ||
+                        (figures[i].fold == LEAST && value < *to);
+        if (figures[i].fold == MEAN && folded->n[i] > 0) {
+            *to += value;
+        } else if (replaces) {
+            *to = value;
+        }
+        folded->n[i]++;
+    }
+}
+
+static void fold_end(const struct folded *folded, float values[HISTORY_FIGURES]) {
+    for (unsigned i = 0; i < HISTORY_FIGURES; i++) {
+        unsigned n = folded->n[i];
+        float by = figures[i].fold == MEAN && n > 0 ? (float)n : 1;
+        values[i] = n > 0 ? folded->values[i] / by : NAN;
+    }
+}
+
+static unsigned history_leads(const struct node_info *info) {
+    return (unsigned)__builtin_popcountll(marks_leads(info));
+}
+
+static void read_figures(const struct node_info *info, float values[HISTORY_FIGURES]) {
+    for (unsigned i = 0; i < HISTORY_FIGURES; i++) {
+        values[i] = NAN;
+    }
+#define LATENCY(member) (info->requests_per_1000s > 0 ? (float)info->member : NAN)
+#define KEPT(number, name, fold, value, help) values[number] = value;
+#include "node/history/kept.def"
+#undef LATENCY
+}
+
+/* --- a node ----------------------------------------------------------------------------------- */
+
+struct series {
+    uint64_t node; /* 0: free */
+    uint64_t heard_ms;
+    struct seen seen;
+    uint32_t slot_s;    /* the ten seconds that are under way */
+    struct folded slot; /* what was heard in them */
+    bool is_unsaved;    /* all of it */
+    uint32_t saved_s;   /* what ended by then is in the file */
+    uint8_t *bytes;     /* HISTORY_NODE of them, as in the file */
+};
+
+struct history {
+    uint64_t self;
+    uint64_t ticked_ms;
+    struct series series[LIMIT_NODES];
+    struct node_info info; /* of the report that is being read */
+    uint32_t n_marks;      /* made so far */
+    uint32_t saved_marks;
+    bool are_marks_unsaved; /* all of them, with the places of those to come */
+    uint8_t marks[HISTORY_MARKS * HISTORY_MARK];
+};
+
+static_assert(HISTORY_MARK == 32 + MARK_TEXT, "a mark's text ends with it");
+static_assert(HISTORY_NODE / HISTORY_RECORD == 2221 + 1100, "the rings fill a node's part");
+
+static uint32_t place_of(const struct history *history, const struct series *series,
+                         unsigned record) {
+    unsigned number = (unsigned)(series - history->series);
+    return TO_NODES + number * (uint32_t)HISTORY_NODE + record * (uint32_t)HISTORY_RECORD;
+}
+
+static uint32_t sum_of(uint32_t place, const uint8_t *bytes, size_t size) {
+    uint8_t start[4];
+    bytes_put_u32(start, place);
+    return crc32c(crc32c(0, start, sizeof start), bytes + 4, size - 4);
+}
+
+static void seal(uint32_t place, uint8_t *bytes, size_t size) {
+    bytes_put_u32(bytes, sum_of(place, bytes, size));
+}
+
+static bool is_sound(uint32_t place, const uint8_t *bytes, size_t size) {
+    return bytes_get_u32(bytes) == sum_of(place, bytes, size);
+}
+
+static unsigned record_at(const struct ring *ring, uint32_t time_s) {
+    return ring->first + time_s / ring->step_s % ring->count;
+}
+
+static void put_record(const struct history *history, struct series *series,
+                       const struct ring *ring, uint32_t time_s,
+                       const float values[HISTORY_FIGURES]) {
+    unsigned record = record_at(ring, time_s);
+    uint8_t *bytes = series->bytes + (size_t)record * HISTORY_RECORD;
+    bytes_put_u32(bytes + 4, time_s);
+    for (unsigned i = 0; i < HISTORY_FIGURES; i++) {
+        uint32_t bits;
+        memcpy(&bits, &values[i], sizeof bits);
+        bytes_put_u32(bytes + 8 + 4 * (size_t)i, bits);
+    }
+    seal(place_of(history, series, record), bytes, HISTORY_RECORD);
+}
+
+/* Adds what the ring knows of this time. */
+static void fold_record(const struct series *series, const struct ring *ring, uint32_t time_s,
+                        struct folded *folded) {
+    const uint8_t *bytes = series->bytes + (size_t)record_at(ring, time_s) * HISTORY_RECORD;
+    float values[HISTORY_FIGURES];
+    if (bytes_get_u32(bytes + 4) != time_s) {
+        return;
+    }
+    for (unsigned i = 0; i < HISTORY_FIGURES; i++) {
+        uint32_t bits = bytes_get_u32(bytes + 8 + 4 * (size_t)i);
+        memcpy(&values[i], &bits, sizeof bits);
+    }
+    fold_in(folded, values);
+}
+
+/* The longer steps around it are made of the shorter ones, whatever is known of those by now. */
+static void update_rings(const struct history *history, struct series *series) {
+    float values[HISTORY_FIGURES];
+    fold_end(&series->slot, values);
+    put_record(history, series, &rings[0], series->slot_s, values);
+    for (unsigned i = 1; i < HISTORY_RINGS; i++) {
+        struct folded folded = {.n = {0}};
+        uint32_t begin_s = series->slot_s / rings[i].step_s * rings[i].step_s;
+        for (uint32_t at_s = begin_s; at_s <= series->slot_s; at_s += rings[i - 1].step_s) {
+            fold_record(series, &rings[i - 1], at_s, &folded);
+        }
+        fold_end(&folded, values);
+        put_record(history, series, &rings[i], begin_s, values);
+    }
+}
+
+/* What the next start of this process is to know of it. */
+static void put_seen(const struct history *history, struct series *series) {
+    uint8_t *bytes = series->bytes;
+    const struct seen *seen = &series->seen;
+    memset(bytes, 0, HISTORY_RECORD);
+    bytes_put_u32(bytes + 4, (uint32_t)series->node);
+    bytes_put_u64(bytes + 8, seen->leads);
+    bytes_put_u32(bytes + 16, seen->started_s);
+    bytes_put_u32(bytes + 20, seen->level);
+    bytes[24] = seen->is_down;
+    bytes[25] = seen->is_disk_full;
+    seal(place_of(history, series, 0), bytes, HISTORY_RECORD);
+}
+
+static void take_seen(struct series *series) {
+    const uint8_t *bytes = series->bytes;
+    series->node = bytes_get_u32(bytes + 4);
+    series->seen = (struct seen){.leads = bytes_get_u64(bytes + 8),
+                                 .started_s = bytes_get_u32(bytes + 16),
+                                 .level = bytes_get_u32(bytes + 20),
+                                 .is_down = bytes[24] != 0,
+                                 .is_disk_full = bytes[25] != 0};
+}
+
+/* A node that is new takes a free place, or that of the one that was not heard for longest. */
+static struct series *series_of(struct history *history, uint64_t node) {
+    struct series *oldest = &history->series[0];
+    for (unsigned i = 0; i < LIMIT_NODES; i++) {
+        struct series *series = &history->series[i];
+        if (series->node == node) {
+            return series;
+        }
+        bool is_older = series->node == 0 || series->heard_ms < oldest->heard_ms;
+        oldest = oldest->node != 0 && is_older ? series : oldest;
+    }
+    mem_free(oldest->bytes);
+    *oldest = (struct series){
+        .node = node, .is_unsaved = true, .bytes = mem_zalloc(1, (size_t)HISTORY_NODE)};
+    return oldest;
+}
+
+struct history *history_open(uint64_t self) {
+    struct history *history = mem_zalloc(1, sizeof *history);
+    history->self = self;
+    history->are_marks_unsaved = true;
+    return history;
+}
+
+void history_close(struct history *history) {
+    for (unsigned i = 0; history != NULL && i < LIMIT_NODES; i++) {
+        mem_free(history->series[i].bytes);
+    }
+    mem_free(history);
+}
+
+/* --- marks ------------------------------------------------------------------------------------ */
+
+static uint8_t *mark_bytes(struct history *history, uint32_t number) {
+    return history->marks + (size_t)(number % HISTORY_MARKS) * HISTORY_MARK;
+}
+
+/* False: there is none, or no more. */
+static bool read_mark(const struct history *history, uint32_t number, struct mark *mark) {
+    const uint8_t *bytes = history->marks + (size_t)(number % HISTORY_MARKS) * HISTORY_MARK;
+    size_t size = bytes[29] < MARK_TEXT ? bytes[29] : MARK_TEXT;
+    *mark = (struct mark){.at_ms = bytes_get_u64(bytes + 8),
+                          .value = bytes_get_u64(bytes + 16),
+                          .node = bytes_get_u32(bytes + 24),
+                          .kind = bytes[28] < MARK_KINDS ? bytes[28] : MARK_NONE};
+    memcpy(mark->text, bytes + 32, size);
+    return bytes_get_u32(bytes + 4) == number && mark->kind != MARK_NONE;
+}
+
+static void put_mark(struct history *history, uint32_t number, const struct mark *mark) {
+    uint8_t *bytes = mark_bytes(history, number);
+    size_t size = strlen(mark->text);
+    memset(bytes, 0, HISTORY_MARK);
+    bytes_put_u32(bytes + 4, number);
+    bytes_put_u64(bytes + 8, mark->at_ms);
+    bytes_put_u64(bytes + 16, mark->value);
+    bytes_put_u32(bytes + 24, (uint32_t)mark->node);
+    bytes[28] = (uint8_t)mark->kind;
+    bytes[29] = (uint8_t)size;
+    memcpy(bytes + 32, mark->text, size);
+    seal(TO_MARKS + number % HISTORY_MARKS * HISTORY_MARK, bytes, HISTORY_MARK);
+    history->saved_marks = number < history->saved_marks ? number : history->saved_marks;
+}
+
+static uint32_t oldest_mark(const struct history *history) {
+    return history->n_marks > HISTORY_MARKS ? history->n_marks - HISTORY_MARKS : 0;
+}
+
+/* Clocks go back: a mark from the future must not swallow what happens until then. */
+static bool is_within(uint64_t a_ms, uint64_t b_ms, uint64_t span_ms) {
+    return (a_ms > b_ms ? a_ms - b_ms : b_ms - a_ms) < span_ms;
+}
+
+static void add_mark(void *data, const struct mark *mark) {
+    struct history *history = data;
+    struct mark known, newest = {.at_ms = 0};
+    uint32_t number = 0;
+    unsigned n = 0;
+    for (uint32_t i = history->n_marks; i-- > oldest_mark(history);) {
+        if (read_mark(history, i, &known) && known.node == mark->node && known.kind == mark->kind &&
+            is_within(known.at_ms, mark->at_ms, OFTEN_MS)) {
+            number = n == 0 ? i : number;
+            newest = n == 0 ? known : newest;
+            n++;
+        }
+    }
+    if (n >= OFTEN || (n > 0 && is_within(newest.at_ms, mark->at_ms, MERGED_MS))) {
+        newest.value = mark->kind == MARK_LEADS ? newest.value | mark->value : mark->value;
+        put_mark(history, number, &newest);
+    } else {
+        put_mark(history, history->n_marks++, mark);
+    }
+}
+
+/* --- hearing ---------------------------------------------------------------------------------- */
+
+void history_hear(struct history *history, uint64_t node, struct slice report,
+                  struct history_time time) {
+    struct series *series = series_of(history, node);
+    uint32_t slot_s = (uint32_t)(time.wall_ms / 1000 / STEP_S * STEP_S);
+    float values[HISTORY_FIGURES];
+    memset(&history->info, 0, sizeof history->info);
+    node_info_parse(&history->info, report);
+    history->info.id = node;
+    series->heard_ms = time.now_ms;
+    marks_compare(&series->seen, &history->info, node == history->self, time.wall_ms, add_mark,
+                  history);
+    if (slot_s != series->slot_s) {
+        series->slot_s = slot_s;
+        series->slot = (struct folded){.n = {0}};
+    }
+    read_figures(&history->info, values);
+    fold_in(&series->slot, values);
+    update_rings(history, series);
+}
+
+void history_tick(struct history *history, struct history_time time) {
+    /* After a pause of this process all would seem to be silent. */
+    bool was_away = time.now_ms > history->ticked_ms + UNHEARD_MS;
+    history->ticked_ms = time.now_ms;
+    for (unsigned i = 0; i < LIMIT_NODES; i++) {
+        struct series *series = &history->series[i];
+        if (was_away) {
+            series->heard_ms = time.now_ms;
+        }
+        if (series->node != 0 && series->node != history->self && !series->seen.is_down &&
+            time.now_ms > series->heard_ms + UNHEARD_MS) {
+            uint64_t silent_ms = time.now_ms - series->heard_ms;
+            struct mark mark = {
+                .at_ms = time.wall_ms - silent_ms, .node = series->node, .kind = MARK_DOWN};
+            series->seen.is_down = true;
+            series->seen.leads = 0;
+            add_mark(history, &mark);
+        }
+    }
+}
+
+/* --- the file --------------------------------------------------------------------------------- */
+
+static void put_piece(struct buffer *out, uint32_t place, const uint8_t *bytes, size_t size) {
+    buffer_put_u64(out, place);
+    buffer_put_bytes(out, slice_make(bytes, size));
+}
+
+static void take_records(const struct history *history, const struct series *series,
+                         const struct ring *ring, struct buffer *out) {
+    uint32_t at_s = series->saved_s / ring->step_s * ring->step_s;
+    for (; at_s <= series->slot_s; at_s += ring->step_s) {
+        unsigned record = record_at(ring, at_s);
+        put_piece(out, place_of(history, series, record),
+                  series->bytes + (size_t)record * HISTORY_RECORD, HISTORY_RECORD);
+    }
+}
+
+static void take_series(const struct history *history, struct series *series, struct buffer *out) {
+    /* All of it as well after a long silence, and when the clock went back. */
+    bool is_far = series->slot_s < series->saved_s || series->slot_s - series->saved_s > 600;
+    put_seen(history, series);
+    if (series->is_unsaved || is_far) {
+        put_piece(out, place_of(history, series, 0), series->bytes, (size_t)HISTORY_NODE);
+    } else {
+        put_piece(out, place_of(history, series, 0), series->bytes, HISTORY_RECORD);
+        for (unsigned i = 0; i < HISTORY_RINGS; i++) {
+            take_records(history, series, &rings[i], out);
+        }
+    }
+    series->is_unsaved = false;
+    series->saved_s = series->slot_s;
+}
+
+void history_take_changes(struct history *history, struct buffer *out) {
+    uint32_t oldest = oldest_mark(history);
+    uint32_t at = history->saved_marks > oldest ? history->saved_marks : oldest;
+    if (history->are_marks_unsaved) {
+        put_piece(out, TO_MARKS, history->marks, sizeof history->marks);
+    }
+    for (; at < history->n_marks && !history->are_marks_unsaved; at++) {
+        put_piece(out, TO_MARKS + at % HISTORY_MARKS * HISTORY_MARK, mark_bytes(history, at),
+                  HISTORY_MARK);
+    }
+    history->saved_marks = history->n_marks;
+    history->are_marks_unsaved = false;
+    for (unsigned i = 0; i < LIMIT_NODES; i++) {
+        if (history->series[i].node != 0) {
+            take_series(history, &history->series[i], out);
+        }
+    }
+}
+
+void history_is_unsaved(struct history *history) {
+    history->are_marks_unsaved = true;
+    for (unsigned i = 0; i < LIMIT_NODES; i++) {
+        history->series[i].is_unsaved = true;
+    }
+}
+
+static void load_marks(struct history *history, struct slice file) {
+    for (uint32_t i = 0; i < HISTORY_MARKS; i++) {
+        uint32_t place = TO_MARKS + i * HISTORY_MARK;
+        const uint8_t *bytes = file.data + place;
+        if (place + (size_t)HISTORY_MARK <= file.size && is_sound(place, bytes, HISTORY_MARK)) {
+            uint32_t number = bytes_get_u32(bytes + 4);
+            memcpy(history->marks + (size_t)i * HISTORY_MARK, bytes, HISTORY_MARK);
+            history->n_marks = number >= history->n_marks ? number + 1 : history->n_marks;
+        }
+    }
+    history->saved_marks = history->n_marks;
+    history->are_marks_unsaved = file.size < TO_NODES;
+}
+
+/* Without its first record nobody knows whose figures these are. */
+static void load_series(struct history *history, struct series *series, struct slice file) {
+    uint32_t begin = place_of(history, series, 0);
+    for (unsigned i = 0; i <= HISTORY_RECORDS; i++) {
+        uint32_t place = place_of(history, series, i);
+        bool is_good = place + (size_t)HISTORY_RECORD <= file.size &&
+                       is_sound(place, file.data + place, HISTORY_RECORD);
+        if (i == 0 && !is_good) {
+            return;
+        }
+        if (i == 0) {
+            series->bytes = mem_zalloc(1, (size_t)HISTORY_NODE);
+            series->is_unsaved = file.size < begin + (size_t)HISTORY_NODE;
+        }
+        if (is_good) {
+            memcpy(series->bytes + (size_t)i * HISTORY_RECORD, file.data + place, HISTORY_RECORD);
+        }
+    }
+    take_seen(series);
+}
+
+void history_load(struct history *history, struct slice file) {
+    load_marks(history, file);
+    for (unsigned i = 0; i < LIMIT_NODES; i++) {
+        load_series(history, &history->series[i], file);
+    }
+}
+
+/* --- answering -------------------------------------------------------------------------------- */
+
+/* Which ring answers, and the points: at from_s, from_s + step_s ... */
+struct span {
+    const struct ring *ring;
+    uint32_t from_s;
+    uint32_t step_s;
+    unsigned n;
+};
+
+static uint64_t round_up(uint64_t number, uint64_t to) {
+    ASSERT(to > 0);
+    return (number + to - 1) / to * to;
+}
+
+/* `newest_s`: as far as anything can be known. The shortest ring that reaches back far enough
+ * answers, or a longer one whose steps are still within those that are wanted. */
+static struct span make_span(const struct history_question *question, uint64_t newest_s) {
+    const struct ring *longest = &rings[HISTORY_RINGS - 1];
+    uint64_t reach_s = (uint64_t)longest->step_s * (longest->count - 1);
+    uint64_t oldest_s = newest_s > reach_s ? newest_s - reach_s : 0;
+    uint64_t to_s = question->to_ms / 1000 < newest_s ? question->to_ms / 1000 : newest_s;
+    uint64_t from_s = question->from_ms / 1000;
+    unsigned i = 0;
+    from_s = from_s > oldest_s ? from_s : oldest_s;
+    from_s = from_s < newest_s ? from_s : newest_s;
+    uint64_t step_s = from_s < to_s ? (to_s - from_s) / (HISTORY_POINTS - 2) : 0;
+    step_s = question->step_ms / 1000 > step_s ? question->step_ms / 1000 : step_s;
+    step_s = step_s < reach_s ? step_s : reach_s; /* a longer one would only take longer */
+    while (i + 1 < HISTORY_RINGS &&
+           (newest_s - from_s >= (uint64_t)rings[i].step_s * (rings[i].count - 1) ||
+            step_s >= rings[i + 1].step_s)) {
+        i++;
+    }
+    step_s = round_up(step_s > 0 ? step_s : 1, rings[i].step_s);
+    from_s = from_s / step_s * step_s;
+    uint64_t n = from_s <= to_s ? (to_s - from_s) / step_s + 1 : 0;
+    return (struct span){.ring = &rings[i],
+                         .from_s = (uint32_t)from_s,
+                         .step_s = (uint32_t)step_s,
+                         .n = (unsigned)(n < HISTORY_POINTS ? n : HISTORY_POINTS)};
+}
+
+/* Four digits say it; short numbers make short answers. */
+static void put_value(struct buffer *out, float value) {
+    uint64_t tenths = value > 0 ? (uint64_t)((double)value * 10 + 0.5) : 0;
+    uint64_t unit = 1;
+    if (isnan(value)) {
+        buffer_append(out, "null", 4);
+        return;
+    }
+    while (tenths / unit >= 10000) {
+        unit *= 10;
+    }
+    tenths = (tenths + unit / 2) / unit * unit;
+    buffer_put_decimal(out, tenths / 10);
+    if (tenths % 10 != 0) {
+        buffer_put_u8(out, '.');
+        buffer_put_u8(out, (uint8_t)('0' + tenths % 10));
+    }
+}
+
+static void write_series(const struct series *series, const struct span *span, struct buffer *out,
+                         int version) {
+    float(*values)[HISTORY_FIGURES] = mem_zalloc(span->n + 1, sizeof *values);
+    struct buffer text = {0};
+    unsigned n_figures = 0;
+    for (unsigned i = 0; i < span->n; i++) {
+        struct folded folded = {.n = {0}};
+        uint32_t begin_s = span->from_s + i * span->step_s;
+        for (uint32_t at_s = begin_s; at_s < begin_s + span->step_s; at_s += span->ring->step_s) {
+            fold_record(series, span->ring, at_s, &folded);
+        }
+        fold_end(&folded, values[i]);
+    }
+    for (unsigned k = 0; k < HISTORY_FIGURES; k++) {
+        n_figures += figures[k].fold != UNUSED;
+    }
+    resp_write_map(out, 1 + n_figures, version);
+    resp_write_number_field(out, "id", series->node);
+    for (unsigned k = 0; k < HISTORY_FIGURES; k++) {
+        if (figures[k].fold == UNUSED) {
+            continue;
+        }
+        text.size = 0;
+        for (unsigned i = 0; i < span->n; i++) {
+            buffer_append(&text, ",", i > 0);
+            put_value(&text, values[i][k]);
+        }
+        resp_write_bulk(out, slice_of(figures[k].name));
+        resp_write_bulk(out, buffer_slice(&text));
+    }
+    buffer_free(&text);
+    mem_free(values);
+}
+
+static bool is_asked(const struct history_question *question, uint64_t node) {
+    return node != 0 && (question->node == 0 || question->node == node);
+}
+
+/* True: it is within what is asked for. */
+static bool find_mark(const struct history *history, const struct history_question *question,
+                      uint32_t number, struct mark *mark) {
+    return read_mark(history, number, mark) && is_asked(question, mark->node) &&
+           mark->at_ms >= question->from_ms && mark->at_ms <= question->to_ms;
+}
+
+static void write_marks(const struct history *history, const struct history_question *question,
+                        struct buffer *out, int version) {
+    struct mark mark;
+    size_t n = 0;
+    for (uint32_t i = oldest_mark(history); i < history->n_marks; i++) {
+        n += find_mark(history, question, i, &mark);
+    }
+    resp_write_array(out, n);
+    for (uint32_t i = oldest_mark(history); i < history->n_marks; i++) {
+        if (find_mark(history, question, i, &mark)) {
+            resp_write_map(out, 5, version);
+            resp_write_number_field(out, "at_ms", mark.at_ms);
+            resp_write_number_field(out, "node", mark.node);
+            resp_write_text_field(out, "kind", mark_name(mark.kind));
+            resp_write_number_field(out, "value", mark.value);
+            resp_write_text_field(out, "text", mark.text);
+        }
+    }
+}
+
+static bool knows_time(const struct series *series, const struct span *span) {
+    for (uint32_t at_s = span->from_s; at_s < span->from_s + span->step_s;
+         at_s += span->ring->step_s) {
+        size_t record = record_at(span->ring, at_s);
+        if (bytes_get_u32(series->bytes + record * HISTORY_RECORD + 4) == at_s) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* The time before anything is known is left out. */
+static void skip_nothing(const struct history *history, const struct history_question *question,
+                         struct span *span) {
+    while (span->n > 0) {
+        for (unsigned i = 0; i < LIMIT_NODES; i++) {
+            const struct series *series = &history->series[i];
+            if (is_asked(question, series->node) && knows_time(series, span)) {
+                return;
+            }
+        }
+        span->from_s += span->step_s;
+        span->n--;
+    }
+}
+
+void history_write(const struct history *history, const struct history_question *question,
+                   uint64_t wall_ms, struct buffer *out, int version) {
+    size_t n = 0;
+    for (unsigned i = 0; i < LIMIT_NODES; i++) {
+        n += is_asked(question, history->series[i].node);
+    }
+    struct span span = make_span(question, wall_ms / 1000 - REPORTED_S);
+    skip_nothing(history, question, &span);
+    resp_write_map(out, 5, version);
+    resp_write_number_field(out, "from_ms", (uint64_t)span.from_s * 1000);
+    resp_write_number_field(out, "step_ms", (uint64_t)span.step_s * 1000);
+    resp_write_number_field(out, "points", span.n);
+    resp_write_bulk(out, slice_of("nodes"));
+    resp_write_array(out, n);
+    for (unsigned i = 0; i < LIMIT_NODES; i++) {
+        if (is_asked(question, history->series[i].node)) {
+            write_series(&history->series[i], &span, out, version);
+        }
+    }
+    resp_write_bulk(out, slice_of("marks"));
+    write_marks(history, question, out, version);
+}

@@ -1,0 +1,108 @@
+#include "node/history/marks.h"
+
+#include <stdio.h>
+
+#include "base/crc32c.h"
+
+enum {
+    CLOCK_STEP_S = 5, /* a start is told in whole seconds, by a clock that is set now and then */
+    FRESH_S = 60      /* who is new here and started longer ago is no news */
+};
+
+const char *mark_name(enum mark_kind kind) {
+    static const char *const names[] = {
+        "none",          "started",       "down",           "up",   "leads", "disk_full",
+        "disk_has_room", "backup_failed", "archive_failed", "level"};
+    _Static_assert(sizeof names / sizeof names[0] == MARK_KINDS, "a name for each");
+    return names[kind];
+}
+
+uint64_t marks_leads(const struct node_info *info) {
+    uint64_t leads = 0;
+    for (unsigned i = 0; i < INFO_SHARDS; i++) {
+        bool is_leader = strcmp(info->shards[i].role, "leader") == 0;
+        leads |= is_leader ? UINT64_C(1) << i : 0;
+    }
+    return leads;
+}
+
+struct teller {
+    marks_tell tell;
+    void *data;
+    struct mark mark;
+};
+
+static void tell(struct teller *teller, enum mark_kind kind, uint64_t value, const char *text) {
+    struct mark mark = teller->mark;
+    mark.kind = kind;
+    mark.value = value;
+    snprintf(mark.text, sizeof mark.text, "%s", text);
+    teller->tell(teller->data, &mark);
+}
+
+static void compare_start(struct seen *seen, const struct node_info *info, uint64_t wall_ms,
+                          struct teller *teller) {
+    uint64_t started_s = wall_ms / 1000 - info->uptime_s;
+    if (started_s <= seen->started_s + (uint64_t)CLOCK_STEP_S) {
+        return;
+    }
+    if (seen->started_s != 0 || info->uptime_s < FRESH_S) {
+        struct teller earlier = *teller;
+        earlier.mark.at_ms = started_s * 1000;
+        tell(&earlier, MARK_STARTED, 0, info->version);
+    }
+    seen->started_s = (uint32_t)started_s;
+}
+
+static bool knows_trouble(const struct seen *seen, uint32_t sum) {
+    unsigned i = 0;
+    while (i < seen->n_troubles && seen->troubles[i] != sum) {
+        i++;
+    }
+    return i < seen->n_troubles;
+}
+
+/* They are told of as long as they last. */
+static void compare_troubles(struct seen *seen, const struct node_info *info,
+                             struct teller *teller) {
+    uint32_t sums[INFO_TROUBLES] = {0};
+    for (unsigned i = 0; i < info->n_troubles; i++) {
+        const struct trouble_info *trouble = &info->troubles[i];
+        bool is_archive = strcmp(trouble->task, "archive") == 0;
+        char text[MARK_TEXT + 1];
+        sums[i] = crc32c(is_archive, trouble->host, strlen(trouble->host));
+        if (!knows_trouble(seen, sums[i])) {
+            snprintf(text, sizeof text, "%s: %s", trouble->host, trouble->reason);
+            tell(teller, is_archive ? MARK_ARCHIVE_FAILED : MARK_BACKUP_FAILED, 0, text);
+        }
+    }
+    memcpy(seen->troubles, sums, info->n_troubles * sizeof sums[0]);
+    seen->n_troubles = info->n_troubles;
+}
+
+void marks_compare(struct seen *seen, const struct node_info *info, bool is_self, uint64_t wall_ms,
+                   marks_tell tell_mark, void *data) {
+    struct teller teller = {
+        .tell = tell_mark, .data = data, .mark = {.at_ms = wall_ms, .node = info->id}};
+    uint64_t leads = marks_leads(info);
+    compare_start(seen, info, wall_ms, &teller);
+    if (seen->is_down) {
+        tell(&teller, MARK_UP, 0, "");
+        seen->is_down = false;
+    }
+    if ((leads & ~seen->leads) != 0) {
+        tell(&teller, MARK_LEADS, leads & ~seen->leads, "");
+    }
+    seen->leads = leads;
+    if (info->disk_is_full != seen->is_disk_full) {
+        tell(&teller, info->disk_is_full ? MARK_DISK_FULL : MARK_DISK_HAS_ROOM, 0, "");
+        seen->is_disk_full = info->disk_is_full;
+    }
+    if (is_self && info->level > seen->level) {
+        tell(&teller, MARK_LEVEL, info->level, "");
+        seen->level = (uint32_t)info->level;
+    }
+    if (is_self) {
+        compare_troubles(seen, info, &teller);
+    }
+}

@@ -1,0 +1,241 @@
+#include "node/history/slow_log.h"
+
+#include <stdlib.h>
+
+#include "base/limits.h"
+
+enum { RECORD_OPERATION = 1, RECORD_RESET = 2, ADDRESS_SIZE = 64, NAME_SIZE = 128 };
+
+struct kept {
+    struct slow_operation operation; /* its slices point behind it */
+    uint8_t bytes[];
+};
+
+/* A ring of the newest. */
+struct slow_project {
+    struct buffer name; /* empty: free */
+    uint64_t newest;    /* id */
+    unsigned n;         /* kept so far */
+    struct kept *ring[SLOW_KEPT];
+};
+
+struct slow_log {
+    uint32_t self;
+    uint64_t last_id;
+    struct buffer news;
+    struct slow_project projects[SLOW_PROJECTS];
+};
+
+struct slow_log *slow_log_new(uint32_t self) {
+    struct slow_log *log = mem_zalloc(1, sizeof *log);
+    log->self = self;
+    return log;
+}
+
+static void empty(struct slow_project *project) {
+    for (unsigned i = 0; i < SLOW_KEPT; i++) {
+        mem_free(project->ring[i]);
+    }
+    buffer_free(&project->name);
+    *project = (struct slow_project){.n = 0};
+}
+
+void slow_log_free(struct slow_log *log) {
+    for (unsigned i = 0; log != NULL && i < SLOW_PROJECTS; i++) {
+        empty(&log->projects[i]);
+    }
+    if (log != NULL) {
+        buffer_free(&log->news);
+    }
+    mem_free(log);
+}
+
+/* NULL: nothing is known of it. */
+static struct slow_project *find(struct slow_log *log, struct slice name) {
+    for (unsigned i = 0; i < SLOW_PROJECTS; i++) {
+        if (name.size > 0 && slice_equal(buffer_slice(&log->projects[i].name), name)) {
+            return &log->projects[i];
+        }
+    }
+    return NULL;
+}
+
+/* The one that has been well for longest makes room. */
+static struct slow_project *find_or_add(struct slow_log *log, struct slice name) {
+    struct slow_project *project = find(log, name);
+    if (project != NULL) {
+        return project;
+    }
+    project = &log->projects[0];
+    for (unsigned i = 1; i < SLOW_PROJECTS; i++) {
+        project = log->projects[i].newest < project->newest ? &log->projects[i] : project;
+    }
+    empty(project);
+    buffer_append_slice(&project->name, name);
+    return project;
+}
+
+/* --- keeping ---------------------------------------------------------------------------------- */
+
+static struct slice copy(uint8_t **to, struct slice from) {
+    struct slice copied = slice_make(*to, from.size);
+    if (from.size > 0) {
+        memcpy(*to, from.data, from.size);
+    }
+    *to += from.size;
+    return copied;
+}
+
+static void keep(struct slow_log *log, const struct slow_operation *operation) {
+    struct slow_project *project = find_or_add(log, operation->project);
+    struct kept **place = &project->ring[project->n++ % SLOW_KEPT];
+    size_t size = operation->client.size + operation->name.size + operation->words.size;
+    mem_free(*place);
+    struct kept *kept = mem_zalloc(1, sizeof *kept + size);
+    uint8_t *at = kept->bytes;
+    kept->operation = *operation;
+    kept->operation.id = ++log->last_id;
+    kept->operation.project = buffer_slice(&project->name);
+    kept->operation.client = copy(&at, operation->client);
+    kept->operation.name = copy(&at, operation->name);
+    kept->operation.words = copy(&at, operation->words);
+    project->newest = log->last_id;
+    *place = kept;
+}
+
+void slow_log_put_word(struct buffer *words, struct slice word) {
+    size_t cut = word.size > SLOW_WORD_SIZE ? word.size - SLOW_WORD_SIZE : 0;
+    if (cut == 0) {
+        buffer_put_bytes(words, word);
+        return;
+    }
+    struct buffer text = {0};
+    buffer_append(&text, word.data, SLOW_WORD_SIZE);
+    buffer_printf(&text, "... (%zu more bytes)", cut);
+    buffer_put_bytes(words, buffer_slice(&text));
+    buffer_free(&text);
+}
+
+/* --- telling ---------------------------------------------------------------------------------- */
+
+static void put_operation(struct buffer *out, const struct slow_operation *operation) {
+    buffer_put_u8(out, RECORD_OPERATION);
+    buffer_put_bytes(out, operation->project);
+    buffer_put_u64(out, operation->at_ms);
+    buffer_put_u64(out, operation->duration_us);
+    buffer_put_u8(out, operation->failed);
+    buffer_put_bytes(out, operation->client);
+    buffer_put_bytes(out, operation->name);
+    buffer_put_u32(out, operation->n_words);
+    buffer_append_slice(out, operation->words);
+}
+
+/* When everything is slow nodes hear of some. */
+static bool has_room(const struct slow_log *log) {
+    return log->news.size < SLOW_NEWS;
+}
+
+void slow_log_add(struct slow_log *log, const struct slow_operation *operation) {
+    struct slow_operation own = *operation;
+    own.node = log->self;
+    if (has_room(log)) {
+        put_operation(&log->news, &own);
+    }
+    keep(log, &own);
+}
+
+void slow_log_reset(struct slow_log *log, struct slice project) {
+    struct slow_project *known = find(log, project);
+    if (known != NULL) {
+        empty(known);
+    }
+    /* Others may know of more: this node may have started since. */
+    if (known != NULL || has_room(log)) {
+        buffer_put_u8(&log->news, RECORD_RESET);
+        buffer_put_bytes(&log->news, project);
+    }
+}
+
+void slow_log_take_news(struct slow_log *log, struct buffer *out) {
+    buffer_append_slice(out, buffer_slice(&log->news));
+    log->news.size = 0;
+}
+
+static bool take_words(struct reader *reader, struct slow_operation *operation) {
+    operation->n_words = reader_u32(reader);
+    const uint8_t *begin = reader->rest.data;
+    if (reader->failed || operation->n_words > SLOW_WORDS + 1) {
+        return false;
+    }
+    for (uint32_t i = 0; i < operation->n_words; i++) {
+        (void)reader_bytes(reader);
+    }
+    if (reader->failed) {
+        return false;
+    }
+    operation->words = slice_make(begin, (size_t)(reader->rest.data - begin));
+    return true;
+}
+
+static bool take_operation(struct reader *reader, struct slow_operation *operation) {
+    operation->at_ms = reader_u64(reader);
+    operation->duration_us = reader_u64(reader);
+    operation->failed = reader_u8(reader) != 0;
+    operation->client = reader_bytes(reader);
+    operation->name = reader_bytes(reader);
+    return !reader->failed && operation->client.size <= ADDRESS_SIZE &&
+           operation->name.size <= NAME_SIZE && take_words(reader, operation);
+}
+
+bool slow_log_hear(struct slow_log *log, uint32_t node, struct slice news) {
+    struct reader reader = reader_make(news);
+    while (reader.rest.size > 0) {
+        uint8_t kind = reader_u8(&reader);
+        struct slow_operation operation = {.node = node, .project = reader_bytes(&reader)};
+        if (reader.failed || operation.project.size == 0 ||
+            operation.project.size > LIMIT_PROJECT_NAME) {
+            return false;
+        }
+        if (kind == RECORD_RESET) {
+            struct slow_project *known = find(log, operation.project);
+            if (known != NULL) {
+                empty(known);
+            }
+        } else if (kind == RECORD_OPERATION && take_operation(&reader, &operation)) {
+            keep(log, &operation);
+        } else {
+            return false;
+        }
+    }
+    return true;
+}
+
+/* --- answering -------------------------------------------------------------------------------- */
+
+static int compare(const void *a, const void *b) {
+    const struct slow_operation *const *first = a;
+    const struct slow_operation *const *second = b;
+    return (*first)->id < (*second)->id ? 1 : -1;
+}
+
+unsigned slow_log_list(const struct slow_log *log, struct slice project,
+                       struct slow_operation *operations, unsigned most) {
+    const struct slow_operation **all = mem_zalloc((size_t)SLOW_PROJECTS * SLOW_KEPT, sizeof *all);
+    unsigned n = 0;
+    for (unsigned i = 0; i < SLOW_PROJECTS; i++) {
+        const struct slow_project *known = &log->projects[i];
+        bool is_asked = project.size == 0 || slice_equal(buffer_slice(&known->name), project);
+        for (unsigned k = 0; k < SLOW_KEPT && is_asked; k++) {
+            if (known->ring[k] != NULL) {
+                all[n++] = &known->ring[k]->operation;
+            }
+        }
+    }
+    qsort(all, n, sizeof *all, compare);
+    n = n < most ? n : most;
+    for (unsigned i = 0; i < n; i++) {
+        operations[i] = *all[i];
+    }
+    mem_free(all);
+    return n;
+}

@@ -1,0 +1,122 @@
+/* Databases with the rows in a table `kv` beside the small tables. Earlier releases kept a shard
+ * so, and snapshots and backups are such files: every release reads them, and so does plain SQLite.
+ */
+
+#include <stdio.h>
+
+#include "base/mem.h"
+#include "node/machine/machine_internal.h"
+#include "node/rows/files.h"
+
+/* Rows that were cleared and not removed yet. */
+static enum error_code clear_garbage(struct machine *machine, const struct database *old,
+                                     struct error *error) {
+    sqlite3_stmt *get = NULL;
+    int rc = sqlite3_prepare_v2(old->handle, "SELECT project, epoch FROM garbage", -1, &get, NULL);
+    while (rc == SQLITE_OK && (rc = sqlite3_step(get)) == SQLITE_ROW) {
+        rows_clear(machine->rows, (uint64_t)sqlite3_column_int64(get, 0),
+                   (uint64_t)sqlite3_column_int64(get, 1), 1);
+        rc = SQLITE_OK;
+    }
+    sqlite3_finalize(get);
+    return rc == SQLITE_DONE ? ERROR_NONE : database_error(old, rc, error);
+}
+
+/* ---- reading ---- */
+
+static enum error_code open_old(struct machine *machine, const struct machine_options *options,
+                                struct error *error) {
+    enum error_code code =
+        tables_open_old_form(&machine->tables, options->path, machine->level_max, error);
+    if (code == ERROR_NONE) {
+        code = machine_check_identity(machine, options, error);
+    }
+    if (code == ERROR_NONE) {
+        code = rows_open_old_form(&machine->rows, options->path, error);
+    }
+    if (code == ERROR_NONE) {
+        code = clear_garbage(machine, &machine->tables.database, error);
+    }
+    code = code == ERROR_NONE ? machine_load(machine, error) : code;
+    if (code == ERROR_NONE) {
+        once_adopt_large(machine);
+    }
+    return code;
+}
+
+enum error_code old_form_open(struct machine **machine, const struct machine_options *options,
+                              struct error *error) {
+    *machine = machine_new(options);
+    enum error_code code = open_old(*machine, options, error);
+    if (code != ERROR_NONE) {
+        machine_abandon(*machine);
+        *machine = NULL;
+    }
+    return code;
+}
+
+/* ---- converting ---- */
+
+static enum error_code copy(const struct machine *machine, const struct database *old,
+                            struct error *error) {
+    const struct database *to = &machine->tables.database;
+    char sql[64];
+    int64_t format = 0;
+    enum error_code code = database_query(old, "PRAGMA user_version", &format, error);
+    snprintf(sql, sizeof sql, "BEGIN IMMEDIATE; UPDATE form SET level = %d", (int)format - 1);
+    code = code == ERROR_NONE ? database_execute(to, sql, error) : code;
+    code = code == ERROR_NONE ? tables_copy(old, to, error) : code;
+    return code == ERROR_NONE ? database_execute(to, "COMMIT", error) : code;
+}
+
+/* Fills the new database beside the old one. */
+static enum error_code fill(struct machine *machine, const struct machine_options *options,
+                            const struct database *old, const char *unfinished,
+                            struct error *error) {
+    const struct tables_options tables = {.path = unfinished,
+                                          .cluster = options->cluster,
+                                          .shard = options->shard,
+                                          .level_max = machine->level_max};
+    enum error_code code = tables_open(&machine->tables, &tables, error);
+    code = code == ERROR_NONE ? copy(machine, old, error) : code;
+    code = code == ERROR_NONE ? machine_open_rows(machine, options, error) : code;
+    code = code == ERROR_NONE ? rows_adopt(machine->rows, options->path, error) : code;
+    code = code == ERROR_NONE ? machine_list_merged(machine, error) : code;
+    code = code == ERROR_NONE ? clear_garbage(machine, old, error) : code;
+    code = code == ERROR_NONE ? machine_load(machine, error) : code;
+    if (code != ERROR_NONE) {
+        return code;
+    }
+    once_adopt_large(machine);
+    machine_begin_commit(machine);
+    code = machine_write_commit(machine, error);
+    enum error_code ended = machine_end_commit(machine, code == ERROR_NONE, error);
+    code = code == ERROR_NONE ? ended : code;
+    return code == ERROR_NONE ? tables_empty_wal(&machine->tables, error) : code;
+}
+
+/* Without a WAL all of it is in the file. Closing the last connection removes it. */
+static enum error_code settle(const char *path, struct error *error) {
+    return files_exists(path, "-wal")
+               ? error_set(error, ERROR_LOCKED, "%s is in use by another process", path)
+               : ERROR_NONE;
+}
+
+enum error_code old_form_convert(const struct machine_options *options, struct error *error) {
+    char *unfinished = files_join(options->path, ".converted");
+    enum error_code code = settle(options->path, error);
+    if (code == ERROR_NONE) {
+        struct machine *machine = machine_new(options);
+        struct database old;
+        code = database_open_as_it_is(&old, options->path, NULL, error);
+        code = code == ERROR_NONE ? fill(machine, options, &old, unfinished, error) : code;
+        machine_abandon(machine);
+        database_close(&old);
+    }
+    code = code == ERROR_NONE ? settle(unfinished, error) : code;
+    code = code == ERROR_NONE ? files_sync(unfinished, error) : code;
+    code = code == ERROR_NONE ? files_rename(unfinished, options->path, error) : code;
+    code = code == ERROR_NONE ? files_sync_directory_of(options->path, error) : code;
+    mem_free(unfinished);
+    return code;
+}

@@ -1,0 +1,69 @@
+#include "node/machine/ownership.h"
+
+#include <stddef.h>
+
+void ownership_init(struct ownership *ownership, void (*on_part)(void *data), void *data) {
+    *ownership = (struct ownership){.on_part = on_part, .data = data};
+    pthread_mutex_init(&ownership->mutex, NULL);
+    pthread_cond_init(&ownership->returned, NULL);
+}
+
+void ownership_destroy(struct ownership *ownership) {
+    pthread_cond_destroy(&ownership->returned);
+    pthread_mutex_destroy(&ownership->mutex);
+}
+
+/* By now the loop may not borrow it anew. */
+static void wait_for_return(struct ownership *ownership) {
+    while (ownership->is_lent) {
+        pthread_cond_wait(&ownership->returned, &ownership->mutex);
+    }
+}
+
+void ownership_tidy(struct ownership *ownership) {
+    pthread_mutex_lock(&ownership->mutex);
+    ownership->is_tidying = true;
+    wait_for_return(ownership);
+    pthread_mutex_unlock(&ownership->mutex);
+}
+
+void ownership_end_tidying(struct ownership *ownership) {
+    pthread_mutex_lock(&ownership->mutex);
+    ownership->is_tidying = false;
+    pthread_mutex_unlock(&ownership->mutex);
+}
+
+void ownership_part(struct ownership *ownership) {
+    if (ownership != NULL) {
+        pthread_mutex_lock(&ownership->mutex);
+        ownership->is_apart = true;
+        pthread_mutex_unlock(&ownership->mutex);
+        ownership->on_part(ownership->data);
+    }
+}
+
+void ownership_join(struct ownership *ownership) {
+    if (ownership != NULL) {
+        pthread_mutex_lock(&ownership->mutex);
+        ownership->is_apart = false;
+        wait_for_return(ownership);
+        pthread_mutex_unlock(&ownership->mutex);
+    }
+}
+
+bool ownership_borrow(struct ownership *ownership, bool has_job) {
+    pthread_mutex_lock(&ownership->mutex);
+    /* A job that waits for the end of tidying comes first. */
+    ownership->is_lent = has_job ? ownership->is_apart && !ownership->is_tidying
+                                 : ownership->is_apart || !ownership->is_tidying;
+    bool is_lent = ownership->is_lent;
+    pthread_mutex_unlock(&ownership->mutex);
+    return is_lent;
+}
+
+void ownership_return(struct ownership *ownership) {
+    pthread_mutex_lock(&ownership->mutex);
+    ownership->is_lent = false;
+    pthread_cond_signal(&ownership->returned);
+    pthread_mutex_unlock(&ownership->mutex);
+}

@@ -1,0 +1,122 @@
+/* The small tables of a shard: all that it holds besides rows, and the list of their files
+ * (node/rows/list_table.c).
+ *
+ * What entries change stands in memory. They note what is to be written, and a commit carries that
+ * out: so applying an entry never waits for this file, and after a COMMIT that failed the next one
+ * has all of it.
+ *
+ * Databases of earlier releases, snapshots and backups have the same tables, and their rows in a
+ * table `kv` beside them: see old_form.c. */
+#pragma once
+
+#include "node/rows/database.h"
+
+/* X(symbol, SQL). */
+#define STATEMENT_LIST(X)                                                                          \
+    X(STATEMENT_META_GET, "SELECT cluster, shard, applied_index, applied_term, clock, digest, "    \
+                          "keys, used_bytes, config_index, config, last_project, wall_offset "     \
+                          "FROM meta WHERE id = 1")                                                \
+    X(STATEMENT_META_PUT, "UPDATE meta SET applied_index = ?1, applied_term = ?2, clock = ?3, "    \
+                          "digest = ?4, keys = ?5, used_bytes = ?6, wall_offset = ?7, "            \
+                          "config_index = ?8, config = ?9, last_project = ?10 WHERE id = 1")       \
+    X(STATEMENT_LEVEL_PUT, "UPDATE form SET level = ?1")                                           \
+    X(STATEMENT_PROJECT_ALL, "SELECT id, name, epoch, quota, used_bytes, keys, digest "            \
+                             "FROM projects ORDER BY id")                                          \
+    X(STATEMENT_PROJECT_PUT, "INSERT OR REPLACE INTO projects "                                    \
+                             "(id, name, epoch, quota, used_bytes, keys, digest) "                 \
+                             "VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7)")                                \
+    X(STATEMENT_PROJECT_REMOVE, "DELETE FROM projects WHERE id = ?1")                              \
+    X(STATEMENT_TOKEN_ALL, "SELECT project, id, access, created, expires_at, salt, hash "          \
+                           "FROM tokens ORDER BY project, id")                                     \
+    X(STATEMENT_TOKEN_ADD, "INSERT INTO tokens "                                                   \
+                           "(project, id, access, created, expires_at, salt, hash) "               \
+                           "VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7)")                                  \
+    X(STATEMENT_TOKEN_REMOVE, "DELETE FROM tokens WHERE project = ?1 AND id = ?2")                 \
+    X(STATEMENT_SESSION_ALL, "SELECT number, id, ttl, expires_at, low FROM once_sessions "         \
+                             "ORDER BY number")                                                    \
+    X(STATEMENT_SESSION_PUT, "INSERT OR REPLACE INTO once_sessions "                               \
+                             "(number, id, ttl, expires_at, low) VALUES (?1, ?2, ?3, ?4, ?5)")     \
+    X(STATEMENT_SESSION_REMOVE, "DELETE FROM once_sessions WHERE number = ?1")                     \
+    X(STATEMENT_RESULTS_ALL, "SELECT id, session, chunk, results FROM once_results ORDER BY id")   \
+    X(STATEMENT_RESULTS_PUT, "INSERT OR REPLACE INTO once_results (id, session, chunk, results) "  \
+                             "VALUES (?1, ?2, ?3, ?4)")                                            \
+    X(STATEMENT_RESULTS_REMOVE, "DELETE FROM once_results WHERE id = ?1")
+
+enum statement {
+#define STATEMENT_ENUM(symbol, sql) symbol,
+    STATEMENT_LIST(STATEMENT_ENUM)
+#undef STATEMENT_ENUM
+        STATEMENT_COUNT
+};
+
+enum { TABLES_PARAMETERS_MAX = 10 };
+
+struct tables_value {
+    uint64_t number;
+    struct slice bytes;
+    bool is_bytes;
+};
+
+struct tables {
+    struct database database;
+    sqlite3_stmt *statements[STATEMENT_COUNT];
+    bool is_old_form;
+    unsigned level;                                    /* when it was opened */
+    struct tables_value values[TABLES_PARAMETERS_MAX]; /* for the next statement that is noted */
+    unsigned n_values;
+    struct buffer noted;   /* statements that the next commit carries out, ... */
+    struct buffer leaving; /* ... and those of the commit under way */
+};
+
+struct tables_options {
+    const char *path;
+    const char *cluster; /* a new database is of this one */
+    unsigned shard;
+    unsigned level_max; /* highest feature level that it may have */
+    bool is_in_memory;
+};
+
+/* Opens the database, or creates it. On error nothing is left open. ERROR_LOCKED: another
+ * connection has it; ERROR_CORRUPT: not one of ours; ERROR_VERSION: format of another release. */
+enum error_code tables_open(struct tables *tables, const struct tables_options *options,
+                            struct error *error);
+/* A database of the old form that nobody changes, to read. */
+enum error_code tables_open_old_form(struct tables *tables, const char *path, unsigned level_max,
+                                     struct error *error);
+/* Has the file alone hold everything, as closing does, which cannot tell that there was no room.
+ * Another process that reads it keeps it from that: then there is a WAL afterwards. */
+enum error_code tables_empty_wal(const struct tables *tables, struct error *error);
+/* Harmless on a zeroed struct. */
+void tables_close(struct tables *tables);
+
+/* Says what the parameters of the next statement are, in their order. Bytes must live until it is
+ * noted. */
+void tables_u64_is(struct tables *tables, uint64_t value);
+void tables_bytes_are(struct tables *tables, struct slice bytes);
+/* Has the next commit carry out the statement. */
+void tables_note(struct tables *tables, enum statement statement);
+
+/* A commit: carries out what was noted up to tables_leave(), in a transaction to which others may
+ * add until tables_commit(). After an error, tables_take_back(). */
+void tables_leave(struct tables *tables);
+enum error_code tables_write(struct tables *tables, struct error *error);
+enum error_code tables_commit(struct tables *tables, struct error *error);
+void tables_take_back(struct tables *tables);
+
+/* One step of a statement that reads: *has_row is false at the end, and it is reset then and on
+ * error. */
+enum error_code tables_step(struct tables *tables, enum statement statement, bool *has_row,
+                            struct error *error);
+void tables_reset(struct tables *tables, enum statement statement);
+/* Columns of the current row; bytes live until the next step or reset. */
+uint64_t tables_u64(const struct tables *tables, enum statement statement, int column);
+struct slice tables_bytes(const struct tables *tables, enum statement statement, int column);
+
+/* The schema of all but the rows, and what makes a file one of ours. */
+enum error_code tables_create(const struct database *database, const char *cluster, unsigned shard,
+                              struct error *error);
+/* Copies all rows of the small tables between databases that have them. */
+enum error_code tables_copy(const struct database *from, const struct database *to,
+                            struct error *error);
+/* Of the write-ahead log's file. */
+uint64_t tables_wal_bytes(const struct tables *tables);

@@ -1,0 +1,164 @@
+/* invoke-kvd export and go-back: shards as databases of the old form, each one file with all rows
+ * in a table (node/machine/old_form.c). Plain SQLite reads them, and so does the release before. */
+#include <inttypes.h>
+#include <stdio.h>
+#include <unistd.h>
+
+#include "base/mem.h"
+#include "base/number.h"
+#include "node/machine/machine.h"
+#include "node/offline/offline.h"
+#include "node/process/release.h"
+#include "node/rows/files.h"
+#include "node/rows/rows.h"
+#include "raft/identity.h"
+
+enum { PATH_SIZE = CONFIG_PATH_SIZE + 64, DONE = 0, NOT_DONE = 1, CACHE = 16 << 20 };
+
+struct shard_file {
+    char path[PATH_SIZE];
+    struct machine_options options;
+};
+
+static struct machine_options *describe(struct shard_file *file, const char *dir,
+                                        const struct identity *identity, unsigned shard) {
+    snprintf(file->path, sizeof file->path, "%s/shard-%u.db", dir, shard);
+    file->options = (struct machine_options){.path = file->path,
+                                             .cluster = identity->cluster,
+                                             .shard = shard,
+                                             .filter_bytes = CACHE,
+                                             .rows_bytes = CACHE,
+                                             .level_max = release_level()};
+    return &file->options;
+}
+
+/* For the time of `work`, no node runs on the directory. */
+static int run_locked(const char *dir,
+                      enum error_code (*work)(const char *dir, const struct identity *identity,
+                                              void *data, struct error *error),
+                      void *data) {
+    struct identity identity;
+    struct error error = {0};
+    int lock = -1;
+    enum error_code code = identity_read(dir, &identity, &error);
+    code = code == ERROR_NONE ? identity_lock(dir, &lock, &error) : code;
+    code = code == ERROR_NONE ? work(dir, &identity, data, &error) : code;
+    if (lock >= 0) {
+        (void)close(lock);
+    }
+    if (code != ERROR_NONE) {
+        fprintf(stderr, "invoke-kvd: %s\n", error.message);
+    }
+    return code == ERROR_NONE ? DONE : NOT_DONE;
+}
+
+/* --- export ----------------------------------------------------------------------------------- */
+
+struct wish {
+    const char *shard;
+    const char *file;
+};
+
+static enum error_code check_wish(const struct wish *wish, const struct identity *identity,
+                                  int64_t *shard, struct error *error) {
+    if (!number_parse_integer(slice_of(wish->shard), shard) || *shard < 0 ||
+        *shard >= identity->n_shards) {
+        return error_set(error, ERROR_INVALID, "there is no shard %s: the node has 0 to %u",
+                         wish->shard, identity->n_shards - 1);
+    }
+    if (files_exists(wish->file, "")) {
+        return error_set(error, ERROR_INVALID, "%s is there already", wish->file);
+    }
+    return ERROR_NONE;
+}
+
+static enum error_code export_shard(const char *dir, const struct identity *identity, void *data,
+                                    struct error *error) {
+    const struct wish *wish = data;
+    struct machine *machine = NULL;
+    struct shard_file file;
+    int64_t shard;
+    enum error_code code = check_wish(wish, identity, &shard, error);
+    if (code != ERROR_NONE) {
+        return code;
+    }
+    const struct machine_options *options = describe(&file, dir, identity, (unsigned)shard);
+    if (!machine_exists(options)) {
+        return error_set(error, ERROR_MISSING, "%s is missing", options->path);
+    }
+    code = machine_open(&machine, options, error);
+    code = code == ERROR_NONE ? machine_export(machine, wish->file, error) : code;
+    if (code == ERROR_NONE) {
+        struct machine_state state = machine_state(machine);
+        printf("shard %u: %" PRIu64 " keys as of entry %" PRIu64 ": sqlite3 %s\n", (unsigned)shard,
+               state.keys, state.applied_index, wish->file);
+    }
+    machine_close(machine);
+    return code;
+}
+
+int offline_export(const char *dir, const char *shard, const char *file) {
+    struct wish wish = {.shard = shard, .file = file};
+    return run_locked(dir, export_shard, &wish);
+}
+
+/* --- going back ------------------------------------------------------------------------------- */
+
+/* One that an earlier call has written, or that this release has never opened. */
+static bool is_old(const struct machine_options *options) {
+    struct machine *machine = NULL;
+    bool is_old = !files_exists(options->path, ".received") &&
+                  machine_open_to_read(&machine, options, NULL) == ERROR_NONE;
+    if (machine != NULL) {
+        machine_abandon(machine);
+    }
+    return is_old;
+}
+
+static enum error_code check_level(const struct machine_options *options, struct error *error) {
+    struct machine *machine = NULL;
+    enum error_code code = machine_open(&machine, options, error);
+    if (code == ERROR_NONE && machine_state(machine).level > MACHINE_LEVEL_2) {
+        code = error_set(error, ERROR_VERSION,
+                         "shard %u uses feature level %u, which the release before does not know: "
+                         "only a backup from before leads back. Nothing was changed",
+                         options->shard, machine_state(machine).level);
+    }
+    machine_close(machine);
+    return code;
+}
+
+static enum error_code write_old(const struct machine_options *options, struct error *error) {
+    struct machine *machine = NULL;
+    if (is_old(options)) {
+        return rows_remove_files(options->path, error); /* what a crash may have left */
+    }
+    enum error_code code = machine_open(&machine, options, error);
+    return code == ERROR_NONE ? machine_close_to_file(machine, options->path, error) : code;
+}
+
+/* All are looked at before the first is written. */
+static enum error_code go_back(const char *dir, const struct identity *identity, void *data,
+                               struct error *error) {
+    struct shard_file file;
+    enum error_code code = ERROR_NONE;
+    (void)data;
+    for (unsigned i = 0; i < identity->n_shards && code == ERROR_NONE; i++) {
+        const struct machine_options *options = describe(&file, dir, identity, i);
+        bool is_new = machine_exists(options) && !is_old(options);
+        code = is_new ? check_level(options, error) : ERROR_NONE;
+    }
+    for (unsigned i = 0; i < identity->n_shards && code == ERROR_NONE; i++) {
+        const struct machine_options *options = describe(&file, dir, identity, i);
+        code = machine_exists(options) ? write_old(options, error) : ERROR_NONE;
+    }
+    return code;
+}
+
+int offline_go_back(const struct config *config) {
+    int status = run_locked(config->data_dir, go_back, NULL);
+    if (status == DONE) {
+        printf("the release before can start on %s now, and so can this one\n", config->data_dir);
+    }
+    return status;
+}

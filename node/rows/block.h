@@ -1,0 +1,75 @@
+/* A block of rows as sorted files have it, and the order of rows.
+ *
+ *     | bytes  |                                                                        |
+ *     |--------|------------------------------------------------------------------------|
+ *     | 4      | CRC-32C of the file's number, the block's number and all that follows  |
+ *     | 2      | number of rows                                                         |
+ *     | v      | size of what all keys begin with, and that                             |
+ *     | rows   | kind; v: rest of the key; v: size of what follows; version v, hash 8,  |
+ *     |        | expiry 8 if it has one, size v and number v of a value that stands     |
+ *     |        | apart, else the value                                                  |
+ *
+ * v: seven bits a byte, the lowest first; all but the last have the highest bit set. A key is that
+ * of place_encode(). A mark of a deleted row has no more than its key.
+ *
+ * Pure. */
+#pragma once
+
+#include "base/error.h"
+#include "node/rows/kept_row.h"
+
+enum {
+    BLOCK_SIZE = 4057, /* fills a page of 4096 bytes in a table with row ids */
+    BLOCK_ROWS_MAX = 512,
+    PLACE_PREFIX = 16
+};
+
+/* Project and epoch in big-endian order, then the key: bytes in the order of places. */
+void place_encode(struct buffer *bytes, struct row_place place);
+/* Points into the bytes, which have at least PLACE_PREFIX. */
+struct row_place place_decode(struct slice bytes);
+
+/* A row, or the mark of a deleted one (row.exists is false). */
+struct packed_row {
+    struct slice key; /* encoded place */
+    struct row row;   /* row.large: number of the value where that stands apart, else 0 */
+    struct slice value;
+};
+
+/* ---- writing ---- */
+
+/* A zeroed struct is a valid, empty block. */
+struct block_writer {
+    struct buffer rows;              /* with whole keys: what they have in common is known last */
+    uint32_t ends[BLOCK_ROWS_MAX];   /* of the rows there */
+    uint32_t key_at[BLOCK_ROWS_MAX]; /* of the keys */
+    uint32_t key_sizes[BLOCK_ROWS_MAX];
+    unsigned n;
+    size_t common; /* what all keys begin with */
+    size_t sizes;  /* bytes that sizes of keys and bodies take */
+};
+
+/* False when the row belongs into the next block. Rows come in their order. */
+bool block_add(struct block_writer *block, const struct packed_row *row);
+/* The key of the first row. */
+struct slice block_first(const struct block_writer *block);
+/* Appends the block to `out`, and empties the writer. */
+void block_finish(struct block_writer *block, uint64_t salt, uint64_t number, struct buffer *out);
+void block_writer_free(struct block_writer *block);
+
+/* ---- reading ---- */
+
+/* A zeroed struct is a valid, empty block. */
+struct block {
+    struct buffer bytes;
+    struct slice common;
+    unsigned n;
+    uint32_t offsets[BLOCK_ROWS_MAX];
+};
+
+/* Copies and checks the block; false when it is damaged. */
+bool block_read(struct block *block, uint64_t salt, uint64_t number, struct slice bytes);
+/* The row at `at`, whose key is put together in `key`. False when it is damaged. */
+bool block_row(const struct block *block, unsigned at, struct buffer *key, struct packed_row *row);
+/* How many rows stand before the key. *is_equal tells that the next one has it. */
+unsigned block_find(const struct block *block, struct slice key, bool *is_equal);

@@ -1,0 +1,306 @@
+/* Commits: from rows in memory to a list that has them. */
+#include "base/assert.h"
+#include "node/rows/run_writer.h"
+
+/* ---- beginning ---- */
+
+void rows_commit_begin(struct rows *rows) {
+    ASSERT(!rows->is_committing && rows->next == NULL);
+    while (rows_settle(rows)) {
+    }
+    rows->n_leaving = rows->cache.n_changed;
+    row_cache_leave(&rows->cache);
+    rows->is_committing = true;
+    pthread_mutex_lock(&rows->lock);
+    rows->cleared.number = rows->clears.number + (rows->cleared.n > 0);
+    for (size_t i = 0; i < rows->cleared.n; i++) {
+        rows->cleared.items[i].number = rows->cleared.number;
+    }
+    clears_take(&rows->leaving_clears, &rows->cleared);
+    pthread_mutex_unlock(&rows->lock);
+}
+
+/* ---- writing: on any thread ---- */
+
+struct commit_writer {
+    struct rows *rows;
+    struct run_writer run;
+    struct value_writer values;
+    uint64_t values_number; /* of the file that is being written; 0: none */
+    bool keeps_marks;
+    struct list_change change;
+};
+
+static enum error_code put_apart(struct commit_writer *writer, struct packed_row *row,
+                                 struct error *error) {
+    struct rows *rows = writer->rows;
+    enum error_code code = ERROR_NONE;
+    if (writer->values_number == 0) {
+        uint64_t number = rows_next_file(rows);
+        char *path = rows_file_path(rows, FILE_VALUES, number);
+        code = value_writer_begin(&writer->values, path, error);
+        mem_free(path);
+        writer->values_number = code == ERROR_NONE ? number : 0;
+    }
+    if (code != ERROR_NONE) {
+        return code;
+    }
+    pthread_mutex_lock(&rows->lock);
+    row->row.large = ++rows->last_value;
+    pthread_mutex_unlock(&rows->lock);
+    code = value_writer_add(&writer->values, row->row.large, row->value, error);
+    row->value = (struct slice){0};
+    return code;
+}
+
+static enum error_code write_row(struct commit_writer *writer, const struct kept_row *kept,
+                                 struct buffer *key, struct error *error) {
+    struct rows *rows = writer->rows;
+    enum error_code code = ERROR_NONE;
+    if (clears_have(&rows->leaving_clears, kept->project, kept->epoch) ||
+        clears_have(&rows->clears, kept->project, kept->epoch) ||
+        (!kept->row.exists && !writer->keeps_marks)) {
+        return code;
+    }
+    place_encode(key, kept_row_place(kept));
+    struct packed_row row = {
+        .key = buffer_slice(key), .row = kept->row, .value = kept_row_value(kept)};
+    row.row.large = kept->has_value ? 0 : kept->row.large;
+    if (row.value.size > ROW_PACKED_MAX) {
+        code = put_apart(writer, &row, error);
+    }
+    return code == ERROR_NONE ? run_writer_add(&writer->run, &row, &writer->change, error) : code;
+}
+
+static enum error_code write_rows(struct commit_writer *writer, struct error *error) {
+    enum { BUNCH = 32 };
+    struct kept_row *kept[BUNCH + 1]; /* and where it goes on */
+    struct row_place place = {0};
+    struct buffer key = {0};
+    enum error_code code = ERROR_NONE;
+    unsigned n;
+    do {
+        n = row_order_list(&writer->rows->cache.leaving, place, kept, BUNCH + 1);
+        for (unsigned i = 0; i < n && i < BUNCH && code == ERROR_NONE; i++) {
+            kept_row_fetch(kept[i + 1 < n ? i + 1 : i]);
+            code = write_row(writer, kept[i], &key, error);
+        }
+        place = n > BUNCH ? kept_row_place(kept[BUNCH]) : place;
+    } while (n > BUNCH && code == ERROR_NONE);
+    buffer_free(&key);
+    return code;
+}
+
+static enum error_code end_values(struct commit_writer *writer, struct error *error) {
+    struct value_about about;
+    if (writer->values_number == 0) {
+        return ERROR_NONE;
+    }
+    uint64_t number = writer->values_number;
+    writer->values_number = 0;
+    enum error_code code = value_writer_end(&writer->values, &about, error);
+    if (code != ERROR_NONE) {
+        return code;
+    }
+    struct row_file *file = rows_value_file_new(number, about);
+    rows_note_written(writer->rows, about.value_bytes);
+    list_change_add_values(&writer->change, file);
+    char *path = rows_file_path(writer->rows, FILE_VALUES, number);
+    code = value_open(&file->value_file, path, about.salt, error);
+    mem_free(path);
+    return code;
+}
+
+static void abandon(struct commit_writer *writer) {
+    run_writer_abandon(&writer->run);
+    if (writer->values_number != 0) {
+        value_writer_abandon(&writer->values);
+    }
+    rows_drop_change(writer->rows, &writer->change);
+}
+
+enum error_code rows_commit_write(struct rows *rows, struct error *error) {
+    struct commit_writer writer = {
+        .rows = rows,
+        .run = {.rows = rows, .n_rows = rows->n_leaving, .clears = rows->leaving_clears.number}};
+    rows_close_gone(rows);
+    pthread_mutex_lock(&rows->lock);
+    writer.keeps_marks = rows->list->n_parts > 0;
+    unsigned n_runs = rows->list->n_runs;
+    bool has_doubt = rows->has_doubt;
+    writer.change.run = ++rows->last_run;
+    pthread_mutex_unlock(&rows->lock);
+    if (has_doubt) {
+        return error_set(error, ERROR_BUSY, "%s: the list has to be committed first", rows->path);
+    }
+    if (n_runs >= RUNS_MAX) {
+        return error_set(error, ERROR_BUSY, "%s: merges are behind", rows->path);
+    }
+    enum error_code code = write_rows(&writer, error);
+    code = code == ERROR_NONE ? end_values(&writer, error) : code;
+    code = code == ERROR_NONE ? run_writer_end(&writer.run, &writer.change, error) : code;
+    if (code != ERROR_NONE) {
+        abandon(&writer);
+        return code;
+    }
+    pthread_mutex_lock(&rows->lock);
+    rows->written = writer.change;
+    rows->has_written = true;
+    pthread_mutex_unlock(&rows->lock);
+    return ERROR_NONE;
+}
+
+/* ---- the list ---- */
+
+enum error_code rows_commit_list(struct rows *rows, struct error *error) {
+    struct row_file *gone = NULL;
+    ASSERT(rows->next == NULL && (!rows->is_committing || rows->has_written));
+    pthread_mutex_lock(&rows->lock);
+    struct row_list *next = row_list_change(rows->list, &rows->written);
+    rows->takes_merged = rows->has_merged;
+    if (rows->takes_merged) {
+        struct row_list *before = next;
+        next = row_list_change(before, &rows->merged);
+        row_list_unref(before, &gone);
+        ASSERT(gone == NULL);
+    }
+    pthread_mutex_unlock(&rows->lock);
+    rows->next = next;
+    return list_table_save(rows, next, rows->takes_merged ? &rows->merged : NULL, error);
+}
+
+/* Values that a merge found dead count for their files. */
+static void note_dead(struct row_list *list, const struct list_change *change) {
+    const struct dead_value *dead = (const struct dead_value *)(const void *)change->dead.data;
+    for (size_t i = 0; i < change->dead.size / sizeof *dead; i++) {
+        struct row_file *file = row_list_value_file(list, dead[i].number);
+        if (file != NULL) {
+            buffer_append(&file->dead, &dead[i].number, sizeof dead[i].number);
+            file->dead_bytes += dead[i].bytes;
+        }
+    }
+}
+
+/* Clears that no file has rows of, nor memory. */
+static void forget_clears(struct rows *rows) {
+    rows->clears_changed = clears_forget(&rows->clears, rows_clears_done(rows->list));
+}
+
+static void drop_files(const struct row_list *old, const struct row_list *next) {
+    for (unsigned i = 0; i < old->n_parts; i++) {
+        old->parts[i].file->is_dropped = true;
+    }
+    for (unsigned i = 0; i < old->n_values; i++) {
+        old->values[i]->is_dropped = true;
+    }
+    for (unsigned i = 0; i < next->n_parts; i++) {
+        next->parts[i].file->is_dropped = false;
+    }
+    for (unsigned i = 0; i < next->n_values; i++) {
+        next->values[i]->is_dropped = false;
+    }
+}
+
+static void keep_doubtful(struct rows *rows, bool was_listed) {
+    if (was_listed && rows->has_written) {
+        ASSERT(!rows->has_doubt);
+        pthread_mutex_lock(&rows->lock);
+        rows->doubtful = rows->written;
+        rows->has_doubt = true;
+        rows->written = (struct list_change){0};
+        pthread_mutex_unlock(&rows->lock);
+    }
+}
+
+static void drop_doubtful(struct rows *rows) {
+    struct list_change *change = &rows->doubtful;
+    for (unsigned i = 0; i < change->n_files; i++) {
+        change->files[i]->is_dropped = true;
+    }
+    for (unsigned i = 0; i < change->n_values; i++) {
+        change->values[i]->is_dropped = true;
+    }
+    list_change_free(change, &rows->gone);
+    rows->has_doubt = false;
+}
+
+/* The new list is the one that counts. */
+static void settle(struct rows *rows) {
+    pthread_mutex_lock(&rows->lock);
+    struct row_list *old = rows->list;
+    rows->list = rows->next;
+    drop_files(old, rows->list);
+    row_list_unref(old, &rows->gone);
+    if (rows->takes_merged) {
+        note_dead(rows->list, &rows->merged);
+        list_change_free(&rows->merged, &rows->gone);
+        rows->has_merged = false;
+    }
+    list_change_free(&rows->written, &rows->gone);
+    drop_doubtful(rows);
+    rows->has_written = false;
+    if (rows->is_committing) {
+        clears_take(&rows->clears, &rows->leaving_clears);
+        rows->is_committing = false;
+        rows->is_settling = true;
+    }
+    if (!rows->is_settling) {
+        forget_clears(rows);
+    }
+    rows->stored_due.is_known = false;
+    rows->cursor.file = NULL; /* it may go */
+    rows->due_cursor.file = NULL;
+    pthread_mutex_unlock(&rows->lock);
+}
+
+/* Rows that the commit did not write are changed as before, but for those that changed since. */
+static void take_back(struct rows *rows) {
+    while (row_cache_settle(&rows->cache, false)) {
+    }
+    rows->is_committing = false;
+    pthread_mutex_lock(&rows->lock);
+    clears_take(&rows->cleared, &rows->leaving_clears);
+    pthread_mutex_unlock(&rows->lock);
+}
+
+bool rows_settle(struct rows *rows) {
+    if (rows->is_settling && !row_cache_settle(&rows->cache, true)) {
+        rows->is_settling = false;
+        pthread_mutex_lock(&rows->lock);
+        forget_clears(rows);
+        pthread_mutex_unlock(&rows->lock);
+    }
+    return rows->is_settling;
+}
+
+void rows_commit_end(struct rows *rows, bool is_committed) {
+    struct row_file *gone = NULL;
+    if (is_committed) {
+        ASSERT(rows->next != NULL);
+        settle(rows);
+        rows->next = NULL;
+        return;
+    }
+    bool was_listed = rows->next != NULL;
+    pthread_mutex_lock(&rows->lock);
+    if (rows->next != NULL) {
+        row_list_unref(rows->next, &gone);
+        rows->next = NULL;
+    }
+    pthread_mutex_unlock(&rows->lock);
+    keep_doubtful(rows, was_listed);
+    /* What the commit wrote is alone without its list; what a merge wrote waits for the next
+     * one. */
+    rows_drop_change(rows, &rows->written);
+    rows->has_written = false;
+    if (rows->is_committing) {
+        take_back(rows);
+    }
+}
+
+bool rows_wants_list(struct rows *rows) {
+    pthread_mutex_lock(&rows->lock);
+    bool wants = rows->has_merged || rows->has_doubt;
+    pthread_mutex_unlock(&rows->lock);
+    return wants;
+}

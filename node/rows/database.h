@@ -1,0 +1,37 @@
+/* What every SQLite file of a shard needs: a connection and its errors in the project's terms. */
+#pragma once
+
+#include <sqlite3.h>
+#include <stdint.h>
+
+#include "base/bytes.h"
+#include "base/error.h"
+
+/* A zeroed struct is closed. */
+struct database {
+    sqlite3 *handle;
+    char *path;
+    enum error_code failed; /* why the last statement could not be prepared: see sealed_prepare() */
+};
+
+/* For the file as it is, which nobody changes: without a WAL, a journal and locks. */
+enum error_code database_open_as_it_is(struct database *database, const char *path, const char *vfs,
+                                       struct error *error);
+/* Finalizes all statements first. Harmless on a zeroed struct. */
+void database_close(struct database *database);
+
+/* Error of SQLite's result code `rc`. A failed fsync does not return: what the kernel has then
+ * dropped is unknown, and a later fsync would claim success. */
+enum error_code database_error(const struct database *database, int rc, struct error *error);
+
+/* Runs SQL without parameters. */
+enum error_code database_execute(const struct database *database, const char *sql,
+                                 struct error *error);
+/* The only number that the SQL answers. */
+enum error_code database_query(const struct database *database, const char *sql, int64_t *number,
+                               struct error *error);
+/* Of its file; 0 when it is not open. */
+uint64_t database_file_bytes(const struct database *database);
+/* Walks every page: ERROR_CORRUPT when the file's structure is damaged, or an index does not have
+ * what its table has. */
+enum error_code database_check_pages(const struct database *database, struct error *error);

@@ -1,0 +1,271 @@
+#include "node/rows/join.h"
+
+#include "base/assert.h"
+
+struct join_source {
+    const struct row_order *order; /* of rows in memory; NULL: a run */
+    struct kept_row *kept;
+    struct buffer key;
+
+    const struct row_list *list;
+    unsigned run;
+    unsigned part;
+    struct sorted_file own;
+    bool has_own;
+    struct sorted_cursor cursor;
+
+    bool begins_part;
+
+    bool has_row;
+    bool is_taken; /* goes on with the next call */
+    struct packed_row row;
+};
+
+void dead_add(struct buffer *dead, const struct row *row) {
+    struct dead_value value = {.number = row->large, .bytes = row->size};
+    if (dead != NULL && row->large != 0) {
+        buffer_append(dead, &value, sizeof value);
+    }
+}
+
+static struct join_source *add_source(struct join *join) {
+    join->sources = mem_realloc(join->sources, (join->n + 1) * sizeof join->sources[0]);
+    struct join_source *source = mem_zalloc(1, sizeof *source);
+    join->sources[join->n++] = source;
+    return source;
+}
+
+void join_add_order(struct join *join, const struct row_order *order) {
+    if (order->n_runs > 0) {
+        add_source(join)->order = order;
+    }
+}
+
+void join_add_run(struct join *join, const struct row_list *list, unsigned run) {
+    struct join_source *source = add_source(join);
+    source->list = list;
+    source->run = run;
+}
+
+/* ---- rows in memory ---- */
+
+static void take_kept(struct join_source *source, struct kept_row *kept) {
+    source->kept = kept;
+    source->has_row = kept != NULL;
+    if (kept == NULL) {
+        return;
+    }
+    place_encode(&source->key, kept_row_place(kept));
+    source->row = (struct packed_row){
+        .key = buffer_slice(&source->key), .row = kept->row, .value = kept_row_value(kept)};
+    source->row.row.large = kept->has_value ? 0 : kept->row.large;
+}
+
+static void seek_order(const struct join *join, struct join_source *source, struct slice key) {
+    static const struct row_place end = {.project = UINT64_MAX, .epoch = UINT64_MAX};
+    const struct row_order *order = source->order;
+    struct row_place place = key.size > 0 ? place_decode(key) : (struct row_place){0};
+    if (join->goes_back) {
+        take_kept(source, row_order_before(order, key.size > 0 ? place : end));
+    } else {
+        take_kept(source, row_order_from(order, place));
+    }
+}
+
+/* ---- runs ---- */
+
+static void close_part(struct join_source *source) {
+    sorted_cursor_free(&source->cursor);
+    if (source->has_own) {
+        sorted_close(&source->own);
+        source->has_own = false;
+    }
+}
+
+static enum error_code open_part(const struct join *join, struct join_source *source,
+                                 struct error *error) {
+    struct row_file *file = source->list->parts[source->part].file;
+    close_part(source);
+    if (join->is_owner) {
+        source->cursor.file = &file->rows;
+        return ERROR_NONE;
+    }
+    char *path = rows_file_path(join->rows, FILE_ROWS, file->number);
+    enum error_code code = file->number == OLD_FORM
+                               ? old_table_open(&source->own, path, error)
+                               : sorted_open(&source->own, path, file->rows.about.salt, 0, error);
+    mem_free(path);
+    source->has_own = code == ERROR_NONE;
+    source->cursor.file = &source->own;
+    return code;
+}
+
+static void take_cursor(struct join_source *source) {
+    const struct row_part *part = &source->list->parts[source->part];
+    source->has_row = source->cursor.has_row &&
+                      slice_compare(source->cursor.row.key, buffer_slice(&part->from)) >= 0;
+    source->row = source->cursor.row;
+}
+
+/* The first row of the parts from this one on that is not before the key. */
+static enum error_code go_on(const struct join *join, struct join_source *source, unsigned part,
+                             struct slice key, struct error *error) {
+    enum error_code code = ERROR_NONE;
+    source->has_row = false;
+    for (; part < source->list->runs[source->run + 1] && !source->has_row && code == ERROR_NONE;
+         part++) {
+        struct slice from = buffer_slice(&source->list->parts[part].from);
+        source->part = part;
+        code = open_part(join, source, error);
+        if (code == ERROR_NONE) {
+            code = sorted_seek(&source->cursor, slice_compare(key, from) > 0 ? key : from, error);
+        }
+        if (code == ERROR_NONE) {
+            take_cursor(source);
+            source->begins_part = slice_compare(key, from) <= 0;
+        }
+    }
+    return code;
+}
+
+/* The last row before the key, or the last one if it is empty, of the parts before `part`. */
+static enum error_code go_back(const struct join *join, struct join_source *source, unsigned part,
+                               struct slice key, struct error *error) {
+    enum error_code code = ERROR_NONE;
+    source->has_row = false;
+    while (part > source->list->runs[source->run] && !source->has_row && code == ERROR_NONE) {
+        source->part = --part;
+        const struct row_file *file = source->list->parts[part].file;
+        struct slice last = buffer_slice(&file->rows.about.last);
+        bool is_within = key.size > 0 && slice_compare(key, last) <= 0;
+        code = open_part(join, source, error);
+        if (code == ERROR_NONE) {
+            code = sorted_seek(&source->cursor, is_within ? key : last, error);
+        }
+        if (code == ERROR_NONE && is_within) {
+            code = sorted_previous(&source->cursor, error);
+        }
+        if (code == ERROR_NONE) {
+            take_cursor(source);
+        }
+    }
+    return code;
+}
+
+static enum error_code seek_run(const struct join *join, struct join_source *source,
+                                struct slice key, struct error *error) {
+    const struct row_list *list = source->list;
+    if (!join->goes_back) {
+        return go_on(join, source, row_list_seek(list, source->run, key), key, error);
+    }
+    unsigned end = list->runs[source->run + 1];
+    while (key.size > 0 && end > list->runs[source->run] &&
+           slice_compare(buffer_slice(&list->parts[end - 1].from), key) >= 0) {
+        end--;
+    }
+    return go_back(join, source, end, key, error);
+}
+
+/* ---- all ---- */
+
+static enum error_code advance(const struct join *join, struct join_source *source,
+                               struct error *error) {
+    if (source->order != NULL) {
+        take_kept(source, join->goes_back ? row_order_previous(source->kept)
+                                          : row_order_next(source->kept));
+        return ERROR_NONE;
+    }
+    enum error_code code = join->goes_back ? sorted_previous(&source->cursor, error)
+                                           : sorted_next(&source->cursor, error);
+    if (code != ERROR_NONE) {
+        return code;
+    }
+    take_cursor(source);
+    source->begins_part = false;
+    if (source->has_row) {
+        return ERROR_NONE;
+    }
+    return join->goes_back ? go_back(join, source, source->part, (struct slice){0}, error)
+                           : go_on(join, source, source->part + 1, (struct slice){0}, error);
+}
+
+/* Chooses the next row: that of the newest source among those with the first key. */
+static void choose(struct join *join) {
+    struct join_source *best = NULL;
+    for (unsigned i = 0; i < join->n; i++) {
+        struct join_source *source = join->sources[i];
+        source->is_taken = false;
+        if (!source->has_row) {
+            continue;
+        }
+        int order = best != NULL ? slice_compare(source->row.key, best->row.key) : -1;
+        order = join->goes_back && best != NULL ? -order : order;
+        source->is_taken = order <= 0;
+        if (order >= 0) {
+            continue;
+        }
+        for (unsigned k = 0; k < i; k++) {
+            join->sources[k]->is_taken = false;
+        }
+        best = source;
+    }
+    join->row = best != NULL ? &best->row : NULL;
+}
+
+/* Values of rows that the chosen one hides have no row any more. */
+static void note_dead(struct join *join) {
+    for (unsigned i = 0; join->row != NULL && i < join->n; i++) {
+        struct join_source *source = join->sources[i];
+        if (source->is_taken && source->row.row.large != join->row->row.large) {
+            dead_add(join->dead, &source->row.row);
+        }
+    }
+}
+
+enum error_code join_begin(struct join *join, struct slice key, bool goes_back,
+                           struct error *error) {
+    enum error_code code = ERROR_NONE;
+    join->goes_back = goes_back;
+    for (unsigned i = 0; i < join->n && code == ERROR_NONE; i++) {
+        struct join_source *source = join->sources[i];
+        if (source->order != NULL) {
+            seek_order(join, source, key);
+        } else {
+            code = seek_run(join, source, key, error);
+        }
+    }
+    choose(join);
+    note_dead(join);
+    return code;
+}
+
+enum error_code join_next(struct join *join, struct error *error) {
+    enum error_code code = ERROR_NONE;
+    for (unsigned i = 0; i < join->n && code == ERROR_NONE; i++) {
+        if (join->sources[i]->is_taken) {
+            code = advance(join, join->sources[i], error);
+        }
+    }
+    choose(join);
+    note_dead(join);
+    return code;
+}
+
+bool join_is_through(const struct join *join) {
+    unsigned n = 0;
+    for (unsigned i = 0; i + 1 < join->n; i++) {
+        n += join->sources[i]->has_row;
+    }
+    return n == 0 && join->n > 1 && join->sources[join->n - 1]->begins_part;
+}
+
+void join_free(struct join *join) {
+    for (unsigned i = 0; i < join->n; i++) {
+        struct join_source *source = join->sources[i];
+        close_part(source);
+        buffer_free(&source->key);
+        mem_free(source);
+    }
+    mem_free(join->sources);
+    *join = (struct join){0};
+}

@@ -1,0 +1,71 @@
+/* One row of a project as it stands in memory. See row_cache.h. */
+#pragma once
+
+#include <stdbool.h>
+#include <stdint.h>
+
+#include "base/bytes.h"
+#include "base/list.h"
+
+/* What a row says besides its value. Zeroed: there is no such row. */
+struct row {
+    bool exists;
+    uint64_t expires_at_ms; /* 0: never */
+    uint64_t hash;
+    uint64_t size;    /* bytes of the value */
+    uint64_t version; /* index of the entry that wrote it last, value or expiry */
+    uint64_t large;   /* number of the value where that stands apart in a file, 0: it does not */
+};
+
+struct row_place {
+    uint64_t project;
+    uint64_t epoch;
+    struct slice key;
+};
+
+/* What the search for a row looks at comes first: each cache line costs more than the rest of it.
+ */
+struct kept_row {
+    struct kept_row *next_in_bucket;
+    uint32_t hash; /* of its place */
+    uint32_t key_size;
+    uint64_t project;
+    uint64_t epoch;
+    union {
+        struct list_node clean; /* while files have it so */
+        struct row_run *run;    /* while they do not: see row_order.h */
+    } in;
+    uint32_t due_at;   /* place in the heap of row_cache.h counted from 1; 0: not in it */
+    uint32_t capacity; /* of data */
+    uint32_t turn;     /* while it is changed: that of the table when it changed first */
+    struct row row;    /* row.exists is false: it is known that there is none */
+    bool is_changed;   /* no file has it so */
+    bool is_replaced;  /* it leaves, and was changed since: the table has another one */
+    bool is_stored;    /* files have a row of this key, or will */
+    bool has_value;    /* in memory; if not, it stands apart in a file */
+    bool is_used;      /* since it was last looked at for eviction */
+    uint8_t data[];    /* the key, then the value if it is in memory */
+};
+
+static inline struct slice kept_row_key(const struct kept_row *kept) {
+    return (struct slice){.data = kept->data, .size = kept->key_size};
+}
+
+/* Empty when the value is not in memory. */
+static inline struct slice kept_row_value(const struct kept_row *kept) {
+    return (struct slice){.data = kept->data + kept->key_size,
+                          .size = kept->has_value ? (size_t)kept->row.size : 0};
+}
+
+/* Has the processor bring a row near, with a key and value of common size, while it goes on. */
+static inline void kept_row_fetch(const struct kept_row *kept) {
+    enum { CACHE_LINE = 64, LINES = 4 };
+    for (unsigned line = 0; line < LINES; line++) {
+        __builtin_prefetch((const uint8_t *)kept + (size_t)line * CACHE_LINE);
+    }
+}
+
+static inline struct row_place kept_row_place(const struct kept_row *kept) {
+    return (struct row_place){
+        .project = kept->project, .epoch = kept->epoch, .key = kept_row_key(kept)};
+}

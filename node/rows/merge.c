@@ -1,0 +1,276 @@
+/* Merges of runs: which are due, and their steps.
+ *
+ * Neighbouring runs of like weight are merged, four or more; and all of them into the oldest, once
+ * they have half its weight. Both go on in steps, after each of which the list says how far they
+ * are. */
+#include "base/assert.h"
+#include "node/rows/join.h"
+#include "node/rows/run_writer.h"
+
+enum { PLAN_SOME, PLAN_ALL };
+enum { RUNS_MANY = 12, RUNS_BEHIND = 16 };
+enum { FAN = 4, IDLE_SHARE = 8, BUSY_SHARE = 2 };
+/* A step writes so much of what it merges, and at most so many files: the room that a merge
+ * needs. */
+enum { STEP_SHARE = 8, STEP_FILES = 4 };
+
+struct merge_step {
+    struct rows *rows;
+    struct row_list *list; /* with a reference */
+    struct clears clears;  /* a copy */
+    struct merge_plan *plan;
+    bool rewrites_all;   /* also where no newer run has rows */
+    bool is_last;        /* of the plan's steps */
+    bool is_oldest;      /* marks of deleted rows have no older rows to hide */
+    uint64_t most_bytes; /* to write */
+    struct run_writer writer;
+    struct list_change change;
+};
+
+/* ---- what is due ---- */
+
+/* With the values that its rows have apart: each may be the only one that hides an old one. */
+static uint64_t weight_of(const struct row_list *list, unsigned run) {
+    uint64_t weight = 0;
+    for (unsigned i = list->runs[run]; i < list->runs[run + 1]; i++) {
+        const struct sorted_about *about = &list->parts[i].file->rows.about;
+        bool is_begun =
+            slice_compare(buffer_slice(&list->parts[i].from), buffer_slice(&about->first)) > 0;
+        weight += (about->bytes + about->apart_bytes) / (is_begun ? 2 : 1);
+    }
+    return weight;
+}
+
+static uint64_t number_of(const struct row_list *list, unsigned run) {
+    return list->parts[list->runs[run]].run;
+}
+
+/* Nothing of it can stay as it is. */
+static bool has_old_form(const struct row_list *list) {
+    return list->n_parts > 0 && list->parts[list->n_parts - 1].file->number == OLD_FORM;
+}
+
+/* The merge begins where the newer runs do: what the oldest has before stays as it is, unless rows
+ * there were cleared. */
+static void begin_plan(struct rows *rows, unsigned which, unsigned newest, unsigned oldest) {
+    const struct row_list *list = rows->list;
+    struct merge_plan *plan = &rows->plans[which];
+    struct slice since = {0};
+    plan->newest = number_of(list, newest);
+    plan->oldest = number_of(list, oldest);
+    for (unsigned run = newest; run < oldest && rows->clears.n == 0; run++) {
+        struct slice from = buffer_slice(&list->parts[list->runs[run]].from);
+        since = run == newest || slice_compare(from, since) < 0 ? from : since;
+    }
+    const struct row_part *part = row_list_find(list, oldest, since);
+    plan->since.size = 0;
+    buffer_append_slice(&plan->since, part != NULL ? buffer_slice(&part->from) : since);
+}
+
+/* Neighbouring runs that are newer than those that are being merged into the oldest. */
+static bool plan_some(struct rows *rows) {
+    const struct row_list *list = rows->list;
+    uint64_t above = rows->plans[PLAN_ALL].newest;
+    uint64_t weights[RUNS_MAX + 1];
+    unsigned n = 0;
+    unsigned from;
+    unsigned to;
+    while (n + 1 < list->n_runs && n < RUNS_MAX && number_of(list, n) > above) {
+        weights[n] = weight_of(list, n);
+        n++;
+    }
+    if (!row_list_alike(weights, n, FAN, UINT64_MAX, &from, &to)) {
+        return false;
+    }
+    begin_plan(rows, PLAN_SOME, from, to - 1);
+    return true;
+}
+
+static uint64_t weight_of_newer(const struct row_list *list) {
+    uint64_t weight = 0;
+    for (unsigned run = 0; run + 1 < list->n_runs; run++) {
+        weight += weight_of(list, run);
+    }
+    return weight;
+}
+
+uint64_t rows_clears_done(const struct row_list *list) {
+    uint64_t done = UINT64_MAX;
+    for (unsigned i = 0; i < list->n_parts; i++) {
+        uint64_t clears = list->parts[i].file->clears;
+        done = clears < done ? clears : done;
+    }
+    return done;
+}
+
+/* What deleted rows take in the oldest run, about: their marks say nothing of that. */
+static uint64_t weight_of_deleted(const struct row_list *list) {
+    unsigned oldest = list->n_runs - 1;
+    uint64_t marks = 0;
+    uint64_t n_rows = 1;
+    for (unsigned i = 0; i < list->n_parts; i++) {
+        const struct sorted_about *about = &list->parts[i].file->rows.about;
+        marks += about->marks;
+        n_rows += i >= list->runs[oldest] ? about->rows : 0;
+    }
+    return (uint64_t)((double)weight_of(list, oldest) * (double)marks / (double)n_rows);
+}
+
+static bool plan_all(struct rows *rows, bool is_idle) {
+    const struct row_list *list = rows->list;
+    if (list->n_runs == 0) {
+        return false;
+    }
+    uint64_t newer = clears_bytes(&rows->clears, rows_clears_done(list)) + weight_of_newer(list) +
+                     weight_of_deleted(list);
+    uint64_t oldest = weight_of(list, list->n_runs - 1);
+    if (!has_old_form(list) &&
+        (newer == 0 || newer * (is_idle ? IDLE_SHARE : BUSY_SHARE) < oldest)) {
+        return false;
+    }
+    begin_plan(rows, PLAN_ALL, 0, list->n_runs - 1);
+    return true;
+}
+
+static bool is_behind(const struct row_list *list, const struct rows *rows) {
+    uint64_t oldest = list->n_runs > 0 ? weight_of(list, list->n_runs - 1) : 0;
+    uint64_t most = oldest / 3 * 2 + rows->options.file_bytes;
+    return list->n_runs >= RUNS_BEHIND || weight_of_newer(list) > most;
+}
+
+bool rows_are_behind(struct rows *rows) {
+    pthread_mutex_lock(&rows->lock);
+    bool behind = is_behind(rows->list, rows);
+    pthread_mutex_unlock(&rows->lock);
+    return behind;
+}
+
+/* What gives back most room comes first, unless reads would have to look at too many runs. */
+static struct merge_plan *choose(struct rows *rows, bool is_idle) {
+    if (rows->plans[PLAN_ALL].newest != 0 && rows->plans[PLAN_SOME].newest == 0 &&
+        rows->list->n_runs < RUNS_MANY) {
+        return &rows->plans[PLAN_ALL];
+    }
+    if (rows->plans[PLAN_SOME].newest != 0 || plan_some(rows)) {
+        return &rows->plans[PLAN_SOME];
+    }
+    if (rows->plans[PLAN_ALL].newest != 0 || plan_all(rows, is_idle)) {
+        return &rows->plans[PLAN_ALL];
+    }
+    return NULL;
+}
+
+/* ---- a step ---- */
+
+static void add_runs(struct merge_step *step, struct join *join) {
+    const struct row_list *list = step->list;
+    uint64_t bytes = 1;
+    for (unsigned run = 0; run < list->n_runs; run++) {
+        uint64_t number = number_of(list, run);
+        if (number > step->plan->newest || number < step->plan->oldest) {
+            continue;
+        }
+        join_add_run(join, list, run);
+        step->is_oldest = run + 1 == list->n_runs;
+        for (unsigned i = list->runs[run]; i < list->runs[run + 1]; i++) {
+            step->writer.n_rows += list->parts[i].file->rows.about.rows;
+            bytes += list->parts[i].file->rows.about.bytes;
+        }
+    }
+    step->rewrites_all = step->clears.n > 0 || (step->is_oldest && has_old_form(list));
+    uint64_t file_bytes = step->rows->options.file_bytes;
+    uint64_t share = bytes / STEP_SHARE;
+    step->most_bytes = share < file_bytes                ? file_bytes
+                       : share > STEP_FILES * file_bytes ? STEP_FILES * file_bytes
+                                                         : share;
+    step->writer.per_file =
+        (uint64_t)((double)step->writer.n_rows * 1.2 * (double)file_bytes / (double)bytes) + 1000;
+}
+
+static enum error_code take_row(struct merge_step *step, const struct packed_row *row,
+                                struct error *error) {
+    struct row_place place = place_decode(row->key);
+    if (clears_have(&step->clears, place.project, place.epoch)) {
+        dead_add(&step->change.dead, &row->row);
+        return ERROR_NONE;
+    }
+    return row->row.exists || !step->is_oldest
+               ? run_writer_add(&step->writer, row, &step->change, error)
+               : ERROR_NONE;
+}
+
+static enum error_code merge(struct merge_step *step, struct error *error) {
+    struct join join = {.rows = step->rows, .dead = &step->change.dead};
+    add_runs(step, &join);
+    enum error_code code = join_begin(&join, buffer_slice(&step->change.since), false, error);
+    while (code == ERROR_NONE && join.row != NULL &&
+           run_writer_bytes(&step->writer) < step->most_bytes &&
+           (step->rewrites_all || !join_is_through(&join))) {
+        code = take_row(step, join.row, error);
+        code = code == ERROR_NONE ? join_next(&join, error) : code;
+    }
+    step->change.is_whole = join.row == NULL;
+    step->is_last = join.row == NULL || (!step->rewrites_all && join_is_through(&join));
+    if (join.row != NULL) {
+        buffer_append_slice(&step->change.until, join.row->key);
+    }
+    join_free(&join);
+    return code == ERROR_NONE ? run_writer_end(&step->writer, &step->change, error) : code;
+}
+
+/* Takes the step's files into account, or removes them after an error. */
+static void end_step(struct merge_step *step, bool is_done) {
+    struct rows *rows = step->rows;
+    struct row_file *gone = NULL;
+    if (!is_done) {
+        run_writer_abandon(&step->writer);
+        rows_drop_change(rows, &step->change);
+    }
+    pthread_mutex_lock(&rows->lock);
+    if (is_done) {
+        step->plan->newest = step->is_last ? 0 : step->plan->newest;
+        step->plan->since.size = 0;
+        buffer_append_slice(&step->plan->since, buffer_slice(&step->change.until));
+        rows->merged = step->change;
+        rows->has_merged = true;
+    }
+    row_list_unref(step->list, &gone);
+    pthread_mutex_unlock(&rows->lock);
+    rows_bury(rows, gone);
+    clears_free(&step->clears);
+}
+
+static enum error_code merge_runs(struct rows *rows, struct merge_plan *plan, struct error *error) {
+    struct merge_step step = {.rows = rows, .list = rows->list, .plan = plan};
+    step.list->refs++;
+    step.clears = clears_copy(&rows->clears);
+    step.writer = (struct run_writer){
+        .rows = rows, .clears = step.clears.number, .gives_way = !is_behind(rows->list, rows)};
+    step.change = (struct list_change){
+        .has_merged = true, .newest = plan->newest, .oldest = plan->oldest, .run = plan->oldest};
+    buffer_append_slice(&step.change.since, buffer_slice(&plan->since));
+    pthread_mutex_unlock(&rows->lock);
+    enum error_code code = merge(&step, error);
+    end_step(&step, code == ERROR_NONE);
+    return code;
+}
+
+enum error_code rows_merge(struct rows *rows, bool is_idle, bool *did, struct error *error) {
+    rows_close_gone(rows);
+    *did = rows_remove_piece(rows);
+    if (*did) {
+        return ERROR_NONE;
+    }
+    pthread_mutex_lock(&rows->lock);
+    if (rows->has_merged) {
+        pthread_mutex_unlock(&rows->lock);
+        return ERROR_NONE;
+    }
+    struct merge_plan *plan = choose(rows, is_idle);
+    if (plan != NULL) {
+        *did = true;
+        return merge_runs(rows, plan, error);
+    }
+    pthread_mutex_unlock(&rows->lock);
+    return value_merge(rows, is_idle, did, error);
+}

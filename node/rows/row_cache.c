@@ -1,0 +1,454 @@
+#include "node/rows/row_cache.h"
+
+#include "base/assert.h"
+#include "base/mem.h"
+#include "node/rows/digest.h"
+#include "node/rows/row_memory.h"
+
+enum {
+    BUCKETS_MIN = 64,
+    ROOM_UNUSED = 64, /* a row may have so much more than twice what it needs */
+    ROW_OVERHEAD = 40 /* what memory, table and order take for a row */
+};
+
+void row_cache_init(struct row_cache *cache) {
+    *cache = (struct row_cache){.n_buckets = BUCKETS_MIN, .round = BUCKETS_MIN};
+    cache->buckets = mem_zalloc(BUCKETS_MIN, sizeof cache->buckets[0]);
+    list_init(&cache->clean);
+}
+
+static void free_row(struct kept_row *kept) {
+    row_memory_give(kept, sizeof *kept + kept->capacity);
+}
+
+static void free_leaving(struct row_cache *cache) {
+    struct kept_row *rows[ROW_RUN_MAX];
+    unsigned n;
+    while ((n = row_order_take_run(&cache->leaving, rows)) > 0) {
+        for (unsigned i = 0; i < n; i++) {
+            if (rows[i]->is_replaced) {
+                free_row(rows[i]);
+            }
+        }
+    }
+    row_order_free(&cache->leaving);
+}
+
+void row_cache_free(struct row_cache *cache) {
+    free_leaving(cache);
+    for (size_t i = 0; i < cache->n_buckets; i++) {
+        struct kept_row *kept = cache->buckets[i];
+        while (kept != NULL) {
+            struct kept_row *next = kept->next_in_bucket;
+            free_row(kept);
+            kept = next;
+        }
+    }
+    mem_free(cache->buckets);
+    row_order_free(&cache->changed);
+    row_due_free(&cache->due);
+    *cache = (struct row_cache){0};
+}
+
+/* --- the table -------------------------------------------------------------------------------- */
+
+/* Clients choose the keys: where the process stands in memory, which they do not know, keeps them
+ * from choosing the buckets too. */
+static uint32_t hash_of(const struct row_cache *cache, struct row_place place) {
+    uint64_t seed = (uint64_t)(uintptr_t)cache ^ digest_mix(place.project ^ (place.epoch << 32));
+    return (uint32_t)digest_bytes(seed, place.key);
+}
+
+static struct kept_row **bucket_of(const struct row_cache *cache, uint32_t hash) {
+    size_t at = hash & (2 * cache->round - 1);
+    return &cache->buckets[at < cache->n_buckets ? at : at & (cache->round - 1)];
+}
+
+static bool is_at(const struct kept_row *kept, uint32_t hash, struct row_place place) {
+    return kept->hash == hash && kept->project == place.project && kept->epoch == place.epoch &&
+           slice_equal(kept_row_key(kept), place.key);
+}
+
+static struct kept_row *find(const struct row_cache *cache, uint32_t hash, struct row_place place) {
+    struct kept_row *kept = *bucket_of(cache, hash);
+    while (kept != NULL && !is_at(kept, hash, place)) {
+        kept = kept->next_in_bucket;
+    }
+    return kept;
+}
+
+/* Divides the next bucket of the round in two. */
+static void split_bucket(struct row_cache *cache) {
+    if (cache->n_buckets == 2 * cache->round) {
+        cache->round *= 2;
+    }
+    if (cache->n_buckets == cache->round) {
+        cache->buckets = mem_realloc(cache->buckets, 2 * cache->round * sizeof(cache->buckets[0]));
+    }
+    struct kept_row *kept = cache->buckets[cache->n_buckets - cache->round];
+    cache->buckets[cache->n_buckets - cache->round] = NULL;
+    cache->buckets[cache->n_buckets++] = NULL;
+    while (kept != NULL) {
+        struct kept_row *next = kept->next_in_bucket;
+        struct kept_row **bucket = bucket_of(cache, kept->hash);
+        kept->next_in_bucket = *bucket;
+        *bucket = kept;
+        kept = next;
+    }
+    /* The next row that is added has the next bucket divided. */
+    __builtin_prefetch(cache->buckets[(cache->n_buckets - cache->round) & (cache->round - 1)]);
+}
+
+static uint64_t bytes_of(const struct kept_row *kept) {
+    return sizeof *kept + kept->capacity + ROW_OVERHEAD;
+}
+
+static void link_row(struct row_cache *cache, struct kept_row *kept) {
+    struct kept_row **bucket = bucket_of(cache, kept->hash);
+    kept->next_in_bucket = *bucket;
+    *bucket = kept;
+    cache->count++;
+    while (cache->n_buckets < 2 * cache->count) {
+        split_bucket(cache);
+    }
+}
+
+static void unlink_row(struct row_cache *cache, struct kept_row *kept) {
+    struct kept_row **link = bucket_of(cache, kept->hash);
+    while (*link != kept) {
+        link = &(*link)->next_in_bucket;
+    }
+    *link = kept->next_in_bucket;
+    ASSERT(cache->count > 0);
+    cache->count--;
+}
+
+static void drop_row(struct row_cache *cache, struct kept_row *kept) {
+    ASSERT(cache->bytes >= bytes_of(kept));
+    cache->bytes -= bytes_of(kept);
+    free_row(kept);
+}
+
+/* --- clean and changed ------------------------------------------------------------------------ */
+
+static void mark_clean(struct row_cache *cache, struct kept_row *kept) {
+    kept->is_changed = false;
+    kept->is_stored = kept->row.exists;
+    list_push(&cache->clean, &kept->in.clean);
+}
+
+static void mark_changed(struct row_cache *cache, struct kept_row *kept) {
+    kept->is_changed = true;
+    kept->turn = cache->turn;
+    row_order_add(&cache->changed, kept);
+    row_due_update(&cache->due, kept);
+    cache->n_changed++;
+    cache->n_changed_stored += kept->is_stored;
+    cache->changed_bytes += bytes_of(kept);
+}
+
+/* Takes the row out of the order that it stands in. It must not be leaving. */
+static void take_out(struct row_cache *cache, struct kept_row *kept) {
+    if (!kept->is_changed) {
+        list_remove(&kept->in.clean);
+        return;
+    }
+    ASSERT(kept->turn == cache->turn);
+    ASSERT(cache->n_changed > 0 && cache->changed_bytes >= bytes_of(kept));
+    row_due_remove(&cache->due, kept);
+    row_order_remove(&cache->changed, kept);
+    cache->n_changed--;
+    cache->n_changed_stored -= kept->is_stored;
+    cache->changed_bytes -= bytes_of(kept);
+}
+
+static struct kept_row *row_new(struct row_cache *cache, uint32_t hash, struct row_place place,
+                                size_t value_size) {
+    size_t size = row_memory_size(sizeof(struct kept_row) + place.key.size + value_size);
+    struct kept_row *kept = row_memory_take(size);
+    *kept = (struct kept_row){.project = place.project,
+                              .epoch = place.epoch,
+                              .hash = hash,
+                              .key_size = (uint32_t)place.key.size,
+                              .capacity = (uint32_t)(size - sizeof *kept)};
+    if (place.key.size > 0) {
+        memcpy(kept->data, place.key.data, place.key.size);
+    }
+    cache->bytes += bytes_of(kept);
+    return kept;
+}
+
+static void set_value(struct kept_row *kept, const struct row *row, struct slice value) {
+    ASSERT(kept->key_size + value.size <= kept->capacity);
+    ASSERT(value.size == 0 || row->size == value.size);
+    kept->row = *row;
+    kept->has_value = value.size == row->size;
+    if (value.size > 0) {
+        memcpy(kept->data + kept->key_size, value.data, value.size);
+    }
+}
+
+/* Room for the value, without much of it unused. */
+static bool has_room(const struct kept_row *kept, size_t value_size) {
+    size_t size = kept->key_size + value_size;
+    return size <= kept->capacity && kept->capacity <= 2 * size + ROOM_UNUSED;
+}
+
+struct kept_row *row_cache_find(const struct row_cache *cache, struct row_place place) {
+    struct kept_row *kept = find(cache, hash_of(cache, place), place);
+    if (kept != NULL) {
+        kept->is_used = true;
+    }
+    return kept;
+}
+
+void row_cache_fetch(const struct row_cache *cache, const struct row_place *places, unsigned n) {
+    struct kept_row **buckets[ROW_CACHE_FETCH_MAX];
+    ASSERT(n <= ROW_CACHE_FETCH_MAX);
+    for (unsigned i = 0; i < n; i++) {
+        buckets[i] = bucket_of(cache, hash_of(cache, places[i]));
+        __builtin_prefetch(buckets[i]);
+    }
+    for (unsigned i = 0; i < n; i++) {
+        if (*buckets[i] != NULL) {
+            kept_row_fetch(*buckets[i]);
+        }
+    }
+}
+
+struct kept_row *row_cache_learn(struct row_cache *cache, struct row_place place,
+                                 const struct row *row, struct slice value) {
+    struct kept_row *kept = row_new(cache, hash_of(cache, place), place, value.size);
+    set_value(kept, row, value);
+    link_row(cache, kept);
+    mark_clean(cache, kept);
+    return kept;
+}
+
+/* The same row with room for another value; the old one is gone. */
+static struct kept_row *move_row(struct row_cache *cache, struct kept_row *old, size_t value_size) {
+    struct kept_row *kept = row_new(cache, old->hash, kept_row_place(old), value_size);
+    kept->is_stored = old->is_stored;
+    unlink_row(cache, old);
+    drop_row(cache, old);
+    link_row(cache, kept);
+    return kept;
+}
+
+struct kept_row *row_cache_learn_value(struct row_cache *cache, struct kept_row *kept,
+                                       struct slice value) {
+    ASSERT(!kept->is_changed && !kept->has_value);
+    const struct row row = kept->row;
+    take_out(cache, kept);
+    kept = move_row(cache, kept, value.size);
+    set_value(kept, &row, value);
+    mark_clean(cache, kept);
+    return kept;
+}
+
+/* Another row of the same place, while the old one leaves. */
+static struct kept_row *replace_row(struct row_cache *cache, struct kept_row *old,
+                                    size_t value_size) {
+    struct kept_row *kept = row_new(cache, old->hash, kept_row_place(old), value_size);
+    kept->is_stored = old->is_stored || old->row.exists;
+    row_due_remove(&cache->due, old);
+    unlink_row(cache, old);
+    old->is_replaced = true;
+    link_row(cache, kept);
+    return kept;
+}
+
+struct kept_row *row_cache_change(struct row_cache *cache, struct row_place place, bool is_stored,
+                                  const struct row *row, struct slice value) {
+    uint32_t hash = hash_of(cache, place);
+    struct kept_row *kept = find(cache, hash, place);
+    bool stays = false;
+    if (kept == NULL) {
+        kept = row_new(cache, hash, place, value.size);
+        kept->is_stored = is_stored;
+        link_row(cache, kept);
+    } else if (row_is_leaving(cache, kept)) {
+        kept = replace_row(cache, kept, value.size);
+    } else {
+        bool has_space = has_room(kept, value.size);
+        stays = kept->is_changed && has_space && (row->exists || kept->is_stored);
+        if (!stays) {
+            take_out(cache, kept);
+        }
+        kept = has_space ? kept : move_row(cache, kept, value.size);
+    }
+    set_value(kept, row, value);
+    if (stays) {
+        row_due_update(&cache->due, kept);
+    } else if (row->exists || kept->is_stored) {
+        mark_changed(cache, kept);
+    } else {
+        mark_clean(cache, kept);
+    }
+    return kept;
+}
+
+struct kept_row *row_cache_touch(struct row_cache *cache, struct kept_row *kept,
+                                 const struct row *row) {
+    ASSERT(kept->row.exists && row->exists);
+    struct row touched = *row;
+    touched.large = kept->row.large;
+    touched.size = kept->row.size;
+    if (row_is_leaving(cache, kept)) {
+        struct slice value = kept_row_value(kept);
+        struct kept_row *old = kept;
+        kept = replace_row(cache, old, value.size);
+        set_value(kept, &touched, value);
+        kept->has_value = old->has_value;
+        mark_changed(cache, kept);
+        return kept;
+    }
+    bool was_changed = kept->is_changed;
+    if (!was_changed) {
+        take_out(cache, kept);
+    }
+    kept->row = touched;
+    if (was_changed) {
+        row_due_update(&cache->due, kept);
+    } else {
+        mark_changed(cache, kept);
+    }
+    return kept;
+}
+
+/* --- rows that leave -------------------------------------------------------------------------- */
+
+void row_cache_leave(struct row_cache *cache) {
+    ASSERT(cache->leaving.n_runs == 0);
+    row_order_free(&cache->leaving);
+    cache->leaving = cache->changed;
+    cache->leaving_bytes = cache->changed_bytes;
+    cache->changed = (struct row_order){0};
+    cache->changed_bytes = 0;
+    cache->n_changed = 0;
+    cache->n_changed_stored = 0;
+    cache->turn++;
+}
+
+static void settle_row(struct row_cache *cache, struct kept_row *kept, bool is_written) {
+    if (kept->is_replaced) {
+        drop_row(cache, kept);
+    } else if (!is_written) {
+        mark_changed(cache, kept);
+    } else if (kept->has_value && kept->row.size > ROW_KEPT_MAX) {
+        row_due_remove(&cache->due, kept);
+        unlink_row(cache, kept);
+        drop_row(cache, kept);
+    } else {
+        row_due_remove(&cache->due, kept);
+        mark_clean(cache, kept);
+    }
+}
+
+bool row_cache_settle(struct row_cache *cache, bool is_written) {
+    struct kept_row *rows[ROW_RUN_MAX];
+    unsigned n = row_order_take_run(&cache->leaving, rows);
+    for (unsigned i = 0; i < n; i++) {
+        kept_row_fetch(rows[i]);
+    }
+    for (unsigned i = 0; i < n; i++) {
+        settle_row(cache, rows[i], is_written);
+    }
+    bool has_more = cache->leaving.n_runs > 0;
+    cache->leaving_bytes = has_more ? cache->leaving_bytes : 0;
+    return has_more;
+}
+
+void row_cache_forget(struct row_cache *cache, struct kept_row *kept) {
+    ASSERT(!kept->is_changed);
+    take_out(cache, kept);
+    unlink_row(cache, kept);
+    drop_row(cache, kept);
+}
+
+void row_cache_shrink(struct row_cache *cache, uint64_t most_bytes) {
+    while (cache->bytes > most_bytes && !list_empty(&cache->clean)) {
+        struct kept_row *kept = LIST_ENTRY(list_first(&cache->clean), struct kept_row, in.clean);
+        if (kept->is_used) {
+            kept->is_used = false;
+            list_remove(&kept->in.clean);
+            list_push(&cache->clean, &kept->in.clean);
+        } else {
+            row_cache_forget(cache, kept);
+        }
+    }
+}
+
+/* --- rows that expire ------------------------------------------------------------------------- */
+
+enum { CAPACITY_MIN = 64 };
+
+void row_due_free(struct row_due *due) {
+    mem_free(due->entries);
+    *due = (struct row_due){0};
+}
+
+struct kept_row *row_due_first(const struct row_due *due) {
+    return due->count > 0 ? due->entries[0].row : NULL;
+}
+
+static bool is_before(const struct row_due_entry *a, const struct row_due_entry *b) {
+    if (a->expires_at_ms != b->expires_at_ms) {
+        return a->expires_at_ms < b->expires_at_ms;
+    }
+    if (a->row->project != b->row->project) {
+        return a->row->project < b->row->project;
+    }
+    return slice_compare(kept_row_key(a->row), kept_row_key(b->row)) < 0;
+}
+
+/* Places count from 0 here. */
+static void put(struct row_due *due, size_t at, struct row_due_entry entry) {
+    due->entries[at] = entry;
+    entry.row->due_at = (uint32_t)at + 1;
+}
+
+static void sift(struct row_due *due, size_t at, struct row_due_entry entry) {
+    while (at > 0 && is_before(&entry, &due->entries[(at - 1) / 2])) {
+        put(due, at, due->entries[(at - 1) / 2]);
+        at = (at - 1) / 2;
+    }
+    for (size_t child = 2 * at + 1; child < due->count; child = 2 * at + 1) {
+        if (child + 1 < due->count && is_before(&due->entries[child + 1], &due->entries[child])) {
+            child++;
+        }
+        if (!is_before(&due->entries[child], &entry)) {
+            break;
+        }
+        put(due, at, due->entries[child]);
+        at = child;
+    }
+    put(due, at, entry);
+}
+
+void row_due_remove(struct row_due *due, struct kept_row *row) {
+    if (row->due_at == 0) {
+        return;
+    }
+    size_t at = row->due_at - 1;
+    ASSERT(at < due->count && due->entries[at].row == row);
+    row->due_at = 0;
+    due->count--;
+    if (at < due->count) {
+        sift(due, at, due->entries[due->count]);
+    }
+}
+
+void row_due_update(struct row_due *due, struct kept_row *row) {
+    if (!row->row.exists || row->row.expires_at_ms == 0) {
+        row_due_remove(due, row);
+        return;
+    }
+    size_t at = row->due_at > 0 ? row->due_at - 1 : due->count;
+    if (at == due->capacity) {
+        due->capacity = due->capacity == 0 ? CAPACITY_MIN : 2 * due->capacity;
+        due->entries = mem_realloc(due->entries, due->capacity * sizeof due->entries[0]);
+    }
+    due->count += row->due_at == 0;
+    sift(due, at, (struct row_due_entry){.expires_at_ms = row->row.expires_at_ms, .row = row});
+}

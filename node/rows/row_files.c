@@ -1,0 +1,278 @@
+/* The files of the rows: their names, which are open, and how they go. */
+#include <dirent.h>
+#include <errno.h>
+#include <fcntl.h>
+#include <libgen.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "base/assert.h"
+#include "node/rows/files.h"
+#include "node/rows/rows_internal.h"
+
+static const char *const kind_names[] = {[FILE_ROWS] = "-rows-", [FILE_VALUES] = "-values-"};
+
+/* A file that gets shorter piece by piece, until it is gone. */
+struct removal {
+    struct removal *next;
+    char *path;
+};
+
+char *rows_file_path(const struct rows *rows, enum file_kind kind, uint64_t number) {
+    struct buffer path = {0};
+    buffer_printf(&path, "%s%s%llu", rows->path, kind_names[kind], (unsigned long long)number);
+    buffer_put_u8(&path, 0);
+    return (char *)path.data;
+}
+
+uint64_t rows_next_file(struct rows *rows) {
+    pthread_mutex_lock(&rows->lock);
+    uint64_t number = ++rows->last_file;
+    pthread_mutex_unlock(&rows->lock);
+    return number;
+}
+
+/* Filters of the oldest run, which a merge makes anew from time to time, leave room for those of
+ * the others, which are asked first. */
+static uint64_t filter_room(struct rows *rows) {
+    pthread_mutex_lock(&rows->lock);
+    uint64_t most = rows->options.filter_bytes;
+    uint64_t room = most > rows->filter_bytes ? most - rows->filter_bytes : 0;
+    pthread_mutex_unlock(&rows->lock);
+    return room;
+}
+
+enum error_code rows_open_file(struct rows *rows, uint64_t number, uint64_t salt,
+                               struct row_file **file, struct error *error) {
+    char *path = rows_file_path(rows, FILE_ROWS, number);
+    struct row_file *opened = mem_zalloc(1, sizeof *opened);
+    opened->number = number;
+    opened->refs = 1;
+    enum error_code code = number == OLD_FORM
+                               ? old_table_open(&opened->rows, path, error)
+                               : sorted_open(&opened->rows, path, salt, filter_room(rows), error);
+    mem_free(path);
+    *file = NULL;
+    if (code != ERROR_NONE) {
+        mem_free(opened);
+        return code;
+    }
+    pthread_mutex_lock(&rows->lock);
+    rows->filter_bytes += sorted_memory(&opened->rows);
+    pthread_mutex_unlock(&rows->lock);
+    *file = opened;
+    return ERROR_NONE;
+}
+
+void rows_note_written(struct rows *rows, uint64_t bytes) {
+    pthread_mutex_lock(&rows->lock);
+    rows->written_bytes += bytes;
+    pthread_mutex_unlock(&rows->lock);
+}
+
+struct row_file *rows_value_file_new(uint64_t number, struct value_about about) {
+    struct row_file *file = mem_zalloc(1, sizeof *file);
+    file->number = number;
+    file->refs = 1;
+    file->values = about;
+    return file;
+}
+
+/* ---- removing ---- */
+
+static void remove_later(struct rows *rows, char *path) {
+    struct removal *removal = mem_zalloc(1, sizeof *removal);
+    removal->path = path;
+    pthread_mutex_lock(&rows->lock);
+    removal->next = rows->removal;
+    rows->removal = removal;
+    pthread_mutex_unlock(&rows->lock);
+}
+
+static void bury_one(struct rows *rows, struct row_file *file) {
+    enum file_kind kind = file->values.last != 0 ? FILE_VALUES : FILE_ROWS;
+    ASSERT(file->refs == 0);
+    if (file->is_dropped) {
+        remove_later(rows, rows_file_path(rows, kind, file->number));
+    }
+    pthread_mutex_lock(&rows->lock);
+    rows->filter_bytes -= sorted_memory(&file->rows);
+    pthread_mutex_unlock(&rows->lock);
+    sorted_close(&file->rows);
+    value_close(&file->value_file);
+    buffer_free(&file->dead);
+    buffer_free(&file->due_key);
+    mem_free(file);
+}
+
+void rows_bury(struct rows *rows, struct row_file *gone) {
+    while (gone != NULL) {
+        struct row_file *next = gone->next;
+        bury_one(rows, gone);
+        gone = next;
+    }
+}
+
+void rows_drop_change(struct rows *rows, struct list_change *change) {
+    struct row_file *gone = NULL;
+    for (unsigned i = 0; i < change->n_files; i++) {
+        change->files[i]->is_dropped = true;
+    }
+    for (unsigned i = 0; i < change->n_values; i++) {
+        change->values[i]->is_dropped = true;
+    }
+    pthread_mutex_lock(&rows->lock);
+    list_change_free(change, &gone);
+    pthread_mutex_unlock(&rows->lock);
+    rows_bury(rows, gone);
+}
+
+void rows_close_gone(struct rows *rows) {
+    pthread_mutex_lock(&rows->lock);
+    struct row_file *gone = rows->gone;
+    rows->gone = NULL;
+    pthread_mutex_unlock(&rows->lock);
+    rows_bury(rows, gone);
+}
+
+void rows_forget_removals(struct rows *rows) {
+    while (rows->removal != NULL) {
+        struct removal *next = rows->removal->next;
+        mem_free(rows->removal->path);
+        mem_free(rows->removal);
+        rows->removal = next;
+    }
+}
+
+/* Takes a piece off the end; false when the rest may go at once. */
+static bool cut(const char *path) {
+    struct stat info;
+    int fd = open(path, O_WRONLY | O_CLOEXEC);
+    if (fd < 0) {
+        return false;
+    }
+    /* One of the old form may still be needed for its other half. */
+    bool is_long = fstat(fd, &info) == 0 && info.st_nlink == 1 && info.st_size > FILES_CUT_BYTES;
+    bool is_cut =
+        is_long && ftruncate(fd, info.st_size - FILES_CUT_BYTES) == 0 && fdatasync(fd) == 0;
+    (void)close(fd);
+    return is_cut;
+}
+
+bool rows_remove_piece(struct rows *rows) {
+    pthread_mutex_lock(&rows->lock);
+    struct removal *removal = rows->removal;
+    pthread_mutex_unlock(&rows->lock);
+    if (removal == NULL) {
+        return false;
+    }
+    if (cut(removal->path)) {
+        return true;
+    }
+    /* One that cannot be removed now is tried again at the next start. */
+    (void)files_remove(removal->path, "", NULL);
+    pthread_mutex_lock(&rows->lock);
+    struct removal **link = &rows->removal;
+    while (*link != removal) {
+        link = &(*link)->next;
+    }
+    *link = removal->next;
+    pthread_mutex_unlock(&rows->lock);
+    mem_free(removal->path);
+    mem_free(removal);
+    return true;
+}
+
+static bool is_listed(const struct row_list *list, enum file_kind kind, uint64_t number) {
+    for (unsigned i = 0; kind == FILE_ROWS && i < list->n_parts; i++) {
+        if (list->parts[i].file->number == number) {
+            return true;
+        }
+    }
+    for (unsigned i = 0; kind == FILE_VALUES && i < list->n_values; i++) {
+        if (list->values[i]->number == number) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static void check_name(struct rows *rows, const char *dir, const char *name, const char *base) {
+    size_t base_size = strlen(base);
+    if (strncmp(name, base, base_size) != 0) {
+        return;
+    }
+    for (enum file_kind kind = FILE_ROWS; kind <= FILE_VALUES; kind++) {
+        size_t size = strlen(kind_names[kind]);
+        const char *digits = name + base_size + size;
+        if (strncmp(name + base_size, kind_names[kind], size) != 0 || *digits == '\0') {
+            continue;
+        }
+        char *end;
+        uint64_t number = strtoull(digits, &end, 10);
+        rows->last_file = number > rows->last_file ? number : rows->last_file;
+        if (number == OLD_FORM && !is_listed(rows->list, kind, number)) {
+            /* Another one may take the name soon. */
+            char *old = rows_file_path(rows, kind, number);
+            (void)files_remove(old, "", NULL);
+            mem_free(old);
+        } else if (!is_listed(rows->list, kind, number)) {
+            struct buffer path = {0};
+            buffer_printf(&path, "%s/%s", dir, name);
+            buffer_put_u8(&path, 0);
+            remove_later(rows, (char *)path.data);
+        }
+    }
+}
+
+void rows_figures(struct rows *rows, struct rows_figures *figures) {
+    pthread_mutex_lock(&rows->lock);
+    const struct row_list *list = rows->list;
+    *figures = (struct rows_figures){.runs = list->n_runs,
+                                     .files = list->n_parts + list->n_values,
+                                     .filter_bytes = rows->filter_bytes,
+                                     .written_bytes = rows->written_bytes};
+    for (unsigned i = 0; i < list->n_parts; i++) {
+        figures->file_bytes += list->parts[i].file->rows.about.bytes;
+    }
+    for (unsigned i = 0; i < list->n_values; i++) {
+        figures->file_bytes += list->values[i]->values.value_bytes;
+    }
+    pthread_mutex_unlock(&rows->lock);
+}
+
+enum error_code rows_remove_unlisted(struct rows *rows, struct error *error) {
+    char *dir_copy = mem_strdup(rows->path);
+    char *base_copy = mem_strdup(rows->path);
+    const char *dir_name = dirname(dir_copy);
+    const char *base = basename(base_copy);
+    enum error_code code = ERROR_NONE;
+    DIR *dir = opendir(dir_name);
+    if (dir == NULL) {
+        code = error_set_errno(error, errno, "open %s", dir_name);
+    } else {
+        struct dirent *entry;
+        while ((entry = readdir(dir)) != NULL) {
+            check_name(rows, dir_name, entry->d_name, base);
+        }
+        (void)closedir(dir);
+    }
+    mem_free(dir_copy);
+    mem_free(base_copy);
+    return code;
+}
+
+enum error_code rows_remove_files(const char *path, struct error *error) {
+    struct row_list none = {0};
+    struct rows rows = {.path = mem_strdup(path), .list = &none};
+    int rc = pthread_mutex_init(&rows.lock, NULL);
+    ASSERT(rc == 0);
+    enum error_code code = rows_remove_unlisted(&rows, error);
+    while (rows_remove_piece(&rows)) {
+    }
+    (void)pthread_mutex_destroy(&rows.lock);
+    mem_free(rows.path);
+    return code;
+}

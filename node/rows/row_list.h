@@ -1,0 +1,105 @@
+/* Lists of the files that rows stand in. A list does not change: a commit or a merge makes a new
+ * one, and whoever reads keeps the list that it began with, and so its files.
+ *
+ * References are counted under the lock of struct rows. Pure: knows no disk. */
+#pragma once
+
+#include "node/rows/sorted_file.h"
+#include "node/rows/value_file.h"
+
+/* The number of a database of the old form, which is a file of rows and one of values at once. */
+enum { OLD_FORM = 0 };
+
+/* A file with rows, or with values that stand apart. */
+struct row_file {
+    uint64_t number;
+    unsigned refs;
+    bool is_dropped;         /* no list on disk names it: it goes with the last reference */
+    struct row_file *next;   /* of those that go */
+    struct sorted_file rows; /* open for the owner; `about` never changes and is for all */
+    uint64_t clears;         /* clears up to this number have no rows in it */
+
+    /* The first row that may be the next to expire: an entry of the file's list and a row of its
+     * block. The owner's. */
+    uint64_t due_at;
+    unsigned due_row;
+    uint64_t due_ms;       /* 0: not looked up yet; UINT64_MAX: there is none */
+    struct buffer due_key; /* in a table of the old form */
+
+    struct value_about values;    /* never changes */
+    struct value_file value_file; /* open for the owner, once it wants a value */
+    struct buffer dead;           /* numbers of values that no row wants; under the lock */
+    uint64_t dead_bytes;
+};
+
+/* A file of a run, whose rows count from the key `from` on. */
+struct row_part {
+    struct row_file *file;
+    uint64_t run;
+    struct buffer from;
+};
+
+struct row_list {
+    unsigned refs;
+    unsigned n_parts;
+    unsigned n_values;
+    unsigned n_runs;
+    struct row_part *parts;   /* the newest run first; in a run by key */
+    struct row_file **values; /* by numbers of their values */
+    unsigned *runs;           /* where each begins among the parts, and behind the last one */
+};
+
+/* What a commit or a merge makes of a list. Zeroed: nothing. */
+struct list_change {
+    bool has_merged; /* these runs ... */
+    uint64_t newest;
+    uint64_t oldest;
+    bool is_whole;       /* ... wholly, or ... */
+    struct buffer until; /* ... up to this key; ... */
+    struct buffer since; /* but what the oldest has before this one stays as it is */
+    uint64_t run;        /* of the new files */
+    struct row_file **files;
+    unsigned n_files;
+    bool has_values; /* files of values between these numbers are replaced */
+    uint64_t first_value;
+    uint64_t last_value;
+    struct row_file **values;
+    unsigned n_values;
+    struct buffer dead;   /* struct dead_value of each that lost its row */
+    struct buffer buried; /* numbers of dead values that are gone */
+};
+
+struct dead_value {
+    uint64_t number;
+    uint64_t bytes;
+};
+
+void list_change_add_file(struct list_change *change, struct row_file *file);
+void list_change_add_values(struct list_change *change, struct row_file *file);
+/* The change has a reference to each of its files, which goes here; as with row_list_unref(). */
+void list_change_free(struct list_change *change, struct row_file **gone);
+
+/* A new list with one reference; it has references to its files. */
+struct row_list *row_list_change(const struct row_list *list, const struct list_change *change);
+/* For who reads a list from disk: the list takes over the file's first reference. */
+void row_list_add_part(struct row_list *list, struct row_file *file, uint64_t run,
+                       struct slice from);
+void row_list_add_values(struct row_list *list, struct row_file *file);
+/* Ends adding. */
+void row_list_settle(struct row_list *list);
+/* Drops a reference. Files without any are put before *gone. */
+void row_list_unref(struct row_list *list, struct row_file **gone);
+void row_file_unref(struct row_file *file, struct row_file **gone);
+
+/* Neighbours to merge: at least `least` of them whose weights are not far apart, and at most `most`
+ * together. The weights go from the newest to the oldest. */
+bool row_list_alike(const uint64_t *weights, unsigned n, unsigned least, uint64_t most,
+                    unsigned *from, unsigned *to);
+
+/* The part of a run that may have the key; NULL when none does. */
+const struct row_part *row_list_find(const struct row_list *list, unsigned run, struct slice key);
+/* The first part of a run whose rows may be at or behind the key; the run's end when there is
+ * none. */
+unsigned row_list_seek(const struct row_list *list, unsigned run, struct slice key);
+/* The file that a value belongs to; NULL: none. */
+struct row_file *row_list_value_file(const struct row_list *list, uint64_t number);

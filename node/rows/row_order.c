@@ -1,0 +1,316 @@
+#include "node/rows/row_order.h"
+
+#include <string.h>
+
+#include "base/assert.h"
+#include "base/mem.h"
+
+enum { RUN_ROWS = ROW_RUN_MAX, HEAD_SIZE = 8, RUNS_MIN = 16, RUN_START = 32 };
+
+/* Never empty. */
+struct row_run {
+    struct row_run *previous;
+    struct row_run *next;
+    unsigned count;
+    bool is_mixed;    /* of several epochs: no heads */
+    uint64_t project; /* else of all rows, ... */
+    uint64_t epoch;
+    size_t common;            /* ... whose keys begin with the same so many bytes, ... */
+    uint8_t start[RUN_START]; /* ... as far as they fit here */
+    uint64_t heads[RUN_ROWS]; /* the next bytes of each key, as a number of the same order */
+    struct kept_row *rows[RUN_ROWS];
+};
+
+static int compare_numbers(uint64_t a, uint64_t b) {
+    return (a > b) - (a < b);
+}
+
+static int compare(struct row_place place, const struct kept_row *row) {
+    int order = compare_numbers(place.project, row->project);
+    order = order != 0 ? order : compare_numbers(place.epoch, row->epoch);
+    return order != 0 ? order : slice_compare(place.key, kept_row_key(row));
+}
+
+/* --- heads ------------------------------------------------------------------------------------ */
+
+/* A key that ends early counts as if zeros followed: the same head says nothing. */
+static uint64_t head_of(struct slice key, size_t at) {
+    uint8_t bytes[HEAD_SIZE] = {0};
+    size_t left = key.size > at ? key.size - at : 0;
+    if (left > 0) {
+        memcpy(bytes, key.data + at, left < HEAD_SIZE ? left : HEAD_SIZE);
+    }
+    uint64_t head;
+    memcpy(&head, bytes, sizeof head);
+    return __builtin_bswap64(head);
+}
+
+static size_t common_of(struct slice a, struct slice b) {
+    size_t most = a.size < b.size ? a.size : b.size;
+    size_t common = 0;
+    while (common < most && a.data[common] == b.data[common]) {
+        common++;
+    }
+    return common;
+}
+
+static bool is_same_epoch(const struct kept_row *row, uint64_t project, uint64_t epoch) {
+    return row->project == project && row->epoch == epoch;
+}
+
+/* What the first and the last row have in common, all between them have. */
+static void update_heads(struct row_run *run) {
+    const struct kept_row *first = run->rows[0];
+    const struct kept_row *last = run->rows[run->count - 1];
+    bool is_mixed = !is_same_epoch(first, last->project, last->epoch);
+    size_t common = is_mixed ? 0 : common_of(kept_row_key(first), kept_row_key(last));
+    run->project = first->project;
+    run->epoch = first->epoch;
+    memcpy(run->start, first->data, common < RUN_START ? common : RUN_START);
+    if (is_mixed == run->is_mixed && common == run->common) {
+        return;
+    }
+    run->is_mixed = is_mixed;
+    run->common = common;
+    for (unsigned i = 0; i < run->count; i++) {
+        run->heads[i] = is_mixed ? 0 : head_of(kept_row_key(run->rows[i]), common);
+    }
+}
+
+/* --- searching -------------------------------------------------------------------------------- */
+
+static void set_start(uint64_t start[ROW_RUN_START], struct row_place place) {
+    start[0] = place.project;
+    start[1] = place.epoch;
+    for (unsigned i = 2; i < ROW_RUN_START; i++) {
+        start[i] = head_of(place.key, (size_t)(i - 2) * HEAD_SIZE);
+    }
+}
+
+/* Whether the place is before all rows of the run. Only where the numbers are the same a row has
+ * to tell. */
+static bool is_before_run(const uint64_t start[ROW_RUN_START], struct row_place place,
+                          const struct row_run_place *run) {
+    for (unsigned i = 0; i < ROW_RUN_START; i++) {
+        if (start[i] != run->start[i]) {
+            return start[i] < run->start[i];
+        }
+    }
+    return compare(place, run->run->rows[0]) < 0;
+}
+
+/* The last run that begins at or before the place, or the first one. */
+static size_t find_run(const struct row_order *order, struct row_place place) {
+    uint64_t start[ROW_RUN_START];
+    set_start(start, place);
+    size_t low = 0;
+    size_t high = order->n_runs;
+    while (high - low > 1) {
+        size_t middle = low + (high - low) / 2;
+        if (is_before_run(start, place, &order->runs[middle])) {
+            high = middle;
+        } else {
+            low = middle;
+        }
+    }
+    return low;
+}
+
+/* Whether the heads tell where the place belongs. */
+static bool shares_common(const struct row_run *run, struct row_place place) {
+    const uint8_t *start = run->common <= RUN_START ? run->start : run->rows[0]->data;
+    return !run->is_mixed && place.project == run->project && place.epoch == run->epoch &&
+           place.key.size >= run->common &&
+           slice_equal(slice_make(place.key.data, run->common), slice_make(start, run->common));
+}
+
+/* How many rows of the run stand before the place. */
+static unsigned find_in_run(const struct row_run *run, struct row_place place) {
+    if (!run->is_mixed && !shares_common(run, place)) {
+        return compare(place, run->rows[0]) < 0 ? 0 : run->count;
+    }
+    uint64_t head = run->is_mixed ? 0 : head_of(place.key, run->common);
+    unsigned low = 0;
+    unsigned high = run->count;
+    while (low < high) {
+        unsigned middle = low + (high - low) / 2;
+        int ordered = compare_numbers(head, run->heads[middle]);
+        ordered = ordered != 0 ? ordered : compare(place, run->rows[middle]);
+        if (ordered > 0) {
+            low = middle + 1;
+        } else {
+            high = middle;
+        }
+    }
+    return low;
+}
+
+static unsigned place_in_run(const struct kept_row *row) {
+    const struct row_run *run = row->in.run;
+    unsigned at = 0;
+    while (run->rows[at] != row) {
+        at++;
+        ASSERT(at < run->count);
+    }
+    return at;
+}
+
+static struct kept_row *first_of(const struct row_run *run) {
+    return run != NULL ? run->rows[0] : NULL;
+}
+
+static struct kept_row *last_of(const struct row_run *run) {
+    return run != NULL ? run->rows[run->count - 1] : NULL;
+}
+
+/* --- runs ------------------------------------------------------------------------------------- */
+
+/* Where the run begins stays as it is while rows come and go: they keep to it. */
+static void insert_run(struct row_order *order, size_t at, struct row_run *run) {
+    if (order->n_runs == order->capacity) {
+        order->capacity = order->capacity == 0 ? RUNS_MIN : 2 * order->capacity;
+        order->runs = mem_realloc(order->runs, order->capacity * sizeof(order->runs[0]));
+    }
+    memmove(&order->runs[at + 1], &order->runs[at], (order->n_runs - at) * sizeof(order->runs[0]));
+    order->runs[at] = (struct row_run_place){.run = run};
+    if (run->count > 0) {
+        set_start(order->runs[at].start, kept_row_place(run->rows[0]));
+    }
+    order->n_runs++;
+    run->previous = at > 0 ? order->runs[at - 1].run : NULL;
+    run->next = at + 1 < order->n_runs ? order->runs[at + 1].run : NULL;
+    if (run->previous != NULL) {
+        run->previous->next = run;
+    }
+    if (run->next != NULL) {
+        run->next->previous = run;
+    }
+}
+
+static void remove_run(struct row_order *order, size_t at) {
+    struct row_run *run = order->runs[at].run;
+    if (run->previous != NULL) {
+        run->previous->next = run->next;
+    }
+    if (run->next != NULL) {
+        run->next->previous = run->previous;
+    }
+    order->n_runs--;
+    memmove(&order->runs[at], &order->runs[at + 1], (order->n_runs - at) * sizeof(order->runs[0]));
+    mem_free(run);
+}
+
+/* The second half becomes a run of its own. */
+static void split_run(struct row_order *order, size_t at) {
+    struct row_run *run = order->runs[at].run;
+    struct row_run *second = mem_alloc(sizeof *second);
+    unsigned stay = run->count / 2;
+    second->count = run->count - stay;
+    second->is_mixed = run->is_mixed;
+    second->common = run->common;
+    memcpy(second->rows, &run->rows[stay], second->count * sizeof(run->rows[0]));
+    memcpy(second->heads, &run->heads[stay], second->count * sizeof(run->heads[0]));
+    for (unsigned i = 0; i < second->count; i++) {
+        second->rows[i]->in.run = second;
+    }
+    run->count = stay;
+    insert_run(order, at + 1, second);
+    update_heads(run);
+    update_heads(second);
+}
+
+/* --- the order -------------------------------------------------------------------------------- */
+
+void row_order_free(struct row_order *order) {
+    for (size_t i = 0; i < order->n_runs; i++) {
+        mem_free(order->runs[i].run);
+    }
+    mem_free(order->runs);
+    *order = (struct row_order){0};
+}
+
+void row_order_add(struct row_order *order, struct kept_row *row) {
+    struct row_place place = kept_row_place(row);
+    if (order->n_runs == 0) {
+        insert_run(order, 0, mem_zalloc(1, sizeof(struct row_run)));
+    }
+    size_t run_at = find_run(order, place);
+    struct row_run *run = order->runs[run_at].run;
+    unsigned at = run->count > 0 ? find_in_run(run, place) : 0;
+    memmove(&run->rows[at + 1], &run->rows[at], (run->count - at) * sizeof(run->rows[0]));
+    memmove(&run->heads[at + 1], &run->heads[at], (run->count - at) * sizeof(run->heads[0]));
+    run->rows[at] = row;
+    run->heads[at] = run->is_mixed ? 0 : head_of(place.key, run->common);
+    run->count++;
+    row->in.run = run;
+    if (at == 0 || at + 1 == run->count) {
+        update_heads(run);
+    }
+    if (run->count == RUN_ROWS) {
+        split_run(order, run_at);
+    }
+}
+
+void row_order_remove(struct row_order *order, struct kept_row *row) {
+    struct row_run *run = row->in.run;
+    if (run->count == 1) {
+        remove_run(order, find_run(order, kept_row_place(row)));
+        return;
+    }
+    unsigned at = place_in_run(row);
+    run->count--;
+    memmove(&run->rows[at], &run->rows[at + 1], (run->count - at) * sizeof(run->rows[0]));
+    memmove(&run->heads[at], &run->heads[at + 1], (run->count - at) * sizeof(run->heads[0]));
+}
+
+unsigned row_order_take_run(struct row_order *order, struct kept_row *rows[ROW_RUN_MAX]) {
+    if (order->n_runs == 0) {
+        return 0;
+    }
+    const struct row_run *run = order->runs[order->n_runs - 1].run;
+    unsigned n = run->count;
+    memcpy(rows, run->rows, n * sizeof rows[0]);
+    remove_run(order, order->n_runs - 1);
+    return n;
+}
+
+unsigned row_order_list(const struct row_order *order, struct row_place place,
+                        struct kept_row **rows, unsigned most) {
+    if (order->n_runs == 0) {
+        return 0;
+    }
+    const struct row_run *run = order->runs[find_run(order, place)].run;
+    unsigned n = 0;
+    for (unsigned at = find_in_run(run, place); run != NULL && n < most; run = run->next, at = 0) {
+        while (at < run->count && n < most) {
+            rows[n++] = run->rows[at++];
+        }
+    }
+    return n;
+}
+
+struct kept_row *row_order_from(const struct row_order *order, struct row_place place) {
+    struct kept_row *row;
+    return row_order_list(order, place, &row, 1) > 0 ? row : NULL;
+}
+
+struct kept_row *row_order_before(const struct row_order *order, struct row_place place) {
+    if (order->n_runs == 0) {
+        return NULL;
+    }
+    const struct row_run *run = order->runs[find_run(order, place)].run;
+    unsigned at = find_in_run(run, place);
+    return at > 0 ? run->rows[at - 1] : last_of(run->previous);
+}
+
+struct kept_row *row_order_next(const struct kept_row *row) {
+    const struct row_run *run = row->in.run;
+    unsigned at = place_in_run(row) + 1;
+    return at < run->count ? run->rows[at] : first_of(run->next);
+}
+
+struct kept_row *row_order_previous(const struct kept_row *row) {
+    const struct row_run *run = row->in.run;
+    unsigned at = place_in_run(row);
+    return at > 0 ? run->rows[at - 1] : last_of(run->previous);
+}

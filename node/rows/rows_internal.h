@@ -1,0 +1,115 @@
+/* What the parts of node/rows share. */
+#pragma once
+
+#include <pthread.h>
+
+#include "node/rows/clears.h"
+#include "node/rows/row_cache.h"
+#include "node/rows/row_list.h"
+#include "node/rows/rows.h"
+
+enum { RUNS_MAX = 64 }; /* then commits wait for merges */
+
+/* Runs that several merges take up, one step after the other. */
+struct merge_plan {
+    uint64_t newest; /* 0: none */
+    uint64_t oldest;
+    struct buffer since; /* the key where the next step begins */
+};
+
+/* The row that expires first of those that files have as they are. */
+struct stored_due {
+    bool is_known;
+    uint64_t expires_at_ms; /* UINT64_MAX: none does */
+    struct buffer key;
+};
+
+struct rows {
+    char *path;
+    struct database shard; /* the handle is the owner's */
+    struct rows_options options;
+
+    /* The owner's; but who writes a commit reads the rows that leave. */
+    struct row_cache cache;
+    bool is_committing;
+    uint64_t n_leaving;              /* rows, at its beginning */
+    bool is_settling;                /* rows that a commit wrote are still set aside */
+    struct clears cleared;           /* since the last commit began */
+    struct sorted_cursor cursor;     /* of single rows */
+    struct sorted_cursor due_cursor; /* of the next to expire */
+    struct stored_due stored_due;
+    struct buffer due_key; /* of the row that was told last */
+    struct buffer key;
+    struct row_list *next; /* what the open transaction has; NULL: none */
+
+    pthread_mutex_t
+        lock; /* for all below, but that the owner reads `list` without: it alone sets it */
+    struct row_list *list;
+    struct clears clears;         /* committed */
+    struct clears leaving_clears; /* of the commit under way */
+    bool clears_changed;          /* not yet in the table */
+    struct list_change written;   /* by the commit under way */
+    bool has_written;
+    /* Files of a commit whose transaction failed. It may be there after a crash all the same, until
+     * the next one has taken its place in the WAL. */
+    struct list_change doubtful;
+    bool has_doubt;
+    struct list_change merged; /* by the last step, and waits for a commit */
+    bool has_merged;
+    bool takes_merged;          /* the open transaction has it */
+    struct merge_plan plans[2]; /* for some runs, and for all: see merge.c */
+    struct row_file *gone;      /* files to close, which is not for the owner to wait for */
+    struct removal *removal;
+    uint64_t last_file; /* numbers that were given */
+    uint64_t last_run;
+    uint64_t last_value;
+    uint64_t filter_bytes; /* of open files */
+    uint64_t written_bytes;
+};
+
+/* ---- files: row_files.c ---- */
+
+enum file_kind { FILE_ROWS, FILE_VALUES };
+
+/* mem_free() it. */
+char *rows_file_path(const struct rows *rows, enum file_kind kind, uint64_t number);
+uint64_t rows_next_file(struct rows *rows);
+/* Opens a file of the list, or one just written, with its filter if there is memory for it. On
+ * error *file is NULL. */
+enum error_code rows_open_file(struct rows *rows, uint64_t number, uint64_t salt,
+                               struct row_file **file, struct error *error);
+void rows_note_written(struct rows *rows, uint64_t bytes);
+struct row_file *rows_value_file_new(uint64_t number, struct value_about about);
+/* Closes files without references, and begins to remove those that are dropped. */
+void rows_bury(struct rows *rows, struct row_file *gone);
+/* Removes a piece of what is to go; false when there is nothing. */
+bool rows_remove_piece(struct rows *rows);
+void rows_forget_removals(struct rows *rows);
+/* Has files removed that the list does not name. */
+enum error_code rows_remove_unlisted(struct rows *rows, struct error *error);
+/* Drops files that were written in vain. */
+void rows_drop_change(struct rows *rows, struct list_change *change);
+/* Closes files that were replaced. */
+void rows_close_gone(struct rows *rows);
+
+/* ---- the list on disk: list_table.c ---- */
+
+enum error_code list_table_load(struct rows *rows, struct error *error);
+/* Within the open transaction. */
+enum error_code list_table_save(struct rows *rows, const struct row_list *list,
+                                const struct list_change *merged, struct error *error);
+
+/* A step of what there is to do for files of values: value_merge.c. */
+/* Merges have dropped what was cleared up to this number. */
+uint64_t rows_clears_done(const struct row_list *list);
+enum error_code value_merge(struct rows *rows, bool is_idle, bool *did, struct error *error);
+
+/* ---- rows ---- */
+
+/* A row wherever it stands, without keeping it in memory. */
+enum error_code rows_look(struct rows *rows, struct row_place place, struct row *row,
+                          struct error *error);
+/* Appends a value that stands apart. */
+enum error_code rows_read_apart(struct rows *rows, uint64_t number, struct buffer *value,
+                                struct error *error);
+bool rows_is_cleared(const struct rows *rows, uint64_t project, uint64_t epoch);

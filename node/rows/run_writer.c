@@ -1,0 +1,82 @@
+#include "node/rows/run_writer.h"
+
+#include "base/assert.h"
+#include "node/rows/files.h"
+
+static enum error_code begin(struct run_writer *writer, struct error *error) {
+    uint64_t n_rows = writer->n_rows;
+    if (writer->per_file != 0 && writer->per_file < n_rows) {
+        n_rows = writer->per_file;
+    }
+    uint64_t number = rows_next_file(writer->rows);
+    char *path = rows_file_path(writer->rows, FILE_ROWS, number);
+    enum error_code code = sorted_writer_begin(&writer->writer, path, n_rows, error);
+    mem_free(path);
+    writer->number = code == ERROR_NONE ? number : 0;
+    writer->writer.gives_way = writer->gives_way;
+    return code;
+}
+
+static enum error_code end_file(struct run_writer *writer, struct list_change *change,
+                                struct error *error) {
+    struct sorted_about about;
+    struct row_file *file = NULL;
+    uint64_t number = writer->number;
+    writer->number = 0;
+    enum error_code code = sorted_writer_end(&writer->writer, &about, error);
+    if (code != ERROR_NONE) {
+        return code;
+    }
+    writer->bytes += about.bytes;
+    writer->n_rows -= about.rows < writer->n_rows ? about.rows : writer->n_rows;
+    code = rows_open_file(writer->rows, number, about.salt, &file, error);
+    sorted_about_free(&about);
+    if (code == ERROR_NONE) {
+        file->clears = writer->clears;
+        list_change_add_file(change, file);
+    }
+    return code;
+}
+
+enum error_code run_writer_add(struct run_writer *writer, const struct packed_row *row,
+                               struct list_change *change, struct error *error) {
+    enum error_code code = ERROR_NONE;
+    bool fits = false;
+    if (writer->number != 0 &&
+        sorted_writer_bytes(&writer->writer) >= writer->rows->options.file_bytes) {
+        code = end_file(writer, change, error);
+    }
+    while (code == ERROR_NONE && !fits) {
+        if (writer->number == 0) {
+            code = begin(writer, error);
+        }
+        if (code == ERROR_NONE) {
+            code = sorted_writer_add(&writer->writer, row, &fits, error);
+        }
+        if (code == ERROR_NONE && !fits) {
+            code = end_file(writer, change, error);
+        }
+    }
+    return code;
+}
+
+uint64_t run_writer_bytes(const struct run_writer *writer) {
+    return writer->bytes + (writer->number != 0 ? sorted_writer_bytes(&writer->writer) : 0);
+}
+
+enum error_code run_writer_end(struct run_writer *writer, struct list_change *change,
+                               struct error *error) {
+    enum error_code code = writer->number != 0 ? end_file(writer, change, error) : ERROR_NONE;
+    if (code == ERROR_NONE && change->n_files + change->n_values > 0) {
+        code = files_sync_directory_of(writer->rows->path, error);
+    }
+    rows_note_written(writer->rows, writer->bytes);
+    return code;
+}
+
+void run_writer_abandon(struct run_writer *writer) {
+    if (writer->number != 0) {
+        sorted_writer_abandon(&writer->writer);
+        writer->number = 0;
+    }
+}

@@ -1,0 +1,26 @@
+/* Writes a run: as many files as it takes, each of about the size that the options say. */
+#pragma once
+
+#include "node/rows/rows_internal.h"
+
+/* Zeroed but for `rows` and `n_rows` it is valid. */
+struct run_writer {
+    struct rows *rows;
+    uint64_t n_rows;   /* that come at most; filters have room for so many ... */
+    uint64_t per_file; /* ... or for so many; 0: unknown */
+    uint64_t clears;   /* see struct row_file */
+    bool gives_way;    /* see sealed_write_back() */
+    struct sorted_writer writer;
+    uint64_t number; /* of the file that is being written; 0: none */
+    uint64_t bytes;  /* of the files before */
+};
+
+/* Adds files that are complete to the change. */
+enum error_code run_writer_add(struct run_writer *writer, const struct packed_row *row,
+                               struct list_change *change, struct error *error);
+uint64_t run_writer_bytes(const struct run_writer *writer);
+/* Ends the last file, and syncs the names of all. */
+enum error_code run_writer_end(struct run_writer *writer, struct list_change *change,
+                               struct error *error);
+/* After an error; the files in the change stay. */
+void run_writer_abandon(struct run_writer *writer);

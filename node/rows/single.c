@@ -1,0 +1,163 @@
+/* Single rows. */
+#include "base/assert.h"
+#include "node/rows/rows_internal.h"
+
+/* ---- looking ---- */
+
+struct kept_row *rows_known(const struct rows *rows, struct row_place place) {
+    return row_cache_find(&rows->cache, place);
+}
+
+void rows_fetch(const struct rows *rows, const struct row_place *places, unsigned n) {
+    row_cache_fetch(&rows->cache, places, n);
+}
+
+static bool may_have(const struct row_part *part, struct row_place place) {
+    const struct key_filter *filter = &part->file->rows.filter;
+    return filter->n_words == 0 || key_filter_may_have(filter, place);
+}
+
+/* The newest run that knows the key tells; the cursor has its row. */
+static enum error_code find_in_files(struct rows *rows, struct row_place place, bool *found,
+                                     struct error *error) {
+    const struct row_list *list = rows->list;
+    enum error_code code = ERROR_NONE;
+    *found = false;
+    place_encode(&rows->key, place);
+    struct slice key = buffer_slice(&rows->key);
+    for (unsigned run = 0; run < list->n_runs && !*found && code == ERROR_NONE; run++) {
+        const struct row_part *part = row_list_find(list, run, key);
+        if (part == NULL || !may_have(part, place)) {
+            continue;
+        }
+        if (rows->cursor.file != &part->file->rows) {
+            rows->cursor.file = &part->file->rows;
+            rows->cursor.number = 0;
+        }
+        code = sorted_find(&rows->cursor, key, error);
+        *found = code == ERROR_NONE && rows->cursor.has_row;
+    }
+    return code;
+}
+
+enum error_code rows_look(struct rows *rows, struct row_place place, struct row *row,
+                          struct error *error) {
+    const struct kept_row *kept = rows_known(rows, place);
+    bool found = false;
+    if (kept != NULL) {
+        *row = kept->row;
+        return ERROR_NONE;
+    }
+    enum error_code code = find_in_files(rows, place, &found, error);
+    *row = found ? rows->cursor.row.row : (struct row){0};
+    return code;
+}
+
+enum error_code rows_find(struct rows *rows, struct row_place place, bool keeps_absence,
+                          struct kept_row **kept, bool *is_read, struct error *error) {
+    struct kept_row *known = rows_known(rows, place);
+    bool found = false;
+    enum error_code code = ERROR_NONE;
+    *kept = NULL;
+    if (is_read != NULL) {
+        *is_read = known == NULL;
+    }
+    if (known == NULL) {
+        code = find_in_files(rows, place, &found, error);
+        found = found && rows->cursor.row.row.exists;
+        if (code == ERROR_NONE && (found || keeps_absence)) {
+            const struct packed_row *packed = &rows->cursor.row;
+            known = row_cache_learn(&rows->cache, place, found ? &packed->row : &(struct row){0},
+                                    found ? packed->value : (struct slice){0});
+        }
+    }
+    *kept = known != NULL && known->row.exists ? known : NULL;
+    return code;
+}
+
+bool rows_bring(struct rows *rows, struct row_place place, struct kept_row **kept) {
+    *kept = rows_known(rows, place);
+    if (*kept == NULL) {
+        struct kept_row *found;
+        rows->cursor.must_not_wait = true;
+        enum error_code code = rows_find(rows, place, true, &found, NULL, NULL);
+        rows->cursor.must_not_wait = false;
+        *kept = code == ERROR_NONE ? rows_known(rows, place) : NULL;
+    }
+    return *kept != NULL && (*kept)->has_value;
+}
+
+enum error_code rows_read_apart(struct rows *rows, uint64_t number, struct buffer *value,
+                                struct error *error) {
+    struct row_file *file = row_list_value_file(rows->list, number);
+    return file != NULL ? value_read(&file->value_file, number, value, error)
+                        : error_set(error, ERROR_CORRUPT,
+                                    "%s: no file has value %llu; rebuild this shard from its peers",
+                                    rows->path, (unsigned long long)number);
+}
+
+enum error_code rows_value(struct rows *rows, struct kept_row **kept, struct buffer *value,
+                           struct error *error) {
+    if ((*kept)->has_value) {
+        buffer_append_slice(value, kept_row_value(*kept));
+        return ERROR_NONE;
+    }
+    size_t before = value->size;
+    enum error_code code = rows_read_apart(rows, (*kept)->row.large, value, error);
+    if (code == ERROR_NONE && !(*kept)->is_changed && value->size - before <= ROW_KEPT_MAX &&
+        value->size - before == (*kept)->row.size) {
+        *kept = row_cache_learn_value(&rows->cache, *kept,
+                                      slice_make(value->data + before, value->size - before));
+    }
+    return code;
+}
+
+/* ---- changing ---- */
+
+void rows_put(struct rows *rows, struct row_place place, bool is_stored, const struct row *row,
+              struct slice value) {
+    struct row changed = *row;
+    changed.exists = true;
+    changed.size = value.size;
+    changed.large = 0;
+    (void)row_cache_change(&rows->cache, place, is_stored, &changed, value);
+}
+
+void rows_remove(struct rows *rows, struct row_place place, bool is_stored) {
+    (void)row_cache_change(&rows->cache, place, is_stored, &(struct row){0}, (struct slice){0});
+}
+
+void rows_touch(struct rows *rows, struct kept_row *kept, const struct row *row) {
+    struct row changed = *row;
+    changed.exists = true;
+    (void)row_cache_touch(&rows->cache, kept, &changed);
+}
+
+void rows_clear(struct rows *rows, uint64_t project, uint64_t epoch, uint64_t bytes) {
+    clears_add(&rows->cleared, (struct clear){.project = project, .epoch = epoch, .bytes = bytes});
+}
+
+bool rows_is_cleared(const struct rows *rows, uint64_t project, uint64_t epoch) {
+    return clears_have(&rows->cleared, project, epoch) ||
+           clears_have(&rows->leaving_clears, project, epoch) ||
+           clears_have(&rows->clears, project, epoch);
+}
+
+/* ---- memory ---- */
+
+struct rows_memory rows_memory(const struct rows *rows) {
+    const struct row_cache *cache = &rows->cache;
+    return (struct rows_memory){.bytes = cache->bytes,
+                                .changed_bytes = cache->changed_bytes,
+                                .leaving_bytes = rows->is_committing ? cache->leaving_bytes : 0,
+                                .n_changed = cache->n_changed,
+                                .n_changed_stored = cache->n_changed_stored};
+}
+
+void rows_forget(struct rows *rows, struct kept_row *kept) {
+    row_cache_forget(&rows->cache, kept);
+}
+
+void rows_shrink(struct rows *rows, uint64_t most_bytes) {
+    row_cache_shrink(&rows->cache, most_bytes);
+}

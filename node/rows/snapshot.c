@@ -1,0 +1,186 @@
+/* The rows of one commit, for whoever reads them while the shard goes on. */
+#include "base/assert.h"
+#include "node/rows/join.h"
+
+/* Rows of the old form whose key and value are longer together have the value in `large`, so that
+ * many rows fit into a page; short values stay. */
+enum { INLINE_MAX = 700, LARGE_MIN = 64 };
+
+const char rows_old_form_schema[] =
+    "CREATE TABLE kv (project INTEGER NOT NULL, epoch INTEGER NOT NULL, key BLOB NOT NULL,"
+    " version INTEGER NOT NULL, expires_at INTEGER NOT NULL, hash INTEGER NOT NULL,"
+    " size INTEGER NOT NULL, large INTEGER NOT NULL, value BLOB,"
+    " PRIMARY KEY (project, epoch, key)) WITHOUT ROWID;"
+    "CREATE INDEX kv_expiry ON kv (project, epoch, expires_at, key) WHERE expires_at > 0;"
+    "CREATE TABLE large (id INTEGER PRIMARY KEY, value BLOB NOT NULL);"
+    "CREATE TABLE garbage (project INTEGER NOT NULL, epoch INTEGER NOT NULL,"
+    " PRIMARY KEY (project, epoch)) WITHOUT ROWID;";
+
+struct rows_snapshot {
+    struct rows *rows;
+    struct row_list *list;
+    struct clears clears;
+    struct value_file values;         /* the file that was read last */
+    const struct row_file *values_of; /* NULL: none was */
+};
+
+struct rows_snapshot *rows_snapshot_take(struct rows *rows) {
+    struct rows_snapshot *snapshot = mem_zalloc(1, sizeof *snapshot);
+    snapshot->rows = rows;
+    pthread_mutex_lock(&rows->lock);
+    snapshot->list = rows->list;
+    snapshot->list->refs++;
+    snapshot->clears = clears_copy(&rows->clears);
+    pthread_mutex_unlock(&rows->lock);
+    return snapshot;
+}
+
+void rows_snapshot_release(struct rows_snapshot *snapshot) {
+    struct rows *rows = snapshot->rows;
+    struct row_file *gone = NULL;
+    pthread_mutex_lock(&rows->lock);
+    row_list_unref(snapshot->list, &gone);
+    pthread_mutex_unlock(&rows->lock);
+    rows_bury(rows, gone);
+    value_close(&snapshot->values);
+    clears_free(&snapshot->clears);
+    mem_free(snapshot);
+}
+
+static enum error_code read_value(struct rows_snapshot *snapshot, uint64_t number,
+                                  struct buffer *value, struct error *error) {
+    const struct row_file *file = row_list_value_file(snapshot->list, number);
+    enum error_code code = ERROR_NONE;
+    if (file == NULL) {
+        return error_set(error, ERROR_CORRUPT, "%s: no file has value %llu", snapshot->rows->path,
+                         (unsigned long long)number);
+    }
+    if (snapshot->values_of != file) {
+        char *path = rows_file_path(snapshot->rows, FILE_VALUES, file->number);
+        value_close(&snapshot->values);
+        code = value_open(&snapshot->values, path, file->values.salt, error);
+        snapshot->values_of = code == ERROR_NONE ? file : NULL;
+        mem_free(path);
+    }
+    return code == ERROR_NONE ? value_read(&snapshot->values, number, value, error) : code;
+}
+
+/* Takes one row that is alive, with its value. */
+typedef enum error_code (*take_fn)(void *data, const struct packed_row *row, struct slice value,
+                                   struct error *error);
+
+static enum error_code walk(struct rows_snapshot *snapshot, take_fn take, void *data,
+                            struct error *error) {
+    struct join join = {.rows = snapshot->rows};
+    struct buffer apart = {0};
+    for (unsigned run = 0; run < snapshot->list->n_runs; run++) {
+        join_add_run(&join, snapshot->list, run);
+    }
+    enum error_code code = join_begin(&join, (struct slice){0}, false, error);
+    while (code == ERROR_NONE && join.row != NULL) {
+        const struct packed_row *row = join.row;
+        struct row_place place = place_decode(row->key);
+        apart.size = 0;
+        if (row->row.exists && !clears_have(&snapshot->clears, place.project, place.epoch)) {
+            bool is_apart = row->row.large != 0;
+            code = is_apart ? read_value(snapshot, row->row.large, &apart, error) : code;
+            code = code == ERROR_NONE
+                       ? take(data, row, is_apart ? buffer_slice(&apart) : row->value, error)
+                       : code;
+        }
+        code = code == ERROR_NONE ? join_next(&join, error) : code;
+    }
+    buffer_free(&apart);
+    join_free(&join);
+    return code;
+}
+
+/* ---- the old form ---- */
+
+struct exporter {
+    struct database to;
+    sqlite3_stmt *put_row;
+    sqlite3_stmt *put_large;
+    uint64_t n_large;
+    uint64_t written; /* since the last write-back */
+};
+
+/* Rows of no project come first, with the numbers that they had there. */
+static enum error_code export_result(struct exporter *exporter, struct slice key,
+                                     struct slice value, struct error *error) {
+    uint64_t number = __builtin_bswap64(bytes_get_u64(key.data));
+    exporter->n_large = number > exporter->n_large ? number : exporter->n_large;
+    return sealed_put(&exporter->to, exporter->put_large, number, value, error);
+}
+
+static void write_back(struct exporter *exporter, uint64_t bytes) {
+    exporter->written += bytes;
+    if (exporter->written >= SEALED_PIECE) {
+        exporter->written = 0;
+        sealed_write_back(&exporter->to, true);
+    }
+}
+
+static enum error_code export_row(void *data, const struct packed_row *packed, struct slice value,
+                                  struct error *error) {
+    struct exporter *exporter = data;
+    struct row_place place = place_decode(packed->key);
+    if (place.project == 0) {
+        return export_result(exporter, place.key, value, error);
+    }
+    const struct row *row = &packed->row;
+    sqlite3_stmt *put = exporter->put_row;
+    bool is_large = value.size >= LARGE_MIN && place.key.size + value.size > INLINE_MAX;
+    uint64_t large = is_large ? ++exporter->n_large : 0;
+    const uint64_t numbers[] = {place.epoch, row->version, row->expires_at_ms,
+                                row->hash,   row->size,    large};
+    enum error_code code = ERROR_NONE;
+    if (is_large) {
+        code = sealed_put(&exporter->to, exporter->put_large, large, value, error);
+        (void)sqlite3_bind_null(put, 9);
+    } else {
+        (void)sqlite3_bind_blob64(put, 9, value.size > 0 ? (const void *)value.data : "",
+                                  value.size, SQLITE_STATIC);
+    }
+    for (int i = 0; i < 6; i++) {
+        (void)sqlite3_bind_int64(put, i + 3, (int64_t)numbers[i]);
+    }
+    code =
+        code == ERROR_NONE ? sealed_put(&exporter->to, put, place.project, place.key, error) : code;
+    write_back(exporter, place.key.size + value.size);
+    return code;
+}
+
+enum error_code rows_snapshot_export(struct rows_snapshot *snapshot, sqlite3 *to,
+                                     struct error *error) {
+    struct exporter exporter = {
+        .to = {.handle = to, .path = (char *)(uintptr_t)sqlite3_db_filename(to, "main")}};
+    exporter.put_row = sealed_prepare(&exporter.to,
+                                      "INSERT INTO kv (project, key, epoch, version, expires_at, "
+                                      "hash, size, large, value) "
+                                      "VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8, ?9)",
+                                      error);
+    exporter.put_large =
+        sealed_prepare(&exporter.to, "INSERT INTO large (id, value) VALUES (?1, ?2)", error);
+    enum error_code code = exporter.put_row != NULL && exporter.put_large != NULL
+                               ? walk(snapshot, export_row, &exporter, error)
+                               : exporter.to.failed;
+    sqlite3_finalize(exporter.put_row);
+    sqlite3_finalize(exporter.put_large);
+    return code;
+}
+
+/* ---- checking ---- */
+
+static enum error_code take_nothing(void *data, const struct packed_row *row, struct slice value,
+                                    struct error *error) {
+    (void)data;
+    (void)row;
+    (void)value;
+    (void)error;
+    return ERROR_NONE;
+}
+
+enum error_code rows_snapshot_verify(struct rows_snapshot *snapshot, struct error *error) {
+    return walk(snapshot, take_nothing, NULL, error);
+}

@@ -1,0 +1,287 @@
+/* Reading a file of rows. */
+#include "node/rows/sorted_file.h"
+
+#include "base/assert.h"
+#include "node/rows/sorted_file_internal.h"
+
+/* ---- the file ---- */
+
+/* False when it is damaged, or another file. */
+static bool read_about(struct sorted_about *about, uint64_t salt, struct slice bytes,
+                       uint64_t *filter_bytes, uint32_t *filter_sum) {
+    struct reader reader = reader_make(bytes);
+    uint32_t sum = reader_u32(&reader);
+    if (reader.failed || sum != sorted_sum(salt, 0, bytes)) {
+        return false;
+    }
+    about->salt = reader_u64(&reader);
+    about->blocks = reader_u64(&reader);
+    about->rows = reader_u64(&reader);
+    about->marks = reader_u64(&reader);
+    about->n_due = reader_u64(&reader);
+    about->apart_bytes = reader_u64(&reader);
+    *filter_bytes = reader_u64(&reader);
+    *filter_sum = reader_u32(&reader);
+    buffer_append_slice(&about->first, reader_bytes(&reader));
+    buffer_append_slice(&about->last, reader_bytes(&reader));
+    return reader_done(&reader) && about->blocks > 0;
+}
+
+static enum error_code read_filter(struct sorted_file *file, uint64_t bytes, uint32_t sum,
+                                   struct error *error) {
+    sqlite3_stmt *get = sealed_prepare(&file->file, "SELECT data FROM filter WHERE id = ?1", error);
+    struct slice data = {0};
+    enum error_code code =
+        get != NULL ? sealed_get(&file->file, get, 0, &data, error) : file->file.failed;
+    if (code != ERROR_NONE) {
+        return code;
+    }
+    if (data.data == NULL || data.size != bytes || bytes % 8 != 0 ||
+        crc32c(0, data.data, data.size) != sum) {
+        return sealed_damaged(&file->file, "filter", 0, error);
+    }
+    key_filter_make(&file->filter, bytes);
+    memcpy(file->filter.words, data.data, bytes);
+    sqlite3_finalize(get);
+    return ERROR_NONE;
+}
+
+static enum error_code prepare(struct sorted_file *file, uint64_t salt, uint64_t filter_bytes,
+                               struct error *error) {
+    sqlite3_stmt *get = sealed_prepare(&file->file, "SELECT data FROM about WHERE id = ?1", error);
+    file->find = sealed_prepare(
+        &file->file, "SELECT block FROM firsts WHERE key <= ?1 ORDER BY key DESC LIMIT 1", error);
+    file->get_block = sealed_prepare(&file->file, "SELECT data FROM blocks WHERE id = ?1", error);
+    file->get_due = sealed_prepare(&file->file, "SELECT data FROM due WHERE id = ?1", error);
+    if (get == NULL || file->find == NULL || file->get_block == NULL || file->get_due == NULL) {
+        return file->file.failed;
+    }
+    struct slice data = {0};
+    uint64_t bytes = 0;
+    uint32_t sum = 0;
+    enum error_code code = sealed_get(&file->file, get, 0, &data, error);
+    if (code == ERROR_NONE && !read_about(&file->about, salt, data, &bytes, &sum)) {
+        code = sealed_damaged(&file->file, "head", 0, error);
+    }
+    sqlite3_finalize(get);
+    file->about.bytes = database_file_bytes(&file->file);
+    if (code == ERROR_NONE && bytes <= filter_bytes) {
+        code = read_filter(file, bytes, sum, error);
+    }
+    uint64_t index_bytes = file->about.blocks * BLOCK_INDEX_BYTES;
+    if (code == ERROR_NONE && bytes + index_bytes <= filter_bytes) {
+        code = block_index_open(&file->index, &file->file, file->about.blocks,
+                                buffer_slice(&file->about.first), buffer_slice(&file->about.last),
+                                error);
+    }
+    return code;
+}
+
+enum error_code sorted_open(struct sorted_file *file, const char *path, uint64_t salt,
+                            uint64_t filter_bytes, struct error *error) {
+    *file = (struct sorted_file){0};
+    enum error_code code = sealed_open(&file->file, path, error);
+    if (code == ERROR_NONE) {
+        code = prepare(file, salt, filter_bytes, error);
+        if (code != ERROR_NONE) {
+            sorted_close(file);
+        }
+    }
+    return code;
+}
+
+uint64_t sorted_memory(const struct sorted_file *file) {
+    return file->filter.n_words * sizeof(uint64_t) + file->index.n * BLOCK_INDEX_BYTES;
+}
+
+void sorted_close(struct sorted_file *file) {
+    block_index_close(&file->index);
+    database_close(&file->file);
+    key_filter_free(&file->filter);
+    sorted_about_free(&file->about);
+    *file = (struct sorted_file){0};
+}
+
+enum error_code sorted_due(struct sorted_file *file, uint64_t at, uint64_t *expires_at_ms,
+                           uint64_t *block, struct error *error) {
+    struct slice data = {0};
+    uint64_t piece = at / DUE_PIECE;
+    size_t offset = 4 + (size_t)(at % DUE_PIECE) * DUE_ENTRY;
+    ASSERT(at < file->about.n_due);
+    enum error_code code = sealed_get(&file->file, file->get_due, piece, &data, error);
+    if (code != ERROR_NONE) {
+        return code;
+    }
+    if (data.size < offset + DUE_ENTRY ||
+        bytes_get_u32(data.data) != sorted_sum(file->about.salt, piece, data)) {
+        code = sealed_damaged(&file->file, "piece of the list of expiries", piece, error);
+    } else {
+        *expires_at_ms = bytes_get_u64(data.data + offset);
+        *block = bytes_get_u32(data.data + offset + 8);
+    }
+    (void)sqlite3_reset(file->get_due);
+    return code;
+}
+
+/* ---- places in it ---- */
+
+static enum error_code damaged_block(const struct sorted_cursor *cursor, uint64_t number,
+                                     struct error *error) {
+    return sealed_damaged(&cursor->file->file, "block", number, error);
+}
+
+static enum error_code would_wait(struct error *error) {
+    return error_set(error, ERROR_BUSY, "the disk has to be read");
+}
+
+static enum error_code read_block(struct sorted_cursor *cursor, uint64_t number,
+                                  struct error *error) {
+    struct sorted_file *file = cursor->file;
+    struct slice data = {0};
+    uint8_t page[BLOCK_PAGE];
+    if (cursor->number == number) {
+        return ERROR_NONE;
+    }
+    cursor->number = 0;
+    enum block_read read = file->index.n > 0 ? block_index_read(&file->index, number,
+                                                                !cursor->must_not_wait, page, &data)
+                                             : BLOCK_ELSEWHERE;
+    if (read == BLOCK_READ) {
+        cursor->number = block_read(&cursor->block, file->about.salt, number, data) ? number : 0;
+        return cursor->number != 0 ? ERROR_NONE : damaged_block(cursor, number, error);
+    }
+    if (cursor->must_not_wait) {
+        return would_wait(error);
+    }
+    enum error_code code = sealed_get(&file->file, file->get_block, number, &data, error);
+    if (code != ERROR_NONE) {
+        return code;
+    }
+    bool is_whole = block_read(&cursor->block, file->about.salt, number, data);
+    (void)sqlite3_reset(file->get_block);
+    if (!is_whole) {
+        return damaged_block(cursor, number, error);
+    }
+    cursor->number = number;
+    return ERROR_NONE;
+}
+
+/* Reads the row at the cursor's place. */
+static enum error_code take_row(struct sorted_cursor *cursor, struct error *error) {
+    cursor->has_row = block_row(&cursor->block, cursor->at, &cursor->key, &cursor->row);
+    return cursor->has_row ? ERROR_NONE : damaged_block(cursor, cursor->number, error);
+}
+
+/* The last block that begins at or before the key; 0: none does. */
+static enum error_code find_block(const struct sorted_cursor *cursor, struct slice key,
+                                  uint64_t *number, struct error *error) {
+    struct sorted_file *file = cursor->file;
+    if (file->index.n > 0 && block_index_find(&file->index, key, number)) {
+        return ERROR_NONE;
+    }
+    if (cursor->must_not_wait) {
+        return would_wait(error);
+    }
+    (void)sqlite3_bind_blob64(file->find, 1, key.data, key.size, SQLITE_STATIC);
+    int rc = sqlite3_step(file->find);
+    *number = rc == SQLITE_ROW ? (uint64_t)sqlite3_column_int64(file->find, 0) : 0;
+    enum error_code code =
+        rc == SQLITE_ROW || rc == SQLITE_DONE ? ERROR_NONE : database_error(&file->file, rc, error);
+    (void)sqlite3_reset(file->find);
+    return code;
+}
+
+/* To the beginning of the block behind those that cannot have the key. Its first row tells whether
+ * the search went there rightly. */
+static enum error_code seek_behind(struct sorted_cursor *cursor, struct slice key, uint64_t number,
+                                   struct error *error) {
+    enum error_code code = read_block(cursor, number, error);
+    cursor->at = 0;
+    if (code == ERROR_NONE) {
+        code = take_row(cursor, error);
+    }
+    if (code == ERROR_NONE && slice_compare(cursor->row.key, key) <= 0) {
+        code = damaged_block(cursor, number, error);
+    }
+    return code;
+}
+
+enum error_code sorted_seek(struct sorted_cursor *cursor, struct slice key, struct error *error) {
+    uint64_t number = 0;
+    bool is_equal;
+    if (cursor->file->is_old_table) {
+        return cursor->must_not_wait ? would_wait(error) : old_table_seek(cursor, key, error);
+    }
+    cursor->has_row = false;
+    enum error_code code = find_block(cursor, key, &number, error);
+    if (code != ERROR_NONE || number == 0) {
+        return code != ERROR_NONE ? code : seek_behind(cursor, key, 1, error);
+    }
+    code = read_block(cursor, number, error);
+    if (code != ERROR_NONE) {
+        return code;
+    }
+    cursor->at = block_find(&cursor->block, key, &is_equal);
+    if (cursor->at == 0 && !is_equal) {
+        return damaged_block(cursor, number, error);
+    }
+    if (cursor->at < cursor->block.n) {
+        return take_row(cursor, error);
+    }
+    return number < cursor->file->about.blocks ? seek_behind(cursor, key, number + 1, error)
+                                               : ERROR_NONE;
+}
+
+enum error_code sorted_find(struct sorted_cursor *cursor, struct slice key, struct error *error) {
+    enum error_code code = sorted_seek(cursor, key, error);
+    cursor->has_row = code == ERROR_NONE && cursor->has_row && slice_equal(cursor->row.key, key);
+    return code;
+}
+
+enum error_code sorted_go(struct sorted_cursor *cursor, uint64_t block, unsigned at,
+                          struct error *error) {
+    cursor->has_row = false;
+    enum error_code code = read_block(cursor, block, error);
+    cursor->at = at;
+    return code == ERROR_NONE && at < cursor->block.n ? take_row(cursor, error) : code;
+}
+
+enum error_code sorted_next(struct sorted_cursor *cursor, struct error *error) {
+    ASSERT(cursor->has_row);
+    if (cursor->file->is_old_table) {
+        return old_table_next(cursor, error);
+    }
+    if (cursor->at + 1 < cursor->block.n) {
+        cursor->at++;
+        return take_row(cursor, error);
+    }
+    cursor->has_row = false;
+    if (cursor->number == cursor->file->about.blocks) {
+        cursor->at++;
+        return ERROR_NONE;
+    }
+    return sorted_go(cursor, cursor->number + 1, 0, error);
+}
+
+enum error_code sorted_previous(struct sorted_cursor *cursor, struct error *error) {
+    if (cursor->file->is_old_table) {
+        return old_table_previous(cursor, error);
+    }
+    cursor->has_row = false;
+    if (cursor->at > 0) {
+        cursor->at--;
+        return take_row(cursor, error);
+    }
+    if (cursor->number <= 1) {
+        return ERROR_NONE;
+    }
+    enum error_code code = read_block(cursor, cursor->number - 1, error);
+    cursor->at = cursor->block.n - 1;
+    return code == ERROR_NONE ? take_row(cursor, error) : code;
+}
+
+void sorted_cursor_free(struct sorted_cursor *cursor) {
+    buffer_free(&cursor->block.bytes);
+    buffer_free(&cursor->key);
+    *cursor = (struct sorted_cursor){0};
+}

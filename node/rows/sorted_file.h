@@ -1,0 +1,124 @@
+/* A file of rows in their order.
+ *
+ *     | table  |                                                                              |
+ *     |--------|------------------------------------------------------------------------------|
+ *     | blocks | packed rows (block.h), numbered from 1 in the order of their keys            |
+ *     | firsts | the first key of each block                                                  |
+ *     | due    | pieces of a list of (expiry, block), sorted: what expires next               |
+ *     | filter | bits of all keys (node/rows/key_filter.h)                                 |
+ *     | about  | what struct sorted_about has, and the checksum of the filter                 |
+ *
+ * Each piece has a checksum over itself, its number and the file's random number, the salt. That
+ * the search for a key was not led astray is seen from the neighbours' keys. */
+#pragma once
+
+#include "node/rows/block.h"
+#include "node/rows/block_index.h"
+#include "node/rows/key_filter.h"
+#include "node/rows/sealed.h"
+
+struct sorted_about {
+    uint64_t salt;
+    uint64_t bytes; /* of the file */
+    uint64_t blocks;
+    uint64_t rows;        /* with marks */
+    uint64_t marks;       /* of deleted rows */
+    uint64_t n_due;       /* entries of the list */
+    uint64_t apart_bytes; /* of values that stand apart */
+    struct buffer first;  /* keys */
+    struct buffer last;
+};
+void sorted_about_free(struct sorted_about *about);
+
+/* ---- writing ---- */
+
+struct sorted_writer {
+    struct database file;
+    sqlite3_stmt *put_block;
+    struct block_writer block;
+    struct buffer packed;
+    struct buffer firsts; /* size and bytes of each */
+    struct buffer due;
+    struct key_filter filter;
+    struct sorted_about about;
+    uint64_t written; /* since the last write-back */
+    bool gives_way;   /* see sealed_write_back(); set after the beginning */
+};
+
+/* Makes room in the filter for so many rows. On error there is no file. */
+enum error_code sorted_writer_begin(struct sorted_writer *writer, const char *path, uint64_t rows,
+                                    struct error *error);
+/* Rows come in their order. *fits is false, and nothing done, when the filter is full. */
+enum error_code sorted_writer_add(struct sorted_writer *writer, const struct packed_row *row,
+                                  bool *fits, struct error *error);
+uint64_t sorted_writer_bytes(const struct sorted_writer *writer);
+/* The file is synced, its name is not. Fills in `about`. On error there is no file. */
+enum error_code sorted_writer_end(struct sorted_writer *writer, struct sorted_about *about,
+                                  struct error *error);
+void sorted_writer_abandon(struct sorted_writer *writer);
+
+/* ---- reading: one thread for each that is open ---- */
+
+struct sorted_file {
+    struct database file;
+    sqlite3_stmt *find;
+    sqlite3_stmt *get_block;
+    sqlite3_stmt *get_due;
+    sqlite3_stmt *next_epoch; /* of an old table */
+    bool is_old_table;        /* see old_table.c */
+    struct sorted_about about;
+    struct key_filter filter; /* without words: any key may be there */
+    struct block_index index;
+};
+
+/* ERROR_CORRUPT unless it has that salt. Reads no filter that takes more than `filter_bytes`, and
+ * makes no index that does with it. */
+enum error_code sorted_open(struct sorted_file *file, const char *path, uint64_t salt,
+                            uint64_t filter_bytes, struct error *error);
+void sorted_close(struct sorted_file *file);
+/* Memory of filter and index. */
+uint64_t sorted_memory(const struct sorted_file *file);
+
+/* The entry at `at` of those that expire, in the order of time and key. */
+enum error_code sorted_due(struct sorted_file *file, uint64_t at, uint64_t *expires_at_ms,
+                           uint64_t *block, struct error *error);
+
+/* A place in the file: a row, or none before the first and behind the last. Zeroed it is valid once
+ * `file` is set. */
+struct sorted_cursor {
+    struct sorted_file *file;
+    uint64_t number; /* of the block that was read; 0: none */
+    struct block block;
+    unsigned at;
+    bool has_row;
+    bool must_not_wait; /* ERROR_BUSY where it would for the disk */
+    struct buffer key;
+    struct packed_row row;
+};
+
+/* To the first row at or behind the key. */
+enum error_code sorted_seek(struct sorted_cursor *cursor, struct slice key, struct error *error);
+/* To the row with this key, or to none. */
+enum error_code sorted_find(struct sorted_cursor *cursor, struct slice key, struct error *error);
+enum error_code sorted_next(struct sorted_cursor *cursor, struct error *error);
+/* From behind the last row too. */
+enum error_code sorted_previous(struct sorted_cursor *cursor, struct error *error);
+/* To a row of a block that sorted_due() named; the place is none when it has fewer. */
+enum error_code sorted_go(struct sorted_cursor *cursor, uint64_t block, unsigned at,
+                          struct error *error);
+void sorted_cursor_free(struct sorted_cursor *cursor);
+
+/* ---- old_table.c: the table `kv` of a database of the old form, as if it were such a file ---- */
+
+/* Its rows come in blocks that are packed on the way. */
+enum error_code old_table_open(struct sorted_file *file, const char *path, struct error *error);
+
+/* The cursor's places, as those of sorted_file.h. */
+enum error_code old_table_seek(struct sorted_cursor *cursor, struct slice key, struct error *error);
+enum error_code old_table_next(struct sorted_cursor *cursor, struct error *error);
+enum error_code old_table_previous(struct sorted_cursor *cursor, struct error *error);
+
+/* The first row, by time and key, that expires behind this place in that order; *key has where it
+ * was, and gets where it is. *expires_at_ms is UINT64_MAX when there is none. */
+enum error_code old_table_due(struct sorted_file *file, uint64_t *expires_at_ms, struct buffer *key,
+                              struct error *error);

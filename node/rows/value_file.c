@@ -1,0 +1,117 @@
+#include "node/rows/value_file.h"
+
+#include "base/assert.h"
+#include "base/crc32c.h"
+#include "base/limits.h"
+
+static uint32_t checksum(uint64_t salt, uint64_t number, struct slice value) {
+    uint8_t place[16];
+    bytes_put_u64(place, salt);
+    bytes_put_u64(place + 8, number);
+    return crc32c(crc32c(0, place, sizeof place), value.data, value.size);
+}
+
+enum error_code value_writer_begin(struct value_writer *writer, const char *path,
+                                   struct error *error) {
+    *writer = (struct value_writer){0};
+    enum error_code code = sealed_create(
+        &writer->file, path,
+        "CREATE TABLE large (id INTEGER PRIMARY KEY, value BLOB NOT NULL, sum INTEGER NOT NULL)",
+        error);
+    if (code != ERROR_NONE) {
+        return code;
+    }
+    writer->put = sealed_prepare(&writer->file,
+                                 "INSERT INTO large (id, value, sum) VALUES (?1, ?2, ?3)", error);
+    if (writer->put == NULL) {
+        code = writer->file.failed;
+        value_writer_abandon(writer);
+        return code;
+    }
+    do {
+        sqlite3_randomness(sizeof writer->about.salt, &writer->about.salt);
+    } while (writer->about.salt == 0);
+    return ERROR_NONE;
+}
+
+enum error_code value_writer_add(struct value_writer *writer, uint64_t number, struct slice value,
+                                 struct error *error) {
+    struct value_about *about = &writer->about;
+    ASSERT(number > about->last);
+    about->first = about->first == 0 ? number : about->first;
+    about->last = number;
+    about->value_bytes += value.size;
+    writer->written += value.size;
+    (void)sqlite3_bind_int64(writer->put, 3, checksum(about->salt, number, value));
+    enum error_code code = sealed_put(&writer->file, writer->put, number, value, error);
+    if (writer->written >= SEALED_PIECE) {
+        writer->written = 0;
+        sealed_write_back(&writer->file, writer->gives_way);
+    }
+    return code;
+}
+
+enum error_code value_writer_end(struct value_writer *writer, struct value_about *about,
+                                 struct error *error) {
+    uint64_t bytes;
+    *about = writer->about;
+    return sealed_finish(&writer->file, &bytes, error);
+}
+
+void value_writer_abandon(struct value_writer *writer) {
+    sealed_abandon(&writer->file);
+}
+
+enum error_code value_open(struct value_file *file, const char *path, uint64_t salt,
+                           struct error *error) {
+    *file = (struct value_file){.salt = salt};
+    enum error_code code = salt != 0 ? sealed_open(&file->file, path, error)
+                                     : database_open_as_it_is(&file->file, path, NULL, error);
+    if (code != ERROR_NONE) {
+        return code;
+    }
+    file->get = sealed_prepare(&file->file,
+                               salt != 0 ? "SELECT value, sum FROM large WHERE id = ?1"
+                                         : "SELECT value, 0 FROM large WHERE id = ?1",
+                               error);
+    file->next = sealed_prepare(&file->file,
+                                "SELECT id FROM large WHERE id >= ?1 ORDER BY id LIMIT 1", error);
+    if (file->get == NULL || file->next == NULL) {
+        code = file->file.failed;
+        value_close(file);
+        return code;
+    }
+    return ERROR_NONE;
+}
+
+void value_close(struct value_file *file) {
+    database_close(&file->file);
+    *file = (struct value_file){0};
+}
+
+enum error_code value_read(struct value_file *file, uint64_t number, struct buffer *value,
+                           struct error *error) {
+    struct slice data;
+    enum error_code code = sealed_get(&file->file, file->get, number, &data, error);
+    if (code != ERROR_NONE) {
+        return code;
+    }
+    uint32_t sum = (uint32_t)sqlite3_column_int64(file->get, 1);
+    if (file->salt != 0 && checksum(file->salt, number, data) != sum) {
+        code = sealed_damaged(&file->file, "value", number, error);
+    } else {
+        buffer_append_slice(value, data);
+    }
+    (void)sqlite3_reset(file->get);
+    return code;
+}
+
+enum error_code value_next(struct value_file *file, uint64_t *number, struct error *error) {
+    (void)sqlite3_bind_int64(file->next, 1, (int64_t)*number);
+    int rc = sqlite3_step(file->next);
+    *number = rc == SQLITE_ROW ? (uint64_t)sqlite3_column_int64(file->next, 0) : 0;
+    enum error_code code =
+        rc == SQLITE_ROW || rc == SQLITE_DONE ? ERROR_NONE : database_error(&file->file, rc, error);
+    (void)sqlite3_reset(file->next);
+    return code;
+}

@@ -1,0 +1,81 @@
+#include "node/scripts/shebang.h"
+
+#include <string.h>
+
+enum { SHOWN = 128 };
+
+static bool starts_with(struct slice text, const char *start) {
+    size_t size = strlen(start);
+    return text.size >= size && memcmp(text.data, start, size) == 0;
+}
+
+/* Takes what stands before the next `end`, which goes too. */
+static struct slice cut(struct slice *rest, char end) {
+    const uint8_t *at = rest->size > 0 ? memchr(rest->data, end, rest->size) : NULL;
+    struct slice part = slice_make(rest->data, at != NULL ? (size_t)(at - rest->data) : rest->size);
+    size_t taken = part.size + (at != NULL);
+    *rest = slice_make(rest->data + taken, rest->size - taken);
+    return part;
+}
+
+static enum error_code refuse(struct error *error, const char *what, struct slice word) {
+    return error_set(error, ERROR_INVALID, "%s: %.*s", what,
+                     (int)(word.size < SHOWN ? word.size : SHOWN), (const char *)word.data);
+}
+
+/* Those that are about memory, replicas and slots mean nothing here: a script may always run. */
+static enum error_code read_flags(struct slice flags, struct shebang *shebang,
+                                  struct error *error) {
+    static const char *const others[] = {"allow-oom", "allow-stale", "no-cluster",
+                                         "allow-cross-slot-keys"};
+    bool goes_on = flags.size > 0;
+    while (goes_on) {
+        size_t before = flags.size;
+        struct slice flag = cut(&flags, ',');
+        goes_on = before > flag.size; /* a comma stood behind it */
+        bool is_known = slice_equal(flag, slice_of("no-writes"));
+        shebang->no_writes = shebang->no_writes || is_known;
+        for (size_t i = 0; i < sizeof others / sizeof others[0]; i++) {
+            is_known = is_known || slice_equal(flag, slice_of(others[i]));
+        }
+        if (!is_known) {
+            return refuse(error, "Unexpected flag in script shebang", flag);
+        }
+    }
+    return ERROR_NONE;
+}
+
+enum error_code shebang_read(struct slice script, struct shebang *shebang, struct error *error) {
+    static const char option[] = "flags=";
+    *shebang = (struct shebang){0};
+    if (!starts_with(script, "#!")) {
+        return ERROR_NONE;
+    }
+    struct slice rest = script;
+    struct slice line = cut(&rest, '\n');
+    if (line.size == script.size) {
+        return error_set(error, ERROR_INVALID, "Invalid script shebang");
+    }
+    shebang->size = line.size;
+    if (line.data[line.size - 1] == '\r') {
+        line.size--; /* a file of Windows */
+    }
+    struct slice engine = cut(&line, ' ');
+    if (!slice_equal(engine, slice_of("#!lua"))) {
+        return refuse(error, "Unexpected engine in script shebang", engine);
+    }
+    while (line.size > 0) {
+        struct slice word = cut(&line, ' ');
+        enum error_code code = ERROR_NONE;
+        if (starts_with(word, option)) {
+            size_t size = sizeof option - 1;
+            code = read_flags(slice_make(word.data + size, word.size - size), shebang, error);
+        } else if (word.size > 0) {
+            code = refuse(error, "Unknown lua shebang option", word);
+        }
+        if (code != ERROR_NONE) {
+            return code;
+        }
+    }
+    return ERROR_NONE;
+}

@@ -1,0 +1,93 @@
+#include "node/server/level_word.h"
+
+#include <inttypes.h>
+#include <string.h>
+
+#include "base/number.h"
+#include "raft/whole_file.h"
+
+static const char name[] = "level";
+static const char magic[] = "IKVLEVEL";
+static const char field[] = "\r\nlevel_word:";
+
+bool level_word_is_newer(const struct level_word *word, const struct level_word *than) {
+    return word->setting > than->setting ||
+           (word->setting == than->setting && word->after_ms > than->after_ms);
+}
+
+/* --- in a report ------------------------------------------------------------------------------ */
+
+void level_word_write(const struct level_word *word, struct buffer *report) {
+    /* The line before has ended itself. */
+    buffer_printf(report, "%s%" PRIu64 ",%" PRIu64 ",%" PRIu64 ",%u\r\n", field + 2, word->known_ms,
+                  word->after_ms, word->setting, word->ordered);
+}
+
+/* The number before the next comma, which is passed. */
+static bool next_number(struct slice *line, uint64_t *number) {
+    const uint8_t *comma = line->size > 0 ? memchr(line->data, ',', line->size) : NULL;
+    size_t size = comma != NULL ? (size_t)(comma - line->data) : line->size;
+    int64_t parsed = 0;
+    bool is_number = number_parse_integer(slice_make(line->data, size), &parsed) && parsed >= 0;
+    size += comma != NULL ? 1 : 0;
+    *line = slice_make(line->data + size, line->size - size);
+    *number = (uint64_t)parsed;
+    return is_number;
+}
+
+bool level_word_read(struct slice report, struct level_word *word) {
+    const uint8_t *at =
+        report.size > 0 ? memmem(report.data, report.size, field, sizeof field - 1) : NULL;
+    if (at == NULL) {
+        return false;
+    }
+    at += sizeof field - 1;
+    size_t left = report.size - (size_t)(at - report.data);
+    const uint8_t *end = memchr(at, '\r', left);
+    struct slice line = slice_make(at, end != NULL ? (size_t)(end - at) : left);
+    uint64_t ordered = 0;
+    bool good = next_number(&line, &word->known_ms) && next_number(&line, &word->after_ms) &&
+                next_number(&line, &word->setting) && next_number(&line, &ordered);
+    word->ordered = (unsigned)ordered;
+    return good;
+}
+
+/* --- in a file -------------------------------------------------------------------------------- */
+
+enum error_code level_word_load(const char *dir, const struct identity *identity, unsigned level,
+                                struct level_word *word, struct error *error) {
+    struct buffer bytes = {0};
+    struct reader body;
+    bool found = false;
+    *word = (struct level_word){.after_ms = LEVEL_AFTER_MS};
+    enum error_code code = whole_file_load(dir, name, magic, &bytes, &body, &found, error);
+    if (code == ERROR_NONE && found) {
+        uint64_t boot = reader_u64(&body);
+        bool is_same = reader_u32(&body) == level && boot + 1 == identity->boot;
+        uint64_t known_ms = reader_u64(&body);
+        uint64_t after_ms = reader_u64(&body);
+        uint64_t setting = reader_u64(&body);
+        if (reader_done(&body)) {
+            *word = (struct level_word){
+                .known_ms = is_same ? known_ms : 0, .after_ms = after_ms, .setting = setting};
+        } else {
+            code = whole_file_malformed(dir, name, error);
+        }
+    }
+    buffer_free(&bytes);
+    return code;
+}
+
+enum error_code level_word_save(const char *dir, uint64_t boot, unsigned level,
+                                const struct level_word *word, struct error *error) {
+    struct buffer bytes = {0};
+    whole_file_begin(&bytes, magic);
+    buffer_put_u64(&bytes, boot);
+    buffer_put_u32(&bytes, level);
+    buffer_put_u64(&bytes, word->known_ms);
+    buffer_put_u64(&bytes, word->after_ms);
+    buffer_put_u64(&bytes, word->setting);
+    enum error_code code = whole_file_replace(dir, name, &bytes, error);
+    buffer_free(&bytes);
+    return code;
+}

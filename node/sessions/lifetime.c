@@ -1,0 +1,69 @@
+/* How sessions, and what they share, come and go. */
+#include <stdio.h>
+
+#include "base/assert.h"
+#include "base/mem.h"
+#include "node/sessions/call.h"
+#include "node/sessions/limits.h"
+#include "node/sessions/subscriptions.h"
+
+void session_host_init(struct session_host *host, const struct session_limits *limits,
+                       const struct session_port *port) {
+    ASSERT(limits->n_shards > 0 && limits->max_pipeline > 0 && limits->max_output > 0);
+    *host = (struct session_host){.limits = *limits, .port = *port};
+    list_init(&host->sessions);
+    list_init(&host->watches);
+}
+
+struct session *session_new(struct session_host *host, const char *peer, const char *local,
+                            void (*wake)(void *data), void *data) {
+    uint64_t max_value = host->limits.max_value;
+    const struct resp_limits limits = {
+        .max_args = LIMIT_RESP_ARGS,
+        .max_bulk = (size_t)(max_value > LIMIT_KEY_SIZE ? max_value : LIMIT_KEY_SIZE),
+        .max_request = (size_t)max_value + SESSION_REQUEST_SLACK,
+        .max_inline = LIMIT_RESP_INLINE,
+    };
+    struct session *session = mem_zalloc(1, sizeof *session);
+    session->host = host;
+    session->wake = wake;
+    session->wake_data = data;
+    session->id = ++host->last_id;
+    snprintf(session->peer, sizeof session->peer, "%s", peer);
+    snprintf(session->local, sizeof session->local, "%s", local);
+    session_set_defaults(session);
+    session->since_ms = host->port.now_ms(host->port.data);
+    session->active_ms = session->since_ms;
+    session->parser = resp_parser_new(&limits);
+    session->read_window = SESSION_READ_WINDOW;
+    session->seen = mem_zalloc(host->limits.n_shards, sizeof *session->seen);
+    list_init(&session->places);
+    list_push(&host->sessions, &session->link);
+    host->n_sessions++;
+    host->stats.connections++;
+    session_limits_count_input(session, resp_parser_memory(session->parser));
+    return session;
+}
+
+void session_free(struct session *session) {
+    ASSERT(!session->running);
+    struct session_host *host = session->host;
+    session_abandon_operations(session);
+    subscriptions_free(session);
+    list_remove(&session->link);
+    ASSERT(host->n_sessions > 0 && host->input_bytes >= session->input_memory);
+    host->n_sessions--;
+    session_limits_count_input(session, 0);
+    ASSERT(host->reply_bytes >= session->reply_bytes);
+    host->reply_bytes -= session->reply_bytes;
+    resp_parser_free(session->parser);
+    transaction_end(&session->transaction);
+    output_free(&session->output);
+    session_limits_leave(session);
+    session_access_free(&session->access);
+    mem_free(session->seen);
+    mem_free(session);
+    if (host->n_sessions == 0) {
+        session_host_free_spares(host);
+    }
+}

@@ -1,0 +1,76 @@
+#include "node/sessions/position.h"
+
+#include <string.h>
+
+#include "base/crc32c.h"
+#include "base/number.h"
+
+enum { POSITION_VERSION = 1 };
+
+static uint32_t cluster_mark(const char *cluster) {
+    return crc32c(0, cluster, strlen(cluster));
+}
+
+void position_write(char text[POSITION_SIZE + 1], const char *cluster, unsigned shard,
+                    uint64_t index) {
+    static const char digits[] = "0123456789abcdef";
+    struct buffer bytes = {0};
+    buffer_put_u8(&bytes, POSITION_VERSION);
+    buffer_put_u32(&bytes, cluster_mark(cluster));
+    buffer_put_u16(&bytes, (uint16_t)shard);
+    buffer_put_u64(&bytes, index);
+    buffer_put_u32(&bytes, crc32c(0, bytes.data, bytes.size));
+    for (size_t i = 0; i < POSITION_BYTES; i++) {
+        text[2 * i] = digits[bytes.data[i] >> 4];
+        text[2 * i + 1] = digits[bytes.data[i] & 15];
+    }
+    text[POSITION_SIZE] = '\0';
+    buffer_free(&bytes);
+}
+
+static bool parse_digits(struct slice text, uint8_t bytes[POSITION_BYTES]) {
+    if (text.size != POSITION_SIZE) {
+        return false;
+    }
+    for (size_t i = 0; i < POSITION_BYTES; i++) {
+        int high = number_hex_digit(text.data[2 * i]);
+        int low = number_hex_digit(text.data[2 * i + 1]);
+        if (high < 0 || low < 0) {
+            return false;
+        }
+        bytes[i] = (uint8_t)(high << 4 | low);
+    }
+    return true;
+}
+
+static enum error_code not_a_position(struct error *error) {
+    return error_set(error, ERROR_SYNTAX,
+                     "this is not a session token: take it as TOKEN answered it");
+}
+
+enum error_code position_read(struct slice text, const char *cluster, unsigned *shard,
+                              uint64_t *index, struct error *error) {
+    uint8_t bytes[POSITION_BYTES];
+    if (!parse_digits(text, bytes)) {
+        return not_a_position(error);
+    }
+    struct reader reader = reader_make(slice_make(bytes, sizeof bytes));
+    unsigned version = reader_u8(&reader);
+    uint32_t mark = reader_u32(&reader);
+    unsigned read_shard = reader_u16(&reader);
+    uint64_t read_index = reader_u64(&reader);
+    if (reader_u32(&reader) != crc32c(0, bytes, sizeof bytes - sizeof(uint32_t))) {
+        return not_a_position(error);
+    }
+    if (version != POSITION_VERSION) {
+        return error_set(error, ERROR_VERSION, "session token of format %u; this node knows %d",
+                         version, POSITION_VERSION);
+    }
+    if (mark != cluster_mark(cluster)) {
+        return error_set(error, ERROR_MISMATCH,
+                         "this session token is of another cluster than '%s'", cluster);
+    }
+    *shard = read_shard;
+    *index = read_index;
+    return ERROR_NONE;
+}

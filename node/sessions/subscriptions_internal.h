@@ -1,0 +1,43 @@
+/* Shared by subscriptions.c (channels and patterns, and the session's side) and watches.c
+ * (WATCHKEYS) only. */
+#pragma once
+
+#include "node/sessions/subscriptions.h"
+#include "node/shard/feed.h"
+
+struct watch {
+    struct list_node link; /* in host->watches */
+    struct session *session;
+    struct feed_reader reader;
+    struct buffer prefix;
+    uint64_t project_key; /* for which the prefix counts in host->projects, 0: none */
+    uint64_t token;
+    uint64_t start;   /* events behind this index are told */
+    uint64_t settled; /* everything up to this index has been told */
+    uint64_t told_ms; /* when anything was told last */
+    bool has_news;    /* an event was told since `settled` was */
+};
+
+struct subscriptions {
+    struct list_node subscribers;
+    unsigned count[2];
+    size_t bytes; /* of all names */
+    struct watch *watch;
+    struct buffer channel; /* of the event being told */
+};
+
+/* subscriptions.c */
+
+/* Made when there is none yet. */
+struct subscriptions *subscriptions_of(struct session *session);
+/* Whether a push may be added to the session's output. */
+bool subscriptions_have_room(const struct session *session);
+/* What clients call it. */
+const char *subscriptions_kind(enum machine_event_kind kind);
+/* A token is gone: ends the session if a subscription was made under it. */
+void subscriptions_revoke(struct session *session, uint64_t token,
+                          const struct machine_event *event);
+
+/* watches.c */
+
+void watch_free(struct watch *watch);

@@ -1,0 +1,194 @@
+/* Sessions, commands and a state machine behind a socket, without cluster, log and clock: for the
+ * texts beside it, and quick enough for a look by hand.
+ *
+ *     conversation_server [secured]    with `secured` clients must authenticate
+ *
+ * Prints its port. A number on the standard input lets so many milliseconds pass and is answered by
+ * a line; the end of the input ends the process, after a recount of everything. */
+#include <arpa/inet.h>
+#include <netinet/tcp.h>
+#include <poll.h>
+#include <sys/random.h>
+#include <sys/socket.h>
+
+#include "node/sessions/credentials.h"
+#include "tests/unit/machine_fixture.h"
+#include "tests/unit/session_fixture.h"
+
+enum { CONNECTIONS = 16 };
+#define MAX_VALUE (16 * MIB) /* as it is by default */
+
+static struct fixture f;
+static uint64_t now_ms = UINT64_C(1700000000000);
+static struct credentials credentials = {.required = true, .has_service = true, .has_admin = true};
+
+static enum error_code fill_random(void *data, void *bytes, size_t size, struct error *error) {
+    (void)data;
+    (void)error;
+    assert_int_equal(getrandom(bytes, size, 0), size);
+    return ERROR_NONE;
+}
+
+static void begin(bool is_secured) {
+    struct session_limits limits = session_fixture_limits(64);
+    limits.n_shards = 1;
+    limits.max_value = MAX_VALUE;
+    limits.max_output = limits.max_input = 8 * MAX_VALUE;
+    f.options = (struct machine_options){.path = "/conversations",
+                                         .cluster = "test",
+
+                                         .is_in_memory = true,
+                                         .rows_bytes = FIXTURE_ROWS_BYTES};
+    fixture_open(&f);
+    session_fixture_prepare(limits, (struct session_port){.random = fill_random});
+    t.status.n_shards = 1;
+    t.status.level = MACHINE_LEVEL_MAX;
+    t.status.shards[0].leader = 1;
+    secret_digest(slice_of("admin-secret-0123456789"), credentials.admin);
+    secret_digest(slice_of("service-secret-0123456789"), credentials.service);
+    t.host.credentials = is_secured ? &credentials : NULL;
+}
+
+static struct result carry_out(struct op *op) {
+    struct result result = {0};
+    if (op->is_write) {
+        batch_begin(&f.batch, now_ms, LIMIT_QUOTA_DEFAULT);
+        command_batch_add(&f.batch, (struct command_origin){1, 2, 3}, buffer_slice(&op->command));
+        fixture_apply_only(&f);
+        result = f.results[0];
+        f.results[0] = (struct result){0};
+    } else {
+        struct command command;
+        unsigned n_done = 0;
+        assert_int_equal(command_decode(buffer_slice(&op->command), &command, &f.error),
+                         ERROR_NONE);
+        assert_int_equal(machine_read(f.machine, &command, 1, &result, &n_done, &f.error),
+                         ERROR_NONE);
+    }
+    op->seen_index = machine_state(f.machine).applied_index;
+    return result;
+}
+
+/* Operations are done in the order in which the session asks for them. */
+static void carry_out_all(void) {
+    do {
+        for (unsigned i = 0; i < t.n_ops; i++) {
+            complete(i, carry_out(t.ops[i]));
+        }
+        t.n_ops = 0;
+        session_host_begin_turn(&t.host);
+        resume();
+    } while (t.n_ops > 0);
+}
+
+static void let_time_pass(uint64_t ms) {
+    now_ms += ms;
+    t.now_ms += ms;
+    do {
+        batch_begin(&f.batch, now_ms, LIMIT_QUOTA_DEFAULT);
+        fixture_apply_only(&f);
+    } while (machine_state(f.machine).clock_ms < now_ms);
+}
+
+/* ---- sockets ---- */
+
+/* The first two are the standard input and the socket that listens. */
+static struct pollfd sockets[2 + CONNECTIONS] = {{.fd = 0, .events = POLLIN}};
+static struct session *sessions[2 + CONNECTIONS];
+
+static void listen_somewhere(void) {
+    struct sockaddr_in address = {.sin_family = AF_INET, .sin_addr.s_addr = htonl(INADDR_LOOPBACK)};
+    socklen_t size = sizeof address;
+    sockets[1] = (struct pollfd){.fd = socket(AF_INET, SOCK_STREAM, 0), .events = POLLIN};
+    assert_int_equal(bind(sockets[1].fd, (struct sockaddr *)&address, size), 0);
+    assert_int_equal(listen(sockets[1].fd, CONNECTIONS), 0);
+    assert_int_equal(getsockname(sockets[1].fd, (struct sockaddr *)&address, &size), 0);
+    printf("%u\n", ntohs(address.sin_port));
+    fflush(stdout);
+}
+
+static void take_connection(void) {
+    unsigned i = 2;
+    while (sessions[i] != NULL) {
+        i++;
+        assert_true(i < 2 + CONNECTIONS);
+    }
+    sockets[i] = (struct pollfd){.fd = accept(sockets[1].fd, NULL, NULL), .events = POLLIN};
+    setsockopt(sockets[i].fd, IPPROTO_TCP, TCP_NODELAY, &(int){1}, sizeof(int));
+    sessions[i] = open_session();
+}
+
+/* False: the connection has ended. */
+static bool serve(struct session *session, struct pollfd *polled) {
+    struct output *output = session_output(session);
+    struct slice part;
+    ssize_t sent = 0;
+    t.session = session;
+    if ((polled->revents & (POLLIN | POLLHUP)) != 0) {
+        uint8_t *data;
+        size_t space;
+        session_input_space(session, &data, &space);
+        ssize_t n = recv(polled->fd, data, space, 0);
+        if (n <= 0) {
+            return false;
+        }
+        session_input_filled(session, (size_t)n);
+        carry_out_all();
+    }
+    while (sent >= 0 && output_peek(output, &part, 1) > 0) {
+        sent = send(polled->fd, part.data, part.size, MSG_DONTWAIT | MSG_NOSIGNAL);
+        if (sent > 0) {
+            output_consume(output, (size_t)sent);
+            session_sent(session, (size_t)sent);
+        }
+    }
+    bool wants_write = output_peek(output, &part, 1) > 0;
+    polled->events =
+        (short)((session_wants_read(session) ? POLLIN : 0) | (wants_write ? POLLOUT : 0));
+    return wants_write || !session_is_finished(session);
+}
+
+int main(int argc, char **argv) {
+    char line[32];
+    (void)argv;
+    for (unsigned i = 2; i < 2 + CONNECTIONS; i++) {
+        sockets[i].fd = -1;
+    }
+    begin(argc > 1);
+    listen_somewhere();
+    for (;;) {
+        assert_true(poll(sockets, 2 + CONNECTIONS, -1) > 0);
+        if (sockets[0].revents != 0) {
+            if (fgets(line, sizeof line, stdin) == NULL) {
+                break;
+            }
+            let_time_pass(strtoull(line, NULL, 10));
+            puts("done");
+            fflush(stdout);
+        }
+        if (sockets[1].revents != 0) {
+            take_connection();
+        }
+        for (unsigned i = 2; i < 2 + CONNECTIONS; i++) {
+            if (sessions[i] != NULL && sockets[i].revents != 0 &&
+                !serve(sessions[i], &sockets[i])) {
+                session_free(sessions[i]);
+                close(sockets[i].fd);
+                sessions[i] = NULL;
+                sockets[i].fd = -1;
+            }
+        }
+    }
+    for (unsigned i = 2; i < 2 + CONNECTIONS; i++) {
+        if (sessions[i] != NULL) {
+            session_free(sessions[i]);
+        }
+    }
+    fixture_recount(&f);
+    machine_close(f.machine);
+    fixture_drop_results(&f);
+    mem_free(f.results);
+    buffer_free(&f.batch);
+    t.session = NULL;
+    return session_fixture_end(NULL);
+}

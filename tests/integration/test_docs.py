@@ -1,0 +1,54 @@
+"""Pages and their headings are where links and sources look for them."""
+
+import os
+import re
+import subprocess
+import unittest
+
+from harness.case import quick
+from harness.cluster import ROOT
+
+
+def read(path):
+    with open(os.path.join(ROOT, path), encoding="utf-8", errors="replace") as file:
+        return file.read()
+
+
+def files(*patterns):
+    command = ["git", "ls-files", "--cached", "--others", "--exclude-standard", *patterns]
+    names = subprocess.run(command, cwd=ROOT, check=True, capture_output=True, text=True).stdout
+    return [name for name in names.splitlines() if os.path.isfile(os.path.join(ROOT, name))]
+
+
+def anchors(page):
+    """As GitHub and GitLab make them."""
+    headings = re.findall(r"^#+ (.*)$", read(page), re.MULTILINE)
+    return {re.sub(r"[^\w\- ]", "", heading.lower()).replace(" ", "-") for heading in headings}
+
+
+def leads_nowhere(page, link):
+    path, _, anchor = link.partition("#")
+    target = os.path.normpath(os.path.join(os.path.dirname(page), path)) if path else page
+    if not os.path.exists(os.path.join(ROOT, target)):
+        return True
+    return anchor != "" and target.endswith(".md") and anchor not in anchors(target)
+
+
+class DocsTest(unittest.TestCase):
+    @quick
+    def test_links_lead_somewhere(self):
+        for page in files("*.md"):
+            links = re.findall(r"\]\(([^)\s]+)\)", read(page))
+            lost = [link for link in links if "://" not in link and leads_nowhere(page, link)]
+            self.assertEqual(lost, [], page)
+
+    @quick
+    def test_sources_name_pages_that_are_there(self):
+        for name in files("*.c", "*.h", "*.py", "*.js", "*.yml", "scripts/*", "packaging/*"):
+            for page in re.findall(r"\bdocs/[\w-]+\.md\b", read(name)):
+                self.assertTrue(os.path.exists(os.path.join(ROOT, page)), f"{name}: {page}")
+
+    @quick
+    def test_pages_that_released_programs_name_point_on(self):
+        self.assertIn("(guarantees.md#reads)", read("docs/consistency.md"))
+        self.assertIn("(runbook.md)", read("docs/operations.md"))

@@ -1,0 +1,145 @@
+"""The description of the API tells the truth: who may ask, and what the answers hold."""
+
+import http.client
+import json
+from fnmatch import fnmatch
+from urllib.parse import urlencode
+
+import test_api
+from harness.case import ClusterTest, quick
+
+ROLES = ["anybody", "reader", "writer", "service", "admin"]
+TYPES = {
+    "string": str,
+    "integer": int,
+    "number": (int, float),
+    "boolean": bool,
+    "object": dict,
+    "array": list,
+    "null": type(None),
+}
+# What a request says for parameters and members that it needs, and for `project`.
+EXAMPLES = {
+    "project": "shop",
+    "name": "shop",
+    "key": "k",
+    "match": "none*",
+    "value": "v",
+    "ttl_ms": 100000,
+    "quota_bytes": 10000000,
+    "access": "readonly",
+    "keys": ["k"],
+    "entries": [{"key": "k", "value": "v"}],
+    "writes": [{"key": "k", "value": "v"}],
+}
+
+
+def misfit(schema, value, where="the answer"):
+    """What a schema does not allow, or does not name; None: it all fits."""
+    types = schema["type"] if isinstance(schema["type"], list) else [schema["type"]]
+    if not any(
+        isinstance(value, TYPES[kind]) and isinstance(value, bool) == (kind == "boolean")
+        for kind in types
+    ):
+        return f"{where} is no {types}: {value}"
+    if value not in schema.get("enum", [value]):
+        return f"{where} is not among {schema['enum']}: {value}"
+    known = schema.get("properties")
+    rules = schema.get("allOf", [])[1:] if isinstance(value, dict) else []
+    for rule in rules:
+        if not any(value.keys() >= set(way["required"]) for way in rule["anyOf"]):
+            return f"{where} lacks {rule['anyOf']}: {value}"
+    parts = []
+    if isinstance(value, list):
+        parts = [(schema["items"], each, f"{where}[]") for each in value]
+    elif isinstance(value, dict) and known:
+        others = schema.get("additionalProperties")
+        if value.keys() - known.keys() and not others:
+            return f"{where} has more than {list(known)}: {value}"
+        parts = [
+            (known.get(name, others), each, f"{where}.{name}") for name, each in value.items()
+        ]
+    return next(filter(None, (misfit(*part) for part in parts)), None)
+
+
+def needed(schema):
+    """Names of members that have to be there."""
+    return [rule["anyOf"][0]["required"][0] for rule in schema["allOf"][1:]]
+
+
+class DescriptionTest(ClusterTest):
+    start_protected = test_api.RolesTest.start_protected
+    sign_in = test_api.RolesTest.sign_in
+
+    def ask(self, api, method, path, operation, examples):
+        """(status, type, body) of a request as it is described, with no more than it needs."""
+        query = {
+            parameter["name"]: examples[parameter["name"]]
+            for parameter in operation["parameters"]
+            if parameter["in"] == "query"
+            and (parameter["required"] or parameter["name"] == "project")
+        }
+        content = operation.get("requestBody", {"content": {}})["content"]
+        body = json.dumps({"a": "1"}) if content else None
+        if "application/json" in content:
+            schema = content["application/json"]["schema"]
+            body = json.dumps({name: {**examples, "name": "new"}[name] for name in needed(schema)})
+        connection = http.client.HTTPConnection("127.0.0.1", api.node.http_port, timeout=30)
+        try:
+            connection.request(method, f"/api/v1{path}?{urlencode(query)}", body, api.headers)
+            answer = connection.getresponse()
+            kind = answer.headers.get("Content-Type")
+            return answer.status, kind, b"" if kind == "text/event-stream" else answer.read()
+        finally:
+            connection.close()
+
+    @quick
+    def test_each_request_is_as_described(self):
+        cluster = self.start_protected()
+        cluster.start().wait_newest_level()
+        node = cluster[1]
+        login = ("admin", cluster.admin_secret)
+        admin = test_api.Api(node, login=login)
+        self.assertEqual(admin("POST", "projects", {"name": "shop"})[0], 201)
+        self.assertEqual(admin("PUT", "key", {"value": "v"}, project="shop", key="k")[0], 200)
+        logins = {"service": ("service", cluster.service_secret), "admin": login}
+        for role, access in (("reader", "readonly"), ("writer", "readwrite")):
+            token = admin("POST", "tokens", {"access": access}, project="shop")[1]["token"]
+            logins[role] = ("shop", token)
+        askers = {"anybody": test_api.Api(node)}
+        for role, (user, secret) in logins.items():
+            session = self.sign_in(node, user, secret)["session"]
+            askers[role] = test_api.Api(node, session=session)
+        examples = dict(EXAMPLES, user=login[0], secret=login[1])
+
+        paths = test_api.Api(node).get("openapi.json")["paths"]
+        operations = [
+            (method.upper(), path, operation)
+            for path, methods in paths.items()
+            for method, operation in methods.items()
+        ]
+        # What others need goes last.
+        last = ["/slowlog", "/keys", "/key", "/keys/delete", "/tokens", "/project", "/session"]
+        operations.sort(
+            key=lambda each: (
+                last.index(each[1]) + 1 if "DELETE" in each[0] or "delete" in each[1] else 0
+            )
+        )
+        for method, path, operation in operations:
+            good = 0
+            for role in ROLES:
+                with self.subTest(method=method, path=path, role=role):
+                    status, kind, body = self.ask(askers[role], method, path, operation, examples)
+                    may = ROLES.index(role) >= ROLES.index(operation["x-role"])
+                    self.assertEqual(status not in (401, 403), may, body)
+                    if status >= 300:
+                        continue
+                    good += 1
+                    content = operation["responses"][str(status)].get("content", {None: {}})
+                    ((described, media),) = content.items()
+                    self.assertTrue(fnmatch(kind or "", described or ""), (kind, described))
+                    if media.get("schema"):
+                        answer = json.loads(body)
+                        self.assertIsNone(misfit(media["schema"], answer))
+                        examples["id"] = answer.get("id", examples.get("id"))
+            self.assertGreater(good, 0, f"nobody could ask {method} {path}")

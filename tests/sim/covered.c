@@ -1,0 +1,100 @@
+/* What nodes tell an archiver: that a moment is covered by the entries that they have. A write that
+ * was acknowledged before it and stands behind them would be missing from a restore, should the
+ * archive end there. */
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/mem.h"
+#include "node/server/backups.h"
+#include "node/server/state.h"
+#include "tests/sim/cluster.h"
+
+#define ASK_EVERY_NS UINT64_C(20000000)
+
+/* Cluster time at which entries were committed, the earliest that they can have been acknowledged.
+ */
+struct acknowledged {
+    uint64_t *at_ms; /* by index; 0: not seen */
+    uint64_t n;
+    uint64_t committed;
+};
+
+static struct acknowledged shards[SIM_SHARDS];
+static uint64_t asked_ns[SIM_NODES + 1];
+
+static void note_committed(struct acknowledged *shard, uint64_t commit, uint64_t now_ms) {
+    if (commit >= shard->n) {
+        uint64_t n = 2 * commit + 1024;
+        shard->at_ms = sim_realloc(shard->at_ms, n * sizeof *shard->at_ms);
+        memset(shard->at_ms + shard->n, 0, (n - shard->n) * sizeof *shard->at_ms);
+        shard->n = n;
+    }
+    while (shard->committed < commit) {
+        shard->at_ms[++shard->committed] = now_ms;
+    }
+}
+
+/* Whoever has the newest commit first leads. */
+static void note_commits(const struct server *server) {
+    for (unsigned k = 0; k < cluster_options()->n_shards; k++) {
+        uint64_t commit = group_commit(server->groups[k]);
+        if (commit > shards[k].committed) {
+            struct group_clock clock;
+            shard_clock(&server->shards[k], &clock);
+            /* A leader that has just started commits before it knows the time. */
+            note_committed(&shards[k], commit, clock.anchored ? clock.time_ms : UINT64_MAX);
+        }
+    }
+}
+
+static void check_claim(const struct node *node, unsigned k, uint64_t last, uint64_t covered_ms) {
+    const struct acknowledged *shard = &shards[k];
+    if (covered_ms > 0) {
+        cover("moments covered for an archive");
+    }
+    if (last < shard->committed && shard->at_ms[last + 1] < covered_ms) {
+        sim_fail("COVERED shard %u: node %u has entries up to %llu, and covers %llu ms more than "
+                 "it may: the next one was committed before",
+                 k, node->id, (unsigned long long)last,
+                 (unsigned long long)(covered_ms - shard->at_ms[last + 1]));
+    }
+}
+
+/* The next number of a reply, behind its type. */
+static uint64_t next_number(char **at) {
+    *at += strcspn(*at, "*:") + 1;
+    return strtoull(*at, at, 10);
+}
+
+static void ask(const struct node *node) {
+    const struct archive_request request = {.kind = ARCHIVE_STATE};
+    struct buffer reply = {0};
+    struct error error = {0};
+    if (server_archive(node->server, &request, &reply, 2, &error) == ERROR_NONE) {
+        buffer_append(&reply, "", 1);
+        char *at = strstr((char *)reply.data, "\r\nshards\r\n");
+        uint64_t n = next_number(&at);
+        for (unsigned k = 0; k < n; k++) {
+            uint64_t values[4] = {0}; /* first entry, last one, covered, age */
+            uint64_t n_values = next_number(&at);
+            for (unsigned i = 0; i < n_values; i++) {
+                uint64_t value = next_number(&at);
+                values[i < 4 ? i : 3] = value;
+            }
+            check_claim(node, k, values[1], values[2]);
+        }
+    }
+    buffer_free(&reply);
+}
+
+void covered_check(const struct node *node) {
+    if (!node->server->started) {
+        return;
+    }
+    note_commits(node->server);
+    if (kernel_now() >= asked_ns[node->id] + ASK_EVERY_NS) {
+        asked_ns[node->id] = kernel_now();
+        ask(node);
+    }
+}

@@ -1,0 +1,137 @@
+#include "tests/sim/held.h"
+
+#include "node/server/state.h"
+#include "tests/sim/scenario.h"
+#include "tests/sim/uv.h"
+
+static struct held {
+    struct list_node jobs;
+    uint64_t starts; /* of the node that these jobs are of */
+    bool is_held;
+    bool holds_entries;
+    unsigned failing;
+    bool holds_commit;
+    struct job *commit;            /* is written, ... */
+    void (*done)(struct job *job); /* ... and would call this */
+} all[SIM_NODES + 1];
+
+static lose_fn is_lost;
+
+void lose_messages(lose_fn wanted) {
+    is_lost = wanted;
+}
+
+bool message_is_lost(unsigned from, unsigned to, const struct peer_message *message) {
+    return is_lost != NULL && is_lost(from, to, message);
+}
+
+/* --- jobs ------------------------------------------------------------------------------------- */
+
+void __real_workers_submit(struct workers *workers, struct job *job);
+void __wrap_workers_submit(struct workers *workers, struct job *job);
+
+static struct held *held_of(const struct node *node) {
+    struct held *held = &all[node->id];
+    if (held->starts != node->starts) {
+        *held = (struct held){.starts = node->starts};
+        list_init(&held->jobs);
+    }
+    return held;
+}
+
+static void end_job(void *data) {
+    struct job *job = data;
+    job->done(job);
+}
+
+static void end_commit(struct job *job) {
+    struct held *held = held_of(process_current()->node);
+    if (held->holds_commit) {
+        held->commit = job;
+    } else {
+        held->done(job);
+    }
+}
+
+bool hold_commit(struct node *node, bool is_held) {
+    struct held *held = held_of(node);
+    struct job *job = held->commit;
+    held->holds_commit = is_held;
+    if (!is_held && job != NULL) {
+        job->done = held->done;
+        held->commit = NULL;
+        uv_loop_signal(node->process, end_job, job);
+    }
+    return job != NULL;
+}
+
+static bool is_held(const struct held *held, const struct job *job) {
+    return held->is_held || (held->holds_entries && job->kind == JOB_APPLY);
+}
+
+/* The linker calls this instead of workers_submit(). */
+void __wrap_workers_submit(struct workers *workers, struct job *job) {
+    struct process *process = process_current();
+    if (process->node == NULL) {
+        __real_workers_submit(workers, job);
+        return;
+    }
+    struct held *held = held_of(process->node);
+    if (job->kind == JOB_WRITE_COMMIT || job->kind == JOB_LIST_MERGED) {
+        cover(job->kind == JOB_WRITE_COMMIT ? "commits beside the state machine"
+                                            : "steps of merges");
+    }
+    if (held->holds_commit && job->kind == JOB_WRITE_COMMIT) {
+        held->done = job->done;
+        job->done = end_commit;
+    }
+    if ((held->failing >> job->kind & 1) != 0) {
+        job->code = error_set(&job->error, ERROR_NOSPACE, "as the scenario wants");
+        job->state = process->node->server->shards[job->shard].state;
+        uv_loop_signal(process, end_job, job);
+    } else if (is_held(held, job)) {
+        list_push(&held->jobs, &job->link);
+    } else {
+        __real_workers_submit(workers, job);
+    }
+}
+
+static void release(void *data) {
+    struct node *node = data;
+    struct held *held = held_of(node);
+    struct list_node jobs;
+    list_init(&jobs);
+    list_take(&jobs, &held->jobs);
+    while (!list_empty(&jobs)) {
+        struct job *job = LIST_ENTRY(list_first(&jobs), struct job, link);
+        list_remove(&job->link);
+        __wrap_workers_submit(node->server->workers, job);
+    }
+}
+
+void hold_jobs(struct node *node, bool held) {
+    held_of(node)->is_held = held;
+    uv_loop_signal(node->process, release, node);
+}
+
+void hold_entries(struct node *node, bool held) {
+    held_of(node)->holds_entries = held;
+    uv_loop_signal(node->process, release, node);
+}
+
+void fail_jobs(struct node *node, unsigned kinds) {
+    held_of(node)->failing = kinds;
+}
+
+/* --- disks ------------------------------------------------------------------------------------ */
+
+void fill_disks(bool full) {
+    for (unsigned id = 1; id <= cluster_options()->n_nodes; id++) {
+        struct disk *disk = host_get(id)->disk;
+        disk->capacity = disk->used + (full ? 3 * MIB : GIB);
+    }
+    for (unsigned id = 1; id <= cluster_options()->n_nodes; id++) {
+        UNTIL(cluster_node(id)->server->disk.low == full);
+    }
+    run_for_ms(1000); /* until the others know */
+}

@@ -1,0 +1,366 @@
+#include "tests/sim/scenario.h"
+
+#include <stdarg.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/wait.h>
+#include <unistd.h>
+
+#include "base/assert.h"
+#include "node/server/state.h"
+#include "tests/sim/line.h"
+#include "tests/sim/messages.h"
+#include "tests/sim/posix.h"
+#include "tests/sim/uv.h"
+#include "tests/sim/vfs.h"
+
+enum { SCENARIOS_MAX = 256, ANSWERS_MAX = 64, COMMAND_MAX = 4096, LIMIT_S = 120 };
+
+static struct scenario {
+    const char *name;
+    void (*run)(void);
+    unsigned n_seeds;
+} scenarios[SCENARIOS_MAX];
+static unsigned n_scenarios;
+
+void scenario_add(const char *name, void (*run)(void), unsigned n_seeds) {
+    ASSERT(n_scenarios < SCENARIOS_MAX);
+    scenarios[n_scenarios++] = (struct scenario){name, run, n_seeds};
+}
+
+/* ---- running them ---- */
+
+static void run_here(const struct scenario *scenario, uint64_t seed) {
+    char command[200];
+    snprintf(command, sizeof command, "--scenarios %s", scenario->name);
+    sim_tell_failures(command, true);
+    alarm(LIMIT_S);
+    memory_install();
+    kernel_start(seed);
+    vfs_install();
+    net_start();
+    sim_log("%s, seed %llu", scenario->name, (unsigned long long)seed);
+    scenario->run();
+}
+
+static bool run_alone(const struct scenario *scenario, uint64_t seed) {
+    int status = 0;
+    fflush(stdout);
+    pid_t pid = fork();
+    if (pid == 0) {
+        run_here(scenario, seed);
+        fflush(stdout);
+        _Exit(0);
+    }
+    if (pid < 0 || waitpid(pid, &status, 0) != pid) {
+        perror("sim: cannot run a process");
+        exit(2);
+    }
+    return WIFEXITED(status) && WEXITSTATUS(status) == 0;
+}
+
+int scenarios_run(const char *word, bool log) {
+    unsigned n = 0;
+    unsigned n_failed = 0;
+    sim_log_to_output(log);
+    for (unsigned i = 0; i < n_scenarios; i++) {
+        if (word != NULL && strstr(scenarios[i].name, word) == NULL) {
+            continue;
+        }
+        uint64_t seed = 1;
+        while (seed <= scenarios[i].n_seeds && run_alone(&scenarios[i], seed)) {
+            seed++;
+        }
+        n++;
+        if (seed <= scenarios[i].n_seeds) {
+            n_failed++;
+            printf("scenario %s failed with seed %llu\n", scenarios[i].name,
+                   (unsigned long long)seed);
+        }
+    }
+    printf("%u scenarios, %u failed\n", n, n_failed);
+    return n == 0 ? 64 : n_failed > 0 ? 1 : 0;
+}
+
+/* ---- the cluster ---- */
+
+void run_for_ms(uint64_t ms) {
+    kernel_run_until(kernel_now() + ms * SIM_MS);
+}
+
+static void set_default(uint64_t *value, uint64_t usual) {
+    *value = *value == 0 ? usual : *value;
+}
+
+void found_cluster(struct cluster_options options) {
+    char reason[200];
+    options.n_nodes = options.n_nodes == 0 ? 1 : options.n_nodes;
+    options.n_founders = options.n_founders == 0 ? options.n_nodes : options.n_founders;
+    options.n_shards = options.n_shards == 0 ? 1 : options.n_shards;
+    options.workers = options.workers == 0 ? 1 : options.workers;
+    set_default(&options.heartbeat_ms, 50);
+    set_default(&options.election_ms, 500);
+    set_default(&options.snapshot_log_bytes, 1 * MIB);
+    set_default(&options.trailing_entries, 4096);
+    set_default(&options.shard_cache, 4 * MIB);
+    set_default(&options.log_cache, 1 * MIB);
+    set_default(&options.shard_window, 64 * KIB);
+    set_default(&options.request_timeout_ms, 5000);
+    set_default(&options.default_quota, 1 * GIB);
+    cluster_start(&options);
+    UNTIL(cluster_is_healthy(reason, sizeof reason));
+}
+
+void settle_cluster(void) {
+    char reason[200];
+    UNTIL(cluster_is_healthy(reason, sizeof reason) && cluster_is_even());
+}
+
+struct node *leader_of(unsigned shard) {
+    unsigned leader;
+    UNTIL((leader = cluster_leader(shard)) != 0 &&
+          shard_is_ready(&cluster_node(leader)->server->shards[shard]));
+    return cluster_node(leader);
+}
+
+struct group *group_of(const struct node *node, unsigned shard) {
+    return node->server->groups[shard];
+}
+
+struct node *other_node(unsigned a, unsigned b) {
+    for (unsigned i = 1; i <= cluster_options()->n_nodes; i++) {
+        if (i != a && i != b && cluster_node(i)->state == NODE_UP) {
+            return cluster_node(i);
+        }
+    }
+    sim_fail("EXPECTED another node that runs");
+}
+
+void part_network(uint64_t side) {
+    sim_log("parted %llx", (unsigned long long)side);
+    for (unsigned a = 1; a < SIM_HOSTS; a++) {
+        for (unsigned b = 1; b < SIM_HOSTS; b++) {
+            net_path(a, b)->cut = (side >> a & 1) != (side >> b & 1);
+        }
+    }
+}
+
+struct errand {
+    void (*work)(void *data);
+    void *data;
+    bool done;
+};
+
+static void run_errand(void *data) {
+    struct errand *errand = data;
+    errand->work(errand->data);
+    errand->done = true;
+}
+
+void run_in_node(struct node *node, void (*work)(void *data), void *data) {
+    struct errand errand = {.work = work, .data = data};
+    uv_loop_signal(node->process, run_errand, &errand);
+    UNTIL(errand.done);
+}
+
+struct arrival {
+    struct node *to;
+    uint64_t from;
+    const struct raft_wire *wire;
+    struct raft_wire answer;
+};
+
+static void arrive(void *data) {
+    struct arrival *arrival = data;
+    struct server *server = arrival->to->server;
+    struct buffer header = {0};
+    raft_wire_encode(&header, arrival->wire);
+    struct peer_message message = {.type = arrival->wire->kind, .header = buffer_slice(&header)};
+    EXPECT(group_receive(server->groups[0], server_now(server), arrival->from, &message));
+    arrival->answer = *messages_last_of(arrival->to);
+    buffer_free(&header);
+}
+
+const struct raft_wire *receive_wire(struct node *to, const struct node *from,
+                                     const struct raft_wire *wire) {
+    static struct arrival arrival;
+    arrival = (struct arrival){.to = to, .from = from->id, .wire = wire};
+    run_in_node(to, arrive, &arrival);
+    return &arrival.answer;
+}
+
+/* ---- parts of a server ---- */
+
+static char reason[sizeof((struct process *)0)->reason];
+
+const char *last_words(void) {
+    return reason;
+}
+
+struct disk *lone_disk(void) {
+    struct host *host = host_get(1);
+    host->disk = host->disk != NULL ? host->disk : disk_new(host);
+    return host->disk;
+}
+
+static void note_end(struct process *process) {
+    snprintf(reason, sizeof reason, "%s", process->clean ? "" : process->reason);
+    sim_log("ended: %s", process->reason);
+    posix_process_ended(process);
+    if (strcmp(process->reason, "power loss") == 0) { /* else it ended before that came */
+        disk_lose_power(process->host->disk);
+    }
+}
+
+static void ignore_iteration(struct process *process) {
+    (void)process;
+}
+
+bool process_run(void (*work)(void *data), void *data, uint64_t dies_after, enum death death) {
+    process_ended = note_end;
+    uv_loop_observer = ignore_iteration;
+    (void)lone_disk();
+    struct process *process = process_start(host_get(1), NULL, work, data);
+    sim_log("process %llu", (unsigned long long)process->number);
+    process->io_failed = true; /* it may end itself: the test judges that */
+    process->die_after_ios = dies_after;
+    process->die_by_power = death == DIES_OF_POWER;
+    UNTIL(!process->alive);
+    return process->clean;
+}
+
+/* ---- clients ---- */
+
+struct talk {
+    struct line *line;
+    uint64_t starts;  /* of the node, when it was connected to */
+    unsigned n_asked; /* and not answered */
+    char *answers[ANSWERS_MAX];
+    unsigned n_answers;
+    char *taken;
+};
+
+static struct talk *own[SIM_HOSTS]; /* those of ask(), by node */
+
+static void add_text(struct buffer *text, const struct line_value *value) {
+    static const char nil[] = "nil";
+    if (value->kind == LINE_NIL) {
+        buffer_append(text, nil, sizeof nil - 1);
+    } else if (value->kind != LINE_ARRAY) {
+        buffer_append_slice(text, value->text);
+    } else {
+        const struct line_value *item = value + 1;
+        buffer_append(text, "[", 1);
+        for (int64_t i = 0; i < value->integer; i++, item = item->next) {
+            buffer_append(text, ", ", i == 0 ? 0 : 2);
+            add_text(text, item);
+        }
+        buffer_append(text, "]", 1);
+    }
+}
+
+static void add_answer(struct talk *talk, struct slice text) {
+    ASSERT(talk->n_answers < ANSWERS_MAX);
+    char *answer = sim_alloc(text.size + 1);
+    if (text.size > 0) {
+        memcpy(answer, text.data, text.size);
+    }
+    talk->answers[talk->n_answers++] = answer;
+}
+
+static void on_up(void *data) {
+    (void)data;
+}
+
+static void on_reply(void *data, const struct line_value *value) {
+    struct talk *talk = data;
+    struct buffer text = {0};
+    add_text(&text, value);
+    add_answer(talk, buffer_slice(&text));
+    buffer_free(&text);
+    talk->n_asked -= talk->n_asked > 0 ? 1 : 0;
+}
+
+static void on_down(void *data) {
+    struct talk *talk = data;
+    for (; talk->n_asked > 0; talk->n_asked--) {
+        add_answer(talk, slice_of("gone"));
+    }
+}
+
+struct talk *talk_to(unsigned node) {
+    static const struct line_events events = {.up = on_up, .reply = on_reply, .down = on_down};
+    struct talk *talk = sim_alloc(sizeof *talk);
+    talk->starts = cluster_node(node)->starts;
+    talk->line = line_new(&events, talk);
+    line_open(talk->line, node);
+    UNTIL(line_is_up(talk->line) || !line_is_open(talk->line));
+    return talk;
+}
+
+static void send_text(struct talk *talk, const char *format, va_list arguments) {
+    char command[COMMAND_MAX];
+    int size = vsnprintf(command, sizeof command, format, arguments);
+    ASSERT(size > 0 && size < COMMAND_MAX);
+    talk->n_asked++;
+    if (line_is_up(talk->line)) {
+        line_send(talk->line, "%s", command);
+    } else {
+        on_down(talk);
+    }
+}
+
+void talk_send(struct talk *talk, const char *format, ...) {
+    va_list arguments;
+    va_start(arguments, format);
+    send_text(talk, format, arguments);
+    va_end(arguments);
+}
+
+void talk_send_value(struct talk *talk, struct slice value, const char *text) {
+    struct buffer command = {0};
+    talk->n_asked++;
+    if (line_is_up(talk->line)) {
+        line_add_command(&command, value, text);
+        line_write(talk->line, &command);
+    } else {
+        on_down(talk);
+    }
+    buffer_free(&command);
+}
+
+unsigned talk_answers(const struct talk *talk) {
+    return talk->n_answers;
+}
+
+const char *talk_answer(struct talk *talk) {
+    UNTIL(talk->n_answers > 0);
+    sim_free(talk->taken);
+    talk->taken = talk->answers[0];
+    talk->n_answers--;
+    memmove(talk->answers, talk->answers + 1, talk->n_answers * sizeof talk->answers[0]);
+    return talk->taken;
+}
+
+const char *ask(unsigned node, const char *format, ...) {
+    if (own[node] == NULL || !line_is_up(own[node]->line) ||
+        own[node]->starts != cluster_node(node)->starts) {
+        own[node] = talk_to(node);
+    }
+    va_list arguments;
+    va_start(arguments, format);
+    send_text(own[node], format, arguments);
+    va_end(arguments);
+    return talk_answer(own[node]);
+}
+
+void expect_text(const char *expected, const char *text, const char *file, int line) {
+    if (strcmp(expected, text) != 0) {
+        sim_fail("EXPECTED \"%s\", not \"%s\" (%s:%d)", expected, text, file, line);
+    }
+}
+
+bool begins(const char *text, const char *with) {
+    return strncmp(text, with, strlen(with)) == 0;
+}

@@ -1,0 +1,211 @@
+/* What the loop does with a shard's jobs while its thread waits for the disk. */
+#include <uv.h>
+
+#include "node/shard/workers_uv.h"
+#include "tests/sim/scenarios/machine_process.h"
+
+enum { ROWS_BYTES = 960 << 10, VALUE_SIZE = 600, LONG_SIZE = 1200, GETS_MAX = 300 };
+
+static struct workers *workers;
+static uv_loop_t loop;
+static uint64_t applied;
+static char ended[64]; /* the names of jobs, in the order of their ends */
+static size_t n_ended;
+static unsigned n_quiet;  /* jobs without a name have ended */
+static uint8_t read_last; /* byte of the newest read's last value */
+
+static void open_workers(void) {
+    begin_machine();
+    f.options.rows_bytes = ROWS_BYTES;
+    EXPECT(uv_loop_init(&loop) == 0);
+    EXPECT(workers_open(&workers, &loop, 1, &f.options, 1, &f.error) == ERROR_NONE);
+}
+
+static void closed(void *data) {
+    (void)data;
+}
+
+static void close_workers(void) {
+    workers_close(workers, closed, NULL);
+    (void)uv_run(&loop, UV_RUN_DEFAULT);
+    EXPECT(uv_loop_close(&loop) == 0);
+    fixture_end(&f);
+}
+
+/* ---- jobs, each of which has a letter ---- */
+
+static void note_quiet_end(struct job *job) {
+    EXPECT(job->code == ERROR_NONE);
+    n_quiet++;
+    job_free(job);
+}
+
+static void note_end(struct job *job) {
+    EXPECT(n_ended + 1 < sizeof ended);
+    ended[n_ended++] = job->code == ERROR_NONE ? *(const char *)job->data : '!';
+    ended[n_ended] = '\0';
+    if (job->n_done > 0) {
+        const struct buffer *values = &job->reads[0].result.data;
+        read_last = values->data[values->size - 1];
+        result_free(&job->reads[0].result);
+    }
+    job_free(job);
+}
+
+/* Sets keys `from` to `to`, without the last one, to values of that letter. */
+static void submit_sets(char *name, unsigned from, unsigned to) {
+    char value[LONG_SIZE];
+    size_t size = *name == 'c' ? LONG_SIZE : VALUE_SIZE;
+    memset(value, *name, size);
+    batch_begin(&f.batch, 1, FIXTURE_QUOTA);
+    for (unsigned i = from; i < to; i++) {
+        char key[16];
+        snprintf(key, sizeof key, "key-%u", i);
+        batch_set(&f.batch, "p", slice_of(key), slice_make(value, size), 0, COMMAND_EXPIRY_NONE, 0);
+    }
+    struct job *job = job_new(JOB_APPLY, 0, note_end, name);
+    job->entries = mem_alloc(sizeof *job->entries);
+    job->entries[0] = (struct job_entry){.index = ++applied,
+                                         .term = 1,
+                                         .kind = MACHINE_COMMANDS,
+                                         .payload = payload_copy(buffer_slice(&f.batch))};
+    job->n_entries = 1;
+    workers_submit(workers, job);
+}
+
+static void submit_gets(char *name, unsigned from, unsigned to, struct buffer *encoded) {
+    struct command command = {.kind = COMMAND_GET_MANY, .project = slice_of("p")};
+    char names[GETS_MAX][16];
+    struct slice keys[GETS_MAX];
+    for (unsigned i = from; i < to; i++) {
+        snprintf(names[i - from], sizeof names[0], "key-%u", i);
+        keys[i - from] = slice_of(names[i - from]);
+    }
+    encoded->size = 0;
+    command_encode(encoded, &command, keys, to - from);
+    struct job *job = job_new(JOB_READ, 0, note_end, name);
+    job_add_read(job, buffer_slice(encoded), 0, &f);
+    workers_submit(workers, job);
+}
+
+static void wait_ended(size_t n) {
+    while (n_ended < n) {
+        (void)uv_run(&loop, UV_RUN_ONCE);
+        workers_flush(workers, true);
+    }
+}
+
+static void run_quietly(enum job_kind kind) {
+    unsigned before = n_quiet;
+    workers_submit(workers, job_new(kind, 0, note_quiet_end, NULL));
+    while (n_quiet == before) {
+        workers_flush(workers, true);
+        (void)uv_run(&loop, UV_RUN_ONCE);
+    }
+}
+
+/* All parts of a commit but the last. */
+static void write_commit(void) {
+    run_quietly(JOB_BEGIN_COMMIT);
+    run_quietly(JOB_WRITE_COMMIT);
+}
+
+static void submit_end(void) {
+    struct job *end = job_new(JOB_END_COMMIT, 0, note_end, "C");
+    end->is_written = true;
+    workers_submit(workers, end);
+}
+
+/* From here on the thread waits for the disk, with the end of the commit. */
+static void end_commit(void) {
+    submit_end();
+    lone_disk()->faults.holds = true;
+    workers_flush(workers, false);
+    thread_sleep(100 * SIM_MS);
+}
+
+/* ---- what they do ---- */
+
+/* A job that has ended is handed out before those behind it begin, although they need not wait for
+ * the commit. */
+static void jobs_end_in_their_order(void) {
+    struct buffer get = {0};
+    write_commit();
+    submit_sets("a", 0, 1);
+    end_commit();
+    submit_gets("b", 0, 1, &get);
+    workers_flush(workers, true);
+    wait_ended(2);
+    EXPECT(strcmp(ended, "ab") == 0);
+    lone_disk()->faults.holds = false;
+    wait_ended(3);
+    EXPECT(strcmp(ended, "abC") == 0);
+    buffer_free(&get);
+}
+
+static void the_last_write_stays(void) {
+    struct buffer get = {0};
+    write_commit();
+    submit_sets("a", 0, 1);
+    end_commit();
+    wait_ended(1);
+    submit_sets("b", 0, 1);
+    workers_flush(workers, false); /* it waits behind the commit */
+    submit_sets("c", 0, 1);
+    workers_flush(workers, true);
+    wait_ended(3);
+    submit_gets("d", 0, 1, &get);
+    workers_flush(workers, true);
+    wait_ended(4);
+    EXPECT(strcmp(ended, "abcd") == 0);
+    EXPECT(read_last == 'c');
+    buffer_free(&get);
+}
+
+/* More than may stay there, but the thread has the database. */
+static void what_was_in_memory_is_read_there(void) {
+    enum { READS = 4, OLD = READS * GETS_MAX };
+    struct buffer gets[READS] = {0};
+    submit_sets("a", 0, OLD);
+    workers_flush(workers, true);
+    wait_ended(1);
+    write_commit();
+    submit_end();
+    workers_flush(workers, true);
+    wait_ended(2);
+    write_commit();
+    submit_sets("b", 0, 1);
+    end_commit();
+    wait_ended(3);
+    submit_sets("c", GETS_MAX - 100, GETS_MAX + 100);
+    workers_flush(workers, true);
+    wait_ended(4);
+    for (unsigned i = 0; i < READS; i++) {
+        submit_gets("r", i * GETS_MAX, (i + 1) * GETS_MAX, &gets[i]);
+    }
+    workers_flush(workers, true);
+    EXPECT(strcmp(ended, "aCbcrrrr") == 0);
+    EXPECT(read_last == 'a');
+    for (unsigned i = 0; i < READS; i++) {
+        buffer_free(&gets[i]);
+    }
+}
+
+static void run_with_workers(void *data) {
+    void (**work)(void) = data;
+    open_workers();
+    (*work)();
+    lone_disk()->faults.holds = false;
+    close_workers();
+}
+
+SCENARIO(a_loop_goes_on_beside_a_commit) {
+    static void (*all[])(void) = {jobs_end_in_their_order, the_last_write_stays,
+                                  what_was_in_memory_is_read_there};
+    for (unsigned i = 0; i < sizeof all / sizeof all[0]; i++) {
+        disk_wipe(lone_disk());
+        applied = 0;
+        n_ended = 0;
+        run_whole(run_with_workers, &all[i]);
+    }
+}

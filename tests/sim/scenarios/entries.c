@@ -1,0 +1,397 @@
+/* Entries on their way from a leader to its followers, snapshots, and starts from what is on disk.
+ */
+#include <string.h>
+
+#include "node/server/state.h"
+#include "tests/sim/scenario.h"
+
+enum { HEARTBEAT_MS = 50, ELECTION_MS = 500 };
+
+static const struct cluster_options three = {.n_nodes = 3};
+
+static uint64_t bit(const struct node *node) {
+    return (uint64_t)1 << node->id;
+}
+
+/* Appends so many entries to the shard's log, of about so many bytes, and waits for them. */
+static void write_entries(const struct node *leader, unsigned n, unsigned bytes) {
+    struct talk *talk = talk_to(leader->id);
+    for (unsigned i = 0; i < n; i++) {
+        talk_send(talk, "SET key-%u %0*u", i % 10, (int)bytes, i);
+        expect_text("OK", talk_answer(talk), __FILE__, __LINE__);
+    }
+}
+
+static void hold_disk(const struct node *node, bool holds) {
+    node->host->disk->faults.holds = holds;
+}
+
+/* ---- messages that come late ---- */
+
+/* A late heartbeat that covers less than what is known, of a leader that knows more. */
+SCENARIO(commit_does_not_go_back) {
+    found_cluster(three);
+    struct node *leader = leader_of(0);
+    write_entries(leader, 20, 10);
+    settle_cluster();
+    struct node *follower = other_node(leader->id, 0);
+    uint64_t commit = group_commit(group_of(follower, 0));
+    struct raft_wire wire = {.kind = PEER_MESSAGE_APPEND, .term = group_term(group_of(leader, 0))};
+    wire.append.prev_index = 1;
+    wire.append.prev_term = 1;
+    wire.append.commit = commit + 100;
+    (void)receive_wire(follower, leader, &wire);
+    EXPECT(group_commit(group_of(follower, 0)) == commit);
+}
+
+/* A rejection that was overtaken by a later success must not send the leader back behind it. */
+SCENARIO(late_rejections_do_no_harm) {
+    found_cluster(three);
+    struct node *leader = leader_of(0);
+    struct node *follower = other_node(leader->id, 0);
+    write_entries(leader, 20, 10);
+    settle_cluster();
+    uint64_t match = group_match(group_of(leader, 0), follower->id);
+    /* Silence takes the follower off the pipeline: libraft goes on behind `match`. */
+    part_network(bit(follower));
+    write_entries(leader, 3, 10);
+    run_for_ms(3 * ELECTION_MS);
+    for (uint64_t rejected = match; rejected <= match + 1; rejected++) {
+        struct raft_wire wire = {.kind = PEER_MESSAGE_APPEND_RESULT,
+                                 .term = group_term(group_of(leader, 0))};
+        wire.append_result.rejected = rejected;
+        wire.append_result.last_index = match - 10;
+        (void)receive_wire(leader, follower, &wire);
+    }
+    while (net_reset_some(leader->id, follower->id)) {
+    }
+    part_network(0);
+    settle_cluster();
+    EXPECT(leader_of(0) == leader);
+}
+
+/* The last entry that was cut off: its term is not known any more, but it is committed. */
+SCENARIO(an_append_at_the_edge_of_a_cut_log) {
+    struct cluster_options options = three;
+    options.snapshot_log_bytes = 64 * KIB;
+    options.trailing_entries = 5;
+    found_cluster(options);
+    struct node *leader = leader_of(0);
+    struct node *follower = other_node(leader->id, 0);
+    write_entries(leader, 100, 1000);
+    settle_cluster();
+    UNTIL(log_state(follower->server->log, 0).first > 10);
+    uint64_t edge = log_state(follower->server->log, 0).first - 1;
+    uint64_t commit = group_commit(group_of(follower, 0));
+    for (uint64_t prev = edge - 3; prev <= commit; prev++) {
+        struct raft_wire wire = {.kind = PEER_MESSAGE_APPEND,
+                                 .term = group_term(group_of(leader, 0))};
+        wire.append.prev_index = prev;
+        wire.append.prev_term = wire.term;
+        wire.append.commit = commit;
+        const struct raft_wire *answer = receive_wire(follower, leader, &wire);
+        EXPECT(answer->kind == PEER_MESSAGE_APPEND_RESULT && answer->append_result.rejected == 0);
+        EXPECT(answer->append_result.last_index == (prev <= edge ? commit : prev));
+    }
+}
+
+static struct group_contact contact_of(const struct node *node) {
+    struct group_contact contact = {0};
+    EXPECT(group_contact(group_of(node, 0), &contact));
+    return contact;
+}
+
+static void receive_heartbeat(struct node *to, const struct node *from, uint64_t heard_ms) {
+    struct raft_wire wire = {.kind = PEER_MESSAGE_APPEND, .term = group_term(group_of(from, 0))};
+    wire.append.prev_index = 1;
+    wire.append.prev_term = 1;
+    wire.append.heard_ms = heard_ms;
+    (void)receive_wire(to, from, &wire);
+}
+
+/* What was long on its way says nothing about the present: what counts is when that was sent which
+ * its sender refers to. */
+SCENARIO(late_words_are_no_fresh_contact) {
+    found_cluster(three);
+    struct node *leader = leader_of(0);
+    struct node *follower = other_node(leader->id, 0);
+    run_for_ms(200);
+    part_network(0xf & ~bit(other_node(leader->id, follower->id)));
+    part_network(bit(leader) | 1);
+    net_path(leader->id, follower->id)->cut = true;
+    run_for_ms(ELECTION_MS / 4);
+    uint64_t heard_at_ms = contact_of(follower).at_ms;
+    receive_heartbeat(follower, leader, heard_at_ms + 1);
+    EXPECT(contact_of(follower).at_ms == heard_at_ms + 1);
+    /* Nothing heard, overtaken, another boot. */
+    uint64_t others[] = {0, heard_at_ms, heard_at_ms + 100 * SIM_S};
+    for (unsigned i = 0; i < 3; i++) {
+        receive_heartbeat(follower, leader, others[i]);
+        EXPECT(contact_of(follower).at_ms == heard_at_ms + 1);
+    }
+    uint64_t led_at_ms = contact_of(leader).at_ms;
+    struct raft_wire wire = {.kind = PEER_MESSAGE_APPEND_RESULT,
+                             .term = group_term(group_of(leader, 0))};
+    wire.append_result.last_index = group_last(group_of(leader, 0));
+    wire.append_result.heard_ms = led_at_ms + 1;
+    (void)receive_wire(leader, follower, &wire);
+    EXPECT(contact_of(leader).at_ms == led_at_ms + 1);
+    run_for_ms(4 * ELECTION_MS);
+    struct group_contact contact;
+    EXPECT(group_role(group_of(leader, 0)) != GROUP_LEADER);
+    EXPECT(!group_contact(group_of(leader, 0), &contact));
+}
+
+/* ---- sending ---- */
+
+/* Whenever a shard wrote last: those of all shards share writes and wake-ups. */
+static void look_at_next_heartbeat(void *data) {
+    struct node *node = data;
+    uint64_t now_ms = server_now(node->server);
+    uint64_t next_ms = group_tick(node->server->groups[0], now_ms);
+    EXPECT(next_ms % HEARTBEAT_MS == 0 && next_ms <= now_ms + HEARTBEAT_MS);
+}
+
+SCENARIO(heartbeats_keep_to_common_moments) {
+    found_cluster(three);
+    struct node *leader = leader_of(0);
+    for (unsigned i = 0; i < 20; i++) {
+        write_entries(leader, 1, 10);
+        run_for_ms(HEARTBEAT_MS + 7);
+        run_in_node(leader, look_at_next_heartbeat, leader);
+    }
+}
+
+/* On an idle leader libraft takes followers off the pipeline; and followers hear of a commit long
+ * before the next heartbeat, with no further entries to carry the news. */
+SCENARIO_SEEDS(single_writes_wait_for_no_heartbeat, 3) {
+    found_cluster(three);
+    struct node *leader = leader_of(0);
+    struct node *follower = other_node(leader->id, 0);
+    part_network(bit(follower));
+    write_entries(leader, 3, 10);
+    run_for_ms(60);
+    part_network(0);
+    settle_cluster();
+    unsigned late = 0;
+    for (unsigned i = 0; i < 40; i++) {
+        run_for_ms(20 + kernel_random(200));
+        uint64_t sent_at = kernel_now();
+        write_entries(leader, 1, 10);
+        late += kernel_now() - sent_at > 15 * SIM_MS ? 1 : 0;
+        run_for_ms(HEARTBEAT_MS / 2);
+        uint64_t last = group_last(group_of(leader, 0));
+        late += group_commit(group_of(follower, 0)) != last ? 1 : 0;
+    }
+    EXPECT(late <= 2); /* now and then a disk is slow */
+}
+
+SCENARIO(entries_count_once_they_are_durable) {
+    found_cluster(three);
+    struct node *leader = leader_of(0);
+    struct node *follower = other_node(leader->id, 0);
+    for (unsigned i = 1; i <= 3; i++) {
+        hold_disk(cluster_node(i), true);
+    }
+    struct talk *talk = talk_to(leader->id);
+    talk_send(talk, "SET a 1");
+    run_for_ms(200);
+    EXPECT(talk_answers(talk) == 0);
+    hold_disk(leader, false);
+    run_for_ms(200);
+    EXPECT(talk_answers(talk) == 0);
+    hold_disk(follower, false);
+    run_for_ms(20);
+    EXPECT(talk_answers(talk) == 1);
+}
+
+/* An old leader, all of whose writes are still on their way to its disk, is overwritten. That they
+ * arrive there says nothing of what comes later to their places. */
+SCENARIO_SEEDS(a_conflicting_suffix_is_replaced_while_it_is_written, 3) {
+    found_cluster(three);
+    struct node *old = leader_of(0);
+    part_network(bit(old));
+    hold_disk(old, true);
+    struct talk *talk = talk_to(old->id);
+    for (unsigned i = 0; i < 8; i++) {
+        talk_send(talk, "SET a lost-%u", i);
+        run_for_ms(20); /* an entry each */
+    }
+    UNTIL(cluster_leader(0) != 0 && cluster_leader(0) != old->id);
+    struct node *next = leader_of(0);
+    write_entries(next, 1, 10);
+    part_network(0);
+    UNTIL(group_term(group_of(old, 0)) == group_term(group_of(next, 0)) &&
+          group_last(group_of(old, 0)) == group_last(group_of(next, 0)));
+    hold_disk(old, false);
+    run_for_ms(100);
+    hold_disk(old, true);
+    write_entries(next, 3, 10);
+    run_for_ms(100);
+    hold_disk(old, false);
+    settle_cluster();
+}
+
+SCENARIO(a_follower_with_a_full_disk_stays_behind) {
+    found_cluster(three);
+    struct node *leader = leader_of(0);
+    struct node *follower = other_node(leader->id, 0);
+    struct node *third = other_node(leader->id, follower->id);
+    follower->host->disk->capacity = follower->host->disk->used;
+    run_for_ms(3000);
+    uint64_t before = group_last(group_of(follower, 0));
+    write_entries(leader, 200, 10);
+    EXPECT(group_leader(group_of(follower, 0)) == leader->id);
+    EXPECT(group_last(group_of(follower, 0)) == before);
+    EXPECT(group_quorum_has_space(group_of(leader, 0)));
+    third->host->disk->capacity = third->host->disk->used;
+    run_for_ms(3000);
+    EXPECT(!group_quorum_has_space(group_of(leader, 0)));
+    for (unsigned i = 1; i <= 3; i++) {
+        cluster_node(i)->host->disk->capacity = 8 * GIB;
+    }
+    settle_cluster();
+    UNTIL(group_quorum_has_space(group_of(leader, 0)));
+}
+
+/* What it lacks is neither in memory nor cut off. */
+SCENARIO(a_slow_follower_is_fed_from_files) {
+    struct cluster_options options = three;
+    options.log_cache = 64 * KIB;
+    options.snapshot_log_bytes = 64 * MIB;
+    found_cluster(options);
+    struct node *leader = leader_of(0);
+    struct node *follower = other_node(leader->id, 0);
+    part_network(bit(follower));
+    write_entries(leader, 1000, 1000);
+    EXPECT(log_state(leader->server->log, 0).first == 1);
+    part_network(0);
+    settle_cluster();
+}
+
+/* Heartbeats still pass. */
+SCENARIO(a_slow_link_deposes_nobody) {
+    struct cluster_options options = three;
+    options.snapshot_log_bytes = 64 * MIB;
+    found_cluster(options);
+    struct node *leader = leader_of(0);
+    struct node *follower = other_node(leader->id, 0);
+    uint64_t term = group_term(group_of(leader, 0));
+    net_path(leader->id, follower->id)->bytes_per_s = 300000;
+    write_entries(leader, 1500, 2000);
+    net_path(leader->id, follower->id)->bytes_per_s = 0;
+    settle_cluster();
+    EXPECT(leader_of(0) == leader && group_term(group_of(leader, 0)) == term);
+}
+
+/* A disk that lied: a follower comes back without what it had acknowledged. It gets it again, and
+ * nobody is elected who does not have it. */
+SCENARIO_SEEDS(a_follower_that_lost_what_it_acknowledged, 3) {
+    found_cluster(three);
+    struct node *leader = leader_of(0);
+    struct node *follower = other_node(leader->id, 0);
+    struct node *third = other_node(leader->id, follower->id);
+    run_for_ms(2 * ELECTION_MS);
+    part_network(bit(third));
+    write_entries(leader, 10, 10);
+    uint64_t kept = group_last(group_of(follower, 0));
+    follower->host->disk->faults.survives = 0;
+    follower->host->disk->faults.lies = true;
+    write_entries(leader, 10, 10);
+    uint64_t last = group_last(group_of(leader, 0));
+    node_kill(follower, true);
+    follower->host->disk->faults.lies = false;
+    node_start(follower);
+    /* While only the leader has the entries it stays. */
+    run_for_ms(4 * ELECTION_MS);
+    EXPECT(cluster_leader(0) == leader->id);
+    EXPECT(group_last(group_of(follower, 0)) == kept);
+    part_network(0);
+    settle_cluster();
+    EXPECT(group_last(group_of(follower, 0)) >= last);
+}
+
+/* ---- snapshots and cuts ---- */
+
+static struct cluster_options that_cuts(unsigned trailing) {
+    struct cluster_options options = three;
+    options.snapshot_log_bytes = 64 * KIB;
+    options.trailing_entries = trailing;
+    return options;
+}
+
+/* The install takes a while, under heartbeats and new entries. */
+SCENARIO_SEEDS(a_snapshot_where_the_log_was_cut, 3) {
+    found_cluster(that_cuts(5));
+    struct node *leader = leader_of(0);
+    struct node *follower = other_node(leader->id, 0);
+    part_network(bit(follower));
+    write_entries(leader, 300, 1000);
+    UNTIL(log_state(leader->server->log, 0).first > 100);
+    part_network(0);
+    net_path(leader->id, follower->id)->latency_ns = 20 * SIM_MS;
+    for (unsigned i = 0; i < 40; i++) {
+        write_entries(leader, 1, 10);
+        run_for_ms(20);
+    }
+    settle_cluster();
+}
+
+/* At any moment of the install, also between the state machine and the log. */
+SCENARIO_SEEDS(a_crash_while_a_snapshot_is_installed, 8) {
+    found_cluster(that_cuts(1));
+    struct node *leader = leader_of(0);
+    struct node *follower = other_node(leader->id, 0);
+    part_network(bit(follower));
+    write_entries(leader, 200, 1000);
+    UNTIL(log_state(leader->server->log, 0).first > 100);
+    part_network(0);
+    UNTIL(group_is_installing(group_of(follower, 0)));
+    follower->process->die_by_power = kernel_random(2) == 0;
+    follower->process->die_after_ios = 1 + kernel_random(30);
+    while (follower->state != NODE_DOWN) {
+        write_entries(leader, 1, 10);
+    }
+    node_start(follower);
+    settle_cluster();
+}
+
+/* ---- restarts ---- */
+
+SCENARIO_SEEDS(everybody_restarts_in_the_middle, 3) {
+    found_cluster(three);
+    struct talk *talk = talk_to(1);
+    for (unsigned round = 0; round < 10; round++) {
+        for (unsigned i = 0; i < 10; i++) {
+            talk_send(talk, "SET a %u", i);
+            run_for_ms(i % 3);
+        }
+        for (unsigned id = 1; id <= 3; id++) {
+            node_kill(cluster_node(id), kernel_random(2) == 0);
+        }
+        for (unsigned id = 1; id <= 3; id++) {
+            node_start(cluster_node(id));
+        }
+        (void)leader_of(0);
+        talk = talk_to(1);
+    }
+    settle_cluster();
+}
+
+/* What was proposed and lost must not share its term with what comes after the restart. */
+SCENARIO(a_lone_voter_begins_a_term) {
+    found_cluster((struct cluster_options){.n_nodes = 1});
+    struct node *node = leader_of(0);
+    uint64_t term = group_term(group_of(node, 0));
+    hold_disk(node, true);
+    struct talk *talk = talk_to(1);
+    talk_send(talk, "SET a 1");
+    run_for_ms(100);
+    EXPECT(talk_answers(talk) == 0);
+    node->host->disk->faults.survives = 0;
+    node_kill(node, true);
+    hold_disk(node, false);
+    node_start(node);
+    EXPECT_ANSWER("nil", leader_of(0)->id, "GET a");
+    EXPECT(group_term(group_of(node, 0)) == term + 1);
+}

@@ -1,0 +1,517 @@
+/* What a start makes of a log that is damaged, incomplete or on a disk that fails. */
+#include <errno.h>
+#include <fcntl.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "base/assert.h"
+#include "base/crc32c.h"
+#include "raft/log_files.h"
+#include "raft/log_newest.h"
+#include "tests/sim/scenarios/log_process.h"
+
+enum { BATCHES_MAX = 64 };
+
+static struct inode *file_called(const char *name) {
+    char path[DISK_PATH];
+    snprintf(path, sizeof path, LOG_DIR "/%s", name);
+    struct inode *inode = disk_find(lone_disk(), path);
+    ASSERT(inode != NULL);
+    return inode;
+}
+
+static uint8_t *byte_of(const char *name, uint64_t offset) {
+    const struct inode *inode = file_called(name);
+    ASSERT(offset < inode->size);
+    return inode->data + offset;
+}
+
+static uint8_t *segment_byte(uint32_t number, uint64_t offset) {
+    char name[LOG_SEGMENT_NAME];
+    log_segment_name(number, name);
+    return byte_of(name, offset);
+}
+
+/* Where the batches of a segment begin, and the last one ends. */
+static unsigned find_batches(uint32_t number, uint64_t offsets[BATCHES_MAX + 1]) {
+    struct slice bytes = slice_make(segment_byte(number, 0), LIMIT_SEGMENT_SIZE_MIN);
+    struct log_segment_header header;
+    struct error error;
+    EXPECT(log_segment_header_decode(bytes, &header, &error) == ERROR_NONE);
+    uint32_t seed = log_record_seed(IDENTITY, number);
+    unsigned n = 0;
+    offsets[0] = LOG_BLOCK;
+    while (log_batch_find(bytes, offsets[n], seed, header.base_sequence + n, &offsets[n + 1])) {
+        n++;
+        ASSERT(n < BATCHES_MAX);
+    }
+    return n;
+}
+
+/* ---- processes ---- */
+
+struct outcome {
+    bool must_exist;
+    uint64_t fails_after;
+    enum error_code code;
+    struct error error;
+    struct log_group_state states[GROUPS];
+};
+
+static void look(void *data) {
+    struct outcome *outcome = data;
+    outcome->code = open_log(outcome->must_exist, &outcome->error);
+    for (unsigned g = 0; g < GROUPS && outcome->code == ERROR_NONE; g++) {
+        outcome->states[g] = log_state(opened, g);
+    }
+    die();
+}
+
+/* What a start says; the disk stays as it is. */
+static struct outcome start_as(bool must_exist) {
+    struct outcome outcome = {.must_exist = must_exist};
+    struct disk *disk = lone_disk();
+    struct {
+        char path[DISK_PATH];
+        uint8_t *data;
+        uint64_t size;
+    } kept[16] = {0};
+    unsigned n = 0;
+    for (size_t i = 0; i < disk->names.n; i++) {
+        const struct disk_name *name = &disk->names.items[i];
+        if (!name->inode->is_dir && n < 16) {
+            snprintf(kept[n].path, DISK_PATH, "%s", name->path);
+            kept[n].size = name->inode->size;
+            kept[n].data = sim_alloc(name->inode->size);
+            memcpy(kept[n++].data, name->inode->data, name->inode->size);
+        }
+    }
+    run_to_death(look, &outcome);
+    for (unsigned i = 0; i < n; i++) {
+        struct inode *inode = disk_find(disk, kept[i].path);
+        if (inode != NULL && inode->size == kept[i].size) {
+            memcpy(inode->data, kept[i].data, kept[i].size);
+        }
+        sim_free(kept[i].data);
+    }
+    return outcome;
+}
+
+static struct outcome start(void) {
+    return start_as(true);
+}
+
+static void expect_corrupt(const char *words) {
+    struct outcome outcome = start();
+    if (outcome.code != ERROR_CORRUPT || strstr(outcome.error.message, words) == NULL) {
+        sim_fail("EXPECTED damage, \"%s\", not code %d: %s", words, (int)outcome.code,
+                 outcome.code == ERROR_NONE ? "" : outcome.error.message);
+    }
+}
+
+/* Six batches, of which nothing but the next one proves that they were synced. */
+static void write_batches(void *data) {
+    const bool *seals = data;
+    open_sound_log();
+    for (unsigned i = 0; i < 5; i++) {
+        append_batch(0, 3, 100);
+    }
+    append_batch(0, 1, 100);
+    if (*seals) {
+        thread_sleep(SIM_S);
+    }
+    die();
+}
+
+static void write_segments(void *data) {
+    (void)data;
+    open_sound_log();
+    while (log_stats(opened).segments < 4) {
+        append_batch(0, 3, 60 * KIB);
+    }
+    die();
+}
+
+/* ---- damage ---- */
+
+SCENARIO(damage_before_the_last_batch) {
+    uint64_t offsets[BATCHES_MAX + 1] = {0};
+    bool seals = false;
+    run_to_death(write_batches, &seals);
+    unsigned n = find_batches(1, offsets);
+    EXPECT(n == 6);
+    for (uint64_t offset = LOG_BLOCK; offset < offsets[n - 1]; offset += 23) {
+        *segment_byte(1, offset) ^= 4;
+        struct outcome outcome = start();
+        /* The padding of a record is the only thing that nobody checks, as nobody reads it. */
+        if (outcome.code == ERROR_NONE) {
+            EXPECT(outcome.states[0].last == 16);
+        } else {
+            EXPECT(outcome.code == ERROR_CORRUPT);
+            EXPECT(strstr(outcome.error.message, "0000000000000001.seg") != NULL);
+            EXPECT(strstr(outcome.error.message, "offset") != NULL);
+        }
+        *segment_byte(1, offset) ^= 4;
+    }
+}
+
+/* Without a seal it cannot be told from a torn write. The whole block is gone. */
+SCENARIO(damage_of_the_last_batch) {
+    uint64_t offsets[BATCHES_MAX + 1] = {0};
+    for (unsigned run = 0; run < 2; run++) {
+        bool seals = run == 1;
+        disk_wipe(lone_disk());
+        run_to_death(write_batches, &seals);
+        (void)find_batches(1, offsets);
+        memset(segment_byte(1, offsets[5]), 0, (size_t)(log_round_up(offsets[5]) - offsets[5]));
+        struct outcome outcome = start();
+        EXPECT(outcome.code == (seals ? ERROR_CORRUPT : ERROR_NONE));
+        EXPECT(seals || outcome.states[0].last == 15);
+    }
+}
+
+/* The last batch of a segment is proven by the header of the next one; and a header, even that of
+ * the newest segment, was synced before the file got its name. */
+SCENARIO(damage_in_older_segments) {
+    uint64_t offsets[BATCHES_MAX + 1] = {0};
+    run_to_death(write_segments, NULL);
+    unsigned n = find_batches(1, offsets);
+    *segment_byte(1, offsets[n] - 100) ^= 1;
+    expect_corrupt("0000000000000001.seg is damaged");
+    *segment_byte(1, offsets[n] - 100) ^= 1;
+    for (uint32_t number = 1; number <= 4; number++) {
+        *segment_byte(number, 20) ^= 1;
+        expect_corrupt(".seg");
+        *segment_byte(number, 20) ^= 1;
+    }
+    EXPECT(start().code == ERROR_NONE);
+}
+
+/* ---- missing files ---- */
+
+static struct inode *take_away(const char *name) {
+    char path[DISK_PATH];
+    snprintf(path, sizeof path, LOG_DIR "/%s", name);
+    struct inode *inode = file_called(name);
+    inode_ref(inode);
+    EXPECT(disk_unlink(lone_disk(), path) == 0);
+    return inode;
+}
+
+static void put_back(const char *name, const struct inode *taken) {
+    char path[DISK_PATH];
+    struct inode *inode;
+    snprintf(path, sizeof path, LOG_DIR "/%s", name);
+    EXPECT(disk_create(lone_disk(), path, false, &inode) == 0);
+    EXPECT(disk_resize(lone_disk(), inode, taken->size) == 0);
+    memcpy(inode->data, taken->data, taken->size);
+}
+
+SCENARIO(missing_segments) {
+    run_to_death(write_segments, NULL);
+    for (uint32_t number = 1; number <= 4; number++) {
+        char name[LOG_SEGMENT_NAME];
+        log_segment_name(number, name);
+        struct inode *taken = take_away(name);
+        expect_corrupt(number == 1 ? "entry 1 of group 0" : name);
+        put_back(name, taken);
+        EXPECT(start().code == ERROR_NONE);
+    }
+    for (uint32_t number = 1; number <= 4; number++) {
+        char name[LOG_SEGMENT_NAME];
+        log_segment_name(number, name);
+        (void)take_away(name);
+    }
+    EXPECT(start().code == ERROR_CORRUPT);
+    EXPECT(start_as(false).code == ERROR_CORRUPT); /* the boot counter was lost as well */
+}
+
+/* Without it nobody can tell whether a segment is missing. A first start that did not come to its
+ * end has promised nothing. */
+SCENARIO(missing_record_of_the_newest_segment) {
+    run_to_death(write_segments, NULL);
+    (void)take_away("newest");
+    expect_corrupt("/newest, which names the newest log segment, is missing");
+    EXPECT(start_as(false).code == ERROR_NONE);
+    EXPECT(start().code == ERROR_NONE);
+}
+
+/* One torn slot is what a crash leaves behind; two are damage. */
+SCENARIO(damaged_record_of_the_newest_segment) {
+    run_to_death(write_segments, NULL);
+    for (size_t at = 0; at < LOG_NEWEST_SLOT; at += 5) {
+        *byte_of("newest", at) ^= 0x10; /* segment 4 */
+        EXPECT(start().code == ERROR_NONE);
+        *byte_of("newest", at) ^= 0x10;
+        *byte_of("newest", LOG_BLOCK + at) ^= 0x10; /* segment 3 */
+        struct inode *taken = take_away("0000000000000004.seg");
+        expect_corrupt("0000000000000004.seg is missing");
+        put_back("0000000000000004.seg", taken);
+        *byte_of("newest", LOG_BLOCK + at) ^= 0x10;
+    }
+    *byte_of("newest", LOG_NEWEST_SLOT - 1) ^= 1;
+    *byte_of("newest", LOG_BLOCK) ^= 1;
+    expect_corrupt("damaged");
+    struct log_newest other = {.number = 4, .identity = IDENTITY + 1};
+    log_newest_encode(&other, byte_of("newest", 0));
+    EXPECT(start().code == ERROR_MISMATCH);
+    other.identity = IDENTITY;
+    uint8_t *slot = byte_of("newest", 0);
+    log_newest_encode(&other, slot);
+    bytes_put_u32(slot + 8, 2);
+    bytes_put_u32(slot + 28, crc32c(0, slot, 28));
+    EXPECT(start().code == ERROR_VERSION);
+}
+
+/* ---- leftovers ---- */
+
+static void write_torn(void *data) {
+    (void)data;
+    open_sound_log();
+    append_batch(0, 1, 472);
+    append_batch(0, 20, 472); /* several blocks */
+    die();
+}
+
+static void write_after_torn(void *data) {
+    (void)data;
+    open_sound_log();
+    EXPECT(log_state(opened, 0).last == 1);
+    append_batch(1, 2, 472);
+    die();
+}
+
+/* What is left of a torn batch must not complete a later batch that is torn in the same place. */
+SCENARIO(a_torn_batch_completes_no_later_one) {
+    uint64_t offsets[BATCHES_MAX + 1] = {0};
+    run_to_death(write_torn, NULL);
+    EXPECT(find_batches(1, offsets) == 2);
+    uint64_t torn = offsets[1];
+    memset(segment_byte(1, torn), 0, 512); /* its first record is missing */
+    run_to_death(write_after_torn, NULL);
+    /* A batch of one record, then the new one; behind it the old one's leftovers. */
+    struct slice bytes = slice_make(segment_byte(1, 0), LIMIT_SEGMENT_SIZE_MIN);
+    uint32_t seed = log_record_seed(IDENTITY, 1);
+    struct log_record record;
+    EXPECT(find_batches(1, offsets) == 3 && offsets[1] == torn);
+    EXPECT(log_record_decode(bytes, offsets[2], seed, &record) && record.group == 1);
+    uint64_t sequence = record.sequence;
+    unsigned n_left = 0;
+    for (uint64_t k = 4; k < 20; k++) {
+        if (log_record_decode(bytes, torn + k * 512, seed, &record)) {
+            EXPECT(record.sequence < sequence);
+            n_left++;
+        }
+    }
+    EXPECT(n_left > 0);
+    EXPECT(start().states[1].last == 2);
+}
+
+/* As if segment 2 had been segment 1 before. */
+SCENARIO(a_recycled_segment_brings_nothing_back) {
+    uint64_t offsets[BATCHES_MAX + 1] = {0};
+    run_to_death(write_segments, NULL);
+    uint64_t last = start().states[0].last;
+    uint64_t end = log_round_up(offsets[find_batches(4, offsets)]);
+    memcpy(segment_byte(4, end), segment_byte(1, LOG_BLOCK), LIMIT_SEGMENT_SIZE_MIN - end);
+    struct outcome outcome = start();
+    EXPECT(outcome.code == ERROR_NONE && outcome.states[0].last == last);
+}
+
+/* ---- disks that fail ---- */
+
+static void open_with_failure(void *data) {
+    struct outcome *outcome = data;
+    int before = open("/", O_RDONLY);
+    close(before);
+    lone_disk()->fails_after = outcome->fails_after;
+    outcome->code = open_log(false, &outcome->error);
+    lone_disk()->fails_after = 0;
+    if (outcome->code == ERROR_NONE) {
+        outcome->states[0] = log_state(opened, 0);
+        close_log();
+    } else {
+        end_loop();
+    }
+    EXPECT(open("/", O_RDONLY) == before); /* nothing stays open */
+}
+
+/* Recovery reports it and leaves nothing; once the disk works everything is there. */
+SCENARIO(each_failing_call_of_a_start) {
+    unsigned refused = 0;
+    run_to_death(write_segments, NULL);
+    uint64_t last = start().states[0].last;
+    for (uint64_t call = 1; call <= 60; call++) {
+        struct outcome outcome = {.fails_after = call};
+        EXPECT(process_run(open_with_failure, &outcome, 0, DIES_ALONE));
+        refused += outcome.code != ERROR_NONE;
+        EXPECT(outcome.code == ERROR_IO ||
+               (outcome.code == ERROR_NONE && outcome.states[0].last == last));
+    }
+    EXPECT(refused >= 10);
+}
+
+static bool has_name(const char *part) {
+    const struct disk_names *names = &lone_disk()->names;
+    for (size_t i = 0; i < names->n; i++) {
+        if (strstr(names->items[i].path, part) != NULL) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* Given up or failed, a spare leaves nothing, and the next attempt begins anew. */
+static void fill_spares(void *data) {
+    const struct storage *storage = storage_posix();
+    const uint64_t size = 5 * (uint64_t)LOG_FILL_STEP / 2;
+    struct log_spare spare = {.file = -1};
+    uint64_t filled = 0;
+    (void)data;
+    log_spare_name(1, spare.name);
+    EXPECT(mkdir(LOG_DIR, 0700) == 0);
+    for (unsigned fails = 0; fails < 2; fails++) {
+        for (unsigned i = 0; i < 2; i++) { /* the first step reserves */
+            EXPECT(log_file_prepare_step(storage, LOG_DIR, &spare, size, &filled) == 0);
+        }
+        EXPECT(filled == LOG_FILL_STEP && has_name(".tmp"));
+        if (fails == 0) {
+            log_file_abandon(storage, LOG_DIR, &spare);
+        } else {
+            lone_disk()->fails_after = 1;
+            EXPECT(log_file_prepare_step(storage, LOG_DIR, &spare, size, &filled) == -EIO);
+        }
+        EXPECT(spare.file == -1 && !has_name(".tmp"));
+    }
+    for (unsigned i = 0; i < 4; i++) {
+        EXPECT(has_name(".tmp") == (i > 0));
+        EXPECT(log_file_prepare_step(storage, LOG_DIR, &spare, size, &filled) == 0);
+    }
+    EXPECT(filled == size && has_name("spare-00000001") && !has_name(".tmp"));
+    die();
+}
+
+SCENARIO(an_unfinished_spare_leaves_nothing) {
+    run_to_death(fill_spares, NULL);
+}
+
+static void write_one(void *data) {
+    struct disk_faults faults = *(const struct disk_faults *)data;
+    open_sound_log();
+    thread_sleep(SIM_S);
+    lone_disk()->faults = faults;
+    append_batch(0, 1, 10);
+}
+
+/* It waits for space, but not when it is to end. */
+static void run_out_of_space(void *data) {
+    (void)data;
+    open_sound_log();
+    thread_sleep(SIM_S);
+    lone_disk()->capacity = lone_disk()->used;
+    for (unsigned i = 1; i <= 300; i++) {
+        struct log_entry entry = {
+            .term = 1, .kind = LOG_ENTRY_COMMAND, .payload = payload_for(i, 10 * KIB)};
+        log_append(opened, 0, i, &entry, 1, NULL);
+        payload_unref(entry.payload);
+    }
+    log_kick(opened);
+    thread_sleep(SIM_S);
+    close_log();
+}
+
+SCENARIO(failed_writes_are_fatal) {
+    struct disk_faults faults = lone_disk()->faults;
+    struct disk_faults writes = faults;
+    struct disk_faults syncs = faults;
+    writes.write_error = 1;
+    syncs.sync_error = 1;
+    EXPECT(!process_run(write_one, &writes, 0, DIES_ALONE));
+    EXPECT(strstr(last_words(), "cannot write to log segment") != NULL);
+    lone_disk()->faults = faults;
+    EXPECT(!process_run(write_one, &syncs, 0, DIES_ALONE));
+    EXPECT(strstr(last_words(), "cannot sync log segment") != NULL);
+    lone_disk()->faults = faults;
+    EXPECT(!process_run(run_out_of_space, NULL, 0, DIES_ALONE));
+    EXPECT(strstr(last_words(), "cannot start log segment") != NULL);
+}
+
+/* More was accepted than fits, before anybody could know. What is left of the last segment takes
+ * terms and votes. */
+static void wait_for_space(void *data) {
+    struct disk *disk = lone_disk();
+    bool done = false;
+    struct log_request request = {.done = on_request_done, .data = &done};
+    (void)data;
+    open_sound_log();
+    thread_sleep(SIM_S);
+    (void)uv_run(&loop, UV_RUN_NOWAIT);
+    disk->capacity = disk->used;
+    while (log_has_space(opened)) {
+        append_batch(0, 1, 10 * KIB);
+    }
+    for (unsigned i = 0; i < 200; i++) {
+        bool voted = false;
+        struct log_request vote = {.done = on_request_done, .data = &voted};
+        log_set_vote(opened, 1, i + 1, 2, &vote);
+        log_kick(opened);
+        RUN_LOOP_UNTIL(voted);
+    }
+    uint64_t last = log_state(opened, 0).last;
+    for (unsigned i = 1; i <= 300; i++) {
+        struct log_entry entry = {
+            .term = 1, .kind = LOG_ENTRY_COMMAND, .payload = payload_for(i, 10 * KIB)};
+        log_append(opened, 0, last + i, &entry, 1, i == 300 ? &request : NULL);
+        payload_unref(entry.payload);
+    }
+    log_kick(opened);
+    for (unsigned i = 0; i < 20; i++) {
+        thread_sleep(100 * SIM_MS);
+        (void)uv_run(&loop, UV_RUN_NOWAIT);
+    }
+    EXPECT(!done && !log_has_space(opened));
+    disk->capacity = 8 * GIB;
+    RUN_LOOP_UNTIL(done && log_has_space(opened));
+    close_log();
+    open_sound_log();
+    EXPECT(log_state(opened, 0).last == last + 300 && log_state(opened, 1).term == 200);
+    close_log();
+}
+
+SCENARIO(what_was_accepted_waits_for_space) {
+    EXPECT(process_run(wait_for_space, NULL, 0, DIES_ALONE));
+}
+
+static void cut_first_entry(struct log_request *request) {
+    log_cut(opened, 0, 1);
+    set_true(request->data);
+}
+
+/* A segment may hold entries that the log thread has written and the loop has not heard of: it must
+ * not be taken for empty then. */
+static void cut_while_written(void *data) {
+    static const size_t sizes[] = {64 * KIB, 100, LIMIT_SEGMENT_SIZE_MIN - 16 * KIB};
+    bool cut = false;
+    bool done = false;
+    struct log_request requests[] = {
+        {.done = cut_first_entry, .data = &cut}, {0}, {.done = on_request_done, .data = &done}};
+    (void)data;
+    open_sound_log();
+    for (unsigned i = 0; i < 3; i++) {
+        struct log_entry entry = {
+            .term = 1, .kind = LOG_ENTRY_COMMAND, .payload = payload_for(i, sizes[i])};
+        log_append(opened, 0, i + 1, &entry, 1, i == 1 ? NULL : &requests[i]);
+        payload_unref(entry.payload);
+    }
+    log_kick(opened);
+    thread_sleep(SIM_S); /* everything is written before the loop hears of any of it */
+    RUN_LOOP_UNTIL(cut && done);
+    close_log();
+    open_sound_log();
+    EXPECT(log_state(opened, 0).first == 2 && log_state(opened, 0).last == 3);
+    close_log();
+}
+
+SCENARIO(a_segment_stays_for_entries_not_yet_told) {
+    EXPECT(process_run(cut_while_written, NULL, 0, DIES_ALONE));
+}

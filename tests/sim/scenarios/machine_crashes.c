@@ -1,0 +1,500 @@
+/* State machines on a disk that loses power at any of its calls, fails to sync or runs full, in
+ * processes that are killed: during commits, merges and exports, while a file of the old form is
+ * converted or written, and while a snapshot takes the place of a shard.
+ *
+ * Entry number i is the same in every process, so that the digest of a machine that was never
+ * disturbed tells what every other one must hold at the same index. */
+#include "base/assert.h"
+#include "tests/sim/scenarios/machine_process.h"
+
+enum { ENTRIES = 3000, LIVES = 300, GROUP_MAX = 6 };
+
+static uint64_t digests[ENTRIES + 1];
+
+/* What the processes so far have done, as indexes of entries. */
+static struct {
+    uint64_t applied;
+    uint64_t committed; /* stays, whatever happens */
+} had;
+
+/* ---- the entries ---- */
+
+static void random_set(struct buffer *batch, struct prng *random) {
+    char key[16];
+    static uint8_t value[4000];
+    uint64_t fill = prng_next(random);
+    size_t size = (size_t)prng_below(random, prng_below(random, 6) == 0 ? sizeof value : 120);
+    for (size_t i = 0; i < size; i++) {
+        value[i] = (uint8_t)(fill >> (i % 8 * 8));
+    }
+    snprintf(key, sizeof key, "key-%u", (unsigned)prng_below(random, 300));
+    bool expires = prng_below(random, 3) == 0;
+    batch_set(batch, prng_below(random, 2) == 0 ? "p" : "q", slice_of(key), slice_make(value, size),
+              0, expires ? COMMAND_EXPIRY_AFTER : COMMAND_EXPIRY_NONE,
+              expires ? 1 + prng_below(random, 500) : 0);
+}
+
+static void must_work(enum error_code code) {
+    if (code != ERROR_NONE) {
+        sim_fail("EXPECTED no such error: %s", f.error.message);
+    }
+}
+
+static void make_batch(struct buffer *batch, uint64_t index) {
+    struct prng random;
+    prng_seed(&random, index);
+    batch_begin(batch, 1000 + 10 * index, FIXTURE_QUOTA);
+    for (uint64_t n = prng_below(&random, 8); n > 0; n--) {
+        random_set(batch, &random);
+    }
+    if (prng_below(&random, 4) == 0) {
+        char key[16];
+        snprintf(key, sizeof key, "key-%u", (unsigned)prng_below(&random, 300));
+        struct slice deleted = slice_of(key);
+        batch_delete(batch, "q", &deleted, 1);
+    }
+    if (prng_below(&random, 150) == 0) {
+        batch_plain(batch, COMMAND_CLEAR, "p");
+    }
+}
+
+static uint64_t term_of(uint64_t index) {
+    return 1 + index / 100;
+}
+
+static uint64_t applied_index(void) {
+    return machine_state(f.machine).applied_index;
+}
+
+/* Applies entries up to `last`, at most GROUP_MAX. */
+static enum error_code try_apply_up_to(uint64_t last) {
+    struct buffer batches[GROUP_MAX] = {0};
+    struct machine_entry entries[GROUP_MAX];
+    uint64_t first = applied_index() + 1;
+    unsigned n = (unsigned)(last - first + 1);
+    ASSERT(n <= GROUP_MAX && last <= ENTRIES);
+    for (unsigned i = 0; i < n; i++) {
+        make_batch(&batches[i], first + i);
+        entries[i] = (struct machine_entry){.index = first + i,
+                                            .term = term_of(first + i),
+                                            .kind = MACHINE_COMMANDS,
+                                            .payload = buffer_slice(&batches[i])};
+    }
+    had.applied = last > had.applied ? last : had.applied;
+    enum error_code code = machine_apply(f.machine, entries, n, NULL, NULL, &f.error);
+    for (unsigned i = 0; i < n; i++) {
+        buffer_free(&batches[i]);
+    }
+    return code;
+}
+
+static void apply_up_to(uint64_t last) {
+    while (applied_index() < last) {
+        uint64_t next = applied_index() + GROUP_MAX;
+        EXPECT(try_apply_up_to(next < last ? next : last) == ERROR_NONE);
+    }
+}
+
+static void record_digests(void *data) {
+    (void)data;
+    open_machine();
+    for (uint64_t i = 1; i <= ENTRIES; i++) {
+        apply_up_to(i);
+        digests[i] = machine_state(f.machine).digest;
+    }
+    fixture_end(&f);
+}
+
+/* The machine holds what it should at its index. */
+static void check(void) {
+    EXPECT(machine_state(f.machine).digest == digests[applied_index()]);
+    fixture_recount(&f);
+}
+
+static void begin_anew(void) {
+    disk_wipe(lone_disk());
+    memset(&had, 0, sizeof had);
+}
+
+static void begin_with_digests(void) {
+    run_whole(record_digests, NULL);
+    begin_anew();
+}
+
+/* ---- any end ---- */
+
+static uint64_t kept; /* entries that were there although nobody had promised them */
+static uint64_t lost;
+
+/* What was promised is there, and it is a whole number of entries. */
+static void open_again(void) {
+    open_machine();
+    EXPECT(applied_index() >= had.committed && applied_index() <= had.applied);
+    kept += applied_index() - had.committed;
+    lost += had.applied - applied_index();
+    had.applied = applied_index();
+    had.committed = applied_index();
+    check();
+}
+
+/* Entries go on beside it. */
+static enum error_code try_commit(void) {
+    uint64_t index = applied_index();
+    machine_begin_commit(f.machine);
+    if (index + GROUP_MAX <= ENTRIES && kernel_random(2) == 0) {
+        apply_up_to(index + kernel_random(GROUP_MAX));
+    }
+    enum error_code code = machine_write_commit(f.machine, &f.error);
+    enum error_code ended = machine_end_commit(f.machine, code == ERROR_NONE, &f.error);
+    code = code == ERROR_NONE ? ended : code;
+    had.committed = code == ERROR_NONE ? index : had.committed;
+    return code;
+}
+
+static enum error_code try_merge(void) {
+    bool is_idle = kernel_random(2) == 0;
+    bool did = true;
+    enum error_code code = ERROR_NONE;
+    while (did && code == ERROR_NONE) {
+        code = machine_merge(f.machine, is_idle, &did, &f.error);
+        code = code == ERROR_NONE ? machine_list_merged(f.machine, &f.error) : code;
+    }
+    return code;
+}
+
+/* A file holds what one machine held at some moment. */
+static void check_file(const char *path, uint64_t index) {
+    struct machine_options options = f.options;
+    struct machine_state state;
+    options.path = path;
+    if (machine_verify(&options, true, &state, &f.error) != ERROR_NONE) {
+        sim_fail("EXPECTED %s to be sound: %s", path, f.error.message);
+    }
+    EXPECT(state.applied_index == index && state.digest == digests[index]);
+}
+
+static enum error_code try_export(void) {
+    uint64_t index = applied_index();
+    enum error_code code = machine_export(f.machine, "/exported", &f.error);
+    if (code == ERROR_NONE) {
+        had.committed = index;
+        check_file("/exported", index);
+    }
+    return code;
+}
+
+/* As a release before would want it, and as it comes from one. */
+static void change_form(void) {
+    uint64_t index = applied_index();
+    must_work(machine_close_to_file(f.machine, f.path, &f.error));
+    had.committed = index;
+    check_file(f.path, index);
+    fixture_open(&f);
+    EXPECT(applied_index() == index);
+}
+
+/* Another replica's snapshot, which is newer. */
+static void install(void) {
+    struct machine *own = f.machine;
+    struct machine_options peer = f.options;
+    uint64_t last = applied_index() + 1 + kernel_random(20);
+    peer.path = "/peer";
+    must_work(machine_open(&f.machine, &peer, &f.error));
+    last = last > applied_index() ? last : applied_index();
+    if (last <= ENTRIES) {
+        apply_up_to(last);
+        must_work(machine_export(f.machine, "/staged", &f.error));
+    }
+    machine_close(f.machine);
+    f.machine = own;
+    if (last <= ENTRIES && last > applied_index()) {
+        machine_close(own);
+        must_work(machine_replace(&f.options, "/staged", &f.error));
+        had.committed = last;
+        fixture_open(&f);
+        EXPECT(applied_index() == last);
+    }
+}
+
+static void work_on_files(void) {
+    uint64_t pick = kernel_random(60);
+    if (pick < 20) {
+        must_work(try_commit());
+    } else if (pick < 40) {
+        must_work(try_merge());
+    } else if (pick < 42) {
+        must_work(try_export());
+    } else if (pick < 43) {
+        change_form();
+    } else if (pick < 44) {
+        install();
+    }
+}
+
+/* The process ends soon after it has begun to work, if not before. */
+static void live(void *data) {
+    struct disk *disk = lone_disk();
+    (void)data;
+    open_again();
+    process_current()->die_after_ios = 1 + kernel_random(kernel_random(2) == 0 ? 100 : 1000);
+    disk->faults.database_sync_error = !disk->forgot_database && kernel_random(3) == 0 ? 0.2 : 0;
+    while (applied_index() + GROUP_MAX <= ENTRIES) {
+        apply_up_to(applied_index() + 1 + kernel_random(GROUP_MAX));
+        work_on_files();
+        if (kernel_random(50) == 0) {
+            process_kill(process_current(), "killed between two calls of the disk");
+        }
+    }
+    fixture_end(&f);
+}
+
+static bool died_of(const char *words) {
+    return strstr(last_words(), words) != NULL;
+}
+
+/* After a failed sync the next process finds all in the page cache, and the disk does not have it:
+ * until the power fails that makes no difference. */
+SCENARIO_SEEDS(a_machine_keeps_every_promise, 2) {
+    struct disk *disk = lone_disk();
+    unsigned failed_syncs = 0;
+    begin_with_digests();
+    for (unsigned life = 0; life < LIVES; life++) {
+        uint64_t calls = kernel_random(3) == 0 ? 1 + kernel_random(200) : 0;
+        bool is_lucky = !disk->forgot_database && kernel_random(3) == 0;
+        if (process_run(live, NULL, calls, is_lucky ? DIES_ALONE : DIES_OF_POWER)) {
+            begin_anew();
+        } else {
+            failed_syncs += died_of("fsync") ? 1 : 0;
+        }
+    }
+    EXPECT(kept > 0 && lost > 0 && failed_syncs > LIVES / 20);
+}
+
+static void create(void *data) {
+    open_machine();
+    *(bool *)data = true;
+    process_kill(process_current(), "power loss");
+}
+
+static void look_at_new(void *data) {
+    (void)data;
+    begin_machine();
+    EXPECT(machine_exists(&f.options));
+    fixture_open(&f);
+    EXPECT(applied_index() == 0);
+    fixture_end(&f);
+}
+
+static void work_a_little(void *data) {
+    (void)data;
+    open_again();
+    apply_up_to(applied_index() + 3);
+    check();
+    fixture_end(&f);
+}
+
+/* Before machine_open() returns, the new file is whole on the disk. */
+SCENARIO_SEEDS(power_fails_while_a_database_is_created, 5) {
+    bool created = false;
+    unsigned calls = 0;
+    begin_with_digests();
+    while (!created) {
+        begin_anew();
+        EXPECT(!process_run(create, &created, ++calls, DIES_OF_POWER));
+        if (!created) {
+            run_whole(work_a_little, NULL);
+        }
+    }
+    EXPECT(calls > 10);
+    for (unsigned i = 0; i < 10; i++) {
+        begin_anew();
+        EXPECT(!process_run(create, &created, 0, DIES_OF_POWER));
+        run_whole(look_at_new, NULL);
+    }
+}
+
+/* ---- a full disk ---- */
+
+/* So many writes go well before one does not, or none that follows either. */
+static void fill_after(uint64_t writes, bool stays_full) {
+    lone_disk()->full_after = writes + 1;
+    lone_disk()->stays_full = stays_full;
+}
+
+static void make_room(void) {
+    lone_disk()->full_after = 0;
+}
+
+/* Each of its writes finds no room in turn, and the machine stays as it was. */
+static unsigned try_until_it_works(enum error_code (*work)(void)) {
+    for (unsigned refused = 0;; refused++) {
+        fill_after(refused, refused % 2 == 0);
+        enum error_code code = work();
+        make_room();
+        EXPECT(machine_state(f.machine).digest == digests[applied_index()]);
+        if (code == ERROR_NONE) {
+            return refused;
+        }
+        EXPECT(code == ERROR_NOSPACE || code == ERROR_BUSY);
+        if (refused % 4 == 0) {
+            check(); /* which commits */
+            apply_up_to(applied_index() + 1);
+        }
+    }
+}
+
+static void work_on_full_disk(void *data) {
+    static enum error_code (*const works[])(void) = {try_commit, try_merge, try_export};
+    unsigned refused[3] = {0};
+    (void)data;
+    open_machine();
+    for (unsigned i = 0; i < 60; i++) {
+        apply_up_to(applied_index() + GROUP_MAX);
+        refused[i % 3] += try_until_it_works(works[i % 3]);
+        check();
+    }
+    EXPECT(refused[0] > 40 && refused[1] > 10 && refused[2] > 40);
+    fixture_reopen(&f);
+    check();
+    fixture_end(&f);
+}
+
+/* What a commit, a merge or an export had no room for comes again, and is whole then. */
+SCENARIO(a_full_disk_loses_nothing) {
+    begin_with_digests();
+    run_whole(work_on_full_disk, NULL);
+}
+
+static unsigned open_on_full_disk(void) {
+    unsigned refused = 0;
+    begin_machine();
+    for (uint64_t writes = 0; f.machine == NULL; writes++) {
+        fill_after(writes, true);
+        enum error_code code = machine_open(&f.machine, &f.options, &f.error);
+        make_room();
+        must_work(code == ERROR_NOSPACE ? ERROR_NONE : code);
+        refused += code == ERROR_NOSPACE ? 1 : 0;
+    }
+    return refused;
+}
+
+static void write_old_form_on_full_disk(uint64_t index) {
+    enum error_code code = ERROR_NOSPACE;
+    for (uint64_t writes = 0; code != ERROR_NONE; writes++) {
+        fill_after(writes, true);
+        code = machine_close_to_file(f.machine, f.path, &f.error);
+        make_room();
+        f.machine = NULL;
+        EXPECT(code == ERROR_NONE || code == ERROR_NOSPACE);
+        if (code != ERROR_NONE) {
+            fixture_open(&f);
+            EXPECT(applied_index() == index);
+        }
+    }
+}
+
+static void change_form_on_full_disk(void *data) {
+    (void)data;
+    EXPECT(open_on_full_disk() > 2);
+    apply_up_to(500);
+    check();
+    write_old_form_on_full_disk(500);
+    EXPECT(open_on_full_disk() > 5);
+    EXPECT(applied_index() == 500);
+    check();
+    apply_up_to(600);
+    fixture_reopen(&f);
+    check();
+    fixture_end(&f);
+}
+
+SCENARIO(a_disk_is_full_while_a_machine_opens_or_changes_its_form) {
+    begin_with_digests();
+    run_whole(change_form_on_full_disk, NULL);
+}
+
+/* ---- snapshots ---- */
+
+static void commit_and_merge_all(void) {
+    bool did = true;
+    must_work(machine_commit(f.machine, &f.error));
+    while (did) {
+        must_work(machine_merge(f.machine, true, &did, &f.error));
+        must_work(machine_list_merged(f.machine, &f.error));
+    }
+}
+
+static void read_old_files(void *data) {
+    struct machine_export *export = NULL;
+    (void)data;
+    open_machine();
+    apply_up_to(300);
+    must_work(machine_commit(f.machine, &f.error));
+    apply_up_to(400);
+    must_work(machine_export_begin(f.machine, &export, &f.error));
+    for (uint64_t last = 400; last <= 1200; last += 100) {
+        apply_up_to(last);
+        commit_and_merge_all();
+    }
+    EXPECT(machine_export_about(export).index == 300);
+    EXPECT(machine_export_about(export).term == term_of(300));
+    must_work(machine_export_write(export, "/exported", &f.error));
+    machine_export_end(export);
+    check_file("/exported", 300);
+    check();
+    fixture_end(&f);
+}
+
+/* However often the files that it reads are merged and replaced meanwhile. */
+SCENARIO(a_snapshot_stays_as_it_was) {
+    begin_with_digests();
+    run_whole(read_old_files, NULL);
+}
+
+/* ---- writers ---- */
+
+/* Retries of earlier writes, a result that takes a page, and writers that come and go. */
+static void make_numbered_writes(uint64_t round) {
+    begin();
+    for (uint64_t i = 0; i < 50; i++) {
+        add_incr(&f.batch, 1, 1 + round * 30 + i, 0, "n");
+    }
+    add_swap(1, 5000 + round, "k", 3000, 'a');
+    add_incr(&f.batch, 1, 6000 + round, 1 + round * 30, "n");
+    add_open(10 + (unsigned)round, TTL_MS);
+    add_close(round == 6 ? 2 : 9 + (unsigned)round);
+}
+
+static void write_numbered_on_full_disk(void *data) {
+    unsigned refused = 0;
+    (void)data;
+    open_machine();
+    open_session(1, TTL_MS);
+    open_session(2, TTL_MS);
+    for (uint64_t round = 0; round < 12; round++) {
+        make_numbered_writes(round);
+        fixture_apply_only(&f);
+        struct machine_state before = machine_state(f.machine);
+        enum error_code code = ERROR_NOSPACE;
+        for (uint64_t writes = 0; code != ERROR_NONE; writes++) {
+            fill_after(writes, round % 2 == 0);
+            code = machine_commit(f.machine, &f.error);
+            make_room();
+            EXPECT(code == ERROR_NONE || code == ERROR_NOSPACE);
+            EXPECT(machine_state(f.machine).digest == before.digest);
+            EXPECT(machine_state(f.machine).next_expiry_ms == before.next_expiry_ms);
+            refused += code == ERROR_NOSPACE ? 1 : 0;
+        }
+        fixture_recount(&f);
+    }
+    EXPECT(refused > 50);
+    fixture_reopen(&f);
+    fixture_recount(&f);
+    fixture_expect(&f, "p", "n", "392"); /* 50 + 11 * 30 and one more in each round */
+    fixture_end(&f);
+}
+
+/* Every write to the disk fails in turn; what sessions remember is whole in the end. */
+SCENARIO(sessions_survive_failed_commits) {
+    run_whole(write_numbered_on_full_disk, NULL);
+}

@@ -1,0 +1,31 @@
+/* A state machine in a process of its own, handled by what unit tests share. */
+#pragma once
+
+#include <string.h>
+
+#include "tests/sim/scenario.h"
+
+#define assert_true(condition) EXPECT(condition)
+#define assert_non_null(pointer) EXPECT((pointer) != NULL)
+#define assert_int_equal(a, b) EXPECT((int64_t)(a) == (int64_t)(b))
+#define fail_msg(...) sim_fail("EXPECTED no " __VA_ARGS__)
+
+#include "tests/unit/once_fixture.h"
+
+/* What the process before has left in memory means nothing to this one. */
+static inline void begin_machine(void) {
+    fixture_begin(&f, ""); /* the root, which survives whatever happens */
+    now_ms = START_MS;
+}
+
+static inline void open_machine(void) {
+    begin_machine();
+    fixture_open(&f);
+}
+
+/* Runs `work` in a process that ends by itself, in order. */
+static inline void run_whole(void (*work)(void *data), void *data) {
+    if (!process_run(work, data, 0, DIES_ALONE)) {
+        sim_fail("EXPECTED no such end: %s", last_words());
+    }
+}

@@ -1,0 +1,329 @@
+/* Shards and their state machines: falling behind, commits, the cut of the log, and snapshots to
+ * followers. */
+#include <stdio.h>
+
+#include "node/server/state.h"
+#include "tests/sim/held.h"
+#include "tests/sim/scenario.h"
+
+/* Commits come soon, and the log is cut behind them. */
+static const struct cluster_options small = {
+    .n_nodes = 3, .snapshot_log_bytes = 64 * KIB, .trailing_entries = 64};
+
+static struct shard *shard_of(const struct node *node) {
+    return &node->server->shards[0];
+}
+
+static uint64_t first_of(const struct node *node) {
+    return log_state(node->server->log, 0).first;
+}
+
+static void send_fill(struct talk *talk, unsigned i) {
+    static const uint8_t value[1024];
+    char text[32];
+    snprintf(text, sizeof text, "SET fill-%u", i);
+    talk_send_value(talk, slice_make(value, sizeof value), text);
+}
+
+static void fill(unsigned n) {
+    struct talk *talk = talk_to(leader_of(0)->id);
+    for (unsigned i = 0; i < n; i++) {
+        send_fill(talk, i);
+        EXPECT_NEXT("OK", talk);
+    }
+}
+
+/* --- applying --------------------------------------------------------------------------------- */
+
+/* A new leader is not ready before it has applied what it found in its log. */
+SCENARIO(a_leader_catches_up_before_it_is_ready) {
+    found_cluster((struct cluster_options){.n_nodes = 3});
+    struct node *leader = leader_of(0);
+    struct node *next = other_node(leader->id, 0);
+    hold_jobs(next, true);
+    EXPECT_ANSWER("OK", leader->id, "SET key value");
+    EXPECT(cluster_transfer(0, next->id));
+    UNTIL(group_role(next->server->groups[0]) == GROUP_LEADER);
+    run_for_ms(300);
+    EXPECT(!shard_is_ready(shard_of(next)));
+    hold_jobs(next, false);
+    EXPECT_ANSWER("value", next->id, "GET key");
+}
+
+/* Also with what is no longer in the log's cache. */
+SCENARIO(a_follower_that_pauses_catches_up) {
+    found_cluster((struct cluster_options){.n_nodes = 3, .log_cache = 64 * KIB});
+    struct node *follower = other_node(leader_of(0)->id, 0);
+    uint64_t applied = shard_of(follower)->state.applied_index;
+    shard_of(follower)->paced_until_ms = host_monotonic_ns(follower->host) / SIM_MS + 2000;
+    fill(200);
+    EXPECT(shard_of(follower)->state.applied_index == applied);
+    settle_cluster();
+    EXPECT(shard_of(follower)->state.keys == 200);
+}
+
+/* --- commits ---------------------------------------------------------------------------------- */
+
+static uint64_t durable_of(const struct node *node) {
+    return shard_of(node)->durable.applied_index;
+}
+
+/* After enough bytes one makes the state durable, and the log is cut behind it, but for what helps
+ * slow followers. */
+SCENARIO(a_commit_cuts_the_log) {
+    found_cluster(small);
+    fill(200);
+    run_for_ms(200);
+    for (unsigned id = 1; id <= 3; id++) {
+        const struct node *node = cluster_node(id);
+        EXPECT(durable_of(node) > 100);
+        EXPECT(shard_of(node)->bytes_since_cut < 2 * small.snapshot_log_bytes);
+        EXPECT(first_of(node) > 1 && first_of(node) <= durable_of(node));
+    }
+}
+
+SCENARIO(an_idle_shard_is_committed) {
+    found_cluster((struct cluster_options){.n_nodes = 3});
+    struct node *leader = leader_of(0);
+    EXPECT_ANSWER("OK", leader->id, "SET key value");
+    uint64_t applied = shard_of(leader)->state.applied_index;
+    run_for_ms(5000);
+    EXPECT(durable_of(leader) < applied);
+    run_for_ms(25000);
+    EXPECT(durable_of(leader) == shard_of(leader)->state.applied_index);
+}
+
+/* What a commit has no room for stays in memory and in the log, and the next one has it. Until then
+ * the leader takes nothing more that grows. */
+SCENARIO(a_commit_without_room_comes_again) {
+    found_cluster(small);
+    struct node *node = leader_of(0);
+    run_for_ms(12000); /* what came before is committed */
+    uint64_t durable = durable_of(node);
+    fail_jobs(node, 1u << JOB_WRITE_COMMIT);
+    fill(40);
+    run_for_ms(12000);
+    EXPECT(durable_of(node) == durable && first_of(node) <= durable + 1);
+    EXPECT(begins(ask(node->id, "SET key value"), "NOSPACE"));
+    EXPECT_ANSWER("1", node->id, "DEL fill-1");
+    fail_jobs(node, 0);
+    UNTIL(durable_of(node) > durable + 40);
+    EXPECT_ANSWER("OK", node->id, "SET key value");
+}
+
+/* Until its rows are written and listed, nothing counts as committed, and what was applied
+ * meanwhile is not part of it. */
+SCENARIO(the_log_waits_for_a_commit) {
+    found_cluster(small);
+    struct node *node = leader_of(0);
+    run_for_ms(12000); /* what came before is committed */
+    uint64_t durable = durable_of(node);
+    (void)hold_commit(node, true);
+    fill(300);
+    UNTIL(hold_commit(node, true));
+    EXPECT(durable_of(node) == durable && first_of(node) <= durable + 1);
+    (void)hold_commit(node, false);
+    UNTIL(durable_of(node) > durable);
+    node_kill(node, true);
+    node_start(node);
+    settle_cluster();
+    EXPECT(shard_of(node)->state.keys == 300);
+}
+
+/* --- snapshots -------------------------------------------------------------------------------- */
+
+/* A follower that was away for longer than the log reaches back gets the database. Until it has
+ * that, the log keeps what follows it. */
+SCENARIO(a_snapshot_to_a_follower) {
+    found_cluster(small);
+    struct node *leader = leader_of(0);
+    struct node *away = other_node(leader->id, 0);
+    part_network((uint64_t)1 << away->id);
+    run_for_ms(6000); /* for so long the log waits for it */
+    fill(300);
+    EXPECT(first_of(leader) > 10);
+    part_network(0);
+    UNTIL(shard_of(away)->stats.snapshots_installed == 1);
+    settle_cluster();
+    EXPECT(shard_of(leader)->pins == 0);
+    uint64_t got = shard_of(leader)->retain_index;
+    fill(300);
+    run_for_ms(200);
+    EXPECT(first_of(leader) > got + 100); /* it has that */
+    node_kill(away, true);                /* the installed state survives */
+    node_start(away);
+    fill(10);
+    settle_cluster();
+}
+
+struct backup {
+    struct node *node;
+    enum error_code code; /* ERROR_UNCERTAIN: not known yet */
+    uint64_t index;       /* of its last entry */
+};
+
+static void note_backup(void *data, struct job *job) {
+    struct backup *backup = data;
+    backup->code = job->code;
+    backup->index = job->committed.applied_index;
+}
+
+static void begin_backup(void *data) {
+    struct backup *backup = data;
+    backup->code = ERROR_UNCERTAIN;
+    EXPECT(shard_pin_backup(shard_of(backup->node), note_backup, backup));
+}
+
+/* libraft asks for a snapshot for the node's neighbour. */
+static void need_snapshot(void *data) {
+    struct node *node = data;
+    struct group_event needed = {.kind = GROUP_SNAPSHOT_NEEDED, .node = node->id % 3 + 1};
+    shard_on_group(shard_of(node), &needed);
+}
+
+static void end_backup(void *data) {
+    shard_unpin_backup(shard_of(data));
+}
+
+/* The commit under way began before some of what a snapshot has to have: it waits for one more. */
+SCENARIO(a_snapshot_has_what_was_applied_before) {
+    found_cluster((struct cluster_options){.n_nodes = 3});
+    struct backup backup = {.node = leader_of(0)};
+    struct shard *shard = shard_of(backup.node);
+    (void)hold_commit(backup.node, true);
+    fill(5);
+    UNTIL(hold_commit(backup.node, true));
+    fill(20);
+    uint64_t applied = shard->state.applied_index;
+    run_in_node(backup.node, begin_backup, &backup);
+    run_for_ms(1000);
+    EXPECT(backup.code == ERROR_UNCERTAIN && shard->pins == 1);
+    (void)hold_commit(backup.node, false);
+    UNTIL(backup.code == ERROR_NONE);
+    EXPECT(backup.index >= applied);
+    run_in_node(backup.node, end_backup, backup.node);
+    UNTIL(shard->pins == 0);
+    run_in_node(backup.node, need_snapshot, backup.node);
+    UNTIL(shard->retain_for != 0); /* it was sent */
+    UNTIL(shard->pins == 0);
+}
+
+static void expect_log_to_be_cut(const struct node *node) {
+    uint64_t before = first_of(node);
+    fill(200);
+    UNTIL(first_of(node) > before);
+}
+
+/* Else no other one could be made. */
+SCENARIO(a_snapshot_that_comes_to_nothing_is_let_go) {
+    found_cluster(small);
+    struct backup backup = {.node = leader_of(0)};
+    fill(5);
+    fail_jobs(backup.node, 1u << JOB_PIN);
+    run_in_node(backup.node, begin_backup, &backup);
+    UNTIL(backup.code == ERROR_NOSPACE);
+    fail_jobs(backup.node, 0);
+    expect_log_to_be_cut(backup.node);
+    hold_jobs(backup.node, true);
+    run_in_node(backup.node, need_snapshot, backup.node);
+    part_network((uint64_t)1 << backup.node->id); /* it is deposed before it has the file */
+    UNTIL(group_role(backup.node->server->groups[0]) != GROUP_LEADER);
+    hold_jobs(backup.node, false);
+    run_for_ms(100);
+    EXPECT(shard_of(backup.node)->pins == 0);
+    part_network(0);
+    settle_cluster();
+    expect_log_to_be_cut(backup.node);
+}
+
+static bool accepts(const struct node *node, struct snapshot_info info, int64_t later) {
+    info.index = (uint64_t)((int64_t)shard_of(node)->state.applied_index + later);
+    return shard_accepts_snapshot(shard_of(node), &info);
+}
+
+/* One that is old, of a leader of the past or for a leader, or while the own one is sent. */
+SCENARIO(snapshots_that_are_not_wanted) {
+    found_cluster(small);
+    struct node *leader = leader_of(0);
+    struct node *node = other_node(leader->id, 0);
+    struct group_server servers[LIMIT_NODES];
+    unsigned n = group_servers(leader->server->groups[0], servers);
+    struct payload *config = group_encode_config(servers, n);
+    uint64_t term = group_term(leader->server->groups[0]);
+    struct snapshot_info info = {
+        .leader_term = term, .term = term, .config_index = 1, .config = payload_slice(config)};
+    EXPECT(accepts(node, info, 100) && !accepts(node, info, 0) && !accepts(leader, info, 100));
+    shard_of(node)->pins++;
+    EXPECT(!accepts(node, info, 100));
+    shard_of(node)->pins--;
+    info.leader_term--;
+    EXPECT(!accepts(node, info, 100));
+    info.leader_term++;
+    info.config = slice_of("x");
+    EXPECT(!accepts(node, info, 100));
+    payload_unref(config);
+}
+
+/* --- when commits come -------------------------------------------------------------------------
+ */
+
+/* One command with many keys, or one that makes a value a little longer. */
+static void change_much(struct talk *talk, unsigned kind) {
+    static const char *const names[] = {"MSET", "DEL", "APPEND long"};
+    static const uint8_t added[1024];
+    char text[4000];
+    int n = snprintf(text, sizeof text, "%s", names[kind]);
+    for (unsigned i = 0; i < 300 && kind < 2; i++) {
+        n += snprintf(text + n, sizeof text - (size_t)n, kind == 0 ? " a%u v" : " b%u", i);
+    }
+    if (kind == 2) {
+        talk_send_value(talk, slice_make(added, sizeof added), text);
+    } else {
+        talk_send(talk, "%s", text);
+    }
+    (void)talk_answer(talk);
+}
+
+/* Changes of many keys, deletes of keys that are not there and changes of a long value are short
+ * entries. What a crash would have to repeat of them stays below the bound all the same, but for
+ * what is applied while a commit ends. */
+SCENARIO(what_a_crash_repeats_is_bounded) {
+    enum { MOST_US = 20000, ROUNDS = 300 };
+    found_cluster((struct cluster_options){.snapshot_log_bytes = 64 * MIB});
+    struct node *node = leader_of(0);
+    const uint64_t *replay_us = &shard_of(node)->state.replay_us;
+    struct talk *talk = talk_to(node->id);
+    node->server->replay.most_us = MOST_US;
+    for (unsigned kind = 0; kind < 3; kind++) {
+        uint64_t largest_us = 0;
+        unsigned commits = 0;
+        for (unsigned i = 0; i < ROUNDS; i++) {
+            uint64_t before_us = *replay_us;
+            change_much(talk, kind);
+            largest_us = *replay_us > largest_us ? *replay_us : largest_us;
+            commits += *replay_us < before_us ? 1 : 0;
+        }
+        EXPECT(largest_us >= MOST_US / 3 && largest_us <= MOST_US + MOST_US / 2);
+        EXPECT(commits >= 3);
+    }
+}
+
+/* Entries that change more than the state machine's cache holds do not stay uncommitted. */
+SCENARIO(a_full_cache_is_committed_early) {
+    enum { TOGETHER = 50 };
+    found_cluster((struct cluster_options){.shard_cache = MIB, .snapshot_log_bytes = 64 * MIB});
+    const struct shard *shard = shard_of(leader_of(0));
+    struct talk *talk = talk_to(leader_of(0)->id);
+    run_for_ms(12000); /* what came before is committed */
+    uint64_t committed = shard->state.committed_index;
+    uint64_t began = kernel_now();
+    for (unsigned i = 0; i < 3000; i++) {
+        send_fill(talk, i);
+        if (i >= TOGETHER) {
+            EXPECT_NEXT("OK", talk);
+        }
+        kernel_run_until(kernel_now() + 100 * SIM_US);
+    }
+    EXPECT(kernel_now() < began + 900 * SIM_MS);
+    EXPECT(shard->state.committed_index > committed + 500);
+}

@@ -1,0 +1,266 @@
+/* Members of a shard's group: voters, standbys and replicas that join. */
+#include <stdio.h>
+#include <string.h>
+
+#include "node/server/cluster.h"
+#include "node/server/state.h"
+#include "raft/group_internal.h"
+#include "tests/sim/scenario.h"
+
+enum { HEARTBEAT_MS = 50, ELECTION_MS = 500 };
+
+static uint64_t bit(const struct node *node) {
+    return (uint64_t)1 << node->id;
+}
+
+struct request {
+    struct node *at;
+    enum cluster_change kind;
+    unsigned subject;
+};
+
+static void give(void *data) {
+    const struct request *request = data;
+    struct error error;
+    EXPECT(server_change_members(request->at->server, request->kind, request->subject, &error) ==
+           ERROR_NONE);
+}
+
+static void change_members(struct node *at, enum cluster_change kind, unsigned subject) {
+    struct request request = {.at = at, .kind = kind, .subject = subject};
+    run_in_node(at, give, &request);
+}
+
+static bool is_there(const struct node *seen_by, const struct node *node,
+                     enum server_presence presence) {
+    return server_presence_of(group_of(seen_by, 0), node->id) == presence;
+}
+
+/* Starts another node, and has it let in. */
+static struct node *add_node(unsigned id) {
+    struct node *node = cluster_node(id);
+    struct node *leader = leader_of(0);
+    node->listed = true;
+    node->joins = true;
+    cluster_reread_files();
+    node_start(node);
+    run_for_ms(200);
+    change_members(leader, CLUSTER_ADD, id);
+    return node;
+}
+
+/* The only voter makes a standby the second one, and dies before the standby hears of it. It cannot
+ * lead again without the vote of a node that takes itself for a standby, and the old leader for
+ * alive. */
+SCENARIO(a_promoted_standby_votes) {
+    found_cluster((struct cluster_options){.n_nodes = 2, .n_founders = 1});
+    struct node *leader = leader_of(0);
+    EXPECT_ANSWER("OK", leader->id, "SET a 1");
+    struct node *other = add_node(2);
+    UNTIL(other->server != NULL && other->server->started && is_there(other, other, STANDBY));
+    net_path(leader->id, other->id)->latency_ns = 200 * SIM_MS;
+    UNTIL(is_there(leader, other, VOTER));
+    part_network(bit(other));
+    run_for_ms(HEARTBEAT_MS);
+    EXPECT(is_there(other, other, STANDBY));
+    node_kill(leader, true);
+    node_start(leader);
+    part_network(0);
+    net_path(leader->id, other->id)->latency_ns = SIM_MS;
+    UNTIL(cluster_leader(0) == leader->id && is_there(other, other, VOTER));
+    EXPECT_ANSWER("1", leader->id, "GET a");
+}
+
+/* Four voters and one to come. A leader proposes the fifth, of which nobody else hears; the next
+ * one wants to take that leader out. Majorities of both configurations can be had without a voter
+ * in common. */
+SCENARIO_SEEDS(a_change_waits_for_an_entry_of_its_term, 2) {
+    found_cluster((struct cluster_options){.n_nodes = 5, .n_founders = 4});
+    struct node *first = leader_of(0);
+    struct node *fifth = add_node(5);
+    UNTIL(is_there(first, fifth, STANDBY));
+    UNTIL(is_there(first, fifth, VOTER));
+    part_network(bit(first) | bit(fifth));
+    UNTIL(cluster_leader(0) != 0 && cluster_leader(0) != first->id);
+    struct node *next = cluster_node(cluster_leader(0));
+    struct node *between = other_node(first->id, next->id);
+    part_network(bit(first) | bit(fifth) | bit(between));
+    change_members(next, CLUSTER_REMOVE, first->id);
+    run_for_ms(10 * ELECTION_MS);
+    part_network(0);
+    UNTIL(cluster_leader(0) != 0);
+    EXPECT_ANSWER("OK", leader_of(0)->id, "SET a 1");
+}
+
+static void hand_over(void *data) {
+    struct node *node = data;
+    EXPECT(group_transfer(node->server->groups[0], server_now(node->server), 0));
+}
+
+/* The standby has the longest log of those that answer, but cannot lead. */
+SCENARIO(a_transfer_goes_to_a_voter) {
+    found_cluster((struct cluster_options){.n_nodes = 3, .n_founders = 2});
+    struct node *leader = leader_of(0);
+    struct node *other = other_node(leader->id, 0);
+    struct node *standby = add_node(3);
+    UNTIL(is_there(leader, standby, STANDBY) &&
+          group_match(group_of(leader, 0), 3) == group_last(group_of(leader, 0)));
+    other->host->disk->faults.holds = true;
+    struct talk *talk = talk_to(leader->id);
+    for (unsigned i = 0; i < 5; i++) {
+        talk_send(talk, "SET a %u", i);
+        run_for_ms(2);
+    }
+    EXPECT(group_match(group_of(leader, 0), 3) > group_match(group_of(leader, 0), other->id));
+    EXPECT(is_there(leader, standby, STANDBY));
+    run_in_node(leader, hand_over, leader);
+    other->host->disk->faults.holds = false;
+    UNTIL(cluster_leader(0) == other->id);
+}
+
+/* Were the log's first entry gone and nothing else, libraft would take a new node for one that has
+ * all it needs. */
+static void cut_first_entry(void *data) {
+    struct node *node = data;
+    struct server *server = node->server;
+    struct group_server servers[LIMIT_NODES];
+    struct payload *config =
+        group_encode_config(servers, group_servers(server->groups[0], servers));
+    group_cut(server->groups[0], server_now(server), 1, 1, payload_slice(config), 0);
+    payload_unref(config);
+    EXPECT(log_state(server->log, 0).first == 1);
+}
+
+SCENARIO(a_joining_node_needs_the_first_entry) {
+    found_cluster((struct cluster_options){.n_nodes = 3, .n_founders = 2});
+    struct node *leader = leader_of(0);
+    run_in_node(leader, cut_first_entry, leader);
+    struct node *added = add_node(3);
+    UNTIL(is_there(leader, added, VOTER));
+    added->member = true;
+    settle_cluster();
+}
+
+/* ---- what a leader proposes ---- */
+
+struct proposal {
+    struct node *leader;
+    unsigned id;
+    enum server_presence presence;
+    bool taken;
+};
+
+static void propose(void *data) {
+    struct proposal *proposal = data;
+    struct server *server = proposal->leader->server;
+    struct group_server servers[LIMIT_NODES];
+    unsigned n = group_servers(server->groups[0], servers);
+    unsigned at = 0;
+    char address[32];
+    snprintf(address, sizeof address, "10.0.0.%u:7201", proposal->id);
+    while (at < n && servers[at].id != proposal->id) {
+        at++;
+    }
+    if (proposal->presence == ABSENT && at < n) {
+        memmove(&servers[at], &servers[at + 1], (--n - at) * sizeof servers[0]);
+    } else if (proposal->presence != ABSENT) {
+        servers[at] = (struct group_server){
+            .id = proposal->id, .address = address, .voter = proposal->presence == VOTER};
+        n = at == n ? n + 1 : n;
+    }
+    struct payload *config = group_encode_config(servers, n);
+    proposal->taken = group_change(server->groups[0], server_now(server), config);
+    payload_unref(config);
+}
+
+static bool is_taken(struct node *leader, unsigned id, enum server_presence presence) {
+    struct proposal proposal = {.leader = leader, .id = id, .presence = presence};
+    run_in_node(leader, propose, &proposal);
+    return proposal.taken;
+}
+
+SCENARIO(one_change_at_a_time) {
+    found_cluster((struct cluster_options){.n_nodes = 5, .n_founders = 3});
+    struct node *first = leader_of(0);
+    struct node *other = other_node(first->id, 0);
+    cluster_node(4)->listed = true;
+    cluster_node(5)->listed = true;
+    EXPECT(!is_taken(other, 4, STANDBY));
+    EXPECT(!is_taken(first, first->id, STANDBY)); /* it has to hand over first */
+    EXPECT(!is_taken(first, first->id, ABSENT));
+    for (unsigned i = 1; i <= 3; i++) {
+        net_path(i, first->id)->latency_ns = 20 * SIM_MS;
+    }
+    EXPECT(is_taken(first, 4, STANDBY));
+    EXPECT(!is_taken(first, 5, STANDBY));
+    UNTIL(!group_is_changing(group_of(first, 0)));
+    EXPECT(is_taken(first, 5, STANDBY));
+}
+
+SCENARIO(a_new_leader_commits_before_it_changes_members) {
+    found_cluster((struct cluster_options){.n_nodes = 4, .n_founders = 3});
+    struct node *first = leader_of(0);
+    struct node *next = other_node(first->id, 0);
+    cluster_node(4)->listed = true;
+    for (unsigned i = 1; i <= 3; i++) {
+        net_path(i, next->id)->latency_ns = 20 * SIM_MS;
+    }
+    EXPECT(cluster_transfer(0, next->id));
+    UNTIL(cluster_leader(0) == next->id);
+    EXPECT(!is_taken(next, 4, STANDBY));
+    (void)leader_of(0);
+    EXPECT(is_taken(next, 4, STANDBY));
+}
+
+/* A standby hears its leader: it helps nobody to depose it, although it is asked by who knows it as
+ * a voter. */
+SCENARIO(a_standby_keeps_its_leader) {
+    found_cluster((struct cluster_options){.n_nodes = 3, .n_founders = 2});
+    struct node *leader = leader_of(0);
+    struct node *other = other_node(leader->id, 0);
+    struct node *standby = add_node(3);
+    UNTIL(standby->server != NULL && standby->server->started &&
+          is_there(standby, standby, STANDBY) && group_leader(group_of(standby, 0)) == leader->id);
+    struct raft_wire wire = {.kind = PEER_MESSAGE_VOTE,
+                             .term = group_term(group_of(leader, 0)) + 1};
+    wire.vote.candidate = other->id;
+    wire.vote.last_index = group_last(group_of(other, 0));
+    wire.vote.last_term = group_term(group_of(other, 0));
+    wire.vote.pre_vote = true;
+    const struct raft_wire *answer = receive_wire(standby, other, &wire);
+    EXPECT(answer->kind == PEER_MESSAGE_VOTE_RESULT && !answer->vote_result.granted);
+}
+
+/* ---- replicas that join with nothing ---- */
+
+/* What it copies names it as a voter, even as the only one: an earlier node had its number. */
+SCENARIO(a_replaced_node_does_not_take_itself_for_another) {
+    found_cluster((struct cluster_options){.n_nodes = 2, .n_founders = 1});
+    struct node *first = leader_of(0);
+    EXPECT_ANSWER("OK", first->id, "SET a 1");
+    struct node *second = add_node(2);
+    UNTIL(is_there(first, second, VOTER));
+    second->member = true;
+    settle_cluster();
+    EXPECT(cluster_transfer(0, second->id));
+    UNTIL(leader_of(0) == second);
+    change_members(second, CLUSTER_REMOVE, first->id);
+    UNTIL(is_there(second, first, ABSENT));
+    first->member = false;
+    node_kill(first, true);
+    disk_wipe(first->host->disk);
+    invariants_forget_node(first);
+    first->joins = true;
+    node_start(first);
+    run_for_ms(200);
+    change_members(second, CLUSTER_ADD, first->id);
+    net_path(second->id, first->id)->latency_ns = 30 * SIM_MS;
+    UNTIL(first->server != NULL && first->server->started && is_there(first, first, VOTER));
+    part_network(bit(first));
+    run_for_ms(10 * ELECTION_MS);
+    EXPECT(group_role(group_of(first, 0)) != GROUP_LEADER);
+    part_network(0);
+    UNTIL(is_there(second, first, VOTER));
+    first->member = true;
+    settle_cluster();
+}

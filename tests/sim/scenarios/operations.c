@@ -1,0 +1,456 @@
+/* The way of an operation to its leader and back: what becomes of it when leaders die, links break,
+ * leadership moves and answers are lost. SET ... NX on keys of their own: what was carried out
+ * twice would answer nil. */
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "node/server/state.h"
+#include "node/shard/router_internal.h"
+#include "raft/messages.h"
+#include "tests/sim/held.h"
+#include "tests/sim/scenario.h"
+
+enum { MANY = 40, TIMEOUT_MS = 5000 };
+
+static const struct cluster_options three = {.n_nodes = 3};
+
+static uint64_t bit(const struct node *node) {
+    return (uint64_t)1 << node->id;
+}
+
+static struct talk *send_sets(const struct node *node, const char *name, unsigned n) {
+    struct talk *talk = talk_to(node->id);
+    for (unsigned i = 0; i < n; i++) {
+        talk_send(talk, "SET %s-%u value NX", name, i);
+    }
+    return talk;
+}
+
+static void expect_all_ok(struct talk *talk, unsigned n) {
+    for (unsigned i = 0; i < n; i++) {
+        EXPECT_NEXT("OK", talk);
+    }
+}
+
+static struct node *next_leader(const struct node *old) {
+    UNTIL(cluster_leader(0) != 0 && cluster_leader(0) != old->id);
+    return leader_of(0);
+}
+
+static uint64_t last_of(const struct node *node) {
+    return group_last(node->server->groups[0]);
+}
+
+static struct router_stats stats_of(const struct node *node) {
+    return router_stats(node->server->router);
+}
+
+/* For less than a second: then the server looks itself. */
+static void refuse_growth(struct node *leader, bool refuses) {
+    leader->server->disk.shard_low[0] = refuses;
+}
+
+SCENARIO(every_node_serves) {
+    found_cluster(three);
+    for (unsigned id = 1; id <= 3; id++) {
+        struct talk *talk = talk_to(id);
+        talk_send(talk, "SET key by-%u", id);
+        talk_send(talk, "GET key"); /* behind it, without waiting for its answer */
+        talk_send(talk, "GET missing");
+        char value[16];
+        snprintf(value, sizeof value, "by-%u", id);
+        EXPECT_NEXT("OK", talk);
+        EXPECT_NEXT(value, talk);
+        EXPECT_NEXT("nil", talk);
+        for (unsigned reader = 1; reader <= 3; reader++) {
+            EXPECT_ANSWER(value, reader, "GET key");
+        }
+    }
+}
+
+/* Behind writes that are under way others gather until they are as many, or for a moment. */
+SCENARIO(writes_gather_behind_others) {
+    found_cluster(three);
+    struct node *leader = leader_of(0);
+    struct talk *talk = talk_to(leader->id);
+    uint64_t before = last_of(leader);
+    part_network(bit(leader));
+    for (unsigned i = 0; i < MANY; i++) {
+        talk_send(talk, "SET key-%u value NX", i);
+        kernel_run_until(kernel_now() + 100 * SIM_US);
+    }
+    run_for_ms(2 * ROUTER_GATHER_MS);
+    EXPECT(last_of(leader) > before + 1 && last_of(leader) < before + MANY / 3);
+    EXPECT(leader->server->router->routes[0].batch.size == 0);
+    part_network(0);
+    expect_all_ok(talk, MANY);
+}
+
+/* --- leaders die ------------------------------------------------------------------------------ */
+
+/* A forwarded write gathers at the leader, which answers a later read of somebody else and dies:
+ * the write is sent to the next one. */
+SCENARIO(a_leader_dies_with_a_gathering_write) {
+    found_cluster(three);
+    struct node *leader = leader_of(0);
+    struct node *origin = other_node(leader->id, 0);
+    struct node *third = other_node(leader->id, origin->id);
+    EXPECT_ANSWER("OK", origin->id, "SET key before");
+    origin->host->disk->faults.holds = true;
+    third->host->disk->faults.holds = true;
+    (void)send_sets(leader, "key", MANY);
+    run_for_ms(5);
+    struct talk *write = talk_to(origin->id);
+    struct talk *read = talk_to(origin->id);
+    talk_send(write, "SET key after");
+    talk_send(read, "GET key");
+    EXPECT_NEXT("before", read);
+    node_kill(leader, false);
+    origin->host->disk->faults.holds = false;
+    third->host->disk->faults.holds = false;
+    EXPECT_NEXT("OK", write);
+    EXPECT_ANSWER("after", origin->id, "GET key");
+}
+
+/* Whatever reached another log by then, each is answered, once, and carried out, once. */
+SCENARIO_SEEDS(a_leader_dies_with_writes_in_flight, 6) {
+    found_cluster(three);
+    struct node *leader = leader_of(0);
+    struct node *origin = other_node(leader->id, 0);
+    struct talk *talk = send_sets(origin, "key", MANY);
+    kernel_run_until(kernel_now() + kernel_random(4 * SIM_MS));
+    node_kill(leader, kernel_random(2) == 0);
+    expect_all_ok(talk, MANY);
+    node_start(leader);
+    settle_cluster();
+    EXPECT_ANSWER("40", origin->id, "DBSIZE");
+}
+
+/* It comes back as a follower, learns that its writes were overwritten, and forwards them. */
+SCENARIO(a_deposed_leader_settles_its_own) {
+    found_cluster(three);
+    struct node *leader = leader_of(0);
+    struct talk *talk = talk_to(leader->id);
+    part_network(bit(leader));
+    for (unsigned i = 0; i < MANY; i++) {
+        talk_send(talk, "SET key-%u value NX", i);
+    }
+    EXPECT_ANSWER("OK", next_leader(leader)->id, "SET other value");
+    EXPECT(talk_answers(talk) == 0);
+    part_network(0);
+    expect_all_ok(talk, MANY);
+    settle_cluster();
+}
+
+/* Its writes of the older term were kept in its log: the newer term commits them, and nobody sends
+ * them again. */
+SCENARIO(leadership_lost_and_regained) {
+    found_cluster(three);
+    struct node *leader = leader_of(0);
+    struct group *group = leader->server->groups[0];
+    uint64_t term = group_term(group);
+    struct talk *talk = talk_to(leader->id);
+    for (unsigned id = 1; id <= 3; id++) {
+        if (id != leader->id) {
+            process_pause(cluster_node(id)->process, 2 * SIM_S);
+        }
+    }
+    for (unsigned i = 0; i < MANY; i++) {
+        talk_send(talk, "SET key-%u value NX", i);
+    }
+    UNTIL(group_role(group) != GROUP_LEADER);
+    expect_all_ok(talk, MANY);
+    EXPECT(group_term(group) > term);
+    settle_cluster();
+}
+
+/* Nobody can tell, and only then: the origin stays cut off until the deadline. */
+SCENARIO(uncertain_only_at_the_deadline) {
+    found_cluster(three);
+    struct node *leader = leader_of(0);
+    struct node *origin = other_node(leader->id, 0);
+    struct talk *write = talk_to(origin->id);
+    struct talk *read = talk_to(origin->id);
+    struct talk *late = talk_to(origin->id);
+    net_path(leader->id, origin->id)->cut = true;
+    talk_send(write, "SET key value");
+    talk_send(read, "GET key");
+    run_for_ms(5);
+    part_network(bit(origin));
+    run_for_ms(1500);
+    talk_send(late, "SET late value");
+    run_for_ms(TIMEOUT_MS - 1600);
+    EXPECT(talk_answers(write) + talk_answers(read) + talk_answers(late) == 0);
+    EXPECT(begins(talk_answer(write), "UNCERTAIN"));
+    EXPECT(begins(talk_answer(read), "NOLEADER"));
+    EXPECT(begins(talk_answer(late), "NOLEADER"));
+    part_network(0);
+    settle_cluster();
+    EXPECT_ANSWER("nil", origin->id, "GET late"); /* -NOLEADER: not carried out */
+}
+
+/* --- links ------------------------------------------------------------------------------------ */
+
+/* Both nodes live on, the link between them breaks: a fence tells which writes arrived. */
+SCENARIO_SEEDS(a_link_breaks_under_writes, 6) {
+    found_cluster(three);
+    struct node *leader = leader_of(0);
+    struct node *origin = other_node(leader->id, 0);
+    uint64_t term = group_term(leader->server->groups[0]);
+    struct talk *talk = talk_to(origin->id);
+    for (unsigned i = 0; i < MANY; i++) {
+        talk_send(talk, "SET key-%u value NX", i);
+        kernel_run_until(kernel_now() + kernel_random(200 * SIM_US));
+        if (i % 10 == 5) {
+            (void)net_reset_some(leader->id, origin->id);
+        }
+    }
+    expect_all_ok(talk, MANY);
+    EXPECT(group_term(leader->server->groups[0]) == term);
+    settle_cluster();
+}
+
+static bool is_reply(unsigned from, unsigned to, const struct peer_message *message) {
+    (void)from;
+    (void)to;
+    return message->type == PEER_MESSAGE_REPLY;
+}
+
+/* The link stays up: writes are answered from the log, refusals and reads are found out by a fence,
+ * long before the deadline. */
+SCENARIO(replies_are_lost) {
+    found_cluster(three);
+    struct node *leader = leader_of(0);
+    struct node *origin = other_node(leader->id, 0);
+    struct talk *refused = talk_to(origin->id);
+    struct talk *read = talk_to(origin->id);
+    lose_messages(is_reply);
+    EXPECT_ANSWER("OK", origin->id, "SET key value NX");
+    refuse_growth(leader, true);
+    talk_send(refused, "SET other value NX");
+    talk_send(read, "GET key");
+    run_for_ms(20);
+    refuse_growth(leader, false);
+    EXPECT(talk_answers(refused) + talk_answers(read) == 0);
+    run_for_ms(ROUTER_SILENCE_MS / 2);
+    lose_messages(NULL);
+    run_for_ms(2 * ROUTER_SILENCE_MS);
+    EXPECT(talk_answers(refused) == 1 && talk_answers(read) == 1);
+    EXPECT_NEXT("OK", refused);
+    EXPECT_NEXT("value", read);
+}
+
+/* -NOSPACE for the first write is lost, the second one is carried out: the first is not sent again
+ * behind it. */
+SCENARIO(a_lost_refusal_keeps_the_order) {
+    found_cluster(three);
+    struct node *leader = leader_of(0);
+    struct node *origin = other_node(leader->id, 0);
+    struct talk *talk = talk_to(origin->id);
+    refuse_growth(leader, true);
+    lose_messages(is_reply);
+    talk_send(talk, "SET key first");
+    run_for_ms(5);
+    refuse_growth(leader, false);
+    talk_send(talk, "SET key second");
+    EXPECT(begins(talk_answer(talk), "NOSPACE") || talk_answers(talk) == 1);
+    lose_messages(NULL);
+    EXPECT_NEXT("OK", talk);
+    EXPECT_ANSWER("second", origin->id, "GET key");
+}
+
+static bool is_forward(unsigned from, unsigned to, const struct peer_message *message) {
+    (void)from;
+    (void)to;
+    return message->type == PEER_MESSAGE_FORWARD;
+}
+
+/* A leader's refusal is late: the operation has been sent to the next leader, for which it must not
+ * count. */
+SCENARIO(a_late_refusal_of_an_earlier_attempt) {
+    found_cluster(three);
+    struct node *leader = leader_of(0);
+    struct node *origin = other_node(leader->id, 0);
+    struct node *next = other_node(leader->id, origin->id);
+    struct talk *talk = talk_to(origin->id);
+    refuse_growth(leader, true);
+    net_path(leader->id, origin->id)->latency_ns = 400 * SIM_MS;
+    talk_send(talk, "SET key value NX");
+    run_for_ms(5);
+    lose_messages(is_forward); /* the next attempt */
+    EXPECT(cluster_transfer(0, next->id));
+    run_for_ms(1000);
+    EXPECT(cluster_leader(0) == next->id && stats_of(origin).resent > 0);
+    lose_messages(NULL);
+    EXPECT_NEXT("OK", talk);
+    EXPECT_ANSWER("value", next->id, "GET key");
+}
+
+/* --- order ------------------------------------------------------------------------------------ */
+
+/* Pipelined writes of one key, each of which answers with the one before. Large ones travel on a
+ * slower priority than small ones. */
+static void expect_order(void (*trouble)(unsigned i)) {
+    found_cluster(three);
+    struct talk *talk = talk_to(other_node(leader_of(0)->id, 0)->id);
+    uint8_t *value = sim_alloc(FORWARD_NORMAL_MAX + 1);
+    talk_send(talk, "SET key 99");
+    for (unsigned i = 0; i < MANY; i++) {
+        bool is_large = trouble == NULL && i % 3 == 1;
+        value[0] = (uint8_t)('0' + i / 10);
+        value[1] = (uint8_t)('0' + i % 10);
+        talk_send_value(talk, slice_make(value, is_large ? FORWARD_NORMAL_MAX + 1 : 2),
+                        "GETSET key");
+        if (trouble != NULL) {
+            trouble(i);
+        }
+    }
+    EXPECT_NEXT("OK", talk);
+    for (int i = -1; i < MANY - 1; i++) {
+        EXPECT(strtol(talk_answer(talk), NULL, 10) == (i < 0 ? 99 : i));
+    }
+}
+
+SCENARIO_SEEDS(large_writes_keep_the_order, 3) {
+    expect_order(NULL);
+}
+
+static void change_leaders(unsigned i) {
+    kernel_run_until(kernel_now() + kernel_random(300 * SIM_US));
+    if (i == MANY / 3) {
+        (void)cluster_transfer(0, other_node(leader_of(0)->id, 0)->id);
+    }
+}
+
+SCENARIO_SEEDS(the_order_survives_a_transfer, 6) {
+    expect_order(change_leaders);
+}
+
+static void kill_leader(unsigned i) {
+    kernel_run_until(kernel_now() + kernel_random(300 * SIM_US));
+    if (i == MANY / 2) {
+        node_kill(leader_of(0), false);
+    }
+}
+
+SCENARIO_SEEDS(the_order_survives_a_leader, 6) {
+    expect_order(kill_leader);
+}
+
+/* The leader refuses some of a stream, and would take others behind them, which are on their way.
+ */
+static void abort_transfer(unsigned i) {
+    struct node *leader = leader_of(0);
+    struct node *origin = other_node(leader->id, 0);
+    struct node *to = other_node(leader->id, origin->id);
+    if (i == 0) {
+        net_path(origin->id, leader->id)->latency_ns = 20 * SIM_MS;
+        process_pause(to->process, SIM_S);
+        EXPECT(cluster_transfer(0, to->id));
+        run_for_ms(400);
+    }
+    run_for_ms(5);
+}
+
+SCENARIO_SEEDS(the_order_survives_a_transfer_that_aborts, 6) {
+    expect_order(abort_transfer);
+}
+
+/* --- leadership moves ------------------------------------------------------------------------- */
+
+SCENARIO_SEEDS(transfers_under_load, 2) {
+    enum { CLIENTS = 12, MOVES = 30 };
+    struct talk *talks[CLIENTS];
+    unsigned moves = 0;
+    uint64_t answers = 0;
+    found_cluster(three);
+    for (unsigned i = 0; i < CLIENTS; i++) {
+        talks[i] = talk_to(1 + i % 3);
+        talk_send(talks[i], "SET key-%u value", i);
+    }
+    for (unsigned ms = 0; ms < MOVES * 40; ms++) {
+        unsigned leader = cluster_leader(0);
+        if (ms % 40 == 0 && leader != 0) {
+            moves += cluster_transfer(0, 1 + leader % 3) ? 1 : 0;
+        }
+        for (unsigned i = 0; i < CLIENTS; i++) {
+            while (talk_answers(talks[i]) > 0) {
+                const char *answer = talk_answer(talks[i]);
+                EXPECT(strcmp(answer, "OK") == 0 || strcmp(answer, "value") == 0);
+                talk_send(talks[i], ++answers % 2 == 0 ? "SET key-%u value" : "GET key-%u", i);
+            }
+        }
+        run_for_ms(1);
+    }
+    EXPECT(moves > 10 && answers > 1000);
+    run_for_ms(1000);
+    for (unsigned id = 1; id <= 3; id++) {
+        struct router_stats stats = stats_of(cluster_node(id));
+        EXPECT(stats.uncertain == 0 && stats.inflight == 0 && stats.inflight_bytes == 0);
+    }
+}
+
+/* Nobody takes it up: it is given up, and writes go on. */
+SCENARIO(a_transfer_that_aborts) {
+    found_cluster(three);
+    struct node *leader = leader_of(0);
+    struct node *to = other_node(leader->id, 0);
+    uint64_t term = group_term(leader->server->groups[0]);
+    struct talk *talk = talk_to(other_node(leader->id, to->id)->id);
+    process_pause(to->process, SIM_S);
+    EXPECT_ANSWER("OK", leader->id, "SET before value"); /* so that `to` has to catch up first */
+    EXPECT(cluster_transfer(0, to->id));
+    talk_send(talk, "SET key value");
+    run_for_ms(20);
+    EXPECT(talk_answers(talk) == 0);
+    EXPECT_NEXT("OK", talk);
+    EXPECT(group_term(leader->server->groups[0]) == term);
+}
+
+/* It waits for the next proposal when its time is over: it must not be called not carried out, and
+ * then be proposed. */
+SCENARIO(a_gathering_write_is_late) {
+    found_cluster((struct cluster_options){.n_nodes = 1});
+    struct node *leader = leader_of(0);
+    leader->host->disk->faults.holds = true;
+    (void)send_sets(leader, "key", MANY);
+    run_for_ms(2 * ROUTER_GATHER_MS);
+    struct talk *talk = talk_to(leader->id);
+    talk_send(talk, "SET late value");
+    run_for_ms(2);
+    EXPECT(leader->server->router->routes[0].batch_commands == 1);
+    process_pause(leader->process, (TIMEOUT_MS + 1000) * SIM_MS);
+    EXPECT(begins(talk_answer(talk), "UNCERTAIN"));
+}
+
+/* --- snapshots -------------------------------------------------------------------------------- */
+
+/* The origin missed so much that it gets a snapshot, which may contain its write: nobody can tell.
+ */
+SCENARIO(a_snapshot_hides_the_outcome) {
+    found_cluster((struct cluster_options){.n_nodes = 3,
+                                           .snapshot_log_bytes = 64 * KIB,
+                                           .trailing_entries = 8,
+                                           .request_timeout_ms = 30000});
+    struct node *leader = leader_of(0);
+    struct node *origin = other_node(leader->id, 0);
+    struct talk *talk = talk_to(origin->id);
+    uint8_t value[8192] = {0};
+    struct talk *filler = talk_to(leader->id);
+    net_path(leader->id, origin->id)->cut = true;
+    talk_send(talk, "SET hidden value NX");
+    run_for_ms(5);
+    part_network(bit(origin));
+    run_for_ms(6000); /* for so long the log waits for it */
+    for (unsigned i = 0; i < 100; i++) {
+        talk_send_value(filler, slice_make(value, sizeof value), "SET fill");
+        EXPECT_NEXT("OK", filler);
+        run_for_ms(20);
+    }
+    EXPECT(talk_answers(talk) == 0);
+    part_network(0);
+    EXPECT(begins(talk_answer(talk), "UNCERTAIN"));
+    EXPECT_ANSWER("value", origin->id, "GET hidden");
+    settle_cluster();
+}

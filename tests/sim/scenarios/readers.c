@@ -1,0 +1,283 @@
+/* Readers: they copy the log, answer reads nearby, and nobody waits for them. */
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "node/server/cluster.h"
+#include "node/server/state.h"
+#include "tests/sim/scenario.h"
+
+enum { ELECTION_MS = 500, FAR_MS = 80 };
+
+struct request {
+    struct node *at;
+    enum cluster_change kind;
+    unsigned subject;
+    bool taken;
+};
+
+static void give(void *data) {
+    struct request *request = data;
+    struct error error;
+    request->taken = server_change_members(request->at->server, request->kind, request->subject,
+                                           &error) == ERROR_NONE;
+}
+
+static bool change_members(struct node *at, enum cluster_change kind, unsigned subject) {
+    struct request request = {.at = at, .kind = kind, .subject = subject};
+    run_in_node(at, give, &request);
+    return request.taken;
+}
+
+static uint64_t bit(const struct node *node) {
+    return (uint64_t)1 << node->id;
+}
+
+static enum server_presence presence_of(const struct node *seen_by, unsigned id) {
+    return server_presence_of(group_of(seen_by, 0), id);
+}
+
+static void set_distance(const struct node *reader, uint64_t ms) {
+    for (unsigned i = 1; i <= cluster_options()->n_nodes; i++) {
+        if (i != reader->id) {
+            net_path(i, reader->id)->distance_ns = ms * SIM_MS;
+            net_path(reader->id, i)->distance_ns = ms * SIM_MS;
+        }
+    }
+}
+
+static bool has_all(const struct node *reader) {
+    const struct node *leader = leader_of(0);
+    return reader->server != NULL && reader->server->started &&
+           reader->server->shards[0].state.applied_index >= group_commit(group_of(leader, 0));
+}
+
+static struct node *add_reader(unsigned id) {
+    struct node *reader = cluster_node(id);
+    reader->listed = true;
+    reader->reads = true;
+    cluster_reread_files();
+    set_distance(reader, FAR_MS);
+    node_start(reader);
+    UNTIL(change_members(leader_of(0), CLUSTER_ADD, id));
+    UNTIL(presence_of(leader_of(0), id) == STANDBY && has_all(reader));
+    return reader;
+}
+
+static struct node *add_voter(unsigned id, struct node *leader) {
+    struct node *node = cluster_node(id);
+    node->listed = true;
+    node->joins = true;
+    cluster_reread_files();
+    node_start(node);
+    UNTIL(change_members(leader, CLUSTER_ADD, id));
+    UNTIL(presence_of(leader, id) == VOTER);
+    node->member = true;
+    return node;
+}
+
+static struct talk *read_at(const struct node *reader, const char *consistency) {
+    struct talk *talk = talk_to(reader->id);
+    talk_send(talk, "CONSISTENCY %s", consistency);
+    EXPECT_NEXT("OK", talk);
+    return talk;
+}
+
+SCENARIO_SEEDS(a_reader_reads_and_never_votes, 3) {
+    found_cluster((struct cluster_options){.n_nodes = 4, .n_founders = 3});
+    EXPECT_ANSWER("OK", leader_of(0)->id, "SET a 1");
+    struct node *reader = add_reader(4);
+    run_for_ms(5000);
+    EXPECT(presence_of(leader_of(0), reader->id) == STANDBY);
+    EXPECT(server_is_reader(leader_of(0)->server, reader->id));
+
+    struct talk *near = read_at(reader, "EVENTUAL");
+    uint64_t began_ns = kernel_now();
+    talk_send(near, "GET a");
+    EXPECT_NEXT("1", near);
+    EXPECT(kernel_now() < began_ns + FAR_MS * SIM_MS);
+
+    /* One's own write is waited for. */
+    struct talk *own = read_at(reader, "SESSION");
+    talk_send(own, "SET a 2");
+    EXPECT_NEXT("OK", own);
+    talk_send(own, "GET a");
+    EXPECT_NEXT("2", own);
+
+    /* With two of three voters gone the reader makes no majority, and still answers. */
+    struct node *leader = leader_of(0);
+    node_kill(leader, false);
+    node_kill(other_node(leader->id, reader->id), false);
+    run_for_ms(10 * ELECTION_MS);
+    EXPECT(cluster_leader(0) == 0);
+    talk_send(near, "GET a");
+    EXPECT_NEXT("2", near);
+}
+
+/* It is asked by who knows an earlier node of its id, which had a vote. */
+SCENARIO(a_reader_never_votes) {
+    found_cluster((struct cluster_options){.n_nodes = 4, .n_founders = 3});
+    struct node *reader = add_reader(4);
+    struct node *other = other_node(leader_of(0)->id, reader->id);
+    part_network(bit(reader));
+    run_for_ms(3 * ELECTION_MS);
+    struct raft_wire wire = {.kind = PEER_MESSAGE_VOTE,
+                             .term = group_term(group_of(reader, 0)) + 1};
+    wire.vote.candidate = other->id;
+    wire.vote.last_index = group_last(group_of(reader, 0)) + 1;
+    wire.vote.last_term = group_term(group_of(reader, 0));
+    const struct raft_wire *said = receive_wire(reader, other, &wire);
+    EXPECT(said->kind != PEER_MESSAGE_VOTE_RESULT);
+    EXPECT(group_term(group_of(reader, 0)) < wire.term);
+}
+
+/* A wrong hint, which the others follow: they elect while the leader still waits for answers. */
+static void take_for_gone(void *data) {
+    const struct node *node = data;
+    struct group *group = node->server->groups[0];
+    group_peer_gone(group, server_now(node->server), group_leader(group));
+}
+
+/* What a reader hears of a leader that was deposed without knowing it is not news. */
+SCENARIO_SEEDS(a_reader_knows_how_old_it_is, 5) {
+    found_cluster((struct cluster_options){.n_nodes = 4, .n_founders = 3});
+    EXPECT_ANSWER("OK", leader_of(0)->id, "SET a 1");
+    struct node *reader = add_reader(4);
+    struct node *first = leader_of(0);
+    struct talk *near = read_at(reader, "EVENTUAL MAXSTALE 600");
+    UNTIL(router_fresh_ms(reader->server->router, 0) > 0);
+    run_for_ms(1000);
+    talk_send(near, "GET a");
+    EXPECT_NEXT("1", near);
+    struct node *second = other_node(first->id, reader->id);
+    struct node *third = cluster_node(1 + 2 + 3 - first->id - second->id);
+    part_network(bit(first) | bit(reader));
+    run_in_node(second, take_for_gone, second);
+    run_in_node(third, take_for_gone, third);
+    UNTIL(cluster_leader(0) != 0 && cluster_leader(0) != first->id);
+    EXPECT_ANSWER("OK", leader_of(0)->id, "SET a 2");
+    run_for_ms(601);
+    talk_send(near, "GET a");
+    EXPECT(begins(talk_answer(near), "STALE"));
+    part_network(0);
+    uint64_t healed_ms = host_monotonic_ns(reader->host) / SIM_MS;
+    UNTIL(router_fresh_ms(reader->server->router, 0) > healed_ms);
+    talk_send(near, "GET a");
+    EXPECT_NEXT("2", near);
+
+    /* Nothing is known after a restart, before a leader has answered. */
+    part_network(bit(reader));
+    node_kill(reader, false);
+    node_start(reader);
+    UNTIL(reader->server != NULL && reader->server->started);
+    near = read_at(reader, "EVENTUAL MAXSTALE 3600000");
+    talk_send(near, "GET a");
+    EXPECT(begins(talk_answer(near), "STALE"));
+}
+
+struct patience {
+    struct node *leader;
+    unsigned node;
+    bool waits;
+};
+
+static void ask_patience(void *data) {
+    struct patience *patience = data;
+    patience->waits = server_level_waits_for(patience->leader->server, patience->node);
+}
+
+static bool level_waits_for(struct node *leader, unsigned node) {
+    struct patience patience = {.leader = leader, .node = node};
+    run_in_node(leader, ask_patience, &patience);
+    return patience.waits;
+}
+
+/* Writes, changes of members and, in the end, the feature level go on without it. */
+SCENARIO_SEEDS(nobody_waits_for_a_reader, 3) {
+    found_cluster((struct cluster_options){.n_nodes = 5, .n_founders = 3});
+    struct node *reader = add_reader(5);
+    node_kill(reader, true);
+    struct node *leader = leader_of(0);
+    EXPECT(level_waits_for(leader, reader->id));
+
+    struct node *fourth = add_voter(4, leader);
+    struct node *gone = other_node(leader->id, fourth->id);
+    EXPECT(change_members(leader, CLUSTER_REMOVE, gone->id));
+    UNTIL(presence_of(leader, gone->id) == ABSENT);
+    gone->member = false;
+    node_kill(gone, false);
+    EXPECT_ANSWER("OK", leader->id, "SET a 1");
+
+    for (unsigned i = 0; i < 610; i++) {
+        run_for_ms(1000);
+    }
+    EXPECT(!level_waits_for(leader, reader->id));
+    EXPECT(level_waits_for(leader, gone->id));
+    node_start(reader);
+    UNTIL(has_all(reader));
+    EXPECT(level_waits_for(leader, reader->id));
+}
+
+static void write_much(const struct node *to, unsigned n) {
+    struct talk *talk = talk_to(to->id);
+    for (unsigned i = 0; i < n; i++) {
+        struct buffer value = {0};
+        char text[40];
+        for (unsigned k = 0; k < 2000; k++) {
+            buffer_put_u64(&value, (uint64_t)i * 2000 + k);
+        }
+        snprintf(text, sizeof text, "SET key-%u", i % 100);
+        talk_send_value(talk, buffer_slice(&value), text);
+        buffer_free(&value);
+        EXPECT_NEXT("OK", talk);
+    }
+}
+
+/* A disk that lied, or an old copy of it: what the reader had acknowledged is gone. It gets that
+ * back, and nobody steps down for it. */
+SCENARIO_SEEDS(a_reader_comes_back_with_old_data, 3) {
+    found_cluster((struct cluster_options){.n_nodes = 4, .n_founders = 3});
+    struct node *leader = leader_of(0);
+    struct node *reader = add_reader(4);
+    run_for_ms(1000);
+    reader->host->disk->faults.survives = 0;
+    reader->host->disk->faults.lies = true;
+    for (unsigned i = 0; i < 5; i++) {
+        EXPECT_ANSWER("OK", leader->id, "SET a %u", i);
+    }
+    UNTIL(has_all(reader));
+    run_for_ms(300);
+    node_kill(reader, true);
+    reader->host->disk->faults.lies = false;
+    uint64_t term = group_term(group_of(leader, 0));
+    node_start(reader);
+    UNTIL(has_all(reader));
+    EXPECT(group_term(group_of(leader, 0)) == term);
+    struct talk *near = read_at(reader, "EVENTUAL");
+    talk_send(near, "GET a");
+    EXPECT_NEXT("4", near);
+}
+
+/* Its link takes minutes for what a shard holds. Writes go on, the log is cut, and a node that is
+ * to vote gets its copy first. */
+SCENARIO_SEEDS(a_slow_reader_gives_way, 2) {
+    found_cluster((struct cluster_options){
+        .n_nodes = 5, .n_founders = 3, .trailing_entries = 16, .snapshot_log_bytes = 256 * KIB});
+    struct node *reader = add_reader(5);
+    struct node *leader = leader_of(0);
+    part_network(bit(reader));
+    write_much(leader, 300);
+    UNTIL(log_state(leader->server->log, 0).first > 100);
+    for (unsigned i = 1; i < 5; i++) {
+        net_path(i, reader->id)->bytes_per_s = 20000;
+    }
+    part_network(0);
+    UNTIL(leader->server->status.shards[0].snapshot.sending);
+
+    (void)add_voter(4, leader);
+    EXPECT(!has_all(reader));
+    for (unsigned i = 1; i < 5; i++) {
+        net_path(i, reader->id)->bytes_per_s = 0;
+    }
+    UNTIL(has_all(reader));
+}

@@ -1,0 +1,250 @@
+/* Reads that a replica answers by itself, and operations that wait for a state machine: what they
+ * promise while the replica is cut off, behind, or does not get on. */
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "node/server/state.h"
+#include "tests/sim/held.h"
+#include "tests/sim/scenario.h"
+
+enum { TIMEOUT_MS = 5000 };
+
+static const struct cluster_options three = {.n_nodes = 3};
+
+static uint64_t bit(const struct node *node) {
+    return (uint64_t)1 << node->id;
+}
+
+/* A connection whose reads have this consistency. */
+static struct talk *reader_at(const struct node *node, const char *consistency) {
+    struct talk *talk = talk_to(node->id);
+    talk_send(talk, "CONSISTENCY %s", consistency);
+    EXPECT_NEXT("OK", talk);
+    return talk;
+}
+
+static void expect_eventual(const struct node *node, unsigned most_ms, const char *answer) {
+    char consistency[40];
+    snprintf(consistency, sizeof consistency, "EVENTUAL MAXSTALE %u", most_ms);
+    struct talk *talk = reader_at(node, most_ms > 0 ? consistency : "EVENTUAL");
+    talk_send(talk, "GET key");
+    run_for_ms(5);
+    EXPECT(talk_answers(talk) == 1);
+    EXPECT(begins(talk_answer(talk), answer));
+}
+
+/* What the connection has seen, for another one. */
+static void take_position(struct talk *talk, char consistency[200]) {
+    talk_send(talk, "TOKEN");
+    snprintf(consistency, 200, "SESSION %s", talk_answer(talk));
+}
+
+/* --- eventual --------------------------------------------------------------------------------- */
+
+SCENARIO(a_follower_that_is_cut_off_says_how_old_it_is) {
+    found_cluster(three);
+    struct node *leader = leader_of(0);
+    struct node *follower = other_node(leader->id, 0);
+    EXPECT_ANSWER("OK", leader->id, "SET key old");
+    run_for_ms(200);
+    expect_eventual(follower, 100, "old");
+    part_network(bit(follower));
+    EXPECT_ANSWER("OK", leader->id, "SET key new");
+    struct talk *linearizable = talk_to(follower->id);
+    talk_send(linearizable, "GET key");
+    run_for_ms(300);
+    expect_eventual(follower, 1000, "old");
+    expect_eventual(follower, 200, "STALE");
+    run_for_ms(1000);
+    expect_eventual(follower, 1000, "STALE");
+    expect_eventual(follower, 0, "old");
+    EXPECT(begins(talk_answer(linearizable), "NOLEADER"));
+    part_network(0);
+    run_for_ms(5000);
+    expect_eventual(follower, 100, "new");
+}
+
+/* It goes by when a majority last followed it. */
+SCENARIO(a_leader_that_is_cut_off_says_how_old_it_is) {
+    found_cluster(three);
+    struct node *leader = leader_of(0);
+    EXPECT_ANSWER("OK", leader->id, "SET key old");
+    run_for_ms(200);
+    expect_eventual(leader, 100, "old");
+    part_network(bit(leader));
+    run_for_ms(200);
+    EXPECT(group_role(leader->server->groups[0]) == GROUP_LEADER);
+    expect_eventual(leader, 100, "STALE");
+    expect_eventual(leader, 0, "old");
+}
+
+/* A replica that hears its leader and does not apply is as old as what it has applied. */
+SCENARIO(contact_without_progress_is_stale) {
+    found_cluster(three);
+    struct node *leader = leader_of(0);
+    struct node *follower = other_node(leader->id, 0);
+    EXPECT_ANSWER("OK", leader->id, "SET key old");
+    run_for_ms(200);
+    hold_entries(follower, true);
+    EXPECT_ANSWER("OK", leader->id, "SET key new");
+    run_for_ms(500);
+    expect_eventual(follower, 300, "STALE");
+    expect_eventual(follower, 0, "old");
+    hold_entries(follower, false);
+    run_for_ms(1500);
+    expect_eventual(follower, 100, "new");
+}
+
+/* The time of the start is no contact. */
+SCENARIO(a_start_is_no_contact) {
+    found_cluster(three);
+    struct node *leader = leader_of(0);
+    struct node *follower = other_node(leader->id, 0);
+    EXPECT_ANSWER("OK", leader->id, "SET key old");
+    settle_cluster();
+    node_stop(follower);
+    UNTIL(follower->state == NODE_DOWN);
+    part_network(bit(follower));
+    node_start(follower);
+    UNTIL(follower->server != NULL && follower->server->started);
+    expect_eventual(follower, 100000, "STALE");
+    expect_eventual(follower, 0, "old");
+}
+
+/* A node that has nothing yet does not answer that there is nothing. */
+SCENARIO(a_node_without_state_does_not_answer) {
+    found_cluster(three);
+    struct node *leader = leader_of(0);
+    uint64_t *applied = &leader->server->shards[0].state.applied_index;
+    uint64_t before = *applied;
+    struct talk *talk = reader_at(leader, "EVENTUAL");
+    *applied = 0;
+    talk_send(talk, "GET key");
+    EXPECT(begins(talk_answer(talk), "STALE"));
+    *applied = before;
+}
+
+/* --- sessions --------------------------------------------------------------------------------- */
+
+/* Whichever node it wrote through. */
+SCENARIO(a_session_waits_for_what_it_has_seen) {
+    char consistency[200];
+    found_cluster(three);
+    struct node *behind = other_node(leader_of(0)->id, 0);
+    for (unsigned id = 1; id <= 3; id++) {
+        struct talk *writer = talk_to(id);
+        part_network(id != behind->id ? bit(behind) : 0);
+        talk_send(writer, "SET key by-%u", id);
+        EXPECT_NEXT("OK", writer);
+        take_position(writer, consistency);
+        struct talk *reader = reader_at(behind, consistency);
+        talk_send(reader, "GET key");
+        run_for_ms(300);
+        EXPECT(talk_answers(reader) == (id == behind->id ? 1 : 0));
+        part_network(0);
+        EXPECT(talk_answer(reader)[3] == (char)('0' + id));
+    }
+}
+
+SCENARIO(a_session_never_goes_back) {
+    char consistency[200];
+    found_cluster(three);
+    struct node *leader = leader_of(0);
+    struct node *behind = other_node(leader->id, 0);
+    struct node *ahead = other_node(leader->id, behind->id);
+    EXPECT_ANSWER("OK", leader->id, "SET key old");
+    run_for_ms(200);
+    struct talk *before = reader_at(behind, "SESSION");
+    part_network(bit(behind));
+    EXPECT_ANSWER("OK", leader->id, "SET key new");
+    run_for_ms(100);
+    struct talk *reader = reader_at(ahead, "SESSION");
+    talk_send(reader, "GET key");
+    EXPECT_NEXT("new", reader);
+    take_position(reader, consistency);
+    struct talk *late = reader_at(behind, consistency);
+    talk_send(late, "GET key");
+    run_for_ms(TIMEOUT_MS - 100);
+    EXPECT(talk_answers(late) == 0);
+    EXPECT(begins(talk_answer(late), "STALE"));
+    talk_send(before, "GET key"); /* for what it has not seen it need not wait */
+    EXPECT_NEXT("old", before);
+}
+
+/* Pipelined reads with writes going on around them: what they see only grows, in their order. */
+SCENARIO_SEEDS(pipelined_reads_only_go_forward, 3) {
+    enum { READS = 60 };
+    found_cluster(three);
+    struct node *leader = leader_of(0);
+    struct talk *writer = talk_to(leader->id);
+    struct talk *reader = reader_at(other_node(leader->id, 0), "SESSION");
+    long seen = 0;
+    for (unsigned i = 0; i < READS; i++) {
+        talk_send(writer, "INCR key");
+        talk_send(reader, "GET key");
+        run_for_ms(1);
+    }
+    for (unsigned i = 0; i < READS; i++) {
+        long next = strtol(talk_answer(reader), NULL, 10);
+        EXPECT(next >= seen);
+        seen = next;
+    }
+    EXPECT(seen > READS / 2);
+}
+
+/* --- state machines that do not get on -------------------------------------------------------- */
+
+/* Reads end at their deadline all the same; their bound is that of the answer, not of the question.
+ */
+SCENARIO(reads_of_a_hanging_machine) {
+    found_cluster(three);
+    struct node *leader = leader_of(0);
+    struct node *follower = other_node(leader->id, 0);
+    EXPECT_ANSWER("OK", leader->id, "SET key value");
+    run_for_ms(200);
+    struct talk *eventual = reader_at(leader, "EVENTUAL");
+    struct talk *behind = reader_at(leader, "EVENTUAL");
+    struct talk *linearizable = talk_to(leader->id);
+    hold_jobs(leader, true);
+    talk_send(eventual, "GET key");
+    talk_send(linearizable, "GET key");
+    run_for_ms(5);
+    talk_send(behind, "GET key");
+    EXPECT(begins(talk_answer(eventual), "BUSY"));
+    EXPECT(begins(talk_answer(behind), "BUSY"));
+    EXPECT(begins(talk_answer(linearizable), "BUSY"));
+    hold_jobs(leader, false);
+    run_for_ms(100);
+    expect_eventual(leader, 0, "value");
+    EXPECT(router_stats(leader->server->router).inflight_bytes == 0);
+
+    struct talk *bounded = reader_at(follower, "EVENTUAL MAXSTALE 200");
+    part_network(bit(follower));
+    hold_jobs(follower, true);
+    talk_send(bounded, "GET key");
+    run_for_ms(300);
+    EXPECT(talk_answers(bounded) == 0);
+    hold_jobs(follower, false);
+    EXPECT(begins(talk_answer(bounded), "STALE"));
+}
+
+/* It must not answer from before what was acknowledged elsewhere: the reads wait, and are answered
+ * when it goes on. */
+SCENARIO(reads_behind_a_stalled_machine) {
+    found_cluster(three);
+    struct node *leader = leader_of(0);
+    struct node *origin = other_node(leader->id, 0);
+    EXPECT_ANSWER("OK", leader->id, "SET key old");
+    hold_jobs(leader, true);
+    EXPECT_ANSWER("OK", origin->id, "SET key new"); /* the origin applies it */
+    struct talk *read = talk_to(leader->id);
+    talk_send(read, "GET key");
+    run_for_ms(5);
+    hold_entries(leader, true);
+    hold_jobs(leader, false);
+    run_for_ms(100);
+    EXPECT(talk_answers(read) == 0);
+    hold_entries(leader, false);
+    EXPECT_NEXT("new", read);
+}

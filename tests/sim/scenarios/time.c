@@ -1,0 +1,260 @@
+/* Cluster time: who tells it after elections, restarts and with clocks that are wrong, and when
+ * keys expire. That times in the log never fall is looked at in every run (origins.c). */
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "node/server/state.h"
+#include "raft/messages.h"
+#include "tests/sim/held.h"
+#include "tests/sim/scenario.h"
+
+#define HOUR_MS UINT64_C(3600000)
+
+static const struct cluster_options three = {.n_nodes = 3};
+
+static struct shard *shard_of(const struct node *node) {
+    return &node->server->shards[0];
+}
+
+static uint64_t wall_ms_of(const struct node *node) {
+    return host_wall_ns(node->host) / SIM_MS;
+}
+
+struct reading {
+    struct node *node;
+    uint64_t ms;
+};
+
+static void read_time(void *data) {
+    struct reading *reading = data;
+    reading->ms = shard_time_ms(shard_of(reading->node));
+}
+
+/* Cluster time as the node knows it. */
+static uint64_t time_ms_of(struct node *node) {
+    struct reading reading = {.node = node};
+    run_in_node(node, read_time, &reading);
+    return reading.ms;
+}
+
+static long ttl_of(const struct node *node, const char *key) {
+    return strtol(ask(node->id, "PTTL %s", key), NULL, 10);
+}
+
+static void step_walls(uint64_t ms) {
+    for (unsigned id = 1; id <= 3; id++) {
+        host_get(id)->wall_offset_ms += ms;
+    }
+}
+
+static void kill_all(void) {
+    for (unsigned id = 1; id <= 3; id++) {
+        node_kill(cluster_node(id), true);
+    }
+}
+
+static void start_all(void) {
+    for (unsigned id = 1; id <= 3; id++) {
+        node_start(cluster_node(id));
+    }
+}
+
+/* The first leader of a new cluster takes the median of the walls. */
+SCENARIO(the_first_clock_is_the_median_wall) {
+    host_get(2)->wall_offset_ms += 5000;
+    host_get(3)->wall_offset_ms += 250 * HOUR_MS;
+    found_cluster(three);
+    EXPECT_ANSWER("OK", leader_of(0)->id, "SET key value");
+    uint64_t clock_ms = shard_of(leader_of(0))->state.clock_ms;
+    uint64_t least_ms = wall_ms_of(cluster_node(1));
+    EXPECT(clock_ms + 1000 > least_ms && clock_ms <= least_ms + 5000);
+}
+
+/* It carries the time on, although its wall is a year ahead or behind: a key neither dies nor comes
+ * back. */
+SCENARIO(a_new_leader_with_a_skewed_wall) {
+    found_cluster(three);
+    struct node *leader = leader_of(0);
+    EXPECT_ANSWER("OK", leader->id, "SET key value PX 60000");
+    long before_ms = ttl_of(leader, "key");
+    uint64_t began = kernel_now();
+    host_get(leader->id % 3 + 1)->wall_offset_ms += 8760 * HOUR_MS;
+    host_get((leader->id + 1) % 3 + 1)->wall_offset_ms -= 8760 * HOUR_MS;
+    node_kill(leader, true);
+    UNTIL(cluster_leader(0) != 0 && cluster_leader(0) != leader->id);
+    struct node *next = leader_of(0);
+    EXPECT_ANSWER("OK", next->id, "SET other value");
+    long passed_ms = (long)((kernel_now() - began) / SIM_MS);
+    long lost_ms = before_ms - ttl_of(next, "key");
+    EXPECT(lost_ms <= passed_ms + 20 && lost_ms >= passed_ms - 100);
+}
+
+/* By more than messages can have been late: it is so no longer. */
+SCENARIO(a_follower_that_is_ahead_falls_back) {
+    found_cluster(three);
+    struct node *leader = leader_of(0);
+    struct node *ahead = other_node(leader->id, 0);
+    run_for_ms(1000);
+    shard_of(ahead)->clock.base_ms += 5000;
+    run_for_ms(1000);
+    uint64_t time_ms = time_ms_of(leader);
+    EXPECT(time_ms_of(ahead) + 200 > time_ms && time_ms_of(ahead) < time_ms + 400);
+}
+
+/* For a while nobody gets a batch, while probes pass: a leader could confirm reads long before its
+ * first tick is committed. */
+static uint64_t batches_pass_at;
+
+static bool is_early_batch(unsigned from, unsigned to, const struct peer_message *message) {
+    struct raft_wire wire;
+    (void)from;
+    (void)to;
+    if (message->type != PEER_MESSAGE_APPEND ||
+        !raft_wire_decode(message->type, message->header, &wire)) {
+        return false;
+    }
+    for (unsigned i = 0; i < wire.append.n; i++) {
+        if (wire.append.entries[i].kind == LOG_ENTRY_COMMAND) {
+            batches_pass_at = batches_pass_at == 0 ? kernel_now() + 200 * SIM_MS : batches_pass_at;
+            return kernel_now() < batches_pass_at;
+        }
+    }
+    return false;
+}
+
+/* Asks for a key through all nodes before there is a leader: none may see it. */
+static void expect_gone(const char *key) {
+    struct talk *talks[4] = {NULL};
+    lose_messages(is_early_batch);
+    for (unsigned id = 1; id <= 3; id++) {
+        if (cluster_node(id)->state == NODE_UP) {
+            UNTIL(cluster_node(id)->server != NULL && cluster_node(id)->server->started);
+            talks[id] = talk_to(id);
+            talk_send(talks[id], "GET %s", key);
+        }
+    }
+    for (unsigned id = 1; id <= 3; id++) {
+        if (talks[id] != NULL) {
+            EXPECT_NEXT("nil", talks[id]);
+        }
+    }
+    EXPECT(batches_pass_at > 0);
+    lose_messages(NULL);
+}
+
+/* For an hour: time has passed, by the walls. */
+SCENARIO(the_whole_cluster_was_down) {
+    found_cluster(three);
+    struct node *leader = leader_of(0);
+    EXPECT_ANSWER("OK", leader->id, "SET short value PX 60000");
+    EXPECT_ANSWER("OK", leader->id, "SET long value PX 7200000");
+    run_for_ms(100);
+    kill_all();
+    step_walls(HOUR_MS);
+    start_all();
+    expect_gone("short");
+    long ttl_ms = ttl_of(leader_of(0), "long");
+    EXPECT(ttl_ms > 3500000 && ttl_ms <= 3600000);
+}
+
+/* What the walls did while the cluster was up does not count when all have been down, but only what
+ * has passed since. It is in the files already: a power failure does not forget it. */
+SCENARIO(walls_that_were_stepped_before_all_were_down) {
+    found_cluster(three);
+    EXPECT_ANSWER("OK", leader_of(0)->id, "SET key value PX 600000");
+    step_walls(HOUR_MS);
+    EXPECT_ANSWER("OK", leader_of(0)->id, "SET other value");
+    run_for_ms(3000);
+    kill_all();
+    step_walls(60000);
+    start_all();
+    UNTIL(cluster_leader(0) != 0);
+    EXPECT_ANSWER("OK", leader_of(0)->id, "SET other value");
+    long ttl_ms = ttl_of(leader_of(0), "key");
+    EXPECT(ttl_ms > 510000 && ttl_ms <= 540000);
+}
+
+/* The only node that was there all the time knows how long the others were away: its clock needs no
+ * wall, but nobody has ticked meanwhile. */
+SCENARIO(no_majority_for_longer_than_a_key_lives) {
+    found_cluster(three);
+    struct node *leader = leader_of(0);
+    EXPECT_ANSWER("OK", leader->id, "SET key value PX 2000");
+    run_for_ms(100);
+    node_kill(leader, true);
+    node_kill(other_node(leader->id, 0), true);
+    run_for_ms(2500);
+    node_start(leader);
+    expect_gone("key");
+}
+
+enum { HERD = 3 * MACHINE_PURGE_STEP + 100 };
+
+/* Keys that all fall due at the same time. */
+static void set_herd(const struct node *node, uint64_t due_ms) {
+    struct talk *talk = talk_to(node->id);
+    for (unsigned i = 0; i < HERD; i++) {
+        talk_send(talk, "SET herd-%u value PXAT %llu", i, (unsigned long long)due_ms);
+        while (talk_answers(talk) > 0) {
+            EXPECT_NEXT("OK", talk);
+        }
+        if (i % 32 == 31 || i + 1 == HERD) {
+            for (unsigned k = 0; k <= i % 32; k++) {
+                EXPECT_NEXT("OK", talk);
+            }
+        }
+    }
+}
+
+/* One tick does not remove that many, but no answer comes before the last one has. */
+SCENARIO(a_herd_is_gone_after_all_were_down) {
+    char last[16];
+    found_cluster(three);
+    struct node *leader = leader_of(0);
+    EXPECT_ANSWER("OK", leader->id, "SET first value PX 60000");
+    set_herd(leader, time_ms_of(leader) + 120000);
+    kill_all();
+    step_walls(HOUR_MS);
+    start_all();
+    snprintf(last, sizeof last, "herd-%d", HERD - 1);
+    expect_gone(last);
+    EXPECT(shard_of(leader_of(0))->state.keys == 0);
+}
+
+/* Tick follows tick as fast as they are applied. */
+SCENARIO(a_herd_expires_at_once) {
+    found_cluster(three);
+    struct node *leader = leader_of(0);
+    uint64_t due_ms = time_ms_of(leader) + 20000;
+    set_herd(leader, due_ms);
+    EXPECT(shard_of(leader)->state.keys == HERD);
+    UNTIL(time_ms_of(leader) >= due_ms);
+    run_for_ms(150);
+    EXPECT(shard_of(leader)->state.keys == 0);
+    settle_cluster();
+}
+
+/* Nothing is written and nothing expires, so no entry comes; what is left of a key's time shrinks
+ * all the same. When it is over a tick removes the key, on every replica. */
+SCENARIO(time_passes_while_nothing_happens) {
+    found_cluster(three);
+    struct node *leader = leader_of(0);
+    EXPECT_ANSWER("OK", leader->id, "SET key value PX 60000");
+    EXPECT_ANSWER("OK", leader->id, "SET stays value");
+    run_for_ms(1000);
+    uint64_t applied = shard_of(leader)->state.applied_index;
+    run_for_ms(29000);
+    for (unsigned id = 1; id <= 3; id++) {
+        long ttl_ms = ttl_of(cluster_node(id), "key");
+        EXPECT(ttl_ms >= 29800 && ttl_ms <= 30100);
+    }
+    EXPECT(shard_of(leader)->state.applied_index == applied);
+    run_for_ms(30200);
+    for (unsigned id = 1; id <= 3; id++) {
+        EXPECT(shard_of(cluster_node(id))->state.keys == 1);
+    }
+    applied = shard_of(leader)->state.applied_index;
+    run_for_ms(1000);
+    EXPECT(shard_of(leader)->state.applied_index == applied);
+    settle_cluster();
+}

@@ -1,0 +1,159 @@
+#include "tests/sim/upgrades.h"
+
+#include "node/machine/machine.h"
+#include "node/process/release.h"
+#include "node/server/cluster.h"
+#include "node/server/state.h"
+#include "tests/sim/uv.h"
+
+enum { OLD = MACHINE_LEVEL_MAX - 1, NEW = MACHINE_LEVEL_MAX, AFTER_MS = 5000 };
+
+static bool enabled;
+static bool healing;
+static bool is_ordered; /* now, whatever the time: nobody goes back from here on */
+static bool is_timed;   /* AFTER_MS after the last upgrade: neither */
+static uint64_t upgraded_at[SIM_NODES + 1]; /* when each last came with a newer release */
+static uint64_t order_again_at;
+
+/* The release that a process is of; the simulator itself knows all. */
+uint32_t release_level(void) {
+    const struct process *process = process_current();
+    return process != NULL && process->node != NULL ? process->node->release : NEW;
+}
+
+const char *release_name(void) {
+    return release_level() == OLD ? "old" : "new";
+}
+
+void upgrades_start(bool wanted) {
+    enabled = wanted;
+    for (unsigned i = 1; i <= cluster_options()->n_nodes; i++) {
+        cluster_node(i)->release = wanted ? OLD : NEW;
+    }
+}
+
+void upgrades_on_start(struct node *node) {
+    bool may_go_back = !healing && !is_ordered && !is_timed;
+    bool changes = may_go_back ? kernel_random(2) == 0 : node->release == OLD;
+    if (!enabled || node->starts == 1 || !changes) {
+        return;
+    }
+    cover(node->release == OLD ? "nodes upgraded" : "nodes that go back to the release before");
+    node->release = node->release == OLD ? NEW : OLD;
+    if (node->release == NEW) {
+        upgraded_at[node->id] = kernel_now();
+    }
+    sim_log("n%u comes with release %s", node->id, node->release == OLD ? "old" : "new");
+}
+
+/* ---- orders ---- */
+
+static bool all_are_new(void) {
+    for (unsigned i = 1; i <= cluster_options()->n_nodes; i++) {
+        if (cluster_node(i)->listed && cluster_node(i)->release == OLD) {
+            return false;
+        }
+    }
+    return true;
+}
+
+static void give_order(void *data) {
+    struct node *node = data;
+    struct error error = {0};
+    struct buffer reply = {0};
+    struct level_request request = {.kind = LEVEL_RAISE, .level = NEW};
+    if (node->server == NULL || !all_are_new()) {
+        return;
+    }
+    if (is_timed || kernel_random(2) == 0) {
+        request = (struct level_request){.kind = LEVEL_AFTER, .after_ms = AFTER_MS};
+    }
+    enum error_code code = server_order_level(node->server, &request, &reply, 2, &error);
+    buffer_free(&reply);
+    sim_log("n%u told to use level %d %s: %s", node->id, NEW,
+            request.kind == LEVEL_RAISE ? "now" : "later",
+            code == ERROR_NONE ? "OK" : error.message);
+    if (code != ERROR_NONE) {
+        return;
+    }
+    cover(request.kind == LEVEL_RAISE ? "feature levels ordered" : "feature levels that wait");
+    is_ordered = is_ordered || request.kind == LEVEL_RAISE;
+    is_timed = is_timed || request.kind == LEVEL_AFTER;
+    for (unsigned i = 1; i <= cluster_options()->n_nodes; i++) {
+        cluster_node(i)->release = NEW; /* what comes later has it, too */
+    }
+}
+
+void upgrades_strike(void) {
+    struct node *node = cluster_node(cluster_some_member());
+    if (node->server != NULL && kernel_random(3) == 0) {
+        uv_loop_signal(node->process, give_order, node);
+    } else {
+        node_stop(node);
+    }
+}
+
+/* ---- what must hold ---- */
+
+/* Who is still to be added, or was removed, holds nobody up. */
+static bool is_time(const struct node *node) {
+    struct group_server servers[LIMIT_NODES];
+    unsigned n = group_servers(node->server->groups[0], servers);
+    uint64_t newest = 0;
+    for (unsigned i = 0; i < n; i++) {
+        uint64_t at = upgraded_at[servers[i].id];
+        newest = at > newest ? at : newest;
+    }
+    return is_timed && kernel_now() >= newest + (AFTER_MS - 20) * SIM_MS; /* clocks drift */
+}
+
+void upgrades_check(const struct node *node) {
+    if (!enabled || is_ordered) {
+        return;
+    }
+    for (unsigned i = 0; i < cluster_options()->n_shards; i++) {
+        if (node->server->shards[i].state.level == NEW && !is_time(node)) {
+            sim_fail("LEVEL node %u uses level %d of shard %u before its time", node->id, NEW, i);
+        }
+    }
+}
+
+void upgrades_heal(void) {
+    healing = true;
+}
+
+static bool uses_new(const struct node *node) {
+    for (unsigned i = 0; i < cluster_options()->n_shards; i++) {
+        if (node->server == NULL || node->server->shards[i].state.level != NEW) {
+            return false;
+        }
+    }
+    return true;
+}
+
+bool upgrades_are_done(void) {
+    for (unsigned i = 1; i <= cluster_options()->n_nodes && enabled && healing; i++) {
+        if (cluster_node(i)->member && !uses_new(cluster_node(i))) {
+            return false;
+        }
+    }
+    return true;
+}
+
+void upgrades_watch(void) {
+    if (upgrades_are_done()) {
+        return;
+    }
+    for (unsigned i = 1; i <= cluster_options()->n_nodes; i++) {
+        struct node *node = cluster_node(i);
+        if (node->listed && node->release == OLD) {
+            node_stop(node);
+            order_again_at = kernel_now() + kernel_random(5 * SIM_S);
+        }
+    }
+    struct node *node = cluster_node(cluster_some_member());
+    if (kernel_now() >= order_again_at && node->server != NULL) {
+        order_again_at = kernel_now() + SIM_S;
+        uv_loop_signal(node->process, give_order, node);
+    }
+}

@@ -1,0 +1,156 @@
+/* Slow operations of each project: what is kept, what others hear, and that it has an end. */
+#include "node/history/slow_log.h"
+
+#include <stdio.h>
+
+#include "tests/unit/test.h"
+
+struct fixture {
+    struct slow_log *log;
+    struct slow_log *other; /* of another node */
+    struct buffer news;
+    struct slow_operation found[SLOW_PROJECTS * SLOW_KEPT];
+};
+
+static int setup(void **state) {
+    struct fixture *f = mem_zalloc(1, sizeof *f);
+    f->log = slow_log_new(1);
+    f->other = slow_log_new(2);
+    *state = f;
+    return 0;
+}
+
+static int teardown(void **state) {
+    struct fixture *f = *state;
+    slow_log_free(f->log);
+    slow_log_free(f->other);
+    buffer_free(&f->news);
+    mem_free(f);
+    return 0;
+}
+
+static void add(struct fixture *f, const char *project, const char *key, uint64_t duration_us) {
+    struct buffer words = {0};
+    slow_log_put_word(&words, slice_of("get"));
+    slow_log_put_word(&words, slice_of(key));
+    slow_log_add(f->log, &(struct slow_operation){.at_ms = 7000,
+                                                  .duration_us = duration_us,
+                                                  .project = slice_of(project),
+                                                  .client = slice_of("10.0.0.1:5"),
+                                                  .name = slice_of("app"),
+                                                  .n_words = 2,
+                                                  .words = buffer_slice(&words)});
+    buffer_free(&words);
+}
+
+static unsigned list(struct fixture *f, const struct slow_log *log, const char *project) {
+    return slow_log_list(log, slice_of(project), f->found, SLOW_PROJECTS * SLOW_KEPT);
+}
+
+static void check_word(const struct slow_operation *operation, unsigned at, const char *text) {
+    struct reader words = reader_make(operation->words);
+    struct slice word = {0};
+    for (unsigned i = 0; i <= at; i++) {
+        word = reader_bytes(&words);
+    }
+    assert_int_equal(word.size, strlen(text));
+    assert_memory_equal(word.data, text, word.size);
+}
+
+TEST_WITH(projects_see_their_own, setup, teardown) {
+    struct fixture *f = *state;
+    add(f, "a", "one", 100);
+    add(f, "b", "two", 200);
+    add(f, "a", "three", 300);
+    assert_int_equal(list(f, f->log, "a"), 2);
+    assert_int_equal(f->found[0].duration_us, 300);
+    check_word(&f->found[0], 1, "three");
+    assert_int_equal(list(f, f->log, "b"), 1);
+    assert_int_equal(list(f, f->log, "c"), 0);
+    assert_int_equal(list(f, f->log, ""), 3);
+    assert_int_equal(f->found[1].duration_us, 200);
+}
+
+TEST_WITH(long_words_are_cut, setup, teardown) {
+    struct fixture *f = *state;
+    char key[SLOW_WORD_SIZE + 11];
+    char shown[SLOW_WORD_SIZE + 32];
+    memset(key, 'k', sizeof key - 1);
+    key[sizeof key - 1] = '\0';
+    add(f, "a", key, 1);
+    assert_int_equal(list(f, f->log, "a"), 1);
+    snprintf(shown, sizeof shown, "%.*s... (10 more bytes)", SLOW_WORD_SIZE, key);
+    check_word(&f->found[0], 1, shown);
+}
+
+/* A project that is slow all the time pushes out its own, and not others'. */
+TEST_WITH(memory_is_bounded_for_each, setup, teardown) {
+    struct fixture *f = *state;
+    char name[16];
+    add(f, "quiet", "key", 1);
+    for (unsigned i = 0; i < 10000; i++) {
+        add(f, "loud", "key", i);
+    }
+    assert_int_equal(list(f, f->log, "quiet"), 1);
+    assert_int_equal(list(f, f->log, "loud"), SLOW_KEPT);
+    assert_int_equal(f->found[0].duration_us, 9999);
+    for (unsigned i = 0; i < SLOW_PROJECTS; i++) {
+        snprintf(name, sizeof name, "p%u", i);
+        add(f, name, "key", 1);
+    }
+    assert_int_equal(list(f, f->log, "quiet"), 0);
+    assert_int_equal(list(f, f->log, "p0"), 1);
+    slow_log_take_news(f->log, &f->news);
+    assert_true(f->news.size < SLOW_NEWS + 1024);
+}
+
+TEST_WITH(others_hear_of_it, setup, teardown) {
+    struct fixture *f = *state;
+    add(f, "a", "one", 100);
+    slow_log_take_news(f->log, &f->news);
+    assert_true(slow_log_hear(f->other, 1, buffer_slice(&f->news)));
+    assert_int_equal(list(f, f->other, "a"), 1);
+    assert_int_equal(f->found[0].node, 1);
+    assert_int_equal(f->found[0].at_ms, 7000);
+    assert_memory_equal(f->found[0].client.data, "10.0.0.1:5", 10);
+    check_word(&f->found[0], 1, "one");
+    f->news.size = 0;
+    slow_log_take_news(f->log, &f->news);
+    assert_int_equal(f->news.size, 0);
+    slow_log_reset(f->log, slice_of("a"));
+    slow_log_take_news(f->log, &f->news);
+    assert_true(slow_log_hear(f->other, 1, buffer_slice(&f->news)));
+    assert_int_equal(list(f, f->other, "a"), 0);
+    assert_int_equal(list(f, f->log, "a"), 0);
+}
+
+/* A node that has started since knows of nothing, but others do. */
+TEST_WITH(others_forget_what_this_one_does_not_know, setup, teardown) {
+    struct fixture *f = *state;
+    add(f, "a", "one", 100);
+    slow_log_reset(f->other, slice_of("a"));
+    slow_log_take_news(f->other, &f->news);
+    assert_true(slow_log_hear(f->log, 2, buffer_slice(&f->news)));
+    assert_int_equal(list(f, f->log, "a"), 0);
+    for (unsigned i = 0; i < SLOW_NEWS; i++) {
+        slow_log_reset(f->other, slice_of("a"));
+    }
+    f->news.size = 0;
+    slow_log_take_news(f->other, &f->news);
+    assert_true(f->news.size < SLOW_NEWS + 1024);
+}
+
+TEST_WITH(malformed_news_are_refused, setup, teardown) {
+    struct fixture *f = *state;
+    add(f, "a", "one", 100);
+    slow_log_take_news(f->log, &f->news);
+    for (size_t size = 1; size < f->news.size; size++) {
+        assert_false(slow_log_hear(f->other, 1, slice_make(f->news.data, size)));
+    }
+    for (size_t i = 0; i < f->news.size; i++) {
+        f->news.data[i] ^= 0xFF;
+        (void)slow_log_hear(f->other, 1, buffer_slice(&f->news));
+        f->news.data[i] ^= 0xFF;
+    }
+    (void)list(f, f->other, "");
+}
