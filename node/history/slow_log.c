@@ -15,6 +15,7 @@ struct kept {
 struct slow_project {
     struct buffer name; /* empty: free */
     uint64_t newest;    /* id */
+    unsigned n_told;    /* of those kept so far: other nodes know them */
     unsigned n;         /* kept so far */
     struct kept *ring[SLOW_KEPT];
 };
@@ -22,7 +23,8 @@ struct slow_project {
 struct slow_log {
     uint32_t self;
     uint64_t last_id;
-    struct buffer news;
+    struct buffer resets; /* that other nodes have not been told */
+    unsigned turn;        /* the project that is told of next */
     struct slow_project projects[SLOW_PROJECTS];
 };
 
@@ -45,7 +47,7 @@ void slow_log_free(struct slow_log *log) {
         empty(&log->projects[i]);
     }
     if (log != NULL) {
-        buffer_free(&log->news);
+        buffer_free(&log->resets);
     }
     mem_free(log);
 }
@@ -130,17 +132,9 @@ static void put_operation(struct buffer *out, const struct slow_operation *opera
     buffer_append_slice(out, operation->words);
 }
 
-/* When everything is slow nodes hear of some. */
-static bool has_room(const struct slow_log *log) {
-    return log->news.size < SLOW_NEWS;
-}
-
 void slow_log_add(struct slow_log *log, const struct slow_operation *operation) {
     struct slow_operation own = *operation;
     own.node = log->self;
-    if (has_room(log)) {
-        put_operation(&log->news, &own);
-    }
     keep(log, &own);
 }
 
@@ -150,15 +144,36 @@ void slow_log_reset(struct slow_log *log, struct slice project) {
         empty(known);
     }
     /* Others may know of more: this node may have started since. */
-    if (known != NULL || has_room(log)) {
-        buffer_put_u8(&log->news, RECORD_RESET);
-        buffer_put_bytes(&log->news, project);
+    if (known != NULL || log->resets.size < SLOW_NEWS) {
+        buffer_put_u8(&log->resets, RECORD_RESET);
+        buffer_put_bytes(&log->resets, project);
     }
 }
 
+/* The oldest of this node's that is still kept and was not told; false: there is none. */
+static bool tell_one(struct slow_project *project, uint32_t self, struct buffer *out) {
+    if (project->n - project->n_told > SLOW_KEPT) {
+        project->n_told = project->n - SLOW_KEPT;
+    }
+    while (project->n_told != project->n) {
+        const struct kept *kept = project->ring[project->n_told++ % SLOW_KEPT];
+        if (kept->operation.node == self) {
+            put_operation(out, &kept->operation);
+            return true;
+        }
+    }
+    return false;
+}
+
 void slow_log_take_news(struct slow_log *log, struct buffer *out) {
-    buffer_append_slice(out, buffer_slice(&log->news));
-    log->news.size = 0;
+    size_t full = out->size + SLOW_NEWS;
+    buffer_append_slice(out, buffer_slice(&log->resets));
+    log->resets.size = 0;
+    /* In turns: a project of which everything is slow does not silence the others. */
+    for (unsigned silent = 0; silent < SLOW_PROJECTS && out->size < full;) {
+        silent = tell_one(&log->projects[log->turn], log->self, out) ? 0 : silent + 1;
+        log->turn = (log->turn + 1) % SLOW_PROJECTS;
+    }
 }
 
 static bool take_words(struct reader *reader, struct slow_operation *operation) {

@@ -56,8 +56,8 @@ unsigned slow_log_list(const struct slow_log *log, struct slice project,
 /* Empties a project's list, on this node and on those that hear of it. */
 void slow_log_reset(struct slow_log *log, struct slice project);
 
-/* Appends what other nodes have not been told. Operations that came after SLOW_NEWS bytes of it are
- * left out. */
+/* Appends what other nodes have not been told, about SLOW_NEWS bytes at most. The rest waits for
+ * the next call, for as long as it is kept. */
 void slow_log_take_news(struct slow_log *log, struct buffer *out);
 /* False: malformed. */
 bool slow_log_hear(struct slow_log *log, uint32_t node, struct slice news);

@@ -124,6 +124,40 @@ TEST_WITH(others_hear_of_it, setup, teardown) {
     assert_int_equal(list(f, f->log, "a"), 0);
 }
 
+TEST_WITH(a_loud_project_silences_no_other, setup, teardown) {
+    struct fixture *f = *state;
+    for (unsigned i = 0; i < 10000; i++) {
+        add(f, "loud", "key", i);
+    }
+    add(f, "quiet", "key", 1);
+    slow_log_take_news(f->log, &f->news);
+    assert_true(slow_log_hear(f->other, 1, buffer_slice(&f->news)));
+    assert_int_equal(list(f, f->other, "quiet"), 1);
+    assert_int_equal(list(f, f->other, "loud"), SLOW_KEPT);
+    assert_int_equal(f->found[0].duration_us, 9999);
+    /* What was heard is not told on. */
+    f->news.size = 0;
+    slow_log_take_news(f->other, &f->news);
+    assert_int_equal(f->news.size, 0);
+}
+
+TEST_WITH(what_does_not_fit_is_told_later, setup, teardown) {
+    struct fixture *f = *state;
+    char name[16];
+    for (unsigned i = 0; i < SLOW_PROJECTS * SLOW_KEPT; i++) {
+        snprintf(name, sizeof name, "p%u", i / SLOW_KEPT);
+        add(f, name, "key", i);
+    }
+    do {
+        f->news.size = 0;
+        slow_log_take_news(f->log, &f->news);
+        assert_true(f->news.size < SLOW_NEWS + 1024);
+        assert_true(slow_log_hear(f->other, 1, buffer_slice(&f->news)));
+        assert_true(list(f, f->other, name) > 0);
+    } while (f->news.size > 0);
+    assert_int_equal(list(f, f->other, ""), SLOW_PROJECTS * SLOW_KEPT);
+}
+
 /* A node that has started since knows of nothing, but others do. */
 TEST_WITH(others_forget_what_this_one_does_not_know, setup, teardown) {
     struct fixture *f = *state;
