@@ -4,7 +4,7 @@
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
-static void judge(const struct history *history, enum workload workload) {
+static void judge(struct history *history, enum workload workload) {
     struct check_options options = check_options_default();
     struct report report;
     struct error error = {0};
