@@ -122,24 +122,24 @@ static void read_entries(struct server *server, unsigned shard, uint64_t index, 
 
 /* --- state ------------------------------------------------------------------------------------ */
 
-/* For how long this node may lack something that was committed elsewhere. A leader that is cut off
- * stays one for up to two election timeouts, in which the others may elect another: it goes by what
- * a majority has answered, but those that still hear it do not know. */
+/* A leader that is cut off stays one for up to two election timeouts, in which the others may elect
+ * another: it goes by what a majority has answered, but those that still hear it do not know. */
+static uint64_t doubt_ms(const struct server *server, unsigned shard) {
+    return group_role(server->groups[shard]) == GROUP_LEADER ? 0 : 2 * server->config->election_ms;
+}
+
+/* For how long this node may lack something that was committed elsewhere. */
 static uint64_t age_ms(const struct server *server, unsigned shard, uint64_t now_ms) {
-    bool leads = group_role(server->groups[shard]) == GROUP_LEADER;
     uint64_t fresh_ms = router_fresh_ms(server->router, shard);
-    return now_ms - (fresh_ms > 0 ? fresh_ms : server->started_ms) +
-           (leads ? 0 : 2 * server->config->election_ms);
+    return now_ms - (fresh_ms > 0 ? fresh_ms : server->started_ms) + doubt_ms(server, shard);
 }
 
 /* What was acknowledged before this cluster time is committed as far as this node knows; 0: it
  * cannot tell. */
-static uint64_t covered_ms(const struct server *server, unsigned shard, uint64_t now_ms) {
-    struct group_clock clock;
-    shard_clock(&server->shards[shard], &clock);
-    uint64_t before_ms = age_ms(server, shard, now_ms) + CLOCK_SLACK_MS;
-    bool knows = router_fresh_ms(server->router, shard) > 0 && clock.anchored;
-    return knows && clock.time_ms > before_ms ? clock.time_ms - before_ms : 0;
+static uint64_t covered_ms(const struct server *server, unsigned shard) {
+    uint64_t fresh_ms = router_fresh_time_ms(server->router, shard);
+    uint64_t before_ms = doubt_ms(server, shard) + CLOCK_SLACK_MS;
+    return fresh_ms > before_ms ? fresh_ms - before_ms : 0;
 }
 
 static void write_state(const struct server *server, struct buffer *out, int version) {
@@ -162,7 +162,7 @@ static void write_state(const struct server *server, struct buffer *out, int ver
         resp_write_array(out, 4);
         resp_write_integer(out, (int64_t)log_state(server->log, i).first);
         resp_write_integer(out, is_whole ? (int64_t)committed(server, i) : 0);
-        resp_write_integer(out, is_whole ? (int64_t)covered_ms(server, i, now_ms) : 0);
+        resp_write_integer(out, is_whole ? (int64_t)covered_ms(server, i) : 0);
         resp_write_integer(out, (int64_t)age_ms(server, i, now_ms));
     }
 }

@@ -740,6 +740,10 @@ uint64_t router_fresh_ms(const struct router *router, unsigned shard) {
     return router->routes[shard].fresh_ms;
 }
 
+uint64_t router_fresh_time_ms(const struct router *router, unsigned shard) {
+    return router->routes[shard].fresh_time_ms;
+}
+
 struct router_stats router_stats(const struct router *router) {
     struct router_stats stats = router->stats;
     for (unsigned i = 0; i < router->options.n_shards; i++) {

@@ -89,6 +89,8 @@ struct router_stats router_stats(const struct router *router);
 /* Monotonic time at which this node's replica of the shard held all that was committed; 0: not
  * known. */
 uint64_t router_fresh_ms(const struct router *router, unsigned shard);
+/* The same in the shard's cluster time. */
+uint64_t router_fresh_time_ms(const struct router *router, unsigned shard);
 
 /* This node's replica of the shard has a state to read: not so before the node was added to its
  * cluster, nor while a snapshot is taking its place. */

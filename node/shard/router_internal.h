@@ -99,6 +99,7 @@ struct route {
     struct list_node local;    /* wait for their index or for the job before */
     bool local_job;            /* one is under way; never two, so that reads take effect in order */
     uint64_t fresh_ms;         /* the replica held all that was committed then; 0: not known */
+    uint64_t fresh_time_ms;    /* such a moment in cluster time; 0: not known */
     struct group_contact mark; /* a later time, to count once its index is applied; 0: none */
     struct {
         uint64_t node;

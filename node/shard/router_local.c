@@ -18,12 +18,22 @@ static bool mark_is_reached(const struct route *route) {
            shard->applied_term == group_term(shard->group);
 }
 
+/* Now, while the clock is that of the mark's term: a later leader's may leap ahead. */
+static void note_fresh_time(struct route *route) {
+    uint64_t time_ms = shard_time_ms(route->shard);
+    uint64_t age_ms = router_now(route->router) - route->fresh_ms;
+    if (shard_knows_time(route->shard) && time_ms > age_ms) {
+        route->fresh_time_ms = time_ms - age_ms;
+    }
+}
+
 static void settle_mark(struct route *route) {
     if (route->mark.at_ms == 0 || !mark_is_reached(route)) {
         return;
     }
     if (route->mark.at_ms > route->fresh_ms) {
         route->fresh_ms = route->mark.at_ms;
+        note_fresh_time(route);
     }
     route->mark.at_ms = 0;
 }

@@ -367,9 +367,9 @@ BUGS: dict[str, tuple[str, ...]] = {
         "scenario/a_snapshot_stays", "node/machine/snapshot.c",
         ".term = committed->applied_term", ".term = machine->state.applied_term"),
     "covers-what-it-lacks": (
-        "a node that lags behind says that it has all for the archive", "node/server/archive.c",
-        "age_ms(server, shard, now_ms) + CLOCK_SLACK_MS",
-        "0 * age_ms(server, shard, now_ms) + CLOCK_SLACK_MS"),
+        "a node that lags behind says that it has all for the archive",
+        "scenario/time_leaps", "node/server/archive.c",
+        "router_fresh_time_ms(server->router, shard)", "shard_time_ms(&server->shards[shard])"),
     "covers-what-is-to-come": (
         "a file of the archive covers a moment although entries from before it are in the next one",
         "integration/ends_early", "client/cli/command_archive.c",

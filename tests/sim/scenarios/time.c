@@ -258,3 +258,32 @@ SCENARIO(time_passes_while_nothing_happens) {
     EXPECT(shard_of(leader)->state.applied_index == applied);
     settle_cluster();
 }
+
+/* It hears the new time long before it has the entries: what it tells an archiver must not leap
+ * along. covered.c looks at that. */
+SCENARIO(time_leaps_while_a_node_is_away) {
+    found_cluster(three);
+    EXPECT_ANSWER("OK", 1, "SET a 1");
+    settle_cluster();
+    run_for_ms(500);
+    part_network(1 << 3);
+    UNTIL(cluster_leader(0) != 0 && cluster_leader(0) != 3);
+    EXPECT_ANSWER("OK", leader_of(0)->id, "SET a 2");
+    uint64_t before_ms = time_ms_of(cluster_node(3));
+    step_walls(HOUR_MS);
+    for (unsigned id = 1; id <= 2; id++) {
+        node_kill(cluster_node(id), true);
+        node_start(cluster_node(id));
+    }
+    struct node *leader = leader_of(0);
+    EXPECT_ANSWER("OK", leader->id, "SET a 3");
+    struct raft_wire wire = {.kind = PEER_MESSAGE_APPEND, .term = group_term(group_of(leader, 0))};
+    wire.append.prev_index = wire.append.commit = group_commit(group_of(leader, 0));
+    wire.append.prev_term = wire.term;
+    wire.append.time_ms = time_ms_of(leader);
+    (void)receive_wire(cluster_node(3), leader, &wire);
+    run_for_ms(200);
+    EXPECT(time_ms_of(cluster_node(3)) > before_ms + HOUR_MS);
+    part_network(0);
+    settle_cluster();
+}
