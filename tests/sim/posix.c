@@ -181,7 +181,9 @@ int __wrap_ftruncate(int fd, off_t size) {
 }
 
 int __wrap_fallocate(int fd, int mode, off_t offset, off_t size) {
-    ASSERT(mode == 0);
+    if (mode != 0) {
+        return result_of(-EOPNOTSUPP); /* a file system without holes */
+    }
     struct inode *inode = file_of(fd)->inode;
     if (disk_call(disk_here()) != 0) {
         return result_of(-EIO);
@@ -313,6 +315,12 @@ int __wrap_clock_gettime(clockid_t clock, struct timespec *now) {
     now->tv_sec = (time_t)(ns / SIM_S);
     now->tv_nsec = (long)(ns % SIM_S);
     return 0;
+}
+
+/* Nodes tell each other what they have used: real figures would make two runs of a seed differ. */
+int __wrap_getrusage(int who, struct rusage *usage) {
+    memset(usage, 0, sizeof *usage);
+    return process_current() == NULL ? __real_getrusage(who, usage) : 0;
 }
 
 int __wrap_usleep(useconds_t us) {

@@ -3,6 +3,7 @@
 
 #include <dirent.h>
 #include <pthread.h>
+#include <sys/resource.h>
 #include <sys/stat.h>
 #include <sys/statvfs.h>
 #include <sys/uio.h>
@@ -43,6 +44,8 @@ int __wrap_clock_gettime(clockid_t clock, struct timespec *now);
 int __wrap_usleep(useconds_t us);
 ssize_t __wrap_getrandom(void *data, size_t size, unsigned flags);
 pid_t __wrap_getpid(void);
+int __wrap_getrusage(int who, struct rusage *usage);
+int __real_getrusage(int who, struct rusage *usage);
 int __wrap_pthread_create(pthread_t *thread, const pthread_attr_t *attributes,
                           void *(*main)(void *data), void *data);
 int __wrap_pthread_join(pthread_t thread, void **result);
