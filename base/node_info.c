@@ -240,8 +240,33 @@ void node_info_put_figures(const struct node_info *node, struct buffer *out) {
     }
 }
 
+static void keep_figure(struct node_info *node, struct slice name, struct slice value) {
+    struct figure_info figure;
+    if (name.size == 0 || !number_parse_integer(value, &figure.value)) {
+        return;
+    }
+    copy_text(figure.name, name);
+    unsigned i = 0;
+    while (i < node->n_figures && strcmp(node->figures[i].name, figure.name) != 0) {
+        i++;
+    }
+    if (i < INFO_FIGURES) {
+        node->figures[i] = figure;
+        node->n_figures += i == node->n_figures;
+    }
+}
+
+void node_info_put_all_figures(const struct node_info *node, struct buffer *out) {
+    json_open(out, "figures", '{');
+    for (unsigned i = 0; i < node->n_figures; i++) {
+        json_put_integer(out, node->figures[i].name, node->figures[i].value);
+    }
+    json_close(out, '}');
+}
+
 static void parse_line(struct node_info *node, struct slice name, struct slice value) {
     uint64_t number;
+    keep_figure(node, name, value);
     if (parse_figure(node, name, value)) {
         return;
     }

@@ -7,6 +7,7 @@
 #include "base/bytes.h"
 
 enum { INFO_SHARDS = 64, INFO_NODES = 48, INFO_TEXT = 64, INFO_REASON = 300, INFO_TROUBLES = 32 };
+enum { INFO_FIGURES = 256 };
 
 /* A member of a shard, as its leader sees it. */
 struct member_info {
@@ -41,6 +42,12 @@ struct trouble_info {
     char reason[INFO_REASON];
 };
 
+/* A number of the report, by its name there: whatever the node's release has. */
+struct figure_info {
+    char name[INFO_TEXT];
+    int64_t value;
+};
+
 struct node_info {
     uint64_t id;
     char address[256];
@@ -49,7 +56,10 @@ struct node_info {
     char reason[INFO_REASON]; /* why it was not reached */
     char version[INFO_TEXT];
 
-    /* node_info.c has a line for each, with its names. */
+    unsigned n_figures;
+    struct figure_info figures[INFO_FIGURES];
+
+    /* Those that health is judged and shown by; node_info.c has their names. */
     uint64_t n_shards; /* 0: the node has told nothing */
     uint64_t uptime_s, requests_total, requests_per_1000s, latency_p50_us, latency_p99_us;
     uint64_t errors_per_1000s, unserved_per_1000s; /* of the requests */
@@ -86,6 +96,8 @@ void node_info_parse(struct node_info *node, struct slice report);
 /* Appends what the API and `cluster status --json` tell of each node to a JSON object; null: it
  * never told. */
 void node_info_put_figures(const struct node_info *node, struct buffer *out);
+/* Appends the object "figures", with all of them. */
+void node_info_put_all_figures(const struct node_info *node, struct buffer *out);
 /* NULL: nothing is known. */
 const struct link_info *node_info_link(const struct node_info *node, uint64_t id);
 

@@ -189,6 +189,7 @@ static void json_node(struct buffer *out, const struct cluster_info *cluster,
         json_put_bool(out, "disk_has_space", !node->disk_is_full);
         node_info_put_figures(node, out);
         json_put_unsigned(out, "lag", worst_lag(cluster, node));
+        node_info_put_all_figures(node, out);
     }
     json_close(out, '}');
 }

@@ -21,6 +21,7 @@ struct member {
 };
 
 struct view {
+    bool has_figures; /* all of them are wanted */
     struct cluster_info cluster;
     struct member members[INFO_NODES];
 };
@@ -201,6 +202,9 @@ static void put_node(struct buffer *out, struct http *http, const struct view *v
     put_certificate(out, "nodes", node->peers_certificate_s);
     json_close(out, ']');
     put_leads(out, &view->cluster, node);
+    if (view->has_figures) {
+        node_info_put_all_figures(node, out);
+    }
     json_close(out, '}');
 }
 
@@ -340,7 +344,8 @@ static void put_view(struct buffer *out, struct http *http, const struct view *v
 
 static bool get_cluster(struct exchange *exchange) {
     const struct slice argv[] = {slice_of("CLUSTER"), slice_of("HEALTH")};
-    struct view view = {.cluster = {.now_s = figures_wall_ms() / 1000}};
+    struct view view = {.cluster = {.now_s = figures_wall_ms() / 1000},
+                        .has_figures = api_asked(exchange, "figures")->number != 0};
     struct slice reply;
     if (!api_connect(exchange) || !api_ask(exchange, 2, argv, &reply)) {
         return false;
@@ -363,6 +368,8 @@ static const struct api_field of_certificate[] = {
     API_FIELD("use", CHOICE, NULL, .choices = "clients nodes", .is_needed = true),
     API_ALWAYS("expires_at_ms", API_NUMBER),
     {.name = NULL}};
+static const struct api_field of_figures[] = {API_FIELD("", NUMBER, NULL, .may_be_negative = true),
+                                              {.name = NULL}};
 static const struct api_field of_node[] = {
     API_ALWAYS("id", API_NUMBER),
     API_FIELD("role", CHOICE, NULL, .choices = "voter reader", .is_needed = true),
@@ -380,6 +387,7 @@ static const struct api_field of_node[] = {
               .may_be_null = true),
     API_FIELD("certificates", LIST, NULL, .members = of_certificate, .is_needed = true),
     API_FIELD("leads", NUMBERS, "shards", .is_needed = true),
+    API_FIELD("figures", OBJECT, "when asked for", .members = of_figures),
     API_FIELD("", NUMBER, "figures; null: not known", .may_be_null = true),
     {.name = NULL}};
 static const struct api_field of_replica[] = {API_ALWAYS("node", API_NUMBER),
@@ -422,7 +430,9 @@ static const struct api_field answer[] = {
 
 static const struct api_route routes[] = {
     {"GET", "/cluster", get_cluster, API_SERVICE,
-     .help = "Nodes, shards, newest events, and problems, each with its cure", .answer = answer},
+     .help = "Nodes, shards, newest events, and problems, each with its cure",
+     .query = {API_FIELD("figures", FLAG, "also each node's figures, as INFO names them")},
+     .answer = answer},
 };
 
 const struct api_theme api_cluster = API_THEME(routes);

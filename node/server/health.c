@@ -95,8 +95,8 @@ static void put_words(const struct server *server, struct buffer *out) {
 }
 
 static void write_report(struct server *server, uint64_t now_ms, struct buffer *out) {
-    static const char *const sections[] = {"Server",  "Clients", "Memory", "Persistence",
-                                           "Cluster", "Figures", "Shards"};
+    static const char *const sections[] = {"Server", "Clients", "Memory",  "Persistence",
+                                           "Stats",  "Cluster", "Figures", "Shards"};
     const struct status *status = server_status(server);
     put_readiness(status, out);
     put_line(out, "order:%s", status->order);

@@ -8,6 +8,7 @@ from harness.case import ClusterTest, asan, quick
 from harness.cli import invoke_kv
 from harness.cluster import free_port
 from harness.wait import wait_for
+from test_api import Api
 from test_members import as_map
 
 HEALTHY, NOT_HEALTHY, UNREACHABLE = 0, 1, 4
@@ -96,6 +97,22 @@ class HealthTest(ClusterTest):
         self.assertIn("  node 3 is down: ", out)
         cluster[3].start()
         self.assertEqual(self.wait(cluster[1]), (HEALTHY, "healthy\n"))
+
+    @quick
+    def test_figures_of_info_are_everywhere(self):
+        cluster = self.start_cluster(2, shards=1)
+        self.assertEqual(self.wait(cluster[1])[0], HEALTHY)
+        info = cluster[2].info()
+        names = {name for name, value in info.items() if str(value).isdigit()}
+        names -= {"connected_slaves"}  # for Redis clients alone
+        self.assertIn("requests_forwarded_total", names)
+        api = Api(cluster[1])
+        wait_for(lambda: api.get("cluster")["nodes"][1]["up"], "the report of node 2", 10)
+        self.assertNotIn("figures", api.get("cluster")["nodes"][1])
+        status = json.loads(self.status(cluster[1], "--json")[1])
+        for nodes in (api.get("cluster", figures="true")["nodes"], status["nodes"]):
+            self.assertLessEqual(names, set(nodes[1]["figures"]))
+            self.assertEqual(nodes[1]["figures"]["tcp_port"], cluster[2].port)
 
     @quick
     def test_silent_node_is_not_healthy(self):
