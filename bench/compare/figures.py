@@ -112,16 +112,6 @@ GOALS = (
         most=3,
     ),
     Goal("longest SET in ten minutes at that rate, ms", _own("set-calm", "max_ms"), most=50),
-    Goal(
-        "SET, 10,000,000 keys to 10,000",
-        _among_own(("set-many", "rate"), ("set-few", "rate")),
-        0.75,
-    ),
-    Goal(
-        "GET, 10,000,000 keys to 10,000",
-        _among_own(("get-many", "rate"), ("get-few", "rate")),
-        0.75,
-    ),
 )
 
 

@@ -12,8 +12,6 @@ DISK = "disk"
 OTHERS = "other programs"
 
 KEYS = 100000
-FEW_KEYS = 10000
-MANY_KEYS = 10000000
 CALM_S = 600
 
 
@@ -52,14 +50,9 @@ WORKS = (
     Work("set-new", "SET of new keys, TTL, pipelined", f"{PIPELINED} --new --ttl 3600", quick=True),
 )
 
-# With --long, on a cluster of their own.
-MANY_WORKS = tuple(
-    Work(f"{word}-{name}", f"{word.upper()}, 50, of {keys:,} keys", f"{option} --keys {keys}")
-    for word, option in (("set", ""), ("get", "--get"))
-    for name, keys in (("few", FEW_KEYS), ("many", MANY_KEYS))
-)
+# With --long, on a cluster of its own.
 CALM = Work("set-calm", "SET at half the rate, 10 minutes", "", at_half_rate=True)
 
 
 def title_of(key: str) -> str:
-    return next(work.title for work in (*WORKS, *MANY_WORKS, CALM) if work.key == key)
+    return next(work.title for work in (*WORKS, CALM) if work.key == key)

@@ -2,7 +2,7 @@
 
     bench/run --quick               the main rows in two minutes
     bench/run --against DIRECTORY   also the server of another build directory, in the same turns
-    bench/run --long                also 10,000,000 keys, and ten minutes without a stall
+    bench/run --long                also ten minutes without a stall
 """
 
 import argparse
@@ -28,8 +28,6 @@ from compare.works import (
     CALM,
     CALM_S,
     ETCD,
-    MANY_KEYS,
-    MANY_WORKS,
     OWN,
     REDIS,
     SET_50,
@@ -41,7 +39,7 @@ from compare.works import (
 
 def add_options(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--quick", action="store_true", help="the main rows, in shorter turns")
-    parser.add_argument("--long", action="store_true", help="also what takes half an hour")
+    parser.add_argument("--long", action="store_true", help="also ten minutes at half the rate")
     parser.add_argument("--only", metavar="WORD", help="works with this word, such as GET")
     parser.add_argument("--alone", action="store_true", help="only invoke-kv")
     parser.add_argument("--first", action="store_true", help="other programs wait (as root)")
@@ -119,19 +117,12 @@ def measure_turns(turns: Turns, options: argparse.Namespace, against: str | None
         turns.run(started, works, options.rounds or length.rounds, deadline)
 
 
-def measure_long(turns: Turns, options: argparse.Namespace) -> None:
+def measure_long(turns: Turns) -> None:
     with invoke_kv(OWN, f"{turns.directory}/few") as few:
         fill(few)
         await_calm_disk(turns.directory)
         note(f"{CALM_S} seconds at half the rate ...")
         turns.take(few, CALM, CALM_S)
-        with invoke_kv(OWN, f"{turns.directory}/many") as many:
-            note(f"setting {MANY_KEYS:,} keys ...")
-            fill(many, MANY_KEYS)
-            rest([many], limit_s=60)
-            for _ in range(options.rounds or FULL.rounds):
-                for work in MANY_WORKS:
-                    turns.take(many if work.key.endswith("many") else few, work)
 
 
 def note(text: str) -> None:
@@ -162,5 +153,5 @@ def measure(directory: str, options: argparse.Namespace) -> bool:
         turns = Turns(directory, (QUICK if options.quick else FULL).turn_s, options.quick)
         measure_turns(turns, options, against)
         if options.long:
-            measure_long(turns, options)
+            measure_long(turns)
     return report(turns.samples, options)

@@ -1,7 +1,9 @@
 """How the figures change with the number of keys and of projects, against the goals of the project.
 
-    bench/run scale --only rates        GET and SET among few keys and among many, and what a SET
-                                        writes to the disk of each node
+    bench/run scale --only rates        GET and SET among few keys and among many; what a SET writes
+                                        to the disk, room, memory, and a start after kill -9
+    bench/run scale --only rates --long                           also ten minutes at half the rate
+    bench/run scale --only rates --nodes 1 --keys 100000000
     bench/run scale --only clear        FLUSHDB and PROJECT DELETE of many keys, quotas beside them
     bench/run scale --only projects     memory and latency with many projects
     bench/run scale --keys 1000000 --clear-keys 100000 --projects 10000      smaller
@@ -9,7 +11,6 @@
 """
 
 import argparse
-import array
 import contextlib
 import functools
 import glob
@@ -22,36 +23,26 @@ from collections.abc import Callable, Iterator, Sequence
 from typing import Any
 
 from common import (
-    PROJECT,
     Cluster,
-    Figures,
     give_up,
-    lift_quota,
     project_in,
-    redis_benchmark,
     say,
     serving,
     shard_of,
     sync_latency_ms,
     verdict,
     wait_until,
-    written_bytes,
 )
+from compare.many_keys import measure_rates
 
-MANY_CLIENTS = 50  # on a machine that all three nodes share, as many as it can serve
-FEW_CLIENTS = 4  # processors and disk have time left: what one call takes decides the rate
 VALUE = b"x" * 100
-FEW_KEYS = 10000
 FEW_PROJECTS = 1000
 PORTION = 500  # keys of one MSET, projects of one pipeline
 LOAD_AHEAD = 8  # MSETs under way
 CALLS = 3000  # of which a latency is the median
 CLEAR_QUOTA = 1 << 30
 CLEAR_REST_S = 2  # between loading and clearing, for what the load left to do
-LONGEST_REST_S = 300
-REST_BYTES = 1 << 16  # a second of them on all nodes is rest
 
-SLOWDOWN_GOAL = 0.75  # rate among many keys to rate among few
 ACKNOWLEDGE_GOAL_MS = 20
 RESIDENT_GOAL_MIB = 200
 
@@ -65,10 +56,11 @@ def add_options(parser: argparse.ArgumentParser) -> None:
     number("--clear-keys", 1000000, "keys to clear")
     number("--projects", 100000, "many projects")
     number("--rounds", 3, "of each rate, the median counts")
-    number("--requests", 200000, "of a round")
+    number("--requests", 200000, "of a round; in pipelines so many pipelines")
+    number("--nodes", 3, "for the rates")
     number("--clear-rounds", 5, "of FLUSHDB and of PROJECT DELETE")
     number("--settle-s", 10, "seconds without writes to the disk that end a rest")
-    parser.add_argument("--random-order", action="store_true", help="keys are loaded in no order")
+    parser.add_argument("--long", action="store_true", help="also the longest SET of ten minutes")
     parser.add_argument("--setting", action="append", default=[], help="of the configuration")
 
 
@@ -87,11 +79,9 @@ def portions(what: str, numbers: Sequence[int]) -> Iterator[Sequence[int]]:
     say(f"{chr(13) if sys.stdout.isatty() else ''}  {what}: {len(numbers):,} ({rate:,.0f}/s)")
 
 
-def load(cluster: Cluster, project: str, first: int, end: int, in_order: bool = True) -> None:
-    """Writes the keys that redis-benchmark uses, from number `first` to `end`."""
-    numbers = array.array("I", range(first, end))
-    if not in_order:
-        random.shuffle(numbers)
+def load(cluster: Cluster, project: str, keys: int) -> None:
+    numbers = list(range(keys))
+    random.shuffle(numbers)
     with connect(cluster, project) as connection:
         under_way = 0
         for portion in portions(f"keys of project {project}", numbers):
@@ -104,79 +94,6 @@ def load(cluster: Cluster, project: str, first: int, end: int, in_order: bool = 
         for _ in range(under_way):
             connection.read()
     cluster.wait_caught_up(600)
-
-
-# --- rates ---------------------------------------------------------------------------------------
-
-
-def rest(cluster: Cluster, calm_s: int) -> None:
-    """Until commits and merges of what was written are done."""
-    started = calm_since = time.monotonic()
-    before = sum(written_bytes(cluster))
-    while (now := time.monotonic()) < min(calm_since + calm_s, started + LONGEST_REST_S):
-        time.sleep(1)
-        written = sum(written_bytes(cluster))
-        if written - before > REST_BYTES:
-            calm_since = now
-        before = written
-
-
-class Rates:
-    """Of SET and GET, the round with the median rate; and what the disks had to write for a SET."""
-
-    def __init__(self, cluster: Cluster, clients: int, keys: int, options: argparse.Namespace):
-        requests = options.requests // (1 if clients == MANY_CLIENTS else 4)
-        port = cluster.leader_of().port
-        before = written_bytes(cluster)
-        rounds = [
-            redis_benchmark(port, clients, keys, requests, "-t", "set,get")
-            for _ in range(options.rounds)
-        ]
-        rest(cluster, options.settle_s)
-        sets = requests * options.rounds
-        self.title = f"-r {keys:,}, as many keys"
-        self.written = [(b - a) / sets for a, b in zip(before, written_bytes(cluster))]
-        self.figures: dict[str, Figures] = {
-            test: sorted(figures[test] for figures in rounds)[options.rounds // 2]
-            for test in ("SET", "GET")
-        }
-
-    def show(self) -> None:
-        for test, figures in self.figures.items():
-            say(f"  {self.title:<34} {test}  {figures}")
-        each = ", ".join(f"{size:,.0f}" for size in self.written)
-        say(f"  {self.title:<34} bytes to disk for a SET, each node: {each}")
-
-
-def measure_rates(directory: str, options: argparse.Namespace) -> bool:
-    rates: dict[int, list[Rates]] = {FEW_CLIENTS: [], MANY_CLIENTS: []}
-    with serving(directory, settings=options.setting) as cluster:
-        lift_quota(cluster)
-        for keys, loaded in ((FEW_KEYS, 0), (options.keys, FEW_KEYS)):
-            load(cluster, PROJECT, loaded, keys, not options.random_order)
-            rest(cluster, options.settle_s)
-            for clients, found in rates.items():
-                found.append(Rates(cluster, clients, keys, options))
-        resident_mib = max(node.rss_mib() for node in cluster.nodes)
-    met = all([show_rates(clients, *found) for clients, found in rates.items()])
-    say(f"  resident memory of the largest node: {resident_mib:.0f} MiB")
-    return met
-
-
-def show_rates(clients: int, few: Rates, many: Rates) -> bool:
-    """True unless a goal is missed; a machine that has nothing left to give has none to meet."""
-    has_goal = clients == FEW_CLIENTS
-    say(f"\nredis-benchmark -c {clients} -d {len(VALUE)} -t set,get, through the leader")
-    few.show()
-    many.show()
-    met = True
-    for test in ("SET", "GET"):
-        ratio = many.figures[test].rate / few.figures[test].rate
-        is_met = ratio >= SLOWDOWN_GOAL
-        met = met and (is_met or not has_goal)
-        goal = f"   (goal: at least {SLOWDOWN_GOAL}) {verdict(is_met)}" if has_goal else ""
-        say(f"  {test} with many keys to with few: {ratio:5.2f}{goal}")
-    return met
 
 
 # --- clearing ------------------------------------------------------------------------------------
@@ -212,7 +129,7 @@ def measure_removal(
     def is_reclaimed() -> bool:
         return all(row_bytes(node.data, shard_of(project)) < FEW_BYTES for node in cluster.nodes)
 
-    load(cluster, project, 0, keys)
+    load(cluster, project, keys)
     time.sleep(CLEAR_REST_S)
     with connect(cluster, project) as connection:
         set_us = median_us(1, lambda _: connection.call("SET", "key:000000000000", VALUE))
@@ -262,7 +179,7 @@ def measure_clear(directory: str, options: argparse.Namespace) -> bool:
             ]
             for name, command in removals.items()
         }
-        load(cluster, project, 0, keys)
+        load(cluster, project, keys)
         quotas = {1: measure_quota(cluster, small), keys: measure_quota(cluster, project)}
     say("")
     met = all([show_removals(name, keys, rounds) for name, rounds in found.items()])

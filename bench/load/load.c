@@ -42,12 +42,28 @@ struct load {
 
 /* --- requests --------------------------------------------------------------------------------- */
 
+/* Numbers below `n` in another order: a bijection of the next power of two, repeated until it gives
+ * one of them ("cycle walking"). */
+static uint64_t shuffled(uint64_t number, uint64_t n, uint64_t seed) {
+    unsigned bits = 2;
+    while (n > UINT64_C(1) << bits) {
+        bits++;
+    }
+    do {
+        for (unsigned round = 0; round < 3; round++) {
+            number = (number * UINT64_C(0x9E3779B97F4A7C15) + seed) & ((UINT64_C(1) << bits) - 1);
+            number ^= number >> (bits / 2);
+        }
+    } while (number >= n);
+    return number;
+}
+
 static uint64_t next_number(struct load *load) {
     switch (load->options->keys) {
     case KEYS_ANY:
         return prng_below(&load->prng, load->options->n_keys);
     case KEYS_EACH:
-        return load->n_keys_used;
+        return shuffled(load->n_keys_used, load->options->n_keys, load->options->seed);
     case KEYS_NEW:
         break;
     }
@@ -69,7 +85,8 @@ static void write_key(struct load *load, char *key) {
 }
 
 static bool has_keys_left(const struct load *load) {
-    return load->options->keys != KEYS_EACH || load->n_keys_used < load->options->n_keys;
+    const struct load_options *options = load->options;
+    return load->n_keys_used < (options->keys == KEYS_EACH ? options->n_keys : options->n_requests);
 }
 
 static void put_batch(struct load *load, struct connection *connection) {

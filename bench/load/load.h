@@ -7,7 +7,7 @@
 
 enum keys {
     KEYS_ANY,  /* each request takes one of `n_keys` at random */
-    KEYS_EACH, /* each of them once, in order; the load ends with the last */
+    KEYS_EACH, /* each of them once, in no order; the load ends with the last */
     KEYS_NEW   /* keys that nobody has used */
 };
 
@@ -24,6 +24,7 @@ struct load_options {
     struct slice
         behind; /* one more request at the end of each batch, as it is sent; may be empty */
     uint64_t duration_ns;
+    uint64_t n_requests; /* the load ends with whichever is over first */
     /* Requests a second, 0: as many as it can. With a rate a batch is late when no connection is
      * free, and what it waits for one counts as part of its time. */
     double rate;

@@ -20,12 +20,13 @@ static const char usage[] =
     "  --pipeline N      requests that a connection sends at once (1)\n"
     "  --get             GETs; else SETs\n"
     "  --keys N          how many there are (100000)\n"
-    "  --fill            each key once, in order\n"
+    "  --fill            each key once, in no order\n"
     "  --new             keys that nobody has used\n"
     "  --value BYTES     size of the values (100)\n"
     "  --ttl SECONDS     of SETs\n"
     "  --waitaof         WAITAOF 1 1 behind each batch: on disk here and on one replica\n"
     "  --milliseconds N  how long (1000); --fill ends with the last key\n"
+    "  --requests N      so many, however long it takes\n"
     "  --rate N          requests a second; else as many as it can\n"
     "  --disk DIRECTORY  tells how long a sync took there meanwhile\n";
 
@@ -91,6 +92,10 @@ static void set_option(struct load_options *options, struct buffer *behind, int 
     case 'm':
         options->duration_ns = (uint64_t)parse_number("--milliseconds", optarg, 86400000) * 1000000;
         break;
+    case 'N':
+        options->n_requests = (uint64_t)parse_number("--requests", optarg, INT64_MAX);
+        options->duration_ns = UINT64_MAX / 2;
+        break;
     case 'r':
         options->rate = (double)parse_number("--rate", optarg, 100000000);
         break;
@@ -118,6 +123,7 @@ static const struct option options_known[] = {
     {"ttl", required_argument, NULL, 't'},
     {"waitaof", no_argument, NULL, 'w'},
     {"milliseconds", required_argument, NULL, 'm'},
+    {"requests", required_argument, NULL, 'N'},
     {"rate", required_argument, NULL, 'r'},
     {"disk", required_argument, NULL, 'd'},
     {"help", no_argument, NULL, 'h'},
@@ -139,6 +145,7 @@ int main(int argc, char **argv) {
                                    .pipeline = 1,
                                    .n_keys = 100000,
                                    .value_size = 100,
+                                   .n_requests = UINT64_MAX,
                                    .duration_ns = 1000000000};
     for (int c; (c = getopt_long(argc, argv, "h", options_known, NULL)) != -1;) {
         set_option(&options, &behind, c);

@@ -11,7 +11,7 @@ sys.path.insert(0, os.path.join(ROOT, "bench"))
 
 from compare.figures import GOALS, judge, judge_all, median, middle_half, ratios  # noqa: E402
 from compare.picture import BAR_MAX, draw  # noqa: E402
-from compare.works import CALM, ETCD, MANY_WORKS, OWN, REDIS, WORKS  # noqa: E402
+from compare.works import CALM, ETCD, OWN, REDIS, WORKS  # noqa: E402
 
 
 def rates(*values):
@@ -51,7 +51,7 @@ class FiguresTest(unittest.TestCase):
     def test_each_goal_finds_its_works(self):
         full = {"rate": 2.0, "p50_ms": 2.0, "p99_ms": 2.0, "max_ms": 2.0, "cpu_us": 2.0}
         everybody = {who: [full] for who in (OWN, *{peer for work in WORKS for peer in work.peers})}
-        names = [work.key for work in (*WORKS, *MANY_WORKS, CALM)]
+        names = [work.key for work in (*WORKS, CALM)]
         samples = {name: everybody for name in names}
         samples.update(idle={OWN: [{"cpu_percent": 2.0}]}, sync={"disk": [{"p50_ms": 2.0}]})
         self.assertEqual(len(judge_all(samples)), len(GOALS))

@@ -30,6 +30,7 @@ class BenchLoadTest(ClusterTest):
 
         got = self._load("--get", "--keys", 1000, "--milliseconds", 200)
         self.assertGreater(got["requests"], 10)
+        self.assertEqual(self._load("--get", "--keys", 1000, "--requests", 77)["requests"], 77)
         new = self._load("--new", "--ttl", 1000, "--pipeline", 4, "--milliseconds", 200)
         self.assertEqual(self.node.call("DBSIZE"), 1000 + new["requests"])
 

@@ -1,0 +1,235 @@
+"""The same work among few keys and among many: `bench/run scale --only rates`."""
+
+import argparse
+import contextlib
+import glob
+import os
+import statistics
+import threading
+import time
+from collections.abc import Iterator
+from dataclasses import dataclass, field
+
+from common import Cluster, give_up, lift_quota, say, serving, verdict, written_bytes
+from compare.contestants import InvokeKv
+from compare.figures import Sample
+from compare.turns import Failed, await_calm_disk, load, warm_up
+from compare.works import CALM_S, KEYS, OWN, PIPELINED
+
+ROW_BYTES = 120  # a key of bench-load, its value, and their lengths
+LONGEST_REST_S = 300
+REST_BYTES = 1 << 16  # a second of them on all nodes is rest
+HUGE_KEYS = 100000000  # from here on the second of two goals counts
+
+Goals = tuple[float, float]
+WRITTEN_GOALS = (1000, 1200)
+LONGEST_GOALS_MS = (100, 150)
+START_GOALS_S = (4, 6)
+ROOM_GOAL, RESTING_ROOM_GOAL = 2, 1.3
+
+
+@dataclass(frozen=True)
+class Work:
+    title: str
+    options: str  # of bench-load
+    length: float  # times --requests
+    goals: Goals | None  # the rate among many keys to that among few
+
+
+SET_50 = Work("SET, 50 connections", "", 0.5, None)
+SET_PIPELINED = Work("SET, pipelines of 16", PIPELINED, 16, (0.6, 0.4))
+SET_NEW = Work("SET of new keys, pipelined", f"{PIPELINED} --new", 4, (0.6, 0.4))
+# New keys come last: they change what the others would find.
+WORKS = (
+    Work("GET, 1 connection", "--get --connections 1", 0.125, (0.8, 0.6)),
+    Work("GET, 50 connections", "--get", 0.5, (0.8, 0.6)),
+    Work("GET, pipelines of 16", f"--get {PIPELINED}", 4, (0.5, 0.3)),
+    SET_50,
+    SET_PIPELINED,
+    SET_NEW,
+)
+
+
+@dataclass
+class Found:
+    """Of one cluster; bytes are those of the node that had most."""
+
+    rates: dict[Work, float] = field(default_factory=dict)
+    fill_rate: float = 0
+    fill_written: float = 0  # for a key
+    set_written: float = 0  # for a SET of SET_PIPELINED
+    most_room: int = 0
+    resting_room: int = 0
+    resident_mib: float = 0
+    start_s: float = 0
+    calm: Sample | None = None
+
+
+def room(cluster: Cluster) -> int:
+    """What the shards take on the disk, without the log."""
+
+    def of_node(data: str) -> int:
+        total = 0
+        for file in glob.glob(f"{data}/shard-*"):
+            with contextlib.suppress(FileNotFoundError):  # merged meanwhile
+                total += os.path.getsize(file)
+        return total
+
+    return max(of_node(node.data) for node in cluster.nodes)
+
+
+class Trial:
+    """All works on one cluster, which is alone on the machine: merges of another would slow it."""
+
+    def __init__(self, cluster: Cluster, keys: int, options: argparse.Namespace) -> None:
+        self.cluster = cluster
+        self.keys = keys
+        self.options = options
+        self.found = Found()
+
+    def run(self) -> Found:
+        found = self.found
+        lift_quota(self.cluster)
+        before = written_bytes(self.cluster)
+        found.fill_rate = rate_of(self._load(f"--fill {PIPELINED}"))
+        found.fill_written = self._written_at_rest(before) / self.keys
+        if self.keys == KEYS:
+            warm_up(InvokeKv(OWN, self.cluster))
+            self._rest()
+        for work in WORKS[:-2]:
+            self._measure(work)
+        self._rest()
+        before = written_bytes(self.cluster)
+        with self._watching_room():
+            requests = self._measure(SET_PIPELINED)
+            found.resident_mib = max(node.rss_mib() for node in self.cluster.nodes)
+            found.set_written = self._written_at_rest(before) / requests
+        found.resting_room = room(self.cluster)
+        if self.options.long and self.keys > KEYS:
+            self._go_calmly()
+        self._measure(SET_NEW)
+        self._kill_and_start()
+        return found
+
+    def _load(self, options: str, *more: str) -> Sample:
+        words = [*options.split(), "--keys", str(self.keys), *more]
+        return load(InvokeKv(OWN, self.cluster), *words)
+
+    def _measure(self, work: Work) -> int:
+        """Rounds follow each other without a rest: a rate is what can be kept up beside merges.
+        Returns how many requests they were."""
+        requests = max(1, round(self.options.requests * work.length))
+        rates = []
+        self._read_files()
+        for _ in range(self.options.rounds):
+            rates.append(rate_of(self._load(work.options, "--requests", str(requests))))
+            if work is SET_NEW and self.keys == KEYS:
+                self.cluster[1].call("FLUSHDB")  # few keys stay few
+                self._load(f"--fill {PIPELINED}")
+        self.found.rates[work] = statistics.median(rates)
+        say(f"  {self.keys:>11,} keys  {work.title:<28}" + "".join(f"{r:>10,.0f}/s" for r in rates))
+        return requests * len(rates)
+
+    def _read_files(self) -> None:
+        """Into the kernel's cache, of which some hosts take what was not used for a minute."""
+        for node in self.cluster.nodes:
+            for path in glob.glob(f"{node.data}/shard-*"):
+                with contextlib.suppress(FileNotFoundError), open(path, "rb", buffering=0) as file:
+                    while file.read(1 << 20):
+                        pass
+
+    def _rest(self) -> None:
+        """Until commits and merges of what was written are done."""
+        started = calm_since = time.monotonic()
+        before = sum(written_bytes(self.cluster))
+        calm_s = self.options.settle_s + 1
+        while time.monotonic() < min(calm_since + calm_s, started + LONGEST_REST_S):
+            time.sleep(1)
+            written = sum(written_bytes(self.cluster))
+            if written - before > REST_BYTES:
+                calm_since = time.monotonic()
+            before = written
+
+    def _written_at_rest(self, before: list[int]) -> int:
+        self._rest()
+        return max(now - then for then, now in zip(before, written_bytes(self.cluster)))
+
+    @contextlib.contextmanager
+    def _watching_room(self) -> Iterator[None]:
+        is_over = threading.Event()
+
+        def watch() -> None:
+            while not is_over.wait(0.5):
+                self.found.most_room = max(self.found.most_room, room(self.cluster))
+
+        watcher = threading.Thread(target=watch)
+        watcher.start()
+        try:
+            yield
+        finally:
+            is_over.set()
+            watcher.join()
+
+    def _go_calmly(self) -> None:
+        await_calm_disk(self.cluster.directory)
+        rate = max(1, round(self.found.rates[SET_50] / 2))
+        options = f"--rate {rate} --milliseconds {CALM_S * 1000}"
+        self.found.calm = self._load(options, "--disk", self.cluster.directory)
+
+    def _kill_and_start(self) -> None:
+        """The leader, right behind writes: until it answers, and has applied all of them again."""
+        node = self.cluster.leader_of()
+        node.kill()
+        started = time.monotonic()
+        node.start()
+        self.cluster.wait_ready()
+        self.cluster.wait_caught_up()
+        self.found.start_s = time.monotonic() - started
+
+
+def rate_of(figures: Sample) -> float:
+    return figures["requests"] / figures["seconds"]
+
+
+def tell(what: str, value: float, unit: str, least: float = 0, most: float = 0) -> bool:
+    """False when a goal is missed."""
+    is_met = value >= least and (most == 0 or value <= most)
+    goal = f"at least {least:,g}" if least else f"at most {most:,g}"
+    judged = f"(goal: {goal}) {verdict(is_met)}" if least or most else ""
+    say(f"  {what:<52}{value:>10,.{2 if value < 100 else 0}f} {unit:<6}{judged}".rstrip())
+    return is_met
+
+
+def report(keys: int, few: Found, many: Found) -> bool:
+    column = int(keys >= HUGE_KEYS)
+    rows = keys * ROW_BYTES
+    say(f"\n{keys:,} keys; rates to those with {KEYS:,}")
+    met = []
+    for work in WORKS:
+        least = work.goals[column] if work.goals else 0
+        met.append(tell(work.title, many.rates[work] / few.rates[work], "", least))
+    met += [
+        tell("all keys written for the first time", many.fill_rate, "/s"),
+        tell("... to disk for each", many.fill_written, "bytes", most=WRITTEN_GOALS[column]),
+        tell("to disk for a pipelined SET", many.set_written, "bytes", most=WRITTEN_GOALS[column]),
+        tell("room to that of the rows, meanwhile", many.most_room / rows, "", most=ROOM_GOAL),
+        tell("... at rest", many.resting_room / rows, "", most=RESTING_ROOM_GOAL),
+        tell("resident memory", many.resident_mib, "MiB"),
+        tell("start after kill -9", many.start_s, "s", most=START_GOALS_S[column]),
+    ]
+    if many.calm is not None:
+        what = "longest SET in ten minutes at half the rate"
+        met.append(tell(what, many.calm["max_ms"], "ms", most=LONGEST_GOALS_MS[column]))
+        tell("... the disk's longest sync meanwhile", many.calm["longest_sync_ms"], "ms")
+    return all(met)
+
+
+def measure_rates(directory: str, options: argparse.Namespace) -> bool:
+    found = []
+    for keys in (KEYS, options.keys):
+        with serving(directory, options.nodes, options.setting) as cluster:
+            try:
+                found.append(Trial(cluster, keys, options).run())
+            except Failed as error:
+                give_up(f"{error}\n{cluster.log_tails()}")
+    return report(options.keys, *found)
