@@ -45,12 +45,34 @@ static void put_shard(struct buffer *out, const struct backup_shard *shard, unsi
     put_number(out, "used_bytes", shard->used_bytes, ", ");
     put_number(out, "size", shard->size, ", ");
     put_text(out, "digest", shard->digest, ", ");
+    if (backup_has_parts(shard)) {
+        put_number(out, "parts_size", shard->parts_size, ", ");
+        put_text(out, "parts_sha256", shard->parts_sha256, ", ");
+    }
     put_text(out, "sha256", shard->sha256, "}");
+}
+
+/* The oldest that can say it, so that as many releases as possible read it. */
+static unsigned format_of(const struct backup_manifest *manifest) {
+    for (unsigned i = 0; i < manifest->n_shards; i++) {
+        if (backup_has_parts(&manifest->shards[i])) {
+            return BACKUP_FORMAT;
+        }
+    }
+    return 1;
+}
+
+uint64_t backup_bytes(const struct backup_manifest *manifest) {
+    uint64_t bytes = 0;
+    for (unsigned i = 0; i < manifest->n_shards; i++) {
+        bytes += manifest->shards[i].size + manifest->shards[i].parts_size;
+    }
+    return bytes;
 }
 
 void backup_write_manifest(const struct backup_manifest *manifest, struct buffer *out) {
     json_append_text(out, "{\n  ");
-    put_number(out, "format", BACKUP_FORMAT, ",\n  ");
+    put_number(out, "format", format_of(manifest), ",\n  ");
     put_text(out, "id", manifest->id, ",\n  ");
     put_text(out, "cluster", manifest->cluster, ",\n  ");
     put_text(out, "cluster_id", manifest->cluster_id, ",\n  ");
@@ -129,6 +151,10 @@ static bool parse_shard(struct slice object, unsigned number, struct backup_shar
     char expected[BACKUP_FILE_SIZE];
     uint64_t own = 0;
     backup_file_name(number, expected);
+    if (get_number(object, "parts_size", &shard->parts_size) &&
+        !get_text(object, "parts_sha256", shard->parts_sha256, sizeof shard->parts_sha256)) {
+        return false;
+    }
     return get_number(object, "shard", &own) && own == number &&
            get_text(object, "file", shard->file, sizeof shard->file) &&
            strcmp(shard->file, expected) == 0 && get_number(object, "index", &shard->index) &&
@@ -167,9 +193,9 @@ enum error_code backup_parse_manifest(struct slice text, struct backup_manifest 
     if (!json_is_value(text) || !get_number(text, "format", &format)) {
         return bad(error, "it is not the JSON of a backup");
     }
-    if (format != BACKUP_FORMAT) {
+    if (format < 1 || format > BACKUP_FORMAT) {
         return error_set(error, ERROR_VERSION,
-                         "the backup has format %llu, this program knows format %d: use the "
+                         "the backup has format %llu, this program knows formats up to %d: use the "
                          "release that made it",
                          (unsigned long long)format, BACKUP_FORMAT);
     }
@@ -249,24 +275,35 @@ enum error_code backup_hash_file(const char *path, char sha256[BACKUP_HASH_SIZE]
     return code;
 }
 
-enum error_code backup_check_file(const char *dir, const struct backup_shard *shard,
-                                  struct error *error) {
+static enum error_code check_one(const char *dir, const char *file, uint64_t wanted_size,
+                                 const char *wanted_sha256, struct error *error) {
     char path[PATH_MAX];
     char sha256[BACKUP_HASH_SIZE] = "";
     uint64_t size = 0;
-    snprintf(path, sizeof path, "%s/%s", dir, shard->file);
+    snprintf(path, sizeof path, "%s/%s", dir, file);
     enum error_code code = backup_hash_file(path, sha256, &size, error);
     if (code != ERROR_NONE) {
         return code;
     }
-    if (size != shard->size) {
+    if (size != wanted_size) {
         return error_set(error, ERROR_CORRUPT, "%s has %llu bytes, not %llu: it is damaged", path,
-                         (unsigned long long)size, (unsigned long long)shard->size);
+                         (unsigned long long)size, (unsigned long long)wanted_size);
     }
-    return strcmp(sha256, shard->sha256) == 0
+    return strcmp(sha256, wanted_sha256) == 0
                ? ERROR_NONE
                : error_set(error, ERROR_CORRUPT,
-                           "%s is damaged: its SHA-256 is not that of the "
-                           "manifest",
-                           path);
+                           "%s is damaged: its SHA-256 is not that of the manifest", path);
+}
+
+enum error_code backup_check_file(const char *dir, const struct backup_shard *shard,
+                                  struct error *error) {
+    struct backup_parts parts = {0};
+    enum error_code code = check_one(dir, shard->file, shard->size, shard->sha256, error);
+    code = code == ERROR_NONE ? backup_read_parts(dir, shard, &parts, error) : code;
+    for (size_t i = 0; i < parts.n && code == ERROR_NONE; i++) {
+        const struct backup_part *part = &parts.items[i];
+        code = check_one(dir, part->file, part->size, part->sha256, error);
+    }
+    backup_parts_free(&parts);
+    return code;
 }

@@ -119,9 +119,10 @@ COMMAND("cluster|archive", -3, VERB_ADMIN | VERB_OWN, NO_KEYS, SERVER,
         "STATE | READ shard index | REPORT writer age gaps place index [index ...]",
         "Committed entries, for the archive", RUNS(verb_cluster_archive))
 COMMAND("cluster|backup", -3, VERB_ADMIN | VERB_OWN, NO_KEYS, SERVER,
-        "BEGIN shard | STATE ticket | READ ticket offset | END ticket | PROVED begun-s size "
-        "duration-ms | PLAN newest-s next-s | TROUBLE BACKUP|ARCHIVE host reason | FORGET",
-        "A shard's database, in pieces; what is known of backups", RUNS(verb_cluster_backup))
+        "BEGIN shard | FILES shard | STATE ticket | READ ticket offset | END ticket | "
+        "PROVED begun-s size duration-ms | PLAN newest-s next-s | "
+        "TROUBLE BACKUP|ARCHIVE host reason | FORGET",
+        "A shard as one file or as its files, in pieces; what is known of backups", RUNS(verb_cluster_backup))
 COMMAND("cluster|health", 2, VERB_SERVICE | VERB_OWN, NO_KEYS, SERVER, "",
         "What each node last said of itself and of the others", RUNS(verb_cluster_health))
 COMMAND("cluster|help", 2, VERB_FAST, NO_KEYS, SERVER, "", "Lists the subcommands", RUNS(verb_help))

@@ -1,6 +1,7 @@
 #include "store/backups.h"
 
 #include <ctype.h>
+#include <dirent.h>
 #include <errno.h>
 #include <inttypes.h>
 #include <limits.h>
@@ -178,6 +179,24 @@ enum error_code backups_read_manifest(struct store *store, const char *path,
     return code;
 }
 
+enum error_code backups_read_parts(struct store *store, const char *path,
+                                   const struct backup_shard *shard, struct backup_parts *parts,
+                                   struct error *error) {
+    char file[BACKUP_FILE_SIZE];
+    struct buffer text = {0};
+    *parts = (struct backup_parts){0};
+    if (!backup_has_parts(shard)) {
+        return ERROR_NONE;
+    }
+    backup_parts_name(shard, file);
+    char *name = join(path, file);
+    enum error_code code = store_get(store, name, BACKUP_PARTS_TEXT_MAX, &text, error);
+    code = code == ERROR_NONE ? backup_parse_parts(buffer_slice(&text), shard, parts, error) : code;
+    mem_free(name);
+    buffer_free(&text);
+    return code;
+}
+
 static enum error_code fetch_file(struct store *store, const char *path, const char *dir,
                                   const char *file, struct error *error) {
     char *from = join(path, file);
@@ -188,16 +207,37 @@ static enum error_code fetch_file(struct store *store, const char *path, const c
     return code;
 }
 
-static void drop_fetched(const char *dir, const struct backup_manifest *manifest) {
-    char *path = join(dir, BACKUP_MANIFEST);
-    (void)unlink(path);
-    mem_free(path);
-    for (unsigned i = 0; i < manifest->n_shards; i++) {
-        path = join(dir, manifest->shards[i].file);
-        (void)unlink(path);
-        mem_free(path);
+enum error_code backups_fetch_shard(struct store *store, const char *path, const char *dir,
+                                    const struct backup_shard *shard, struct error *error) {
+    struct backup_parts parts = {0};
+    enum error_code code = fetch_file(store, path, dir, shard->file, error);
+    if (code == ERROR_NONE && backup_has_parts(shard)) {
+        char list[BACKUP_FILE_SIZE];
+        backup_parts_name(shard, list);
+        code = fetch_file(store, path, dir, list, error);
     }
-    (void)rmdir(dir);
+    code = code == ERROR_NONE ? backup_read_parts(dir, shard, &parts, error) : code;
+    for (size_t i = 0; i < parts.n && code == ERROR_NONE; i++) {
+        code = fetch_file(store, path, dir, parts.items[i].file, error);
+    }
+    backup_parts_free(&parts);
+    return code == ERROR_NONE ? backup_check_file(dir, shard, error) : code;
+}
+
+void backups_drop_fetched(const char *dir) {
+    DIR *handle = opendir(dir);
+    const struct dirent *entry;
+    while (handle != NULL && (entry = readdir(handle)) != NULL) {
+        if (entry->d_name[0] != '.') {
+            char *path = join(dir, entry->d_name);
+            (void)unlink(path);
+            mem_free(path);
+        }
+    }
+    if (handle != NULL) {
+        closedir(handle);
+        (void)rmdir(dir);
+    }
 }
 
 enum error_code backups_fetch(struct store *store, const char *path, const char *dir,
@@ -212,12 +252,11 @@ enum error_code backups_fetch(struct store *store, const char *path, const char 
         return code;
     }
     for (unsigned i = 0; i < manifest->n_shards && code == ERROR_NONE; i++) {
-        code = fetch_file(store, path, dir, manifest->shards[i].file, error);
-        code = code == ERROR_NONE ? backup_check_file(dir, &manifest->shards[i], error) : code;
+        code = backups_fetch_shard(store, path, dir, &manifest->shards[i], error);
     }
     code = code == ERROR_NONE ? fetch_file(store, path, dir, BACKUP_MANIFEST, error) : code;
     if (code != ERROR_NONE) {
-        drop_fetched(dir, manifest);
+        backups_drop_fetched(dir);
     }
     mem_free(manifest);
     return code;
@@ -230,17 +269,71 @@ enum error_code backups_begin(struct store *store, const char *path, struct erro
     return code;
 }
 
+enum error_code backups_take_over(struct store *store, const char *earlier, const char *path,
+                                  const struct backup_part *part, struct error *error) {
+    char *from = join(earlier, part->file);
+    char *to = join(path, part->file);
+    enum error_code code = store_copy(store, from, to, error);
+    mem_free(from);
+    mem_free(to);
+    return code;
+}
+
+struct putting {
+    struct store *store;
+    const char *path;
+    const char *dir;
+    struct store_list there; /* before anything was put */
+};
+
+static bool is_there(const struct putting *putting, const char *name) {
+    for (size_t i = 0; i < putting->there.n; i++) {
+        if (strcmp(putting->there.entries[i].name, name) == 0) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static enum error_code put_file(const struct putting *putting, const char *file,
+                                struct error *error) {
+    char *from = join(putting->dir, file);
+    char *to = join(putting->path, file);
+    bool is_taken_over = access(from, F_OK) != 0 && is_there(putting, to);
+    enum error_code code =
+        is_taken_over ? ERROR_NONE : store_put_file(putting->store, to, from, error);
+    mem_free(from);
+    mem_free(to);
+    return code;
+}
+
+static enum error_code put_shard(const struct putting *putting, const struct backup_shard *shard,
+                                 struct error *error) {
+    struct backup_parts parts;
+    enum error_code code = backup_read_parts(putting->dir, shard, &parts, error);
+    for (size_t i = 0; i < parts.n && code == ERROR_NONE; i++) {
+        code = put_file(putting, parts.items[i].file, error);
+    }
+    backup_parts_free(&parts);
+    if (code == ERROR_NONE && backup_has_parts(shard)) {
+        char list[BACKUP_FILE_SIZE];
+        backup_parts_name(shard, list);
+        code = put_file(putting, list, error);
+    }
+    return code == ERROR_NONE ? put_file(putting, shard->file, error) : code;
+}
+
 enum error_code backups_put(struct store *store, const char *path, const char *dir,
                             const struct backup_manifest *manifest, struct error *error) {
-    enum error_code code = ERROR_NONE;
-    for (unsigned i = 0; i <= manifest->n_shards && code == ERROR_NONE; i++) {
-        const char *file = i < manifest->n_shards ? manifest->shards[i].file : BACKUP_MANIFEST;
-        char *from = join(dir, file);
-        char *to = join(path, file);
-        code = store_put_file(store, to, from, error);
-        mem_free(from);
-        mem_free(to);
+    struct putting putting = {.store = store, .path = path, .dir = dir};
+    char *prefix = join(path, "");
+    enum error_code code = store_list(store, prefix, &putting.there, error);
+    for (unsigned i = 0; i < manifest->n_shards && code == ERROR_NONE; i++) {
+        code = put_shard(&putting, &manifest->shards[i], error);
     }
+    code = code == ERROR_NONE ? put_file(&putting, BACKUP_MANIFEST, error) : code;
+    store_list_free(&putting.there);
+    mem_free(prefix);
     return code;
 }
 

@@ -1,6 +1,6 @@
 /* Backups in a place, each a directory as base/backup.h describes it:
  *
- *   backups/CLUSTER/20261220T030000Z-1f2e3d4c/   shard-N.db, backup.json, proved.json
+ *   backups/CLUSTER/20261220T030000Z-1f2e3d4c/   shard-N.db..., backup.json, proved.json
  *
  * CLUSTER is the cluster's name and id. The first part of a backup's name tells when it was begun,
  * the second one is random: two that are made at once do not mix. A backup is whole when it has its
@@ -47,13 +47,26 @@ void backups_free(struct backups *backups);
 /* Reads the manifest of a backup; `path` "": the place itself is one. */
 enum error_code backups_read_manifest(struct store *store, const char *path,
                                       struct backup_manifest *manifest, struct error *error);
+/* The same of a shard's parts; none where it has none. */
+enum error_code backups_read_parts(struct store *store, const char *path,
+                                   const struct backup_shard *shard, struct backup_parts *parts,
+                                   struct error *error);
+/* Fetches the files of a shard into a directory, and compares them with the manifest. */
+enum error_code backups_fetch_shard(struct store *store, const char *path, const char *dir,
+                                    const struct backup_shard *shard, struct error *error);
 /* Fetches a backup into a new directory, 0700, and compares it with its manifest. Nothing is left
  * of it after a failure. */
 enum error_code backups_fetch(struct store *store, const char *path, const char *dir,
                               struct error *error);
+/* Removes such a directory. */
+void backups_drop_fetched(const char *dir);
 /* Leaves a sign that a backup is being made. */
 enum error_code backups_begin(struct store *store, const char *path, struct error *error);
-/* Puts the backup of a directory there, its manifest last. */
+/* Gives a backup that is being made a part that an earlier one has. */
+enum error_code backups_take_over(struct store *store, const char *earlier, const char *path,
+                                  const struct backup_part *part, struct error *error);
+/* Puts the backup of a directory there, its manifest last. Parts that the directory lacks must have
+ * been taken over. */
 enum error_code backups_put(struct store *store, const char *path, const char *dir,
                             const struct backup_manifest *manifest, struct error *error);
 /* Removes one, its manifest first. */

@@ -152,6 +152,22 @@ static enum error_code put(struct store *store, const char *name, struct source 
     return code;
 }
 
+static enum error_code copy(struct store *store, const char *from, const char *to,
+                            struct error *error) {
+    char *old = path_of(store, from);
+    char *path = path_of(store, to);
+    enum error_code code = check_directory(store, error);
+    code = code == ERROR_NONE ? make_directories(store, path, error) : code;
+    if (code == ERROR_NONE) {
+        (void)unlink(path);
+        code = link(old, path) == 0 ? sync_above(path, error)
+                                    : stream_error(error, errno, "link", old);
+    }
+    mem_free(old);
+    mem_free(path);
+    return code;
+}
+
 /* --- getting ---------------------------------------------------------------------------------- */
 
 static enum error_code get(struct store *store, const char *name, struct sink *sink,
@@ -272,4 +288,4 @@ static enum error_code remove_files(struct store *store, const struct store_list
 }
 
 const struct store_kind store_directory = {
-    .put = put, .get = get, .list = list_files, .remove = remove_files};
+    .put = put, .copy = copy, .get = get, .list = list_files, .remove = remove_files};

@@ -19,6 +19,24 @@ static enum error_code put(struct store *store, const char *name, struct source 
     return code;
 }
 
+static enum error_code copy(struct store *store, const char *from, const char *to,
+                            struct error *error) {
+    struct buffer source = {0};
+    buffer_printf(&source, "/%s/", store->place.bucket);
+    s3_encode(store->place.path, true, &source);
+    s3_encode(from, true, &source);
+    buffer_append(&source, "", 1);
+    /* It may fail behind its status 200. */
+    struct s3_call call = {.method = "PUT",
+                           .name = to,
+                           .query = "",
+                           .copy_source = (const char *)source.data,
+                           .end = "</CopyObjectResult>"};
+    enum error_code code = s3_tell(store, &call, error);
+    buffer_free(&source);
+    return code;
+}
+
 /* --- the rest --------------------------------------------------------------------------------- */
 
 static enum error_code get(struct store *store, const char *name, struct sink *sink,
@@ -131,6 +149,7 @@ static void close_s3(struct store *store) {
 }
 
 static const struct store_kind kind = {.put = put,
+                                       .copy = copy,
                                        .get = get,
                                        .list = list_files,
                                        .remove = s3_remove,

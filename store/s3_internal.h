@@ -24,12 +24,13 @@ struct s3_call {
     const char *query;
     struct slice body;
     struct sink *to;
-    uint64_t from;      /* GET: offset */
-    const char *etag;   /* GET: of this version, or nothing; NULL: of any */
-    const char *mark;   /* what the file will say of its upload; NULL */
-    unsigned silence_s; /* for so long the store may say nothing; 0: as usual */
-    bool tidies;        /* is done even after a signal */
-    const char *end;    /* what a whole answer has at its end; NULL: it may be anything */
+    uint64_t from;           /* GET: offset */
+    const char *etag;        /* GET: of this version, or nothing; NULL: of any */
+    const char *mark;        /* what the file will say of its upload; NULL */
+    const char *copy_source; /* PUT: /BUCKET/NAME, encoded, of which it is a copy; NULL */
+    unsigned silence_s;      /* for so long the store may say nothing; 0: as usual */
+    bool tidies;             /* is done even after a signal */
+    const char *end;         /* what a whole answer has at its end; NULL: it may be anything */
 };
 
 /* A good answer, whose text the caller frees, or an error. What a busy store, a lost connection or

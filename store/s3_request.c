@@ -11,7 +11,7 @@ enum {
     PAUSE_MS = 250,       /* before the second attempt; twice as long before each further one ... */
     PAUSE_MAX_MS = 10000, /* ... up to this */
     FIRST_PATIENCE_MS = 8000, /* a store that never answered may be another's, or none */
-    HEADERS = 11
+    HEADERS = 12
 };
 
 /* --- one request ------------------------------------------------------------------------------ */
@@ -86,6 +86,9 @@ static enum error_code send(const struct store *store, const struct s3_request *
     if (signed_request->mark != NULL) {
         add_header(&headers, HTTP_MARK, signed_request->mark);
     }
+    if (signed_request->copy_source != NULL) {
+        add_header(&headers, "x-amz-copy-source", signed_request->copy_source);
+    }
     if (call->etag != NULL) {
         add_header(&headers, "If-Match", call->etag);
     }
@@ -126,7 +129,8 @@ static enum error_code attempt(const struct store *store, const struct s3_call *
     struct s3_request request = {.method = call->method,
                                  .query = call->query,
                                  .region = store->place.region,
-                                 .mark = call->mark};
+                                 .mark = call->mark,
+                                 .copy_source = call->copy_source};
     struct buffer path = {0};
     char now[S3_TIME_SIZE];
     char range[40];

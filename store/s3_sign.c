@@ -62,8 +62,11 @@ static void put_headers(const struct s3_request *request, const char *session, s
     if (request->range != NULL) {
         buffer_printf(out, "range:%s\n", request->range);
     }
-    buffer_printf(out, "x-amz-content-sha256:%s\nx-amz-date:%s\n", request->body_hash,
-                  request->time);
+    buffer_printf(out, "x-amz-content-sha256:%s\n", request->body_hash);
+    if (request->copy_source != NULL) {
+        buffer_printf(out, "x-amz-copy-source:%s\n", request->copy_source);
+    }
+    buffer_printf(out, "x-amz-date:%s\n", request->time);
     if (request->mark != NULL) {
         buffer_printf(out, "x-amz-meta-upload:%s\n", request->mark);
     }
@@ -78,8 +81,9 @@ void s3_sign(const struct s3_request *request, const struct s3_keys *keys, struc
     char hash[S3_HASH_SIZE];
     char scope[160];
     uint8_t key[HASH];
-    snprintf(names, sizeof names, "host;%sx-amz-content-sha256;x-amz-date%s%s",
+    snprintf(names, sizeof names, "host;%sx-amz-content-sha256;%sx-amz-date%s%s",
              request->range != NULL ? "range;" : "",
+             request->copy_source != NULL ? "x-amz-copy-source;" : "",
              request->mark != NULL ? ";x-amz-meta-upload" : "",
              keys->session != NULL ? ";x-amz-security-token" : "");
     buffer_printf(&text, "%s\n%s\n%s\n", request->method, request->path, request->query);

@@ -19,9 +19,10 @@ struct s3_request {
     const char *path;  /* encoded, with its / */
     const char *query; /* encoded, sorted by name, each name with a =; "" */
     const char *region;
-    const char *time;  /* 20261220T030000Z */
-    const char *range; /* headers to be signed with the others; NULL */
-    const char *mark;  /* x-amz-meta-upload */
+    const char *time;        /* 20261220T030000Z */
+    const char *range;       /* headers to be signed with the others; NULL */
+    const char *mark;        /* x-amz-meta-upload */
+    const char *copy_source; /* x-amz-copy-source */
     char body_hash[S3_HASH_SIZE];
 };
 

@@ -153,3 +153,8 @@ const struct backups_entry *schedule_archived(const struct backups *backups, con
     }
     return oldest;
 }
+
+const struct backups_entry *schedule_earlier(const struct backups *backups, int64_t now_s) {
+    const struct backups_entry *newest = schedule_newest(backups, now_s);
+    return newest != NULL && week_of(newest->begun_s) == week_of(now_s) ? newest : NULL;
+}

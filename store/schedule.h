@@ -39,3 +39,7 @@ const struct backups_entry *schedule_archived(const struct backups *backups, con
 const struct backups_entry *schedule_newest_whole(const struct backups *backups, int64_t now_s);
 /* The newest proved one, not from the future; NULL: there is none. */
 const struct backups_entry *schedule_newest(const struct backups *backups, int64_t now_s);
+/* The one whose parts a backup that begins now takes over: the same, if it is of this week. So
+ * those that stay for weeks and months have no file in common, and damage of one spoils no other.
+ */
+const struct backups_entry *schedule_earlier(const struct backups *backups, int64_t now_s);

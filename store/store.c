@@ -176,6 +176,13 @@ enum error_code store_put_file(struct store *store, const char *name, const char
     return code;
 }
 
+enum error_code store_copy(struct store *store, const char *from, const char *to,
+                           struct error *error) {
+    enum error_code code = check_name(from, error);
+    code = code == ERROR_NONE ? check_name(to, error) : code;
+    return code == ERROR_NONE ? store->kind->copy(store, from, to, error) : code;
+}
+
 /* --- getting ---------------------------------------------------------------------------------- */
 
 /* Tells an encrypted file, for which no key is given, by its beginning. */

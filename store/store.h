@@ -58,6 +58,12 @@ enum error_code store_put(struct store *store, const char *name, struct slice da
 enum error_code store_put_file(struct store *store, const char *name, const char *path,
                                struct error *error);
 
+/* Puts a file that is there under a second name with the same last part, and moves no byte: in a
+ * directory it is a hard link, an S3 store copies it. Either stays when the other is removed. Some
+ * places cannot. */
+enum error_code store_copy(struct store *store, const char *from, const char *to,
+                           struct error *error);
+
 /* Appends the contents to `data`, which is left as it was on failure. */
 enum error_code store_get(struct store *store, const char *name, size_t size_max,
                           struct buffer *data, struct error *error);

@@ -29,6 +29,8 @@ void place_free(struct place *place);
 struct store_kind {
     enum error_code (*put)(struct store *store, const char *name, struct source *source,
                            struct error *error);
+    enum error_code (*copy)(struct store *store, const char *from, const char *to,
+                            struct error *error);
     enum error_code (*get)(struct store *store, const char *name, struct sink *sink,
                            struct error *error);
     /* In any order. */

@@ -88,9 +88,40 @@ int place_check_mounted(struct cli *cli, struct store *store) {
 
 /* --- making ----------------------------------------------------------------------------------- */
 
+/* Without one the backup is a full one. */
+static void find_earlier(struct earlier_backup *earlier, const char *cluster) {
+    struct backups backups;
+    bool is_listed = backups_list(earlier->store, cluster, &backups, NULL) == ERROR_NONE;
+    const struct backups_entry *entry = is_listed ? schedule_earlier(&backups, time(NULL)) : NULL;
+    if (entry != NULL && backups_read_manifest(earlier->store, entry->path, &earlier->manifest,
+                                               NULL) == ERROR_NONE) {
+        memcpy(earlier->path, entry->path, sizeof earlier->path);
+    }
+    backups_free(&backups);
+}
+
+static int fetch_what_lacks(struct cli *cli, struct store *store, const char *dir,
+                            struct fetch_options options, struct backup_manifest *manifest,
+                            struct placed_backup *placed) {
+    char cluster[BACKUPS_CLUSTER_SIZE];
+    struct earlier_backup *earlier = mem_zalloc(1, sizeof *earlier);
+    earlier->store = store;
+    earlier->new_path = placed->path;
+    options.earlier = earlier;
+    backups_cluster(manifest, cluster);
+    if (!placed->is_full) {
+        find_earlier(earlier, cluster);
+    }
+    int code = fetch_backup(cli, dir, &options, manifest);
+    placed->taken_bytes = earlier->taken_bytes;
+    mem_free(earlier);
+    return code;
+}
+
 int place_put(struct cli *cli, struct store *store, const struct scratch *scratch,
               const struct fetch_options *options, struct backup_manifest *manifest,
-              char path[BACKUPS_PATH_SIZE]) {
+              struct placed_backup *placed) {
+    char *path = placed->path;
     char dir[PATH_MAX];
     char cluster[BACKUPS_CLUSTER_SIZE];
     struct error error;
@@ -106,7 +137,7 @@ int place_put(struct cli *cli, struct store *store, const struct scratch *scratc
         backups_begin(store, path, &error) != ERROR_NONE) {
         return fail(cli, &error);
     }
-    code = fetch_backup(cli, dir, options, manifest);
+    code = fetch_what_lacks(cli, store, dir, *options, manifest, placed);
     if (code == EXIT_OK && backups_put(store, path, dir, manifest, &error) != ERROR_NONE) {
         code = fail(cli, &error);
     }

@@ -11,10 +11,22 @@
 /* Makes a backup in a local directory, fetch_backup.c: each shard's database comes from a node that
  * has it. */
 
+/* A backup in a place whose parts the new one there need not fetch. */
+struct earlier_backup {
+    struct store *store;
+    const char *new_path;
+    char path[BACKUPS_PATH_SIZE]; /* empty: there is none, or it is of no use */
+    struct backup_manifest manifest;
+    uint64_t taken_bytes; /* that the new one has from it */
+};
+
 struct fetch_options {
     const char *progress; /* as --progress says, or NULL */
     uint64_t rate;        /* bytes a second that nodes are asked for; 0: as fast as they come */
     uint64_t reserve;     /* bytes that stay free on the directory's disk */
+    /* NULL: each shard is one file for plain SQLite. Else shards come as their files, and those
+     * that are taken over are not in the directory. */
+    struct earlier_backup *earlier;
 };
 
 /* `dir` must not hold a backup yet. 0, or an exit code with the reason printed. */
@@ -44,10 +56,16 @@ enum error_code place_check(struct store *store, uint64_t number, struct error *
 /* The same, with the number that the cluster knows. */
 int place_check_mounted(struct cli *cli, struct store *store);
 
-/* Makes a backup and puts it there; `path` is where. What is not finished is removed. */
+struct placed_backup {
+    bool is_full; /* in: it takes nothing over from an earlier one */
+    char path[BACKUPS_PATH_SIZE];
+    uint64_t taken_bytes;
+};
+
+/* Makes a backup and puts it there. What is not finished is removed. */
 int place_put(struct cli *cli, struct store *store, const struct scratch *scratch,
               const struct fetch_options *options, struct backup_manifest *manifest,
-              char path[BACKUPS_PATH_SIZE]);
+              struct placed_backup *placed);
 
 /* Whether the backups of the cluster that are there can be read with the key, or without one. */
 int place_check_key(const struct cli *cli, struct store *store, const char *cluster);

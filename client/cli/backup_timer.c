@@ -132,14 +132,11 @@ static int prove_backup(const struct cli *cli, struct store *store, const char *
     struct backup_manifest *manifest = mem_zalloc(1, sizeof *manifest);
     struct error error;
     int code = EXIT_OK;
-    *size = 0;
     enum error_code read = backups_read_manifest(store, path, manifest, &error);
     if (read != ERROR_NONE) {
         code = cli_fail(cli, read == ERROR_CORRUPT ? EXIT_NO : EXIT_LOCAL, "%s", error.message);
     }
-    for (unsigned i = 0; i < manifest->n_shards; i++) {
-        *size += manifest->shards[i].size;
-    }
+    *size = backup_bytes(manifest);
     if (code == EXIT_OK && !scratch_has_room(scratch, 2 * *size)) {
         code = cli_fail(cli, EXIT_LOCAL,
                         "%s has no room to prove the backup: it needs twice its size (scratch)",
@@ -191,14 +188,30 @@ static int prove(const struct job *job, const struct scratch *scratch, const cha
     return code;
 }
 
-static int make(const struct job *job, const struct scratch *scratch) {
+static int make_one(const struct job *job, const struct scratch *scratch,
+                    struct placed_backup *placed) {
     struct backup_manifest *manifest = mem_zalloc(1, sizeof *manifest);
-    char path[BACKUPS_PATH_SIZE];
     const struct fetch_options options = {
         .progress = "never", .rate = job->settings.rate, .reserve = SCRATCH_RESERVE};
-    int code = place_put(job->cli, job->store, scratch, &options, manifest, path);
+    int code = place_put(job->cli, job->store, scratch, &options, manifest, placed);
     mem_free(manifest);
-    return code == EXIT_OK ? prove(job, scratch, path) : code;
+    if (code == EXIT_OK && placed->taken_bytes > 0) {
+        cli_print(job->cli, "unchanged since the backup before: %" PRIu64 " bytes\n",
+                  placed->taken_bytes);
+    }
+    return code == EXIT_OK ? prove(job, scratch, placed->path) : code;
+}
+
+/* What it took over may have been damaged in the place, and would be taken over again. */
+static int make(const struct job *job, const struct scratch *scratch) {
+    struct placed_backup placed = {.is_full = false};
+    int code = make_one(job, scratch, &placed);
+    if (code != EXIT_NO || placed.taken_bytes == 0) {
+        return code;
+    }
+    cli_note(job->cli, "invoke-kv: the backup before may be damaged too; making a full one");
+    placed = (struct placed_backup){.is_full = true};
+    return make_one(job, scratch, &placed);
 }
 
 static int work(const struct job *job) {

@@ -140,10 +140,9 @@ static int backup_check(struct cli *cli, const char *path) {
 
 static void report(struct cli *cli, const struct backup_manifest *manifest, const char *what) {
     uint64_t keys = 0;
-    uint64_t bytes = 0;
+    uint64_t bytes = backup_bytes(manifest);
     for (unsigned i = 0; i < manifest->n_shards; i++) {
         keys += manifest->shards[i].keys;
-        bytes += manifest->shards[i].size;
     }
     if (cli->json) {
         json_open(&cli->out, NULL, '{');
@@ -173,11 +172,11 @@ static int verify_directory(const struct cli *cli, const char *dir,
 static int put_into(struct cli *cli, struct store *store, const char *base,
                     const struct fetch_options *options, struct backup_manifest *manifest) {
     struct scratch scratch = {0};
-    char path[BACKUPS_PATH_SIZE];
+    struct placed_backup placed = {.is_full = false};
     int code = scratch_open(cli, base, &scratch);
     if (code == EXIT_OK) {
         store_set_rate(store, options->rate);
-        code = place_put(cli, store, &scratch, options, manifest, path);
+        code = place_put(cli, store, &scratch, options, manifest, &placed);
         scratch_close(&scratch);
     }
     return code;

@@ -20,6 +20,7 @@
 enum {
     ATTEMPTS = 6,        /* of each shard ... */
     READER_ATTEMPTS = 2, /* ... the first of them at readers */
+    FILES_LEVEL = 3,     /* the feature level from which nodes give a shard's files */
     COPY_MS = 3600000,   /* how long a node may take to copy a shard */
     PIECE_MS = 60000     /* and to read a piece */
 };
@@ -39,15 +40,42 @@ static void pause_ms(long ms) {
     nanosleep(&pause, NULL);
 }
 
+static void path_of(const struct backing_up *all, const char *name, char path[PATH_MAX]) {
+    snprintf(path, PATH_MAX, "%s/%s", all->dir, name);
+}
+
+/* Synced; false with errno. */
+static bool write_file(const struct backing_up *all, const char *name, struct slice text) {
+    char path[PATH_MAX];
+    path_of(all, name, path);
+    int file = open(path, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0600);
+    bool good =
+        file >= 0 && write(file, text.data, text.size) == (ssize_t)text.size && fsync(file) == 0;
+    if (file >= 0) {
+        close(file);
+    }
+    return good;
+}
+
 /* --- one shard from one node ------------------------------------------------------------------ */
 
 struct fetching {
     struct backing_up *all;
     const char *address;
     unsigned shard;
+    bool wants_files;
     char ticket[24];
-    int file;
-    struct file_sink to;
+    struct backup_parts parts;
+    uint32_t *crcs; /* as the node tells them: of the database, then of each part */
+    uint64_t since_ns;
+    uint64_t fetched_bytes;
+};
+
+/* One of the files that the node has put one behind the other. */
+struct wanted_file {
+    const char *name;
+    uint64_t offset;
+    uint64_t size;
     uint32_t crc;
 };
 
@@ -79,7 +107,7 @@ static bool begin(struct fetching *fetching) {
     ikv_reply *reply;
     int64_t ticket = 0;
     snprintf(number, sizeof number, "%u", fetching->shard);
-    if (!ask(fetching, "BEGIN", number, NULL, &reply)) {
+    if (!ask(fetching, fetching->wants_files ? "FILES" : "BEGIN", number, NULL, &reply)) {
         return false;
     }
     bool good = cli_number(ikv_reply_value(reply), &ticket);
@@ -94,8 +122,42 @@ static void take_text(const ikv_value *map, const char *name, char *to, size_t s
     snprintf(to, size, "%.*s", is_text ? (int)value->size : 0, is_text ? value->data : "");
 }
 
+static bool take_part(struct fetching *fetching, const struct backup_shard *shard,
+                      const ikv_value *told) {
+    int64_t size = 0;
+    int64_t crc = 0;
+    if (told->type != IKV_ARRAY || told->size != 4 || told->elements[0].type != IKV_STRING ||
+        !cli_number(&told->elements[1], &size) || size <= 0 ||
+        told->elements[2].type != IKV_STRING || told->elements[2].size != 16 ||
+        !cli_number(&told->elements[3], &crc)) {
+        return false;
+    }
+    struct backup_part *part = backup_parts_add(
+        &fetching->parts, shard, slice_make(told->elements[0].data, told->elements[0].size));
+    if (part != NULL) {
+        part->size = (uint64_t)size;
+        memcpy(part->salt, told->elements[2].data, 16);
+        fetching->crcs[fetching->parts.n] = (uint32_t)crc;
+    }
+    return part != NULL;
+}
+
+static bool take_files(struct fetching *fetching, const struct backup_shard *shard,
+                       const ikv_value *map) {
+    const ikv_value *parts = cli_field(map, "parts");
+    size_t n = parts != NULL && parts->type == IKV_ARRAY ? parts->size : 0;
+    fetching->crcs = mem_zalloc(n + 1, sizeof *fetching->crcs);
+    fetching->crcs[0] = (uint32_t)cli_field_number(map, "crc32c");
+    for (size_t i = 0; i < n; i++) {
+        if (!take_part(fetching, shard, &parts->elements[i])) {
+            return fails(fetching, "STATE", "it answered nonsense");
+        }
+    }
+    return shard->size > 0 || fails(fetching, "STATE", "an empty database");
+}
+
 /* Waits until the node has made its copy. */
-static bool wait_copied(struct fetching *fetching, struct backup_shard *shard, uint32_t *crc) {
+static bool wait_copied(struct fetching *fetching, struct backup_shard *shard) {
     for (long waited_ms = 0; waited_ms < COPY_MS && !cli_interrupted; waited_ms += 50) {
         ikv_reply *reply;
         char state[16];
@@ -111,46 +173,35 @@ static bool wait_copied(struct fetching *fetching, struct backup_shard *shard, u
         shard->clock_ms = cli_field_number(map, "clock_ms");
         shard->keys = cli_field_number(map, "keys");
         shard->used_bytes = cli_field_number(map, "used_bytes");
-        *crc = (uint32_t)cli_field_number(map, "crc32c");
+        bool is_ready = strcmp(state, "ready") == 0;
+        bool good = !is_ready || take_files(fetching, shard, map);
         ikv_reply_free(reply);
-        if (strcmp(state, "ready") == 0) {
-            return shard->size > 0 || fails(fetching, "STATE", "an empty database");
+        if (is_ready) {
+            return good;
         }
         pause_ms(50);
     }
     return fails(fetching, "STATE", "the node's copy takes too long");
 }
 
-static bool store(struct fetching *fetching, const ikv_value *piece) {
-    struct slice bytes = slice_make(piece->data, piece->size);
-    struct error error;
-    if (fetching->to.sink.write(&fetching->to.sink, bytes, &error) != ERROR_NONE) {
-        return fails(fetching, "writing", error.message);
-    }
-    fetching->crc = crc32c(fetching->crc, piece->data, piece->size);
-    return true;
-}
-
-/* nil: the piece is not there yet. */
-static bool read_piece(struct fetching *fetching, uint64_t offset, uint64_t *size) {
+/* NULL: there is none. The node answers nil while the piece is not there yet. */
+static ikv_reply *read_piece(struct fetching *fetching, uint64_t offset) {
     char text[24];
     snprintf(text, sizeof text, "%" PRIu64, offset);
     for (long waited_ms = 0; waited_ms < PIECE_MS && !cli_interrupted; waited_ms += 2) {
         ikv_reply *reply;
         if (!ask(fetching, "READ", fetching->ticket, text, &reply)) {
-            return false;
+            return NULL;
         }
         const ikv_value *piece = ikv_reply_value(reply);
-        bool here = piece->type == IKV_STRING && piece->size > 0;
-        bool good = !here || store(fetching, piece);
-        *size = here ? piece->size : 0;
-        ikv_reply_free(reply);
-        if (here || !good) {
-            return good;
+        if (piece->type == IKV_STRING && piece->size > 0) {
+            return reply;
         }
+        ikv_reply_free(reply);
         pause_ms(2);
     }
-    return fails(fetching, "READ", cli_interrupted ? "interrupted" : "no answer");
+    (void)fails(fetching, "READ", cli_interrupted ? "interrupted" : "no answer");
+    return NULL;
 }
 
 /* Waits until so much may have come. */
@@ -163,73 +214,196 @@ static void keep_rate(const struct backing_up *all, uint64_t since_ns, uint64_t 
     }
 }
 
-static bool has_room(struct fetching *fetching, const struct backup_shard *shard) {
+static bool has_room(struct fetching *fetching, int file, uint64_t size) {
     uint64_t reserve = fetching->all->options->reserve;
     struct statvfs disk;
-    if (reserve == 0 || fstatvfs(fetching->file, &disk) != 0 ||
-        (uint64_t)disk.f_bavail * disk.f_frsize >= shard->size + reserve) {
+    if (reserve == 0 || fstatvfs(file, &disk) != 0 ||
+        (uint64_t)disk.f_bavail * disk.f_frsize >= size + reserve) {
         return true;
     }
     return fails(fetching, "writing", "the disk of this directory has no room for it");
 }
 
-static bool read_all(struct fetching *fetching, const struct backup_shard *shard, uint32_t crc) {
+static bool read_all(struct fetching *fetching, const struct wanted_file *wanted, struct sink *to) {
     struct backing_up *all = fetching->all;
-    uint64_t before = all->state.bytes;
-    uint64_t since_ns = cli_now_ns();
-    uint64_t offset = 0;
-    while (offset < shard->size) {
-        uint64_t size;
-        if (!read_piece(fetching, offset, &size)) {
-            all->state.bytes = before;
+    struct error error;
+    uint32_t crc = 0;
+    for (uint64_t at = 0; at < wanted->size;) {
+        ikv_reply *reply = read_piece(fetching, wanted->offset + at);
+        if (reply == NULL) {
             return false;
         }
-        offset += size;
-        all->state.bytes = before + offset;
+        const ikv_value *piece = ikv_reply_value(reply);
+        uint64_t left = wanted->size - at;
+        struct slice bytes = slice_make(piece->data, piece->size < left ? piece->size : left);
+        enum error_code code = to->write(to, bytes, &error);
+        crc = crc32c(crc, bytes.data, bytes.size);
+        ikv_reply_free(reply);
+        if (code != ERROR_NONE) {
+            return fails(fetching, "writing", error.message);
+        }
+        at += bytes.size;
+        fetching->fetched_bytes += bytes.size;
+        all->state.bytes += bytes.size;
         progress_tell(&all->progress, &all->state);
-        keep_rate(all, since_ns, offset);
+        keep_rate(all, fetching->since_ns, fetching->fetched_bytes);
     }
-    if (offset != shard->size || fetching->crc != crc) {
-        all->state.bytes = before;
-        return fails(fetching, "READ", "what came is not what was sent");
-    }
-    return true;
+    return crc == wanted->crc || fails(fetching, "READ", "what came is not what was sent");
 }
 
-static bool fetch_from(struct backing_up *all, unsigned number, const char *address) {
-    struct backup_shard *shard = &all->manifest.shards[number];
-    struct fetching fetching = {.all = all, .address = address, .shard = number, .file = -1};
+static bool fetch_file(struct fetching *fetching, const struct wanted_file *wanted) {
     char path[PATH_MAX];
-    uint32_t crc = 0;
-    ikv_reply *reply;
-    backup_file_name(number, shard->file);
-    snprintf(path, sizeof path, "%s/%s", all->dir, shard->file);
-    if (!begin(&fetching)) {
-        return false;
+    struct file_sink to;
+    path_of(fetching->all, wanted->name, path);
+    int file = open(path, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0600);
+    if (file < 0) {
+        return fails(fetching, "creating the file", strerror(errno));
     }
-    fetching.file = open(path, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0600);
-    bool good = fetching.file >= 0 || fails(&fetching, "creating the file", strerror(errno));
-    file_sink_init(&fetching.to, path, fetching.file);
-    good = good && wait_copied(&fetching, shard, &crc) && has_room(&fetching, shard) &&
-           read_all(&fetching, shard, crc);
-    if (good && fsync(fetching.file) != 0) {
-        good = fails(&fetching, "fsync", strerror(errno));
+    file_sink_init(&to, path, file);
+    bool good = has_room(fetching, file, wanted->size) && read_all(fetching, wanted, &to.sink) &&
+                (fsync(file) == 0 || fails(fetching, "fsync", strerror(errno)));
+    close(file);
+    return good;
+}
+
+/* Parts that the earlier backup has get its SHA-256; the others have none yet. */
+static void find_unchanged(struct fetching *fetching) {
+    const struct earlier_backup *earlier = fetching->all->options->earlier;
+    struct backup_parts known = {0};
+    if (earlier != NULL && earlier->path[0] != '\0' && fetching->parts.n > 0) {
+        (void)backups_read_parts(earlier->store, earlier->path,
+                                 &earlier->manifest.shards[fetching->shard], &known, NULL);
     }
-    if (fetching.file >= 0) {
-        close(fetching.file);
+    for (size_t i = 0; i < fetching->parts.n; i++) {
+        struct backup_part *part = &fetching->parts.items[i];
+        for (size_t k = 0; k < known.n; k++) {
+            const struct backup_part *old = &known.items[k];
+            if (strcmp(old->salt, part->salt) == 0 && strcmp(old->file, part->file) == 0 &&
+                old->size == part->size) {
+                memcpy(part->sha256, old->sha256, sizeof part->sha256);
+            }
+        }
     }
+    backup_parts_free(&known);
+}
+
+static bool is_unchanged(const struct backup_part *part) {
+    return part->sha256[0] != '\0';
+}
+
+static bool fetch_files(struct fetching *fetching, const struct backup_shard *shard) {
+    struct wanted_file wanted = {
+        .name = shard->file, .size = shard->size, .crc = fetching->crcs[0]};
+    find_unchanged(fetching);
+    fetching->since_ns = cli_now_ns();
+    bool good = fetch_file(fetching, &wanted);
+    for (size_t i = 0; i < fetching->parts.n && good; i++) {
+        const struct backup_part *part = &fetching->parts.items[i];
+        wanted = (struct wanted_file){.name = part->file,
+                                      .offset = wanted.offset + wanted.size,
+                                      .size = part->size,
+                                      .crc = fetching->crcs[i + 1]};
+        good = is_unchanged(part) || fetch_file(fetching, &wanted);
+    }
+    return good;
+}
+
+static void end(struct fetching *fetching) {
+    struct backing_up *all = fetching->all;
     char kept[sizeof all->failure];
+    ikv_reply *reply;
     memcpy(kept, all->failure, sizeof kept); /* what matters is what went wrong before this */
-    if (ask(&fetching, "END", fetching.ticket, NULL, &reply)) {
+    if (ask(fetching, "END", fetching->ticket, NULL, &reply)) {
         ikv_reply_free(reply);
     }
     memcpy(all->failure, kept, sizeof kept);
+}
+
+/* --- what takes long: the node would not wait for it ------------------------------------------ */
+
+/* Reads it back. */
+static bool hash_file(struct fetching *fetching, const char *name, uint64_t size,
+                      char sha256[BACKUP_HASH_SIZE]) {
+    char path[PATH_MAX];
+    struct error error;
+    uint64_t found = 0;
+    path_of(fetching->all, name, path);
+    if (backup_hash_file(path, sha256, &found, &error) != ERROR_NONE) {
+        return fails(fetching, "reading back", error.message);
+    }
+    return found == size || fails(fetching, name, "it does not hold what was written");
+}
+
+static bool take_over(struct fetching *fetching, const struct backup_part *part) {
+    struct earlier_backup *earlier = fetching->all->options->earlier;
+    struct error error;
+    if (backups_take_over(earlier->store, earlier->path, earlier->new_path, part, &error) !=
+        ERROR_NONE) {
+        earlier->path[0] = '\0'; /* the next attempt fetches all */
+        return fails(fetching, "taking over what has not changed", error.message);
+    }
+    earlier->taken_bytes += part->size;
+    return true;
+}
+
+static bool write_list(struct fetching *fetching, struct backup_shard *shard) {
+    char name[BACKUP_FILE_SIZE];
+    struct buffer text = {0};
+    backup_parts_name(shard, name);
+    backup_write_parts(&fetching->parts, shard, &text);
+    bool good = write_file(fetching->all, name, buffer_slice(&text));
+    buffer_free(&text);
+    return good || fails(fetching, name, strerror(errno));
+}
+
+static bool describe_files(struct fetching *fetching, struct backup_shard *shard) {
+    bool good = hash_file(fetching, shard->file, shard->size, shard->sha256);
+    for (size_t i = 0; i < fetching->parts.n && good; i++) {
+        struct backup_part *part = &fetching->parts.items[i];
+        good = is_unchanged(part) ? take_over(fetching, part)
+                                  : hash_file(fetching, part->file, part->size, part->sha256);
+    }
+    return good && (fetching->parts.n == 0 || write_list(fetching, shard));
+}
+
+/* --- one shard -------------------------------------------------------------------------------- */
+
+/* Another node has other files under these names. */
+static void drop_parts(const struct fetching *fetching) {
+    for (size_t i = 0; i < fetching->parts.n; i++) {
+        char path[PATH_MAX];
+        path_of(fetching->all, fetching->parts.items[i].file, path);
+        (void)unlink(path);
+    }
+}
+
+static bool fetch_from(struct backing_up *all, unsigned number, const struct node_info *node) {
+    struct backup_shard *shard = &all->manifest.shards[number];
+    struct fetching fetching = {.all = all,
+                                .address = node->address,
+                                .shard = number,
+                                .wants_files =
+                                    all->options->earlier != NULL && node->level >= FILES_LEVEL};
+    *shard = (struct backup_shard){0};
+    backup_file_name(number, shard->file);
+    if (!begin(&fetching)) {
+        return false;
+    }
+    bool good = wait_copied(&fetching, shard) && fetch_files(&fetching, shard);
+    end(&fetching);
+    good = good && describe_files(&fetching, shard);
+    if (!good) {
+        drop_parts(&fetching);
+        all->state.bytes -= fetching.fetched_bytes;
+    }
+    backup_parts_free(&fetching.parts);
+    mem_free(fetching.crcs);
     return good;
 }
 
 /* Nodes but the leader that hold the shard as this, and answer. */
 static unsigned find_members(const struct cluster_info *cluster, unsigned shard,
-                             enum membership wanted, const char *addresses[INFO_NODES]) {
+                             enum membership wanted, const struct node_info *found[INFO_NODES]) {
     const struct node_info *leader = cluster_leader(cluster, shard);
     unsigned n = 0;
     for (unsigned i = 0; i < cluster->n_nodes; i++) {
@@ -237,7 +411,7 @@ static unsigned find_members(const struct cluster_info *cluster, unsigned shard,
         enum membership state;
         if (node != leader && node->is_reached &&
             cluster_membership(cluster, shard, node->id, &state) && state == wanted) {
-            addresses[n++] = node->address;
+            found[n++] = node;
         }
     }
     return n;
@@ -245,9 +419,10 @@ static unsigned find_members(const struct cluster_info *cluster, unsigned shard,
 
 /* Attempt by attempt another node. Readers first, since nobody waits for what they do, and not for
  * ever, since they may be far away; then those that follow, then the leader. */
-static const char *choose(const struct cluster_info *cluster, unsigned shard, unsigned attempt) {
+static const struct node_info *choose(const struct cluster_info *cluster, unsigned shard,
+                                      unsigned attempt) {
     const struct node_info *leader = cluster_leader(cluster, shard);
-    const char *candidates[INFO_NODES];
+    const struct node_info *candidates[INFO_NODES];
     unsigned n = 0;
     if (attempt < READER_ATTEMPTS) {
         n = find_members(cluster, shard, MEMBERSHIP_READER, candidates);
@@ -257,7 +432,7 @@ static const char *choose(const struct cluster_info *cluster, unsigned shard, un
     }
     n = find_members(cluster, shard, MEMBERSHIP_VOTER, candidates);
     if (leader != NULL && leader->is_reached) {
-        candidates[n++] = leader->address;
+        candidates[n++] = leader;
     }
     return n > 0 ? candidates[(shard + attempt) % n] : NULL;
 }
@@ -266,13 +441,13 @@ static int fetch_shard(struct backing_up *all, unsigned number) {
     for (unsigned attempt = 0; attempt < ATTEMPTS && !cli_interrupted; attempt++) {
         struct cluster_info cluster;
         int code = cluster_gather(all->cli, &cluster);
-        const char *address = code == EXIT_OK ? choose(&cluster, number, attempt) : NULL;
-        bool good = address != NULL && fetch_from(all, number, address);
+        const struct node_info *node = code == EXIT_OK ? choose(&cluster, number, attempt) : NULL;
+        bool good = node != NULL && fetch_from(all, number, node);
         cluster_free(&cluster);
         if (good || code != EXIT_OK) {
             return code;
         }
-        if (address == NULL) {
+        if (node == NULL) {
             snprintf(all->failure, sizeof all->failure, "shard %u has no leader", number);
         }
         cli_note(all->cli, "invoke-kv: %s; trying again", all->failure);
@@ -361,34 +536,11 @@ static int write_manifest(struct backing_up *all) {
     snprintf(path, sizeof path, "%s/%s", all->dir, BACKUP_MANIFEST);
     snprintf(unfinished, sizeof unfinished, "%s/%s.tmp", all->dir, BACKUP_MANIFEST);
     backup_write_manifest(&all->manifest, &text);
-    int file = open(unfinished, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0600);
-    bool good =
-        file >= 0 && write(file, text.data, text.size) == (ssize_t)text.size && fsync(file) == 0;
-    if (file >= 0) {
-        close(file);
-    }
-    good = good && rename(unfinished, path) == 0;
+    bool good = write_file(all, BACKUP_MANIFEST ".tmp", buffer_slice(&text)) &&
+                rename(unfinished, path) == 0;
     buffer_free(&text);
     return good ? sync_dir(all, "")
                 : cli_fail(all->cli, EXIT_LOCAL, "cannot write %s: %s", path, strerror(errno));
-}
-
-/* Reads the files back. */
-static int hash_shards(struct backing_up *all) {
-    for (unsigned i = 0; i < all->manifest.n_shards; i++) {
-        struct backup_shard *shard = &all->manifest.shards[i];
-        char path[PATH_MAX];
-        uint64_t size;
-        struct error error;
-        snprintf(path, sizeof path, "%s/%s", all->dir, shard->file);
-        if (backup_hash_file(path, shard->sha256, &size, &error) != ERROR_NONE) {
-            return cli_fail(all->cli, EXIT_LOCAL, "%s", error.message);
-        }
-        if (size != shard->size) {
-            return cli_fail(all->cli, EXIT_LOCAL, "%s does not hold what was written", path);
-        }
-    }
-    return EXIT_OK;
 }
 
 static int fetch_all(struct backing_up *all) {
@@ -401,7 +553,6 @@ static int fetch_all(struct backing_up *all) {
         all->state.count = i + 1;
         progress_tell(&all->progress, &all->state);
     }
-    code = code == EXIT_OK ? hash_shards(all) : code;
     code = code == EXIT_OK ? sync_dir(all, "") : code;
     code = code == EXIT_OK ? sync_dir(all, "/..") : code;
     return code == EXIT_OK ? write_manifest(all) : code;

@@ -168,10 +168,11 @@ static bool parse_backup(struct call *call, struct backup_request *request) {
     static const struct {
         const char *word;
         unsigned argc;
-    } kinds[] = {[BACKUP_BEGIN] = {"BEGIN", 4},     [BACKUP_STATE] = {"STATE", 4},
-                 [BACKUP_READ] = {"READ", 5},       [BACKUP_END] = {"END", 4},
-                 [BACKUP_PROVED] = {"PROVED", 6},   [BACKUP_PLAN] = {"PLAN", 5},
-                 [BACKUP_TROUBLE] = {"TROUBLE", 6}, [BACKUP_FORGET] = {"FORGET", 3}};
+    } kinds[] = {[BACKUP_BEGIN] = {"BEGIN", 4},  [BACKUP_FILES] = {"FILES", 4},
+                 [BACKUP_STATE] = {"STATE", 4},  [BACKUP_READ] = {"READ", 5},
+                 [BACKUP_END] = {"END", 4},      [BACKUP_PROVED] = {"PROVED", 6},
+                 [BACKUP_PLAN] = {"PLAN", 5},    [BACKUP_TROUBLE] = {"TROUBLE", 6},
+                 [BACKUP_FORGET] = {"FORGET", 3}};
     int64_t numbers[3] = {0};
     unsigned kind = 0;
     while (kind < COUNT(kinds) && !slice_equal_nocase(call->argv[2], kinds[kind].word)) {

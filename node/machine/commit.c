@@ -157,6 +157,9 @@ enum error_code machine_commit(struct machine *machine, struct error *error) {
     if (machine->is_in_memory) {
         return commit_in_memory(machine, error);
     }
+    if (machine->only_reads) {
+        return ERROR_NONE;
+    }
     enum error_code code = machine_commit_all(machine, error);
     return code == ERROR_NONE ? merge_what_is_due(machine, error) : code;
 }

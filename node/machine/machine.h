@@ -173,23 +173,31 @@ bool machine_reads_memory_only(const struct machine *machine, const struct slice
                                unsigned n);
 bool machine_changes_memory_only(const struct machine *machine, struct slice batch);
 
-/* Snapshots: the state of the last commit as one file, a database of the old form (old_form.c).
- * Beginning takes no time and holds the files of that commit; the file is written on any thread.
+/* Snapshots: the state of the last commit. Beginning takes no time and holds the files of that
+ * commit; it is written or linked once, on any thread.
  * machine_export_end() on any thread too, before the machine is closed; harmless on NULL. */
 struct machine_snapshot {
     uint64_t index;
     uint64_t term;
     uint64_t config_index;
 };
+struct bundle_parts;
 struct machine_export;
 enum error_code machine_export_begin(struct machine *machine, struct machine_export **export,
                                      struct error *error);
 struct machine_snapshot machine_export_about(const struct machine_export *export);
 struct machine_state machine_export_state(const struct machine_export *export);
+/* As one file, a database of the old form (old_form.c). */
 enum error_code machine_export_write(struct machine_export *export, const char *path,
                                      struct error *error);
+/* As a copy of the small database, with a second name for each file that it lists: that takes next
+ * to no room. Where it cannot be, *is_linked is false, and it can still be written. On error there
+ * are no files. */
+enum error_code machine_export_link(struct machine_export *export, const char *path,
+                                    struct bundle_parts *parts, bool *is_linked,
+                                    struct error *error);
 void machine_export_end(struct machine_export *export);
-/* Commits, and does all of that. */
+/* Commits, and writes a snapshot. */
 enum error_code machine_export(struct machine *machine, const char *path, struct error *error);
 
 /* The same, and closes the machine, whose files go: only `path`, the machine's own or another, is
@@ -197,15 +205,16 @@ enum error_code machine_export(struct machine *machine, const char *path, struct
 enum error_code machine_close_to_file(struct machine *machine, const char *path,
                                       struct error *error);
 
-/* Opens such a file to read it as it is; machine_abandon() closes it. */
+/* Opens a snapshot of either kind to read it as it is; machine_abandon() closes it. */
 enum error_code machine_open_to_read(struct machine **machine,
                                      const struct machine_options *options, struct error *error);
-/* Checks such a file before it may replace a shard: identity, the small tables against each other,
+bool machine_is_old_form(const struct machine *machine);
+/* Checks a snapshot before it may replace a shard: identity, the small tables against each other,
  * and when `recount` is set all pages and rows. Does not change it. */
 enum error_code machine_verify(const struct machine_options *options, bool recount,
                                struct machine_state *state, struct error *error);
-/* Replaces the closed database at `options->path` by the file `staged` (same directory). After a
- * crash, or an error half-way, the next machine_open() finds the old or the new one, whole. */
+/* Replaces the closed database at `options->path` by the snapshot `staged` (same directory). After
+ * a crash, or an error half-way, the next machine_open() finds the old or the new one, whole. */
 enum error_code machine_replace(const struct machine_options *options, const char *staged,
                                 struct error *error);
 

@@ -33,6 +33,7 @@ struct machine {
     struct tokens tokens;
     struct machine_state state; /* as of the last applied entry */
     bool is_applying;
+    bool only_reads; /* nothing on disk changes */
     bool is_in_memory;
     bool is_committing;
     bool is_busy;                   /* somebody writes the tables: see ownership.h */
@@ -96,9 +97,8 @@ void machine_hold_to_limit(struct machine *machine);
  * rows stay where they are: merges replace them in time. A crash leaves the old database or the new
  * one, whole. */
 enum error_code old_form_convert(const struct machine_options *options, struct error *error);
-/* Loads a machine that only reads such a file. */
-enum error_code old_form_open(struct machine **machine, const struct machine_options *options,
-                              struct error *error);
+/* Loads a machine that only reads such a file, whose tables are open. */
+enum error_code old_form_load(struct machine *machine, const char *path, struct error *error);
 
 /* load.c */
 

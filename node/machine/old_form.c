@@ -1,5 +1,5 @@
 /* Databases with the rows in a table `kv` beside the small tables. Earlier releases kept a shard
- * so, and snapshots and backups are such files: every release reads them, and so does plain SQLite.
+ * so, and it can be exported as one: every release reads that, and so does plain SQLite.
  */
 
 #include <stdio.h>
@@ -22,35 +22,14 @@ static enum error_code clear_garbage(struct machine *machine, const struct datab
     return rc == SQLITE_DONE ? ERROR_NONE : database_error(old, rc, error);
 }
 
-/* ---- reading ---- */
-
-static enum error_code open_old(struct machine *machine, const struct machine_options *options,
-                                struct error *error) {
-    enum error_code code =
-        tables_open_old_form(&machine->tables, options->path, machine->level_max, error);
-    if (code == ERROR_NONE) {
-        code = machine_check_identity(machine, options, error);
-    }
-    if (code == ERROR_NONE) {
-        code = rows_open_old_form(&machine->rows, options->path, error);
-    }
+enum error_code old_form_load(struct machine *machine, const char *path, struct error *error) {
+    enum error_code code = rows_open_old_form(&machine->rows, path, error);
     if (code == ERROR_NONE) {
         code = clear_garbage(machine, &machine->tables.database, error);
     }
     code = code == ERROR_NONE ? machine_load(machine, error) : code;
     if (code == ERROR_NONE) {
         once_adopt_large(machine);
-    }
-    return code;
-}
-
-enum error_code old_form_open(struct machine **machine, const struct machine_options *options,
-                              struct error *error) {
-    *machine = machine_new(options);
-    enum error_code code = open_old(*machine, options, error);
-    if (code != ERROR_NONE) {
-        machine_abandon(*machine);
-        *machine = NULL;
     }
     return code;
 }

@@ -1,4 +1,4 @@
-/* Snapshots: a shard as one file of the old form, and such a file in place of a shard. */
+/* Snapshots: a shard as its files, or as one of the old form; and either in place of a shard. */
 #include <stdio.h>
 #include <string.h>
 
@@ -84,6 +84,27 @@ enum error_code machine_export_write(struct machine_export *export, const char *
     return sealed_finish(&to, &size, error);
 }
 
+enum error_code machine_export_link(struct machine_export *export, const char *path,
+                                    struct bundle_parts *parts, bool *is_linked,
+                                    struct error *error) {
+    /* A node of the release before could be the one who gets it. */
+    *is_linked =
+        export->state.level >= MACHINE_LEVEL_3 && rows_snapshot_link(export->rows, path, parts);
+    if (!*is_linked) {
+        return ERROR_NONE;
+    }
+    enum error_code code = tables_copy_whole(&export->tables, path, error);
+    database_close(&export->tables);
+    /* Damage would go with the bytes to all who get them. */
+    code = code == ERROR_NONE ? rows_snapshot_verify(export->rows, error) : code;
+    if (code != ERROR_NONE) {
+        (void)files_remove(path, "", NULL);
+        (void)files_remove_all(path, "-", NULL);
+        bundle_parts_free(parts);
+    }
+    return code;
+}
+
 void machine_export_end(struct machine_export *export) {
     if (export != NULL) {
         rows_snapshot_release(export->rows);
@@ -120,15 +141,42 @@ enum error_code machine_close_to_file(struct machine *machine, const char *path,
 
 /* ---- checking ---- */
 
+static enum error_code load_to_read(struct machine *machine, const struct machine_options *options,
+                                    struct error *error) {
+    enum error_code code =
+        tables_open_to_read(&machine->tables, options->path, machine->level_max, error);
+    code = code == ERROR_NONE ? machine_check_identity(machine, options, error) : code;
+    if (code != ERROR_NONE || machine->tables.is_old_form) {
+        return code == ERROR_NONE ? old_form_load(machine, options->path, error) : code;
+    }
+    const struct rows_options rows = {.path = options->path,
+                                      .shard = machine->tables.database.handle,
+                                      .filter_bytes = options->filter_bytes,
+                                      .only_reads = true};
+    code = rows_open(&machine->rows, &rows, error);
+    return code == ERROR_NONE ? machine_load(machine, error) : code;
+}
+
 enum error_code machine_open_to_read(struct machine **machine,
                                      const struct machine_options *options, struct error *error) {
-    return old_form_open(machine, options, error);
+    *machine = machine_new(options);
+    (*machine)->only_reads = true;
+    enum error_code code = load_to_read(*machine, options, error);
+    if (code != ERROR_NONE) {
+        machine_abandon(*machine);
+        *machine = NULL;
+    }
+    return code;
+}
+
+bool machine_is_old_form(const struct machine *machine) {
+    return machine->tables.is_old_form;
 }
 
 enum error_code machine_verify(const struct machine_options *options, bool recount,
                                struct machine_state *state, struct error *error) {
     struct machine *machine;
-    enum error_code code = old_form_open(&machine, options, error);
+    enum error_code code = machine_open_to_read(&machine, options, error);
     if (code != ERROR_NONE) {
         return code;
     }
@@ -160,19 +208,21 @@ static enum error_code rename_durably(const char *from, const char *to, struct e
     return code == ERROR_NONE ? files_sync_directory_of(to, error) : code;
 }
 
-/* An old WAL beside the new file would be replayed into it, and without it the old file may be
- * damaged: where there is one, the old file goes first. */
+/* Files with rows are the old ones for as long as the old database is there, and received ones
+ * after that. Its WAL goes behind it: without that it may be damaged, and beside the new file it
+ * would be replayed into it. */
 static enum error_code put_in_place(const char *received, const char *path, struct error *error) {
     enum error_code code = ERROR_NONE;
-    if (files_exists(path, "-wal")) {
-        code = remove_durably(path, "", error);
+    if (files_exists(path, "")) {
+        code = rows_remove_files(path, error);
+        code = code == ERROR_NONE ? files_sync_directory_of(path, error) : code;
+        code = code == ERROR_NONE ? remove_durably(path, "", error) : code;
     }
-    /* The old rows are not wanted any more, and may have the room that comes next. */
-    code = code == ERROR_NONE ? rows_remove_files(path, error) : code;
     static const char *const suffixes[] = {"-wal", "-shm", "-journal"};
     for (size_t i = 0; i < sizeof(suffixes) / sizeof(suffixes[0]) && code == ERROR_NONE; i++) {
         code = remove_durably(path, suffixes[i], error);
     }
+    code = code == ERROR_NONE ? rows_move_files(received, path, error) : code;
     return code == ERROR_NONE ? rename_durably(received, path, error) : code;
 }
 
@@ -180,6 +230,7 @@ enum error_code machine_replace(const struct machine_options *options, const cha
                                 struct error *error) {
     char *received = files_join(options->path, received_suffix);
     enum error_code code = files_sync(staged, error);
+    code = code == ERROR_NONE ? rows_move_files(staged, received, error) : code;
     if (code == ERROR_NONE) {
         code = rename_durably(staged, received, error);
     }
@@ -214,10 +265,9 @@ static enum error_code is_ahead(const struct machine_options *options, const cha
     return *ahead ? ERROR_NONE : code;
 }
 
-/* Files that a crash left unfinished: see old_form.c and node/shard/jobs.c. */
+/* Files that a crash left unfinished: see above, and old_form.c. */
 static enum error_code remove_unfinished(const char *path, struct error *error) {
-    static const char *const suffixes[] = {".written",       ".snapshot",
-                                           ".converted",     ".converted-wal",
+    static const char *const suffixes[] = {".written", ".converted", ".converted-wal",
                                            ".converted-shm", ".converted-journal"};
     enum error_code code = ERROR_NONE;
     for (size_t i = 0; i < sizeof suffixes / sizeof suffixes[0] && code == ERROR_NONE; i++) {
@@ -232,16 +282,17 @@ enum error_code machine_finish_replacement(const struct machine_options *options
     if (removed != ERROR_NONE) {
         return removed;
     }
-    if (!files_exists(options->path, received_suffix)) {
-        return ERROR_NONE;
-    }
     char *received = files_join(options->path, received_suffix);
-    bool ahead = false;
-    enum error_code code = is_ahead(options, received, &ahead, error);
-    if (code == ERROR_NONE) {
-        code = ahead ? remove_durably(received, "", error)
-                     : put_in_place(received, options->path, error);
+    enum error_code code = ERROR_NONE;
+    if (files_exists(received, "")) {
+        bool ahead = false;
+        code = is_ahead(options, received, &ahead, error);
+        if (code == ERROR_NONE) {
+            code = ahead ? remove_durably(received, "", error)
+                         : put_in_place(received, options->path, error);
+        }
     }
+    code = code == ERROR_NONE ? rows_remove_files(received, error) : code;
     mem_free(received);
     return code;
 }

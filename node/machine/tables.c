@@ -169,17 +169,14 @@ enum error_code tables_open(struct tables *tables, const struct tables_options *
     return code;
 }
 
-enum error_code tables_open_old_form(struct tables *tables, const char *path, unsigned level_max,
-                                     struct error *error) {
+enum error_code tables_open_to_read(struct tables *tables, const char *path, unsigned level_max,
+                                    struct error *error) {
     *tables = (struct tables){0};
     enum error_code code = database_open_as_it_is(&tables->database, path, NULL, error);
     if (code != ERROR_NONE) {
         return code;
     }
     code = check_format(tables, level_max, error);
-    if (code == ERROR_NONE && !tables->is_old_form) {
-        code = error_set(error, ERROR_CORRUPT, "%s has no rows", path);
-    }
     if (code != ERROR_NONE) {
         tables_close(tables);
     }
@@ -238,6 +235,28 @@ enum error_code tables_copy(const struct database *from, const struct database *
     for (size_t i = 0; i < sizeof tables / sizeof tables[0] && code == ERROR_NONE; i++) {
         code = copy_table(from, to, tables[i].name, tables[i].marks, error);
     }
+    return code;
+}
+
+enum error_code tables_copy_whole(const struct database *from, const char *path,
+                                  struct error *error) {
+    struct database to = {.path = mem_strdup(path)};
+    int rc = sqlite3_open_v2(path, &to.handle,
+                             SQLITE_OPEN_READWRITE | SQLITE_OPEN_CREATE | SQLITE_OPEN_NOMUTEX |
+                                 SQLITE_OPEN_EXRESCODE,
+                             NULL);
+    rc = rc == SQLITE_OK ? sqlite3_exec(to.handle,
+                                        "PRAGMA locking_mode = EXCLUSIVE;"
+                                        "PRAGMA journal_mode = OFF; PRAGMA synchronous = OFF",
+                                        NULL, NULL, NULL)
+                         : rc;
+    if (rc == SQLITE_OK) {
+        sqlite3_backup *copy = sqlite3_backup_init(to.handle, "main", from->handle, "main");
+        rc = copy != NULL ? sqlite3_backup_step(copy, -1) : SQLITE_NOMEM;
+        (void)sqlite3_backup_finish(copy);
+    }
+    enum error_code code = rc == SQLITE_DONE ? ERROR_NONE : database_error(&to, rc, error);
+    database_close(&to);
     return code;
 }
 

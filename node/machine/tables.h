@@ -5,7 +5,7 @@
  * out: so applying an entry never waits for this file, and after a COMMIT that failed the next one
  * has all of it.
  *
- * Databases of earlier releases, snapshots and backups have the same tables, and their rows in a
+ * Databases of earlier releases, and what is exported, have the same tables, and their rows in a
  * table `kv` beside them: see old_form.c. */
 #pragma once
 
@@ -80,9 +80,9 @@ struct tables_options {
  * connection has it; ERROR_CORRUPT: not one of ours; ERROR_VERSION: format of another release. */
 enum error_code tables_open(struct tables *tables, const struct tables_options *options,
                             struct error *error);
-/* A database of the old form that nobody changes, to read. */
-enum error_code tables_open_old_form(struct tables *tables, const char *path, unsigned level_max,
-                                     struct error *error);
+/* A database of either form that nobody changes and that has no WAL. */
+enum error_code tables_open_to_read(struct tables *tables, const char *path, unsigned level_max,
+                                    struct error *error);
 /* Has the file alone hold everything, as closing does, which cannot tell that there was no room.
  * Another process that reads it keeps it from that: then there is a WAL afterwards. */
 enum error_code tables_empty_wal(const struct tables *tables, struct error *error);
@@ -118,5 +118,8 @@ enum error_code tables_create(const struct database *database, const char *clust
 /* Copies all rows of the small tables between databases that have them. */
 enum error_code tables_copy(const struct database *from, const struct database *to,
                             struct error *error);
+/* Makes a file of the database as its open transaction sees it; not synced. */
+enum error_code tables_copy_whole(const struct database *from, const char *path,
+                                  struct error *error);
 /* Of the write-ahead log's file. */
 uint64_t tables_wal_bytes(const struct tables *tables);

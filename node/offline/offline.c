@@ -26,7 +26,7 @@
 #include "node/server/cluster.h"
 #include "raft/rescue.h"
 
-enum { PATH_SIZE = CONFIG_PATH_SIZE + 64, DONE = 0, NOT_DONE = 1, DAMAGED = 2, CACHE = 16 << 20 };
+enum { PATH_SIZE = CONFIG_PATH_SIZE + 128, DONE = 0, NOT_DONE = 1, DAMAGED = 2, CACHE = 16 << 20 };
 
 static int refuse(const struct error *error) {
     fprintf(stderr, "invoke-kvd: %s\n", error->message);
@@ -134,6 +134,26 @@ static enum error_code check_backup(const char *backup_dir, const struct config 
                : code;
 }
 
+static enum error_code place_file(const char *from, bool moves, const char *to,
+                                  struct error *error) {
+    return moves ? files_rename(from, to, error) : files_copy(from, to, error);
+}
+
+static enum error_code place_parts(const char *backup_dir, bool moves, const struct config *config,
+                                   const struct backup_shard *described, struct error *error) {
+    struct backup_parts parts;
+    enum error_code code = backup_read_parts(backup_dir, described, &parts, error);
+    for (size_t i = 0; i < parts.n && code == ERROR_NONE; i++) {
+        char from[PATH_SIZE];
+        char to[PATH_SIZE];
+        path_of(from, backup_dir, parts.items[i].file);
+        path_of(to, config->data_dir, parts.items[i].file);
+        code = place_file(from, moves, to, error);
+    }
+    backup_parts_free(&parts);
+    return code;
+}
+
 /* Each shard begins with the configuration of the new cluster, as of its last entry. */
 static enum error_code place_shard(const char *backup_dir, bool moves, const struct config *config,
                                    const struct backup_shard *described, unsigned shard,
@@ -150,8 +170,8 @@ static enum error_code place_shard(const char *backup_dir, bool moves, const str
                                       .shard = shard,
                                       .filter_bytes = CACHE,
                                       .level_max = release_level()};
-    enum error_code code =
-        moves ? files_rename(from, unfinished, error) : files_copy(from, unfinished, error);
+    enum error_code code = place_parts(backup_dir, moves, config, described, error);
+    code = code == ERROR_NONE ? place_file(from, moves, unfinished, error) : code;
     code = code == ERROR_NONE ? machine_adopt(&options, members, error) : code;
     code = code == ERROR_NONE ? files_rename(unfinished, path, error) : code;
     return code == ERROR_NONE ? files_sync_directory_of(path, error) : code;
@@ -268,7 +288,7 @@ int offline_restore(const struct source_wish *wish, const struct config *config)
         payload_unref(members);
     }
     if (!is_backup && lock >= 0) {
-        source_drop(scratch);
+        backups_drop_fetched(scratch);
     }
     if (lock >= 0) {
         close(lock);

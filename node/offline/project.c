@@ -198,7 +198,7 @@ int offline_restore_project(const struct source_wish *wish, const char *project,
         }
         code =
             code == ERROR_NONE ? export_keys(dir, source, shard, project, until_ms, &error) : code;
-        source_drop(dir);
+        backups_drop_fetched(dir);
     }
     source_close(source);
     mem_free(source);

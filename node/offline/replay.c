@@ -263,6 +263,8 @@ static enum error_code close_shard(struct replayed *shard, const char *dir, stru
     snprintf(path, sizeof path, "%s/%s", dir, to->file);
     enum error_code code = machine_close_to_file(shard->machine, path, error);
     shard->machine = NULL;
+    to->parts_size = 0;
+    to->parts_sha256[0] = '\0';
     to->index = state.applied_index;
     to->term = state.applied_term;
     to->clock_ms = state.clock_ms;

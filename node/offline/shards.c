@@ -11,6 +11,7 @@
 #include "node/process/release.h"
 #include "node/rows/files.h"
 #include "node/rows/rows.h"
+#include "node/shard/snapshot_file.h"
 #include "raft/identity.h"
 
 enum { PATH_SIZE = CONFIG_PATH_SIZE + 64, DONE = 0, NOT_DONE = 1, CACHE = 16 << 20 };
@@ -108,7 +109,8 @@ int offline_export(const char *dir, const char *shard, const char *file) {
 static bool is_old(const struct machine_options *options) {
     struct machine *machine = NULL;
     bool is_old = !files_exists(options->path, ".received") &&
-                  machine_open_to_read(&machine, options, NULL) == ERROR_NONE;
+                  machine_open_to_read(&machine, options, NULL) == ERROR_NONE &&
+                  machine_is_old_form(machine);
     if (machine != NULL) {
         machine_abandon(machine);
     }
@@ -130,6 +132,7 @@ static enum error_code check_level(const struct machine_options *options, struct
 
 static enum error_code write_old(const struct machine_options *options, struct error *error) {
     struct machine *machine = NULL;
+    (void)files_remove_all(options->path, SNAPSHOT_SUFFIX, NULL); /* only this release would */
     if (is_old(options)) {
         return rows_remove_files(options->path, error); /* what a crash may have left */
     }

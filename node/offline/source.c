@@ -1,6 +1,5 @@
 #include "node/offline/source.h"
 
-#include <dirent.h>
 #include <errno.h>
 #include <limits.h>
 #include <stdio.h>
@@ -161,42 +160,19 @@ void source_close(struct source *source) {
 
 /* --- fetching --------------------------------------------------------------------------------- */
 
-void source_drop(const char *dir) {
-    DIR *handle = opendir(dir);
-    struct dirent *entry;
-    while (handle != NULL && (entry = readdir(handle)) != NULL) {
-        char path[PATH_MAX];
-        int length = snprintf(path, sizeof path, "%s/%s", dir, entry->d_name);
-        if (entry->d_name[0] != '.' && length > 0 && (size_t)length < sizeof path) {
-            (void)unlink(path);
-        }
-    }
-    if (handle != NULL) {
-        closedir(handle);
-        (void)rmdir(dir);
-    }
-}
-
 static enum error_code fetch(const struct source *source, unsigned shard, const char *dir,
                              struct error *error) {
     const struct backup_manifest *manifest = &source->manifest;
     enum error_code code = ERROR_NONE;
-    source_drop(dir);
+    backups_drop_fetched(dir);
     if (mkdir(dir, 0700) != 0) {
         return error_set_errno(error, errno, "cannot make %s", dir);
     }
     for (unsigned i = 0; i < manifest->n_shards && code == ERROR_NONE; i++) {
-        const struct backup_shard *described = &manifest->shards[i];
-        char from[BACKUPS_PATH_SIZE + BACKUP_FILE_SIZE];
-        char to[PATH_MAX];
-        if (shard != i && shard != REPLAY_ALL_SHARDS) {
-            continue;
+        if (shard == i || shard == REPLAY_ALL_SHARDS) {
+            code = backups_fetch_shard(source->store, source->backups.entries[source->at].path, dir,
+                                       &manifest->shards[i], error);
         }
-        snprintf(from, sizeof from, "%s/%s", source->backups.entries[source->at].path,
-                 described->file);
-        snprintf(to, sizeof to, "%s/%s", dir, described->file);
-        code = store_get_file(source->store, from, to, error);
-        code = code == ERROR_NONE ? backup_check_file(dir, described, error) : code;
     }
     return code;
 }

@@ -37,10 +37,9 @@ enum error_code source_open(struct source *source, const struct source_wish *wis
 void source_close(struct source *source);
 
 /* Brings its files into `dir`, which is made, and checks them; of REPLAY_ALL_SHARDS, or of one.
- * When the backup is damaged, says so and takes the one before. */
+ * When the backup is damaged, says so and takes the one before. backups_drop_fetched() removes it.
+ */
 enum error_code source_fetch(struct source *source, unsigned shard, const char *dir,
                              struct error *error);
 /* Writes the manifest beside them, so that `dir` is a backup. */
 enum error_code source_describe(const struct source *source, const char *dir, struct error *error);
-/* Removes the directory that source_fetch() made. */
-void source_drop(const char *dir);

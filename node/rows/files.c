@@ -1,5 +1,6 @@
 #include "node/rows/files.h"
 
+#include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <libgen.h>
@@ -9,6 +10,7 @@
 #include <unistd.h>
 
 #include "base/assert.h"
+#include "base/bytes.h"
 #include "base/mem.h"
 
 static _Noreturn void sync_failed(const char *path) {
@@ -47,26 +49,132 @@ char *files_join(const char *path, const char *suffix) {
     return joined;
 }
 
-enum error_code files_copy(const char *from, const char *to, struct error *error) {
-    enum { PIECE = 1 << 20 };
-    int in = open(from, O_RDONLY | O_CLOEXEC);
+enum error_code files_read_at(int fd, const char *path, uint64_t offset, uint8_t *bytes,
+                              size_t size, struct error *error) {
+    while (size > 0) {
+        ssize_t n = pread(fd, bytes, size, (off_t)offset);
+        if (n <= 0) {
+            return error_set_errno(error, n < 0 ? errno : EIO, "read %s", path);
+        }
+        bytes += n;
+        offset += (uint64_t)n;
+        size -= (size_t)n;
+    }
+    return ERROR_NONE;
+}
+
+/* The disk takes it at once, so that the last sync is short, and others' syncs wait for little. */
+static enum error_code write_piece(int fd, const char *path, uint64_t offset, const uint8_t *bytes,
+                                   size_t size, struct error *error) {
+    errno = ENOSPC; /* when it takes but a part */
+    if (pwrite(fd, bytes, size, (off_t)offset) != (ssize_t)size) {
+        return error_set_errno(error, errno, "write %s", path);
+    }
+    (void)sync_file_range(fd, (off_t)offset, (off_t)size, SYNC_FILE_RANGE_WRITE);
+    return ERROR_NONE;
+}
+
+static enum error_code copy_range(int fd, const char *from, uint64_t offset, uint64_t size,
+                                  bool moves, const char *to, struct error *error) {
+    enum { PIECE = 128 << 10 };
     int out = open(to, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0600);
+    if (out < 0) {
+        return error_set_errno(error, errno, "make %s", to);
+    }
     uint8_t *piece = mem_alloc(PIECE);
-    ssize_t n = in < 0 || out < 0 ? -1 : 1;
-    while (n > 0 && (n = read(in, piece, PIECE)) > 0) {
-        errno = ENOSPC; /* when it takes but a part */
-        n = write(out, piece, (size_t)n) == n ? n : -1;
+    enum error_code code = ERROR_NONE;
+    for (uint64_t at = 0; at < size && code == ERROR_NONE; at += PIECE) {
+        size_t some = size - at < PIECE ? (size_t)(size - at) : PIECE;
+        code = files_read_at(fd, from, offset + at, piece, some, error);
+        if (code == ERROR_NONE && moves) {
+            (void)fallocate(fd, FALLOC_FL_PUNCH_HOLE | FALLOC_FL_KEEP_SIZE, (off_t)(offset + at),
+                            (off_t)some);
+        }
+        code = code == ERROR_NONE ? write_piece(out, to, at, piece, some, error) : code;
     }
-    enum error_code code =
-        n < 0 ? error_set_errno(error, errno, "copy %s to %s", from, to) : ERROR_NONE;
     mem_free(piece);
-    if (in >= 0) {
-        close(in);
+    if (code == ERROR_NONE && fsync(out) != 0) {
+        sync_failed(to);
     }
-    if (out >= 0) {
-        close(out);
+    close(out);
+    return code;
+}
+
+enum error_code files_move_range(int fd, const char *from, uint64_t offset, uint64_t size,
+                                 const char *to, struct error *error) {
+    return copy_range(fd, from, offset, size, true, to, error);
+}
+
+enum error_code files_copy(const char *from, const char *to, struct error *error) {
+    struct stat info;
+    int fd = open(from, O_RDONLY | O_CLOEXEC);
+    enum error_code code = fd >= 0 && fstat(fd, &info) == 0
+                               ? copy_range(fd, from, 0, (uint64_t)info.st_size, false, to, error)
+                               : error_set_errno(error, errno, "copy %s to %s", from, to);
+    if (fd >= 0) {
+        close(fd);
     }
-    return code == ERROR_NONE ? files_sync(to, error) : code;
+    return code;
+}
+
+bool files_cut(const char *path) {
+    struct stat info;
+    int fd = open(path, O_WRONLY | O_CLOEXEC);
+    if (fd < 0) {
+        return false;
+    }
+    bool is_long = fstat(fd, &info) == 0 && info.st_nlink == 1 && info.st_size > FILES_CUT_BYTES;
+    bool is_cut =
+        is_long && ftruncate(fd, info.st_size - FILES_CUT_BYTES) == 0 && fdatasync(fd) == 0;
+    (void)close(fd);
+    return is_cut;
+}
+
+/* What follows `prefix` in the names that begin with it, each with its NUL. */
+static enum error_code list_rests(const char *prefix, struct buffer *rests, struct error *error) {
+    const char *slash = strrchr(prefix, '/');
+    const char *base = slash != NULL ? slash + 1 : prefix;
+    char *copy = mem_strdup(prefix);
+    DIR *dir = opendir(dirname(copy));
+    mem_free(copy);
+    if (dir == NULL) {
+        return error_set_errno(error, errno, "open the directory of %s", prefix);
+    }
+    const struct dirent *entry;
+    while ((entry = readdir(dir)) != NULL) {
+        if (strncmp(entry->d_name, base, strlen(base)) == 0) {
+            const char *rest = entry->d_name + strlen(base);
+            buffer_append(rests, rest, strlen(rest) + 1);
+        }
+    }
+    (void)closedir(dir);
+    return ERROR_NONE;
+}
+
+enum error_code files_visit(const char *path, const char *suffix, files_visit_fn visit, void *data,
+                            struct error *error) {
+    struct buffer rests = {0};
+    char *prefix = files_join(path, suffix);
+    enum error_code code = list_rests(prefix, &rests, error);
+    for (size_t at = 0; at < rests.size && code == ERROR_NONE;) {
+        const char *rest = (const char *)rests.data + at;
+        char *found = files_join(prefix, rest);
+        code = visit(data, found, error);
+        mem_free(found);
+        at += strlen(rest) + 1;
+    }
+    mem_free(prefix);
+    buffer_free(&rests);
+    return code;
+}
+
+static enum error_code remove_one(void *data, const char *path, struct error *error) {
+    (void)data;
+    return files_remove(path, "", error);
+}
+
+enum error_code files_remove_all(const char *path, const char *suffix, struct error *error) {
+    return files_visit(path, suffix, remove_one, NULL, error);
 }
 
 enum error_code files_remove(const char *path, const char *suffix, struct error *error) {

@@ -2,6 +2,8 @@
 #pragma once
 
 #include <stdbool.h>
+#include <stddef.h>
+#include <stdint.h>
 
 #include "base/error.h"
 
@@ -17,6 +19,23 @@ enum error_code files_sync_directory_of(const char *path, struct error *error);
 enum error_code files_sync(const char *path, struct error *error);
 /* Copies a file, and syncs the copy. */
 enum error_code files_copy(const char *from, const char *to, struct error *error);
+/* The same of `size` bytes of an open file, which is called `from` and loses them on the way: where
+ * the file system can make holes this takes next to no room. */
+enum error_code files_move_range(int fd, const char *from, uint64_t offset, uint64_t size,
+                                 const char *to, struct error *error);
+/* All of these bytes, or an error. */
+enum error_code files_read_at(int fd, const char *path, uint64_t offset, uint8_t *bytes,
+                              size_t size, struct error *error);
+/* Takes a piece off the end of a file that is to go; false when the rest may go at once, or has
+ * another name, under which it is still needed. */
+bool files_cut(const char *path);
+/* Calls `visit` with each path that begins with path + suffix, until it fails. It may remove or
+ * rename them. */
+typedef enum error_code (*files_visit_fn)(void *data, const char *path, struct error *error);
+enum error_code files_visit(const char *path, const char *suffix, files_visit_fn visit, void *data,
+                            struct error *error);
+/* Removes all of those. */
+enum error_code files_remove_all(const char *path, const char *suffix, struct error *error);
 /* Removes path + suffix; one that is missing is fine. */
 enum error_code files_remove(const char *path, const char *suffix, struct error *error);
 enum error_code files_rename(const char *from, const char *to, struct error *error);

@@ -15,6 +15,9 @@ static enum error_code check_shard(struct rows *rows, struct error *error) {
 }
 
 static enum error_code open_files(struct rows *rows, struct error *error) {
+    if (rows->options.only_reads) {
+        return list_table_load(rows, error);
+    }
     enum error_code code = check_shard(rows, error);
     if (code == ERROR_NONE) {
         code = list_table_load(rows, error);

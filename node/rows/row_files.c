@@ -1,12 +1,6 @@
 /* The files of the rows: their names, which are open, and how they go. */
-#include <dirent.h>
-#include <errno.h>
-#include <fcntl.h>
-#include <libgen.h>
-#include <stdio.h>
 #include <stdlib.h>
-#include <sys/stat.h>
-#include <unistd.h>
+#include <string.h>
 
 #include "base/assert.h"
 #include "node/rows/files.h"
@@ -21,10 +15,7 @@ struct removal {
 };
 
 char *rows_file_path(const struct rows *rows, enum file_kind kind, uint64_t number) {
-    struct buffer path = {0};
-    buffer_printf(&path, "%s%s%llu", rows->path, kind_names[kind], (unsigned long long)number);
-    buffer_put_u8(&path, 0);
-    return (char *)path.data;
+    return bundle_path(rows->path, kind, number);
 }
 
 uint64_t rows_next_file(struct rows *rows) {
@@ -146,21 +137,6 @@ void rows_forget_removals(struct rows *rows) {
     }
 }
 
-/* Takes a piece off the end; false when the rest may go at once. */
-static bool cut(const char *path) {
-    struct stat info;
-    int fd = open(path, O_WRONLY | O_CLOEXEC);
-    if (fd < 0) {
-        return false;
-    }
-    /* One of the old form may still be needed for its other half. */
-    bool is_long = fstat(fd, &info) == 0 && info.st_nlink == 1 && info.st_size > FILES_CUT_BYTES;
-    bool is_cut =
-        is_long && ftruncate(fd, info.st_size - FILES_CUT_BYTES) == 0 && fdatasync(fd) == 0;
-    (void)close(fd);
-    return is_cut;
-}
-
 bool rows_remove_piece(struct rows *rows) {
     pthread_mutex_lock(&rows->lock);
     struct removal *removal = rows->removal;
@@ -168,7 +144,7 @@ bool rows_remove_piece(struct rows *rows) {
     if (removal == NULL) {
         return false;
     }
-    if (cut(removal->path)) {
+    if (files_cut(removal->path)) {
         return true;
     }
     /* One that cannot be removed now is tried again at the next start. */
@@ -199,32 +175,36 @@ static bool is_listed(const struct row_list *list, enum file_kind kind, uint64_t
     return false;
 }
 
-static void check_name(struct rows *rows, const char *dir, const char *name, const char *base) {
-    size_t base_size = strlen(base);
-    if (strncmp(name, base, base_size) != 0) {
-        return;
-    }
-    for (enum file_kind kind = FILE_ROWS; kind <= FILE_VALUES; kind++) {
-        size_t size = strlen(kind_names[kind]);
-        const char *digits = name + base_size + size;
-        if (strncmp(name + base_size, kind_names[kind], size) != 0 || *digits == '\0') {
-            continue;
-        }
-        char *end;
-        uint64_t number = strtoull(digits, &end, 10);
-        rows->last_file = number > rows->last_file ? number : rows->last_file;
-        if (number == OLD_FORM && !is_listed(rows->list, kind, number)) {
-            /* Another one may take the name soon. */
-            char *old = rows_file_path(rows, kind, number);
-            (void)files_remove(old, "", NULL);
-            mem_free(old);
-        } else if (!is_listed(rows->list, kind, number)) {
-            struct buffer path = {0};
-            buffer_printf(&path, "%s/%s", dir, name);
-            buffer_put_u8(&path, 0);
-            remove_later(rows, (char *)path.data);
+/* False: no file with rows or values has such a name. */
+static bool parse_name(const char *suffix, enum file_kind *kind, uint64_t *number) {
+    for (*kind = FILE_ROWS; *kind <= FILE_VALUES; (*kind)++) {
+        size_t size = strlen(kind_names[*kind]);
+        if (strncmp(suffix, kind_names[*kind], size) == 0 && suffix[size] != '\0') {
+            *number = strtoull(suffix + size, NULL, 10);
+            return true;
         }
     }
+    return false;
+}
+
+static enum error_code check_name(void *data, const char *path, struct error *error) {
+    struct rows *rows = data;
+    enum file_kind kind;
+    uint64_t number;
+    (void)error;
+    if (!parse_name(path + strlen(rows->path), &kind, &number)) {
+        return ERROR_NONE;
+    }
+    rows->last_file = number > rows->last_file ? number : rows->last_file;
+    if (is_listed(rows->list, kind, number)) {
+        return ERROR_NONE;
+    }
+    if (number == OLD_FORM) {
+        (void)files_remove(path, "", NULL); /* another one may take the name soon */
+    } else {
+        remove_later(rows, mem_strdup(path));
+    }
+    return ERROR_NONE;
 }
 
 void rows_figures(struct rows *rows, struct rows_figures *figures) {
@@ -244,24 +224,7 @@ void rows_figures(struct rows *rows, struct rows_figures *figures) {
 }
 
 enum error_code rows_remove_unlisted(struct rows *rows, struct error *error) {
-    char *dir_copy = mem_strdup(rows->path);
-    char *base_copy = mem_strdup(rows->path);
-    const char *dir_name = dirname(dir_copy);
-    const char *base = basename(base_copy);
-    enum error_code code = ERROR_NONE;
-    DIR *dir = opendir(dir_name);
-    if (dir == NULL) {
-        code = error_set_errno(error, errno, "open %s", dir_name);
-    } else {
-        struct dirent *entry;
-        while ((entry = readdir(dir)) != NULL) {
-            check_name(rows, dir_name, entry->d_name, base);
-        }
-        (void)closedir(dir);
-    }
-    mem_free(dir_copy);
-    mem_free(base_copy);
-    return code;
+    return files_visit(rows->path, "-", check_name, rows, error);
 }
 
 enum error_code rows_remove_files(const char *path, struct error *error) {
@@ -275,4 +238,28 @@ enum error_code rows_remove_files(const char *path, struct error *error) {
     (void)pthread_mutex_destroy(&rows.lock);
     mem_free(rows.path);
     return code;
+}
+
+struct move {
+    const char *from;
+    const char *to;
+};
+
+static enum error_code move_one(void *data, const char *path, struct error *error) {
+    const struct move *move = data;
+    enum file_kind kind;
+    uint64_t number;
+    if (!parse_name(path + strlen(move->from), &kind, &number)) {
+        return ERROR_NONE;
+    }
+    char *to = bundle_path(move->to, kind, number);
+    enum error_code code = files_rename(path, to, error);
+    mem_free(to);
+    return code;
+}
+
+enum error_code rows_move_files(const char *from, const char *to, struct error *error) {
+    struct move move = {.from = from, .to = to};
+    enum error_code code = files_visit(from, "-", move_one, &move, error);
+    return code == ERROR_NONE ? files_sync_directory_of(to, error) : code;
 }

@@ -48,6 +48,7 @@
 
 #include "base/bytes.h"
 #include "base/error.h"
+#include "node/rows/bundle.h"
 #include "node/rows/kept_row.h"
 
 /* Longer values stand apart from their rows. */
@@ -62,6 +63,7 @@ struct rows_options {
     sqlite3 *shard;        /* has the list; stays open as long as the rows, synchronous = FULL */
     uint64_t filter_bytes; /* memory for filters: the newest files have theirs first */
     uint64_t file_bytes;   /* size at which a run goes on in the next file */
+    bool only_reads;       /* nothing on disk changes */
 };
 
 /* Opens the files that the list names, and removes others. No transaction may be open. On error
@@ -79,6 +81,8 @@ void rows_adopt_value(struct rows *rows, struct row_place place, uint64_t number
 enum error_code rows_open_old_form(struct rows **rows, const char *path, struct error *error);
 /* Removes all files of closed rows. */
 enum error_code rows_remove_files(const char *path, struct error *error);
+/* Gives them the names of another database's, durably. */
+enum error_code rows_move_files(const char *from, const char *to, struct error *error);
 /* What was not committed is gone. No merge, snapshot or commit may be under way. */
 void rows_close(struct rows *rows);
 
@@ -206,5 +210,9 @@ void rows_snapshot_release(struct rows_snapshot *snapshot);
 extern const char rows_old_form_schema[];
 enum error_code rows_snapshot_export(struct rows_snapshot *snapshot, sqlite3 *to,
                                      struct error *error);
-/* Reads every block and value, and checks it. */
+/* Reads all of its files, and checks them; but for a database of the old form. */
 enum error_code rows_snapshot_verify(struct rows_snapshot *snapshot, struct error *error);
+/* Gives its files a second name each, beside the database at `path`, and adds them to `parts`.
+ * False, and there are none: one is of the old form, or the file system has one name for a file. */
+bool rows_snapshot_link(struct rows_snapshot *snapshot, const char *path,
+                        struct bundle_parts *parts);

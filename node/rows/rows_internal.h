@@ -69,8 +69,6 @@ struct rows {
 
 /* ---- files: row_files.c ---- */
 
-enum file_kind { FILE_ROWS, FILE_VALUES };
-
 /* mem_free() it. */
 char *rows_file_path(const struct rows *rows, enum file_kind kind, uint64_t number);
 uint64_t rows_next_file(struct rows *rows);

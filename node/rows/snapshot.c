@@ -1,5 +1,9 @@
 /* The rows of one commit, for whoever reads them while the shard goes on. */
+#include <sys/stat.h>
+#include <unistd.h>
+
 #include "base/assert.h"
+#include "node/rows/files.h"
 #include "node/rows/join.h"
 
 /* Rows of the old form whose key and value are longer together have the value in `large`, so that
@@ -65,36 +69,6 @@ static enum error_code read_value(struct rows_snapshot *snapshot, uint64_t numbe
     return code == ERROR_NONE ? value_read(&snapshot->values, number, value, error) : code;
 }
 
-/* Takes one row that is alive, with its value. */
-typedef enum error_code (*take_fn)(void *data, const struct packed_row *row, struct slice value,
-                                   struct error *error);
-
-static enum error_code walk(struct rows_snapshot *snapshot, take_fn take, void *data,
-                            struct error *error) {
-    struct join join = {.rows = snapshot->rows};
-    struct buffer apart = {0};
-    for (unsigned run = 0; run < snapshot->list->n_runs; run++) {
-        join_add_run(&join, snapshot->list, run);
-    }
-    enum error_code code = join_begin(&join, (struct slice){0}, false, error);
-    while (code == ERROR_NONE && join.row != NULL) {
-        const struct packed_row *row = join.row;
-        struct row_place place = place_decode(row->key);
-        apart.size = 0;
-        if (row->row.exists && !clears_have(&snapshot->clears, place.project, place.epoch)) {
-            bool is_apart = row->row.large != 0;
-            code = is_apart ? read_value(snapshot, row->row.large, &apart, error) : code;
-            code = code == ERROR_NONE
-                       ? take(data, row, is_apart ? buffer_slice(&apart) : row->value, error)
-                       : code;
-        }
-        code = code == ERROR_NONE ? join_next(&join, error) : code;
-    }
-    buffer_free(&apart);
-    join_free(&join);
-    return code;
-}
-
 /* ---- the old form ---- */
 
 struct exporter {
@@ -121,9 +95,8 @@ static void write_back(struct exporter *exporter, uint64_t bytes) {
     }
 }
 
-static enum error_code export_row(void *data, const struct packed_row *packed, struct slice value,
-                                  struct error *error) {
-    struct exporter *exporter = data;
+static enum error_code export_row(struct exporter *exporter, const struct packed_row *packed,
+                                  struct slice value, struct error *error) {
     struct row_place place = place_decode(packed->key);
     if (place.project == 0) {
         return export_result(exporter, place.key, value, error);
@@ -151,6 +124,33 @@ static enum error_code export_row(void *data, const struct packed_row *packed, s
     return code;
 }
 
+static enum error_code export_rows(struct rows_snapshot *snapshot, struct exporter *exporter,
+                                   struct error *error) {
+    struct join join = {.rows = snapshot->rows};
+    struct buffer apart = {0};
+    for (unsigned run = 0; run < snapshot->list->n_runs; run++) {
+        join_add_run(&join, snapshot->list, run);
+    }
+    enum error_code code = join_begin(&join, (struct slice){0}, false, error);
+    while (code == ERROR_NONE && join.row != NULL) {
+        const struct packed_row *row = join.row;
+        struct row_place place = place_decode(row->key);
+        apart.size = 0;
+        if (row->row.exists && !clears_have(&snapshot->clears, place.project, place.epoch)) {
+            bool is_apart = row->row.large != 0;
+            code = is_apart ? read_value(snapshot, row->row.large, &apart, error) : code;
+            code =
+                code == ERROR_NONE
+                    ? export_row(exporter, row, is_apart ? buffer_slice(&apart) : row->value, error)
+                    : code;
+        }
+        code = code == ERROR_NONE ? join_next(&join, error) : code;
+    }
+    buffer_free(&apart);
+    join_free(&join);
+    return code;
+}
+
 enum error_code rows_snapshot_export(struct rows_snapshot *snapshot, sqlite3 *to,
                                      struct error *error) {
     struct exporter exporter = {
@@ -163,24 +163,81 @@ enum error_code rows_snapshot_export(struct rows_snapshot *snapshot, sqlite3 *to
     exporter.put_large =
         sealed_prepare(&exporter.to, "INSERT INTO large (id, value) VALUES (?1, ?2)", error);
     enum error_code code = exporter.put_row != NULL && exporter.put_large != NULL
-                               ? walk(snapshot, export_row, &exporter, error)
+                               ? export_rows(snapshot, &exporter, error)
                                : exporter.to.failed;
     sqlite3_finalize(exporter.put_row);
     sqlite3_finalize(exporter.put_large);
     return code;
 }
 
-/* ---- checking ---- */
+/* ---- as the files that they are ---- */
 
-static enum error_code take_nothing(void *data, const struct packed_row *row, struct slice value,
-                                    struct error *error) {
-    (void)data;
-    (void)row;
-    (void)value;
-    (void)error;
-    return ERROR_NONE;
+/* A file may have several parts in a list. */
+static bool has_part(const struct bundle_parts *parts, uint64_t number) {
+    for (unsigned i = 0; i < parts->n; i++) {
+        if (parts->items[i].number == number) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* Without sizes. */
+static void list_files(const struct row_list *list, struct bundle_parts *parts) {
+    for (unsigned i = 0; i < list->n_parts; i++) {
+        const struct row_file *file = list->parts[i].file;
+        if (!has_part(parts, file->number)) {
+            bundle_parts_add(parts, (struct bundle_part){.kind = FILE_ROWS,
+                                                         .number = file->number,
+                                                         .salt = file->rows.about.salt});
+        }
+    }
+    for (unsigned i = 0; i < list->n_values; i++) {
+        const struct row_file *file = list->values[i];
+        bundle_parts_add(parts, (struct bundle_part){.kind = FILE_VALUES,
+                                                     .number = file->number,
+                                                     .salt = file->values.salt});
+    }
 }
 
 enum error_code rows_snapshot_verify(struct rows_snapshot *snapshot, struct error *error) {
-    return walk(snapshot, take_nothing, NULL, error);
+    struct bundle_parts parts = {0};
+    enum error_code code = ERROR_NONE;
+    list_files(snapshot->list, &parts);
+    for (unsigned i = 0; i < parts.n && code == ERROR_NONE; i++) {
+        const struct bundle_part *part = &parts.items[i];
+        char *path = rows_file_path(snapshot->rows, part->kind, part->number);
+        if (part->number != OLD_FORM) {
+            code = part->kind == FILE_ROWS ? sorted_check(path, part->salt, error)
+                                           : value_check(path, part->salt, error);
+        }
+        mem_free(path);
+    }
+    bundle_parts_free(&parts);
+    return code;
+}
+
+static bool link_part(const struct rows *rows, const char *path, struct bundle_part *part) {
+    struct stat info = {0};
+    char *from = rows_file_path(rows, part->kind, part->number);
+    char *to = bundle_path(path, part->kind, part->number);
+    bool is_linked = link(from, to) == 0 && stat(to, &info) == 0;
+    part->size = (uint64_t)info.st_size;
+    mem_free(from);
+    mem_free(to);
+    return is_linked;
+}
+
+bool rows_snapshot_link(struct rows_snapshot *snapshot, const char *path,
+                        struct bundle_parts *parts) {
+    list_files(snapshot->list, parts);
+    bool is_linked = !has_part(parts, OLD_FORM);
+    for (unsigned i = 0; i < parts->n && is_linked; i++) {
+        is_linked = link_part(snapshot->rows, path, &parts->items[i]);
+    }
+    if (!is_linked) {
+        (void)files_remove_all(path, "-", NULL);
+        bundle_parts_free(parts);
+    }
+    return is_linked;
 }

@@ -285,3 +285,42 @@ void sorted_cursor_free(struct sorted_cursor *cursor) {
     buffer_free(&cursor->key);
     *cursor = (struct sorted_cursor){0};
 }
+
+/* ---- checking ---- */
+
+/* Each block, and the key that leads to it. */
+static enum error_code check_blocks(struct sorted_cursor *cursor, struct error *error) {
+    struct sorted_file *file = cursor->file;
+    sqlite3_stmt *firsts =
+        sealed_prepare(&file->file, "SELECT key, block FROM firsts ORDER BY key", error);
+    enum error_code code = firsts != NULL ? ERROR_NONE : file->file.failed;
+    for (uint64_t number = 1; number <= file->about.blocks && code == ERROR_NONE; number++) {
+        code = sorted_go(cursor, number, 0, error);
+        const void *key =
+            sqlite3_step(firsts) == SQLITE_ROW ? sqlite3_column_blob(firsts, 0) : NULL;
+        bool is_right =
+            code == ERROR_NONE && key != NULL &&
+            (uint64_t)sqlite3_column_int64(firsts, 1) == number &&
+            slice_equal(slice_make(key, (size_t)sqlite3_column_bytes(firsts, 0)), cursor->row.key);
+        code = code == ERROR_NONE && !is_right ? damaged_block(cursor, number, error) : code;
+    }
+    return code;
+}
+
+enum error_code sorted_check(const char *path, uint64_t salt, struct error *error) {
+    struct sorted_file file;
+    struct sorted_cursor cursor = {.file = &file};
+    enum error_code code = sorted_open(&file, path, salt, UINT64_MAX, error);
+    if (code != ERROR_NONE) {
+        return code;
+    }
+    code = check_blocks(&cursor, error);
+    for (uint64_t at = 0; at < file.about.n_due && code == ERROR_NONE; at += DUE_PIECE) {
+        uint64_t expires_at_ms;
+        uint64_t block;
+        code = sorted_due(&file, at, &expires_at_ms, &block, error);
+    }
+    sorted_cursor_free(&cursor);
+    sorted_close(&file);
+    return code;
+}

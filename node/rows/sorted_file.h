@@ -76,6 +76,8 @@ struct sorted_file {
 enum error_code sorted_open(struct sorted_file *file, const char *path, uint64_t salt,
                             uint64_t filter_bytes, struct error *error);
 void sorted_close(struct sorted_file *file);
+/* Reads all of a file that need not be open. ERROR_CORRUPT names what is damaged. */
+enum error_code sorted_check(const char *path, uint64_t salt, struct error *error);
 /* Memory of filter and index. */
 uint64_t sorted_memory(const struct sorted_file *file);
 

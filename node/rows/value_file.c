@@ -115,3 +115,19 @@ enum error_code value_next(struct value_file *file, uint64_t *number, struct err
     (void)sqlite3_reset(file->next);
     return code;
 }
+
+enum error_code value_check(const char *path, uint64_t salt, struct error *error) {
+    struct value_file file;
+    struct buffer value = {0};
+    uint64_t number = 1;
+    enum error_code code = value_open(&file, path, salt, error);
+    code = code == ERROR_NONE ? value_next(&file, &number, error) : code;
+    while (code == ERROR_NONE && number != 0) {
+        value.size = 0;
+        code = value_read(&file, number++, &value, error);
+        code = code == ERROR_NONE ? value_next(&file, &number, error) : code;
+    }
+    buffer_free(&value);
+    value_close(&file);
+    return code;
+}

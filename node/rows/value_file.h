@@ -50,3 +50,5 @@ enum error_code value_read(struct value_file *file, uint64_t number, struct buff
                            struct error *error);
 /* The first number that the file has at or behind *number; 0: none. */
 enum error_code value_next(struct value_file *file, uint64_t *number, struct error *error);
+/* Reads all of a file that need not be open. ERROR_CORRUPT names what is damaged. */
+enum error_code value_check(const char *path, uint64_t salt, struct error *error);

@@ -1,7 +1,7 @@
-/* CLUSTER BACKUP: a shard's snapshot for `invoke-kv backup`. It is a file of its own, so that
- * however slowly it is fetched nobody waits. The file is read ahead, one piece, on libuv's pool: a
- * piece that is not there yet is answered nil, and asked for again. One backup of one shard at a
- * time; one that nobody asks for goes. */
+/* CLUSTER BACKUP: a shard's snapshot for `invoke-kv backup`. Its files have names of their own, so
+ * that however slowly it is fetched nobody waits. The file is read ahead, one piece, on libuv's
+ * pool: a piece that is not there yet is answered nil, and asked for again. One backup of one shard
+ * at a time; one that nobody asks for goes. */
 #include <errno.h>
 #include <fcntl.h>
 #include <stdio.h>
@@ -34,7 +34,7 @@ struct backup {
     struct snapshot_file *file;
     uint64_t size;
     struct machine_state machine;
-    uint32_t crc; /* CRC-32C of the whole file */
+    uint32_t *crcs; /* CRC-32C of the database, then of each part */
     struct error error;
 
     uint8_t *piece; /* PIECE bytes */
@@ -43,7 +43,8 @@ struct backup {
 };
 
 static void backup_free(struct backup *backup) {
-    snapshot_file_close(backup->file);
+    server_remove_snapshot(backup->loop, backup->file);
+    mem_free(backup->crcs);
     mem_free(backup->piece);
     mem_free(backup);
 }
@@ -76,23 +77,45 @@ void server_update_backup(struct server *server, uint64_t now_ms) {
 
 /* --- on libuv's pool -------------------------------------------------------------------------- */
 
-/* The checksum of the whole, which may take a while. */
+static uint32_t sum_range(struct backup *backup, uint64_t offset, uint64_t size) {
+    uint32_t crc = 0;
+    while (size > 0 && backup->error.code == ERROR_NONE) {
+        size_t some = size < PIECE ? (size_t)size : PIECE;
+        if (snapshot_file_read(backup->file, offset, backup->piece, some, &backup->error) ==
+            ERROR_NONE) {
+            crc = crc32c(crc, backup->piece, some);
+        }
+        offset += some;
+        size -= some;
+    }
+    return crc;
+}
+
+/* The checksum of each file, which may take a while. */
 static void sum_work(uv_work_t *work) {
     struct backup *backup = work->data;
-    for (uint64_t offset = 0; offset < backup->size && backup->error.code == ERROR_NONE;) {
-        uint64_t left = backup->size - offset;
-        size_t size = left < PIECE ? (size_t)left : PIECE;
-        if (snapshot_file_read(backup->file, offset, backup->piece, size, &backup->error) ==
-            ERROR_NONE) {
-            backup->crc = crc32c(backup->crc, backup->piece, size);
-        }
-        offset += size;
+    const struct bundle_parts *parts = snapshot_file_parts(backup->file);
+    uint64_t offset = snapshot_file_database_size(backup->file);
+    backup->crcs[0] = sum_range(backup, 0, offset);
+    for (unsigned i = 0; i < parts->n; i++) {
+        backup->crcs[i + 1] = sum_range(backup, offset, parts->items[i].size);
+        offset += parts->items[i].size;
     }
+}
+
+/* A piece ends with its file: the next one may not be wanted. */
+static uint64_t end_of_file_at(const struct backup *backup, uint64_t offset) {
+    const struct bundle_parts *parts = snapshot_file_parts(backup->file);
+    uint64_t end = snapshot_file_database_size(backup->file);
+    for (unsigned i = 0; i < parts->n && end <= offset; i++) {
+        end += parts->items[i].size;
+    }
+    return end > offset ? end : backup->size;
 }
 
 static void read_work(uv_work_t *work) {
     struct backup *backup = work->data;
-    uint64_t left = backup->size - backup->piece_offset;
+    uint64_t left = end_of_file_at(backup, backup->piece_offset) - backup->piece_offset;
     size_t size = left < PIECE ? (size_t)left : PIECE;
     enum error_code code =
         snapshot_file_read(backup->file, backup->piece_offset, backup->piece, size, &backup->error);
@@ -165,6 +188,7 @@ static void was_pinned(void *data, struct job *job) {
     backup->machine = job->committed;
     backup->file = job->snapshot_file;
     backup->size = snapshot_file_size(backup->file);
+    backup->crcs = mem_zalloc(snapshot_file_parts(backup->file)->n + 1, sizeof *backup->crcs);
     job->snapshot_file = NULL;
     struct server *server = backup->server;
     start_work(backup, server->loop, sum_work, was_summed);
@@ -172,8 +196,9 @@ static void was_pinned(void *data, struct job *job) {
 
 /* --- commands --------------------------------------------------------------------------------- */
 
-static enum error_code begin(struct server *server, unsigned shard, struct buffer *out,
-                             struct error *error) {
+static enum error_code begin(struct server *server, const struct backup_request *request,
+                             struct buffer *out, struct error *error) {
+    unsigned shard = request->shard;
     if (!server->started || server->stopping || shard >= server->config->shards) {
         return error_set(error, ERROR_INVALID, "this node holds no shard %u now", shard);
     }
@@ -189,7 +214,8 @@ static enum error_code begin(struct server *server, unsigned shard, struct buffe
     backup->ticket = server_now(server) | 1;
     backup->asked_ms = server_now(server);
     backup->piece = mem_alloc(PIECE);
-    if (!shard_pin_backup(&server->shards[shard], was_pinned, backup)) {
+    if (!shard_pin_backup(&server->shards[shard], request->kind == BACKUP_BEGIN, was_pinned,
+                          backup)) {
         backup_free(backup);
         return error_set(error, ERROR_BUSY, "shard %u cannot hold a snapshot now; try again",
                          shard);
@@ -199,23 +225,46 @@ static enum error_code begin(struct server *server, unsigned shard, struct buffe
     return ERROR_NONE;
 }
 
+/* Of each: what its name has behind that of the database, size, salt, CRC-32C. */
+static void write_parts(const struct backup *backup, struct buffer *out) {
+    const struct bundle_parts none = {0};
+    const struct bundle_parts *parts =
+        backup->state == BACKUP_READY ? snapshot_file_parts(backup->file) : &none;
+    resp_write_bulk(out, slice_of("parts"));
+    resp_write_array(out, parts->n);
+    for (unsigned i = 0; i < parts->n; i++) {
+        const struct bundle_part *part = &parts->items[i];
+        char *suffix = bundle_path("", part->kind, part->number);
+        char salt[17];
+        snprintf(salt, sizeof salt, "%016llx", (unsigned long long)part->salt);
+        resp_write_array(out, 4);
+        resp_write_bulk(out, slice_of(suffix));
+        resp_write_integer(out, (int64_t)part->size);
+        resp_write_bulk(out, slice_of(salt));
+        resp_write_integer(out, backup->crcs[i + 1]);
+        mem_free(suffix);
+    }
+}
+
 static void write_state(const struct backup *backup, struct buffer *out, int version) {
     static const char *const words[] = {"copying", "copying", "ready", "failed"};
     char digest[17];
-    resp_write_map(out, 9, version);
+    resp_write_map(out, 10, version);
     resp_write_bulk(out, slice_of("state"));
     resp_write_bulk(out, slice_of(words[backup->state]));
-    resp_write_number_field(out, "size", backup->size);
+    resp_write_number_field(out, "size",
+                            backup->file != NULL ? snapshot_file_database_size(backup->file) : 0);
     resp_write_number_field(out, "index", backup->machine.applied_index);
     resp_write_number_field(out, "term", backup->machine.applied_term);
     resp_write_number_field(out, "clock_ms", backup->machine.clock_ms);
     resp_write_number_field(out, "keys", backup->machine.keys);
     resp_write_number_field(out, "used_bytes", backup->machine.used_bytes);
     /* Until then it is the copying thread's. */
-    resp_write_number_field(out, "crc32c", backup->state == BACKUP_READY ? backup->crc : 0);
+    resp_write_number_field(out, "crc32c", backup->state == BACKUP_READY ? backup->crcs[0] : 0);
     resp_write_bulk(out, slice_of("digest"));
     snprintf(digest, sizeof digest, "%016llx", (unsigned long long)backup->machine.digest);
     resp_write_bulk(out, slice_of(digest));
+    write_parts(backup, out);
 }
 
 static void write_piece(struct backup *backup, uint64_t offset, struct buffer *out, int version) {
@@ -236,8 +285,8 @@ enum error_code server_backup(void *data, const struct backup_request *request, 
                               int version, struct error *error) {
     struct server *server = data;
     struct backup *backup = server->backup;
-    if (request->kind == BACKUP_BEGIN) {
-        return begin(server, request->shard, out, error);
+    if (request->kind == BACKUP_BEGIN || request->kind == BACKUP_FILES) {
+        return begin(server, request, out, error);
     }
     if (request->kind == BACKUP_PROVED || request->kind == BACKUP_PLAN ||
         request->kind == BACKUP_FORGET) {

@@ -42,3 +42,21 @@ void server_remove_file(uv_loop_t *loop, const char *path) {
         (void)uv_queue_work(loop, &removal->work, free_blocks, is_removed);
     }
 }
+
+struct snapshot_removal {
+    uv_work_t work;
+    struct snapshot_file *file;
+};
+
+static void close_snapshot(uv_work_t *work) {
+    snapshot_file_close(((struct snapshot_removal *)work->data)->file);
+}
+
+void server_remove_snapshot(uv_loop_t *loop, struct snapshot_file *file) {
+    if (file != NULL) {
+        struct snapshot_removal *removal = mem_zalloc(1, sizeof *removal);
+        removal->file = file;
+        removal->work.data = removal;
+        (void)uv_queue_work(loop, &removal->work, close_snapshot, is_removed);
+    }
+}

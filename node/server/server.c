@@ -1,4 +1,5 @@
 #include "node/server/server.h"
+#include "node/rows/files.h"
 
 #include <errno.h>
 #include <stdio.h>
@@ -62,13 +63,11 @@ static char *path_in(const struct server *server, const char *name) {
     return path;
 }
 
-/* What a backup, or a snapshot on its way in, left behind when the process ended. */
+/* What a backup, or a snapshot on its way, left behind when the process ended. */
 static void remove_copies(const char *db_path) {
-    char path[CONFIG_PATH_SIZE + 48];
-    snprintf(path, sizeof path, "%s.backup", db_path);
-    (void)unlink(path);
-    snprintf(path, sizeof path, "%s.incoming", db_path);
-    (void)unlink(path);
+    (void)files_remove(db_path, ".backup", NULL);
+    (void)files_remove_all(db_path, ".incoming", NULL);
+    (void)files_remove_all(db_path, SNAPSHOT_SUFFIX, NULL);
 }
 
 static void name_databases(struct server *server) {

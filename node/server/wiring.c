@@ -4,6 +4,7 @@
 #include <unistd.h>
 
 #include "node/process/logging.h"
+#include "node/rows/files.h"
 #include "node/server/cluster.h"
 #include "node/server/disk.h"
 #include "node/server/parts.h"
@@ -55,21 +56,32 @@ struct group_port server_group_port(struct server *server) {
 
 /* --- shards ----------------------------------------------------------------------------------- */
 
-static enum error_code read_snapshot(void *file, uint64_t offset, uint8_t *bytes, size_t size,
+struct sending {
+    uv_loop_t *loop;
+    struct snapshot_file *file;
+};
+
+static enum error_code read_snapshot(void *data, uint64_t offset, uint8_t *bytes, size_t size,
                                      struct error *error) {
-    return snapshot_file_read(file, offset, bytes, size, error);
+    return snapshot_file_read(((struct sending *)data)->file, offset, bytes, size, error);
 }
 
-static void close_snapshot(void *file) {
-    snapshot_file_close(file);
+static void close_snapshot(void *data) {
+    struct sending *sending = data;
+    server_remove_snapshot(sending->loop, sending->file);
+    mem_free(sending);
 }
 
 static bool shard_send_snapshot(void *data, unsigned shard, uint64_t to,
                                 const struct snapshot_info *info, struct snapshot_file *file) {
     struct server *server = data;
-    struct snapshot_source source = {.data = file, .read = read_snapshot, .close = close_snapshot};
+    struct sending *sending = mem_alloc(sizeof *sending);
+    *sending = (struct sending){.loop = server->loop, .file = file};
+    struct snapshot_source source = {
+        .data = sending, .read = read_snapshot, .close = close_snapshot};
     if (server->closing ||
         !snapshot_streams_send(server->streams, to, (uint16_t)shard, &source, info)) {
+        mem_free(sending);
         return false;
     }
     say_info("sending a snapshot", "shard=%u to=%llu index=%llu bytes=%llu", shard,
@@ -78,8 +90,18 @@ static bool shard_send_snapshot(void *data, unsigned shard, uint64_t to,
     return true;
 }
 
+static void shard_drop_snapshot(void *data, struct snapshot_file *file) {
+    server_remove_snapshot(((struct server *)data)->loop, file);
+}
+
+static enum error_code discard_file(void *loop, const char *path, struct error *error) {
+    (void)error;
+    server_remove_file(loop, path);
+    return ERROR_NONE;
+}
+
 static void shard_discard(void *data, const char *path) {
-    server_remove_file(((struct server *)data)->loop, path);
+    (void)files_visit(path, "", discard_file, ((struct server *)data)->loop, NULL);
 }
 
 /* Half of what writes are refused at stays free for the log. */
@@ -94,6 +116,7 @@ struct shard_port server_shard_port(struct server *server) {
                                .now_ms = server_now,
                                .wall_ms = server_wall,
                                .send_snapshot = shard_send_snapshot,
+                               .drop_snapshot = shard_drop_snapshot,
                                .room_bytes = shard_room_bytes,
                                .discard = shard_discard};
 }

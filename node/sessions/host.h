@@ -56,6 +56,7 @@ enum backup_task { BACKUP_TASK_BACKUP, BACKUP_TASK_ARCHIVE };
 struct backup_request {
     enum {
         BACKUP_BEGIN,
+        BACKUP_FILES, /* the same, of the shard's files as they are where that can be */
         BACKUP_STATE,
         BACKUP_READ,
         BACKUP_END,
@@ -64,7 +65,7 @@ struct backup_request {
         BACKUP_TROUBLE,
         BACKUP_FORGET
     } kind;
-    unsigned shard;  /* BEGIN */
+    unsigned shard;  /* BEGIN, FILES */
     uint64_t ticket; /* what BEGIN answered */
     uint64_t offset; /* READ */
     /* PROVED: the newest backup that was restored and recounted. */

@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "base/assert.h"
+#include "base/limits.h"
 #include "base/mem.h"
 #include "node/rows/files.h"
 
@@ -188,18 +189,51 @@ static void run_end_commit(struct job *job, struct machine *machine) {
 static void run_pin(struct job *job, struct machine *machine) {
     job->code = machine_export_begin(machine, &job->export, &job->error);
     if (job->code == ERROR_NONE) {
+        job->room = machine_room(machine);
         job->committed = machine_committed(machine);
         buffer_append_slice(&job->config, machine_committed_config(machine));
     }
 }
 
+static uint64_t old_form_bytes(const struct machine_state *state) {
+    enum { ROW_BYTES = 40 }; /* that a file takes for a row besides key and value */
+    return state->used_bytes + state->keys * ROW_BYTES;
+}
+
+/* Files hold what was deleted until merges have come to it, and a full disk waits for just that. */
+static bool is_mostly_deleted(const struct job *job) {
+    uint64_t live = old_form_bytes(&job->committed);
+    return job->room.file_bytes > 3 * live + MIB && live <= job->room_bytes;
+}
+
+static enum error_code write_old_form(struct job *job, const char *path) {
+    uint64_t wanted = old_form_bytes(&job->committed);
+    if (wanted > job->room_bytes) {
+        return error_set(&job->error, ERROR_NOSPACE,
+                         "no room for a snapshot of about %llu bytes, %llu are free",
+                         (unsigned long long)wanted, (unsigned long long)job->room_bytes);
+    }
+    return machine_export_write(job->export, path, &job->error);
+}
+
 static void run_export(struct job *job, const struct machine_options *options) {
-    char *path = files_join(options->path, ".snapshot");
-    job->code = machine_export_write(job->export, path, &job->error);
+    struct bundle_parts parts = {0};
+    bool is_linked = false;
+    char suffix[48];
+    snprintf(suffix, sizeof suffix, SNAPSHOT_SUFFIX "%llu",
+             (unsigned long long)job->snapshot_number);
+    char *path = files_join(options->path, suffix);
+    if (!job->wants_old_form && !is_mostly_deleted(job)) {
+        job->code = machine_export_link(job->export, path, &parts, &is_linked, &job->error);
+    }
+    if (job->code == ERROR_NONE && !is_linked) {
+        job->code = write_old_form(job, path);
+    }
     machine_export_end(job->export); /* its files may go */
     job->export = NULL;
     if (job->code == ERROR_NONE) {
-        job->code = snapshot_file_take(&job->snapshot_file, path, &job->error);
+        job->code =
+            snapshot_file_take(&job->snapshot_file, path, is_linked ? &parts : NULL, &job->error);
     }
     mem_free(path);
 }
@@ -207,7 +241,10 @@ static void run_export(struct job *job, const struct machine_options *options) {
 static void run_verify(struct job *job, const struct machine_options *options) {
     struct machine_options staged = *options;
     staged.path = job->path;
-    job->code = machine_verify(&staged, false, &job->state, &job->error);
+    job->code = bundle_unpack(job->path, &job->error);
+    if (job->code == ERROR_NONE) {
+        job->code = machine_verify(&staged, false, &job->state, &job->error);
+    }
 }
 
 static void run_install(struct job *job, struct machine **machine,

@@ -20,9 +20,9 @@ enum job_kind {
     JOB_MERGE,       /* a step of what files need, beside other jobs: see machine_merge() */
     JOB_LIST_MERGED, /* makes its outcome count */
     JOB_PIN,         /* holds the state of the last commit, ... */
-    JOB_EXPORT,      /* ... and writes it to a file, beside other jobs */
+    JOB_EXPORT,      /* ... and makes a snapshot of it, beside other jobs */
     JOB_TOP,         /* the projects that use most: a step of the walk, see machine_top_step() */
-    JOB_VERIFY,      /* checks a received snapshot before Raft hears of it, beside other jobs */
+    JOB_VERIFY,      /* unpacks and checks a received one before Raft hears of it, likewise */
     JOB_INSTALL      /* replaces the state by it */
 };
 
@@ -106,6 +106,10 @@ struct job {
 
     /* JOB_PIN out, JOB_EXPORT in: owned by the job. */
     struct machine_export *export;
+    /* JOB_EXPORT in: */
+    uint64_t snapshot_number; /* one of its own since the start */
+    uint64_t room_bytes;      /* that it may take of the disk */
+    bool wants_old_form;
     /* JOB_EXPORT out; owned by the job. */
     struct snapshot_file *snapshot_file;
 
@@ -113,7 +117,7 @@ struct job {
     enum error_code code;
     struct error error;
     struct machine_state state; /* of the machine after the job; JOB_VERIFY: of the staged file */
-    struct machine_room room;   /* JOB_END_COMMIT, JOB_LIST_MERGED, JOB_INSTALL */
+    struct machine_room room;   /* JOB_END_COMMIT, JOB_LIST_MERGED, JOB_INSTALL, JOB_PIN */
     /* JOB_END_COMMIT: the state that is durable by now; JOB_PIN, JOB_EXPORT: what the snapshot has;
      * with its configuration. */
     struct machine_state committed;

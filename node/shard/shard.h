@@ -19,9 +19,11 @@ struct shard_port {
      * now. */
     bool (*send_snapshot)(void *data, unsigned shard, uint64_t to, const struct snapshot_info *info,
                           struct snapshot_file *file);
+    /* Closes one that is not sent. */
+    void (*drop_snapshot)(void *data, struct snapshot_file *file);
     /* What a snapshot may take of the disk. */
     uint64_t (*room_bytes)(void *data);
-    /* Removes a received file that is not wanted. */
+    /* Removes a received file that is not wanted, and what was unpacked of it. */
     void (*discard)(void *data, const char *path);
 };
 
@@ -116,11 +118,18 @@ struct shard {
     uint64_t entries_since_cut;
     uint64_t pin_after_ms;   /* no snapshot could be made: not before this time again */
     unsigned pins;           /* snapshots being written or sent */
+    uint64_t n_snapshots;    /* that were begun: each has names of its own */
     struct job *waiting_pin; /* of one that waits for a commit ... */
     uint64_t pin_index;      /* ... which has this entry */
     uint64_t retain_for;     /* a follower that got a snapshot ... */
     uint64_t retain_index;   /* ... up to here: keep the log behind that until it has it ... */
     uint64_t retain_until_ms;
+    uint64_t installs_until_ms; /* it may be busy with it for so long, and gets no other */
+    struct {
+        uint64_t index;
+        uint64_t since_ms;
+        uint64_t retained_until_ms; /* for the one before, should this one be declined */
+    } sending;
     bool keeps_for_archive; /* keep the log behind this as well */
     uint64_t archived;
     bool cut_is_due; /* what was kept for somebody may go, from this time on */
@@ -204,7 +213,8 @@ void shard_want_cut(struct shard *shard);
 
 /* Makes a snapshot: `held` is told how that went, and when job->code is ERROR_NONE,
  * shard_unpin_backup() must follow. It may take job->snapshot_file over. False: not now. */
-bool shard_pin_backup(struct shard *shard, void (*held)(void *data, struct job *job), void *data);
+bool shard_pin_backup(struct shard *shard, bool wants_old_form,
+                      void (*held)(void *data, struct job *job), void *data);
 void shard_unpin_backup(struct shard *shard);
 
 /* Snapshot streams. */

@@ -1,4 +1,4 @@
-/* A shard's state as one file: written to be sent or backed up, and received in place of the own
+/* A shard's state as a snapshot: made to be sent or backed up, and received in place of the own
  * one. */
 #include "base/assert.h"
 #include "base/mem.h"
@@ -8,15 +8,18 @@
 enum {
     RETAIN_MS = 60000,   /* how long the log waits for a follower that got a snapshot */
     PIN_RETRY_MS = 1000, /* after a snapshot could not be made */
-    ROW_BYTES = 40       /* that a file takes for a row besides key and value */
+    INSTALL_MS = 1000,   /* that a follower may take to put one in place, and ... */
+    INSTALL_TIMES = 4    /* ... so many times what the way took */
 };
 
 /* Who wants a snapshot. */
 struct pin {
     struct shard *shard;
-    uint64_t to; /* a follower; 0: a backup, which is told by: */
+    uint64_t match; /* what the follower held when it was found to need one */
+    uint64_t to;    /* a follower; 0: a backup, which is told by: */
     void (*held)(void *data, struct job *job);
     void *data;
+    bool wants_old_form;
 };
 
 static void release(struct shard *shard) {
@@ -24,8 +27,21 @@ static void release(struct shard *shard) {
     shard->pins--;
 }
 
-/* Sends the file to a follower. */
-static void send(struct shard *shard, uint64_t to, struct job *job) {
+static void note_sending(struct shard *shard, uint64_t to, uint64_t index) {
+    uint64_t now_ms = shard_now_of(shard);
+    bool has_one = to == shard->retain_for && now_ms < shard->retain_until_ms;
+    shard->sending.index = index;
+    shard->sending.since_ms = now_ms;
+    shard->sending.retained_until_ms = has_one ? shard->retain_until_ms : 0;
+    shard->retain_for = to;
+    shard->retain_index = has_one ? shard->retain_index : index;
+    shard->retain_until_ms = UINT64_MAX; /* until the stream ends */
+}
+
+/* Sends the file to a follower, unless that has got on meanwhile. */
+static void send(const struct pin *pin, struct job *job) {
+    struct shard *shard = pin->shard;
+    uint64_t to = pin->to;
     struct shard_port *port = &shard->options.port;
     const struct machine_state *committed = &job->committed;
     struct snapshot_info info = {.leader_term = group_term(shard->group),
@@ -34,12 +50,10 @@ static void send(struct shard *shard, uint64_t to, struct job *job) {
                                  .config_index = committed->config_index,
                                  .config = buffer_slice(&job->config),
                                  .size = snapshot_file_size(job->snapshot_file)};
-    if (group_role(shard->group) == GROUP_LEADER &&
+    if (group_role(shard->group) == GROUP_LEADER && group_match(shard->group, to) <= pin->match &&
         port->send_snapshot(port->data, shard->options.number, to, &info, job->snapshot_file)) {
         job->snapshot_file = NULL;
-        shard->retain_for = to;
-        shard->retain_index = info.index;
-        shard->retain_until_ms = UINT64_MAX; /* until the stream ends */
+        note_sending(shard, to, info.index);
     } else {
         release(shard);
     }
@@ -63,7 +77,12 @@ static void end_pin(struct job *job) {
     } else if (job->code != ERROR_NONE) {
         refuse(pin.shard, pin.to, job);
     } else {
-        send(pin.shard, pin.to, job);
+        send(&pin, job);
+    }
+    if (job->snapshot_file != NULL) {
+        const struct shard_port *port = &pin.shard->options.port;
+        port->drop_snapshot(port->data, job->snapshot_file);
+        job->snapshot_file = NULL;
     }
     job_free(job);
 }
@@ -75,17 +94,13 @@ static void pinned(struct job *job) {
         end_pin(job);
         return;
     }
-    uint64_t room = pin->shard->options.port.room_bytes(pin->shard->options.port.data);
-    uint64_t wanted = job->committed.used_bytes + job->committed.keys * ROW_BYTES;
-    if (wanted > room) {
-        job->code = error_set(&job->error, ERROR_NOSPACE,
-                              "no room for a snapshot of about %llu bytes, %llu are free",
-                              (unsigned long long)wanted, (unsigned long long)room);
-        end_pin(job);
-        return;
-    }
+    const struct shard_port *port = &pin->shard->options.port;
     struct job *write = job_new(JOB_EXPORT, pin->shard->options.number, end_pin, pin);
+    write->snapshot_number = ++pin->shard->n_snapshots;
+    write->room_bytes = port->room_bytes(port->data);
+    write->wants_old_form = pin->wants_old_form;
     write->export = job->export;
+    write->room = job->room;
     write->committed = job->committed;
     write->config = job->config;
     job->export = NULL;
@@ -119,20 +134,24 @@ void shard_submit_waiting_pin(struct shard *shard) {
 }
 
 void shard_send_snapshot(struct shard *shard, uint64_t to) {
+    uint64_t match = group_match(shard->group, to);
+    bool installs = to == shard->retain_for && match < shard->retain_index &&
+                    shard_now_of(shard) < shard->installs_until_ms;
     /* One at a time per shard: the next follower's turn comes with libraft's next request. */
-    if (shard->stopped || shard->pins > 0 || shard->state.config_index == 0 ||
+    if (shard->stopped || shard->pins > 0 || shard->state.config_index == 0 || installs ||
         shard_now_of(shard) < shard->pin_after_ms) {
         return;
     }
-    submit_pin(shard, (struct pin){.to = to});
+    submit_pin(shard, (struct pin){.to = to, .match = match});
 }
 
-bool shard_pin_backup(struct shard *shard, void (*held)(void *data, struct job *job), void *data) {
+bool shard_pin_backup(struct shard *shard, bool wants_old_form,
+                      void (*held)(void *data, struct job *job), void *data) {
     if (shard->stopped || shard->pins > 0 || shard->receiving_job ||
         shard->state.config_index == 0) {
         return false;
     }
-    submit_pin(shard, (struct pin){.held = held, .data = data});
+    submit_pin(shard, (struct pin){.held = held, .data = data, .wants_old_form = wants_old_form});
     return true;
 }
 
@@ -141,15 +160,20 @@ void shard_unpin_backup(struct shard *shard) {
 }
 
 void shard_on_snapshot_sent(struct shard *shard, uint64_t to, enum error_code code) {
-    shard->retain_until_ms = code == ERROR_NONE ? shard_now_of(shard) + RETAIN_MS : 0;
+    uint64_t now_ms = shard_now_of(shard);
     release(shard);
     if (code == ERROR_NONE) {
+        shard->installs_until_ms =
+            now_ms + INSTALL_MS + INSTALL_TIMES * (now_ms - shard->sending.since_ms);
+        shard->retain_index = shard->sending.index;
+        shard->retain_until_ms = shard->installs_until_ms + RETAIN_MS;
         shard->stats.snapshots_sent++;
         say_info("snapshot sent", "shard=%u number=%llu", shard->options.number,
                  (unsigned long long)to);
     } else {
+        shard->retain_until_ms = shard->sending.retained_until_ms;
         shard->stats.snapshots_failed++;
-        shard->pin_after_ms = shard_now_of(shard) + PIN_RETRY_MS; /* it may have no room */
+        shard->pin_after_ms = now_ms + PIN_RETRY_MS; /* it may have no room */
     }
 }
 

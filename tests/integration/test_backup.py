@@ -190,7 +190,7 @@ class BackupTest(Tools):
             with open(path, encoding="utf-8") as file:
                 text = file.read()
             with open(path, "w", encoding="utf-8") as file:
-                file.write(text.replace('"format": 1', '"format": 2', 1))
+                file.write(text.replace('"format": 1', '"format": 3', 1))
 
         for damage, words in [
             (flipped, "damaged"),
@@ -198,7 +198,7 @@ class BackupTest(Tools):
             (short, "bytes, not"),
             (edited, "not described well"),
             (unfinished, "complete when it is there"),
-            (newer, "format 2"),
+            (newer, "format 3"),
         ]:
             with self.subTest(damage=damage.__name__):
                 shutil.rmtree(bad, ignore_errors=True)
@@ -220,11 +220,9 @@ class BackupTest(Tools):
         # A copy that nobody fetches does not stay in the way.
         ticket = cluster[1].call("CLUSTER", "BACKUP", "BEGIN", "0")
         self.assertIsInstance(ticket, int)
-        descriptors = f"/proc/{cluster[1].process.pid}/fd"
 
         def holds_copy():
-            files = [os.path.join(descriptors, name) for name in os.listdir(descriptors)]
-            return any("shard-0.db.snapshot (deleted)" in os.readlink(file) for file in files if os.path.lexists(file))
+            return any(name.startswith("shard-0.db.snapshot") for name in os.listdir(cluster[1].data))
 
         wait_for(holds_copy, "the copy")
         self.assertEqual(cluster[1].call("CLUSTER", "BACKUP", "END", str(ticket)), "OK")

@@ -172,8 +172,12 @@ class TimerTest(Places):
         self.assertEqual(len(self.listed(conf)), 2)
         self.run_cli("backup", "--forget", conf)
         wait_for(lambda: self.age(cluster[3]) == 0, "nodes to forget it")
-        backups = Api(cluster[1]).get("cluster")["backups"]
-        self.assertEqual((backups["wanted"], backups["newest_ms"]), (False, None))
+
+        def is_forgotten():  # nodes tell each other once a second
+            backups = Api(cluster[1]).get("cluster")["backups"]
+            return (backups["wanted"], backups["newest_ms"]) == (False, None)
+
+        wait_for(is_forgotten, "the API to forget it")
 
     def test_uploads_that_are_stopped_or_die_leave_nothing(self):
         way = FaultyWay(self, S3Store(self))

@@ -1,6 +1,7 @@
 """A follower that was away while the log was cut catches up from the leader's database."""
 
 import contextlib
+import glob
 import os
 import re
 import sqlite3
@@ -54,6 +55,7 @@ class SnapshotTest(ClusterTest):
         cluster = self.start_cluster(
             shards=1, segment_size="1MiB", snapshot_log_bytes="256KiB", trailing_entries=16
         )
+        cluster.wait_newest_level()
         cluster[1].call("SET", "old", "deleted meanwhile")
         cluster[1].call("SET", "kept", "from before")
         follower = cluster.others(cluster.leader_of())[0]
@@ -64,6 +66,11 @@ class SnapshotTest(ClusterTest):
         cluster.wait_ready()
         cluster.wait_caught_up()
         self.assertRegex(follower.log(), "snapshot")
+        # It came as the leader's files, not as one of the old form, and has left nothing behind.
+        with contextlib.closing(sqlite3.connect(os.path.join(follower.data, "shard-0.db"))) as reader:
+            self.assertGreater(reader.execute("SELECT min(file) FROM row_values").fetchone()[0], 0)
+        for node in cluster.nodes:
+            wait_for(lambda node=node: not glob.glob(f"{node.data}/shard-0.db.*"), "its files to go")
         self.assertIsNone(follower.call("GET", "old"))
         self.assertEqual(follower.call("GET", "kept"), b"from before")
         self.assertEqual(follower.call("GET", "big:0"), value_of(0, 1 << 16))
@@ -163,11 +170,11 @@ class SnapshotTest(ClusterTest):
         cluster.wait_caught_up()
         for number in (0, 1600, 3199):
             self.assertEqual(follower.call("GET", f"big:{number}"), value_of(number, 1 << 16))
-        files = [
-            {re.sub("-(rows|values)-[0-9]+$", "", name) for name in os.listdir(node.data)}
-            for node in (follower, cluster.others(follower, sender)[0])
-        ]
-        self.assertEqual(files[0], files[1], "something was left behind")
+
+        def leftovers():
+            return [file for node in cluster.nodes for file in glob.glob(f"{node.data}/shard-0.db.*")]
+
+        wait_for(lambda: not leftovers(), "nothing to be left behind")
 
     def _start_until_receiving(self, node):
         def transfers():

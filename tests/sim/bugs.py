@@ -216,6 +216,14 @@ BUGS: dict[str, tuple[str, ...]] = {
         "        if (old->parts[i].file->is_dropped) {\n"
         "            (void)files_remove(old->parts[i].file->rows.file.path, \"\", NULL);\n"
         "        }\n    }\n"),
+    "received-rows-go": (
+        "a start that goes on with a snapshot takes its files for the old ones",
+        "scenario/files_are_put_in_place", "node/machine/snapshot.c",
+        '    if (files_exists(path, "")) {\n        code = rows_remove_files',
+        "    if (path != NULL) {\n        code = rows_remove_files"),
+    "snapshot-cuts-rows": (
+        "the end of a snapshot shortens files that the shard still has",
+        "unit/snapshot_file", "node/rows/files.c", " && info.st_nlink == 1 && ", " && "),
     "log-from-cache": (
         "after a failed sync a start believes the end of the log that is in memory only",
         "raft/log_recover.c",

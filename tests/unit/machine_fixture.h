@@ -223,6 +223,16 @@ static inline void fixture_apply(struct fixture *fixture) {
     }
 }
 
+/* From the first feature level on. */
+static inline void fixture_add_levels(struct buffer *batch) {
+    for (uint64_t level = 2; level <= MACHINE_LEVEL_MAX; level++) {
+        uint8_t bytes[sizeof level];
+        struct slice arg = slice_make(bytes, sizeof bytes);
+        bytes_put_u64(bytes, level);
+        batch_add(batch, &(struct command){.kind = COMMAND_RAISE_LEVEL}, &arg, 1);
+    }
+}
+
 static inline void fixture_recount(struct fixture *fixture) {
     if (machine_recount(fixture->machine, &fixture->error) != ERROR_NONE) {
         fail_msg("recount: %s", fixture->error.message);

@@ -221,8 +221,17 @@ static bool die_while_replacing(long changes) {
     return WEXITSTATUS(status) == 1;
 }
 
+/* Rows of the old database go before it does. */
+static bool is_refused(void) {
+    struct machine *machine = NULL;
+    enum error_code code = machine_open(&machine, &f.options, &f.error);
+    machine_close(machine);
+    return code == ERROR_CORRUPT;
+}
+
 /* An earlier release does not look for a received database. It finds the old one or none, which its
- * log tells it, and goes on up to `last`. False when no received one is left. */
+ * log tells it, and goes on up to `last`; or it does not start. False when no received one is left.
+ */
 static bool run_earlier_release(uint64_t last) {
     char received[2 * FIXTURE_PATH_SIZE];
     char hidden[2 * FIXTURE_PATH_SIZE];
@@ -231,10 +240,12 @@ static bool run_earlier_release(uint64_t last) {
     if (rename(received, hidden) != 0) {
         return false;
     }
-    uint64_t index = open_and_check();
-    assert_true(index == OLD || index == 0);
-    apply_up_to(last);
-    close_machine();
+    if (last > 0 || !is_refused()) {
+        uint64_t index = open_and_check();
+        assert_true(index == OLD || index == 0);
+        apply_up_to(last);
+        close_machine();
+    }
     assert_int_equal(rename(hidden, received), 0);
     return true;
 }
@@ -303,7 +314,13 @@ static bool die_during(void (*change)(void), long changes) {
 
 static bool is_whole_file(void) {
     struct machine_state state;
-    return machine_verify(&f.options, true, &state, &f.error) == ERROR_NONE &&
+    struct machine *machine = NULL;
+    if (machine_open_to_read(&machine, &f.options, &f.error) != ERROR_NONE) {
+        return false;
+    }
+    bool is_old_form = machine_is_old_form(machine);
+    machine_abandon(machine);
+    return is_old_form && machine_verify(&f.options, true, &state, &f.error) == ERROR_NONE &&
            state.applied_index == OLD;
 }
 

@@ -5,6 +5,8 @@
  * Entry number i is the same in every process, so that the digest of a machine that was never
  * disturbed tells what every other one must hold at the same index. */
 #include "base/assert.h"
+#include "node/rows/bundle.h"
+#include "node/rows/files.h"
 #include "tests/sim/scenarios/machine_process.h"
 
 enum { ENTRIES = 3000, LIVES = 300, GROUP_MAX = 6 };
@@ -44,6 +46,9 @@ static void make_batch(struct buffer *batch, uint64_t index) {
     struct prng random;
     prng_seed(&random, index);
     batch_begin(batch, 1000 + 10 * index, FIXTURE_QUOTA);
+    if (index == 1) {
+        fixture_add_levels(batch);
+    }
     for (uint64_t n = prng_below(&random, 8); n > 0; n--) {
         random_set(batch, &random);
     }
@@ -193,6 +198,23 @@ static void change_form(void) {
     EXPECT(applied_index() == index);
 }
 
+/* As its files, unless it has one of the old form. */
+static void stage(void) {
+    struct machine_export *export = NULL;
+    struct bundle_parts parts = {0};
+    bool is_linked = false;
+    must_work(files_remove_all("/staged", "", &f.error));
+    must_work(machine_commit(f.machine, &f.error));
+    must_work(machine_export_begin(f.machine, &export, &f.error));
+    if (kernel_random(3) != 0) {
+        must_work(machine_export_link(export, "/staged", &parts, &is_linked, &f.error));
+    }
+    must_work(is_linked ? ERROR_NONE : machine_export_write(export, "/staged", &f.error));
+    machine_export_end(export);
+    bundle_parts_free(&parts);
+    check_file("/staged", applied_index());
+}
+
 /* Another replica's snapshot, which is newer. */
 static void install(void) {
     struct machine *own = f.machine;
@@ -203,7 +225,7 @@ static void install(void) {
     last = last > applied_index() ? last : applied_index();
     if (last <= ENTRIES) {
         apply_up_to(last);
-        must_work(machine_export(f.machine, "/staged", &f.error));
+        stage();
     }
     machine_close(f.machine);
     f.machine = own;
@@ -310,6 +332,54 @@ SCENARIO_SEEDS(power_fails_while_a_database_is_created, 5) {
         begin_anew();
         EXPECT(!process_run(create, &created, 0, DIES_OF_POWER));
         run_whole(look_at_new, NULL);
+    }
+}
+
+/* ---- a snapshot takes the place of a shard ---- */
+
+/* Both have several files, under the same numbers. */
+static void make_shard_and_snapshot(void *data) {
+    (void)data;
+    for (uint64_t last = 60; last <= 120; last += 60) {
+        begin_machine();
+        f.options.path = last == 60 ? f.path : "/peer";
+        fixture_open(&f);
+        while (applied_index() < last) {
+            apply_up_to(applied_index() + 20);
+            must_work(machine_commit(f.machine, &f.error));
+        }
+        if (last == 120) {
+            stage();
+        }
+        fixture_end(&f);
+    }
+    must_work(files_sync_directory_of("/staged", &f.error));
+}
+
+static void replace_shard(void *data) {
+    begin_machine();
+    must_work(machine_replace(&f.options, "/staged", &f.error));
+    *(bool *)data = true;
+    process_kill(process_current(), "power loss");
+}
+
+static void find_old_or_new(void *data) {
+    open_machine();
+    EXPECT(applied_index() == 120 || (applied_index() == 60 && !*(bool *)data));
+    check();
+    fixture_end(&f);
+}
+
+/* ... and again, at any call, while the next start goes on with it. */
+SCENARIO_SEEDS(power_fails_while_files_are_put_in_place, 6) {
+    bool is_replaced = false;
+    begin_with_digests();
+    for (unsigned calls = 1; !is_replaced; calls++) {
+        begin_anew();
+        run_whole(make_shard_and_snapshot, NULL);
+        EXPECT(!process_run(replace_shard, &is_replaced, calls, DIES_OF_POWER));
+        (void)process_run(find_old_or_new, &is_replaced, 1 + kernel_random(30), DIES_OF_POWER);
+        run_whole(find_old_or_new, &is_replaced);
     }
 }
 

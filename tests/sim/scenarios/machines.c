@@ -156,6 +156,30 @@ SCENARIO(a_snapshot_to_a_follower) {
     settle_cluster();
 }
 
+/* To put a large one in place takes long. Meanwhile libraft asks for the next, which is declined;
+ * the log still has what follows the first. */
+SCENARIO(one_snapshot_does_for_a_follower_that_takes_its_time) {
+    found_cluster(small);
+    struct node *leader = leader_of(0);
+    struct node *away = other_node(leader->id, 0);
+    part_network((uint64_t)1 << away->id);
+    run_for_ms(6000);
+    fill(300);
+    hold_jobs(away, true);
+    part_network(0);
+    UNTIL(shard_of(leader)->stats.snapshots_sent == 1);
+    uint64_t got = shard_of(leader)->retain_index;
+    run_for_ms(900);
+    EXPECT(shard_of(leader)->n_snapshots == 1);
+    fill(1);
+    UNTIL(shard_of(leader)->stats.snapshots_failed > 0);
+    UNTIL(shard_of(leader)->pins == 0);
+    EXPECT(shard_of(leader)->retain_index == got && shard_of(leader)->retain_until_ms > 0);
+    hold_jobs(away, false);
+    settle_cluster();
+    EXPECT(shard_of(away)->stats.snapshots_installed == 1);
+}
+
 struct backup {
     struct node *node;
     enum error_code code; /* ERROR_UNCERTAIN: not known yet */
@@ -171,7 +195,7 @@ static void note_backup(void *data, struct job *job) {
 static void begin_backup(void *data) {
     struct backup *backup = data;
     backup->code = ERROR_UNCERTAIN;
-    EXPECT(shard_pin_backup(shard_of(backup->node), note_backup, backup));
+    EXPECT(shard_pin_backup(shard_of(backup->node), false, note_backup, backup));
 }
 
 /* libraft asks for a snapshot for the node's neighbour. */
