@@ -456,7 +456,7 @@ class OpenTest(ClusterTest):
             ("DELETE", "key", None, {**key, "version": 1}, "did you mean 'if_version'?"),
             ("DELETE", "key", {"if_version": 1}, key, "stands in the query"),
             ("GET", "keys", None, {"project": "p", "prefx": "a"}, "did you mean 'prefix'?"),
-            ("GET", "cluster", None, {"nodes": 1}, "there are none here"),
+            ("GET", "session", None, {"nodes": 1}, "there are none here"),
             ("POST", "import", {"a": 1}, {"project": "p", "dryrun": 1}, "did you mean 'dry_run'?"),
             (
                 "POST",
