@@ -76,6 +76,7 @@ static enum error_code commit_list(struct machine *machine, struct error *error)
     ownership_join(machine->ownership);
     machine->is_busy = false;
     rows_commit_end(machine->rows, code == ERROR_NONE);
+    machine_share_filters(machine);
     if (code != ERROR_NONE) {
         tables_take_back(&machine->tables);
     }

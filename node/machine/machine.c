@@ -21,6 +21,8 @@ struct machine *machine_new(const struct machine_options *options) {
     machine->share =
         (struct row_share){.budget = options->rows_bytes > 0 ? options->rows_budget : NULL,
                            .own_bytes = options->rows_bytes};
+    machine->filters =
+        (struct row_share){.budget = options->filters_budget, .own_bytes = options->filter_bytes};
     machine->rows_limit = options->rows_bytes;
     machine->ownership = options->ownership;
     machine->is_in_memory = options->is_in_memory;
@@ -51,9 +53,13 @@ enum error_code machine_open_rows(struct machine *machine, const struct machine_
                                   struct error *error) {
     const struct rows_options rows = {.path = options->is_in_memory ? NULL : options->path,
                                       .shard = machine->tables.database.handle,
-                                      .filter_bytes = options->filter_bytes,
+                                      .filter_bytes = row_share_limit(&machine->filters),
                                       .file_bytes = FILE_BYTES};
-    return rows_open(&machine->rows, &rows, error);
+    enum error_code code = rows_open(&machine->rows, &rows, error);
+    if (code == ERROR_NONE) {
+        machine_share_filters(machine);
+    }
+    return code;
 }
 
 static enum error_code open_files(struct machine *machine, const struct machine_options *options,
@@ -99,6 +105,7 @@ void machine_abandon(struct machine *machine) {
     }
     tables_close(&machine->tables);
     row_share_note(&machine->share, 0);
+    row_share_note(&machine->filters, 0);
     projects_free(&machine->projects);
     once_free(&machine->once);
     tokens_free(&machine->tokens);
@@ -179,6 +186,13 @@ void machine_hold_to_limit(struct machine *machine) {
         follow_share(machine, rows_memory(machine->rows).bytes);
         rows_shrink(machine->rows, machine->rows_limit);
     }
+}
+
+void machine_share_filters(struct machine *machine) {
+    struct rows_figures figures;
+    rows_figures(machine->rows, &figures);
+    row_share_note(&machine->filters, figures.filter_bytes);
+    rows_allow_filters(machine->rows, row_share_limit(&machine->filters));
 }
 
 bool machine_tidy(struct machine *machine) {

@@ -55,6 +55,7 @@ struct machine_options {
     bool is_in_memory;     /* there are no files, nor commits */
     /* NULL, or rows may take what other machines leave of this. */
     struct row_budget *rows_budget;
+    struct row_budget *filters_budget; /* the same for filters */
     struct ownership *ownership; /* NULL, or where others ask whether they may use the machine */
 };
 

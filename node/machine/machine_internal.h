@@ -33,6 +33,7 @@ struct machine {
     struct tokens tokens;
     struct machine_state state; /* as of the last applied entry */
     bool is_applying;
+    struct row_share filters;
     bool only_reads; /* nothing on disk changes */
     bool is_in_memory;
     bool is_committing;
@@ -90,6 +91,8 @@ static inline void machine_note_work(struct machine *machine, uint64_t us, uint6
 
 /* Lets rows go that files have, as far as they take too much. */
 void machine_hold_to_limit(struct machine *machine);
+/* After files have come and gone: notes what their filters take, and what the next ones may. */
+void machine_share_filters(struct machine *machine);
 
 /* old_form.c */
 

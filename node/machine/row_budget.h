@@ -1,6 +1,6 @@
-/* Memory for rows that the machines of a node share. Each has a part of its own, and may take what
- * the others leave of theirs: mostly a few shards are in use, or one. Who wants more than its part
- * gets as much as any other that does.
+/* Memory for rows, or for filters, that the machines of a node share. Each has a part of its own,
+ * and may take what the others leave of theirs: mostly a few shards are in use, or one. Who wants
+ * more than its part gets as much as any other that does.
  *
  * Threads: row_share_*() on the thread that has the machine, row_budget_is_contested() on any. */
 #pragma once

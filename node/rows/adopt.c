@@ -76,7 +76,7 @@ enum error_code rows_adopt(struct rows *rows, const char *old, struct error *err
         code = adopt_values(rows, &change, error);
     }
     if (code == ERROR_NONE) {
-        code = rows_open_file(rows, OLD_FORM, 0, &file, error);
+        code = rows_open_file(rows, OLD_FORM, 0, true, &file, error);
     }
     if (code != ERROR_NONE) {
         rows_drop_change(rows, &change);

@@ -93,7 +93,8 @@ static enum error_code open_part(const struct join *join, struct join_source *so
     char *path = rows_file_path(join->rows, FILE_ROWS, file->number);
     enum error_code code = file->number == OLD_FORM
                                ? old_table_open(&source->own, path, error)
-                               : sorted_open(&source->own, path, file->rows.about.salt, 0, error);
+                               : sorted_open(&source->own, path, file->rows.about.salt,
+                                             (struct sorted_room){0}, error);
     mem_free(path);
     source->has_own = code == ERROR_NONE;
     source->cursor.file = &source->own;

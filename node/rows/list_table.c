@@ -41,7 +41,8 @@ static enum error_code take_numbers(struct rows *rows, sqlite3_stmt *row, struct
 
 static enum error_code take_part(struct rows *rows, sqlite3_stmt *row, struct error *error) {
     struct row_file *file;
-    enum error_code code = rows_open_file(rows, column(row, 2), column(row, 3), &file, error);
+    enum error_code code =
+        rows_open_file(rows, column(row, 2), column(row, 3), column(row, 5) != 0, &file, error);
     if (code == ERROR_NONE) {
         const void *start = sqlite3_column_blob(row, 1);
         size_t size = start != NULL ? (size_t)sqlite3_column_bytes(row, 1) : 0;
@@ -108,7 +109,9 @@ enum error_code list_table_load(struct rows *rows, struct error *error) {
         take_fn take;
     } tables[] = {
         {"SELECT file, run, value, clears FROM row_numbers", take_numbers},
-        {"SELECT run, start, file, salt, clears FROM row_parts ORDER BY run DESC", take_part},
+        {"SELECT run, start, file, salt, clears, run = (SELECT min(run) FROM row_parts)"
+         " FROM row_parts ORDER BY run DESC",
+         take_part},
         {"SELECT first, last, file, salt, bytes FROM row_values ORDER BY first", take_values},
         {"SELECT value, bytes FROM row_dead", take_dead},
         {"SELECT project, epoch, number, bytes FROM row_clears", take_clear},

@@ -21,7 +21,6 @@ struct merge_step {
     struct merge_plan *plan;
     bool rewrites_all;   /* also where no newer run has rows */
     bool is_last;        /* of the plan's steps */
-    bool is_oldest;      /* marks of deleted rows have no older rows to hide */
     uint64_t most_bytes; /* to write */
     struct run_writer writer;
     struct list_change change;
@@ -171,13 +170,13 @@ static void add_runs(struct merge_step *step, struct join *join) {
             continue;
         }
         join_add_run(join, list, run);
-        step->is_oldest = run + 1 == list->n_runs;
+        step->writer.is_oldest = run + 1 == list->n_runs;
         for (unsigned i = list->runs[run]; i < list->runs[run + 1]; i++) {
             step->writer.n_rows += list->parts[i].file->rows.about.rows;
             bytes += list->parts[i].file->rows.about.bytes;
         }
     }
-    step->rewrites_all = step->clears.n > 0 || (step->is_oldest && has_old_form(list));
+    step->rewrites_all = step->clears.n > 0 || (step->writer.is_oldest && has_old_form(list));
     uint64_t file_bytes = step->rows->options.file_bytes;
     uint64_t share = bytes / STEP_SHARE;
     step->most_bytes = share < file_bytes                ? file_bytes
@@ -194,7 +193,8 @@ static enum error_code take_row(struct merge_step *step, const struct packed_row
         dead_add(&step->change.dead, &row->row);
         return ERROR_NONE;
     }
-    return row->row.exists || !step->is_oldest
+    /* In the oldest run marks of deleted rows have nothing to hide. */
+    return row->row.exists || !step->writer.is_oldest
                ? run_writer_add(&step->writer, row, &step->change, error)
                : ERROR_NONE;
 }

@@ -25,25 +25,36 @@ uint64_t rows_next_file(struct rows *rows) {
     return number;
 }
 
-/* Filters of the oldest run, which a merge makes anew from time to time, leave room for those of
- * the others, which are asked first. */
-static uint64_t filter_room(struct rows *rows) {
-    pthread_mutex_lock(&rows->lock);
-    uint64_t most = rows->options.filter_bytes;
-    uint64_t room = most > rows->filter_bytes ? most - rows->filter_bytes : 0;
-    pthread_mutex_unlock(&rows->lock);
-    return room;
+static uint64_t left_of(uint64_t most, uint64_t taken) {
+    return most > taken ? most - taken : 0;
 }
 
-enum error_code rows_open_file(struct rows *rows, uint64_t number, uint64_t salt,
+/* Files keep what they got. The oldest run leaves room for the newer ones, which are asked first
+ * and mostly in vain; its own filters spare only looks for keys that are nowhere. */
+static struct sorted_room room_of(struct rows *rows, bool is_oldest) {
+    pthread_mutex_lock(&rows->lock);
+    uint64_t most = rows->options.filter_bytes;
+    uint64_t taken = rows->filter_bytes;
+    pthread_mutex_unlock(&rows->lock);
+    return (struct sorted_room){.index_bytes = left_of(is_oldest ? most - most / 8 : most, taken),
+                                .all_bytes = left_of(is_oldest ? most / 2 : most, taken)};
+}
+
+void rows_allow_filters(struct rows *rows, uint64_t bytes) {
+    pthread_mutex_lock(&rows->lock);
+    rows->options.filter_bytes = bytes;
+    pthread_mutex_unlock(&rows->lock);
+}
+
+enum error_code rows_open_file(struct rows *rows, uint64_t number, uint64_t salt, bool is_oldest,
                                struct row_file **file, struct error *error) {
     char *path = rows_file_path(rows, FILE_ROWS, number);
     struct row_file *opened = mem_zalloc(1, sizeof *opened);
     opened->number = number;
     opened->refs = 1;
-    enum error_code code = number == OLD_FORM
-                               ? old_table_open(&opened->rows, path, error)
-                               : sorted_open(&opened->rows, path, salt, filter_room(rows), error);
+    enum error_code code = number == OLD_FORM ? old_table_open(&opened->rows, path, error)
+                                              : sorted_open(&opened->rows, path, salt,
+                                                            room_of(rows, is_oldest), error);
     mem_free(path);
     *file = NULL;
     if (code != ERROR_NONE) {

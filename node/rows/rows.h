@@ -61,7 +61,7 @@ struct rows_options {
      * no commits, merges and snapshots. */
     const char *path;
     sqlite3 *shard;        /* has the list; stays open as long as the rows, synchronous = FULL */
-    uint64_t filter_bytes; /* memory for filters: the newest files have theirs first */
+    uint64_t filter_bytes; /* memory for filters and indexes of files */
     uint64_t file_bytes;   /* size at which a run goes on in the next file */
     bool only_reads;       /* nothing on disk changes */
 };
@@ -183,6 +183,8 @@ struct rows_memory {
     uint64_t n_changed_stored; /* there was a row of the same key */
 };
 struct rows_memory rows_memory(const struct rows *rows);
+/* Instead of options.filter_bytes, for files that are opened from now on. */
+void rows_allow_filters(struct rows *rows, uint64_t bytes);
 /* Forgets what memory has of a row that was found and not changed. */
 void rows_forget(struct rows *rows, struct kept_row *kept);
 /* Lets rows go that files have, until all take so much, or no such row is left. */

@@ -72,9 +72,9 @@ struct rows {
 /* mem_free() it. */
 char *rows_file_path(const struct rows *rows, enum file_kind kind, uint64_t number);
 uint64_t rows_next_file(struct rows *rows);
-/* Opens a file of the list, or one just written, with its filter if there is memory for it. On
- * error *file is NULL. */
-enum error_code rows_open_file(struct rows *rows, uint64_t number, uint64_t salt,
+/* Opens a file of the list, or one just written, with index and filter if there is memory for them.
+ * On error *file is NULL. */
+enum error_code rows_open_file(struct rows *rows, uint64_t number, uint64_t salt, bool is_oldest,
                                struct row_file **file, struct error *error);
 void rows_note_written(struct rows *rows, uint64_t bytes);
 struct row_file *rows_value_file_new(uint64_t number, struct value_about about);

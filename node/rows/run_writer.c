@@ -29,7 +29,7 @@ static enum error_code end_file(struct run_writer *writer, struct list_change *c
     }
     writer->bytes += about.bytes;
     writer->n_rows -= about.rows < writer->n_rows ? about.rows : writer->n_rows;
-    code = rows_open_file(writer->rows, number, about.salt, &file, error);
+    code = rows_open_file(writer->rows, number, about.salt, writer->is_oldest, &file, error);
     sorted_about_free(&about);
     if (code == ERROR_NONE) {
         file->clears = writer->clears;

@@ -10,6 +10,7 @@ struct run_writer {
     uint64_t per_file; /* ... or for so many; 0: unknown */
     uint64_t clears;   /* see struct row_file */
     bool gives_way;    /* see sealed_write_back() */
+    bool is_oldest;    /* of all runs */
     struct sorted_writer writer;
     uint64_t number; /* of the file that is being written; 0: none */
     uint64_t bytes;  /* of the files before */

@@ -46,7 +46,7 @@ static enum error_code read_filter(struct sorted_file *file, uint64_t bytes, uin
     return ERROR_NONE;
 }
 
-static enum error_code prepare(struct sorted_file *file, uint64_t salt, uint64_t filter_bytes,
+static enum error_code prepare(struct sorted_file *file, uint64_t salt, struct sorted_room room,
                                struct error *error) {
     sqlite3_stmt *get = sealed_prepare(&file->file, "SELECT data FROM about WHERE id = ?1", error);
     file->find = sealed_prepare(
@@ -65,11 +65,11 @@ static enum error_code prepare(struct sorted_file *file, uint64_t salt, uint64_t
     }
     sqlite3_finalize(get);
     file->about.bytes = database_file_bytes(&file->file);
-    if (code == ERROR_NONE && bytes <= filter_bytes) {
+    uint64_t index_bytes = file->about.blocks * BLOCK_INDEX_BYTES;
+    if (code == ERROR_NONE && bytes + index_bytes <= room.all_bytes) {
         code = read_filter(file, bytes, sum, error);
     }
-    uint64_t index_bytes = file->about.blocks * BLOCK_INDEX_BYTES;
-    if (code == ERROR_NONE && bytes + index_bytes <= filter_bytes) {
+    if (code == ERROR_NONE && index_bytes <= room.index_bytes) {
         code = block_index_open(&file->index, &file->file, file->about.blocks,
                                 buffer_slice(&file->about.first), buffer_slice(&file->about.last),
                                 error);
@@ -78,11 +78,11 @@ static enum error_code prepare(struct sorted_file *file, uint64_t salt, uint64_t
 }
 
 enum error_code sorted_open(struct sorted_file *file, const char *path, uint64_t salt,
-                            uint64_t filter_bytes, struct error *error) {
+                            struct sorted_room room, struct error *error) {
     *file = (struct sorted_file){0};
     enum error_code code = sealed_open(&file->file, path, error);
     if (code == ERROR_NONE) {
-        code = prepare(file, salt, filter_bytes, error);
+        code = prepare(file, salt, room, error);
         if (code != ERROR_NONE) {
             sorted_close(file);
         }
@@ -310,7 +310,8 @@ static enum error_code check_blocks(struct sorted_cursor *cursor, struct error *
 enum error_code sorted_check(const char *path, uint64_t salt, struct error *error) {
     struct sorted_file file;
     struct sorted_cursor cursor = {.file = &file};
-    enum error_code code = sorted_open(&file, path, salt, UINT64_MAX, error);
+    enum error_code code =
+        sorted_open(&file, path, salt, (struct sorted_room){UINT64_MAX, UINT64_MAX}, error);
     if (code != ERROR_NONE) {
         return code;
     }

@@ -71,10 +71,16 @@ struct sorted_file {
     struct block_index index;
 };
 
-/* ERROR_CORRUPT unless it has that salt. Reads no filter that takes more than `filter_bytes`, and
- * makes no index that does with it. */
+/* Bytes of memory that a file may take once it has its index, and with its filter too. It does
+ * without what does not fit. */
+struct sorted_room {
+    uint64_t index_bytes;
+    uint64_t all_bytes;
+};
+
+/* ERROR_CORRUPT unless it has that salt. */
 enum error_code sorted_open(struct sorted_file *file, const char *path, uint64_t salt,
-                            uint64_t filter_bytes, struct error *error);
+                            struct sorted_room room, struct error *error);
 void sorted_close(struct sorted_file *file);
 /* Reads all of a file that need not be open. ERROR_CORRUPT names what is damaged. */
 enum error_code sorted_check(const char *path, uint64_t salt, struct error *error);

@@ -125,7 +125,7 @@ static enum error_code open_log(struct server *server, struct error *error) {
     return code;
 }
 
-/* A part of each shard's cache holds rows, and the rest filters, which spare looks into files. */
+/* Half of each shard's cache holds rows, and half filters, which spare looks into files. */
 static uint64_t rows_of_cache(uint64_t cache_bytes) {
     return cache_bytes / 2;
 }
@@ -142,16 +142,21 @@ static uint64_t rows_of_node(const struct config *config) {
 }
 
 static enum error_code open_machines(struct server *server, struct error *error) {
-    server->rows_budget.total_bytes = rows_of_node(server->config);
+    /* Filters go back only with their files. So each shard is sure of a quarter of its part, and
+     * three quarters are shared: together that is never more than all parts. */
+    uint64_t own = rows_of_cache(server->config->shard_cache);
+    uint64_t all = rows_of_node(server->config);
+    server->rows_budget.total_bytes = all;
+    server->filters_budget.total_bytes = all - all / 4 > own ? all - all / 4 : own;
     for (unsigned i = 0; i < server->config->shards; i++) {
         server->machine_options[i] = (struct machine_options){
             .level_max = release_level(),
             .path = server->db_paths[i],
             .cluster = server->config->cluster,
             .shard = i,
-            .filter_bytes =
-                server->config->shard_cache - rows_of_cache(server->config->shard_cache),
-            .rows_bytes = rows_of_cache(server->config->shard_cache),
+            .filter_bytes = own / 4,
+            .rows_bytes = own,
+            .filters_budget = &server->filters_budget,
             .rows_budget = &server->rows_budget,
         };
     }

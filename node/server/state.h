@@ -229,6 +229,7 @@ struct server {
     char *db_paths[LIMIT_SHARDS];
     struct machine_options machine_options[LIMIT_SHARDS];
     struct row_budget rows_budget;
+    struct row_budget filters_budget;
     struct peers *peers;
     struct snapshot_streams *streams;
     struct router *router;

@@ -170,7 +170,7 @@ BUGS: dict[str, tuple[str, ...]] = {
     "marks-dropped-early": (
         "a merge drops the mark of a deleted row that an older run still has",
         "scenario/rows_survive", "node/rows/merge.c",
-        "    return row->row.exists || !step->is_oldest\n",
+        "    return row->row.exists || !step->writer.is_oldest\n",
         "    return row->row.exists\n"),
     "changed-meanwhile": (
         "rows that change while a commit writes them count as written",

@@ -237,3 +237,44 @@ TEST_WITH(changed_rows_ask_for_a_commit, setup, teardown) {
     assert_int_equal(machine_state(f.machine).keys, n);
     fixture_recount(&f);
 }
+
+static uint64_t filter_bytes(void) {
+    struct rows_figures figures;
+    rows_figures(f.machine->rows, &figures);
+    return figures.filter_bytes;
+}
+
+/* Else every look for a key would read a block of each new run. */
+TEST_WITH(the_oldest_run_leaves_filters_to_newer_ones, setup, teardown) {
+    enum { ROWS = 20000 };
+    fill("p", ROWS, slice_of("v"), 1, 0);
+    fixture_merge_all(&f);
+    fixture_reopen(&f);
+    uint64_t wanted = filter_bytes();
+    assert_true(wanted > ROWS);
+    f.options.filter_bytes = wanted + 100;
+    fixture_reopen(&f);
+    uint64_t of_oldest = filter_bytes();
+    assert_in_range(of_oldest, 1, wanted / 2); /* its index */
+    fill("q", 1000, slice_of("v"), 1, 0);
+    assert_in_range(filter_bytes(), of_oldest + 1000, wanted + 100);
+}
+
+TEST_WITH(filters_take_memory_that_others_leave, setup, teardown) {
+    enum { ROWS = 20000 };
+    struct row_budget budget = {.total_bytes = MIB};
+    f.options.filter_bytes = KIB;
+    f.options.filters_budget = &budget;
+    fixture_reopen(&f);
+    fill("p", ROWS, slice_of("v"), 1, 0);
+    fixture_reopen(&f);
+    assert_true(filter_bytes() > ROWS);
+    assert_int_equal(atomic_load(&budget.taken_bytes), filter_bytes());
+    machine_close(f.machine);
+    assert_int_equal(atomic_load(&budget.taken_bytes), 0);
+    atomic_store(&budget.taken_bytes, MIB); /* by others */
+    fixture_open(&f);
+    assert_true(filter_bytes() <= KIB);
+    f.options.filters_budget = NULL;
+    fixture_reopen(&f);
+}

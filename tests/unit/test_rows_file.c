@@ -95,7 +95,9 @@ TEST(rows_are_found_from_every_side) {
     for (uint64_t seed = 1; seed <= 5; seed++) {
         struct sorted_file file;
         uint64_t salt = write_file(seed);
-        assert_int_equal(sorted_open(&file, path, salt, 1 << 20, NULL), ERROR_NONE);
+        assert_int_equal(
+            sorted_open(&file, path, salt, (struct sorted_room){1 << 20, 1 << 20}, NULL),
+            ERROR_NONE);
         struct sorted_cursor cursor = {.file = &file};
         struct buffer key = {0};
         for (unsigned i = 0; i < n_rows; i++) {
@@ -137,7 +139,7 @@ TEST(expiries_stand_in_their_order) {
     unsigned expiring = 0;
     unsigned found = 0;
     uint64_t salt = write_file(7);
-    assert_int_equal(sorted_open(&file, path, salt, 0, NULL), ERROR_NONE);
+    assert_int_equal(sorted_open(&file, path, salt, (struct sorted_room){0}, NULL), ERROR_NONE);
     for (uint64_t i = 0; i < file.about.n_due; i++) {
         uint64_t entry[2];
         assert_int_equal(sorted_due(&file, i, &entry[0], &entry[1], NULL), ERROR_NONE);
@@ -161,7 +163,8 @@ TEST(expiries_stand_in_their_order) {
 static bool is_found_damaged(uint64_t salt) {
     struct sorted_file file;
     struct error error = {0};
-    enum error_code code = sorted_open(&file, path, salt, 1 << 20, &error);
+    enum error_code code =
+        sorted_open(&file, path, salt, (struct sorted_room){1 << 20, 1 << 20}, &error);
     if (code != ERROR_NONE) {
         return strstr(error.message, path) != NULL;
     }
