@@ -44,9 +44,9 @@ class PartsTest(Places):
         sent = int(self.node.info()["total_net_output_bytes"]) - before
         return sent, int(unchanged.group(1)) if unchanged else 0
 
-    def check_restored(self, source, *options):
+    def check_restored(self, source):
         cluster = self.make_cluster(1, shards=1)
-        status, out, err = run_server("restore", source, *options, "--config", cluster[1].config_path)
+        status, out, err = run_server("restore", source, "--config", cluster[1].config_path)
         self.assertEqual(status, 0, out + err)
         node = cluster.start()[1]
         self.assertEqual(self.call("DBSIZE", node=node), KEYS + 1)
@@ -65,7 +65,7 @@ class PartsTest(Places):
         sent, unchanged = self.back_up(conf)
         self.assertLess(sent, KEYS * len(VALUE) / 5)
         self.assertGreater(unchanged, KEYS * len(VALUE) + len(LARGE))
-        self.assertEqual(len(self.listed(conf)), 1)  # the one of the same day is gone, with its files
+        self.assertEqual(len(self.listed(conf)), 1)  # the first is gone, with its files
         self.check_restored(conf)
 
     def largest_part(self):
@@ -81,14 +81,15 @@ class PartsTest(Places):
         self.assertEqual(self.json("backup", "--verify", copy)["backup"], "good")
         self.check_restored(copy)
         os.remove(os.path.join(copy, os.path.basename(self.largest_part())))
-        self.assertIn("shard-0.db-rows-", self.run_cli("backup", "--verify", copy, expect=LOCAL).err)
+        refused = self.run_cli("backup", "--verify", copy, expect=LOCAL)
+        self.assertIn("shard-0.db-rows-", refused.err)
 
     def test_in_an_s3_store_with_a_key(self):
         self.begin()
         key = self.path("key", "0123456789abcdef" * 4 + "\n")
-        credentials = self.path("keys", "aws_access_key_id = test:key\naws_secret_access_key = secret\n")
+        keys = self.path("keys", "aws_access_key_id = test:key\naws_secret_access_key = secret\n")
         target = S3Store(self).url("of%20all")
-        self.check_second_is_small(self.configure(target=target, key_file=key, credentials=credentials))
+        self.check_second_is_small(self.configure(target=target, key_file=key, credentials=keys))
 
     def test_damage_is_not_handed_on(self):
         conf = self.in_directory()
