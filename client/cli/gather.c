@@ -98,21 +98,14 @@ static void take_answer(void *data, ikv_reply *reply) {
     pthread_mutex_unlock(&gathering->mutex);
 }
 
-static void close_question(struct gathering *gathering) {
-    pthread_mutex_lock(&gathering->mutex);
-    gathering->n_open--;
-    pthread_mutex_unlock(&gathering->mutex);
-}
-
 /* Asks all questions with `is_asked` at once, and waits for the answers. */
 static void ask(struct cli *cli, struct gathering *gathering, struct question *questions) {
     const ikv_bytes words[] = {ikv_text("CLUSTER"), ikv_text("HEALTH")};
     unsigned n = gathering->cluster->n_nodes + 1;
     int64_t timeout_ms =
         cli->connection.timeout_ms < NODE_TIMEOUT_MS ? cli->connection.timeout_ms : NODE_TIMEOUT_MS;
-    for (unsigned i = 0; i < n; i++) {
-        gathering->n_open += questions[i].is_asked;
-    }
+    /* An answer tells of all nodes, also of those that are still to be asked. */
+    pthread_mutex_lock(&gathering->mutex);
     for (unsigned i = 0; i < n; i++) {
         const char *address = questions[i].node != NULL ? questions[i].node->address : NULL;
         int error = questions[i].is_asked
@@ -121,10 +114,9 @@ static void ask(struct cli *cli, struct gathering *gathering, struct question *q
                         : IKV_OK;
         if (error != IKV_OK) {
             take_failure(&questions[i], error, "");
-            close_question(gathering);
         }
+        gathering->n_open += questions[i].is_asked && error == IKV_OK;
     }
-    pthread_mutex_lock(&gathering->mutex);
     while (gathering->n_open > 0) {
         pthread_cond_wait(&gathering->answered, &gathering->mutex);
     }
