@@ -125,15 +125,53 @@ static enum error_code read_member(struct entries *entries, struct entry *entry,
     }
 }
 
+/* The next line that is not blank, without its end; *found false at the end of the source. */
+static enum error_code find_line(struct entries *entries, struct slice *text, bool *found,
+                                 struct error *error) {
+    int c;
+    size_t scanned = 0;
+    enum error_code code = skip_space(entries, &c, error);
+    *found = false;
+    while (code == ERROR_NONE && c >= 0) {
+        struct slice left = window_rest(&entries->window);
+        const uint8_t *end = memchr(left.data + scanned, '\n', left.size - scanned);
+        if (end != NULL || entries->window.ended) {
+            *text = slice_make(left.data, end != NULL ? (size_t)(end - left.data) : left.size);
+            *found = true;
+            break;
+        }
+        scanned = left.size;
+        code = window_more(&entries->window, error);
+    }
+    return code;
+}
+
+/* Lines for people, such as wrangler prints around its JSON; *c is what follows them. */
+static enum error_code skip_words(struct entries *entries, int *c, struct error *error) {
+    enum error_code code = skip_space(entries, c, error);
+    while (code == ERROR_NONE && *c >= 0 && *c != '{' && *c != '[') {
+        struct slice line;
+        bool found;
+        code = find_line(entries, &line, &found, error);
+        window_pass(&entries->window, found ? line.size : 0);
+        code = code == ERROR_NONE ? skip_space(entries, c, error) : code;
+    }
+    return code;
+}
+
 static enum error_code end_object(struct entries *entries, struct error *error) {
     int c;
     window_pass(&entries->window, 1);
-    enum error_code code = skip_space(entries, &c, error);
-    if (code == ERROR_NONE && c >= 0 && entries->form != ENTRIES_WRANGLER) {
-        return refuse(entries,
-                      "something follows the object; for one object in each line say --format "
-                      "lines",
-                      error);
+    bool has_words = entries->form == ENTRIES_WRANGLER;
+    enum error_code code =
+        has_words ? skip_words(entries, &c, error) : skip_space(entries, &c, error);
+    if (code == ERROR_NONE && c >= 0) {
+        return refuse(
+            entries,
+            has_words ? "more JSON follows; import what each call printed by itself"
+                      : "something follows the object; for one object in each line say --format "
+                        "lines",
+            error);
     }
     entries->is_done = true;
     entries->is_whole = true;
@@ -371,27 +409,6 @@ static const char *read_line(struct entries *entries, struct slice text, struct 
                                 : take_text(line->value, line->is_base64, &entries->value);
 }
 
-/* The next line that is not blank, without its end; *found false at the end of the source. */
-static enum error_code find_line(struct entries *entries, struct slice *text, bool *found,
-                                 struct error *error) {
-    int c;
-    size_t scanned = 0;
-    enum error_code code = skip_space(entries, &c, error);
-    *found = false;
-    while (code == ERROR_NONE && c >= 0) {
-        struct slice left = window_rest(&entries->window);
-        const uint8_t *end = memchr(left.data + scanned, '\n', left.size - scanned);
-        if (end != NULL || entries->window.ended) {
-            *text = slice_make(left.data, end != NULL ? (size_t)(end - left.data) : left.size);
-            *found = true;
-            break;
-        }
-        scanned = left.size;
-        code = window_more(&entries->window, error);
-    }
-    return code;
-}
-
 static enum error_code end_lines(struct entries *entries, const struct line *line,
                                  struct error *error) {
     if (line->number < 0 || (uint64_t)line->number != entries->count) {
@@ -527,14 +544,7 @@ static enum error_code next_element(struct entries *entries, struct entry *entry
 
 /* Passes its name and release, which stand above the JSON. */
 static enum error_code skip_banner(struct entries *entries, int *c, struct error *error) {
-    enum error_code code = skip_space(entries, c, error);
-    while (code == ERROR_NONE && *c >= 0 && *c != '{' && *c != '[') {
-        struct slice line;
-        bool found;
-        code = find_line(entries, &line, &found, error);
-        window_pass(&entries->window, found ? line.size : 0);
-        code = code == ERROR_NONE ? skip_space(entries, c, error) : code;
-    }
+    enum error_code code = skip_words(entries, c, error);
     return code == ERROR_NONE && *c < 0 ? refuse(entries, "there is no JSON in the file", error)
                                         : code;
 }

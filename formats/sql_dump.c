@@ -142,8 +142,8 @@ static void learn_columns(struct row *columns, struct sql_text *text) {
         sql_skip_space(text);
         bool is_quoted = !sql_is_word(sql_peek(text, 0));
         status = sql_take_name(text, &columns->text);
-        struct slice name = buffer_slice(&columns->text);
-        name = slice_make(name.data + start, name.size - start);
+        size_t size = columns->text.size - start;
+        struct slice name = size > 0 ? slice_make(columns->text.data + start, size) : slice_of("");
         if (!is_quoted && is_constraint(text, name)) {
             columns->text.size = start;
         } else if (status == ROW_OK && !row_end_cell(columns, false)) {

@@ -87,6 +87,8 @@ TEST(entries_of_other_stores) {
         TABLE_NONE, "a=7@0;line 2: bytes of Deno KV are no base64");
     check("\xE2\x9B\x85 wrangler 4\n---\n{\"a\": \"b\",\n\"c\": {\"value\": null}}\nSuccess!\n",
           TABLE_NONE, "a=b@0;");
+    check("\xE2\x9B\x85 wrangler 4\n{}\nSuccess!\n\xE2\x9B\x85 wrangler 4\n{\"b\": \"2\"}\n",
+          TABLE_NONE, "line 5: more JSON follows");
     check("\xE2\x9B\x85 wrangler 4\n", TABLE_NONE, "line 2: there is no JSON");
 }
 
