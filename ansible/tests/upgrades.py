@@ -116,6 +116,11 @@ def step_go_back(context):
     assert "There was nothing to do" in output and set(changes(output).values()) == {0}, output
 
 
+def processes(context):
+    show = ("systemctl", "show", "-p", "MainPID", "--value", "invoke-kv")
+    return [context.host(number).execute(*show) for number in (1, 2, 3)]
+
+
 def step_bad_upgrade(context):
     """a package whose server does not start: the first node gets its old one back"""
     before = context.versions()
@@ -134,6 +139,7 @@ def step_bad_upgrade(context):
     package = os.path.join(broken, "invoke-kv_9.0-1_amd64.deb")
     run("dpkg-deb", "--build", "--root-owner-group", tree, package)
     good = context.packages
+    running = processes(context)
     load = context.load()
     context.packages = [package]
     context.inventory(1, 2, 3, invoke_kv_wait_s=20)
@@ -143,8 +149,9 @@ def step_bad_upgrade(context):
     context.finish(load)
     assert context.versions() == before, (before, context.versions())
     assert "did not come back well" in output, output
-    touched = {host for host, count in changes(output).items() if count > 0}
-    assert len(touched) == 1, touched
+    # All hosts are given the package's file before the first node is touched.
+    restarted = [before for before, now in zip(running, processes(context)) if before != now]
+    assert len(restarted) == 1, restarted
     assert package_versions(context) == packages, package_versions(context)
     unchanged(context, playbook="upgrade.yml")
 
