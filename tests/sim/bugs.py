@@ -49,7 +49,7 @@ BUGS: dict[str, tuple[str, ...]] = {
         "    if (code != ERROR_NONE || *batch->script_lost) {\n"),
     "script-after-fence": (
         "a leader proposes what a script did although its origin sends it again",
-        "node/shard/router_scripts.c",
+        "scenario/before_a_fence", "node/shard/router_scripts.c",
         "    bool wanted = script->ticket >= route->valid_from;\n",
         "    bool wanted = true;\n",
         "        wanted = wanted && (route->fenced[i].node != script->origin.node ||\n"

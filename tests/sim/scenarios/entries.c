@@ -3,6 +3,7 @@
 #include <string.h>
 
 #include "node/server/state.h"
+#include "tests/sim/held.h"
 #include "tests/sim/scenario.h"
 
 enum { HEARTBEAT_MS = 50, ELECTION_MS = 500 };
@@ -44,19 +45,34 @@ SCENARIO(commit_does_not_go_back) {
     EXPECT(group_commit(group_of(follower, 0)) == commit);
 }
 
-/* A rejection that was overtaken by a later success must not send the leader back behind it. */
+static uint64_t held_by_all;
+
+static bool watch_appends(unsigned from, unsigned to, const struct peer_message *message) {
+    struct raft_wire wire;
+    (void)from;
+    (void)to;
+    if (message->type == PEER_MESSAGE_APPEND &&
+        raft_wire_decode(message->type, message->header, &wire)) {
+        EXPECT(wire.append.prev_index >= held_by_all);
+    }
+    return false;
+}
+
+/* A rejection that was overtaken by a later success must not send the leader back behind it. Of
+ * three the other two would hold the entries, and the follower be taken to have lost them. */
 SCENARIO(late_rejections_do_no_harm) {
-    found_cluster(three);
+    found_cluster((struct cluster_options){.n_nodes = 2});
     struct node *leader = leader_of(0);
     struct node *follower = other_node(leader->id, 0);
     write_entries(leader, 20, 10);
     settle_cluster();
     uint64_t match = group_match(group_of(leader, 0), follower->id);
-    /* Silence takes the follower off the pipeline: libraft goes on behind `match`. */
     part_network(bit(follower));
-    write_entries(leader, 3, 10);
-    run_for_ms(3 * ELECTION_MS);
-    for (uint64_t rejected = match; rejected <= match + 1; rejected++) {
+    talk_send(talk_to(leader->id), "SET on-its-way 1");
+    run_for_ms(HEARTBEAT_MS);
+    held_by_all = match;
+    lose_messages(watch_appends);
+    for (uint64_t rejected = match + 1; rejected >= match; rejected--) {
         struct raft_wire wire = {.kind = PEER_MESSAGE_APPEND_RESULT,
                                  .term = group_term(group_of(leader, 0))};
         wire.append_result.rejected = rejected;

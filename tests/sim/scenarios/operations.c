@@ -454,3 +454,25 @@ SCENARIO(a_snapshot_hides_the_outcome) {
     EXPECT_ANSWER("value", origin->id, "GET hidden");
     settle_cluster();
 }
+
+/* The leader has taken it and not run it yet when the link breaks. Its origin learns by a fence
+ * that it is not in the log, and sends it again: the first must come to nothing. */
+SCENARIO(a_script_before_a_fence_has_no_effect) {
+    static const char counts[] = "EVAL add 1 n 1";
+    found_cluster((struct cluster_options){.n_nodes = 3});
+    struct node *leader = leader_of(0);
+    struct node *origin = other_node(leader->id, 0);
+    struct talk *talk = talk_to(origin->id);
+    talk_send(talk, "%s", counts);
+    EXPECT_NEXT("1", talk);
+    hold_jobs(leader, true);
+    talk_send(talk, "%s", counts);
+    run_for_ms(20);
+    while (net_reset_some(leader->id, origin->id)) {
+    }
+    run_for_ms(400);
+    hold_jobs(leader, false);
+    (void)talk_answer(talk);
+    settle_cluster();
+    EXPECT_ANSWER("2", leader->id, "GET n");
+}
