@@ -82,7 +82,8 @@ BUGS: dict[str, tuple[str, ...]] = {
         "            group_send_message(group, &update->messages.batch[i]);\n"
         "            continue;\n        }\n"),
     "torn-tail": (
-        "recovery believes records whose payload is not intact", "raft/log_format.c",
+        "recovery believes records whose payload is not intact",
+        "scenario/torn_payload", "raft/log_format.c",
         "        if (!log_record_decode(segment, offset, seed, &record) ||"
         " record.sequence != sequence ||\n"
         "            !log_record_intact(segment, offset, &record)) {\n",
@@ -105,7 +106,8 @@ BUGS: dict[str, tuple[str, ...]] = {
         "        (void)voters;\n        (void)self;\n"
         "        if (acked_round(reads, reads->acks[i].node) >= reads->started) {\n"),
     "members-too-early": (
-        "a leader changes the members before anything of its term is committed", "raft/group.c",
+        "a leader changes the members before anything of its term is committed",
+        "scenario/commits_before_it", "raft/group.c",
         "           !group_is_transferring(group) && !group_is_changing(group) &&\n"
         "           term_of_commit(group) == raft_current_term(&group->raft);\n",
         "           !group_is_transferring(group) && !group_is_changing(group);\n"),
@@ -124,7 +126,8 @@ BUGS: dict[str, tuple[str, ...]] = {
         "    group->commit_seen = group->install.index;\n",
         "    group->commit_seen = group->install.index + 1;\n"),
     "leader-without-vote": (
-        "a leader takes itself out, and goes on confirming its reads", "node/server/membership.c",
+        "a leader takes itself out, and goes on confirming its reads",
+        "scenario/change", "node/server/membership.c",
         "    return leaving->id == view->self ? MEMBERSHIP_HAND_OVER : MEMBERSHIP_REMOVE;\n",
         "    return MEMBERSHIP_REMOVE;\n",
         "raft/group.c",
@@ -137,11 +140,12 @@ BUGS: dict[str, tuple[str, ...]] = {
         "        if (voters[i] != self && acked_round(reads, voters[i]) >= reads->started) {\n"),
     "quorum-of-one-less": (
         "a read is confirmed by half of the voters",
-        "raft/read_index.c",
+        "scenario/answers_no_read", "raft/read_index.c",
         "    if (!quorum_is_reached(answered, n_voters)) {\n",
         "    if (!quorum_is_reached(answered + 1, n_voters)) {\n"),
     "reads-unconfirmed": (
-        "a leader answers reads without asking whether it still leads", "raft/read_index.c",
+        "a leader answers reads without asking whether it still leads",
+        "scenario/answers_no_read", "raft/read_index.c",
         "    if (!quorum_is_reached(answered, n_voters)) {\n",
         "    if (answered == 0 && n_voters > 0) {\n"),
     "wiped-node-votes": (
@@ -149,7 +153,8 @@ BUGS: dict[str, tuple[str, ...]] = {
         "    if (!met || server_may_forget(server, node)) {\n",
         "    if (!met || known != 0) {\n"),
     "lost-clock": (
-        "the shard's clock is lost with a restart and in snapshots", "node/machine/load.c",
+        "the shard's clock is lost with a restart and in snapshots",
+        "scenario/all_were_down", "node/machine/load.c",
         "        .clock_ms = tables_u64(tables, get, META_CLOCK),\n", ""),
     "commit-without-sync": (
         "the log is cut behind a commit that is not on disk",
@@ -241,17 +246,19 @@ BUGS: dict[str, tuple[str, ...]] = {
         "secure_databases(server, error);\n"),
     "lost-results": (
         "what exactly-once sessions remember is lost with a restart and in snapshots",
-        "node/machine/once_rows.c",
+        "scenario/sessions_survive", "node/machine/once_rows.c",
         "    if (code == ERROR_NONE) {\n"
         "        code = load_rows(&loading, STATEMENT_RESULTS_ALL, load_chunk, error);\n",
         "    if (code == ERROR_NONE && machine == NULL) {\n"
         "        code = load_rows(&loading, STATEMENT_RESULTS_ALL, load_chunk, error);\n"),
     "session-goes-back": (
-        "session reads do not wait for what the session has seen", "node/shard/router_local.c",
+        "session reads do not wait for what the session has seen",
+        "scenario/a_session", "node/shard/router_local.c",
         "    op->index = op->level == READ_SESSION ? op->min_index : route->shard->settled;\n",
         "    op->index = route->shard->settled;\n"),
     "maxstale-ignored": (
-        "a bounded read is answered however old the replica is", "node/shard/router_local.c",
+        "a bounded read is answered however old the replica is",
+        "scenario/how_old", "node/shard/router_local.c",
         "           (route->fresh_ms == 0 || now_ms > route->fresh_ms + op->max_stale_ms);\n",
         "           now_ms == 0 && route->fresh_ms == 0;\n"),
     "level-too-soon": (
@@ -264,7 +271,7 @@ BUGS: dict[str, tuple[str, ...]] = {
         "    return level < newest;\n", "    return level <= newest;\n"),
     "retry-too-soon": (
         "a write is sent again before the outcome of its first attempt is known",
-        "node/shard/router.c",
+        "scenario/link_breaks", "node/shard/router.c",
         "    return op->state == OP_FORWARDED && op->fence < fence;\n",
         "    (void)fence;\n    return op->state == OP_FORWARDED;\n"),
     "revoked-token-reads": (

@@ -170,6 +170,17 @@ SCENARIO(damage_of_the_last_batch) {
     }
 }
 
+/* Every header of the last batch has reached the disk, but not all that lies between them. */
+SCENARIO(a_torn_payload_is_not_believed) {
+    uint64_t offsets[BATCHES_MAX + 1] = {0};
+    bool seals = false;
+    run_to_death(write_batches, &seals);
+    EXPECT(find_batches(1, offsets) == 6);
+    *segment_byte(1, offsets[5] + LOG_RECORD_HEADER + 10) ^= 4;
+    struct outcome outcome = start();
+    EXPECT(outcome.code == ERROR_NONE && outcome.states[0].last == 15);
+}
+
 /* The last batch of a segment is proven by the header of the next one; and a header, even that of
  * the newest segment, was synced before the file got its name. */
 SCENARIO(damage_in_older_segments) {
