@@ -272,7 +272,7 @@ static void get(const char *name, uint64_t first) {
         struct error error = {0};
         uint64_t key = prng_below(&bench.prng, bench.n_rows);
         value.size = 0;
-        if (rows_find(bench.rows, place_of(first + key, text), false, &kept, NULL, &error) !=
+        if (rows_find(bench.rows, place_of(first + key, text), false, &kept, &error) !=
                 ERROR_NONE ||
             (kept != NULL && rows_value(bench.rows, &kept, &value, &error) != ERROR_NONE)) {
             give_up(name, &error);

@@ -1,6 +1,6 @@
-/* The rows of the next commands are brought near the processor at once. Looked up one after the
- * other, each would wait for the memory: among a million keys that takes longer than all the rest
- * of a small command. */
+/* The rows of the next commands are brought into memory, and near the processor, at once. Looked up
+ * one after the other, each would wait for the memory: among a million keys that takes longer than
+ * all the rest of a small command. */
 #include "node/machine/machine_internal.h"
 
 /* The project of a command; most have the one of the command before. */
@@ -11,23 +11,45 @@ static const struct project *project_of(const struct machine *machine,
     return is_same ? last : projects_find(&machine->projects, commands[at].project);
 }
 
-void ahead_fetch(const struct machine *machine, const struct command *commands, unsigned n) {
+/* False: it names none first. */
+static bool first_key(const struct command *command, struct slice *key) {
+    struct reader args = reader_make(command->args);
+    struct command nested;
+    if (command->kind == COMMAND_ONCE) {
+        for (uint32_t i = 1; i < command->n_args; i++) {
+            (void)command_next_arg(&args);
+        }
+        return command_decode_nested(command, command_next_arg(&args), &nested, NULL) ==
+                   ERROR_NONE &&
+               first_key(&nested, key);
+    }
+    if (command->n_args == 0 || command_rules[command->kind].args[0] != 'k') {
+        return false;
+    }
+    *key = command_next_arg(&args);
+    return true;
+}
+
+void ahead_fetch(const struct machine *machine, const struct command *commands, unsigned n,
+                 bool may_wait) {
     struct row_place places[AHEAD_MAX];
+    uint64_t seeds[AHEAD_MAX];
     const struct project *project = NULL;
     unsigned n_places = 0;
     for (unsigned i = 0; i < n; i++) {
+        struct slice key;
         project = project_of(machine, commands, i, project);
-        if (project != NULL && commands[i].n_args > 0) {
-            struct reader args = reader_make(commands[i].args); /* a key mostly comes first */
-            places[n_places++] = (struct row_place){
-                .project = project->id, .epoch = project->epoch, .key = command_next_arg(&args)};
+        if (project != NULL && first_key(&commands[i], &key)) {
+            seeds[n_places] = project->seed;
+            places[n_places++] =
+                (struct row_place){.project = project->id, .epoch = project->epoch, .key = key};
         }
     }
-    rows_fetch(machine->rows, places, n_places);
+    rows_fetch(machine->rows, places, seeds, n_places, may_wait);
 }
 
 enum error_code ahead_next(const struct machine *machine, struct command_batch *batch,
-                           struct ahead *ahead, struct error *error) {
+                           bool may_wait, struct ahead *ahead, struct error *error) {
     enum error_code code = ERROR_NONE;
     ahead->n = 0;
     while (ahead->n < AHEAD_MAX && batch->count > 0 && code == ERROR_NONE) {
@@ -35,8 +57,8 @@ enum error_code ahead_next(const struct machine *machine, struct command_batch *
         code = command_batch_next(batch, &ahead->origins[i], &ahead->commands[i], error);
         batch->count--;
     }
-    if (code == ERROR_NONE && ahead->n > 1) {
-        ahead_fetch(machine, ahead->commands, ahead->n);
+    if (code == ERROR_NONE) {
+        ahead_fetch(machine, ahead->commands, ahead->n, may_wait);
     }
     return code;
 }

@@ -270,7 +270,7 @@ static enum error_code apply_batch(struct machine *machine, const struct machine
     code = expiry_advance(machine, context.now_ms, error);
     while (batch.count > 0 && code == ERROR_NONE) {
         struct ahead next;
-        code = ahead_next(machine, &batch, &next, error);
+        code = ahead_next(machine, &batch, true, &next, error);
         for (unsigned i = 0; i < next.n && code == ERROR_NONE; i++) {
             context.project = projects_find(&machine->projects, next.commands[i].project);
             code = apply_next(&context, next.origins[i], &next.commands[i], sink, error);

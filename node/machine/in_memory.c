@@ -47,8 +47,8 @@ bool machine_reads_memory_only(const struct machine *machine, const struct slice
         for (unsigned i = 0; i < n_next && hold; i++) {
             hold = command_decode(commands[from + i], &next[i], NULL) == ERROR_NONE;
         }
-        if (hold && n_next > 1) {
-            ahead_fetch(machine, next, n_next);
+        if (hold) {
+            ahead_fetch(machine, next, n_next, false);
         }
         for (unsigned i = 0; i < n_next && hold; i++) {
             hold = command_reads_memory_only(machine, &next[i], &room);
@@ -138,7 +138,7 @@ bool machine_changes_memory_only(const struct machine *machine, struct slice bat
     }
     while (batch.count > 0) {
         struct ahead next;
-        if (ahead_next(machine, &batch, &next, NULL) != ERROR_NONE) {
+        if (ahead_next(machine, &batch, false, &next, NULL) != ERROR_NONE) {
             return false;
         }
         for (unsigned i = 0; i < next.n; i++) {

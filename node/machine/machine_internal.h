@@ -145,9 +145,10 @@ struct ahead {
 
 /* Decodes the next commands of the batch and takes them from its count. */
 enum error_code ahead_next(const struct machine *machine, struct command_batch *batch,
-                           struct ahead *ahead, struct error *error);
-/* For up to AHEAD_MAX commands that are carried out next. */
-void ahead_fetch(const struct machine *machine, const struct command *commands, unsigned n);
+                           bool may_wait, struct ahead *ahead, struct error *error);
+/* For up to AHEAD_MAX commands that are carried out next. `may_wait`: for the disk. */
+void ahead_fetch(const struct machine *machine, const struct command *commands, unsigned n,
+                 bool may_wait);
 
 /* key_walk.c: the keys of a project in their order. */
 

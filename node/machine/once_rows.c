@@ -277,7 +277,7 @@ static enum error_code read_large(struct machine *machine, uint64_t large, struc
     uint8_t key[sizeof large];
     struct kept_row *kept;
     enum error_code code =
-        rows_find(machine->rows, place_of_large(&large, key), false, &kept, NULL, error);
+        rows_find(machine->rows, place_of_large(&large, key), false, &kept, error);
     return code == ERROR_NONE && kept != NULL ? rows_value(machine->rows, &kept, encoded, error)
                                               : code;
 }

@@ -309,9 +309,9 @@ static enum error_code read_all(struct machine *machine, const struct command *c
     enum error_code code = ERROR_NONE;
     *n_done = 0;
     while (*n_done < n && code == ERROR_NONE && bytes < MACHINE_READ_BYTES) {
-        if (*n_done % AHEAD_MAX == 0 && n > 1) {
+        if (*n_done % AHEAD_MAX == 0) {
             unsigned left = n - *n_done;
-            ahead_fetch(machine, &commands[*n_done], left < AHEAD_MAX ? left : AHEAD_MAX);
+            ahead_fetch(machine, &commands[*n_done], left < AHEAD_MAX ? left : AHEAD_MAX, true);
         }
         code = read_command(machine, &commands[*n_done], &results[*n_done], error);
         bytes += results[*n_done].data.size;

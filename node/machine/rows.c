@@ -25,20 +25,21 @@ static bool is_sound(const struct project *project, struct slice key, const stru
 /* While entries are applied, what is looked for in vain is mostly written next. */
 static enum error_code find(struct machine *machine, const struct project *project,
                             struct slice key, struct kept_row **kept, struct error *error) {
-    bool is_read = false;
     *kept = NULL;
     if (project == NULL) {
         return ERROR_NONE;
     }
     machine_note_work(machine, REPLAY_LOOK_US, 0);
-    enum error_code code = rows_find(machine->rows, place_of(project, key), !machine->is_applying,
-                                     kept, &is_read, error);
-    /* What one reads from memory was checked when it came there. */
-    if (is_read && *kept != NULL && (*kept)->has_value &&
-        !is_sound(project, key, &(*kept)->row, kept_row_value(*kept))) {
+    enum error_code code =
+        rows_find(machine->rows, place_of(project, key), !machine->is_applying, kept, error);
+    if (*kept == NULL || !(*kept)->is_unchecked) {
+        return code;
+    }
+    if (!is_sound(project, key, &(*kept)->row, kept_row_value(*kept))) {
         rows_forget(machine->rows, *kept);
         return damaged_value(project, key, error);
     }
+    (*kept)->is_unchecked = false;
     return code;
 }
 

@@ -2,9 +2,10 @@
 
 #include "base/assert.h"
 #include "base/crc32c.h"
+#include "node/rows/digest.h"
 
 enum { HAS_VALUE = 1, IS_APART = 2, EXPIRES = 4, KINDS = 8 };
-enum { HEADER = 6, VARINT_MAX = 10 };
+enum { HEADER = 6, VARINT_MAX = 10, OFFSET_SIZE = 2 };
 
 /* ---- places and numbers ---- */
 
@@ -36,19 +37,32 @@ struct row_place place_decode(struct slice bytes) {
                                   slice_make(bytes.data + PLACE_PREFIX, bytes.size - PLACE_PREFIX)};
 }
 
-static void put_varint(struct buffer *bytes, uint64_t value) {
-    while (value >= 128) {
-        buffer_put_u8(bytes, (uint8_t)(value | 128));
-        value >>= 7;
+/* These return where what follows begins. */
+static uint8_t *put_varint(uint8_t *at, uint64_t value) {
+    for (; value >= 128; value >>= 7) {
+        *at++ = (uint8_t)(value | 128);
     }
-    buffer_put_u8(bytes, (uint8_t)value);
+    *at = (uint8_t)value;
+    return at + 1;
+}
+
+static uint8_t *put_u64(uint8_t *at, uint64_t value) {
+    bytes_put_u64(at, value);
+    return at + sizeof value;
+}
+
+static uint8_t *put_slice(uint8_t *at, struct slice bytes) {
+    if (bytes.size > 0) {
+        memcpy(at, bytes.data, bytes.size);
+    }
+    return at + bytes.size;
 }
 
 static size_t varint_size(uint64_t value) {
     return value == 0 ? 1 : (size_t)(70 - __builtin_clzll(value)) / 7;
 }
 
-static uint64_t get_varint(struct reader *reader) {
+static uint64_t get_long_varint(struct reader *reader) {
     uint64_t value = 0;
     for (unsigned shift = 0; shift < 64; shift += 7) {
         uint8_t byte = reader_u8(reader);
@@ -61,7 +75,15 @@ static uint64_t get_varint(struct reader *reader) {
     return 0;
 }
 
+static inline uint64_t get_varint(struct reader *reader) {
+    bool is_short = reader->rest.size > 0 && reader->rest.data[0] < 128;
+    return is_short ? reader_u8(reader) : get_long_varint(reader);
+}
+
 static size_t common_of(struct slice a, struct slice b, size_t most) {
+    if (b.size >= most && most > 0 && memcmp(a.data, b.data, most) == 0) {
+        return most;
+    }
     size_t common = 0;
     while (common < most && common < b.size && a.data[common] == b.data[common]) {
         common++;
@@ -69,21 +91,29 @@ static size_t common_of(struct slice a, struct slice b, size_t most) {
     return common;
 }
 
+/* Done twice it is undone. */
+static uint64_t mix_hash(uint64_t hash, const struct packed_row *packed, uint64_t salt) {
+    struct row_place place = place_decode(packed->key);
+    uint64_t mixed = digest_mix(digest_mix(salt + place.project) + place.epoch);
+    return hash ^ digest_mix(mixed + packed->row.version);
+}
+
 /* ---- writing ---- */
 
-static void put_body(struct buffer *bytes, const struct packed_row *packed) {
+static uint8_t *put_body(uint8_t *at, const struct packed_row *packed, uint64_t salt) {
     const struct row *row = &packed->row;
-    put_varint(bytes, row->version);
-    buffer_put_u64(bytes, row->hash);
+    at = put_u64(put_varint(at, row->version), mix_hash(row->hash, packed, salt));
     if (row->expires_at_ms != 0) {
-        buffer_put_u64(bytes, row->expires_at_ms);
+        at = put_u64(at, row->expires_at_ms);
     }
-    if (row->large != 0) {
-        put_varint(bytes, row->size);
-        put_varint(bytes, row->large);
-    } else {
-        buffer_append_slice(bytes, packed->value);
-    }
+    return row->large != 0 ? put_varint(put_varint(at, row->size), row->large)
+                           : put_slice(at, packed->value);
+}
+
+struct slice block_last(const struct block_writer *block) {
+    ASSERT(block->n > 0);
+    unsigned last = block->n - 1;
+    return slice_make(block->rows.data + block->key_at[last], block->key_sizes[last]);
 }
 
 struct slice block_first(const struct block_writer *block) {
@@ -93,16 +123,17 @@ struct slice block_first(const struct block_writer *block) {
 
 /* What the rows take once what their keys have in common stands there once. */
 static size_t packed_size(const struct block_writer *block, size_t common, unsigned n) {
-    return HEADER + 2 + block->rows.size + block->sizes + common - n * common;
+    return HEADER + 2 + block->rows.size + block->extra + common - n * common;
 }
 
 /* A block may be longer than a page where it would leave much of that empty: what is beyond goes to
  * pages of its own, which are full. */
 static bool is_full(const struct block_writer *block, size_t size, size_t size_before) {
-    return block->n == BLOCK_ROWS_MAX || (size > BLOCK_SIZE && size_before > BLOCK_SIZE / 4 * 3);
+    return block->n == BLOCK_ROWS_MAX || size > UINT16_MAX ||
+           (size > BLOCK_SIZE && size_before > BLOCK_SIZE / 4 * 3);
 }
 
-bool block_add(struct block_writer *block, const struct packed_row *packed) {
+bool block_add(struct block_writer *block, const struct packed_row *packed, uint8_t tag) {
     const struct row *row = &packed->row;
     size_t start = block->rows.size;
     size_t size_before = packed_size(block, block->common, block->n);
@@ -113,20 +144,19 @@ bool block_add(struct block_writer *block, const struct packed_row *packed) {
                                        (row->expires_at_ms != 0 ? EXPIRES : 0);
     ASSERT(!row->exists || row->large != 0 || row->size == packed->value.size);
     buffer_reserve(&block->rows, packed->key.size + packed->value.size + 64);
-    buffer_put_u8(&block->rows, (uint8_t)kind);
-    size_t key_at = block->rows.size;
-    buffer_append_slice(&block->rows, packed->key);
-    if (row->exists) {
-        put_body(&block->rows, packed);
-    }
-    size_t body_size = block->rows.size - key_at - packed->key.size;
-    size_t sizes = varint_size(packed->key.size) + varint_size(body_size);
-    size_t size = packed_size(block, common, block->n + 1) + sizes;
+    size_t key_at = start + 1;
+    block->rows.data[start] = (uint8_t)kind;
+    uint8_t *end = put_slice(block->rows.data + key_at, packed->key);
+    end = row->exists ? put_body(end, packed, block->salt) : end;
+    block->rows.size = (size_t)(end - block->rows.data);
+    size_t extra = sizeof tag + OFFSET_SIZE + varint_size(packed->key.size);
+    size_t size = packed_size(block, common, block->n + 1) + extra;
     if (block->n > 0 && is_full(block, size, size_before)) {
         block->rows.size = start;
         return false;
     }
-    block->sizes += sizes;
+    block->extra += extra;
+    block->tags[block->n] = tag;
     block->key_at[block->n] = (uint32_t)key_at;
     block->key_sizes[block->n] = (uint32_t)packed->key.size;
     block->ends[block->n] = (uint32_t)block->rows.size;
@@ -142,31 +172,33 @@ static uint32_t checksum(uint64_t salt, uint64_t number, struct slice bytes) {
     return crc32c(crc32c(0, place, sizeof place), bytes.data, bytes.size);
 }
 
-void block_finish(struct block_writer *block, uint64_t salt, uint64_t number, struct buffer *out) {
-    size_t start = out->size;
-    size_t row_at = 0;
-    buffer_reserve(out, block->rows.size + HEADER + VARINT_MAX);
-    buffer_put_u32(out, 0);
-    buffer_put_u16(out, (uint16_t)block->n);
-    put_varint(out, block->common);
-    buffer_append_slice(out, slice_make(block_first(block).data, block->common));
+/* Notes where each begins. */
+static uint8_t *put_rows(const struct block_writer *block, uint8_t *first, uint8_t *offsets) {
+    uint8_t *at = first;
     for (unsigned i = 0; i < block->n; i++) {
-        const uint8_t *rows = block->rows.data;
-        size_t key_end = block->key_at[i] + block->key_sizes[i];
-        size_t rest = block->key_sizes[i] - block->common;
-        buffer_put_u8(out, rows[row_at]);
-        put_varint(out, rest);
-        put_varint(out, block->ends[i] - key_end);
-        buffer_append(out, rows + key_end - rest, rest);
-        buffer_append(out, rows + key_end, block->ends[i] - key_end);
-        row_at = block->ends[i];
+        size_t rest_at = block->key_at[i] + block->common;
+        bytes_put_u16(offsets + (size_t)i * OFFSET_SIZE, (uint16_t)(at - first));
+        *at = block->rows.data[block->key_at[i] - 1];
+        at = put_varint(at + 1, block->key_sizes[i] - block->common);
+        at = put_slice(at, slice_make(block->rows.data + rest_at, block->ends[i] - rest_at));
     }
-    struct slice checked = slice_make(out->data + start + 4, out->size - start - 4);
-    bytes_put_u32(out->data + start, checksum(salt, number, checked));
+    return at;
+}
+
+void block_finish(struct block_writer *block, uint64_t number, struct buffer *out) {
+    buffer_reserve(out, block->rows.size + block->extra + HEADER + VARINT_MAX);
+    uint8_t *start = out->data + out->size;
+    bytes_put_u16(start + 4, (uint16_t)block->n);
+    uint8_t *offsets = put_slice(start + HEADER, slice_make(block->tags, block->n));
+    uint8_t *at = put_varint(offsets + (size_t)block->n * OFFSET_SIZE, block->common);
+    at = put_slice(at, slice_make(block_first(block).data, block->common));
+    size_t size = (size_t)(put_rows(block, at, offsets) - start);
+    bytes_put_u32(start, checksum(block->salt, number, slice_make(start + 4, size - 4)));
+    out->size += size;
     block->rows.size = 0;
     block->n = 0;
     block->common = 0;
-    block->sizes = 0;
+    block->extra = 0;
 }
 
 void block_writer_free(struct block_writer *block) {
@@ -176,14 +208,18 @@ void block_writer_free(struct block_writer *block) {
 
 /* ---- reading ---- */
 
-/* What a row begins with: its kind, the rest of its key, and its body behind it. */
-static unsigned read_head(struct reader *reader, struct slice *rest, struct slice *body) {
-    unsigned kind = reader_u8(reader);
-    uint64_t rest_size = get_varint(reader);
-    uint64_t body_size = get_varint(reader);
-    *rest = reader_take(reader, rest_size);
-    *body = reader_take(reader, body_size);
-    return kind;
+/* Finds the parts of a block; false when they do not fit into it. */
+static bool lay_out(struct block *block, uint64_t salt, struct slice bytes) {
+    struct reader reader = reader_make(bytes);
+    (void)reader_u32(&reader);
+    unsigned n = reader_u16(&reader);
+    block->salt = salt;
+    block->tags = reader_take(&reader, n).data;
+    block->offsets = reader_take(&reader, (size_t)n * OFFSET_SIZE).data;
+    block->common = reader_take(&reader, get_varint(&reader));
+    block->rows = reader.rest;
+    block->n = reader.failed ? 0 : n;
+    return block->n > 0;
 }
 
 bool block_read(struct block *block, uint64_t salt, uint64_t number, struct slice bytes) {
@@ -192,59 +228,58 @@ bool block_read(struct block *block, uint64_t salt, uint64_t number, struct slic
     buffer_append_slice(&block->bytes, bytes);
     struct reader reader = reader_make(buffer_slice(&block->bytes));
     uint32_t sum = reader_u32(&reader);
-    if (reader.failed || sum != checksum(salt, number, reader.rest)) {
-        return false;
-    }
-    unsigned n = reader_u16(&reader);
-    block->common = reader_take(&reader, get_varint(&reader));
-    if (n == 0 || n > BLOCK_ROWS_MAX) {
-        return false;
-    }
-    for (unsigned i = 0; i < n; i++) {
-        struct slice rest;
-        struct slice body;
-        block->offsets[i] = (uint32_t)(block->bytes.size - reader.rest.size);
-        unsigned kind = read_head(&reader, &rest, &body);
-        if (reader.failed || kind >= KINDS || block->common.size + rest.size < PLACE_PREFIX) {
-            return false;
-        }
-    }
-    block->n = n;
-    return reader_done(&reader);
+    return !reader.failed && sum == checksum(salt, number, reader.rest) &&
+           lay_out(block, salt, buffer_slice(&block->bytes));
 }
 
-static struct reader reader_at(const struct block *block, unsigned at) {
+/* Empty where the offsets cannot be right. */
+static struct slice bytes_of_row(const struct block *block, unsigned at) {
     ASSERT(at < block->n);
-    uint32_t offset = block->offsets[at];
-    return reader_make(slice_make(block->bytes.data + offset, block->bytes.size - offset));
+    const uint8_t *offset = block->offsets + (size_t)at * OFFSET_SIZE;
+    size_t start = bytes_get_u16(offset);
+    size_t end = at + 1 < block->n ? bytes_get_u16(offset + OFFSET_SIZE) : block->rows.size;
+    return start < end && end <= block->rows.size
+               ? slice_make(block->rows.data + start, end - start)
+               : (struct slice){0};
+}
+
+/* What a row begins with: its kind and the rest of its key. Its body is left to read. */
+static inline unsigned read_head(struct reader *reader, struct slice *rest) {
+    unsigned kind = reader_u8(reader);
+    *rest = reader_take(reader, get_varint(reader));
+    return kind;
+}
+
+static bool read_body(struct reader *reader, unsigned kind, uint64_t salt,
+                      struct packed_row *packed) {
+    struct row *row = &packed->row;
+    if (kind == 0 || kind >= KINDS) {
+        return kind == 0 && reader_done(reader);
+    }
+    row->exists = true;
+    row->version = get_varint(reader);
+    row->hash = mix_hash(reader_u64(reader), packed, salt);
+    row->expires_at_ms = (kind & EXPIRES) != 0 ? reader_u64(reader) : 0;
+    if ((kind & IS_APART) != 0) {
+        row->size = get_varint(reader);
+        row->large = get_varint(reader);
+        return reader_done(reader);
+    }
+    packed->value = reader->rest;
+    row->size = packed->value.size;
+    return !reader->failed;
 }
 
 bool block_row(const struct block *block, unsigned at, struct buffer *key,
                struct packed_row *packed) {
-    struct reader head = reader_at(block, at);
+    struct reader reader = reader_make(bytes_of_row(block, at));
     struct slice rest;
-    struct slice body;
-    unsigned kind = read_head(&head, &rest, &body);
+    unsigned kind = read_head(&reader, &rest);
     key->size = 0;
     buffer_append_slice(key, block->common);
     buffer_append_slice(key, rest);
     *packed = (struct packed_row){.key = buffer_slice(key)};
-    if ((kind & HAS_VALUE) == 0) {
-        return body.size == 0;
-    }
-    struct reader reader = reader_make(body);
-    packed->row.exists = true;
-    packed->row.version = get_varint(&reader);
-    packed->row.hash = reader_u64(&reader);
-    packed->row.expires_at_ms = (kind & EXPIRES) != 0 ? reader_u64(&reader) : 0;
-    if ((kind & IS_APART) != 0) {
-        packed->row.size = get_varint(&reader);
-        packed->row.large = get_varint(&reader);
-        return reader_done(&reader);
-    }
-    packed->value = reader.rest;
-    packed->row.size = packed->value.size;
-    return !reader.failed;
+    return key->size >= PLACE_PREFIX && read_body(&reader, kind, block->salt, packed);
 }
 
 unsigned block_find(const struct block *block, struct slice key, bool *is_equal) {
@@ -258,10 +293,9 @@ unsigned block_find(const struct block *block, struct slice key, bool *is_equal)
     unsigned high = block->n;
     while (low < high) {
         unsigned middle = low + (high - low) / 2;
-        struct reader reader = reader_at(block, middle);
+        struct reader reader = reader_make(bytes_of_row(block, middle));
         struct slice rest;
-        struct slice body;
-        (void)read_head(&reader, &rest, &body);
+        (void)read_head(&reader, &rest);
         int order = slice_compare(rest, wanted);
         if (order < 0) {
             low = middle + 1;
@@ -274,4 +308,42 @@ unsigned block_find(const struct block *block, struct slice key, bool *is_equal)
         }
     }
     return low;
+}
+
+/* ---- one row ---- */
+
+/* The first from `from` on; block->n: none. */
+static unsigned find_tag(const struct block *block, unsigned from, uint8_t tag) {
+    const uint8_t *found = memchr(block->tags + from, tag, block->n - from);
+    return found != NULL ? (unsigned)(found - block->tags) : block->n;
+}
+
+void block_fetch_row(struct slice bytes, uint8_t tag) {
+    struct block block;
+    unsigned at = lay_out(&block, 0, bytes) ? find_tag(&block, 0, tag) : 0;
+    if (at < block.n) {
+        struct slice row = bytes_of_row(&block, at);
+        memory_fetch(row.data, row.size);
+    }
+}
+
+bool block_peek(struct slice bytes, uint64_t salt, struct slice key, uint8_t tag,
+                struct packed_row *packed) {
+    struct block block;
+    if (!lay_out(&block, salt, bytes) || key.size < block.common.size ||
+        !slice_equal(slice_make(key.data, block.common.size), block.common)) {
+        return false;
+    }
+    struct slice wanted = slice_make(key.data + block.common.size, key.size - block.common.size);
+    for (unsigned at = find_tag(&block, 0, tag); at < block.n; at = find_tag(&block, at + 1, tag)) {
+        struct reader reader = reader_make(bytes_of_row(&block, at));
+        struct slice rest;
+        unsigned kind = read_head(&reader, &rest);
+        if (slice_equal(rest, wanted)) {
+            *packed = (struct packed_row){.key = key};
+            return (kind & ~(unsigned)EXPIRES) == HAS_VALUE &&
+                   read_body(&reader, kind, salt, packed);
+        }
+    }
+    return false;
 }

@@ -9,10 +9,30 @@
 #include <unistd.h>
 
 #include "base/mem.h"
+#include "node/rows/kept_row.h"
 
 enum { HEAD_SIZE = 8, INTERIOR = 5, LEAF = 13, LEAF_CELLS = 8, INTERIOR_CELLS = 12, DEPTH_MAX = 8 };
 enum { SEEN_BITS = 3 }; /* what the kernel had this many seconds ago, as a power of two, it has */
+enum { GROUP = 32 };
+enum { HEAD_BYTES = 320 };            /* of a page: mostly with all of its block but the rows */
 enum { LOCAL_MAX = BLOCK_PAGE - 35 }; /* a longer row goes on in other pages */
+
+struct block_group {
+    size_t key_at; /* among the index's keys */
+    uint32_t key_size;
+    uint32_t common;
+    uint64_t heads[GROUP];
+    uint32_t pages[GROUP];
+    uint8_t seen[GROUP]; /* when the kernel had each page, a few seconds as a number */
+};
+
+static uint32_t *page_of(const struct block_index *index, uint64_t number) {
+    return &index->groups[(number - 1) / GROUP].pages[(number - 1) % GROUP];
+}
+
+static uint8_t *seen_of(const struct block_index *index, uint64_t number) {
+    return &index->groups[(number - 1) / GROUP].seen[(number - 1) % GROUP];
+}
 
 /* ---- numbers as SQLite writes them: the highest byte first ---- */
 
@@ -47,20 +67,27 @@ static bool read_page(int fd, uint32_t number, uint8_t page[BLOCK_PAGE]) {
 static void note_page(struct block_index *index, uint64_t *noted, uint64_t last, uint32_t page) {
     last = last < index->n ? last : index->n;
     while (*noted < last) {
-        index->pages[(*noted)++] = page;
+        *page_of(index, ++*noted) = page;
     }
 }
+
+struct tree_walk {
+    uint64_t noted;      /* blocks that have their page */
+    unsigned leaf_depth; /* which all leaves have: only the first is read; 0: not known yet */
+};
 
 /* Notes the leaves below a page; `last`: no number below it is larger. False when the page cannot
  * be one. */
 static bool walk(struct block_index *index, uint32_t number, uint64_t last, unsigned depth,
-                 uint64_t *noted) {
+                 struct tree_walk *tree) {
     uint8_t page[BLOCK_PAGE];
-    if (depth > DEPTH_MAX || !read_page(index->fd, number, page)) {
+    bool is_leaf = depth == tree->leaf_depth && number > 0;
+    if (!is_leaf && (depth > DEPTH_MAX || !read_page(index->fd, number, page))) {
         return false;
     }
-    if (page[0] == LEAF) {
-        note_page(index, noted, last, number);
+    if (is_leaf || page[0] == LEAF) {
+        tree->leaf_depth = depth;
+        note_page(index, &tree->noted, last, number);
         return true;
     }
     unsigned n = get_u16(page + 3);
@@ -71,11 +98,11 @@ static bool walk(struct block_index *index, uint32_t number, uint64_t last, unsi
         uint32_t at = get_u16(page + INTERIOR_CELLS + 2 * (size_t)i);
         uint64_t key;
         if (at + 4 > BLOCK_PAGE || get_varint(page + at + 4, page + BLOCK_PAGE, &key) == NULL ||
-            !walk(index, get_u32(page + at), key, depth + 1, noted)) {
+            !walk(index, get_u32(page + at), key, depth + 1, tree)) {
             return false;
         }
     }
-    return walk(index, get_u32(page + 8), last, depth + 1, noted);
+    return walk(index, get_u32(page + 8), last, depth + 1, tree);
 }
 
 static uint64_t head_of(struct slice key, size_t at) {
@@ -88,30 +115,64 @@ static uint64_t head_of(struct slice key, size_t at) {
     return __builtin_bswap64(head);
 }
 
+static size_t common_of(struct slice a, struct slice b) {
+    size_t common = 0;
+    while (common < a.size && common < b.size && a.data[common] == b.data[common]) {
+        common++;
+    }
+    return common;
+}
+
+/* From the first keys of its blocks, and one that none of its keys is behind. */
+static void fill_group(struct block_index *index, uint64_t at, struct slice firsts,
+                       struct slice end) {
+    struct block_group *group = &index->groups[at];
+    struct reader keys = reader_make(firsts);
+    struct slice first = reader_bytes(&keys);
+    group->key_at = index->keys.size;
+    group->key_size = (uint32_t)first.size;
+    group->common = (uint32_t)common_of(first, end);
+    buffer_append_slice(&index->keys, first);
+    index->heads[at] = head_of(first, index->common);
+    keys = reader_make(firsts);
+    for (unsigned i = 0; !reader_done(&keys); i++) {
+        group->heads[i] = head_of(reader_bytes(&keys), group->common);
+    }
+}
+
 static enum error_code read_heads(struct block_index *index, const struct database *file,
-                                  struct error *error) {
+                                  struct slice last, struct error *error) {
     sqlite3_stmt *get = NULL;
+    struct buffer firsts = {0};
     uint64_t n = 0;
     int rc =
         sqlite3_prepare_v2(file->handle, "SELECT key FROM firsts ORDER BY key", -1, &get, NULL);
     while (rc == SQLITE_OK && (rc = sqlite3_step(get)) == SQLITE_ROW && n < index->n) {
-        const void *key = sqlite3_column_blob(get, 0);
-        index->heads[n++] =
-            head_of(slice_make(key, (size_t)sqlite3_column_bytes(get, 0)), index->common);
+        const void *bytes = sqlite3_column_blob(get, 0);
+        struct slice key = slice_make(bytes, (size_t)sqlite3_column_bytes(get, 0));
+        if (n > 0 && n % GROUP == 0) {
+            fill_group(index, n / GROUP - 1, buffer_slice(&firsts), key);
+            firsts.size = 0;
+        }
+        buffer_put_bytes(&firsts, key);
+        n++;
         rc = SQLITE_OK;
     }
     sqlite3_finalize(get);
-    if (rc != SQLITE_DONE) {
-        return database_error(file, rc == SQLITE_ROW ? SQLITE_CORRUPT : rc, error);
+    bool is_whole = rc == SQLITE_DONE && n == index->n;
+    if (is_whole) {
+        fill_group(index, index->n_groups - 1, buffer_slice(&firsts), last);
     }
-    return n == index->n ? ERROR_NONE : database_error(file, SQLITE_CORRUPT, error);
+    buffer_free(&firsts);
+    rc = rc == SQLITE_ROW || rc == SQLITE_DONE ? SQLITE_CORRUPT : rc;
+    return is_whole ? ERROR_NONE : database_error(file, rc, error);
 }
 
 enum error_code block_index_open(struct block_index *index, const struct database *file,
                                  uint64_t n_blocks, struct slice first, struct slice last,
                                  struct error *error) {
     int64_t root = 0;
-    uint64_t noted = 0;
+    struct tree_walk tree = {0};
     enum error_code code = database_query(
         file, "SELECT rootpage FROM sqlite_schema WHERE name = 'blocks'", &root, error);
     if (code != ERROR_NONE) {
@@ -121,19 +182,15 @@ enum error_code block_index_open(struct block_index *index, const struct databas
     if (index->fd < 0) {
         return error_set_errno(error, errno, "open %s", file->path);
     }
-    while (index->common < first.size && index->common < last.size &&
-           first.data[index->common] == last.data[index->common]) {
-        index->common++;
-    }
-    buffer_append(&index->start, first.data, index->common);
-    index->heads = mem_alloc(n_blocks * sizeof index->heads[0]);
-    index->pages = mem_zalloc(n_blocks, sizeof index->pages[0]);
-    index->seen = mem_zalloc(n_blocks, 1);
+    index->common = common_of(first, last);
+    index->n_groups = (n_blocks + GROUP - 1) / GROUP;
+    index->groups = mem_zalloc(index->n_groups, sizeof index->groups[0]);
+    index->heads = mem_alloc(index->n_groups * sizeof index->heads[0]);
     index->map_size = (size_t)database_file_bytes(file);
     void *map = mmap(NULL, index->map_size, PROT_READ, MAP_SHARED, index->fd, 0);
     index->map = map != MAP_FAILED ? map : NULL;
-    code = read_heads(index, file, error);
-    if (code == ERROR_NONE && !walk(index, (uint32_t)root, n_blocks, 0, &noted)) {
+    code = read_heads(index, file, last, error);
+    if (code == ERROR_NONE && !walk(index, (uint32_t)root, n_blocks, 1, &tree)) {
         code = database_error(file, SQLITE_CORRUPT, error);
     }
     if (code != ERROR_NONE) {
@@ -149,35 +206,76 @@ void block_index_close(struct block_index *index) {
     if (index->map != NULL) {
         (void)munmap((void *)(uintptr_t)index->map, index->map_size);
     }
-    mem_free(index->seen);
-    buffer_free(&index->start);
+    buffer_free(&index->keys);
     mem_free(index->heads);
-    mem_free(index->pages);
+    mem_free(index->groups);
     *index = (struct block_index){0};
+}
+
+uint64_t block_index_memory(const struct block_index *index) {
+    return index->n_groups * (sizeof index->groups[0] + sizeof index->heads[0]) +
+           index->keys.capacity;
 }
 
 /* ---- using it ---- */
 
-bool block_index_find(const struct block_index *index, struct slice key, uint64_t *number) {
-    size_t common = key.size < index->common ? key.size : index->common;
-    int order = common > 0 ? memcmp(key.data, index->start.data, common) : 0;
-    if (order != 0 || key.size < index->common) {
-        *number = order > 0 ? index->n : 0;
-        return true;
-    }
-    uint64_t head = head_of(key, index->common);
+/* How many of n > 0 are smaller. Without branches, half of which the processor would foresee
+ * wrongly. */
+static uint64_t count_below(const uint64_t *heads, uint64_t n, uint64_t head) {
     uint64_t low = 0;
-    uint64_t high = index->n;
-    while (low < high) {
-        uint64_t middle = low + (high - low) / 2;
-        if (index->heads[middle] < head) {
-            low = middle + 1;
+    for (; n > 1; n -= n / 2) {
+        low += heads[low + n / 2 - 1] < head ? n / 2 : 0;
+    }
+    return low + (heads[low] < head);
+}
+
+/* Of those that begin at or before a key with this head there are so many. */
+static struct block_range count_heads(const uint64_t *heads, uint64_t n, uint64_t head) {
+    uint64_t low = count_below(heads, n, head);
+    if (low == n || heads[low] != head) {
+        return (struct block_range){.low = low, .high = low};
+    }
+    return (struct block_range){.low = low,
+                                .high = head < UINT64_MAX ? count_below(heads, n, head + 1) : n};
+}
+
+const struct block_group *block_index_group(const struct block_index *index, struct slice key) {
+    struct block_range n = count_heads(index->heads, index->n_groups, head_of(key, index->common));
+    while (n.low < n.high) {
+        uint64_t middle = n.low + (n.high - n.low) / 2;
+        const struct block_group *group = &index->groups[middle];
+        if (slice_compare(slice_make(index->keys.data + group->key_at, group->key_size), key) <=
+            0) {
+            n.low = middle + 1;
         } else {
-            high = middle;
+            n.high = middle;
         }
     }
-    *number = low;
-    return low == index->n || index->heads[low] != head;
+    const struct block_group *group = &index->groups[n.low > 0 ? n.low - 1 : 0];
+    memory_fetch(group, sizeof *group);
+    return group;
+}
+
+struct block_range block_index_find(const struct block_index *index,
+                                    const struct block_group *group, struct slice key) {
+    uint64_t before = (uint64_t)(group - index->groups) * GROUP;
+    uint64_t n_blocks = index->n - before < GROUP ? index->n - before : GROUP;
+    struct block_range n = count_heads(group->heads, n_blocks, head_of(key, group->common));
+    return (struct block_range){.low = before + (n.low > 0 ? n.low : 1),
+                                .high = before + (n.high > 0 ? n.high : 1)};
+}
+
+/* NULL: it is not mapped. */
+static const uint8_t *mapped_page(const struct block_index *index, uint64_t number) {
+    size_t at = (size_t)(*page_of(index, number) - 1) * BLOCK_PAGE;
+    return index->map != NULL && at + BLOCK_PAGE <= index->map_size ? index->map + at : NULL;
+}
+
+void block_index_fetch_page(const struct block_index *index, uint64_t number) {
+    const uint8_t *page = mapped_page(index, number);
+    if (page != NULL) {
+        memory_fetch(page, HEAD_BYTES);
+    }
 }
 
 /* The block among those of a leaf. */
@@ -217,20 +315,29 @@ static uint8_t time_now(void) {
 
 /* A system call takes longer than all the rest of a look at a page: so one that was there a moment
  * ago is read from the file's memory, as are all by who may wait. */
+static const uint8_t *ready_page(const struct block_index *index, uint64_t number, bool may_wait) {
+    return may_wait || *seen_of(index, number) == time_now() ? mapped_page(index, number) : NULL;
+}
+
+bool block_index_mapped(const struct block_index *index, uint64_t number, bool may_wait,
+                        struct slice *block) {
+    const uint8_t *page = ready_page(index, number, may_wait);
+    return page != NULL && find_cell(page, number, block);
+}
+
 enum block_read block_index_read(struct block_index *index, uint64_t number, bool may_wait,
                                  uint8_t page[BLOCK_PAGE], struct slice *block) {
-    size_t at = (size_t)(index->pages[number - 1] - 1) * BLOCK_PAGE;
-    struct iovec whole = {.iov_base = page, .iov_len = BLOCK_PAGE};
-    uint8_t now = time_now();
-    bool is_mapped = index->map != NULL && at + BLOCK_PAGE <= index->map_size;
-    if (is_mapped && (may_wait || index->seen[number - 1] == now)) {
-        return find_cell(index->map + at, number, block) ? BLOCK_READ : BLOCK_ELSEWHERE;
+    const uint8_t *mapped = ready_page(index, number, may_wait);
+    if (mapped != NULL) {
+        return find_cell(mapped, number, block) ? BLOCK_READ : BLOCK_ELSEWHERE;
     }
-    ssize_t n = may_wait ? pread(index->fd, page, BLOCK_PAGE, (off_t)at)
-                         : preadv2(index->fd, &whole, 1, (off_t)at, RWF_NOWAIT);
+    off_t at = (off_t)(*page_of(index, number) - 1) * BLOCK_PAGE;
+    struct iovec whole = {.iov_base = page, .iov_len = BLOCK_PAGE};
+    ssize_t n = may_wait ? pread(index->fd, page, BLOCK_PAGE, at)
+                         : preadv2(index->fd, &whole, 1, at, RWF_NOWAIT);
     if (n != BLOCK_PAGE) {
         return may_wait ? BLOCK_ELSEWHERE : BLOCK_WOULD_WAIT;
     }
-    index->seen[number - 1] = now;
+    *seen_of(index, number) = time_now();
     return find_cell(page, number, block) ? BLOCK_READ : BLOCK_ELSEWHERE;
 }

@@ -1,6 +1,9 @@
 /* Where the blocks of a file of rows stand in it, in memory: so a row is found with a look at one
  * page, which may be read past SQLite, and without waiting where the kernel has it.
  *
+ * Blocks come in groups. Of the first key of a group all is kept; of that of a block a head: the
+ * eight bytes behind those that all keys of its group begin with, as a number of the same order.
+ *
  * Pages are those of SQLite's file format (sqlite.org/fileformat2.html): leaves of the table
  * `blocks` hold a block or a few each, by their numbers. */
 #pragma once
@@ -10,17 +13,19 @@
 
 #include "node/rows/database.h"
 
-enum { BLOCK_INDEX_BYTES = 13 }; /* of memory, for a block */
+enum { BLOCK_INDEX_BYTES = 15 }; /* of memory for a block, with keys of common size */
+
+struct block_group;
 
 /* Zeroed: there is none. */
 struct block_index {
     int fd;
     uint64_t n;
-    size_t common;       /* all keys begin with as many bytes ... */
-    struct buffer start; /* ... which are these */
-    uint64_t *heads;     /* the next bytes of each block's first key, as a number */
-    uint32_t *pages;
-    uint8_t *seen;      /* when the kernel had each page, a few seconds as a number */
+    uint64_t n_groups;
+    struct block_group *groups;
+    struct buffer keys; /* the first of each group */
+    size_t common;      /* all keys of the file begin with as many same bytes ... */
+    uint64_t *heads;    /* ... and these go on so */
     const uint8_t *map; /* of the file; NULL: it could not be mapped */
     size_t map_size;
 };
@@ -31,10 +36,21 @@ enum error_code block_index_open(struct block_index *index, const struct databas
                                  uint64_t n_blocks, struct slice first, struct slice last,
                                  struct error *error);
 void block_index_close(struct block_index *index);
+uint64_t block_index_memory(const struct block_index *index);
 
-/* The last block that begins at or before the key; 0: none does. False when only the whole keys
- * would tell. */
-bool block_index_find(const struct block_index *index, struct slice key, uint64_t *number);
+/* The last block that begins at or before a key is one of these; mostly they are the same. */
+struct block_range {
+    uint64_t low;
+    uint64_t high;
+};
+
+/* The two steps of the search for a key from `first` to `last`. The first has the processor bring
+ * near what the second looks at, while it goes on. */
+const struct block_group *block_index_group(const struct block_index *index, struct slice key);
+struct block_range block_index_find(const struct block_index *index,
+                                    const struct block_group *group, struct slice key);
+/* Has the head of a block brought near. */
+void block_index_fetch_page(const struct block_index *index, uint64_t number);
 
 enum block_read { BLOCK_READ, BLOCK_WOULD_WAIT, BLOCK_ELSEWHERE };
 enum { BLOCK_PAGE = 4096 };
@@ -42,3 +58,6 @@ enum { BLOCK_PAGE = 4096 };
  * SQLite. */
 enum block_read block_index_read(struct block_index *index, uint64_t number, bool may_wait,
                                  uint8_t page[BLOCK_PAGE], struct slice *block);
+/* The same where it can be had from the file's memory. */
+bool block_index_mapped(const struct block_index *index, uint64_t number, bool may_wait,
+                        struct slice *block);

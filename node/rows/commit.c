@@ -8,7 +8,6 @@ void rows_commit_begin(struct rows *rows) {
     ASSERT(!rows->is_committing && rows->next == NULL);
     while (rows_settle(rows)) {
     }
-    rows->n_leaving = rows->cache.n_changed;
     row_cache_leave(&rows->cache);
     rows->is_committing = true;
     pthread_mutex_lock(&rows->lock);
@@ -120,9 +119,8 @@ static void abandon(struct commit_writer *writer) {
 }
 
 enum error_code rows_commit_write(struct rows *rows, struct error *error) {
-    struct commit_writer writer = {
-        .rows = rows,
-        .run = {.rows = rows, .n_rows = rows->n_leaving, .clears = rows->leaving_clears.number}};
+    struct commit_writer writer = {.rows = rows,
+                                   .run = {.rows = rows, .clears = rows->leaving_clears.number}};
     rows_close_gone(rows);
     pthread_mutex_lock(&rows->lock);
     writer.keeps_marks = rows->list->n_parts > 0;

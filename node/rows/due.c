@@ -64,10 +64,7 @@ static enum error_code look_in_block(struct rows *rows, const struct row_part *p
     struct sorted_cursor *cursor = &rows->due_cursor;
     struct row_file *file = part->file;
     *found = false;
-    if (cursor->file != &file->rows) {
-        cursor->file = &file->rows;
-        cursor->number = 0;
-    }
+    sorted_cursor_turn(cursor, &file->rows);
     for (;; file->due_row++) {
         enum error_code code = sorted_go(cursor, block, file->due_row, error);
         if (code != ERROR_NONE || !cursor->has_row) {

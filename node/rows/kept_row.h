@@ -43,7 +43,9 @@ struct kept_row {
     bool is_replaced;  /* it leaves, and was changed since: the table has another one */
     bool is_stored;    /* files have a row of this key, or will */
     bool has_value;    /* in memory; if not, it stands apart in a file */
+    bool is_unchecked; /* its value came from a file, and nobody has compared it with row.hash */
     bool is_used;      /* since it was last looked at for eviction */
+    uint8_t age;       /* that of the table when it was read from a file */
     uint8_t data[];    /* the key, then the value if it is in memory */
 };
 
@@ -57,12 +59,19 @@ static inline struct slice kept_row_value(const struct kept_row *kept) {
                           .size = kept->has_value ? (size_t)kept->row.size : 0};
 }
 
-/* Has the processor bring a row near, with a key and value of common size, while it goes on. */
-static inline void kept_row_fetch(const struct kept_row *kept) {
-    enum { CACHE_LINE = 64, LINES = 4 };
-    for (unsigned line = 0; line < LINES; line++) {
-        __builtin_prefetch((const uint8_t *)kept + (size_t)line * CACHE_LINE);
+/* Has the processor bring bytes near while it goes on. They need not be there. */
+static inline void memory_fetch(const void *first, size_t size) {
+    enum { CACHE_LINE = 64 };
+    uintptr_t end = (uintptr_t)first + size;
+    for (uintptr_t at = (uintptr_t)first / CACHE_LINE * CACHE_LINE; at < end; at += CACHE_LINE) {
+        __builtin_prefetch((const void *)at); // NOLINT(performance-no-int-to-ptr)
     }
+}
+
+/* The same for a row, with a key and value of common size. */
+static inline void kept_row_fetch(const struct kept_row *kept) {
+    enum { COMMON_SIZE = 224 };
+    memory_fetch(kept, COMMON_SIZE);
 }
 
 static inline struct row_place kept_row_place(const struct kept_row *kept) {

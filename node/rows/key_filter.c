@@ -3,22 +3,11 @@
 #include "base/mem.h"
 #include "node/rows/digest.h"
 
-enum { KEYS_PER_WORD = 8, BITS_OF_KEY = 4, WORD_BITS_LOG = 6 };
-
-void key_filter_make(struct key_filter *filter, size_t bytes) {
-    size_t n_words = bytes / sizeof(uint64_t);
-    *filter = (struct key_filter){.n_words = n_words};
-    filter->words = mem_zalloc(n_words, sizeof filter->words[0]);
-}
-
-void key_filter_free(struct key_filter *filter) {
-    mem_free(filter->words);
-    *filter = (struct key_filter){0};
-}
+enum { BITS_OF_KEY = 4, WORD_BITS_LOG = 6 };
 
 /* The same in each process, so that a simulation can be repeated. Clients who choose keys with the
  * same bits gain nothing: these are looked for in the database. */
-static uint64_t hash_of(struct row_place place) {
+uint64_t key_filter_hash(struct row_place place) {
     return digest_bytes(digest_mix(place.project ^ (place.epoch << 32)), place.key);
 }
 
@@ -34,18 +23,33 @@ static uint64_t bits_of(uint64_t hash) {
     return bits;
 }
 
-bool key_filter_add(struct key_filter *filter, struct row_place place) {
-    if (filter->count >= filter->n_words * KEYS_PER_WORD) {
-        return false;
+void key_filter_make(struct key_filter *filter, const uint64_t *hashes, size_t n,
+                     unsigned bits_for_each) {
+    filter->n_words = (n * bits_for_each >> WORD_BITS_LOG) + 1;
+    filter->words = mem_zalloc(filter->n_words, sizeof filter->words[0]);
+    for (size_t i = 0; i < n; i++) {
+        *word_of(filter, hashes[i]) |= bits_of(hashes[i]);
     }
-    uint64_t hash = hash_of(place);
-    *word_of(filter, hash) |= bits_of(hash);
-    filter->count++;
-    return true;
 }
 
-bool key_filter_may_have(const struct key_filter *filter, struct row_place place) {
-    uint64_t hash = hash_of(place);
+void key_filter_copy(struct key_filter *filter, struct slice bytes) {
+    filter->n_words = bytes.size / sizeof filter->words[0];
+    filter->words = mem_alloc(bytes.size);
+    memcpy(filter->words, bytes.data, bytes.size);
+}
+
+void key_filter_free(struct key_filter *filter) {
+    mem_free(filter->words);
+    *filter = (struct key_filter){0};
+}
+
+bool key_filter_may_have(const struct key_filter *filter, uint64_t hash) {
     uint64_t bits = bits_of(hash);
-    return (*word_of(filter, hash) & bits) == bits;
+    return filter->n_words == 0 || (*word_of(filter, hash) & bits) == bits;
+}
+
+void key_filter_fetch(const struct key_filter *filter, uint64_t hash) {
+    if (filter->n_words > 0) {
+        __builtin_prefetch(word_of(filter, hash));
+    }
 }

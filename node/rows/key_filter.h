@@ -1,22 +1,27 @@
 /* A Bloom filter of keys (Bloom, 1970) with all bits of a key in one word, so that a question waits
- * for the memory once (Putze, Sanders, Singler 2007). It never denies a key that was added, and
- * takes few others for one: about 4 % when it is full. */
+ * for the memory once (Putze, Sanders, Singler 2007). It never denies a key that it was made of,
+ * and takes few others for one: 2 % with 10 bits for each, 0.5 % with 16. */
 #pragma once
 
 #include <stddef.h>
 
 #include "node/rows/kept_row.h"
 
-/* A zeroed struct has no room. */
+/* A zeroed struct may have any key. */
 struct key_filter {
     uint64_t *words;
     size_t n_words;
-    uint64_t count; /* of keys that were added */
 };
 
-void key_filter_make(struct key_filter *filter, size_t bytes);
+/* What filters know a key by. */
+uint64_t key_filter_hash(struct row_place place);
+
+void key_filter_make(struct key_filter *filter, const uint64_t *hashes, size_t n,
+                     unsigned bits_for_each);
+/* From the bytes of its words. */
+void key_filter_copy(struct key_filter *filter, struct slice bytes);
 void key_filter_free(struct key_filter *filter);
 
-/* False when it is full. */
-bool key_filter_add(struct key_filter *filter, struct row_place place);
-bool key_filter_may_have(const struct key_filter *filter, struct row_place place);
+bool key_filter_may_have(const struct key_filter *filter, uint64_t hash);
+/* Has the processor bring near what that looks at, while it goes on. */
+void key_filter_fetch(const struct key_filter *filter, uint64_t hash);

@@ -1,6 +1,6 @@
 /* Merges of runs: which are due, and their steps.
  *
- * Neighbouring runs of like weight are merged, four or more; and all of them into the oldest, once
+ * Neighbouring runs of like weight are merged, six or more; and all of them into the oldest, once
  * they have half its weight. Both go on in steps, after each of which the list says how far they
  * are. */
 #include "base/assert.h"
@@ -8,8 +8,8 @@
 #include "node/rows/run_writer.h"
 
 enum { PLAN_SOME, PLAN_ALL };
-enum { RUNS_MANY = 12, RUNS_BEHIND = 16 };
-enum { FAN = 4, IDLE_SHARE = 8, BUSY_SHARE = 2 };
+enum { RUNS_MANY = 16, RUNS_BEHIND = 24 };
+enum { FAN = 6, IDLE_SHARE = 8, BUSY_SHARE = 2 };
 /* A step writes so much of what it merges, and at most so many files: the room that a merge
  * needs. */
 enum { STEP_SHARE = 8, STEP_FILES = 4 };
@@ -172,7 +172,6 @@ static void add_runs(struct merge_step *step, struct join *join) {
         join_add_run(join, list, run);
         step->writer.is_oldest = run + 1 == list->n_runs;
         for (unsigned i = list->runs[run]; i < list->runs[run + 1]; i++) {
-            step->writer.n_rows += list->parts[i].file->rows.about.rows;
             bytes += list->parts[i].file->rows.about.bytes;
         }
     }
@@ -182,8 +181,6 @@ static void add_runs(struct merge_step *step, struct join *join) {
     step->most_bytes = share < file_bytes                ? file_bytes
                        : share > STEP_FILES * file_bytes ? STEP_FILES * file_bytes
                                                          : share;
-    step->writer.per_file =
-        (uint64_t)((double)step->writer.n_rows * 1.2 * (double)file_bytes / (double)bytes) + 1000;
 }
 
 static enum error_code take_row(struct merge_step *step, const struct packed_row *row,

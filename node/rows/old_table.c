@@ -47,7 +47,7 @@ static enum error_code read_rows(struct sorted_cursor *cursor, sqlite3_stmt *sta
                                          .large = column(statement, 7)}};
         row.value = row.row.large == 0 ? column_bytes(statement, 8) : row.value;
         is_sound = row.row.large != 0 || row.row.size == row.value.size;
-        fits = is_sound && block_add(&writer, &row);
+        fits = is_sound && block_add(&writer, &row, 0);
     }
     (void)sqlite3_reset(statement);
     enum error_code code = rc == SQLITE_ROW || rc == SQLITE_DONE
@@ -61,7 +61,7 @@ static enum error_code read_rows(struct sorted_cursor *cursor, sqlite3_stmt *sta
     cursor->block.n = 0;
     cursor->number = 0;
     if (code == ERROR_NONE && writer.n > 0) {
-        block_finish(&writer, 0, 0, &packed);
+        block_finish(&writer, 0, &packed);
         bool is_whole = block_read(&cursor->block, 0, 0, buffer_slice(&packed));
         ASSERT(is_whole);
     }

@@ -71,6 +71,9 @@ void rows_close(struct rows *rows) {
     clears_free(&rows->clears);
     clears_free(&rows->leaving_clears);
     buffer_free(&rows->key);
+    for (unsigned i = 0; i < ROW_CACHE_FETCH_MAX; i++) {
+        buffer_free(&rows->wanted_keys[i]);
+    }
     buffer_free(&rows->due_key);
     buffer_free(&rows->stored_due.key);
     (void)pthread_mutex_destroy(&rows->lock);

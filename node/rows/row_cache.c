@@ -12,9 +12,10 @@ enum {
 };
 
 void row_cache_init(struct row_cache *cache) {
-    *cache = (struct row_cache){.n_buckets = BUCKETS_MIN, .round = BUCKETS_MIN};
+    *cache = (struct row_cache){.n_buckets = BUCKETS_MIN, .round = BUCKETS_MIN, .age = 1};
     cache->buckets = mem_zalloc(BUCKETS_MIN, sizeof cache->buckets[0]);
     list_init(&cache->clean);
+    cache->scout = &cache->clean;
 }
 
 static void free_row(struct kept_row *kept) {
@@ -147,10 +148,30 @@ static void mark_changed(struct row_cache *cache, struct kept_row *kept) {
     cache->changed_bytes += bytes_of(kept);
 }
 
+/* For each row that comes an old one will go, which no cache of the processor has. Along a list
+ * they can only be fetched one by one: so that begins with those that come. */
+static void scout_on(struct row_cache *cache) {
+    if (cache->scout != &cache->clean) {
+        __builtin_prefetch(
+            bucket_of(cache, LIST_ENTRY(cache->scout, struct kept_row, in.clean)->hash));
+    }
+    cache->scout = cache->scout->next;
+    if (cache->scout != &cache->clean) {
+        kept_row_fetch(LIST_ENTRY(cache->scout, struct kept_row, in.clean));
+    }
+}
+
+static void unlist(struct row_cache *cache, struct kept_row *kept) {
+    if (cache->scout == &kept->in.clean) {
+        cache->scout = kept->in.clean.next;
+    }
+    list_remove(&kept->in.clean);
+}
+
 /* Takes the row out of the order that it stands in. It must not be leaving. */
 static void take_out(struct row_cache *cache, struct kept_row *kept) {
     if (!kept->is_changed) {
-        list_remove(&kept->in.clean);
+        unlist(cache, kept);
         return;
     }
     ASSERT(kept->turn == cache->turn);
@@ -183,6 +204,7 @@ static void set_value(struct kept_row *kept, const struct row *row, struct slice
     ASSERT(value.size == 0 || row->size == value.size);
     kept->row = *row;
     kept->has_value = value.size == row->size;
+    kept->is_unchecked = false;
     if (value.size > 0) {
         memcpy(kept->data + kept->key_size, value.data, value.size);
     }
@@ -196,23 +218,29 @@ static bool has_room(const struct kept_row *kept, size_t value_size) {
 
 struct kept_row *row_cache_find(const struct row_cache *cache, struct row_place place) {
     struct kept_row *kept = find(cache, hash_of(cache, place), place);
-    if (kept != NULL) {
+    /* The looks of the command that had it read say nothing of whether it is wanted again. */
+    if (kept != NULL && kept->age != cache->age) {
         kept->is_used = true;
     }
     return kept;
 }
 
-void row_cache_fetch(const struct row_cache *cache, const struct row_place *places, unsigned n) {
-    struct kept_row **buckets[ROW_CACHE_FETCH_MAX];
+void row_cache_fetch(const struct row_cache *cache, const struct row_place *places, unsigned n,
+                     bool *is_known) {
+    uint32_t hashes[ROW_CACHE_FETCH_MAX];
     ASSERT(n <= ROW_CACHE_FETCH_MAX);
     for (unsigned i = 0; i < n; i++) {
-        buckets[i] = bucket_of(cache, hash_of(cache, places[i]));
-        __builtin_prefetch(buckets[i]);
+        hashes[i] = hash_of(cache, places[i]);
+        __builtin_prefetch(bucket_of(cache, hashes[i]));
     }
     for (unsigned i = 0; i < n; i++) {
-        if (*buckets[i] != NULL) {
-            kept_row_fetch(*buckets[i]);
+        const struct kept_row *first = *bucket_of(cache, hashes[i]);
+        if (first != NULL) {
+            kept_row_fetch(first);
         }
+    }
+    for (unsigned i = 0; i < n; i++) {
+        is_known[i] = find(cache, hashes[i], places[i]) != NULL;
     }
 }
 
@@ -220,8 +248,11 @@ struct kept_row *row_cache_learn(struct row_cache *cache, struct row_place place
                                  const struct row *row, struct slice value) {
     struct kept_row *kept = row_new(cache, hash_of(cache, place), place, value.size);
     set_value(kept, row, value);
+    kept->age = cache->age;
+    kept->is_unchecked = row->exists && kept->has_value;
     link_row(cache, kept);
     mark_clean(cache, kept);
+    scout_on(cache);
     return kept;
 }
 
@@ -371,12 +402,14 @@ void row_cache_shrink(struct row_cache *cache, uint64_t most_bytes) {
         struct kept_row *kept = LIST_ENTRY(list_first(&cache->clean), struct kept_row, in.clean);
         if (kept->is_used) {
             kept->is_used = false;
-            list_remove(&kept->in.clean);
+            unlist(cache, kept);
             list_push(&cache->clean, &kept->in.clean);
         } else {
             row_cache_forget(cache, kept);
         }
     }
+    cache->scout = &cache->clean;
+    cache->age = (uint8_t)(cache->age % UINT8_MAX + 1);
 }
 
 /* --- rows that expire ------------------------------------------------------------------------- */

@@ -49,10 +49,12 @@ struct row_cache {
     size_t round; /* buckets when the round of splitting began, a power of two */
     size_t count;
     struct list_node clean;   /* the first is the next to go */
+    struct list_node *scout;  /* of these: see scout_on() */
     struct row_order changed; /* in the order in which they are written */
     struct row_order leaving; /* changed before, and set aside */
     struct row_due due;       /* changed rows that expire, those that leave among them */
     uint32_t turn;            /* see row_is_leaving() */
+    uint8_t age;              /* counts row_cache_shrink(), from 1 to 255 and again */
     size_t n_changed;
     size_t n_changed_stored; /* files have a row of the same key */
     uint64_t bytes;          /* of all rows */
@@ -66,8 +68,9 @@ void row_cache_free(struct row_cache *cache);
 /* NULL when nothing is known. The row stays where it is until it is changed or evicted. */
 struct kept_row *row_cache_find(const struct row_cache *cache, struct row_place place);
 
-/* Has the processor bring these rows near, up to ROW_CACHE_FETCH_MAX, while it goes on. */
-void row_cache_fetch(const struct row_cache *cache, const struct row_place *places, unsigned n);
+/* Has the processor bring these rows near, up to ROW_CACHE_FETCH_MAX, and tells which are known. */
+void row_cache_fetch(const struct row_cache *cache, const struct row_place *places, unsigned n,
+                     bool *is_known);
 
 /* Notes what files have, or that they have no such row. The place must not be known yet. A value
  * that stands apart may be left out. */

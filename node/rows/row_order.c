@@ -236,6 +236,7 @@ void row_order_add(struct row_order *order, struct kept_row *row) {
     }
     size_t run_at = find_run(order, place);
     struct row_run *run = order->runs[run_at].run;
+    memory_fetch(run, sizeof *run); /* most of it is looked at or moved */
     unsigned at = run->count > 0 ? find_in_run(run, place) : 0;
     memmove(&run->rows[at + 1], &run->rows[at], (run->count - at) * sizeof(run->rows[0]));
     memmove(&run->heads[at + 1], &run->heads[at], (run->count - at) * sizeof(run->heads[0]));

@@ -90,14 +90,16 @@ void rows_close(struct rows *rows);
 
 /* What memory knows of the row, which may be that there is none; NULL: nothing. */
 struct kept_row *rows_known(const struct rows *rows, struct row_place place);
-/* Has the processor bring rows near that are wanted next: see row_cache_fetch(). */
-void rows_fetch(const struct rows *rows, const struct row_place *places, unsigned n);
+/* Brings rows into memory, and near the processor, that are wanted next: up to ROW_CACHE_FETCH_MAX.
+ * That takes far less than one after the other. Some may be left out. `seeds`: what digest_row()
+ * takes for each. */
+void rows_fetch(struct rows *rows, const struct row_place *places, const uint64_t *seeds,
+                unsigned n, bool may_wait);
 
 /* Finds the row, and keeps it in memory; *kept is NULL when there is none, which is kept in mind if
- * `keeps_absence`. It lives until the next change. `is_read` may be NULL, or is told that a file
- * was read. */
+ * `keeps_absence`. It lives until the next change. */
 enum error_code rows_find(struct rows *rows, struct row_place place, bool keeps_absence,
-                          struct kept_row **kept, bool *is_read, struct error *error);
+                          struct kept_row **kept, struct error *error);
 /* Whether memory knows the row and its value, or does so now, without waiting for the disk. *kept
  * is what it knows. */
 bool rows_bring(struct rows *rows, struct row_place place, struct kept_row **kept);

@@ -32,7 +32,6 @@ struct rows {
     /* The owner's; but who writes a commit reads the rows that leave. */
     struct row_cache cache;
     bool is_committing;
-    uint64_t n_leaving;              /* rows, at its beginning */
     bool is_settling;                /* rows that a commit wrote are still set aside */
     struct clears cleared;           /* since the last commit began */
     struct sorted_cursor cursor;     /* of single rows */
@@ -40,6 +39,7 @@ struct rows {
     struct stored_due stored_due;
     struct buffer due_key; /* of the row that was told last */
     struct buffer key;
+    struct buffer wanted_keys[ROW_CACHE_FETCH_MAX];
     struct row_list *next; /* what the open transaction has; NULL: none */
 
     pthread_mutex_t
@@ -107,6 +107,8 @@ enum error_code value_merge(struct rows *rows, bool is_idle, bool *did, struct e
 /* A row wherever it stands, without keeping it in memory. */
 enum error_code rows_look(struct rows *rows, struct row_place place, struct row *row,
                           struct error *error);
+/* Keeps in memory the row at rows->cursor, or that files have none. */
+struct kept_row *rows_learn(struct rows *rows, struct row_place place, bool is_found);
 /* Appends a value that stands apart. */
 enum error_code rows_read_apart(struct rows *rows, uint64_t number, struct buffer *value,
                                 struct error *error);

@@ -4,16 +4,13 @@
 #include "node/rows/files.h"
 
 static enum error_code begin(struct run_writer *writer, struct error *error) {
-    uint64_t n_rows = writer->n_rows;
-    if (writer->per_file != 0 && writer->per_file < n_rows) {
-        n_rows = writer->per_file;
-    }
     uint64_t number = rows_next_file(writer->rows);
     char *path = rows_file_path(writer->rows, FILE_ROWS, number);
-    enum error_code code = sorted_writer_begin(&writer->writer, path, n_rows, error);
+    enum error_code code = sorted_writer_begin(&writer->writer, path, error);
     mem_free(path);
     writer->number = code == ERROR_NONE ? number : 0;
     writer->writer.gives_way = writer->gives_way;
+    writer->writer.is_oldest = writer->is_oldest;
     return code;
 }
 
@@ -28,7 +25,6 @@ static enum error_code end_file(struct run_writer *writer, struct list_change *c
         return code;
     }
     writer->bytes += about.bytes;
-    writer->n_rows -= about.rows < writer->n_rows ? about.rows : writer->n_rows;
     code = rows_open_file(writer->rows, number, about.salt, writer->is_oldest, &file, error);
     sorted_about_free(&about);
     if (code == ERROR_NONE) {
@@ -41,23 +37,14 @@ static enum error_code end_file(struct run_writer *writer, struct list_change *c
 enum error_code run_writer_add(struct run_writer *writer, const struct packed_row *row,
                                struct list_change *change, struct error *error) {
     enum error_code code = ERROR_NONE;
-    bool fits = false;
     if (writer->number != 0 &&
         sorted_writer_bytes(&writer->writer) >= writer->rows->options.file_bytes) {
         code = end_file(writer, change, error);
     }
-    while (code == ERROR_NONE && !fits) {
-        if (writer->number == 0) {
-            code = begin(writer, error);
-        }
-        if (code == ERROR_NONE) {
-            code = sorted_writer_add(&writer->writer, row, &fits, error);
-        }
-        if (code == ERROR_NONE && !fits) {
-            code = end_file(writer, change, error);
-        }
+    if (code == ERROR_NONE && writer->number == 0) {
+        code = begin(writer, error);
     }
-    return code;
+    return code == ERROR_NONE ? sorted_writer_add(&writer->writer, row, error) : code;
 }
 
 uint64_t run_writer_bytes(const struct run_writer *writer) {

@@ -3,14 +3,12 @@
 
 #include "node/rows/rows_internal.h"
 
-/* Zeroed but for `rows` and `n_rows` it is valid. */
+/* Zeroed but for `rows` it is valid. */
 struct run_writer {
     struct rows *rows;
-    uint64_t n_rows;   /* that come at most; filters have room for so many ... */
-    uint64_t per_file; /* ... or for so many; 0: unknown */
-    uint64_t clears;   /* see struct row_file */
-    bool gives_way;    /* see sealed_write_back() */
-    bool is_oldest;    /* of all runs */
+    uint64_t clears; /* see struct row_file */
+    bool gives_way;  /* see sealed_write_back() */
+    bool is_oldest;  /* of all runs */
     struct sorted_writer writer;
     uint64_t number; /* of the file that is being written; 0: none */
     uint64_t bytes;  /* of the files before */

@@ -9,6 +9,7 @@
 #include "base/assert.h"
 #include "base/mem.h"
 #include "node/rows/files.h"
+#include "node/rows/gathered_writes.h"
 
 #define CHECKED(call, file, error)                                                                 \
     do {                                                                                           \
@@ -21,8 +22,9 @@
 static enum error_code open_file(struct database *file, const char *path, int flags,
                                  const char *sql, struct error *error) {
     *file = (struct database){.path = mem_strdup(path)};
+    const char *vfs = (flags & SQLITE_OPEN_CREATE) != 0 ? gathered_writes_vfs() : NULL;
     int rc = sqlite3_open_v2(path, &file->handle,
-                             flags | SQLITE_OPEN_NOMUTEX | SQLITE_OPEN_EXRESCODE, NULL);
+                             flags | SQLITE_OPEN_NOMUTEX | SQLITE_OPEN_EXRESCODE, vfs);
     if (rc == SQLITE_OK) {
         /* There are many such connections, each with one table or two. */
         (void)sqlite3_db_config(file->handle, SQLITE_DBCONFIG_LOOKASIDE, NULL, 0, 0);

@@ -8,15 +8,6 @@ struct kept_row *rows_known(const struct rows *rows, struct row_place place) {
     return row_cache_find(&rows->cache, place);
 }
 
-void rows_fetch(const struct rows *rows, const struct row_place *places, unsigned n) {
-    row_cache_fetch(&rows->cache, places, n);
-}
-
-static bool may_have(const struct row_part *part, struct row_place place) {
-    const struct key_filter *filter = &part->file->rows.filter;
-    return filter->n_words == 0 || key_filter_may_have(filter, place);
-}
-
 /* The newest run that knows the key tells; the cursor has its row. */
 static enum error_code find_in_files(struct rows *rows, struct row_place place, bool *found,
                                      struct error *error) {
@@ -25,15 +16,13 @@ static enum error_code find_in_files(struct rows *rows, struct row_place place, 
     *found = false;
     place_encode(&rows->key, place);
     struct slice key = buffer_slice(&rows->key);
+    uint64_t hash = key_filter_hash(place);
     for (unsigned run = 0; run < list->n_runs && !*found && code == ERROR_NONE; run++) {
         const struct row_part *part = row_list_find(list, run, key);
-        if (part == NULL || !may_have(part, place)) {
+        if (part == NULL || !key_filter_may_have(&part->file->rows.filter, hash)) {
             continue;
         }
-        if (rows->cursor.file != &part->file->rows) {
-            rows->cursor.file = &part->file->rows;
-            rows->cursor.number = 0;
-        }
+        sorted_cursor_turn(&rows->cursor, &part->file->rows);
         code = sorted_find(&rows->cursor, key, error);
         *found = code == ERROR_NONE && rows->cursor.has_row;
     }
@@ -53,23 +42,20 @@ enum error_code rows_look(struct rows *rows, struct row_place place, struct row 
     return code;
 }
 
+struct kept_row *rows_learn(struct rows *rows, struct row_place place, bool is_found) {
+    static const struct packed_row none = {0};
+    const struct packed_row *packed = is_found ? &rows->cursor.row : &none;
+    return row_cache_learn(&rows->cache, place, &packed->row, packed->value);
+}
+
 enum error_code rows_find(struct rows *rows, struct row_place place, bool keeps_absence,
-                          struct kept_row **kept, bool *is_read, struct error *error) {
+                          struct kept_row **kept, struct error *error) {
     struct kept_row *known = rows_known(rows, place);
     bool found = false;
-    enum error_code code = ERROR_NONE;
-    *kept = NULL;
-    if (is_read != NULL) {
-        *is_read = known == NULL;
-    }
-    if (known == NULL) {
-        code = find_in_files(rows, place, &found, error);
-        found = found && rows->cursor.row.row.exists;
-        if (code == ERROR_NONE && (found || keeps_absence)) {
-            const struct packed_row *packed = &rows->cursor.row;
-            known = row_cache_learn(&rows->cache, place, found ? &packed->row : &(struct row){0},
-                                    found ? packed->value : (struct slice){0});
-        }
+    enum error_code code = known == NULL ? find_in_files(rows, place, &found, error) : ERROR_NONE;
+    found = found && rows->cursor.row.row.exists;
+    if (known == NULL && code == ERROR_NONE && (found || keeps_absence)) {
+        known = rows_learn(rows, place, found);
     }
     *kept = known != NULL && known->row.exists ? known : NULL;
     return code;
@@ -80,7 +66,7 @@ bool rows_bring(struct rows *rows, struct row_place place, struct kept_row **kep
     if (*kept == NULL) {
         struct kept_row *found;
         rows->cursor.must_not_wait = true;
-        enum error_code code = rows_find(rows, place, true, &found, NULL, NULL);
+        enum error_code code = rows_find(rows, place, true, &found, NULL);
         rows->cursor.must_not_wait = false;
         *kept = code == ERROR_NONE ? rows_known(rows, place) : NULL;
     }

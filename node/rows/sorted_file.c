@@ -40,8 +40,7 @@ static enum error_code read_filter(struct sorted_file *file, uint64_t bytes, uin
         crc32c(0, data.data, data.size) != sum) {
         return sealed_damaged(&file->file, "filter", 0, error);
     }
-    key_filter_make(&file->filter, bytes);
-    memcpy(file->filter.words, data.data, bytes);
+    key_filter_copy(&file->filter, data);
     sqlite3_finalize(get);
     return ERROR_NONE;
 }
@@ -74,6 +73,9 @@ static enum error_code prepare(struct sorted_file *file, uint64_t salt, struct s
                                 buffer_slice(&file->about.first), buffer_slice(&file->about.last),
                                 error);
     }
+    if (block_index_memory(&file->index) > room.index_bytes) { /* its keys are long */
+        block_index_close(&file->index);
+    }
     return code;
 }
 
@@ -91,7 +93,7 @@ enum error_code sorted_open(struct sorted_file *file, const char *path, uint64_t
 }
 
 uint64_t sorted_memory(const struct sorted_file *file) {
-    return file->filter.n_words * sizeof(uint64_t) + file->index.n * BLOCK_INDEX_BYTES;
+    return file->filter.n_words * sizeof(uint64_t) + block_index_memory(&file->index);
 }
 
 void sorted_close(struct sorted_file *file) {
@@ -172,12 +174,42 @@ static enum error_code take_row(struct sorted_cursor *cursor, struct error *erro
     return cursor->has_row ? ERROR_NONE : damaged_block(cursor, cursor->number, error);
 }
 
-/* The last block that begins at or before the key; 0: none does. */
-static enum error_code find_block(const struct sorted_cursor *cursor, struct slice key,
-                                  uint64_t *number, struct error *error) {
-    struct sorted_file *file = cursor->file;
-    if (file->index.n > 0 && block_index_find(&file->index, key, number)) {
+/* Where heads are the same, the blocks themselves tell. */
+static enum error_code find_by_index(struct sorted_cursor *cursor, struct slice key,
+                                     uint64_t *number, struct error *error) {
+    const struct sorted_file *file = cursor->file;
+    if (slice_compare(key, buffer_slice(&file->about.first)) < 0) {
+        *number = 0;
         return ERROR_NONE;
+    }
+    if (slice_compare(key, buffer_slice(&file->about.last)) >= 0) {
+        *number = file->about.blocks;
+        return ERROR_NONE;
+    }
+    struct block_range range =
+        block_index_find(&file->index, block_index_group(&file->index, key), key);
+    while (range.low < range.high) {
+        uint64_t middle = range.high - (range.high - range.low) / 2;
+        enum error_code code = sorted_go(cursor, middle, 0, error);
+        if (code != ERROR_NONE) {
+            return code;
+        }
+        if (slice_compare(cursor->row.key, key) <= 0) {
+            range.low = middle;
+        } else {
+            range.high = middle - 1;
+        }
+    }
+    *number = range.low;
+    return ERROR_NONE;
+}
+
+/* The last block that begins at or before the key; 0: none does. */
+static enum error_code find_block(struct sorted_cursor *cursor, struct slice key, uint64_t *number,
+                                  struct error *error) {
+    struct sorted_file *file = cursor->file;
+    if (file->index.n > 0) {
+        return find_by_index(cursor, key, number, error);
     }
     if (cursor->must_not_wait) {
         return would_wait(error);
@@ -206,14 +238,21 @@ static enum error_code seek_behind(struct sorted_cursor *cursor, struct slice ke
     return code;
 }
 
+void sorted_cursor_turn(struct sorted_cursor *cursor, struct sorted_file *file) {
+    if (cursor->file != file) {
+        cursor->file = file;
+        cursor->number = 0;
+    }
+}
+
 enum error_code sorted_seek(struct sorted_cursor *cursor, struct slice key, struct error *error) {
     uint64_t number = 0;
     bool is_equal;
     if (cursor->file->is_old_table) {
         return cursor->must_not_wait ? would_wait(error) : old_table_seek(cursor, key, error);
     }
-    cursor->has_row = false;
     enum error_code code = find_block(cursor, key, &number, error);
+    cursor->has_row = false;
     if (code != ERROR_NONE || number == 0) {
         return code != ERROR_NONE ? code : seek_behind(cursor, key, 1, error);
     }

@@ -39,18 +39,20 @@ struct sorted_writer {
     struct buffer packed;
     struct buffer firsts; /* size and bytes of each */
     struct buffer due;
-    struct key_filter filter;
+    struct buffer hashes; /* of all keys, for the filter */
     struct sorted_about about;
     uint64_t written; /* since the last write-back */
-    bool gives_way;   /* see sealed_write_back(); set after the beginning */
+    /* Set after the beginning: */
+    bool gives_way; /* see sealed_write_back() */
+    bool is_oldest; /* it is asked last, and mostly has what is looked for: a smaller filter does */
 };
 
-/* Makes room in the filter for so many rows. On error there is no file. */
-enum error_code sorted_writer_begin(struct sorted_writer *writer, const char *path, uint64_t rows,
+/* On error there is no file. */
+enum error_code sorted_writer_begin(struct sorted_writer *writer, const char *path,
                                     struct error *error);
-/* Rows come in their order. *fits is false, and nothing done, when the filter is full. */
+/* Rows come in their order. */
 enum error_code sorted_writer_add(struct sorted_writer *writer, const struct packed_row *row,
-                                  bool *fits, struct error *error);
+                                  struct error *error);
 uint64_t sorted_writer_bytes(const struct sorted_writer *writer);
 /* The file is synced, its name is not. Fills in `about`. On error there is no file. */
 enum error_code sorted_writer_end(struct sorted_writer *writer, struct sorted_about *about,
@@ -104,6 +106,8 @@ struct sorted_cursor {
     struct packed_row row;
 };
 
+/* Has it look into this file from now on. */
+void sorted_cursor_turn(struct sorted_cursor *cursor, struct sorted_file *file);
 /* To the first row at or behind the key. */
 enum error_code sorted_seek(struct sorted_cursor *cursor, struct slice key, struct error *error);
 /* To the row with this key, or to none. */

@@ -6,7 +6,7 @@
 #include "base/limits.h"
 #include "node/rows/sorted_file_internal.h"
 
-enum { FILTER_BITS = 10, WORD_BITS = 64, SPARSE_BITS = 2 * FILTER_BITS };
+enum { FILTER_BITS = 16, OLDEST_FILTER_BITS = 10 };
 
 static const char schema[] =
     "CREATE TABLE about (id INTEGER PRIMARY KEY, data BLOB NOT NULL);"
@@ -20,17 +20,7 @@ void sorted_about_free(struct sorted_about *about) {
     buffer_free(&about->last);
 }
 
-/* A power of two times a few words, so that it can be folded. */
-static size_t filter_words(uint64_t rows) {
-    size_t words = (size_t)(rows * FILTER_BITS / WORD_BITS) + 1;
-    size_t unit = 1;
-    while (words / unit >= 16) {
-        unit *= 2;
-    }
-    return (words + unit - 1) / unit * unit;
-}
-
-enum error_code sorted_writer_begin(struct sorted_writer *writer, const char *path, uint64_t rows,
+enum error_code sorted_writer_begin(struct sorted_writer *writer, const char *path,
                                     struct error *error) {
     *writer = (struct sorted_writer){0};
     enum error_code code = sealed_create(&writer->file, path, schema, error);
@@ -45,7 +35,7 @@ enum error_code sorted_writer_begin(struct sorted_writer *writer, const char *pa
         return code;
     }
     sqlite3_randomness(sizeof writer->about.salt, &writer->about.salt);
-    key_filter_make(&writer->filter, filter_words(rows) * sizeof(uint64_t));
+    writer->block.salt = writer->about.salt;
     return ERROR_NONE;
 }
 
@@ -55,8 +45,10 @@ static enum error_code end_block(struct sorted_writer *writer, struct error *err
     }
     uint64_t number = ++writer->about.blocks;
     buffer_put_bytes(&writer->firsts, block_first(&writer->block));
+    writer->about.last.size = 0;
+    buffer_append_slice(&writer->about.last, block_last(&writer->block));
     writer->packed.size = 0;
-    block_finish(&writer->block, writer->about.salt, number, &writer->packed);
+    block_finish(&writer->block, number, &writer->packed);
     writer->about.bytes += writer->packed.size;
     writer->written += writer->packed.size;
     enum error_code code =
@@ -76,23 +68,19 @@ static void note_due(struct sorted_writer *writer, const struct row *row) {
 }
 
 enum error_code sorted_writer_add(struct sorted_writer *writer, const struct packed_row *row,
-                                  bool *fits, struct error *error) {
+                                  struct error *error) {
     enum error_code code = ERROR_NONE;
-    *fits = key_filter_add(&writer->filter, place_decode(row->key));
-    if (!*fits) {
-        return code;
-    }
-    if (!block_add(&writer->block, row)) {
+    uint64_t hash = key_filter_hash(place_decode(row->key));
+    buffer_append(&writer->hashes, &hash, sizeof hash);
+    if (!block_add(&writer->block, row, block_tag(hash))) {
         code = end_block(writer, error);
-        bool is_first = block_add(&writer->block, row);
+        bool is_first = block_add(&writer->block, row, block_tag(hash));
         ASSERT(is_first);
     }
     struct sorted_about *about = &writer->about;
     if (about->rows++ == 0) {
         buffer_append_slice(&about->first, row->key);
     }
-    about->last.size = 0;
-    buffer_append_slice(&about->last, row->key);
     about->apart_bytes += row->row.large != 0 ? row->row.size : 0;
     about->marks += !row->row.exists;
     note_due(writer, &row->row);
@@ -158,28 +146,9 @@ static enum error_code put_due(struct sorted_writer *writer, struct error *error
     return code;
 }
 
-/* A filter with much room for few keys is folded: the bits of two neighbouring words serve as
- * well. */
-static void fold_filter(struct key_filter *filter) {
-    while (filter->n_words % 2 == 0 && filter->count * SPARSE_BITS < filter->n_words * WORD_BITS) {
-        filter->n_words /= 2;
-        for (size_t i = 0; i < filter->n_words; i++) {
-            filter->words[i] = filter->words[2 * i] | filter->words[2 * i + 1];
-        }
-    }
-}
-
-static enum error_code put_filter_and_about(struct sorted_writer *writer, struct error *error) {
-    fold_filter(&writer->filter);
+static enum error_code put_about(struct sorted_writer *writer, struct slice filter,
+                                 struct error *error) {
     const struct sorted_about *about = &writer->about;
-    struct slice filter = slice_make(writer->filter.words, writer->filter.n_words * 8);
-    sqlite3_stmt *put =
-        sealed_prepare(&writer->file, "INSERT INTO filter (id, data) VALUES (?1, ?2)", error);
-    enum error_code code =
-        put != NULL ? sealed_put(&writer->file, put, 0, filter, error) : writer->file.failed;
-    if (code != ERROR_NONE) {
-        return code;
-    }
     struct buffer *out = &writer->packed;
     out->size = 0;
     buffer_put_u32(out, 0);
@@ -194,9 +163,24 @@ static enum error_code put_filter_and_about(struct sorted_writer *writer, struct
     buffer_put_bytes(out, buffer_slice(&about->first));
     buffer_put_bytes(out, buffer_slice(&about->last));
     bytes_put_u32(out->data, sorted_sum(about->salt, 0, buffer_slice(out)));
-    put = sealed_prepare(&writer->file, "INSERT INTO about (id, data) VALUES (?1, ?2)", error);
+    sqlite3_stmt *put =
+        sealed_prepare(&writer->file, "INSERT INTO about (id, data) VALUES (?1, ?2)", error);
     return put != NULL ? sealed_put(&writer->file, put, 0, buffer_slice(out), error)
                        : writer->file.failed;
+}
+
+static enum error_code put_filter_and_about(struct sorted_writer *writer, struct error *error) {
+    struct key_filter filter;
+    key_filter_make(&filter, (const uint64_t *)(const void *)writer->hashes.data,
+                    writer->about.rows, writer->is_oldest ? OLDEST_FILTER_BITS : FILTER_BITS);
+    struct slice bytes = slice_make(filter.words, filter.n_words * sizeof filter.words[0]);
+    sqlite3_stmt *put =
+        sealed_prepare(&writer->file, "INSERT INTO filter (id, data) VALUES (?1, ?2)", error);
+    enum error_code code =
+        put != NULL ? sealed_put(&writer->file, put, 0, bytes, error) : writer->file.failed;
+    code = code == ERROR_NONE ? put_about(writer, bytes, error) : code;
+    key_filter_free(&filter);
+    return code;
 }
 
 /* All but the file and what is known about it. */
@@ -205,7 +189,7 @@ static void free_writer(struct sorted_writer *writer) {
     buffer_free(&writer->packed);
     buffer_free(&writer->firsts);
     buffer_free(&writer->due);
-    key_filter_free(&writer->filter);
+    buffer_free(&writer->hashes);
 }
 
 enum error_code sorted_writer_end(struct sorted_writer *writer, struct sorted_about *about,

@@ -7,6 +7,7 @@
 
 #include "base/limits.h"
 #include "base/prng.h"
+#include "node/rows/digest.h"
 #include "node/rows/rows.h"
 
 enum { MODEL_PROJECTS = 3, MODEL_KEYS = 400, MODEL_KEY_SIZE = 24 };
@@ -17,6 +18,7 @@ struct model_row {
     uint64_t version;
     uint64_t expires_at_ms;
     uint64_t seed; /* of the value */
+    uint64_t hash;
 };
 
 struct model {
@@ -106,7 +108,7 @@ static inline struct slice model_value(struct model_test *test, const struct mod
 static inline struct row model_row_as_stored(const struct model_row *row) {
     return (struct row){.exists = row->exists,
                         .version = row->version,
-                        .hash = ~row->version,
+                        .hash = row->hash,
                         .size = row->size,
                         .expires_at_ms = row->expires_at_ms};
 }
@@ -115,7 +117,7 @@ static inline void model_assert_row(const struct model_row *wanted, const struct
     CHECK(row->exists == wanted->exists);
     if (wanted->exists) {
         CHECK(row->version == wanted->version);
-        CHECK(row->hash == ~wanted->version);
+        CHECK(row->hash == wanted->hash);
         CHECK(row->size == wanted->size);
         CHECK(row->expires_at_ms == wanted->expires_at_ms);
     }
@@ -151,9 +153,10 @@ static inline void model_change(struct model_test *test) {
     } else if (pick < 300 && row->exists) {
         row->version = version;
         row->expires_at_ms = model_random_expiry(test);
+        row->hash = digest_row(project, place.key, model_value(test, row), row->expires_at_ms);
         struct row changed = model_row_as_stored(row);
         struct kept_row *kept;
-        CHECK(rows_find(rows, place, false, &kept, NULL, NULL) == ERROR_NONE && kept != NULL);
+        CHECK(rows_find(rows, place, false, &kept, NULL) == ERROR_NONE && kept != NULL);
         rows_touch(rows, kept, &changed);
     } else {
         *row = (struct model_row){.exists = true,
@@ -161,9 +164,24 @@ static inline void model_change(struct model_test *test) {
                                   .seed = version,
                                   .size = model_random_size(test),
                                   .expires_at_ms = model_random_expiry(test)};
+        row->hash = digest_row(project, place.key, model_value(test, row), row->expires_at_ms);
         struct row put = model_row_as_stored(row);
         rows_put(rows, place, true, &put, model_value(test, row));
     }
+}
+
+/* This row and some behind it, one of them twice. */
+static inline void model_fetch(struct model_test *test, unsigned project, unsigned i) {
+    enum { FETCHED = 6 };
+    char texts[FETCHED][MODEL_KEY_SIZE];
+    struct row_place places[FETCHED];
+    uint64_t seeds[FETCHED];
+    for (unsigned k = 0; k < FETCHED; k++) {
+        places[k] =
+            model_place(&test->now, project, (i + k % (FETCHED - 1)) % MODEL_KEYS, texts[k]);
+        seeds[k] = project;
+    }
+    rows_fetch(test->rows, places, seeds, FETCHED, prng_below(&test->prng, 2) == 0);
 }
 
 static inline void model_check_one(struct model_test *test, unsigned project, unsigned i) {
@@ -178,7 +196,10 @@ static inline void model_check_one(struct model_test *test, unsigned project, un
         (void)rows_settle(test->rows);
         rows_shrink(test->rows, prng_below(&test->prng, 2) * 64 * KIB);
     }
-    model_check_code(rows_find(test->rows, place, keeps_absence, &kept, NULL, &error), &error);
+    if (prng_below(&test->prng, 8) == 0) {
+        model_fetch(test, project, i);
+    }
+    model_check_code(rows_find(test->rows, place, keeps_absence, &kept, &error), &error);
     model_assert_row(wanted, kept != NULL ? &kept->row : &(struct row){0});
     if (wanted->exists) {
         model_check_code(rows_value(test->rows, &kept, &value, &error), &error);

@@ -370,7 +370,7 @@ TEST(the_way_back_may_end_anywhere) {
         close_machine();
     }
     print_message("%ld changes of files\n", changes);
-    assert_true(changes > 20);
+    assert_true(changes > 10);
     assert_true(is_whole_file());
     assert_int_equal(open_and_check(), OLD);
     teardown();

@@ -391,6 +391,10 @@ TEST(unused_rows_go_first) {
         (void)row_cache_learn(&cache, place_of(at, key), &row, value_of(&row, 'x'));
     }
     change(KEYS - 1, &row);
+    for (unsigned at = 10; at < 20; at++) { /* by the command that had them read */
+        assert_non_null(row_cache_find(&cache, place_of(at, key)));
+    }
+    row_cache_shrink(&cache, cache.bytes);
     for (unsigned at = 0; at < 10; at++) {
         assert_non_null(row_cache_find(&cache, place_of(at, key)));
     }

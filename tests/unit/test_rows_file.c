@@ -61,7 +61,7 @@ static uint64_t write_file(uint64_t seed) {
     }
     qsort(keys, ROWS, sizeof keys[0], compare_keys);
     snprintf(path, sizeof path, "/tmp/test-rows-file-%d", (int)getpid());
-    assert_int_equal(sorted_writer_begin(&writer, path, ROWS, &error), ERROR_NONE);
+    assert_int_equal(sorted_writer_begin(&writer, path, &error), ERROR_NONE);
     n_rows = 0;
     for (unsigned i = 0; i < ROWS; i++) {
         if (i > 0 && compare_keys(&keys[i], &keys[n_rows - 1]) == 0) {
@@ -71,9 +71,7 @@ static uint64_t write_file(uint64_t seed) {
         keys[n_rows] = keys[i];
         keys[i] = i == n_rows ? keys[i] : taken;
         random_row(n_rows);
-        bool fits;
-        assert_int_equal(sorted_writer_add(&writer, &rows[n_rows], &fits, &error), ERROR_NONE);
-        assert_true(fits);
+        assert_int_equal(sorted_writer_add(&writer, &rows[n_rows], &error), ERROR_NONE);
         n_rows++;
     }
     assert_int_equal(sorted_writer_end(&writer, &about, &error), ERROR_NONE);
@@ -101,7 +99,8 @@ TEST(rows_are_found_from_every_side) {
         struct sorted_cursor cursor = {.file = &file};
         struct buffer key = {0};
         for (unsigned i = 0; i < n_rows; i++) {
-            assert_true(key_filter_may_have(&file.filter, place_decode(rows[i].key)));
+            assert_true(
+                key_filter_may_have(&file.filter, key_filter_hash(place_decode(rows[i].key))));
             assert_int_equal(sorted_find(&cursor, rows[i].key, NULL), ERROR_NONE);
             assert_row(&cursor, i);
             key.size = 0;
@@ -170,7 +169,7 @@ static bool is_found_damaged(uint64_t salt) {
     }
     struct sorted_cursor cursor = {.file = &file};
     for (unsigned i = 0; i < n_rows && code == ERROR_NONE; i++) {
-        if (!key_filter_may_have(&file.filter, place_decode(rows[i].key))) {
+        if (!key_filter_may_have(&file.filter, key_filter_hash(place_decode(rows[i].key)))) {
             assert_true(false);
         }
         code = sorted_find(&cursor, rows[i].key, &error);
