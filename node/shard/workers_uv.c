@@ -315,11 +315,6 @@ struct machine_room workers_initial_room(const struct workers *workers, unsigned
     return machine_room(workers->machines[shard]);
 }
 
-enum error_code workers_commit_initial(struct workers *workers, unsigned shard,
-                                       struct error *error) {
-    return machine_commit(workers->machines[shard], error);
-}
-
 static struct lane *lane_of(struct workers *workers, const struct job *job) {
     return &workers->lanes[job->kind == JOB_WRITE_COMMIT ? LANE_COMMITS
                            : job->kind == JOB_MERGE      ? LANE_MERGES

@@ -18,10 +18,6 @@ struct machine_state workers_initial_state(const struct workers *workers, unsign
 struct slice workers_initial_config(const struct workers *workers, unsigned shard);
 struct machine_room workers_initial_room(const struct workers *workers, unsigned shard);
 
-/* Makes all that the machine has durable; only before the first job was submitted. */
-enum error_code workers_commit_initial(struct workers *workers, unsigned shard,
-                                       struct error *error);
-
 /* Takes a job over. It begins with the next workers_flush(); one that runs beside the others, with
  * the next turn of libuv's pool. */
 void workers_submit(struct workers *workers, struct job *job);

@@ -239,11 +239,6 @@ BUGS: dict[str, tuple[str, ...]] = {
         "scenario/a_machine_keeps", "node/machine/tables.c",
         "    int rc = options->is_in_memory ? SQLITE_OK : wal_rewrite(options->path);\n",
         "    int rc = SQLITE_OK;\n"),
-    "reset-not-durable": (
-        "the log is reset behind a database that is not on disk yet", "node/server/server.c",
-        "    code = code != ERROR_NONE ? code : secure_databases(server, error);\n",
-        "    code = code != ERROR_NONE || error != NULL ? code : "
-        "secure_databases(server, error);\n"),
     "lost-results": (
         "what exactly-once sessions remember is lost with a restart and in snapshots",
         "scenario/sessions_survive", "node/machine/once_rows.c",
