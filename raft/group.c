@@ -137,6 +137,7 @@ void group_set_fast_election(struct group *group, bool fast) {
 }
 
 void group_set_now(struct group *group, uint64_t now_ms) {
+    group_stir(group);
     if (now_ms > group->now_ms) {
         group->now_ms = now_ms;
     }
@@ -275,6 +276,7 @@ void group_step(struct group *group, struct raft_event *event) {
     struct raft_update update;
     ASSERT(!group->stepping);
     group->stepping = true;
+    group_stir(group);
     memset(&update, 0, sizeof update);
     event->time = group->now_ms;
     event->capacity = UINT16_MAX;
@@ -433,6 +435,7 @@ static void send_probes(struct group *group, bool again) {
 
 uint64_t group_read(struct group *group) {
     ASSERT(libraft_state(&group->raft) == RAFT_LEADER);
+    group_stir(group);
     return read_index_join(&group->reads);
 }
 

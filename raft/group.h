@@ -20,6 +20,7 @@
 #include <stdint.h>
 
 #include "base/error.h"
+#include "base/shard_set.h"
 #include "raft/log.h"
 #include "raft/peers.h"
 #include "raft/snapshot_stream.h"
@@ -79,6 +80,9 @@ struct group_options {
     bool reads_only; /* this node is a reader: see enum group_peer_role */
     uint64_t seed;   /* of the election timers' randomness */
     struct group_port port;
+    /* It adds itself when anything happens to it. Until then, or until the time that group_tick()
+     * has named, there is nothing to take, to flush or to tick. */
+    struct shard_set *stirred;
 };
 
 /* A server of a configuration. */

@@ -143,6 +143,10 @@ struct group {
     struct group_due due;
 };
 
+static inline void group_stir(const struct group *group) {
+    shard_set_add(group->options.stirred, group->options.number);
+}
+
 /* group.c */
 void group_step(struct group *group, struct raft_event *event);
 struct group_peer *group_peer_of(struct group *group, uint64_t id);

@@ -197,6 +197,7 @@ static void entries_read(void *data, enum error_code code, uint64_t first,
     struct group_peer *peer = data;
     struct group *group = peer->group;
     peer->reading = false;
+    group_stir(group);
     if (code == ERROR_CORRUPT) {
         assert_fatal("shard %u: entry %llu cannot be read from the log: it is damaged; rebuild "
                      "this node from its peers",

@@ -139,13 +139,31 @@ static enum error_code check_tls(const struct config *config, struct error *erro
 
 /* Writes are taken up to two thirds of the ceiling at least (node/process/memory_ceiling.c). When
  * the node itself needs more, it would refuse them for ever. */
-static enum error_code check_memory(const struct config *config, struct error *error) {
+static uint64_t least_memory(const struct config *config) {
     uint64_t itself = MEMORY_OF_PROCESS + config->log_cache +
                       config->shards * (config->shard_cache + config->feed_history);
-    uint64_t least = itself / 2 * 3;
-    if (config->max_memory == 0 || config->max_memory >= least) {
+    return itself / 2 * 3;
+}
+
+static bool fits_memory(const struct config *config) {
+    return config->max_memory == 0 || config->max_memory >= least_memory(config);
+}
+
+/* The defaults are meant for a few shards. Many share what the node has. */
+static void fit_defaults(struct config *config) {
+    enum { FEW_SHARDS = 8 };
+    for (unsigned n = config->shards; n > FEW_SHARDS && !fits_memory(config); n /= 2) {
+        config->shard_cache /= config->is_set[CONFIG_KEY_shard_cache] ? 1 : 2;
+        config->feed_history /= config->is_set[CONFIG_KEY_feed_history] ? 1 : 2;
+    }
+}
+
+static enum error_code check_memory(struct config *config, struct error *error) {
+    fit_defaults(config);
+    if (fits_memory(config)) {
         return ERROR_NONE;
     }
+    uint64_t least = least_memory(config);
     error_set(error, ERROR_INVALID,
               "max_memory = '%" PRIu64 "': must be at least %" PRIu64
               "MiB, one and a half times what the node itself may need: log_cache, shard_cache "

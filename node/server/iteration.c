@@ -1,6 +1,6 @@
 /* The end of a loop iteration. What its events brought about is carried out here, in one order, and
  * then leaves in one batch each: commands as one proposal per shard, log records as one write,
- * messages as one write per peer. */
+ * messages as one write per peer. Only shards are visited that have work. */
 #include "node/process/logging.h"
 #include "node/server/cluster.h"
 #include "node/server/parts.h"
@@ -36,7 +36,7 @@ static bool may_send_snapshot(struct server *server, unsigned shard, uint64_t to
 /* Consensus decided something: shards hand commits to their state machines. */
 static bool take_group_events(struct server *server, uint64_t now_ms) {
     bool any = false;
-    for (unsigned i = 0; i < server->config->shards; i++) {
+    SHARD_SET_EACH (i, &server->stirred_groups) {
         struct group_event event;
         while (group_take(server->groups[i], now_ms, &event)) {
             any = true;
@@ -100,7 +100,7 @@ static void note_applied(struct server *server, unsigned shard, const struct sha
 /* Entries were applied, or a role was taken up: clients' operations get results, or set out again.
  */
 static void take_shard_events(struct server *server) {
-    for (unsigned i = 0; i < server->config->shards; i++) {
+    SHARD_SET_EACH (i, &server->shards_with_events) {
         struct shard_event event;
         while (shard_take(&server->shards[i], &event)) {
             if (event.kind == SHARD_ROLE_CHANGED) {
@@ -115,7 +115,7 @@ static void take_shard_events(struct server *server) {
 }
 
 static void ask_for_reads(struct server *server, uint64_t now_ms) {
-    for (unsigned i = 0; i < server->config->shards; i++) {
+    SHARD_SET_EACH (i, &server->stirred_groups) {
         group_flush_reads(server->groups[i], now_ms);
     }
 }
@@ -140,6 +140,28 @@ static uint64_t settle(struct server *server, uint64_t now_ms) {
     return flush_ms;
 }
 
+static void stir_due_groups(struct server *server, uint64_t now_ms) {
+    for (unsigned i = 0; i < server->config->shards; i++) {
+        if (server->group_due_ms[i] <= now_ms) {
+            shard_set_add(&server->stirred_groups, i);
+        }
+    }
+}
+
+/* Returns when the first of all groups is due again. */
+static uint64_t tick_groups(struct server *server, uint64_t now_ms) {
+    uint64_t first_ms = UINT64_MAX;
+    SHARD_SET_EACH (i, &server->stirred_groups) {
+        group_heard_until(server->groups[i], server->heard_ms);
+        server->group_due_ms[i] = group_tick(server->groups[i], now_ms);
+        shard_set_remove(&server->stirred_groups, i);
+    }
+    for (unsigned i = 0; i < server->config->shards; i++) {
+        first_ms = server->group_due_ms[i] < first_ms ? server->group_due_ms[i] : first_ms;
+    }
+    return first_ms;
+}
+
 static void on_wake(uv_timer_t *timer) {
     (void)timer; /* the iteration's end does the work */
 }
@@ -147,16 +169,11 @@ static void on_wake(uv_timer_t *timer) {
 void server_end_iteration(struct server *server) {
     uv_update_time(server->loop);
     uint64_t now_ms = server_now(server);
-    uint64_t next_ms = now_ms + 1000;
     log_collect(server->log);
+    stir_due_groups(server, now_ms);
     uint64_t flush_ms = settle(server, now_ms);
-    next_ms = flush_ms < next_ms ? flush_ms : next_ms;
-    for (unsigned i = 0; i < server->config->shards; i++) {
-        struct group *group = server->groups[i];
-        group_heard_until(group, server->heard_ms);
-        uint64_t due_ms = group_tick(group, now_ms);
-        next_ms = due_ms < next_ms ? due_ms : next_ms;
-    }
+    uint64_t tick_ms = tick_groups(server, now_ms);
+    uint64_t next_ms = flush_ms < tick_ms ? flush_ms : tick_ms;
     /* Messages first: a commit waits for the others' disks longer than for this one's, and the
      * log's thread may take the processor from this one when it wakes up. */
     if (server->peers != NULL) {

@@ -129,6 +129,9 @@ void server_on_tick(struct server *server) {
     }
     bool period_is_over = now_ms >= server->last_period_ms + PERIOD_MS;
     server->is_idle = is_idle(server);
+    for (unsigned i = 0; i < server->config->shards; i++) {
+        shard_set_add(&server->stirred_groups, i); /* so each learns what time it is */
+    }
     if (server->started) {
         for (unsigned i = 0; i < server->config->shards; i++) {
             shard_tick(&server->shards[i], now_ms);

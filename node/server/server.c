@@ -183,7 +183,8 @@ static void make_groups(struct server *server) {
                                         .election_ms = (unsigned)config->election_ms,
                                         .reads_only = config->role == CONFIG_ROLE_READER,
                                         .seed = prng_next(&prng),
-                                        .port = server_group_port(server)};
+                                        .port = server_group_port(server),
+                                        .stirred = &server->stirred_groups};
         server->groups[i] = group_new(&options);
         struct shard_options shard = {.number = i,
                                       .self = config->node_id,
@@ -193,6 +194,7 @@ static void make_groups(struct server *server) {
                                       .workers = server->workers,
                                       .port = server_shard_port(server),
                                       .replay = &server->replay,
+                                      .with_events = &server->shards_with_events,
                                       .snapshot_log_bytes = config->snapshot_log_bytes,
                                       .trailing_entries = (unsigned)config->trailing_entries,
                                       .tick_ms = (unsigned)config->heartbeat_ms};

@@ -223,7 +223,10 @@ struct server {
     struct log *log;
     struct workers *workers;
     struct group *groups[LIMIT_SHARDS];
+    struct shard_set stirred_groups;
+    uint64_t group_due_ms[LIMIT_SHARDS]; /* for the next tick of each */
     struct shard shards[LIMIT_SHARDS];
+    struct shard_set shards_with_events;
     struct shard_replay replay;
     struct server_digests digests[LIMIT_SHARDS];
     char *db_paths[LIMIT_SHARDS];

@@ -664,9 +664,10 @@ void router_tick(struct router *router, uint64_t now_ms) {
 
 uint64_t router_flush(struct router *router) {
     uint64_t due_ms = UINT64_MAX;
-    for (unsigned i = 0; i < router->options.n_shards; i++) {
+    SHARD_SET_EACH (i, &router->gathering) {
         struct route *route = &router->routes[i];
         if (!lead_gathers(route)) {
+            shard_set_remove(&router->gathering, i);
             (void)lead_flush(route);
         } else {
             uint64_t until_ms = route->gather_until_ms > route->hold_until_ms

@@ -129,8 +129,9 @@ struct router {
     unsigned remote_reads;
     struct router_stats stats;
 
-    struct recent_use shards;  /* by clients of any node, as far as this one sees */
-    struct list_node finished; /* operations with their result, see router_hand_out() */
+    struct shard_set gathering; /* may have commands that were not proposed yet */
+    struct recent_use shards;   /* by clients of any node, as far as this one sees */
+    struct list_node finished;  /* operations with their result, see router_hand_out() */
 };
 
 /* Each shard has two routes; those for scripts stand behind all others. */

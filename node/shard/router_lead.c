@@ -123,6 +123,7 @@ static void add_to_batch(struct route *route, struct command_origin origin, stru
                          struct payload *holder) {
     uint64_t quota = route->router->options.default_quota;
     size_t added = COMMAND_FRAME_SIZE + command.size;
+    shard_set_add(&route->router->gathering, route->number);
     if (command.size > ROUTER_ALONE) {
         close_batch(route);
         add_closed(&route->gathered, command_batch_of_one(quota, origin, command, holder));

@@ -17,6 +17,16 @@ uint64_t shard_now_of(const struct shard *shard) {
     return shard->options.port.now_ms(shard->options.port.data);
 }
 
+static void note_reads(struct shard *shard) {
+    shard->reads_are_due = true;
+    shard_note_event(shard);
+}
+
+static void note_role(struct shard *shard) {
+    shard->role_is_due = true;
+    shard_note_event(shard);
+}
+
 void shard_init(struct shard *shard, const struct shard_options *options,
                 struct machine_state state) {
     memset(shard, 0, sizeof *shard);
@@ -104,7 +114,7 @@ static void apply_done(struct job *job) {
             cluster_time_observe(&shard->clock, job->batch_time_ms, now_ms);
         }
         list_push(&shard->applied, &job->link);
-        shard->reads_are_due = true;
+        note_reads(shard);
     } else {
         job_free(job);
     }
@@ -190,7 +200,7 @@ static void fetched(void *data, enum error_code code, uint64_t first, struct log
     }
     submit_apply(shard, job);
     shard_pump(shard);
-    shard->reads_are_due = true;
+    note_reads(shard);
 }
 
 static void fetch_entries(struct shard *shard, uint64_t last) {
@@ -361,7 +371,7 @@ static void try_open(struct shard *shard, uint64_t now_ms) {
     if (is_due(shard)) {
         shard->opening_clock_ms = shard->tick_time_ms;
     } else {
-        shard->role_is_due = true;
+        note_role(shard);
     }
 }
 
@@ -370,7 +380,7 @@ static void try_open(struct shard *shard, uint64_t now_ms) {
 static void end_opening(struct shard *shard) {
     if (shard->opening_clock_ms > 0 && shard->state.clock_ms >= shard->opening_clock_ms) {
         shard->opening_clock_ms = 0;
-        shard->role_is_due = true;
+        note_role(shard);
     }
 }
 
@@ -418,7 +428,7 @@ static void follow_role(struct shard *shard) {
     if (leads && shard->lead_term == 0) {
         begin_leading(shard);
     }
-    shard->role_is_due = true;
+    note_role(shard);
 }
 
 static void take_clock(struct shard *shard, uint64_t from, const struct group_clock *clock) {
@@ -447,13 +457,13 @@ void shard_on_group(struct shard *shard, const struct group_event *event) {
         return;
     case GROUP_COMMITTED:
         shard_pump(shard);
-        shard->reads_are_due = true;
+        note_reads(shard);
         return;
     case GROUP_CLOCK_TOLD:
         take_clock(shard, event->node, &event->clock);
         return;
     case GROUP_READS_CONFIRMED:
-        shard->reads_are_due = true;
+        note_reads(shard);
         return;
     case GROUP_SNAPSHOT_NEEDED:
         shard_send_snapshot(shard, event->node);
@@ -491,6 +501,7 @@ bool shard_take(struct shard *shard, struct shard_event *event) {
         event->kind = SHARD_READS_MOVED;
         shard->reads_are_due = false;
     } else {
+        shard_set_remove(shard->options.with_events, shard->options.number);
         return false;
     }
     return true;

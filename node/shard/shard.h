@@ -67,7 +67,8 @@ struct shard_options {
     struct workers *workers; /* run its state machine's jobs */
     struct shard_port port;
     struct shard_replay *replay;
-    uint64_t snapshot_log_bytes; /* of entries to cut after, and what others leave */
+    struct shard_set *with_events; /* has it whenever shard_take() would find one */
+    uint64_t snapshot_log_bytes;   /* of entries to cut after, and what others leave */
     unsigned trailing_entries;
     unsigned tick_ms;  /* least time between two expiry ticks */
     size_t feed_bytes; /* of events that a job may hand over, 0: none are wanted */

@@ -26,6 +26,10 @@ bool shard_uses_files(const struct shard *shard);
 /* Does what waited for them. */
 void shard_go_on(struct shard *shard);
 
+static inline void shard_note_event(const struct shard *shard) {
+    shard_set_add(shard->options.with_events, shard->options.number);
+}
+
 /* shard_log.c */
 
 /* The job has committed: the log may be cut behind it. */

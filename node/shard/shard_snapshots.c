@@ -284,5 +284,6 @@ void shard_end_installing(struct shard *shard) {
              (unsigned long long)shard->state.applied_index);
     shard->installed = (struct shard_event){
         .kind = SHARD_APPLIED, .index = shard->state.applied_index, .term = shard->applied_term};
+    shard_note_event(shard);
     shard_pump(shard);
 }

@@ -6,6 +6,7 @@
 
 #include "base/assert.h"
 #include "base/mem.h"
+#include "base/shard_set.h"
 #include "node/machine/ownership.h"
 #include "raft/waker.h"
 
@@ -54,8 +55,9 @@ struct workers {
     struct ownership *ownerships; /* of the machines */
     struct machine_options *options;
     unsigned n_shards;
-    struct shard_jobs *jobs; /* loop thread */
-    unsigned n_waiting;      /* loop thread: in all of these */
+    struct shard_jobs *jobs;    /* loop thread */
+    unsigned n_waiting;         /* loop thread: in all of these */
+    struct shard_set with_jobs; /* loop thread: that wait, or are out */
     uv_loop_t *loop;
     struct waker *waker;
     struct lane lanes[LANES];
@@ -369,6 +371,7 @@ void workers_submit(struct workers *workers, struct job *job) {
     }
     list_push(&workers->jobs[job->shard].waiting, &job->link);
     workers->n_waiting++;
+    shard_set_add(&workers->with_jobs, job->shard);
 }
 
 /* --- jobs that the loop runs ------------------------------------------------------------------ */
@@ -500,13 +503,16 @@ static void send_to_thread(struct workers *workers, struct worker *worker, unsig
 }
 
 void workers_flush(struct workers *workers, bool may_run_here) {
-    for (unsigned shard = 0; shard < workers->n_shards && workers->outstanding > 0; shard++) {
+    SHARD_SET_EACH (shard, &workers->with_jobs) {
         struct worker *worker = &workers->threads[shard % workers->n_threads];
         const struct shard_jobs *jobs = &workers->jobs[shard];
         bool has_more = !list_empty(&jobs->waiting) || jobs->n_out > 1;
         bool is_done = has_more && may_run_here && run_here(workers, worker, shard);
         if (!is_done && !list_empty(&jobs->waiting)) {
             send_to_thread(workers, worker, shard);
+        }
+        if (list_empty(&jobs->waiting) && jobs->n_out == 0) {
+            shard_set_remove(&workers->with_jobs, shard);
         }
     }
     if (workers->closing && workers->outstanding == 0) {

@@ -91,3 +91,23 @@ class CostTest(ClusterTest):
             leader.call("CLUSTER", "TRANSFER", "0", "1")
             wait_for(lambda: cluster.leader_of() is cluster[1], "node 1 to lead")
         self._judge("instructions", cluster, counter)
+
+    def test_idle_shards_add_nothing_to_a_request(self):
+        """With the defaults of memory, too."""
+        clusters = {shards: self.make_cluster(1, **{**CALM, "shards": shards}) for shards in (1, 64)}
+        counters = {shards: Instructions(clusters[shards][1], Options.binary) for shards in clusters}
+
+        def cost_of_get(shards):
+            with clusters[shards].leader_of().client() as client:
+                client.pipeline(SETS)
+                return self._of_one(client, counters[shards], *WORKS["GET"])
+
+        for cluster in clusters.values():
+            cluster.start(120)
+        few = sorted(cost_of_get(1) for _ in range(3))[1]
+        many = cost_of_get(64)
+        for _ in range(6):
+            if many > few * 1.5:
+                many = min(many, cost_of_get(64))
+        self.report(f"instructions for a GET: {few:,.0f} with 1 shard, {many:,.0f} with 64")
+        self.assertLess(many, few * 1.5)

@@ -253,6 +253,19 @@ TEST(checks_across_keys) {
                      ERROR_NONE);
 }
 
+TEST(many_shards_share_the_memory) {
+    assert_int_equal(parse("shards = 32\n" MINIMAL), ERROR_NONE);
+    assert_int_equal(config.shard_cache, 64 * MIB);
+    assert_int_equal(parse("shards = 64\n" MINIMAL), ERROR_NONE);
+    assert_int_equal(config.shard_cache, 32 * MIB);
+    assert_int_equal(config.feed_history, 4 * MIB);
+    assert_int_equal(parse("shards = 64\nmax_memory = 2GiB\nfeed_history = 8MiB\n" MINIMAL),
+                     ERROR_NONE);
+    assert_int_equal(config.shard_cache, 8 * MIB);
+    assert_int_equal(config.feed_history, 8 * MIB);
+    assert_int_equal(parse("shards = 64\nshard_cache = 64MiB\n" MINIMAL), ERROR_INVALID);
+}
+
 TEST(ceiling_of_memory) {
     assert_int_equal(parse("max_memory = 0\n" MINIMAL), ERROR_NONE);
     assert_refused("max_memory = 300MiB\n" MINIMAL,

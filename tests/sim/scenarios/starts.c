@@ -24,7 +24,9 @@ static void tell_clock(void *data, unsigned number, struct group_clock *clock) {
 }
 
 static struct group *new_group(void) {
+    static struct shard_set stirred;
     const struct group_options options = {
+        .stirred = &stirred,
         .self = 1,
         .log = opened,
         .heartbeat_ms = 50,
