@@ -172,6 +172,7 @@ class Trial:
 
     def _go_calmly(self) -> None:
         await_calm_disk(self.cluster.directory)
+        self._read_files()
         rate = max(1, round(self.found.rates[SET_50] / 2))
         options = f"--rate {rate} --milliseconds {CALM_S * 1000}"
         self.found.calm = self._load(options, "--disk", self.cluster.directory)
@@ -221,6 +222,8 @@ def report(keys: int, few: Found, many: Found) -> bool:
         what = "longest SET in ten minutes at half the rate"
         met.append(tell(what, many.calm["max_ms"], "ms", most=LONGEST_GOALS_MS[column]))
         tell("... the disk's longest sync meanwhile", many.calm["longest_sync_ms"], "ms")
+        if "longest_stop_ms" in many.calm:
+            tell("... the machine's longest stop", many.calm["longest_stop_ms"], "ms")
     return all(met)
 
 

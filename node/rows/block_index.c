@@ -189,6 +189,9 @@ enum error_code block_index_open(struct block_index *index, const struct databas
     index->map_size = (size_t)database_file_bytes(file);
     void *map = mmap(NULL, index->map_size, PROT_READ, MAP_SHARED, index->fd, 0);
     index->map = map != MAP_FAILED ? map : NULL;
+    if (index->map != NULL) { /* else a row that is not in the cache costs a hundred pages */
+        (void)madvise(map, index->map_size, MADV_RANDOM);
+    }
     code = read_heads(index, file, last, error);
     if (code == ERROR_NONE && !walk(index, (uint32_t)root, n_blocks, 1, &tree)) {
         code = database_error(file, SQLITE_CORRUPT, error);
@@ -275,6 +278,13 @@ void block_index_fetch_page(const struct block_index *index, uint64_t number) {
     const uint8_t *page = mapped_page(index, number);
     if (page != NULL) {
         memory_fetch(page, HEAD_BYTES);
+    }
+}
+
+void block_index_read_ahead(const struct block_index *index, uint64_t number, unsigned n_pages) {
+    if (index->map != NULL) {
+        (void)posix_fadvise(index->fd, (off_t)(*page_of(index, number) - 1) * BLOCK_PAGE,
+                            (off_t)n_pages * BLOCK_PAGE, POSIX_FADV_WILLNEED);
     }
 }
 

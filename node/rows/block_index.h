@@ -51,6 +51,9 @@ struct block_range block_index_find(const struct block_index *index,
                                     const struct block_group *group, struct slice key);
 /* Has the head of a block brought near. */
 void block_index_fetch_page(const struct block_index *index, uint64_t number);
+/* Has the kernel begin to read so many pages, from that of a block on. By itself it reads no more
+ * than is looked at. */
+void block_index_read_ahead(const struct block_index *index, uint64_t number, unsigned n_pages);
 
 enum block_read { BLOCK_READ, BLOCK_WOULD_WAIT, BLOCK_ELSEWHERE };
 enum { BLOCK_PAGE = 4096 };

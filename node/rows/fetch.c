@@ -2,10 +2,14 @@
  * cache of the processor has: filter, index, the head of a block and the row. One after the other
  * they take ten times as long as side by side. So each step is begun for all rows, before the first
  * of them takes the next. */
+#include <time.h>
+
 #include "node/rows/digest.h"
 #include "node/rows/rows_internal.h"
 
 enum { KEY_MOST = 1024 }; /* the room for longer ones would stay taken */
+
+enum { DISK_NS = 40000 }; /* no disk is faster, and no memory slower */
 
 struct wanted {
     struct row_place place;
@@ -63,6 +67,29 @@ static void begin_row(struct wanted *wanted, bool may_wait) {
                                                   may_wait, &wanted->block)) {
         block_fetch_row(wanted->block, block_tag(wanted->hash));
     }
+}
+
+static int64_t now_ns(void) {
+    struct timespec now;
+    (void)clock_gettime(CLOCK_MONOTONIC, &now);
+    return now.tv_sec * INT64_C(1000000000) + now.tv_nsec;
+}
+
+/* A disk too reads several pages in the time of one. But to ask for a page costs more than to look
+ * at one that is there: so that is done only while rows are waited for. */
+static void begin_rows(struct rows *rows, struct wanted *wanted, unsigned n) {
+    bool may_wait = !rows->cursor.must_not_wait;
+    bool are_several = may_wait && n > 1;
+    for (unsigned i = 0; i < n && are_several && rows->has_waited; i++) {
+        if (wanted[i].number != 0) {
+            block_index_read_ahead(&wanted[i].files[wanted[i].at]->index, wanted[i].number, 1);
+        }
+    }
+    int64_t began_ns = are_several ? now_ns() : 0;
+    for (unsigned i = 0; i < n; i++) {
+        begin_row(&wanted[i], may_wait);
+    }
+    rows->has_waited = are_several ? now_ns() - began_ns > DISK_NS : rows->has_waited;
 }
 
 /* False where the row alone does not tell: it is not there, has no value beside it, or is
@@ -124,9 +151,7 @@ static void fetch_from_files(struct rows *rows, struct wanted *wanted, unsigned 
     for (unsigned i = 0; i < n; i++) {
         begin_block(&wanted[i]);
     }
-    for (unsigned i = 0; i < n; i++) {
-        begin_row(&wanted[i], !rows->cursor.must_not_wait);
-    }
+    begin_rows(rows, wanted, n);
     for (unsigned i = 0; i < n; i++) {
         learn(rows, &wanted[i]);
     }

@@ -40,6 +40,7 @@ struct rows {
     struct buffer due_key; /* of the row that was told last */
     struct buffer key;
     struct buffer wanted_keys[ROW_CACHE_FETCH_MAX];
+    bool has_waited;       /* the last rows_fetch() did for the disk, as it seems */
     struct row_list *next; /* what the open transaction has; NULL: none */
 
     pthread_mutex_t

@@ -4,6 +4,8 @@
 #include "base/assert.h"
 #include "node/rows/sorted_file_internal.h"
 
+enum { READ_AHEAD = 16 }; /* blocks, for who goes from row to row */
+
 /* ---- the file ---- */
 
 /* False when it is damaged, or another file. */
@@ -298,6 +300,9 @@ enum error_code sorted_next(struct sorted_cursor *cursor, struct error *error) {
     if (cursor->number == cursor->file->about.blocks) {
         cursor->at++;
         return ERROR_NONE;
+    }
+    if (cursor->number % READ_AHEAD == 0) {
+        block_index_read_ahead(&cursor->file->index, cursor->number + 1, 2 * READ_AHEAD);
     }
     return sorted_go(cursor, cursor->number + 1, 0, error);
 }
