@@ -257,7 +257,6 @@ class ArchiveTest(Archives):
         node = self.restore(cluster, conf, "latest")
         self.assertEqual(counter.wrong(node, time.time(), 0), [])
 
-    @quick
     def test_an_archive_begins_and_is_given_up(self) -> None:
         cluster = self.start_cluster(1, shards=1)
         place = os.path.join(cluster.directory, "place")
@@ -331,7 +330,6 @@ class ArchiveTest(Archives):
             for i in range(mebibytes):
                 client.pipeline([("SET", f"{i}-{k}", b"x" * 65000) for k in range(16)])
 
-    @quick
     def test_what_one_node_has_no_more_comes_from_another(self) -> None:
         sizes = {"segment_size": "1MiB", "snapshot_log_bytes": "256KiB", "trailing_entries": 16}
         cluster = self.make_cluster(3, shards=1, **sizes)
@@ -362,7 +360,6 @@ class ArchiveTest(Archives):
         with self.restore(cluster, place, "latest").client("much") as client:
             self.assertEqual(client.call("DBSIZE"), 128)
 
-    @quick
     def test_an_archive_that_ends_early_promises_no_more(self) -> None:
         """A place that is full has the first of many writes. That shows, and the moment after them
         cannot be restored."""
@@ -442,7 +439,6 @@ class ArchiveTest(Archives):
         self.succeeds(cluster, "backup", "--forget", conf)
         self.wait_backups(place, 1)
 
-    @quick
     @long
     def test_the_log_waits_while_the_place_is_away(self) -> None:
         """Over a restart, too. When it has waited for too much, that is told."""

@@ -198,7 +198,6 @@ class ClientLibraryTest(ClusterTest):
         # By the client's thread it would be 0.6.
         self.assertGreater(float(re.search(r"GET: ([\d.]+)", output)[1]), 0.8, output)
 
-    @quick
     def test_without_a_majority_the_missing_leader_is_told(self):
         done, no_leader = (0, 0), (14, 14)
         cluster = self.start_cluster()

@@ -77,7 +77,6 @@ class HealthTest(ClusterTest):
             node.port = ports[node]
         return cluster.start()
 
-    @quick
     @asan
     def test_through_a_tunnel_to_one_node(self):
         cluster = self.start_behind_tunnel(shards=3)

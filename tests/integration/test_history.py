@@ -96,7 +96,6 @@ class HistoryTest(ClusterTest):
         os.unlink(path)
         os.mkdir(path)
 
-    @quick
     def test_it_goes_on_while_the_disk_is_full(self):
         """That hour is the one to be looked at."""
         if SmallDisk.why_not():

@@ -274,7 +274,6 @@ class MembersTest(ClusterTest):
 class MembersByCommandLineTest(CommandLineTest):
     """invoke-kv cluster ..."""
 
-    @quick
     @asan
     def test_grow_replace_shrink_and_move(self):
         cluster = self.start_cluster(shards=3)

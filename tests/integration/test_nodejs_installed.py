@@ -112,7 +112,6 @@ class Installed(ClusterTest):
 
 
 class NodePackageInstalled(Installed):
-    @quick
     def test_without_compiler(self):
         """By the npm that is here. startLocal's own tests run there, too."""
         tarball = pack("linux-x64")

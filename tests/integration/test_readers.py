@@ -94,7 +94,6 @@ class ReadersTest(CommandLineTest):
     def led_by_leader(self, cluster):
         return [str(cluster.leader_of().led_shards()[0])]
 
-    @quick
     def test_a_voter_does_not_become_one_by_its_file(self):
         cluster = self.start_cluster(shards=1)
         third = cluster[3]
@@ -128,7 +127,6 @@ class ReadersTest(CommandLineTest):
         self.assertIn("has copies", self.succeeds(cluster, "cluster", "add", "4"))
         self.assertEqual(cluster[4].call("GET", "a"), b"1")
 
-    @quick
     def test_a_reader_becomes_a_voter(self):
         cluster = self.start_cluster(shards=2)
         reader = self.add_reader(cluster)
@@ -154,7 +152,6 @@ class ReadersTest(CommandLineTest):
         self.assertEqual(status, 1)
         self.assertIn("node 2 is a reader", err)
 
-    @quick
     def test_a_backup_is_restored_beside_it(self):
         cluster = self.start_cluster(shards=2)
         cluster[1].call("SET", "a", "1")

@@ -217,7 +217,6 @@ class ClientsTest(ClusterTest):
         self.assertEqual(self.shown_serial(), new)
         self.assertTrue(os.path.exists(certificate))
 
-    @quick
     @asan
     def test_half_open_handshakes_are_bounded(self):
         """At most a quarter of max_connections, and at least 64."""

@@ -62,3 +62,4 @@ add_test(NAME sim/regressions
 add_test(NAME sim/scenarios COMMAND sim --scenarios)
 set_tests_properties(sim/replay sim/regressions sim/scenarios PROPERTIES TIMEOUT 900 ENVIRONMENT
                      "ASAN_OPTIONS=detect_leaks=0:detect_stack_use_after_return=0")
+set_tests_properties(sim/replay sim/regressions PROPERTIES LABELS long)

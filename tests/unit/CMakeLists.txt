@@ -41,6 +41,8 @@ foreach(source ${UNIT_TESTS} base process)
     set_tests_properties(unit/${name} PROPERTIES LABELS one-thread)
   endif()
 endforeach()
+# For scripts/test --full.
+set_property(TEST unit/machine_replace APPEND PROPERTY LABELS long)
 
 # What commands answer, in one process: tests/conversations.
 add_executable(conversation_server ${PROJECT_SOURCE_DIR}/tests/conversations/server.c)
