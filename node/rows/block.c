@@ -218,7 +218,7 @@ static bool lay_out(struct block *block, uint64_t salt, struct slice bytes) {
     block->offsets = reader_take(&reader, (size_t)n * OFFSET_SIZE).data;
     block->common = reader_take(&reader, get_varint(&reader));
     block->rows = reader.rest;
-    block->n = reader.failed ? 0 : n;
+    block->n = reader.failed || block->tags == NULL || block->offsets == NULL ? 0 : n;
     return block->n > 0;
 }
 

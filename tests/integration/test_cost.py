@@ -94,8 +94,8 @@ class CostTest(ClusterTest):
 
     def test_idle_shards_add_nothing_to_a_request(self):
         """With the defaults of memory, too."""
-        clusters = {shards: self.make_cluster(1, **{**CALM, "shards": shards}) for shards in (1, 64)}
-        counters = {shards: Instructions(clusters[shards][1], Options.binary) for shards in clusters}
+        clusters = {n: self.make_cluster(1, **{**CALM, "shards": n}) for n in (1, 64)}
+        counters = {n: Instructions(clusters[n][1], Options.binary) for n in clusters}
 
         def cost_of_get(shards):
             with clusters[shards].leader_of().client() as client:
