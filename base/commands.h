@@ -123,6 +123,8 @@ COMMAND("cluster|backup", -3, VERB_ADMIN | VERB_OWN, NO_KEYS, SERVER,
         "PROVED begun-s size duration-ms | PLAN newest-s next-s | "
         "TROUBLE BACKUP|ARCHIVE host reason | FORGET",
         "A shard as one file or as its files, in pieces; what is known of backups", RUNS(verb_cluster_backup))
+COMMAND("cluster|drain", 3, VERB_ADMIN | VERB_OWN, NO_KEYS, SERVER, "node-id",
+        "Moves a node's shards to the others, until it is added again", RUNS(verb_cluster_drain))
 COMMAND("cluster|health", 2, VERB_SERVICE | VERB_OWN, NO_KEYS, SERVER, "",
         "What each node last said of itself and of the others", RUNS(verb_cluster_health))
 COMMAND("cluster|help", 2, VERB_FAST, NO_KEYS, SERVER, "", "Lists the subcommands", RUNS(verb_help))
@@ -142,6 +144,8 @@ COMMAND("cluster|members", 2, VERB_ADMIN | VERB_OWN, NO_KEYS, SERVER, "",
 COMMAND("cluster|myid", 2, 0, NO_KEYS, SERVER, "", "This node's id", RUNS(verb_cluster_myid))
 COMMAND("cluster|nodes", 2, 0, NO_KEYS, SERVER, "", "The project's nodes, a line each",
         RUNS(verb_cluster_nodes))
+COMMAND("cluster|plan", 2, VERB_SERVICE | VERB_OWN, NO_KEYS, SERVER, "",
+        "Which nodes have which shards, what moves, and why", RUNS(verb_cluster_plan))
 COMMAND("cluster|rebalance", 2, VERB_ADMIN | VERB_OWN, NO_KEYS, SERVER, "",
         "Hands leaderships back to their preferred nodes", RUNS(verb_cluster_rebalance))
 COMMAND("cluster|redirect", 3, VERB_FAST | VERB_OWN | VERB_CONNECTION, NO_KEYS, SERVER, "ON | OFF",

@@ -10,9 +10,12 @@
 #define GIB (1024 * MIB)
 
 enum {
-    LIMIT_VOTERS = 16,  /* nodes of a cluster that vote, or are to ... */
-    LIMIT_READERS = 32, /* ... and that only hold copies */
-    LIMIT_NODES = LIMIT_VOTERS + LIMIT_READERS,
+    LIMIT_HOLDERS = 100, /* nodes of a cluster that may vote in shards ... */
+    LIMIT_READERS = 32,  /* ... and that only hold copies */
+    LIMIT_NODES = LIMIT_HOLDERS + LIMIT_READERS,
+    LIMIT_VOTERS = 16,      /* of the former, where each of them votes in every shard */
+    LIMIT_REPLICAS_MIN = 3, /* what `replicas` may be: fewer could not lose a node */
+    LIMIT_REPLICAS = 9,
     LIMIT_SHARDS = 64,              /* Raft groups of a cluster */
     LIMIT_PROJECT_NAME = 512,       /* bytes of a project's name ... */
     LIMIT_PROJECT_CHARACTERS = 128, /* ... and its characters */

@@ -3,6 +3,7 @@
 #pragma once
 
 #include <assert.h>
+#include <stdbool.h>
 #include <stdint.h>
 
 #include "base/limits.h"
@@ -20,6 +21,14 @@ static inline void shard_set_add(struct shard_set *set, unsigned shard) {
 
 static inline void shard_set_remove(struct shard_set *set, unsigned shard) {
     set->bits &= ~(UINT64_C(1) << shard);
+}
+
+static inline bool shard_set_has(const struct shard_set *set, unsigned shard) {
+    return (set->bits >> shard & 1) != 0;
+}
+
+static inline unsigned shard_set_count(const struct shard_set *set) {
+    return (unsigned)__builtin_popcountll(set->bits);
 }
 
 /* The first one at or behind `from`; LIMIT_SHARDS: none. */

@@ -7,16 +7,21 @@
 #include "base/mem.h"
 #include "raft/group_internal.h"
 
-struct group_peer *group_peer_of(struct group *group, uint64_t id) {
+static struct group_peer *find_peer(struct group *group, uint64_t id) {
     for (unsigned i = 0; i < group->n_peers; i++) {
         if (group->peers[i].id == id) {
             return &group->peers[i];
         }
     }
-    if (group->n_peers == LIMIT_NODES || id == group->options.self) {
-        return NULL;
+    return NULL;
+}
+
+struct group_peer *group_peer_of(struct group *group, uint64_t id) {
+    struct group_peer *peer = find_peer(group, id);
+    if (peer != NULL || group->n_peers == LIMIT_NODES || id == group->options.self) {
+        return peer;
     }
-    struct group_peer *peer = &group->peers[group->n_peers++];
+    peer = &group->peers[group->n_peers++];
     peer->group = group;
     peer->id = id;
     return peer;
@@ -281,8 +286,8 @@ void group_step(struct group *group, struct raft_event *event) {
     event->time = group->now_ms;
     event->capacity = UINT16_MAX;
     bool elects = event->type == RAFT_START || event->type == RAFT_TIMEOUT;
-    int rv = group->joining && elects ? libraft_step_unseen(&group->raft, event, &update)
-                                      : raft_step(&group->raft, event, &update);
+    int rv = !group_may_stand(group) && elects ? libraft_step_unseen(&group->raft, event, &update)
+                                               : raft_step(&group->raft, event, &update);
     if (rv != 0) {
         bool refused =
             (event->type == RAFT_SUBMIT || event->type == RAFT_TRANSFER) && rv != RAFT_NOMEM;
@@ -306,6 +311,7 @@ void group_step(struct group *group, struct raft_event *event) {
     }
     group->stepping = false;
     note_present(group);
+    group_note_refilled(group);
     feed_configurations(group);
 }
 
@@ -328,7 +334,7 @@ static bool take_clock(struct group *group, struct group_event *event) {
 /* Clocks can wait. */
 static bool has_events(const struct group *group) {
     const struct group_due *due = &group->due;
-    return due->role || due->installed || due->commit || due->reads || due->snapshot_to != 0;
+    return due->role || due->installed || due->commit || due->reads || due->snapshots > 0;
 }
 
 static bool take_flag(bool *flag, enum group_event_kind kind, struct group_event *event) {
@@ -351,19 +357,20 @@ bool group_take(struct group *group, uint64_t now_ms, struct group_event *event)
         take_flag(&due->reads, GROUP_READS_CONFIRMED, event)) {
         return true;
     }
-    if (due->snapshot_to != 0) {
-        unsigned i = (unsigned)__builtin_ctzll(due->snapshot_to);
-        due->snapshot_to &= due->snapshot_to - 1;
-        *event = (struct group_event){.kind = GROUP_SNAPSHOT_NEEDED, .node = group->peers[i].id};
-        return true;
+    for (unsigned i = 0; due->snapshots > 0; i++) {
+        if (take_flag(&group->peers[i].needs_snapshot, GROUP_SNAPSHOT_NEEDED, event)) {
+            event->node = group->peers[i].id;
+            due->snapshots--;
+            return true;
+        }
     }
     return false;
 }
 
 /* --- life ------------------------------------------------------------------------------------- */
 
-struct group *group_new(const struct group_options *options) {
-    struct group *group = mem_zalloc(1, sizeof *group);
+void group_init(struct group *group, const struct group_options *options) {
+    memset(group, 0, sizeof *group);
     group->options = *options;
     group->joining = options->reads_only;
     group->heard_until_ms = UINT64_MAX;
@@ -382,6 +389,11 @@ struct group *group_new(const struct group_options *options) {
     /* Snapshots travel beside libraft; this only says how soon it asks for one again, when its
      * first request came at a bad moment. */
     raft_set_install_snapshot_timeout(&group->raft, 2 * options->election_ms);
+}
+
+struct group *group_new(const struct group_options *options) {
+    struct group *group = mem_alloc(sizeof *group);
+    group_init(group, options);
     return group;
 }
 
@@ -526,7 +538,7 @@ uint64_t group_tick(struct group *group, uint64_t now_ms) {
 
 void group_link_up(struct group *group, uint64_t now_ms, uint64_t node) {
     group_set_now(group, now_ms);
-    struct group_peer *peer = group_peer_of(group, node);
+    struct group_peer *peer = find_peer(group, node);
     if (peer != NULL) {
         /* What was on its way over the old link may be lost: let heartbeats find the gap. */
         group_forget_peer(peer);

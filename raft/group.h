@@ -77,8 +77,9 @@ struct group_options {
     struct log *log;
     unsigned heartbeat_ms;
     unsigned election_ms;
-    bool reads_only; /* this node is a reader: see enum group_peer_role */
-    uint64_t seed;   /* of the election timers' randomness */
+    bool reads_only;           /* this node is a reader: see enum group_peer_role */
+    struct log_position floor; /* see group_vacate() */
+    uint64_t seed;             /* of the election timers' randomness */
     struct group_port port;
     /* It adds itself when anything happens to it. Until then, or until the time that group_tick()
      * has named, there is nothing to take, to flush or to tick. */
@@ -128,6 +129,19 @@ bool group_peer_is_joining(const struct group *group, uint64_t node);
 enum group_peer_role { GROUP_PEER_UNKNOWN, GROUP_PEER_VOTES, GROUP_PEER_READS };
 /* As a node last told this leader; unknown: nothing in this process's life. */
 enum group_peer_role group_peer_role(const struct group *group, uint64_t node);
+
+/* A replica whose node is no member any more gives its log up. Others may still go by an old
+ * configuration in which it votes, and those who committed entries with it count on it to refuse a
+ * candidate that lacks them. So it keeps term and vote, and a *floor*: a committed entry that is no
+ * older than the end of that log. Until its log has that entry again it is *refilling*: it votes
+ * for no candidate whose log ends before the floor, does not stand, and is not made a voter.
+ *
+ * The floor must be durable before, and be in the options at each later start. The group is not
+ * started from here on; `request` completes when the log is empty on the disk. */
+void group_vacate(struct group *group, struct log_position floor, struct log_request *request);
+/* Nothing is under way, and that is such an entry. */
+bool group_may_vacate(const struct group *group, struct log_position floor);
+bool group_is_refilling(const struct group *group);
 
 /* Starts from the log and from what the state machine has applied (index 0: nothing). Where the
  * state machine is ahead of the log (a snapshot was installed and the log's reset was lost in a

@@ -59,15 +59,14 @@ struct group_peer {
     uint64_t followed_ms;     /* when what it answered to was sent, by this node's clock */
     uint64_t told_ms;         /* when an append was last sent */
     uint64_t told_commit;     /* newest committed index that those sent cover */
-    uint64_t promised; /* index up to which it held this leader's log when its link came up */
-    bool disk_low;     /* as the peer last reported */
-    bool joining;      /* likewise */
+    uint64_t promised;   /* index up to which it held this leader's log when its link came up */
+    bool disk_low;       /* as the peer last reported */
+    bool joining;        /* likewise */
+    bool needs_snapshot; /* group_take() has yet to tell it */
     enum group_peer_role role;
     struct group_clock clock; /* as it told it ... */
     uint64_t clock_noted_ms;  /* ... at this time; 0: that was taken */
 };
-
-static_assert(LIMIT_NODES <= 64, "group_due.snapshot_to has a bit per peer");
 
 /* Entries on their way to the disk. */
 struct group_persist {
@@ -95,7 +94,7 @@ struct group_due {
     bool commit;
     bool reads;
     bool installed;
-    uint64_t snapshot_to; /* bit set by index into peers */
+    unsigned snapshots; /* peers that need one */
 };
 
 struct group {
@@ -104,7 +103,8 @@ struct group {
     bool started;
     bool joining; /* does not stand for election yet, see group_begin_joining() */
     bool knows_present;
-    bool stepping; /* raft_step() is not re-entrant */
+    bool refilling; /* likewise, see group_vacate() */
+    bool stepping;  /* raft_step() is not re-entrant */
     uint64_t now_ms;
     uint64_t heard_until_ms; /* see group_heard_until() */
 
@@ -147,7 +147,12 @@ static inline void group_stir(const struct group *group) {
     shard_set_add(group->options.stirred, group->options.number);
 }
 
+static inline bool group_may_stand(const struct group *group) {
+    return !group->joining && !group->refilling;
+}
+
 /* group.c */
+void group_init(struct group *group, const struct group_options *options);
 void group_step(struct group *group, struct raft_event *event);
 struct group_peer *group_peer_of(struct group *group, uint64_t id);
 /* Term and vote, in memory and on their way to the disk. */
@@ -157,6 +162,12 @@ void group_write_vote(struct group *group, uint64_t term, uint64_t voted_for);
 void group_set_now(struct group *group, uint64_t now_ms);
 /* Lowers the election timeout while the leader is known to be gone. */
 void group_set_fast_election(struct group *group, bool fast);
+
+/* group_vacate.c */
+/* The log has the floor, or a snapshot that ends at `covered` has. */
+bool group_has_floor(const struct group *group, uint64_t covered);
+/* Ends the refilling when that is so on the disk. */
+void group_note_refilled(struct group *group);
 
 /* group_state.c */
 /* When a majority of voters, this leader included, was last known to follow, which is when the

@@ -237,6 +237,14 @@ static bool has_lost_entries(const struct group *group, const struct group_peer 
     return quorum_is_reached(n, n_voters);
 }
 
+/* It was told that it is no member, and heard of that only when it was one again. All that it gave
+ * up is committed. */
+static bool has_vacated(const struct group *group, uint64_t node, const struct raft_wire *wire) {
+    return (wire->sender_flags & RAFT_SENDER_REFILLS) != 0 &&
+           wire->term == raft_current_term(&group->raft) && wire->append_result.rejected > 0 &&
+           wire->append_result.last_index < group_match(group, node);
+}
+
 /* As when somebody answers from a newer term. */
 static void step_down(struct group *group, struct raft_message *message) {
     message->type = RAFT_APPEND_ENTRIES_RESULT;
@@ -263,6 +271,10 @@ static void receive_append_result(struct group *group, struct raft_message *mess
         peer->joining = (wire->sender_flags & RAFT_SENDER_JOINING) != 0;
         peer->role =
             (wire->sender_flags & RAFT_SENDER_READER) != 0 ? GROUP_PEER_READS : GROUP_PEER_VOTES;
+    }
+    if (has_vacated(group, message->server_id, wire)) {
+        group_note_snapshot_needed(group, message->server_id);
+        return;
     }
     if (has_lost_entries(group, peer, wire)) {
         make_good(group, peer, message);
@@ -335,6 +347,10 @@ static void deliver_to_voter(struct group *group, struct raft_message *message) 
 
 static void receive_vote(struct group *group, struct raft_message *message,
                          const struct raft_wire *wire) {
+    const struct log_position last = {.index = wire->vote.last_index, .term = wire->vote.last_term};
+    if (log_position_is_before(last, group->options.floor)) {
+        return;
+    }
     message->type = RAFT_REQUEST_VOTE;
     message->request_vote.version = VOTE_VERSION;
     message->request_vote.term = wire->term;
@@ -442,8 +458,8 @@ static bool dispatch(struct group *group, uint64_t from, const struct raft_wire 
         receive_vote_result(group, &raft_message, wire);
         return true;
     case PEER_MESSAGE_TIMEOUT_NOW:
-        if (group->joining) {
-            return true; /* does not stand for election */
+        if (!group_may_stand(group)) {
+            return true;
         }
         raft_message.type = RAFT_TIMEOUT_NOW;
         raft_message.timeout_now.term = wire->term;

@@ -9,7 +9,8 @@
 static uint8_t sender_flags(const struct group *group) {
     const struct group_port *port = &group->options.port;
     unsigned flags = port->disk_low(port->data, group->options.number) ? RAFT_SENDER_DISK_LOW : 0;
-    flags |= group->joining ? RAFT_SENDER_JOINING : 0;
+    flags |= group_may_stand(group) ? 0 : RAFT_SENDER_JOINING;
+    flags |= group->refilling ? RAFT_SENDER_REFILLS : 0;
     flags |= group->options.reads_only ? RAFT_SENDER_READER : 0;
     return (uint8_t)flags;
 }
@@ -430,8 +431,9 @@ static void send_append(struct group *group, const struct raft_message *message)
 
 void group_note_snapshot_needed(struct group *group, uint64_t to) {
     struct group_peer *peer = group_peer_of(group, to);
-    if (peer != NULL) {
-        group->due.snapshot_to |= (uint64_t)1 << (peer - group->peers);
+    if (peer != NULL && !peer->needs_snapshot) {
+        peer->needs_snapshot = true;
+        group->due.snapshots++;
     }
 }
 

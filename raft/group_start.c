@@ -104,7 +104,7 @@ static void open_term_of_lone_voter(struct group *group, struct log_group_state 
             config = slice_make(entry->buf.base, entry->buf.len);
         }
     }
-    if (!group->joining && group_self_votes(group, config, true)) {
+    if (group_may_stand(group) && group_self_votes(group, config, true)) {
         state->term++;
         state->voted_for = group->options.self;
         group_write_vote(group, state->term, state->voted_for);
@@ -151,6 +151,7 @@ enum error_code group_start(struct group *group, uint64_t now_ms, uint64_t appli
         mem_free(entries);
         return code;
     }
+    group->refilling = !group_has_floor(group, applied_index);
     open_term_of_lone_voter(group, &state, config, config_index, entries);
     event.start.term = state.term;
     event.start.voted_for = (raft_id)state.voted_for;

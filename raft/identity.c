@@ -143,6 +143,13 @@ static enum error_code identity_write(const char *dir, const struct identity *id
     if (identity->standing == IDENTITY_JOINING) {
         buffer_put_u64(&bytes, identity->arrived);
     }
+    for (unsigned i = 0; i < LIMIT_SHARDS; i++) {
+        if (identity->floors[i].index > 0) {
+            buffer_put_u32(&bytes, i);
+            buffer_put_u64(&bytes, identity->floors[i].index);
+            buffer_put_u64(&bytes, identity->floors[i].term);
+        }
+    }
     enum error_code code = whole_file_replace(dir, "identity", &bytes, error);
     buffer_free(&bytes);
     return code;
@@ -170,6 +177,19 @@ static enum error_code identity_create(const char *dir, const char *cluster, uin
     return code == ERROR_NONE ? identity_write(dir, identity, error) : code;
 }
 
+/* They stand last. False: malformed. */
+static bool read_floors(struct reader *body, struct identity *identity) {
+    while (!body->failed && body->rest.size > 0) {
+        uint32_t shard = reader_u32(body);
+        if (shard >= identity->n_shards || shard >= LIMIT_SHARDS) {
+            return false;
+        }
+        identity->floors[shard].index = reader_u64(body);
+        identity->floors[shard].term = reader_u64(body);
+    }
+    return reader_done(body);
+}
+
 static enum error_code identity_parse(const char *dir, struct reader *body,
                                       struct identity *identity, struct error *error) {
     identity->n_shards = reader_u32(body);
@@ -180,8 +200,8 @@ static enum error_code identity_parse(const char *dir, struct reader *body,
     uint8_t standing = reader_u8(body);
     identity->standing = (enum identity_standing)standing;
     identity->arrived = standing == IDENTITY_JOINING ? reader_u64(body) : 0;
-    if (!reader_done(body) || standing > IDENTITY_JOINING || cluster.size > IDENTITY_CLUSTER_MAX ||
-        identity->incarnation == 0) {
+    if (!read_floors(body, identity) || standing > IDENTITY_JOINING ||
+        cluster.size > IDENTITY_CLUSTER_MAX || identity->incarnation == 0) {
         return whole_file_malformed(dir, "identity", error);
     }
     memcpy(identity->cluster, cluster.data, cluster.size);
@@ -283,17 +303,22 @@ enum error_code identity_read(const char *dir, struct identity *identity, struct
     return code;
 }
 
+static enum error_code identity_change(const char *dir, struct identity *identity,
+                                       const struct identity *changed, struct error *error) {
+    enum error_code code = identity_write(dir, changed, error);
+    if (code == ERROR_NONE) {
+        *identity = *changed;
+    }
+    return code;
+}
+
 enum error_code identity_join(const char *dir, struct identity *identity, uint64_t cluster_id,
                               enum identity_standing standing, struct error *error) {
     struct identity changed = *identity;
     changed.cluster_id = cluster_id;
     changed.standing = standing;
     changed.arrived = 0;
-    enum error_code code = identity_write(dir, &changed, error);
-    if (code == ERROR_NONE) {
-        *identity = changed;
-    }
-    return code;
+    return identity_change(dir, identity, &changed, error);
 }
 
 enum error_code identity_arrive(const char *dir, struct identity *identity, uint64_t shards,
@@ -305,11 +330,15 @@ enum error_code identity_arrive(const char *dir, struct identity *identity, uint
         changed.standing = IDENTITY_MEMBER;
         changed.arrived = 0;
     }
-    enum error_code code = identity_write(dir, &changed, error);
-    if (code == ERROR_NONE) {
-        *identity = changed;
-    }
-    return code;
+    return identity_change(dir, identity, &changed, error);
+}
+
+enum error_code identity_set_floor(const char *dir, struct identity *identity, unsigned shard,
+                                   struct log_position floor, struct error *error) {
+    struct identity changed = *identity;
+    ASSERT(shard < identity->n_shards && !log_position_is_before(floor, identity->floors[shard]));
+    changed.floors[shard] = floor;
+    return identity_change(dir, identity, &changed, error);
 }
 
 enum error_code identity_boot(const char *dir, struct identity *identity, struct error *error) {

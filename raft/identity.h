@@ -9,7 +9,8 @@
  *
  *   identity  "IKVIDENT"  version u32  shards u32  node id u64  incarnation u64
  *             cluster name: size u32, bytes  cluster id u64  standing u8
- *             of a joining replica: arrived u64                                       CRC-32C u32
+ *             of a joining replica: arrived u64
+ *             of each shard that has a floor: shard u32  index u64  term u64          CRC-32C u32
  *   boot      "IKVBOOT\n" version u32  incarnation u64  boot u64   CRC-32C u32
  *   peers     "IKVPEERS"  version u32  incarnation u64  count u32
  *             count times (node id u64, incarnation u64)          CRC-32C u32
@@ -24,6 +25,7 @@
 
 #include "base/error.h"
 #include "base/limits.h"
+#include "raft/log.h"
 
 enum { IDENTITY_CLUSTER_MAX = 128 };
 
@@ -42,6 +44,8 @@ struct identity {
     uint64_t cluster_id;
     enum identity_standing standing;
     uint64_t arrived; /* of a joining replica: bit by shard, its present is known */
+    /* Of shards that it has given up: see group_vacate(). */
+    struct log_position floors[LIMIT_SHARDS];
     unsigned n_shards;
     uint64_t boot; /* completed starts so far, see identity_boot(); 0: the node never ran */
 };
@@ -70,6 +74,11 @@ enum error_code identity_join(const char *dir, struct identity *identity, uint64
  * it returns ERROR_NONE, else nothing has changed. */
 enum error_code identity_arrive(const char *dir, struct identity *identity, uint64_t shards,
                                 struct error *error);
+
+/* The shard's replica is about to be emptied. Durable when it returns ERROR_NONE, else nothing has
+ * changed. */
+enum error_code identity_set_floor(const char *dir, struct identity *identity, unsigned shard,
+                                   struct log_position floor, struct error *error);
 
 /* Increments the boot counter durably and stores the new value, which no earlier start had, in
  * identity->boot. Call it after log_open(): `boot > 0` then means that the log exists, which is

@@ -44,6 +44,17 @@ struct log_entry {
     struct payload *payload; /* never NULL, may have size 0 */
 };
 
+/* An entry of a group's log; index 0: none. */
+struct log_position {
+    uint64_t index;
+    uint64_t term;
+};
+
+/* As elections compare the ends of logs. */
+static inline bool log_position_is_before(struct log_position a, struct log_position b) {
+    return a.term != b.term ? a.term < b.term : a.index < b.index;
+}
+
 /* What recovery found for a group. first == last + 1 when the group has no entries; then `first -
  * 1` and `base_term` are where its log was cut or reset (0 and 0 when it never had any). */
 struct log_group_state {
@@ -94,7 +105,7 @@ void log_set_vote(struct log *log, unsigned group, uint64_t term, uint64_t voted
                   struct log_request *request);
 
 /* After a snapshot was installed: forgets every entry of the group; its log goes on after `index`,
- * whose entry had `term`. */
+ * whose entry had `term`. With 0 and 0 it begins anew; term and vote stay. */
 void log_reset(struct log *log, unsigned group, uint64_t index, uint64_t term,
                struct log_request *request);
 

@@ -2,7 +2,8 @@
 
 #include <stddef.h>
 
-bool rescue_log_fits(const struct log *log, unsigned number, uint64_t applied_index,
+/* Whether the log can go on from what the state machine has applied. */
+static bool log_fits(const struct log *log, unsigned number, uint64_t applied_index,
                      uint64_t applied_term) {
     uint64_t term = 0;
     enum log_entry_kind kind;
@@ -23,7 +24,7 @@ void rescue_reconcile(struct log *log, unsigned group, uint64_t applied_index,
     if (state.term < applied_term) {
         log_set_vote(log, group, applied_term, 0, NULL);
     }
-    if (!rescue_log_fits(log, group, applied_index, applied_term)) {
+    if (!log_fits(log, group, applied_index, applied_term)) {
         log_reset(log, group, applied_index, applied_term, NULL);
     }
 }

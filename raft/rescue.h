@@ -4,11 +4,6 @@
 
 #include "raft/log.h"
 
-/* Whether the log can go on from what the state machine has applied. Otherwise group_start() resets
- * it behind that, which must be durable by then. */
-bool rescue_log_fits(const struct log *log, unsigned number, uint64_t applied_index,
-                     uint64_t applied_term);
-
 /* Where the state machine is ahead of the log, or the log contradicts what was applied (and thus
  * committed), the snapshot that the state machine is replaces the log; it has to be on disk by
  * then. Index 0: nothing is there to be ahead. */

@@ -30,7 +30,8 @@ struct sender {
     uint64_t acked_bytes;
     struct payload *chunk; /* read, not yet sent */
     uint64_t heard_ms;
-    enum error_code code; /* how it ended */
+    uint64_t read_after_us; /* the pace of the source */
+    enum error_code code;   /* how it ended */
     char reason[ERROR_MESSAGE_SIZE];
 
     /* The read under way; while `reading`, these belong to the thread pool. */
@@ -100,6 +101,19 @@ static uint64_t next_chunk_size(const struct sender *sender) {
     return left < SNAPSHOT_CHUNK ? left : SNAPSHOT_CHUNK;
 }
 
+/* Time that was not used counts for a tick, no longer: there is no burst behind a pause. */
+static bool keeps_pace(struct sender *sender) {
+    uint64_t now_us = uv_now(sender->streams->loop) * 1000;
+    if (sender->source.bytes_per_s == 0 || now_us < sender->read_after_us) {
+        return sender->source.bytes_per_s == 0;
+    }
+    uint64_t unused_us = now_us - sender->read_after_us;
+    unused_us = unused_us < SNAPSHOT_TICK_MS * 1000 ? unused_us : SNAPSHOT_TICK_MS * 1000;
+    sender->read_after_us =
+        now_us - unused_us + next_chunk_size(sender) * 1000000 / sender->source.bytes_per_s;
+    return true;
+}
+
 static void start_read(struct sender *sender) {
     sender->reading = true;
     sender->buffer = payload_new((size_t)next_chunk_size(sender));
@@ -144,7 +158,8 @@ static void pump_chunks(struct sender *sender) {
         return;
     }
     uint64_t unacked = sender->read_bytes - sender->acked_bytes;
-    if (unacked + next_chunk_size(sender) <= (uint64_t)SNAPSHOT_WINDOW * SNAPSHOT_CHUNK) {
+    if (unacked + next_chunk_size(sender) <= (uint64_t)SNAPSHOT_WINDOW * SNAPSHOT_CHUNK &&
+        keeps_pace(sender)) {
         start_read(sender);
     }
 }

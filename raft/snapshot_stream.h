@@ -40,6 +40,7 @@ struct snapshot_source {
     enum error_code (*read)(void *data, uint64_t offset, uint8_t *bytes, size_t size,
                             struct error *error);
     void (*close)(void *data); /* on the loop, before on_sent */
+    uint64_t bytes_per_s;      /* at most, and SNAPSHOT_CHUNK or more; 0: as fast as it goes */
 };
 
 struct snapshot_callbacks {

@@ -126,6 +126,15 @@ void verb_cluster_replace(struct call *call) {
     change_of_node(call, CLUSTER_REPLACE);
 }
 
+void verb_cluster_drain(struct call *call) {
+    change_of_node(call, CLUSTER_DRAIN);
+}
+
+void verb_cluster_plan(struct call *call) {
+    const struct session_port *port = &call->session->host->port;
+    port->write_plan(port->data, call_reply(call), call_version(call));
+}
+
 void verb_cluster_rebalance(struct call *call) {
     give_change(call, CLUSTER_REBALANCE, 0, 0);
 }

@@ -95,26 +95,41 @@ static void release(struct call_step *base) {
     buffer_free(&step->names);
 }
 
+static bool has_token(const struct session *session) {
+    return session->access.role == ROLE_TOKEN;
+}
+
+/* Any read will do: it is refused without a good token, and waits for a feed that is far. */
+static void prepare_question(const struct session *session, struct feed_step *step) {
+    const struct command command = {.kind = COMMAND_DBSIZE,
+                                    .project = session_project(session),
+                                    .token = session_access_token(&session->access)};
+    step->base.is_local = step->base.needs_feed;
+    step->since = has_token(session) ? subscriptions_index(session) : SUBSCRIPTIONS_NOW;
+    call_step_prepare(&step->base, session, &command, NULL, 0);
+}
+
 static bool allowed(struct call_step *base, struct session *session, const struct result *result,
                     struct buffer *out) {
     if (result->kind == RESULT_ERROR) {
+        return false;
+    }
+    if (base->needs_feed && has_token(session) && subscriptions_are_served(session)) {
+        base->needs_feed = false; /* now there is an index to note before the token is checked */
+        base->again = true;
+        prepare_question(session, (struct feed_step *)base);
         return false;
     }
     begin(session, (struct feed_step *)base, out);
     return true;
 }
 
-/* Any read will do: it is refused without a good token. */
 static void ask(struct call *call, struct feed_step *step) {
-    const struct session *session = call->session;
-    const struct command command = {.kind = COMMAND_DBSIZE,
-                                    .project = session_project(session),
-                                    .token = session_access_token(&session->access)};
-    step->since = subscriptions_index(session);
     step->base.done = allowed;
     step->base.release = release;
     step->base.blocks = true;
-    call_step_prepare(&step->base, session, &command, NULL, 0);
+    step->base.needs_feed = subscriptions_are_far(call->session);
+    prepare_question(call->session, step);
     call_submit_step(call, &step->base);
 }
 
@@ -126,7 +141,7 @@ static void ask_or_begin(struct call *call, const struct feed_step *wanted, unsi
     for (unsigned i = 0; i < n; i++) {
         buffer_put_bytes(&step->names, call->argv[1 + i]);
     }
-    if (call->session->access.role == ROLE_TOKEN) {
+    if (has_token(call->session) || subscriptions_are_far(call->session)) {
         ask(call, step);
         return;
     }

@@ -60,6 +60,9 @@ static void write_replication(struct buffer *out, const struct status *status) {
 static void write_cluster(struct buffer *out, const struct status *status) {
     char address[CONFIG_HOST_SIZE + 8];
     buffer_printf(out, "cluster_enabled:1\r\ncluster_name:%s\r\n", status->cluster);
+    if (status->zone[0] != '\0') {
+        buffer_printf(out, "zone:%s\r\n", status->zone);
+    }
     buffer_printf(out, "feature_level_rises_in_ms:%" PRId64 "\r\n", status->level_rises_ms);
     for (unsigned i = 0; i < status->n_nodes; i++) {
         const struct status_node *node = &status->nodes[i];

@@ -216,7 +216,7 @@ static enum error_code refuse_range(struct error *error, enum config_key key, st
     return refuse(error, key, value, reason);
 }
 
-static bool parse_name(struct slice value, char *field) {
+bool config_parse_name(struct slice value, char *field) {
     if (value.size < 1 || value.size >= CONFIG_NAME_SIZE) {
         return false;
     }
@@ -331,10 +331,10 @@ static enum error_code set_node(struct config *config, struct slice value, unsig
             return refuse(error, CONFIG_KEY_node, value, reason);
         }
     }
-    unsigned most = node.role == CONFIG_ROLE_READER ? LIMIT_READERS : LIMIT_VOTERS;
+    unsigned most = node.role == CONFIG_ROLE_READER ? LIMIT_READERS : LIMIT_HOLDERS;
     if (config_count_nodes(config, node.role) == most) {
         snprintf(reason, sizeof reason, "a cluster has at most %d nodes that vote, and %d readers",
-                 LIMIT_VOTERS, LIMIT_READERS);
+                 LIMIT_HOLDERS, LIMIT_READERS);
         return refuse(error, CONFIG_KEY_node, value, reason);
     }
     config->line_of_node[config->n_nodes] = line;
@@ -365,7 +365,7 @@ static bool set_field(struct config *config, const struct key_spec *spec, struct
     uint64_t number;
     switch (spec->kind) {
     case VALUE_NAME:
-        return parse_name(value, field);
+        return config_parse_name(value, field);
     case VALUE_PATH:
         return parse_path(value, field);
     case VALUE_ADDRESS:

@@ -128,6 +128,9 @@ enum error_code config_check_data_dir(const struct config *config, struct error 
  * does. */
 void config_warn_of_names(const struct config *config);
 
+/* A name of a cluster or a zone, into CONFIG_NAME_SIZE bytes; false: it is none. */
+bool config_parse_name(struct slice value, char *field);
+
 /* Of that role, by the `node` lines. */
 unsigned config_count_nodes(const struct config *config, enum config_role role);
 /* The node of that id, or NULL. */

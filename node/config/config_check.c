@@ -239,6 +239,25 @@ static enum error_code check_role(struct config *config, struct error *error) {
     return ERROR_NONE;
 }
 
+static enum error_code check_replicas(const struct config *config, struct error *error) {
+    unsigned n = config_count_nodes(config, CONFIG_ROLE_VOTER);
+    if (config->replicas > 0 && config->replicas < LIMIT_REPLICAS_MIN) {
+        error_set(error, ERROR_INVALID,
+                  "replicas = '%u': a shard with so few stops when one node does; expected %d to "
+                  "%d, or 0 for all nodes",
+                  config->replicas, LIMIT_REPLICAS_MIN, LIMIT_REPLICAS);
+        return wrap_place(config, CONFIG_KEY_replicas, error);
+    }
+    if (config->replicas == 0 && n > LIMIT_VOTERS) {
+        error_set(error, ERROR_INVALID,
+                  "%u `node` lines that are no readers: at most %d nodes vote in every shard; set "
+                  "replicas = 3",
+                  n, LIMIT_VOTERS);
+        return wrap_place(config, CONFIG_KEY_replicas, error);
+    }
+    return ERROR_NONE;
+}
+
 enum error_code config_finish(struct config *config, struct error *error) {
     enum error_code code = check_required(config, error);
     if (code != ERROR_NONE) {
@@ -270,6 +289,7 @@ enum error_code config_finish(struct config *config, struct error *error) {
         return wrap_place(config, CONFIG_KEY_feed_history, error);
     }
     enum error_code checked = check_role(config, error);
+    checked = checked == ERROR_NONE ? check_replicas(config, error) : checked;
     checked = checked == ERROR_NONE ? check_auth(config, error) : checked;
     checked = checked == ERROR_NONE ? check_memory(config, error) : checked;
     checked = checked == ERROR_NONE ? check_tls(config, error) : checked;

@@ -2,6 +2,7 @@
 
 #include "base/assert.h"
 #include "base/fair_share.h"
+#include "base/limits.h"
 #include "node/machine/projects.h"
 
 enum { RECORD_INDEX = 0x80, RECORD_PROJECT = 0x81 };
@@ -22,12 +23,16 @@ static void put_index(struct machine_events *events) {
     events->told_index = events->index;
 }
 
+void machine_event_put_project(struct buffer *bytes, struct slice name) {
+    buffer_put_u8(bytes, RECORD_PROJECT);
+    buffer_put_u16(bytes, (uint16_t)name.size);
+    buffer_append_slice(bytes, name);
+}
+
 static void put_project(struct machine_events *events, struct slice name) {
-    buffer_put_u8(&events->bytes, RECORD_PROJECT);
-    buffer_put_u16(&events->bytes, (uint16_t)name.size);
-    events->project_at = events->bytes.size;
+    events->project_at = events->bytes.size + PROJECT_HEADER_SIZE;
     events->project_size = name.size;
-    buffer_append_slice(&events->bytes, name);
+    machine_event_put_project(&events->bytes, name);
 }
 
 /* By its name: an id could be used again. */
@@ -139,4 +144,27 @@ bool machine_event_next(struct slice bytes, struct machine_event_cursor *cursor,
         }
     }
     return false;
+}
+
+bool machine_events_are_sound(struct slice bytes, uint64_t last) {
+    struct reader reader = reader_make(bytes);
+    uint64_t index = 0;
+    bool has_project = false;
+    while (reader.rest.size > 0 && !reader.failed) {
+        uint8_t kind = reader_u8(&reader);
+        if (kind == RECORD_INDEX) {
+            index = reader_u64(&reader);
+            continue;
+        }
+        if (kind == RECORD_PROJECT) {
+            has_project = reader_take(&reader, reader_u16(&reader)).size <= LIMIT_PROJECT_NAME;
+            continue;
+        }
+        size_t size = reader_bytes(&reader).size;
+        if (kind < MACHINE_EVENT_SET || kind > MACHINE_EVENT_SET_TIMED || !has_project ||
+            index == 0 || index > last || (kind == MACHINE_EVENT_REVOKED && size != sizeof index)) {
+            return false;
+        }
+    }
+    return reader_done(&reader);
 }

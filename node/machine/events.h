@@ -10,7 +10,7 @@
  *     u8   kind, u32+ key         an event
  *
  * They begin with an index and a project; an index begins when its first event does. So whole
- * sequences can be put behind one another. They never leave the process. */
+ * sequences can be put behind one another. They go to nodes without a replica, and to no disk. */
 #pragma once
 
 #include <stdbool.h>
@@ -83,3 +83,7 @@ bool machine_event_next(struct slice bytes, struct machine_event_cursor *cursor,
 /* Puts the event behind others of the same project, whose name the bytes do not tell; with its
  * index, unless the one before has the same. */
 void machine_event_copy(struct buffer *bytes, const struct machine_event *event, bool with_index);
+/* Says whose the events are that are put behind. */
+void machine_event_put_project(struct buffer *bytes, struct slice name);
+/* Whether bytes of another node are such a sequence, with no event behind the entry `last`. */
+bool machine_events_are_sound(struct slice bytes, uint64_t last);

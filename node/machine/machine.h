@@ -219,6 +219,12 @@ enum error_code machine_verify(const struct machine_options *options, bool recou
 enum error_code machine_replace(const struct machine_options *options, const char *staged,
                                 struct error *error);
 
+/* Removes the closed database at `options->path`. Its files with rows get the names of one at
+ * `leftovers`, for the caller to remove. After a crash the next machine_open() finds it whole, or
+ * makes an empty one. */
+enum error_code machine_remove(const struct machine_options *options, const char *leftovers,
+                               struct error *error);
+
 /* Makes the closed database at `options->path` the beginning of a new cluster: the name becomes
  * `options->cluster`, the Raft configuration `config`, as of its last entry. Durable on success. */
 enum error_code machine_adopt(const struct machine_options *options, struct slice config,

@@ -208,6 +208,15 @@ static enum error_code rename_durably(const char *from, const char *to, struct e
     return code == ERROR_NONE ? files_sync_directory_of(to, error) : code;
 }
 
+static enum error_code remove_journals(const char *path, struct error *error) {
+    static const char *const suffixes[] = {"-wal", "-shm", "-journal"};
+    enum error_code code = ERROR_NONE;
+    for (size_t i = 0; i < sizeof(suffixes) / sizeof(suffixes[0]) && code == ERROR_NONE; i++) {
+        code = remove_durably(path, suffixes[i], error);
+    }
+    return code;
+}
+
 /* Files with rows are the old ones for as long as the old database is there, and received ones
  * after that. Its WAL goes behind it: without that it may be damaged, and beside the new file it
  * would be replayed into it. */
@@ -218,10 +227,7 @@ static enum error_code put_in_place(const char *received, const char *path, stru
         code = code == ERROR_NONE ? files_sync_directory_of(path, error) : code;
         code = code == ERROR_NONE ? remove_durably(path, "", error) : code;
     }
-    static const char *const suffixes[] = {"-wal", "-shm", "-journal"};
-    for (size_t i = 0; i < sizeof(suffixes) / sizeof(suffixes[0]) && code == ERROR_NONE; i++) {
-        code = remove_durably(path, suffixes[i], error);
-    }
+    code = code == ERROR_NONE ? remove_journals(path, error) : code;
     code = code == ERROR_NONE ? rows_move_files(received, path, error) : code;
     return code == ERROR_NONE ? rename_durably(received, path, error) : code;
 }
@@ -295,6 +301,15 @@ enum error_code machine_finish_replacement(const struct machine_options *options
     code = code == ERROR_NONE ? rows_remove_files(received, error) : code;
     mem_free(received);
     return code;
+}
+
+/* Without the database nothing else counts: SQLite drops a WAL beside a new one, and files with
+ * rows that no list names go when it is opened. */
+enum error_code machine_remove(const struct machine_options *options, const char *leftovers,
+                               struct error *error) {
+    enum error_code code = remove_durably(options->path, "", error);
+    code = code == ERROR_NONE ? remove_journals(options->path, error) : code;
+    return code == ERROR_NONE ? rows_move_files(options->path, leftovers, error) : code;
 }
 
 /* ---- the beginning of another cluster ---- */

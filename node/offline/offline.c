@@ -24,6 +24,7 @@
 #include "node/process/release.h"
 #include "node/rows/files.h"
 #include "node/server/cluster.h"
+#include "node/server/places.h"
 #include "raft/rescue.h"
 
 enum { PATH_SIZE = CONFIG_PATH_SIZE + 128, DONE = 0, NOT_DONE = 1, DAMAGED = 2, CACHE = 16 << 20 };
@@ -117,6 +118,19 @@ static enum error_code check_shard(const char *backup_dir, const struct backup_m
                 : error_set(error, ERROR_CORRUPT, "%s is not what the manifest describes", path);
 }
 
+/* With `replicas` a node begins with its share of the shards. */
+static struct shard_set share_of(const struct config *config) {
+    struct shard_set share = {0};
+    for (unsigned i = 0; i < config->shards; i++) {
+        bool is_held;
+        payload_unref(server_restored_config(config, i, &is_held));
+        if (is_held) {
+            shard_set_add(&share, i);
+        }
+    }
+    return share;
+}
+
 static enum error_code check_backup(const char *backup_dir, const struct config *config,
                                     struct backup_manifest *manifest, struct error *error) {
     enum error_code code = backup_read_manifest(backup_dir, manifest, error);
@@ -125,8 +139,9 @@ static enum error_code check_backup(const char *backup_dir, const struct config 
                          "the backup has %u shards, the configuration %u: the number cannot change",
                          manifest->n_shards, config->shards);
     }
-    for (unsigned i = 0; i < manifest->n_shards && code == ERROR_NONE; i++) {
-        code = check_shard(backup_dir, manifest, i, error);
+    const struct shard_set share = share_of(config);
+    SHARD_SET_EACH (i, &share) {
+        code = code == ERROR_NONE ? check_shard(backup_dir, manifest, i, error) : code;
     }
     /* A backup knows its release, unlike a database. */
     return code == ERROR_VERSION && manifest->release[0] != '\0'
@@ -157,7 +172,9 @@ static enum error_code place_parts(const char *backup_dir, bool moves, const str
 /* Each shard begins with the configuration of the new cluster, as of its last entry. */
 static enum error_code place_shard(const char *backup_dir, bool moves, const struct config *config,
                                    const struct backup_shard *described, unsigned shard,
-                                   struct slice members, struct error *error) {
+                                   struct error *error) {
+    bool is_held;
+    struct payload *members = server_restored_config(config, shard, &is_held);
     char from[PATH_SIZE];
     char unfinished[PATH_SIZE];
     char path[PATH_SIZE];
@@ -172,7 +189,8 @@ static enum error_code place_shard(const char *backup_dir, bool moves, const str
                                       .level_max = release_level()};
     enum error_code code = place_parts(backup_dir, moves, config, described, error);
     code = code == ERROR_NONE ? place_file(from, moves, unfinished, error) : code;
-    code = code == ERROR_NONE ? machine_adopt(&options, members, error) : code;
+    code = code == ERROR_NONE ? machine_adopt(&options, payload_slice(members), error) : code;
+    payload_unref(members);
     code = code == ERROR_NONE ? files_rename(unfinished, path, error) : code;
     return code == ERROR_NONE ? files_sync_directory_of(path, error) : code;
 }
@@ -200,7 +218,8 @@ static enum error_code begin_logs(const struct config *config,
     if (code != ERROR_NONE) {
         return code;
     }
-    for (unsigned i = 0; i < manifest->n_shards; i++) {
+    const struct shard_set share = share_of(config);
+    SHARD_SET_EACH (i, &share) {
         rescue_reconcile(tool.log, i, manifest->shards[i].index, manifest->shards[i].term);
     }
     struct log_group_state state = log_state(tool.log, 0);
@@ -231,8 +250,11 @@ static enum error_code restore(const char *backup_dir, bool moves, const struct 
     struct identity identity;
     enum error_code code = identity_open(config->data_dir, config->cluster, config->node_id,
                                          config->shards, &identity, error);
-    for (unsigned i = 0; i < manifest->n_shards && code == ERROR_NONE; i++) {
-        code = place_shard(backup_dir, moves, config, &manifest->shards[i], i, members, error);
+    const struct shard_set share = share_of(config);
+    SHARD_SET_EACH (i, &share) {
+        code = code == ERROR_NONE
+                   ? place_shard(backup_dir, moves, config, &manifest->shards[i], i, error)
+                   : code;
         if (code == ERROR_NONE) {
             printf("shard %u: %" PRIu64 " keys as of entry %" PRIu64 "\n", i,
                    manifest->shards[i].keys, manifest->shards[i].index);
@@ -283,7 +305,8 @@ int offline_restore(const struct source_wish *wish, const struct config *config)
     code = code == ERROR_NONE ? check_backup(dir, config, manifest, &error) : code;
     code = code == ERROR_NONE && lock < 0 ? lock_empty(config, &lock, &error) : code;
     if (code == ERROR_NONE) {
-        struct payload *members = server_initial_config(config);
+        bool is_held;
+        struct payload *members = server_restored_config(config, 0, &is_held);
         code = restore(dir, !is_backup, config, manifest, payload_slice(members), &error);
         payload_unref(members);
     }
@@ -309,8 +332,9 @@ int offline_restore(const struct source_wish *wish, const struct config *config)
 /* --- recover ---------------------------------------------------------------------------------- */
 
 static enum error_code recover_shard(struct log_tool *tool, const struct config *config,
-                                     unsigned shard, struct payload *alone,
-                                     struct log_request *request, struct error *error) {
+                                     unsigned shard, struct log_position floor,
+                                     struct payload *alone, struct log_request *request,
+                                     struct error *error) {
     char path[PATH_SIZE];
     struct machine *machine = NULL;
     shard_path(path, config->data_dir, shard);
@@ -331,11 +355,14 @@ static enum error_code recover_shard(struct log_tool *tool, const struct config 
     }
     rescue_reconcile(tool->log, shard, state.applied_index, state.applied_term);
     struct log_group_state log = log_state(tool->log, shard);
-    if (log.last == 0 || log.first > state.applied_index + 1) {
-        return error_set(error, ERROR_CORRUPT,
-                         "shard %u is not whole on this node (state at entry %" PRIu64
-                         ", log from %" PRIu64 " to %" PRIu64 "): recover from another one",
-                         shard, state.applied_index, log.first, log.last);
+    if (log.last == 0 || log.last < floor.index || log.first > state.applied_index + 1) {
+        return error_set(
+            error, ERROR_CORRUPT,
+            "shard %u is not whole on this node (state at entry %" PRIu64 ", log from %" PRIu64
+            " to %" PRIu64
+            "): recover from another one; with `replicas` only a reader has all shards, "
+            "else restore a backup",
+            shard, state.applied_index, log.first, log.last);
     }
     rescue_take_over(tool->log, shard, config->node_id, alone, request);
     printf("shard %u: up to entry %" PRIu64 " of term %" PRIu64 "\n", shard, log.last, log.term);
@@ -356,7 +383,8 @@ static enum error_code recover_log(const struct config *config, const struct ide
     struct payload *alone = group_encode_config(&server, 1);
     for (unsigned i = 0; i < config->shards && code == ERROR_NONE; i++) {
         bool last = i + 1 == config->shards;
-        code = recover_shard(&tool, config, i, alone, last ? &tool.request : NULL, error);
+        code = recover_shard(&tool, config, i, identity->floors[i], alone,
+                             last ? &tool.request : NULL, error);
     }
     payload_unref(alone);
     if (code == ERROR_NONE) {

@@ -88,6 +88,11 @@ static enum error_code export_shard(const char *dir, const struct identity *iden
         return error_set(error, ERROR_MISSING, "%s is missing", options->path);
     }
     code = machine_open(&machine, options, error);
+    if (code == ERROR_NONE && machine_state(machine).applied_index == 0) {
+        code = error_set(error, ERROR_MISSING,
+                         "this node has nothing of shard %u: invoke-kv cluster plan tells who has",
+                         (unsigned)shard);
+    }
     code = code == ERROR_NONE ? machine_export(machine, wish->file, error) : code;
     if (code == ERROR_NONE) {
         struct machine_state state = machine_state(machine);

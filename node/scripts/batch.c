@@ -184,7 +184,7 @@ void batch_read(struct line *line) {
 /* What scripts take for the present. Other reads see a key until an entry removes it, also when its
  * time has come: so do those that may not write. The others' effects come behind that entry. */
 static uint64_t time_of(const struct line *line) {
-    uint64_t time_ms = shard_time_ms(&line->scripts->options.shards[line->shard]);
+    uint64_t time_ms = router_time_ms(line->scripts->options.router, line->shard);
     uint32_t n = line->is_reads && line->rows_read.kind == RESULT_ARRAY ? line->n_keys : 0;
     struct reader rows = reader_make(buffer_slice(&line->rows_read.data));
     (void)reader_u32(&rows);

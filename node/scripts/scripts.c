@@ -513,7 +513,7 @@ static void take_event(struct scripts *scripts, struct sandbox_event *event) {
 
 /* Nodes of the release before cannot read what is asked for. */
 static bool knows_scripts(const struct line *line) {
-    return line->scripts->options.shards[line->shard].state.level >= MACHINE_LEVEL_2;
+    return router_has_scripts(line->scripts->options.router, line->shard);
 }
 
 static void refuse_late(struct line *line, uint64_t now_ms) {

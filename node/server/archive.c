@@ -11,7 +11,7 @@
 #include "base/resp.h"
 #include "node/process/logging.h"
 #include "node/server/backups.h"
-#include "node/server/state.h"
+#include "node/server/places.h"
 
 enum {
     PIECE = 1 << 20, /* bytes of an answer, unless a single entry is larger */
@@ -38,6 +38,10 @@ static uint64_t committed(const struct server *server, unsigned shard) {
     uint64_t commit = group_commit(server->groups[shard]);
     uint64_t last = log_state(server->log, shard).last;
     return commit < last ? commit : last;
+}
+
+static bool has_log(const struct server *server, unsigned shard) {
+    return !group_is_installing(server->groups[shard]) && !server_is_far(server, shard);
 }
 
 static void was_read(void *data, enum error_code code, uint64_t first, struct log_entry *entries,
@@ -99,7 +103,7 @@ static void put_cached(const struct server *server, unsigned shard, uint64_t ind
 
 static void read_entries(struct server *server, unsigned shard, uint64_t index, struct buffer *out,
                          int version, struct error *error) {
-    if (shard >= server->config->shards || group_is_installing(server->groups[shard])) {
+    if (shard >= server->config->shards || !has_log(server, shard)) {
         (void)error_set(error, ERROR_INVALID, "this node holds no shard %u now", shard);
         return;
     }
@@ -158,9 +162,10 @@ static void write_state(const struct server *server, struct buffer *out, int ver
     resp_write_bulk(out, slice_of("shards"));
     resp_write_array(out, server->config->shards);
     for (unsigned i = 0; i < server->config->shards; i++) {
-        bool is_whole = !group_is_installing(server->groups[i]);
+        bool is_whole = has_log(server, i);
         resp_write_array(out, 4);
-        resp_write_integer(out, (int64_t)log_state(server->log, i).first);
+        resp_write_integer(out,
+                           server_is_far(server, i) ? 1 : (int64_t)log_state(server->log, i).first);
         resp_write_integer(out, is_whole ? (int64_t)committed(server, i) : 0);
         resp_write_integer(out, is_whole ? (int64_t)covered_ms(server, i) : 0);
         resp_write_integer(out, (int64_t)age_ms(server, i, now_ms));

@@ -15,7 +15,7 @@
 #include "node/process/logging.h"
 #include "node/server/backups.h"
 #include "node/server/disk.h"
-#include "node/server/state.h"
+#include "node/server/places.h"
 
 enum { PIECE = 1 << 20, IDLE_MS = 30000 };
 
@@ -199,7 +199,8 @@ static void was_pinned(void *data, struct job *job) {
 static enum error_code begin(struct server *server, const struct backup_request *request,
                              struct buffer *out, struct error *error) {
     unsigned shard = request->shard;
-    if (!server->started || server->stopping || shard >= server->config->shards) {
+    if (!server->started || server->stopping || shard >= server->config->shards ||
+        server_is_far(server, shard)) {
         return error_set(error, ERROR_INVALID, "this node holds no shard %u now", shard);
     }
     if (server->backup != NULL && server->backup->state != BACKUP_FAILED) {

@@ -6,6 +6,13 @@
 /* members.c: membership of the groups */
 enum server_presence { ABSENT, STANDBY, VOTER };
 enum server_presence server_presence_of(const struct group *group, uint64_t id);
+/* With its marks (marks.h); NULL: it is no member. */
+const char *server_address_of(const struct group *group, uint64_t id);
+/* For questions about members: the shard's, or where it is far shard 0's, which lets a node go
+ * last. */
+const struct group *server_group_to_go_by(const struct server *server, unsigned shard);
+/* What this node holds of shard 0 is committed, and no older than an election or two. */
+bool server_root_is_fresh(const struct server *server, uint64_t now_ms);
 /* When the node became a member of this group: larger each time that it comes back; 0: it founded
  * the cluster, or is no member. */
 uint64_t server_membership_of(const struct group *group, uint64_t id);
@@ -18,6 +25,8 @@ bool server_is_reader(const struct server *server, uint64_t id);
 unsigned server_most_members(const struct server *server);
 /* Shard 0's configuration says that the node is to be taken out. */
 bool server_is_leaving(const struct server *server, uint64_t id);
+/* ... or to give its shards to others. */
+bool server_is_drained(const struct server *server, uint64_t id);
 void server_update_members(struct server *server, uint64_t now_ms);
 /* True when nothing depends any more on what `node` was before, as far as this node knows: no shard
  * counts on its vote or on what it stored. */
@@ -37,7 +46,6 @@ void server_update_change(struct server *server, uint64_t now_ms);
 void server_dismiss(struct server *server, uint64_t node, uint64_t now_ms);
 
 /* directories.c: which data directories the members are */
-enum { SERVER_DIRECTORY_MARK = '@' };
 /* The one that the group's configuration names, 0: none, or no member. */
 uint64_t server_directory_of(const struct group *group, uint64_t id);
 /* The directory that `node` comes with is the one that is a member of the shard, as far as this
@@ -97,7 +105,9 @@ void server_note_voters(struct server *server);
 /* Notes durably which shards' present this joining replica knows: there it is a member like others.
  */
 void server_note_arrival(struct server *server);
-/* All nodes of the configuration but readers, in the order of their ids. */
+/* Positions in the configuration of all nodes but readers, by id; returns their number. */
+unsigned server_order_founders(const struct config *config, unsigned order[LIMIT_NODES]);
+/* A group of these. */
 struct payload *server_initial_config(const struct config *config);
 enum error_code server_start_or_join(struct server *server, struct error *error);
 /* See peers_callbacks.check_peer. */
@@ -105,7 +115,7 @@ bool server_check_peer(void *data, uint64_t node, const struct peer_identity *id
                        struct error *error);
 /* What `node` said of itself, NULL: nothing yet. */
 const struct server_peer *server_seen(const struct server *server, uint64_t node);
-/* Takes over the nodes of `fresh`; see server_reload(). */
+/* Takes over the nodes of `fresh`, and what it says of placement; see server_reload(). */
 void server_take_nodes(struct server *server, const struct config *fresh);
 /* Addresses of all other nodes; returns their number. */
 unsigned server_peer_addresses(const struct config *config, struct peer_address *addresses);

@@ -8,24 +8,14 @@
  * since only they can tell it of the change. It gives it no vote and counts none of its answers
  * before it holds the entry that names it. Members without a name, as level 1 leaves them, are told
  * by what this node remembers (raft/identity.h). */
-#include <stdlib.h>
-#include <string.h>
-
 #include "node/process/logging.h"
 #include "node/server/cluster.h"
+#include "node/server/marks.h"
 #include "node/server/state.h"
 #include "raft/messages.h"
 
 uint64_t server_directory_of(const struct group *group, uint64_t id) {
-    struct group_server servers[LIMIT_NODES];
-    unsigned n = group_servers(group, servers);
-    for (unsigned i = 0; i < n; i++) {
-        if (servers[i].id == id) {
-            const char *mark = strchr(servers[i].address, SERVER_DIRECTORY_MARK);
-            return mark != NULL ? strtoull(mark + 1, NULL, 16) : 0;
-        }
-    }
-    return 0;
+    return marks_directory(server_address_of(group, id));
 }
 
 bool server_counts(const struct server *server, unsigned shard, uint64_t node) {
@@ -92,7 +82,7 @@ uint64_t server_directory_to_name(const struct server *server, unsigned shard, u
 /* No group goes by what this node remembers of `id` any more. */
 static bool is_named_everywhere(const struct server *server, uint64_t id) {
     for (unsigned i = 0; i < server->config->shards; i++) {
-        const struct group *group = server->groups[i];
+        const struct group *group = server_group_to_go_by(server, i);
         if (server_presence_of(group, id) != ABSENT && server_directory_of(group, id) == 0) {
             return false;
         }

@@ -71,9 +71,12 @@ static void put_members(const struct status_shard *shard, unsigned number, struc
     for (unsigned i = 0; i < shard->n_members; i++) {
         const struct status_member *member = &shard->members[i];
         uint64_t behind = shard->commit > member->match ? shard->commit - member->match : 0;
-        if (member->is_voter || member->is_reader) {
+        if (member->is_voter || member->is_reader || member->is_spare) {
             buffer_printf(out, ",%" PRIu64 "=%s%" PRIu64, member->id,
-                          member->is_reader ? "reader+" : "", behind);
+                          member->is_reader  ? "reader+"
+                          : member->is_spare ? "copy+"
+                                             : "",
+                          behind);
         } else {
             buffer_printf(out, ",%" PRIu64 "=standby", member->id);
         }

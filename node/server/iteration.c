@@ -4,7 +4,7 @@
 #include "node/process/logging.h"
 #include "node/server/cluster.h"
 #include "node/server/parts.h"
-#include "node/server/state.h"
+#include "node/server/places.h"
 
 enum {
     ROUNDS_HERE = 4, /* in which the loop runs jobs of state machines itself */
@@ -81,19 +81,18 @@ static void note_role(struct server *server, unsigned shard) {
                  (unsigned long long)group_term(group), role_name(group_role(group)),
                  (unsigned long long)group_leader(group));
     }
-    server_note_leader(server, shard);
+    server_locate(server, shard);
     server->health.told_ms = 0;
 }
 
 static void note_applied(struct server *server, unsigned shard, const struct shard_event *event) {
+    server_feed_applied(server, shard, event);
     if (event->job == NULL) {
-        feed_restart(server->feed, shard, event->index);
         return;
     }
     if (event->job->digest.index > 0) {
         server_on_digest(server, shard, event->job->digest);
     }
-    feed_applied(server->feed, shard, &event->job->events, event->index, server_now(server));
     job_free(event->job);
 }
 
@@ -111,6 +110,10 @@ static void take_shard_events(struct server *server) {
                 note_applied(server, i, &event);
             }
         }
+        server_note_lead(server, i);
+    }
+    if (server->places.has_news) {
+        server_tell_leads(server);
     }
 }
 

@@ -57,7 +57,7 @@ static void note_seen(struct server *server, uint64_t node, const struct peer_id
 static bool keeps_members(const struct server *server, const struct config *fresh) {
     for (unsigned i = 0; i < server->config->shards; i++) {
         struct group_server servers[LIMIT_NODES];
-        unsigned n = group_servers(server->groups[i], servers);
+        unsigned n = group_servers(server_group_to_go_by(server, i), servers);
         for (unsigned k = 0; k < n; k++) {
             if (config_find_node(server->config, (uint32_t)servers[k].id) != NULL &&
                 config_find_node(fresh, (uint32_t)servers[k].id) == NULL) {
@@ -94,6 +94,10 @@ void server_take_nodes(struct server *server, const struct config *fresh) {
     }
     memcpy(config->nodes, fresh->nodes, sizeof config->nodes);
     config->n_nodes = fresh->n_nodes;
+    config->replicas = fresh->replicas;
+    config->repair_after = fresh->repair_after;
+    config->move_rate = fresh->move_rate;
+    memcpy(config->zone, fresh->zone, sizeof config->zone);
     forget_unlisted(server);
     peers_set_nodes(server->peers, addresses, server_peer_addresses(config, addresses));
     for (unsigned i = 0; i < config->n_nodes; i++) {
@@ -177,7 +181,7 @@ static enum error_code check_incarnation(struct server *server, uint64_t node,
 
 static bool votes_somewhere(const struct server *server, uint64_t node) {
     for (unsigned i = 0; i < server->config->shards; i++) {
-        if (server_presence_of(server->groups[i], node) == VOTER) {
+        if (server_presence_of(server_group_to_go_by(server, i), node) == VOTER) {
             return true;
         }
     }
@@ -233,8 +237,7 @@ bool server_check_peer(void *data, uint64_t node, const struct peer_identity *id
 
 /* --- founding --------------------------------------------------------------------------------- */
 
-/* Positions in the configuration of those who vote, by id; returns their number. */
-static unsigned order_founders(const struct config *config, unsigned order[LIMIT_NODES]) {
+unsigned server_order_founders(const struct config *config, unsigned order[LIMIT_NODES]) {
     unsigned n = 0;
     for (unsigned i = 0; i < config->n_nodes; i++) {
         if (config->nodes[i].role == CONFIG_ROLE_READER) {
@@ -254,7 +257,7 @@ struct payload *server_initial_config(const struct config *config) {
     struct group_server servers[LIMIT_NODES];
     char addresses[LIMIT_NODES][CONFIG_HOST_SIZE + 8];
     unsigned order[LIMIT_NODES];
-    unsigned n = order_founders(config, order);
+    unsigned n = server_order_founders(config, order);
     for (unsigned i = 0; i < n; i++) {
         const struct config_node *node = &config->nodes[order[i]];
         config_format_address(&node->peer, addresses[i], sizeof addresses[i]);
@@ -275,8 +278,8 @@ static bool is_joining(const struct server *server, unsigned shard) {
 static enum error_code check_role(const struct server *server, unsigned shard,
                                   struct error *error) {
     uint64_t self = server->config->node_id;
-    bool votes =
-        !is_joining(server, shard) && server_presence_of(server->groups[shard], self) == VOTER;
+    bool votes = !is_joining(server, shard) && !group_is_refilling(server->groups[shard]) &&
+                 server_presence_of(server->groups[shard], self) == VOTER;
     if (server->config->role != CONFIG_ROLE_READER || !votes) {
         return ERROR_NONE;
     }
@@ -354,7 +357,7 @@ static uint64_t founded_id(const struct server *server) {
     unsigned order[LIMIT_NODES];
     struct prng prng;
     uint64_t id = config->shards;
-    unsigned n = order_founders(config, order);
+    unsigned n = server_order_founders(config, order);
     for (unsigned i = 0; i < n; i++) {
         uint64_t node = config->nodes[order[i]].id;
         uint64_t incarnation = server->identity.incarnation;

@@ -11,7 +11,7 @@
 #include "node/server/cluster.h"
 #include "node/server/level_word.h"
 #include "node/server/parts.h"
-#include "node/server/state.h"
+#include "node/server/places.h"
 
 enum {
     NOTE_MS = 60000,            /* a crash takes so much off the time that is counted */
@@ -22,7 +22,7 @@ unsigned server_level(const struct server *server) {
     unsigned level = release_level();
     for (unsigned i = 0; i < server->config->shards; i++) {
         unsigned own = server->shards[i].state.level;
-        level = own < level ? own : level;
+        level = own < level && !server_is_far(server, i) ? own : level;
     }
     return level;
 }

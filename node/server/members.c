@@ -1,19 +1,14 @@
 /* Carries out what node/server/membership.h decides, for the groups that this node leads. */
-#include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
 
+#include "base/mem.h"
 #include "node/process/logging.h"
 #include "node/server/cluster.h"
+#include "node/server/marks.h"
 #include "node/server/membership.h"
-#include "node/server/state.h"
+#include "node/server/places.h"
 
 enum {
-    MEMBERSHIP_MARK = '#',
-    READER_MARK = '~',
-    LEAVING_MARK = '!',
-    ADDRESS_SIZE = CONFIG_HOST_SIZE + 64, /* with port and marks */
-    MARKS_SIZE = 24,                      /* of those behind the number of the membership */
     CAUGHT_UP_ENTRIES = 64,
     SAY_MS = 5000 /* between two lines about a step that cannot be taken */
 };
@@ -58,8 +53,7 @@ enum server_presence server_presence_of(const struct group *group, uint64_t id) 
     return ABSENT;
 }
 
-/* A member's address with its marks; NULL: it is none. */
-static const char *marks_of(const struct group *group, uint64_t id) {
+const char *server_address_of(const struct group *group, uint64_t id) {
     struct group_server servers[LIMIT_NODES];
     unsigned n = group_servers(group, servers);
     for (unsigned i = 0; i < n; i++) {
@@ -70,34 +64,50 @@ static const char *marks_of(const struct group *group, uint64_t id) {
     return NULL;
 }
 
-/* Written behind the address, which nobody reads: nodes are found by their ids. */
+static struct marks marks_of(const struct group *group, uint64_t id) {
+    return marks_read(server_address_of(group, id));
+}
+
 uint64_t server_membership_of(const struct group *group, uint64_t id) {
-    const char *marks = marks_of(group, id);
-    const char *mark = marks != NULL ? strchr(marks, MEMBERSHIP_MARK) : NULL;
-    return mark != NULL ? strtoull(mark + 1, NULL, 10) : 0;
+    return marks_of(group, id).membership;
 }
 
 /* By its own word, which its configuration may be behind, or ahead of. */
 static bool reads_only(const struct group *group, uint64_t id) {
-    const char *marks = marks_of(group, id);
     enum group_peer_role role = group_peer_role(group, id);
-    bool is_marked = marks != NULL && strchr(marks, READER_MARK) != NULL;
-    return role == GROUP_PEER_READS || (role == GROUP_PEER_UNKNOWN && is_marked);
+    return role == GROUP_PEER_READS ||
+           (role == GROUP_PEER_UNKNOWN && marks_of(group, id).is_reader);
 }
 
 bool server_is_reader(const struct server *server, uint64_t id) {
-    const struct config_node *node = config_find_node(server->config, (uint32_t)id);
-    const char *marks = marks_of(server->groups[0], id);
-    if (id == server->config->node_id || marks == NULL) {
+    const char *address = server_address_of(server->groups[0], id);
+    if (id == server->config->node_id || address == NULL) {
+        const struct config_node *node = config_find_node(server->config, (uint32_t)id);
         return node != NULL && node->role == CONFIG_ROLE_READER;
     }
-    return strchr(marks, READER_MARK) != NULL;
+    return marks_read(address).is_reader;
+}
+
+bool server_is_leaving(const struct server *server, uint64_t id) {
+    return marks_of(server->groups[0], id).is_leaving;
+}
+
+bool server_is_drained(const struct server *server, uint64_t id) {
+    return marks_of(server->groups[0], id).is_drained;
+}
+
+const struct group *server_group_to_go_by(const struct server *server, unsigned shard) {
+    return server->groups[server_is_far(server, shard) ? 0 : shard];
 }
 
 /* A leader knows how much log a standby's former self had, and counts on it; unless it had none. */
 bool server_may_forget(const struct server *server, uint64_t node) {
+    if (server->places.is_placed && !server_is_reader(server, node) &&
+        server_directory_of(server->groups[0], node) != 0) {
+        return false; /* it may vote in shards that are far */
+    }
     for (unsigned i = 0; i < server->config->shards && server->started; i++) {
-        const struct group *group = server->groups[i];
+        const struct group *group = server_group_to_go_by(server, i);
         enum server_presence presence = server_presence_of(group, node);
         bool leads = group_role(group) == GROUP_LEADER;
         bool counts =
@@ -126,7 +136,7 @@ static uint64_t new_membership(const struct server *server, unsigned shard, uint
 }
 
 static bool add_server(struct server *server, struct group_server *to, uint64_t id,
-                       uint64_t membership, char address[ADDRESS_SIZE], uint64_t now_ms) {
+                       uint64_t membership, char address[MARKS_ADDRESS_SIZE], uint64_t now_ms) {
     const struct config_node *node = config_find_node(server->config, (uint32_t)id);
     if (node == NULL) {
         if (may_say(server, now_ms)) {
@@ -135,14 +145,7 @@ static bool add_server(struct server *server, struct group_server *to, uint64_t 
         }
         return false;
     }
-    config_format_address(&node->peer, address, ADDRESS_SIZE);
-    size_t size = strlen(address);
-    size += (size_t)snprintf(address + size, ADDRESS_SIZE - size, "%c%llu", MEMBERSHIP_MARK,
-                             (unsigned long long)membership);
-    if (node->role == CONFIG_ROLE_READER) {
-        address[size++] = READER_MARK;
-        address[size] = '\0';
-    }
+    marks_begin(node, membership, address);
     *to = (struct group_server){.id = id, .address = address, .voter = false};
     return true;
 }
@@ -150,7 +153,7 @@ static bool add_server(struct server *server, struct group_server *to, uint64_t 
 static void propose(struct server *server, unsigned shard, enum membership_step step, uint64_t id,
                     uint64_t now_ms) {
     struct group_server servers[LIMIT_NODES];
-    char address[ADDRESS_SIZE];
+    char address[MARKS_ADDRESS_SIZE];
     const char *what = "";
     unsigned n = group_servers(server->groups[shard], servers);
     unsigned at = 0;
@@ -171,6 +174,9 @@ static void propose(struct server *server, unsigned shard, enum membership_step 
     } else if (step == MEMBERSHIP_PROMOTE && at < n) {
         servers[at].voter = true;
         what = "makes a standby of the shard a voter";
+    } else if (step == MEMBERSHIP_DEMOTE && at < n) {
+        servers[at].voter = false;
+        what = "makes a voter of the shard a standby";
     } else {
         return;
     }
@@ -197,8 +203,7 @@ static unsigned member_ids(const struct group *group, uint64_t ids[LIMIT_NODES])
     return n;
 }
 
-/* What this node holds of shard 0 is no older than an election or two. */
-static bool root_is_fresh(const struct server *server, uint64_t now_ms) {
+bool server_root_is_fresh(const struct server *server, uint64_t now_ms) {
     const struct group *root = server->groups[0];
     struct group_contact contact;
     return !group_is_changing(root) && group_contact(root, &contact) &&
@@ -232,23 +237,38 @@ static bool brings_in(const struct server_change *change) {
     return change->kind == CLUSTER_ADD || (change->kind == CLUSTER_REPLACE && change->brings_in);
 }
 
-bool server_is_leaving(const struct server *server, uint64_t id) {
-    const char *marks = marks_of(server->groups[0], id);
-    return marks != NULL && strchr(marks, LEAVING_MARK) != NULL;
+/* The node itself does not hear that it was taken out: who leads next judges that. */
+static bool is_out_of(const struct server *server, unsigned shard, uint64_t id) {
+    const struct group *group = server->groups[shard];
+    if (server->places.is_placed) {
+        const struct server_lead *lead = server_lead_of(server, shard);
+        return lead != NULL && !lead->is_changing && !server_lead_has(lead, id, false) &&
+               !server_is_mapped(server, shard, id);
+    }
+    return id == server->config->node_id
+               ? group_role(group) != GROUP_LEADER
+               : server_presence_of(group, id) == ABSENT && !group_is_changing(group);
 }
 
-/* The node itself does not hear that it was taken out: who leads next judges that. */
 static bool is_out_of_the_others(const struct server *server, uint64_t id) {
     for (unsigned i = 1; i < server->config->shards; i++) {
-        const struct group *group = server->groups[i];
-        bool is_in = id == server->config->node_id
-                         ? group_role(group) == GROUP_LEADER
-                         : server_presence_of(group, id) != ABSENT || group_is_changing(group);
-        if (is_in) {
+        if (!is_out_of(server, i, id)) {
             return false;
         }
     }
-    return true;
+    return !server->places.is_placed || !server_is_mapped(server, 0, id);
+}
+
+/* Of a shard other than 0. With a map, a node that leaves goes when that says so. */
+static bool is_unwanted(const struct server *server, unsigned shard, uint64_t id) {
+    return server->places.is_placed && !server_is_reader(server, id)
+               ? !server_is_mapped(server, shard, id)
+               : server_is_leaving(server, id);
+}
+
+static bool is_another(const struct server *server, unsigned shard, uint64_t id) {
+    return server_presence_of(server->groups[shard], id) != ABSENT &&
+           !server_is_same_member(server, shard, id);
 }
 
 /* From feature level 2 on a change that takes a node out is a mark in shard 0's configuration: no
@@ -259,11 +279,9 @@ static void drop_leaving(const struct server *server, unsigned shard, bool follo
                          uint64_t ids[LIMIT_NODES], unsigned *n) {
     for (unsigned i = *n; i > 0; i--) {
         uint64_t id = ids[i - 1];
-        bool goes = server_is_leaving(server, id) &&
-                    (shard == 0 ? is_out_of_the_others(server, id) : follows);
-        bool is_another = follows && server_presence_of(server->groups[shard], id) != ABSENT &&
-                          !server_is_same_member(server, shard, id);
-        if (goes || is_another) {
+        if (shard == 0
+                ? server_is_leaving(server, id) && is_out_of_the_others(server, id)
+                : follows && (is_unwanted(server, shard, id) || is_another(server, shard, id))) {
             drop_id(ids, n, id);
         }
     }
@@ -276,11 +294,11 @@ static unsigned wanted_members(const struct server *server, unsigned shard, uint
                                uint64_t ids[LIMIT_NODES]) {
     const struct server_change *change = &server->members.change;
     const struct group *group = server->groups[shard];
-    bool follows = shard != 0 && root_is_fresh(server, now_ms);
+    bool follows = shard != 0 && server_root_is_fresh(server, now_ms);
     const struct group *source = follows ? server->groups[0] : group;
     unsigned n = member_ids(source, ids);
     bool is_absent = server_presence_of(group, change->node) == ABSENT;
-    if (names_directories(server, 0)) {
+    if (names_directories(server, 0) || server->places.is_placed) {
         drop_leaving(server, shard, follows, ids, &n);
     } else if (takes_out(change) &&
                server_former_presence(server, is_absent ? source : group, change->node) != ABSENT) {
@@ -295,55 +313,65 @@ static unsigned wanted_members(const struct server *server, unsigned shard, uint
     return n;
 }
 
-/* What is to stand behind the address: the data directory, once it is known, whether the node is a
- * reader, and whether a change is to take it out. False: that stands there already. */
-static bool note_member(const struct server *server, unsigned shard,
-                        const struct group_server *member, char address[ADDRESS_SIZE]) {
-    static const char marks[] = {SERVER_DIRECTORY_MARK, READER_MARK, LEAVING_MARK, '\0'};
+static void note_orders(const struct server *server, uint64_t id, struct marks *marks) {
     const struct server_change *change = &server->members.change;
-    const struct group *group = server->groups[shard];
-    uint64_t id = member->id;
-    bool is_meant = shard == 0 && change->node == id;
-    bool leaves = strchr(member->address, LEAVING_MARK) != NULL;
-    bool is_to_leave = (leaves && !(is_meant && brings_in(change))) ||
-                       (is_meant && takes_out(change) &&
-                        server_former_presence(server, server->groups[0], id) != ABSENT);
-    uint64_t directory = server_directory_of(group, id);
-    directory = directory != 0 ? directory : server_directory_to_name(server, shard, id);
-    size_t size = strcspn(member->address, marks);
-    size = size < ADDRESS_SIZE - MARKS_SIZE ? size : ADDRESS_SIZE - MARKS_SIZE;
-    memcpy(address, member->address, size);
-    if (directory != 0) {
-        size += (size_t)snprintf(address + size, ADDRESS_SIZE - size, "%c%016llx",
-                                 SERVER_DIRECTORY_MARK, (unsigned long long)directory);
+    if (change->node != id) {
+        return;
     }
-    if (!member->voter && reads_only(group, id)) {
-        address[size++] = READER_MARK;
+    if (brings_in(change)) {
+        marks->is_leaving = false;
+        marks->is_drained = false;
     }
-    if (is_to_leave) {
-        address[size++] = LEAVING_MARK;
+    marks->is_leaving |=
+        takes_out(change) && server_former_presence(server, server->groups[0], id) != ABSENT;
+    marks->is_drained |= change->kind == CLUSTER_DRAIN;
+}
+
+static void note_place(const struct placement *map, uint64_t id, struct marks *marks) {
+    const struct placement_node *node = placement_find(map, id);
+    marks->is_placed = node != NULL;
+    if (node != NULL) {
+        marks->replicas = map->replicas;
+        marks->shards = node->shards;
+        memcpy(marks->zone, node->zone, sizeof marks->zone);
     }
-    address[size] = '\0';
+}
+
+/* What is to stand behind the address. `map`: for shard 0, NULL: none. False: that stands there
+ * already. */
+static bool note_member(const struct server *server, unsigned shard, const struct placement *map,
+                        const struct group_server *member, char address[MARKS_ADDRESS_SIZE]) {
+    struct marks marks = marks_read(member->address);
+    if (marks.directory == 0) {
+        marks.directory = server_directory_to_name(server, shard, member->id);
+    }
+    marks.is_reader = !member->voter && reads_only(server->groups[shard], member->id);
+    if (shard == 0) {
+        note_orders(server, member->id, &marks);
+    }
+    if (map != NULL) {
+        note_place(map, member->id, &marks);
+    }
+    marks_write(&marks, address);
     return strcmp(address, member->address) != 0;
 }
 
 /* Writes down what the group's configuration does not tell of its members yet. False: nothing. */
 static bool note_members(struct server *server, unsigned shard, uint64_t now_ms) {
     struct group *group = server->groups[shard];
+    const struct placement *map = shard == 0 ? server_next_map(server, now_ms) : NULL;
     struct group_server servers[LIMIT_NODES];
-    char addresses[LIMIT_NODES][ADDRESS_SIZE];
     unsigned n = group_servers(group, servers);
+    char(*addresses)[MARKS_ADDRESS_SIZE] = mem_alloc(n * sizeof *addresses);
     unsigned noted = 0;
     for (unsigned i = 0; i < n; i++) {
-        noted += note_member(server, shard, &servers[i], addresses[i]) ? 1 : 0;
+        noted += note_member(server, shard, map, &servers[i], addresses[i]) ? 1 : 0;
         servers[i].address = addresses[i];
     }
-    if (noted == 0) {
-        return false;
-    }
-    struct payload *config = group_encode_config(servers, n);
-    bool proposed = group_change(group, now_ms, config);
+    struct payload *config = noted > 0 ? group_encode_config(servers, n) : NULL;
+    bool proposed = config != NULL && group_change(group, now_ms, config);
     payload_unref(config);
+    mem_free(addresses);
     return proposed;
 }
 
@@ -357,7 +385,20 @@ static void hand_over(struct server *server, unsigned shard, uint64_t now_ms) {
  * Should that be wrong, only a leadership moves. */
 static bool is_dismissed(const struct server *server, unsigned shard, uint64_t now_ms) {
     return shard != 0 && now_ms < server->members.change.yields_until_ms &&
-           !root_is_fresh(server, now_ms);
+           !server_root_is_fresh(server, now_ms);
+}
+
+static struct member describe(const struct server *server, unsigned shard,
+                              const struct group_server *member) {
+    uint64_t id = member->id;
+    bool is_placed = server->places.is_placed;
+    bool is_of_use = server_presence_of(server->groups[0], id) != ABSENT &&
+                     !server_is_void(server, id) && (shard == 0 || !is_another(server, shard, id));
+    return (struct member){.id = id,
+                           .voter = member->voter,
+                           .reads_only = reads_only(server->groups[shard], id),
+                           .is_spare = is_placed && shard == 0 && !server_is_mapped(server, 0, id),
+                           .can_wait = is_placed && is_of_use};
 }
 
 static void update_group(struct server *server, unsigned shard, uint64_t now_ms) {
@@ -386,12 +427,11 @@ static void update_group(struct server *server, unsigned shard, uint64_t now_ms)
                                    .is_caught_up = is_caught_up,
                                    .data = &context};
     for (unsigned i = 0; i < view.n_members; i++) {
-        members[i] = (struct member){.id = servers[i].id,
-                                     .voter = servers[i].voter,
-                                     .reads_only = reads_only(group, servers[i].id)};
+        members[i] = describe(server, shard, &servers[i]);
     }
     uint64_t id = 0;
-    switch (membership_next(&view, &id)) {
+    enum membership_step step = membership_next(&view, &id);
+    switch (step) {
     case MEMBERSHIP_NONE:
         return;
     case MEMBERSHIP_UNSAFE:
@@ -404,13 +444,10 @@ static void update_group(struct server *server, unsigned shard, uint64_t now_ms)
         hand_over(server, shard, now_ms);
         return;
     case MEMBERSHIP_REMOVE:
-        propose(server, shard, MEMBERSHIP_REMOVE, id, now_ms);
-        return;
+    case MEMBERSHIP_DEMOTE:
     case MEMBERSHIP_ADD:
-        propose(server, shard, MEMBERSHIP_ADD, id, now_ms);
-        return;
     case MEMBERSHIP_PROMOTE:
-        propose(server, shard, MEMBERSHIP_PROMOTE, id, now_ms);
+        propose(server, shard, step, id, now_ms);
         return;
     }
 }
@@ -418,8 +455,8 @@ static void update_group(struct server *server, unsigned shard, uint64_t now_ms)
 /* Who is out of shard 0 hears nothing of it there, and could lead another shard for ever. */
 static void dismiss_outsider(struct server *server, unsigned shard, uint64_t now_ms) {
     const struct group *root = server->groups[0];
-    uint64_t leader = group_leader(server->groups[shard]);
-    bool knows_members = root_is_fresh(server, now_ms) && !group_is_joining(root) &&
+    uint64_t leader = server_leader_of(server, shard);
+    bool knows_members = server_root_is_fresh(server, now_ms) && !group_is_joining(root) &&
                          server_presence_of(root, server->config->node_id) == VOTER;
     if (leader != 0 && knows_members && server_presence_of(root, leader) == ABSENT) {
         server_dismiss(server, leader, now_ms);

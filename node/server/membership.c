@@ -1,6 +1,9 @@
 #include "node/server/membership.h"
 
+#include <limits.h>
 #include <stddef.h>
+
+#include "raft/quorum.h"
 
 static const struct member *find(const struct membership_view *view, uint64_t id) {
     for (unsigned i = 0; i < view->n_members; i++) {
@@ -20,32 +23,67 @@ static bool is_wanted(const struct membership_view *view, uint64_t id) {
     return false;
 }
 
-/* True when the voters other than `leaving` are all there and there is at least one: then taking it
- * out cannot cost the majority. */
+static bool is_to_vote(const struct membership_view *view, const struct member *member) {
+    return is_wanted(view, member->id) && !member->is_spare;
+}
+
+static bool is_there(const struct membership_view *view, uint64_t id) {
+    return id == view->self ||
+           (view->is_connected(view->data, id) && view->is_caught_up(view->data, id));
+}
+
+/* True when the voters that stay are all there, and a majority is without `leaving`: then taking it
+ * out cannot cost that. */
 static bool can_spare(const struct membership_view *view, uint64_t leaving) {
     unsigned voters = 0;
+    unsigned there = 0;
+    unsigned staying = 0;
     for (unsigned i = 0; i < view->n_members; i++) {
         const struct member *member = &view->members[i];
         if (!member->voter || member->id == leaving) {
             continue;
         }
+        if (is_to_vote(view, member) && !is_there(view, member->id)) {
+            return false;
+        }
         voters++;
-        if (member->id != view->self && (!view->is_connected(view->data, member->id) ||
-                                         !view->is_caught_up(view->data, member->id))) {
+        there += is_there(view, member->id) ? 1 : 0;
+        staying += is_to_vote(view, member) ? 1 : 0;
+    }
+    return staying > 0 && quorum_is_reached(there, voters);
+}
+
+static bool all_have_votes(const struct membership_view *view) {
+    for (unsigned i = 0; i < view->n_wanted; i++) {
+        const struct member *member = find(view, view->wanted[i]);
+        if (member == NULL || !(member->voter || member->reads_only || member->is_spare)) {
             return false;
         }
     }
-    return voters > 0;
+    return true;
 }
 
-/* The first member that is not wanted, NULL when there is none or wishes are not known. */
+/* Of those that are to go, or to lose their vote, the one that is missed least; NULL when there is
+ * none or wishes are not known. */
 static const struct member *unwanted(const struct membership_view *view) {
+    const struct member *first = NULL;
+    unsigned first_worth = UINT_MAX;
     for (unsigned i = 0; i < view->n_members && view->n_wanted > 0; i++) {
-        if (!is_wanted(view, view->members[i].id)) {
-            return &view->members[i];
+        const struct member *member = &view->members[i];
+        bool goes = member->voter ? !is_to_vote(view, member) : !is_wanted(view, member->id);
+        if (!goes || (member->voter && member->can_wait && !all_have_votes(view))) {
+            continue;
+        }
+        unsigned worth = !member->voter                ? 0
+                         : !is_there(view, member->id) ? 1
+                         : member->id != view->self    ? 2
+                                                       : 3;
+        if (worth < first_worth) {
+            first = member;
+            first_worth = worth;
         }
     }
-    return NULL;
+    return first;
 }
 
 /* A standby never votes, so it can go at any time. */
@@ -54,6 +92,9 @@ static enum membership_step step_out(const struct membership_view *view,
     if (leaving->voter && !can_spare(view, leaving->id)) {
         return MEMBERSHIP_UNSAFE;
     }
+    if (leaving->id != view->self && is_wanted(view, leaving->id)) {
+        return MEMBERSHIP_DEMOTE;
+    }
     return leaving->id == view->self ? MEMBERSHIP_HAND_OVER : MEMBERSHIP_REMOVE;
 }
 
@@ -61,7 +102,7 @@ static enum membership_step step_in(const struct membership_view *view, uint64_t
     for (unsigned i = 0; i < view->n_members; i++) {
         const struct member *member = &view->members[i];
         bool stays = view->n_wanted == 0 || is_wanted(view, member->id);
-        if (stays && !member->voter && !member->reads_only &&
+        if (stays && !member->voter && !member->reads_only && !member->is_spare &&
             view->is_connected(view->data, member->id) &&
             view->is_caught_up(view->data, member->id)) {
             *id = member->id;

@@ -1,12 +1,12 @@
 /* Which servers a shard's Raft group should have, and the next single step towards that. Pure.
  *
- * The members of a cluster are those of shard 0's group; the groups of the other shards follow it,
- * and shard 0's changes only on an operator's word (node/server/members.c). A leader brings its
+ * The members of a cluster are those of shard 0's group, which changes only on an operator's word;
+ * the other shards have all of them, or those that the map names (members.c). A leader brings its
  * group there one server at a time: a node that is missing is added as a standby, which receives
  * the log but does not vote; a standby that has caught up is made a voter; a node that is not
  * wanted is taken out, but only while every voter that stays is there and has caught up. A leader
  * that is not wanted hands its leadership over first. Readers are standbys for ever, and nothing
- * waits for them.
+ * waits for them. Where a shard moves, the new voter is there before the old one goes.
  *
  * Taking a node out makes any promise of its former self void, and makes the leader forget how much
  * of the log it had. */
@@ -19,6 +19,8 @@ struct member {
     uint64_t id;
     bool voter;
     bool reads_only; /* a reader: it stays a standby */
+    bool is_spare;   /* is to keep its copy without a vote */
+    bool can_wait;   /* if it is to lose its vote, then when all others have theirs */
 };
 
 struct membership_view {
@@ -35,6 +37,7 @@ struct membership_view {
 enum membership_step {
     MEMBERSHIP_NONE,
     MEMBERSHIP_REMOVE,    /* take `id` out */
+    MEMBERSHIP_DEMOTE,    /* make the voter `id` a standby */
     MEMBERSHIP_HAND_OVER, /* `id`, the leader, is to be taken out: another one must lead first */
     MEMBERSHIP_ADD,       /* add `id` as a standby */
     MEMBERSHIP_PROMOTE,   /* make the standby `id` a voter */

@@ -7,7 +7,7 @@
 
 #include "node/process/logging.h"
 #include "node/server/cluster.h"
-#include "node/server/state.h"
+#include "node/server/places.h"
 #include "node/shard/forward.h"
 
 enum {
@@ -19,15 +19,17 @@ enum {
     BALANCE_MS = 30000       /* after CLUSTER REBALANCE they are handed back for so long */
 };
 
-/* Behind the numbers of enum cluster_change, in the same message: nobody asks for it, and releases
+/* Among the numbers of enum cluster_change, in the same message: nobody asks for it, and releases
  * that do not know it take no notice. */
 enum { DISMISSAL = CLUSTER_REBALANCE + 1 };
 
 static_assert(LIMIT_SHARDS <= 64, "server_change.out has a bit per shard");
 
 static const char *word_of(enum cluster_change kind) {
-    static const char *const words[] = {
-        [CLUSTER_ADD] = "added", [CLUSTER_REMOVE] = "removed", [CLUSTER_REPLACE] = "replaced"};
+    static const char *const words[] = {[CLUSTER_ADD] = "added",
+                                        [CLUSTER_REMOVE] = "removed",
+                                        [CLUSTER_REPLACE] = "replaced",
+                                        [CLUSTER_DRAIN] = "drained"};
     return words[kind];
 }
 
@@ -81,7 +83,7 @@ enum server_presence server_former_presence(const struct server *server, const s
 
 static bool is_member(const struct server *server, uint64_t node) {
     for (unsigned i = 0; i < server->config->shards; i++) {
-        if (server_presence_of(server->groups[i], node) != ABSENT) {
+        if (server_presence_of(server_group_to_go_by(server, i), node) != ABSENT) {
             return true;
         }
     }
@@ -91,15 +93,18 @@ static bool is_member(const struct server *server, uint64_t node) {
 static void watch_leaving(struct server *server) {
     struct server_change *change = &server->members.change;
     for (unsigned i = 0; i < server->config->shards; i++) {
-        const struct group *group = server->groups[i];
+        const struct group *group = server_group_to_go_by(server, i);
         enum server_presence presence = server_former_presence(server, group, change->node);
         /* A leader takes a standby out as well: it knows how much log the former self had. */
         bool leads = group_role(group) == GROUP_LEADER;
-        bool gone = presence == ABSENT ||
-                    (change->kind == CLUSTER_REPLACE && presence == STANDBY && !leads);
+        bool gone = presence == ABSENT || (change->kind == CLUSTER_REPLACE && presence == STANDBY &&
+                                           !leads && !server->places.is_placed);
         if (!group_is_changing(group) && gone) {
             change->out |= (uint64_t)1 << i;
         }
+    }
+    if (server->places.is_placed && server_is_leaving(server, change->node)) {
+        change->until_ms = server_now(server) + CHANGE_LASTS_MS; /* its shards take their time */
     }
     if (change->out != all_shards(server)) {
         return;
@@ -120,8 +125,15 @@ static void watch_coming(struct server *server) {
     const struct group *root = server->groups[0];
     uint64_t node = server->members.change.node;
     if (!group_is_changing(root) && server_presence_of(root, node) != ABSENT &&
-        !server_is_leaving(server, node)) {
+        !server_is_leaving(server, node) && !server_is_drained(server, node)) {
         end_change(server, "a node is a member of the cluster");
+    }
+}
+
+static void watch_draining(struct server *server) {
+    if (!group_is_changing(server->groups[0]) &&
+        server_is_drained(server, server->members.change.node)) {
+        end_change(server, "a node gives its shards to others");
     }
 }
 
@@ -129,6 +141,8 @@ static void watch_change(struct server *server, uint64_t now_ms) {
     struct server_change *change = &server->members.change;
     if (change->kind == CLUSTER_REMOVE || (change->kind == CLUSTER_REPLACE && !change->brings_in)) {
         watch_leaving(server);
+    } else if (change->kind == CLUSTER_DRAIN) {
+        watch_draining(server);
     } else if (change->kind != CLUSTER_CHANGE_NONE) {
         watch_coming(server);
     }
@@ -220,6 +234,12 @@ static void begin(struct server *server, enum cluster_change kind, uint64_t node
 
 /* --- asking for a change ---------------------------------------------------------------------- */
 
+static bool has_shards(const struct server *server, uint64_t id) {
+    const struct placement_node *node = placement_find(&server->places.map, id);
+    return !server->places.is_placed ||
+           (node != NULL && (node->shards.bits | node->votes.bits) != 0);
+}
+
 /* All others that vote, or are to, have to be there to take one of them out safely. */
 static enum error_code check_leaving(const struct server *server, uint64_t node,
                                      struct error *error) {
@@ -228,7 +248,7 @@ static enum error_code check_leaving(const struct server *server, uint64_t node,
     unsigned stay = 0;
     for (unsigned i = 0; i < n && !server_is_reader(server, node); i++) {
         uint64_t id = servers[i].id;
-        bool matters = id != node && !server_is_reader(server, id);
+        bool matters = id != node && !server_is_reader(server, id) && has_shards(server, id);
         stay += id != node && servers[i].voter;
         if (matters && id != server->config->node_id && !peers_is_up(server->peers, id)) {
             return error_set(error, ERROR_INVALID,
@@ -243,6 +263,16 @@ static enum error_code check_leaving(const struct server *server, uint64_t node,
                            (unsigned long long)node);
 }
 
+static unsigned count_holders(const struct server *server) {
+    struct group_server servers[LIMIT_NODES];
+    unsigned n = group_servers(server->groups[0], servers);
+    unsigned holders = 0;
+    for (unsigned i = 0; i < n; i++) {
+        holders += server_is_reader(server, servers[i].id) ? 0 : 1;
+    }
+    return holders;
+}
+
 static enum error_code check_add(const struct server *server, uint64_t node, struct error *error) {
     const struct server_peer *seen = server_seen(server, node);
     struct group_server servers[LIMIT_NODES];
@@ -254,6 +284,13 @@ static enum error_code check_add(const struct server *server, uint64_t node, str
         return error_set(
             error, ERROR_TOOBIG, "the cluster has %u members, the most that there may be%s", most,
             most < LIMIT_NODES ? " before feature level 3 (invoke-kv cluster level)" : "");
+    }
+    if (!server->places.is_placed && !server_is_reader(server, node) &&
+        count_holders(server) >= LIMIT_VOTERS) {
+        return error_set(error, ERROR_TOOBIG,
+                         "%d nodes vote in every shard, the most that may: more need `replicas` to "
+                         "be in force (invoke-kv cluster plan)",
+                         LIMIT_VOTERS);
     }
     if (!peers_is_up(server->peers, node)) {
         return error_set(error, ERROR_INVALID,
@@ -298,6 +335,9 @@ static enum error_code check_change(const struct server *server, enum cluster_ch
     if (kind == CLUSTER_ADD) {
         return check_add(server, node, error);
     }
+    if (kind == CLUSTER_DRAIN) {
+        return server_check_drain(server, node, error);
+    }
     if (kind == CLUSTER_REPLACE && !server_is_reader(server, node) &&
         config_count_nodes(config, CONFIG_ROLE_VOTER) < 3) {
         return error_set(error, ERROR_INVALID,
@@ -309,7 +349,7 @@ static enum error_code check_change(const struct server *server, enum cluster_ch
 static uint64_t newest_membership(const struct server *server, uint64_t node) {
     uint64_t newest = 0;
     for (unsigned i = 0; i < server->config->shards; i++) {
-        uint64_t membership = server_membership_of(server->groups[i], node);
+        uint64_t membership = server_membership_of(server_group_to_go_by(server, i), node);
         newest = membership > newest ? membership : newest;
     }
     return newest;
@@ -351,7 +391,7 @@ enum error_code server_transfer(struct server *server, unsigned shard, uint64_t 
                          server->config->shards);
     }
     struct group *group = server->groups[shard];
-    uint64_t leader = group_leader(group);
+    uint64_t leader = server_leader_of(server, shard);
     if (group_role(group) != GROUP_LEADER) {
         return leader == 0 ? error_set(error, ERROR_NOLEADER, "shard %u has no leader now", shard)
                            : error_set(error, ERROR_INVALID,
@@ -412,7 +452,7 @@ void server_receive_change(struct server *server, uint64_t from,
     uint64_t incarnation = reader_u64(&reader);
     uint64_t membership = reader_u64(&reader);
     uint8_t done = reader_u8(&reader);
-    if (!reader_done(&reader) || kind < CLUSTER_ADD || kind > DISMISSAL || done > 1 ||
+    if (!reader_done(&reader) || kind < CLUSTER_ADD || kind > CLUSTER_DRAIN || done > 1 ||
         !server->started) {
         return;
     }
@@ -428,9 +468,11 @@ void server_receive_change(struct server *server, uint64_t from,
         begin(server, (enum cluster_change)kind, node, 0);
         return;
     }
-    bool leaves = kind == CLUSTER_REMOVE;
+    /* The node itself may be who leads shard 0. */
+    bool is_for_itself = kind == CLUSTER_REMOVE || kind == CLUSTER_DRAIN ||
+                         (kind == CLUSTER_ADD && server_is_drained(server, node));
     if (number == change->number || node == from || node == 0 ||
-        (node == server->config->node_id && !leaves)) {
+        (node == server->config->node_id && !is_for_itself)) {
         return;
     }
     change->number = number;

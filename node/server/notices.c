@@ -5,7 +5,7 @@
 #include "node/machine/project_name.h"
 #include "node/process/logging.h"
 #include "node/server/parts.h"
-#include "node/server/state.h"
+#include "node/server/places.h"
 
 /* Between two ... */
 enum {
@@ -29,7 +29,7 @@ void server_notices_free(struct server *server) {
 
 void server_note_leader(struct server *server, unsigned shard) {
     struct server_notices *notices = &server->notices;
-    uint64_t leader = group_leader(server->groups[shard]);
+    uint64_t leader = server_leader_of(server, shard);
     if (leader != 0 && leader != notices->leaders[shard]) {
         server->status.shards[shard].leader_changes += notices->leaders[shard] != 0 ? 1 : 0;
         notices->leaders[shard] = leader;

@@ -5,7 +5,7 @@
 #include "node/server/cluster.h"
 #include "node/server/disk.h"
 #include "node/server/parts.h"
-#include "node/server/state.h"
+#include "node/server/places.h"
 #include "node/sessions/subscriptions.h"
 #include "node/shard/forward.h"
 
@@ -37,6 +37,10 @@ static void update_space(struct server *server, uint64_t now_ms) {
 /* A shard's leadership belongs to the nodes in turn, so that they share the work. */
 static uint64_t preferred_leader(const struct server *server, unsigned shard) {
     uint64_t ids[LIMIT_NODES];
+    if (server->places.is_placed) {
+        uint64_t id = server->places.preferred[shard];
+        return server_presence_of(server->groups[shard], id) == VOTER ? id : 0;
+    }
     unsigned n = group_voters(server->groups[shard], ids);
     for (unsigned i = 1; i < n; i++) {
         for (unsigned k = i; k > 0 && ids[k - 1] > ids[k]; k--) {
@@ -79,9 +83,8 @@ static void balance(struct server *server, uint64_t now_ms) {
 /* A quiet shard must not keep old segments alive. */
 static void free_segments(struct server *server) {
     unsigned group = 0;
-    unsigned max_segments =
-        (unsigned)(2 + 2 * server->config->shards * server->config->snapshot_log_bytes /
-                           server->config->segment_size);
+    uint64_t budget = shard_log_budget(&server->replay, server->config->snapshot_log_bytes);
+    unsigned max_segments = (unsigned)(2 + 2 * budget / server->config->segment_size);
     max_segments += (unsigned)(server->archive.waiting_bytes / server->config->segment_size);
     if (log_pinned_by(server->log, server->disk.is_short_of_room ? 1 : max_segments, &group)) {
         shard_want_cut(&server->shards[group]);
@@ -148,6 +151,9 @@ void server_on_tick(struct server *server) {
         update_space(server, now_ms);
     }
     router_tick(server->router, now_ms);
+    if (server->started) {
+        server_update_far_feeds(server, now_ms);
+    }
     if (period_is_over) {
         server->last_period_ms = now_ms;
         mem_trim(false);
@@ -160,6 +166,7 @@ void server_on_tick(struct server *server) {
             server_try_start(server); /* a write may have failed the last time */
         } else {
             server_note_arrival(server);
+            server_update_places(server, now_ms);
             server_note_voters(server);
             server_follow_directories(server);
             server_update_level(server, now_ms);
@@ -207,10 +214,11 @@ void server_on_digest(struct server *server, unsigned shard, struct job_digest d
     buffer_put_u64(&header, digest.digest);
     struct peer_message message = {
         .type = PEER_MESSAGE_DIGEST, .group = (uint16_t)shard, .header = buffer_slice(&header)};
-    for (unsigned i = 0; i < server->config->n_nodes; i++) {
-        if (server->config->nodes[i].id != server->config->node_id) {
-            (void)peers_send(server->peers, server->config->nodes[i].id, PEER_PRIORITY_NORMAL,
-                             &message);
+    struct group_server servers[LIMIT_NODES];
+    unsigned n = group_servers(server->groups[shard], servers);
+    for (unsigned i = 0; i < n; i++) {
+        if (servers[i].id != server->config->node_id) {
+            (void)peers_send(server->peers, servers[i].id, PEER_PRIORITY_NORMAL, &message);
         }
     }
     buffer_free(&header);

@@ -20,7 +20,7 @@
 #include "node/server/cluster.h"
 #include "node/server/disk.h"
 #include "node/server/parts.h"
-#include "node/server/state.h"
+#include "node/server/places.h"
 #include "node/sessions/project_limits.h"
 
 enum {
@@ -182,6 +182,7 @@ static void make_groups(struct server *server) {
                                         .heartbeat_ms = (unsigned)config->heartbeat_ms,
                                         .election_ms = (unsigned)config->election_ms,
                                         .reads_only = config->role == CONFIG_ROLE_READER,
+                                        .floor = server->identity.floors[i],
                                         .seed = prng_next(&prng),
                                         .port = server_group_port(server),
                                         .stirred = &server->stirred_groups};
@@ -224,7 +225,6 @@ static void make_scripts(struct server *server) {
     server->sandboxes = sandboxes_new(server->loop);
     const struct scripts_options options = {.router = server->router,
                                             .sandboxes = server->sandboxes,
-                                            .shards = server->shards,
                                             .n_shards = config->shards,
                                             .max_value = config->max_value,
                                             .default_quota = config->default_quota,
@@ -267,6 +267,8 @@ static void submit_op(void *data, struct op *op) {
     struct server *server = data;
     if (command_is(buffer_slice(&op->command), COMMAND_EVAL_RO)) {
         scripts_submit(server->scripts, op);
+    } else if (op->needs_feed) {
+        server_await_feed(server, op);
     } else {
         router_submit(server->router, op);
     }
@@ -274,7 +276,7 @@ static void submit_op(void *data, struct op *op) {
 
 static bool find_leader(void *data, unsigned shard, const char **host, uint16_t *port) {
     const struct server *server = data;
-    uint64_t leader = group_leader(server->groups[shard]);
+    uint64_t leader = server_leader_of(server, shard);
     const struct config_node *node = config_find_node(server->config, (uint32_t)leader);
     if (leader == server->config->node_id || node == NULL || !peers_is_up(server->peers, leader)) {
         return false;
@@ -282,11 +284,6 @@ static bool find_leader(void *data, unsigned shard, const char **host, uint16_t 
     *host = node->client.host;
     *port = node->client.port;
     return true;
-}
-
-static bool replica_is_whole(void *data, unsigned shard) {
-    const struct server *server = data;
-    return server->started && router_replica_is_whole(server->router, shard);
 }
 
 static enum error_code change_cluster(void *data, enum cluster_change change, uint64_t node,
@@ -342,7 +339,9 @@ static enum error_code open_clients(struct server *server, struct error *error) 
                                 .write_health = server_write_health,
                                 .write_history = server_write_history,
                                 .feed = server->feed,
-                                .replica_is_whole = replica_is_whole,
+                                .replica_is_whole = server_feed_is_served,
+                                .feed_is_far = server_feed_is_far,
+                                .write_plan = server_write_plan,
                                 .now_us = now_us,
                                 .on_slow = server_on_slow,
                                 .on_login_refused = server_on_login_refused,
@@ -506,6 +505,7 @@ static void streams_closed(void *data) {
 static void listener_closed(void *data) {
     struct server *server = data;
     server->listener = NULL;
+    server_close_far_feeds(server);
     server->closing = true;
     server_end_backup(server);
     http_close(server->http);
@@ -626,6 +626,7 @@ enum error_code server_open(struct server **out, struct uv_loop_s *loop, struct 
     server->feed = feed_new(config->shards, (size_t)config->feed_history);
     make_groups(server);
     make_router(server);
+    server_open_far_feeds(server);
     make_scripts(server);
     code = open_peers(server, error);
     code = code != ERROR_NONE ? code : open_clients(server, error);

@@ -15,7 +15,8 @@ enum error_code server_open(struct server **server, struct uv_loop_s *loop, stru
 
 /* Reads the certificates again, for new connections; when one is bad, all old ones stay in use and
  * the log tells why. Takes over the `node` lines of `fresh`, unless one is missing whose node is
- * still a member. Nothing else of the configuration is read again. */
+ * still a member, and what it says of placement. Nothing else of the configuration is read again.
+ */
 void server_reload(struct server *server, const struct config *fresh);
 
 /* Stops gracefully: hands leaderships over, answers what is under way, closes. The loop ends when

@@ -1,5 +1,5 @@
 /* The server's state, which its own files share. What each of them does for the others stands in
- * cluster.h, disk.h, backups.h and parts.h. */
+ * cluster.h, places.h, disk.h, backups.h and parts.h. */
 #pragma once
 
 #include <uv.h>
@@ -13,6 +13,7 @@
 #include "node/process/release.h"
 #include "node/scripts/scripts.h"
 #include "node/server/level_word.h"
+#include "node/server/placement.h"
 #include "node/sessions/credentials.h"
 #include "node/sessions/logins.h"
 #include "node/sessions/requests.h"
@@ -119,6 +120,69 @@ struct server_members {
     uint64_t voter_asked_ms[LIMIT_SHARDS]; /* one last needed a snapshot then */
 };
 
+/* What a shard's leader last told of it: leaders.c. */
+struct server_lead {
+    uint64_t leader; /* 0: it leads no more */
+    uint64_t term;   /* 0: nobody has told */
+    uint64_t commit; /* an entry of that term */
+    uint64_t heard_ms;
+    uint64_t bytes;
+    uint64_t operations; /* that it has taken since its start */
+    double load;         /* these a second, over minutes */
+    bool is_changing;
+    unsigned n_members;
+    struct {
+        uint32_t id;
+        bool votes;
+    } members[LIMIT_NODES];
+};
+
+/* ... and a node of itself. */
+struct server_wish {
+    uint64_t node;
+    uint64_t heard_ms;
+    unsigned replicas;
+    uint64_t free_bytes;
+    char zone[CONFIG_NAME_SIZE];
+};
+
+/* Where the shards are: map.c, leaders.c, replicas.c. */
+struct server_places {
+    bool is_placed;        /* shard 0 has a map: not every node has every shard */
+    struct placement map;  /* as of the last server_read_map() */
+    struct placement next; /* see server_next_map() */
+    uint64_t preferred[LIMIT_SHARDS];
+    struct shard_set far; /* see server_is_far() */
+    struct server_lead leads[LIMIT_SHARDS];
+    struct server_wish wishes[LIMIT_NODES];
+    uint64_t told[LIMIT_SHARDS]; /* changes when there is something new to tell of one led here */
+    bool has_news;
+};
+
+/* The change feed of a shard, between a node without a replica and one with: far_feed.c. */
+struct server_far_feed {
+    uint64_t replica_index; /* this node's own replica has applied so much */
+
+    /* Following. */
+    bool is_following;
+    bool is_current;          /* an answer has come */
+    struct list_node waiting; /* operations, for that */
+    uint64_t wanted_ms;       /* there were subscribers then */
+    uint64_t question;        /* number of the newest */
+    uint64_t asked_ms;
+    uint64_t progress_ms; /* it was not behind then, or got on */
+    unsigned skip;        /* see router_replica() */
+
+    /* Being followed. */
+    unsigned n_askers;
+    struct feed_asker {
+        uint64_t node;
+        uint64_t question;
+        uint64_t after;
+        uint64_t asked_ms;
+    } askers[LIMIT_NODES];
+};
+
 /* What the nodes tell each other of how they are: health.c. */
 struct server_health {
     struct server_acquaintance acquaintances[LIMIT_NODES];
@@ -216,6 +280,7 @@ struct server {
     int lock_fd;
     struct identity identity;
     struct server_members members;
+    struct server_places places;
     struct server_level level;
     struct server_health health;
     struct server_disk disk;
@@ -239,6 +304,7 @@ struct server {
     struct sandboxes *sandboxes;
     struct scripts *scripts;
     struct feed *feed;
+    struct server_far_feed far_feeds[LIMIT_SHARDS];
     struct credentials credentials;
     struct logins *logins;
     struct tls_files tls;

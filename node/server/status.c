@@ -7,7 +7,7 @@
 #include "node/server/backups.h"
 #include "node/server/cluster.h"
 #include "node/server/parts.h"
-#include "node/server/state.h"
+#include "node/server/places.h"
 #include "node/sessions/readiness.h"
 
 /* --- shards ----------------------------------------------------------------------------------- */
@@ -48,11 +48,39 @@ static void gather_members(const struct server *server, const struct group *grou
         to->members[i].id = id;
         to->members[i].is_voter = servers[i].voter;
         to->members[i].is_reader = !servers[i].voter && server_is_reader(server, id);
+        to->members[i].is_spare = !servers[i].voter && !to->members[i].is_reader &&
+                                  server->places.is_placed && group == server->groups[0];
         to->members[i].match = is_self ? to->last : group_match(group, id);
         to->voters += servers[i].voter ? 1 : 0;
         votes = votes || (is_self && servers[i].voter);
     }
     to->role = role_of(group_role(group), votes, server->config->role == CONFIG_ROLE_READER);
+}
+
+/* In the place of what an old or unfinished replica here takes for true. */
+static void gather_far(const struct server *server, unsigned shard, struct status_shard *to) {
+    const struct server_lead *lead = &server->places.leads[shard];
+    bool is_member = server_lead_has(lead, server->config->node_id, false);
+    to->role = is_member ? STATUS_STANDBY : STATUS_NONE;
+    to->leader = server_leader_of(server, shard);
+    to->term = lead->term;
+    to->commit = lead->commit;
+    to->is_changing = lead->is_changing;
+    to->n_members = lead->n_members;
+    to->voters = 0;
+    for (unsigned i = 0; i < lead->n_members; i++) {
+        uint64_t id = lead->members[i].id;
+        bool votes = lead->members[i].votes;
+        to->members[i] = (struct status_member){
+            .id = id, .is_voter = votes, .is_reader = !votes && server_is_reader(server, id)};
+        to->voters += votes ? 1 : 0;
+    }
+    to->state = is_member ? to->state : (struct machine_state){0};
+    to->apply_lag = 0;
+    to->knows_time = false;
+    to->has_staleness = false;
+    to->staleness_ms = 0;
+    to->fault = to->leader == 0 ? SHARD_NO_LEADER : SHARD_FINE;
 }
 
 static void gather_shard(struct server *server, unsigned i, uint64_t now_ms) {
@@ -80,6 +108,26 @@ static void gather_shard(struct server *server, unsigned i, uint64_t now_ms) {
     to->feed_entries = feed_index(server->feed, i) - feed_oldest_of_all(server->feed, i);
     to->snapshot = snapshot_streams_progress(server->streams, (uint16_t)i);
     to->fault = fault_of(server, i, to);
+    if (server_is_far(server, i)) {
+        gather_far(server, i, to);
+    }
+}
+
+static void gather_places(const struct server *server, struct status *to) {
+    const struct placement *map = &server->places.map;
+    snprintf(to->zone, sizeof to->zone, "%s", server->config->zone);
+    to->replicas = server_replicas(server);
+    to->shards_held = to->n_shards - shard_set_count(&server->places.far);
+    to->shards_moving = 0;
+    to->shards_short = 0;
+    for (unsigned k = 0; k < to->n_shards && server->places.is_placed; k++) {
+        unsigned there = 0;
+        for (unsigned i = 0; i < map->n_nodes; i++) {
+            there += map->nodes[i].health == PLACEMENT_UP && shard_set_has(&map->nodes[i].votes, k);
+        }
+        to->shards_short += there < placement_wanted(map) ? 1 : 0;
+        to->shards_moving += placement_is_moving(map, k) ? 1 : 0;
+    }
 }
 
 /* --- the node --------------------------------------------------------------------------------- */
@@ -158,8 +206,10 @@ static void gather_life(const struct server *server, struct status *to) {
 
 /* What is to become of a member, by a command or as shard 0 has noted it down. */
 static void write_change(const struct server *server, char text[STATUS_CHANGE_SIZE]) {
-    static const char *const words[] = {
-        [CLUSTER_ADD] = "add", [CLUSTER_REMOVE] = "remove", [CLUSTER_REPLACE] = "replace"};
+    static const char *const words[] = {[CLUSTER_ADD] = "add",
+                                        [CLUSTER_REMOVE] = "remove",
+                                        [CLUSTER_REPLACE] = "replace",
+                                        [CLUSTER_DRAIN] = "drain"};
     const struct server_change *change = &server->members.change;
     enum cluster_change kind = change->kind;
     uint64_t node = change->node;
@@ -193,6 +243,7 @@ const struct status *server_status(void *data) {
     for (unsigned i = 0; i < to->n_shards; i++) {
         gather_shard(server, i, now_ms);
     }
+    gather_places(server, to);
     server_proved_backup_status(server, to);
     gather_life(server, to);
     server_archive_status(server, to);

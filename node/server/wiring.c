@@ -8,7 +8,7 @@
 #include "node/server/cluster.h"
 #include "node/server/disk.h"
 #include "node/server/parts.h"
-#include "node/server/state.h"
+#include "node/server/places.h"
 #include "node/shard/forward.h"
 #include "raft/messages.h"
 
@@ -79,6 +79,9 @@ static bool shard_send_snapshot(void *data, unsigned shard, uint64_t to,
     *sending = (struct sending){.loop = server->loop, .file = file};
     struct snapshot_source source = {
         .data = sending, .read = read_snapshot, .close = close_snapshot};
+    bool moves = server->places.is_placed && server_is_mapped(server, shard, to) &&
+                 server_presence_of(server->groups[shard], to) == STANDBY;
+    source.bytes_per_s = moves ? server->config->move_rate : 0;
     if (server->closing ||
         !snapshot_streams_send(server->streams, to, (uint16_t)shard, &source, info)) {
         mem_free(sending);
@@ -167,6 +170,29 @@ static void say_malformed(uint64_t from, const struct peer_message *message) {
              (unsigned long long)from, message->type, message->group);
 }
 
+/* What is neither consensus nor a snapshot. False: malformed. */
+static bool receive_other(struct server *server, uint64_t from, struct peer_message *message) {
+    switch (message->type) {
+    case PEER_MESSAGE_DIGEST:
+        server_receive_digest(server, from, message);
+        return true;
+    case PEER_MESSAGE_CHANGE:
+        server_receive_change(server, from, message);
+        return true;
+    case PEER_MESSAGE_HEALTH:
+        return server_receive_health(server, from, message);
+    case PEER_MESSAGE_LOAD:
+        return server_receive_load(server, from, message);
+    case PEER_MESSAGE_LEADERS:
+        return server_receive_leads(server, from, message);
+    case PEER_MESSAGE_FOLLOW:
+    case PEER_MESSAGE_EVENTS:
+        return server_receive_feed(server, from, message);
+    default:
+        return !server->started || router_receive(server->router, from, message);
+    }
+}
+
 static void peers_message(void *data, uint64_t from, struct peer_message *message) {
     struct server *server = data;
     bool sound = true;
@@ -183,21 +209,8 @@ static void peers_message(void *data, uint64_t from, struct peer_message *messag
     } else if (message->type >= PEER_MESSAGE_SNAPSHOT_FIRST &&
                message->type <= PEER_MESSAGE_SNAPSHOT_LAST) {
         snapshot_streams_receive(server->streams, from, message);
-    } else if (message->type == PEER_MESSAGE_DIGEST) {
-        server_receive_digest(server, from, message);
-        drop_message(message);
-    } else if (message->type == PEER_MESSAGE_CHANGE) {
-        server_receive_change(server, from, message);
-        drop_message(message);
-    } else if (message->type == PEER_MESSAGE_HEALTH) {
-        sound = server_receive_health(server, from, message);
-        drop_message(message);
-    } else if (message->type == PEER_MESSAGE_LOAD) {
-        sound = server_receive_load(server, from, message);
-        drop_message(message);
     } else {
-        sound = server->started && router_receive(server->router, from, message);
-        sound = sound || !server->started;
+        sound = receive_other(server, from, message);
         drop_message(message);
     }
     if (!sound) {
@@ -217,6 +230,7 @@ static void peers_link_out(void *data, uint64_t node, bool up, uint64_t epoch) {
     } else {
         server_note_refusal(server, node, "");
         server->health.told_ms = 0;
+        server->places.has_news = server->started;
         for (unsigned i = 0; i < server->config->n_nodes; i++) {
             if (server->config->nodes[i].id == node) {
                 server->members.accepted[i] = true;

@@ -547,6 +547,7 @@ static void place_send_step(struct reply_place *place) {
                             .after_writes = !step->is_write && session->writes > 0,
                             .level = step->is_local ? READ_SESSION : READ_LINEARIZABLE,
                             .min_index = session->seen[step->shard],
+                            .needs_feed = step->needs_feed,
                             .is_modest = session_op_is_modest,
                             .client = session->id,
                             .done = session_op_done,

@@ -35,6 +35,7 @@ struct call_step {
     /* Reads only: this node answers it, as soon as it has applied what the session has seen. Else
      * the leader does. */
     bool is_local;
+    bool needs_feed; /* see op.needs_feed */
 
     /* By call_step_prepare(). */
     struct buffer command;

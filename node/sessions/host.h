@@ -47,7 +47,8 @@ enum cluster_change {
     CLUSTER_REMOVE = 2,
     CLUSTER_REPLACE = 3,
     CLUSTER_TRANSFER = 4,
-    CLUSTER_REBALANCE = 5
+    CLUSTER_REBALANCE = 5,
+    CLUSTER_DRAIN = 7 /* these go to other nodes, with a 6 that nobody asks for */
 };
 
 enum backup_task { BACKUP_TASK_BACKUP, BACKUP_TASK_ARCHIVE };
@@ -146,8 +147,8 @@ struct session_port {
     bool (*find_leader)(void *data, unsigned shard, const char **host, uint16_t *port);
     /* Fills in bytes that nobody can guess. */
     enum error_code (*random)(void *data, void *bytes, size_t size, struct error *error);
-    /* CLUSTER ADD, REMOVE, REPLACE, TRANSFER (`shard`; node 0: any), REBALANCE. On refusal the
-     * error tells why. */
+    /* CLUSTER ADD, REMOVE, REPLACE, DRAIN, TRANSFER (`shard`; node 0: any), REBALANCE. On refusal
+     * the error tells why. */
     enum error_code (*change_cluster)(void *data, enum cluster_change change, uint64_t node,
                                       unsigned shard, struct error *error);
     /* CLUSTER BACKUP: appends the RESP value, or refuses. */
@@ -161,6 +162,8 @@ struct session_port {
                                    struct buffer *out, int version, struct error *error);
     /* CLUSTER HEALTH: appends the RESP value. */
     void (*write_health)(void *data, struct buffer *out, int version);
+    /* CLUSTER PLAN: the same. */
+    void (*write_plan)(void *data, struct buffer *out, int version);
     /* CLUSTER HISTORY: the same. Times as in struct history_question; to_ms 0: now. */
     void (*write_history)(void *data, const struct history_question *question, struct buffer *out,
                           int version);
@@ -169,6 +172,8 @@ struct session_port {
     /* This node's replica of the shard has the state of one: not so before its node was added to a
      * cluster, nor while a snapshot takes its place. May be NULL: always. */
     bool (*replica_is_whole)(void *data, unsigned shard);
+    /* It has none, and the shard's feed has to be fetched first: see op.needs_feed. May be NULL. */
+    bool (*feed_is_far)(void *data, unsigned shard);
     /* For session_host.requests, else NULL. Microseconds of the same clock as now_ms. */
     uint64_t (*now_us)(void *data);
     /* Slices are valid during the call. */

@@ -165,11 +165,10 @@ static void write_bounds(const struct source *source, const struct row *row) {
 }
 
 const char *status_role_name(enum status_role role) {
-    static const char *const names[STATUS_ROLES] = {[STATUS_LEADER] = "leader",
-                                                    [STATUS_FOLLOWER] = "follower",
-                                                    [STATUS_CANDIDATE] = "candidate",
-                                                    [STATUS_STANDBY] = "standby",
-                                                    [STATUS_READER] = "reader"};
+    static const char *const names[STATUS_ROLES] = {
+        [STATUS_LEADER] = "leader",       [STATUS_FOLLOWER] = "follower",
+        [STATUS_CANDIDATE] = "candidate", [STATUS_STANDBY] = "standby",
+        [STATUS_READER] = "reader",       [STATUS_NONE] = "none"};
     return names[role];
 }
 

@@ -47,9 +47,10 @@ enum status_role {
     STATUS_FOLLOWER,
     STATUS_CANDIDATE,
     STATUS_STANDBY,
-    STATUS_READER
+    STATUS_READER,
+    STATUS_NONE /* the shard is on other nodes */
 };
-enum { STATUS_ROLES = 5 };
+enum { STATUS_ROLES = 6 };
 const char *status_role_name(enum status_role role);
 
 enum shard_fault {
@@ -64,6 +65,7 @@ struct status_member {
     uint64_t id;
     bool is_voter;
     bool is_reader;
+    bool is_spare;  /* of shard 0, where others vote: it has a copy as every node */
     uint64_t match; /* it has the log up to here; of others the leader knows, else 0 */
 };
 
@@ -97,7 +99,8 @@ struct status {
 
     uint64_t taken_ms; /* monotonic; 0: never */
     char cluster[CONFIG_NAME_SIZE];
-    uint64_t cluster_id; /* 0: the data directory was never part of a cluster */
+    char zone[CONFIG_NAME_SIZE]; /* empty: none */
+    uint64_t cluster_id;         /* 0: the data directory was never part of a cluster */
     uint32_t node_id;
     uint16_t port;          /* for clients */
     int64_t level_rises_ms; /* until the newest level is used; -1: it is, or not by itself */

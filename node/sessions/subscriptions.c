@@ -372,6 +372,11 @@ bool subscriptions_are_served(const struct session *session) {
            port->replica_is_whole(port->data, session_shard(session));
 }
 
+bool subscriptions_are_far(const struct session *session) {
+    const struct session_port *port = &session->host->port;
+    return port->feed_is_far != NULL && port->feed_is_far(port->data, session_shard(session));
+}
+
 uint64_t subscriptions_index(const struct session *session) {
     const struct feed *feed = session->host->port.feed;
     return feed_is_on(feed) ? feed_index(feed, session_shard(session)) : 0;

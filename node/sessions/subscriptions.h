@@ -37,6 +37,8 @@ enum {
 uint64_t subscriptions_index(const struct session *session);
 /* False: this replica does not know what happens to the project's keys. */
 bool subscriptions_are_served(const struct session *session);
+/* It will, behind an operation with `needs_feed`. */
+bool subscriptions_are_far(const struct session *session);
 
 /* Whether `n` more of these names fit within the bounds. */
 bool subscriptions_fit(const struct session *session, const struct slice *names, unsigned n);

@@ -284,22 +284,34 @@ static void lose_all(struct feed_audience *audience, uint64_t index) {
     }
 }
 
-static void lose_project(struct feed_shard *shard, struct slice name, uint64_t index) {
-    struct feed_audience *audience = hold_audience(shard, name);
-    lose_all(audience, index);
-    feed_history_lose(&shard->history, audience->project, index);
+/* The event stays in the history, and with it the project's entry: else other nodes would have to
+ * be told that anybody's events may be missing. No reader is before it. */
+static void lose_project(struct feed_shard *shard, const struct machine_event *event,
+                         uint64_t now_ms) {
+    struct feed_audience *audience = hold_audience(shard, event->project);
+    struct machine_event_cursor at;
+    lose_all(audience, event->index);
+    feed_history_lose(&shard->history, audience->project, event->index);
+    (void)feed_history_add(&shard->history, audience->project, event, now_ms, &at);
     release_audience(shard, audience);
 }
 
 /* Takes a portion of events in, and hands it out on the way. */
-static void take_in(struct feed_shard *shard, struct slice portion, uint64_t now_ms) {
+static void take_in(struct feed_shard *shard, struct slice portion, uint64_t index,
+                    uint64_t now_ms) {
+    uint64_t had = shard->applied;
     struct machine_event_cursor next = {0};
     struct machine_event event;
     struct feed_project *project = NULL;
     size_t project_at = 0;
     struct list_node touched;
     list_init(&touched);
+    shard->applied = index;
+    shard->history.taking = index;
     while (machine_event_next(portion, &next, &event)) {
+        if (event.index <= had) {
+            continue;
+        }
         if (project == NULL || next.project_at != project_at) {
             trim(shard, now_ms);
             project_at = next.project_at;
@@ -309,7 +321,7 @@ static void take_in(struct feed_shard *shard, struct slice portion, uint64_t now
             }
         }
         if (event.kind == MACHINE_EVENT_UNKNOWN) {
-            lose_project(shard, event.project, event.index);
+            lose_project(shard, &event, now_ms);
             project = NULL; /* may be gone */
             continue;
         }
@@ -334,8 +346,32 @@ void feed_applied(struct feed *feed, unsigned number, const struct machine_event
         feed_restart(feed, number, index);
         return;
     }
-    shard->applied = index;
-    take_in(shard, buffer_slice(&events->bytes), now_ms);
+    take_in(shard, buffer_slice(&events->bytes), index, now_ms);
+}
+
+uint64_t feed_export(const struct feed *feed, unsigned shard, uint64_t after, struct buffer *out) {
+    return feed_history_export(&feed->shards[shard].history, after, out);
+}
+
+void feed_import(struct feed *feed, unsigned shard, uint64_t since, struct slice events,
+                 uint64_t index, uint64_t now_ms) {
+    ASSERT(feed_is_on(feed));
+    if (index > feed_index(feed, shard)) {
+        feed_restart(feed, shard, since < index ? since : index);
+        take_in(&feed->shards[shard], events, index, now_ms);
+    }
+}
+
+bool feed_has_readers(const struct feed *feed, unsigned shard) {
+    return !list_empty(&feed->shards[shard].audiences);
+}
+
+void feed_forget(struct feed *feed, unsigned number) {
+    struct feed_shard *shard = &feed->shards[number];
+    ASSERT(!feed_has_readers(feed, number));
+    feed_history_free(&shard->history);
+    feed_history_init(&shard->history, feed->history_bytes);
+    shard->applied = 0;
 }
 
 void feed_restart(struct feed *feed, unsigned number, uint64_t index) {

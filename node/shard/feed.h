@@ -67,9 +67,19 @@ bool feed_is_on(const struct feed *feed);
 /* Events behind `index`, which the shard has applied, will follow. Again when some were missed;
  * does nothing when the feed has reached that index. */
 void feed_restart(struct feed *feed, unsigned shard, uint64_t index);
-/* The shard has applied everything up to `index`, and `events` is what happened. */
+/* The shard has applied everything up to `index`, and `events` is what happened; those that the
+ * feed has had already may be among them. */
 void feed_applied(struct feed *feed, unsigned shard, const struct machine_events *events,
                   uint64_t index, uint64_t now_ms);
+
+/* For a node without a replica: see feed_history_export(). */
+uint64_t feed_export(const struct feed *feed, unsigned shard, uint64_t after, struct buffer *out);
+/* Takes in what another node has exported: all that happened behind `since` and up to `index`. */
+void feed_import(struct feed *feed, unsigned shard, uint64_t since, struct slice events,
+                 uint64_t index, uint64_t now_ms);
+bool feed_has_readers(const struct feed *feed, unsigned shard);
+/* Drops the history of a shard without readers: its feed is at index 0 again. */
+void feed_forget(struct feed *feed, unsigned shard);
 
 /* Index that the feed of the shard has reached. */
 uint64_t feed_index(const struct feed *feed, unsigned shard);

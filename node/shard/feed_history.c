@@ -86,6 +86,9 @@ static uint64_t *forgotten_at(const struct feed_history *history, uint64_t hash,
 }
 
 static void forget(struct feed_history *history, const struct feed_project *project) {
+    if (project->dropped > history->forgotten_until) {
+        history->forgotten_until = project->dropped;
+    }
     for (unsigned i = 0; i < 2; i++) {
         uint64_t *index = forgotten_at(history, project->hash, i);
         *index = project->dropped > *index ? project->dropped : *index;
@@ -235,6 +238,7 @@ struct feed_block *feed_history_add(struct feed_history *history, struct feed_pr
     machine_event_copy(&block->bytes, event, event->index != block->last_index);
     block->last_index = event->index;
     block->last_ms = now_ms;
+    block->taken = history->taking;
     list_remove(&block->aged);
     list_push(&history->aged, &block->aged);
     weigh(history, project, project->bytes - before + block_cost(block));
@@ -256,8 +260,7 @@ struct feed_block *feed_history_excess(struct feed_history *history, uint64_t no
 
 static void note_dropped(struct feed_history *history, struct feed_project *project,
                          uint64_t index) {
-    ASSERT(index >= project->dropped);
-    project->dropped = index;
+    project->dropped = index > project->dropped ? index : project->dropped;
     history->dropped = index > history->dropped ? index : history->dropped;
 }
 
@@ -299,6 +302,59 @@ void feed_history_restart(struct feed_history *history, uint64_t index) {
     history->begins = index;
     history->dropped = index > history->dropped ? index : history->dropped;
 }
+
+/* --- for other nodes -------------------------------------------------------------------------- */
+
+static void export_gaps(const struct feed_history *history, uint64_t after, struct buffer *out) {
+    for (size_t i = 0; i < history->n_buckets; i++) {
+        for (const struct feed_project *project = history->buckets[i]; project != NULL;
+             project = project->next_in_bucket) {
+            if (project->dropped > after) {
+                const struct machine_event gap = {.index = project->dropped,
+                                                  .kind = MACHINE_EVENT_UNKNOWN};
+                machine_event_put_project(out, name_of(project));
+                machine_event_copy(out, &gap, true);
+            }
+        }
+    }
+}
+
+static void export_block(const struct feed_block *block, uint64_t after, struct buffer *out) {
+    struct machine_event_cursor cursor = {0};
+    struct machine_event event;
+    uint64_t told = 0;
+    after = block->project->dropped > after ? block->project->dropped : after;
+    while (machine_event_next(buffer_slice(&block->bytes), &cursor, &event)) {
+        if (event.index <= after) {
+            continue;
+        }
+        if (told == 0) {
+            machine_event_put_project(out, name_of(block->project));
+        }
+        machine_event_copy(out, &event, event.index != told);
+        told = event.index;
+    }
+}
+
+uint64_t feed_history_export(const struct feed_history *history, uint64_t after,
+                             struct buffer *out) {
+    const struct list_node *at = &history->aged;
+    after = history->begins > after ? history->begins : after;
+    after = history->forgotten_until > after ? history->forgotten_until : after;
+    if (history->dropped > after) {
+        export_gaps(history, after, out);
+    }
+    while (at->prev != &history->aged &&
+           LIST_ENTRY(at->prev, const struct feed_block, aged)->taken > after) {
+        at = at->prev;
+    }
+    for (; at != &history->aged; at = at->next) {
+        export_block(LIST_ENTRY(at, const struct feed_block, aged), after, out);
+    }
+    return after;
+}
+
+/* --- reading ---------------------------------------------------------------------------------- */
 
 struct feed_block *feed_block_next(const struct feed_block *block) {
     return block->link.next == &block->project->blocks ? NULL : block_of(block->link.next);

@@ -43,7 +43,8 @@ struct feed_block {
     struct list_node aged; /* in history->aged */
     struct feed_project *project;
     uint64_t last_index; /* of its last event ... */
-    uint64_t last_ms;    /* ... and when that came */
+    uint64_t last_ms;    /* ... and when that came, ... */
+    uint64_t taken;      /* ... with others up to this index: it never falls along `aged` */
     struct buffer bytes; /* records as in machine/events.h, without the project */
 };
 
@@ -52,6 +53,8 @@ struct feed_history {
     size_t bytes;
     uint64_t begins;                      /* nothing is known up to this index */
     uint64_t dropped;                     /* the last index of all that was dropped */
+    uint64_t forgotten_until;             /* ... of projects that have no entry */
+    uint64_t taking;                      /* the owner's: events up to this index are being added */
     struct list_node aged;                /* blocks, the one that got its last event first first */
     struct list_node by_size[FEED_SIZES]; /* projects */
     unsigned largest;                     /* no project is larger than this */
@@ -85,6 +88,12 @@ void feed_history_drop(struct feed_history *history, struct feed_block *block);
 void feed_history_lose(struct feed_history *history, struct feed_project *project, uint64_t index);
 /* Drops everything: events up to `index` are unknown. */
 void feed_history_restart(struct feed_history *history, uint64_t index);
+
+/* Appends the events behind `after` as records of machine/events.h, each project's in their order;
+ * where some of a project's were dropped, a MACHINE_EVENT_UNKNOWN stands for them. Returns the
+ * index behind which that is all: `after`, or a later one. */
+uint64_t feed_history_export(const struct feed_history *history, uint64_t after,
+                             struct buffer *out);
 
 /* The next block of the same project, NULL behind the last. */
 struct feed_block *feed_block_next(const struct feed_block *block);

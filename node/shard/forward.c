@@ -2,7 +2,8 @@
 
 #include <string.h>
 
-enum { KIND_WITH_INDEX = 0x80 };
+enum { KIND_WITH_INDEX = 0x80, KIND_WITH_AGE = 0x40 };
+enum { FOR_REPLICA = FORWARD_SESSION | FORWARD_EVENTUAL };
 
 static void finish(uint8_t type, uint16_t shard, struct slice body, struct payload *holder,
                    struct buffer *header, struct payload **attachment,
@@ -21,8 +22,16 @@ static void finish(uint8_t type, uint16_t shard, struct slice body, struct paylo
                                      .attachments = large ? attachment : NULL};
 }
 
-/* The part behind the fixed fields: inline or attached, but not both. */
-static bool body_of(const struct peer_message *message, struct reader *reader, struct slice *body) {
+enum peer_priority forward_put_body(uint8_t type, uint16_t shard, struct slice body,
+                                    struct buffer *header, struct payload **attachment,
+                                    struct peer_message *message) {
+    finish(type, shard, body, NULL, header, attachment, message);
+    return *attachment != NULL ? PEER_PRIORITY_BULK : PEER_PRIORITY_NORMAL;
+}
+
+/* Inline or attached, but not both. */
+bool forward_take_body(const struct peer_message *message, struct reader *reader,
+                       struct slice *body) {
     if (message->n_attachments == 0) {
         *body = reader_take(reader, reader->rest.size);
         return true;
@@ -38,6 +47,9 @@ void forward_encode(const struct forward *forward, uint16_t shard, struct buffer
     buffer_put_u64(header, forward->boot);
     buffer_put_u64(header, forward->sequence);
     buffer_put_u8(header, forward->flags);
+    if ((forward->flags & FOR_REPLICA) != 0) {
+        buffer_put_u64(header, forward->bound);
+    }
     finish(PEER_MESSAGE_FORWARD, shard, forward->command, forward->holder, header, attachment,
            message);
 }
@@ -49,7 +61,8 @@ bool forward_decode(const struct peer_message *message, struct forward *forward)
     forward->boot = reader_u64(&reader);
     forward->sequence = reader_u64(&reader);
     forward->flags = reader_u8(&reader);
-    if (reader.failed || !body_of(message, &reader, &forward->command)) {
+    forward->bound = (forward->flags & FOR_REPLICA) != 0 ? reader_u64(&reader) : 0;
+    if (reader.failed || !forward_take_body(message, &reader, &forward->command)) {
         return false;
     }
     forward->holder = message->n_attachments > 0 ? message->attachments[0] : NULL;
@@ -65,7 +78,8 @@ bool forward_decode(const struct peer_message *message, struct forward *forward)
     return command_is_write(command.kind) == is_write && !(is_write && after_writes) &&
            (command.kind == COMMAND_FENCE) == is_fence &&
            (command.kind == COMMAND_EVAL) == (is_script && !is_fence) &&
-           (forward->flags & ~known) == 0;
+           ((forward->flags & ~known) == 0 || forward->flags == FORWARD_SESSION ||
+            forward->flags == FORWARD_EVENTUAL);
 }
 
 static bool is_result(unsigned kind) {
@@ -91,14 +105,19 @@ enum peer_priority forward_reply_encode(const struct forward_reply *reply, uint1
     buffer_put_u64(header, reply->sequence);
     unsigned kind = large ? FORWARD_REPLY_BULK : reply->kind;
     if (is_result(kind) && reply->index > 0) {
-        buffer_put_u8(header, (uint8_t)(kind | KIND_WITH_INDEX));
+        kind |= KIND_WITH_INDEX | (reply->age_ms > 0 ? KIND_WITH_AGE : 0);
+        buffer_put_u8(header, (uint8_t)kind);
         buffer_put_u64(header, reply->index);
+        if (reply->age_ms > 0) {
+            buffer_put_u64(header, reply->age_ms);
+        }
     } else {
         buffer_put_u8(header, (uint8_t)kind);
     }
-    finish(PEER_MESSAGE_REPLY, shard, body, NULL, header, attachment, message);
+    enum peer_priority priority =
+        forward_put_body(PEER_MESSAGE_REPLY, shard, body, header, attachment, message);
     buffer_free(&encoded);
-    return *attachment != NULL ? PEER_PRIORITY_BULK : PEER_PRIORITY_NORMAL;
+    return priority;
 }
 
 bool forward_reply_decode(const struct peer_message *message, struct forward_reply *reply) {
@@ -111,13 +130,15 @@ bool forward_reply_decode(const struct peer_message *message, struct forward_rep
     reply->sequence = reader_u64(&reader);
     unsigned kind = reader_u8(&reader);
     if ((kind & KIND_WITH_INDEX) != 0) {
-        kind -= KIND_WITH_INDEX;
+        bool has_age = (kind & KIND_WITH_AGE) != 0;
+        kind &= ~(unsigned)(KIND_WITH_INDEX | KIND_WITH_AGE);
         reply->index = reader_u64(&reader);
-        if (!is_result(kind) || reply->index == 0) {
+        reply->age_ms = has_age ? reader_u64(&reader) : 0;
+        if (!is_result(kind) || reply->index == 0 || (has_age && reply->age_ms == 0)) {
             return false;
         }
     }
-    if (reader.failed || !body_of(message, &reader, &body)) {
+    if (reader.failed || !forward_take_body(message, &reader, &body)) {
         return false;
     }
     reply->kind = (enum forward_reply_kind)kind;
@@ -136,4 +157,32 @@ bool forward_reply_decode(const struct peer_message *message, struct forward_rep
     default:
         return false;
     }
+}
+
+enum peer_priority forward_recall_encode(const struct forward_recall *recall, uint8_t type,
+                                         uint16_t shard, struct buffer *header,
+                                         struct payload **attachment,
+                                         struct peer_message *message) {
+    buffer_put_u64(header, recall->boot);
+    buffer_put_u64(header, recall->lowest);
+    buffer_put_u8(header, recall->is_scripts);
+    if (type == PEER_MESSAGE_RECALLED) {
+        buffer_put_u64(header, recall->since);
+        buffer_put_u64(header, recall->term);
+    }
+    return forward_put_body(type, shard, recall->records, header, attachment, message);
+}
+
+bool forward_recall_decode(const struct peer_message *message, struct forward_recall *recall) {
+    struct reader reader = reader_make(message->header);
+    bool is_answer = message->type == PEER_MESSAGE_RECALLED;
+    recall->boot = reader_u64(&reader);
+    recall->lowest = reader_u64(&reader);
+    uint8_t is_scripts = reader_u8(&reader);
+    recall->is_scripts = is_scripts == 1;
+    recall->since = is_answer ? reader_u64(&reader) : 0;
+    recall->term = is_answer ? reader_u64(&reader) : 0;
+    return !reader.failed && is_scripts <= 1 &&
+           forward_take_body(message, &reader, &recall->records) &&
+           (is_answer || recall->records.size == 0);
 }

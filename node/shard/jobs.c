@@ -65,8 +65,11 @@ static void keep_result(void *data, uint64_t index, struct command_origin origin
     struct job *job = data;
     uint64_t term = term_of(job, index);
     bool own = origin.node == job->self && origin.boot == job->boot;
-    bool remote = origin.node != 0 && origin.node != job->self && term == job->answer_term;
-    if ((!own && !remote) || index <= job->settled) {
+    bool remote = origin.node != 0 && origin.node != job->self;
+    bool is_awaited = own || (remote && term == job->answer_term);
+    bool is_kept = remote && job->keeps_outcomes && result->kind != RESULT_LOST &&
+                   !job_voters_have(&job->voters, origin.node);
+    if ((!is_awaited && !is_kept) || index <= job->settled) {
         return;
     }
     if (job->n_results == job->results_capacity) {
@@ -77,6 +80,8 @@ static void keep_result(void *data, uint64_t index, struct command_origin origin
     kept->index = index;
     kept->term = term;
     kept->origin = origin;
+    kept->is_awaited = is_awaited;
+    kept->is_kept = is_kept;
     kept->result = *result;
     memset(&result->data, 0, sizeof result->data);
 }
@@ -216,13 +221,19 @@ static enum error_code write_old_form(struct job *job, const char *path) {
     return machine_export_write(job->export, path, &job->error);
 }
 
+/* A start removes what has such a name. */
+static char *passing_path(const struct job *job, const struct machine_options *options,
+                          const char *end) {
+    char suffix[64];
+    snprintf(suffix, sizeof suffix, SNAPSHOT_SUFFIX "%llu%s",
+             (unsigned long long)job->snapshot_number, end);
+    return files_join(options->path, suffix);
+}
+
 static void run_export(struct job *job, const struct machine_options *options) {
     struct bundle_parts parts = {0};
     bool is_linked = false;
-    char suffix[48];
-    snprintf(suffix, sizeof suffix, SNAPSHOT_SUFFIX "%llu",
-             (unsigned long long)job->snapshot_number);
-    char *path = files_join(options->path, suffix);
+    char *path = passing_path(job, options, "");
     if (!job->wants_old_form && !is_mostly_deleted(job)) {
         job->code = machine_export_link(job->export, path, &parts, &is_linked, &job->error);
     }
@@ -251,7 +262,12 @@ static void run_install(struct job *job, struct machine **machine,
                         const struct machine_options *options) {
     machine_abandon(*machine);
     *machine = NULL;
-    job->code = machine_replace(options, job->path, &job->error);
+    if (job->kind == JOB_VACATE) {
+        job->path = passing_path(job, options, ".vacated");
+        job->code = machine_remove(options, job->path, &job->error);
+    } else {
+        job->code = machine_replace(options, job->path, &job->error);
+    }
     if (job->code != ERROR_NONE) {
         return;
     }
@@ -324,7 +340,7 @@ void job_run(struct job *job, struct machine **machine, const struct machine_opt
     if (*machine != NULL) {
         job->state = machine_state(*machine);
         if (job->kind == JOB_END_COMMIT || job->kind == JOB_LIST_MERGED ||
-            job->kind == JOB_INSTALL) {
+            job->kind == JOB_INSTALL || job->kind == JOB_VACATE) {
             job->room = machine_room(*machine);
         }
     }

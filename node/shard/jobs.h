@@ -5,6 +5,7 @@
  * Shared state passes by message: whoever submits a job leaves it alone until `done`. */
 #pragma once
 
+#include "base/limits.h"
 #include "base/list.h"
 #include "base/payload.h"
 #include "node/machine/machine.h"
@@ -23,7 +24,8 @@ enum job_kind {
     JOB_EXPORT,      /* ... and makes a snapshot of it, beside other jobs */
     JOB_TOP,         /* the projects that use most: a step of the walk, see machine_top_step() */
     JOB_VERIFY,      /* unpacks and checks a received one before Raft hears of it, likewise */
-    JOB_INSTALL      /* replaces the state by it */
+    JOB_INSTALL,     /* replaces the state by it */
+    JOB_VACATE       /* ... or by an empty one */
 };
 
 struct job_entry {
@@ -39,7 +41,23 @@ struct job_result {
     uint64_t term;
     struct command_origin origin;
     struct result result;
+    bool is_awaited; /* by a client of this node, or from this node as the leader */
+    bool is_kept;    /* see job.keeps_outcomes */
 };
+
+/* Those of a shard's voters that fit. */
+struct job_voters {
+    uint32_t ids[LIMIT_VOTERS]; /* 0 behind the last */
+};
+
+static inline bool job_voters_have(const struct job_voters *voters, uint32_t node) {
+    for (unsigned i = 0; i < LIMIT_VOTERS && voters->ids[i] != 0; i++) {
+        if (voters->ids[i] == node) {
+            return true;
+        }
+    }
+    return false;
+}
 
 struct job_read {
     struct slice command; /* encoded; must stay valid until `done`, or see job_read_abandon() */
@@ -66,11 +84,13 @@ struct job {
     /* JOB_APPLY in: */
     struct job_entry *entries;
     unsigned n_entries;
-    uint32_t self;        /* results of this node's own commands are wanted ... */
-    uint64_t boot;        /* ... of this boot, and ... */
-    uint64_t answer_term; /* ... of others' commands in entries of this term; 0: none ... */
-    uint64_t settled;     /* ... unless the entry was applied before, as the ones up to here */
-    bool knows_time;      /* the next is to be kept, see machine_set_wall_offset() */
+    uint32_t self;            /* results of this node's own commands are wanted ... */
+    uint64_t boot;            /* ... of this boot, and ... */
+    uint64_t answer_term;     /* ... of others' commands in entries of this term; 0: none ... */
+    uint64_t settled;         /* ... unless the entry was applied before, as the ones up to here */
+    bool keeps_outcomes;      /* so are those of all other nodes, see outcomes.h, ... */
+    struct job_voters voters; /* ... but for these, which apply the entries themselves */
+    bool knows_time;          /* the next is to be kept, see machine_set_wall_offset() */
     int64_t wall_offset_ms;
     /* JOB_APPLY out: */
     struct job_result *results;
@@ -101,13 +121,14 @@ struct job {
     /* JOB_TOP in and out; owned by the job. */
     struct machine_top *top;
 
-    /* JOB_VERIFY, JOB_INSTALL in: path of the file; owned by the job. */
+    /* JOB_VERIFY, JOB_INSTALL in: path of the file; JOB_VACATE out: what the names of files begin
+     * with that are to be removed. Owned by the job. */
     char *path;
 
     /* JOB_PIN out, JOB_EXPORT in: owned by the job. */
     struct machine_export *export;
     /* JOB_EXPORT in: */
-    uint64_t snapshot_number; /* one of its own since the start */
+    uint64_t snapshot_number; /* one of its own since the start; also of JOB_VACATE */
     uint64_t room_bytes;      /* that it may take of the disk */
     bool wants_old_form;
     /* JOB_EXPORT out; owned by the job. */

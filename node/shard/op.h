@@ -24,7 +24,8 @@ enum op_state {
     OP_BATCHED,   /* write: in the batch that this leader proposes next */
     OP_PROPOSED,  /* write: in a log entry of this leader */
     OP_FORWARDED, /* sent to the leader */
-    OP_READING    /* read: waits for the leadership check or for the state machine */
+    OP_READING,   /* read: waits for the leadership check or for the state machine */
+    OP_ANSWERED   /* read: by another node's replica; waits for its client's earlier ones */
 };
 
 /* Where a read may be answered; see docs/guarantees.md. */
@@ -52,6 +53,7 @@ struct op {
      * take none fill the memory for replies, one of each client at a time. May be NULL: nobody
      * knows. */
     bool (*is_modest)(const struct op *op);
+    bool needs_feed; /* waits until this node has the shard's change feed */
     uint64_t client; /* tells the ops of a client from others' */
     op_done done;
     void *data;
@@ -73,7 +75,10 @@ struct op {
     uint64_t stream;      /* in which it was forwarded; no two attempts share one */
     uint64_t fence;       /* newest fence that was sent before it was forwarded */
     uint64_t sent_ms;     /* when it was forwarded */
-    uint64_t index;       /* OP_READING: log index that must be applied first */
+    uint64_t index;       /* OP_READING: log index that must be applied first; a write's entry
+                           * stands behind this one */
+    uint64_t age_ms;      /* READ_EVENTUAL: of the state that it saw */
+    unsigned tries;       /* of a read at other nodes' replicas: those that came to nothing */
     uint64_t round;       /* OP_READING: leadership check to wait for */
     struct result result; /* once it is finished */
     struct job_read *job; /* OP_READING: its place in the job that reads, or NULL */

@@ -29,8 +29,7 @@ static bool enter_op(struct router *router, struct op *op) {
     return true;
 }
 
-/* Gives the operation the next sequence whose slot is free. */
-static void number_op(struct router *router, struct op *op) {
+void router_number(struct router *router, struct op *op) {
     ASSERT(op->sequence == 0);
     while (router->slots[router->next_sequence % ROUTER_SLOTS] != NULL) {
         router->next_sequence++;
@@ -149,7 +148,7 @@ static bool may_send(struct route *route, const struct op *next, uint64_t leader
         return true;
     }
     const struct op *op = LIST_ENTRY(first, struct op, link);
-    if (route->stream_broken || op->term != group_term(route->shard->group)) {
+    if (route->stream_broken || op->term != route_term(route)) {
         return false;
     }
     if (leader == route->router->options.self) {
@@ -158,13 +157,14 @@ static bool may_send(struct route *route, const struct op *next, uint64_t leader
     return op->state == OP_FORWARDED && op->link_epoch == epoch && priority_takes(route, next);
 }
 
-static bool send_forward(struct route *route, uint64_t leader, const struct forward *forward) {
+bool router_send(struct route *route, uint64_t to, enum peer_priority priority,
+                 const struct forward *forward) {
     struct router_port *port = &route->router->options.port;
     struct buffer header = {0};
     struct payload *attachment = NULL;
     struct peer_message message;
     forward_encode(forward, (uint16_t)route->number, &header, &attachment, &message);
-    bool sent = port->send(port->data, leader, route->priority, &message);
+    bool sent = port->send(port->data, to, priority, &message);
     payload_unref(attachment);
     buffer_free(&header);
     return sent;
@@ -172,7 +172,7 @@ static bool send_forward(struct route *route, uint64_t leader, const struct forw
 
 static bool forward_op(struct route *route, struct op *op, uint64_t leader, uint64_t epoch) {
     struct router *router = route->router;
-    struct forward forward = {.term = group_term(route->shard->group),
+    struct forward forward = {.term = route_term(route),
                               .stream = route->stream,
                               .boot = router->options.boot,
                               .sequence = op->sequence,
@@ -181,7 +181,7 @@ static bool forward_op(struct route *route, struct op *op, uint64_t leader, uint
     forward.flags = (uint8_t)((op->is_write ? FORWARD_WRITE : 0) |
                               (op->after_writes ? FORWARD_AFTER_WRITES : 0) |
                               (op->is_script ? FORWARD_SCRIPT : 0));
-    if (!send_forward(route, leader, &forward)) {
+    if (!router_send(route, leader, route->priority, &forward)) {
         return false;
     }
     op->state = OP_FORWARDED;
@@ -189,6 +189,7 @@ static bool forward_op(struct route *route, struct op *op, uint64_t leader, uint
     op->stream = route->stream;
     op->link_epoch = epoch;
     op->fence = route->fences;
+    op->index = route_commit(route);
     op->outcome_lost = false;
     op->sent_ms = router_now(router);
     route->last_large = is_large(op) ? op->sequence : route->last_large;
@@ -204,7 +205,7 @@ static bool forward_op(struct route *route, struct op *op, uint64_t leader, uint
 /* Sends the operation on its way. False: nobody to send it to, or not yet. */
 static bool dispatch(struct route *route, struct op *op) {
     struct router_port *port = &route->router->options.port;
-    uint64_t leader = group_leader(route->shard->group);
+    uint64_t leader = route_leader(route);
     if (leader == 0 || (op->is_script && !router_knows_scripts(route)) ||
         !(route->is_scripts || router_window_takes(route, op))) {
         return false;
@@ -219,7 +220,7 @@ static bool dispatch(struct route *route, struct op *op) {
 /* Sends an operation for the first time. Its number says where it stands among the writes of this
  * node to the shard, so it gets none before it goes. */
 static bool dispatch_new(struct route *route, struct op *op) {
-    number_op(route->router, op);
+    router_number(route->router, op);
     if (dispatch(route, op)) {
         return true;
     }
@@ -282,6 +283,7 @@ void router_submit(struct router *router, struct op *op) {
     op->sequence = 0;
     op->term = 0;
     op->seen_index = 0;
+    op->tries = 0;
     uint64_t now_ms = router_now(router);
     op->deadline_ms = now_ms + router->options.request_timeout_ms;
     op->project = router_project(router, command_project(buffer_slice(&op->command)));
@@ -405,7 +407,7 @@ static bool is_any(const struct op *op, uint64_t unused) {
 
 /* Everything up to an entry of `term` is applied here: writes of earlier terms that did not pass
  * will not come any more. */
-static void settle_earlier_terms(struct route *route, uint64_t term) {
+void router_settle_terms(struct route *route, uint64_t term) {
     struct list_node *first = list_first(&route->inflight);
     struct list_node taken;
     if (first == NULL || !is_of_earlier_term(LIST_ENTRY(first, struct op, link), term)) {
@@ -417,7 +419,7 @@ static void settle_earlier_terms(struct route *route, uint64_t term) {
 
 /* The fence has passed: whatever was sent before it either passed before it, or was refused or
  * lost on the way. */
-static void settle_fence(struct route *route, uint64_t fence) {
+void router_settle_fence(struct route *route, uint64_t fence) {
     struct list_node taken;
     take_inflight(route, &taken, is_before_fence, fence);
     if (!list_empty(&taken)) {
@@ -436,30 +438,34 @@ static void note_projects(struct route *route, const struct job *job) {
     }
 }
 
+void router_settle_write(struct route *route, struct job_result *result) {
+    struct router *router = route->router;
+    struct op *op = router_find(router, result->origin.sequence);
+    if (op != NULL && op->shard == route->number && op->is_write) {
+        note_answered(router_route_of(router, op), op);
+        op->seen_index = result->index;
+        router_finish(router, op, &result->result);
+    }
+}
+
 /* Results of this node's clients and, where it leads, of other nodes. */
 static void settle_results(struct route *route, struct job *job) {
     struct router *router = route->router;
     for (unsigned i = 0; i < job->n_results; i++) {
         struct job_result *result = &job->results[i];
+        uint64_t sequence = result->origin.sequence;
+        if (!result->is_awaited) {
+            continue;
+        }
         if (result->result.kind == RESULT_LOST) {
             lead_note_lost(route, result->origin);
-            continue;
-        }
-        if (result->origin.node != router->options.self) {
+        } else if (result->origin.node != router->options.self) {
             lead_reply(route, result);
-            continue;
-        }
-        if (result->origin.sequence & ROUTER_FENCE_BIT) {
-            bool for_scripts = (result->origin.sequence & ROUTER_SCRIPT_BIT) != 0;
-            settle_fence(for_scripts ? route + router->options.n_shards : route,
-                         result->origin.sequence & ~(ROUTER_FENCE_BIT | ROUTER_SCRIPT_BIT));
-            continue;
-        }
-        struct op *op = router_find(router, result->origin.sequence);
-        if (op != NULL && op->shard == route->number && op->is_write) {
-            note_answered(router_route_of(router, op), op);
-            op->seen_index = result->index;
-            router_finish(router, op, &result->result);
+        } else if ((sequence & ROUTER_FENCE_BIT) != 0) {
+            router_settle_fence(router_route_of_fence(router, route->number, sequence),
+                                router_fence_number(sequence));
+        } else {
+            router_settle_write(route, result);
         }
     }
 }
@@ -472,9 +478,12 @@ static void lose_outcomes(struct route *route) {
 
 static void on_applied(struct route *route, const struct shard_event *event) {
     struct job *job = event->job;
+    route->applied = (struct log_position){event->index, event->term};
     if (job == NULL) {
         lose_outcomes(route);
+        outcomes_restart(route->router->outcomes, route->number, route->applied);
     } else {
+        outcomes_note(route->router->outcomes, job, router_now(route->router));
         if (job->n_results > 0) {
             router_note_use(route->router, route->number, router_now(route->router));
         }
@@ -484,7 +493,7 @@ static void on_applied(struct route *route, const struct shard_event *event) {
         settle_results(route, job);
         lead_on_applied(route, job, event->index);
     }
-    settle_earlier_terms(route, event->term);
+    router_settle_terms(route, event->term);
     local_note_fresh(route);
     local_run(route);
     router_drain(route);
@@ -492,11 +501,11 @@ static void on_applied(struct route *route, const struct shard_event *event) {
 
 /* The same for scripts, whose results stand among the others. */
 static void on_scripts_applied(struct route *route, const struct shard_event *event) {
-    route->applied = event->index;
+    route->applied = (struct log_position){event->index, event->term};
     if (event->job == NULL) {
         lose_outcomes(route);
     }
-    settle_earlier_terms(route, event->term);
+    router_settle_terms(route, event->term);
     router_drain(route);
 }
 
@@ -506,7 +515,7 @@ static void on_role(struct route *route, bool lead_was_lost) {
         lead_abandon(route);
         lead_drop_scripts(route);
     }
-    take_inflight(route, &taken, is_stale_read, group_term(route->shard->group));
+    take_inflight(route, &taken, is_stale_read, route_term(route));
     if (!list_empty(&taken)) {
         send_again(route, &taken);
     }
@@ -531,6 +540,38 @@ void router_on_shard(struct router *router, unsigned shard, const struct shard_e
     }
 }
 
+/* --- shards that are far ---------------------------------------------------------------------- */
+
+static void locate(struct route *route, const struct router_place *place) {
+    struct router_place before = route->place;
+    route->place = *place;
+    route->place.commit = before.commit > place->commit ? before.commit : place->commit;
+    if (before.is_far != place->is_far) {
+        router_settle_terms(route, route->applied.term);
+        local_on_moved(route);
+    } else if (!place->is_far || (before.leader == place->leader && before.term == place->term)) {
+        return;
+    }
+    route->recall_after_ms = 0;
+    on_role(route, false);
+    recall_if_needed(route, router_now(route->router));
+}
+
+void router_locate(struct router *router, unsigned shard, const struct router_place *place) {
+    locate(router_route(router, shard, false), place);
+    locate(router_route(router, shard, true), place);
+}
+
+void router_on_vacated(struct router *router, unsigned shard) {
+    struct route *route = router_route(router, shard, false);
+    route->applied = (struct log_position){0};
+    router_route(router, shard, true)->applied = route->applied;
+    route->fresh_ms = 0;
+    route->fresh_time_ms = 0;
+    route->mark.at_ms = 0;
+    outcomes_restart(router->outcomes, shard, route->applied);
+}
+
 /* --- links ------------------------------------------------------------------------------------ */
 
 /* Operations went over a link that broke, or there is no answer, as when the leader's refusal was
@@ -539,15 +580,14 @@ static bool wants_fence(const struct route *route, const struct op *op, uint64_t
                         uint64_t now_ms) {
     uint64_t silence_ms = route->is_scripts ? ROUTER_SCRIPT_SILENCE_MS : ROUTER_SILENCE_MS;
     bool silent = op->link_epoch != epoch || now_ms >= op->sent_ms + silence_ms;
-    return op->state == OP_FORWARDED && epoch != 0 && silent &&
-           op->term == group_term(route->shard->group) &&
+    return op->state == OP_FORWARDED && epoch != 0 && silent && op->term == route_term(route) &&
            now_ms >= route->fence_sent_ms + ROUTER_FENCE_MS;
 }
 
 static void fence_if_needed(struct route *route, uint64_t now_ms) {
     struct router_port *port = &route->router->options.port;
     struct list_node *first = list_first(&route->inflight);
-    uint64_t leader = group_leader(route->shard->group);
+    uint64_t leader = route_leader(route);
     if (first == NULL || leader == 0 || leader == route->router->options.self) {
         return;
     }
@@ -567,7 +607,7 @@ static void fence_if_needed(struct route *route, uint64_t now_ms) {
                               .sequence = bits | (route->fences + 1),
                               .flags = (uint8_t)flags,
                               .command = buffer_slice(&encoded)};
-    if (send_forward(route, leader, &forward)) {
+    if (router_send(route, leader, route->priority, &forward)) {
         route->fences++;
         route->fence_sent_ms = now_ms;
         route->stream_broken = true; /* nothing follows it while it may send others back */
@@ -580,11 +620,16 @@ void router_on_link(struct router *router, uint64_t node, bool up) {
     for (unsigned i = 0; i < 2 * router->options.n_shards; i++) {
         struct route *route = &router->routes[i];
         struct list_node taken;
-        if (group_leader(route->shard->group) != node) {
+        if (route->far_reads.source == node && !up) {
+            far_take_back(route);
+            local_run(route);
+        }
+        if (route_leader(route) != node) {
             continue;
         }
         if (up) {
             route->fence_sent_ms = 0;
+            route->recall_after_ms = 0;
             fence_if_needed(route, now_ms);
         } else {
             take_inflight(route, &taken, is_forwarded_read, 0);
@@ -596,12 +641,32 @@ void router_on_link(struct router *router, uint64_t node, bool up) {
     }
 }
 
+static void receive_fence_reply(struct route *route, uint64_t fence) {
+    if (fence > route->fence_passed) {
+        route->fence_passed = fence;
+        route->recall_after_ms = 0;
+        recall_if_needed(route, router_now(route->router));
+    }
+}
+
 static void receive_reply(struct router *router, unsigned shard, struct forward_reply *reply) {
     struct op *op = router_find(router, reply->sequence);
-    if (reply->boot != router->options.boot || op == NULL || op->shard != shard) {
+    if (reply->boot != router->options.boot) {
+        return;
+    }
+    if ((reply->sequence & ROUTER_FENCE_BIT) != 0 && reply->kind == FORWARD_REPLY_RESULT) {
+        receive_fence_reply(router_route_of_fence(router, shard, reply->sequence),
+                            router_fence_number(reply->sequence));
+    }
+    if (op == NULL || op->shard != shard) {
         return;
     }
     struct route *route = router_route_of(router, op);
+    route->place.commit = reply->index > route->place.commit ? reply->index : route->place.commit;
+    if (!op->is_write && op->level != READ_LINEARIZABLE) {
+        far_on_reply(route, op, reply);
+        return;
+    }
     bool is_result = reply->kind == FORWARD_REPLY_RESULT || reply->kind == FORWARD_REPLY_BULK;
     /* That an earlier attempt was not carried out says nothing about the present one. */
     if (!is_result &&
@@ -632,8 +697,16 @@ bool router_receive(struct router *router, uint64_t from, const struct peer_mess
             return false;
         }
         bool is_script = (forward.flags & FORWARD_SCRIPT) != 0;
-        lead_receive(router_route(router, message->group, is_script), from, &forward);
+        struct route *route = router_route(router, message->group, is_script);
+        if ((forward.flags & (FORWARD_SESSION | FORWARD_EVENTUAL)) != 0) {
+            local_receive(route, from, &forward);
+        } else {
+            lead_receive(route, from, &forward);
+        }
         return true;
+    }
+    if (message->type == PEER_MESSAGE_RECALL || message->type == PEER_MESSAGE_RECALLED) {
+        return recall_receive(router, from, message);
     }
     struct forward_reply reply;
     bool sound = message->type == PEER_MESSAGE_REPLY && forward_reply_decode(message, &reply);
@@ -649,11 +722,14 @@ bool router_receive(struct router *router, uint64_t from, const struct peer_mess
 /* --- time ------------------------------------------------------------------------------------- */
 
 void router_tick(struct router *router, uint64_t now_ms) {
+    outcomes_tick(router->outcomes, now_ms);
     for (unsigned i = 0; i < 2 * router->options.n_shards; i++) {
         struct route *route = &router->routes[i];
         local_note_fresh(route);
         router_expire(route, now_ms);
         fence_if_needed(route, now_ms);
+        recall_if_needed(route, now_ms);
+        far_tick(route, now_ms);
         lead_run_reads(route); /* those that waited for room for their replies */
         local_run(route);
         if (now_ms >= route->retry_at_ms) {
@@ -687,6 +763,10 @@ struct router *router_new(const struct router_options *options) {
     router->slots = mem_zalloc(ROUTER_SLOTS, sizeof *router->slots);
     router->routes = mem_zalloc((size_t)2 * options->n_shards, sizeof *router->routes);
     router->next_sequence = 1;
+    /* An origin asks within its time for the request, about entries behind one that it heard of a
+     * while before. */
+    router->outcomes = outcomes_new(options->n_shards, (uint64_t)2 * options->request_timeout_ms +
+                                                           2 * ROUTER_SILENCE_MS);
     list_init(&router->finished);
     for (unsigned i = 0; i < 2 * options->n_shards; i++) {
         struct route *route = &router->routes[i];
@@ -701,6 +781,10 @@ struct router *router_new(const struct router_options *options) {
         list_init(&route->reading);
         list_init(&route->executing);
         list_init(&route->local);
+        list_init(&route->far_reads.sent);
+        route->applied.index = route->shard->state.applied_index;
+        route->applied.term = route->shard->state.applied_term;
+        outcomes_restart(router->outcomes, route->number, route->applied);
     }
     return router;
 }
@@ -732,6 +816,7 @@ void router_free(struct router *router) {
         buffer_free(&route->lost);
     }
     router_hand_out(router);
+    outcomes_free(router->outcomes);
     mem_free(router->routes);
     mem_free(router->slots);
     mem_free(router);
@@ -743,6 +828,10 @@ uint64_t router_fresh_ms(const struct router *router, unsigned shard) {
 
 uint64_t router_fresh_time_ms(const struct router *router, unsigned shard) {
     return router->routes[shard].fresh_time_ms;
+}
+
+uint64_t router_led(const struct router *router, unsigned shard) {
+    return router_route(router, shard, false)->led + router_route(router, shard, true)->led;
 }
 
 struct router_stats router_stats(const struct router *router) {

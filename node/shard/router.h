@@ -13,6 +13,9 @@
  * will, and is sent again. When the link to a living leader broke, or its answers were lost, a
  * fence sent behind the writes plays that part. docs/replication.md has the argument in full.
  *
+ * A node without a replica of the shard, which is *far* from it, asks the leader for what it would
+ * have seen in the log (router_recall.c), and has other nodes answer all reads (router_far.c).
+ *
  * No I/O of its own. Threads: loop thread only. */
 #pragma once
 
@@ -61,9 +64,26 @@ void router_free(struct router *router);
 /* What happened to a shard. Moves results out of the event's job. */
 void router_on_shard(struct router *router, unsigned shard, const struct shard_event *event);
 
+/* Where a shard is whose log this node does not get. */
+struct router_place {
+    bool is_far;     /* false: it does; the rest counts for nothing but `replicas` */
+    uint64_t leader; /* 0: not known */
+    uint64_t term;
+    uint64_t commit;                 /* an entry that is committed */
+    uint64_t replicas[LIMIT_VOTERS]; /* other nodes that have one, the nearest first */
+    unsigned n_replicas;
+};
+void router_locate(struct router *router, unsigned shard, const struct router_place *place);
+/* The first of these replicas with a link behind the `skip` nearest ones, round again; 0: none. */
+uint64_t router_replica(const struct router *router, unsigned shard, unsigned skip);
+/* This node's replica is emptied. */
+void router_on_vacated(struct router *router, unsigned shard);
+/* Operations that this node has taken as the shard's leader, since the start. */
+uint64_t router_led(const struct router *router, unsigned shard);
+
 /* From the links. */
 void router_on_link(struct router *router, uint64_t node, bool up);
-/* A FORWARD or REPLY message; does not take over attachments. False when malformed. */
+/* A message of forward.h; does not take over attachments. False when malformed. */
 bool router_receive(struct router *router, uint64_t from, const struct peer_message *message);
 
 /* Gives finished operations back to their clients, who may submit the next ones. The router calls
@@ -103,6 +123,9 @@ bool router_replica_is_whole(const struct router *router, unsigned shard);
  * long as it takes, and proposes what they did, as the same operations: so their outcome is settled
  * as that of any write. */
 #define ROUTER_NO_SCRIPTS "scripts begin when all nodes of the cluster have been upgraded"
+bool router_has_scripts(const struct router *router, unsigned shard);
+/* Cluster time: of the shard, or where that is far, of shard 0. */
+uint64_t router_time_ms(const struct router *router, unsigned shard);
 struct router_script {
     struct command_origin origin;
     unsigned shard;

@@ -2,6 +2,7 @@
 #pragma once
 
 #include "node/shard/forward.h"
+#include "node/shard/outcomes.h"
 #include "node/shard/router.h"
 #include "node/shard/turns.h"
 
@@ -53,12 +54,24 @@ struct recent_use {
     uint64_t other_ms;
 };
 
+/* Reads of this node's clients at another node's replica: router_far.c. */
+struct route_far_reads {
+    struct list_node sent; /* in the order in which they came */
+    unsigned n_answered;   /* of these, OP_ANSWERED */
+    uint64_t source;       /* who has them */
+    uint64_t attempts;     /* so far: each has its number */
+    unsigned skip;         /* see router_replica(); ... */
+    uint64_t skip_until_ms;
+    uint64_t send_after_ms;
+};
+
 /* One shard, as the router sees it. */
 struct route {
     struct router *router;
     unsigned number;
     struct shard *shard;
     bool is_scripts; /* the second one of the shard, for scripts alone: router_scripts.c */
+    struct router_place place;
 
     /* Operations of this node's clients that have yet to be sent for the first time, and then get
      * their sequence. */
@@ -83,6 +96,8 @@ struct route {
     uint64_t last_large; /* sequence of the newest operation that needs the bulk priority */
     uint64_t fences;     /* sent so far */
     uint64_t fence_sent_ms;
+    uint64_t fence_passed;    /* the newest one that the leader has said to be applied */
+    uint64_t recall_after_ms; /* see router_recall.c */
 
     /* Leading: what the next flush proposes, and reads. */
     struct buffer batch;
@@ -94,12 +109,16 @@ struct route {
     struct list_node reading;   /* OP_READING: wait for their round and index */
     struct list_node executing; /* in a read job */
     unsigned read_jobs;         /* of those that wait in `reading` */
+    uint64_t led;               /* see router_led() */
 
     /* Reads that this node's replica answers, whoever leads. */
-    struct list_node local;    /* wait for their index or for the job before */
-    bool local_job;            /* one is under way; never two, so that reads take effect in order */
-    uint64_t fresh_ms;         /* the replica held all that was committed then; 0: not known */
-    uint64_t fresh_time_ms;    /* such a moment in cluster time; 0: not known */
+    struct list_node local; /* wait for their index or for the job before */
+    bool local_job;         /* one is under way; never two, so that reads take effect in order */
+    uint64_t fresh_ms;      /* the replica held all that was committed then; 0: not known */
+    uint64_t fresh_time_ms; /* such a moment in cluster time; 0: not known */
+    struct route_far_reads far_reads;
+    uint64_t shown;            /* the newest entry that a session read has seen, ... */
+    uint64_t floor;            /* ... as of when another replica began to answer them */
     struct group_contact mark; /* a later time, to count once its index is applied; 0: none */
     struct {
         uint64_t node;
@@ -117,8 +136,8 @@ struct route {
         uint64_t valid_from; /* ... or for scripts of that node before this one */
     } fenced[LIMIT_NODES];
     unsigned n_fenced;
-    struct buffer lost; /* origins for router_take_lost() */
-    uint64_t applied;
+    struct buffer lost;          /* origins for router_take_lost() */
+    struct log_position applied; /* the last entry whose results have come */
 };
 
 struct router {
@@ -127,6 +146,7 @@ struct router {
     struct op **slots; /* by sequence modulo ROUTER_SLOTS */
     uint64_t next_sequence;
     unsigned remote_reads;
+    struct outcomes *outcomes;
     struct router_stats stats;
 
     struct shard_set gathering; /* may have commands that were not proposed yet */
@@ -143,9 +163,28 @@ static inline struct route *router_route_of(const struct router *router, const s
     return router_route(router, op->shard, op->is_script);
 }
 
+static inline struct route *router_route_of_fence(const struct router *router, unsigned shard,
+                                                  uint64_t sequence) {
+    return router_route(router, shard, (sequence & ROUTER_SCRIPT_BIT) != 0);
+}
+static inline uint64_t router_fence_number(uint64_t sequence) {
+    return sequence & ~(ROUTER_FENCE_BIT | ROUTER_SCRIPT_BIT);
+}
+
 /* Nodes of the release before know no scripts. A new cluster is past that in a moment. */
 static inline bool router_knows_scripts(const struct route *route) {
-    return route->shard->state.level >= MACHINE_LEVEL_2;
+    return route->place.is_far || route->shard->state.level >= MACHINE_LEVEL_2;
+}
+
+/* Who leads, and in which term, as far as this node knows. */
+static inline uint64_t route_leader(const struct route *route) {
+    return route->place.is_far ? route->place.leader : group_leader(route->shard->group);
+}
+static inline uint64_t route_term(const struct route *route) {
+    return route->place.is_far ? route->place.term : group_term(route->shard->group);
+}
+static inline uint64_t route_commit(const struct route *route) {
+    return route->place.is_far ? route->place.commit : group_commit(route->shard->group);
 }
 
 /* router.c */
@@ -161,6 +200,31 @@ void router_park(struct route *route, struct op *op);
 struct op *router_find(const struct router *router, uint64_t sequence);
 void router_drain(struct route *route);
 bool router_leads(const struct route *route);
+/* Gives the operation the next sequence whose slot is free. */
+void router_number(struct router *router, struct op *op);
+bool router_send(struct route *route, uint64_t to, enum peer_priority priority,
+                 const struct forward *forward);
+/* The log has this result of a write of this node's clients; it is moved out. */
+void router_settle_write(struct route *route, struct job_result *result);
+/* The fence of this number has passed. */
+void router_settle_fence(struct route *route, uint64_t fence);
+/* Everything up to an entry of `term` was seen. */
+void router_settle_terms(struct route *route, uint64_t term);
+
+/* router_recall.c */
+/* Asks the leader what became of the writes in flight, when the log has decided that. */
+void recall_if_needed(struct route *route, uint64_t now_ms);
+/* A RECALL or RECALLED message. False: malformed. */
+bool recall_receive(struct router *router, uint64_t from, const struct peer_message *message);
+
+/* router_far.c */
+/* Sends the reads that wait in route->local to another node's replica. */
+void far_send_reads(struct route *route);
+void far_on_reply(struct route *route, struct op *op, struct forward_reply *reply);
+/* What was sent waits in route->local again. */
+void far_take_back(struct route *route);
+/* Looks for another replica when this one is silent. */
+void far_tick(struct route *route, uint64_t now_ms);
 
 /* Replies fill the memory for them: may this read be run nevertheless? Not behind another one of
  * its client, *client, whose answer is not known yet. */
@@ -195,6 +259,8 @@ enum lead_answer { LEAD_TAKEN, LEAD_LATER, LEAD_ANSWERED };
 /* A local operation at its shard's leader, which is this node. LEAD_ANSWERED: it is done. */
 enum lead_answer lead_submit(struct route *route, struct op *op);
 void lead_receive(struct route *route, uint64_t from, const struct forward *forward);
+/* A read of another node, which is answered there when it is finished; NULL: it was refused. */
+struct op *lead_take_read(struct route *route, uint64_t from, const struct forward *forward);
 /* What was gathered waits for more. */
 bool lead_gathers(const struct route *route);
 /* False when what was gathered could not be proposed: it is parked or refused. */
@@ -228,7 +294,15 @@ void lead_note_lost(struct route *route, struct command_origin origin);
 /* router_local.c */
 /* A read for this node's replica; it may be answered at once. */
 void local_submit(struct route *route, struct op *op);
+/* The same of a node that has none. */
+void local_receive(struct route *route, uint64_t from, const struct forward *forward);
 void local_run(struct route *route);
+/* The route has become far, or is so no more. */
+void local_on_moved(struct route *route);
+/* A read saw a state of this age: false when that is too old, and it was refused. */
+bool local_check_age(struct route *route, struct op *op, uint64_t age_ms);
+/* Answers a read with what a replica has found behind the entry `index`. */
+void local_finish(struct route *route, struct op *op, uint64_t index, struct result *result);
 /* Notes how fresh the replica is. After each apply and about every 20 ms. */
 void local_note_fresh(struct route *route);
 /* Reads whose index was not reached by their deadline. */

@@ -71,5 +71,6 @@ void router_expire(struct route *route, uint64_t now_ms) {
     at_ms = earliest_deadline(&route->inflight, at_ms);
     at_ms = earliest_deadline(&route->reading, at_ms);
     at_ms = earliest_deadline(&route->local, at_ms);
+    at_ms = earliest_deadline(&route->far_reads.sent, at_ms);
     route->expire_at_ms = earliest_deadline(&route->executing, at_ms);
 }

@@ -21,7 +21,7 @@ static void send_reply(struct route *route, uint64_t node, const struct forward_
 }
 
 void lead_reply(struct route *route, const struct job_result *result) {
-    if (result->origin.sequence & ROUTER_FENCE_BIT) {
+    if ((result->origin.sequence & ROUTER_FENCE_BIT) != 0 && !route->shard->keeps_outcomes) {
         return; /* its sender sees it in the log */
     }
     struct forward_reply reply = {.boot = result->origin.boot,
@@ -123,6 +123,7 @@ static void add_to_batch(struct route *route, struct command_origin origin, stru
                          struct payload *holder) {
     uint64_t quota = route->router->options.default_quota;
     size_t added = COMMAND_FRAME_SIZE + command.size;
+    route->led++;
     shard_set_add(&route->router->gathering, route->number);
     if (command.size > ROUTER_ALONE) {
         close_batch(route);
@@ -276,6 +277,7 @@ static bool note_read_index(struct route *route, struct op *op) {
 }
 
 static void begin_read(struct route *route, struct op *op) {
+    route->led++;
     op->state = OP_READING;
     op->round = group_read(route->shard->group);
     list_remove(&op->link);
@@ -307,6 +309,7 @@ enum lead_answer lead_submit(struct route *route, struct op *op) {
                                     .boot = router->options.boot,
                                     .sequence = op->sequence};
     op->outcome_lost = false;
+    op->index = route_commit(route);
     op->term = group_term(route->shard->group);
     list_remove(&op->link);
     list_push(&route->inflight, &op->link);
@@ -333,6 +336,7 @@ static void remote_read_done(struct op *op, struct result *result) {
     struct remote_read *read = op->data;
     read->reply.kind = FORWARD_REPLY_RESULT;
     read->reply.index = op->seen_index;
+    read->reply.age_ms = op->age_ms;
     read->reply.result = *result;
     send_reply(read->route, read->node, &read->reply);
     read->route->router->remote_reads--;
@@ -353,7 +357,8 @@ static void refuse_remote_read(struct op *op) {
     mem_free(read);
 }
 
-static void begin_remote_read(struct route *route, uint64_t from, const struct forward *forward) {
+static struct op *new_remote_read(struct route *route, uint64_t from,
+                                  const struct forward *forward) {
     struct remote_read *read = mem_zalloc(1, sizeof *read);
     struct router *router = route->router;
     read->route = route;
@@ -372,6 +377,11 @@ static void begin_remote_read(struct route *route, uint64_t from, const struct f
     op->deadline_ms = router_now(router) + router->options.request_timeout_ms;
     buffer_append_slice(&op->command, forward->command);
     router->remote_reads++;
+    return op;
+}
+
+static void begin_remote_read(struct route *route, uint64_t from, const struct forward *forward) {
+    struct op *op = new_remote_read(route, from, forward);
     if (!note_read_index(route, op)) {
         refuse_remote_read(op);
         return;
@@ -424,6 +434,27 @@ static void fail_forwarded(struct route *route, uint64_t from, const struct forw
     result_free(result);
 }
 
+static void fail_for_memory(struct route *route, uint64_t from, const struct forward *forward,
+                            const char *who) {
+    struct result refusal = {0};
+    route->router->stats.pressed++;
+    result_set_error(&refusal, ERROR_BUSY,
+                     "%s of this shard, node %llu, is near to its ceiling of memory "
+                     "(max_memory); try again later",
+                     who, (unsigned long long)route->router->options.self);
+    fail_forwarded(route, from, forward, &refusal);
+}
+
+struct op *lead_take_read(struct route *route, uint64_t from, const struct forward *forward) {
+    const struct router_port *port = &route->router->options.port;
+    if (route->router->remote_reads >= ROUTER_REMOTE_READS || lacks_memory(route, forward) ||
+        port->queued_bytes(port->data, from) > ROUTER_REPLY_QUEUE) {
+        fail_for_memory(route, from, forward, "the nearest replica");
+        return NULL;
+    }
+    return new_remote_read(route, from, forward);
+}
+
 void lead_receive(struct route *route, uint64_t from, const struct forward *forward) {
     struct router *router = route->router;
     uint64_t now_ms = router_now(router);
@@ -443,14 +474,8 @@ void lead_receive(struct route *route, uint64_t from, const struct forward *forw
         refuse(route, from, forward);
         return;
     }
-    struct result refusal = {0};
     if (lacks_memory(route, forward)) {
-        router->stats.pressed++;
-        result_set_error(&refusal, ERROR_BUSY,
-                         "the leader of this shard, node %llu, is near to its ceiling of memory "
-                         "(max_memory); try again later",
-                         (unsigned long long)router->options.self);
-        fail_forwarded(route, from, forward, &refusal);
+        fail_for_memory(route, from, forward, "the leader");
         return;
     }
     if (!is_write) {
@@ -458,6 +483,7 @@ void lead_receive(struct route *route, uint64_t from, const struct forward *forw
         return;
     }
     if (refuses_for_space(route, forward->command)) {
+        struct result refusal = {0};
         set_no_space(&refusal);
         fail_forwarded(route, from, forward, &refusal);
         return;

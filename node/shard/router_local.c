@@ -2,7 +2,8 @@
  * until the replica has applied what the session has seen, and eventual ones, which do not wait.
  *
  * One job at a time and in order of arrival: a later read of a session never sees less than an
- * earlier one, although a job may leave reads over for the next. */
+ * earlier one, although a job may leave reads over for the next. Where the shard is far they go to
+ * another node's replica instead (router_far.c), and there they come here. */
 #include <stdio.h>
 
 #include "base/assert.h"
@@ -64,8 +65,8 @@ static void fail_stale(struct route *route, struct op *op, const char *text) {
 /* The replica's state is whole: not that of a node that has yet to get its first snapshot. */
 static bool replica_is_whole(const struct route *route) {
     const struct shard *shard = route->shard;
-    return !shard->stopped && group_is_started(shard->group) && shard->state.applied_index > 0 &&
-           !group_is_installing(shard->group);
+    return !route->place.is_far && !shard->stopped && group_is_started(shard->group) &&
+           shard->state.applied_index > 0 && !group_is_installing(shard->group);
 }
 
 bool router_replica_is_whole(const struct router *router, unsigned shard) {
@@ -87,6 +88,19 @@ static void refuse_old(struct route *route, struct op *op, uint64_t now_ms) {
                  (unsigned long long)op->max_stale_ms);
     }
     fail_stale(route, op, text);
+}
+
+bool local_check_age(struct route *route, struct op *op, uint64_t age_ms) {
+    char text[ERROR_MESSAGE_SIZE];
+    if (op->level != READ_EVENTUAL || op->max_stale_ms == 0 || age_ms <= op->max_stale_ms) {
+        return true;
+    }
+    snprintf(text, sizeof text,
+             "with the way to this node the nearest replica is %llu ms behind its leader, more "
+             "than the limit of %llu ms (MAXSTALE); ask another node",
+             (unsigned long long)age_ms, (unsigned long long)op->max_stale_ms);
+    fail_stale(route, op, text);
+    return false;
 }
 
 static bool is_too_old(const struct route *route, const struct op *op, uint64_t now_ms) {
@@ -116,9 +130,44 @@ void local_submit(struct route *route, struct op *op) {
     /* A replica that fell back for lack of space shows nothing older than what it has shown. */
     op->index = op->level == READ_SESSION ? op->min_index : route->shard->settled;
     list_push(&route->local, &op->link);
-    if (op->level == READ_SESSION || admit_eventual(route, op)) {
+    if (op->level == READ_SESSION || route->place.is_far || admit_eventual(route, op)) {
         local_run(route);
     }
+}
+
+void local_receive(struct route *route, uint64_t from, const struct forward *forward) {
+    struct op *op = lead_take_read(route, from, forward);
+    if (op == NULL) {
+        return;
+    }
+    bool is_session = forward->flags == FORWARD_SESSION;
+    op->level = is_session ? READ_SESSION : READ_EVENTUAL;
+    *(is_session ? &op->min_index : &op->max_stale_ms) = forward->bound;
+    if (replica_is_whole(route)) {
+        local_submit(route, op);
+    } else {
+        fail_stale(route, op, ROUTER_NOT_WHOLE);
+    }
+}
+
+void local_on_moved(struct route *route) {
+    far_take_back(route);
+    for (struct list_node *at = route->local.next; at != &route->local;) {
+        struct op *op = LIST_ENTRY(at, struct op, link);
+        at = at->next;
+        if (op->level == READ_EVENTUAL && !route->place.is_far) {
+            (void)admit_eventual(route, op);
+        }
+    }
+    local_run(route);
+}
+
+void local_finish(struct route *route, struct op *op, uint64_t index, struct result *result) {
+    if (op->level == READ_SESSION && index > route->shown) {
+        route->shown = index;
+    }
+    op->seen_index = index;
+    router_finish(route->router, op, result);
 }
 
 /* Answers a read that was carried out, unless the state machine took so long that the answer has
@@ -129,8 +178,8 @@ static void finish_read(struct route *route, struct op *op, struct job *job, uns
     if (is_too_old(route, op, now_ms)) {
         refuse_old(route, op, now_ms);
     } else {
-        op->seen_index = job->state.applied_index;
-        router_finish(route->router, op, &job->reads[i].result);
+        op->age_ms = op->max_stale_ms > 0 ? now_ms - route->fresh_ms : 0;
+        local_finish(route, op, job->state.applied_index, &job->reads[i].result);
     }
 }
 
@@ -139,6 +188,9 @@ static void local_done(struct job *job) {
     ASSERT(route->local_job);
     route->local_job = false;
     local_note_fresh(route);
+    if (route->place.is_far && job->state.applied_index > route->floor) {
+        route->floor = job->state.applied_index;
+    }
     for (unsigned i = job->n_reads; i-- > job->n_done;) {
         struct op *op = job->reads[i].data;
         if (op != NULL) {
@@ -158,7 +210,8 @@ static void local_done(struct job *job) {
 }
 
 static bool is_runnable(const struct route *route, const struct op *op) {
-    return (op->level == READ_EVENTUAL || replica_is_whole(route)) &&
+    return (op->level == READ_EVENTUAL ||
+            (replica_is_whole(route) && route->floor <= shard_enqueued(route->shard))) &&
            op->index <= shard_enqueued(route->shard);
 }
 
@@ -166,6 +219,10 @@ void local_run(struct route *route) {
     const struct router_port *port = &route->router->options.port;
     bool full = port->replies_are_full(port->data);
     if (route->local_job) {
+        return;
+    }
+    if (route->place.is_far) {
+        far_send_reads(route);
         return;
     }
     uint64_t client = 0;
@@ -200,6 +257,12 @@ void local_run(struct route *route) {
 
 static void refuse_late(struct route *route, struct op *op) {
     char text[ERROR_MESSAGE_SIZE];
+    if (route->place.is_far) {
+        fail_stale(route, op,
+                   "this node has no replica of the project's shard, and none that is new enough "
+                   "answered in time; ask another node");
+        return;
+    }
     snprintf(text, sizeof text,
              "this replica has applied entry %llu of its shard, this session has seen entry %llu, "
              "and the replica did not get there in time; ask another node",
@@ -207,20 +270,28 @@ static void refuse_late(struct route *route, struct op *op) {
     fail_stale(route, op, text);
 }
 
-void local_expire(struct route *route, uint64_t now_ms) {
-    struct list_node late;
-    list_init(&late);
-    for (struct list_node *at = route->local.next; at != &route->local;) {
+static void take_late(struct list_node *reads, uint64_t now_ms, struct list_node *late) {
+    for (struct list_node *at = reads->next; at != reads;) {
         struct op *op = LIST_ENTRY(at, struct op, link);
         at = at->next;
         if (op->deadline_ms <= now_ms) {
             list_remove(&op->link);
-            list_push(&late, &op->link);
+            list_push(late, &op->link);
         }
     }
+}
+
+void local_expire(struct route *route, uint64_t now_ms) {
+    const struct list_node *sent = list_first(&route->far_reads.sent);
+    struct list_node late;
+    list_init(&late);
+    if (sent != NULL && LIST_ENTRY(sent, const struct op, link)->deadline_ms <= now_ms) {
+        far_take_back(route);
+    }
+    take_late(&route->local, now_ms, &late);
     while (!list_empty(&late)) {
         struct op *op = LIST_ENTRY(list_first(&late), struct op, link);
-        if (is_runnable(route, op)) {
+        if (!route->place.is_far && is_runnable(route, op)) {
             router_fail(route->router, op, ERROR_BUSY,
                         "this shard's state machine did not answer in time; try again");
         } else {
@@ -230,6 +301,7 @@ void local_expire(struct route *route, uint64_t now_ms) {
 }
 
 void local_close(struct route *route) {
+    far_take_back(route);
     while (!list_empty(&route->local)) {
         struct op *op = LIST_ENTRY(list_first(&route->local), struct op, link);
         router_fail(route->router, op, ERROR_NOLEADER, "this node is shutting down");

@@ -118,12 +118,20 @@ bool router_take_lost(struct router *router, unsigned shard, struct command_orig
     return true;
 }
 
+bool router_has_scripts(const struct router *router, unsigned shard) {
+    return router_knows_scripts(&router->routes[shard]);
+}
+
+uint64_t router_time_ms(const struct router *router, unsigned shard) {
+    return shard_time_ms(router->routes[router->routes[shard].place.is_far ? 0 : shard].shard);
+}
+
 uint64_t router_committed(const struct router *router, unsigned shard) {
     return group_commit(router->routes[shard].shard->group);
 }
 
 uint64_t router_applied(const struct router *router, unsigned shard) {
-    return router->routes[shard + router->options.n_shards].applied;
+    return router_route(router, shard, true)->applied.index;
 }
 
 void router_answer_script(struct router *router, const struct router_script *script,

@@ -135,6 +135,14 @@ static void tell_offset(const struct shard *shard, struct job *job) {
     job->wall_offset_ms = (int64_t)(shard_time_ms(shard) - wall_ms);
 }
 
+static void name_voters(const struct shard *shard, struct job *job) {
+    uint64_t voters[LIMIT_NODES];
+    unsigned n = group_voters(shard->group, voters);
+    for (unsigned i = 0; i < n && i < LIMIT_VOTERS; i++) {
+        job->voters.ids[i] = (uint32_t)voters[i];
+    }
+}
+
 static struct job *new_apply(struct shard *shard, unsigned capacity) {
     struct job *job = job_new(JOB_APPLY, shard->options.number, apply_done, shard);
     job->entries = mem_alloc(capacity * sizeof *job->entries);
@@ -144,6 +152,10 @@ static struct job *new_apply(struct shard *shard, unsigned capacity) {
     job->events.after = shard->settled;
     job->settled = shard->settled;
     job->answer_term = group_role(shard->group) == GROUP_LEADER ? group_term(shard->group) : 0;
+    job->keeps_outcomes = shard->keeps_outcomes;
+    if (job->keeps_outcomes) {
+        name_voters(shard, job);
+    }
     tell_offset(shard, job);
     return job;
 }

@@ -49,7 +49,7 @@ struct shard_event {
 /* What the shards of a node have not committed, and would apply again after a crash. One for all of
  * them, which share processors and disk in a restart. */
 struct shard_replay {
-    unsigned shards;
+    unsigned shards;    /* that the node has replicas of, 1 at least */
     uint64_t us;        /* the sum of their machine_state.replay_us */
     uint64_t change_us; /* and of their change_us */
     uint64_t most_us;   /* stays below this: shards commit in time */
@@ -57,6 +57,14 @@ struct shard_replay {
 };
 
 enum { SHARD_REPLAY_MOST_US = 3000000 };
+
+/* Entries that all shards of a node may have before their logs are cut: more than eight of them
+ * share what eight have. */
+static inline uint64_t shard_log_budget(const struct shard_replay *replay,
+                                        uint64_t snapshot_log_bytes) {
+    enum { FEW_SHARDS = 8 };
+    return snapshot_log_bytes * (replay->shards < FEW_SHARDS ? replay->shards : FEW_SHARDS);
+}
 
 struct shard_options {
     unsigned number;
@@ -100,6 +108,7 @@ struct shard {
     uint64_t fetch_epoch;
     uint64_t paced_until_ms; /* no more before, so that merges catch up; 0: at once */
     uint64_t last_applied_ms;
+    bool keeps_outcomes; /* set by the owner: there are nodes without a replica, see outcomes.h */
 
     /* Commits and merges. */
     bool is_committing;
@@ -143,6 +152,9 @@ struct shard {
     struct buffer received_config;
     uint64_t received_from;
     char *received_path;
+
+    /* Being emptied; `receiving_job` is set meanwhile. */
+    struct log_request vacating;
 
     /* Leading. */
     uint64_t lead_term;     /* term for which the clock was opened, 0: none */
@@ -217,6 +229,13 @@ void shard_want_cut(struct shard *shard);
 bool shard_pin_backup(struct shard *shard, bool wants_old_form,
                       void (*held)(void *data, struct job *job), void *data);
 void shard_unpin_backup(struct shard *shard);
+
+/* It has entries or a state. */
+bool shard_has_anything(const struct shard *shard);
+/* Nothing is under way, and group_may_vacate(). */
+bool shard_may_vacate(const struct shard *shard, struct log_position floor);
+/* Removes the log and the state: see group_vacate(). Some time later the group is started again. */
+void shard_vacate(struct shard *shard, struct log_position floor);
 
 /* Snapshot streams. */
 bool shard_accepts_snapshot(const struct shard *shard, const struct snapshot_info *info);

@@ -12,11 +12,16 @@ enum {
     SHORT_BYTES = 1 << 20   /* of log are worth a commit when room is short */
 };
 
+static uint64_t log_share(const struct shard *shard) {
+    const struct shard_replay *replay = shard->options.replay;
+    return shard_log_budget(replay, shard->options.snapshot_log_bytes) / replay->shards;
+}
+
 /* Bytes of entries that a commit may cover. Each costs about the same, however often a row has
  * changed. So a busy shard also takes what the others leave of the log. */
 static uint64_t log_limit(const struct shard *shard) {
     const struct shard_replay *replay = shard->options.replay;
-    uint64_t own = shard->options.snapshot_log_bytes;
+    uint64_t own = log_share(shard);
     uint64_t others = replay->log_bytes - shard->bytes_since_cut;
     uint64_t all = own * replay->shards;
     return others + own < all ? all - others : own;
@@ -53,7 +58,7 @@ static uint64_t retained_of(const struct shard *shard, uint64_t durable_index) {
  * its entries. */
 static unsigned trailing_of(const struct shard *shard, uint64_t durable_index, bool keeps) {
     uint64_t trailing = keeps ? shard->options.trailing_entries : 0;
-    uint64_t most_bytes = shard->options.snapshot_log_bytes / (shard->is_short_of_room ? 16 : 1);
+    uint64_t most_bytes = log_share(shard) / (shard->is_short_of_room ? 16 : 1);
     if (shard->entries_since_cut > 0) {
         uint64_t mean_bytes = shard->bytes_since_cut / shard->entries_since_cut + 1;
         uint64_t fits = most_bytes / mean_bytes + 1;

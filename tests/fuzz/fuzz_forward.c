@@ -1,12 +1,14 @@
-/* Decoders of forwarded operations and their answers. The first byte picks the type (lowest bit)
- * and whether what follows the header comes as an attachment (next bit): then a u16 gives the
+/* Decoders of forwarded operations and their answers. The first byte picks the type (bits 0 and 2)
+ * and whether what follows the header comes as an attachment (bit 1): then a u16 gives the
  * header's size. What decodes must encode to a message that decodes to the same. */
 #include <stddef.h>
 #include <stdint.h>
 #include <string.h>
 
 #include "base/assert.h"
+#include "node/machine/events.h"
 #include "node/shard/forward.h"
+#include "node/shard/outcomes.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
@@ -52,6 +54,28 @@ static void try_reply(const struct peer_message *message) {
     result_free(&reply.result);
 }
 
+static void try_recalled(const struct peer_message *message) {
+    struct forward_recall recall;
+    if (forward_recall_decode(message, &recall)) {
+        struct reader records = reader_make(recall.records);
+        for (struct job_result result; outcomes_next(&records, &result);) {
+            result_free(&result.result);
+        }
+    }
+}
+
+/* What is called sound is read without further checks. */
+static void try_events(struct slice events) {
+    enum { LAST = 1000 };
+    struct machine_event_cursor at = {0};
+    struct machine_event event;
+    if (machine_events_are_sound(events, LAST)) {
+        while (machine_event_next(events, &at, &event)) {
+            ASSERT(event.index <= LAST);
+        }
+    }
+}
+
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size) {
     struct reader reader = reader_make(slice_make(data, size));
     uint8_t choice = reader_u8(&reader);
@@ -66,7 +90,11 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size) {
     } else {
         message.header = reader.rest;
     }
-    if (choice & 1) {
+    if (choice & 4) {
+        message.type = choice & 1 ? PEER_MESSAGE_RECALLED : PEER_MESSAGE_RECALL;
+        try_recalled(&message);
+        try_events(reader.rest);
+    } else if (choice & 1) {
         message.type = PEER_MESSAGE_REPLY;
         try_reply(&message);
     } else {

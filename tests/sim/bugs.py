@@ -412,6 +412,42 @@ BUGS: dict[str, tuple[str, ...]] = {
         "scenario/a_flood_beside_another_project", "node/shard/router_window.c",
         "           is_alone(&route->projects, op->project, now_ms) && fits_alone(route, op);",
         "           fits_alone(route, op);"),
+    "floor-ignored": (
+        "a replica that was given up votes for a candidate that lacks what it had",
+        "scenario/an_emptied_replica", "raft/group_receive.c",
+        "    if (log_position_is_before(last, group->options.floor)) {\n",
+        "    if (log_position_is_before(last, last)) {\n"),
+    "emptied-replica-stands": (
+        "a replica that was given up stands for election by a configuration of the past",
+        "scenario/an_emptied_replica", "raft/group_start.c",
+        "    group->refilling = !group_has_floor(group, applied_index);\n",
+        "    group->refilling = false;\n"),
+    "old-voter-goes-first": (
+        "a shard that moves loses its old voter before the new one has its vote",
+        "scenario/a_drained_leader", "node/server/members.c",
+        ".can_wait = is_placed && is_of_use};", ".can_wait = !is_placed && is_of_use};"),
+    "forgotten-is-not-done": (
+        "a far node sends a write again of which the replicas remember nothing",
+        "scenario/no_replica_remembers", "node/shard/router_recall.c",
+        "op->outcome_lost = op->index < recall->since;", "op->outcome_lost = false;"),
+    "followers-keep-no-outcomes": (
+        "only the leader remembers what became of far nodes' writes",
+        "scenario/died_with_its_leader", "node/shard/jobs.c",
+        "    bool is_kept = remote && job->keeps_outcomes",
+        "    bool is_kept = is_awaited && remote && job->keeps_outcomes"),
+    "far-read-overtakes": (
+        "a far node answers a session's read while the one before it may be sent again",
+        "scenario/not_overtaken", "node/shard/router_far.c",
+        "        if (op->state != OP_ANSWERED) {\n            return;\n",
+        "        if (op->state != OP_ANSWERED) {\n            continue;\n"),
+    "far-way-is-no-age": (
+        "the way from another node's replica does not count for MAXSTALE",
+        "scenario/counts_as_age", "node/shard/router_far.c",
+        "reply->age_ms + (router_now(route->router) - op->sent_ms);", "reply->age_ms;"),
+    "far-events-twice": (
+        "a node that gets a shard tells events again that it had from another one",
+        "unit/feed", "node/shard/feed.c",
+        "        if (event.index <= had) {\n", "        if (event.index <= had && had == 0) {\n"),
     "reserve-stays-lent": (
         "blocks that were lent to a snapshot are not held again when that is lost",
         "unit/reserve", "node/server/reserve.c",

@@ -6,11 +6,12 @@
 #include <uv.h>
 
 #include "base/assert.h"
+#include "node/server/places.h"
 #include "node/server/server.h"
-#include "node/server/state.h"
 #include "node/sessions/logins.h"
 #include "tests/sim/disk.h"
 #include "tests/sim/network.h"
+#include "tests/sim/places.h"
 #include "tests/sim/posix.h"
 #include "tests/sim/upgrades.h"
 #include "tests/sim/uv.h"
@@ -77,6 +78,13 @@ static void make_config(const struct node *node, struct config *config) {
     set(config, "feed_history=%s", node->id % 2 == 0 ? "256KiB" : "8MiB");
     set(config, "rebalance=%s", options.rebalance ? "yes" : "no");
     set(config, "default_quota=%llu", (unsigned long long)options.default_quota);
+    set(config, "replicas=%u", places_replicas());
+    if (options.repair_after_ms > 0) {
+        set(config, "repair_after=%llu", (unsigned long long)options.repair_after_ms);
+    }
+    if (options.n_zones > 0) {
+        set(config, "zone=z%u", places_zone_of(node));
+    }
     if (options.auth) {
         set(config, "auth=required");
         set(config, "service_token_file=%s", SERVICE_FILE);
@@ -207,7 +215,7 @@ static bool has_read_files(const struct node *node) {
         bool known = config_find_node(node->server->config, i) != NULL;
         n += known != nodes[i].listed ? 1 : 0;
     }
-    return n == 0;
+    return n == 0 && node->server->config->replicas == places_replicas();
 }
 
 void cluster_reread_files(void) {
@@ -243,6 +251,7 @@ void cluster_start(const struct cluster_options *wanted) {
         nodes[i].listed = i <= options.n_founders;
         nodes[i].member = nodes[i].listed;
     }
+    places_start();
     upgrades_start(options.upgrades);
     for (unsigned i = 1; i <= options.n_founders; i++) {
         node_start(&nodes[i]);
@@ -327,6 +336,9 @@ static bool are_members(const struct group *group) {
 }
 
 bool cluster_has_all_voters(void) {
+    if (places_have_map()) {
+        return places_are_settled();
+    }
     for (unsigned i = 1; i <= options.n_nodes; i++) {
         for (unsigned k = 0; k < options.n_shards && nodes[i].member; k++) {
             if (nodes[i].server == NULL || !nodes[i].server->started ||
@@ -378,6 +390,9 @@ bool cluster_is_even(void) {
             }
             if (nodes[i].server == NULL) {
                 return false;
+            }
+            if (server_is_far(nodes[i].server, k)) {
+                continue;
             }
             const struct machine_state *state = &nodes[i].server->shards[k].state;
             if (first != NULL && state->applied_index != first->applied_index) {

@@ -4,7 +4,7 @@
 #include "node/config/config.h"
 #include "tests/sim/kernel.h"
 
-enum { SIM_NODES = 7, SIM_SHARDS = 3 };
+enum { SIM_NODES = 7, SIM_SHARDS = 6 };
 enum { CLIENT_PORT = 7101, PEER_PORT = 7201 };
 
 /* What the users `service` and `admin` show where a token is asked for. */
@@ -51,6 +51,9 @@ struct cluster_options {
     bool rebalance;
     uint64_t request_timeout_ms;
     uint64_t default_quota;
+    unsigned replicas; /* at first: places.h */
+    unsigned n_zones;  /* nodes are in them in turn; 0: they name none */
+    uint64_t repair_after_ms;
     bool upgrades; /* it begins with the release before: upgrades.h */
     bool auth;     /* clients must show a token, or one of the secrets above */
 };
@@ -77,7 +80,8 @@ bool cluster_is_even(void);
 /* Of `shard` as nodes see it: 0 when none leads. */
 unsigned cluster_leader(unsigned shard);
 bool cluster_transfer(unsigned shard, unsigned to);
-/* At every member the voters of every shard are the members, and nobody else, but for readers. */
+/* At every member the voters of every shard are the members, and nobody else, but for readers; or,
+ * where there is a map, places_are_settled(). */
 bool cluster_has_all_voters(void);
 /* All other members have links to it: none refuses its data directory. */
 bool cluster_is_met_by_all(const struct node *node);

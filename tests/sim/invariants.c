@@ -8,6 +8,7 @@
 #include "raft/group_internal.h"
 #include "tests/sim/cluster.h"
 #include "tests/sim/members.h"
+#include "tests/sim/places.h"
 
 struct entry {
     uint64_t term; /* 0: not committed as far as anybody was seen */
@@ -208,6 +209,7 @@ static void check_change(struct shard_facts *facts, const struct node *node, uns
                  k, (unsigned long long)index, (unsigned long long)facts->members.voters,
                  (unsigned long long)members.voters, node->id);
     }
+    places_check_change(k, facts->members.voters, members.voters);
     facts->members = members;
     cover("committed changes of members");
 }
@@ -468,7 +470,8 @@ static void check_shard(const struct node *node, unsigned k) {
     const struct group *group = node->server->groups[k];
     const struct shard *shard = &node->server->shards[k];
     struct log_group_state state = log_state(node->server->log, k);
-    if (own->process != node->process->number) {
+    bool is_vacated = !group_is_started(group);
+    if (own->process != node->process->number || is_vacated) {
         own->process = node->process->number;
         own->commit = 0;
         own->applied = 0;
@@ -476,6 +479,9 @@ static void check_shard(const struct node *node, unsigned k) {
         own->fresh_ms = 0;
         own->led_term = 0;
         own->changing = 0;
+    }
+    if (is_vacated) {
+        return;
     }
     uint64_t term = raft_current_term(&group->raft);
     uint64_t voted_for = raft_voted_for(&group->raft);

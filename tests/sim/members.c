@@ -5,6 +5,7 @@
 #include "tests/sim/cluster.h"
 #include "tests/sim/disk.h"
 #include "tests/sim/nemesis.h"
+#include "tests/sim/places.h"
 #include "tests/sim/uv.h"
 
 enum change { CHANGE_NONE, CHANGE_ADDING, CHANGE_REMOVING, CHANGE_LINGERING, CHANGE_STOPPING };
@@ -83,6 +84,17 @@ static bool is_everywhere(enum server_presence presence) {
     return true;
 }
 
+/* With a map it is a member long before it votes anywhere, if ever. */
+static bool is_added(void) {
+    unsigned leader = cluster_leader(0);
+    const struct server *server = leader != 0 ? cluster_node(leader)->server : NULL;
+    if (server == NULL || !server->places.is_placed) {
+        return is_everywhere(VOTER);
+    }
+    return !group_is_changing(server->groups[0]) && !server_is_leaving(server, subject) &&
+           server_directory_of(server->groups[0], subject) != 0;
+}
+
 /* ---- one change ---- */
 
 static uint64_t bit_of(unsigned node) {
@@ -123,6 +135,7 @@ static void begin(void) {
         unsigned leader = cluster_leader((unsigned)kernel_random(cluster_options()->n_shards));
         subject = leader != 0 && kernel_random(2) == 0 ? leader : inside;
         change = CHANGE_REMOVING;
+        places_on_sent_away(cluster_node(subject));
         sim_log("n%u is to be removed", subject);
         cover(subject == leader ? "removals of a leader" : "removals");
     }
@@ -205,7 +218,7 @@ void members_watch(bool may_begin) {
         }
         return;
     case CHANGE_ADDING:
-        if (is_everywhere(VOTER)) {
+        if (is_added()) {
             sim_log("n%u is a member", subject);
             cluster_node(subject)->member = true;
             change = CHANGE_NONE;

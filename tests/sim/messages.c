@@ -3,6 +3,7 @@
 #include <stdio.h>
 
 #include "node/server/state.h"
+#include "node/shard/forward.h"
 #include "raft/log_internal.h"
 #include "raft/messages.h"
 #include "tests/sim/cluster.h"
@@ -115,8 +116,9 @@ void __wrap_log_reset(struct log *log, unsigned group, uint64_t index, uint64_t 
     __real_log_reset(log, group, index, term, request);
     if (node != NULL) {
         bool at_start = request == NULL;
-        cover(at_start ? "logs that were behind their database at a start"
-                       : "logs begun anew behind a snapshot");
+        cover(at_start     ? "logs that were behind their database at a start"
+              : index == 0 ? "replicas given up"
+                           : "logs begun anew behind a snapshot");
         if (at_start) {
             check_database(node, group);
         }
@@ -131,6 +133,10 @@ bool __wrap_peers_send(struct peers *peers, uint64_t to, enum peer_priority prio
         return true;
     }
     bool sent = __real_peers_send(peers, to, priority, message);
+    if (message->type == PEER_MESSAGE_RECALLED || message->type == PEER_MESSAGE_EVENTS) {
+        cover(message->type == PEER_MESSAGE_RECALLED ? "outcomes recalled for a far node"
+                                                     : "events sent to a far node");
+    }
     if (!sent || node == NULL || !is_consensus(message) || to > SIM_NODES) {
         return sent;
     }

@@ -11,6 +11,7 @@
 #include "tests/sim/disk.h"
 #include "tests/sim/members.h"
 #include "tests/sim/network.h"
+#include "tests/sim/places.h"
 #include "tests/sim/upgrades.h"
 #include "tests/sim/uv.h"
 
@@ -71,6 +72,14 @@ static void kill_node(struct node *node, bool by_power) {
     }
     cover(by_power ? "power losses" : "kills");
     node_kill(node, by_power);
+}
+
+void nemesis_keep_down(struct node *node, uint64_t ns) {
+    if (node->state == NODE_UP && damage_after_stop != node->id) {
+        sim_log("n%u is lost for %llu ms", node->id, (unsigned long long)(ns / SIM_MS));
+        kill_node(node, true);
+        restart_at[node->id] = kernel_now() + ns;
+    }
 }
 
 static void kill_all(void) {
@@ -391,6 +400,7 @@ static void wipe(struct node *node) {
     kill_node(node, true);
     disk_wipe(node->host->disk);
     invariants_forget_node(node);
+    places_on_sent_away(node);
     node->damaged = false;
     node->blank = true;
     node->joins = node->joins || kernel_random(2) == 0;
@@ -572,6 +582,9 @@ static void strike(enum fault fault) {
         break;
     case FAULT_UPGRADE:
         upgrades_strike();
+        break;
+    case FAULT_PLACES:
+        places_strike();
         break;
     case FAULTS:
         break;

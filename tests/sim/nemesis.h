@@ -29,7 +29,8 @@ struct node;
     X(FAULT_BIT_FLIP, "bit-flip")                                                                  \
     X(FAULT_LOST_FILE, "lost-file")                                                                \
     X(FAULT_MEMBERS, "members")                                                                    \
-    X(FAULT_UPGRADE, "upgrade")
+    X(FAULT_UPGRADE, "upgrade")                                                                    \
+    X(FAULT_PLACES, "places")
 
 enum fault {
 #define FAULT_ENUM(symbol, name) symbol,
@@ -59,6 +60,8 @@ void nemesis_end(void);
 void nemesis_part_from_others(uint64_t side);
 /* The node's syncs take so long on average, for a while. */
 void nemesis_stall_disk(struct node *node, uint64_t ns);
+/* Kills the node, which is started again after so long. */
+void nemesis_keep_down(struct node *node, uint64_t ns);
 /* Another node comes to lead, and the old leader hears late of it. */
 void nemesis_depose(unsigned shard);
 /* A node is being replaced, added or removed. */

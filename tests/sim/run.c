@@ -8,6 +8,7 @@
 #include "tests/sim/cluster.h"
 #include "tests/sim/nemesis.h"
 #include "tests/sim/network.h"
+#include "tests/sim/places.h"
 #include "tests/sim/upgrades.h"
 #include "tests/sim/vfs.h"
 #include "tests/sim/workloads.h"
@@ -81,6 +82,29 @@ static void plan_upgrades(uint64_t seed, struct plan *plan, const struct run_lim
     prng_seed(&prng, seed ^ 0x75706772);
     plan->cluster.upgrades = prng_below(&prng, 3) == 0 && (limits->faults_off & bit) == 0;
     plan->faults = plan->cluster.upgrades ? plan->faults | bit : plan->faults & ~bit;
+}
+
+/* And in some each shard is on three of the nodes. Moves take seconds, so those runs are longer. */
+static void plan_places(uint64_t seed, struct plan *plan, const struct run_limits *limits) {
+    const uint64_t bit = (uint64_t)1 << FAULT_PLACES;
+    struct prng prng;
+    prng_seed(&prng, seed ^ 0x706c6163);
+    plan->faults &= ~bit;
+    if ((prng_below(&prng, 5) != 0 && !limits->is_placed) || (limits->faults_off & bit) != 0) {
+        return;
+    }
+    plan->faults |= bit;
+    plan->cluster.replicas = 3;
+    plan->cluster.n_nodes =
+        limits->nodes > 0 ? limits->nodes : (unsigned)PICK(&prng, 4, 4, 5, 5, 6, 7);
+    plan->cluster.n_shards =
+        limits->shards > 0 ? limits->shards : (unsigned)PICK(&prng, 2, 3, 3, 4);
+    plan->cluster.n_zones = (unsigned)PICK(&prng, 0, 0, 2, 3, 3);
+    plan->cluster.repair_after_ms = PICK(&prng, 1000, 3000, 3000);
+    plan->clients.think_ns = PICK(&prng, 20 * SIM_MS, 40 * SIM_MS, 80 * SIM_MS);
+    plan->clients.n_projects = plan->clients.n_projects < 3 ? 3 : plan->clients.n_projects;
+    plan->chaos_ns = PICK(&prng, 10, 20, 30) * SIM_S;
+    plan->fault_mean_ns = PICK(&prng, 300 * SIM_MS, SIM_S, SIM_S, 2 * SIM_S);
 }
 
 /* With no rows in memory, with so few that they come and go all the time, and with enough. */
@@ -162,6 +186,7 @@ static struct plan make_plan(uint64_t seed, const struct run_limits *limits) {
         plan.clients.n_model = limits->clients;
         plan.clients.n_owners = 1;
     }
+    plan_places(seed, &plan, limits);
     plan_members(seed, &plan, limits);
     plan_upgrades(seed, &plan, limits);
     plan.workloads = plan_workloads(seed, &plan.clients);
@@ -215,6 +240,14 @@ static bool is_healthy(void) {
         return false;
     }
     return cluster_is_healthy(reason, sizeof reason);
+}
+
+static bool is_healed(void) {
+    if (is_healthy() && !places_are_done()) {
+        snprintf(reason, sizeof reason, "shards are not where they should be");
+        return false;
+    }
+    return is_healthy();
 }
 
 static bool all_down(void) {
@@ -291,7 +324,7 @@ struct run_result run_seed(uint64_t seed, const struct run_limits *limits) {
     run_for(plan.chaos_ns);
     nemesis_heal();
     sim_log("no more faults");
-    if (!run_until(is_healthy, HEALTHY_WITHIN)) {
+    if (!run_until(is_healed, HEALTHY_WITHIN)) {
         sim_fail("LIVENESS the cluster does not recover: %s", reason);
     }
     sim_log("the cluster is healthy");

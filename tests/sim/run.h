@@ -10,6 +10,7 @@ struct run_limits {
     unsigned nodes;
     unsigned clients;
     unsigned shards;
+    bool is_placed;      /* every seed has `replicas` */
     uint64_t seconds;    /* of faults, simulated */
     uint64_t faults_off; /* bit by enum fault */
 };

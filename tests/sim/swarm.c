@@ -48,6 +48,8 @@ static const char *const required[] = {"leaders elected",
                                        "session tokens taken along",
                                        "commits beside the state machine",
                                        "steps of merges",
+                                       "replicas given up",
+                                       "outcomes recalled for a far node",
                                        "power lost behind a vote",
                                        "transactions carried out",
                                        "transactions by versions carried out",
@@ -121,6 +123,9 @@ void swarm_format_command(char *text, size_t size, uint64_t seed, const struct r
     size_t n = (size_t)snprintf(text, size, "--seed %" PRIu64, seed);
     if (limits->nodes > 0) {
         n += (size_t)snprintf(text + n, size - n, " --nodes %u", limits->nodes);
+    }
+    if (limits->is_placed) {
+        n += (size_t)snprintf(text + n, size - n, " --placed");
     }
     if (limits->shards > 0) {
         n += (size_t)snprintf(text + n, size - n, " --shards %u", limits->shards);

@@ -123,12 +123,7 @@ void upgrades_heal(void) {
 }
 
 static bool uses_new(const struct node *node) {
-    for (unsigned i = 0; i < cluster_options()->n_shards; i++) {
-        if (node->server == NULL || node->server->shards[i].state.level != NEW) {
-            return false;
-        }
-    }
-    return true;
+    return node->server != NULL && server_level(node->server) == NEW;
 }
 
 bool upgrades_are_done(void) {

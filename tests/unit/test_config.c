@@ -193,16 +193,25 @@ static void add_nodes(char text[8192], int first, int n, const char *end) {
 
 TEST(as_many_nodes_as_there_may_be) {
     char text[8192] = "";
-    add_nodes(text, 1, 17, "");
-    assert_refused(text, "node.conf:17: node = '17 h17:1 h17:2': a cluster has at most 16 nodes "
-                         "that vote, and 32 readers");
+    add_nodes(text, 1, 101, "");
+    assert_refused(text, "node.conf:101: node = '101 h101:1 h101:2': a cluster has at most 100 "
+                         "nodes that vote, and 32 readers");
     text[0] = '\0';
     add_nodes(text, 1, 33, " reader");
-    assert_refused(text, "node.conf:33: node = '33 h33:1 h33:2 reader': a cluster has at most 16 "
+    assert_refused(text, "node.conf:33: node = '33 h33:1 h33:2 reader': a cluster has at most 100 "
                          "nodes that vote, and 32 readers");
     strcpy(text, "cluster = a\nnode_id = 2\ndata_dir = /x\ninsecure_listen = yes\n");
     add_nodes(text, 1, 16, "");
-    add_nodes(text, 17, 32, " reader");
+    add_nodes(text, 101, 32, " reader");
+    assert_int_equal(parse(text), ERROR_NONE);
+    add_nodes(text, 17, 84, "");
+    assert_int_equal(parse(text), ERROR_INVALID);
+    assert_non_null(
+        strstr(error.message, "at most 16 nodes vote in every shard; set replicas = 3"));
+    strcat(text, "replicas = 2\n");
+    assert_int_equal(parse(text), ERROR_INVALID);
+    assert_non_null(strstr(error.message, "a shard with so few stops when one node does"));
+    text[strlen(text) - 2] = '3';
     assert_int_equal(parse(text), ERROR_NONE);
     assert_int_equal(config.n_nodes, LIMIT_NODES);
     assert_int_equal(config_count_nodes(&config, CONFIG_ROLE_READER), LIMIT_READERS);

@@ -159,6 +159,44 @@ TEST_WITH(at_the_end, setup, teardown) {
     witness_free(other);
 }
 
+/* What a node without a replica does: shard 1 gets the events of shard 0 behind `after`. */
+static void carry_over(uint64_t after) {
+    struct buffer events = {0};
+    uint64_t since = feed_export(t.feed, 0, after, &events);
+    assert_true(machine_events_are_sound(buffer_slice(&events), t.index));
+    feed_import(t.feed, 1, since, buffer_slice(&events), t.index, t.now_ms);
+    buffer_free(&events);
+}
+
+TEST_WITH(events_of_another_node_come_once, setup, teardown) {
+    struct witness *w = witness_new();
+    feed_reader_open(t.feed, &w->reader, 1, slice_of("p"));
+    happen("p", "a");
+    happen("q", "b");
+    carry_over(0);
+    expect(w, "1:a ");
+    happen("p", "c");
+    carry_over(0); /* as after a question that was asked again */
+    expect(w, "3:c ");
+    carry_over(1);
+    expect(w, "");
+    assert_int_equal(w->lost, 0);
+    assert_int_equal(feed_index(t.feed, 1), 3);
+    witness_free(w);
+    feed_forget(t.feed, 1);
+    assert_int_equal(feed_index(t.feed, 1), 0);
+}
+
+TEST_WITH(events_that_another_node_has_dropped_are_a_gap, setup, teardown) {
+    struct witness *w = witness_new();
+    feed_reader_open(t.feed, &w->reader, 1, slice_of("noise"));
+    happen_much(2 * HISTORY);
+    carry_over(0);
+    assert_true(w->lost > 0);
+    assert_int_equal(feed_index(t.feed, 1), t.index);
+    witness_free(w);
+}
+
 TEST_WITH(from_the_history, setup, teardown) {
     struct witness *w = witness_new();
     feed_restart(t.feed, 0, 10);

@@ -60,6 +60,23 @@ static void change_byte(const struct fixture *f, const char *name, size_t at, bo
     close(file);
 }
 
+TEST_WITH(floors_outlast_a_start, setup, teardown) {
+    struct fixture *f = *state;
+    struct identity first;
+    struct identity second;
+    assert_int_equal(identity_open(f->dir, "blue", 2, LIMIT_SHARDS, &first, &f->error), ERROR_NONE);
+    for (unsigned shard = 1; shard < LIMIT_SHARDS; shard++) {
+        const struct log_position floor = {.index = 1000 + shard, .term = shard};
+        assert_int_equal(identity_set_floor(f->dir, &first, shard, floor, &f->error), ERROR_NONE);
+    }
+    assert_int_equal(identity_open(f->dir, "blue", 2, LIMIT_SHARDS, &second, &f->error),
+                     ERROR_NONE);
+    assert_int_equal(second.floors[0].index, 0);
+    assert_int_equal(second.floors[7].index, 1007);
+    assert_int_equal(second.floors[7].term, 7);
+    assert_memory_equal(second.floors, first.floors, sizeof first.floors);
+}
+
 TEST_WITH(created_once, setup, teardown) {
     struct fixture *f = *state;
     struct identity first;

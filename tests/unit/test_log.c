@@ -507,17 +507,6 @@ TEST_WITH(gives_back_what_is_for_later, setup, teardown) {
     assert_readable(f, 0, 2991, 3000, 4, 1000);
 }
 
-/* What decides whether the state machine must be durable before the log is reset behind it. */
-TEST_WITH(log_fits_what_was_applied, setup, teardown) {
-    struct fixture *f = *state;
-    open_log(f);
-    append_range(f, 0, 1, 10, 7, 100);
-    assert_true(rescue_log_fits(f->log, 0, 0, 0));
-    assert_true(rescue_log_fits(f->log, 0, 10, 7));
-    assert_false(rescue_log_fits(f->log, 0, 10, 8));
-    assert_false(rescue_log_fits(f->log, 0, 11, 7));
-}
-
 TEST_WITH(read_of_cut_range_is_invalid, setup, teardown) {
     struct fixture *f = *state;
     open_log(f);

@@ -8,7 +8,7 @@
 struct situation {
     const char *voters;
     const char *standbys; /* those behind a slash are readers */
-    const char *wanted;
+    const char *wanted;   /* behind a slash: without a vote; with a plus: in a shard that moves */
     const char *connected;
     const char *caught_up;
     enum membership_step step;
@@ -43,6 +43,15 @@ static const struct situation situations[] = {
     {"13", "4/2", "1234", "24", "24", MEMBERSHIP_PROMOTE, 4},
     {"135", "/2", "123", "3", "3", MEMBERSHIP_REMOVE, 5},
     {"13", "/2", "13", "", "", MEMBERSHIP_REMOVE, 2},
+    /* A shard moves from 2 to 4: the new voter is there before the old one goes. */
+    {"123", "", "+134", "23", "23", MEMBERSHIP_ADD, 4},
+    {"123", "4", "+134", "234", "23", MEMBERSHIP_NONE, 0},
+    {"123", "4", "+134", "234", "234", MEMBERSHIP_PROMOTE, 4},
+    {"1234", "", "+134", "234", "234", MEMBERSHIP_REMOVE, 2},
+    /* A spare keeps its copy, and gets no vote. */
+    {"1234", "", "+134/2", "234", "234", MEMBERSHIP_DEMOTE, 2},
+    {"1234", "", "+234/1", "234", "234", MEMBERSHIP_HAND_OVER, 1},
+    {"134", "2", "+134/2", "234", "234", MEMBERSHIP_NONE, 0},
 };
 
 static bool has(const char *ids, uint64_t id) {
@@ -61,6 +70,7 @@ TEST(next_steps) {
     for (size_t i = 0; i < sizeof situations / sizeof situations[0]; i++) {
         struct situation now = situations[i];
         const char *readers = strchr(now.standbys, '/');
+        const char *spares = strchr(now.wanted, '/');
         struct member members[5];
         uint64_t wanted[5];
         struct membership_view view = {.members = members,
@@ -72,7 +82,12 @@ TEST(next_steps) {
         for (uint64_t id = 1; id <= 5; id++) {
             if (has(now.voters, id) || has(now.standbys, id)) {
                 bool reads_only = readers != NULL && has(readers, id);
-                members[view.n_members++] = (struct member){id, has(now.voters, id), reads_only};
+                members[view.n_members++] =
+                    (struct member){.id = id,
+                                    .voter = has(now.voters, id),
+                                    .reads_only = reads_only,
+                                    .is_spare = spares != NULL && has(spares, id),
+                                    .can_wait = now.wanted[0] == '+'};
             }
             if (has(now.wanted, id)) {
                 wanted[view.n_wanted++] = id;

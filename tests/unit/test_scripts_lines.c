@@ -11,7 +11,6 @@ enum { CALLS = 2, COMMITTED = 9, ENTRY = 10 };
 
 static struct {
     struct scripts *scripts;
-    struct shard shard;
     uint64_t now_ms;
 
     /* The router. */
@@ -137,7 +136,14 @@ void router_submit(struct router *router, struct op *op) {
     result_free(&usage);
 }
 
-uint64_t shard_time_ms(const struct shard *shard) {
+bool router_has_scripts(const struct router *router, unsigned shard) {
+    (void)router;
+    (void)shard;
+    return true;
+}
+
+uint64_t router_time_ms(const struct router *router, unsigned shard) {
+    (void)router;
     (void)shard;
     return w.now_ms;
 }
@@ -248,8 +254,7 @@ static int setup(void **state) {
     memset(&w, 0, sizeof w);
     w.now_ms = 1000;
     w.free = 1;
-    w.shard.state.level = MACHINE_LEVEL_2;
-    const struct scripts_options options = {.shards = &w.shard, .n_shards = 1, .now_ms = now_ms};
+    const struct scripts_options options = {.n_shards = 1, .now_ms = now_ms};
     w.scripts = scripts_new(&options);
     return 0;
 }

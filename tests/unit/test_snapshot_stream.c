@@ -342,7 +342,7 @@ static void close_source(void *data) {
 
 static bool start(unsigned group, uint64_t size) {
     struct snapshot_info info = info_of(size);
-    struct snapshot_source from = {source[group], read_source, close_source};
+    struct snapshot_source from = {source[group], read_source, close_source, 0};
     bool started = snapshot_streams_send(nodes[0].streams, 2, (uint16_t)group, &from, &info);
     n_open_sources += started ? 1 : 0;
     return started;

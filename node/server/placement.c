@@ -1,0 +1,363 @@
+#include "node/server/placement.h"
+
+#include <string.h>
+
+/* Less data or load than this makes no shard heavier than another. */
+#define SMALL_BYTES (64.0 * (double)MIB)
+#define SMALL_LOAD 1000.0
+/* A shard moves when its node is heavier than another by so many times its weight. Above 1 no move
+ * leads to the next one, and the rest is for figures that sway. */
+#define WORTH_A_MOVE 1.25
+
+/* A placement, and what follows from it. Nodes are known by their positions. */
+struct plan {
+    const struct placement *is;
+    unsigned wanted;
+    unsigned zones[LIMIT_NODES]; /* the first node that is in the same one */
+    double shard_weights[LIMIT_SHARDS];
+    double weights[LIMIT_NODES];
+    bool is_filled[LIMIT_NODES]; /* a replica is on its way there */
+    bool any_is_filled;
+};
+
+enum { NOBODY = LIMIT_NODES };
+
+const char *placement_reason_text(enum placement_reason reason) {
+    static const char *const texts[] = {[PLACEMENT_SURPLUS] = "more replicas than wanted",
+                                        [PLACEMENT_SHORT] = "fewer replicas than wanted",
+                                        [PLACEMENT_REPAIR] = "its node is lost",
+                                        [PLACEMENT_DRAIN] = "its node is drained or leaves",
+                                        [PLACEMENT_ROOM] = "its new node has no room for it",
+                                        [PLACEMENT_ZONE] = "two replicas are in one zone",
+                                        [PLACEMENT_BALANCE] = "its node has more data or load"};
+    return texts[reason];
+}
+
+const struct placement_node *placement_find(const struct placement *placement, uint64_t id) {
+    for (unsigned i = 0; i < placement->n_nodes; i++) {
+        if (placement->nodes[i].id == id) {
+            return &placement->nodes[i];
+        }
+    }
+    return NULL;
+}
+
+static bool stays(const struct placement_node *node) {
+    return node->fate == PLACEMENT_STAYS && node->health != PLACEMENT_LOST;
+}
+
+/* A node that is lost or drained is missed; one that leaves is not. */
+unsigned placement_wanted(const struct placement *placement) {
+    unsigned most = placement->replicas > 0 ? placement->replicas : LIMIT_VOTERS;
+    unsigned n = 0;
+    for (unsigned i = 0; i < placement->n_nodes; i++) {
+        n += placement->nodes[i].fate < PLACEMENT_LEAVES ? 1 : 0;
+    }
+    return n < most ? n : most;
+}
+
+bool placement_is_moving(const struct placement *placement, unsigned shard) {
+    for (unsigned i = 0; i < placement->n_nodes; i++) {
+        const struct placement_node *node = &placement->nodes[i];
+        if (shard_set_has(&node->shards, shard) != shard_set_has(&node->votes, shard)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+void placement_apply(struct placement *placement, const struct placement_move *move) {
+    for (unsigned i = 0; i < placement->n_nodes; i++) {
+        if (placement->nodes[i].id == move->from) {
+            shard_set_remove(&placement->nodes[i].shards, move->shard);
+        } else if (placement->nodes[i].id == move->to) {
+            shard_set_add(&placement->nodes[i].shards, move->shard);
+        }
+    }
+}
+
+void placement_leaders(const struct placement *placement, uint64_t leaders[LIMIT_SHARDS]) {
+    unsigned leads[LIMIT_NODES] = {0};
+    for (unsigned shard = 0; shard < placement->n_shards; shard++) {
+        unsigned best = NOBODY;
+        for (unsigned i = 0; i < placement->n_nodes; i++) {
+            if (shard_set_has(&placement->nodes[i].shards, shard) &&
+                (best == NOBODY || leads[i] < leads[best])) {
+                best = i;
+            }
+        }
+        leaders[shard] = best != NOBODY ? placement->nodes[best].id : 0;
+        if (best != NOBODY) {
+            leads[best]++;
+        }
+    }
+}
+
+/* --- what follows from a placement ------------------------------------------------------------ */
+
+/* A shard of the usual size and load weighs 3 at most, an empty and idle one 1. */
+static void weigh_shards(struct plan *plan) {
+    const struct placement *is = plan->is;
+    double bytes = SMALL_BYTES;
+    double load = SMALL_LOAD;
+    for (unsigned k = 1; k < is->n_shards; k++) {
+        bytes += (double)is->shards[k].bytes / (is->n_shards - 1);
+        load += (double)is->shards[k].load / (is->n_shards - 1);
+    }
+    for (unsigned k = 1; k < is->n_shards; k++) {
+        plan->shard_weights[k] =
+            1 + (double)is->shards[k].bytes / bytes + (double)is->shards[k].load / load;
+    }
+}
+
+static void note_node(struct plan *plan, unsigned i) {
+    const struct placement *is = plan->is;
+    const struct placement_node *node = &is->nodes[i];
+    unsigned first = 0;
+    while (first < i && (node->zone[0] == '\0' || strcmp(is->nodes[first].zone, node->zone) != 0)) {
+        first++;
+    }
+    plan->zones[i] = first;
+    SHARD_SET_EACH (k, &node->shards) {
+        plan->weights[i] += plan->shard_weights[k];
+        plan->is_filled[i] |= is->shards[k].is_led && !shard_set_has(&node->votes, k);
+    }
+    plan->any_is_filled |= plan->is_filled[i];
+}
+
+static bool holds(const struct plan *plan, unsigned i, unsigned shard) {
+    return shard_set_has(&plan->is->nodes[i].shards, shard);
+}
+
+/* It was chosen for the shard, and its disk has filled since. */
+static bool lacks_room(const struct plan *plan, unsigned i, unsigned shard) {
+    const struct placement_node *node = &plan->is->nodes[i];
+    return node->health == PLACEMENT_UP && !shard_set_has(&node->votes, shard) &&
+           node->free_bytes < plan->is->shards[shard].bytes / 2;
+}
+
+static bool keeps(const struct plan *plan, unsigned i, unsigned shard) {
+    return holds(plan, i, shard) && stays(&plan->is->nodes[i]) && !lacks_room(plan, i, shard);
+}
+
+/* The shard's replicas that stay in the zone of node `i`, but for those of `i` and `without`. */
+static unsigned neighbours(const struct plan *plan, unsigned shard, unsigned i, unsigned without) {
+    unsigned n = 0;
+    for (unsigned k = 0; k < plan->is->n_nodes; k++) {
+        n += plan->zones[k] == plan->zones[i] && k != i && k != without && keeps(plan, k, shard);
+    }
+    return n;
+}
+
+/* --- choosing nodes --------------------------------------------------------------------------- */
+
+/* Beside the files it needs room for their merges. */
+static bool may_take(const struct plan *plan, unsigned i, unsigned shard) {
+    const struct placement_node *node = &plan->is->nodes[i];
+    bool has_it = shard == 0 || shard_set_has(&node->votes, shard);
+    return !holds(plan, i, shard) && stays(node) && node->health == PLACEMENT_UP &&
+           (has_it || node->free_bytes > 2 * plan->is->shards[shard].bytes);
+}
+
+/* For the replica of `from`: in the zone that has the fewest, then the lightest. */
+static unsigned best_taker(const struct plan *plan, unsigned shard, unsigned from) {
+    unsigned best = NOBODY;
+    unsigned best_near = 0;
+    for (unsigned i = 0; i < plan->is->n_nodes; i++) {
+        if (!may_take(plan, i, shard)) {
+            continue;
+        }
+        unsigned near = neighbours(plan, shard, i, from);
+        if (best == NOBODY || near < best_near ||
+            (near == best_near && plan->weights[i] < plan->weights[best])) {
+            best = i;
+            best_near = near;
+        }
+    }
+    return best;
+}
+
+/* How little the replica is worth: one that is not there, then one of many in its zone. */
+static unsigned needlessness(const struct plan *plan, unsigned i, unsigned shard) {
+    const struct placement_node *node = &plan->is->nodes[i];
+    bool is_there = node->health == PLACEMENT_UP && shard_set_has(&node->votes, shard);
+    return (is_there ? 0 : LIMIT_NODES) + neighbours(plan, shard, i, NOBODY);
+}
+
+static unsigned most_needless(const struct plan *plan, unsigned shard) {
+    unsigned worst = NOBODY;
+    unsigned worst_rank = 0;
+    for (unsigned i = 0; i < plan->is->n_nodes; i++) {
+        if (!keeps(plan, i, shard)) {
+            continue;
+        }
+        unsigned rank = needlessness(plan, i, shard);
+        if (worst == NOBODY || rank > worst_rank ||
+            (rank == worst_rank && plan->weights[i] >= plan->weights[worst])) {
+            worst = i;
+            worst_rank = rank;
+        }
+    }
+    return worst;
+}
+
+static bool choose(const struct plan *plan, struct placement_move *move, unsigned from, unsigned to,
+                   enum placement_reason reason) {
+    move->from = from != NOBODY ? plan->is->nodes[from].id : 0;
+    move->to = to != NOBODY ? plan->is->nodes[to].id : 0;
+    move->reason = reason;
+    return true;
+}
+
+/* --- the number of replicas ------------------------------------------------------------------- */
+
+struct count {
+    unsigned kept;
+    unsigned going;
+    unsigned first_to_go; /* of these: one that is of no use before one that is */
+};
+
+static bool is_of_use(const struct plan *plan, unsigned i) {
+    return plan->is->nodes[i].fate != PLACEMENT_VOID && plan->is->nodes[i].health != PLACEMENT_LOST;
+}
+
+static unsigned urgency(const struct plan *plan, unsigned i) {
+    return plan->is->nodes[i].fate == PLACEMENT_VOID ? 2 : is_of_use(plan, i) ? 0 : 1;
+}
+
+static struct count count_replicas(const struct plan *plan, unsigned shard) {
+    struct count count = {.first_to_go = NOBODY};
+    for (unsigned i = 0; i < plan->is->n_nodes; i++) {
+        if (keeps(plan, i, shard)) {
+            count.kept++;
+        } else if (holds(plan, i, shard)) {
+            count.going++;
+            if (count.first_to_go == NOBODY ||
+                urgency(plan, i) > urgency(plan, count.first_to_go)) {
+                count.first_to_go = i;
+            }
+        }
+    }
+    return count;
+}
+
+static enum placement_reason reason_to_go(const struct plan *plan, unsigned i) {
+    if (i == NOBODY) {
+        return PLACEMENT_SHORT;
+    }
+    const struct placement_node *node = &plan->is->nodes[i];
+    return node->fate != PLACEMENT_STAYS    ? PLACEMENT_DRAIN
+           : node->health == PLACEMENT_LOST ? PLACEMENT_REPAIR
+                                            : PLACEMENT_ROOM;
+}
+
+/* One that leaves goes without a successor when there are no more nodes than replicas. */
+static unsigned find_dispensable(const struct plan *plan, unsigned shard, struct count count) {
+    for (unsigned i = 0; i < plan->is->n_nodes && count.kept + count.going > plan->wanted; i++) {
+        if (holds(plan, i, shard) && plan->is->nodes[i].fate == PLACEMENT_LEAVES) {
+            return i;
+        }
+    }
+    return NOBODY;
+}
+
+static bool mend_count(const struct plan *plan, unsigned shard, struct placement_move *move) {
+    struct count count = count_replicas(plan, shard);
+    unsigned from = count.first_to_go;
+    if (from != NOBODY &&
+        (count.kept >= plan->wanted || plan->is->nodes[from].fate == PLACEMENT_VOID)) {
+        return choose(plan, move, from, NOBODY, reason_to_go(plan, from));
+    }
+    if (count.kept > plan->wanted) {
+        return choose(plan, move, most_needless(plan, shard), NOBODY, PLACEMENT_SURPLUS);
+    }
+    if (count.kept == plan->wanted) {
+        return false;
+    }
+    from = count.kept + count.going >= plan->wanted ? from : NOBODY;
+    unsigned to = best_taker(plan, shard, from);
+    if (to == NOBODY) {
+        from = find_dispensable(plan, shard, count);
+        return from != NOBODY && choose(plan, move, from, NOBODY, PLACEMENT_DRAIN);
+    }
+    enum placement_reason reason = reason_to_go(plan, from);
+    bool can_wait = reason == PLACEMENT_DRAIN && is_of_use(plan, from) &&
+                    shard_set_has(&plan->is->nodes[from].votes, shard);
+    return !(can_wait ? plan->any_is_filled : plan->is_filled[to]) &&
+           choose(plan, move, from, to, reason);
+}
+
+/* --- zones and weights ------------------------------------------------------------------------ */
+
+static bool is_calm(const struct plan *plan) {
+    for (unsigned i = 0; i < plan->is->n_nodes; i++) {
+        const struct placement_node *node = &plan->is->nodes[i];
+        if (node->health == PLACEMENT_AWAY || node->shards.bits != node->votes.bits) {
+            return false;
+        }
+    }
+    for (unsigned k = 0; k < plan->is->n_shards; k++) {
+        if (!plan->is->shards[k].is_led) {
+            return false;
+        }
+    }
+    return true;
+}
+
+static bool mend_zones(const struct plan *plan, unsigned shard, struct placement_move *move) {
+    unsigned from = most_needless(plan, shard);
+    unsigned near = from != NOBODY ? neighbours(plan, shard, from, NOBODY) : 0;
+    unsigned to = near > 0 ? best_taker(plan, shard, from) : NOBODY;
+    return to != NOBODY && neighbours(plan, shard, to, from) < near &&
+           choose(plan, move, from, to, PLACEMENT_ZONE);
+}
+
+/* The move of a replica of `from` that is worth most, if that is more than *gain. */
+static void look_for_lighter(const struct plan *plan, unsigned from, unsigned shard, double *gain,
+                             struct placement_move *move) {
+    double weight = plan->shard_weights[shard];
+    unsigned near = neighbours(plan, shard, from, NOBODY);
+    for (unsigned to = 0; to < plan->is->n_nodes; to++) {
+        double worth = plan->weights[from] - plan->weights[to] - WORTH_A_MOVE * weight;
+        if (worth > *gain && may_take(plan, to, shard) &&
+            neighbours(plan, shard, to, from) <= near) {
+            *gain = worth;
+            move->shard = shard;
+            (void)choose(plan, move, from, to, PLACEMENT_BALANCE);
+        }
+    }
+}
+
+static bool mend_weights(const struct plan *plan, struct placement_move *move) {
+    double gain = 0;
+    for (unsigned i = 0; i < plan->is->n_nodes; i++) {
+        SHARD_SET_EACH (k, &plan->is->nodes[i].shards) {
+            if (k != 0 && keeps(plan, i, k)) {
+                look_for_lighter(plan, i, k, &gain, move);
+            }
+        }
+    }
+    return gain > 0;
+}
+
+bool placement_next(const struct placement *placement, struct placement_move *move) {
+    struct plan plan = {.is = placement, .wanted = placement_wanted(placement)};
+    weigh_shards(&plan);
+    for (unsigned i = 0; i < placement->n_nodes; i++) {
+        note_node(&plan, i);
+    }
+    for (move->shard = 0; move->shard < placement->n_shards; move->shard++) {
+        if (placement->shards[move->shard].is_led && mend_count(&plan, move->shard, move)) {
+            return true;
+        }
+    }
+    if (!is_calm(&plan)) {
+        return false;
+    }
+    for (move->shard = 0; move->shard < placement->n_shards; move->shard++) {
+        if (mend_zones(&plan, move->shard, move)) {
+            return true;
+        }
+    }
+    return mend_weights(&plan, move);
+}

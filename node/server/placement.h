@@ -1,0 +1,81 @@
+/* Which nodes are to vote in which shards, and the next step towards a better such map. Pure.
+ *
+ * In the order of their urgency: a shard has as many replicas as are wanted, on nodes that are
+ * there and stay; they are in as many zones as can be; nodes carry about the same weight. Shard 0
+ * is on every node, so only its votes are placed, and weigh nothing. docs/placement.md has the
+ * rules for operators. */
+#pragma once
+
+#include "base/shard_set.h"
+#include "node/config/config.h"
+
+enum placement_health {
+    PLACEMENT_UP,
+    PLACEMENT_AWAY, /* keeps what it has, and gets nothing */
+    PLACEMENT_LOST  /* away for longer than repair_after */
+};
+
+enum placement_fate {
+    PLACEMENT_STAYS,
+    PLACEMENT_DRAINED, /* gives its shards to others that can take them */
+    PLACEMENT_LEAVES,  /* the same, and gives up those that nobody can */
+    PLACEMENT_VOID     /* leaves, and what it has is of no use meanwhile */
+};
+
+struct placement_node {
+    uint64_t id;
+    char zone[CONFIG_NAME_SIZE]; /* empty: a zone of its own */
+    enum placement_health health;
+    enum placement_fate fate;
+    uint64_t free_bytes;
+    struct shard_set shards; /* the map: in these it is to vote ... */
+    struct shard_set votes;  /* ... and in these it does */
+};
+
+struct placement_shard {
+    bool is_led; /* else nothing is known of it, and nothing can change */
+    uint64_t bytes;
+    uint64_t load; /* operations a second, over minutes */
+};
+
+/* No readers. */
+struct placement {
+    unsigned replicas; /* 0: all nodes */
+    unsigned n_nodes;
+    unsigned n_shards;
+    struct placement_node nodes[LIMIT_NODES];
+    struct placement_shard shards[LIMIT_SHARDS];
+};
+
+enum placement_reason {
+    PLACEMENT_SURPLUS,
+    PLACEMENT_SHORT,
+    PLACEMENT_REPAIR,
+    PLACEMENT_DRAIN,
+    PLACEMENT_ROOM,
+    PLACEMENT_ZONE,
+    PLACEMENT_BALANCE
+};
+const char *placement_reason_text(enum placement_reason reason);
+
+struct placement_move {
+    unsigned shard;
+    uint64_t from; /* 0: a replica is only added */
+    uint64_t to;   /* 0: only dropped */
+    enum placement_reason reason;
+};
+
+/* What may begin now; false: nothing. Data go to one node at a time, and where a shard lacks a
+ * replica, to each node from one. */
+bool placement_next(const struct placement *placement, struct placement_move *move);
+/* Writes it into the map. */
+void placement_apply(struct placement *placement, const struct placement_move *move);
+
+/* NULL: it is none of them. */
+const struct placement_node *placement_find(const struct placement *placement, uint64_t id);
+/* Replicas that each shard should have. */
+unsigned placement_wanted(const struct placement *placement);
+/* Its voters are not those of the map yet. */
+bool placement_is_moving(const struct placement *placement, unsigned shard);
+/* Who is to lead each shard, by the map alone, so that all nodes find the same; 0: nobody. */
+void placement_leaders(const struct placement *placement, uint64_t leaders[LIMIT_SHARDS]);

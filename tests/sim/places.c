@@ -1,0 +1,207 @@
+#include "tests/sim/places.h"
+
+#include "node/server/cluster.h"
+#include "node/server/places.h"
+#include "tests/sim/cluster.h"
+#include "tests/sim/nemesis.h"
+#include "tests/sim/uv.h"
+
+static unsigned replicas;
+static uint64_t sent_away; /* nodes that an operator ever removed or replaced; node n is bit n */
+
+void places_start(void) {
+    replicas = cluster_options()->replicas;
+}
+
+unsigned places_replicas(void) {
+    return replicas;
+}
+
+void places_set_replicas(unsigned wanted) {
+    sim_log("the files say replicas = %u", wanted);
+    replicas = wanted;
+    cluster_reread_files();
+}
+
+unsigned places_zone_of(const struct node *node) {
+    unsigned n_zones = cluster_options()->n_zones;
+    return n_zones > 0 ? node->id % n_zones : node->id;
+}
+
+static bool is_serving(const struct node *node) {
+    return node->server != NULL && node->server->started;
+}
+
+/* ---- what must hold ---- */
+
+bool places_have_map(void) {
+    for (unsigned i = 1; i <= cluster_options()->n_nodes; i++) {
+        if (is_serving(cluster_node(i)) && cluster_node(i)->server->places.is_placed) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static bool has_voters_of(const struct placement *map, unsigned shard) {
+    unsigned leader = cluster_leader(shard);
+    if (leader == 0) {
+        return false;
+    }
+    const struct server *server = cluster_node(leader)->server;
+    struct group_server servers[LIMIT_NODES];
+    unsigned n = group_servers(server->groups[shard], servers);
+    unsigned n_voters = 0;
+    unsigned n_members = 0;
+    for (unsigned i = 0; i < n; i++) {
+        const struct node *node = cluster_node((unsigned)servers[i].id);
+        const struct placement_node *placed = placement_find(map, node->id);
+        bool is_to_vote = placed != NULL && shard_set_has(&placed->shards, shard);
+        bool is_itself = is_serving(node) && server_directory_of(server->groups[shard], node->id) ==
+                                                 node->server->identity.incarnation;
+        if (!node->reads && (servers[i].voter != is_to_vote || !node->member || !is_itself ||
+                             (shard != 0 && !is_to_vote))) {
+            return false;
+        }
+        n_voters += servers[i].voter;
+        n_members += !node->reads;
+    }
+    return !group_is_changing(server->groups[shard]) && n_voters == placement_wanted(map) &&
+           (shard != 0 || n_members == cluster_count_members());
+}
+
+static bool has_its_share(const struct node *node, const struct placement *map) {
+    const struct placement_node *placed = placement_find(map, node->id);
+    if (!is_serving(node) || !node->server->places.is_placed || placed == NULL ||
+        placed->health != PLACEMENT_UP || placed->fate >= PLACEMENT_LEAVES) {
+        return false;
+    }
+    for (unsigned k = 1; k < map->n_shards; k++) {
+        bool is_to_have = shard_set_has(&placed->shards, k);
+        if (server_is_far(node->server, k) == is_to_have ||
+            shard_has_anything(&node->server->shards[k]) != is_to_have) {
+            return false;
+        }
+    }
+    return true;
+}
+
+/* NULL: shard 0 has no leader that knows one. */
+static const struct placement *map_of_root(void) {
+    unsigned leader = cluster_leader(0);
+    const struct server *server = leader != 0 ? cluster_node(leader)->server : NULL;
+    return server != NULL && server->places.is_placed ? &server->places.map : NULL;
+}
+
+bool places_are_settled(void) {
+    const struct placement *map = map_of_root();
+    bool is_settled = map != NULL;
+    for (unsigned k = 0; k < cluster_options()->n_shards && is_settled; k++) {
+        is_settled = has_voters_of(map, k) && !placement_is_moving(map, k);
+    }
+    for (unsigned i = 1; i <= cluster_options()->n_nodes && is_settled; i++) {
+        is_settled = !cluster_node(i)->member || has_its_share(cluster_node(i), map);
+    }
+    return is_settled;
+}
+
+static void check_zones(const struct placement *map, unsigned shard) {
+    uint64_t used = 0;
+    uint64_t there = 0;
+    for (unsigned i = 0; i < map->n_nodes; i++) {
+        const struct placement_node *node = &map->nodes[i];
+        uint64_t zone = (uint64_t)1 << places_zone_of(cluster_node((unsigned)node->id));
+        bool holds = shard_set_has(&node->shards, shard);
+        used |= holds ? zone : 0;
+        there |= holds || node->fate == PLACEMENT_STAYS ? zone : 0;
+    }
+    if (used != there && (unsigned)__builtin_popcountll(used) < placement_wanted(map)) {
+        sim_fail("ZONES shard %u stays in the zones %llx, and there are %llx", shard,
+                 (unsigned long long)used, (unsigned long long)there);
+    }
+}
+
+bool places_are_done(void) {
+    struct placement_move move;
+    const struct placement *map = map_of_root();
+    if (replicas == 0 && !places_have_map()) {
+        return true;
+    }
+    if (!places_are_settled() || map->replicas != replicas || placement_next(map, &move)) {
+        return false;
+    }
+    for (unsigned k = 0; k < map->n_shards; k++) {
+        if (!map->shards[k].is_led) {
+            return false;
+        }
+    }
+    for (unsigned i = 0; i < map->n_nodes; i++) {
+        if (map->nodes[i].free_bytes < GIB) {
+            return false; /* it has not told yet that its disk has room again */
+        }
+    }
+    for (unsigned k = 0; k < map->n_shards; k++) {
+        check_zones(map, k);
+    }
+    return true;
+}
+
+void places_on_sent_away(const struct node *node) {
+    sent_away |= (uint64_t)1 << node->id;
+}
+
+/* Only an operator who takes a node out leaves a shard with fewer than three. */
+void places_check_change(unsigned shard, uint64_t voters_before, uint64_t voters) {
+    uint64_t gone = voters_before & ~voters;
+    if (gone == 0 || !places_have_map()) {
+        return;
+    }
+    cover("replicas that left a shard");
+    if (__builtin_popcountll(voters) < LIMIT_REPLICAS_MIN && (gone & sent_away) == 0) {
+        sim_fail("FEWER shard %u goes from the voters %llx to %llx", shard,
+                 (unsigned long long)voters_before, (unsigned long long)voters);
+    }
+}
+
+/* ---- what happens ---- */
+
+static void drain_or_take_back(void *data) {
+    struct server *server = ((struct node *)data)->server;
+    unsigned subject = cluster_some_member();
+    struct error error = {0};
+    if (server == NULL || !server->started || nemesis_is_replacing()) {
+        return;
+    }
+    bool is_drained = server_is_drained(server, subject);
+    enum error_code code =
+        server_change_members(server, is_drained ? CLUSTER_ADD : CLUSTER_DRAIN, subject, &error);
+    sim_log("n%u told to %s %u: %s", server->config->node_id, is_drained ? "take back" : "drain",
+            subject, code == ERROR_NONE ? "OK" : error.message);
+    if (code == ERROR_NONE) {
+        cover(is_drained ? "drained nodes taken back" : "nodes drained");
+    }
+}
+
+static void lose(const struct node *lost, bool with_zone) {
+    uint64_t ns = cluster_options()->repair_after_ms * SIM_MS + kernel_random(8 * SIM_S);
+    cover(with_zone ? "zones lost" : "nodes lost");
+    for (unsigned i = 1; i <= cluster_options()->n_nodes; i++) {
+        struct node *node = cluster_node(i);
+        if (node == lost || (with_zone && places_zone_of(node) == places_zone_of(lost))) {
+            nemesis_keep_down(node, ns);
+        }
+    }
+}
+
+void places_strike(void) {
+    static const unsigned others[] = {3, 3, 3, 4, 5, 0};
+    struct node *node = cluster_node(cluster_some_member());
+    uint64_t what = kernel_random(12);
+    if (what == 0) {
+        places_set_replicas(others[kernel_random(sizeof others / sizeof others[0])]);
+    } else if (what < 3) {
+        lose(node, what == 1);
+    } else if (node->server != NULL) {
+        uv_loop_signal(node->process, drain_or_take_back, node);
+    }
+}

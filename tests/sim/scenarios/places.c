@@ -1,0 +1,372 @@
+/* Shards that live on some of the nodes: how they move, and how the others answer for them. */
+#include <stdio.h>
+#include <string.h>
+
+#include "base/slot.h"
+#include "node/server/cluster.h"
+#include "node/server/places.h"
+#include "node/shard/forward.h"
+#include "tests/sim/held.h"
+#include "tests/sim/places.h"
+#include "tests/sim/scenario.h"
+
+/* The shard that these are about: 0 is on every node. */
+enum { SHARD = 1 };
+
+static void found_placed(struct cluster_options options) {
+    options.replicas = 3;
+    options.n_shards = options.n_shards == 0 ? 2 : options.n_shards;
+    found_cluster(options);
+    UNTIL(places_are_done());
+}
+
+static bool votes(const struct node *node) {
+    return server_presence_of(group_of(leader_of(SHARD), SHARD), node->id) == VOTER;
+}
+
+/* A running one that is neither of these; 0 stands for nobody. */
+static struct node *find_node(bool is_voter, unsigned a, unsigned b) {
+    for (unsigned i = 1; i <= cluster_options()->n_nodes; i++) {
+        struct node *node = cluster_node(i);
+        if (i != a && i != b && node->state == NODE_UP && votes(node) == is_voter) {
+            return node;
+        }
+    }
+    sim_fail("EXPECTED another node that %s", is_voter ? "votes" : "does not vote");
+}
+
+static struct node *far_node(void) {
+    return find_node(false, 0, 0);
+}
+
+static struct node *follower(void) {
+    return find_node(true, leader_of(SHARD)->id, 0);
+}
+
+/* In a project of the shard. */
+static struct talk *talk_in(const struct node *node, unsigned shard) {
+    char project[16];
+    unsigned number = 0;
+    do {
+        snprintf(project, sizeof project, "p%u", number++);
+    } while (slot_shard(slot_of(slice_of(project)), cluster_options()->n_shards) != shard);
+    struct talk *talk = talk_to(node->id);
+    talk_send(talk, "AUTH %s x", project);
+    EXPECT_NEXT("OK", talk);
+    return talk;
+}
+
+#define EXPECT_OF(answer, whom, ...)                                                               \
+    do {                                                                                           \
+        struct talk *at = (whom);                                                                  \
+        talk_send(at, __VA_ARGS__);                                                                \
+        EXPECT_NEXT(answer, at);                                                                   \
+    } while (0)
+
+static void order(const char *change, const struct node *node) {
+    UNTIL(strcmp(ask(other_node(node->id, 0)->id, "CLUSTER %s %u", change, node->id), "OK") == 0);
+}
+
+static uint64_t bit(const struct node *node) {
+    return (uint64_t)1 << node->id;
+}
+
+/* --- where they are --------------------------------------------------------------------------- */
+
+SCENARIO(shards_are_spread_and_every_node_answers_for_all) {
+    found_placed((struct cluster_options){.n_nodes = 6, .n_shards = 5, .n_zones = 3});
+    for (unsigned id = 1; id <= 6; id++) {
+        EXPECT(strstr(ask(id, "INFO figures"), "shards_held:3\r\n") != NULL);
+        for (unsigned k = 0; k < 5; k++) {
+            char count[8];
+            struct talk *talk = talk_in(cluster_node(id), k);
+            snprintf(count, sizeof count, "%u", id);
+            EXPECT_OF(count, talk, "INCR a");
+            EXPECT_OF(count, talk, "GET a");
+            EXPECT_OF("OK", talk, "CONSISTENCY SESSION");
+            EXPECT_OF(count, talk, "GET a");
+            run_for_ms(200);
+            EXPECT_OF("OK", talk, "CONSISTENCY EVENTUAL MAXSTALE 1000");
+            EXPECT_OF(count, talk, "GET a");
+        }
+    }
+}
+
+SCENARIO(replicas_count_once_all_nodes_say_the_same) {
+    found_cluster((struct cluster_options){.n_nodes = 4, .n_shards = 2});
+    run_for_ms(3000);
+    EXPECT(begins(ask(1, "CLUSTER DRAIN 2"), "ERR every node has every shard"));
+    cluster_node(1)->server->config->replicas = 3;
+    run_for_ms(5000);
+    EXPECT(!places_have_map());
+    EXPECT(strstr(ask(1, "CLUSTER PLAN"), "waits until node 2 says the same") != NULL);
+    places_set_replicas(3);
+    UNTIL(places_are_done());
+    order("DRAIN", cluster_node(2));
+    UNTIL(server_is_drained(cluster_node(1)->server, 2) && places_are_done());
+    UNTIL(begins(ask(1, "CLUSTER DRAIN 3"), "ERR 2 nodes would be left for 3 replicas"));
+    order("ADD", cluster_node(2));
+    places_set_replicas(0);
+    UNTIL(places_are_done());
+    EXPECT(votes(cluster_node(2)) && votes(cluster_node(4)));
+}
+
+/* places_check_change() sees to the number of voters. */
+SCENARIO_SEEDS(a_drained_leader_hands_its_shard_over_and_no_write_fails, 3) {
+    found_placed((struct cluster_options){.n_nodes = 5});
+    struct node *drained = leader_of(SHARD);
+    struct talk *talks[] = {talk_in(drained, SHARD), talk_in(far_node(), SHARD),
+                            talk_in(find_node(false, far_node()->id, 0), SHARD)};
+    unsigned n = 0;
+    order("DRAIN", drained);
+    while (shard_has_anything(&drained->server->shards[SHARD])) {
+        for (unsigned i = 0; i < 3; i++) {
+            talk_send(talks[i], "INCR a");
+        }
+        for (unsigned i = 0; i < 3; i++, n++) {
+            EXPECT(strspn(talk_answer(talks[i]), "0123456789") > 0);
+        }
+        EXPECT(n < 100000);
+    }
+    char count[16];
+    snprintf(count, sizeof count, "%u", n);
+    EXPECT_OF(count, talks[0], "GET a");
+    UNTIL(places_are_done());
+}
+
+SCENARIO_SEEDS(a_lost_zone_is_made_up_for_and_welcome_back, 2) {
+    found_placed((struct cluster_options){
+        .n_nodes = 6, .n_shards = 3, .n_zones = 3, .repair_after_ms = 10000});
+    EXPECT_OF("OK", talk_in(cluster_node(1), SHARD), "SET a 1");
+    node_kill(cluster_node(1), true);
+    node_kill(cluster_node(4), true);
+    run_for_ms(8000);
+    EXPECT(votes(cluster_node(1)) || votes(cluster_node(4)));
+    EXPECT(strstr(ask(2, "INFO figures"), "shards_short:3\r\n") != NULL);
+    UNTIL(strstr(ask(2, "INFO figures"), "shards_moving:0\r\nshards_short:0\r\n") != NULL);
+    EXPECT(!votes(cluster_node(1)) && !votes(cluster_node(4)));
+    node_start(cluster_node(1));
+    node_start(cluster_node(4));
+    UNTIL(places_are_done());
+    EXPECT(votes(cluster_node(1)) || votes(cluster_node(4)));
+    struct talk *talk = talk_in(cluster_node(1), SHARD);
+    EXPECT_OF("1", talk, "GET a");
+}
+
+/* --- replicas that were given up -------------------------------------------------------------- */
+
+static unsigned starved;
+
+/* All but the beginning of the shard's log. */
+static bool is_later_entries(unsigned from, unsigned to, const struct peer_message *message) {
+    struct raft_wire wire;
+    (void)from;
+    return to == starved && message->group == SHARD && message->type == PEER_MESSAGE_APPEND &&
+           raft_wire_decode(message->type, message->header, &wire) && wire.append.n > 0 &&
+           wire.append.prev_index > 0;
+}
+
+/* The old one knows of three voters, and the emptied one is among them. */
+SCENARIO_SEEDS(an_emptied_replica_elects_nobody_who_lacks_what_it_had, 2) {
+    found_placed((struct cluster_options){.n_nodes = 5, .repair_after_ms = 2000});
+    struct node *old = follower();
+    struct node *emptied = find_node(true, leader_of(SHARD)->id, old->id);
+    node_kill(old, false);
+    UNTIL(!votes(old));
+    struct node *last = find_node(false, 0, 0);
+    EXPECT_OF("OK", talk_in(last, SHARD), "SET a 1");
+    order("DRAIN", emptied);
+    UNTIL(!shard_has_anything(&emptied->server->shards[SHARD]));
+    starved = emptied->id;
+    lose_messages(is_later_entries);
+    order("ADD", emptied);
+    UNTIL(!server_is_drained(leader_of(0)->server, emptied->id));
+    order("DRAIN", last);
+    UNTIL(group_last(group_of(emptied, SHARD)) > 0);
+    part_network(bit(old) | bit(emptied));
+    node_kill(emptied, false);
+    node_start(emptied);
+    node_start(old);
+    run_for_ms(10000);
+    EXPECT(group_elections(group_of(old, SHARD)) > 0);
+    EXPECT(group_role(group_of(old, SHARD)) != GROUP_LEADER);
+    EXPECT(group_elections(group_of(emptied, SHARD)) == 0);
+    lose_messages(NULL);
+    part_network(0);
+    UNTIL(places_are_done());
+    struct talk *talk = talk_in(emptied, SHARD);
+    EXPECT_OF("1", talk, "GET a");
+}
+
+SCENARIO_SEEDS(power_fails_while_a_replica_is_given_up, 8) {
+    found_placed((struct cluster_options){.n_nodes = 4});
+    struct node *drained = follower();
+    EXPECT_OF("OK", talk_in(drained, SHARD), "SET a 1");
+    UNTIL(drained->server->shards[SHARD].durable.keys == 1);
+    order("DRAIN", drained);
+    UNTIL(!group_is_started(group_of(drained, SHARD)));
+    drained->process->die_by_power = kernel_random(4) != 0;
+    drained->process->die_after_ios = 1 + kernel_random(16);
+    UNTIL(drained->state == NODE_DOWN);
+    node_start(drained);
+    UNTIL(places_are_done());
+    order("ADD", drained);
+    UNTIL(!server_is_drained(leader_of(0)->server, drained->id));
+    order("DRAIN", find_node(true, 0, 0));
+    UNTIL(votes(drained) && places_are_done() && cluster_is_even());
+}
+
+/* --- the outcome of a far node's write -------------------------------------------------------- */
+
+static bool is_reply(unsigned from, unsigned to, const struct peer_message *message) {
+    struct forward_reply reply;
+    (void)from;
+    (void)to;
+    if (message->type != PEER_MESSAGE_REPLY) {
+        return false;
+    }
+    bool is_of_write = forward_reply_decode(message, &reply) && reply.sequence >> 63 == 0;
+    result_free(&reply.result);
+    return is_of_write;
+}
+
+static bool is_forward(unsigned from, unsigned to, const struct peer_message *message) {
+    (void)from;
+    (void)to;
+    return message->type == PEER_MESSAGE_FORWARD;
+}
+
+/* An INCR at a far node, of which these messages are lost. */
+static struct talk *write_losing(lose_fn is_lost, uint64_t request_timeout_ms) {
+    found_placed((struct cluster_options){.n_nodes = 5, .request_timeout_ms = request_timeout_ms});
+    struct talk *talk = talk_in(far_node(), SHARD);
+    EXPECT_OF("1", talk, "INCR a");
+    lose_messages(is_lost);
+    talk_send(talk, "INCR a");
+    run_for_ms(200);
+    EXPECT(talk_answers(talk) == 0);
+    lose_messages(NULL);
+    return talk;
+}
+
+SCENARIO(a_far_write_whose_answer_died_with_its_leader_is_recalled) {
+    struct talk *talk = write_losing(is_reply, 0);
+    node_kill(leader_of(SHARD), true);
+    EXPECT_NEXT("2", talk);
+    EXPECT_OF("2", talk, "GET a");
+}
+
+SCENARIO(a_far_write_whose_answer_is_lost_is_recalled_behind_a_fence) {
+    struct talk *talk = write_losing(is_reply, 0);
+    EXPECT_NEXT("2", talk);
+    EXPECT_OF("2", talk, "GET a");
+}
+
+SCENARIO(a_far_write_that_never_arrived_is_sent_again) {
+    struct talk *talk = write_losing(is_forward, 0);
+    EXPECT_NEXT("2", talk);
+    lose_messages(is_forward);
+    talk_send(talk, "INCR a");
+    run_for_ms(200);
+    node_kill(leader_of(SHARD), true);
+    lose_messages(NULL);
+    EXPECT_NEXT("3", talk);
+    EXPECT_OF("3", talk, "GET a");
+}
+
+/* An orderly stop commits, so the next start does not apply the entry again. */
+SCENARIO(a_far_write_that_no_replica_remembers_is_uncertain) {
+    struct node *voters[3];
+    struct talk *talk = write_losing(is_reply, 30000);
+    voters[0] = leader_of(SHARD);
+    voters[1] = follower();
+    voters[2] = find_node(true, voters[0]->id, voters[1]->id);
+    part_network(bit(voters[0]) | bit(voters[1]) | bit(voters[2]));
+    for (unsigned i = 0; i < 3; i++) {
+        node_stop(voters[i]);
+        UNTIL(voters[i]->state == NODE_DOWN);
+        node_start(voters[i]);
+    }
+    uint64_t since_ns = kernel_now();
+    part_network(0);
+    EXPECT(begins(talk_answer(talk), "UNCERTAIN") && kernel_now() < since_ns + 15 * SIM_S);
+    EXPECT_OF("2", talk, "GET a");
+}
+
+/* --- reads and the feed at a far node --------------------------------------------------------- */
+
+SCENARIO(a_far_session_read_is_not_overtaken_when_its_answer_is_lost) {
+    found_placed((struct cluster_options){.n_nodes = 4});
+    struct talk *writer = talk_in(leader_of(SHARD), SHARD);
+    struct talk *reader = talk_in(far_node(), SHARD);
+    EXPECT_OF("OK", writer, "SET a 1");
+    EXPECT_OF("OK", reader, "CONSISTENCY SESSION");
+    for (unsigned i = 0; i < 8; i++) {
+        EXPECT_OF("1", reader, "GET a"); /* until it may have several reads under way */
+    }
+    lose_messages(is_reply);
+    talk_send(reader, "GET a");
+    run_for_ms(50);
+    lose_messages(NULL);
+    talk_send(reader, "GET a");
+    run_for_ms(50);
+    EXPECT_OF("OK", writer, "SET a 2");
+    EXPECT_NEXT("2", reader);
+    EXPECT_NEXT("2", reader);
+}
+
+SCENARIO(the_way_from_a_far_replica_counts_as_age) {
+    found_placed((struct cluster_options){.n_nodes = 4});
+    struct node *far = far_node();
+    struct talk *talk = talk_in(far, SHARD);
+    EXPECT_OF("OK", talk, "SET a 1");
+    EXPECT_OF("OK", talk, "CONSISTENCY EVENTUAL MAXSTALE 300");
+    EXPECT_OF("1", talk, "GET a");
+    for (unsigned i = 1; i <= 4; i++) {
+        net_path(i, far->id)->distance_ns = 400 * SIM_MS;
+    }
+    talk_send(talk, "GET a");
+    EXPECT(begins(talk_answer(talk), "STALE"));
+    EXPECT_OF("OK", talk, "CONSISTENCY EVENTUAL");
+    EXPECT_OF("1", talk, "GET a");
+}
+
+static void expect_event(struct talk *watcher, const char *key) {
+    char end[32];
+    const char *event;
+    do {
+        event = talk_answer(watcher);
+    } while (strstr(event, "progress") != NULL);
+    snprintf(end, sizeof end, "set, %s]", key);
+    if (strstr(event, end) == NULL) {
+        sim_fail("EXPECTED the event of %s, not %s", key, event);
+    }
+}
+
+SCENARIO_SEEDS(a_watch_goes_on_while_its_shard_comes_and_goes, 2) {
+    found_placed((struct cluster_options){.n_nodes = 4});
+    struct node *node = far_node();
+    struct talk *writer = talk_in(node, SHARD);
+    struct talk *watcher = talk_in(node, SHARD);
+    unsigned long long index = group_commit(group_of(leader_of(SHARD), SHARD));
+    EXPECT_OF("OK", writer, "SET before 1");
+    talk_send(watcher, "WATCHKEYS b FROM %llu", index);
+    EXPECT(begins(talk_answer(watcher), "[watchkeys, b, "));
+    expect_event(watcher, "before");
+    struct node *other = leader_of(SHARD);
+    unsigned n = 0;
+    for (unsigned round = 0; round < 2; round++) {
+        if (round == 1) {
+            order("ADD", other);
+        }
+        order("DRAIN", round == 0 ? other : node);
+        for (unsigned calm = 0; calm < 20; calm = votes(node) == (round == 0) ? calm + 1 : 0) {
+            char key[16];
+            snprintf(key, sizeof key, "b%u", n++);
+            EXPECT_OF("OK", writer, "SET %s 1", key);
+            expect_event(watcher, key);
+            run_for_ms(100);
+            EXPECT(n < 1000);
+        }
+    }
+}

@@ -1,0 +1,206 @@
+/* The steps from any map to a good one. */
+#include <stdio.h>
+#include <string.h>
+
+#include "node/server/marks.h"
+#include "node/server/placement.h"
+#include "tests/unit/test.h"
+
+static struct placement map;
+
+static void add_node(unsigned n_zones, bool has_all) {
+    struct placement_node *node = &map.nodes[map.n_nodes++];
+    *node = (struct placement_node){.id = map.n_nodes, .free_bytes = 1024 * GIB};
+    if (n_zones > 0) {
+        snprintf(node->zone, sizeof node->zone, "z%u", map.n_nodes % n_zones);
+    }
+    for (unsigned k = 0; k < map.n_shards && has_all; k++) {
+        shard_set_add(&node->shards, k);
+    }
+    node->votes = node->shards;
+}
+
+/* Every node has every shard. */
+static void begin(unsigned n_nodes, unsigned n_shards, unsigned n_zones) {
+    map = (struct placement){.replicas = 3, .n_shards = n_shards};
+    for (unsigned k = 0; k < n_shards; k++) {
+        map.shards[k] = (struct placement_shard){.is_led = true, .bytes = GIB};
+    }
+    while (map.n_nodes < n_nodes) {
+        add_node(n_zones, true);
+    }
+}
+
+/* Begins all that may; returns how many replicas are to be filled. */
+static unsigned begin_moves(void) {
+    struct placement_move move;
+    unsigned n = 0;
+    for (unsigned steps = 0; placement_next(&map, &move); steps++) {
+        assert_true(steps < 10000);
+        placement_apply(&map, &move);
+        n += move.to != 0;
+    }
+    return n;
+}
+
+static bool end_moves(void) {
+    bool any = false;
+    for (unsigned i = 0; i < map.n_nodes; i++) {
+        any = any || map.nodes[i].votes.bits != map.nodes[i].shards.bits;
+        map.nodes[i].votes = map.nodes[i].shards;
+    }
+    return any;
+}
+
+static unsigned settle(void) {
+    unsigned n = 0;
+    do {
+        n += begin_moves();
+        assert_true(n < 1000);
+    } while (end_moves());
+    return n;
+}
+
+/* But for shard 0. */
+static unsigned held_by(unsigned id) {
+    return (unsigned)__builtin_popcountll(map.nodes[id - 1].shards.bits >> 1);
+}
+
+static void assert_spread(unsigned replicas, unsigned n_zones) {
+    for (unsigned k = 0; k < map.n_shards; k++) {
+        unsigned n = 0;
+        uint64_t zones = 0;
+        for (unsigned i = 0; i < map.n_nodes; i++) {
+            if (shard_set_has(&map.nodes[i].shards, k)) {
+                n++;
+                zones |= (uint64_t)1 << (map.nodes[i].zone[1] & 15);
+            }
+        }
+        assert_int_equal(n, replicas);
+        assert_int_equal(__builtin_popcountll(zones), n_zones);
+    }
+}
+
+TEST(nine_nodes_keep_a_third_each_and_nothing_is_copied) {
+    uint64_t leaders[LIMIT_SHARDS];
+    unsigned leads[10] = {0};
+    begin(9, 64, 3);
+    assert_int_equal(settle(), 0);
+    assert_spread(3, 3);
+    placement_leaders(&map, leaders);
+    for (unsigned k = 0; k < 64; k++) {
+        leads[leaders[k]]++;
+    }
+    for (unsigned id = 1; id <= 9; id++) {
+        assert_int_equal(held_by(id), 21);
+        assert_in_range(leads[id], 7, 8);
+    }
+}
+
+TEST(a_hundred_nodes_share_what_there_is) {
+    begin(3, 64, 0);
+    while (map.n_nodes < LIMIT_HOLDERS) {
+        add_node(0, false);
+    }
+    (void)settle();
+    for (unsigned id = 1; id <= LIMIT_HOLDERS; id++) {
+        assert_in_range(held_by(id), 1, 2);
+    }
+}
+
+TEST(a_new_node_takes_its_share_one_shard_at_a_time) {
+    begin(3, 17, 0);
+    add_node(0, false);
+    assert_int_equal(begin_moves(), 1);
+    assert_int_equal(settle(), 11);
+    assert_int_equal(held_by(4), 12);
+}
+
+TEST(a_heavy_shard_has_its_nodes_for_itself) {
+    for (unsigned by_load = 0; by_load < 2; by_load++) {
+        begin(6, 9, 0);
+        (void)settle();
+        *(by_load ? &map.shards[1].load : &map.shards[1].bytes) = by_load ? 100000 : 1000 * GIB;
+        assert_true(settle() > 0);
+        for (unsigned id = 1; id <= 6; id++) {
+            assert_int_equal(held_by(id) <= 3, shard_set_has(&map.nodes[id - 1].shards, 1));
+        }
+    }
+}
+
+TEST(sizes_that_sway_move_nothing) {
+    begin(5, 9, 0);
+    (void)settle();
+    for (unsigned k = 1; k < 9; k++) {
+        map.shards[k].bytes += k % 3 * GIB / 20;
+    }
+    assert_int_equal(settle(), 0);
+}
+
+TEST(a_node_that_is_away_keeps_its_shards_and_a_lost_zone_is_made_up_for) {
+    begin(6, 9, 3);
+    (void)settle();
+    map.nodes[0].health = map.nodes[3].health = PLACEMENT_AWAY;
+    assert_int_equal(settle(), 0);
+    map.nodes[0].health = map.nodes[3].health = PLACEMENT_LOST;
+    assert_in_range(begin_moves(), 2, 4); /* side by side, one for each node */
+    (void)settle();
+    assert_spread(3, 2);
+    assert_int_equal(map.nodes[0].shards.bits | map.nodes[3].shards.bits, 0);
+    map.nodes[0].health = map.nodes[3].health = PLACEMENT_UP;
+    (void)settle();
+    assert_spread(3, 3);
+}
+
+TEST(without_a_successor_only_a_node_that_leaves_gives_its_shards_up) {
+    begin(3, 4, 0);
+    map.nodes[2].health = PLACEMENT_LOST;
+    assert_int_equal(settle(), 0);
+    assert_int_equal(held_by(3), 3);
+    map.nodes[2].health = PLACEMENT_UP;
+    map.nodes[2].fate = PLACEMENT_DRAINED;
+    assert_int_equal(settle(), 0);
+    assert_int_equal(held_by(3), 3);
+    map.nodes[2].fate = PLACEMENT_LEAVES;
+    assert_int_equal(settle(), 0);
+    assert_int_equal(map.nodes[2].shards.bits, 0);
+}
+
+TEST(a_node_without_room_gets_nothing_and_loses_what_was_on_its_way) {
+    begin(3, 5, 0);
+    add_node(0, false);
+    map.nodes[3].free_bytes = GIB;
+    assert_int_equal(settle(), 0);
+    map.nodes[3].free_bytes = 3 * GIB;
+    assert_int_equal(begin_moves(), 1);
+    map.nodes[3].free_bytes = 0;
+    (void)begin_moves();
+    assert_int_equal(held_by(4), 0);
+    assert_spread(3, 1);
+}
+
+TEST(a_shard_without_a_leader_stays_as_it_is) {
+    begin(4, 3, 0);
+    map.shards[1].is_led = false;
+    (void)settle();
+    for (unsigned i = 0; i < 4; i++) {
+        assert_true(shard_set_has(&map.nodes[i].shards, 1));
+    }
+}
+
+TEST(marks_are_written_as_they_were_read) {
+    static const char *const addresses[] = {
+        "10.0.0.4:7201", "[fe80::1%eth0]:7201#812", "a:1#812@00c0ffee12345678~!",
+        "a:1@00c0ffee12345678<=3:8000000000000005:eu-1", "a:1=0:0:"};
+    char written[MARKS_ADDRESS_SIZE];
+    for (size_t i = 0; i < sizeof addresses / sizeof addresses[0]; i++) {
+        struct marks marks = marks_read(addresses[i]);
+        marks_write(&marks, written);
+        assert_string_equal(written, addresses[i]);
+    }
+    struct marks marks = marks_read(addresses[3]);
+    assert_true(marks.is_drained && !marks.is_leaving && shard_set_has(&marks.shards, 63));
+    assert_int_equal(marks.replicas, 3);
+    assert_string_equal(marks.zone, "eu-1");
+    assert_int_equal(marks_read(addresses[2]).membership, 812);
+}
