@@ -69,6 +69,8 @@ static const struct cure {
     {WARNING, "refuse", "The reason stands there; the runbook has a row for it."},
     {WARNING, "is at work", "Wait: it ends by itself."},
     {WARNING, "are changing", "Wait: it ends by itself."},
+    {WARNING, "is moving", "Wait: it ends by itself. invoke-kv cluster plan shows what is to come."},
+    {WARNING, "fewer than", "Wait: copies are made by themselves. If not, invoke-kv cluster plan says why."},
     {WARNING, "does not vote yet", "Wait: it votes once it has caught up."},
     {WARNING, "installing a snapshot", "Wait: it ends by itself."},
     {WARNING, "starting", "Wait: it ends by itself."},
@@ -91,11 +93,14 @@ static const struct cure *find_cure(const char *problem) {
 
 /* --- judging ---------------------------------------------------------------------------------- */
 
+enum { NAMES_SIZE = 640 }; /* a list of all nodes, or of all shards */
+
 struct judging {
     const struct cluster_info *cluster;
     const struct health_question *question;
     health_tell tell;
     void *data;
+    unsigned replicas; /* 0: every node has every shard */
     enum health health;
     const char *refusal; /* the reason told last: the next node may have the same */
     /* What was told as the cause of an outage is told once: */
@@ -110,7 +115,7 @@ struct judging {
 
 __attribute__((format(printf, 3, 4))) static void found(struct judging *judging, enum health health,
                                                         const char *format, ...) {
-    char text[INFO_REASON + 300];
+    char text[INFO_REASON + 2 * NAMES_SIZE];
     va_list arguments;
     va_start(arguments, format);
     vsnprintf(text, sizeof text, format, arguments);
@@ -154,7 +159,7 @@ static bool is_member(const struct cluster_info *cluster, uint64_t id) {
 struct numbers {
     unsigned n;
     uint64_t list[INFO_SHARDS > INFO_NODES ? INFO_SHARDS : INFO_NODES];
-    char text[512];
+    char text[NAMES_SIZE];
 };
 
 /* "node 2", "shards 1, 4 and 7". */
@@ -226,6 +231,49 @@ static void judge_disks(struct judging *judging, const bool *votes) {
     }
 }
 
+/* Most of the shard's voters have full disks; marks those in `is_cause`. */
+static bool is_unwritable(const struct cluster_info *cluster, unsigned shard, bool *is_cause) {
+    unsigned full[INFO_NODES];
+    unsigned n_full = 0;
+    unsigned n = 0;
+    for (unsigned i = 0; i < cluster->n_nodes; i++) {
+        const struct member_info *member = cluster_member(cluster, shard, cluster->nodes[i].id);
+        bool votes = member != NULL && member->votes;
+        n += votes;
+        if (votes && is_full(&cluster->nodes[i])) {
+            full[n_full++] = i;
+        }
+    }
+    for (unsigned i = 0; i < n_full && 2 * n_full > n; i++) {
+        is_cause[full[i]] = true;
+    }
+    return 2 * n_full > n;
+}
+
+/* Each shard has a majority of its own. A full node may be part of none, and so tells of itself. */
+static void judge_placed_disks(struct judging *judging) {
+    const struct cluster_info *cluster = judging->cluster;
+    bool is_cause[INFO_NODES] = {false};
+    struct numbers shards = {0};
+    struct numbers full = {0};
+    for (unsigned i = 0; i < cluster->n_shards; i++) {
+        if (is_unwritable(cluster, i, is_cause)) {
+            shards.list[shards.n++] = i;
+        }
+    }
+    for (unsigned i = 0; i < cluster->n_nodes; i++) {
+        if (is_cause[i]) {
+            full.list[full.n++] = cluster->nodes[i].id;
+        }
+    }
+    if (shards.n > 0) {
+        found(judging, HEALTH_DEGRADED,
+              "no key of %s can be written: the disk%s of %s %s nearly full",
+              name_all(&shards, "shard"), full.n == 1 ? "" : "s", name_all(&full, "node"),
+              full.n == 1 ? "is" : "are");
+    }
+}
+
 /* --- a node ----------------------------------------------------------------------------------- */
 
 static bool is_linked(const struct node_info *from, uint64_t to) {
@@ -266,7 +314,9 @@ static void judge_node(struct judging *judging, const struct node_info *node) {
               kind_of(judging), node->unready);
     }
     if (node->order[0] != '\0') {
-        found(judging, HEALTH_DEGRADED, "node %" PRIu64 " is at work: %s", node->id, node->order);
+        /* Where shards are placed a removal is moves, which may take hours and weaken nothing. */
+        bool moves = judging->replicas > 0 && strstr(node->order, "remove") != NULL;
+        found(judging, moves ? HEALTH_GOOD : HEALTH_DEGRADED, "node %" PRIu64 " is at work: %s", node->id, node->order);
     }
 }
 
@@ -362,6 +412,62 @@ static void judge_shard(struct judging *judging, unsigned shard) {
     }
 }
 
+/* `replicas`, as far as there are nodes. */
+static unsigned voters_wanted(const struct judging *judging) {
+    const struct node_info *root = cluster_leader(judging->cluster, 0);
+    unsigned n = 0;
+    for (unsigned i = 0; root != NULL && i < root->shards[0].n_members; i++) {
+        const struct member_info *member = &root->shards[0].members[i];
+        n += member->votes || member->is_standby || member->is_copy;
+    }
+    return n > 0 && n < judging->replicas ? n : judging->replicas;
+}
+
+/* Copies are promoted before others leave, so that a move is no fault. Returns the voters. */
+static unsigned judge_move(struct judging *judging, unsigned number,
+                           const struct shard_info *shard) {
+    struct numbers to = {0};
+    unsigned n_voters = 0;
+    for (unsigned i = 0; i < shard->n_members; i++) {
+        n_voters += shard->members[i].votes;
+        if (shard->members[i].is_standby) {
+            to.list[to.n++] = shard->members[i].id;
+        }
+    }
+    if (to.n > 0) {
+        found(judging, HEALTH_GOOD, "shard %u is moving to %s", number, name_all(&to, "node"));
+    } else if (shard->is_changing || n_voters > judging->replicas) {
+        found(judging, HEALTH_GOOD, "shard %u is moving", number);
+    }
+    return n_voters;
+}
+
+static void judge_placed_shards(struct judging *judging) {
+    unsigned wanted = voters_wanted(judging);
+    struct numbers lacking = {0};
+    for (unsigned i = 0; i < judging->cluster->n_shards; i++) {
+        const struct node_info *leader = cluster_leader(judging->cluster, i);
+        if (leader != NULL && leader->shards[i].n_members > 0 &&
+            judge_move(judging, i, &leader->shards[i]) < wanted) {
+            lacking.list[lacking.n++] = i;
+        }
+    }
+    if (lacking.n > 0) {
+        found(judging, HEALTH_DEGRADED, "%s %s fewer than %u voters", name_all(&lacking, "shard"),
+              lacking.n == 1 ? "has" : "have", wanted);
+    }
+}
+
+static void judge_shards(struct judging *judging) {
+    if (judging->replicas > 0) {
+        judge_placed_shards(judging);
+        return;
+    }
+    for (unsigned i = 0; i < judging->cluster->n_shards; i++) {
+        judge_shard(judging, i);
+    }
+}
+
 /* Of one node, in all shards. */
 static void judge_replicas(struct judging *judging, const struct node_info *node) {
     const struct cluster_info *cluster = judging->cluster;
@@ -370,8 +476,13 @@ static void judge_replicas(struct judging *judging, const struct node_info *node
     uint64_t worst = 0;
     for (unsigned i = 0; i < cluster->n_shards; i++) {
         const struct member_info *member = cluster_member(cluster, i, node->id);
+        bool is_voteless =
+            member != NULL && !member->votes && !member->is_copy && !judging->is_of_reader;
+        if (is_voteless && judging->replicas > 0) {
+            continue; /* see judge_move() */
+        }
         uint64_t lag = member != NULL ? member->behind : 0;
-        n_voteless += member != NULL && !member->votes && !judging->is_of_reader;
+        n_voteless += is_voteless;
         (void)cluster_lag(cluster, node, i, &lag);
         n_behind += lag > judging->question->lag_max;
         worst = lag > worst ? lag : worst;
@@ -489,7 +600,7 @@ static void judge_certificates(struct judging *judging) {
 
 enum health cluster_health(const struct cluster_info *cluster,
                            const struct health_question *question, health_tell tell, void *data) {
-    struct judging judging = {.cluster = cluster, .question = question, .tell = tell, .data = data};
+    struct judging judging = {.cluster = cluster, .question = question, .tell = tell, .data = data, .replicas = cluster_replicas(cluster)};
     bool counts[INFO_NODES] = {false};
     bool votes[INFO_NODES] = {false};
     for (unsigned i = 0; i < cluster->n_nodes; i++) {
@@ -497,7 +608,11 @@ enum health cluster_health(const struct cluster_info *cluster,
         votes[i] = counts[i] && !cluster_is_reader(cluster, cluster->nodes[i].id);
     }
     judge_leaders(&judging, votes);
-    judge_disks(&judging, votes);
+    if (judging.replicas > 0) {
+        judge_placed_disks(&judging);
+    } else {
+        judge_disks(&judging, votes);
+    }
     for (unsigned i = 0; i < cluster->n_nodes; i++) {
         const struct node_info *node = &cluster->nodes[i];
         judging.is_of_reader = counts[i] && !votes[i];
@@ -519,9 +634,7 @@ enum health cluster_health(const struct cluster_info *cluster,
     }
     judging.is_of_reader = false;
     judge_unlisted(&judging);
-    for (unsigned i = 0; i < cluster->n_shards; i++) {
-        judge_shard(&judging, i);
-    }
+    judge_shards(&judging);
     if (!question->is_about_members) {
         judge_backups(&judging);
         judge_certificates(&judging);

@@ -26,6 +26,33 @@ const struct member_info *cluster_member(const struct cluster_info *cluster, uns
     return NULL;
 }
 
+/* The leader of shard 0 is the first to know. */
+unsigned cluster_replicas(const struct cluster_info *cluster) {
+    const struct node_info *root = cluster_leader(cluster, 0);
+    uint64_t replicas = root != NULL ? root->replicas : 0;
+    for (unsigned i = 0; i < cluster->n_nodes && replicas == 0; i++) {
+        replicas = cluster->nodes[i].is_up ? cluster->nodes[i].replicas : 0;
+    }
+    return replicas < INFO_NODES ? (unsigned)replicas : INFO_NODES;
+}
+
+bool cluster_holds(const struct cluster_info *cluster, const struct node_info *node,
+                   unsigned shard) {
+    if (cluster_replicas(cluster) == 0) {
+        return true;
+    }
+    const struct node_info *leader = cluster_leader(cluster, shard);
+    bool is_told = leader != NULL && leader->shards[shard].n_members > 0;
+    return is_told ? cluster_member(cluster, shard, node->id) != NULL
+                   : node_info_has_shard(node, shard);
+}
+
+/* Its leader counts a node in before the node hears of that. */
+const char *cluster_role(const struct node_info *node, unsigned shard) {
+    const char *role = node->shards[shard].role;
+    return strcmp(role, "none") == 0 ? "standby" : role;
+}
+
 bool cluster_is_reader(const struct cluster_info *cluster, uint64_t id) {
     for (unsigned i = 0; i < cluster->n_nodes; i++) {
         const struct node_info *node = &cluster->nodes[i];
@@ -43,7 +70,8 @@ bool cluster_lag(const struct cluster_info *cluster, const struct node_info *nod
     const struct node_info *leader = cluster_leader(cluster, shard);
     const struct member_info *member = cluster_member(cluster, shard, node->id);
     const struct shard_info *own = &node->shards[shard];
-    if (leader == NULL || !node->is_up || !own->is_known) {
+    if (leader == NULL || !node->is_up || !node_info_has_shard(node, shard) ||
+        (member == NULL && !cluster_holds(cluster, node, shard))) {
         return false;
     }
     uint64_t known = member != NULL ? own->commit : leader->shards[shard].commit;

@@ -81,12 +81,16 @@ static void parse_members(struct shard_info *shard, struct slice fields) {
         if (is(name, "changing")) {
             shard->is_changing = is(value, "1");
         } else if (read_number(name) > 0 && shard->n_members < INFO_NODES) {
-            struct slice kind = cut(&value, '+'); /* 12, standby or reader+12 */
-            bool is_reader = is(kind, "reader");
+            struct slice kind = cut(&value, '+'); /* 12, standby, reader+12 or copy+12 */
+            bool is_standby = is(kind, "standby");
+            bool is_copy = is(kind, "copy");
+            bool votes = !is_standby && !is_copy && !is(kind, "reader");
             shard->members[shard->n_members++] =
                 (struct member_info){.id = read_number(name),
-                                     .votes = !is_reader && !is(kind, "standby"),
-                                     .behind = read_number(is_reader ? value : kind)};
+                                     .votes = votes,
+                                     .is_standby = is_standby,
+                                     .is_copy = is_copy,
+                                     .behind = read_number(votes ? kind : value)};
         }
     }
 }
@@ -190,6 +194,7 @@ static const struct {
 #define AT(member) offsetof(struct node_info, member)
     {"node_id", NULL, AT(id)},
     {"shards", NULL, AT(n_shards)},
+    {"replicas", NULL, AT(replicas)},
     {"uptime_in_seconds", "uptime_s", AT(uptime_s)},
     {"requests", "requests_total", AT(requests_total)},
     {"requests_per_1000s", NULL, AT(requests_per_1000s)},
@@ -266,6 +271,10 @@ void node_info_put_all_figures(const struct node_info *node, struct buffer *out)
 
 static void parse_line(struct node_info *node, struct slice name, struct slice value) {
     uint64_t number;
+    if (is(name, "zone")) { /* which may look like a figure */
+        copy_text(node->zone, value);
+        return;
+    }
     keep_figure(node, name, value);
     if (parse_figure(node, name, value)) {
         return;
@@ -300,6 +309,10 @@ void node_info_parse(struct node_info *node, struct slice report) {
     while (node_info_line(&report, &name, &value)) {
         parse_line(node, name, value);
     }
+}
+
+bool node_info_has_shard(const struct node_info *node, unsigned shard) {
+    return node->shards[shard].is_known && strcmp(node->shards[shard].role, "none") != 0;
 }
 
 const struct link_info *node_info_link(const struct node_info *node, uint64_t id) {

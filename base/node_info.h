@@ -5,14 +5,17 @@
 #include <stdint.h>
 
 #include "base/bytes.h"
+#include "base/limits.h"
 
-enum { INFO_SHARDS = 64, INFO_NODES = 48, INFO_TEXT = 64, INFO_REASON = 300, INFO_TROUBLES = 32 };
-enum { INFO_FIGURES = 256 };
+enum { INFO_SHARDS = LIMIT_SHARDS, INFO_NODES = LIMIT_NODES };
+enum { INFO_TEXT = 64, INFO_REASON = 300, INFO_TROUBLES = 32, INFO_FIGURES = 256 };
 
 /* A member of a shard, as its leader sees it. */
 struct member_info {
     uint64_t id;
     bool votes;
+    bool is_standby; /* it is being filled, and is to vote */
+    bool is_copy;    /* of shard 0 in a placed cluster, and is to stay without a vote */
     uint64_t behind; /* entries that are committed and not on its disk; 0 of those that join */
 };
 
@@ -48,6 +51,7 @@ struct figure_info {
     int64_t value;
 };
 
+/* Some 300 KiB: not for a stack. */
 struct node_info {
     uint64_t id;
     char address[256];
@@ -55,12 +59,14 @@ struct node_info {
     bool is_reached;          /* it was asked itself, else others tell */
     char reason[INFO_REASON]; /* why it was not reached */
     char version[INFO_TEXT];
+    char zone[INFO_TEXT]; /* empty: it names none */
 
     unsigned n_figures;
     struct figure_info figures[INFO_FIGURES];
 
     /* Those that health is judged and shown by; node_info.c has their names. */
     uint64_t n_shards; /* 0: the node has told nothing */
+    uint64_t replicas; /* voters that each shard is to have; 0: every node has every shard */
     uint64_t uptime_s, requests_total, requests_per_1000s, latency_p50_us, latency_p99_us;
     uint64_t errors_per_1000s, unserved_per_1000s; /* of the requests */
     uint64_t connections, connections_max, memory_bytes, memory_max_bytes;
@@ -98,6 +104,8 @@ void node_info_parse(struct node_info *node, struct slice report);
 void node_info_put_figures(const struct node_info *node, struct buffer *out);
 /* Appends the object "figures", with all of them. */
 void node_info_put_all_figures(const struct node_info *node, struct buffer *out);
+/* By its own word; also while it is being filled. */
+bool node_info_has_shard(const struct node_info *node, unsigned shard);
 /* NULL: nothing is known. */
 const struct link_info *node_info_link(const struct node_info *node, uint64_t id);
 
@@ -115,6 +123,13 @@ const struct node_info *cluster_leader(const struct cluster_info *cluster, unsig
  */
 const struct member_info *cluster_member(const struct cluster_info *cluster, unsigned shard,
                                          uint64_t id);
+/* Voters that each shard is to have; 0: the cluster is not placed, every node has every shard. */
+unsigned cluster_replicas(const struct cluster_info *cluster);
+/* The node has the shard or is being given it: as the leader says, without one as it says itself. */
+bool cluster_holds(const struct cluster_info *cluster, const struct node_info *node,
+                   unsigned shard);
+/* Of a node that is up and holds the shard. */
+const char *cluster_role(const struct node_info *node, unsigned shard);
 /* It holds copies and never votes, by the word of any node. */
 bool cluster_is_reader(const struct cluster_info *cluster, uint64_t id);
 /* The newest proved backup, by the node that knows best. */
@@ -134,6 +149,7 @@ uint64_t cluster_archive_age(const struct cluster_info *cluster);
 bool cluster_reaches(const struct cluster_info *cluster, uint64_t id);
 /* Others follow a leader that tells nothing of itself, and reach it. */
 bool cluster_has_unseen_leader(const struct cluster_info *cluster, unsigned shard);
-/* Entries that the leader has committed and the node has not applied; false when not known. */
+/* Entries that the leader has committed and the node has not applied; false when not known, or it
+ * does not have the shard. */
 bool cluster_lag(const struct cluster_info *cluster, const struct node_info *node, unsigned shard,
                  uint64_t *lag);

@@ -39,6 +39,13 @@ static void list_led(const struct cluster_info *cluster, const struct node_info 
     }
 }
 
+/* The column is there only where shards are placed. */
+static void print_zone(struct cli *cli, const struct cluster_info *cluster, const char *zone) {
+    if (cluster_replicas(cluster) > 0) {
+        cli_print(cli, "%-12s ", zone[0] != '\0' ? zone : "-");
+    }
+}
+
 static void print_node(struct cli *cli, const struct cluster_info *cluster,
                        const struct node_info *node) {
     char led[INFO_SHARDS * 4];
@@ -51,10 +58,26 @@ static void print_node(struct cli *cli, const struct cluster_info *cluster,
         return;
     }
     list_led(cluster, node, led, sizeof led);
-    cli_print(cli, "%-5" PRIu64 " %-22s up    %-18s %-9s %-10s %-11s %s\n", node->id, node->address,
+    cli_print(cli, "%-5" PRIu64 " %-22s up    %-18s %-9s %-10s %-11s ", node->id, node->address,
               node->version, units_format_duration(node->uptime_s * 1000, uptime),
               units_format_count(worst_lag(cluster, node), lag),
-              units_format_size(node->disk_free_bytes, disk), led);
+              units_format_size(node->disk_free_bytes, disk));
+    print_zone(cli, cluster, node->zone);
+    cli_print(cli, "%s\n", led);
+}
+
+/* Its voters, and with a plus who is being filled. */
+static void print_holders(struct cli *cli, const struct shard_info *shard) {
+    for (unsigned i = 0; i < shard->n_members; i++) {
+        if (shard->members[i].votes) {
+            cli_print(cli, " %" PRIu64, shard->members[i].id);
+        }
+    }
+    for (unsigned i = 0; i < shard->n_members; i++) {
+        if (shard->members[i].is_standby) {
+            cli_print(cli, " +%" PRIu64, shard->members[i].id);
+        }
+    }
 }
 
 static void print_shard(struct cli *cli, const struct cluster_info *cluster, unsigned number) {
@@ -73,9 +96,16 @@ static void print_shard(struct cli *cli, const struct cluster_info *cluster, uns
     if (shard->clock_ms > 0 && gmtime_r(&seconds, &parts) != NULL) {
         strftime(clock, sizeof clock, "%Y-%m-%d %H:%M:%S", &parts);
     }
-    cli_print(cli, "%-5u %-6" PRIu64 " %-6" PRIu64 " %-12" PRIu64 " %-6" PRIu64 " %-12s %-11s %s\n",
+    cli_print(cli, "%-5u %-6" PRIu64 " %-6" PRIu64 " %-12" PRIu64 " %-6" PRIu64 " %-12s %-11s ",
               number, leader->id, shard->term, shard->commit, shard->voters,
-              units_format_count(shard->keys, keys), units_format_size(shard->bytes, bytes), clock);
+              units_format_count(shard->keys, keys), units_format_size(shard->bytes, bytes));
+    if (cluster_replicas(cluster) > 0) {
+        cli_print(cli, "%-20s", clock);
+        print_holders(cli, shard);
+        cli_print(cli, "\n");
+    } else {
+        cli_print(cli, "%s\n", clock);
+    }
 }
 
 /* In brackets what is no fault (yet). */
@@ -129,19 +159,26 @@ static void print_text(struct cli *cli, const struct cluster_info *cluster) {
     static const char *const verdicts[] = {
         "all is well", "every shard is served, but:", "not every shard is served:"};
     enum health health = cluster_health(cluster, &health_now, NULL, NULL);
-    cli_print(cli, "cluster %s: %u nodes, %u shards; %s\n", cluster->name, cluster->n_nodes,
-              cluster->n_shards, verdicts[health]);
+    unsigned replicas = cluster_replicas(cluster);
+    cli_print(cli, "cluster %s: %u nodes, %u shards", cluster->name, cluster->n_nodes,
+              cluster->n_shards);
+    if (replicas > 0) {
+        cli_print(cli, " with %u replicas", replicas);
+    }
+    cli_print(cli, "; %s\n", verdicts[health]);
     (void)cluster_health(cluster, &health_now, print_problem, cli);
     print_unreached(cli, cluster);
     print_level(cli, cluster);
     print_backups(cli, cluster);
-    cli_print(cli, "\n%-5s %-22s %-5s %-18s %-9s %-10s %-11s %s\n", "NODE", "ADDRESS", "STATE",
-              "VERSION", "UPTIME", "LAG", "DISK FREE", "LEADS SHARDS");
+    cli_print(cli, "\n%-5s %-22s %-5s %-18s %-9s %-10s %-11s ", "NODE", "ADDRESS", "STATE",
+              "VERSION", "UPTIME", "LAG", "DISK FREE");
+    print_zone(cli, cluster, "ZONE");
+    cli_print(cli, "LEADS SHARDS\n");
     for (unsigned i = 0; i < cluster->n_nodes; i++) {
         print_node(cli, cluster, &cluster->nodes[i]);
     }
     cli_print(cli, "\n%-5s %-6s %-6s %-12s %-6s %-12s %-11s %s\n", "SHARD", "LEADER", "TERM",
-              "COMMIT", "VOTERS", "KEYS", "BYTES", "CLOCK (UTC)");
+              "COMMIT", "VOTERS", "KEYS", "BYTES", replicas > 0 ? "CLOCK (UTC)          NODES" : "CLOCK (UTC)");
     for (unsigned i = 0; i < cluster->n_shards; i++) {
         print_shard(cli, cluster, i);
     }
@@ -178,6 +215,9 @@ static void json_node(struct buffer *out, const struct cluster_info *cluster,
     json_open(out, NULL, '{');
     json_put_unsigned(out, "id", node->id);
     json_put_text(out, "role", cluster_is_reader(cluster, node->id) ? "reader" : "voter");
+    if (node->zone[0] != '\0') {
+        json_put_text(out, "zone", node->zone);
+    }
     json_put_text(out, "address", node->address);
     json_put_bool(out, "up", node->is_up);
     json_put_bool(out, "reached", node->is_reached);
@@ -194,20 +234,29 @@ static void json_node(struct buffer *out, const struct cluster_info *cluster,
     json_close(out, '}');
 }
 
+static void json_replica(struct buffer *out, const struct cluster_info *cluster, unsigned number,
+                         const struct node_info *node) {
+    const struct member_info *member = cluster_member(cluster, number, node->id);
+    uint64_t lag;
+    json_open(out, NULL, '{');
+    json_put_unsigned(out, "node", node->id);
+    json_put_text(out, "role", node->is_up ? cluster_role(node, number) : "down");
+    if (member != NULL && cluster_replicas(cluster) > 0) {
+        json_put_bool(out, "votes", member->votes);
+    }
+    if (cluster_lag(cluster, node, number, &lag)) {
+        json_put_unsigned(out, "applied", node->shards[number].applied);
+        json_put_unsigned(out, "lag", lag);
+    }
+    json_close(out, '}');
+}
+
 static void json_replicas(struct buffer *out, const struct cluster_info *cluster, unsigned number) {
     json_open(out, "replicas", '[');
     for (unsigned i = 0; i < cluster->n_nodes; i++) {
-        const struct node_info *node = &cluster->nodes[i];
-        const struct shard_info *shard = &node->shards[number];
-        uint64_t lag;
-        json_open(out, NULL, '{');
-        json_put_unsigned(out, "node", node->id);
-        json_put_text(out, "role", node->is_up ? shard->role : "down");
-        if (cluster_lag(cluster, node, number, &lag)) {
-            json_put_unsigned(out, "applied", shard->applied);
-            json_put_unsigned(out, "lag", lag);
+        if (cluster_holds(cluster, &cluster->nodes[i], number)) {
+            json_replica(out, cluster, number, &cluster->nodes[i]);
         }
-        json_close(out, '}');
     }
     json_close(out, ']');
 }
@@ -234,6 +283,9 @@ static void print_json(struct cli *cli, const struct cluster_info *cluster) {
     struct buffer *out = &cli->out;
     json_open(&cli->out, NULL, '{');
     json_put_text(out, "cluster", cluster->name);
+    if (cluster_replicas(cluster) > 0) {
+        json_put_unsigned(out, "replicas", cluster_replicas(cluster));
+    }
     json_put_text(out, "health", health_name(cluster_health(cluster, &health_now, NULL, NULL)));
     json_problems(out, cluster, &health_now);
     json_backups(out, cluster);

@@ -68,7 +68,9 @@ static void take_health(struct view *view, struct slice reply) {
             continue;
         }
         int64_t n = reply_next(&reply).integer;
-        for (int64_t i = 0; i < n && i < INFO_NODES; i++) {
+        n = n < INFO_NODES ? n : INFO_NODES;
+        view->cluster.nodes = mem_zalloc((size_t)n, sizeof view->cluster.nodes[0]);
+        for (int64_t i = 0; i < n; i++) {
             take_node(view, &reply);
         }
     }
@@ -187,6 +189,9 @@ static void put_node(struct buffer *out, struct http *http, const struct view *v
     json_open(out, NULL, '{');
     json_put_unsigned(out, "id", node->id);
     json_put_text(out, "role", cluster_is_reader(&view->cluster, node->id) ? "reader" : "voter");
+    if (node->zone[0] != '\0') {
+        json_put_text(out, "zone", node->zone);
+    }
     put_addresses(out, http, node->id);
     json_put_bool(out, "up", node->is_up);
     put_number(out, "heard_ms", member->heard_ms >= 0, (uint64_t)member->heard_ms);
@@ -213,13 +218,16 @@ static void put_node(struct buffer *out, struct http *http, const struct view *v
 static void put_replica(struct buffer *out, const struct cluster_info *cluster, unsigned shard,
                         const struct node_info *node) {
     const struct member_info *member = cluster_member(cluster, shard, node->id);
-    const char *role = node->is_up ? node->shards[shard].role : "";
+    const char *role = node->is_up ? cluster_role(node, shard) : "";
     uint64_t lag = 0;
     bool knows_lag = cluster_lag(cluster, node, shard, &lag);
     json_open(out, NULL, '{');
     json_put_unsigned(out, "node", node->id);
     json_put_text(out, "role", role[0] != '\0' ? role : "unknown");
     json_put_bool(out, "votes", member != NULL && member->votes);
+    if (member != NULL && member->is_copy) {
+        json_put_bool(out, "copy", true);
+    }
     put_number(out, "lag", knows_lag, lag);
     json_close(out, '}');
 }
@@ -236,7 +244,9 @@ static void put_shard(struct buffer *out, const struct cluster_info *cluster, un
     json_put_unsigned(out, "used_bytes", info->bytes);
     json_open(out, "replicas", '[');
     for (unsigned i = 0; i < cluster->n_nodes; i++) {
-        put_replica(out, cluster, shard, &cluster->nodes[i]);
+        if (cluster_holds(cluster, &cluster->nodes[i], shard)) {
+            put_replica(out, cluster, shard, &cluster->nodes[i]);
+        }
     }
     json_close(out, ']');
     json_close(out, '}');
@@ -326,6 +336,9 @@ static void put_view(struct buffer *out, struct http *http, const struct view *v
     json_put_text(out, "name", http->cluster);
     json_put_unsigned(out, "node", http->node_id);
     json_put_unsigned(out, "time_ms", figures_wall_ms());
+    if (cluster_replicas(&view->cluster) > 0) {
+        json_put_unsigned(out, "replicas", cluster_replicas(&view->cluster));
+    }
     put_problems(out, &view->cluster);
     put_backups(out, &view->cluster);
     json_open(out, "nodes", '[');
@@ -350,7 +363,6 @@ static bool get_cluster(struct exchange *exchange) {
     if (!api_connect(exchange) || !api_ask(exchange, 2, argv, &reply)) {
         return false;
     }
-    view.cluster.nodes = mem_zalloc(INFO_NODES, sizeof view.cluster.nodes[0]);
     take_health(&view, reply);
     put_view(api_json(exchange), exchange->http, &view);
     mem_free(view.cluster.nodes);
@@ -373,6 +385,7 @@ static const struct api_field of_figures[] = {API_FIELD("", NUMBER, NULL, .may_b
 static const struct api_field of_node[] = {
     API_ALWAYS("id", API_NUMBER),
     API_FIELD("role", CHOICE, NULL, .choices = "voter reader", .is_needed = true),
+    API_FIELD("zone", TEXT, "if it names one", .is_needed = false),
     API_ALWAYS("address", API_TEXT),
     API_OR_NULL("url", API_TEXT),
     API_ALWAYS("up", API_FLAG),
@@ -393,6 +406,7 @@ static const struct api_field of_node[] = {
 static const struct api_field of_replica[] = {API_ALWAYS("node", API_NUMBER),
                                               API_ALWAYS("role", API_TEXT),
                                               API_ALWAYS("votes", API_FLAG),
+    API_FIELD("copy", FLAG, "of shard 0, and stays without a vote", .is_needed = false),
                                               API_OR_NULL("lag", API_NUMBER),
                                               {.name = NULL}};
 static const struct api_field of_shard[] = {
@@ -401,7 +415,7 @@ static const struct api_field of_shard[] = {
     API_ALWAYS("term", API_NUMBER),
     API_ALWAYS("keys", API_NUMBER),
     API_ALWAYS("used_bytes", API_NUMBER),
-    API_FIELD("replicas", LIST, NULL, .members = of_replica, .is_needed = true),
+    API_FIELD("replicas", LIST, "the nodes that have it", .members = of_replica, .is_needed = true),
     {.name = NULL}};
 static const struct api_field of_event[] = {
     API_ALWAYS("at_ms", API_NUMBER), API_ALWAYS("node", API_NUMBER), API_ALWAYS("level", API_TEXT),
@@ -420,6 +434,7 @@ static const struct api_field answer[] = {
     API_ALWAYS("name", API_TEXT),
     API_ALWAYS("node", API_NUMBER),
     API_ALWAYS("time_ms", API_NUMBER),
+    API_FIELD("replicas", NUMBER, "voters of each shard, if shards are placed", .is_needed = false),
     API_FIELD("problems", LIST, NULL, .members = of_problem, .is_needed = true),
     API_FIELD("state", CHOICE, NULL, .choices = "good degraded down", .is_needed = true),
     API_FIELD("backups", OBJECT, NULL, .members = of_backups, .is_needed = true),

@@ -27,7 +27,7 @@ static const char *const reports[NODES] = {
     "shard1:role=follower,leader=2,term=2,commit=6,applied=6,voters=3\r\n",
 };
 
-static struct node_info nodes[NODES];
+static struct node_info nodes[NODES + 1];
 static struct cluster_info cluster;
 static char told[TEXT];
 
@@ -235,4 +235,78 @@ TEST_WITH(silence, setup, NULL) {
     assert_int_equal(setup(state), 0);
     says(3, "shard0:role=leader,term=4\r\n");
     assert_ptr_equal(cluster_leader(&cluster, 0), &nodes[2]);
+}
+
+/* --- placed shards ---------------------------------------------------------------------------- */
+
+/* A fourth node has a copy of shard 0, and shard 1 in the place of node 1. */
+static int setup_placed(void **state) {
+    (void)setup(state);
+    cluster.n_nodes = 4;
+    nodes[3].is_up = true;
+    says(4, reports[2]);
+    says(4, "node_id:4\r\nzone:7\r\nshard0:role=standby\r\n");
+    for (unsigned id = 1; id <= 4; id++) {
+        says(id, "replicas:3\r\nnode4:connected=1\r\n");
+    }
+    says(1, "members0:changing=0,1=0,2=0,3=0,4=copy+2\r\n"
+            "shard1:role=none,commit=50000,applied=0\r\n");
+    says(2, "members1:changing=0,2=0,3=0,4=0\r\nshard1:commit=50000,applied=50000\r\n");
+    return 0;
+}
+
+TEST_WITH(nobody_misses_what_is_placed_elsewhere, setup_placed, NULL) {
+    uint64_t lag = 0;
+    assert_health(HEALTH_GOOD, &health_now, "");
+    assert_health(HEALTH_GOOD, &health_to_spare, "");
+    assert_string_equal(nodes[3].zone, "7");
+    assert_int_equal(cluster_replicas(&cluster), 3);
+    assert_false(cluster_holds(&cluster, &nodes[0], 1));
+    assert_false(cluster_lag(&cluster, &nodes[0], 1, &lag));
+    assert_true(cluster_holds(&cluster, &nodes[3], 0));
+    assert_true(cluster_lag(&cluster, &nodes[3], 0, &lag));
+    assert_int_equal(lag, 2);
+    /* It has left, and does not know yet. */
+    says(1, "shard1:role=follower,commit=5,applied=5\r\n");
+    assert_health(HEALTH_GOOD, &health_to_spare, "");
+    /* Every request is routed by shard 0: a copy of it has to keep up. */
+    says(1, "members0:changing=0,1=0,2=0,3=0,4=copy+1001\r\n");
+    assert_health(HEALTH_DEGRADED, &health_to_spare,
+                  "node 4 is behind in 1 of 2 shards, by up to 1001 entries\n");
+}
+
+TEST_WITH(without_a_leader_nodes_say_what_they_hold, setup_placed, NULL) {
+    says(2, "shard1:role=candidate\r\n");
+    assert_false(cluster_holds(&cluster, &nodes[0], 1));
+    assert_true(cluster_holds(&cluster, &nodes[3], 1));
+}
+
+TEST_WITH(a_move_is_a_note, setup_placed, NULL) {
+    says(2, "members1:changing=0,1=standby,2=0,3=0,4=0\r\n");
+    assert_health(HEALTH_GOOD, &health_to_spare, "shard 1 is moving to node 1\n");
+    assert_string_equal(cluster_role(&nodes[0], 1), "standby");
+    says(1, "shard1:role=standby,commit=50000,applied=7\r\n");
+    assert_health(HEALTH_GOOD, &health_to_spare, "shard 1 is moving to node 1\n");
+    says(1, "shard1:role=follower,applied=50000\r\norder:remove 4\r\n");
+    says(2, "members1:changing=0,1=0,2=0,3=0,4=0\r\n");
+    assert_health(HEALTH_GOOD, &health_now, "node 1 is at work: remove 4\nshard 1 is moving\n");
+}
+
+TEST_WITH(too_few_voters, setup_placed, NULL) {
+    says(2, "members1:changing=0,1=standby,2=0,3=0\r\n");
+    assert_health(HEALTH_DEGRADED, &health_to_spare,
+                  "shard 1 is moving to node 1\nshard 1 has fewer than 3 voters\n");
+    /* No more than there are nodes. */
+    says(1, "replicas:5\r\n");
+    says(2, "members1:changing=0,2=0,3=0,4=0\r\n");
+    assert_health(HEALTH_DEGRADED, &health_now, "shards 0 and 1 have fewer than 4 voters\n");
+}
+
+TEST_WITH(full_disks_stop_their_shards, setup_placed, NULL) {
+    says(3, "ready:0\r\nunready:disk nearly full\r\n");
+    says(4, "ready:0\r\nunready:disk nearly full\r\n");
+    assert_health(HEALTH_DEGRADED, &health_now,
+                  "!no key of shard 1 can be written: the disks of nodes 3 and 4 are nearly full\n"
+                  "!node 3 is not ready: disk nearly full\n"
+                  "!node 4 is not ready: disk nearly full\n");
 }
