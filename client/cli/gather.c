@@ -3,6 +3,7 @@
 #include <inttypes.h>
 #include <pthread.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 #include <time.h>
 
@@ -18,7 +19,8 @@ struct gathering {
     pthread_mutex_t mutex;
     pthread_cond_t answered;
     unsigned n_open;
-    bool is_refused; /* the user may not ask */
+    bool is_refused;    /* the user may not ask */
+    bool takes_hearsay; /* what nodes tell of others */
 };
 
 /* To one node, or to whichever answers. */
@@ -55,7 +57,8 @@ static void take_text(const struct cluster_info *cluster, struct slice text, boo
 }
 
 /* CLUSTER HEALTH. A node that was asked itself knows best how it is. */
-static void take_health(const struct cluster_info *cluster, const ikv_value *value) {
+static void take_health(const struct gathering *gathering, const ikv_value *value) {
+    const struct cluster_info *cluster = gathering->cluster;
     const ikv_value *nodes = cli_field(value, "nodes");
     uint64_t self = cli_field_number(value, "self");
     for (size_t i = 0; nodes != NULL && nodes->type == IKV_ARRAY && i < nodes->size; i++) {
@@ -66,7 +69,7 @@ static void take_health(const struct cluster_info *cluster, const ikv_value *val
         int64_t age_ms = -1;
         bool is_fresh = report != NULL && age != NULL && cli_number(age, &age_ms) && age_ms >= 0 &&
                         age_ms <= REPORT_OLD_MS;
-        if (is_fresh && node != NULL && !node->is_reached) {
+        if (is_fresh && node != NULL && !node->is_reached && (id == self || gathering->takes_hearsay)) {
             take_text(cluster, cli_slice(report), id == self);
         }
     }
@@ -89,7 +92,7 @@ static void take_answer(void *data, ikv_reply *reply) {
     int error = ikv_reply_error(reply);
     pthread_mutex_lock(&gathering->mutex);
     if (error == IKV_OK) {
-        take_health(gathering->cluster, ikv_reply_value(reply));
+        take_health(gathering, ikv_reply_value(reply));
     } else {
         take_failure(question, error, ikv_reply_message(reply));
     }
@@ -125,29 +128,60 @@ static void ask(struct cli *cli, struct gathering *gathering, struct question *q
 
 /* --- the cluster ------------------------------------------------------------------------------ */
 
-/* Nodes as [id, host, port, alive] each. */
-static bool take_nodes(struct cluster_info *cluster, const ikv_value *nodes) {
-    if (nodes == NULL || nodes->type != IKV_ARRAY || nodes->size == 0 || nodes->size > INFO_NODES) {
+/* A node as CLUSTER TOPOLOGY lists it. */
+struct listed {
+    int64_t id;
+    struct slice host;
+    int64_t port;
+};
+
+/* Nodes as [id, host, port, alive] each, behind the *n that are there. */
+static bool list_nodes(const ikv_value *nodes, struct listed list[INFO_NODES], unsigned *n) {
+    if (nodes == NULL || nodes->type != IKV_ARRAY || nodes->size == 0 ||
+        nodes->size > INFO_NODES - *n) {
         return false;
     }
-    cluster->nodes = mem_zalloc(nodes->size, sizeof *cluster->nodes);
     for (size_t i = 0; i < nodes->size; i++) {
         const ikv_value *fields = &nodes->elements[i];
-        struct node_info *node = &cluster->nodes[i];
-        int64_t id;
-        int64_t port;
+        struct listed *node = &list[(*n)++];
         if (fields->type != IKV_ARRAY || fields->size < 3 ||
-            !cli_number(&fields->elements[0], &id) || !cli_number(&fields->elements[2], &port)) {
+            !cli_number(&fields->elements[0], &node->id) ||
+            !cli_number(&fields->elements[2], &node->port)) {
             return false;
         }
-        struct slice host = cli_slice(&fields->elements[1]);
+        node->host = cli_slice(&fields->elements[1]);
+    }
+    return true;
+}
+
+static int compare_listed(const void *a, const void *b) {
+    const struct listed *first = a;
+    const struct listed *second = b;
+    return (first->id > second->id) - (first->id < second->id);
+}
+
+static bool take_nodes(struct cluster_info *cluster, const ikv_value *map) {
+    const ikv_value *more = cli_field(map, "more_nodes");
+    struct listed list[INFO_NODES];
+    unsigned n = 0;
+    if (!list_nodes(cli_field(map, "nodes"), list, &n) ||
+        (more != NULL && !list_nodes(more, list, &n))) {
+        return false;
+    }
+    if (more != NULL) { /* then leaders come first */
+        qsort(list, n, sizeof list[0], compare_listed);
+    }
+    cluster->nodes = mem_zalloc(n, sizeof *cluster->nodes);
+    cluster->n_nodes = n;
+    for (unsigned i = 0; i < n; i++) {
+        struct node_info *node = &cluster->nodes[i];
+        struct slice host = list[i].host;
         bool is_ipv6 = host.size > 0 && memchr(host.data, ':', host.size) != NULL;
-        *node = (struct node_info){.id = (uint64_t)id};
+        node->id = (uint64_t)list[i].id;
         snprintf(node->address, sizeof node->address, "%s%.*s%s:%" PRId64, is_ipv6 ? "[" : "",
                  (int)(host.size < 200 ? host.size : 200), (const char *)host.data,
-                 is_ipv6 ? "]" : "", port);
+                 is_ipv6 ? "]" : "", list[i].port);
     }
-    cluster->n_nodes = (unsigned)nodes->size;
     return true;
 }
 
@@ -155,7 +189,7 @@ static bool take_topology(struct cluster_info *cluster, const ikv_value *map) {
     const ikv_value *name = cli_field(map, "cluster");
     uint64_t n_shards = cli_field_number(map, "shards");
     if (name == NULL || n_shards == 0 || n_shards > INFO_SHARDS ||
-        !take_nodes(cluster, cli_field(map, "nodes"))) {
+        !take_nodes(cluster, map)) {
         return false;
     }
     struct slice text = cli_slice(name);
@@ -194,10 +228,10 @@ static bool ask_nodes(struct cli *cli, struct cluster_info *cluster) {
         struct node_info *node = &cluster->nodes[i];
         n_reached += node->is_reached;
         questions[i].is_asked = node->is_reached;
-        node->is_up = node->is_reached; /* what others told before the wait is too old */
     }
     if (n_reached < cluster->n_nodes) {
         questions[cluster->n_nodes].is_asked = n_reached == 0;
+        gathering.takes_hearsay = true; /* what they told before the wait is too old */
         ask(cli, &gathering, questions);
     }
     pthread_cond_destroy(&gathering.answered);

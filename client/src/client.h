@@ -25,7 +25,7 @@
 
 enum {
     CLIENT_SHARDS = 64,
-    CLIENT_NODES = 64, /* seeds and members known at a time */
+    CLIENT_NODES = 164, /* known at a time: 132 members, and 32 seeds by other names */
     CLIENT_WATCHES = 1000,
     CLIENT_NAME_SIZE = 272, /* "host:port" */
     CLIENT_KEY_SIZE = 64 * 1024,

@@ -39,18 +39,19 @@ static bool parse_node(const ikv_value *value, struct topology_node *node) {
     return true;
 }
 
+/* Behind the *n_nodes that are there. */
 static bool parse_nodes(const ikv_value *value, struct topology_node nodes[CLIENT_NODES],
                         unsigned *n_nodes) {
     if (value == NULL || value->type != IKV_ARRAY || value->size < 1 ||
-        value->size > CLIENT_NODES) {
+        value->size > CLIENT_NODES - *n_nodes) {
         return false;
     }
     for (size_t i = 0; i < value->size; i++) {
-        if (!parse_node(&value->elements[i], &nodes[i])) {
+        if (!parse_node(&value->elements[i], &nodes[*n_nodes + i])) {
             return false;
         }
     }
-    *n_nodes = (unsigned)value->size;
+    *n_nodes += (unsigned)value->size;
     return true;
 }
 
@@ -72,6 +73,7 @@ bool topology_parse(const ikv_value *value, struct topology *topology,
                     struct topology_node nodes[CLIENT_NODES], unsigned *n_nodes) {
     const ikv_value *cluster = value_field(value, "cluster");
     const ikv_value *shards = value_field(value, "shards");
+    const ikv_value *more = value_field(value, "more_nodes");
     int64_t n_shards;
     if (cluster == NULL || cluster->type != IKV_STRING || shards == NULL ||
         !value_number(shards, &n_shards) || n_shards < 1 || n_shards > CLIENT_SHARDS) {
@@ -79,7 +81,9 @@ bool topology_parse(const ikv_value *value, struct topology *topology,
     }
     *topology = (struct topology){.known = true, .n_shards = (unsigned)n_shards};
     snprintf(topology->cluster, sizeof topology->cluster, "%s", cluster->data);
+    *n_nodes = 0;
     return parse_nodes(value_field(value, "nodes"), nodes, n_nodes) &&
+           (more == NULL || parse_nodes(more, nodes, n_nodes)) &&
            parse_leaders(value_field(value, "leaders"), topology);
 }
 

@@ -43,6 +43,22 @@ static uint32_t owner_of(const struct status *status, unsigned shard) {
     return leader != 0 ? leader : status->node_id;
 }
 
+/* Not while it is being filled. Shard 0 is on every node. */
+static bool has_shard(const struct status *status, unsigned shard, uint32_t node) {
+    const struct status_shard *replica = &status->shards[shard];
+    for (unsigned i = 0; i < replica->n_members && status->replicas > 0; i++) {
+        const struct status_member *member = &replica->members[i];
+        if (member->id == node) {
+            return member->is_voter || member->is_reader || shard == 0;
+        }
+    }
+    return status->replicas == 0;
+}
+
+static bool is_replica(const struct status *status, unsigned shard, uint32_t node) {
+    return node != owner_of(status, shard) && has_shard(status, shard, node);
+}
+
 /* FNV-1a, 64 bits. */
 static uint64_t hash_name(const char *name) {
     uint64_t hash = 0xcbf29ce484222325u;
@@ -89,7 +105,7 @@ void topology_write_slots(struct buffer *out, const struct status *status, unsig
     ASSERT(owner != NULL);
     unsigned replicas = 0;
     for (unsigned i = 0; i < status->n_nodes; i++) {
-        replicas += status->nodes[i].connected && &status->nodes[i] != owner;
+        replicas += status->nodes[i].connected && is_replica(status, shard, status->nodes[i].id);
     }
     resp_write_array(out, 1);
     resp_write_array(out, 3 + (size_t)replicas);
@@ -97,7 +113,7 @@ void topology_write_slots(struct buffer *out, const struct status *status, unsig
     resp_write_integer(out, SLOT_COUNT - 1);
     write_slots_node(out, status, owner, version);
     for (unsigned i = 0; i < status->n_nodes; i++) {
-        if (status->nodes[i].connected && &status->nodes[i] != owner) {
+        if (status->nodes[i].connected && is_replica(status, shard, status->nodes[i].id)) {
             write_slots_node(out, status, &status->nodes[i], version);
         }
     }
@@ -138,39 +154,81 @@ void topology_write_shards(struct buffer *out, const struct status *status, unsi
     resp_write_integer(out, 0);
     resp_write_integer(out, SLOT_COUNT - 1);
     write_text(out, "nodes");
-    resp_write_array(out, status->n_nodes);
+    unsigned replicas = 0;
+    for (unsigned i = 0; i < status->n_nodes; i++) {
+        replicas += is_replica(status, shard, status->nodes[i].id);
+    }
+    resp_write_array(out, 1 + (size_t)replicas);
     const struct status_node *first = find_node(status, owner);
     ASSERT(first != NULL);
     write_shards_node(out, status, shard, first, version);
     for (unsigned i = 0; i < status->n_nodes; i++) {
-        if (&status->nodes[i] != first) {
+        if (is_replica(status, shard, status->nodes[i].id)) {
             write_shards_node(out, status, shard, &status->nodes[i], version);
         }
     }
 }
 
+enum rank { RANK_SELF, RANK_LEADER, RANK_OTHER, RANKS };
+
+static enum rank rank_of(const struct status *status, uint32_t node) {
+    if (node == status->node_id) {
+        return RANK_SELF;
+    }
+    for (unsigned i = 0; i < status->n_shards; i++) {
+        if (status->shards[i].leader == node) {
+            return RANK_LEADER;
+        }
+    }
+    return RANK_OTHER;
+}
+
+/* When not all fit into `nodes`, those come first that a client needs most. */
+static void order_nodes(const struct status *status, const struct status_node **ordered) {
+    bool all_fit = status->n_nodes <= TOPOLOGY_NODES;
+    unsigned n = 0;
+    for (enum rank rank = RANK_SELF; rank < RANKS; rank++) {
+        for (unsigned i = 0; i < status->n_nodes; i++) {
+            if ((all_fit ? RANK_OTHER : rank_of(status, status->nodes[i].id)) == rank) {
+                ordered[n++] = &status->nodes[i];
+            }
+        }
+    }
+    ASSERT(n == status->n_nodes);
+}
+
+static void write_map_nodes(struct buffer *out, const char *name,
+                            const struct status_node *const *nodes, unsigned n) {
+    write_text(out, name);
+    resp_write_array(out, n);
+    for (unsigned i = 0; i < n; i++) {
+        resp_write_array(out, 4);
+        resp_write_integer(out, nodes[i]->id);
+        write_text(out, nodes[i]->client.host);
+        resp_write_integer(out, nodes[i]->client.port);
+        resp_write_integer(out, nodes[i]->connected);
+    }
+}
+
 void topology_write_map(struct buffer *out, const struct status *status, int version) {
-    resp_write_map(out, 5, version);
+    const struct status_node *nodes[LIMIT_NODES];
+    unsigned n_more = status->n_nodes > TOPOLOGY_NODES ? status->n_nodes - TOPOLOGY_NODES : 0;
+    order_nodes(status, nodes);
+    resp_write_map(out, n_more > 0 ? 6 : 5, version);
     write_text(out, "cluster");
     write_text(out, status->cluster);
     write_text(out, "self");
     resp_write_integer(out, status->node_id);
     write_text(out, "shards");
     resp_write_integer(out, status->n_shards);
-    write_text(out, "nodes");
-    resp_write_array(out, status->n_nodes);
-    for (unsigned i = 0; i < status->n_nodes; i++) {
-        const struct status_node *node = &status->nodes[i];
-        resp_write_array(out, 4);
-        resp_write_integer(out, node->id);
-        write_text(out, node->client.host);
-        resp_write_integer(out, node->client.port);
-        resp_write_integer(out, node->connected);
-    }
+    write_map_nodes(out, "nodes", nodes, status->n_nodes - n_more);
     write_text(out, "leaders");
     resp_write_array(out, status->n_shards);
     for (unsigned shard = 0; shard < status->n_shards; shard++) {
         resp_write_integer(out, topology_leader(status, shard));
+    }
+    if (n_more > 0) {
+        write_map_nodes(out, "more_nodes", nodes + TOPOLOGY_NODES, n_more);
     }
 }
 
@@ -183,30 +241,43 @@ static void write_nodes_line(struct buffer *out, const struct status *status, un
     char id[TOPOLOGY_NODE_ID_SIZE + 1];
     char master[TOPOLOGY_NODE_ID_SIZE + 1] = "-";
     topology_node_id(status->cluster, node->id, id);
-    if (node->id != owner) {
+    bool follows = is_replica(status, shard, node->id);
+    if (follows) {
         topology_node_id(status->cluster, owner, master);
     }
     buffer_printf(out, "%s %s:%u@%u ", id, node->client.host, node->client.port, node->peer.port);
     buffer_printf(out, "%s%s%s %s 0 0 %" PRIu64 " %s", node->id == status->node_id ? "myself," : "",
-                  node->id == owner ? "master" : "slave", node->connected ? "" : ",fail?", master,
+                  follows ? "slave" : "master", node->connected ? "" : ",fail?", master,
                   status->shards[shard].term, node->connected ? "connected" : "disconnected");
     buffer_printf(out, "%s\n", node->id == owner ? " 0-16383" : "");
 }
 
+/* Clients look for the line of `myself`: without the shard that is a master without slots. */
+static bool has_line(const struct status *status, unsigned shard, uint32_t node) {
+    return node == status->node_id || node == owner_of(status, shard) ||
+           has_shard(status, shard, node);
+}
+
 void topology_write_nodes(struct buffer *out, const struct status *status, unsigned shard) {
     for (unsigned i = 0; i < status->n_nodes; i++) {
-        write_nodes_line(out, status, shard, &status->nodes[i]);
+        if (has_line(status, shard, status->nodes[i].id)) {
+            write_nodes_line(out, status, shard, &status->nodes[i]);
+        }
     }
 }
 
 void topology_write_info(struct buffer *out, const struct status *status, unsigned shard) {
     bool ok = topology_leader(status, shard) != 0;
     uint64_t term = status->shards[shard].term;
+    unsigned n_known = 0;
+    for (unsigned i = 0; i < status->n_nodes; i++) {
+        n_known += has_line(status, shard, status->nodes[i].id);
+    }
     buffer_printf(out, "cluster_enabled:1\r\ncluster_state:%s\r\n", ok ? "ok" : "fail");
     buffer_printf(out, "cluster_slots_assigned:%d\r\ncluster_slots_ok:%d\r\n", SLOT_COUNT,
                   ok ? SLOT_COUNT : 0);
     buffer_printf(out, "cluster_slots_pfail:%d\r\ncluster_slots_fail:0\r\n", ok ? 0 : SLOT_COUNT);
-    buffer_printf(out, "cluster_known_nodes:%u\r\ncluster_size:1\r\n", status->n_nodes);
+    buffer_printf(out, "cluster_known_nodes:%u\r\ncluster_size:1\r\n", n_known);
     buffer_printf(out, "cluster_current_epoch:%" PRIu64 "\r\ncluster_my_epoch:%" PRIu64 "\r\n",
                   term, term);
     /* Nodes do not gossip; clients that show these expect them to be there. */

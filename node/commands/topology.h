@@ -1,7 +1,7 @@
 /* The cluster as Redis Cluster's clients want to see it. Pure: writes what a snapshot says.
  *
  * A connection sees the cluster of its project's shard: all 16384 slots belong to one node, the
- * shard's leader, and the other nodes are its replicas. When this node knows of no leader it can
+ * shard's leader, and the other nodes that have the shard are its replicas. When this node knows of no leader it can
  * reach, it puts itself in the leader's place, since it takes commands for whoever leads next; that
  * nobody leads shows as cluster_state:fail. Formats: redis.io/docs/latest/commands/cluster-slots,
  * cluster-shards, cluster-nodes, cluster-info, as of Redis 7. */
@@ -11,6 +11,8 @@
 #include "node/sessions/status.h"
 
 enum { TOPOLOGY_NODE_ID_SIZE = 40 }; /* hexadecimal digits */
+/* Of the field `nodes` in CLUSTER TOPOLOGY: released client libraries refuse a reply with more. */
+enum { TOPOLOGY_NODES = 64 };
 
 /* Slot of a key as Redis Cluster has it: when there is something between the first '{' and the next
  * '}', only that is hashed. Clients route by it; all slots of a project lead to the same node. */

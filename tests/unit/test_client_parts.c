@@ -189,6 +189,34 @@ TEST(topology) {
     }
 }
 
+/* Nodes 1 to n, those behind the 64th in a field of their own. */
+static bool parses_many(unsigned n, struct topology_node *nodes, unsigned *n_nodes) {
+    static char text[16384];
+    struct topology topology;
+    int size = snprintf(text, sizeof text,
+                        "*10\r\n$7\r\ncluster\r\n$1\r\nc\r\n$6\r\nshards\r\n:1\r\n"
+                        "$7\r\nleaders\r\n*1\r\n:1\r\n$5\r\nnodes\r\n*64\r\n");
+    for (unsigned id = 1; id <= n; id++) {
+        if (id == 65) {
+            size += snprintf(text + size, sizeof text - (size_t)size,
+                             "$10\r\nmore_nodes\r\n*%u\r\n", n - 64);
+        }
+        size += snprintf(text + size, sizeof text - (size_t)size,
+                         "*4\r\n:%u\r\n$1\r\na\r\n:%u\r\n:1\r\n", id, 7000 + id);
+    }
+    return parses(text, &topology, nodes, n_nodes);
+}
+
+TEST(topology_of_many_nodes) {
+    struct topology_node nodes[CLIENT_NODES];
+    unsigned n = 0;
+    assert_true(parses_many(132, nodes, &n));
+    assert_int_equal(n, 132);
+    assert_int_equal(nodes[63].id, 64);
+    assert_int_equal(nodes[131].address.port, 7132);
+    assert_false(parses_many(CLIENT_NODES + 1, nodes, &n));
+}
+
 TEST(values) {
     struct parsed parsed;
     parse(&parsed, "*4\r\n$3\r\na\0b\r\n:-5\r\n*2\r\n$-1\r\n-ERR no\r\n*0\r\n");

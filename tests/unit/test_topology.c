@@ -186,3 +186,49 @@ TEST(map) {
     topology_write_map(&text, &status, 2);
     assert_memory_equal(taken(), "*10\r\n", 5);
 }
+
+TEST(map_of_more_nodes_than_released_clients_take) {
+    static struct status status = {.cluster = "test", .node_id = 70, .n_shards = 2};
+    for (unsigned i = 0; i < LIMIT_NODES; i++) {
+        status.nodes[i] = (struct status_node){.id = i + 1, .client = {.host = "h", .port = 1}};
+    }
+    status.shards[0].leader = 100;
+    status.shards[1].leader = 5;
+    status.n_nodes = LIMIT_NODES;
+    topology_write_map(&text, &status, 3);
+    const char *words = taken();
+    assert_memory_equal(words, "%6\r\n", 4);
+#define LISTED(id) "*4\r\n:" id "\r\n$1\r\nh\r\n:1\r\n:0\r\n"
+    assert_non_null(
+        strstr(words, "\nnodes\r\n*64\r\n" LISTED("70") LISTED("5") LISTED("100") LISTED("1")));
+    assert_non_null(strstr(words, LISTED("62") "$7\r\nleaders\r\n"));
+    assert_non_null(strstr(words, "\nmore_nodes\r\n*68\r\n" LISTED("63")));
+    status.n_nodes = TOPOLOGY_NODES;
+    topology_write_map(&text, &status, 3);
+    words = taken();
+    assert_non_null(strstr(words, "\nnodes\r\n*64\r\n" LISTED("1") LISTED("2")));
+    assert_null(strstr(words, "more_nodes"));
+}
+
+TEST(replicas_are_those_that_have_the_shard) {
+    static struct status status;
+    status = three_nodes();
+    status.replicas = 3;
+    status.shards[1].n_members = 2;
+    status.shards[1].members[0] = (struct status_member){.id = 3, .is_voter = true};
+    status.shards[1].members[1] = (struct status_member){.id = 1}; /* is being filled */
+    topology_write_slots(&text, &status, 1, 2);
+    assert_string_equal(taken(), "*1\r\n*3\r\n:0\r\n:16383\r\n"
+                                 "*4\r\n$3\r\n::1\r\n:7103\r\n$40\r\n" ID3 "\r\n*0\r\n");
+    topology_write_nodes(&text, &status, 1);
+    assert_string_equal(taken(), ID2 " kv2.example:7102@7202 myself,master - 0 0 7 connected\n" ID3
+                                     " ::1:7103@7203 master - 0 0 7 connected 0-16383\n");
+    topology_write_info(&text, &status, 1);
+    assert_non_null(strstr(taken(), "cluster_known_nodes:2\r\n"));
+    status.shards[1].members[1].is_voter = true;
+    topology_write_shards(&text, &status, 1, 2);
+    const char *words = taken();
+    assert_non_null(strstr(words, "$5\r\nnodes\r\n*2\r\n"));
+    assert_non_null(strstr(words, ID1));
+    assert_null(strstr(words, ID2));
+}
