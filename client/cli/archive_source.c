@@ -1,15 +1,18 @@
 #include "client/cli/archive_source.h"
 
 #include <inttypes.h>
+#include <pthread.h>
 #include <stdio.h>
 #include <string.h>
 #include <time.h>
 
 #include "base/archive.h"
+#include "base/mem.h"
 
 enum {
     STATE_MS = 2000, /* a node that needs longer for a few lines is as good as down */
     READ_MS = 20000, /* for a piece that has to be read from its disk, and large values */
+    OLD_MS = 5000, /* a node that has heard nothing for so long is cut off */
     PAUSE_MS = 2,
     NUMBER_SIZE = 24
 };
@@ -82,7 +85,7 @@ static void take_text(const ikv_value *map, const char *name, char *to, size_t s
     snprintf(to, size, "%.*s", is_text ? (int)value->size : 0, is_text ? value->data : "");
 }
 
-static bool take_shards(const ikv_value *shards, struct source_state *state) {
+static bool take_shards(const ikv_value *shards, unsigned node, struct source_state *state) {
     if (shards == NULL || shards->type != IKV_ARRAY || shards->size == 0 ||
         shards->size > LIMIT_SHARDS) {
         return false;
@@ -94,6 +97,7 @@ static bool take_shards(const ikv_value *shards, struct source_state *state) {
             return false;
         }
         state->shards[i] = (struct source_shard){
+            .node = node,
             .first = (uint64_t)shard->elements[0].integer,
             .commit = (uint64_t)shard->elements[1].integer,
             .covered_ms = (uint64_t)shard->elements[2].integer,
@@ -103,57 +107,210 @@ static bool take_shards(const ikv_value *shards, struct source_state *state) {
     return true;
 }
 
-bool source_ask_node(struct source *source, unsigned node, struct source_state *state) {
-    ikv_bytes words[] = {ikv_text("CLUSTER"), ikv_text("ARCHIVE"), ikv_text("STATE")};
-    ikv_reply *reply;
+static bool take_state(const ikv_value *map, unsigned node, struct source_state *state) {
     char id[17];
     memset(state, 0, sizeof *state);
-    if (!call(source, node, 3, words, STATE_MS, &reply)) {
-        return false;
-    }
-    const ikv_value *map = ikv_reply_value(reply);
     take_text(map, "cluster", state->cluster, sizeof state->cluster);
     take_text(map, "cluster_id", id, sizeof id);
     state->writer = cli_field_number(map, "writer");
     state->silence_ms = cli_field_number(map, "silence_ms");
     state->place = cli_field_number(map, "place");
-    bool good = sscanf(id, "%16" SCNx64, &state->cluster_id) == 1 && state->cluster_id != 0 &&
-                take_shards(cli_field(map, "shards"), state);
+    return sscanf(id, "%16" SCNx64, &state->cluster_id) == 1 && state->cluster_id != 0 &&
+           take_shards(cli_field(map, "shards"), node, state);
+}
+
+/* --- asking all nodes at once ----------------------------------------------------------------- */
+
+struct answer {
+    struct round *round;
+    unsigned node;
+    struct source_state state;
+};
+
+/* Whoever has heard enough leaves it, so that nodes that are down hold nobody up: it is freed by
+ * the last of the asker and the questions, which end on the client's thread. */
+struct round {
+    pthread_mutex_t mutex;
+    pthread_cond_t answered;
+    unsigned n_open;
+    bool is_left;
+    unsigned n_good, n_taken;
+    const struct source_state *good[LIMIT_NODES]; /* in the order of their arrival */
+    struct answer answers[LIMIT_NODES];
+};
+
+static void unlock_round(struct round *round) {
+    bool is_over = round->is_left && round->n_open == 0;
+    pthread_mutex_unlock(&round->mutex);
+    if (is_over) {
+        pthread_cond_destroy(&round->answered);
+        pthread_mutex_destroy(&round->mutex);
+        mem_free(round);
+    }
+}
+
+static void take_answer(void *data, ikv_reply *reply) {
+    struct answer *answer = data;
+    struct round *round = answer->round;
+    pthread_mutex_lock(&round->mutex);
+    if (ikv_reply_error(reply) == IKV_OK &&
+        take_state(ikv_reply_value(reply), answer->node, &answer->state)) {
+        round->good[round->n_good++] = &answer->state;
+    }
+    round->n_open--;
+    pthread_cond_signal(&round->answered);
+    unlock_round(round);
+}
+
+static struct round *begin_round(const struct source *source, unsigned without) {
+    const ikv_bytes words[] = {ikv_text("CLUSTER"), ikv_text("ARCHIVE"), ikv_text("STATE")};
+    struct round *round = mem_zalloc(1, sizeof *round);
+    pthread_mutex_init(&round->mutex, NULL);
+    pthread_cond_init(&round->answered, NULL);
+    pthread_mutex_lock(&round->mutex);
+    for (unsigned i = 0; i < source->n_nodes; i++) {
+        round->answers[i].round = round;
+        round->answers[i].node = i;
+        round->n_open += i != without &&
+                         ikv_node_command_async(source->cli->client, source->nodes[i], 3, words,
+                                                STATE_MS, take_answer, &round->answers[i]) == IKV_OK;
+    }
+    pthread_mutex_unlock(&round->mutex);
+    return round;
+}
+
+/* Waits for it. NULL: no more will come. */
+static const struct source_state *next_answer(struct round *round) {
+    pthread_mutex_lock(&round->mutex);
+    while (round->n_taken == round->n_good && round->n_open > 0) {
+        pthread_cond_wait(&round->answered, &round->mutex);
+    }
+    const struct source_state *state =
+        round->n_taken < round->n_good ? round->good[round->n_taken++] : NULL;
+    pthread_mutex_unlock(&round->mutex);
+    return state;
+}
+
+static void leave_round(struct round *round) {
+    pthread_mutex_lock(&round->mutex);
+    round->is_left = true;
+    unlock_round(round);
+}
+
+/* --- who is read from ------------------------------------------------------------------------- */
+
+static bool ask_first(struct source *source, struct source_state *state) {
+    const ikv_bytes words[] = {ikv_text("CLUSTER"), ikv_text("ARCHIVE"), ikv_text("STATE")};
+    ikv_reply *reply;
+    if (!call(source, source->at, 3, words, STATE_MS, &reply)) {
+        return false;
+    }
+    bool good = take_state(ikv_reply_value(reply), source->at, state);
     ikv_reply_free(reply);
-    return good || fails(source, source->nodes[node], "it answered nonsense");
+    return good || fails(source, source->nodes[source->at], "it answered nonsense");
 }
 
 bool source_ask(struct source *source, struct source_state *state) {
-    for (unsigned i = 0; i < source->n_nodes; i++) {
-        if (source_ask_node(source, source->at, state)) {
-            return true;
-        }
-        source->at = (source->at + 1) % source->n_nodes;
+    if (source->n_nodes == 0) {
+        return fails(source, "asking", "no node is known");
     }
-    return source->n_nodes > 0 || fails(source, "asking", "no node is known");
+    if (ask_first(source, state)) {
+        return true;
+    }
+    struct round *round = begin_round(source, source->at);
+    const struct source_state *quickest = next_answer(round);
+    if (quickest != NULL) {
+        *state = *quickest;
+        source->at = state->shards[0].node;
+    }
+    leave_round(round);
+    return quickest != NULL;
+}
+
+/* Of a node for one shard, from the worst to the best. */
+enum use {
+    USE_NONE,  /* it does not have the shard now */
+    USE_IDLE,  /* it is cut off, and has nothing new */
+    USE_LATER, /* its log begins behind the next entry */
+    USE_SOME,  /* it is cut off, but has the next entry */
+    USE_ALL
+};
+
+static enum use use_of(const struct source_shard *shard, uint64_t next) {
+    if (shard->commit == 0) {
+        return USE_NONE;
+    }
+    if (shard->first > next) {
+        return USE_LATER;
+    }
+    return shard->age_ms <= OLD_MS ? USE_ALL : shard->commit >= next ? USE_SOME : USE_IDLE;
+}
+
+static bool is_better(const struct source_shard *a, const struct source_shard *b, uint64_t next) {
+    enum use use = use_of(a, next);
+    if (use != use_of(b, next)) {
+        return use > use_of(b, next);
+    }
+    /* The shortest gap. Else who serves stays: it is the nearest. */
+    return use == USE_LATER ? a->first < b->first : use != USE_ALL && a->age_ms < b->age_ms;
+}
+
+static uint64_t next_of(const uint64_t *next, unsigned shard) {
+    return next != NULL ? next[shard] : UINT64_MAX;
+}
+
+static bool is_complete(const struct source_state *state, const uint64_t *next) {
+    for (unsigned i = 0; i < state->n_shards; i++) {
+        if (use_of(&state->shards[i], next_of(next, i)) != USE_ALL) {
+            return false;
+        }
+    }
+    return true;
+}
+
+static void take_better(struct source_state *state, const struct source_state *other,
+                        const uint64_t *next) {
+    for (unsigned i = 0; i < state->n_shards && other->cluster_id == state->cluster_id; i++) {
+        if (is_better(&other->shards[i], &state->shards[i], next_of(next, i))) {
+            state->shards[i] = other->shards[i];
+        }
+    }
+}
+
+void source_complete(struct source *source, const uint64_t *next, unsigned without,
+                     struct source_state *state) {
+    if (is_complete(state, next)) {
+        return;
+    }
+    struct round *round = begin_round(source, without);
+    const struct source_state *other;
+    while (!is_complete(state, next) && (other = next_answer(round)) != NULL) {
+        take_better(state, other, next);
+    }
+    leave_round(round);
 }
 
 /* --- entries ---------------------------------------------------------------------------------- */
 
 /* Entries without a gap from `index` on, as they were committed. */
-static bool check(struct source *source, struct slice entries, uint64_t index, uint64_t *last) {
+static bool check(struct source *source, unsigned node, struct slice entries, uint64_t index, uint64_t *last) {
     struct reader reader = reader_make(entries);
     struct archive_entry entry;
     struct error error = {0};
     *last = index - 1;
     while (reader.rest.size > 0) {
         if (archive_next_entry(&reader, &entry, &error) != ERROR_NONE) {
-            return fails(source, source->nodes[source->at], error.message);
+            return fails(source, source->nodes[node], error.message);
         }
         if (entry.index != *last + 1) {
-            return fails(source, source->nodes[source->at], "it sent other entries");
+            return fails(source, source->nodes[node], "it sent other entries");
         }
         *last = entry.index;
     }
-    return *last >= index || fails(source, source->nodes[source->at], "it sent no entry");
+    return *last >= index || fails(source, source->nodes[node], "it sent no entry");
 }
 
-bool source_read(struct source *source, unsigned shard, uint64_t index, struct buffer *entries,
+bool source_read(struct source *source, unsigned node, unsigned shard, uint64_t index, struct buffer *entries,
                  uint64_t *last) {
     char numbers[2][NUMBER_SIZE];
     snprintf(numbers[0], NUMBER_SIZE, "%u", shard);
@@ -163,12 +320,12 @@ bool source_read(struct source *source, unsigned shard, uint64_t index, struct b
     struct timespec pause = {.tv_nsec = PAUSE_MS * 1000000};
     for (unsigned waited_ms = 0; waited_ms < READ_MS && !cli_interrupted; waited_ms += PAUSE_MS) {
         ikv_reply *reply;
-        if (!call(source, source->at, 5, words, READ_MS, &reply)) {
+        if (!call(source, node, 5, words, READ_MS, &reply)) {
             return false;
         }
         struct slice piece = cli_slice(ikv_reply_value(reply));
         bool is_here = ikv_reply_value(reply)->type == IKV_STRING;
-        bool good = is_here && check(source, piece, index, last);
+        bool good = is_here && check(source, node, piece, index, last);
         if (good) {
             buffer_append_slice(entries, piece);
         }
@@ -178,7 +335,7 @@ bool source_read(struct source *source, unsigned shard, uint64_t index, struct b
         }
         nanosleep(&pause, NULL); /* it is on its way from the disk */
     }
-    return fails(source, source->nodes[source->at], "it takes too long to read old entries");
+    return fails(source, source->nodes[node], "it takes too long to read old entries");
 }
 
 /* --- reports ---------------------------------------------------------------------------------- */

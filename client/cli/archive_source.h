@@ -1,5 +1,5 @@
-/* Where `invoke-kv archive` gets committed entries from: any node has them, since they are the same
- * everywhere. Nodes also keep what an archiver last reported, so that others know whether one is at
+/* Where `invoke-kv archive` gets committed entries from: any node that has the shard, since they
+ * are the same everywhere. Nodes also keep what an archiver last reported, so that others know whether one is at
  * work. */
 #pragma once
 
@@ -16,15 +16,16 @@ enum {
 struct source {
     struct cli *cli;
     unsigned n_nodes;
-    unsigned at;     /* the node that is read from: at first the one that is named first */
+    unsigned at;     /* the node that is asked first: to begin with the one that is named first */
     bool has_chosen; /* ... which was looked for */
     char nodes[LIMIT_NODES][SOURCE_ADDRESS_SIZE];
     char failure[SOURCE_FAILURE_SIZE]; /* of the newest call that returned false */
 };
 
 struct source_shard {
+    unsigned node;       /* who tells this, and is read from */
     uint64_t first;      /* entry of the node's log */
-    uint64_t commit;     /* last entry that it knows to be committed; 0: it does not know now */
+    uint64_t commit;     /* last entry that it knows to be committed; 0: none, or no shard */
     uint64_t covered_ms; /* what was acknowledged before this cluster time is among them; 0: ? */
     uint64_t age_ms;     /* for so long others may have committed more */
 };
@@ -41,13 +42,16 @@ struct source_state {
 
 /* Learns the nodes' addresses. */
 bool source_find_nodes(struct source *source);
-/* Of the node that is read from, or of the next one that answers. */
+/* Of the node that is asked first; if that fails, of the quickest, which takes its place. */
 bool source_ask(struct source *source, struct source_state *state);
-/* Of one node. */
-bool source_ask_node(struct source *source, unsigned node, struct source_state *state);
+/* Takes from other nodes what they tell of shards that are missing or old in `state`, or whose entry
+ * next[shard] is gone: of each the best that there is. `next` NULL: any entries will do. The node
+ * `without` is not asked, and nobody is waited for once all shards are found. */
+void source_complete(struct source *source, const uint64_t *next, unsigned without,
+                     struct source_state *state);
 /* Appends committed entries from `index` on, checked; *last is that of the last one. */
-bool source_read(struct source *source, unsigned shard, uint64_t index, struct buffer *entries,
-                 uint64_t *last);
+bool source_read(struct source *source, unsigned node, unsigned shard, uint64_t index,
+                 struct buffer *entries, uint64_t *last);
 
 struct source_report {
     uint64_t writer;

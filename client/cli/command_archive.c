@@ -22,7 +22,6 @@ enum {
     TURN_MS = 2000,     /* between two looks for new entries */
     TAKEOVER_MS = 5000, /* after the newest report of another archiver */
     SPREAD_MS = 1000,   /* ... and up to this, so that not all take over at once */
-    OLD_MS = 5000,      /* a node that has heard nothing for so long is not read from */
     SETTLED_S = 2,      /* a settings file that changed just now may be written still */
     IDLE_MS = 30000,    /* without new entries, a file tells so often that there were none */
     SAY_MS = 60000,     /* the same trouble is told again */
@@ -147,7 +146,7 @@ static void join_files(struct archiver *archiver) {
 
 /* --- who writes ------------------------------------------------------------------------------- */
 
-/* With the oldest entries that the node has. */
+/* With the oldest entries that the nodes have which are read from. */
 static void begin_anew(struct archive_file *file, uint64_t number,
                        const struct source_state *state) {
     *file = (struct archive_file){
@@ -183,8 +182,9 @@ static enum error_code find_place(struct archiver *archiver, const struct source
     return code;
 }
 
-static bool begin_writing(struct archiver *archiver, const struct source_state *state) {
+static bool begin_writing(struct archiver *archiver, struct source_state *state) {
     struct error error = {0};
+    source_complete(&archiver->source, NULL, archiver->source.at, state);
     if (find_place(archiver, state, &error) != ERROR_NONE) {
         say_trouble(archiver, "cannot read the archive", error.message);
         archive_writer_close(&archiver->files);
@@ -200,7 +200,7 @@ static bool begin_writing(struct archiver *archiver, const struct source_state *
 }
 
 /* Whether this archiver is the one that writes, from now on. */
-static bool has_turn(struct archiver *archiver, const struct source_state *state) {
+static bool has_turn(struct archiver *archiver, struct source_state *state) {
     bool others_write =
         state->writer != 0 && state->writer != archiver->writer && state->silence_ms < TAKEOVER_MS;
     if (archiver->writes && archiver->file.cluster_id != state->cluster_id) {
@@ -220,22 +220,13 @@ static bool has_turn(struct archiver *archiver, const struct source_state *state
 
 /* --- collecting ------------------------------------------------------------------------------- */
 
-/* The shard's next entries are not in this node's log any more. Perhaps they are in another's. */
-static bool find_elsewhere(struct archiver *archiver, unsigned shard, struct source_state *state) {
-    struct source *source = &archiver->source;
-    uint64_t next = archiver->file.parts[shard].last + 1;
-    struct source_state *other = mem_alloc(sizeof *other);
-    bool found = false;
-    for (unsigned i = 0; i < source->n_nodes && !found; i++) {
-        found = source_ask_node(source, i, other) && other->cluster_id == state->cluster_id &&
-                other->shards[shard].first <= next && other->shards[shard].commit >= next;
-        if (found) {
-            source->at = i;
-            *state = *other;
-        }
+/* For each shard a node that has it, and its next entries. */
+static void find_sources(struct archiver *archiver, unsigned without, struct source_state *state) {
+    uint64_t next[LIMIT_SHARDS];
+    for (unsigned i = 0; i < state->n_shards; i++) {
+        next[i] = archiver->file.parts[i].last + 1;
     }
-    mem_free(other);
-    return found;
+    source_complete(&archiver->source, next, without, state);
 }
 
 /* No node has them: from here on the archive is of use to newer backups only. */
@@ -255,10 +246,10 @@ static bool leave_gap(struct archiver *archiver, unsigned shard, uint64_t first)
     return true;
 }
 
-static bool mend_gaps(struct archiver *archiver, struct source_state *state) {
+static bool leave_gaps(struct archiver *archiver, const struct source_state *state) {
     for (unsigned i = 0; i < state->n_shards; i++) {
         uint64_t next = archiver->file.parts[i].last + 1;
-        if (state->shards[i].first > next && !find_elsewhere(archiver, i, state) &&
+        if (state->shards[i].commit > 0 && state->shards[i].first > next &&
             !leave_gap(archiver, i, state->shards[i].first)) {
             return false;
         }
@@ -272,7 +263,7 @@ static bool collect_shard(struct archiver *archiver, unsigned shard,
     struct archive_part *part = &archiver->file.parts[shard];
     while (part->last < there->commit && archiver->bytes < ARCHIVED_SIZE && !cli_interrupted) {
         uint64_t before = archiver->entries[shard].size;
-        if (!source_read(&archiver->source, shard, part->last + 1, &archiver->entries[shard],
+        if (!source_read(&archiver->source, there->node, shard, part->last + 1, &archiver->entries[shard],
                          &part->last)) {
             return false;
         }
@@ -284,30 +275,34 @@ static bool collect_shard(struct archiver *archiver, unsigned shard,
     return true;
 }
 
-static void go_to_next_node(struct source *source) {
-    source->at = (source->at + 1) % source->n_nodes;
+/* The shard may have moved away since the node told of it, or the node has died. */
+static bool collect_elsewhere(struct archiver *archiver, unsigned shard,
+                              struct source_state *state) {
+    struct source_shard *there = &state->shards[shard];
+    unsigned failed = there->node;
+    for (unsigned i = shard; i < state->n_shards; i++) {
+        state->shards[i].commit = state->shards[i].node != failed ? state->shards[i].commit : 0;
+    }
+    find_sources(archiver, failed, state);
+    return there->commit > 0 && collect_shard(archiver, shard, there);
 }
 
 /* *age_ms: everything that was committed so long before `state` was told is here then; UINT64_MAX:
  * not known. */
-static bool collect(struct archiver *archiver, const struct source_state *state, uint64_t *age_ms) {
-    bool is_old = false; /* the node is cut off, or gets a snapshot */
+static bool collect(struct archiver *archiver, struct source_state *state, uint64_t *age_ms) {
     *age_ms = 0;
     for (unsigned i = 0; i < state->n_shards; i++) {
         const struct source_shard *there = &state->shards[i];
-        if (!collect_shard(archiver, i, there)) {
+        if (!collect_shard(archiver, i, there) && !collect_elsewhere(archiver, i, state)) {
             say_trouble(archiver, "cannot read entries", archiver->source.failure);
-            go_to_next_node(&archiver->source);
             return false;
         }
         bool has_all = there->commit > 0 && archiver->file.parts[i].last >= there->commit;
         uint64_t own_ms = has_all ? there->age_ms : UINT64_MAX;
         *age_ms = own_ms > *age_ms ? own_ms : *age_ms;
-        is_old = is_old || there->commit == 0 || there->age_ms > OLD_MS;
     }
-    if (is_old) {
-        go_to_next_node(&archiver->source);
-    }
+    /* Every node has shard 0: who serves that best is asked first from now on. */
+    archiver->source.at = state->shards[0].node;
     return true;
 }
 
@@ -336,8 +331,11 @@ static void take_turn(struct archiver *archiver, struct source_state *state, boo
         say_trouble(archiver, "no node answers", archiver->source.failure);
         return;
     }
-    if (!has_turn(archiver, state) || !mend_gaps(archiver, state) ||
-        !collect(archiver, state, &age_ms)) {
+    if (!has_turn(archiver, state)) {
+        return;
+    }
+    find_sources(archiver, archiver->source.at, state);
+    if (!leave_gaps(archiver, state) || !collect(archiver, state, &age_ms)) {
         return;
     }
     bool is_full = archiver->bytes >= ARCHIVED_SIZE;
