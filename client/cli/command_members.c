@@ -1,4 +1,4 @@
-/* cluster add, remove, replace, transfer, rebalance. */
+/* cluster add, drain, remove, replace, transfer, rebalance. */
 #include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
@@ -11,6 +11,8 @@
 
 enum {
     LOOK_MS = 500,       /* between two looks at the nodes */
+    ADD_MS = 600000,
+    MOVES_MS = 3600000, /* until all shards of a node have moved */
     ASK_AGAIN_MS = 20000 /* a command that nothing came of is given again */
 };
 
@@ -23,15 +25,12 @@ static int64_t now_ms(void) {
     return (int64_t)(cli_now_ns() / 1000000u);
 }
 
-/* --timeout, else `fallback_ms`. */
-static int deadline_of(struct cli *cli, const struct arguments *arguments, int64_t fallback_ms,
-                       int64_t *deadline_ms) {
+/* Without --within *within_ms stays. */
+static int parse_within(struct cli *cli, const struct arguments *arguments, int64_t *within_ms) {
     const char *text = argument_option(arguments, "within");
-    int64_t timeout_ms = fallback_ms;
-    if (text != NULL && !units_parse_duration(text, &timeout_ms)) {
+    if (text != NULL && !units_parse_duration(text, within_ms)) {
         return cli_fail(cli, EXIT_USAGE, "--within: '%s' is no time, such as 60s", text);
     }
-    *deadline_ms = now_ms() + timeout_ms;
     return EXIT_OK;
 }
 
@@ -92,26 +91,79 @@ static int give(struct cli *cli, const struct cluster_info *cluster, const char 
     return code;
 }
 
-struct goal {
-    const char *change; /* word of the command */
-    const char *done;   /* what it is then ... */
-    const char *reads;  /* ... if it is a reader */
+/* What a node is to be in a shard. */
+struct range {
     enum membership least;
     enum membership most;
-    bool is_given_once;
 };
 
-/* Shards where it is so. */
+struct goal {
+    const char *change; /* word of the command */
+    const char *done;   /* what it is then */
+    struct range root;  /* in shard 0 */
+    struct range others;
+    bool is_given_once;
+    int64_t within_ms; /* unless --within says it */
+    /* What else it takes once all shards are so; NULL: nothing. */
+    bool (*is_settled)(struct cli *cli, const struct cluster_info *cluster, uint64_t id);
+    /* In its place for a reader, and else in a placed cluster; NULL: it is the same. */
+    const struct goal *of_reader;
+    const struct goal *when_placed;
+};
+
+static const struct goal *choose_goal(const struct cluster_info *cluster, const struct goal *goal,
+                                      uint64_t id) {
+    if (goal->of_reader != NULL && cluster_is_reader(cluster, id)) {
+        return goal->of_reader;
+    }
+    return goal->when_placed != NULL && cluster_replicas(cluster) > 0 ? goal->when_placed : goal;
+}
+
+/* Shards where it is so, or where it does not matter. */
 static unsigned count_done(const struct cluster_info *cluster, const struct goal *goal,
                            uint64_t id) {
     unsigned n = 0;
     for (unsigned i = 0; i < cluster->n_shards; i++) {
+        struct range range = i == 0 ? goal->root : goal->others;
         enum membership state;
-        if (cluster_membership(cluster, i, id, &state)) {
-            n += state >= goal->least && state <= goal->most;
-        }
+        bool is_any = range.least == MEMBERSHIP_NONE && range.most == MEMBERSHIP_VOTER;
+        n += is_any || (cluster_membership(cluster, i, id, &state) && state >= range.least &&
+                        state <= range.most);
     }
     return n;
+}
+
+/* Whether the plan of another node has one of these two states for the node. */
+static bool is_planned_as(struct cli *cli, const struct cluster_info *cluster, uint64_t id,
+                          const char *one, const char *other) {
+    const ikv_bytes words[] = {ikv_text("CLUSTER"), ikv_text("PLAN")};
+    const char *address = choose_other(cluster, id);
+    ikv_reply *reply = NULL;
+    struct slice state = slice_of("");
+    if (address != NULL && ikv_node_command(cli->client, address, 2, words, 0, &reply) == IKV_OK) {
+        state = plan_state_of(ikv_reply_value(reply), id);
+    }
+    bool is_so = slice_equal(state, slice_of(one)) || slice_equal(state, slice_of(other));
+    ikv_reply_free(reply);
+    return is_so;
+}
+
+/* A node that was drained is a member all along. */
+static bool is_welcome(struct cli *cli, const struct cluster_info *cluster, uint64_t id) {
+    return is_planned_as(cli, cluster, id, "up", "away");
+}
+
+/* It has dropped its files, unless it is down, and will be given no others. */
+static bool is_drained(struct cli *cli, const struct cluster_info *cluster, uint64_t id) {
+    for (unsigned i = 0; i < cluster->n_nodes; i++) {
+        const struct node_info *node = &cluster->nodes[i];
+        for (unsigned k = 1; k < cluster->n_shards && node->id == id && node->is_up; k++) {
+            if (node_info_has_shard(node, k)) {
+                return false;
+            }
+        }
+    }
+    return is_planned_as(cli, cluster, id, "draining", "leaving");
 }
 
 static int tell_done(struct cli *cli, const char *done, uint64_t id) {
@@ -126,70 +178,119 @@ static int tell_done(struct cli *cli, const char *done, uint64_t id) {
     return EXIT_OK;
 }
 
-/* Looks at the nodes until the goal is reached. A command that got lost with whoever knew it is
- * given again. */
-static int follow(struct cli *cli, const struct goal *goal, uint64_t id, int64_t deadline_ms) {
-    int64_t given_ms = 0;
+struct following {
+    const struct goal *wanted;
+    uint64_t id;
+    int64_t began_ms;
+    int64_t within_ms; /* 0: the goal's */
+    int64_t given_ms;  /* 0: not yet */
+
+    /* Of the newest look. */
+    const struct goal *goal;
+    int64_t deadline_ms;
+    unsigned n_shards, n_done;
+    bool is_placed, is_reached;
+};
+
+/* A command that got lost with whoever knew it is given again. */
+static int look(struct cli *cli, const struct cluster_info *cluster, struct following *change) {
+    const struct goal *goal = choose_goal(cluster, change->wanted, change->id);
+    change->goal = goal;
+    change->deadline_ms =
+        change->began_ms + (change->within_ms > 0 ? change->within_ms : goal->within_ms);
+    change->n_shards = cluster->n_shards;
+    change->is_placed = cluster_replicas(cluster) > 0;
+    if (change->given_ms == 0 ||
+        (!goal->is_given_once && now_ms() >= change->given_ms + ASK_AGAIN_MS)) {
+        bool given;
+        int code = give(cli, cluster, change->wanted->change, change->id, change->deadline_ms, &given);
+        if (code != EXIT_OK) {
+            return code;
+        }
+        change->given_ms = given ? now_ms() : change->given_ms;
+    }
+    change->n_done = change->given_ms != 0 ? count_done(cluster, goal, change->id) : 0;
+    change->is_reached = change->n_done == cluster->n_shards &&
+                         (goal->is_settled == NULL || goal->is_settled(cli, cluster, change->id));
+    return EXIT_OK;
+}
+
+/* Looks at the nodes until the goal is reached. */
+static int follow(struct cli *cli, struct following *change) {
     unsigned said = UINT32_MAX;
     for (;;) {
         struct cluster_info cluster;
         int code = cluster_gather(cli, &cluster);
-        if (code == EXIT_OK &&
-            (given_ms == 0 || (!goal->is_given_once && now_ms() >= given_ms + ASK_AGAIN_MS))) {
-            bool given;
-            code = give(cli, &cluster, goal->change, id, deadline_ms, &given);
-            given_ms = given ? now_ms() : given_ms;
-        }
-        unsigned n_shards = cluster.n_shards;
-        bool counts = code == EXIT_OK && given_ms != 0;
-        unsigned done = counts ? count_done(&cluster, goal, id) : 0;
-        bool is_reader = goal->reads != NULL && cluster_is_reader(&cluster, id);
+        code = code == EXIT_OK ? look(cli, &cluster, change) : code;
         cluster_free(&cluster);
         if (code != EXIT_OK) {
             return code;
         }
-        if (n_shards > 0 && done == n_shards) {
-            return tell_done(cli, is_reader ? goal->reads : goal->done, id);
+        if (change->is_reached) {
+            return tell_done(cli, change->goal->done, change->id);
         }
-        if (done != said) {
-            cli_note(cli, "node %" PRIu64 ": %u of %u shards", id, done, n_shards);
-            said = done;
+        if (change->n_done != said) {
+            cli_note(cli, "node %" PRIu64 ": %u of %u shards", change->id, change->n_done,
+                     change->n_shards);
+            said = change->n_done;
         }
-        if (now_ms() >= deadline_ms || cli_interrupted) {
+        if (now_ms() >= change->deadline_ms || cli_interrupted) {
             return cli_fail(cli, EXIT_NO,
                             "%s %" PRIu64 ": %u of %u shards so far; it goes on without this "
-                            "command: invoke-kv cluster status",
-                            goal->change, id, done, n_shards);
+                            "command: invoke-kv cluster %s",
+                            change->wanted->change, change->id, change->n_done, change->n_shards,
+                            change->is_placed ? "plan" : "status");
         }
         pause_ms(LOOK_MS);
     }
 }
 
-static int run_change(struct cli *cli, const struct arguments *arguments, const struct goal *goal,
-                      int64_t fallback_ms) {
-    uint64_t id = 0;
-    int64_t deadline_ms = 0;
-    int code = parse_id(cli, arguments->words[0], &id);
-    code = code != EXIT_OK ? code : deadline_of(cli, arguments, fallback_ms, &deadline_ms);
+static int run_change(struct cli *cli, const struct arguments *arguments, const struct goal *goal) {
+    struct following change = {.wanted = goal, .began_ms = now_ms()};
+    int code = parse_id(cli, arguments->words[0], &change.id);
+    code = code != EXIT_OK ? code : parse_within(cli, arguments, &change.within_ms);
     if (code != EXIT_OK) {
         return code;
     }
     cli_catch_signals();
-    return follow(cli, goal, id, deadline_ms);
+    return follow(cli, &change);
 }
 
 int run_cluster_add(struct cli *cli, const struct arguments *arguments) {
+    static const struct goal reader = {.done = "has copies of every shard",
+                                       .root = {MEMBERSHIP_READER, MEMBERSHIP_VOTER},
+                                       .others = {MEMBERSHIP_READER, MEMBERSHIP_VOTER},
+                                       .within_ms = ADD_MS};
+    static const struct goal placed = {
+        .done = "is a member, and gets shards as invoke-kv cluster plan shows",
+        .root = {MEMBERSHIP_COPY, MEMBERSHIP_VOTER},
+        .others = {MEMBERSHIP_NONE, MEMBERSHIP_VOTER},
+        .within_ms = ADD_MS,
+        .is_settled = is_welcome};
     static const struct goal goal = {.change = "ADD",
                                      .done = "votes in every shard",
-                                     .reads = "has copies of every shard",
-                                     .least = MEMBERSHIP_READER,
-                                     .most = MEMBERSHIP_VOTER};
-    return run_change(cli, arguments, &goal, 600000);
+                                     .root = {MEMBERSHIP_VOTER, MEMBERSHIP_VOTER},
+                                     .others = {MEMBERSHIP_VOTER, MEMBERSHIP_VOTER},
+                                     .within_ms = ADD_MS,
+                                     .of_reader = &reader,
+                                     .when_placed = &placed};
+    return run_change(cli, arguments, &goal);
+}
+
+int run_cluster_drain(struct cli *cli, const struct arguments *arguments) {
+    static const struct goal goal = {.change = "DRAIN",
+                                     .done = "drained",
+                                     .root = {MEMBERSHIP_NONE, MEMBERSHIP_COPY},
+                                     .within_ms = MOVES_MS,
+                                     .is_settled = is_drained};
+    return run_change(cli, arguments, &goal);
 }
 
 int run_cluster_remove(struct cli *cli, const struct arguments *arguments) {
-    static const struct goal goal = {.change = "REMOVE", .done = "removed"};
-    return run_change(cli, arguments, &goal, 120000);
+    static const struct goal placed = {.done = "removed", .within_ms = MOVES_MS};
+    static const struct goal goal = {
+        .change = "REMOVE", .done = "removed", .within_ms = 120000, .when_placed = &placed};
+    return run_change(cli, arguments, &goal);
 }
 
 /* A replaced node comes back into the configuration at once, as a standby. */
@@ -197,9 +298,11 @@ int run_cluster_replace(struct cli *cli, const struct arguments *arguments) {
     static const struct goal goal = {
         .change = "REPLACE",
         .done = "out of every shard: start it with an empty data directory",
-        .most = MEMBERSHIP_STANDBY,
-        .is_given_once = true};
-    return run_change(cli, arguments, &goal, 60000);
+        .root = {MEMBERSHIP_NONE, MEMBERSHIP_STANDBY},
+        .others = {MEMBERSHIP_NONE, MEMBERSHIP_STANDBY},
+        .is_given_once = true,
+        .within_ms = 60000};
+    return run_change(cli, arguments, &goal);
 }
 
 /* --- leaderships ------------------------------------------------------------------------------ */
@@ -268,15 +371,30 @@ static int transfer_shard(struct cli *cli, unsigned shard, uint64_t only_from, u
     }
 }
 
+/* A bit for each shard of a placed cluster that the node has no vote in, and so cannot lead. None
+ * when it has no vote anywhere: the server is to say that. */
+static uint64_t shards_without(const struct cluster_info *cluster, uint64_t id) {
+    uint64_t shards = 0;
+    bool votes_somewhere = false;
+    for (unsigned i = 0; i < cluster->n_shards && cluster_replicas(cluster) > 0; i++) {
+        const struct member_info *member = cluster_member(cluster, i, id);
+        bool votes = member != NULL && member->votes;
+        shards |= (uint64_t)(!votes && cluster_leader(cluster, i) != NULL) << i;
+        votes_somewhere = votes_somewhere || votes;
+    }
+    return votes_somewhere ? shards : 0;
+}
+
 int run_cluster_transfer(struct cli *cli, const struct arguments *arguments) {
     const char *to_text = argument_option(arguments, "to");
     const char *from_text = argument_option(arguments, "from");
     bool all = strcmp(arguments->words[0], "all") == 0;
     int64_t shard = 0;
-    int64_t deadline_ms = 0;
+    int64_t within_ms = 30000;
     uint64_t to = 0;
     uint64_t from = 0;
-    int code = deadline_of(cli, arguments, 30000, &deadline_ms);
+    int code = parse_within(cli, arguments, &within_ms);
+    int64_t deadline_ms = now_ms() + within_ms;
     code = code != EXIT_OK || to_text == NULL ? code : parse_id(cli, to_text, &to);
     code = code != EXIT_OK || from_text == NULL ? code : parse_id(cli, from_text, &from);
     if (code == EXIT_OK && !all && !units_parse_number(arguments->words[0], 0, 63, &shard)) {
@@ -289,10 +407,11 @@ int run_cluster_transfer(struct cli *cli, const struct arguments *arguments) {
     struct cluster_info cluster = {.n_nodes = 0};
     code = code == EXIT_OK ? cluster_gather(cli, &cluster) : code;
     unsigned n_shards = cluster.n_shards;
+    uint64_t foreign = all && to != 0 ? shards_without(&cluster, to) : 0;
     cluster_free(&cluster);
     cli_catch_signals();
     for (unsigned i = all ? 0 : (unsigned)shard; code == EXIT_OK && i < n_shards; i++) {
-        code = transfer_shard(cli, i, from, to, to_text, deadline_ms);
+        code = foreign >> i & 1 ? EXIT_OK : transfer_shard(cli, i, from, to, to_text, deadline_ms);
         if (!all) {
             break;
         }

@@ -404,9 +404,8 @@ const struct command command_table[] = {
      "has a leader and all its voters; 1: something is wrong, but every shard has a leader that a "
      "majority can follow; 4: a shard has no leader, or no node answers.\n\n"
      "--wait-healthy looks until one more node can be stopped: every member is ready and can talk "
-     "to every other, and is a voter of every shard that has caught up. Exit code 0: so it is; 1 "
-     "or "
-     "4: not within the time, with what is missing.",
+     "to every other, and every shard has all its voters, which have caught up. Exit code 0: so it "
+     "is; 1 or 4: not within the time, with what is missing.",
      0,
      0,
      run_cluster_status,
@@ -416,29 +415,53 @@ const struct command command_table[] = {
       {"count", 'n', "NUMBER", NULL, "end after so many times with --watch"},
       {"wait-healthy", 0, NULL, NULL, "wait until one more node can be stopped"},
       {"within", 0, "TIME", NULL, "how long with --wait-healthy; default 60s"}}},
+    {"cluster plan",
+     "",
+     "show which node is to have which shards, and what moves",
+     "With replicas in the nodes' configuration each shard lives on so many of them. Shows for "
+     "each node its zone, the shards that it votes in and those that it is to vote in; then the "
+     "moves that lead there, in their order and each with its cause, or what they wait for. "
+     "Changes nothing: shards move by themselves.",
+     0,
+     0,
+     run_cluster_plan,
+     NULL,
+     {{NULL, 0, NULL, NULL, NULL}}},
     {"cluster add",
      "ID",
      "make a node a member of the cluster",
      "The node runs with an empty data directory and join = yes, and every node's configuration "
-     "has "
-     "a line for it. Waits until it votes in every shard. Running it again is harmless. Exit code "
-     "1: "
-     "not within the time; it goes on by itself.",
+     "has a line for it. Waits until it votes in every shard; with replicas, until it has caught "
+     "up with shard 0, and its share of the others follows. A drained node gets shards again. "
+     "Running it again is harmless. Exit code 1: not within the time; it goes on by itself.",
      1,
      1,
      run_cluster_add,
      NULL,
      {{"within", 0, "TIME", NULL, "how long to wait; default 10m"}}},
+    {"cluster drain",
+     "ID",
+     "move all shards away from a node",
+     "For a cluster with replicas; refused when fewer nodes than that would be left. Waits until "
+     "the node votes nowhere and has nothing but its copy of shard 0. It stays a member and goes "
+     "on answering clients; cluster add takes that back. Running it again is harmless. Exit code "
+     "1: not within the time; it goes on by itself.",
+     1,
+     1,
+     run_cluster_drain,
+     NULL,
+     {{"within", 0, "TIME", NULL, "how long to wait; default 1h"}}},
     {"cluster remove",
      "ID",
      "take a node out of the cluster",
      "Refused unless all other members are connected. Waits until it is out of every shard; then "
-     "it can be stopped. What it led it has handed over.",
+     "it can be stopped. What it led it has handed over. With replicas its shards move to other "
+     "nodes first.",
      1,
      1,
      run_cluster_remove,
      NULL,
-     {{"within", 0, "TIME", NULL, "how long to wait; default 2m"}}},
+     {{"within", 0, "TIME", NULL, "how long to wait; default 2m, with replicas 1h"}}},
     {"cluster replace",
      "ID",
      "take a node that lost its disk out, so that it can come back empty",
@@ -452,8 +475,8 @@ const struct command command_table[] = {
     {"cluster transfer",
      "SHARD",
      "hand leadership of a shard to another node",
-     "SHARD is a number, or all. Leaderships then stay where they are for ten minutes, or until "
-     "cluster rebalance.",
+     "SHARD is a number, or all; with replicas and --to, all that this node votes in. Leaderships "
+     "then stay where they are for ten minutes, or until cluster rebalance.",
      1,
      1,
      run_cluster_transfer,

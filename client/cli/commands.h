@@ -87,6 +87,9 @@ int key_read(const struct cli *cli, const struct arguments *arguments, const cha
 
 ikv_bytes key_bytes(const struct buffer *buffer);
 
+/* command_plan.c: the node's `state` in an answer to CLUSTER PLAN; empty: it is not there. */
+struct slice plan_state_of(const ikv_value *plan, uint64_t id);
+
 /* command_*.c */
 int run_get(struct cli *cli, const struct arguments *arguments);
 int run_set(struct cli *cli, const struct arguments *arguments);
@@ -116,6 +119,8 @@ int run_token_add(struct cli *cli, const struct arguments *arguments);
 int run_token_list(struct cli *cli, const struct arguments *arguments);
 int run_token_revoke(struct cli *cli, const struct arguments *arguments);
 int run_cluster_add(struct cli *cli, const struct arguments *arguments);
+int run_cluster_plan(struct cli *cli, const struct arguments *arguments);
+int run_cluster_drain(struct cli *cli, const struct arguments *arguments);
 int run_cluster_remove(struct cli *cli, const struct arguments *arguments);
 int run_cluster_replace(struct cli *cli, const struct arguments *arguments);
 int run_cluster_transfer(struct cli *cli, const struct arguments *arguments);

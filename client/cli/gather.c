@@ -255,22 +255,27 @@ void cluster_free(struct cluster_info *cluster) {
     cluster->nodes = NULL;
 }
 
-/* With nothing it may have come again a moment ago. */
-static bool reads(const struct cluster_info *cluster, const struct shard_info *shard,
-                  const struct member_info *member) {
+static enum membership membership_of(const struct cluster_info *cluster,
+                                     const struct shard_info *shard,
+                                     const struct member_info *member) {
     enum { BEHIND_MAX = 1000 };
-    return cluster_is_reader(cluster, member->id) && member->behind <= BEHIND_MAX &&
-           member->behind < shard->commit;
+    if (member->votes) {
+        return MEMBERSHIP_VOTER;
+    }
+    /* With nothing it may have come again a moment ago. */
+    if (member->behind > BEHIND_MAX || member->behind >= shard->commit) {
+        return MEMBERSHIP_STANDBY;
+    }
+    return cluster_is_reader(cluster, member->id) ? MEMBERSHIP_READER
+           : member->is_copy                      ? MEMBERSHIP_COPY
+                                                  : MEMBERSHIP_STANDBY;
 }
 
 bool cluster_membership(const struct cluster_info *cluster, unsigned shard, uint64_t id,
                         enum membership *state) {
     const struct node_info *leader = cluster_leader(cluster, shard);
     const struct member_info *member = cluster_member(cluster, shard, id);
-    *state = member == NULL                                   ? MEMBERSHIP_NONE
-             : member->votes                                  ? MEMBERSHIP_VOTER
-             : reads(cluster, &leader->shards[shard], member) ? MEMBERSHIP_READER
-                                                              : MEMBERSHIP_STANDBY;
+    *state = member != NULL ? membership_of(cluster, &leader->shards[shard], member) : MEMBERSHIP_NONE;
     return leader != NULL && leader->shards[shard].n_members > 0 &&
            !leader->shards[shard].is_changing;
 }

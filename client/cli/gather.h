@@ -13,6 +13,7 @@ void cluster_free(struct cluster_info *cluster);
 enum membership {
     MEMBERSHIP_NONE,
     MEMBERSHIP_STANDBY, /* it does not hold all data yet */
+    MEMBERSHIP_COPY,    /* of shard 0 in a placed cluster, without a vote */
     MEMBERSHIP_READER,
     MEMBERSHIP_VOTER
 };

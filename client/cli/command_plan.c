@@ -1,0 +1,203 @@
+/* cluster plan: which node is to have which shards, and what moves until it is so. */
+#include <inttypes.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "base/json.h"
+#include "base/limits.h"
+#include "client/cli/commands.h"
+#include "client/cli/units.h"
+
+enum { SHARDS_TEXT_SIZE = LIMIT_SHARDS * 4 };
+
+/* An array of the map; an empty one when it is missing. */
+static const ikv_value *list_of(const ikv_value *map, const char *name) {
+    static const ikv_value none = {.type = IKV_ARRAY};
+    const ikv_value *list = cli_field(map, name);
+    return list != NULL && list->type == IKV_ARRAY ? list : &none;
+}
+
+static struct slice text_of(const ikv_value *map, const char *name) {
+    const ikv_value *text = cli_field(map, name);
+    return text != NULL ? cli_slice(text) : slice_of("");
+}
+
+static uint64_t number_at(const ikv_value *list, size_t i) {
+    int64_t number = 0;
+    return cli_number(&list->elements[i], &number) && number > 0 ? (uint64_t)number : 0;
+}
+
+/* --- as text ---------------------------------------------------------------------------------- */
+
+/* A column, and the blank behind it. */
+static void print_word(struct cli *cli, struct slice word, size_t width) {
+    word = word.size > 0 ? word : slice_of("-");
+    cli_put_readable(cli, word);
+    cli_print(cli, "%*s", word.size < width ? (int)(width - word.size) + 1 : 1, "");
+}
+
+static const char *format_shards(const ikv_value *list, char text[SHARDS_TEXT_SIZE]) {
+    size_t used = 0;
+    snprintf(text, SHARDS_TEXT_SIZE, "-");
+    for (size_t i = 0; i < list->size && used < SHARDS_TEXT_SIZE; i++) {
+        used += (size_t)snprintf(text + used, SHARDS_TEXT_SIZE - used, "%s%" PRIu64,
+                                 i > 0 ? " " : "", number_at(list, i));
+    }
+    return text;
+}
+
+static void print_nodes(struct cli *cli, const ikv_value *nodes) {
+    char now[SHARDS_TEXT_SIZE];
+    char then[SHARDS_TEXT_SIZE];
+    int width = (int)strlen("VOTES IN");
+    for (size_t i = 0; i < nodes->size; i++) {
+        int size = (int)strlen(format_shards(list_of(&nodes->elements[i], "votes"), now));
+        width = size > width ? size : width;
+    }
+    cli_print(cli, "\n%-5s %-12s %-9s %-*s  %s\n", "NODE", "ZONE", "STATE", width, "VOTES IN",
+              "IS TO VOTE IN");
+    for (size_t i = 0; i < nodes->size; i++) {
+        const ikv_value *node = &nodes->elements[i];
+        format_shards(list_of(node, "votes"), now);
+        format_shards(list_of(node, "shards"), then);
+        cli_print(cli, "%-5" PRIu64 " ", cli_field_number(node, "id"));
+        print_word(cli, text_of(node, "zone"), 12);
+        print_word(cli, text_of(node, "state"), 9);
+        cli_print(cli, "%-*s  %s\n", width, now, strcmp(now, then) == 0 ? "the same" : then);
+    }
+}
+
+static void print_node_id(struct cli *cli, uint64_t id) {
+    if (id != 0) {
+        cli_print(cli, "%-5" PRIu64 " ", id);
+    } else {
+        cli_print(cli, "%-5s ", "-");
+    }
+}
+
+static void print_moves(struct cli *cli, const ikv_value *moves) {
+    char bytes[UNITS_TEXT_SIZE];
+    cli_print(cli, "\n%-5s %-5s %-5s %-11s %-9s %s\n", "SHARD", "FROM", "TO", "BYTES", "STATE",
+              "WHY");
+    for (size_t i = 0; i < moves->size; i++) {
+        const ikv_value *move = &moves->elements[i];
+        cli_print(cli, "%-5" PRIu64 " ", cli_field_number(move, "shard"));
+        print_node_id(cli, cli_field_number(move, "from"));
+        print_node_id(cli, cli_field_number(move, "to"));
+        cli_print(cli, "%-11s %-9s ", units_format_size(cli_field_number(move, "bytes"), bytes),
+                  cli_field_number(move, "under_way") != 0 ? "under way" : "to come");
+        cli_put_readable(cli, text_of(move, "why"));
+        cli_print(cli, "\n");
+    }
+}
+
+static void print_verdict(struct cli *cli, uint64_t replicas, const ikv_value *moves) {
+    char text[UNITS_TEXT_SIZE];
+    uint64_t bytes = 0;
+    for (size_t i = 0; i < moves->size; i++) {
+        bool copies = cli_field_number(&moves->elements[i], "to") != 0;
+        bytes += copies ? cli_field_number(&moves->elements[i], "bytes") : 0;
+    }
+    if (replicas == 0) {
+        cli_print(cli, "every node has every shard: `replicas` is not in force\n");
+    } else if (moves->size == 0) {
+        cli_print(cli, "%" PRIu64 " replicas of each shard; nothing is to move\n", replicas);
+    } else {
+        cli_print(cli, "%" PRIu64 " replicas of each shard; %zu move%s, %s to copy\n", replicas,
+                  moves->size, moves->size == 1 ? "" : "s", units_format_size(bytes, text));
+    }
+}
+
+static void print_text(struct cli *cli, const ikv_value *plan) {
+    const ikv_value *nodes = list_of(plan, "nodes");
+    const ikv_value *moves = list_of(plan, "moves");
+    print_verdict(cli, cli_field_number(plan, "replicas"), moves);
+    if (text_of(plan, "waits").size > 0) {
+        cli_print(cli, "  waits: ");
+        cli_put_readable(cli, text_of(plan, "waits"));
+        cli_print(cli, "\n");
+    }
+    if (nodes->size > 0) {
+        print_nodes(cli, nodes);
+    }
+    if (moves->size > 0) {
+        print_moves(cli, moves);
+    }
+}
+
+/* --- as JSON ---------------------------------------------------------------------------------- */
+
+static void json_shards(struct buffer *out, const ikv_value *node, const char *name) {
+    const ikv_value *list = list_of(node, name);
+    json_open(out, name, '[');
+    for (size_t i = 0; i < list->size; i++) {
+        json_put_unsigned(out, NULL, number_at(list, i));
+    }
+    json_close(out, ']');
+}
+
+static void json_node(struct buffer *out, const ikv_value *node) {
+    json_open(out, NULL, '{');
+    json_put_unsigned(out, "id", cli_field_number(node, "id"));
+    json_put_words(out, "zone", text_of(node, "zone"));
+    json_put_words(out, "state", text_of(node, "state"));
+    json_shards(out, node, "shards");
+    json_shards(out, node, "votes");
+    json_close(out, '}');
+}
+
+static void json_move(struct buffer *out, const ikv_value *move) {
+    static const char *const numbers[] = {"shard", "from", "to", "bytes"};
+    json_open(out, NULL, '{');
+    for (size_t i = 0; i < sizeof numbers / sizeof numbers[0]; i++) {
+        json_put_unsigned(out, numbers[i], cli_field_number(move, numbers[i]));
+    }
+    json_put_bool(out, "under_way", cli_field_number(move, "under_way") != 0);
+    json_put_words(out, "why", text_of(move, "why"));
+    json_close(out, '}');
+}
+
+static void json_list(struct buffer *out, const ikv_value *plan, const char *name,
+                      void (*put)(struct buffer *out, const ikv_value *element)) {
+    const ikv_value *list = list_of(plan, name);
+    json_open(out, name, '[');
+    for (size_t i = 0; i < list->size; i++) {
+        put(out, &list->elements[i]);
+    }
+    json_close(out, ']');
+}
+
+static void print_json(struct cli *cli, const ikv_value *plan) {
+    json_open(&cli->out, NULL, '{');
+    json_put_unsigned(&cli->out, "replicas", cli_field_number(plan, "replicas"));
+    json_put_words(&cli->out, "waits", text_of(plan, "waits"));
+    json_list(&cli->out, plan, "nodes", json_node);
+    json_list(&cli->out, plan, "moves", json_move);
+    cli_json_close(cli);
+}
+
+/* --- the command ------------------------------------------------------------------------------ */
+
+struct slice plan_state_of(const ikv_value *plan, uint64_t id) {
+    const ikv_value *nodes = list_of(plan, "nodes");
+    for (size_t i = 0; i < nodes->size; i++) {
+        if (cli_field_number(&nodes->elements[i], "id") == id) {
+            return text_of(&nodes->elements[i], "state");
+        }
+    }
+    return slice_of("");
+}
+
+int run_cluster_plan(struct cli *cli, const struct arguments *arguments) {
+    const ikv_bytes words[] = {ikv_text("CLUSTER"), ikv_text("PLAN")};
+    ikv_reply *reply = NULL;
+    (void)arguments;
+    int code = cli_call_node(cli, 2, words, &reply);
+    if (code == EXIT_OK && cli->json) {
+        print_json(cli, ikv_reply_value(reply));
+    } else if (code == EXIT_OK) {
+        print_text(cli, ikv_reply_value(reply));
+    }
+    ikv_reply_free(reply);
+    return code;
+}
