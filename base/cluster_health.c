@@ -69,8 +69,10 @@ static const struct cure {
     {WARNING, "refuse", "The reason stands there; the runbook has a row for it."},
     {WARNING, "is at work", "Wait: it ends by itself."},
     {WARNING, "are changing", "Wait: it ends by itself."},
-    {WARNING, "is moving", "Wait: it ends by itself. invoke-kv cluster plan shows what is to come."},
-    {WARNING, "fewer than", "Wait: copies are made by themselves. If not, invoke-kv cluster plan says why."},
+    {WARNING, "is moving",
+     "Wait: it ends by itself. invoke-kv cluster plan shows what is to come."},
+    {WARNING, "fewer than",
+     "Wait: copies are made by themselves. If not, invoke-kv cluster plan says why."},
     {WARNING, "does not vote yet", "Wait: it votes once it has caught up."},
     {WARNING, "installing a snapshot", "Wait: it ends by itself."},
     {WARNING, "starting", "Wait: it ends by itself."},
@@ -316,7 +318,8 @@ static void judge_node(struct judging *judging, const struct node_info *node) {
     if (node->order[0] != '\0') {
         /* Where shards are placed a removal is moves, which may take hours and weaken nothing. */
         bool moves = judging->replicas > 0 && strstr(node->order, "remove") != NULL;
-        found(judging, moves ? HEALTH_GOOD : HEALTH_DEGRADED, "node %" PRIu64 " is at work: %s", node->id, node->order);
+        found(judging, moves ? HEALTH_GOOD : HEALTH_DEGRADED, "node %" PRIu64 " is at work: %s",
+              node->id, node->order);
     }
 }
 
@@ -600,7 +603,11 @@ static void judge_certificates(struct judging *judging) {
 
 enum health cluster_health(const struct cluster_info *cluster,
                            const struct health_question *question, health_tell tell, void *data) {
-    struct judging judging = {.cluster = cluster, .question = question, .tell = tell, .data = data, .replicas = cluster_replicas(cluster)};
+    struct judging judging = {.cluster = cluster,
+                              .question = question,
+                              .tell = tell,
+                              .data = data,
+                              .replicas = cluster_replicas(cluster)};
     bool counts[INFO_NODES] = {false};
     bool votes[INFO_NODES] = {false};
     for (unsigned i = 0; i < cluster->n_nodes; i++) {

@@ -125,7 +125,8 @@ const struct member_info *cluster_member(const struct cluster_info *cluster, uns
                                          uint64_t id);
 /* Voters that each shard is to have; 0: the cluster is not placed, every node has every shard. */
 unsigned cluster_replicas(const struct cluster_info *cluster);
-/* The node has the shard or is being given it: as the leader says, without one as it says itself. */
+/* The node has the shard or is being given it: as the leader says, without one as it says itself.
+ */
 bool cluster_holds(const struct cluster_info *cluster, const struct node_info *node,
                    unsigned shard);
 /* Of a node that is up and holds the shard. */

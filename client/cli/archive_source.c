@@ -12,7 +12,7 @@
 enum {
     STATE_MS = 2000, /* a node that needs longer for a few lines is as good as down */
     READ_MS = 20000, /* for a piece that has to be read from its disk, and large values */
-    OLD_MS = 5000, /* a node that has heard nothing for so long is cut off */
+    OLD_MS = 5000,   /* a node that has heard nothing for so long is cut off */
     PAUSE_MS = 2,
     NUMBER_SIZE = 24
 };
@@ -171,9 +171,9 @@ static struct round *begin_round(const struct source *source, unsigned without) 
     for (unsigned i = 0; i < source->n_nodes; i++) {
         round->answers[i].round = round;
         round->answers[i].node = i;
-        round->n_open += i != without &&
-                         ikv_node_command_async(source->cli->client, source->nodes[i], 3, words,
-                                                STATE_MS, take_answer, &round->answers[i]) == IKV_OK;
+        round->n_open += i != without && ikv_node_command_async(
+                                             source->cli->client, source->nodes[i], 3, words,
+                                             STATE_MS, take_answer, &round->answers[i]) == IKV_OK;
     }
     pthread_mutex_unlock(&round->mutex);
     return round;
@@ -293,7 +293,8 @@ void source_complete(struct source *source, const uint64_t *next, unsigned witho
 /* --- entries ---------------------------------------------------------------------------------- */
 
 /* Entries without a gap from `index` on, as they were committed. */
-static bool check(struct source *source, unsigned node, struct slice entries, uint64_t index, uint64_t *last) {
+static bool check(struct source *source, unsigned node, struct slice entries, uint64_t index,
+                  uint64_t *last) {
     struct reader reader = reader_make(entries);
     struct archive_entry entry;
     struct error error = {0};
@@ -310,8 +311,8 @@ static bool check(struct source *source, unsigned node, struct slice entries, ui
     return *last >= index || fails(source, source->nodes[node], "it sent no entry");
 }
 
-bool source_read(struct source *source, unsigned node, unsigned shard, uint64_t index, struct buffer *entries,
-                 uint64_t *last) {
+bool source_read(struct source *source, unsigned node, unsigned shard, uint64_t index,
+                 struct buffer *entries, uint64_t *last) {
     char numbers[2][NUMBER_SIZE];
     snprintf(numbers[0], NUMBER_SIZE, "%u", shard);
     snprintf(numbers[1], NUMBER_SIZE, "%" PRIu64, index);

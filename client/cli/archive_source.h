@@ -1,6 +1,6 @@
 /* Where `invoke-kv archive` gets committed entries from: any node that has the shard, since they
- * are the same everywhere. Nodes also keep what an archiver last reported, so that others know whether one is at
- * work. */
+ * are the same everywhere. Nodes also keep what an archiver last reported, so that others know
+ * whether one is at work. */
 #pragma once
 
 #include "base/backup.h"
@@ -44,9 +44,9 @@ struct source_state {
 bool source_find_nodes(struct source *source);
 /* Of the node that is asked first; if that fails, of the quickest, which takes its place. */
 bool source_ask(struct source *source, struct source_state *state);
-/* Takes from other nodes what they tell of shards that are missing or old in `state`, or whose entry
- * next[shard] is gone: of each the best that there is. `next` NULL: any entries will do. The node
- * `without` is not asked, and nobody is waited for once all shards are found. */
+/* Takes from other nodes what they tell of shards that are missing or old in `state`, or whose
+ * entry next[shard] is gone: of each the best that there is. `next` NULL: any entries will do. The
+ * node `without` is not asked, and nobody is waited for once all shards are found. */
 void source_complete(struct source *source, const uint64_t *next, unsigned without,
                      struct source_state *state);
 /* Appends committed entries from `index` on, checked; *last is that of the last one. */

@@ -263,8 +263,8 @@ static bool collect_shard(struct archiver *archiver, unsigned shard,
     struct archive_part *part = &archiver->file.parts[shard];
     while (part->last < there->commit && archiver->bytes < ARCHIVED_SIZE && !cli_interrupted) {
         uint64_t before = archiver->entries[shard].size;
-        if (!source_read(&archiver->source, there->node, shard, part->last + 1, &archiver->entries[shard],
-                         &part->last)) {
+        if (!source_read(&archiver->source, there->node, shard, part->last + 1,
+                         &archiver->entries[shard], &part->last)) {
             return false;
         }
         archiver->bytes += archiver->entries[shard].size - before;

@@ -178,7 +178,8 @@ static void print_text(struct cli *cli, const struct cluster_info *cluster) {
         print_node(cli, cluster, &cluster->nodes[i]);
     }
     cli_print(cli, "\n%-5s %-6s %-6s %-12s %-6s %-12s %-11s %s\n", "SHARD", "LEADER", "TERM",
-              "COMMIT", "VOTERS", "KEYS", "BYTES", replicas > 0 ? "CLOCK (UTC)          NODES" : "CLOCK (UTC)");
+              "COMMIT", "VOTERS", "KEYS", "BYTES",
+              replicas > 0 ? "CLOCK (UTC)          NODES" : "CLOCK (UTC)");
     for (unsigned i = 0; i < cluster->n_shards; i++) {
         print_shard(cli, cluster, i);
     }

@@ -10,9 +10,9 @@
 #include "client/cli/units.h"
 
 enum {
-    LOOK_MS = 500,       /* between two looks at the nodes */
+    LOOK_MS = 500, /* between two looks at the nodes */
     ADD_MS = 600000,
-    MOVES_MS = 3600000, /* until all shards of a node have moved */
+    MOVES_MS = 3600000,  /* until all shards of a node have moved */
     ASK_AGAIN_MS = 20000 /* a command that nothing came of is given again */
 };
 
@@ -203,7 +203,8 @@ static int look(struct cli *cli, const struct cluster_info *cluster, struct foll
     if (change->given_ms == 0 ||
         (!goal->is_given_once && now_ms() >= change->given_ms + ASK_AGAIN_MS)) {
         bool given;
-        int code = give(cli, cluster, change->wanted->change, change->id, change->deadline_ms, &given);
+        int code =
+            give(cli, cluster, change->wanted->change, change->id, change->deadline_ms, &given);
         if (code != EXIT_OK) {
             return code;
         }

@@ -69,7 +69,8 @@ static void take_health(const struct gathering *gathering, const ikv_value *valu
         int64_t age_ms = -1;
         bool is_fresh = report != NULL && age != NULL && cli_number(age, &age_ms) && age_ms >= 0 &&
                         age_ms <= REPORT_OLD_MS;
-        if (is_fresh && node != NULL && !node->is_reached && (id == self || gathering->takes_hearsay)) {
+        if (is_fresh && node != NULL && !node->is_reached &&
+            (id == self || gathering->takes_hearsay)) {
             take_text(cluster, cli_slice(report), id == self);
         }
     }
@@ -188,8 +189,7 @@ static bool take_nodes(struct cluster_info *cluster, const ikv_value *map) {
 static bool take_topology(struct cluster_info *cluster, const ikv_value *map) {
     const ikv_value *name = cli_field(map, "cluster");
     uint64_t n_shards = cli_field_number(map, "shards");
-    if (name == NULL || n_shards == 0 || n_shards > INFO_SHARDS ||
-        !take_nodes(cluster, map)) {
+    if (name == NULL || n_shards == 0 || n_shards > INFO_SHARDS || !take_nodes(cluster, map)) {
         return false;
     }
     struct slice text = cli_slice(name);
@@ -275,7 +275,8 @@ bool cluster_membership(const struct cluster_info *cluster, unsigned shard, uint
                         enum membership *state) {
     const struct node_info *leader = cluster_leader(cluster, shard);
     const struct member_info *member = cluster_member(cluster, shard, id);
-    *state = member != NULL ? membership_of(cluster, &leader->shards[shard], member) : MEMBERSHIP_NONE;
+    *state =
+        member != NULL ? membership_of(cluster, &leader->shards[shard], member) : MEMBERSHIP_NONE;
     return leader != NULL && leader->shards[shard].n_members > 0 &&
            !leader->shards[shard].is_changing;
 }

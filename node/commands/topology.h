@@ -1,10 +1,11 @@
 /* The cluster as Redis Cluster's clients want to see it. Pure: writes what a snapshot says.
  *
  * A connection sees the cluster of its project's shard: all 16384 slots belong to one node, the
- * shard's leader, and the other nodes that have the shard are its replicas. When this node knows of no leader it can
- * reach, it puts itself in the leader's place, since it takes commands for whoever leads next; that
- * nobody leads shows as cluster_state:fail. Formats: redis.io/docs/latest/commands/cluster-slots,
- * cluster-shards, cluster-nodes, cluster-info, as of Redis 7. */
+ * shard's leader, and the other nodes that have the shard are its replicas. When this node knows of
+ * no leader it can reach, it puts itself in the leader's place, since it takes commands for whoever
+ * leads next; that nobody leads shows as cluster_state:fail. Formats:
+ * redis.io/docs/latest/commands/cluster-slots, cluster-shards, cluster-nodes, cluster-info, as of
+ * Redis 7. */
 #pragma once
 
 #include "base/bytes.h"

@@ -403,12 +403,13 @@ static const struct api_field of_node[] = {
     API_FIELD("figures", OBJECT, "when asked for", .members = of_figures),
     API_FIELD("", NUMBER, "figures; null: not known", .may_be_null = true),
     {.name = NULL}};
-static const struct api_field of_replica[] = {API_ALWAYS("node", API_NUMBER),
-                                              API_ALWAYS("role", API_TEXT),
-                                              API_ALWAYS("votes", API_FLAG),
+static const struct api_field of_replica[] = {
+    API_ALWAYS("node", API_NUMBER),
+    API_ALWAYS("role", API_TEXT),
+    API_ALWAYS("votes", API_FLAG),
     API_FIELD("copy", FLAG, "of shard 0, and stays without a vote", .is_needed = false),
-                                              API_OR_NULL("lag", API_NUMBER),
-                                              {.name = NULL}};
+    API_OR_NULL("lag", API_NUMBER),
+    {.name = NULL}};
 static const struct api_field of_shard[] = {
     API_ALWAYS("id", API_NUMBER),
     API_FIELD("leader", NUMBER, "0: none", .is_needed = true),
