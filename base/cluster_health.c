@@ -316,8 +316,9 @@ static void judge_node(struct judging *judging, const struct node_info *node) {
               kind_of(judging), node->unready);
     }
     if (node->order[0] != '\0') {
-        /* Where shards are placed a removal is moves, which may take hours and weaken nothing. */
-        bool moves = judging->replicas > 0 && strstr(node->order, "remove") != NULL;
+        /* Where shards are placed these are moves, which may take hours and weaken nothing. */
+        bool moves = judging->replicas > 0 && (strstr(node->order, "remove") != NULL ||
+                                               strstr(node->order, "drain") != NULL);
         found(judging, moves ? HEALTH_GOOD : HEALTH_DEGRADED, "node %" PRIu64 " is at work: %s",
               node->id, node->order);
     }
