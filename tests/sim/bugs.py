@@ -299,11 +299,11 @@ BUGS: dict[str, tuple[str, ...]] = {
         "    return quorum_is_reached(n, n_voters);\n"
         "}\n"
         "\n"
-        "/* As when",
+        "/* It was told",
         "    return n > 100;\n"
         "}\n"
         "\n"
-        "/* As when"),
+        "/* It was told"),
     "rejection-sends-back": (
         "a late rejection sends the leader back behind what the follower holds",
         "scenario/late_rejections", "raft/group_receive.c",

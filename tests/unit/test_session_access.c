@@ -244,10 +244,10 @@ TEST_WITH(who_may_give_what, setup_required, teardown) {
         "client|list",      "cluster|archive",   "cluster|backup", "cluster|add",
         "cluster|members",  "cluster|rebalance", "cluster|remove", "cluster|replace",
         "cluster|transfer", "config|resetstat",  "project|delete", "project|set-quota",
-        "project|token",    "cluster|level",
+        "project|token",    "cluster|level",     "cluster|drain",
     };
-    static const char *const of_services[] = {"cluster|health", "cluster|history",
-                                              "cluster|slowlog", "project|create", "project|list"};
+    static const char *const of_services[] = {"cluster|health",  "cluster|history", "cluster|plan",
+                                              "cluster|slowlog", "project|create",  "project|list"};
     static const char *const of_anybody[] = {"auth", "hello", "quit", "reset"};
     const struct {
         unsigned flag;
