@@ -1,0 +1,52 @@
+"""A cluster that the release before has founded outgrows its three machines."""
+
+from harness.case import long
+from harness.load import Load
+from harness.wait import wait_for
+from test_members import as_map
+from test_placement import PROJECTS, SHARDS, Placed, fill, shards_of
+from test_upgrade import release_before
+
+
+class GrowthTest(Placed):
+    def wait_for_level(self, cluster, level):
+        def levels():
+            return {as_map(node.call("CLUSTER", "MEMBERS"))["level"] for node in cluster.nodes}
+
+        wait_for(lambda: levels() == {level}, "the common level", 60)
+
+    def grow(self, cluster):
+        self.succeeds(cluster, "cluster", "level", "3")
+        self.wait_for_level(cluster, 3)
+        cluster.settings["replicas"] = 3
+        for _ in range(2):
+            new = cluster.add_node()
+            cluster.reload()
+            new.start()
+            self.succeeds(cluster, "cluster", "add", new.id)
+        return self.settle(cluster)
+
+    @long
+    def test_from_three_nodes_to_five_under_load(self):
+        cluster = self.make_cluster(shards=SHARDS)
+        for node in cluster.nodes:
+            node.binary = release_before()
+        cluster.start()
+        self.wait_for_level(cluster, 2)
+        fill(cluster[1], "before")
+        with Load(list(cluster.nodes), PROJECTS, pause_s=0.005) as upgrade:
+            for node in cluster.nodes:
+                upgrade.wait_for_writes(10, 60)
+                node.stop()
+                node.binary = None
+                node.start()
+                cluster.wait_ready(60)
+        with Load(list(cluster.nodes), PROJECTS, pause_s=0.005) as growth:
+            voters = self.grow(cluster)
+            growth.wait_for_writes(10)
+        self.assertEqual(growth.errors(), [])
+        for node in cluster.nodes:
+            self.assertIn(len(shards_of(voters, node) - {0}), (2, 3, 4), voters)
+            self.assertEqual(upgrade.lost(node) + growth.lost(node), [])
+            self.assert_filled(node, "before")
+            self.assertEqual(node.info("cluster")["digest_mismatches"], "0")
