@@ -200,7 +200,7 @@ static enum error_code identity_parse(const char *dir, struct reader *body,
     uint8_t standing = reader_u8(body);
     identity->standing = (enum identity_standing)standing;
     identity->arrived = standing == IDENTITY_JOINING ? reader_u64(body) : 0;
-    if (!read_floors(body, identity) || standing > IDENTITY_JOINING ||
+    if (!read_floors(body, identity) || cluster.data == NULL || standing > IDENTITY_JOINING ||
         cluster.size > IDENTITY_CLUSTER_MAX || identity->incarnation == 0) {
         return whole_file_malformed(dir, "identity", error);
     }

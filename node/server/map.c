@@ -76,7 +76,8 @@ static void read_node(const struct server *server, const struct group_server *me
     node->free_bytes = wish != NULL ? wish->free_bytes : 0;
     node->votes = votes_of(server, member);
     node->shards = server->places.is_placed ? marks->shards : node->votes;
-    memcpy(node->zone, node->health == PLACEMENT_UP ? wish->zone : marks->zone, sizeof node->zone);
+    bool has_told = wish != NULL && node->health == PLACEMENT_UP;
+    memcpy(node->zone, has_told ? wish->zone : marks->zone, sizeof node->zone);
 }
 
 static void read_shards(struct server *server) {

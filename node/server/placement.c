@@ -76,20 +76,57 @@ void placement_apply(struct placement *placement, const struct placement_move *m
     }
 }
 
-void placement_leaders(const struct placement *placement, uint64_t leaders[LIMIT_SHARDS]) {
-    unsigned leads[LIMIT_NODES] = {0};
-    for (unsigned shard = 0; shard < placement->n_shards; shard++) {
-        unsigned best = NOBODY;
+/* --- leaders ---------------------------------------------------------------------------------- */
+
+/* Nodes are known by their positions. */
+struct leaders {
+    unsigned of[LIMIT_SHARDS];
+    unsigned leads[LIMIT_NODES];
+    unsigned takes[LIMIT_NODES]; /* the shard through which the search has come to the node */
+};
+
+/* The node that leads least among those that have the shard, or could relieve one that has, or one
+ * of these, and so on; of equals the nearest. */
+static unsigned find_least(const struct placement *placement, struct leaders *leaders,
+                           unsigned shard) {
+    unsigned queue[LIMIT_SHARDS] = {shard};
+    bool is_seen[LIMIT_NODES] = {false};
+    unsigned best = NOBODY;
+    for (unsigned at = 0, n = 1; at < n && (best == NOBODY || leaders->leads[best] > 0); at++) {
         for (unsigned i = 0; i < placement->n_nodes; i++) {
-            if (shard_set_has(&placement->nodes[i].shards, shard) &&
-                (best == NOBODY || leads[i] < leads[best])) {
-                best = i;
+            if (is_seen[i] || !shard_set_has(&placement->nodes[i].shards, queue[at])) {
+                continue;
+            }
+            is_seen[i] = true;
+            leaders->takes[i] = queue[at];
+            best = best == NOBODY || leaders->leads[i] < leaders->leads[best] ? i : best;
+            for (unsigned k = 0; k < shard; k++) {
+                if (leaders->of[k] == i) {
+                    queue[n++] = k;
+                }
             }
         }
-        leaders[shard] = best != NOBODY ? placement->nodes[best].id : 0;
-        if (best != NOBODY) {
-            leads[best]++;
+    }
+    return best;
+}
+
+/* An optimal semi-matching, by alternating paths (Harvey, Ladner, Lovász and Tamir, 2003). */
+void placement_leaders(const struct placement *placement, uint64_t ids[LIMIT_SHARDS]) {
+    struct leaders leaders = {0};
+    for (unsigned shard = 0; shard < placement->n_shards; shard++) {
+        leaders.of[shard] = NOBODY;
+        unsigned node = find_least(placement, &leaders, shard);
+        if (node != NOBODY) {
+            leaders.leads[node]++;
         }
+        while (node != NOBODY) {
+            unsigned relieved = leaders.of[leaders.takes[node]];
+            leaders.of[leaders.takes[node]] = node;
+            node = relieved;
+        }
+    }
+    for (unsigned k = 0; k < placement->n_shards; k++) {
+        ids[k] = leaders.of[k] != NOBODY ? placement->nodes[leaders.of[k]].id : 0;
     }
 }
 

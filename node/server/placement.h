@@ -78,4 +78,4 @@ unsigned placement_wanted(const struct placement *placement);
 /* Its voters are not those of the map yet. */
 bool placement_is_moving(const struct placement *placement, unsigned shard);
 /* Who is to lead each shard, by the map alone, so that all nodes find the same; 0: nobody. */
-void placement_leaders(const struct placement *placement, uint64_t leaders[LIMIT_SHARDS]);
+void placement_leaders(const struct placement *placement, uint64_t ids[LIMIT_SHARDS]);

@@ -4,6 +4,7 @@
 #include "node/process/release.h"
 #include "node/server/cluster.h"
 #include "node/server/state.h"
+#include "tests/sim/places.h"
 #include "tests/sim/uv.h"
 
 enum { OLD = MACHINE_LEVEL_MAX - 1, NEW = MACHINE_LEVEL_MAX, AFTER_MS = 5000 };
@@ -126,8 +127,11 @@ static bool uses_new(const struct node *node) {
     return node->server != NULL && server_level(node->server) == NEW;
 }
 
+/* `replicas` needs the level. A founder whose start was cut short before that was used may have run
+ * the release before meanwhile, for all it knows: then an operator has to order it there too. */
 bool upgrades_are_done(void) {
-    for (unsigned i = 1; i <= cluster_options()->n_nodes && enabled && healing; i++) {
+    bool is_needed = enabled || places_replicas() > 0;
+    for (unsigned i = 1; i <= cluster_options()->n_nodes && is_needed && healing; i++) {
         if (cluster_node(i)->member && !uses_new(cluster_node(i))) {
             return false;
         }

@@ -97,6 +97,29 @@ TEST(nine_nodes_keep_a_third_each_and_nothing_is_copied) {
     }
 }
 
+TEST(a_node_with_only_early_shards_leads_too) {
+    static const uint64_t held[] = {077, 077, 077 & ~06, 06};
+    uint64_t leaders[LIMIT_SHARDS];
+    unsigned leads[5] = {0};
+    begin(4, 6, 0);
+    for (unsigned i = 0; i < 4; i++) {
+        map.nodes[i].shards.bits = held[i];
+    }
+    placement_leaders(&map, leaders);
+    for (unsigned k = 0; k < 6; k++) {
+        assert_true(shard_set_has(&map.nodes[leaders[k] - 1].shards, k));
+        leads[leaders[k]]++;
+    }
+    for (unsigned id = 1; id <= 4; id++) {
+        assert_in_range(leads[id], 1, 2);
+    }
+    map.nodes[1].shards.bits = 06 | 01;
+    map.nodes[2].shards.bits = 01;
+    placement_leaders(&map, leaders);
+    assert_int_equal(leaders[0], 3);
+    assert_int_equal(leaders[1] + leaders[2], 2 + 4);
+}
+
 TEST(a_hundred_nodes_share_what_there_is) {
     begin(3, 64, 0);
     while (map.n_nodes < LIMIT_HOLDERS) {
