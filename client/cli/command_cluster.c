@@ -67,15 +67,11 @@ static void print_node(struct cli *cli, const struct cluster_info *cluster,
 }
 
 /* Its voters, and with a plus who is being filled. */
-static void print_holders(struct cli *cli, const struct shard_info *shard) {
-    for (unsigned i = 0; i < shard->n_members; i++) {
-        if (shard->members[i].votes) {
-            cli_print(cli, " %" PRIu64, shard->members[i].id);
-        }
-    }
-    for (unsigned i = 0; i < shard->n_members; i++) {
-        if (shard->members[i].is_standby) {
-            cli_print(cli, " +%" PRIu64, shard->members[i].id);
+static void print_holders(struct cli *cli, const struct cluster_info *cluster, unsigned shard) {
+    for (unsigned i = 0; i < cluster->n_nodes; i++) {
+        const struct member_info *member = cluster_member(cluster, shard, cluster->nodes[i].id);
+        if (member != NULL && (member->votes || member->is_standby)) {
+            cli_print(cli, " %s%" PRIu64, member->votes ? "" : "+", member->id);
         }
     }
 }
@@ -101,7 +97,7 @@ static void print_shard(struct cli *cli, const struct cluster_info *cluster, uns
               units_format_count(shard->keys, keys), units_format_size(shard->bytes, bytes));
     if (cluster_replicas(cluster) > 0) {
         cli_print(cli, "%-20s", clock);
-        print_holders(cli, shard);
+        print_holders(cli, cluster, number);
         cli_print(cli, "\n");
     } else {
         cli_print(cli, "%s\n", clock);
@@ -310,9 +306,30 @@ static int exit_code_of(enum health health) {
     return codes[health];
 }
 
+static void sleep_ms(int64_t ms) {
+    uint64_t until = cli_now_ns() + (uint64_t)ms * 1000000u;
+    while (!cli_interrupted && cli_now_ns() < until) {
+        struct timespec pause = {.tv_nsec = 20000000};
+        nanosleep(&pause, NULL);
+    }
+}
+
+/* Moves hand leaderships over all the time, and between the answers of two nodes nobody may seem to
+ * lead. An outage is still there a moment later. */
+static int gather_calmly(struct cli *cli, struct cluster_info *cluster) {
+    int code = cluster_gather(cli, cluster);
+    if (code != EXIT_OK || cluster_replicas(cluster) == 0 ||
+        cluster_health(cluster, &health_now, NULL, NULL) != HEALTH_DOWN) {
+        return code;
+    }
+    cluster_free(cluster);
+    sleep_ms(LOOK_MS);
+    return cluster_gather(cli, cluster);
+}
+
 static int show_once(struct cli *cli, bool clears) {
     struct cluster_info cluster;
-    int code = cluster_gather(cli, &cluster);
+    int code = gather_calmly(cli, &cluster);
     if (code == EXIT_OK) {
         if (clears) {
             cli_print(cli, "\033[H\033[2J");
@@ -326,14 +343,6 @@ static int show_once(struct cli *cli, bool clears) {
     }
     cluster_free(&cluster);
     return code;
-}
-
-static void sleep_ms(int64_t ms) {
-    uint64_t until = cli_now_ns() + (uint64_t)ms * 1000000u;
-    while (!cli_interrupted && cli_now_ns() < until) {
-        struct timespec pause = {.tv_nsec = 20000000};
-        nanosleep(&pause, NULL);
-    }
 }
 
 static int watch_status(struct cli *cli, int64_t interval_ms, int64_t count) {

@@ -9,6 +9,7 @@
 #include "client/cli/units.h"
 
 enum { SHARDS_TEXT_SIZE = LIMIT_SHARDS * 4 };
+static_assert(LIMIT_SHARDS <= 64, "a set of shards is a bit for each");
 
 /* An array of the map; an empty one when it is missing. */
 static const ikv_value *list_of(const ikv_value *map, const char *name) {
@@ -36,34 +37,59 @@ static void print_word(struct cli *cli, struct slice word, size_t width) {
     cli_print(cli, "%*s", word.size < width ? (int)(width - word.size) + 1 : 1, "");
 }
 
-static const char *format_shards(const ikv_value *list, char text[SHARDS_TEXT_SIZE]) {
+/* A bit for each. */
+static uint64_t shards_of(const ikv_value *node, const char *name) {
+    const ikv_value *list = list_of(node, name);
+    uint64_t shards = 0;
+    for (size_t i = 0; i < list->size; i++) {
+        shards |= (uint64_t)1 << number_at(list, i) % LIMIT_SHARDS;
+    }
+    return shards;
+}
+
+/* `shards` has the moves under way in it, not those to come. */
+static uint64_t shards_in_the_end(const ikv_value *node, const ikv_value *moves) {
+    uint64_t id = cli_field_number(node, "id");
+    uint64_t shards = shards_of(node, "shards");
+    for (size_t i = 0; i < moves->size; i++) {
+        const ikv_value *move = &moves->elements[i];
+        uint64_t bit = (uint64_t)1 << cli_field_number(move, "shard") % LIMIT_SHARDS;
+        shards &= cli_field_number(move, "from") == id ? ~bit : UINT64_MAX;
+        shards |= cli_field_number(move, "to") == id ? bit : 0;
+    }
+    return shards;
+}
+
+static const char *format_shards(uint64_t shards, char text[SHARDS_TEXT_SIZE]) {
     size_t used = 0;
     snprintf(text, SHARDS_TEXT_SIZE, "-");
-    for (size_t i = 0; i < list->size && used < SHARDS_TEXT_SIZE; i++) {
-        used += (size_t)snprintf(text + used, SHARDS_TEXT_SIZE - used, "%s%" PRIu64,
-                                 i > 0 ? " " : "", number_at(list, i));
+    for (unsigned i = 0; i < LIMIT_SHARDS; i++) {
+        if (shards >> i & 1) {
+            used += (size_t)snprintf(text + used, SHARDS_TEXT_SIZE - used, "%s%u",
+                                     used > 0 ? " " : "", i);
+        }
     }
     return text;
 }
 
-static void print_nodes(struct cli *cli, const ikv_value *nodes) {
-    char now[SHARDS_TEXT_SIZE];
-    char then[SHARDS_TEXT_SIZE];
+static void print_nodes(struct cli *cli, const ikv_value *nodes, const ikv_value *moves) {
+    char text[SHARDS_TEXT_SIZE];
     int width = (int)strlen("VOTES IN");
     for (size_t i = 0; i < nodes->size; i++) {
-        int size = (int)strlen(format_shards(list_of(&nodes->elements[i], "votes"), now));
+        int size = (int)strlen(format_shards(shards_of(&nodes->elements[i], "votes"), text));
         width = size > width ? size : width;
     }
     cli_print(cli, "\n%-5s %-12s %-9s %-*s  %s\n", "NODE", "ZONE", "STATE", width, "VOTES IN",
-              "IS TO VOTE IN");
+              "AFTER ALL MOVES");
     for (size_t i = 0; i < nodes->size; i++) {
         const ikv_value *node = &nodes->elements[i];
-        format_shards(list_of(node, "votes"), now);
-        format_shards(list_of(node, "shards"), then);
+        uint64_t now = shards_of(node, "votes");
+        uint64_t then = shards_in_the_end(node, moves);
         cli_print(cli, "%-5" PRIu64 " ", cli_field_number(node, "id"));
         print_word(cli, text_of(node, "zone"), 12);
         print_word(cli, text_of(node, "state"), 9);
-        cli_print(cli, "%-*s  %s\n", width, now, strcmp(now, then) == 0 ? "the same" : then);
+        cli_print(cli, "%-*s  ", width, format_shards(now, text));
+        cli_print(cli, "%s\n", now == then ? "the same" : format_shards(then, text));
     }
 }
 
@@ -118,7 +144,7 @@ static void print_text(struct cli *cli, const ikv_value *plan) {
         cli_print(cli, "\n");
     }
     if (nodes->size > 0) {
-        print_nodes(cli, nodes);
+        print_nodes(cli, nodes, moves);
     }
     if (moves->size > 0) {
         print_moves(cli, moves);

@@ -25,13 +25,14 @@ if TYPE_CHECKING:
 
 SHARDS = 6
 PROJECTS = [project_in_shard(shard, SHARDS) for shard in range(SHARDS)]
-PATIENCE_S = 90
+PATIENCE_S = 60
 Voters = dict[int, set[int]]  # {shard: nodes}
 
 
 def on_disk(node: Node) -> set[int]:
-    """Shards of which it has any file."""
-    names = (re.match(r"shard-(\d+)\.db", name) for name in os.listdir(node.data))
+    """Shards of which it has files with keys; an empty database stays of any."""
+    pattern = r"shard-(\d+)\.db.*(rows|values)"
+    names = (re.match(pattern, name) for name in os.listdir(node.data))
     return {int(name[1]) for name in names if name}
 
 
@@ -44,6 +45,10 @@ def voters_of(plan: dict[str, Any]) -> Voters:
 
 def shards_of(voters: Voters, node: Node) -> set[int]:
     return {shard for shard, nodes in voters.items() if node.id in nodes}
+
+
+def leaders_of(node: Node) -> set[int]:
+    return {shard["leader"] for shard in node.shards().values()}
 
 
 def fill(node: Node, value: str) -> None:
@@ -86,7 +91,7 @@ class Placed(Archives):
                 roles = {number: shard["role"] for number, shard in node.shards().items()}
                 held = {number for number, role in roles.items() if role != "none"}
                 wanted = shards_of(voters, node) | {0}
-                assert held == on_disk(node) == wanted, (node, roles, on_disk(node), wanted)
+                assert on_disk(node) <= held == wanted, (node, roles, on_disk(node), wanted)
             return voters
 
         found: Voters = wait_for(settled, "all moves to end", PATIENCE_S * Options.slowdown(), 0.2)
@@ -179,8 +184,11 @@ class PlacementTest(Placed):
     @long
     def test_nodes_come_and_go_while_clients_write(self) -> None:
         cluster = self.make_placed("aabbc").start()
-        self.settle(cluster)
+        voters = self.settle(cluster)
         fill(cluster[1], "before")
+        cluster[1].stop()  # which writes its keys to files
+        cluster.start()
+        self.assertEqual(on_disk(cluster[1]) | {0}, shards_of(voters, cluster[1]) | {0})
         with Load(list(cluster.nodes), PROJECTS, pause_s=0.005) as load:
             new = cluster.add_node()
             new.settings["zone"] = "c"
@@ -188,9 +196,13 @@ class PlacementTest(Placed):
             cluster.reload()
             new.start()
             self.assertIn("is a member", self.succeeds(cluster, "cluster", "add", new.id))
-            wait_for(lambda: len(on_disk(new)) > 1, "the new node to get a shard", PATIENCE_S)
+            wait_for(lambda: new.led_shards(), "the new node to lead a shard", PATIENCE_S)
+            cluster[2].call("CLUSTER", "DRAIN", 1)
+            row = r"(?m)^1 +a +draining +([\d ]+  -|- +the same)$"  # in the end it votes nowhere
+            wait_for(lambda: re.search(row, self.succeeds(cluster, "cluster", "plan")), row)
             self.assertIn("drained", self.succeeds(cluster, "cluster", "drain", 1))
-            self.assertEqual(on_disk(cluster[1]), {0})
+            roles = [shard["role"] for shard in cluster[1].shards().values()]
+            self.assertEqual(roles, ["standby"] + ["none"] * (SHARDS - 1))
             voters = self.settle(cluster)
             load.wait_for_writes(10)
         self.assertEqual(load.errors(), [])
@@ -259,8 +271,7 @@ class PlacementTest(Placed):
             self.succeeds(cluster, "backup", backup)
             self.succeeds(cluster, "cluster", "drain", 1)
         cluster[5].pause()  # it takes connections and never answers
-        wait_for(lambda: all(one["leader"] not in (0, 5) for one in cluster[1].shards().values()),
-                 "others to lead")
+        wait_for(lambda: not leaders_of(cluster[1]) & {0, 5}, "others to lead")
         fill(cluster[1], "third")
         self.wait_archived(cluster)
         self.assertEqual(metric(cluster[1], "invokekv_archive_gaps_total"), 0)
