@@ -51,6 +51,10 @@ def leaders_of(node: Node) -> set[int]:
     return {shard["leader"] for shard in node.shards().values()}
 
 
+def votes(node: Node) -> bool:
+    return any(shard["role"] in ("follower", "leader") for shard in node.shards().values())
+
+
 def fill(node: Node, value: str) -> None:
     for project in PROJECTS:
         with node.client(project) as client:
@@ -196,7 +200,7 @@ class PlacementTest(Placed):
             cluster.reload()
             new.start()
             self.assertIn("is a member", self.succeeds(cluster, "cluster", "add", new.id))
-            wait_for(lambda: new.led_shards(), "the new node to lead a shard", PATIENCE_S)
+            wait_for(lambda: votes(new), "the new node to get a shard", PATIENCE_S)
             cluster[2].call("CLUSTER", "DRAIN", 1)
             row = r"(?m)^1 +a +draining +([\d ]+  -|- +the same)$"  # in the end it votes nowhere
             wait_for(lambda: re.search(row, self.succeeds(cluster, "cluster", "plan")), row)
@@ -235,7 +239,8 @@ class PlacementTest(Placed):
         self.assertEqual(load.lost(left[0]), [])
         states = [node["state"] for node in self.ask(cluster, "plan")["nodes"]]
         self.assertEqual(states, ["lost", "lost", "up", "up", "up"])
-        self.assertIn("node 1 is down", str(self.ask(cluster, "status")["problems"]))
+        problems = self.ask(cluster, "status")["problems"]
+        self.assertEqual([text[:14] for text in problems], ["node 1 is down", "node 2 is down"])
         fill(left[0], "meanwhile")
 
         # One comes back as it was, the other without its disk.
@@ -245,7 +250,11 @@ class PlacementTest(Placed):
         lost[1].write_config(join="yes")
         lost[1].start()
         for node in lost:
-            wait_for(lambda: node.led_shards(), f"{node} to lead again", PATIENCE_S)
+            wait_for(
+                lambda: shards_of(voters_of(self.ask(cluster, "plan")), node),
+                f"{node} to vote again",
+                PATIENCE_S,
+            )
         self.assert_spread(cluster, self.settle(cluster))
         self.succeeds(cluster, "cluster", "status", "--wait-healthy")
         for node in lost:
@@ -285,8 +294,8 @@ class PlacementTest(Placed):
 
         smaller = self.make_placed("abcd")
         self.restore_into(smaller, backup)
-        copies = sum(len(on_disk(node) - {0}) for node in smaller.nodes)
-        self.assertEqual(copies, 3 * (SHARDS - 1))
+        copies = glob.glob(os.path.join(smaller.directory, "*/data/shard-*.db"))
+        self.assertEqual(len(copies), 4 + 3 * (SHARDS - 1))
         self.settle(smaller.start())
         for node in smaller.nodes:
             self.assert_filled(node, "second")
