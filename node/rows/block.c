@@ -3,6 +3,7 @@
 #include "base/assert.h"
 #include "base/crc32c.h"
 #include "node/rows/digest.h"
+#include "node/rows/key_prefix.h"
 
 enum { HAS_VALUE = 1, IS_APART = 2, EXPIRES = 4, KINDS = 8 };
 enum { HEADER = 6, VARINT_MAX = 10, OFFSET_SIZE = 2 };
@@ -80,17 +81,6 @@ static inline uint64_t get_varint(struct reader *reader) {
     return is_short ? reader_u8(reader) : get_long_varint(reader);
 }
 
-static size_t common_of(struct slice a, struct slice b, size_t most) {
-    if (b.size >= most && most > 0 && memcmp(a.data, b.data, most) == 0) {
-        return most;
-    }
-    size_t common = 0;
-    while (common < most && common < b.size && a.data[common] == b.data[common]) {
-        common++;
-    }
-    return common;
-}
-
 /* Done twice it is undone. */
 static uint64_t mix_hash(uint64_t hash, const struct packed_row *packed, uint64_t salt) {
     struct row_place place = place_decode(packed->key);
@@ -137,8 +127,9 @@ bool block_add(struct block_writer *block, const struct packed_row *packed, uint
     const struct row *row = &packed->row;
     size_t start = block->rows.size;
     size_t size_before = packed_size(block, block->common, block->n);
-    size_t common = block->n == 0 ? packed->key.size
-                                  : common_of(block_first(block), packed->key, block->common);
+    size_t common =
+        block->n == 0 ? packed->key.size
+                      : key_common(slice_make(block_first(block).data, block->common), packed->key);
     unsigned kind = !row->exists ? 0
                                  : HAS_VALUE | (row->large != 0 ? IS_APART : 0) |
                                        (row->expires_at_ms != 0 ? EXPIRES : 0);
@@ -283,7 +274,7 @@ bool block_row(const struct block *block, unsigned at, struct buffer *key,
 }
 
 unsigned block_find(const struct block *block, struct slice key, bool *is_equal) {
-    size_t common = common_of(block->common, key, block->common.size);
+    size_t common = key_common(block->common, key);
     *is_equal = false;
     if (common < block->common.size) {
         return common == key.size || key.data[common] < block->common.data[common] ? 0 : block->n;

@@ -10,8 +10,9 @@
 
 #include "base/mem.h"
 #include "node/rows/kept_row.h"
+#include "node/rows/key_prefix.h"
 
-enum { HEAD_SIZE = 8, INTERIOR = 5, LEAF = 13, LEAF_CELLS = 8, INTERIOR_CELLS = 12, DEPTH_MAX = 8 };
+enum { INTERIOR = 5, LEAF = 13, LEAF_CELLS = 8, INTERIOR_CELLS = 12, DEPTH_MAX = 8 };
 enum { SEEN_BITS = 3 }; /* what the kernel had this many seconds ago, as a power of two, it has */
 enum { GROUP = 32 };
 enum { HEAD_BYTES = 320 };            /* of a page: mostly with all of its block but the rows */
@@ -105,24 +106,6 @@ static bool walk(struct block_index *index, uint32_t number, uint64_t last, unsi
     return walk(index, get_u32(page + 8), last, depth + 1, tree);
 }
 
-static uint64_t head_of(struct slice key, size_t at) {
-    uint8_t bytes[HEAD_SIZE] = {0};
-    uint64_t head;
-    if (key.size > at) {
-        memcpy(bytes, key.data + at, key.size - at < HEAD_SIZE ? key.size - at : HEAD_SIZE);
-    }
-    memcpy(&head, bytes, sizeof head);
-    return __builtin_bswap64(head);
-}
-
-static size_t common_of(struct slice a, struct slice b) {
-    size_t common = 0;
-    while (common < a.size && common < b.size && a.data[common] == b.data[common]) {
-        common++;
-    }
-    return common;
-}
-
 /* From the first keys of its blocks, and one that none of its keys is behind. */
 static void fill_group(struct block_index *index, uint64_t at, struct slice firsts,
                        struct slice end) {
@@ -131,12 +114,12 @@ static void fill_group(struct block_index *index, uint64_t at, struct slice firs
     struct slice first = reader_bytes(&keys);
     group->key_at = index->keys.size;
     group->key_size = (uint32_t)first.size;
-    group->common = (uint32_t)common_of(first, end);
+    group->common = (uint32_t)key_common(first, end);
     buffer_append_slice(&index->keys, first);
-    index->heads[at] = head_of(first, index->common);
+    index->heads[at] = key_head(first, index->common);
     keys = reader_make(firsts);
     for (unsigned i = 0; !reader_done(&keys); i++) {
-        group->heads[i] = head_of(reader_bytes(&keys), group->common);
+        group->heads[i] = key_head(reader_bytes(&keys), group->common);
     }
 }
 
@@ -182,7 +165,7 @@ enum error_code block_index_open(struct block_index *index, const struct databas
     if (index->fd < 0) {
         return error_set_errno(error, errno, "open %s", file->path);
     }
-    index->common = common_of(first, last);
+    index->common = key_common(first, last);
     index->n_groups = (n_blocks + GROUP - 1) / GROUP;
     index->groups = mem_zalloc(index->n_groups, sizeof index->groups[0]);
     index->heads = mem_alloc(index->n_groups * sizeof index->heads[0]);
@@ -243,7 +226,7 @@ static struct block_range count_heads(const uint64_t *heads, uint64_t n, uint64_
 }
 
 const struct block_group *block_index_group(const struct block_index *index, struct slice key) {
-    struct block_range n = count_heads(index->heads, index->n_groups, head_of(key, index->common));
+    struct block_range n = count_heads(index->heads, index->n_groups, key_head(key, index->common));
     while (n.low < n.high) {
         uint64_t middle = n.low + (n.high - n.low) / 2;
         const struct block_group *group = &index->groups[middle];
@@ -263,7 +246,7 @@ struct block_range block_index_find(const struct block_index *index,
                                     const struct block_group *group, struct slice key) {
     uint64_t before = (uint64_t)(group - index->groups) * GROUP;
     uint64_t n_blocks = index->n - before < GROUP ? index->n - before : GROUP;
-    struct block_range n = count_heads(group->heads, n_blocks, head_of(key, group->common));
+    struct block_range n = count_heads(group->heads, n_blocks, key_head(key, group->common));
     return (struct block_range){.low = before + (n.low > 0 ? n.low : 1),
                                 .high = before + (n.high > 0 ? n.high : 1)};
 }

@@ -2,14 +2,13 @@
  * cache of the processor has: filter, index, the head of a block and the row. One after the other
  * they take ten times as long as side by side. So each step is begun for all rows, before the first
  * of them takes the next. */
-#include <time.h>
-
 #include "node/rows/digest.h"
+#include "node/rows/files.h"
 #include "node/rows/rows_internal.h"
 
 enum { KEY_MOST = 1024 }; /* the room for longer ones would stay taken */
 
-enum { DISK_NS = 40000 }; /* no disk is faster, and no memory slower */
+enum { DISK_US = 40 }; /* no disk is faster, and no memory slower */
 
 struct wanted {
     struct row_place place;
@@ -69,12 +68,6 @@ static void begin_row(struct wanted *wanted, bool may_wait) {
     }
 }
 
-static int64_t now_ns(void) {
-    struct timespec now;
-    (void)clock_gettime(CLOCK_MONOTONIC, &now);
-    return now.tv_sec * INT64_C(1000000000) + now.tv_nsec;
-}
-
 /* A disk too reads several pages in the time of one. But to ask for a page costs more than to look
  * at one that is there: so that is done only while rows are waited for. */
 static void begin_rows(struct rows *rows, struct wanted *wanted, unsigned n) {
@@ -85,11 +78,11 @@ static void begin_rows(struct rows *rows, struct wanted *wanted, unsigned n) {
             block_index_read_ahead(&wanted[i].files[wanted[i].at]->index, wanted[i].number, 1);
         }
     }
-    int64_t began_ns = are_several ? now_ns() : 0;
+    uint64_t began_us = are_several ? files_now_us() : 0;
     for (unsigned i = 0; i < n; i++) {
         begin_row(&wanted[i], may_wait);
     }
-    rows->has_waited = are_several ? now_ns() - began_ns > DISK_NS : rows->has_waited;
+    rows->has_waited = are_several ? files_now_us() - began_us > DISK_US : rows->has_waited;
 }
 
 /* False where the row alone does not tell: it is not there, has no value beside it, or is

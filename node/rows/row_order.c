@@ -4,8 +4,9 @@
 
 #include "base/assert.h"
 #include "base/mem.h"
+#include "node/rows/key_prefix.h"
 
-enum { RUN_ROWS = ROW_RUN_MAX, HEAD_SIZE = 8, RUNS_MIN = 16, RUN_START = 32 };
+enum { RUN_ROWS = ROW_RUN_MAX, RUNS_MIN = 16, RUN_START = 32 };
 
 /* Never empty. */
 struct row_run {
@@ -33,27 +34,6 @@ static int compare(struct row_place place, const struct kept_row *row) {
 
 /* --- heads ------------------------------------------------------------------------------------ */
 
-/* A key that ends early counts as if zeros followed: the same head says nothing. */
-static uint64_t head_of(struct slice key, size_t at) {
-    uint8_t bytes[HEAD_SIZE] = {0};
-    size_t left = key.size > at ? key.size - at : 0;
-    if (left > 0) {
-        memcpy(bytes, key.data + at, left < HEAD_SIZE ? left : HEAD_SIZE);
-    }
-    uint64_t head;
-    memcpy(&head, bytes, sizeof head);
-    return __builtin_bswap64(head);
-}
-
-static size_t common_of(struct slice a, struct slice b) {
-    size_t most = a.size < b.size ? a.size : b.size;
-    size_t common = 0;
-    while (common < most && a.data[common] == b.data[common]) {
-        common++;
-    }
-    return common;
-}
-
 static bool is_same_epoch(const struct kept_row *row, uint64_t project, uint64_t epoch) {
     return row->project == project && row->epoch == epoch;
 }
@@ -63,7 +43,7 @@ static void update_heads(struct row_run *run) {
     const struct kept_row *first = run->rows[0];
     const struct kept_row *last = run->rows[run->count - 1];
     bool is_mixed = !is_same_epoch(first, last->project, last->epoch);
-    size_t common = is_mixed ? 0 : common_of(kept_row_key(first), kept_row_key(last));
+    size_t common = is_mixed ? 0 : key_common(kept_row_key(first), kept_row_key(last));
     run->project = first->project;
     run->epoch = first->epoch;
     memcpy(run->start, first->data, common < RUN_START ? common : RUN_START);
@@ -73,7 +53,7 @@ static void update_heads(struct row_run *run) {
     run->is_mixed = is_mixed;
     run->common = common;
     for (unsigned i = 0; i < run->count; i++) {
-        run->heads[i] = is_mixed ? 0 : head_of(kept_row_key(run->rows[i]), common);
+        run->heads[i] = is_mixed ? 0 : key_head(kept_row_key(run->rows[i]), common);
     }
 }
 
@@ -83,7 +63,7 @@ static void set_start(uint64_t start[ROW_RUN_START], struct row_place place) {
     start[0] = place.project;
     start[1] = place.epoch;
     for (unsigned i = 2; i < ROW_RUN_START; i++) {
-        start[i] = head_of(place.key, (size_t)(i - 2) * HEAD_SIZE);
+        start[i] = key_head(place.key, (size_t)(i - 2) * KEY_HEAD_SIZE);
     }
 }
 
@@ -129,7 +109,7 @@ static unsigned find_in_run(const struct row_run *run, struct row_place place) {
     if (!run->is_mixed && !shares_common(run, place)) {
         return compare(place, run->rows[0]) < 0 ? 0 : run->count;
     }
-    uint64_t head = run->is_mixed ? 0 : head_of(place.key, run->common);
+    uint64_t head = run->is_mixed ? 0 : key_head(place.key, run->common);
     unsigned low = 0;
     unsigned high = run->count;
     while (low < high) {
@@ -241,7 +221,7 @@ void row_order_add(struct row_order *order, struct kept_row *row) {
     memmove(&run->rows[at + 1], &run->rows[at], (run->count - at) * sizeof(run->rows[0]));
     memmove(&run->heads[at + 1], &run->heads[at], (run->count - at) * sizeof(run->heads[0]));
     run->rows[at] = row;
-    run->heads[at] = run->is_mixed ? 0 : head_of(place.key, run->common);
+    run->heads[at] = run->is_mixed ? 0 : key_head(place.key, run->common);
     run->count++;
     row->in.run = run;
     if (at == 0 || at + 1 == run->count) {

@@ -3,7 +3,6 @@
 #include <fcntl.h>
 #include <string.h>
 #include <sys/stat.h>
-#include <time.h>
 #include <unistd.h>
 
 #include "base/assert.h"
@@ -60,17 +59,11 @@ static sqlite3_file *file_of(const struct database *file) {
     return opened;
 }
 
-static uint64_t now_us(void) {
-    struct timespec now;
-    (void)clock_gettime(CLOCK_MONOTONIC, &now);
-    return (uint64_t)now.tv_sec * 1000000 + (uint64_t)now.tv_nsec / 1000;
-}
-
 /* Not a sync, which would have the file system's journal written too. What fails here shows when
  * the file is synced. */
 void sealed_write_back(const struct database *file, bool gives_way) {
     enum { REST_MOST_US = 100000 };
-    uint64_t began_us = now_us();
+    uint64_t began_us = files_now_us();
     int fd = open(file->path, O_RDONLY | O_CLOEXEC);
     struct stat info;
     if (fd >= 0 && fstat(fd, &info) == 0 && info.st_size > 0) {
@@ -80,7 +73,7 @@ void sealed_write_back(const struct database *file, bool gives_way) {
     if (fd >= 0) {
         (void)close(fd);
     }
-    uint64_t spent_us = now_us() - began_us;
+    uint64_t spent_us = files_now_us() - began_us;
     if (gives_way) {
         (void)usleep((useconds_t)(spent_us < REST_MOST_US ? spent_us : REST_MOST_US));
     }
