@@ -16,7 +16,7 @@
  *
  * A row's hash covers key, value and expiry (digest_row()). It is stored mixed with project, epoch,
  * version and the file's salt, and so vouches for these too: a row can be found by its tag and
- * trusted, without a look at the rest of the page, which would take five times as long.
+ * trusted, without a look at the rest of the page, which its checksum would need.
  *
  * Pure. */
 #pragma once

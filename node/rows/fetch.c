@@ -1,7 +1,7 @@
 /* Several rows at once. The way to a row of a file leads through four places in memory that no
  * cache of the processor has: filter, index, the head of a block and the row. One after the other
- * they take ten times as long as side by side. So each step is begun for all rows, before the first
- * of them takes the next. */
+ * each waits for the memory; side by side these waits overlap. So each step is begun for all rows,
+ * before the first of them takes the next. */
 #include "node/rows/digest.h"
 #include "node/rows/files.h"
 #include "node/rows/rows_internal.h"

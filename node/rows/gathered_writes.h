@@ -1,6 +1,6 @@
 /* SQLite writes page by page. For a file that is written once and in order, this VFS gathers the
- * pages that follow each other: the kernel takes them for a third of the processor time, and keeps
- * them in larger pieces, which are faster to map and to read.
+ * pages that follow each other: the kernel takes them with fewer calls, and keeps them in larger
+ * pieces, which are faster to map and to read.
  *
  * An error of a write shows with a later one, or with the sync. Close without that loses pages. */
 #pragma once

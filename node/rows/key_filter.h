@@ -1,6 +1,6 @@
 /* A Bloom filter of keys (Bloom, 1970) with all bits of a key in one word, so that a question waits
  * for the memory once (Putze, Sanders, Singler 2007). It never denies a key that it was made of,
- * and takes few others for one: 2 % with 10 bits for each, 0.5 % with 16. */
+ * and takes few others for one, by calculation 2 % with 10 bits for each, 0.5 % with 16. */
 #pragma once
 
 #include <stddef.h>
