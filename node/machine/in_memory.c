@@ -118,14 +118,12 @@ static bool once_changes_memory_only(const struct machine *machine, const struct
     uint64_t sequence = bytes_get_u64(command_next_arg(&args).data);
     uint64_t low = bytes_get_u64(command_next_arg(&args).data);
     struct command nested;
-    if (session == NULL || low > sequence) {
-        return session == NULL;
-    }
-    const struct once_result *kept = once_find_result(session, sequence);
-    if (kept != NULL && once_is_large(kept)) {
+    const struct once_result *kept = session != NULL ? once_find_result(session, sequence) : NULL;
+    if (low > sequence || (kept != NULL && once_is_large(kept))) {
         return false;
     }
-    /* What it answers is kept: in memory while it is no value of a key. */
+    /* What it answers is kept: in memory while it is no value of a key. Its row is fetched before
+     * the session is looked at (ahead.c), so a write that will be refused needs it as well. */
     return command_decode_nested(command, command_next_arg(&args), &nested, NULL) == ERROR_NONE &&
            !command_answers_value(&nested) && command_changes_memory_only(machine, &nested);
 }

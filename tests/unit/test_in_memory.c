@@ -1,4 +1,7 @@
 /* What the state machine says it does in memory alone must not look at files. */
+#include <errno.h>
+#include <sys/uio.h>
+
 #include "base/prng.h"
 #include "node/machine/machine_internal.h"
 #include "node/rows/row_cache.h"
@@ -195,6 +198,43 @@ TEST_WITH(new_keys_need_no_look_at_files, setup, teardown) {
     }
     assert_int_equal(machine_state(f.machine).keys, OLD + NEW);
     fixture_recount(&f);
+}
+
+static bool is_disk_cold;
+
+/* In the place of the C library's: the kernel has no page of a cold disk for who does not wait. */
+ssize_t preadv2(int fd, const struct iovec *parts, int n, off_t at, int flags) {
+    if (is_disk_cold && (flags & RWF_NOWAIT) != 0) {
+        errno = EAGAIN;
+        return -1;
+    }
+    return preadv(fd, parts, n, at);
+}
+
+static bool needs_memory_only(unsigned session, uint64_t sequence, uint64_t low, const char *name) {
+    struct slice key = slice_of(name);
+    struct command delete = {.kind = COMMAND_DELETE, .project = slice_of("p")};
+    begin();
+    add_once(&f.batch, session, sequence, low, &delete, &key, 1);
+    return machine_changes_memory_only(f.machine, buffer_slice(&f.batch));
+}
+
+/* Rows are fetched before anybody knows that their commands will be refused. */
+TEST_WITH(a_numbered_write_that_is_refused_needs_its_row, setup, teardown) {
+    enum { GONE = SESSION + 1 };
+    f.options.rows_bytes = MIB;
+    open_session(SESSION, TTL_MS);
+    set_sized(slice_of("cold"), 10);
+    fixture_reopen(&f);
+    is_disk_cold = true;
+    bool without_session = needs_memory_only(GONE, 1, 0, "cold");
+    bool done_too_early = needs_memory_only(SESSION, 1, 2, "cold");
+    bool beyond_the_window = needs_memory_only(SESSION, 2 * LIMIT_ONCE_WINDOW, 0, "cold");
+    is_disk_cold = false;
+    assert_false(without_session);
+    assert_false(done_too_early);
+    assert_false(beyond_the_window);
+    assert_true(needs_memory_only(GONE, 1, 0, "cold"));
 }
 
 /* Who may not wait for the disk may not copy megabytes either. */
