@@ -3,7 +3,8 @@
 #
 #   ansible-playbook -i inventory/prod add-node.yml -e node=kv4.example.org
 #
-# Every node learns of the new one without a restart. It copies all data before it gets a vote.
+# Every node learns of the new one without a restart. It copies all data before it gets a vote; with
+# invoke_kv_replicas shards move to it by themselves, also after the run has ended.
 - name: Reach the hosts
   hosts: invoke_kv
   become: true
@@ -66,9 +67,13 @@
         running: >-
           {{ ansible_play_hosts_all | map('extract', hostvars) | selectattr('invoke_kv_is_running') | rejectattr('invoke_kv_is_blank')
           | map(attribute='inventory_hostname') | list }}
-        voters: >-
-          {{ ([0] + running | map('extract', hostvars) | map(attribute='invoke_kv_status.stdout') | map('from_json')
-          | map(attribute='shards') | sum(start=[]) | map(attribute='voters', default=0) | list) | max }}
+        told: "{{ running | map('extract', hostvars) | map(attribute='invoke_kv_status.stdout') | map('from_json') | list }}"
+        of_a_shard: "{{ ([0] + told | map(attribute='shards') | sum(start=[]) | map(attribute='voters', default=0) | list) | max }}"
+        # With replicas no shard has all nodes for voters: then those count that the nodes know, but for the new one.
+        known: >-
+          {{ told | map(attribute='nodes') | sum(start=[]) | selectattr('role', 'equalto', 'voter') | map(attribute='id')
+          | unique | reject('equalto', hostvars[node].invoke_kv_node_id | int) | list | length }}
+        voters: "{{ known if invoke_kv_replicas | default(0) | int > 0 else of_a_shard }}"
 
     - name: Sort the hosts
       ansible.builtin.add_host:
@@ -132,7 +137,7 @@
         invoke_kv_member_command: [cluster, add, "{{ hostvars[node].invoke_kv_node_id | string }}"]
       run_once: true # noqa run-once
 
-    - name: Wait until it has all data and votes
+    - name: Wait until the cluster is well with it
       ansible.builtin.import_role:
         name: invoke_kv
         tasks_from: wait_healthy.yml

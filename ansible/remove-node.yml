@@ -5,6 +5,7 @@
 #
 # It is refused while any node is not well, and when fewer than three that vote would be
 # left, unless -e fewer_than_three=true. The host's data stays, set aside in /var/lib/invoke-kv.removed-TIME.
+# With invoke_kv_replicas its shards move to others first, for which invoke_kv_drain_s are allowed.
 #
 # A host that is dead is not asked anything with -e dead=true. The cluster itself refuses then unless all
 # others are connected, so the wrong name does no harm.
@@ -70,13 +71,26 @@
   become: true
   gather_facts: false
   any_errors_fatal: true
+  vars:
+    invoke_kv_is_placed: "{{ invoke_kv_replicas | default(0) | int > 0 }}"
+    invoke_kv_within: "{{ ['--within', invoke_kv_drain_s ~ 's'] if invoke_kv_is_placed else [] }}"
   tasks:
+    # Those of a dead one are copied from other nodes while it is removed; a reader's go with it.
+    - name: Move its shards to the others
+      ansible.builtin.import_role:
+        name: invoke_kv
+        tasks_from: member_command.yml
+      vars:
+        invoke_kv_member_command: "{{ ['cluster', 'drain', hostvars[node].invoke_kv_node_id | string] + invoke_kv_within }}"
+      run_once: true # noqa run-once
+      when: invoke_kv_is_placed and not dead | default(false) | bool and hostvars[node].invoke_kv_role | default('voter') == 'voter'
+
     - name: Remove it
       ansible.builtin.import_role:
         name: invoke_kv
         tasks_from: member_command.yml
       vars:
-        invoke_kv_member_command: [cluster, remove, "{{ hostvars[node].invoke_kv_node_id | string }}"]
+        invoke_kv_member_command: "{{ ['cluster', 'remove', hostvars[node].invoke_kv_node_id | string] + invoke_kv_within }}"
       run_once: true # noqa run-once
 
 - name: Stop the node

@@ -13,7 +13,8 @@
 #     ansible-playbook -i inventory/prod restore.yml -e confirm=CLUSTER -e moment=latest
 #
 #   when most nodes are lost for good: from the data of one that is left. Writes that only the lost
-#   ones had are gone, also acknowledged ones:
+#   ones had are gone, also acknowledged ones. It must have every shard, which with invoke_kv_replicas
+#   few have but readers:
 #
 #     ansible-playbook -i inventory/prod restore.yml -e confirm=CLUSTER -e survivor=kv1.example.org
 #
@@ -133,7 +134,7 @@
         tasks_from: set_aside.yml
       vars:
         invoke_kv_aside: replaced
-      when: inventory_hostname != survivor
+      when: inventory_hostname != survivor and (survivor == '' or invoke_kv_replicas | default(0) | int == 0)
 
 - name: Make the nodes of the new cluster from the backup
   hosts: invoke_kv
@@ -166,6 +167,15 @@
         name: invoke_kv
         tasks_from: recover_node.yml
       when: inventory_hostname == survivor
+
+    # Only now: a survivor that lacks shards is refused, and the others may have the last copies of those.
+    - name: Set the data of the others aside
+      ansible.builtin.include_role:
+        name: invoke_kv
+        tasks_from: set_aside.yml
+      vars:
+        invoke_kv_aside: replaced
+      when: survivor not in ['', inventory_hostname] and invoke_kv_replicas | default(0) | int > 0
 
 - name: Start all nodes
   hosts: invoke_kv

@@ -4,7 +4,7 @@
 #   ansible-playbook -i inventory/prod upgrade.yml
 #   ansible-playbook -i inventory/prod upgrade.yml -e invoke_kv_version=0.1.20261222001445-1+deb12
 #
-# A node is touched only while all others that vote have caught up in every shard, and the next one only when it has.
+# A node is touched only while all others that vote have caught up in their shards, and the next one only when it has.
 # Readers are not waited for. The first node that does not come back well gets its old package back, and the
 # run stops there. Nodes that do not run, such as after somebody's own attempt, are repaired first.
 - name: Find out what is to be done

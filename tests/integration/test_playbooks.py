@@ -34,6 +34,11 @@ PLAY = """
       vars:
         invoke_kv_backup_at: "{{ item.value }}"
         template: "{{ roles }}/invoke_kv/templates/backup.conf.j2"
+    - ansible.builtin.copy:
+        content: "{{ lookup('ansible.builtin.template', template) }}"
+        dest: "{{ inventory_dir }}/invoke-kvd.conf"
+      vars:
+        template: "{{ roles }}/invoke_kv/templates/invoke-kvd.conf.j2"
 """
 
 
@@ -96,9 +101,15 @@ class PlaybooksTest(unittest.TestCase):
             [f"at = {time}" for time in ("22:30", "22:30", "03:00", "03:00", "00:15", "09:05")],
         )
         self.assertIn("\nscratch = /srv/room\n", self._read("a.conf"))
+        self.assertNotRegex(self._read("invoke-kvd.conf"), "replicas|zone")  # old releases refuse
         status, output = self._play("invoke_kv_backup_at: 1800")
         self.assertNotEqual(status, 0)
         self.assertIn("invoke_kv_backup_at: 1800 is no time of the day", output)
+
+    def test_placement(self):
+        status, output = self._play("invoke_kv_replicas: 3", "invoke_kv_zone: 7")
+        self.assertEqual(status, 0, output)
+        self.assertIn("\nshards = 8\nreplicas = 3\nzone = 7\n", self._read("invoke-kvd.conf"))
 
     def test_targets_are_what_their_name_says(self):
         path = os.path.join(self.directory, "targets.json")

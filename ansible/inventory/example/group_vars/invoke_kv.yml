@@ -4,6 +4,9 @@ ansible_user: root
 # Never changes once the cluster has started, nor does a host's invoke_kv_node_id.
 invoke_kv_cluster: prod
 
+# For more hosts than three: each shard on three of them, in different invoke_kv_zone where hosts have one.
+# invoke_kv_replicas: 3
+
 # What scripts/package built last. For packages of an apt repository: [], see invoke_kv_repository.
 invoke_kv_package_files: ["{{ (playbook_dir ~ '/../build-package/newest.deb') | realpath }}"]
 

@@ -20,6 +20,8 @@ invoke_kv_level_after: ""
 
 # --- the node
 invoke_kv_shards: 8
+invoke_kv_replicas: 0
+invoke_kv_zone: ""
 invoke_kv_settings: {}
 invoke_kv_unit_settings: {}
 invoke_kv_first_project: app
@@ -62,6 +64,7 @@ invoke_kv_backup_scratch: ""
 
 # --- patience
 invoke_kv_wait_s: 180
+invoke_kv_drain_s: 21600
 
 # --- monitoring
 invoke_kv_prometheus_targets_file: ""

@@ -75,6 +75,16 @@ argument_specs:
         description: Number of shards. Never changes once the cluster has started.
         type: int
         default: 8
+      invoke_kv_replicas:
+        description:
+          - Nodes that vote in each shard, 3 to 9, the same for all hosts. With 0 every node has every shard.
+          - More than 16 nodes that are no readers need it. Releases from before placement refuse any other than 0.
+        type: int
+        default: 0
+      invoke_kv_zone:
+        description: Of a host, what may fail together with it, such as a rack. A shard's replicas are put into several.
+        type: str
+        default: ""
       invoke_kv_settings:
         description: More keys of invoke-kvd.conf(5).
         type: dict
@@ -219,6 +229,10 @@ argument_specs:
         description: Seconds to wait for a cluster to be well.
         type: int
         default: 180
+      invoke_kv_drain_s:
+        description: With invoke_kv_replicas, seconds to wait for the shards of a node that is removed to move to others.
+        type: int
+        default: 21600
       invoke_kv_prometheus_targets_file:
         description:
           - File on the controller to which the targets for Prometheus (file_sd) are written, as JSON when its name ends in

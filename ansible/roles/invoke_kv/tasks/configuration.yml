@@ -1,5 +1,5 @@
-# A running node takes new `node` lines when it is told to read its files again, and `join` is for a start without
-# data; whatever else changed needs a restart.
+# A running node takes new `node` lines and the keys of placement when it is told to read its files again, and `join`
+# is for a start without data; whatever else changed needs a restart.
 - name: Put the configuration in place
   invoke_kv_files:
     files:
@@ -13,7 +13,7 @@
           runuser -u invoke-kv -- invoke-kvd --check-config --config {{ checked }};
           status=$?; rm -f {{ checked }}; exit $status'
         mark: "{{ invoke_kv_restart_mark }}"
-        unmarked: "(node|join) = "
+        unmarked: "(node|join|replicas|zone|repair_after|move_rate) = "
       - path: /etc/systemd/system/invoke-kv.service.d
         mode: "0755"
       - path: /etc/systemd/system/invoke-kv.service.d/ansible.conf

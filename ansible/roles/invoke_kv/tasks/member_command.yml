@@ -11,4 +11,5 @@
   when: not ansible_check_mode
   vars:
     # An earlier run that was cut off had removed the node, and some of the others have forgotten it.
-    is_gone: "{{ 'remove' in invoke_kv_member_command and 's configuration: write its' in invoke_kv_command.stderr | default('') }}"
+    is_gone: >-
+      {{ invoke_kv_member_command[1] in ['drain', 'remove'] and 's configuration: write its' in invoke_kv_command.stderr | default('') }}

@@ -18,7 +18,7 @@
     has_time: "{{ invoke_kv_backup_target | length == 0 or invoke_kv_backup_time is match('([01]?[0-9]|2[0-3]):[0-5][0-9](:00)?$') }}"
     twice: >-
       {{ invoke_kv_settings.keys() | intersect(['cluster', 'node_id', 'data_dir', 'node', 'join', 'role', 'shards',
-      'http_listen', 'auth', 'tls', 'peer_tls']) }}
+      'replicas', 'zone', 'http_listen', 'auth', 'tls', 'peer_tls']) }}
 
 - name: An even number of nodes survives no more than one less
   ansible.builtin.debug:
@@ -26,6 +26,6 @@
       {% set n = voters | length %}{{ n }} nodes that vote survive the loss of {{ n // 2 - 1 }}, no more than {{ n - 1 }}
       do, since a majority must be left: {{ n - 1 }} or {{ n + 1 }} are better.
   run_once: true
-  when: voters | length is divisibleby 2
+  when: voters | length is divisibleby 2 and not 0 < invoke_kv_replicas | int < voters | length
   vars:
     voters: "{{ invoke_kv_members | rejectattr('role', 'equalto', 'reader') | list }}"

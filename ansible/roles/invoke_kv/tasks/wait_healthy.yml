@@ -1,5 +1,5 @@
-# Goes on once every node but readers is a caught-up voter of every shard, by its own word and by that of all others:
-# then one more can be stopped.
+# Goes on once every shard has all its voters, caught up by their own word and by that of all others: then one more
+# can be stopped. A shard that moves is not waited for.
 - name: Wait until the cluster is well
   ansible.builtin.command:
     argv: "{{ invoke_kv_cli + ['cluster', 'status', '--wait-healthy', '--within', invoke_kv_wait_s ~ 's'] }}"
