@@ -4,6 +4,9 @@
 #     kubectl apply --filename packaging/container/kubernetes.yaml
 #
 # Applications connect to kv:7101. Traffic is not encrypted here; docs/security.md has TLS.
+#
+# Every node has every shard. For more pods that share the data: raise `replicas` of the StatefulSet, name all pods in
+# INVOKE_KVD_NODE, and see INVOKE_KVD_REPLICAS below.
 apiVersion: v1
 kind: Service
 metadata:
@@ -85,6 +88,13 @@ spec:
                 1 kv-0.kv-nodes:7101 kv-0.kv-nodes:7201,
                 2 kv-1.kv-nodes:7101 kv-1.kv-nodes:7201,
                 3 kv-2.kv-nodes:7101 kv-2.kv-nodes:7201
+            # Each shard on three of the nodes, however many pods there are:
+            # - {name: INVOKE_KVD_REPLICAS, value: "3"}
+            # ... in different zones. Pods need this label of their host, from Kubernetes or an admission webhook,
+            # and topologySpreadConstraints with the same key to be spread over the zones:
+            # - name: INVOKE_KVD_ZONE
+            #   valueFrom:
+            #     fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}
             - {name: INVOKE_KVD_INSECURE_LISTEN, value: "yes"}
             - {name: INVOKE_KVD_AUTH, value: required}
             - {name: INVOKE_KVD_ADMIN_TOKEN_FILE, value: /etc/invoke-kv/secrets/admin}
