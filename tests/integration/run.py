@@ -87,6 +87,11 @@ def default_jobs():
     return min(8, cores if Options.sanitizer() else cores * 2)
 
 
+def more_jobs(options, jobs):
+    """Beside those, while the processors are idle."""
+    return 0 if options.jobs or Options.sanitizer() else jobs // 2
+
+
 def parse_arguments():
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("words", nargs="*", help="run only tests whose name contains one of these")
@@ -99,12 +104,12 @@ def parse_arguments():
     parser.add_argument("--keep", action="store_true", help="keep data and logs of the clusters")
     parser.add_argument("--directory", help="where clusters live (default: the temporary directory)")
     parser.add_argument("--counts", help='file to write "PASSED FAILED" to')
-    parser.add_argument("--jobs", type=int, help="tests at a time (default: from the cores)")
+    parser.add_argument("--jobs", type=int, help="tests at a time (default: by cores and load)")
     parser.add_argument("--list", action="store_true", help="only print the names")
     return parser.parse_args()
 
 
-def tell_end(runner, jobs):
+def tell_end(runner):
     """The last lines: whatever shows only the end of the output shows what failed."""
     passed = sum(outcome.passed for outcome in runner.outcomes)
     failed = sum(outcome.failed for outcome in runner.outcomes)
@@ -126,7 +131,7 @@ def tell_end(runner, jobs):
         print("\ninterrupted")
     print(
         f"\n{passed} passed, {failed} failed, {skipped} skipped, {seconds:.0f} s, "
-        f"{cpu_s:.0f} s of CPU, {jobs} at a time"
+        f"{cpu_s:.0f} s of CPU, up to {runner.most_at_once} at a time"
     )
     return passed, failed
 
@@ -161,11 +166,11 @@ def main():
     Options.run_directory = tempfile.mkdtemp(prefix="ikv-run-")
     try:
         side_by_side, alone = in_order(tests)
-        runner.run(side_by_side, jobs)
+        runner.run(side_by_side, jobs, more_jobs(options, jobs))
         runner.run(alone, 1)
     finally:
         shutil.rmtree(Options.run_directory, ignore_errors=True)
-    passed, failed = tell_end(runner, jobs)
+    passed, failed = tell_end(runner)
     if options.counts:
         with open(options.counts, "w", encoding="ascii") as file:
             print(passed, failed, file=file)

@@ -11,6 +11,7 @@ import subprocess
 import tempfile
 import threading
 import time
+import types
 import unittest
 
 from harness.case import alone, big, long
@@ -23,6 +24,7 @@ from harness.server import REPORTS
 from harness.wait import TimedOut, wait_for
 from harness.once_per_run import once_per_run
 from harness.parallel import Runner
+from harness.processors import Processors
 from harness.result import Result
 from run import in_order, tell_end
 
@@ -288,7 +290,7 @@ class RunnerTest(unittest.TestCase):
                 timer.start()
             for part, at_a_time in zip(in_order(tests), (jobs, 1)):
                 self.runner.run(part, at_a_time)
-            tell_end(self.runner, jobs)
+            tell_end(self.runner)
         return {o.name.rsplit("test_", 1)[1]: o for o in self.runner.outcomes}, printed.getvalue()
 
     def noted(self, name):
@@ -300,6 +302,26 @@ class RunnerTest(unittest.TestCase):
         self.assertEqual({o.passed for o in outcomes.values()}, {1}, printed)
         for name in ("one", "two"):
             self.assertIn(f"{name} begins\n{name} ends\n", printed)
+
+    def test_more_run_only_while_the_processors_are_idle(self):
+        for is_idle, names, most in (
+            (True, ("meet_one", "meet_two", "2_short"), 2),
+            (False, ("2_short", "a_long_one"), 1),
+        ):
+            processors = types.SimpleNamespace(were_idle=lambda is_idle=is_idle: is_idle)
+            runner = Runner(len(names), lambda _: 60, processors)
+            with contextlib.redirect_stdout(io.StringIO()):
+                runner.run([self.Sample(f"test_{name}") for name in names], 1, more=1)
+            self.assertEqual(sum(outcome.passed for outcome in runner.outcomes), len(names))
+            self.assertEqual(runner.most_at_once, most)
+
+    def test_idle_time_is_told_once(self):
+        now = types.SimpleNamespace(s=0, idle_s=0)
+        processors = Processors(lambda: now.s, lambda: now.idle_s)
+        told = []
+        for now.s, now.idle_s in ((0.1, 0.2), (1, 0.9), (1, 0.9), (2, 1.1), (3, 2)):
+            told.append(processors.were_idle())
+        self.assertEqual(told, [False, True, False, False, True])
 
     def test_failures_are_named_at_the_end(self):
         names = ["fails", "fails_in_two_places", "skipped", "crashes", "exits", "2_short"]

@@ -12,6 +12,7 @@ import sys
 import tempfile
 import time
 
+from harness.processors import Processors
 from harness.result import Result, name_of
 
 PR_SET_PDEATHSIG = 1
@@ -63,28 +64,33 @@ class Runner:
     """run() returns when all its tests have ended. Their outcomes are in `outcomes`, in the order in
     which they ended."""
 
-    def __init__(self, n_tests, limit_s):
+    def __init__(self, n_tests, limit_s, processors=None):
         self.n_tests = n_tests  # in all calls of run()
         self.limit_s = limit_s  # function of a test: seconds that it may take
+        self.processors = processors or Processors()
         self.outcomes = []
         self.interrupted = False
         self.running = []
         self.n_started = 0
+        self.most_at_once = 0
         self.started = time.monotonic()
 
     def interrupt(self):
         """Ends the running tests, which clean up, and starts no more. Fit for a signal handler."""
         self.interrupted = True
 
-    def run(self, tests, jobs):
-        """`jobs` at a time, begun in the order given."""
+    def run(self, tests, jobs, more=0):
+        """`jobs` at a time, and up to `more` beside them that begin while the processors are idle:
+        most tests wait for elections and timeouts. They are begun in the order given."""
         waiting = list(tests)
         with tempfile.TemporaryDirectory(prefix="ikv-run-") as folder:
             while waiting or self.running:
                 if self.interrupted:
                     waiting.clear()
+                if self.processors.were_idle() and waiting and len(self.running) < jobs + more:
+                    self._start(waiting.pop(0), folder, jobs + more)
                 while waiting and len(self.running) < jobs:
-                    self._start(waiting.pop(0), folder, jobs)
+                    self._start(waiting.pop(0), folder, jobs + more)
                 self._look_after()
                 time.sleep(POLL_S)
 
@@ -99,6 +105,7 @@ class Runner:
         if item.pid == 0:
             _be_the_test(item)
         self.running.append(item)
+        self.most_at_once = max(self.most_at_once, len(self.running))
 
     def _look_after(self):
         for item in list(self.running):
