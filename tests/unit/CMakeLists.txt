@@ -41,6 +41,8 @@ foreach(source ${UNIT_TESTS} base process)
     set_tests_properties(unit/${name} PROPERTIES LABELS one-thread)
   endif()
 endforeach()
+# These begin first, also where ctest remembers no earlier run, so that none runs alone at the end.
+set_tests_properties(unit/client_requests unit/machine_model unit/rows PROPERTIES COST 100)
 # For scripts/test --full.
 set_property(TEST unit/machine_replace APPEND PROPERTY LABELS long)
 
