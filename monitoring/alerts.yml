@@ -24,13 +24,25 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} does not answer"
           description: "One node of three may be down without harm; a second one would stop the cluster."
+      # With `replicas`: shards that a node does not hold, or that are still on their way to it. What it tells of
+      # them says nothing. Shard 0 is everywhere, and its standbys are whole copies.
+      - record: invokekv:no_copy
+        expr: |
+          max by (job, instance, shard) (
+            invokekv_raft_role{role="none"} == 1
+            or invokekv_raft_role{role="standby", shard!="0"} == 1 and on (job, instance) invokekv_replicas > 0)
+          * on (job, instance) group_left (cluster, node) max by (job, instance, cluster, node) (invokekv_build_info)
       # Readers have no vote to be missed.
       - record: invokekv:alive_voter
         expr: |
           invokekv:alive unless on (job, instance)
             max by (job, instance) (last_over_time(invokekv_raft_role{role="reader"}[7d])) == 1
+      # With `replicas` each shard has a majority of its own: while any node answers, the next alert tells.
       - alert: InvokeKvMajorityLost
-        expr: sum by (job, cluster) (invokekv:alive_voter) * 2 <= count by (job, cluster) (invokekv:alive_voter)
+        expr: |
+          sum by (job, cluster) (invokekv:alive_voter) * 2 <= count by (job, cluster) (invokekv:alive_voter)
+          unless max by (job, cluster) (
+            invokekv_replicas * on (job, instance) group_left (cluster) invokekv:up) > 0
         for: 15s
         labels: {severity: page}
         annotations:
@@ -41,7 +53,8 @@ groups:
           max by (job, cluster, shard) (
             invokekv_raft_role{role="leader"} * on (job, instance) group_left (cluster) invokekv:up) == 0
           unless max by (job, cluster, shard) (
-            invokekv_raft_leader * on (job, instance) group_left (cluster) invokekv:up) > 0
+            (invokekv_raft_leader unless on (job, instance, shard) invokekv:no_copy)
+              * on (job, instance) group_left (cluster) invokekv:up) > 0
         for: 30s
         labels: {severity: page}
         annotations:
@@ -88,17 +101,30 @@ groups:
           summary: "{{ $labels.instance }}: a replica differs from its leader"
           description: "Keep the data directories and see docs/runbook.md, 'replicas differ'."
       - alert: InvokeKvReplicaStale
-        expr: invokekv_replica_staleness_seconds > 30
+        expr: invokekv_replica_staleness_seconds > 30 unless on (job, instance, shard) invokekv:no_copy
         for: 1m
         labels: {severity: ticket}
         annotations:
           summary: "{{ $labels.instance }}: shard {{ $labels.shard }} is {{ $value }} s behind"
       - alert: InvokeKvFollowerBehind
-        expr: invokekv_raft_follower_lag_entries > 100000
+        expr: |
+          invokekv_raft_follower_lag_entries > 100000 unless on (job, instance, shard, node) (
+            invokekv_raft_follower_lag_entries * on (job, instance) group_left (cluster) invokekv:up
+              and on (job, cluster, shard, node) invokekv:no_copy)
         for: 10m
         labels: {severity: ticket}
         annotations:
           summary: "Node {{ $labels.node }} does not catch up with shard {{ $labels.shard }}"
+      # Longer than `repair_after` and a repair take. A node that is cut off misses all others, and is not ready.
+      - alert: InvokeKvShardsShort
+        expr: |
+          max by (job, cluster) (
+            (invokekv_shards_short and invokekv_replicas > 0 and invokekv_ready == 1)
+              * on (job, instance) group_left (cluster) invokekv:up) > 0
+        for: 30m
+        labels: {severity: ticket}
+        annotations:
+          summary: "{{ $value }} shards of {{ $labels.cluster }} stay short of copies: see `invoke-kv cluster plan`"
       - alert: InvokeKvApplyBehind
         expr: invokekv_raft_apply_lag_entries > 10000
         for: 5m
@@ -136,13 +162,14 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: "{{ $labels.instance }}: snapshots of shard {{ $labels.shard }} do not get through"
+      - record: invokekv:time_offset_seconds
+        expr: |
+          (invokekv_cluster_time_offset_seconds unless on (job, instance, shard) invokekv:no_copy)
+            * on (job, instance) group_left (cluster) invokekv:up
       - alert: InvokeKvWallClocksDiffer
         expr: |
-          max by (job, cluster, shard) (
-            invokekv_cluster_time_offset_seconds * on (job, instance) group_left (cluster) invokekv:up)
-          - min by (job, cluster, shard) (
-            invokekv_cluster_time_offset_seconds * on (job, instance) group_left (cluster) invokekv:up)
-          > 60
+          max by (job, cluster, shard) (invokekv:time_offset_seconds)
+          - min by (job, cluster, shard) (invokekv:time_offset_seconds) > 60
         for: 10m
         labels: {severity: ticket}
         annotations:

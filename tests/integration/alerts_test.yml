@@ -288,3 +288,138 @@ tests:
           - exp_labels: {severity: page, job: kv, cluster: shop}
             exp_annotations:
               summary: "Half of the nodes of shop or more are down: nothing is answered"
+
+  - name: placed, half of the nodes down, then all; one that lacks a shard remembers a leader of it
+    interval: 1m
+    input_series:
+      - series: 'invokekv_build_info{job="kv", instance="a", cluster="shop", node="1"}'
+        values: "1x5 stale"
+      - series: 'up{job="kv", instance="a"}'
+        values: "1x5 0x15"
+      - series: 'invokekv_build_info{job="kv", instance="b", cluster="shop", node="2"}'
+        values: "1 stale"
+      - series: 'up{job="kv", instance="b"}'
+        values: "1 0x20"
+      - series: 'invokekv_replicas{job="kv", instance="a"}'
+        values: "3x5 stale"
+      - series: 'invokekv_raft_role{job="kv", instance="a", shard="1", role="leader"}'
+        values: "0x5 stale"
+      - series: 'invokekv_raft_role{job="kv", instance="a", shard="1", role="none"}'
+        values: "1x5 stale"
+      - series: 'invokekv_raft_leader{job="kv", instance="a", shard="1"}'
+        values: "2x5 stale"
+    alert_rule_test:
+      - eval_time: 4m
+        alertname: InvokeKvMajorityLost
+      - eval_time: 4m
+        alertname: InvokeKvShardWithoutLeader
+        exp_alerts:
+          - exp_labels: {severity: page, job: kv, cluster: shop, shard: "1"}
+            exp_annotations:
+              summary: "Shard 1 of shop has no leader: its projects are not served"
+      - eval_time: 9m
+        alertname: InvokeKvMajorityLost
+        exp_alerts:
+          - exp_labels: {severity: page, job: kv, cluster: shop}
+            exp_annotations:
+              summary: "Half of the nodes of shop or more are down: nothing is answered"
+
+  - name: placed, node 2 lacks shard 1, gets shard 2, and is behind with its copy of shard 0
+    interval: 1m
+    input_series:
+      - series: 'invokekv_build_info{job="kv", instance="a", cluster="shop", node="1"}'
+        values: "1x20"
+      - series: 'up{job="kv", instance="a"}'
+        values: "1x20"
+      - series: 'invokekv_build_info{job="kv", instance="b", cluster="shop", node="2"}'
+        values: "1x20"
+      - series: 'up{job="kv", instance="b"}'
+        values: "1x20"
+      - series: 'invokekv_replicas{job="kv", instance="b"}'
+        values: "3x20"
+      - series: 'invokekv_raft_role{job="kv", instance="b", shard="0", role="standby"}'
+        values: "1x20"
+      - series: 'invokekv_raft_follower_lag_entries{job="kv", instance="a", shard="0", node="2"}'
+        values: "500000x20"
+      - series: 'invokekv_replica_staleness_seconds{job="kv", instance="b", shard="0"}'
+        values: "90x20"
+      - series: 'invokekv_raft_role{job="kv", instance="b", shard="1", role="none"}'
+        values: "1x20"
+      - series: 'invokekv_raft_follower_lag_entries{job="kv", instance="a", shard="1", node="2"}'
+        values: "500000x20"
+      - series: 'invokekv_raft_role{job="kv", instance="b", shard="2", role="standby"}'
+        values: "1x20"
+      - series: 'invokekv_raft_follower_lag_entries{job="kv", instance="a", shard="2", node="2"}'
+        values: "500000x20"
+      - series: 'invokekv_replica_staleness_seconds{job="kv", instance="b", shard="2"}'
+        values: "90x20"
+      - series: 'invokekv_cluster_time_offset_seconds{job="kv", instance="a", shard="0"}'
+        values: "0x20"
+      - series: 'invokekv_cluster_time_offset_seconds{job="kv", instance="b", shard="0"}'
+        values: "100x20"
+      - series: 'invokekv_cluster_time_offset_seconds{job="kv", instance="a", shard="1"}'
+        values: "0x20"
+      - series: 'invokekv_cluster_time_offset_seconds{job="kv", instance="b", shard="1"}'
+        values: "101x20"
+    alert_rule_test:
+      - eval_time: 15m
+        alertname: InvokeKvFollowerBehind
+        exp_alerts:
+          - exp_labels: {severity: ticket, job: kv, instance: a, shard: "0", node: "2"}
+            exp_annotations:
+              summary: "Node 2 does not catch up with shard 0"
+      - eval_time: 15m
+        alertname: InvokeKvReplicaStale
+        exp_alerts:
+          - exp_labels: {severity: ticket, job: kv, instance: b, shard: "0"}
+            exp_annotations:
+              summary: "b: shard 0 is 90 s behind"
+      - eval_time: 15m
+        alertname: InvokeKvWallClocksDiffer
+        exp_alerts:
+          - exp_labels: {severity: ticket, job: kv, cluster: shop, shard: "0"}
+            exp_annotations:
+              summary: "The wall clocks of shop's nodes differ by 100 s"
+
+  - name: shards that stay short, beside a node that is cut off and a cluster that is not placed
+    interval: 1m
+    input_series:
+      - series: 'invokekv_build_info{job="kv", instance="a", cluster="shop", node="1"}'
+        values: "1x40"
+      - series: 'up{job="kv", instance="a"}'
+        values: "1x40"
+      - series: 'invokekv_replicas{job="kv", instance="a"}'
+        values: "3x40"
+      - series: 'invokekv_ready{job="kv", instance="a"}'
+        values: "1x40"
+      - series: 'invokekv_shards_short{job="kv", instance="a"}'
+        values: "2x40"
+      - series: 'invokekv_build_info{job="kv", instance="b", cluster="shop", node="2"}'
+        values: "1x40"
+      - series: 'up{job="kv", instance="b"}'
+        values: "1x40"
+      - series: 'invokekv_replicas{job="kv", instance="b"}'
+        values: "3x40"
+      - series: 'invokekv_ready{job="kv", instance="b"}'
+        values: "0x40"
+      - series: 'invokekv_shards_short{job="kv", instance="b"}'
+        values: "8x40"
+      - series: 'invokekv_build_info{job="kv", instance="z", cluster="other", node="1"}'
+        values: "1x40"
+      - series: 'up{job="kv", instance="z"}'
+        values: "1x40"
+      - series: 'invokekv_replicas{job="kv", instance="z"}'
+        values: "0x40"
+      - series: 'invokekv_ready{job="kv", instance="z"}'
+        values: "1x40"
+      - series: 'invokekv_shards_short{job="kv", instance="z"}'
+        values: "8x40"
+    alert_rule_test:
+      - eval_time: 20m
+        alertname: InvokeKvShardsShort
+      - eval_time: 35m
+        alertname: InvokeKvShardsShort
+        exp_alerts:
+          - exp_labels: {severity: ticket, job: kv, cluster: shop}
+            exp_annotations:
+              summary: "2 shards of shop stay short of copies: see `invoke-kv cluster plan`"
