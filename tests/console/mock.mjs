@@ -134,15 +134,16 @@ export class Mock {
     hangs = false;
     server = createServer({ maxHeaderSize: 2 ** 20 }, (request, response) => void this.serve(request, response));
 
-    /** @param {{auth?: string, nodes?: number, shards?: number, trouble?: keyof typeof TROUBLES,
+    /** @param {{auth?: string, nodes?: number, shards?: number, replicas?: number, trouble?: keyof typeof TROUBLES,
      *           projects?: number, keys?: number, flat?: boolean, now_ms?: number}} options
      *        `flat`: most keys are in no folder; `now_ms`: the clock stands still there */
-    constructor({ auth = "off", nodes = 3, shards = 8, trouble = "none", projects = 40, keys = 2000, flat = false, now_ms } = {}) {
+    constructor({ auth = "off", nodes = 3, shards = 8, replicas = 0, trouble = "none", projects = 40, keys = 2000, flat = false, now_ms } = {}) {
         this.auth = auth;
         this.trouble = TROUBLES[trouble];
         this.now = () => now_ms ?? Date.now();
         this.n_nodes = nodes;
         this.n_shards = shards;
+        this.replicas = replicas;
         for (let at = 0; at < projects; at++) {
             this.projects.set(`project-${String(at).padStart(6, "0")}`, { quota: GIB, keys: new Map(), tokens: [] });
         }
@@ -214,6 +215,16 @@ export class Mock {
         return 2 * up.length <= this.n_nodes ? 0 : up.includes(first) ? first : up[shard % up.length];
     }
 
+    /** With `replicas`: the leader and the nodes behind it vote, and shard 1 is on its way to one more. */
+    placed(shard, replica) {
+        const distance = (replica.node - this.leaderOf(shard) + this.n_nodes) % this.n_nodes;
+        if (this.replicas === 0 || distance < this.replicas) {
+            return [replica];
+        }
+        const standby = { ...replica, role: "standby", votes: false };
+        return shard === 0 ? [{ ...standby, copy: true }] : shard === 1 && distance === this.replicas ? [{ ...standby, lag: 500_000 }] : [];
+    }
+
     cluster() {
         const now = this.now();
         const { down, full, problems } = this.trouble;
@@ -240,10 +251,10 @@ export class Mock {
         const { kind } = this.trouble;
         return {
             name: "prod", node: 1, time_ms: now, state: down.length > 1 ? "down" : problems.length > 0 ? "degraded" : "good", problems,
-            nodes: this.ids.map(node),
+            replicas: this.replicas || undefined, nodes: this.ids.map(node),
             shards: Array.from({ length: this.n_shards }, (_, id) => ({
                 id, leader: this.leaderOf(id), term: 7, keys: 1200 * id, used_bytes: 9e7 * id,
-                replicas: this.ids.map((one) => replica(id, one)),
+                replicas: this.ids.flatMap((one) => this.placed(id, replica(id, one))),
             })),
             events: [
                 ...down.map((id) => ({ at_ms: now - AGO_MS, node: 1, level: "warn", event: "node silent", text: `node=${id}` })),

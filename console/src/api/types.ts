@@ -41,6 +41,7 @@ export interface Certificate {
 export interface ClusterNode {
     id: number;
     role: "voter" | "reader";
+    zone?: string;
     address: string;
     url: string | null;
     up: boolean;
@@ -68,6 +69,8 @@ export interface Replica {
     node: number;
     role: "leader" | "follower" | "candidate" | "standby" | "reader" | "unknown";
     votes: boolean;
+    /** Of shard 0 in a placed cluster, and stays without a vote. */
+    copy?: boolean;
     lag: number | null;
 }
 
@@ -141,6 +144,8 @@ export interface Cluster {
     state: "good" | "degraded" | "down";
     problems: Problem[];
     nodes: ClusterNode[];
+    /** Nodes that vote in each shard; missing where every node has every shard. */
+    replicas?: number;
     shards: Shard[];
     events: ClusterEvent[];
     backups?: Backups;

@@ -1,7 +1,7 @@
 /** The cluster at a glance: first whether all is well, then what is wrong and its cure, then the figures. */
 import type { JSX } from "preact";
 
-import type { Cluster, Problem } from "../api/types";
+import type { Cluster, Problem, Shard } from "../api/types";
 import { clock, duration, plural } from "../format";
 import { type Loaded, useNow, useTitle } from "../ui/hooks";
 import { Failure, Icon, type Tone, Waiting } from "../ui/parts";
@@ -35,6 +35,11 @@ function Cure({ text }: { text: string }): JSX.Element {
     return <>{parts.map((part, at) => (at % 2 === 1 ? <code key={at}>{part}</code> : part))}</>;
 }
 
+function areMostVotersAmong(shard: Shard, nodes: number[]): boolean {
+    const voters = shard.replicas.filter((replica) => replica.votes);
+    return 2 * voters.filter((replica) => nodes.includes(replica.node)).length > voters.length;
+}
+
 function whoOf(cluster: Cluster): string {
     const lost = cluster.shards.filter((shard) => shard.leader === 0).length;
     if (lost > 0) {
@@ -42,9 +47,9 @@ function whoOf(cluster: Cluster): string {
             ? "Everybody"
             : `Projects in ${lost} of ${plural(cluster.shards.length, "shard")}; the others go on`;
     }
-    const full = cluster.nodes.filter((node) => isDiskFull(node.reasons)).length;
-    if (full > 0) {
-        return 2 * full > cluster.nodes.length
+    const full = cluster.nodes.filter((node) => isDiskFull(node.reasons)).map((node) => node.id);
+    if (full.length > 0) {
+        return cluster.shards.every((shard) => areMostVotersAmong(shard, full))
             ? "Everybody who writes; reading and deleting go on"
             : "Who writes to the shards that it leads; the others go on";
     }

@@ -3,6 +3,7 @@ import type { JSX } from "preact";
 import type { Certificate, Cluster, ClusterNode } from "../api/types";
 import { bytes, duration, latency, number, plural, rate } from "../format";
 import { Meter, type Tone } from "../ui/parts";
+import { isPlaced } from "./shards";
 
 const DAY_MS = 86_400_000;
 const CERTIFICATE_SOON_MS = 14 * DAY_MS;
@@ -29,6 +30,13 @@ function Certificates({ all, now_ms }: { all: Certificate[]; now_ms: number }): 
                 </p>
             );
         });
+}
+
+function shardsOf(node: ClusterNode, cluster: Cluster): string {
+    const held = cluster.shards.filter((shard) => shard.replicas.some((replica) => replica.node === node.id));
+    const leads = `leads ${node.leads?.length ?? 0}`;
+    const all = plural(cluster.shards.length, "shard");
+    return isPlaced(cluster) ? `holds ${held.length} of ${all}, ${leads}` : `${leads} of ${all}`;
 }
 
 /** What a silent node said last is history: only its name and state stay. */
@@ -60,7 +68,7 @@ function Figures({ node, cluster }: { node: ClusterNode; cluster: Cluster }): JS
                 />
             )}
             <p class="hint">
-                leads {node.leads?.length ?? 0} of {plural(cluster.shards.length, "shard")} ·{" "}
+                {shardsOf(node, cluster)} ·{" "}
                 <span class={has_many ? "soon" : ""}>
                     {has_many
                         ? `${number(node.connections)} of ${plural(node.connections_max ?? 0, "connection")}`
@@ -87,6 +95,7 @@ export function NodeCard(props: { node: ClusterNode; cluster: Cluster }): JSX.El
             </header>
             <p class="address">
                 {node.address}
+                {node.zone && <span> · zone {node.zone}</span>}
                 {node.version && <span> · {node.version}</span>}
             </p>
             {(node.reasons ?? []).length > 0 && (

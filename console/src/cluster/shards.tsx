@@ -10,23 +10,25 @@ const LAG_MAX = 10_000;
 /** What is on its way at any moment of a busy shard. */
 const LAG_USUAL = 100;
 
-function toneOf(replica: Replica | undefined): string {
-    if (replica === undefined) {
-        return "none";
-    }
+/** With `replicas` a node has only some shards, and those come to it slowly on purpose. */
+export function isPlaced(cluster: Cluster): boolean {
+    return (cluster.replicas ?? 0) > 0;
+}
+
+function isArriving(cluster: Cluster, replica: Replica): boolean {
+    return isPlaced(cluster) && replica.role === "standby" && replica.copy !== true;
+}
+
+function toneOf(cluster: Cluster, replica: Replica): string {
     if (replica.role === "leader") {
         return "leads";
     }
-    if (replica.role === "unknown" || replica.role === "candidate" || (replica.lag ?? 0) > LAG_MAX) {
-        return "behind";
-    }
-    return "follows";
+    const is_behind = (replica.lag ?? 0) > LAG_MAX && !isArriving(cluster, replica);
+    return replica.role === "unknown" || replica.role === "candidate" || is_behind ? "behind" : "follows";
 }
 
-function wordsOf(replica: Replica | undefined): string {
-    if (replica === undefined) {
-        return "–";
-    }
+function wordsOf(cluster: Cluster, replica: Replica): string {
+    const pace = replica.lag === null || replica.lag < LAG_USUAL ? "in step" : `${number(replica.lag)} behind`;
     switch (replica.role) {
         case "leader":
             return "leads";
@@ -35,18 +37,34 @@ function wordsOf(replica: Replica | undefined): string {
         case "unknown":
             return "silent";
         case "standby":
+            if (isPlaced(cluster)) {
+                return isArriving(cluster, replica) ? "moves here" : `copy, ${pace}`;
+            }
             return replica.lag === null ? "joins" : `joins, ${number(replica.lag)} behind`;
         case "reader":
         case "follower":
-            return replica.lag === null || replica.lag < LAG_USUAL ? "in step" : `${number(replica.lag)} behind`;
+            return pace;
     }
 }
 
-function isFine(shard: Shard): boolean {
-    return shard.leader !== 0 && shard.replicas.every((replica) => toneOf(replica) !== "behind");
+function isFine(cluster: Cluster, shard: Shard): boolean {
+    return shard.leader !== 0 && shard.replicas.every((replica) => toneOf(cluster, replica) !== "behind");
 }
 
-function Row({ shard, nodes }: { shard: Shard; nodes: number[] }): JSX.Element {
+function Cell({ cluster, shard, node }: { cluster: Cluster; shard: Shard; node: number }): JSX.Element {
+    const replica = shard.replicas.find((one) => one.node === node);
+    return (
+        <td>
+            {replica === undefined ? (
+                <span class="replica none">–</span>
+            ) : (
+                <span class={`replica ${toneOf(cluster, replica)}`}>{wordsOf(cluster, replica)}</span>
+            )}
+        </td>
+    );
+}
+
+function Row({ cluster, shard }: { cluster: Cluster; shard: Shard }): JSX.Element {
     return (
         <tr class={shard.leader === 0 ? "leaderless" : ""}>
             <th scope="row">
@@ -55,14 +73,9 @@ function Row({ shard, nodes }: { shard: Shard; nodes: number[] }): JSX.Element {
             </th>
             <td class="figure">{number(shard.keys)}</td>
             <td class="figure data">{bytes(shard.used_bytes)}</td>
-            {nodes.map((node) => {
-                const replica = shard.replicas.find((one) => one.node === node);
-                return (
-                    <td key={node}>
-                        <span class={`replica ${toneOf(replica)}`}>{wordsOf(replica)}</span>
-                    </td>
-                );
-            })}
+            {cluster.nodes.map(({ id }) => (
+                <Cell key={id} cluster={cluster} shard={shard} node={id} />
+            ))}
         </tr>
     );
 }
@@ -81,8 +94,8 @@ function summaryOf(shards: Shard[], n_wrong: number): string {
 export function Shards({ cluster }: { cluster: Cluster }): JSX.Element {
     const [all, setAll] = useState(false);
     const nodes = cluster.nodes.map((node) => node.id);
-    const wrong = cluster.shards.filter((shard) => !isFine(shard));
-    const ordered = [...wrong, ...cluster.shards.filter(isFine)];
+    const wrong = cluster.shards.filter((shard) => !isFine(cluster, shard));
+    const ordered = [...wrong, ...cluster.shards.filter((shard) => isFine(cluster, shard))];
     const shown = all || ordered.length <= SHOWN ? ordered : ordered.slice(0, Math.max(SHOWN, wrong.length));
     return (
         <section aria-labelledby="shards">
@@ -109,7 +122,7 @@ export function Shards({ cluster }: { cluster: Cluster }): JSX.Element {
                         </thead>
                         <tbody>
                             {shown.map((shard) => (
-                                <Row key={shard.id} shard={shard} nodes={nodes} />
+                                <Row key={shard.id} cluster={cluster} shard={shard} />
                             ))}
                         </tbody>
                     </table>
