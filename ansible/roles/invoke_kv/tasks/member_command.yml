@@ -4,8 +4,8 @@
     argv: "{{ invoke_kv_cli + invoke_kv_member_command }}"
   register: invoke_kv_command
   changed_when: invoke_kv_command.rc == 0
-  until: invoke_kv_command.rc == 0 or is_gone
-  failed_when: invoke_kv_command.rc != 0 and not is_gone
+  until: invoke_kv_command.rc == 0 or is_gone or cannot_drain
+  failed_when: invoke_kv_command.rc != 0 and not is_gone and not cannot_drain
   retries: 3
   delay: 5
   when: not ansible_check_mode
@@ -13,3 +13,7 @@
     # An earlier run that was cut off had removed the node, and some of the others have forgotten it.
     is_gone: >-
       {{ invoke_kv_member_command[1] in ['drain', 'remove'] and 's configuration: write its' in invoke_kv_command.stderr | default('') }}
+    # It is no member any more, shards are not placed yet, or they will have fewer replicas: `remove` decides.
+    cannot_drain: >-
+      {{ 'drain' in invoke_kv_member_command and
+      invoke_kv_command.stderr | default('') is search('or no member|every node has every shard|would be left for') }}
