@@ -115,7 +115,8 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: "Node {{ $labels.node }} does not catch up with shard {{ $labels.shard }}"
-      # Longer than `repair_after` and a repair take. A node that is cut off misses all others, and is not ready.
+      # Half an hour is more than `repair_after` and most repairs. A node that is cut off misses all others, and is
+      # not ready.
       - alert: InvokeKvShardsShort
         expr: |
           max by (job, cluster) (

@@ -219,13 +219,23 @@ static uint64_t lag_of(const struct status_shard *shard, uint64_t node) {
     return shard->last > match ? shard->last - match : 0;
 }
 
+/* Where shards are placed, most nodes are never to have this one. */
+static bool is_to_follow(const struct status *status, const struct status_shard *shard,
+                         uint64_t node) {
+    bool has_it = status->replicas == 0;
+    for (unsigned i = 0; i < shard->n_members; i++) {
+        has_it = has_it || shard->members[i].id == node;
+    }
+    return has_it && node != status->node_id;
+}
+
 static void write_follower_lag(const struct source *source, const struct row *row) {
     const struct status *status = source->status;
     for (unsigned i = 0; i < status->n_shards; i++) {
         const struct status_shard *shard = &status->shards[i];
         for (unsigned k = 0; k < status->n_nodes && shard->role == STATUS_LEADER; k++) {
             uint32_t id = status->nodes[k].id;
-            if (id != status->node_id) {
+            if (is_to_follow(status, shard, id)) {
                 buffer_printf(source->out, "%s{shard=\"%u\",node=\"%u\"} %" PRIu64 "\n", row->name,
                               i, id, lag_of(shard, id));
             }

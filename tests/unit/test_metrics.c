@@ -113,6 +113,9 @@ TEST_WITH(lag_is_told_by_the_leader_of_the_others, setup, teardown) {
     expect_none("follower_lag_entries{shard=\"0\",node=\"2\"");
     expect_line("invokekv_peer_connected{node=\"3\"} 1");
     expect_none("invokekv_peer_connected{node=\"2\"}");
+    status->replicas = 3;
+    expect_line("invokekv_raft_follower_lag_entries{shard=\"0\",node=\"3\"} 9");
+    expect_none("follower_lag_entries{shard=\"0\",node=\"5\"");
 }
 
 TEST_WITH(requests, setup, teardown) {
