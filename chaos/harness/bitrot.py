@@ -25,9 +25,10 @@ def flip_in_log(folder, random):
     return f"{os.path.basename(path)} at {place}"
 
 
-def flip_in_database(data, random):
-    """In the small tables, the rows or the values of a shard, or in the structure of a page."""
-    names = [name for name in sorted(os.listdir(data)) if re.fullmatch(r"shard-\d+\.db(-(rows|values)-\d+)?", name)]
+def flip_in_database(data, shards, random):
+    """In the small tables, the rows or the values of one of these shards, or in the structure of a page."""
+    pattern = rf"shard-({'|'.join(map(str, shards))})\.db(-(rows|values)-\d+)?"
+    names = [name for name in sorted(os.listdir(data)) if re.fullmatch(pattern, name)]
     name = random.choice(names)
     path = os.path.join(data, name)
     place = random.randrange(os.path.getsize(path))

@@ -2,14 +2,19 @@
 decided when it begins, since "the leader" is known only then.
 
 A fault that others may overlap has begin() and end(), perhaps steps in between. One that needs the
-cluster for itself, such as the replacement of a node, has perform(). A fault tells of a broken promise
-by run.problem()."""
+cluster for itself, such as the replacement of a node, has perform(). One that lingers ends
+when all others of its round have, since it waits for something that they may prevent. A fault tells of a
+broken promise by run.problem()."""
 
 import os
 import random
+from collections.abc import Callable
 
-from harness import bitrot
+from harness import bitrot, layout
 from harness.disk import SURVIVE_DRAWN, SURVIVE_NONE
+from harness.hosts import Node
+from harness.resp import ReplyError
+from harness.verdict import NotYet
 
 REPLACE_TIMEOUT_S = 120
 
@@ -17,8 +22,9 @@ REPLACE_TIMEOUT_S = 120
 class Fault:
     kind = None
     exclusive = False
+    lingers = 0  # else its turn among those that do
     seconds = (2.0, 8.0)  # shortest and longest
-    needs = ()  # of "network", "disk", "clock", "tools", "upgrade"
+    needs = ()  # of "network", "disk", "clock", "places"
 
     def __init__(self, run, spec):
         self.run = run
@@ -47,9 +53,20 @@ class Fault:
         return node
 
     def follower(self):
-        others = self.cluster.others(self.leader())
+        others = self.voters_among(self.cluster.others(self.leader()))
         self.details.pop("shards", None)
         return others[self.pick // 7 % len(others)]
+
+    def voters_among(self, nodes: list[Node]) -> list[Node]:
+        """Of the shard that the schedule picked; all of them when none is known to be one."""
+        if not self.cluster.replicas:
+            return nodes
+        voters = self.run.watch.voters_of(self.pick % self.cluster.n_shards)
+        return [node for node in nodes if node.id in voters] or nodes
+
+    def voter(self) -> Node:
+        """A node that has something to lose."""
+        return self.random.choice(self.voters_among(self.cluster.nodes))
 
     def some(self, n):
         return self.random.sample(self.cluster.nodes, n)
@@ -438,6 +455,105 @@ class PowerLossAll(PowerLoss):
         return list(self.cluster.nodes)
 
 
+# --- places of shards -----------------------------------------------------------------------------
+
+
+class LoseNode(Fault):
+    """A node is down until the others have made up for it by themselves."""
+
+    kind = "lose-node"
+    needs = ("places",)
+    lingers = 1
+    seconds = (6.0, 14.0)
+
+    def choose(self) -> list[Node]:
+        return [self.voter()]
+
+    def begin(self) -> None:
+        self.nodes = self.choose()
+        for node in self.nodes:
+            node.losses += 1
+            node.kill()
+
+    def _is_repaired(self) -> bool:
+        why, self.details["beyond_repair"] = self.cluster.repairs()
+        if why is not None:
+            raise NotYet(why)
+        return True
+
+    def end(self) -> None:
+        what = f"the others to make up for {self.targets()}"
+        self.run.wait_until(self._is_repaired, what, REPLACE_TIMEOUT_S)
+        for node in self.nodes:
+            node.losses -= 1
+            node.start()
+
+
+class LoseZone(LoseNode):
+    """The same with all nodes of a zone."""
+
+    kind = "lose-zone"
+
+    def choose(self) -> list[Node]:
+        zone = self.any_node().zone
+        return [node for node in self.cluster.nodes if node.zone == zone]
+
+
+class Drain(Fault):
+    """A node is drained, and taken back when it is empty or in the middle of that."""
+
+    kind = "drain"
+    needs = ("places",)
+    lingers = 2  # lost nodes may be needed for a majority
+    seconds = (2.0, 12.0)
+
+    def begin(self) -> None:
+        self.nodes = [self.voter()]
+        # Always the same: of orders that two nodes took while cut off either may be the later one.
+        self.teller = self.random.choice(self.cluster.others(*self.nodes))
+        self._try("DRAIN")
+
+    def _goes_all_the_way(self) -> bool:
+        return bool(self.pick // 5 % 2)
+
+    def steps(self) -> list[tuple[float, Callable[[], None]]]:
+        if self._goes_all_the_way():
+            return []
+        return [(0.8 * self.spec["seconds"], lambda: self._try("ADD"))]
+
+    def _order(self, order: str) -> None:
+        self.teller.call("CLUSTER", order, self.nodes[0].id)
+
+    def _try(self, order: str) -> None:
+        """Other faults may be in the way."""
+        try:
+            self._order(order)
+            self.details[order.lower()] = "OK"
+        except (OSError, ReplyError) as error:
+            self.details[order.lower()] = str(error)
+
+    def _insist(self, order: str, is_drained: bool) -> None:
+        """Until all nodes know of it: an order that was taken dies with the nodes that took it."""
+
+        def is_known() -> bool:
+            self._order(order)
+            plans = [layout.plan_of(node) for node in self.cluster.nodes]
+            states = [plan.places[self.nodes[0].id].state for plan in plans]
+            return all((state == "draining") == is_drained for state in states)
+
+        self.run.wait_until(is_known, f"CLUSTER {order} {self.nodes[0].id}", REPLACE_TIMEOUT_S)
+
+    def _is_empty(self) -> bool:
+        roles = [shard["role"] for shard in self.nodes[0].shards().values()]
+        return roles == ["standby"] + ["none"] * (self.cluster.n_shards - 1)
+
+    def end(self) -> None:
+        if self._goes_all_the_way():
+            self._insist("DRAIN", True)
+            self.run.wait_until(self._is_empty, f"{self.targets()} to be empty", REPLACE_TIMEOUT_S)
+        self._insist("ADD", False)
+
+
 # --- faults that need the cluster for themselves --------------------------------------------------
 
 
@@ -474,7 +590,7 @@ class Replace(Fault):
         node.start()
         run.wait_until(
             lambda: self.cluster.why_unhealthy() is None,
-            f"the replaced {node.name} to be a voter of all shards",
+            f"the replaced {node.name} to have its shards again",
             REPLACE_TIMEOUT_S,
         )
 
@@ -487,8 +603,9 @@ class BitRot(Replace):
     where = None
 
     def perform(self):
-        node = self.any_node()
+        node = self.voter() if self.cluster.replicas else self.any_node()
         self.nodes = [node]
+        self.held = [shard for shard, nodes in self.cluster.holders().items() if node in nodes]
         node.ask_to_stop()
         complaint = node.wait_stopped()
         if complaint:
@@ -516,7 +633,7 @@ class BitRotDatabase(BitRot):
     kind = "bitrot-db"
 
     def damage(self, data):
-        return bitrot.flip_in_database(data, self.random)
+        return bitrot.flip_in_database(data, self.held, self.random)
 
 
 class Rolling(Fault):
@@ -559,7 +676,7 @@ class Membership(Fault):
         self._order("ADD", node)
         self.run.wait_until(
             lambda: self.cluster.why_unhealthy() is None,
-            f"{node.name} to vote in all shards",
+            f"{node.name} to have its shards",
             REPLACE_TIMEOUT_S,
         )
         self.run.pause(self.random.uniform(0, 2))
@@ -609,6 +726,7 @@ KINDS = {
         *(ClockStep, ClockSkew),
         *(DiskFull, DiskReadOnly, DiskSlow, DiskFailingSync),
         *(PowerLoss, PowerLossMajority, PowerLossAll),
+        *(LoseNode, LoseZone, Drain),
         *(Replace, BitRotLog, BitRotDatabase, Rolling, Membership),
     )
 }

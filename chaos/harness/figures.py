@@ -102,14 +102,15 @@ def starts_of(log_path):
         return []
 
 
-def walls_count(starts, n_nodes, within_s=5):
+def walls_count(starts, n_voters, within_s=5):
     """[(from ns, to ns)]: when a majority had just been started, so that wall clocks may have counted
-    (docs/replication.md). `starts` has a list for each node."""
+    (docs/replication.md). `starts` has a list for each node. Where a shard has fewer voters than
+    there are nodes, any of them may have been its voters then."""
     events = sorted((time, node) for node, times in enumerate(starts) for time in times)
     found = []
     for time, _ in events:
         recent = [event for event in events if time - within_s * NS <= event[0] <= time]
-        if len({node for _, node in recent}) > n_nodes // 2:
+        if len({node for _, node in recent}) > n_voters // 2:
             found.append((recent[0][0], time + within_s * NS))
     return _joined(found)
 

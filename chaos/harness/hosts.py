@@ -7,9 +7,10 @@ import shutil
 import signal
 import subprocess
 import time
+from collections.abc import Callable
 from typing import Any
 
-from harness import net
+from harness import layout, net
 from harness.disk import ChaosDisk
 from harness.resp import Client, ReplyError
 from harness.server import Server, Shards, end_with_parent, why_behind, why_without_leader
@@ -36,7 +37,14 @@ class Node(Server):
         self.paused = False
         self.excuses: list[str] = []  # why it may end by itself now: faults overlap
         self.incarnations = 0  # data directories that were thrown away
+        self.losses = 0  # faults that keep it down, whatever others do to it
+        if cluster.replicas:
+            self.settings["zone"] = layout.zone_of(number)
         self.set_clock("+0")
+
+    @property
+    def zone(self) -> str:
+        return str(self.settings["zone"])
 
     def excuse_no_more(self, reason: str) -> None:
         if reason in self.excuses:
@@ -75,7 +83,7 @@ class Node(Server):
 
     def start(self) -> None:
         """Must be called on the first thread: a child ends with the thread that made it."""
-        if self.is_running():
+        if self.is_running() or self.losses:
             return
         self.paused = False
         with open(self.log_path, "ab") as log:
@@ -169,6 +177,7 @@ class Cluster:
         self.binary = binary
         self.settings = settings
         self.n_shards = int(settings["shards"])
+        self.replicas = int(settings.get("replicas", 0))  # 0: every node has every shard
         self.clocks = False
         self.base_port = 20000 + os.getpid() % 1000 * 10
         self.nodes = [Node(self, number) for number in range(1, n_nodes + 1)]
@@ -191,7 +200,8 @@ class Cluster:
             node.start()
 
     def why_unhealthy(self) -> str | None:
-        """None when all nodes are up, agree on the leader of each shard, and all are voters."""
+        """None when all nodes are up, agree on the leader of each shard, and those vote who are
+        to: all, or with `replicas` so many, and nothing is left to move."""
         views: dict[int, Shards] = {}
         for node in self.nodes:
             if not node.is_running():
@@ -202,7 +212,24 @@ class Cluster:
                 return f"{node.name} does not answer: {error}"
             if len(views[node.id]) != self.n_shards:
                 return f"{node.name} does not tell of all shards yet"
-        return why_without_leader(views, self.n_shards) or self._why_without_votes(views)
+        why_not_placed = self._why_misplaced if self.replicas else self._why_without_votes
+        return why_without_leader(views, self.n_shards) or why_not_placed(views)
+
+    def _why_misplaced(self, views: dict[int, Shards]) -> str | None:
+        for node in self.nodes:
+            try:
+                plan = layout.plan_of(node)
+            except (OSError, ReplyError) as error:
+                return f"{node.name} tells no plan: {error}"
+            if why := layout.why_moving(plan, views.keys(), self.replicas):
+                return f"the plan of {node.name}: {why}"
+        zones = {node.id: node.zone for node in self.nodes}
+        return self._first(lambda k: layout.why_misplaced(views, plan, zones, k, self.replicas))
+
+    def _first(self, why_not: Callable[[int], str | None]) -> str | None:
+        """What is wrong with the first shard with which something is."""
+        whys = ((shard, why_not(shard)) for shard in range(self.n_shards))
+        return next((f"shard {shard}: {why}" for shard, why in whys if why), None)
 
     def _why_without_votes(self, views: dict[int, Shards]) -> str | None:
         for shard in range(self.n_shards):
@@ -216,4 +243,31 @@ class Cluster:
 
     def why_behind(self) -> str | None:
         """None when all replicas have applied all that is committed."""
-        return why_behind([node.shards() for node in self.nodes], self.n_shards)
+        views = self.views()
+        if self.replicas:
+            return self.why_unhealthy() or self._first(lambda k: layout.why_behind(views, k))
+        return why_behind(list(views.values()), self.n_shards)
+
+    def views(self) -> dict[int, Shards]:
+        """What the nodes tell that no fault keeps down."""
+        return {node.id: node.shards() for node in self.nodes if not node.losses}
+
+    def holders(self) -> dict[int, list[Node]]:
+        """The nodes that have each shard."""
+        views = self.views()
+        return {
+            shard: [self.node(number) for number in sorted(layout.holders_of(views, shard))]
+            for shard in range(self.n_shards)
+        }
+
+    def repairs(self) -> tuple[str | None, list[int]]:
+        """(None when the others have made up for the lost nodes, shards for which they may not be
+        able to)."""
+        views = self.views()
+        lost = [node.id for node in self.nodes if node.losses]
+        if not views:
+            return None, list(range(self.n_shards))
+        plan = layout.plan_of(self.node(min(views)))
+        stuck = layout.beyond_repair(plan, lost, self.n_shards)
+        why = self._first(lambda k: None if k in stuck else layout.why_unrepaired(views, plan, k))
+        return why, stuck

@@ -8,6 +8,7 @@ WIDTH, LEFT, RIGHT = 1160, 110, 20
 PLOT = WIDTH - LEFT - RIGHT
 ROW = 16
 COLOURS = ["#4269d0", "#efb118", "#ff725c", "#6cc5b0", "#3ca951", "#a463f2", "#97bbf5", "#9c6b4e"]
+COLOURS += ["#ff8ab7", "#9498a0"]  # one for each of nine nodes and one that joins
 
 STYLE = """
 body { font: 14px/1.45 system-ui, sans-serif; margin: 2em auto; max-width: 1200px; padding: 0 1em; color: #222 }

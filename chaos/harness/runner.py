@@ -30,6 +30,8 @@ SETTINGS = {
     "min_free_disk": "1MiB",
     "shard_cache": "4MiB",
 }
+# With `replicas`. Many kills, pauses and cuts last longer, so that shards move under all of them.
+REPAIR_AFTER = "4s"
 
 
 def show(text):
@@ -182,6 +184,8 @@ class Run:
         else:
             self.network = net.Loopback()
         settings = {**SETTINGS, "shards": options.shards}
+        if options.replicas:
+            settings.update(replicas=options.replicas, repair_after=REPAIR_AFTER)
         own = [text for text in options.set if text.startswith("n") and text[1:2].isdigit()]
         settings.update(text.split("=", 1) for text in options.set if text not in own)
         self.cluster = hosts.Cluster(
@@ -360,6 +364,8 @@ class Run:
                 actions.append((begin + moment, order, "step", fault, step))
         for moment, _, event, fault, action in sorted(actions, key=lambda item: item[:2]):
             self.pause(max(0.0, moment - time.monotonic()))
+            if event == "end" and fault.lingers:
+                continue
             action()
             if event == "begin":
                 self.active.append((fault, None))
@@ -369,7 +375,7 @@ class Run:
 
     def heal(self):
         """Everything is as it should be, but for what has to recover."""
-        self.active = []
+        self.active = [(fault, end) for fault, end in self.active if fault.lingers]
         self.network.heal()
         for node in self.cluster.nodes:
             node.set_clock("+0")
@@ -379,6 +385,10 @@ class Run:
                 node.disk.heal()
             self.tick()
             node.start()
+        for fault, end in sorted(self.active, key=lambda item: item[0].lingers):
+            fault.end()
+            self.active.remove((fault, end))
+            self._note_fault(fault, "end")
 
     # --- the run -------------------------------------------------------------------------------
 
@@ -467,11 +477,16 @@ class Run:
             json_path,
             os.path.join(self.directory, "check.log"),
             figures.clock_doubts(self.faults.entries),
-            figures.walls_count(
-                [figures.starts_of(node.log_path) for node in self.cluster.nodes], self.options.nodes
-            ),
+            self._walls_count(),
         )
         self.checks = verdict.read_verdicts(json_path)
+
+    def _walls_count(self) -> list[tuple[int, int]]:
+        replicas = self.cluster.replicas
+        # With `replicas` the node that joins takes the place of another voter.
+        nodes = self.all_nodes() if replicas else self.cluster.nodes
+        starts = [figures.starts_of(node.log_path) for node in nodes]
+        return figures.walls_count(starts, replicas or self.options.nodes)
 
     def exit_status(self):
         if self.problems or self.check_status == 1:

@@ -3,6 +3,7 @@ any node complain."""
 
 import json
 import os
+import re
 import shutil
 import sqlite3
 import subprocess
@@ -105,14 +106,30 @@ def _compare_shard(shard, paths):
     return found
 
 
+def _left_behind(program: str, copy: str, shard: int) -> str | None:
+    """What the copy of a node's files has of a shard that the node says it does not hold."""
+    files = [name for name in os.listdir(copy) if re.match(rf"shard-{shard}\.db-(rows|values)-", name)]
+    if files:
+        return f"its files {sorted(files)}"
+    try:
+        export_shard(program, copy, shard, os.path.join(copy, f"left-of-{shard}.db"))
+    except ValueError as error:
+        return None if "has nothing of shard" in str(error) else f"something unreadable: {error}"
+    return "a state of it"
+
+
 def compare_replicas(cluster, folder):
     """(complaints, summary). The cluster is at rest; the copies stay in `folder` when they differ."""
+    holders = cluster.holders()
     copy_databases(cluster, folder)
     found, keys = [], 0
     for shard in range(cluster.n_shards):
         try:
+            for node in cluster.others(*holders[shard]):
+                if left := _left_behind(node.binary, os.path.join(folder, node.name), shard):
+                    found.append(f"shard {shard}: {node.name} does not hold it, but has {left}")
             paths = {}
-            for node in cluster.nodes:
+            for node in holders[shard]:
                 copy = os.path.join(folder, node.name)
                 exported = os.path.join(folder, f"{node.name}-shard-{shard}.db")
                 paths[node.name] = export_shard(node.binary, copy, shard, exported)
@@ -123,7 +140,11 @@ def compare_replicas(cluster, folder):
             found.append(f"shard {shard}: {error}")
     if not found:
         shutil.rmtree(folder)
-    return found, f"{len(cluster.nodes)} replicas of {cluster.n_shards} shards, {keys} keys"
+    summary = f"{len(holders[cluster.n_shards - 1])} replicas of {cluster.n_shards} shards, {keys} keys"
+    if cluster.replicas:
+        moves = sum(node.log().count("moves a shard") for node in cluster.nodes)
+        summary += f"; {moves} moves were begun"
+    return found, summary
 
 
 def wait_quiet(run, cluster, timeout_s):

@@ -6,7 +6,7 @@ import socket
 import threading
 import time
 
-from harness import resp
+from harness import layout, resp
 
 POLL_S = 0.2
 PROBE_S = 0.03
@@ -44,6 +44,7 @@ class Watch:
         self.cluster = cluster
         self.lock = threading.Lock()
         self.leaders = {}  # shard: (term, node)
+        self.views = {}  # node: what it told last
         self.changes = []  # (time in ns, shard, term, node)
         self.threads = [LeaderWatch(self, node) for node in cluster.nodes]
 
@@ -64,6 +65,8 @@ class Watch:
 
     def note(self, node, shards):
         with self.lock:
+            if len(shards) == self.cluster.n_shards:
+                self.views[node] = shards
             for number, shard in shards.items():
                 if shard["role"] != "leader":
                     continue
@@ -77,6 +80,10 @@ class Watch:
         """Number of the node, 0 when unknown."""
         with self.lock:
             return self.leaders.get(shard, (0, 0))[1]
+
+    def voters_of(self, shard: int) -> set[int]:
+        with self.lock:
+            return layout.voters_of(self.views, shard)
 
     def led_by(self, node):
         with self.lock:
