@@ -20,9 +20,9 @@ def sent_bytes(pid: int, device: str) -> int:
 class Loopback:
     name = "on loopback, where bytes of other programs count as well"
 
-    def add_host(self, number: int) -> str:
-        """Its address."""
-        return "127.0.0.1"
+    def add_host(self) -> tuple[int, str]:
+        """Its number and its address."""
+        return 1, "127.0.0.1"
 
     @contextlib.contextmanager
     def at(self, number: int) -> Iterator[None]:
@@ -45,17 +45,16 @@ class Namespaces(Loopback):
         self._ip("link add bridge0 type bridge")
         self._bring_up("bridge0", OWN_ADDRESS)
 
-    def add_host(self, number: int) -> str:
+    def add_host(self) -> tuple[int, str]:
+        number = len(self.hosts) + 1
         address = f"10.77.0.{number}"
-        if number in self.hosts:
-            return address
         self.hosts[number] = self._new_network()
         own = f"/proc/{os.getpid()}/fd/{self.own}"
         self._ip(f"link add eth0 type veth peer name host{number} netns {own}")
         self._bring_up("eth0", f"{address}/24")
         self._enter(self.own)
         self._ip(f"link set host{number} master bridge0 up")
-        return address
+        return number, address
 
     @contextlib.contextmanager
     def at(self, number: int) -> Iterator[None]:

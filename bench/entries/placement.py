@@ -2,9 +2,10 @@
 one, what an idle one costs, and what clients see while a node is added and another one drained.
 
     bench/run placement
-    bench/run placement --shards 16 --keys 200 --seconds 5      smaller
+    bench/run placement --shards 16 --seconds 5      shorter
 
-Both clusters get the same number of writes for each node, so that each node has the same work.
+Both clusters get the same number of writes for each node. The three have two more such clusters
+beside them meanwhile, so that the machine has nine nodes and the same load both times.
 """
 
 import argparse
@@ -14,7 +15,7 @@ import json
 import os
 import subprocess
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import Any
 
@@ -51,7 +52,7 @@ def add_options(parser: argparse.ArgumentParser) -> None:
         parser.add_argument(name, type=int, default=default, help=f"{what} ({default:,})")
 
     number("--shards", 64, "of both clusters")
-    number("--keys", 2000, f"of each shard, with values of {VALUE_SIZE:,} bytes")
+    number("--keys", 5000, f"of each shard, with values of {VALUE_SIZE:,} bytes")
     number("--rate", 300, "writes a second for each node, for their cost")
     number("--moving-rate", 1000, "writes a second in all, while shards move")
     number("--seconds", 15, "of each measurement whose length is free")
@@ -62,11 +63,11 @@ def add_options(parser: argparse.ArgumentParser) -> None:
 class Written:
     """What bench-spread prints."""
 
-    writes: int
-    failed: int
-    p50_ms: float
-    p99_ms: float
-    max_ms: float
+    writes: int = 0
+    failed: int = 0
+    p50_ms: float = 0
+    p99_ms: float = 0
+    max_ms: float = 0
 
     def __str__(self) -> str:
         return (
@@ -80,6 +81,7 @@ class Site:
 
     def __init__(self, network: Loopback, n_nodes: int, shards: int) -> None:
         self.network = network
+        self.hosts: dict[int, int] = {}  # of each node
         self.replicas = REPLICAS if n_nodes > REPLICAS else 0
         self.cluster = Cluster(
             n_nodes, "bench", shards=shards, replicas=self.replicas, insecure_listen="yes"
@@ -88,12 +90,12 @@ class Site:
 
     def start(self, nodes: list[Any]) -> None:
         for node in nodes:
-            node.host = self.network.add_host(node.id)
+            self.hosts[node.id], node.host = self.network.add_host()
             node.settings["zone"] = f"zone-{(node.id - 1) % ZONES + 1}"
         self.cluster.write_configs()
         self.cluster.reload()
         for node in nodes:
-            with self.network.at(node.id):
+            with self.network.at(self.hosts[node.id]):
                 node.start()
 
     def pids(self) -> list[int]:
@@ -133,19 +135,20 @@ class Site:
                     pairs = ((b"key:%012d" % n, os.urandom(VALUE_SIZE)) for n in numbers)
                     client.call("MSET", *(word for pair in pairs for word in pair))
 
-    def write_during(self, rate: int, work: Callable[[], object]) -> Written:
-        """What became of the writes that were sent while `work` went on."""
-        first = self.cluster[1]
+    @contextlib.contextmanager
+    def writing(self, rate: int) -> Iterator[Written]:
+        """Clients write meanwhile; the figures are filled in at the end."""
+        first, written = self.cluster[1], Written()
         command = [SPREAD, f"{first.host}:{first.port}", str(rate), *self.projects]
         with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as load:
             assert load.stdout is not None
             if load.stdout.readline() != b"ready\n":
                 give_up("bench-spread could not write to every shard")
-            work()
+            yield written
             output = load.communicate()[0]
         if load.returncode != 0:
             give_up(f"bench-spread ended with status {load.returncode}")
-        return Written(**json.loads(output))
+        vars(written).update(json.loads(output))
 
 
 @contextlib.contextmanager
@@ -200,16 +203,24 @@ def show_idle(site: Site, seconds: int) -> None:
     say(f"  an idle node   uses {share:.1%} of a processor and sends {rate / 1024:.1f} KiB/s")
 
 
-def measure_writes(site: Site, options: argparse.Namespace) -> tuple[float, int]:
-    busy_s: list[float] = []
+@contextlib.contextmanager
+def neighbours(site: Site, rate: int) -> Iterator[None]:
+    """As many more clusters of its size, under the same load, as make MANY nodes. Nodes that wait
+    for a busy disk or processor gather larger batches, which make each write cheaper."""
+    n_nodes = len(site.cluster.nodes)
+    with contextlib.ExitStack() as stack:
+        for _ in range(MANY // n_nodes - 1):
+            other = stack.enter_context(serving(site.network, n_nodes, len(site.projects)))
+            stack.enter_context(other.writing(rate))
+        yield
 
-    def watch() -> None:
+
+def measure_writes(site: Site, options: argparse.Namespace) -> tuple[float, int]:
+    rate = options.rate * len(site.cluster.nodes)
+    with neighbours(site, rate), site.writing(rate) as written:
         before = site.processor_seconds()
         time.sleep(options.seconds)
-        busy_s.extend(after - earlier for earlier, after in zip(before, site.processor_seconds()))
-
-    rate = options.rate * len(site.cluster.nodes)
-    written = site.write_during(rate, watch)
+        busy_s = [after - earlier for earlier, after in zip(before, site.processor_seconds())]
     leads = [len(node.led_shards()) for node in site.cluster.nodes]
     say(f"  {f'{rate:,} a second':<14} {written}")
     say(
@@ -262,12 +273,14 @@ def drain_node(site: Site) -> None:
 
 def measure_moves(site: Site, options: argparse.Namespace) -> bool:
     say(f"\n{options.moving_rate:,} writes a second")
-    before = site.write_during(options.moving_rate, lambda: time.sleep(options.seconds))
+    with site.writing(options.moving_rate) as before:
+        time.sleep(options.seconds)
     say(f"  {'before':<24} {before}")
     met = before.failed == 0
     for name, change in (("added", add_node), ("drained", drain_node)):
         started = time.monotonic()
-        written = site.write_during(options.moving_rate, lambda: change(site))
+        with site.writing(options.moving_rate) as written:
+            change(site)
         ratio = written.p99_ms / before.p99_ms
         is_met = written.failed == 0 and ratio < P99_GOAL
         say(
