@@ -104,6 +104,10 @@ class Site:
     def processor_seconds(self) -> list[float]:
         return [processor_seconds([pid]) for pid in self.pids()]
 
+    def syncs(self) -> int:
+        """Of the logs of all nodes."""
+        return sum(int(node.info("persistence")["log_syncs"]) for node in self.cluster.nodes)
+
     def order(self, *words: object) -> None:
         """It is refused until the nodes have met, and while the one before is under way."""
 
@@ -218,16 +222,17 @@ def neighbours(site: Site, rate: int) -> Iterator[None]:
 def measure_writes(site: Site, options: argparse.Namespace) -> tuple[float, int]:
     rate = options.rate * len(site.cluster.nodes)
     with neighbours(site, rate), site.writing(rate) as written:
-        before = site.processor_seconds()
+        syncs, before = site.syncs(), site.processor_seconds()
         time.sleep(options.seconds)
         busy_s = [after - earlier for earlier, after in zip(before, site.processor_seconds())]
+        batch = REPLICAS * rate * options.seconds / (site.syncs() - syncs)
     leads = [len(node.led_shards()) for node in site.cluster.nodes]
-    say(f"  {f'{rate:,} a second':<14} {written}")
+    say(f"  {f'{rate:,} a second':<14} {written}; {batch:.1f} in a sync")
     say(
         f"  a node         leads {min(leads)} to {max(leads)} shards and uses "
         f"{min(busy_s) / options.seconds:.1%} to {max(busy_s) / options.seconds:.1%} of a processor"
     )
-    return written.writes / max(busy_s), written.failed
+    return min(written.writes, rate * options.seconds) / max(busy_s), written.failed
 
 
 def measure_costs(site: Site, options: argparse.Namespace) -> Costs:
