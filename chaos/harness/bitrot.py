@@ -26,7 +26,7 @@ def flip_in_log(folder, random):
 
 
 def flip_in_database(data, shards, random):
-    """In the small tables, the rows or the values of one of these shards, or in the structure of a page."""
+    """In the small tables, rows or values of one of these shards, or in the structure of a page."""
     pattern = rf"shard-({'|'.join(map(str, shards))})\.db(-(rows|values)-\d+)?"
     names = [name for name in sorted(os.listdir(data)) if re.fullmatch(pattern, name)]
     name = random.choice(names)

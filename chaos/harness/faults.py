@@ -3,8 +3,8 @@ decided when it begins, since "the leader" is known only then.
 
 A fault that others may overlap has begin() and end(), perhaps steps in between. One that needs the
 cluster for itself, such as the replacement of a node, has perform(). One that lingers ends
-when all others of its round have, since it waits for something that they may prevent. A fault tells of a
-broken promise by run.problem()."""
+when all others of its round have, since it waits for something that they may prevent. A fault tells
+of a broken promise by run.problem()."""
 
 import os
 import random

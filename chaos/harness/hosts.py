@@ -254,6 +254,8 @@ class Cluster:
 
     def holders(self) -> dict[int, list[Node]]:
         """The nodes that have each shard."""
+        if not self.replicas:
+            return dict.fromkeys(range(self.n_shards), self.nodes)
         views = self.views()
         return {
             shard: [self.node(number) for number in sorted(layout.holders_of(views, shard))]

@@ -3,7 +3,6 @@ any node complain."""
 
 import json
 import os
-import re
 import shutil
 import sqlite3
 import subprocess
@@ -108,7 +107,8 @@ def _compare_shard(shard, paths):
 
 def _left_behind(program: str, copy: str, shard: int) -> str | None:
     """What the copy of a node's files has of a shard that the node says it does not hold."""
-    files = [name for name in os.listdir(copy) if re.match(rf"shard-{shard}\.db-(rows|values)-", name)]
+    parts = (f"shard-{shard}.db-rows-", f"shard-{shard}.db-values-")
+    files = [name for name in os.listdir(copy) if name.startswith(parts)]
     if files:
         return f"its files {sorted(files)}"
     try:
@@ -140,7 +140,8 @@ def compare_replicas(cluster, folder):
             found.append(f"shard {shard}: {error}")
     if not found:
         shutil.rmtree(folder)
-    summary = f"{len(holders[cluster.n_shards - 1])} replicas of {cluster.n_shards} shards, {keys} keys"
+    copies = len(holders[cluster.n_shards - 1])
+    summary = f"{copies} replicas of {cluster.n_shards} shards, {keys} keys"
     if cluster.replicas:
         moves = sum(node.log().count("moves a shard") for node in cluster.nodes)
         summary += f"; {moves} moves were begun"
