@@ -469,8 +469,10 @@ void server_receive_change(struct server *server, uint64_t from,
         return;
     }
     /* The node itself may be who leads shard 0. */
-    bool is_for_itself = kind == CLUSTER_REMOVE || kind == CLUSTER_DRAIN ||
-                         (kind == CLUSTER_ADD && server_is_drained(server, node));
+    bool is_draining =
+        server_is_drained(server, node) || (change->kind == CLUSTER_DRAIN && change->node == node);
+    bool is_for_itself =
+        kind == CLUSTER_REMOVE || kind == CLUSTER_DRAIN || (kind == CLUSTER_ADD && is_draining);
     if (number == change->number || node == from || node == 0 ||
         (node == server->config->node_id && !is_for_itself)) {
         return;

@@ -46,14 +46,20 @@ static bool stays(const struct placement_node *node) {
     return node->fate == PLACEMENT_STAYS && node->health != PLACEMENT_LOST;
 }
 
-/* A node that is lost or drained is missed; one that leaves is not. */
+/* A node that is lost is missed, and one that leaves is not. Nor is a drained one where all others
+ * have every shard, and are enough. */
 unsigned placement_wanted(const struct placement *placement) {
-    unsigned most = placement->replicas > 0 ? placement->replicas : LIMIT_VOTERS;
-    unsigned n = 0;
+    unsigned members = 0;
+    unsigned staying = 0;
     for (unsigned i = 0; i < placement->n_nodes; i++) {
-        n += placement->nodes[i].fate < PLACEMENT_LEAVES ? 1 : 0;
+        members += placement->nodes[i].fate < PLACEMENT_LEAVES ? 1 : 0;
+        staying += placement->nodes[i].fate == PLACEMENT_STAYS ? 1 : 0;
     }
-    return n < most ? n : most;
+    unsigned most = placement->replicas > 0        ? placement->replicas
+                    : staying > LIMIT_VOTERS       ? LIMIT_VOTERS
+                    : staying > LIMIT_REPLICAS_MIN ? staying
+                                                   : LIMIT_REPLICAS_MIN;
+    return members < most ? members : most;
 }
 
 bool placement_is_moving(const struct placement *placement, unsigned shard) {

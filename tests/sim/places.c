@@ -53,6 +53,11 @@ static bool has_voters_of(const struct placement *map, unsigned shard) {
     unsigned n = group_servers(server->groups[shard], servers);
     unsigned n_voters = 0;
     unsigned n_members = 0;
+    bool is_on_all = true; /* that are not drained: then it may have fewer voters than wanted */
+    for (unsigned i = 0; i < map->n_nodes; i++) {
+        const struct placement_node *node = &map->nodes[i];
+        is_on_all &= node->fate != PLACEMENT_STAYS || shard_set_has(&node->shards, shard);
+    }
     for (unsigned i = 0; i < n; i++) {
         const struct node *node = cluster_node((unsigned)servers[i].id);
         const struct placement_node *placed = placement_find(map, node->id);
@@ -66,7 +71,9 @@ static bool has_voters_of(const struct placement *map, unsigned shard) {
         n_voters += servers[i].voter;
         n_members += !node->reads;
     }
-    return !group_is_changing(server->groups[shard]) && n_voters == placement_wanted(map) &&
+    unsigned wanted = placement_wanted(map);
+    return !group_is_changing(server->groups[shard]) &&
+           (n_voters == wanted || (n_voters < wanted && is_on_all)) &&
            (shard != 0 || n_members == cluster_count_members());
 }
 

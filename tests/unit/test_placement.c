@@ -120,6 +120,15 @@ TEST(a_node_with_only_early_shards_leads_too) {
     assert_int_equal(leaders[1] + leaders[2], 2 + 4);
 }
 
+TEST(where_all_have_every_shard_a_drained_node_is_not_missed) {
+    begin(5, 4, 0);
+    map.replicas = 0;
+    map.nodes[0].fate = PLACEMENT_DRAINED;
+    assert_int_equal(placement_wanted(&map), 4);
+    map.nodes[1].fate = map.nodes[2].fate = PLACEMENT_DRAINED;
+    assert_int_equal(placement_wanted(&map), 3);
+}
+
 TEST(a_hundred_nodes_share_what_there_is) {
     begin(3, 64, 0);
     while (map.n_nodes < LIMIT_HOLDERS) {

@@ -134,6 +134,20 @@ SCENARIO_SEEDS(a_drained_leader_hands_its_shard_over_and_no_write_fails, 3) {
     UNTIL(places_are_done());
 }
 
+SCENARIO(a_drain_that_is_taken_back_before_it_began_is_not_carried_out) {
+    found_placed((struct cluster_options){.n_nodes = 5});
+    struct node *first = leader_of(0);
+    struct node *drained = other_node(first->id, 0);
+    struct node *teller = other_node(first->id, drained->id);
+    part_network(bit(drained) | bit(teller));
+    EXPECT_ANSWER("OK", teller->id, "CLUSTER DRAIN %u", drained->id);
+    run_for_ms(50);
+    EXPECT(drained->server->members.change.kind == CLUSTER_DRAIN);
+    EXPECT_ANSWER("OK", teller->id, "CLUSTER ADD %u", drained->id);
+    run_for_ms(50);
+    EXPECT(drained->server->members.change.kind != CLUSTER_DRAIN);
+}
+
 SCENARIO_SEEDS(a_lost_zone_is_made_up_for_and_welcome_back, 2) {
     found_placed((struct cluster_options){
         .n_nodes = 6, .n_shards = 3, .n_zones = 3, .repair_after_ms = 10000});
