@@ -41,7 +41,7 @@ def example(name, syntax):
 # Commands that may be given and then answer with an error of their own.
 OWN_ERRORS = {
     "cluster replace": "no node", "cluster add": "no node", "cluster backup": "not under way", "cluster archive": "no shard 64", "cluster remove": "no node",
-    "cluster transfer": "no shard", "config set": "settings cannot be changed", "discard": "without MULTI",
+    "cluster drain": "no node", "cluster transfer": "no shard", "config set": "settings cannot be changed", "discard": "without MULTI",
     "exec": "without MULTI", "evalsha": "NOSCRIPT", "evalsha_ro": "NOSCRIPT", "object freq": "LFU", "script kill": "NOTBUSY", "unwatchkeys": "",
 }  # fmt: skip
 

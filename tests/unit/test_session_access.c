@@ -254,7 +254,7 @@ TEST_WITH(who_may_give_what, setup_required, teardown) {
         const char *const *names;
         unsigned n;
     } lists[] = {
-        {VERB_ADMIN, of_admins, 14}, {VERB_SERVICE, of_services, 5}, {VERB_NO_AUTH, of_anybody, 4}};
+        {VERB_ADMIN, of_admins, 15}, {VERB_SERVICE, of_services, 6}, {VERB_NO_AUTH, of_anybody, 4}};
     unsigned count;
     const struct verb *verbs = verb_table(&count);
     for (unsigned l = 0; l < 3; l++) {
