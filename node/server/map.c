@@ -83,13 +83,12 @@ static void read_node(const struct server *server, const struct group_server *me
 static void read_shards(struct server *server) {
     struct placement *map = &server->places.map;
     map->n_shards = server->config->shards;
-    map->shards[0].is_led = group_leader(server->groups[0]) != 0;
+    map->shards[0].leader = group_leader(server->groups[0]);
     for (unsigned k = 1; k < map->n_shards; k++) {
         const struct server_lead *lead = &server->places.leads[k];
-        bool is_led = server->places.is_placed ? server_lead_of(server, k) != NULL
-                                               : group_leader(server->groups[k]) != 0;
+        uint64_t heard = server_lead_of(server, k) != NULL ? lead->leader : 0;
         map->shards[k] = (struct placement_shard){
-            .is_led = is_led,
+            .leader = server->places.is_placed ? heard : group_leader(server->groups[k]),
             .bytes = server->places.is_placed ? lead->bytes : server->shards[k].room.file_bytes,
             .load = (uint64_t)lead->load};
     }
@@ -118,7 +117,6 @@ void server_read_map(struct server *server, uint64_t now_ms) {
         }
     }
     read_shards(server);
-    placement_leaders(&places->map, places->preferred);
 }
 
 /* --- changing --------------------------------------------------------------------------------- */
@@ -127,7 +125,7 @@ void server_read_map(struct server *server, uint64_t now_ms) {
 static bool may_begin(const struct server *server) {
     const struct placement *map = &server->places.map;
     for (unsigned k = 0; k < map->n_shards; k++) {
-        if (!map->shards[k].is_led || group_is_changing(server->groups[k])) {
+        if (map->shards[k].leader == 0 || group_is_changing(server->groups[k])) {
             return false;
         }
     }

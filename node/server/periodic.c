@@ -34,13 +34,9 @@ static void update_space(struct server *server, uint64_t now_ms) {
     }
 }
 
-/* A shard's leadership belongs to the nodes in turn, so that they share the work. */
-static uint64_t preferred_leader(const struct server *server, unsigned shard) {
+/* Where every node has every shard, leaderships belong to them in turn. */
+static uint64_t leader_in_turn(const struct server *server, unsigned shard) {
     uint64_t ids[LIMIT_NODES];
-    if (server->places.is_placed) {
-        uint64_t id = server->places.preferred[shard];
-        return server_presence_of(server->groups[shard], id) == VOTER ? id : 0;
-    }
     unsigned n = group_voters(server->groups[shard], ids);
     for (unsigned i = 1; i < n; i++) {
         for (unsigned k = i; k > 0 && ids[k - 1] > ids[k]; k--) {
@@ -50,6 +46,18 @@ static uint64_t preferred_leader(const struct server *server, unsigned shard) {
         }
     }
     return n > 0 ? ids[shard % n] : 0;
+}
+
+/* Who is to lead it, so that the nodes share the work; 0: whoever does. */
+static uint64_t preferred_leader(const struct server *server, unsigned shard) {
+    struct placement_move move;
+    if (!server->places.is_placed) {
+        return leader_in_turn(server, shard);
+    }
+    bool is_next = placement_next_leader(&server->places.map, server->config->node_id, &move) &&
+                   move.shard == shard &&
+                   server_presence_of(server->groups[shard], move.to) == VOTER;
+    return is_next ? move.to : 0;
 }
 
 static void balance(struct server *server, uint64_t now_ms) {
@@ -62,8 +70,8 @@ static void balance(struct server *server, uint64_t now_ms) {
     uint64_t calm_ms = now_ms < change->balance_until_ms ? 0 : BALANCE_AFTER_MS;
     for (unsigned i = 0; i < server->config->shards; i++) {
         struct group *group = server->groups[i];
-        uint64_t to = preferred_leader(server, i);
-        if (group_role(group) != GROUP_LEADER || to == 0 || to == server->identity.node_id ||
+        uint64_t to = group_role(group) == GROUP_LEADER ? preferred_leader(server, i) : 0;
+        if (to == 0 || to == server->identity.node_id ||
             now_ms < server->members.leading_since_ms[i] + calm_ms ||
             !peers_is_up(server->peers, to) || group_match(group, to) + 64 < group_commit(group) ||
             group_match(group, to) == 0 ||

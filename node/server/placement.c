@@ -84,56 +84,60 @@ void placement_apply(struct placement *placement, const struct placement_move *m
 
 /* --- leaders ---------------------------------------------------------------------------------- */
 
-/* Nodes are known by their positions. */
-struct leaders {
-    unsigned of[LIMIT_SHARDS];
-    unsigned leads[LIMIT_NODES];
-    unsigned takes[LIMIT_NODES]; /* the shard through which the search has come to the node */
+static struct shard_set led_by(const struct placement *placement, uint64_t id) {
+    struct shard_set led = {0};
+    for (unsigned k = 0; k < placement->n_shards; k++) {
+        if (placement->shards[k].leader == id) {
+            shard_set_add(&led, k);
+        }
+    }
+    return led;
+}
+
+/* The first of these shards that the node could lead; false: none. */
+static bool could_lead(const struct placement_node *node, struct shard_set shards,
+                       unsigned *shard) {
+    uint64_t bits = shards.bits & node->shards.bits & node->votes.bits;
+    *shard = bits != 0 ? (unsigned)__builtin_ctzll(bits) : 0;
+    return bits != 0 && stays(node) && node->health == PLACEMENT_UP && node->free_bytes > 0;
+}
+
+/* A node that the search has come to, and the hand-over by which the way there begins. */
+struct way {
+    struct shard_set led;
+    struct placement_move first;
 };
 
-/* The node that leads least among those that have the shard, or could relieve one that has, or one
- * of these, and so on; of equals the nearest. */
-static unsigned find_least(const struct placement *placement, struct leaders *leaders,
-                           unsigned shard) {
-    unsigned queue[LIMIT_SHARDS] = {shard};
+/* The first step of a shortest path that relieves the node, as in the search for an optimal
+ * semi-matching (Harvey, Ladner, Lovász and Tamir, 2003): to one that leads two fewer, through some
+ * that lead one fewer. Each of these then finds the next step by itself. */
+bool placement_next_leader(const struct placement *placement, uint64_t id,
+                           struct placement_move *move) {
+    const struct placement_node *self = placement_find(placement, id);
+    struct way queue[LIMIT_NODES + 1] = {{.led = led_by(placement, id)}};
     bool is_seen[LIMIT_NODES] = {false};
-    unsigned best = NOBODY;
-    for (unsigned at = 0, n = 1; at < n && (best == NOBODY || leaders->leads[best] > 0); at++) {
+    unsigned own = self != NULL && stays(self) ? shard_set_count(&queue[0].led) : 2 * LIMIT_SHARDS;
+    unsigned least = own;
+    for (unsigned at = 0, n = 1; at < n && least == own; at++) {
         for (unsigned i = 0; i < placement->n_nodes; i++) {
-            if (is_seen[i] || !shard_set_has(&placement->nodes[i].shards, queue[at])) {
+            const struct placement_node *node = &placement->nodes[i];
+            unsigned shard;
+            if (is_seen[i] || !could_lead(node, queue[at].led, &shard)) {
                 continue;
             }
             is_seen[i] = true;
-            leaders->takes[i] = queue[at];
-            best = best == NOBODY || leaders->leads[i] < leaders->leads[best] ? i : best;
-            for (unsigned k = 0; k < shard; k++) {
-                if (leaders->of[k] == i) {
-                    queue[n++] = k;
-                }
+            const struct placement_move step = {shard, id, node->id, PLACEMENT_BALANCE};
+            const struct way way = {led_by(placement, node->id), at == 0 ? step : queue[at].first};
+            unsigned leads = shard_set_count(&way.led);
+            if (leads + 1 == own) {
+                queue[n++] = way;
+            } else if (leads < least) {
+                least = leads;
+                *move = way.first;
             }
         }
     }
-    return best;
-}
-
-/* An optimal semi-matching, by alternating paths (Harvey, Ladner, Lovász and Tamir, 2003). */
-void placement_leaders(const struct placement *placement, uint64_t ids[LIMIT_SHARDS]) {
-    struct leaders leaders = {0};
-    for (unsigned shard = 0; shard < placement->n_shards; shard++) {
-        leaders.of[shard] = NOBODY;
-        unsigned node = find_least(placement, &leaders, shard);
-        if (node != NOBODY) {
-            leaders.leads[node]++;
-        }
-        while (node != NOBODY) {
-            unsigned relieved = leaders.of[leaders.takes[node]];
-            leaders.of[leaders.takes[node]] = node;
-            node = relieved;
-        }
-    }
-    for (unsigned k = 0; k < placement->n_shards; k++) {
-        ids[k] = leaders.of[k] != NOBODY ? placement->nodes[leaders.of[k]].id : 0;
-    }
+    return least < own;
 }
 
 /* --- what follows from a placement ------------------------------------------------------------ */
@@ -163,7 +167,7 @@ static void note_node(struct plan *plan, unsigned i) {
     plan->zones[i] = first;
     SHARD_SET_EACH (k, &node->shards) {
         plan->weights[i] += plan->shard_weights[k];
-        plan->is_filled[i] |= is->shards[k].is_led && !shard_set_has(&node->votes, k);
+        plan->is_filled[i] |= is->shards[k].leader != 0 && !shard_set_has(&node->votes, k);
     }
     plan->any_is_filled |= plan->is_filled[i];
 }
@@ -340,7 +344,7 @@ static bool is_calm(const struct plan *plan) {
         }
     }
     for (unsigned k = 0; k < plan->is->n_shards; k++) {
-        if (!plan->is->shards[k].is_led) {
+        if (plan->is->shards[k].leader == 0) {
             return false;
         }
     }
@@ -390,7 +394,7 @@ bool placement_next(const struct placement *placement, struct placement_move *mo
         note_node(&plan, i);
     }
     for (move->shard = 0; move->shard < placement->n_shards; move->shard++) {
-        if (placement->shards[move->shard].is_led && mend_count(&plan, move->shard, move)) {
+        if (placement->shards[move->shard].leader != 0 && mend_count(&plan, move->shard, move)) {
             return true;
         }
     }

@@ -33,7 +33,7 @@ struct placement_node {
 };
 
 struct placement_shard {
-    bool is_led; /* else nothing is known of it, and nothing can change */
+    uint64_t leader; /* 0: nothing is known of the shard, and nothing can change */
     uint64_t bytes;
     uint64_t load; /* operations a second, over minutes */
 };
@@ -77,5 +77,7 @@ const struct placement_node *placement_find(const struct placement *placement, u
 unsigned placement_wanted(const struct placement *placement);
 /* Its voters are not those of the map yet. */
 bool placement_is_moving(const struct placement *placement, unsigned shard);
-/* Who is to lead each shard, by the map alone, so that all nodes find the same; 0: nobody. */
-void placement_leaders(const struct placement *placement, uint64_t ids[LIMIT_SHARDS]);
+/* The leadership that this node is to hand over next, so that all lead about as many; false: none.
+ * It goes by who leads now, so a shard that moves changes few leaders. */
+bool placement_next_leader(const struct placement *placement, uint64_t id,
+                           struct placement_move *move);

@@ -35,7 +35,7 @@ bool server_wish_waits(const struct server *server, char *why, size_t size) {
 
 static void find_obstacle(const struct placement *map, char why[WHY_SIZE]) {
     for (unsigned k = 0; k < map->n_shards && why[0] == '\0'; k++) {
-        if (!map->shards[k].is_led) {
+        if (map->shards[k].leader == 0) {
             snprintf(why, WHY_SIZE, "shard %u has no leader: only repairs of others go on", k);
         }
     }
@@ -142,7 +142,7 @@ void server_write_plan(void *data, struct buffer *out, int version) {
         find_obstacle(map, why);
     }
     for (unsigned k = 0; k < map->n_shards && is_placed; k++) {
-        if (map->shards[k].is_led) {
+        if (map->shards[k].leader != 0) {
             add_under_way(&moves, map, k);
         }
     }

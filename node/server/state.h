@@ -151,8 +151,7 @@ struct server_places {
     bool is_placed;        /* shard 0 has a map: not every node has every shard */
     struct placement map;  /* as of the last server_read_map() */
     struct placement next; /* see server_next_map() */
-    uint64_t preferred[LIMIT_SHARDS];
-    struct shard_set far; /* see server_is_far() */
+    struct shard_set far;  /* see server_is_far() */
     struct server_lead leads[LIMIT_SHARDS];
     struct server_wish wishes[LIMIT_NODES];
     uint64_t told[LIMIT_SHARDS]; /* changes when there is something new to tell of one led here */

@@ -138,7 +138,7 @@ bool places_are_done(void) {
         return false;
     }
     for (unsigned k = 0; k < map->n_shards; k++) {
-        if (!map->shards[k].is_led) {
+        if (map->shards[k].leader == 0) {
             return false;
         }
     }

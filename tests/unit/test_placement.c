@@ -24,7 +24,7 @@ static void add_node(unsigned n_zones, bool has_all) {
 static void begin(unsigned n_nodes, unsigned n_shards, unsigned n_zones) {
     map = (struct placement){.replicas = 3, .n_shards = n_shards};
     for (unsigned k = 0; k < n_shards; k++) {
-        map.shards[k] = (struct placement_shard){.is_led = true, .bytes = GIB};
+        map.shards[k] = (struct placement_shard){.leader = 1, .bytes = GIB};
     }
     while (map.n_nodes < n_nodes) {
         add_node(n_zones, true);
@@ -66,6 +66,33 @@ static unsigned held_by(unsigned id) {
     return (unsigned)__builtin_popcountll(map.nodes[id - 1].shards.bits >> 1);
 }
 
+static unsigned led_by(unsigned id) {
+    unsigned n = 0;
+    for (unsigned k = 0; k < map.n_shards; k++) {
+        n += map.shards[k].leader == id;
+    }
+    return n;
+}
+
+/* A leader that has lost its replica is followed by any; returns how many were handed over then. */
+static unsigned balance(void) {
+    struct placement_move move;
+    unsigned n = 0;
+    for (unsigned k = 0; k < map.n_shards; k++) {
+        while (!shard_set_has(&map.nodes[map.shards[k].leader - 1].shards, k)) {
+            map.shards[k].leader = map.shards[k].leader % map.n_nodes + 1;
+        }
+    }
+    for (unsigned id = 1; id <= map.n_nodes; id++) {
+        if (placement_next_leader(&map, id, &move)) {
+            map.shards[move.shard].leader = move.to;
+            assert_true(++n < 1000);
+            id = 0;
+        }
+    }
+    return n;
+}
+
 static void assert_spread(unsigned replicas, unsigned n_zones) {
     for (unsigned k = 0; k < map.n_shards; k++) {
         unsigned n = 0;
@@ -82,42 +109,50 @@ static void assert_spread(unsigned replicas, unsigned n_zones) {
 }
 
 TEST(nine_nodes_keep_a_third_each_and_nothing_is_copied) {
-    uint64_t leaders[LIMIT_SHARDS];
-    unsigned leads[10] = {0};
     begin(9, 64, 3);
     assert_int_equal(settle(), 0);
     assert_spread(3, 3);
-    placement_leaders(&map, leaders);
-    for (unsigned k = 0; k < 64; k++) {
-        leads[leaders[k]]++;
-    }
+    (void)balance();
     for (unsigned id = 1; id <= 9; id++) {
         assert_int_equal(held_by(id), 21);
-        assert_in_range(leads[id], 7, 8);
+        assert_in_range(led_by(id), 7, 8);
     }
 }
 
-TEST(a_node_with_only_early_shards_leads_too) {
-    static const uint64_t held[] = {077, 077, 077 & ~06, 06};
-    uint64_t leaders[LIMIT_SHARDS];
-    unsigned leads[5] = {0};
-    begin(4, 6, 0);
-    for (unsigned i = 0; i < 4; i++) {
+TEST(a_leadership_is_passed_on_to_a_node_that_shares_no_shard) {
+    static const uint64_t held[] = {007, 074, 030};
+    static const uint64_t leaders[] = {1, 1, 1, 2, 3, 2};
+    begin(3, 6, 0);
+    for (unsigned i = 0; i < 3; i++) {
         map.nodes[i].shards.bits = held[i];
     }
-    placement_leaders(&map, leaders);
     for (unsigned k = 0; k < 6; k++) {
-        assert_true(shard_set_has(&map.nodes[leaders[k] - 1].shards, k));
-        leads[leaders[k]]++;
+        map.shards[k].leader = leaders[k];
     }
-    for (unsigned id = 1; id <= 4; id++) {
-        assert_in_range(leads[id], 1, 2);
+    assert_int_equal(balance(), 2);
+    assert_true(led_by(1) == 2 && led_by(2) == 2 && led_by(3) == 2);
+}
+
+TEST(shards_that_move_change_few_leaders) {
+    begin(9, 64, 3);
+    (void)settle();
+    (void)balance();
+    add_node(3, false);
+    unsigned n = 0;
+    while (begin_moves() > 0 && end_moves()) {
+        n += balance();
     }
-    map.nodes[1].shards.bits = 06 | 01;
-    map.nodes[2].shards.bits = 01;
-    placement_leaders(&map, leaders);
-    assert_int_equal(leaders[0], 3);
-    assert_int_equal(leaders[1] + leaders[2], 2 + 4);
+    assert_in_range(led_by(10), 6, 7);
+    assert_in_range(n, 6, 20);
+}
+
+TEST(a_node_that_is_drained_away_or_full_gets_no_leadership) {
+    begin(5, 8, 0);
+    map.nodes[0].fate = PLACEMENT_DRAINED;
+    map.nodes[1].health = PLACEMENT_AWAY;
+    map.nodes[2].free_bytes = 0;
+    assert_int_equal(balance(), 8);
+    assert_true(led_by(4) == 4 && led_by(5) == 4);
 }
 
 TEST(where_all_have_every_shard_a_drained_node_is_not_missed) {
@@ -213,7 +248,7 @@ TEST(a_node_without_room_gets_nothing_and_loses_what_was_on_its_way) {
 
 TEST(a_shard_without_a_leader_stays_as_it_is) {
     begin(4, 3, 0);
-    map.shards[1].is_led = false;
+    map.shards[1].leader = 0;
     (void)settle();
     for (unsigned i = 0; i < 4; i++) {
         assert_true(shard_set_has(&map.nodes[i].shards, 1));
