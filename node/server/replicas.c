@@ -109,7 +109,7 @@ void server_update_places(struct server *server, uint64_t now_ms) {
     server_read_map(server, now_ms);
     server_tell_leads(server);
     for (unsigned i = 0; i < server->config->shards; i++) {
-        server->shards[i].keeps_outcomes = places->is_placed && i != 0;
+        server->shards[i].is_placed = places->is_placed && i != 0;
         server_locate(server, i);
         if (places->is_placed && server_is_far(server, i)) {
             vacate(server, i, now_ms);

@@ -21,7 +21,7 @@ static void send_reply(struct route *route, uint64_t node, const struct forward_
 }
 
 void lead_reply(struct route *route, const struct job_result *result) {
-    if ((result->origin.sequence & ROUTER_FENCE_BIT) != 0 && !route->shard->keeps_outcomes) {
+    if ((result->origin.sequence & ROUTER_FENCE_BIT) != 0 && !route->shard->is_placed) {
         return; /* its sender sees it in the log */
     }
     struct forward_reply reply = {.boot = result->origin.boot,

@@ -152,7 +152,7 @@ static struct job *new_apply(struct shard *shard, unsigned capacity) {
     job->events.after = shard->settled;
     job->settled = shard->settled;
     job->answer_term = group_role(shard->group) == GROUP_LEADER ? group_term(shard->group) : 0;
-    job->keeps_outcomes = shard->keeps_outcomes;
+    job->keeps_outcomes = shard->is_placed;
     if (job->keeps_outcomes) {
         name_voters(shard, job);
     }

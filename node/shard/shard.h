@@ -108,7 +108,7 @@ struct shard {
     uint64_t fetch_epoch;
     uint64_t paced_until_ms; /* no more before, so that merges catch up; 0: at once */
     uint64_t last_applied_ms;
-    bool keeps_outcomes; /* set by the owner: there are nodes without a replica, see outcomes.h */
+    bool is_placed; /* set by the owner: some nodes have no replica, and replicas move */
 
     /* Commits and merges. */
     bool is_committing;

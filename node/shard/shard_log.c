@@ -66,6 +66,11 @@ static unsigned trailing_of(const struct shard *shard, uint64_t durable_index, b
         trailing = fits < trailing ? fits : trailing;
         trailing = lacks > trailing ? lacks : trailing;
     }
+    /* Without its first entry the log cannot fill a new replica: it would do so at full speed, and
+     * at several times the cost of a snapshot. */
+    if (shard->is_placed && durable_index > 0 && trailing >= durable_index) {
+        trailing = durable_index - 1;
+    }
     uint64_t retained = retained_of(shard, durable_index);
     trailing = retained > trailing ? retained : trailing;
     if (keeps && shard->keeps_for_archive && shard->archived < durable_index &&

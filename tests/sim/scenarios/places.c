@@ -134,6 +134,17 @@ SCENARIO_SEEDS(a_drained_leader_hands_its_shard_over_and_no_write_fails, 3) {
     UNTIL(places_are_done());
 }
 
+/* Which move_rate paces, unlike entries. */
+SCENARIO(a_shard_with_a_short_log_moves_as_a_snapshot) {
+    found_placed((struct cluster_options){.n_nodes = 4});
+    struct node *taker = far_node();
+    EXPECT_OF("OK", talk_in(taker, SHARD), "SET a 1");
+    run_for_ms(30000);
+    order("DRAIN", follower());
+    UNTIL(votes(taker));
+    EXPECT(taker->server->shards[SHARD].stats.snapshots_installed == 1);
+}
+
 SCENARIO(a_drain_that_is_taken_back_before_it_began_is_not_carried_out) {
     found_placed((struct cluster_options){.n_nodes = 5});
     struct node *first = leader_of(0);
