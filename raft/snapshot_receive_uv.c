@@ -138,7 +138,10 @@ static enum error_code write_chunk(struct receiver *receiver) {
         return error_set(&receiver->error, ERROR_CORRUPT, "checksum mismatch before offset %llu",
                          (unsigned long long)(receiver->written_bytes + bytes.size));
     }
+    off_t offset = (off_t)receiver->written_bytes;
     enum error_code code = write_fully(receiver, bytes);
+    /* The disk takes it now, at the pace of the stream, and not in a burst with the next sync. */
+    (void)sync_file_range(receiver->fd, offset, (off_t)bytes.size, SYNC_FILE_RANGE_WRITE);
     receiver->unsynced_bytes += bytes.size;
     if (code == ERROR_NONE && receiver->unsynced_bytes >= SYNC_EVERY) {
         code = sync_staged(receiver);

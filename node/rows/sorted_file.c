@@ -354,8 +354,9 @@ static enum error_code check_blocks(struct sorted_cursor *cursor, struct error *
 enum error_code sorted_check(const char *path, uint64_t salt, struct error *error) {
     struct sorted_file file;
     struct sorted_cursor cursor = {.file = &file};
-    enum error_code code =
-        sorted_open(&file, path, salt, (struct sorted_room){UINT64_MAX, UINT64_MAX}, error);
+    /* Without an index, through whose map the kernel would read one page at a time. */
+    const struct sorted_room room = {.all_bytes = UINT64_MAX, .index_bytes = 0};
+    enum error_code code = sorted_open(&file, path, salt, room, error);
     if (code != ERROR_NONE) {
         return code;
     }
