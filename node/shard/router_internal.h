@@ -204,6 +204,10 @@ bool router_leads(const struct route *route);
 void router_number(struct router *router, struct op *op);
 bool router_send(struct route *route, uint64_t to, enum peer_priority priority,
                  const struct forward *forward);
+
+/* router_settle.c */
+/* Sends a fence behind operations that have no answer. */
+void fence_if_needed(struct route *route, uint64_t now_ms);
 /* The log has this result of a write of this node's clients; it is moved out. */
 void router_settle_write(struct route *route, struct job_result *result);
 /* The fence of this number has passed. */

@@ -266,7 +266,7 @@ BUGS: dict[str, tuple[str, ...]] = {
         "    return level < newest;\n", "    return level <= newest;\n"),
     "retry-too-soon": (
         "a write is sent again before the outcome of its first attempt is known",
-        "scenario/link_breaks", "node/shard/router.c",
+        "scenario/link_breaks", "node/shard/router_settle.c",
         "    return op->state == OP_FORWARDED && op->fence < fence;\n",
         "    (void)fence;\n    return op->state == OP_FORWARDED;\n"),
     "revoked-token-reads": (
@@ -400,7 +400,7 @@ BUGS: dict[str, tuple[str, ...]] = {
         "                    !is_refused(route, from, forward);", "                    true;"),
     "late-refusal-counts": (
         "a late refusal of an earlier attempt is taken for the answer to the present one",
-        "scenario/a_late_refusal", "node/shard/router.c",
+        "scenario/a_late_refusal", "node/shard/router_settle.c",
         "(op->state != OP_FORWARDED || op->term != reply->term || op->stream != reply->stream)",
         "op->state != OP_FORWARDED"),
     "gathering-is-refused": (
