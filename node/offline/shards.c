@@ -88,8 +88,9 @@ static enum error_code export_shard(const char *dir, const struct identity *iden
         return error_set(error, ERROR_MISSING, "%s is missing", options->path);
     }
     code = machine_open(&machine, options, error);
-    if (code == ERROR_NONE && machine_state(machine).applied_index == 0 &&
-        identity->floors[shard].index > 0) {
+    /* A founder has every shard until it gives one up. */
+    bool has_it = identity->standing == IDENTITY_FOUNDER && identity->floors[shard].index == 0;
+    if (code == ERROR_NONE && machine_state(machine).applied_index == 0 && !has_it) {
         code = error_set(error, ERROR_MISSING,
                          "this node has nothing of shard %u: invoke-kv cluster plan tells who has",
                          (unsigned)shard);

@@ -11,7 +11,7 @@ import urllib.request
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, Any
 
-from harness.case import long
+from harness.case import long, sanitizer
 from harness.cli import REFUSED, invoke_kv
 from harness.cluster import Options, run_server
 from harness.load import Load
@@ -174,6 +174,7 @@ class PlacementTest(Placed):
         slots = stranger.call("CLUSTER", "SLOTS", project=PROJECTS[1])[0]
         self.assertCountEqual([one[1] for one in slots[2:]], [cluster[i].port for i in voters[1]])
 
+    @sanitizer
     def test_every_node_answers_for_every_shard(self) -> None:
         cluster = self.make_placed("aabbc").start()
         voters = self.settle(cluster)
@@ -185,7 +186,21 @@ class PlacementTest(Placed):
                     self.check_feed(node, other, project)
         self.check_what_is_told(cluster, voters)
 
+    def check_tools(self, cluster: Cluster, joined: Node) -> None:
+        """Of a node that never had a shard, and of one that has given it up."""
+        voters = self.settle(cluster)
+        for node in (joined, cluster[5]):
+            node.stop()
+            for shard in range(1, SHARDS):
+                file = os.path.join(cluster.directory, f"export-{node.id}-{shard}.db")
+                status, _, err = run_server("export", node.data, str(shard), file)
+                self.assertEqual(status == 0, node.id in voters[shard], err)
+                self.assertEqual("has nothing of shard" in err, not os.path.exists(file), err)
+            words = ("recover", "--config", node.config_path, "--i-accept-data-loss")
+            self.assertIn("is not whole on this node", run_server(*words)[2])
+
     @long
+    @sanitizer
     def test_nodes_come_and_go_while_clients_write(self) -> None:
         cluster = self.make_placed("aabbc").start()
         voters = self.settle(cluster)
@@ -223,6 +238,7 @@ class PlacementTest(Placed):
         self.assertEqual(shards_of(self.settle(cluster), cluster[1]), set(range(SHARDS)))
         self.assertEqual(load.lost(new), [])
         self.assert_filled(new, "before")
+        self.check_tools(cluster, new)
 
     @long
     def test_a_lost_zone_is_made_up_for(self) -> None:
