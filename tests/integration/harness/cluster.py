@@ -144,7 +144,10 @@ class Node(Server):
     # --- what it says --------------------------------------------------------------------------
 
     def log_tail(self, lines=25):
-        return "\n".join(f"    {self}: {line}" for line in self.log().splitlines()[-lines:])
+        """With the reason of a crash, which stands before its long report."""
+        every = self.log().splitlines()
+        reasons = [line for line in every[:-lines] if re.search("fatal|assertion", line, re.I)]
+        return "\n".join(f"    {self}: {line}" for line in reasons[-3:] + every[-lines:])
 
     def wait_for_log(self, pattern, timeout_s=30):
         return wait_for(
@@ -205,7 +208,10 @@ class Node(Server):
                 with contextlib.closing(sqlite3.connect(os.path.join(self.data, name))) as database:
                     database.execute("SELECT applied_index FROM meta").fetchone()
         descriptors = f"/proc/{self.process.pid}/fd"
-        files = [os.readlink(os.path.join(descriptors, fd)) for fd in os.listdir(descriptors)]
+        files = []
+        for fd in os.listdir(descriptors):
+            with contextlib.suppress(FileNotFoundError):  # closed meanwhile
+                files.append(os.readlink(os.path.join(descriptors, fd)))
         return [file for file in files if re.search(r"\.db(-wal|-shm)? \(deleted\)$", file)]
 
     def segments(self):
