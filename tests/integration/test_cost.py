@@ -29,7 +29,7 @@ WORKS = {
 }
 
 # What goes on beside the operations is subtracted, and had better be little.
-CALM = {"shards": 1, "heartbeat_ms": 500, "election_ms": 4000, "core_dumps": "yes"}
+CALM = {"shards": 1, "heartbeat_ms": 500, "election_ms": 4000, "core_dumps": "yes", "segment_size": "64MiB"}
 
 
 class CostTest(ClusterTest):

@@ -16,7 +16,7 @@ from harness.once_per_run import once_per_run
 DIRECTORY = os.path.join(ROOT, "client/nodejs")
 TESTS = os.path.join(DIRECTORY, "test")
 PACKAGE = Package(DIRECTORY, node_minimum=20)
-LONG = {"bad-input", "soak", "worker"}
+LONG = {"bad-input", "core", "soak", "worker"}  # core builds the addon that others would wait for
 QUICK = {"core", "keyv", "kv-suite"}
 # What the addon does there, others do with AddressSanitizer.
 PLAIN = {"bundlers", "contract", "timers", "trace", "kv-local"}

@@ -49,6 +49,9 @@ class ClusterTest(unittest.TestCase):
     def make_cluster(self, n=3, **settings):
         """A cluster that is not started yet. However the test ends, its processes end as well, and
         nothing that a sanitizer or an assertion reported goes unseen."""
+        if not Options.big:
+            # A node writes two segments of zeros at its first start: most of a short test's work.
+            settings.setdefault("segment_size", "4MiB")
         cluster = Cluster(n, **settings)
         self.addCleanup(self._finish, cluster)
         return cluster
