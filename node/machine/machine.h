@@ -229,6 +229,11 @@ enum error_code machine_remove(const struct machine_options *options, const char
  * `options->cluster`, the Raft configuration `config`, as of its last entry. Durable on success. */
 enum error_code machine_adopt(const struct machine_options *options, struct slice config,
                               struct error *error);
+/* Copies the projects of `from` that belong to this one of `n_shards` shards into a machine that
+ * has applied no entry and has none of them: keys with their versions and expiries, scripts, quotas
+ * and tokens, but no sessions. Commits. After an error the machine is of no use. */
+enum error_code machine_take_projects(struct machine *machine, struct machine *from, unsigned shard,
+                                      unsigned n_shards, struct error *error);
 /* Everything there is to check: SQLite's own check of all pages, and machine_recount(). */
 enum error_code machine_check(struct machine *machine, struct error *error);
 

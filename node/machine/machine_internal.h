@@ -78,6 +78,8 @@ enum {
 
 /* A commit without merges; none is under way. */
 enum error_code machine_commit_all(struct machine *machine, struct error *error);
+/* machine_commit() of changes that no entry has made. */
+enum error_code machine_commit_anyway(struct machine *machine, struct error *error);
 
 /* Of all changed rows. */
 uint64_t machine_change_us(const struct machine *machine);

@@ -19,10 +19,12 @@
 #include "base/prng.h"
 #include "node/machine/machine.h"
 #include "node/offline/replay.h"
+#include "node/offline/reshard.h"
 #include "node/offline/source.h"
 #include "node/offline/until.h"
 #include "node/process/release.h"
 #include "node/rows/files.h"
+#include "node/rows/rows.h"
 #include "node/server/cluster.h"
 #include "node/server/places.h"
 #include "raft/rescue.h"
@@ -134,13 +136,12 @@ static struct shard_set share_of(const struct config *config) {
 static enum error_code check_backup(const char *backup_dir, const struct config *config,
                                     struct backup_manifest *manifest, struct error *error) {
     enum error_code code = backup_read_manifest(backup_dir, manifest, error);
-    if (code == ERROR_NONE && manifest->n_shards != config->shards) {
-        code = error_set(error, ERROR_MISMATCH,
-                         "the backup has %u shards, the configuration %u: the number cannot change",
-                         manifest->n_shards, config->shards);
+    if (code != ERROR_NONE) {
+        return code;
     }
-    const struct shard_set share = share_of(config);
-    SHARD_SET_EACH (i, &share) {
+    const struct shard_set needed =
+        reshard_sources(share_of(config), config->shards, manifest->n_shards);
+    SHARD_SET_EACH (i, &needed) {
         code = code == ERROR_NONE ? check_shard(backup_dir, manifest, i, error) : code;
     }
     /* A backup knows its release, unlike a database. */
@@ -149,13 +150,8 @@ static enum error_code check_backup(const char *backup_dir, const struct config 
                : code;
 }
 
-static enum error_code place_file(const char *from, bool moves, const char *to,
-                                  struct error *error) {
-    return moves ? files_rename(from, to, error) : files_copy(from, to, error);
-}
-
-static enum error_code place_parts(const char *backup_dir, bool moves, const struct config *config,
-                                   const struct backup_shard *described, struct error *error) {
+static enum error_code copy_parts(const char *backup_dir, const struct config *config,
+                                  const struct backup_shard *described, struct error *error) {
     struct backup_parts parts;
     enum error_code code = backup_read_parts(backup_dir, described, &parts, error);
     for (size_t i = 0; i < parts.n && code == ERROR_NONE; i++) {
@@ -163,7 +159,7 @@ static enum error_code place_parts(const char *backup_dir, bool moves, const str
         char to[PATH_SIZE];
         path_of(from, backup_dir, parts.items[i].file);
         path_of(to, config->data_dir, parts.items[i].file);
-        code = place_file(from, moves, to, error);
+        code = files_copy(from, to, error);
     }
     backup_parts_free(&parts);
     return code;
@@ -187,8 +183,11 @@ static enum error_code place_shard(const char *backup_dir, bool moves, const str
                                       .shard = shard,
                                       .filter_bytes = CACHE,
                                       .level_max = release_level()};
-    enum error_code code = place_parts(backup_dir, moves, config, described, error);
-    code = code == ERROR_NONE ? place_file(from, moves, unfinished, error) : code;
+    enum error_code code = moves ? rows_move_files(from, path, error)
+                                 : copy_parts(backup_dir, config, described, error);
+    if (code == ERROR_NONE) {
+        code = moves ? files_rename(from, unfinished, error) : files_copy(from, unfinished, error);
+    }
     code = code == ERROR_NONE ? machine_adopt(&options, payload_slice(members), error) : code;
     payload_unref(members);
     code = code == ERROR_NONE ? files_rename(unfinished, path, error) : code;
@@ -196,17 +195,20 @@ static enum error_code place_shard(const char *backup_dir, bool moves, const str
 }
 
 /* The same on all nodes of the new cluster, and another one than before. */
-static uint64_t restored_id(const struct backup_manifest *manifest, struct slice members) {
+static uint64_t restored_id(const struct backup_manifest *manifest, const struct config *config) {
+    bool is_held;
+    struct payload *members = server_restored_config(config, 0, &is_held);
     struct prng prng;
     uint64_t id = 1;
     for (const char *at = manifest->id; *at != '\0'; at++) {
         prng_seed(&prng, id ^ (uint8_t)*at);
         id = prng_next(&prng);
     }
-    for (size_t i = 0; i < members.size; i++) {
-        prng_seed(&prng, id ^ members.data[i]);
+    for (size_t i = 0; i < members->size; i++) {
+        prng_seed(&prng, id ^ members->data[i]);
         id = prng_next(&prng);
     }
+    payload_unref(members);
     return id != 0 ? id : 1;
 }
 
@@ -245,8 +247,7 @@ static enum error_code lock_empty(const struct config *config, int *lock, struct
 
 /* `moves`: the backup is not needed any more. */
 static enum error_code restore(const char *backup_dir, bool moves, const struct config *config,
-                               const struct backup_manifest *manifest, struct slice members,
-                               struct error *error) {
+                               const struct backup_manifest *manifest, struct error *error) {
     struct identity identity;
     enum error_code code = identity_open(config->data_dir, config->cluster, config->node_id,
                                          config->shards, &identity, error);
@@ -261,16 +262,28 @@ static enum error_code restore(const char *backup_dir, bool moves, const struct 
         }
     }
     code = code == ERROR_NONE ? begin_logs(config, manifest, &identity, error) : code;
-    code = code == ERROR_NONE
-               ? identity_join(config->data_dir, &identity, restored_id(manifest, members),
-                               IDENTITY_MEMBER, error)
-               : code;
+    code = code == ERROR_NONE ? identity_join(config->data_dir, &identity,
+                                              restored_id(manifest, config), IDENTITY_MEMBER, error)
+                              : code;
     code = code == ERROR_NONE ? identity_boot(config->data_dir, &identity, error) : code;
     /* The new cluster has no older release to go back to. */
     const struct level_word word = {.known_ms = LEVEL_FOR_EVER, .after_ms = LEVEL_AFTER_MS};
     return code == ERROR_NONE
                ? level_word_save(config->data_dir, identity.boot, release_level(), &word, error)
                : code;
+}
+
+static enum error_code restore_resharded(const char *backup_dir, const struct config *config,
+                                         struct backup_manifest *manifest, struct error *error) {
+    char dir[CONFIG_PATH_SIZE + 16];
+    snprintf(dir, sizeof dir, "%s/resharding", config->data_dir);
+    printf("the projects of %u shards go into %u\n", manifest->n_shards, config->shards);
+    backups_drop_fetched(dir); /* of a restore that was killed */
+    enum error_code code =
+        reshard(backup_dir, manifest, dir, share_of(config), config->shards, error);
+    code = code == ERROR_NONE ? restore(dir, true, config, manifest, error) : code;
+    backups_drop_fetched(dir);
+    return code;
 }
 
 /* Makes `dir` the backup that the place has of that moment. */
@@ -305,10 +318,9 @@ int offline_restore(const struct source_wish *wish, const struct config *config)
     code = code == ERROR_NONE ? check_backup(dir, config, manifest, &error) : code;
     code = code == ERROR_NONE && lock < 0 ? lock_empty(config, &lock, &error) : code;
     if (code == ERROR_NONE) {
-        bool is_held;
-        struct payload *members = server_restored_config(config, 0, &is_held);
-        code = restore(dir, !is_backup, config, manifest, payload_slice(members), &error);
-        payload_unref(members);
+        code = manifest->n_shards == config->shards
+                   ? restore(dir, !is_backup, config, manifest, &error)
+                   : restore_resharded(dir, config, manifest, &error);
     }
     if (!is_backup && lock >= 0) {
         backups_drop_fetched(scratch);

@@ -172,27 +172,36 @@ static enum error_code export_keys(const char *dir, const struct source *source,
     return code;
 }
 
+/* The backup that is taken in place of a damaged one may have another number of shards. */
+static enum error_code fetch_shard_of(struct source *source, const char *project, const char *dir,
+                                      unsigned *shard, struct error *error) {
+    enum error_code code;
+    unsigned n_shards;
+    do {
+        n_shards = source->manifest.n_shards;
+        *shard = slot_shard(slot_of(slice_of(project)), n_shards);
+        code = source_fetch(source, *shard, dir, error);
+    } while (code == ERROR_NONE && source->manifest.n_shards != n_shards);
+    return code;
+}
+
 int offline_restore_project(const struct source_wish *wish, const char *project,
                             const struct config *config) {
     const char *until = wish->until;
     struct source *source = mem_zalloc(1, sizeof *source);
     struct error error = {0};
     uint64_t until_ms = UNTIL_LATEST;
-    unsigned shard = slot_shard(slot_of(slice_of(project)), config->shards);
     const char *temporary = getenv("TMPDIR");
     char dir[PATH_MAX / 2];
     snprintf(dir, sizeof dir, "%s/invoke-kv-XXXXXX", temporary != NULL ? temporary : "/var/tmp");
     enum error_code code = until != NULL ? until_parse(until, &until_ms, &error) : ERROR_NONE;
     code = code == ERROR_NONE ? source_open(source, wish, config->cluster, until_ms, &error) : code;
-    if (code == ERROR_NONE && source->manifest.n_shards != config->shards) {
-        code = error_set(&error, ERROR_MISMATCH, "the backup has %u shards, the configuration %u",
-                         source->manifest.n_shards, config->shards);
-    }
     if (code == ERROR_NONE && mkdtemp(dir) == NULL) {
         code = error_set_errno(&error, errno, "cannot make %s", dir);
     }
     if (code == ERROR_NONE) {
-        code = source_fetch(source, shard, dir, &error);
+        unsigned shard;
+        code = fetch_shard_of(source, project, dir, &shard, &error);
         if (code == ERROR_NONE && until != NULL) {
             code = replay(source->store, dir, &source->manifest, until_ms, shard, stderr, &error);
         }

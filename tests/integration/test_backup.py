@@ -139,10 +139,6 @@ class BackupTest(Tools):
         for node in second.nodes:
             self.check(node)
         self.succeeds(second, "cluster", "status", "--wait-healthy")
-        wrong = self.make_cluster(1, shards=3)
-        status, _, err = self.server("restore", backup, "--config", wrong[1].config_path)
-        self.assertEqual(status, 1)
-        self.assertIn("2 shards, the configuration 3", err)
 
     def test_a_complete_backup_outlives_a_power_cut(self):
         cluster = self.start_cluster(1, shards=1)

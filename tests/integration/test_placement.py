@@ -108,6 +108,11 @@ class Placed(Archives):
                 found = client.call("MGET", *(f"key-{i}" for i in range(200)))
             self.assertEqual(set(found), {f"{project} {value}".encode()}, node)
 
+    def restore_into(self, target: Cluster, *words: str) -> None:
+        for node in target.nodes:
+            status, out, err = run_server("restore", *words, "--config", node.config_path)
+            self.assertEqual(status, 0, out + err)
+
     def assert_spread(self, cluster: Cluster, voters: Voters) -> None:
         for shard, nodes in voters.items():
             zones = {cluster[node].settings["zone"] for node in nodes}
@@ -275,11 +280,6 @@ class PlacementTest(Placed):
         self.succeeds(cluster, "cluster", "status", "--wait-healthy")
         for node in lost:
             self.assert_filled(node, "meanwhile")
-
-    def restore_into(self, target: Cluster, *words: str) -> None:
-        for node in target.nodes:
-            status, out, err = run_server("restore", *words, "--config", node.config_path)
-            self.assertEqual(status, 0, out + err)
 
     @long
     def test_backups_and_the_archive_follow_the_shards(self) -> None:

@@ -64,8 +64,8 @@
   ansible.builtin.assert:
     that: invoke_kv_backup_shards.matched == invoke_kv_shards | int
     fail_msg: >-
-      The backup has {{ invoke_kv_backup_shards.matched }} shards and invoke_kv_shards is {{ invoke_kv_shards }}: the
-      number cannot change. Nothing was stopped
+      The backup has {{ invoke_kv_backup_shards.matched }} shards and invoke_kv_shards is {{ invoke_kv_shards }}: this
+      playbook keeps the number, and `invoke-kvd restore` on each host can change it. Nothing was stopped
     quiet: true
   when: not ansible_check_mode
 

@@ -1,0 +1,106 @@
+/* Projects go from one machine to another, as they are. */
+#include "base/slot.h"
+#include "node/machine/machine_internal.h"
+#include "node/machine/project_name.h"
+#include "node/machine/tokens.h"
+#include "node/rows/digest.h"
+
+/* Scripts are where their project is. */
+static unsigned shard_of(struct slice name, unsigned n_shards) {
+    size_t mark = project_is_of_scripts(name) ? 1 : 0;
+    return slot_shard(slot_of(slice_make(name.data + mark, name.size - mark)), n_shards);
+}
+
+/* Versions and the numbers of tokens are indices of entries, and none may be given again: so the
+ * latest index. By the earliest clock every row is still alive. */
+static void take_state(struct machine *machine, const struct machine_state *other) {
+    struct machine_state *state = &machine->state;
+    if (state->applied_index == 0 || other->clock_ms < state->clock_ms) {
+        state->clock_ms = other->clock_ms;
+    }
+    if (other->applied_index > state->applied_index) {
+        state->applied_index = other->applied_index;
+        state->wall_offset_ms = other->wall_offset_ms;
+    }
+    if (other->applied_term > state->applied_term) {
+        state->applied_term = other->applied_term;
+    }
+    if (other->level > state->level) {
+        state->level = other->level;
+        tables_u64_is(&machine->tables, other->level);
+        tables_note(&machine->tables, STATEMENT_LEVEL_PUT);
+    }
+}
+
+static enum error_code take_row(struct machine *machine, struct project *project, struct slice key,
+                                const struct row *row, struct slice value, struct error *error) {
+    enum error_code code = row_put(machine, project, key, &(struct row){0}, value,
+                                   row->expires_at_ms, row->version, MACHINE_EVENT_SET, error);
+    if (code == ERROR_NONE && machine_state(machine).has_many_rows) {
+        code = machine_commit_anyway(machine, error);
+        machine_hold_to_limit(machine);
+    }
+    return code;
+}
+
+static enum error_code take_rows(struct machine *machine, struct project *project,
+                                 struct machine *from, const struct project *original,
+                                 struct error *error) {
+    struct rows_walk *walk = rows_walk_begin(
+        from->rows, (struct row_place){.project = original->id, .epoch = original->epoch});
+    struct buffer value = {0};
+    enum error_code code = ERROR_NONE;
+    while (code == ERROR_NONE) {
+        struct row_place place;
+        struct row row;
+        bool found;
+        code = rows_walk_next(walk, &found, &place, &row, error);
+        if (code != ERROR_NONE || !found || place.project != original->id) {
+            break;
+        }
+        value.size = 0;
+        code = rows_walk_value(walk, &value, error);
+        code = code == ERROR_NONE
+                   ? take_row(machine, project, place.key, &row, buffer_slice(&value), error)
+                   : code;
+    }
+    buffer_free(&value);
+    rows_walk_end(walk);
+    return code;
+}
+
+static enum error_code take_project(struct machine *machine, struct machine *from,
+                                    const struct project *original, struct error *error) {
+    struct slice name = project_name(original);
+    if (!projects_have_room(&machine->projects, name)) {
+        return error_set(error, ERROR_TOOBIG, "a shard holds at most %d projects", LIMIT_PROJECTS);
+    }
+    struct project *project = projects_add(&machine->projects, name, machine->projects.last_id + 1);
+    project->epoch = original->epoch;
+    project->quota = original->quota;
+    projects_mark_dirty(&machine->projects, project);
+    machine->state.digest += digest_project(project->seed, project->quota);
+    for (unsigned i = 0; i < original->n_tokens; i++) {
+        token_add(machine, project, &original->tokens[i]);
+    }
+    enum error_code code = take_rows(machine, project, from, original, error);
+    if (code == ERROR_NONE && project->digest != original->digest) {
+        return error_set(error, ERROR_CORRUPT,
+                         "%s is damaged: project %s has other rows than it says",
+                         from->tables.database.path, project_label(name).text);
+    }
+    return code;
+}
+
+enum error_code machine_take_projects(struct machine *machine, struct machine *from, unsigned shard,
+                                      unsigned n_shards, struct error *error) {
+    enum error_code code = ERROR_NONE;
+    take_state(machine, &from->state);
+    for (size_t i = 0; i < from->projects.count && code == ERROR_NONE; i++) {
+        const struct project *project = from->projects.by_id[i];
+        if (shard_of(project_name(project), n_shards) == shard) {
+            code = take_project(machine, from, project, error);
+        }
+    }
+    return code == ERROR_NONE ? machine_commit_anyway(machine, error) : code;
+}
