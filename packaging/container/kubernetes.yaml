@@ -5,8 +5,10 @@
 #
 # Applications connect to kv:7101. Traffic is not encrypted here; docs/security.md has TLS.
 #
-# Every node has every shard. For more pods that share the data: raise `replicas` of the StatefulSet, name all pods in
-# INVOKE_KVD_NODE, and see INVOKE_KVD_REPLICAS below.
+# Every node has every shard. For more pods that share the data: name all of them in INVOKE_KVD_NODE, see
+# INVOKE_KVD_REPLICAS below, and raise `replicas` of the StatefulSet. In a cluster that runs, raise it only when
+# `kubectl rollout status statefulset/kv` has ended: a pod that the others do not know fails to start, and a rollout
+# waits for it. New pods join by themselves.
 apiVersion: v1
 kind: Service
 metadata:
