@@ -6,7 +6,7 @@ import { dirname, join } from "node:path";
 
 const FILE = process.env.IKV_CLUSTER ?? "";
 
-/** @returns {{ id: number, pid: number, url: string }[]} */
+/** @returns {{ id: number, port: number, pid: number, url: string }[]} */
 export function nodes() {
     return JSON.parse(readFileSync(FILE, "utf8"));
 }

@@ -81,7 +81,7 @@ test("with replicas a shard that a node lacks, or that moves to it, is no fault"
     await withMock({ nodes: 5, shards: 4, replicas: 3 }, async (url) => {
         const page = await open(url);
         await sees(page, "holds 2 of 4 shards, leads 1");
-        await page.getByText("each has a leader, and its replicas are in step").click();
+        await page.getByText("each has a leader, and its replicas are in step; 1 on the move").click();
         const row = (shard) => page.locator("table.shards tbody tr").nth(shard).locator(".replica").allTextContents();
         assert.deepEqual(await row(0), ["leads", "in step", "in step", "copy, in step", "copy, in step"]);
         assert.deepEqual(await row(1), ["–", "leads", "in step", "in step", "moves here"]);

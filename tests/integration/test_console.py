@@ -8,6 +8,7 @@ import tempfile
 import unittest
 
 from harness.case import long
+from harness.cli import program
 from harness.cluster import ROOT
 from harness.hosts import OtherHost
 from harness.nodejs import NodeTest, Package
@@ -77,6 +78,12 @@ def spread(cluster):
         node.host = f"127.0.0.{node.id}"
     spread_ports(cluster)
     cluster.write_configs()
+
+
+def spread_over_zones(cluster):
+    for node, zone in zip(cluster.nodes, "abcab"):
+        node.settings["zone"] = f"rack-{zone}"
+    spread(cluster)
 
 
 def trust(authority, home):
@@ -153,3 +160,10 @@ class Cluster(NodeTest):
     def test_what_each_role_may_do(self):
         prepare()
         self.run_file("roles.test.mjs", prepare=spread_with_authentication)
+
+    @long
+    def test_shards_on_some_of_five_nodes(self):
+        prepare()
+        settings = {"n": 5, "shards": 6, "replicas": 3, "move_rate": "1MiB"}
+        tools = {"IKV_CLI": program()}
+        self.run_file("placed.test.mjs", prepare=spread_over_zones, environment=tools, **settings)

@@ -29,9 +29,9 @@ function partsOf(text: string): [string, string] {
     return [what.charAt(0).toUpperCase() + what.slice(1), at < 0 ? "" : text.slice(at)];
 }
 
-/** Commands can be told from the words around them. */
+/** Commands can be told from the words around them: one ends with its clause, or before what it tells. */
 function Cure({ text }: { text: string }): JSX.Element {
-    const parts = text.split(/(\b(?:invoke-kv|systemctl)(?: [\w./-]*\w)+)/);
+    const parts = text.split(/(\b(?:invoke-kv|systemctl)(?: (?!shows |says )[\w./-]*\w)+)/);
     return <>{parts.map((part, at) => (at % 2 === 1 ? <code key={at}>{part}</code> : part))}</>;
 }
 

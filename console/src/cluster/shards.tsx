@@ -84,10 +84,12 @@ function sum(values: (number | null)[]): number {
     return values.reduce<number>((total, value) => total + (value ?? 0), 0);
 }
 
-function summaryOf(shards: Shard[], n_wrong: number): string {
+function summaryOf(cluster: Cluster, n_wrong: number): string {
+    const { shards } = cluster;
     const data = `${plural(sum(shards.map((shard) => shard.keys)), "key")}, ${bytes(sum(shards.map((shard) => shard.used_bytes)))}`;
     const state = n_wrong === 0 ? "each has a leader, and its replicas are in step" : `${n_wrong} of them need a look`;
-    return `${plural(shards.length, "shard")} with ${data}: ${state}`;
+    const n_moving = shards.filter((shard) => shard.replicas.some((replica) => isArriving(cluster, replica))).length;
+    return `${plural(shards.length, "shard")} with ${data}: ${state}${n_moving > 0 ? `; ${n_moving} on the move` : ""}`;
 }
 
 /** Who leads what, and who is behind; those that need a look first. While all are fine, in one line. */
@@ -101,7 +103,7 @@ export function Shards({ cluster }: { cluster: Cluster }): JSX.Element {
         <section aria-labelledby="shards">
             <h2 id="shards">Shards</h2>
             <details class="card" open={wrong.length > 0}>
-                <summary>{summaryOf(cluster.shards, wrong.length)}</summary>
+                <summary>{summaryOf(cluster, wrong.length)}</summary>
                 <div class="scrolls" tabIndex={0} role="region" aria-label="Who leads what">
                     <table class="shards">
                         <thead>
