@@ -500,7 +500,7 @@ class ArchiveTest(Archives):
         cluster = self.make_cluster(1, shards=2, **sizes)
         node = cluster[1]
         disk = SmallDisk(node.data, 160)
-        self.addCleanup(disk.remove)
+        cluster.disks.append(disk)
         cluster.start()
         archiver = Archiver(self, cluster, os.path.join(cluster.directory, "place"))
         archiver.wait_says("archiving cluster")

@@ -28,9 +28,7 @@ class FullDiskTest(ClusterTest):
         for node in cluster.nodes:
             if node.id in nodes:
                 disks[node.id] = SmallDisk(node.data, size_mib)
-                # After the processes have ended: the harness stops them in a cleanup of its own,
-                # which runs after this one, so the unmount is a lazy one.
-                self.addCleanup(disks[node.id].remove)
+                cluster.disks.append(disks[node.id])
         cluster.start()
         return cluster, disks
 

@@ -103,7 +103,7 @@ class HistoryTest(ClusterTest):
         cluster = self.make_cluster(1, shards=1, segment_size="2MiB", min_free_disk="16MiB")
         node = cluster[1]
         disk = SmallDisk(node.data, 64)
-        self.addCleanup(disk.remove)
+        cluster.disks.append(disk)
         cluster.start()
         wait_for(lambda: os.path.exists(os.path.join(node.data, "history")), "the file", 30)
         file = os.stat(os.path.join(node.data, "history"))

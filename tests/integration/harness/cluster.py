@@ -234,6 +234,7 @@ class Cluster:
             self.settings.setdefault("request_timeout_ms", 30000)
         self.n_shards = int(self.settings["shards"])
         self.directory = tempfile.mkdtemp(prefix="ikv-test-", dir=Options.directory)
+        self.disks = []  # SmallDisk of nodes, which discard() removes
         self.admin_secret = None  # of the user `admin`, when clients have to authenticate
         self.tls = None  # of the harness's own clients, when they have to use it
         self.former = []  # nodes that were removed
@@ -403,6 +404,9 @@ class Cluster:
     def discard(self):
         for node in self.nodes + self.former:
             node.discard()
+        # Only now: a node that loses its disk takes its files for lost, and ends.
+        while self.disks:
+            self.disks.pop().remove()
         if not Options.keep:
             shutil.rmtree(self.directory, ignore_errors=True)
 
