@@ -231,7 +231,8 @@ enum error_code machine_adopt(const struct machine_options *options, struct slic
                               struct error *error);
 /* Copies the projects of `from` that belong to this one of `n_shards` shards into a machine that
  * has applied no entry and has none of them: keys with their versions and expiries, scripts, quotas
- * and tokens, but no sessions. Commits. After an error the machine is of no use. */
+ * and tokens, but no sessions. Commits, and leaves nothing in the WAL. After an error the machine
+ * is of no use. */
 enum error_code machine_take_projects(struct machine *machine, struct machine *from, unsigned shard,
                                       unsigned n_shards, struct error *error);
 /* Everything there is to check: SQLite's own check of all pages, and machine_recount(). */

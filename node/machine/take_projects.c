@@ -102,5 +102,7 @@ enum error_code machine_take_projects(struct machine *machine, struct machine *f
             code = take_project(machine, from, project, error);
         }
     }
-    return code == ERROR_NONE ? machine_commit_anyway(machine, error) : code;
+    code = code == ERROR_NONE ? machine_commit_anyway(machine, error) : code;
+    /* Closing would do so too, but tell nobody of a full disk. */
+    return code == ERROR_NONE ? tables_empty_wal(&machine->tables, error) : code;
 }

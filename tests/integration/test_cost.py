@@ -29,7 +29,8 @@ WORKS = {
 }
 
 # What goes on beside the operations is subtracted, and had better be little.
-CALM = {"shards": 1, "heartbeat_ms": 500, "election_ms": 4000, "core_dumps": "yes", "segment_size": "64MiB"}
+CALM = {"shards": 1, "heartbeat_ms": 500, "election_ms": 4000, "core_dumps": "yes"}
+CALM["segment_size"] = "64MiB"  # the default: to begin a segment has a cost of its own
 
 
 class CostTest(ClusterTest):
