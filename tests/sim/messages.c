@@ -92,16 +92,21 @@ static void note_promise(struct node *node, uint64_t to, const struct peer_messa
     }
 }
 
-/* At a start a log begins anew behind its database, which then has to survive a loss of power. */
+/* At a start a log begins anew behind its database, which then has to survive a loss of power. What
+ * a checkpoint that was cut short has written there, its WAL still has, and the next one writes
+ * again. */
 static void check_database(const struct node *node, unsigned shard) {
-    static const char *const files[] = {"/data/shard-%u.db", "/data/shard-%u.db-wal"};
-    for (size_t i = 0; i < sizeof files / sizeof *files; i++) {
-        char path[DISK_PATH];
-        snprintf(path, sizeof path, files[i], shard);
-        if (!disk_is_synced(node->host->disk, path)) {
-            sim_fail("RESET shard %u: node %u begins its log behind %s, which is in memory only",
-                     shard, node->id, path);
-        }
+    enum { WAL_HEADER = 32 };
+    struct disk *disk = node->host->disk;
+    char database[DISK_PATH];
+    char wal[DISK_PATH];
+    snprintf(database, sizeof database, "/data/shard-%u.db", shard);
+    snprintf(wal, sizeof wal, "/data/shard-%u.db-wal", shard);
+    const struct inode *frames = disk_find(disk, wal);
+    bool has_frames = frames != NULL && frames->durable_size > WAL_HEADER;
+    if (!disk_is_synced(disk, wal) || !(has_frames || disk_is_synced(disk, database))) {
+        sim_fail("RESET shard %u: node %u begins its log behind %s, which is in memory only", shard,
+                 node->id, disk_is_synced(disk, wal) ? database : wal);
     }
 }
 

@@ -234,6 +234,11 @@ SCENARIO_SEEDS(power_fails_while_a_replica_is_given_up, 8) {
     drained->process->die_after_ios = 1 + kernel_random(16);
     UNTIL(drained->state == NODE_DOWN);
     node_start(drained);
+    /* What it has found may have been in memory only. */
+    UNTIL(drained->server != NULL && drained->server->started);
+    run_for_ms(20);
+    node_kill(drained, true);
+    node_start(drained);
     UNTIL(places_are_done());
     order("ADD", drained);
     UNTIL(!server_is_drained(leader_of(0)->server, drained->id));
