@@ -436,7 +436,8 @@ class FeedTest(ClusterTest):
             client.call("WATCHKEYS", "")
         before = one.rss_mib()
         with leader.client() as writer:
-            for i in range(60 if Options.sanitizer() else 150):
+            # More than sockets and history hold together, or a watcher misses nothing.
+            for i in range(100 if Options.sanitizer() else 150):
                 writer.pipeline([("SET", f"{i % 5}:{k}:" + "x" * 2000, "v") for k in range(50)])
         wait_for(lambda: one.log().count("subscriber's connection closed") == 20, "the end of them", 60)
         self.report(f"resident: {before:.0f} MiB before, {one.rss_mib():.0f} MiB after")
