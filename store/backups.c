@@ -17,7 +17,7 @@
 
 static const char folder[] = "backups/";
 
-enum { TIME_SIZE = 16 /* 20261220T030000Z */, RANDOM_SIZE = 8, MANIFEST_MAX = 64 * 1024 };
+enum { TIME_SIZE = 16 /* 20261220T030000Z */, MANIFEST_MAX = 64 * 1024 };
 
 /* --- names ------------------------------------------------------------------------------------ */
 
@@ -25,18 +25,18 @@ void backups_cluster(const struct backup_manifest *manifest, char name[BACKUPS_C
     snprintf(name, BACKUPS_CLUSTER_SIZE, "%s-%s", manifest->cluster, manifest->cluster_id);
 }
 
-enum error_code backups_new_path(const char *cluster, int64_t now_s, char path[BACKUPS_PATH_SIZE],
+enum error_code backups_new_path(const char *cluster, int64_t now_ms, char path[BACKUPS_PATH_SIZE],
                                  struct error *error) {
-    uint8_t random[RANDOM_SIZE / 2];
+    uint8_t random[4];
     char when[TIME_SIZE + 1] = "";
-    time_t now = (time_t)now_s;
+    time_t now = (time_t)(now_ms / 1000);
     struct tm parts;
     if (RAND_bytes(random, sizeof random) != 1 || gmtime_r(&now, &parts) == NULL ||
         strftime(when, sizeof when, "%Y%m%dT%H%M%SZ", &parts) != TIME_SIZE) {
         return error_set(error, ERROR_IO, "the system gives no random bytes or no usable time");
     }
-    snprintf(path, BACKUPS_PATH_SIZE, "%s%s/%s-%08" PRIx32, folder, cluster, when,
-             bytes_get_u32(random));
+    snprintf(path, BACKUPS_PATH_SIZE, "%s%s/%s-%03d%05" PRIx32, folder, cluster, when,
+             (int)(now_ms % 1000), bytes_get_u32(random) & 0xfffff);
     return ERROR_NONE;
 }
 
@@ -60,7 +60,7 @@ static int number_at(const char *text, int digits) {
     return number;
 }
 
-/* 20261220T030000Z-1f2e3d4c */
+/* 20261220T030000Z-250e3d4c; of earlier releases all eight digits are random. */
 static bool parse_name(const char *name, int64_t *begun_s) {
     if (!is_like(name, "00000000T000000Z-xxxxxxxx")) {
         return false;

@@ -1,10 +1,11 @@
 /* Backups in a place, each a directory as base/backup.h describes it:
  *
- *   backups/CLUSTER/20261220T030000Z-1f2e3d4c/   shard-N.db..., backup.json, proved.json
+ *   backups/CLUSTER/20261220T030000Z-250e3d4c/   shard-N.db..., backup.json, proved.json
  *
- * CLUSTER is the cluster's name and id. The first part of a backup's name tells when it was begun,
- * the second one is random: two that are made at once do not mix. A backup is whole when it has its
- * backup.json, and proved when it was restored and recounted: then it has a proved.json. */
+ * CLUSTER is the cluster's name and id. A backup's name tells when it was begun, the milliseconds
+ * behind the dash, so that two of one second keep their order. The last five digits are random: two
+ * that are made at once do not mix. A backup is whole when it has its backup.json, and proved when
+ * it was restored and recounted: then it has a proved.json. */
 #pragma once
 
 #include "base/backup.h"
@@ -33,7 +34,7 @@ struct backups {
 /* CLUSTER of a manifest. */
 void backups_cluster(const struct backup_manifest *manifest, char name[BACKUPS_CLUSTER_SIZE]);
 /* Where a backup of that cluster goes that begins now. ERROR_IO: no random bytes. */
-enum error_code backups_new_path(const char *cluster, int64_t now_s, char path[BACKUPS_PATH_SIZE],
+enum error_code backups_new_path(const char *cluster, int64_t now_ms, char path[BACKUPS_PATH_SIZE],
                                  struct error *error);
 /* The part of a path that names the cluster, and the time. False: no backup is called so. */
 bool backups_parse_path(const char *path, struct slice *cluster, int64_t *begun_s);

@@ -132,8 +132,11 @@ int place_put(struct cli *cli, struct store *store, const struct scratch *scratc
     }
     backups_cluster(manifest, cluster);
     snprintf(dir, sizeof dir, "%s/backup", scratch->path);
+    struct timespec now;
+    clock_gettime(CLOCK_REALTIME, &now);
+    int64_t now_ms = (int64_t)now.tv_sec * 1000 + now.tv_nsec / 1000000;
     /* Others see from now on that somebody is at work. */
-    if (backups_new_path(cluster, time(NULL), path, &error) != ERROR_NONE ||
+    if (backups_new_path(cluster, now_ms, path, &error) != ERROR_NONE ||
         backups_begin(store, path, &error) != ERROR_NONE) {
         return fail(cli, &error);
     }

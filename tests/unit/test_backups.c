@@ -26,9 +26,9 @@ TEST(names_tell_cluster_and_time) {
     char path[BACKUPS_PATH_SIZE];
     struct slice cluster;
     int64_t begun_s = 0;
-    assert_int_equal(backups_new_path("shop-0123456789abcdef", 1798254245, path, &error),
+    assert_int_equal(backups_new_path("shop-0123456789abcdef", 1798254245007, path, &error),
                      ERROR_NONE);
-    assert_memory_equal(path, "backups/shop-0123456789abcdef/20261226T030405Z-", 47);
+    assert_memory_equal(path, "backups/shop-0123456789abcdef/20261226T030405Z-007", 50);
     assert_int_equal(strlen(path), 55);
     assert_true(backups_parse_path(path, &cluster, &begun_s));
     assert_true(slice_equal(cluster, slice_of("shop-0123456789abcdef")));
@@ -50,6 +50,28 @@ TEST(names_tell_cluster_and_time) {
 
 static void put(struct store *store, const char *name) {
     assert_int_equal(store_put(store, name, slice_of("12345"), &error), ERROR_NONE);
+}
+
+/* Else the newer one is removed as the older, and the older one restored. */
+TEST_WITH(backups_of_one_second_keep_their_order, make_root, remove_root) {
+    enum { N = 10 };
+    char paths[N][BACKUPS_PATH_SIZE];
+    struct store *store;
+    struct backups backups;
+    assert_int_equal(store_open(root, &store, &error), ERROR_NONE);
+    for (int i = 0; i < N; i++) {
+        assert_int_equal(
+            backups_new_path("b", 1798254245000 + (int64_t)i * i * i, paths[i], &error),
+            ERROR_NONE);
+        assert_int_equal(backups_begin(store, paths[i], &error), ERROR_NONE);
+    }
+    assert_int_equal(backups_list(store, "b", &backups, &error), ERROR_NONE);
+    assert_int_equal(backups.n, N);
+    for (int i = 0; i < N; i++) {
+        assert_string_equal(backups.entries[i].path, paths[i]);
+    }
+    backups_free(&backups);
+    store_close(store);
 }
 
 TEST_WITH(backups_are_listed_and_removed, make_root, remove_root) {
