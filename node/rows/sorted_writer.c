@@ -1,4 +1,5 @@
 /* Writing a file of rows. */
+#include <sched.h>
 #include <stdlib.h>
 
 #include "base/assert.h"
@@ -7,6 +8,9 @@
 #include "node/rows/sorted_file_internal.h"
 
 enum { FILTER_BITS = 16, OLDEST_FILTER_BITS = 10 };
+/* After so many blocks, whoever waits for this processor gets it. A write passes through several
+ * threads on each node, and would wait for a whole turn of the scheduler at each of them. */
+enum { TURN_BLOCKS = 8 };
 
 static const char schema[] =
     "CREATE TABLE about (id INTEGER PRIMARY KEY, data BLOB NOT NULL);"
@@ -53,6 +57,9 @@ static enum error_code end_block(struct sorted_writer *writer, struct error *err
     writer->written += writer->packed.size;
     enum error_code code =
         sealed_put(&writer->file, writer->put_block, number, buffer_slice(&writer->packed), error);
+    if (number % TURN_BLOCKS == 0) {
+        (void)sched_yield();
+    }
     if (writer->written >= SEALED_PIECE) {
         writer->written = 0;
         sealed_write_back(&writer->file, writer->gives_way);
