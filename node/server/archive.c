@@ -18,8 +18,7 @@ enum {
     PIECE_ENTRIES = 1024,
     FORGOTTEN_MS = 2000, /* a piece that its reader has not fetched makes room for another */
     /* A follower's estimate of cluster time may be ahead of its leader's by this. */
-    CLOCK_SLACK_MS = 100,
-    ENTRY_COST = 512 /* bytes that an entry counts at least */
+    CLOCK_SLACK_MS = 100
 };
 
 /* --- reading ---------------------------------------------------------------------------------- */
@@ -223,18 +222,9 @@ void server_forget_archive(struct server *server) {
 
 /* Bytes of the log behind what is archived, beyond what is there without an archive. */
 static uint64_t waiting_bytes(const struct server *server, unsigned shard) {
-    struct log_group_state log = log_state(server->log, shard);
-    uint64_t archived = server->archive.archived[shard];
-    uint64_t waiting = log.last > archived ? log.last - archived : 0;
-    uint64_t n = log.last + 1 - log.first;
-    if (waiting == 0 || n == 0 || server->archive.gave_way[shard]) {
-        return 0;
-    }
-    uint64_t mean = log_group_bytes(server->log, shard) / n + 1;
-    /* An entry's place in memory counts as well: many small ones must not fill that. */
-    uint64_t bytes = (waiting < n ? waiting : n) * (mean > ENTRY_COST ? mean : ENTRY_COST);
+    uint64_t bytes = shard_log_cost(&server->shards[shard], server->archive.archived[shard]);
     uint64_t usual = server->config->snapshot_log_bytes;
-    return bytes > usual ? bytes - usual : 0;
+    return bytes > usual && !server->archive.gave_way[shard] ? bytes - usual : 0;
 }
 
 static void give_way(struct server *server, unsigned shard, const char *why) {

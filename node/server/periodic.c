@@ -93,7 +93,8 @@ static void free_segments(struct server *server) {
     unsigned group = 0;
     uint64_t budget = shard_log_budget(&server->replay, server->config->snapshot_log_bytes);
     unsigned max_segments = (unsigned)(2 + 2 * budget / server->config->segment_size);
-    max_segments += (unsigned)(server->archive.waiting_bytes / server->config->segment_size);
+    uint64_t kept = server->archive.waiting_bytes + 2 * server->replay.missed_bytes;
+    max_segments += (unsigned)(kept / server->config->segment_size);
     if (log_pinned_by(server->log, server->disk.is_short_of_room ? 1 : max_segments, &group)) {
         shard_want_cut(&server->shards[group]);
     }

@@ -198,6 +198,7 @@ static void make_groups(struct server *server) {
                                       .with_events = &server->shards_with_events,
                                       .snapshot_log_bytes = config->snapshot_log_bytes,
                                       .trailing_entries = (unsigned)config->trailing_entries,
+                                      .catch_up_log = config->catch_up_log,
                                       .tick_ms = (unsigned)config->heartbeat_ms};
         shard.feed_bytes = (size_t)config->feed_history;
         struct machine_state state = workers_initial_state(server->workers, i);

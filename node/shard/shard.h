@@ -49,11 +49,12 @@ struct shard_event {
 /* What the shards of a node have not committed, and would apply again after a crash. One for all of
  * them, which share processors and disk in a restart. */
 struct shard_replay {
-    unsigned shards;    /* that the node has replicas of, 1 at least */
-    uint64_t us;        /* the sum of their machine_state.replay_us */
-    uint64_t change_us; /* and of their change_us */
-    uint64_t most_us;   /* stays below this: shards commit in time */
-    uint64_t log_bytes; /* the sum of their bytes_since_cut */
+    unsigned shards;       /* that the node has replicas of, 1 at least */
+    uint64_t us;           /* the sum of their machine_state.replay_us */
+    uint64_t change_us;    /* and of their change_us */
+    uint64_t most_us;      /* stays below this: shards commit in time */
+    uint64_t log_bytes;    /* the sum of their bytes_since_cut */
+    uint64_t missed_bytes; /* and of theirs */
 };
 
 enum { SHARD_REPLAY_MOST_US = 3000000 };
@@ -78,8 +79,9 @@ struct shard_options {
     struct shard_set *with_events; /* has it whenever shard_take() would find one */
     uint64_t snapshot_log_bytes;   /* of entries to cut after, and what others leave */
     unsigned trailing_entries;
-    unsigned tick_ms;  /* least time between two expiry ticks */
-    size_t feed_bytes; /* of events that a job may hand over, 0: none are wanted */
+    uint64_t catch_up_log; /* the most of replay->missed_bytes */
+    unsigned tick_ms;      /* least time between two expiry ticks */
+    size_t feed_bytes;     /* of events that a job may hand over, 0: none are wanted */
 };
 
 /* Since the start of the process. */
@@ -142,7 +144,8 @@ struct shard {
     } sending;
     bool keeps_for_archive; /* keep the log behind this as well */
     uint64_t archived;
-    bool cut_is_due; /* what was kept for somebody may go, from this time on */
+    uint64_t missed_bytes; /* of log that is kept for a follower that is away */
+    bool cut_is_due;       /* what was kept for somebody may go, from this time on */
     uint64_t cut_after_ms;
 
     /* Receiving a snapshot. */
@@ -218,6 +221,8 @@ void shard_raise_level(struct shard *shard, unsigned level);
  * back then, down to the log that slow followers may want. */
 void shard_set_short_of_room(struct shard *shard, bool is_short);
 
+/* Bytes that it takes to keep the log behind this entry. */
+uint64_t shard_log_cost(const struct shard *shard, uint64_t index);
 /* The log keeps what is behind entry `archived` when it is cut, or need not do so any more. */
 void shard_keep_for_archive(struct shard *shard, bool keeps, uint64_t archived);
 

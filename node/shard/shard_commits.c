@@ -118,6 +118,8 @@ void shard_commit_due(struct shard *shard, uint64_t now_ms) {
         shard_commit(shard);
     } else if (shard_cut_is_due(shard, now_ms)) {
         shard_want_cut(shard);
+    } else {
+        shard_cut_again(shard, now_ms);
     }
 }
 

@@ -34,6 +34,8 @@ static inline void shard_note_event(const struct shard *shard) {
 
 /* The job has committed: the log may be cut behind it. */
 void shard_note_commit(struct shard *shard, const struct job *job);
+/* What was kept for somebody may be wanted no more. That needs no commit. */
+void shard_cut_again(struct shard *shard, uint64_t now_ms);
 bool shard_cut_is_due(const struct shard *shard, uint64_t now_ms);
 /* It is cut behind that entry: what counts for its length begins there. */
 void shard_count_log_from(struct shard *shard, uint64_t durable_index);

@@ -9,7 +9,8 @@ enum {
     OFFSET_MS = 50,         /* the offset from the wall clock is kept up to this ... */
     OFFSET_EVERY_MS = 1000, /* ... after this time */
     SMALL_BYTES = 4 << 20,  /* a state that is sent rather than entries */
-    SHORT_BYTES = 1 << 20   /* of log are worth a commit when room is short */
+    SHORT_BYTES = 1 << 20,  /* of log are worth a commit when room is short */
+    LARGE_BYTES = 16 << 20  /* a state that is worth keeping entries for those who are away */
 };
 
 static uint64_t log_share(const struct shard *shard) {
@@ -25,6 +26,15 @@ static uint64_t log_limit(const struct shard *shard) {
     uint64_t others = replay->log_bytes - shard->bytes_since_cut;
     uint64_t all = own * replay->shards;
     return others + own < all ? all - others : own;
+}
+
+uint64_t shard_log_cost(const struct shard *shard, uint64_t index) {
+    enum { ENTRY_COST = 512 }; /* its place in memory counts: many small ones must not fill that */
+    struct log_group_state log = log_state(shard->options.log, shard->options.number);
+    uint64_t n = log.last + 1 - log.first;
+    uint64_t behind = log.last > index ? log.last - index : 0;
+    uint64_t mean = n > 0 ? log_group_bytes(shard->options.log, shard->options.number) / n + 1 : 0;
+    return (behind < n ? behind : n) * (mean > ENTRY_COST ? mean : ENTRY_COST);
 }
 
 void shard_count_log_from(struct shard *shard, uint64_t durable_index) {
@@ -51,6 +61,39 @@ static uint64_t retained_of(const struct shard *shard, uint64_t durable_index) {
     uint64_t from = match > shard->retain_index ? match : shard->retain_index;
     bool is_wanted = shard_now_of(shard) < shard->retain_until_ms && from < durable_index;
     return is_wanted ? durable_index - from : 0;
+}
+
+/* What all followers are known to hold. Of one that has been silent since this node leads, that is
+ * no more than the log before its beginning, unless that was cut behind it anyway. */
+static uint64_t held_by_all(const struct shard *shard, uint64_t first) {
+    struct group_server servers[LIMIT_NODES];
+    unsigned n =
+        group_role(shard->group) == GROUP_LEADER ? group_servers(shard->group, servers) : 0;
+    uint64_t least = UINT64_MAX;
+    for (unsigned i = 0; i < n; i++) {
+        uint64_t match = group_match(shard->group, servers[i].id);
+        uint64_t held = match == 0 && first <= shard->inherited + 1 ? first - 1 : match;
+        if (servers[i].id != shard->options.self && held > 0 && held + 1 >= first && held < least) {
+            least = held;
+        }
+    }
+    return least;
+}
+
+/* Entries that a follower has missed which is away, for as long as they are less than the snapshot
+ * that it would need otherwise, and the node has room for them. */
+static uint64_t missed(struct shard *shard, uint64_t durable_index) {
+    const struct shard_options *options = &shard->options;
+    uint64_t held = held_by_all(shard, log_state(options->log, options->number).first);
+    uint64_t others = options->replay->missed_bytes - shard->missed_bytes;
+    uint64_t bytes = held < durable_index ? shard_log_cost(shard, held) : 0;
+    bool keeps = bytes > 0 && shard->room.file_bytes >= LARGE_BYTES &&
+                 bytes <= shard->room.file_bytes && others + bytes <= options->catch_up_log &&
+                 !shard->is_short_of_room &&
+                 others + bytes <= options->port.room_bytes(options->port.data) / 4;
+    shard->missed_bytes = keeps ? bytes : 0;
+    options->replay->missed_bytes = others + shard->missed_bytes;
+    return keeps ? durable_index - held : 0;
 }
 
 /* Entries to keep behind the commit: at most as many bytes as one covers, or some
@@ -104,6 +147,8 @@ static bool has_stuck_follower(const struct shard *shard, uint64_t before) {
 static void cut(struct shard *shard, bool keeps) {
     const struct machine_state *durable = &shard->durable;
     unsigned trailing = trailing_of(shard, durable->applied_index, keeps);
+    uint64_t away = missed(shard, keeps ? durable->applied_index : 0);
+    trailing = away > trailing ? (unsigned)away : trailing;
     unsigned own = shard->options.trailing_entries;
     uint64_t kept = trailing > own ? trailing - own : 0;
     uint64_t index = durable->applied_index > kept ? durable->applied_index - kept : 0;
@@ -112,7 +157,7 @@ static void cut(struct shard *shard, bool keeps) {
                   buffer_slice(&shard->durable_config), trailing < own ? trailing : own);
     }
     shard_count_log_from(shard, durable->applied_index);
-    shard->cut_is_due = kept > 0;
+    shard->cut_is_due = kept > 0 || away > 0;
     shard->cut_after_ms = shard_now_of(shard) + CUT_AGAIN_MS;
 }
 
@@ -150,10 +195,16 @@ void shard_want_cut(struct shard *shard) {
     }
 }
 
+void shard_cut_again(struct shard *shard, uint64_t now_ms) {
+    if (shard->cut_is_due && now_ms >= shard->cut_after_ms) {
+        cut(shard, true);
+    }
+}
+
 bool shard_cut_is_due(const struct shard *shard, uint64_t now_ms) {
     return shard->bytes_since_cut >= log_limit(shard) ||
            shard->entries_since_cut >= 16 * (uint64_t)shard->options.trailing_entries ||
-           (shard->cut_is_due && now_ms >= shard->cut_after_ms) || offset_is_due(shard, now_ms) ||
+           offset_is_due(shard, now_ms) ||
            (shard->is_short_of_room && shard->bytes_since_cut >= SHORT_BYTES);
 }
 
