@@ -260,6 +260,7 @@ SCENARIO(full_disks_take_what_a_leader_begins_with) {
         disk->capacity = disk->used;
         run_for_ms(500);
     }
+    leader = leader_of(0); /* the first one to be full has handed over */
     run_in_node(leader, propose_nothing, leader);
     UNTIL(group_commit(group_of(leader, 0)) >= proposed);
     EXPECT(strncmp(ask(leader->id, "SET a 2"), "NOSPACE", 7) == 0);

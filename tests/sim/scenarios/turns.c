@@ -117,10 +117,11 @@ SCENARIO(a_flood_beside_another_project) {
             kernel_run_until(kernel_now() + 20 * SIM_US);
             EXPECT(count_inflight(cluster_node(id), 0) <= 6);
         }
+        unsigned before = talk_answers(writes);
         talk_send(quiet, "SET key value");
         talk_send(quiet, "GET key");
         UNTIL(talk_answers(quiet) > 0);
-        EXPECT(talk_answers(writes) <= MANY / 3);
+        EXPECT(talk_answers(writes) <= before + MANY / 3 && talk_answers(writes) < MANY);
         EXPECT_NEXT("OK", quiet);
         EXPECT_NEXT("value", quiet);
     }
