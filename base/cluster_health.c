@@ -69,8 +69,7 @@ static const struct cure {
     {WARNING, "refuse", "The reason stands there; the runbook has a row for it."},
     {WARNING, "is at work", "Wait: it ends by itself."},
     {WARNING, "are changing", "Wait: it ends by itself."},
-    {WARNING, "is moving",
-     "Wait: it ends by itself. invoke-kv cluster plan shows what is to come."},
+    {WARNING, " moving", "Wait: it ends by itself. invoke-kv cluster plan shows what is to come."},
     {WARNING, "fewer than",
      "Wait: copies are made by themselves. If not, invoke-kv cluster plan says why."},
     {WARNING, "does not vote yet", "Wait: it votes once it has caught up."},
@@ -95,7 +94,10 @@ static const struct cure *find_cure(const char *problem) {
 
 /* --- judging ---------------------------------------------------------------------------------- */
 
-enum { NAMES_SIZE = 640 }; /* a list of all nodes, or of all shards */
+enum {
+    NAMES_SIZE = 640, /* a list of all nodes, or of all of few shards */
+    NAMED_OF_MANY = 10
+};
 
 struct judging {
     const struct cluster_info *cluster;
@@ -143,15 +145,19 @@ static const char *kind_of(const struct judging *judging) {
     return judging->is_of_reader ? ", a reader," : "";
 }
 
-/* Of any shard, in the eyes of its leader. True as well when no leader tells. */
+/* Of any shard, in the eyes of its leader. True as well when no leader tells, or of placed
+ * shards not that of shard 0, the only one that has all members. */
 static bool is_member(const struct cluster_info *cluster, uint64_t id) {
     bool is_told = false;
+    if (cluster_replicas(cluster) > 0 && cluster_leader(cluster, 0) == NULL) {
+        return true;
+    }
     for (unsigned i = 0; i < cluster->n_shards; i++) {
         const struct node_info *leader = cluster_leader(cluster, i);
         if (cluster_member(cluster, i, id) != NULL) {
             return true;
         }
-        is_told = is_told || (leader != NULL && leader->shards[i].n_members > 0);
+        is_told = is_told || (leader != NULL && node_info_shard(leader, i)->n_members > 0);
     }
     return !is_told;
 }
@@ -174,6 +180,25 @@ static const char *name_all(struct numbers *numbers, const char *one) {
                                  numbers->list[i]);
     }
     return numbers->text;
+}
+
+static bool has_many_shards(const struct cluster_info *cluster) {
+    return cluster->n_shards > LIMIT_FEW_SHARDS;
+}
+
+/* Of many, "shards 1, 4, 7 and 240 more". */
+static const char *name_shards(const struct cluster_info *cluster, struct numbers *shards) {
+    if (!has_many_shards(cluster) || shards->n <= NAMED_OF_MANY) {
+        return name_all(shards, "shard");
+    }
+    size_t size = sizeof shards->text;
+    size_t used = (size_t)snprintf(shards->text, size, "shards");
+    for (unsigned i = 0; i < NAMED_OF_MANY; i++) {
+        used += (size_t)snprintf(shards->text + used, size - used, "%s %" PRIu64, i > 0 ? "," : "",
+                                 shards->list[i]);
+    }
+    snprintf(shards->text + used, size - used, " and %u more", shards->n - NAMED_OF_MANY);
+    return shards->text;
 }
 
 /* Without a majority for a shard its keys are out of reach, and each node says so in its way. */
@@ -199,7 +224,7 @@ static void judge_leaders(struct judging *judging, const bool *votes) {
     }
     bool is_all = shards.n == cluster->n_shards;
     const char *of = is_all ? "" : " of ";
-    const char *which = is_all ? "" : name_all(&shards, "shard");
+    const char *which = is_all ? "" : name_shards(cluster, &shards);
     judging->n_down = down.n;
     judging->down = down.list;
     if (down.n == 0) {
@@ -271,7 +296,7 @@ static void judge_placed_disks(struct judging *judging) {
     if (shards.n > 0) {
         found(judging, HEALTH_DEGRADED,
               "no key of %s can be written: the disk%s of %s %s nearly full",
-              name_all(&shards, "shard"), full.n == 1 ? "" : "s", name_all(&full, "node"),
+              name_shards(cluster, &shards), full.n == 1 ? "" : "s", name_all(&full, "node"),
               full.n == 1 ? "is" : "are");
     }
 }
@@ -372,12 +397,13 @@ static void judge_pair(struct judging *judging, const struct node_info *a,
 static bool has_members_of_root(const struct cluster_info *cluster, unsigned shard) {
     const struct node_info *root = cluster_leader(cluster, 0);
     const struct node_info *leader = cluster_leader(cluster, shard);
-    if (root == NULL || root->shards[0].n_members == 0 || leader->shards[shard].n_members == 0) {
+    if (root == NULL || node_info_shard(root, 0)->n_members == 0 ||
+        node_info_shard(leader, shard)->n_members == 0) {
         return true; /* as far as is told */
     }
-    bool same = root->shards[0].n_members == leader->shards[shard].n_members;
-    for (unsigned i = 0; i < root->shards[0].n_members && same; i++) {
-        same = cluster_member(cluster, shard, root->shards[0].members[i].id) != NULL;
+    bool same = node_info_shard(root, 0)->n_members == node_info_shard(leader, shard)->n_members;
+    for (unsigned i = 0; i < node_info_shard(root, 0)->n_members && same; i++) {
+        same = cluster_member(cluster, shard, node_info_shard(root, 0)->members[i].id) != NULL;
     }
     return same;
 }
@@ -394,8 +420,8 @@ static bool is_listed(const struct cluster_info *cluster, uint64_t id) {
 /* The list of nodes is one node's configuration, which may lack a line. */
 static void judge_unlisted(struct judging *judging) {
     const struct node_info *root = cluster_leader(judging->cluster, 0);
-    for (unsigned i = 0; root != NULL && i < root->shards[0].n_members; i++) {
-        uint64_t id = root->shards[0].members[i].id;
+    for (unsigned i = 0; root != NULL && i < node_info_shard(root, 0)->n_members; i++) {
+        uint64_t id = node_info_shard(root, 0)->members[i].id;
         if (!is_listed(judging->cluster, id)) {
             found(judging, HEALTH_DEGRADED,
                   "node %" PRIu64 " is a member, and the node asked has no `node` line for it", id);
@@ -403,34 +429,57 @@ static void judge_unlisted(struct judging *judging) {
     }
 }
 
-static void judge_shard(struct judging *judging, unsigned shard) {
-    const struct node_info *leader = cluster_leader(judging->cluster, shard);
-    if (leader == NULL) {
-        return; /* see judge_leaders() */
+/* Of the shards that are gathered in it; they are forgotten then. */
+static void tell_changes(struct judging *judging, struct numbers *changing, struct numbers *odd) {
+    if (changing->n > 0) {
+        found(judging, HEALTH_DEGRADED, "the members of %s are changing",
+              name_shards(judging->cluster, changing));
     }
-    if (leader->shards[shard].is_changing) {
-        found(judging, HEALTH_DEGRADED, "the members of shard %u are changing", shard);
+    if (odd->n > 0) {
+        found(judging, HEALTH_DEGRADED, "%s %s other members than shard 0",
+              name_shards(judging->cluster, odd), odd->n == 1 ? "has" : "have");
     }
-    if (!has_members_of_root(judging->cluster, shard)) {
-        found(judging, HEALTH_DEGRADED, "shard %u has other members than shard 0", shard);
+    changing->n = 0;
+    odd->n = 0;
+}
+
+/* A few are told of one by one, and many together. */
+static void judge_equal_shards(struct judging *judging) {
+    const struct cluster_info *cluster = judging->cluster;
+    struct numbers changing = {0};
+    struct numbers odd = {0};
+    for (unsigned i = 0; i < cluster->n_shards; i++) {
+        const struct node_info *leader = cluster_leader(cluster, i); /* none: judge_leaders() */
+        if (leader != NULL && node_info_shard(leader, i)->is_changing) {
+            changing.list[changing.n++] = i;
+        }
+        if (leader != NULL && !has_members_of_root(cluster, i)) {
+            odd.list[odd.n++] = i;
+        }
+        if (!has_many_shards(cluster)) {
+            tell_changes(judging, &changing, &odd);
+        }
     }
+    tell_changes(judging, &changing, &odd);
 }
 
 /* `replicas`, as far as there are nodes. */
 static unsigned voters_wanted(const struct judging *judging) {
     const struct node_info *root = cluster_leader(judging->cluster, 0);
     unsigned n = 0;
-    for (unsigned i = 0; root != NULL && i < root->shards[0].n_members; i++) {
-        const struct member_info *member = &root->shards[0].members[i];
+    for (unsigned i = 0; root != NULL && i < node_info_shard(root, 0)->n_members; i++) {
+        const struct member_info *member = &node_info_shard(root, 0)->members[i];
         n += member->votes || member->is_standby || member->is_copy;
     }
     return n > 0 && n < judging->replicas ? n : judging->replicas;
 }
 
-/* Copies are promoted before others leave, so that a move is no fault. Returns the voters. */
-static unsigned judge_move(struct judging *judging, unsigned number,
-                           const struct shard_info *shard) {
-    struct numbers to = {0};
+/* Copies are promoted before others leave, so that a move is no fault. Returns the voters. One
+ * of many that moves is added to `moving`. */
+static unsigned judge_move(struct judging *judging, unsigned number, const struct shard_info *shard,
+                           struct numbers *moving) {
+    struct numbers to;
+    to.n = 0;
     unsigned n_voters = 0;
     for (unsigned i = 0; i < shard->n_members; i++) {
         n_voters += shard->members[i].votes;
@@ -438,9 +487,12 @@ static unsigned judge_move(struct judging *judging, unsigned number,
             to.list[to.n++] = shard->members[i].id;
         }
     }
-    if (to.n > 0) {
+    bool moves = to.n > 0 || shard->is_changing || n_voters > judging->replicas;
+    if (moves && has_many_shards(judging->cluster)) {
+        moving->list[moving->n++] = number;
+    } else if (to.n > 0) {
         found(judging, HEALTH_GOOD, "shard %u is moving to %s", number, name_all(&to, "node"));
-    } else if (shard->is_changing || n_voters > judging->replicas) {
+    } else if (moves) {
         found(judging, HEALTH_GOOD, "shard %u is moving", number);
     }
     return n_voters;
@@ -449,26 +501,29 @@ static unsigned judge_move(struct judging *judging, unsigned number,
 static void judge_placed_shards(struct judging *judging) {
     unsigned wanted = voters_wanted(judging);
     struct numbers lacking = {0};
+    struct numbers moving = {0};
     for (unsigned i = 0; i < judging->cluster->n_shards; i++) {
         const struct node_info *leader = cluster_leader(judging->cluster, i);
-        if (leader != NULL && leader->shards[i].n_members > 0 &&
-            judge_move(judging, i, &leader->shards[i]) < wanted) {
+        if (leader != NULL && node_info_shard(leader, i)->n_members > 0 &&
+            judge_move(judging, i, node_info_shard(leader, i), &moving) < wanted) {
             lacking.list[lacking.n++] = i;
         }
     }
+    if (moving.n > 0) {
+        found(judging, HEALTH_GOOD, "%s %s moving", name_shards(judging->cluster, &moving),
+              moving.n == 1 ? "is" : "are");
+    }
     if (lacking.n > 0) {
-        found(judging, HEALTH_DEGRADED, "%s %s fewer than %u voters", name_all(&lacking, "shard"),
-              lacking.n == 1 ? "has" : "have", wanted);
+        found(judging, HEALTH_DEGRADED, "%s %s fewer than %u voters",
+              name_shards(judging->cluster, &lacking), lacking.n == 1 ? "has" : "have", wanted);
     }
 }
 
 static void judge_shards(struct judging *judging) {
     if (judging->replicas > 0) {
         judge_placed_shards(judging);
-        return;
-    }
-    for (unsigned i = 0; i < judging->cluster->n_shards; i++) {
-        judge_shard(judging, i);
+    } else {
+        judge_equal_shards(judging);
     }
 }
 

@@ -1,14 +1,24 @@
 /* What the nodes say together: see base/node_info.h. */
 #include <string.h>
 
+#include "base/mem.h"
 #include "base/node_info.h"
+
+void cluster_free(struct cluster_info *cluster) {
+    for (unsigned i = 0; cluster->nodes != NULL && i < cluster->n_nodes; i++) {
+        node_info_free(&cluster->nodes[i]);
+    }
+    mem_free(cluster->nodes);
+    cluster->nodes = NULL;
+}
 
 const struct node_info *cluster_leader(const struct cluster_info *cluster, unsigned shard) {
     const struct node_info *leader = NULL;
     for (unsigned i = 0; i < cluster->n_nodes; i++) {
         const struct node_info *node = &cluster->nodes[i];
-        bool leads = node->is_up && strcmp(node->shards[shard].role, "leader") == 0;
-        if (leads && (leader == NULL || node->shards[shard].term > leader->shards[shard].term)) {
+        bool leads = node->is_up && node_info_shard(node, shard)->leads;
+        if (leads && (leader == NULL ||
+                      node_info_shard(node, shard)->term > node_info_shard(leader, shard)->term)) {
             leader = node;
         }
     }
@@ -18,9 +28,9 @@ const struct node_info *cluster_leader(const struct cluster_info *cluster, unsig
 const struct member_info *cluster_member(const struct cluster_info *cluster, unsigned shard,
                                          uint64_t id) {
     const struct node_info *leader = cluster_leader(cluster, shard);
-    for (unsigned i = 0; leader != NULL && i < leader->shards[shard].n_members; i++) {
-        if (leader->shards[shard].members[i].id == id) {
-            return &leader->shards[shard].members[i];
+    for (unsigned i = 0; leader != NULL && i < node_info_shard(leader, shard)->n_members; i++) {
+        if (node_info_shard(leader, shard)->members[i].id == id) {
+            return &node_info_shard(leader, shard)->members[i];
         }
     }
     return NULL;
@@ -42,15 +52,16 @@ bool cluster_holds(const struct cluster_info *cluster, const struct node_info *n
         return true;
     }
     const struct node_info *leader = cluster_leader(cluster, shard);
-    bool is_told = leader != NULL && leader->shards[shard].n_members > 0;
+    bool is_told = leader != NULL && node_info_shard(leader, shard)->n_members > 0;
     return is_told ? cluster_member(cluster, shard, node->id) != NULL
                    : node_info_has_shard(node, shard);
 }
 
 /* Its leader counts a node in before the node hears of that. */
 const char *cluster_role(const struct node_info *node, unsigned shard) {
-    const char *role = node->shards[shard].role;
-    return strcmp(role, "none") == 0 ? "standby" : role;
+    const char *role = node_info_shard(node, shard)->role;
+    bool is_untold = role[0] == '\0' && node->n_shards > LIMIT_FEW_SHARDS;
+    return is_untold || strcmp(role, "none") == 0 ? "standby" : role;
 }
 
 bool cluster_is_reader(const struct cluster_info *cluster, uint64_t id) {
@@ -69,12 +80,12 @@ bool cluster_lag(const struct cluster_info *cluster, const struct node_info *nod
                  uint64_t *lag) {
     const struct node_info *leader = cluster_leader(cluster, shard);
     const struct member_info *member = cluster_member(cluster, shard, node->id);
-    const struct shard_info *own = &node->shards[shard];
+    const struct shard_info *own = node_info_shard(node, shard);
     if (leader == NULL || !node->is_up || !node_info_has_shard(node, shard) ||
         (member == NULL && !cluster_holds(cluster, node, shard))) {
         return false;
     }
-    uint64_t known = member != NULL ? own->commit : leader->shards[shard].commit;
+    uint64_t known = member != NULL ? own->commit : node_info_shard(leader, shard)->commit;
     *lag = known > own->applied ? known - own->applied : 0;
     *lag += member != NULL ? member->behind : 0;
     return true;
@@ -144,7 +155,8 @@ bool cluster_reaches(const struct cluster_info *cluster, uint64_t id) {
 
 bool cluster_has_unseen_leader(const struct cluster_info *cluster, unsigned shard) {
     for (unsigned i = 0; i < cluster->n_nodes; i++) {
-        uint64_t leader = cluster->nodes[i].is_up ? cluster->nodes[i].shards[shard].leader : 0;
+        uint64_t leader =
+            cluster->nodes[i].is_up ? node_info_shard(&cluster->nodes[i], shard)->leader : 0;
         for (unsigned k = 0; k < cluster->n_nodes; k++) {
             const struct node_info *node = &cluster->nodes[k];
             if (node->id == leader && !node->is_up && cluster_reaches(cluster, leader)) {

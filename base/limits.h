@@ -16,7 +16,10 @@ enum {
     LIMIT_VOTERS = 16,      /* of the former, where each of them votes in every shard */
     LIMIT_REPLICAS_MIN = 3, /* what `replicas` may be: fewer could not lose a node */
     LIMIT_REPLICAS = 9,
-    LIMIT_SHARDS = 64,              /* Raft groups of a cluster */
+    LIMIT_SHARDS = 1024, /* Raft groups of a cluster */
+    /* Up to so many are listed one by one, have files on every node, and are known to the releases
+     * before feature level 3. */
+    LIMIT_FEW_SHARDS = 64,
     LIMIT_PROJECT_NAME = 512,       /* bytes of a project's name ... */
     LIMIT_PROJECT_CHARACTERS = 128, /* ... and its characters */
     LIMIT_KEY_SIZE = 64 * 1024,     /* bytes of a key */

@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "base/json.h"
+#include "base/mem.h"
 #include "base/number.h"
 
 static uint64_t read_number(struct slice text) {
@@ -40,6 +41,7 @@ static void parse_shard(struct shard_info *shard, struct slice fields) {
         struct slice name = cut(&value, '=');
         if (is(name, "role")) {
             copy_text(shard->role, value);
+            shard->leads = is(value, "leader");
         }
         struct {
             const char *name;
@@ -74,6 +76,11 @@ static void copy_words(char *to, size_t size, struct slice text) {
 }
 
 static void parse_members(struct shard_info *shard, struct slice fields) {
+    size_t n_fields = 1;
+    for (size_t i = 0; i < fields.size && n_fields < INFO_NODES; i++) {
+        n_fields += fields.data[i] == ',';
+    }
+    shard->members = mem_realloc(shard->members, n_fields * sizeof *shard->members);
     shard->n_members = 0;
     while (fields.size > 0) {
         struct slice value = cut(&fields, ',');
@@ -269,8 +276,36 @@ void node_info_put_all_figures(const struct node_info *node, struct buffer *out)
     json_close(out, '}');
 }
 
+/* The number of shards stands before the first of them. */
+static struct shard_info *place_of(struct node_info *node, uint64_t shard) {
+    if (shard >= node->n_told) {
+        bool is_within = shard < node->n_shards && node->n_shards <= INFO_SHARDS;
+        unsigned n = (unsigned)(is_within ? node->n_shards : shard + 1);
+        node->told = mem_realloc(node->told, n * sizeof *node->told);
+        memset(node->told + node->n_told, 0, (n - node->n_told) * sizeof *node->told);
+        node->n_told = n;
+    }
+    return &node->told[shard];
+}
+
+/* False: it is about something else. */
+static bool parse_of_shard(struct node_info *node, struct slice name, struct slice value) {
+    uint64_t number;
+    if (parse_numbered(name, "shard", &number) && number < INFO_SHARDS) {
+        parse_shard(place_of(node, number), value);
+    } else if (parse_numbered(name, "members", &number) && number < INFO_SHARDS) {
+        parse_members(place_of(node, number), value);
+    } else {
+        return false;
+    }
+    return true;
+}
+
 static void parse_line(struct node_info *node, struct slice name, struct slice value) {
     uint64_t number;
+    if (parse_of_shard(node, name, value)) { /* first: most lines are */
+        return;
+    }
     if (is(name, "zone")) { /* which may look like a figure */
         copy_text(node->zone, value);
         return;
@@ -285,10 +320,6 @@ static void parse_line(struct node_info *node, struct slice name, struct slice v
         node->disk_is_full = is(value, "0");
     } else if (parse_numbered(name, "node", &number)) {
         parse_link(node, number, value);
-    } else if (parse_numbered(name, "shard", &number) && number < INFO_SHARDS) {
-        parse_shard(&node->shards[number], value);
-    } else if (parse_numbered(name, "members", &number) && number < INFO_SHARDS) {
-        parse_members(&node->shards[number], value);
     } else if (!parse_backups(node, name, value)) {
         parse_health(node, name, value);
     }
@@ -311,8 +342,23 @@ void node_info_parse(struct node_info *node, struct slice report) {
     }
 }
 
+void node_info_free(struct node_info *node) {
+    for (unsigned i = 0; i < node->n_told; i++) {
+        mem_free(node->told[i].members);
+    }
+    mem_free(node->told);
+    node->told = NULL;
+    node->n_told = 0;
+}
+
+const struct shard_info *node_info_shard(const struct node_info *node, unsigned shard) {
+    static const struct shard_info untold = {.is_known = false};
+    return shard < node->n_told ? &node->told[shard] : &untold;
+}
+
 bool node_info_has_shard(const struct node_info *node, unsigned shard) {
-    return node->shards[shard].is_known && strcmp(node->shards[shard].role, "none") != 0;
+    const struct shard_info *info = node_info_shard(node, shard);
+    return info->is_known && strcmp(info->role, "none") != 0;
 }
 
 const struct link_info *node_info_link(const struct node_info *node, uint64_t id) {

@@ -21,12 +21,13 @@ struct member_info {
 
 struct shard_info {
     bool is_known;
+    bool leads;
     char role[INFO_TEXT];
     uint64_t leader, term, commit, applied, keys, bytes, voters;
     uint64_t clock_ms;  /* the shard's clock; 0: not told */
     bool is_changing;   /* its members, at the leader */
     unsigned n_members; /* 0: not told */
-    struct member_info members[INFO_NODES];
+    struct member_info *members;
 };
 
 /* Another node in the eyes of this one. */
@@ -51,7 +52,7 @@ struct figure_info {
     int64_t value;
 };
 
-/* Some 300 KiB: not for a stack. */
+/* Some 110 KiB: not for a stack. A zeroed one is valid. */
 struct node_info {
     uint64_t id;
     char address[256];
@@ -92,13 +93,18 @@ struct node_info {
     struct trouble_info troubles[INFO_TROUBLES];
     unsigned n_links;
     struct link_info links[INFO_NODES];
-    struct shard_info shards[INFO_SHARDS];
+    unsigned n_told;
+    struct shard_info *told; /* see node_info_shard() */
 };
 
 /* Passes the next line of a report, "name:value"; false at the end. */
 bool node_info_line(struct slice *report, struct slice *name, struct slice *value);
 /* Fills what the report tells, on top of what is there. What it does not know is ignored. */
 void node_info_parse(struct node_info *node, struct slice report);
+/* Releases what that has allocated. */
+void node_info_free(struct node_info *node);
+/* Never NULL. Of many shards a node tells only of those that it has. */
+const struct shard_info *node_info_shard(const struct node_info *node, unsigned shard);
 /* Appends what the API and `cluster status --json` tell of each node to a JSON object; null: it
  * never told. */
 void node_info_put_figures(const struct node_info *node, struct buffer *out);
@@ -117,6 +123,8 @@ struct cluster_info {
     struct node_info *nodes; /* owned by the caller */
 };
 
+/* Releases its nodes. */
+void cluster_free(struct cluster_info *cluster);
 /* The node that says that it leads the shard, in the newest term; NULL when there is none. */
 const struct node_info *cluster_leader(const struct cluster_info *cluster, unsigned shard);
 /* The node among the members of the shard, as its leader sees them; NULL: not there, or not told.

@@ -5,36 +5,78 @@
 #include <assert.h>
 #include <stdbool.h>
 #include <stdint.h>
+#include <string.h>
 
 #include "base/limits.h"
 
-static_assert(LIMIT_SHARDS <= 64, "a bit for each");
+enum { SHARD_SET_WORDS = LIMIT_SHARDS / 64 };
+static_assert(LIMIT_SHARDS % 64 == 0 && SHARD_SET_WORDS < 64, "`used` has a bit for each word");
 
 /* A zeroed struct is empty. */
 struct shard_set {
-    uint64_t bits;
+    uint64_t used;                   /* a bit for each word that is not 0 */
+    uint64_t words[SHARD_SET_WORDS]; /* bit k of word i: shard 64 i + k */
 };
 
+static inline void shard_set_put_word(struct shard_set *set, unsigned i, uint64_t word) {
+    set->words[i] = word;
+    set->used = (set->used & ~(UINT64_C(1) << i)) | (uint64_t)(word != 0) << i;
+}
+
 static inline void shard_set_add(struct shard_set *set, unsigned shard) {
-    set->bits |= UINT64_C(1) << shard;
+    set->words[shard / 64] |= UINT64_C(1) << shard % 64;
+    set->used |= UINT64_C(1) << shard / 64;
 }
 
 static inline void shard_set_remove(struct shard_set *set, unsigned shard) {
-    set->bits &= ~(UINT64_C(1) << shard);
+    shard_set_put_word(set, shard / 64, set->words[shard / 64] & ~(UINT64_C(1) << shard % 64));
 }
 
 static inline bool shard_set_has(const struct shard_set *set, unsigned shard) {
-    return (set->bits >> shard & 1) != 0;
+    return (set->words[shard / 64] >> shard % 64 & 1) != 0;
+}
+
+static inline bool shard_set_is_empty(const struct shard_set *set) {
+    return set->used == 0;
+}
+
+static inline bool shard_set_equal(const struct shard_set *a, const struct shard_set *b) {
+    return memcmp(a, b, sizeof *a) == 0;
 }
 
 static inline unsigned shard_set_count(const struct shard_set *set) {
-    return (unsigned)__builtin_popcountll(set->bits);
+    unsigned n = 0;
+    for (unsigned i = 0; set->used >> i != 0; i++) {
+        n += (unsigned)__builtin_popcountll(set->words[i]);
+    }
+    return n;
+}
+
+/* Shards 0 to n - 1. */
+static inline struct shard_set shard_set_all(unsigned n) {
+    struct shard_set set = {0};
+    for (unsigned i = 0; i < n; i++) {
+        shard_set_add(&set, i);
+    }
+    return set;
 }
 
 /* The first one at or behind `from`; LIMIT_SHARDS: none. */
 static inline unsigned shard_set_next(const struct shard_set *set, unsigned from) {
-    uint64_t rest = from < LIMIT_SHARDS ? set->bits >> from : 0;
-    return rest != 0 ? from + (unsigned)__builtin_ctzll(rest) : LIMIT_SHARDS;
+    unsigned i = from / 64;
+    uint64_t used = set->used >> i;
+    if (used == 0 || i >= SHARD_SET_WORDS) {
+        return LIMIT_SHARDS;
+    }
+    uint64_t rest = set->words[i] >> from % 64;
+    if (rest != 0) {
+        return from + (unsigned)__builtin_ctzll(rest);
+    }
+    if (used == 1) {
+        return LIMIT_SHARDS;
+    }
+    i += 1 + (unsigned)__builtin_ctzll(used >> 1);
+    return 64 * i + (unsigned)__builtin_ctzll(set->words[i]);
 }
 
 /* In the order of their numbers. The set may change meanwhile. */

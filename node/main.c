@@ -211,6 +211,7 @@ static void find_tool(int *argc, char ***argv, struct arguments *given) {
 }
 
 static int run_tool(const struct arguments *given, const struct config *config) {
+    descriptors_raise();
     if (given->project != NULL) {
         return offline_restore_project(&given->wish, given->project, config);
     }

@@ -1,6 +1,5 @@
 #include "raft/identity.h"
 
-#include <assert.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <inttypes.h>
@@ -17,8 +16,6 @@
 #include "base/mem.h"
 #include "raft/storage.h"
 #include "raft/whole_file.h"
-
-static_assert(LIMIT_SHARDS <= 64, "identity.arrived has a bit per shard");
 
 enum { PEERS_MAX = LIMIT_NODES * 4 };
 
@@ -130,6 +127,10 @@ static enum error_code random_incarnation(uint64_t *incarnation, struct error *e
     return ERROR_NONE;
 }
 
+static unsigned words_of_arrived(const struct identity *identity) {
+    return identity->standing == IDENTITY_JOINING ? (identity->n_shards + 63) / 64 : 0;
+}
+
 static enum error_code identity_write(const char *dir, const struct identity *identity,
                                       struct error *error) {
     struct buffer bytes = {.data = NULL};
@@ -140,10 +141,10 @@ static enum error_code identity_write(const char *dir, const struct identity *id
     buffer_put_bytes(&bytes, slice_of(identity->cluster));
     buffer_put_u64(&bytes, identity->cluster_id);
     buffer_put_u8(&bytes, (uint8_t)identity->standing);
-    if (identity->standing == IDENTITY_JOINING) {
-        buffer_put_u64(&bytes, identity->arrived);
+    for (unsigned i = 0; i < words_of_arrived(identity); i++) {
+        buffer_put_u64(&bytes, identity->arrived.words[i]);
     }
-    for (unsigned i = 0; i < LIMIT_SHARDS; i++) {
+    for (unsigned i = 0; i < identity->n_shards; i++) {
         if (identity->floors[i].index > 0) {
             buffer_put_u32(&bytes, i);
             buffer_put_u64(&bytes, identity->floors[i].index);
@@ -181,7 +182,7 @@ static enum error_code identity_create(const char *dir, const char *cluster, uin
 static bool read_floors(struct reader *body, struct identity *identity) {
     while (!body->failed && body->rest.size > 0) {
         uint32_t shard = reader_u32(body);
-        if (shard >= identity->n_shards || shard >= LIMIT_SHARDS) {
+        if (shard >= identity->n_shards) {
             return false;
         }
         identity->floors[shard].index = reader_u64(body);
@@ -199,7 +200,12 @@ static enum error_code identity_parse(const char *dir, struct reader *body,
     identity->cluster_id = reader_u64(body);
     uint8_t standing = reader_u8(body);
     identity->standing = (enum identity_standing)standing;
-    identity->arrived = standing == IDENTITY_JOINING ? reader_u64(body) : 0;
+    if (identity->n_shards > LIMIT_SHARDS) {
+        return whole_file_malformed(dir, "identity", error);
+    }
+    for (unsigned i = 0; i < words_of_arrived(identity); i++) {
+        shard_set_put_word(&identity->arrived, i, reader_u64(body));
+    }
     if (!read_floors(body, identity) || cluster.data == NULL || standing > IDENTITY_JOINING ||
         cluster.size > IDENTITY_CLUSTER_MAX || identity->incarnation == 0) {
         return whole_file_malformed(dir, "identity", error);
@@ -317,18 +323,19 @@ enum error_code identity_join(const char *dir, struct identity *identity, uint64
     struct identity changed = *identity;
     changed.cluster_id = cluster_id;
     changed.standing = standing;
-    changed.arrived = 0;
+    changed.arrived = (struct shard_set){0};
     return identity_change(dir, identity, &changed, error);
 }
 
-enum error_code identity_arrive(const char *dir, struct identity *identity, uint64_t shards,
-                                struct error *error) {
+enum error_code identity_arrive(const char *dir, struct identity *identity,
+                                const struct shard_set *shards, struct error *error) {
     struct identity changed = *identity;
-    uint64_t all = identity->n_shards == 64 ? UINT64_MAX : ((uint64_t)1 << identity->n_shards) - 1;
-    changed.arrived |= shards;
-    if (changed.arrived == all) {
+    SHARD_SET_EACH (i, shards) {
+        shard_set_add(&changed.arrived, i);
+    }
+    if (shard_set_count(&changed.arrived) == identity->n_shards) {
         changed.standing = IDENTITY_MEMBER;
-        changed.arrived = 0;
+        changed.arrived = (struct shard_set){0};
     }
     return identity_change(dir, identity, &changed, error);
 }

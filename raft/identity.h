@@ -9,7 +9,7 @@
  *
  *   identity  "IKVIDENT"  version u32  shards u32  node id u64  incarnation u64
  *             cluster name: size u32, bytes  cluster id u64  standing u8
- *             of a joining replica: arrived u64
+ *             of a joining replica: arrived, a u64 for each 64 shards
  *             of each shard that has a floor: shard u32  index u64  term u64          CRC-32C u32
  *   boot      "IKVBOOT\n" version u32  incarnation u64  boot u64   CRC-32C u32
  *   peers     "IKVPEERS"  version u32  incarnation u64  count u32
@@ -24,7 +24,7 @@
 #include <stdint.h>
 
 #include "base/error.h"
-#include "base/limits.h"
+#include "base/shard_set.h"
 #include "raft/log.h"
 
 enum { IDENTITY_CLUSTER_MAX = 128 };
@@ -43,7 +43,7 @@ struct identity {
      * is left of the one before. 0: the node belongs to none yet. */
     uint64_t cluster_id;
     enum identity_standing standing;
-    uint64_t arrived; /* of a joining replica: bit by shard, its present is known */
+    struct shard_set arrived; /* of a joining replica: their present is known */
     /* Of shards that it has given up: see group_vacate(). */
     struct log_position floors[LIMIT_SHARDS];
     unsigned n_shards;
@@ -72,8 +72,8 @@ enum error_code identity_join(const char *dir, struct identity *identity, uint64
 
 /* A joining replica knows the present of these shards; of all of them: it is a member. Durable when
  * it returns ERROR_NONE, else nothing has changed. */
-enum error_code identity_arrive(const char *dir, struct identity *identity, uint64_t shards,
-                                struct error *error);
+enum error_code identity_arrive(const char *dir, struct identity *identity,
+                                const struct shard_set *shards, struct error *error);
 
 /* The shard's replica is about to be emptied. Durable when it returns ERROR_NONE, else nothing has
  * changed. */

@@ -31,7 +31,7 @@ struct log_writer {
     struct log_writer_host host;
     struct log_tail tail;
     uint32_t seed;
-    struct log_group_state states[LIMIT_SHARDS]; /* as of the last record in the batch */
+    struct log_group_state *states; /* as of the last record in the batch */
     struct log_writer_stats stats;
 
     /* The batch being built. */
@@ -113,12 +113,13 @@ struct log_writer *log_writer_new(const struct log_files *files, const struct lo
     writer->host = *host;
     writer->tail = *tail;
     writer->seed = log_record_seed(files->identity, tail->number);
-    memcpy(writer->states, states, files->n_groups * sizeof *states);
+    writer->states = mem_dup(states, files->n_groups * sizeof *states);
     return writer;
 }
 
 void log_writer_free(struct log_writer *writer) {
     buffer_free(&writer->buffer);
+    mem_free(writer->states);
     mem_free(writer->pieces);
     mem_free(writer->vectors);
     mem_free((void *)(uintptr_t)writer->files.dir);

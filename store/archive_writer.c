@@ -73,7 +73,7 @@ static bool add_part(struct archive_part *part, const struct archive_part *next,
 static bool join_entries(struct archive_piece_file *const *pieces, unsigned n,
                          struct buffer *bytes) {
     struct archive_file *file = mem_dup(&pieces[0]->archived.file, sizeof pieces[0]->archived.file);
-    struct buffer *entries = mem_zalloc(LIMIT_SHARDS, sizeof *entries);
+    struct buffer *entries = mem_zalloc(file->n_shards, sizeof *entries);
     bool good = true;
     for (unsigned shard = 0; shard < file->n_shards; shard++) {
         struct archive_part *part = &file->parts[shard];
@@ -88,7 +88,7 @@ static bool join_entries(struct archive_piece_file *const *pieces, unsigned n,
     if (good) {
         archive_write(file, bytes);
     }
-    for (unsigned i = 0; i < LIMIT_SHARDS; i++) {
+    for (unsigned i = 0; i < file->n_shards; i++) {
         buffer_free(&entries[i]);
     }
     mem_free(entries);

@@ -17,7 +17,7 @@
 
 static const char folder[] = "backups/";
 
-enum { TIME_SIZE = 16 /* 20261220T030000Z */, MANIFEST_MAX = 64 * 1024 };
+enum { TIME_SIZE = 16 /* 20261220T030000Z */, MANIFEST_MAX = 1024 * LIMIT_SHARDS };
 
 /* --- names ------------------------------------------------------------------------------------ */
 

@@ -6,11 +6,17 @@
 
 #include "base/cluster_health.h"
 #include "base/json.h"
+#include "base/shard_set.h"
 #include "client/cli/commands.h"
 #include "client/cli/gather.h"
 #include "client/cli/units.h"
 
-enum { LOOK_MS = 500 /* between two looks at a cluster that is not healthy yet */ };
+enum {
+    LOOK_MS = 500, /* between two looks at a cluster that is not healthy yet */
+    /* Of many shards the text has a line for so many ... */
+    SHOWN_WRONG = 15, /* that need a look */
+    SHOWN_LARGEST = 5
+};
 
 /* --- as text ---------------------------------------------------------------------------------- */
 
@@ -28,13 +34,17 @@ static uint64_t worst_lag(const struct cluster_info *cluster, const struct node_
 static void list_led(const struct cluster_info *cluster, const struct node_info *node, char *text,
                      size_t size) {
     size_t used = 0;
-    text[0] = '\0';
-    for (unsigned i = 0; i < cluster->n_shards && used + 8 < size; i++) {
-        if (cluster_leader(cluster, i) == node) {
+    unsigned n = 0;
+    for (unsigned i = 0; i < cluster->n_shards; i++) {
+        bool leads = cluster_leader(cluster, i) == node;
+        n += leads;
+        if (leads && i < LIMIT_FEW_SHARDS) {
             used += (size_t)snprintf(text + used, size - used, "%s%u", used > 0 ? " " : "", i);
         }
     }
-    if (used == 0) {
+    if (n > 0 && cluster->n_shards > LIMIT_FEW_SHARDS) {
+        snprintf(text, size, "%u of %u", n, cluster->n_shards);
+    } else if (n == 0) {
         snprintf(text, size, "%s", cluster_is_reader(cluster, node->id) ? "- (reader)" : "-");
     }
 }
@@ -48,7 +58,7 @@ static void print_zone(struct cli *cli, const struct cluster_info *cluster, cons
 
 static void print_node(struct cli *cli, const struct cluster_info *cluster,
                        const struct node_info *node) {
-    char led[INFO_SHARDS * 4];
+    char led[LIMIT_FEW_SHARDS * 4];
     char uptime[UNITS_TEXT_SIZE];
     char lag[UNITS_TEXT_SIZE];
     char disk[UNITS_TEXT_SIZE];
@@ -86,7 +96,7 @@ static void print_shard(struct cli *cli, const struct cluster_info *cluster, uns
                   cluster_has_unseen_leader(cluster, number) ? "?" : "NONE");
         return;
     }
-    const struct shard_info *shard = &leader->shards[number];
+    const struct shard_info *shard = node_info_shard(leader, number);
     struct tm parts;
     time_t seconds = (time_t)(shard->clock_ms / 1000);
     if (shard->clock_ms > 0 && gmtime_r(&seconds, &parts) != NULL) {
@@ -101,6 +111,110 @@ static void print_shard(struct cli *cli, const struct cluster_info *cluster, uns
         cli_print(cli, "\n");
     } else {
         cli_print(cli, "%s\n", clock);
+    }
+}
+
+/* Without a leader, or a replica is missing, behind or on its way. */
+static bool needs_look(const struct cluster_info *cluster, unsigned shard) {
+    const struct node_info *leader = cluster_leader(cluster, shard);
+    bool is_wrong = leader == NULL || node_info_shard(leader, shard)->is_changing;
+    for (unsigned i = 0; i < cluster->n_nodes && !is_wrong; i++) {
+        const struct node_info *node = &cluster->nodes[i];
+        const struct member_info *member = cluster_member(cluster, shard, node->id);
+        uint64_t lag = 0;
+        is_wrong = member != NULL &&
+                   (member->is_standby || (member->votes && !node->is_up) ||
+                    (cluster_lag(cluster, node, shard, &lag) && lag > health_now.lag_max));
+    }
+    return is_wrong;
+}
+
+/* Of those that are not shown yet; n_shards: they are all empty. */
+static unsigned find_largest(const struct cluster_info *cluster, const struct shard_set *shown) {
+    unsigned largest = cluster->n_shards;
+    uint64_t most = 0;
+    for (unsigned i = 0; i < cluster->n_shards; i++) {
+        const struct node_info *leader = cluster_leader(cluster, i);
+        if (leader != NULL && !shard_set_has(shown, i) &&
+            node_info_shard(leader, i)->bytes > most) {
+            most = node_info_shard(leader, i)->bytes;
+            largest = i;
+        }
+    }
+    return largest;
+}
+
+static void print_sums(struct cli *cli, const struct cluster_info *cluster, unsigned n_wrong) {
+    char texts[2][UNITS_TEXT_SIZE];
+    uint64_t keys = 0;
+    uint64_t bytes = 0;
+    unsigned n_empty = 0;
+    for (unsigned i = 0; i < cluster->n_shards; i++) {
+        const struct node_info *leader = cluster_leader(cluster, i);
+        if (leader != NULL) {
+            keys += node_info_shard(leader, i)->keys;
+            bytes += node_info_shard(leader, i)->bytes;
+            n_empty += node_info_shard(leader, i)->keys == 0;
+        }
+    }
+    cli_print(cli, "\n%u shards with %s keys, %s; %u empty, %u to look at; --json tells of each\n",
+              cluster->n_shards, units_format_count(keys, texts[0]),
+              units_format_size(bytes, texts[1]), n_empty, n_wrong);
+}
+
+static void print_shard_heads(struct cli *cli, const struct cluster_info *cluster) {
+    cli_print(cli, "\n%-5s %-6s %-6s %-12s %-6s %-12s %-11s %s\n", "SHARD", "LEADER", "TERM",
+              "COMMIT", "VOTERS", "KEYS", "BYTES",
+              cluster_replicas(cluster) > 0 ? "CLOCK (UTC)          NODES" : "CLOCK (UTC)");
+}
+
+/* Those without a leader, others that need a look, the largest. Returns their number. */
+static unsigned choose_shown(const struct cluster_info *cluster, const struct shard_set *wrong,
+                             unsigned order[SHOWN_WRONG + SHOWN_LARGEST]) {
+    struct shard_set shown = {0};
+    unsigned n = 0;
+    for (unsigned led = 0; led < 2; led++) {
+        SHARD_SET_EACH (i, wrong) {
+            if (n < SHOWN_WRONG && (cluster_leader(cluster, i) != NULL) == (led == 1)) {
+                order[n++] = i;
+                shard_set_add(&shown, i);
+            }
+        }
+    }
+    for (unsigned k = 0, i;
+         k < SHOWN_LARGEST && (i = find_largest(cluster, &shown)) < cluster->n_shards; k++) {
+        order[n++] = i;
+        shard_set_add(&shown, i);
+    }
+    return n;
+}
+
+static void print_many_shards(struct cli *cli, const struct cluster_info *cluster) {
+    struct shard_set wrong = {0};
+    unsigned order[SHOWN_WRONG + SHOWN_LARGEST];
+    for (unsigned i = 0; i < cluster->n_shards; i++) {
+        if (needs_look(cluster, i)) {
+            shard_set_add(&wrong, i);
+        }
+    }
+    print_sums(cli, cluster, shard_set_count(&wrong));
+    unsigned n = choose_shown(cluster, &wrong, order);
+    if (n > 0) {
+        print_shard_heads(cli, cluster);
+    }
+    for (unsigned i = 0; i < n; i++) {
+        print_shard(cli, cluster, order[i]);
+    }
+}
+
+static void print_shards(struct cli *cli, const struct cluster_info *cluster) {
+    if (cluster->n_shards > LIMIT_FEW_SHARDS) {
+        print_many_shards(cli, cluster);
+        return;
+    }
+    print_shard_heads(cli, cluster);
+    for (unsigned i = 0; i < cluster->n_shards; i++) {
+        print_shard(cli, cluster, i);
     }
 }
 
@@ -173,12 +287,7 @@ static void print_text(struct cli *cli, const struct cluster_info *cluster) {
     for (unsigned i = 0; i < cluster->n_nodes; i++) {
         print_node(cli, cluster, &cluster->nodes[i]);
     }
-    cli_print(cli, "\n%-5s %-6s %-6s %-12s %-6s %-12s %-11s %s\n", "SHARD", "LEADER", "TERM",
-              "COMMIT", "VOTERS", "KEYS", "BYTES",
-              replicas > 0 ? "CLOCK (UTC)          NODES" : "CLOCK (UTC)");
-    for (unsigned i = 0; i < cluster->n_shards; i++) {
-        print_shard(cli, cluster, i);
-    }
+    print_shards(cli, cluster);
 }
 
 /* --- as JSON ---------------------------------------------------------------------------------- */
@@ -242,7 +351,7 @@ static void json_replica(struct buffer *out, const struct cluster_info *cluster,
         json_put_bool(out, "votes", member->votes);
     }
     if (cluster_lag(cluster, node, number, &lag)) {
-        json_put_unsigned(out, "applied", node->shards[number].applied);
+        json_put_unsigned(out, "applied", node_info_shard(node, number)->applied);
         json_put_unsigned(out, "lag", lag);
     }
     json_close(out, '}');
@@ -264,7 +373,7 @@ static void json_shard(struct buffer *out, const struct cluster_info *cluster, u
     json_put_unsigned(out, "shard", number);
     json_put_unsigned(out, "leader", leader != NULL ? leader->id : 0);
     if (leader != NULL) {
-        const struct shard_info *shard = &leader->shards[number];
+        const struct shard_info *shard = node_info_shard(leader, number);
         json_put_unsigned(out, "term", shard->term);
         json_put_unsigned(out, "commit", shard->commit);
         json_put_unsigned(out, "voters", shard->voters);

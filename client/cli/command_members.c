@@ -5,6 +5,7 @@
 #include <time.h>
 
 #include "base/json.h"
+#include "base/shard_set.h"
 #include "client/cli/commands.h"
 #include "client/cli/gather.h"
 #include "client/cli/units.h"
@@ -58,7 +59,7 @@ static bool is_passing(int error, const ikv_reply *reply) {
 static const char *choose_other(const struct cluster_info *cluster, uint64_t id) {
     for (unsigned i = 0; i < cluster->n_nodes; i++) {
         const struct node_info *node = &cluster->nodes[i];
-        bool takes_part = node->is_reached && node->shards[0].leader != 0;
+        bool takes_part = node->is_reached && node_info_shard(node, 0)->leader != 0;
         if (takes_part && node->id != id) {
             return node->address;
         }
@@ -372,18 +373,20 @@ static int transfer_shard(struct cli *cli, unsigned shard, uint64_t only_from, u
     }
 }
 
-/* A bit for each shard of a placed cluster that the node has no vote in, and so cannot lead. None
- * when it has no vote anywhere: the server is to say that. */
-static uint64_t shards_without(const struct cluster_info *cluster, uint64_t id) {
-    uint64_t shards = 0;
+/* The shards of a placed cluster that the node has no vote in, and so cannot lead. None when
+ * it has no vote anywhere: the server is to say that. */
+static struct shard_set shards_without(const struct cluster_info *cluster, uint64_t id) {
+    struct shard_set shards = {0};
     bool votes_somewhere = false;
     for (unsigned i = 0; i < cluster->n_shards && cluster_replicas(cluster) > 0; i++) {
         const struct member_info *member = cluster_member(cluster, i, id);
         bool votes = member != NULL && member->votes;
-        shards |= (uint64_t)(!votes && cluster_leader(cluster, i) != NULL) << i;
+        if (!votes && cluster_leader(cluster, i) != NULL) {
+            shard_set_add(&shards, i);
+        }
         votes_somewhere = votes_somewhere || votes;
     }
-    return votes_somewhere ? shards : 0;
+    return votes_somewhere ? shards : (struct shard_set){0};
 }
 
 int run_cluster_transfer(struct cli *cli, const struct arguments *arguments) {
@@ -398,7 +401,8 @@ int run_cluster_transfer(struct cli *cli, const struct arguments *arguments) {
     int64_t deadline_ms = now_ms() + within_ms;
     code = code != EXIT_OK || to_text == NULL ? code : parse_id(cli, to_text, &to);
     code = code != EXIT_OK || from_text == NULL ? code : parse_id(cli, from_text, &from);
-    if (code == EXIT_OK && !all && !units_parse_number(arguments->words[0], 0, 63, &shard)) {
+    if (code == EXIT_OK && !all &&
+        !units_parse_number(arguments->words[0], 0, LIMIT_SHARDS - 1, &shard)) {
         code = cli_fail(cli, EXIT_USAGE, "'%s' is no shard: a number from 0 on, or all",
                         arguments->words[0]);
     }
@@ -408,11 +412,13 @@ int run_cluster_transfer(struct cli *cli, const struct arguments *arguments) {
     struct cluster_info cluster = {.n_nodes = 0};
     code = code == EXIT_OK ? cluster_gather(cli, &cluster) : code;
     unsigned n_shards = cluster.n_shards;
-    uint64_t foreign = all && to != 0 ? shards_without(&cluster, to) : 0;
+    const struct shard_set foreign =
+        all && to != 0 ? shards_without(&cluster, to) : (struct shard_set){0};
     cluster_free(&cluster);
     cli_catch_signals();
     for (unsigned i = all ? 0 : (unsigned)shard; code == EXIT_OK && i < n_shards; i++) {
-        code = foreign >> i & 1 ? EXIT_OK : transfer_shard(cli, i, from, to, to_text, deadline_ms);
+        code = shard_set_has(&foreign, i) ? EXIT_OK
+                                          : transfer_shard(cli, i, from, to, to_text, deadline_ms);
         if (!all) {
             break;
         }

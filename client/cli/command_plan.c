@@ -4,12 +4,11 @@
 #include <string.h>
 
 #include "base/json.h"
-#include "base/limits.h"
+#include "base/shard_set.h"
 #include "client/cli/commands.h"
 #include "client/cli/units.h"
 
-enum { SHARDS_TEXT_SIZE = LIMIT_SHARDS * 4 };
-static_assert(LIMIT_SHARDS <= 64, "a set of shards is a bit for each");
+enum { SHARDS_TEXT_SIZE = LIMIT_FEW_SHARDS * 4, MOVES_OF_MANY = 20 /* are listed */ };
 
 /* An array of the map; an empty one when it is missing. */
 static const ikv_value *list_of(const ikv_value *map, const char *name) {
@@ -37,34 +36,53 @@ static void print_word(struct cli *cli, struct slice word, size_t width) {
     cli_print(cli, "%*s", word.size < width ? (int)(width - word.size) + 1 : 1, "");
 }
 
-/* A bit for each. */
-static uint64_t shards_of(const ikv_value *node, const char *name) {
+static struct shard_set shards_of(const ikv_value *node, const char *name) {
     const ikv_value *list = list_of(node, name);
-    uint64_t shards = 0;
+    struct shard_set shards = {0};
     for (size_t i = 0; i < list->size; i++) {
-        shards |= (uint64_t)1 << number_at(list, i) % LIMIT_SHARDS;
+        shard_set_add(&shards, (unsigned)(number_at(list, i) % LIMIT_SHARDS));
     }
     return shards;
+}
+
+/* Then they are counted, not listed. */
+static bool has_many_shards(const ikv_value *nodes) {
+    for (size_t i = 0; i < nodes->size; i++) {
+        const struct shard_set shards = shards_of(&nodes->elements[i], "shards");
+        if (shard_set_next(&shards, LIMIT_FEW_SHARDS) < LIMIT_SHARDS) {
+            return true;
+        }
+    }
+    return false;
 }
 
 /* `shards` has the moves under way in it, not those to come. */
-static uint64_t shards_in_the_end(const ikv_value *node, const ikv_value *moves) {
+static struct shard_set shards_in_the_end(const ikv_value *node, const ikv_value *moves) {
     uint64_t id = cli_field_number(node, "id");
-    uint64_t shards = shards_of(node, "shards");
+    struct shard_set shards = shards_of(node, "shards");
     for (size_t i = 0; i < moves->size; i++) {
         const ikv_value *move = &moves->elements[i];
-        uint64_t bit = (uint64_t)1 << cli_field_number(move, "shard") % LIMIT_SHARDS;
-        shards &= cli_field_number(move, "from") == id ? ~bit : UINT64_MAX;
-        shards |= cli_field_number(move, "to") == id ? bit : 0;
+        unsigned shard = (unsigned)(cli_field_number(move, "shard") % LIMIT_SHARDS);
+        if (cli_field_number(move, "from") == id) {
+            shard_set_remove(&shards, shard);
+        } else if (cli_field_number(move, "to") == id) {
+            shard_set_add(&shards, shard);
+        }
     }
     return shards;
 }
 
-static const char *format_shards(uint64_t shards, char text[SHARDS_TEXT_SIZE]) {
+static const char *format_shards(const struct shard_set *shards, bool are_many,
+                                 char text[SHARDS_TEXT_SIZE]) {
     size_t used = 0;
+    unsigned n = shard_set_count(shards);
+    if (are_many && n > 0) {
+        snprintf(text, SHARDS_TEXT_SIZE, "%u shard%s", n, n == 1 ? "" : "s");
+        return text;
+    }
     snprintf(text, SHARDS_TEXT_SIZE, "-");
-    for (unsigned i = 0; i < LIMIT_SHARDS; i++) {
-        if (shards >> i & 1) {
+    for (unsigned i = 0; i < LIMIT_FEW_SHARDS; i++) {
+        if (shard_set_has(shards, i)) {
             used += (size_t)snprintf(text + used, SHARDS_TEXT_SIZE - used, "%s%u",
                                      used > 0 ? " " : "", i);
         }
@@ -72,24 +90,28 @@ static const char *format_shards(uint64_t shards, char text[SHARDS_TEXT_SIZE]) {
     return text;
 }
 
-static void print_nodes(struct cli *cli, const ikv_value *nodes, const ikv_value *moves) {
+static void print_nodes(struct cli *cli, const ikv_value *nodes, const ikv_value *moves,
+                        bool is_whole) {
     char text[SHARDS_TEXT_SIZE];
+    bool are_many = has_many_shards(nodes);
     int width = (int)strlen("VOTES IN");
     for (size_t i = 0; i < nodes->size; i++) {
-        int size = (int)strlen(format_shards(shards_of(&nodes->elements[i], "votes"), text));
+        const struct shard_set now = shards_of(&nodes->elements[i], "votes");
+        int size = (int)strlen(format_shards(&now, are_many, text));
         width = size > width ? size : width;
     }
     cli_print(cli, "\n%-5s %-12s %-9s %-*s  %s\n", "NODE", "ZONE", "STATE", width, "VOTES IN",
-              "AFTER ALL MOVES");
+              is_whole ? "AFTER ALL MOVES" : "AFTER THESE MOVES");
     for (size_t i = 0; i < nodes->size; i++) {
         const ikv_value *node = &nodes->elements[i];
-        uint64_t now = shards_of(node, "votes");
-        uint64_t then = shards_in_the_end(node, moves);
+        const struct shard_set now = shards_of(node, "votes");
+        const struct shard_set then = shards_in_the_end(node, moves);
         cli_print(cli, "%-5" PRIu64 " ", cli_field_number(node, "id"));
         print_word(cli, text_of(node, "zone"), 12);
         print_word(cli, text_of(node, "state"), 9);
-        cli_print(cli, "%-*s  ", width, format_shards(now, text));
-        cli_print(cli, "%s\n", now == then ? "the same" : format_shards(then, text));
+        cli_print(cli, "%-*s  ", width, format_shards(&now, are_many, text));
+        cli_print(cli, "%s\n",
+                  shard_set_equal(&now, &then) ? "the same" : format_shards(&then, are_many, text));
     }
 }
 
@@ -101,11 +123,11 @@ static void print_node_id(struct cli *cli, uint64_t id) {
     }
 }
 
-static void print_moves(struct cli *cli, const ikv_value *moves) {
+static void print_moves(struct cli *cli, const ikv_value *moves, size_t most) {
     char bytes[UNITS_TEXT_SIZE];
     cli_print(cli, "\n%-5s %-5s %-5s %-11s %-9s %s\n", "SHARD", "FROM", "TO", "BYTES", "STATE",
               "WHY");
-    for (size_t i = 0; i < moves->size; i++) {
+    for (size_t i = 0; i < moves->size && i < most; i++) {
         const ikv_value *move = &moves->elements[i];
         cli_print(cli, "%-5" PRIu64 " ", cli_field_number(move, "shard"));
         print_node_id(cli, cli_field_number(move, "from"));
@@ -115,9 +137,13 @@ static void print_moves(struct cli *cli, const ikv_value *moves) {
         cli_put_readable(cli, text_of(move, "why"));
         cli_print(cli, "\n");
     }
+    if (moves->size > most) {
+        cli_print(cli, "and %zu more, which --json tells\n", moves->size - most);
+    }
 }
 
-static void print_verdict(struct cli *cli, uint64_t replicas, const ikv_value *moves) {
+static void print_verdict(struct cli *cli, uint64_t replicas, const ikv_value *moves,
+                          bool is_whole) {
     char text[UNITS_TEXT_SIZE];
     uint64_t bytes = 0;
     for (size_t i = 0; i < moves->size; i++) {
@@ -129,25 +155,27 @@ static void print_verdict(struct cli *cli, uint64_t replicas, const ikv_value *m
     } else if (moves->size == 0) {
         cli_print(cli, "%" PRIu64 " replicas of each shard; nothing is to move\n", replicas);
     } else {
-        cli_print(cli, "%" PRIu64 " replicas of each shard; %zu move%s, %s to copy\n", replicas,
-                  moves->size, moves->size == 1 ? "" : "s", units_format_size(bytes, text));
+        cli_print(cli, "%" PRIu64 " replicas of each shard; %s%zu move%s, %s to copy\n", replicas,
+                  is_whole ? "" : "more than ", moves->size, moves->size == 1 ? "" : "s",
+                  units_format_size(bytes, text));
     }
 }
 
 static void print_text(struct cli *cli, const ikv_value *plan) {
     const ikv_value *nodes = list_of(plan, "nodes");
     const ikv_value *moves = list_of(plan, "moves");
-    print_verdict(cli, cli_field_number(plan, "replicas"), moves);
+    bool is_whole = cli_field_number(plan, "more_moves") == 0;
+    print_verdict(cli, cli_field_number(plan, "replicas"), moves, is_whole);
     if (text_of(plan, "waits").size > 0) {
         cli_print(cli, "  waits: ");
         cli_put_readable(cli, text_of(plan, "waits"));
         cli_print(cli, "\n");
     }
     if (nodes->size > 0) {
-        print_nodes(cli, nodes, moves);
+        print_nodes(cli, nodes, moves, is_whole);
     }
     if (moves->size > 0) {
-        print_moves(cli, moves);
+        print_moves(cli, moves, has_many_shards(nodes) ? MOVES_OF_MANY : SIZE_MAX);
     }
 }
 
@@ -199,6 +227,9 @@ static void print_json(struct cli *cli, const ikv_value *plan) {
     json_put_words(&cli->out, "waits", text_of(plan, "waits"));
     json_list(&cli->out, plan, "nodes", json_node);
     json_list(&cli->out, plan, "moves", json_move);
+    if (cli_field_number(plan, "more_moves") != 0) {
+        json_put_bool(&cli->out, "more_moves", true);
+    }
     cli_json_close(cli);
 }
 

@@ -22,7 +22,9 @@ enum {
     READER_ATTEMPTS = 2, /* ... the first of them at readers */
     FILES_LEVEL = 3,     /* the feature level from which nodes give a shard's files */
     COPY_MS = 3600000,   /* how long a node may take to copy a shard */
-    PIECE_MS = 60000     /* and to read a piece */
+    PIECE_MS = 60000,    /* and to read a piece */
+    LOOK_MS = 50,        /* between two looks at a copy that is being made, at most */
+    VIEW_MS = 5000       /* for which it is taken as known who has which of many shards */
 };
 
 struct backing_up {
@@ -32,6 +34,8 @@ struct backing_up {
     struct backup_manifest manifest;
     struct progress progress;
     struct progress_state state;
+    struct cluster_info cluster;
+    uint64_t viewed_ns; /* that was gathered then; 0: it is not to be gone by */
     char failure[1024]; /* of the newest attempt */
 };
 
@@ -158,7 +162,7 @@ static bool take_files(struct fetching *fetching, const struct backup_shard *sha
 
 /* Waits until the node has made its copy. */
 static bool wait_copied(struct fetching *fetching, struct backup_shard *shard) {
-    for (long waited_ms = 0; waited_ms < COPY_MS && !cli_interrupted; waited_ms += 50) {
+    for (long waited_ms = 0; waited_ms < COPY_MS && !cli_interrupted;) {
         ikv_reply *reply;
         char state[16];
         if (!ask(fetching, "STATE", fetching->ticket, NULL, &reply)) {
@@ -179,7 +183,10 @@ static bool wait_copied(struct fetching *fetching, struct backup_shard *shard) {
         if (is_ready) {
             return good;
         }
-        pause_ms(50);
+        long next_ms =
+            waited_ms / 2 + 2 < LOOK_MS ? waited_ms / 2 + 2 : LOOK_MS; /* most are small */
+        pause_ms(next_ms);
+        waited_ms += next_ms;
     }
     return fails(fetching, "STATE", "the node's copy takes too long");
 }
@@ -437,13 +444,23 @@ static const struct node_info *choose(const struct cluster_info *cluster, unsign
     return n > 0 ? candidates[(shard + attempt) % n] : NULL;
 }
 
+/* To ask about many shards takes longer than to fetch a small one. */
+static int view_cluster(struct backing_up *all) {
+    if (all->cluster.n_shards > LIMIT_FEW_SHARDS && all->viewed_ns != 0 &&
+        cli_now_ns() < all->viewed_ns + VIEW_MS * UINT64_C(1000000)) {
+        return EXIT_OK;
+    }
+    cluster_free(&all->cluster);
+    all->viewed_ns = cli_now_ns();
+    return cluster_gather(all->cli, &all->cluster);
+}
+
 static int fetch_shard(struct backing_up *all, unsigned number) {
     for (unsigned attempt = 0; attempt < ATTEMPTS && !cli_interrupted; attempt++) {
-        struct cluster_info cluster;
-        int code = cluster_gather(all->cli, &cluster);
-        const struct node_info *node = code == EXIT_OK ? choose(&cluster, number, attempt) : NULL;
+        int code = view_cluster(all);
+        const struct node_info *node =
+            code == EXIT_OK ? choose(&all->cluster, number, attempt) : NULL;
         bool good = node != NULL && fetch_from(all, number, node);
-        cluster_free(&cluster);
         if (good || code != EXIT_OK) {
             return code;
         }
@@ -451,6 +468,7 @@ static int fetch_shard(struct backing_up *all, unsigned number) {
             snprintf(all->failure, sizeof all->failure, "shard %u has no leader", number);
         }
         cli_note(all->cli, "invoke-kv: %s; trying again", all->failure);
+        all->viewed_ns = 0;
         pause_ms(500);
     }
     return cli_interrupted ? cli_fail(all->cli, EXIT_INTERRUPTED, "interrupted")
@@ -571,6 +589,7 @@ int fetch_backup(struct cli *cli, const char *dir, const struct fetch_options *o
         progress_end(&all->progress, &all->state, code != EXIT_OK);
     }
     *manifest = all->manifest;
+    cluster_free(&all->cluster);
     mem_free(all);
     return code;
 }

@@ -51,7 +51,10 @@ static void take_text(const struct cluster_info *cluster, struct slice text, boo
         fresh->is_reached = is_reached;
         memcpy(fresh->address, node->address, sizeof fresh->address);
         memcpy(fresh->reason, node->reason, sizeof fresh->reason);
+        node_info_free(node);
         *node = *fresh;
+    } else {
+        node_info_free(fresh);
     }
     mem_free(fresh);
 }
@@ -250,11 +253,6 @@ int cluster_gather(struct cli *cli, struct cluster_info *cluster) {
     return code;
 }
 
-void cluster_free(struct cluster_info *cluster) {
-    mem_free(cluster->nodes);
-    cluster->nodes = NULL;
-}
-
 static enum membership membership_of(const struct cluster_info *cluster,
                                      const struct shard_info *shard,
                                      const struct member_info *member) {
@@ -275,8 +273,8 @@ bool cluster_membership(const struct cluster_info *cluster, unsigned shard, uint
                         enum membership *state) {
     const struct node_info *leader = cluster_leader(cluster, shard);
     const struct member_info *member = cluster_member(cluster, shard, id);
-    *state =
-        member != NULL ? membership_of(cluster, &leader->shards[shard], member) : MEMBERSHIP_NONE;
-    return leader != NULL && leader->shards[shard].n_members > 0 &&
-           !leader->shards[shard].is_changing;
+    *state = member != NULL ? membership_of(cluster, node_info_shard(leader, shard), member)
+                            : MEMBERSHIP_NONE;
+    return leader != NULL && node_info_shard(leader, shard)->n_members > 0 &&
+           !node_info_shard(leader, shard)->is_changing;
 }

@@ -17,6 +17,7 @@
 #include <stdatomic.h>
 #include <stdbool.h>
 
+#include "base/limits.h"
 #include "base/list.h"
 #include "base/prng.h"
 #include "client/include/invoke_kv.h"
@@ -24,7 +25,7 @@
 #include "client/src/wheel.h"
 
 enum {
-    CLIENT_SHARDS = 64,
+    CLIENT_SHARDS = LIMIT_SHARDS,
     CLIENT_NODES = 164, /* known at a time: 132 members, and 32 seeds by other names */
     CLIENT_WATCHES = 1000,
     CLIENT_NAME_SIZE = 272, /* "host:port" */
@@ -67,7 +68,7 @@ enum turn {
 };
 
 struct shard_writes {
-    ikv_client *client;
+    ikv_client *client;       /* NULL: nothing was written to this shard yet */
     struct once *once;        /* newest session, or NULL */
     struct list_node waiting; /* writes that wait for it */
     bool opening;

@@ -440,12 +440,12 @@ static void answer_authorise(struct connection *connection, uint64_t name) {
 static void answer_prime(struct connection *connection, uint64_t shard) {
     struct list_node waiting;
     list_init(&waiting);
-    connection->priming &= ~((uint64_t)1 << shard);
+    shard_set_remove(&connection->priming, (unsigned)shard);
     take_of_shard(connection, shard, &waiting);
     if (connection->builder.root.type == IKV_ERROR) {
         list_take(&connection->refused, &waiting);
     } else {
-        connection->primed |= (uint64_t)1 << shard;
+        shard_set_add(&connection->primed, (unsigned)shard);
         push_back(connection, &waiting);
     }
 }

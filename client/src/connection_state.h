@@ -8,6 +8,7 @@
  * use before. */
 #pragma once
 
+#include "base/shard_set.h"
 #include "client/src/identity_map.h"
 #include "client/src/node.h"
 #include "client/src/text.h"
@@ -103,7 +104,7 @@ struct connection {
     bool level_set;
     uint32_t max_stale_ms;
     bool needs_priming;
-    uint64_t primed; /* shards, one bit each */
-    uint64_t priming;
+    struct shard_set primed;
+    struct shard_set priming;
     struct list_node unprimed; /* requests that wait for that */
 };

@@ -33,11 +33,14 @@ static void once_unref(struct once *once) {
     }
 }
 
-void once_init(ikv_client *client) {
-    for (unsigned i = 0; i < CLIENT_SHARDS; i++) {
-        list_init(&client->shards[i].waiting);
-        client->shards[i].client = client;
+/* Untouched, those of shards that the cluster does not have take no memory. */
+static struct shard_writes *writes_of(ikv_client *client, unsigned number) {
+    struct shard_writes *shard = &client->shards[number];
+    if (shard->client == NULL) {
+        shard->client = client;
+        list_init(&shard->waiting);
     }
+    return shard;
 }
 
 /* --- opening ---------------------------------------------------------------------------------- */
@@ -198,7 +201,7 @@ enum once_verdict once_prepare(struct request *request) {
         client->once_unsupported || !project_shard(request->project, &number_of_shard)) {
         return ONCE_GO;
     }
-    struct shard_writes *shard = &client->shards[number_of_shard];
+    struct shard_writes *shard = writes_of(client, number_of_shard);
     struct once *once = shard->once;
     if (once != NULL && !once->is_gone && once->next - lowest_open(once) < WINDOW) {
         number(once, request);

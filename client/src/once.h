@@ -16,7 +16,6 @@ enum once_verdict {
     ONCE_UNKNOWN /* its session is gone: nobody knows its outcome */
 };
 
-void once_init(ikv_client *client);
 enum once_verdict once_prepare(struct request *request);
 /* The request is over. */
 void once_release(struct request *request);

@@ -171,7 +171,6 @@ static ikv_client *make(void) {
     init_lists(client);
     wheel_init(&client->wheel, client->now_ms);
     prng_seed(&client->prng, make_seed(client));
-    once_init(client);
     topology_init(client);
     return client;
 }

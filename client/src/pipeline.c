@@ -115,14 +115,14 @@ static bool start_over(struct connection *connection) {
     connection->redirect = -1;
     connection->level_set = false;
     connection->needs_priming = true;
-    connection->primed = 0;
+    connection->primed = (struct shard_set){0};
     return put_words(connection, ENTRY_SETTING, 0, 1, reset) &&
            (options->secret == NULL || put_words(connection, ENTRY_GREETING, 0, 3, auth));
 }
 
 static bool put_authorise(struct connection *connection, const struct identity *identity) {
     if (connection->authorised.count >= TOKENS_MAX && connection->authorising.count == 0 &&
-        connection->priming == 0 && !start_over(connection)) {
+        shard_set_is_empty(&connection->priming) && !start_over(connection)) {
         return false;
     }
     identity_map_remove(&connection->authorised, identity->name_id);
@@ -159,7 +159,7 @@ static bool put_session_level(struct connection *connection) {
 static bool put_prime(struct connection *connection, unsigned shard) {
     static const char *const strict[] = {"CONSISTENCY", "LINEARIZABLE"};
     static const char *const read[] = {"EXISTS", "invoke-kv"};
-    connection->priming |= (uint64_t)1 << shard;
+    shard_set_add(&connection->priming, shard);
     return put_words(connection, ENTRY_SETTING, 0, 2, strict) &&
            put_words(connection, ENTRY_PRIME, shard, 2, read) && put_session_level(connection);
 }
@@ -167,15 +167,12 @@ static bool put_prime(struct connection *connection, unsigned shard) {
 static enum step prepare_session(struct connection *connection, struct request *request) {
     unsigned shard;
     if (connection->needs_priming && request->retry_safe &&
-        project_shard(request->project, &shard)) {
-        uint64_t bit = (uint64_t)1 << shard;
-        if ((connection->primed & bit) == 0) {
-            request_wait(request, &connection->unprimed);
-            if ((connection->priming & bit) != 0) {
-                return STEP_WAITS;
-            }
-            return put_prime(connection, shard) ? STEP_WAITS : STEP_NO_MEMORY;
+        project_shard(request->project, &shard) && !shard_set_has(&connection->primed, shard)) {
+        request_wait(request, &connection->unprimed);
+        if (shard_set_has(&connection->priming, shard)) {
+            return STEP_WAITS;
         }
+        return put_prime(connection, shard) ? STEP_WAITS : STEP_NO_MEMORY;
     }
     return connection->level_set || put_session_level(connection) ? STEP_GO : STEP_NO_MEMORY;
 }

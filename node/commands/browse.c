@@ -75,9 +75,8 @@ static bool check_sizes(struct call *call, const struct browse_options *options)
 /* ---- while the leader may be of the release before, which has no BROWSE ---- */
 
 static bool may_ask_old_leader(const struct session *session) {
-    const struct status *status = session_status(session);
-    return session->consistency == READ_LINEARIZABLE && status->level < MACHINE_LEVEL_2 &&
-           status->n_nodes > 1;
+    return session->consistency == READ_LINEARIZABLE &&
+           !session_has_level(session, MACHINE_LEVEL_2) && session_status(session)->n_nodes > 1;
 }
 
 struct browse_here {

@@ -144,12 +144,16 @@ static bool is_allowed(const struct call *call, const char *section) {
     return !is_of_all || call->session->access.role != ROLE_TOKEN;
 }
 
+/* Clients give INFO for each new connection, and do not want a line for each of many shards. */
 static bool is_wanted(const struct call *call, const char *section) {
-    bool wanted = call->argc == 1;
+    bool is_usual =
+        strcmp(section, "Shards") != 0 || call->session->host->limits.n_shards <= LIMIT_FEW_SHARDS;
+    bool wanted = call->argc == 1 && is_usual;
     for (unsigned i = 1; i < call->argc; i++) {
         struct slice word = call->argv[i];
         wanted = wanted || slice_equal_nocase(word, section) || slice_equal_nocase(word, "all") ||
-                 slice_equal_nocase(word, "default") || slice_equal_nocase(word, "everything");
+                 (is_usual && slice_equal_nocase(word, "default")) ||
+                 slice_equal_nocase(word, "everything");
     }
     return wanted;
 }

@@ -243,7 +243,7 @@ void verb_script_flush(struct call *call) {
     struct guarded *guarded = mem_zalloc(1, sizeof *guarded);
     /* Nodes of the release before cannot read what is written. A script that nobody has waits until
      * there are none. */
-    if (session_status(call->session)->level < MACHINE_LEVEL_2) {
+    if (!session_has_level(call->session, MACHINE_LEVEL_2)) {
         const struct command eval = {.kind = COMMAND_EVAL};
         follow_up_script(guarded, call->session, &eval, 0);
     }

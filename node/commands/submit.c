@@ -27,7 +27,7 @@ static bool once_accepts(struct call *call, enum command_kind kind) {
 /* Members of an older release could not read it. What a script does is written in older words. */
 static bool is_known_everywhere(struct call *call, unsigned level) {
     if (level == 0 || call->session->host->port.status == NULL ||
-        session_status(call->session)->level >= level) {
+        session_has_level(call->session, level)) {
         return true;
     }
     call_error(call, "ERR", "'%s' needs feature level %u, see CLUSTER LEVEL", call->verb->name,

@@ -71,10 +71,6 @@ static void fold_end(const struct folded *folded, float values[HISTORY_FIGURES])
     }
 }
 
-static unsigned history_leads(const struct node_info *info) {
-    return (unsigned)__builtin_popcountll(marks_leads(info));
-}
-
 static void read_figures(const struct node_info *info, float values[HISTORY_FIGURES]) {
     for (unsigned i = 0; i < HISTORY_FIGURES; i++) {
         values[i] = NAN;
@@ -293,6 +289,9 @@ static void add_mark(void *data, const struct mark *mark) {
     }
     if (n >= OFTEN || (n > 0 && is_within(newest.at_ms, mark->at_ms, MERGED_MS))) {
         newest.value = mark->kind == MARK_LEADS ? newest.value | mark->value : mark->value;
+        if (mark->kind == MARK_LEADS) {
+            memcpy(newest.text, mark->text, sizeof newest.text);
+        }
         put_mark(history, number, &newest);
     } else {
         put_mark(history, history->n_marks++, mark);
@@ -317,6 +316,7 @@ void history_hear(struct history *history, uint64_t node, struct slice report,
         series->slot = (struct folded){.n = {0}};
     }
     read_figures(&history->info, values);
+    node_info_free(&history->info);
     fold_in(&series->slot, values);
     update_rings(history, series);
 }

@@ -17,13 +17,12 @@ const char *mark_name(enum mark_kind kind) {
     return names[kind];
 }
 
-uint64_t marks_leads(const struct node_info *info) {
-    uint64_t leads = 0;
-    for (unsigned i = 0; i < INFO_SHARDS; i++) {
-        bool is_leader = strcmp(info->shards[i].role, "leader") == 0;
-        leads |= is_leader ? UINT64_C(1) << i : 0;
+unsigned marks_count_leads(const struct node_info *info) {
+    unsigned n = 0;
+    for (unsigned i = 0; i < info->n_told; i++) {
+        n += node_info_shard(info, i)->leads;
     }
-    return leads;
+    return n;
 }
 
 struct teller {
@@ -52,6 +51,29 @@ static void compare_start(struct seen *seen, const struct node_info *info, uint6
         tell(&earlier, MARK_STARTED, 0, info->version);
     }
     seen->started_s = (uint32_t)started_s;
+}
+
+static void compare_few_leads(struct seen *seen, const struct node_info *info,
+                              struct teller *teller) {
+    uint64_t leads = 0;
+    for (unsigned i = 0; i < LIMIT_FEW_SHARDS; i++) {
+        leads |= (uint64_t)node_info_shard(info, i)->leads << i;
+    }
+    if ((leads & ~seen->leads) != 0) {
+        tell(teller, MARK_LEADS, leads & ~seen->leads, "");
+    }
+    seen->leads = leads;
+}
+
+static void compare_many_leads(struct seen *seen, const struct node_info *info,
+                               struct teller *teller) {
+    unsigned n = marks_count_leads(info);
+    char text[MARK_TEXT + 1];
+    if (n > seen->leads) {
+        snprintf(text, sizeof text, "%u shard%s", n, n == 1 ? "" : "s");
+        tell(teller, MARK_LEADS, 0, text);
+    }
+    seen->leads = n;
 }
 
 static bool knows_trouble(const struct seen *seen, uint32_t sum) {
@@ -84,16 +106,16 @@ void marks_compare(struct seen *seen, const struct node_info *info, bool is_self
                    marks_tell tell_mark, void *data) {
     struct teller teller = {
         .tell = tell_mark, .data = data, .mark = {.at_ms = wall_ms, .node = info->id}};
-    uint64_t leads = marks_leads(info);
     compare_start(seen, info, wall_ms, &teller);
     if (seen->is_down) {
         tell(&teller, MARK_UP, 0, "");
         seen->is_down = false;
     }
-    if ((leads & ~seen->leads) != 0) {
-        tell(&teller, MARK_LEADS, leads & ~seen->leads, "");
+    if (info->n_shards > LIMIT_FEW_SHARDS) {
+        compare_many_leads(seen, info, &teller);
+    } else {
+        compare_few_leads(seen, info, &teller);
     }
-    seen->leads = leads;
     if (info->disk_is_full != seen->is_disk_full) {
         tell(&teller, info->disk_is_full ? MARK_DISK_FULL : MARK_DISK_HAS_ROOM, 0, "");
         seen->is_disk_full = info->disk_is_full;

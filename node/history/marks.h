@@ -10,7 +10,8 @@ enum mark_kind {
     MARK_STARTED = 1, /* its process; text: its version */
     MARK_DOWN = 2,    /* nothing is heard of it */
     MARK_UP = 3,
-    MARK_LEADS = 4, /* value: a bit for each shard that it leads from now on */
+    MARK_LEADS =
+        4, /* value: a bit for each shard that it leads from now on; of many, text: their number */
     MARK_DISK_FULL = 5,
     MARK_DISK_HAS_ROOM = 6,
     MARK_BACKUP_FAILED = 7, /* text: the host, and why */
@@ -30,7 +31,7 @@ struct mark {
 
 /* What was last known of a node. */
 struct seen {
-    uint64_t leads;     /* a bit for each shard */
+    uint64_t leads;     /* a bit for each shard; of many, their number */
     uint32_t started_s; /* Unix time; 0: it was never heard */
     uint32_t level;
     bool is_down;
@@ -39,8 +40,8 @@ struct seen {
     uint32_t troubles[INFO_TROUBLES];
 };
 
-/* Bits of the shards that the node leads. */
-uint64_t marks_leads(const struct node_info *info);
+/* The number of shards that the node leads. */
+unsigned marks_count_leads(const struct node_info *info);
 
 typedef void (*marks_tell)(void *data, const struct mark *mark);
 /* Calls `tell` for each thing that is new, and brings *seen up to date. `is_self`: it is the node

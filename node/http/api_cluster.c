@@ -235,7 +235,7 @@ static void put_replica(struct buffer *out, const struct cluster_info *cluster, 
 static void put_shard(struct buffer *out, const struct cluster_info *cluster, unsigned shard) {
     const struct node_info *leader = cluster_leader(cluster, shard);
     const struct shard_info none = {.leader = 0};
-    const struct shard_info *info = leader != NULL ? &leader->shards[shard] : &none;
+    const struct shard_info *info = leader != NULL ? node_info_shard(leader, shard) : &none;
     json_open(out, NULL, '{');
     json_put_unsigned(out, "id", shard);
     json_put_unsigned(out, "leader", leader != NULL ? leader->id : 0);
@@ -365,7 +365,7 @@ static bool get_cluster(struct exchange *exchange) {
     }
     take_health(&view, reply);
     put_view(api_json(exchange), exchange->http, &view);
-    mem_free(view.cluster.nodes);
+    cluster_free(&view.cluster);
     return true;
 }
 

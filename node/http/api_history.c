@@ -55,7 +55,7 @@ static void put_mark(struct buffer *out, struct slice *reply) {
         }
     }
     json_open(out, "shards", '[');
-    for (unsigned i = 0; i < LIMIT_SHARDS && slice_equal(kind, slice_of("leads")); i++) {
+    for (unsigned i = 0; i < LIMIT_FEW_SHARDS && slice_equal(kind, slice_of("leads")); i++) {
         if ((shards >> i & 1) != 0) {
             json_put_unsigned(out, NULL, i);
         }
@@ -337,7 +337,9 @@ static const struct api_field of_mark[] = {
                          "archive_failed level",
               .is_needed = true),
     API_FIELD("text", TEXT, "version that started; why backups failed", .is_needed = true),
-    API_FIELD("shards", NUMBERS, "of leads: led by this node from then on", .is_needed = true),
+    API_FIELD("shards", NUMBERS,
+              "of leads: led by this node from then on; of more than 64, `text` has their number",
+              .is_needed = true),
     {.name = NULL}};
 static const struct api_field answer[] = {
     API_FIELD("from_ms", NUMBER, "time of the first point", .is_needed = true),

@@ -199,6 +199,7 @@ static void http_free(struct http *http) {
     pthread_mutex_destroy(&http->search_mutex);
     pthread_mutex_destroy(&http->key_mutex);
     pthread_cond_destroy(&http->is_quiet);
+    mem_free(http->published.shards);
     mem_free(http);
 }
 
@@ -234,7 +235,7 @@ void http_publish(struct http *http, const struct status *status) {
     if (http->start_ms == 0) {
         http->start_ms = figures_wall_ms() - status->uptime_ms;
     }
-    http->published = *status;
+    status_copy(&http->published, status);
     doors_learn(&http->doors, status);
     pthread_mutex_unlock(&http->mutex);
 }

@@ -339,9 +339,9 @@ static void answer_page(struct exchange *exchange, enum http_page page) {
         http_page_write_fixed(page, &exchange->reply);
         return;
     }
-    struct status *status = mem_alloc(sizeof *status);
+    struct status *status = mem_zalloc(1, sizeof *status);
     pthread_mutex_lock(&http->mutex);
-    *status = http->published;
+    status_copy(status, &http->published);
     uint64_t start_ms = http->start_ms;
     pthread_mutex_unlock(&http->mutex);
     if (page == HTTP_PAGE_READY) {
@@ -349,6 +349,7 @@ static void answer_page(struct exchange *exchange, enum http_page page) {
     } else {
         answer_metrics(exchange, status, start_ms);
     }
+    mem_free(status->shards);
     mem_free(status);
 }
 

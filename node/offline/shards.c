@@ -85,7 +85,10 @@ static enum error_code export_shard(const char *dir, const struct identity *iden
     }
     const struct machine_options *options = describe(&file, dir, identity, (unsigned)shard);
     if (!machine_exists(options)) {
-        return error_set(error, ERROR_MISSING, "%s is missing", options->path);
+        return error_set(error, ERROR_MISSING, "%s is missing%s", options->path,
+                         identity->n_shards > LIMIT_FEW_SHARDS
+                             ? ": invoke-kv cluster plan --json tells who has the shard"
+                             : "");
     }
     code = machine_open(&machine, options, error);
     /* A founder has every shard until it gives one up. */

@@ -247,7 +247,7 @@ static int verify_shard(const char *dir, const struct identity *identity, unsign
                                       .level_max = release_level()};
     struct log_group_state log = log_index_state(index, shard);
     if (log.last == 0 && !machine_exists(&options)) {
-        printf("%s: nothing yet: sound\n", name); /* its first start was cut short */
+        printf("%s: nothing yet: sound\n", name); /* or it is on other nodes */
         return SOUND;
     }
     enum error_code code = check_database(dir, &options, &state, &error);

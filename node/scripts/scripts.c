@@ -564,11 +564,9 @@ static void mark_lost(struct line *line, struct command_origin origin) {
 
 static void note_lost(struct scripts *scripts) {
     struct command_origin origin;
-    for (unsigned shard = 0; shard < scripts->options.n_shards; shard++) {
-        while (router_take_lost(scripts->options.router, shard, &origin)) {
-            for (struct list_node *at = scripts->busy.next; at != &scripts->busy; at = at->next) {
-                mark_lost(LIST_ENTRY(at, struct line, queued), origin);
-            }
+    while (router_take_lost(scripts->options.router, &origin)) {
+        for (struct list_node *at = scripts->busy.next; at != &scripts->busy; at = at->next) {
+            mark_lost(LIST_ENTRY(at, struct line, queued), origin);
         }
     }
 }

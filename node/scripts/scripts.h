@@ -24,7 +24,6 @@ struct scripts;
 struct scripts_options {
     struct router *router;
     struct sandboxes *sandboxes; /* outlives the scripts */
-    unsigned n_shards;
     uint64_t max_value;
     uint64_t default_quota;
     uint64_t (*now_ms)(void *data);

@@ -107,6 +107,8 @@ void server_note_voters(struct server *server);
 void server_note_arrival(struct server *server);
 /* Positions in the configuration of all nodes but readers, by id; returns their number. */
 unsigned server_order_founders(const struct config *config, unsigned order[LIMIT_NODES]);
+/* For this node's report: what founders of many shards have to agree on. */
+void server_write_founding(const struct server *server, struct buffer *out);
 /* A group of these. */
 struct payload *server_initial_config(const struct config *config);
 enum error_code server_start_or_join(struct server *server, struct error *error);

@@ -10,16 +10,19 @@
 enum {
     OF_PROCESS = 64, /* standard streams, the loop's own, data directory, log and its spares */
     OF_HTTP = HTTP_CONNECTIONS - HTTP_STREAMS + 16, /* many streams take some of the clients' */
-    OF_SHARD = 16, /* small database, first files with rows, a snapshot */
-    OF_NODE = 16,  /* links, queues and handshakes in both directions */
+    OF_SHARD = 16,        /* small database, first files with rows, a snapshot */
+    OF_FURTHER_SHARD = 8, /* of many, few have a snapshot or a merge at a time */
+    OF_NODE = 16,         /* links, queues and handshakes in both directions */
     OF_SEGMENTS = 256,
     CONNECTIONS_MIN = 16
 };
 
 /* Connections that are refused or closed keep theirs until the end of a turn. */
 uint64_t descriptors_reserve(const struct config *config) {
-    return OF_PROCESS + OF_HTTP + OF_SEGMENTS + (uint64_t)OF_SHARD * config->shards +
-           (uint64_t)OF_NODE * config->n_nodes + ACCEPTOR_PER_ITERATION + 64;
+    uint64_t few = config->shards < LIMIT_FEW_SHARDS ? config->shards : LIMIT_FEW_SHARDS;
+    return OF_PROCESS + OF_HTTP + OF_SEGMENTS + OF_SHARD * few +
+           OF_FURTHER_SHARD * (config->shards - few) + (uint64_t)OF_NODE * config->n_nodes +
+           ACCEPTOR_PER_ITERATION + 64;
 }
 
 /* All that the process may have, since shards open more files the more rows they hold; where that
@@ -36,6 +39,10 @@ static rlim_t raise_limit(uint64_t needed) {
     }
     raised = (struct rlimit){.rlim_cur = limit.rlim_max, .rlim_max = limit.rlim_max};
     return setrlimit(RLIMIT_NOFILE, &raised) == 0 ? raised.rlim_cur : limit.rlim_cur;
+}
+
+void descriptors_raise(void) {
+    (void)raise_limit(0);
 }
 
 enum error_code descriptors_provide(struct config *config, struct error *error) {

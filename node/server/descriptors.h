@@ -16,3 +16,6 @@ uint64_t descriptors_reserve(const struct config *config);
  * process may. When it stays too low: a max_connections that the file names is ERROR_INVALID
  * and the message tells what to do; its default is lowered to what fits, with a line in the log. */
 enum error_code descriptors_provide(struct config *config, struct error *error);
+
+/* For tools, which may have all shards open: as many as the process may have. */
+void descriptors_raise(void);

@@ -101,8 +101,9 @@ void server_follow_directories(struct server *server) {
         uint64_t named = server_directory_of(root, id);
         uint64_t known = 0;
         struct error error = {0};
-        if (id == self || named == 0 || !is_named_everywhere(server, id) ||
-            (known_peers_get(&server->members.known_peers, id, &known) && known == named)) {
+        if (id == self || named == 0 ||
+            (known_peers_get(&server->members.known_peers, id, &known) && known == named) ||
+            !is_named_everywhere(server, id)) {
             continue;
         }
         if (known_peers_set(&server->members.known_peers, id, named, &error) != ERROR_NONE) {

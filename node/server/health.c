@@ -18,8 +18,10 @@
 
 enum {
     TELL_MS = 1000,
-    REPORT_MAX = 256 * 1024, /* of 64 shards with 48 members */
-    REFUSAL_LASTS_MS = 5000  /* links are dialed again every second */
+    NEWS_MS = 250, /* between two reports of many shards, whose leaders change by the hundred */
+    REPORT_MAX = PEER_HEADER_MAX,
+    MEMBERS_END = REPORT_MAX - 128 * 1024, /* no more are told behind this: the rest needs room */
+    REFUSAL_LASTS_MS = 5000                /* links are dialed again every second */
 };
 
 /* --- reports ---------------------------------------------------------------------------------- */
@@ -72,16 +74,51 @@ static void put_members(const struct status_shard *shard, unsigned number, struc
         const struct status_member *member = &shard->members[i];
         uint64_t behind = shard->commit > member->match ? shard->commit - member->match : 0;
         if (member->is_voter || member->is_reader || member->is_spare) {
-            buffer_printf(out, ",%" PRIu64 "=%s%" PRIu64, member->id,
+            buffer_printf(out, ",%" PRIu32 "=%s%" PRIu64, member->id,
                           member->is_reader  ? "reader+"
                           : member->is_spare ? "copy+"
                                              : "",
                           behind);
         } else {
-            buffer_printf(out, ",%" PRIu64 "=standby", member->id);
+            buffer_printf(out, ",%" PRIu32 "=standby", member->id);
         }
     }
     buffer_printf(out, "\r\n");
+}
+
+/* Of many shards, what the judge of health goes by: most from the leader, little from the other
+ * replicas, and nothing from who has none. */
+static void put_many_shards(const struct status *status, struct buffer *out) {
+    for (unsigned i = 0; i < status->n_shards; i++) {
+        const struct status_shard *shard = &status->shards[i];
+        if (shard->role == STATUS_NONE) {
+            continue;
+        }
+        buffer_printf(out, "shard%u:role=%s,leader=%" PRIu64 ",commit=%" PRIu64 ",applied=%" PRIu64,
+                      i, status_role_name(shard->role), shard->leader, shard->commit,
+                      shard->state.applied_index);
+        if (shard->role == STATUS_LEADER) {
+            buffer_printf(out,
+                          ",term=%" PRIu64 ",voters=%u,clock=%" PRIu64 ",keys=%" PRIu64
+                          ",bytes=%" PRIu64,
+                          shard->term, shard->voters, shard->state.clock_ms, shard->state.keys,
+                          shard->state.used_bytes);
+        }
+        buffer_append(out, "\r\n", 2);
+    }
+}
+
+static void put_shards(const struct status *status, struct buffer *out) {
+    if (status_has_many_shards(status)) {
+        put_many_shards(status, out);
+    } else {
+        info_write(out, status, "Shards");
+    }
+    for (unsigned i = 0; i < status->n_shards && out->size < MEMBERS_END; i++) {
+        if (status->shards[i].role == STATUS_LEADER) {
+            put_members(&status->shards[i], i, out);
+        }
+    }
 }
 
 /* What is no figure of the table. */
@@ -90,6 +127,7 @@ static void put_words(const struct server *server, struct buffer *out) {
     server_write_console(server, server->config->node_id, console);
     put_line(out, "console:%s", console);
     level_word_write(&server->level.word, out);
+    server_write_founding(server, out);
     server_write_backup_plan(server, out);
     server_write_backup_troubles(server, out);
     http_write_sign_outs(server->http, out);
@@ -98,8 +136,8 @@ static void put_words(const struct server *server, struct buffer *out) {
 }
 
 static void write_report(struct server *server, uint64_t now_ms, struct buffer *out) {
-    static const char *const sections[] = {"Server", "Clients", "Memory",  "Persistence",
-                                           "Stats",  "Cluster", "Figures", "Shards"};
+    static const char *const sections[] = {"Server", "Clients", "Memory", "Persistence",
+                                           "Stats",  "Cluster", "Figures"};
     const struct status *status = server_status(server);
     put_readiness(status, out);
     put_line(out, "order:%s", status->order);
@@ -107,11 +145,7 @@ static void write_report(struct server *server, uint64_t now_ms, struct buffer *
     for (size_t i = 0; i < sizeof sections / sizeof sections[0]; i++) {
         info_write(out, status, sections[i]);
     }
-    for (unsigned i = 0; i < status->n_shards; i++) {
-        if (status->shards[i].role == STATUS_LEADER) {
-            put_members(&status->shards[i], i, out);
-        }
-    }
+    put_shards(status, out);
     put_words(server, out);
 }
 
@@ -238,9 +272,10 @@ void server_tell_health(struct server *server, uint64_t now_ms) {
     if (http_has_sign_out(server->http)) {
         server->health.told_ms = 0;
     }
-    if (now_ms < server->health.told_ms + TELL_MS) {
+    if (now_ms < server->health.told_ms + TELL_MS || now_ms < server->health.calm_until_ms) {
         return;
     }
+    server->health.calm_until_ms = config->shards > LIMIT_FEW_SHARDS ? now_ms + NEWS_MS : 0;
     server->health.told_ms = now_ms;
     write_report(server, now_ms, &report);
     struct peer_message message = {.type = PEER_MESSAGE_HEALTH, .header = buffer_slice(&report)};

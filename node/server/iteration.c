@@ -143,26 +143,56 @@ static uint64_t settle(struct server *server, uint64_t now_ms) {
     return flush_ms;
 }
 
-static void stir_due_groups(struct server *server, uint64_t now_ms) {
-    for (unsigned i = 0; i < server->config->shards; i++) {
-        if (server->group_due_ms[i] <= now_ms) {
+static unsigned count_blocks(const struct server *server) {
+    return (server->config->shards + SERVER_DUE_BLOCK - 1) / SERVER_DUE_BLOCK;
+}
+
+static unsigned end_of_block(const struct server *server, unsigned block) {
+    unsigned end = (block + 1) * SERVER_DUE_BLOCK;
+    return end < server->config->shards ? end : server->config->shards;
+}
+
+static uint64_t earliest(const uint64_t *times_ms, unsigned from, unsigned end) {
+    uint64_t first_ms = UINT64_MAX;
+    for (unsigned i = from; i < end; i++) {
+        first_ms = times_ms[i] < first_ms ? times_ms[i] : first_ms;
+    }
+    return first_ms;
+}
+
+static void stir_due_block(struct server *server, unsigned block, uint64_t now_ms) {
+    for (unsigned i = block * SERVER_DUE_BLOCK, end = end_of_block(server, block); i < end; i++) {
+        if (server->dues.group_ms[i] <= now_ms) {
             shard_set_add(&server->stirred_groups, i);
+        }
+    }
+}
+
+static void stir_due_groups(struct server *server, uint64_t now_ms) {
+    for (unsigned block = 0, n = count_blocks(server); block < n; block++) {
+        if (server->dues.block_ms[block] <= now_ms) {
+            stir_due_block(server, block, now_ms);
         }
     }
 }
 
 /* Returns when the first of all groups is due again. */
 static uint64_t tick_groups(struct server *server, uint64_t now_ms) {
-    uint64_t first_ms = UINT64_MAX;
+    static_assert(LIMIT_SHARDS / SERVER_DUE_BLOCK <= 64, "a bit for each block");
+    struct server_dues *dues = &server->dues;
+    uint64_t blocks = 0;
     SHARD_SET_EACH (i, &server->stirred_groups) {
         group_heard_until(server->groups[i], server->heard_ms);
-        server->group_due_ms[i] = group_tick(server->groups[i], now_ms);
+        dues->group_ms[i] = group_tick(server->groups[i], now_ms);
         shard_set_remove(&server->stirred_groups, i);
+        blocks |= UINT64_C(1) << i / SERVER_DUE_BLOCK;
     }
-    for (unsigned i = 0; i < server->config->shards; i++) {
-        first_ms = server->group_due_ms[i] < first_ms ? server->group_due_ms[i] : first_ms;
+    for (; blocks != 0; blocks &= blocks - 1) {
+        unsigned block = (unsigned)__builtin_ctzll(blocks);
+        dues->block_ms[block] =
+            earliest(dues->group_ms, block * SERVER_DUE_BLOCK, end_of_block(server, block));
     }
-    return first_ms;
+    return earliest(dues->block_ms, 0, count_blocks(server));
 }
 
 static void on_wake(uv_timer_t *timer) {

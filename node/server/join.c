@@ -1,14 +1,17 @@
 /* How a node becomes part of a cluster: it founds one together with all others, or it waits with an
  * empty log until it is added to one that is there. And who the others are. */
+#include <inttypes.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 
 #include "base/assert.h"
+#include "base/node_info.h"
 #include "base/prng.h"
 #include "node/process/logging.h"
 #include "node/server/cluster.h"
 #include "node/server/parts.h"
-#include "node/server/state.h"
+#include "node/server/places.h"
 
 enum { SAY_AGAIN_MS = 10000 /* between two lines about a peer that is refused again and again */ };
 
@@ -270,7 +273,7 @@ struct payload *server_initial_config(const struct config *config) {
 static bool is_joining(const struct server *server, unsigned shard) {
     const struct identity *identity = &server->identity;
     return identity->cluster_id == 0 ||
-           (identity->standing == IDENTITY_JOINING && (identity->arrived >> shard & 1) == 0);
+           (identity->standing == IDENTITY_JOINING && !shard_set_has(&identity->arrived, shard));
 }
 
 /* Others count on a voter: they would lose their majority to a line in its file. The other way is
@@ -314,8 +317,6 @@ static bool start_groups(struct server *server, struct error *error) {
 static void bootstrapped(struct log_request *request) {
     struct server *server = request->data;
     struct error error;
-    payload_unref(server->members.bootstrap_config);
-    server->members.bootstrap_config = NULL;
     server->members.bootstrapping = false;
     if (server->closing) {
         return;
@@ -325,27 +326,57 @@ static void bootstrapped(struct log_request *request) {
     }
 }
 
-static unsigned count_blank(const struct server *server) {
-    unsigned blank = 0;
-    for (unsigned i = 0; i < server->config->shards; i++) {
-        blank += group_is_blank(server->groups[i]) ? 1 : 0;
+/* With all of many shards on all nodes, the nodes would do little but send heartbeats. */
+static bool founds_with_map(const struct config *config) {
+    return config->shards > LIMIT_FEW_SHARDS && config->replicas > 0;
+}
+
+/* NULL: this node is no founder of that shard. */
+static struct payload *first_config(const struct config *config, unsigned shard) {
+    bool is_held = true;
+    struct payload *members = founds_with_map(config)
+                                  ? server_restored_config(config, shard, &is_held)
+                                  : server_initial_config(config);
+    if (!is_held) {
+        payload_unref(members);
     }
-    return blank;
+    return is_held ? members : NULL;
+}
+
+static bool has_blank(const struct server *server) {
+    for (unsigned i = 0; i < server->config->shards; i++) {
+        if (group_is_blank(server->groups[i])) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* Of many shards some stay blank here. Shard 0 is written last, and so tells that the rest is. */
+static bool lacks_bootstrap(const struct server *server) {
+    return server->config->shards > LIMIT_FEW_SHARDS ? group_is_blank(server->groups[0])
+                                                     : has_blank(server);
 }
 
 static void write_bootstrap(struct server *server) {
+    unsigned n = server->config->shards;
+    unsigned first = n > LIMIT_FEW_SHARDS ? 1 : 0;
+    unsigned last = 0;
     server_found_level(server);
     server->members.bootstrapping = true;
-    server->members.bootstrap_config = server_initial_config(server->config);
     server->members.bootstrap.done = bootstrapped;
     server->members.bootstrap.data = server;
-    unsigned left = count_blank(server);
-    for (unsigned i = 0; i < server->config->shards; i++) {
-        if (group_is_blank(server->groups[i])) {
-            left--;
-            group_bootstrap(server->groups[i], server->members.bootstrap_config,
-                            left == 0 ? &server->members.bootstrap : NULL);
+    for (unsigned i = first; i < first + n; i++) {
+        last = group_is_blank(server->groups[i % n]) ? i % n : last;
+    }
+    for (unsigned i = first; i < first + n; i++) {
+        struct group *group = server->groups[i % n];
+        struct payload *members =
+            group_is_blank(group) ? first_config(server->config, i % n) : NULL;
+        if (members != NULL) {
+            group_bootstrap(group, members, i % n == last ? &server->members.bootstrap : NULL);
         }
+        payload_unref(members);
     }
     log_kick(server->log);
 }
@@ -356,7 +387,7 @@ static uint64_t founded_id(const struct server *server) {
     const struct config *config = server->config;
     unsigned order[LIMIT_NODES];
     struct prng prng;
-    uint64_t id = config->shards;
+    uint64_t id = config->shards | (uint64_t)(founds_with_map(config) ? config->replicas : 0) << 32;
     unsigned n = server_order_founders(config, order);
     for (unsigned i = 0; i < n; i++) {
         uint64_t node = config->nodes[order[i]].id;
@@ -370,6 +401,57 @@ static uint64_t founded_id(const struct server *server) {
         id = prng_next(&prng);
     }
     return id != 0 ? id : 1;
+}
+
+/* The first entries of many shards depend on `replicas`, which files may differ in. So each founder
+ * tells the id that follows from its file, and waits until all tell the same. An "x" before it
+ * keeps it from being taken for a figure. */
+static const char founding[] = "founding";
+
+void server_write_founding(const struct server *server, struct buffer *out) {
+    if (server->config->shards > LIMIT_FEW_SHARDS) {
+        uint64_t id = server->identity.cluster_id;
+        buffer_printf(out, "%s:x%016" PRIx64 "\r\n", founding, id != 0 ? id : founded_id(server));
+    }
+}
+
+/* 0: the node has not told, or does not know all founders yet. */
+static uint64_t founding_of(const struct server *server, uint64_t node) {
+    struct slice report = server_report_of(server, node);
+    struct slice name, value;
+    char text[20];
+    while (node_info_line(&report, &name, &value)) {
+        if (slice_equal(name, slice_of(founding)) && value.size > 1) {
+            snprintf(text, sizeof text, "%.*s", (int)value.size - 1, (const char *)value.data + 1);
+            return strtoull(text, NULL, 16);
+        }
+    }
+    return 0;
+}
+
+static void say_founder_differs(struct server *server, uint32_t node) {
+    if (server_now(server) >= server->members.founding_said_ms + SAY_AGAIN_MS) {
+        server->members.founding_said_ms = server_now(server);
+        say_error("cannot found the cluster: another node has other `shards`, `replicas` or `node` "
+                  "lines; make them the same",
+                  "node=%u", node);
+    }
+}
+
+static bool founders_agree(struct server *server, uint64_t founded) {
+    const struct config *config = server->config;
+    for (unsigned i = 0; i < config->n_nodes && config->shards > LIMIT_FEW_SHARDS; i++) {
+        const struct config_node *node = &config->nodes[i];
+        bool founds = node->role == CONFIG_ROLE_VOTER && node->id != config->node_id;
+        uint64_t theirs = founds ? founding_of(server, node->id) : founded;
+        if (theirs != founded && theirs != 0) {
+            say_founder_differs(server, node->id);
+        }
+        if (theirs != founded) {
+            return false;
+        }
+    }
+    return true;
 }
 
 static void start_blank(struct server *server) {
@@ -394,6 +476,9 @@ static void found_or_join(struct server *server) {
         if (theirs != 0 && theirs != founded) {
             joined = theirs;
         }
+    }
+    if (joined == founded && !founders_agree(server, founded)) {
+        return;
     }
     enum identity_standing standing = joined == founded ? IDENTITY_FOUNDER : IDENTITY_JOINING;
     if (adopt(server, joined, standing, &error) != ERROR_NONE) {
@@ -428,22 +513,23 @@ void server_try_start(struct server *server) {
 
 void server_note_arrival(struct server *server) {
     struct error error;
-    uint64_t known = 0;
-    for (unsigned i = 0; i < server->config->shards; i++) {
-        known |= (uint64_t)group_knows_present(server->groups[i]) << i;
+    struct shard_set known = {0};
+    SHARD_SET_EACH (i, &server->present) {
+        if (group_knows_present(server->groups[i])) {
+            shard_set_add(&known, i);
+        }
     }
-    if (known == 0 || server->identity.standing != IDENTITY_JOINING) {
+    if (shard_set_is_empty(&known) || server->identity.standing != IDENTITY_JOINING) {
         return;
     }
-    if (identity_arrive(server->config->data_dir, &server->identity, known, &error) != ERROR_NONE) {
+    if (identity_arrive(server->config->data_dir, &server->identity, &known, &error) !=
+        ERROR_NONE) {
         say_warn("cannot note that this node has arrived, trying again", "reason=%s",
                  error.message);
         return;
     }
-    for (unsigned i = 0; i < server->config->shards; i++) {
-        if ((known >> i & 1) != 0) {
-            group_arrive(server->groups[i]);
-        }
+    SHARD_SET_EACH (i, &known) {
+        group_arrive(server->groups[i]);
     }
 }
 
@@ -463,18 +549,29 @@ static enum error_code check_joined(const struct server *server, struct error *e
     return ERROR_NONE;
 }
 
+/* It had been decided, and then the process ended. */
+static enum error_code resume_founding(struct server *server, struct error *error) {
+    if (server->config->shards > LIMIT_FEW_SHARDS &&
+        founded_id(server) != server->identity.cluster_id) {
+        return error_set(error, ERROR_MISMATCH,
+                         "the first start was cut short, and `replicas` or the `node` lines have "
+                         "changed since: set them back until this node has started once");
+    }
+    write_bootstrap(server);
+    return ERROR_NONE;
+}
+
 enum error_code server_start_or_join(struct server *server, struct error *error) {
     const struct config *config = server->config;
     enum error_code code = check_joined(server, error);
     if (code != ERROR_NONE) {
         return code;
     }
-    unsigned blank = count_blank(server);
-    if (blank > 0 && server->identity.standing == IDENTITY_FOUNDER) {
-        write_bootstrap(server); /* it had been decided, and then the process ended */
-        return ERROR_NONE;
+    bool is_blank = lacks_bootstrap(server);
+    if (is_blank && server->identity.standing == IDENTITY_FOUNDER) {
+        return resume_founding(server, error);
     }
-    if (blank == 0 || server->identity.cluster_id != 0) {
+    if (!is_blank || server->identity.cluster_id != 0) {
         return start_groups(server, error) ? ERROR_NONE : error->code;
     }
     if (config->join) {

@@ -55,7 +55,7 @@ static enum placement_health health_of(const struct server *server, uint64_t id,
 }
 
 static struct shard_set votes_of(const struct server *server, const struct group_server *member) {
-    struct shard_set votes = {.bits = member->voter ? 1 : 0};
+    struct shard_set votes = shard_set_all(member->voter ? 1 : 0);
     for (unsigned k = 1; k < server->config->shards; k++) {
         if (server->places.is_placed ? server_lead_has(&server->places.leads[k], member->id, true)
                                      : server_presence_of(server->groups[k], member->id) == VOTER) {
@@ -144,7 +144,9 @@ const struct placement *server_next_map(struct server *server, uint64_t now_ms) 
     if (now_ms < server->members.leading_since_ms[0] + LISTEN_MS) {
         return next;
     }
-    for (unsigned n = 0; n < EDIT_MOVES && placement_next(next, &move); n++) {
+    uint64_t until_ms = server_now(server) + PLACES_PLANNING_MS;
+    for (unsigned n = 0;
+         n < EDIT_MOVES && server_now(server) < until_ms && placement_next(next, &move); n++) {
         placement_apply(next, &move);
         if (move.to != 0) {
             say_info("moves a shard", "shard=%u from=%llu to=%llu reason=%s", move.shard,
@@ -178,16 +180,14 @@ enum error_code server_check_drain(const struct server *server, uint64_t id, str
                            map->replicas);
 }
 
-/* --- a restored cluster ----------------------------------------------------------------------- */
+/* --- a cluster that begins with a map --------------------------------------------------------- */
 
 /* Nodes know no zones of others yet: they take the shards in turn, and move them later. */
 static struct shard_set share_of(const struct config *config, unsigned position, unsigned n_nodes) {
     unsigned replicas = config->replicas < n_nodes ? config->replicas : n_nodes;
     struct shard_set shards = {0};
-    for (unsigned i = 0; i < config->shards * replicas; i++) {
-        if (i % n_nodes == position) {
-            shard_set_add(&shards, i / replicas);
-        }
+    for (unsigned i = position; i < config->shards * replicas; i += n_nodes) {
+        shard_set_add(&shards, i / replicas);
     }
     return shards;
 }

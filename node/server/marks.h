@@ -9,7 +9,7 @@
 #include "base/shard_set.h"
 #include "node/config/config.h"
 
-enum { MARKS_ADDRESS_SIZE = CONFIG_HOST_SIZE + CONFIG_NAME_SIZE + 96 };
+enum { MARKS_ADDRESS_SIZE = CONFIG_HOST_SIZE + CONFIG_NAME_SIZE + LIMIT_SHARDS / 4 + 80 };
 
 struct marks {
     struct slice head;   /* the address, with # and ... */
@@ -27,6 +27,8 @@ struct marks {
 
 /* Points into `address`. NULL is that of nobody. */
 struct marks marks_read(const char *address);
+/* The same without its part of the map, which takes longer the more shards there are. */
+struct marks marks_read_member(const char *address);
 /* That alone, which is asked for each message. */
 uint64_t marks_directory(const char *address);
 void marks_write(const struct marks *marks, char address[MARKS_ADDRESS_SIZE]);

@@ -65,7 +65,7 @@ const char *server_address_of(const struct group *group, uint64_t id) {
 }
 
 static struct marks marks_of(const struct group *group, uint64_t id) {
-    return marks_read(server_address_of(group, id));
+    return marks_read_member(server_address_of(group, id));
 }
 
 uint64_t server_membership_of(const struct group *group, uint64_t id) {
@@ -85,7 +85,7 @@ bool server_is_reader(const struct server *server, uint64_t id) {
         const struct config_node *node = config_find_node(server->config, (uint32_t)id);
         return node != NULL && node->role == CONFIG_ROLE_READER;
     }
-    return marks_read(address).is_reader;
+    return marks_read_member(address).is_reader;
 }
 
 bool server_is_leaving(const struct server *server, uint64_t id) {

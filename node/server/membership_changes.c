@@ -23,19 +23,12 @@ enum {
  * that do not know it take no notice. */
 enum { DISMISSAL = CLUSTER_REBALANCE + 1 };
 
-static_assert(LIMIT_SHARDS <= 64, "server_change.out has a bit per shard");
-
 static const char *word_of(enum cluster_change kind) {
     static const char *const words[] = {[CLUSTER_ADD] = "added",
                                         [CLUSTER_REMOVE] = "removed",
                                         [CLUSTER_REPLACE] = "replaced",
                                         [CLUSTER_DRAIN] = "drained"};
     return words[kind];
-}
-
-static uint64_t all_shards(const struct server *server) {
-    unsigned n = server->config->shards;
-    return n == 64 ? UINT64_MAX : ((uint64_t)1 << n) - 1;
 }
 
 /* --- carrying out a change -------------------------------------------------------------------- */
@@ -100,13 +93,13 @@ static void watch_leaving(struct server *server) {
         bool gone = presence == ABSENT || (change->kind == CLUSTER_REPLACE && presence == STANDBY &&
                                            !leads && !server->places.is_placed);
         if (!group_is_changing(group) && gone) {
-            change->out |= (uint64_t)1 << i;
+            shard_set_add(&change->out, i);
         }
     }
     if (server->places.is_placed && server_is_leaving(server, change->node)) {
         change->until_ms = server_now(server) + CHANGE_LASTS_MS; /* its shards take their time */
     }
-    if (change->out != all_shards(server)) {
+    if (shard_set_count(&change->out) != server->config->shards) {
         return;
     }
     /* Taken out and back meanwhile, as it was: it has to stay known. */
@@ -228,7 +221,7 @@ static void begin(struct server *server, enum cluster_change kind, uint64_t node
     change->incarnation = 0;
     (void)known_peers_get(&server->members.known_peers, node, &change->incarnation);
     change->until_ms = now_ms + CHANGE_LASTS_MS;
-    change->out = 0;
+    change->out = (struct shard_set){0};
     change->brings_in = false;
 }
 
@@ -236,8 +229,8 @@ static void begin(struct server *server, enum cluster_change kind, uint64_t node
 
 static bool has_shards(const struct server *server, uint64_t id) {
     const struct placement_node *node = placement_find(&server->places.map, id);
-    return !server->places.is_placed ||
-           (node != NULL && (node->shards.bits | node->votes.bits) != 0);
+    return !server->places.is_placed || (node != NULL && (!shard_set_is_empty(&node->shards) ||
+                                                          !shard_set_is_empty(&node->votes)));
 }
 
 /* All others that vote, or are to, have to be there to take one of them out safely. */
@@ -425,7 +418,7 @@ void server_note_new_directory(struct server *server, uint64_t node) {
     if (change->kind == CLUSTER_REMOVE) {
         end_change(server, "a node was removed"); /* ... and comes back: it must not go again */
     } else if (change->kind == CLUSTER_REPLACE && !change->brings_in) {
-        change->out = all_shards(server);
+        change->out = shard_set_all(server->config->shards);
         bring_in(server);
     }
 }

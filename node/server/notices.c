@@ -22,7 +22,7 @@ void server_notices_init(struct server *server) {
 }
 
 void server_notices_free(struct server *server) {
-    for (unsigned i = 0; i < LIMIT_SHARDS; i++) {
+    for (unsigned i = 0; i < server->config->shards; i++) {
         mem_free(server->notices.tops[i]);
     }
 }

@@ -24,7 +24,7 @@ unsigned server_leads(const struct server *server) {
 }
 
 static void update_space(struct server *server, uint64_t now_ms) {
-    for (unsigned i = 0; i < server->config->shards; i++) {
+    SHARD_SET_EACH (i, &server->present) {
         uint64_t to = space_update(&server->disk.space, server->groups[i], i,
                                    server_disk_is_low(server, i), now_ms);
         if (to != 0) {
@@ -48,18 +48,57 @@ static uint64_t leader_in_turn(const struct server *server, unsigned shard) {
     return n > 0 ? ids[shard % n] : 0;
 }
 
-/* Who is to lead it, so that the nodes share the work; 0: whoever does. */
-static uint64_t preferred_leader(const struct server *server, unsigned shard) {
-    struct placement_move move;
-    if (!server->places.is_placed) {
-        return leader_in_turn(server, shard);
-    }
-    bool is_next = placement_next_leader(&server->places.map, server->config->node_id, &move) &&
-                   move.shard == shard &&
-                   server_presence_of(server->groups[shard], move.to) == VOTER;
-    return is_next ? move.to : 0;
+static bool may_hand_to(const struct server *server, unsigned shard, uint64_t to, uint64_t now_ms) {
+    const struct group *group = server->groups[shard];
+    uint64_t calm_ms = now_ms < server->members.change.balance_until_ms ? 0 : BALANCE_AFTER_MS;
+    return to != server->identity.node_id &&
+           now_ms >= server->members.leading_since_ms[shard] + calm_ms &&
+           server_presence_of(group, to) == VOTER && peers_is_up(server->peers, to) &&
+           group_match(group, to) + 64 >= group_commit(group) && group_match(group, to) != 0 &&
+           space_may_lead(&server->disk.space, group, to, now_ms);
 }
 
+/* False: not now. */
+static bool hand_to(struct server *server, unsigned shard, uint64_t to, uint64_t now_ms) {
+    struct group *group = server->groups[shard];
+    if (group_role(group) != GROUP_LEADER || !may_hand_to(server, shard, to, now_ms)) {
+        return false;
+    }
+    /* A refused or failed transfer is not tried again at once. */
+    server->members.leading_since_ms[shard] = now_ms;
+    if (!group_transfer(group, now_ms, to)) {
+        return false;
+    }
+    say_info("hands leadership to its preferred node", "shard=%u to=%llu", shard,
+             (unsigned long long)to);
+    return true;
+}
+
+static void balance_in_turn(struct server *server, uint64_t now_ms) {
+    unsigned left = placement_at_once(server->config->shards);
+    for (unsigned i = 0; i < server->config->shards && left > 0; i++) {
+        left -= hand_to(server, i, leader_in_turn(server, i), now_ms) ? 1 : 0;
+    }
+}
+
+/* All others may be giving to the same node: so this one gives no more than its part of what that
+ * lacks. The map counts them as given until it is read again. */
+static void balance_by_map(struct server *server, uint64_t now_ms) {
+    struct placement *map = &server->places.map;
+    uint64_t self = server->config->node_id;
+    struct placement_move move;
+    for (unsigned n = 0;
+         n < placement_at_once(map->n_shards) && placement_next_leader(map, self, &move); n++) {
+        bool is_its_part = n == 0 || placement_leads(map, self) >
+                                         placement_leads(map, move.to) + n * map->n_nodes / 2;
+        if (!is_its_part || !hand_to(server, move.shard, move.to, now_ms)) {
+            return;
+        }
+        map->shards[move.shard].leader = move.to;
+    }
+}
+
+/* Leaderships go where the nodes share the work: one at a time, of many shards some. */
 static void balance(struct server *server, uint64_t now_ms) {
     const struct server_change *change = &server->members.change;
     bool wanted = (server->config->rebalance && now_ms >= change->balance_after_ms) ||
@@ -67,24 +106,10 @@ static void balance(struct server *server, uint64_t now_ms) {
     if (!wanted || server->stopping || change->kind != CLUSTER_CHANGE_NONE) {
         return;
     }
-    uint64_t calm_ms = now_ms < change->balance_until_ms ? 0 : BALANCE_AFTER_MS;
-    for (unsigned i = 0; i < server->config->shards; i++) {
-        struct group *group = server->groups[i];
-        uint64_t to = group_role(group) == GROUP_LEADER ? preferred_leader(server, i) : 0;
-        if (to == 0 || to == server->identity.node_id ||
-            now_ms < server->members.leading_since_ms[i] + calm_ms ||
-            !peers_is_up(server->peers, to) || group_match(group, to) + 64 < group_commit(group) ||
-            group_match(group, to) == 0 ||
-            !space_may_lead(&server->disk.space, group, to, now_ms)) {
-            continue;
-        }
-        /* A refused or failed transfer is not tried again at once. */
-        server->members.leading_since_ms[i] = now_ms;
-        if (group_transfer(group, now_ms, to)) {
-            say_info("hands leadership to its preferred node", "shard=%u to=%llu", i,
-                     (unsigned long long)to);
-            return; /* one at a time */
-        }
+    if (server->places.is_placed) {
+        balance_by_map(server, now_ms);
+    } else {
+        balance_in_turn(server, now_ms);
     }
 }
 
@@ -115,7 +140,7 @@ static void hand_over(struct server *server, uint64_t now_ms) {
 /* Since the last tick nothing was written, and clients sent nothing that would still be here. */
 static bool is_idle(struct server *server) {
     uint64_t activity = server->sessions.input_bytes + server->sessions.reply_bytes;
-    for (unsigned i = 0; i < server->config->shards; i++) {
+    SHARD_SET_EACH (i, &server->present) {
         activity += group_last(server->groups[i]);
     }
     bool is_same = activity == server->activity;
@@ -141,11 +166,11 @@ void server_on_tick(struct server *server) {
     }
     bool period_is_over = now_ms >= server->last_period_ms + PERIOD_MS;
     server->is_idle = is_idle(server);
-    for (unsigned i = 0; i < server->config->shards; i++) {
+    SHARD_SET_EACH (i, &server->present) {
         shard_set_add(&server->stirred_groups, i); /* so each learns what time it is */
     }
     if (server->started) {
-        for (unsigned i = 0; i < server->config->shards; i++) {
+        SHARD_SET_EACH (i, &server->present) {
             shard_tick(&server->shards[i], now_ms);
         }
     }

@@ -9,6 +9,12 @@
  * leads to the next one, and the rest is for figures that sway. */
 #define WORTH_A_MOVE 1.25
 
+/* Shards that move at the same time. */
+struct traffic {
+    unsigned n;
+    uint64_t bytes;
+};
+
 /* A placement, and what follows from it. Nodes are known by their positions. */
 struct plan {
     const struct placement *is;
@@ -16,8 +22,9 @@ struct plan {
     unsigned zones[LIMIT_NODES]; /* the first node that is in the same one */
     double shard_weights[LIMIT_SHARDS];
     double weights[LIMIT_NODES];
-    bool is_filled[LIMIT_NODES]; /* a replica is on its way there */
-    bool any_is_filled;
+    struct traffic filling[LIMIT_NODES]; /* of replicas that are on their way there */
+    struct traffic all_filling;
+    struct shard_set moving;
 };
 
 enum { NOBODY = LIMIT_NODES };
@@ -62,14 +69,20 @@ unsigned placement_wanted(const struct placement *placement) {
     return members < most ? members : most;
 }
 
-bool placement_is_moving(const struct placement *placement, unsigned shard) {
+unsigned placement_at_once(unsigned n_shards) {
+    return (n_shards + LIMIT_FEW_SHARDS - 1) / LIMIT_FEW_SHARDS;
+}
+
+struct shard_set placement_moving(const struct placement *placement) {
+    struct shard_set moving = {0};
     for (unsigned i = 0; i < placement->n_nodes; i++) {
         const struct placement_node *node = &placement->nodes[i];
-        if (shard_set_has(&node->shards, shard) != shard_set_has(&node->votes, shard)) {
-            return true;
+        for (unsigned k = 0; k < SHARD_SET_WORDS; k++) {
+            shard_set_put_word(&moving, k,
+                               moving.words[k] | (node->shards.words[k] ^ node->votes.words[k]));
         }
     }
-    return false;
+    return moving;
 }
 
 void placement_apply(struct placement *placement, const struct placement_move *move) {
@@ -94,12 +107,22 @@ static struct shard_set led_by(const struct placement *placement, uint64_t id) {
     return led;
 }
 
+unsigned placement_leads(const struct placement *placement, uint64_t id) {
+    const struct shard_set led = led_by(placement, id);
+    return shard_set_count(&led);
+}
+
 /* The first of these shards that the node could lead; false: none. */
-static bool could_lead(const struct placement_node *node, struct shard_set shards,
+static bool could_lead(const struct placement_node *node, const struct shard_set *shards,
                        unsigned *shard) {
-    uint64_t bits = shards.bits & node->shards.bits & node->votes.bits;
-    *shard = bits != 0 ? (unsigned)__builtin_ctzll(bits) : 0;
-    return bits != 0 && stays(node) && node->health == PLACEMENT_UP && node->free_bytes > 0;
+    for (unsigned i = 0; i < SHARD_SET_WORDS; i++) {
+        uint64_t bits = shards->words[i] & node->shards.words[i] & node->votes.words[i];
+        if (bits != 0) {
+            *shard = 64 * i + (unsigned)__builtin_ctzll(bits);
+            return stays(node) && node->health == PLACEMENT_UP && node->free_bytes > 0;
+        }
+    }
+    return false;
 }
 
 /* A node that the search has come to, and the hand-over by which the way there begins. */
@@ -122,7 +145,7 @@ bool placement_next_leader(const struct placement *placement, uint64_t id,
         for (unsigned i = 0; i < placement->n_nodes; i++) {
             const struct placement_node *node = &placement->nodes[i];
             unsigned shard;
-            if (is_seen[i] || !could_lead(node, queue[at].led, &shard)) {
+            if (is_seen[i] || !could_lead(node, &queue[at].led, &shard)) {
                 continue;
             }
             is_seen[i] = true;
@@ -157,6 +180,16 @@ static void weigh_shards(struct plan *plan) {
     }
 }
 
+static void add_traffic(const struct plan *plan, struct traffic *traffic, unsigned shard) {
+    traffic->n++;
+    traffic->bytes += plan->is->shards[shard].bytes;
+}
+
+static bool is_jammed(const struct plan *plan, struct traffic traffic) {
+    return traffic.n >= placement_at_once(plan->is->n_shards) ||
+           (double)traffic.bytes >= SMALL_BYTES;
+}
+
 static void note_node(struct plan *plan, unsigned i) {
     const struct placement *is = plan->is;
     const struct placement_node *node = &is->nodes[i];
@@ -167,9 +200,11 @@ static void note_node(struct plan *plan, unsigned i) {
     plan->zones[i] = first;
     SHARD_SET_EACH (k, &node->shards) {
         plan->weights[i] += plan->shard_weights[k];
-        plan->is_filled[i] |= is->shards[k].leader != 0 && !shard_set_has(&node->votes, k);
+        if (is->shards[k].leader != 0 && !shard_set_has(&node->votes, k)) {
+            add_traffic(plan, &plan->filling[i], k);
+            add_traffic(plan, &plan->all_filling, k);
+        }
     }
-    plan->any_is_filled |= plan->is_filled[i];
 }
 
 static bool holds(const struct plan *plan, unsigned i, unsigned shard) {
@@ -330,16 +365,16 @@ static bool mend_count(const struct plan *plan, unsigned shard, struct placement
     enum placement_reason reason = reason_to_go(plan, from);
     bool can_wait = reason == PLACEMENT_DRAIN && is_of_use(plan, from) &&
                     shard_set_has(&plan->is->nodes[from].votes, shard);
-    return !(can_wait ? plan->any_is_filled : plan->is_filled[to]) &&
+    return !is_jammed(plan, can_wait ? plan->all_filling : plan->filling[to]) &&
            choose(plan, move, from, to, reason);
 }
 
 /* --- zones and weights ------------------------------------------------------------------------ */
 
 static bool is_calm(const struct plan *plan) {
+    struct traffic traffic = {0};
     for (unsigned i = 0; i < plan->is->n_nodes; i++) {
-        const struct placement_node *node = &plan->is->nodes[i];
-        if (node->health == PLACEMENT_AWAY || node->shards.bits != node->votes.bits) {
+        if (plan->is->nodes[i].health == PLACEMENT_AWAY) {
             return false;
         }
     }
@@ -348,7 +383,10 @@ static bool is_calm(const struct plan *plan) {
             return false;
         }
     }
-    return true;
+    SHARD_SET_EACH (k, &plan->moving) {
+        add_traffic(plan, &traffic, k);
+    }
+    return !is_jammed(plan, traffic);
 }
 
 static bool mend_zones(const struct plan *plan, unsigned shard, struct placement_move *move) {
@@ -379,7 +417,7 @@ static bool mend_weights(const struct plan *plan, struct placement_move *move) {
     double gain = 0;
     for (unsigned i = 0; i < plan->is->n_nodes; i++) {
         SHARD_SET_EACH (k, &plan->is->nodes[i].shards) {
-            if (k != 0 && keeps(plan, i, k)) {
+            if (k != 0 && !shard_set_has(&plan->moving, k) && keeps(plan, i, k)) {
                 look_for_lighter(plan, i, k, &gain, move);
             }
         }
@@ -388,7 +426,9 @@ static bool mend_weights(const struct plan *plan, struct placement_move *move) {
 }
 
 bool placement_next(const struct placement *placement, struct placement_move *move) {
-    struct plan plan = {.is = placement, .wanted = placement_wanted(placement)};
+    struct plan plan = {.is = placement,
+                        .wanted = placement_wanted(placement),
+                        .moving = placement_moving(placement)};
     weigh_shards(&plan);
     for (unsigned i = 0; i < placement->n_nodes; i++) {
         note_node(&plan, i);
@@ -402,7 +442,7 @@ bool placement_next(const struct placement *placement, struct placement_move *mo
         return false;
     }
     for (move->shard = 0; move->shard < placement->n_shards; move->shard++) {
-        if (mend_zones(&plan, move->shard, move)) {
+        if (!shard_set_has(&plan.moving, move->shard) && mend_zones(&plan, move->shard, move)) {
             return true;
         }
     }

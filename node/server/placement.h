@@ -66,7 +66,7 @@ struct placement_move {
 };
 
 /* What may begin now; false: nothing. Data go to one node at a time, and where a shard lacks a
- * replica, to each node from one. */
+ * replica, to each node from one. Of more than LIMIT_FEW_SHARDS, small ones go together. */
 bool placement_next(const struct placement *placement, struct placement_move *move);
 /* Writes it into the map. */
 void placement_apply(struct placement *placement, const struct placement_move *move);
@@ -75,8 +75,13 @@ void placement_apply(struct placement *placement, const struct placement_move *m
 const struct placement_node *placement_find(const struct placement *placement, uint64_t id);
 /* Replicas that each shard should have. */
 unsigned placement_wanted(const struct placement *placement);
-/* Its voters are not those of the map yet. */
-bool placement_is_moving(const struct placement *placement, unsigned shard);
+/* Small shards, or leaderships, that may go at the same time. Each takes a while however small it
+ * is: so a node with many is drained as soon as one with few. */
+unsigned placement_at_once(unsigned n_shards);
+/* The number of shards that the node leads. */
+unsigned placement_leads(const struct placement *placement, uint64_t id);
+/* Shards whose voters are not those of the map yet. */
+struct shard_set placement_moving(const struct placement *placement);
 /* The leadership that this node is to hand over next, so that all lead about as many; false: none.
  * It goes by who leads now, so a shard that moves changes few leaders. */
 bool placement_next_leader(const struct placement *placement, uint64_t id,

@@ -8,6 +8,8 @@
 
 #include "node/server/state.h"
 
+enum { PLACES_PLANNING_MS = 50 }; /* for which the loop looks for moves in one go */
+
 /* This node neither votes in the shard nor is a reader, and what it may have of it is not to be
  * gone by. Never so of shard 0. */
 static inline bool server_is_far(const struct server *server, unsigned shard) {
@@ -26,7 +28,8 @@ bool server_is_mapped(const struct server *server, unsigned shard, uint64_t id);
 /* It leaves the cluster, and what it has cannot be counted on until then. */
 bool server_is_void(const struct server *server, uint64_t id);
 enum error_code server_check_drain(const struct server *server, uint64_t id, struct error *error);
-/* The shard's first configuration in a restored cluster; *is_held: this node is in it. */
+/* The shard's first configuration in a cluster that is restored, or founded with many shards;
+ * *is_held: this node is in it. */
 struct payload *server_restored_config(const struct config *config, unsigned shard, bool *is_held);
 
 /* plan.c: CLUSTER PLAN, see session_port.write_plan. */

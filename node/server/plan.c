@@ -116,20 +116,25 @@ static void add_under_way(struct moves *moves, const struct placement *map, unsi
     }
 }
 
-static void add_coming(struct moves *moves, const struct placement *map) {
+/* False: there is more than was added. */
+static bool add_coming(struct moves *moves, const struct placement *map) {
+    uint64_t until_ms = server_now(NULL) + PLACES_PLANNING_MS;
+    bool has_more;
     struct placement *later = mem_dup(map, sizeof *map);
     struct placement_move move;
     for (;;) {
         for (unsigned i = 0; i < later->n_nodes; i++) {
             later->nodes[i].votes = later->nodes[i].shards;
         }
-        if (moves->n == PLAN_MOVES || !placement_next(later, &move)) {
+        has_more = placement_next(later, &move);
+        if (!has_more || moves->n == PLAN_MOVES || server_now(NULL) >= until_ms) {
             break;
         }
         placement_apply(later, &move);
         add_move(moves, map, &move, false);
     }
     mem_free(later);
+    return !has_more;
 }
 
 void server_write_plan(void *data, struct buffer *out, int version) {
@@ -146,10 +151,8 @@ void server_write_plan(void *data, struct buffer *out, int version) {
             add_under_way(&moves, map, k);
         }
     }
-    if (is_placed) {
-        add_coming(&moves, map);
-    }
-    resp_write_map(out, 4, version);
+    bool is_whole = !is_placed || add_coming(&moves, map);
+    resp_write_map(out, is_whole ? 4 : 5, version);
     resp_write_number_field(out, "replicas", server_replicas(server));
     resp_write_text_field(out, "waits", why);
     resp_write_bulk(out, slice_of("nodes"));
@@ -161,4 +164,7 @@ void server_write_plan(void *data, struct buffer *out, int version) {
     resp_write_array(out, moves.n);
     buffer_append_slice(out, buffer_slice(&moves.bytes));
     buffer_free(&moves.bytes);
+    if (!is_whole) {
+        resp_write_number_field(out, "more_moves", 1);
+    }
 }

@@ -7,6 +7,8 @@
 #include "node/server/parts.h"
 #include "node/server/places.h"
 
+enum { VACATED_AT_ONCE = 8 }; /* each is a write of the identity, for which the loop waits */
+
 static bool is_far(const struct server *server, unsigned shard) {
     const struct server_lead *lead = &server->places.leads[shard];
     const struct group *group = server->groups[shard];
@@ -71,14 +73,17 @@ void server_locate(struct server *server, unsigned shard) {
     } else {
         shard_set_remove(&server->places.far, shard);
     }
+    if (!place.is_far) {
+        shard_set_add(&server->present, shard);
+    }
     find_replicas(server, shard, &place);
     router_locate(server->router, shard, &place);
     server_note_leader(server, shard);
 }
 
 /* Safe at any time, by the floor. That the shard has enough replicas without this one, its leader
- * and the map both say. */
-static void vacate(struct server *server, unsigned shard, uint64_t now_ms) {
+ * and the map both say. True: it has taken the disk's time. */
+static bool vacate(struct server *server, unsigned shard, uint64_t now_ms) {
     const struct server_lead *lead = server_lead_of(server, shard);
     struct shard *replica = &server->shards[shard];
     uint64_t self = server->config->node_id;
@@ -86,33 +91,45 @@ static void vacate(struct server *server, unsigned shard, uint64_t now_ms) {
     if (lead == NULL || lead->is_changing || server_lead_has(lead, self, false) ||
         !shard_has_anything(replica) || !server_root_is_fresh(server, now_ms) ||
         server_is_mapped(server, shard, self)) {
-        return;
+        return false;
     }
     const struct log_position floor = {.index = lead->commit, .term = lead->term};
     if (!shard_may_vacate(replica, floor) ||
         log_position_is_before(floor, server->identity.floors[shard])) {
-        return;
+        return false;
     }
     if (identity_set_floor(server->config->data_dir, &server->identity, shard, floor, &error) !=
         ERROR_NONE) {
         say_warn("cannot give a shard up, trying again", "shard=%u reason=%s", shard,
                  error.message);
-        return;
+        return true;
     }
     shard_vacate(replica, floor);
     router_on_vacated(server->router, shard);
     server->far_feeds[shard].replica_index = 0;
+    return true;
+}
+
+static void note_presence(struct server *server, unsigned shard) {
+    const struct shard *replica = &server->shards[shard];
+    if (!server_is_far(server, shard) || shard_has_anything(replica) || replica->receiving_job) {
+        shard_set_add(&server->present, shard);
+    } else {
+        shard_set_remove(&server->present, shard);
+    }
 }
 
 void server_update_places(struct server *server, uint64_t now_ms) {
     struct server_places *places = &server->places;
+    unsigned n_vacated = 0;
     server_read_map(server, now_ms);
     server_tell_leads(server);
     for (unsigned i = 0; i < server->config->shards; i++) {
         server->shards[i].is_placed = places->is_placed && i != 0;
         server_locate(server, i);
-        if (places->is_placed && server_is_far(server, i)) {
-            vacate(server, i, now_ms);
+        note_presence(server, i);
+        if (places->is_placed && server_is_far(server, i) && n_vacated < VACATED_AT_ONCE) {
+            n_vacated += vacate(server, i, now_ms) ? 1 : 0;
         }
     }
     server->replay.shards = server->config->shards - shard_set_count(&places->far);

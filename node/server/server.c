@@ -3,6 +3,7 @@
 
 #include <errno.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 #include <sys/random.h>
 #include <time.h>
@@ -62,11 +63,18 @@ static char *path_in(const struct server *server, const char *name) {
     return path;
 }
 
+static const char shard_prefix[] = "/shard-"; /* of all their files in the data directory */
+
 /* What a backup, or a snapshot on its way, left behind when the process ended. */
-static void remove_copies(const char *db_path) {
-    (void)files_remove(db_path, ".backup", NULL);
-    (void)files_remove_all(db_path, ".incoming", NULL);
-    (void)files_remove_all(db_path, SNAPSHOT_SUFFIX, NULL);
+static enum error_code remove_copy(void *data, const char *path, struct error *error) {
+    const char *name = strrchr(path, '/');
+    (void)data;
+    (void)error;
+    if (strstr(name, ".db.backup") != NULL || strstr(name, ".db.incoming") != NULL ||
+        strstr(name, ".db" SNAPSHOT_SUFFIX) != NULL) {
+        (void)files_remove(path, "", NULL);
+    }
+    return ERROR_NONE;
 }
 
 static void name_databases(struct server *server) {
@@ -79,9 +87,7 @@ static void name_databases(struct server *server) {
 
 /* Before anything is written: the disk may be full. */
 static void make_room(struct server *server) {
-    for (unsigned i = 0; i < server->config->shards; i++) {
-        remove_copies(server->db_paths[i]);
-    }
+    (void)files_visit(server->config->data_dir, shard_prefix, remove_copy, NULL, NULL);
     server_open_reserve(server);
 }
 
@@ -140,15 +146,40 @@ static uint64_t rows_of_node(const struct config *config) {
     return config->shards * own < most ? config->shards * own : most;
 }
 
+static enum error_code note_file(void *data, const char *path, struct error *error) {
+    unsigned long shard = strtoul(strrchr(path, '/') + strlen(shard_prefix), NULL, 10);
+    (void)error;
+    if (shard < LIMIT_SHARDS) {
+        shard_set_add(data, (unsigned)shard);
+    }
+    return ERROR_NONE;
+}
+
+/* Of many shards a node may have a small part: the others take neither files nor descriptors. */
+static enum error_code open_workers(struct server *server, const struct machine_options *options,
+                                    struct error *error) {
+    const struct config *config = server->config;
+    struct shard_set with_files = {0};
+    bool are_many = config->shards > LIMIT_FEW_SHARDS;
+    enum error_code code =
+        are_many ? files_visit(config->data_dir, shard_prefix, note_file, &with_files, error)
+                 : ERROR_NONE;
+    return code != ERROR_NONE
+               ? code
+               : workers_open(&server->workers, server->loop, config->workers, options,
+                              config->shards, are_many ? &with_files : NULL, error);
+}
+
 static enum error_code open_machines(struct server *server, struct error *error) {
     /* Filters go back only with their files. So each shard is sure of a quarter of its part, and
      * three quarters are shared: together that is never more than all parts. */
     uint64_t own = rows_of_cache(server->config->shard_cache);
     uint64_t all = rows_of_node(server->config);
+    struct machine_options *options = mem_alloc(server->config->shards * sizeof *options);
     server->rows_budget.total_bytes = all;
     server->filters_budget.total_bytes = all - all / 4 > own ? all - all / 4 : own;
     for (unsigned i = 0; i < server->config->shards; i++) {
-        server->machine_options[i] = (struct machine_options){
+        options[i] = (struct machine_options){
             .level_max = release_level(),
             .path = server->db_paths[i],
             .cluster = server->config->cluster,
@@ -159,8 +190,9 @@ static enum error_code open_machines(struct server *server, struct error *error)
             .rows_budget = &server->rows_budget,
         };
     }
-    return workers_open(&server->workers, server->loop, server->config->workers,
-                        server->machine_options, server->config->shards, error);
+    enum error_code code = open_workers(server, options, error);
+    mem_free(options);
+    return code;
 }
 
 /* Tells this process's operations in the log from those of every other process that had this node
@@ -226,7 +258,6 @@ static void make_scripts(struct server *server) {
     server->sandboxes = sandboxes_new(server->loop);
     const struct scripts_options options = {.router = server->router,
                                             .sandboxes = server->sandboxes,
-                                            .n_shards = config->shards,
                                             .max_value = config->max_value,
                                             .default_quota = config->default_quota,
                                             .now_ms = server_now,
@@ -458,8 +489,12 @@ static void free_server(struct server *server) {
     if (server->lock_fd >= 0) {
         (void)close(server->lock_fd);
     }
-    payload_unref(server->members.bootstrap_config);
     buffer_free(&server->archive.piece.bytes);
+    mem_free(server->shards);
+    mem_free(server->digests);
+    mem_free(server->far_feeds);
+    mem_free(server->places.leads);
+    mem_free(server->status.shards);
     mem_free(server);
 }
 
@@ -605,6 +640,16 @@ void server_stop(struct server *server) {
     server_on_tick(server);
 }
 
+static void allocate_shards(struct server *server) {
+    unsigned n = server->config->shards;
+    server->shards = mem_zalloc(n, sizeof *server->shards);
+    server->digests = mem_zalloc(n, sizeof *server->digests);
+    server->far_feeds = mem_zalloc(n, sizeof *server->far_feeds);
+    server->places.leads = mem_zalloc(n, sizeof *server->places.leads);
+    server->status.shards = mem_zalloc(n, sizeof *server->status.shards);
+    server->present = shard_set_all(n);
+}
+
 enum error_code server_open(struct server **out, struct uv_loop_s *loop, struct config *config,
                             struct error *error) {
     struct server *server = mem_zalloc(1, sizeof *server);
@@ -613,6 +658,7 @@ enum error_code server_open(struct server **out, struct uv_loop_s *loop, struct 
     server->config = config;
     server->lock_fd = -1;
     server->started_ms = server_now(server);
+    allocate_shards(server);
     server_notices_init(server);
     notify_open(&server->notify);
     server_memory_open(server);

@@ -58,10 +58,10 @@ struct server_change {
     uint64_t membership;  /* what is to end, see server_membership_of(); a later one is not meant */
     uint64_t incarnation; /* of its directory, as known here when the change began; 0: not known */
     uint64_t until_ms;
-    uint64_t out;    /* bit per shard: this node saw it without that voter */
-    bool brings_in;  /* of CLUSTER_REPLACE: it is out of all shards, and comes back */
-    uint64_t number; /* of the newest change, which is told several times */
-    uint64_t given;  /* changes asked for at this node */
+    struct shard_set out; /* this node saw them without that voter */
+    bool brings_in;       /* of CLUSTER_REPLACE: it is out of all shards, and comes back */
+    uint64_t number;      /* of the newest change, which is told several times */
+    uint64_t given;       /* changes asked for at this node */
 
     /* The change that this node repeats to the others, CLUSTER_CHANGE_NONE: none. */
     enum cluster_change tells;
@@ -109,8 +109,8 @@ struct server_members {
     struct known_peers known_peers;
     bool accepted[LIMIT_NODES]; /* by position in config->nodes */
     struct log_request bootstrap;
-    struct payload *bootstrap_config;
     bool bootstrapping;
+    uint64_t founding_said_ms;         /* when founders that differ were last logged */
     uint64_t refused_said_ms;          /* when a refused peer was last logged */
     char refusal[STATUS_REFUSAL_SIZE]; /* what a peer said when it refused this node, or empty */
     struct server_change change;
@@ -148,11 +148,11 @@ struct server_wish {
 
 /* Where the shards are: map.c, leaders.c, replicas.c. */
 struct server_places {
-    bool is_placed;        /* shard 0 has a map: not every node has every shard */
-    struct placement map;  /* as of the last server_read_map() */
-    struct placement next; /* see server_next_map() */
-    struct shard_set far;  /* see server_is_far() */
-    struct server_lead leads[LIMIT_SHARDS];
+    bool is_placed;            /* shard 0 has a map: not every node has every shard */
+    struct placement map;      /* as of the last server_read_map() */
+    struct placement next;     /* see server_next_map() */
+    struct shard_set far;      /* see server_is_far() */
+    struct server_lead *leads; /* of each shard */
     struct server_wish wishes[LIMIT_NODES];
     uint64_t told[LIMIT_SHARDS]; /* changes when there is something new to tell of one led here */
     bool has_news;
@@ -185,7 +185,8 @@ struct server_far_feed {
 /* What the nodes tell each other of how they are: health.c. */
 struct server_health {
     struct server_acquaintance acquaintances[LIMIT_NODES];
-    uint64_t told_ms; /* 0: there is something new to tell */
+    uint64_t told_ms;       /* 0: there is something new to tell */
+    uint64_t calm_until_ms; /* news wait until then */
     struct pace pace;
     uint64_t paced_ms;
 };
@@ -269,6 +270,14 @@ struct server_backup_troubles {
     struct backup_trouble list[BACKUP_TROUBLES];
 };
 
+enum { SERVER_DUE_BLOCK = 32 };
+
+/* When each group is due for its next tick, and the first of each block of them: iteration.c. */
+struct server_dues {
+    uint64_t block_ms[LIMIT_SHARDS / SERVER_DUE_BLOCK];
+    uint64_t group_ms[LIMIT_SHARDS];
+};
+
 struct history_note;
 
 struct server {
@@ -288,13 +297,13 @@ struct server {
     struct workers *workers;
     struct group *groups[LIMIT_SHARDS];
     struct shard_set stirred_groups;
-    uint64_t group_due_ms[LIMIT_SHARDS]; /* for the next tick of each */
-    struct shard shards[LIMIT_SHARDS];
+    struct server_dues dues;
+    struct shard *shards;     /* what is large is there for config->shards, not for their limit */
+    struct shard_set present; /* not far, or something of them is here: these have ticks */
     struct shard_set shards_with_events;
     struct shard_replay replay;
-    struct server_digests digests[LIMIT_SHARDS];
+    struct server_digests *digests;
     char *db_paths[LIMIT_SHARDS];
-    struct machine_options machine_options[LIMIT_SHARDS];
     struct row_budget rows_budget;
     struct row_budget filters_budget;
     struct peers *peers;
@@ -303,7 +312,7 @@ struct server {
     struct sandboxes *sandboxes;
     struct scripts *scripts;
     struct feed *feed;
-    struct server_far_feed far_feeds[LIMIT_SHARDS];
+    struct server_far_feed *far_feeds;
     struct credentials credentials;
     struct logins *logins;
     struct tls_files tls;

@@ -45,7 +45,7 @@ static void gather_members(const struct server *server, const struct group *grou
     for (unsigned i = 0; i < to->n_members; i++) {
         uint64_t id = servers[i].id;
         bool is_self = id == server->config->node_id;
-        to->members[i].id = id;
+        to->members[i].id = (uint32_t)id;
         to->members[i].is_voter = servers[i].voter;
         to->members[i].is_reader = !servers[i].voter && server_is_reader(server, id);
         to->members[i].is_spare = !servers[i].voter && !to->members[i].is_reader &&
@@ -69,7 +69,7 @@ static void gather_far(const struct server *server, unsigned shard, struct statu
     to->n_members = lead->n_members;
     to->voters = 0;
     for (unsigned i = 0; i < lead->n_members; i++) {
-        uint64_t id = lead->members[i].id;
+        uint32_t id = lead->members[i].id;
         bool votes = lead->members[i].votes;
         to->members[i] = (struct status_member){
             .id = id, .is_voter = votes, .is_reader = !votes && server_is_reader(server, id)};
@@ -113,21 +113,29 @@ static void gather_shard(struct server *server, unsigned i, uint64_t now_ms) {
     }
 }
 
+static unsigned count_short(const struct placement *map) {
+    unsigned there[LIMIT_SHARDS] = {0};
+    unsigned wanted = placement_wanted(map);
+    unsigned n = 0;
+    for (unsigned i = 0; i < map->n_nodes; i++) {
+        SHARD_SET_EACH (k, &map->nodes[i].votes) {
+            there[k] += map->nodes[i].health == PLACEMENT_UP;
+        }
+    }
+    for (unsigned k = 0; k < map->n_shards; k++) {
+        n += there[k] < wanted ? 1 : 0;
+    }
+    return n;
+}
+
 static void gather_places(const struct server *server, struct status *to) {
-    const struct placement *map = &server->places.map;
+    const struct server_places *places = &server->places;
+    const struct shard_set moving = placement_moving(&places->map);
     snprintf(to->zone, sizeof to->zone, "%s", server->config->zone);
     to->replicas = server_replicas(server);
-    to->shards_held = to->n_shards - shard_set_count(&server->places.far);
-    to->shards_moving = 0;
-    to->shards_short = 0;
-    for (unsigned k = 0; k < to->n_shards && server->places.is_placed; k++) {
-        unsigned there = 0;
-        for (unsigned i = 0; i < map->n_nodes; i++) {
-            there += map->nodes[i].health == PLACEMENT_UP && shard_set_has(&map->nodes[i].votes, k);
-        }
-        to->shards_short += there < placement_wanted(map) ? 1 : 0;
-        to->shards_moving += placement_is_moving(map, k) ? 1 : 0;
-    }
+    to->shards_held = to->n_shards - shard_set_count(&places->far);
+    to->shards_moving = places->is_placed ? shard_set_count(&moving) : 0;
+    to->shards_short = places->is_placed ? count_short(&places->map) : 0;
 }
 
 /* --- the node --------------------------------------------------------------------------------- */

@@ -205,6 +205,7 @@ static void peers_message(void *data, uint64_t from, struct peer_message *messag
         return;
     }
     if (message->type <= PEER_MESSAGE_RAFT_LAST) {
+        shard_set_add(&server->present, message->group);
         sound = group_receive(server->groups[message->group], server_now(server), from, message);
     } else if (message->type >= PEER_MESSAGE_SNAPSHOT_FIRST &&
                message->type <= PEER_MESSAGE_SNAPSHOT_LAST) {

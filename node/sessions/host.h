@@ -216,6 +216,7 @@ struct session_host {
     struct busy_keys *busy_keys; /* NULL: the same */
     uint32_t until_sample;     /* requests until the next whose keys count there; 0: none do ... */
     uint32_t sample_weight;    /* ... and for how many it stands */
+    unsigned level;            /* see session_has_level() */
     struct list_node sessions; /* of struct session */
     struct list_node watches;  /* for node/sessions/subscriptions.c */
     unsigned n_sessions;

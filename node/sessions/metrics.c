@@ -6,6 +6,7 @@
 #include <string.h>
 
 #include "base/assert.h"
+#include "base/shard_set.h"
 #include "node/process/release.h"
 #include "node/sessions/readiness.h"
 
@@ -14,7 +15,15 @@
 
 struct row;
 
+/* What /metrics tells of a figure where the shards are many. */
+enum of_many {
+    NAMED, /* a series for each that is named, see find_named() */
+    MOST,  /* these, and the largest of all as shard="all" */
+    SUM    /* only their sum, as shard="all" */
+};
+
 struct source {
+    const struct shard_set *named; /* shards that have series of their own */
     const struct status *status;
     const struct metrics_process *process;
     struct buffer *out;
@@ -31,6 +40,7 @@ struct row {
     void (*write)(const struct source *source, const struct row *row);
     size_t offset; /* of a number, in the struct that `write` looks at ... */
     size_t size;   /* ... which has so many bytes */
+    enum of_many many;
 };
 
 static void put_value(const struct source *source, uint64_t value) {
@@ -99,10 +109,48 @@ static void write_node(const struct source *source, const struct row *row) {
     put_value(source, field(source->status, row));
 }
 
+static void put_of_all(const struct source *source, const struct row *row, uint64_t value) {
+    put_text(source->out, row->name);
+    put_text(source->out, "{shard=\"all\"}");
+    put_value(source, value);
+}
+
+static uint64_t fold_shards(const struct status *status, const struct row *row) {
+    uint64_t folded = 0;
+    for (unsigned i = 0; i < status->n_shards; i++) {
+        uint64_t value = field(&status->shards[i], row);
+        folded = row->many == SUM ? folded + value : value > folded ? value : folded;
+    }
+    return folded;
+}
+
 static void write_shards(const struct source *source, const struct row *row) {
-    for (unsigned i = 0; i < source->status->n_shards; i++) {
+    if (status_has_many_shards(source->status) && row->many != NAMED) {
+        put_of_all(source, row, fold_shards(source->status, row));
+    }
+    if (status_has_many_shards(source->status) && row->many == SUM) {
+        return;
+    }
+    SHARD_SET_EACH (i, source->named) {
         put_numbered(source, row, "shard", i);
         put_value(source, field(&source->status->shards[i], row));
+    }
+}
+
+static void write_counts(const struct source *source, const struct row *row) {
+    const struct status *status = source->status;
+    struct {
+        const char *state;
+        unsigned n;
+    } counts[] = {{"all", status->n_shards}, {"led", 0}, {"leaderless", 0}, {"unready", 0}};
+    for (unsigned i = 0; i < status->n_shards; i++) {
+        counts[1].n += status->shards[i].role == STATUS_LEADER;
+        counts[2].n += status->shards[i].leader == 0;
+        counts[3].n += status->shards[i].fault != SHARD_FINE;
+    }
+    for (size_t i = 0; i < sizeof counts / sizeof counts[0]; i++) {
+        buffer_printf(source->out, "%s{state=\"%s\"} %u\n", row->name, counts[i].state,
+                      counts[i].n);
     }
 }
 
@@ -173,7 +221,7 @@ const char *status_role_name(enum status_role role) {
 }
 
 static void write_roles(const struct source *source, const struct row *row) {
-    for (unsigned i = 0; i < source->status->n_shards; i++) {
+    SHARD_SET_EACH (i, source->named) {
         for (unsigned role = 0; role < STATUS_ROLES; role++) {
             buffer_printf(source->out, "%s{shard=\"%u\",role=\"%s\"} %d\n", row->name, i,
                           status_role_name((enum status_role)role),
@@ -183,7 +231,7 @@ static void write_roles(const struct source *source, const struct row *row) {
 }
 
 static void write_staleness(const struct source *source, const struct row *row) {
-    for (unsigned i = 0; i < source->status->n_shards; i++) {
+    SHARD_SET_EACH (i, source->named) {
         if (source->status->shards[i].has_staleness) {
             put_numbered(source, row, "shard", i);
             put_value(source, source->status->shards[i].staleness_ms);
@@ -192,7 +240,7 @@ static void write_staleness(const struct source *source, const struct row *row) 
 }
 
 static void write_offsets(const struct source *source, const struct row *row) {
-    for (unsigned i = 0; i < source->status->n_shards; i++) {
+    SHARD_SET_EACH (i, source->named) {
         const struct status_shard *shard = &source->status->shards[i];
         int64_t offset_ms = shard->clock_offset_ms;
         uint64_t size_ms = offset_ms < 0 ? (uint64_t)-offset_ms : (uint64_t)offset_ms;
@@ -204,7 +252,7 @@ static void write_offsets(const struct source *source, const struct row *row) {
 }
 
 static void write_shards_ready(const struct source *source, const struct row *row) {
-    for (unsigned i = 0; i < source->status->n_shards; i++) {
+    SHARD_SET_EACH (i, source->named) {
         put_numbered(source, row, "shard", i);
         put_value(source, source->status->shards[i].fault == SHARD_FINE);
     }
@@ -231,7 +279,7 @@ static bool is_to_follow(const struct status *status, const struct status_shard 
 
 static void write_follower_lag(const struct source *source, const struct row *row) {
     const struct status *status = source->status;
-    for (unsigned i = 0; i < status->n_shards; i++) {
+    SHARD_SET_EACH (i, source->named) {
         const struct status_shard *shard = &status->shards[i];
         for (unsigned k = 0; k < status->n_nodes && shard->role == STATUS_LEADER; k++) {
             uint32_t id = status->nodes[k].id;
@@ -244,11 +292,18 @@ static void write_follower_lag(const struct source *source, const struct row *ro
 }
 
 static void write_walked(const struct source *source, const struct row *row) {
+    bool are_many = status_has_many_shards(source->status);
+    uint64_t sum = 0;
     for (unsigned i = 0; i < source->status->n_shards; i++) {
-        if (source->status->shards[i].has_projects) {
+        const struct status_shard *shard = &source->status->shards[i];
+        sum += shard->has_projects ? field(shard, row) : 0;
+        if (shard->has_projects && !are_many) {
             put_numbered(source, row, "shard", i);
-            put_value(source, field(&source->status->shards[i], row));
+            put_value(source, field(shard, row));
         }
+    }
+    if (are_many) {
+        put_of_all(source, row, sum);
     }
 }
 
@@ -332,16 +387,17 @@ static void write_syncs(const struct source *source, const struct row *row) {
 static const struct row rows[] = {
 #define FIGURE(type, member, name, place, help) ROW_OF_NODE(member, name, help, place)
 #define OF_NODE(member, name, place, help) ROW_OF_NODE(member, name, help, place)
-#define SHARD_FIGURE(type, member, name, word, help) OF_SHARD(member, name, word, help)
-#define OF_SHARD(member, name, word, help)                                                         \
-    {name, SECTION_SHARDS, word,         "shard",                                                  \
-     help, false,          write_shards, MEMBER(struct status_shard, member)},
+#define SHARD_FIGURE(type, member, name, word, many, help) OF_SHARD(member, name, word, many, help)
+#define OF_SHARD(member, name, word, fold, help)                                                   \
+    {name,        SECTION_SHARDS, word,         "shard",                                           \
+     help,        false,          write_shards, MEMBER(struct status_shard, member),               \
+     .many = fold},
 #define OF_EACH(write, type, member, name, labels, help)                                           \
     {name, SECTION_NONE, NULL, labels, help, false, write, MEMBER(type, member)},
 #define SERIES(write, name, labels, help)                                                          \
-    {name, SECTION_NONE, NULL, labels, help, false, write, 0, 0},
+    {name, SECTION_NONE, NULL, labels, help, false, write, 0, 0, NAMED},
 #define HISTOGRAM(write, name, labels, help)                                                       \
-    {name, SECTION_NONE, NULL, labels, help, true, write, 0, 0},
+    {name, SECTION_NONE, NULL, labels, help, true, write, 0, 0, NAMED},
 #include "node/sessions/figures.def"
 };
 
@@ -357,11 +413,46 @@ static const char *type_of(const struct row *row) {
     return row->is_histogram ? "histogram" : counts ? "counter" : "gauge";
 }
 
+enum { NAMED_MAX = 32, NAMED_LAG = 1000 /* entries: more than are on their way at full speed */ };
+
+static bool is_leaderless(const struct status_shard *shard) {
+    return shard->leader == 0;
+}
+
+static bool needs_look(const struct status_shard *shard) {
+    bool lags = shard->apply_lag > NAMED_LAG;
+    for (unsigned i = 0; i < shard->n_members && shard->role == STATUS_LEADER; i++) {
+        lags = lags || lag_of(shard, shard->members[i].id) > NAMED_LAG;
+    }
+    return lags || shard->fault != SHARD_FINE || shard->snapshot.sending;
+}
+
+static void name_those(const struct status *status, bool (*is)(const struct status_shard *shard),
+                       struct shard_set *named) {
+    for (unsigned i = 0; i < status->n_shards && shard_set_count(named) < NAMED_MAX; i++) {
+        if (is(&status->shards[i])) {
+            shard_set_add(named, i);
+        }
+    }
+}
+
+/* Of many: shard 0, which tells what this node is, and then the worst first. */
+static struct shard_set find_named(const struct status *status) {
+    if (!status_has_many_shards(status)) {
+        return shard_set_all(status->n_shards);
+    }
+    struct shard_set named = shard_set_all(1);
+    name_those(status, is_leaderless, &named);
+    name_those(status, needs_look, &named);
+    return named;
+}
+
 void metrics_render(const struct status *status, const struct metrics_process *process,
                     struct buffer *out) {
+    const struct shard_set named = find_named(status);
     for (const struct row *row = rows; row < rows + ROWS; row++) {
         if (row->name != NULL) {
-            const struct source source = {status, process, out,
+            const struct source source = {&named, status, process, out,
                                           strstr(row->name, "_seconds") != NULL};
             buffer_printf(out, "# HELP %s %s\n", row->name, row->help);
             buffer_printf(out, "# TYPE %s %s\n", row->name, type_of(row));

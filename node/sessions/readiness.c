@@ -61,9 +61,32 @@ static unsigned shards_of(const struct status *status) {
     return status->is_joining ? 0 : status->n_shards;
 }
 
+/* One reason for all that have this fault: that of the first, and how many others there are. */
+static void sum_up(const struct status *status, enum shard_fault fault, reason_cb on_reason,
+                   void *data) {
+    char words[96];
+    char all[128];
+    unsigned first = 0;
+    unsigned n = 0;
+    for (unsigned i = 0; i < shards_of(status); i++) {
+        first = n == 0 ? i : first;
+        n += status->shards[i].fault == fault ? 1 : 0;
+    }
+    if (n > 0 && shard_reason(status, first, words, sizeof words)) {
+        snprintf(all, sizeof all, "%s (and %u more like it)", words, n - 1);
+        on_reason(data, (int)first, n > 1 ? all : words);
+    }
+}
+
 static void all_reasons(const struct status *status, reason_cb on_reason, void *data) {
     char words[96];
     node_reasons(status, on_reason, data);
+    if (status_has_many_shards(status)) {
+        sum_up(status, SHARD_NO_LEADER, on_reason, data);
+        sum_up(status, SHARD_INSTALLING, on_reason, data);
+        sum_up(status, SHARD_BEHIND, on_reason, data);
+        return;
+    }
     for (unsigned i = 0; i < shards_of(status); i++) {
         if (shard_reason(status, i, words, sizeof words)) {
             on_reason(data, (int)i, words);

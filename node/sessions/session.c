@@ -2,6 +2,7 @@
 
 #include "base/slot.h"
 #include "node/sessions/credentials.h"
+#include "node/sessions/status.h"
 
 uint64_t session_host_now_ms(const struct session_host *host) {
     return host->port.now_ms(host->port.data);
@@ -14,6 +15,15 @@ uint64_t session_host_now_us(const struct session_host *host) {
 
 const struct status *session_status(const struct session *session) {
     return session->host->port.status(session->host->port.data);
+}
+
+/* A level is never taken back, and a status takes the longer the more shards there are. */
+bool session_has_level(const struct session *session, unsigned level) {
+    struct session_host *host = session->host;
+    if (host->level < level) {
+        host->level = session_status(session)->level;
+    }
+    return host->level >= level;
 }
 
 unsigned session_shard(const struct session *session) {

@@ -84,6 +84,8 @@ uint64_t session_host_now_ms(const struct session_host *host);
 uint64_t session_host_now_us(const struct session_host *host);
 /* What the node tells of itself now; valid until the next call. */
 const struct status *session_status(const struct session *session);
+/* The cluster uses this feature level, or a later one. Cheap once it does. */
+bool session_has_level(const struct session *session, unsigned level);
 /* The shard of the connection's project. */
 unsigned session_shard(const struct session *session);
 

@@ -4,7 +4,7 @@
  * for this struct. node/server/status.c gathers it; what is counted in it at once says so, and
  * node/server/notices.c adds twice a second what takes longer.
  *
- * Plain data, without pointers but to constants, so that a copy is complete. Times are
+ * Plain data but for `shards`: see status_copy(). Times are
  * milliseconds, sizes are bytes. */
 #pragma once
 
@@ -62,7 +62,7 @@ enum shard_fault {
 enum { STATUS_STALE_MS = 10000 };
 
 struct status_member {
-    uint64_t id;
+    uint32_t id;
     bool is_voter;
     bool is_reader;
     bool is_spare;  /* of shard 0, where others vote: it has a copy as every node */
@@ -75,8 +75,6 @@ struct status_shard {
 
     enum status_role role;
     bool is_changing; /* its members are */
-    unsigned n_members;
-    struct status_member members[LIMIT_NODES];
 
     enum shard_fault fault;
     bool has_staleness;      /* false: this replica never held all that was committed ... */
@@ -91,6 +89,9 @@ struct status_shard {
     bool has_projects;
     uint64_t projects;
     uint64_t projects_near_quota;
+
+    unsigned n_members;
+    struct status_member members[LIMIT_NODES]; /* last: those that are not used are not copied */
 };
 
 struct status {
@@ -125,6 +126,14 @@ struct status {
     unsigned n_nodes;
     struct status_node nodes[LIMIT_NODES];
     unsigned n_shards;
-    struct status_shard shards[LIMIT_SHARDS];
-    struct machine_top top; /* projects of the shards that this node leads; notices.c */
+    struct status_shard *shards; /* so many, owned by whoever has the struct */
+    struct machine_top top;      /* projects of the shards that this node leads; notices.c */
 };
+
+/* `to` is zeroed or an earlier copy; mem_free() its `shards` in the end. */
+void status_copy(struct status *to, const struct status *from);
+
+/* So many that people are told sums, and of those that need a look. */
+static inline bool status_has_many_shards(const struct status *status) {
+    return status->n_shards > LIMIT_FEW_SHARDS;
+}

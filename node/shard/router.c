@@ -271,6 +271,7 @@ void router_submit(struct router *router, struct op *op) {
     ASSERT(op->shard < router->options.n_shards);
     op->is_script = command_is(buffer_slice(&op->command), COMMAND_EVAL);
     struct route *route = router_route_of(router, op);
+    shard_set_add(&router->ticking, op->shard);
     list_init(&op->link);
     op->state = OP_NEW;
     op->is_remote = false;
@@ -311,19 +312,36 @@ void router_submit(struct router *router, struct op *op) {
 
 /* --- time ------------------------------------------------------------------------------------- */
 
+static void tick_route(struct route *route, uint64_t now_ms) {
+    local_note_fresh(route);
+    router_expire(route, now_ms);
+    fence_if_needed(route, now_ms);
+    recall_if_needed(route, now_ms);
+    far_tick(route, now_ms);
+    lead_run_reads(route); /* those that waited for room for their replies */
+    local_run(route);
+    if (now_ms >= route->retry_at_ms) {
+        router_drain(route);
+    }
+}
+
+static bool is_at_rest(const struct route *route) {
+    return turns_is_empty(&route->turns) && list_empty(&route->parked) &&
+           list_empty(&route->inflight) && list_empty(&route->reading) &&
+           list_empty(&route->executing) && list_empty(&route->local) &&
+           list_empty(&route->far_reads.sent) && route->far_reads.skip == 0;
+}
+
 void router_tick(struct router *router, uint64_t now_ms) {
     outcomes_tick(router->outcomes, now_ms);
-    for (unsigned i = 0; i < 2 * router->options.n_shards; i++) {
-        struct route *route = &router->routes[i];
-        local_note_fresh(route);
-        router_expire(route, now_ms);
-        fence_if_needed(route, now_ms);
-        recall_if_needed(route, now_ms);
-        far_tick(route, now_ms);
-        lead_run_reads(route); /* those that waited for room for their replies */
-        local_run(route);
-        if (now_ms >= route->retry_at_ms) {
-            router_drain(route);
+    SHARD_SET_EACH (i, &router->ticking) {
+        struct route *route = router_route(router, i, false);
+        struct route *of_scripts = router_route(router, i, true);
+        tick_route(route, now_ms);
+        if (!is_at_rest(of_scripts)) {
+            tick_route(of_scripts, now_ms);
+        } else if (route->place.is_far && is_at_rest(route)) {
+            shard_set_remove(&router->ticking, i);
         }
     }
 }
@@ -353,6 +371,7 @@ struct router *router_new(const struct router_options *options) {
     router->slots = mem_zalloc(ROUTER_SLOTS, sizeof *router->slots);
     router->routes = mem_zalloc((size_t)2 * options->n_shards, sizeof *router->routes);
     router->next_sequence = 1;
+    router->ticking = shard_set_all(options->n_shards);
     /* An origin asks within its time for the request, about entries behind one that it heard of a
      * while before. */
     router->outcomes = outcomes_new(options->n_shards, (uint64_t)2 * options->request_timeout_ms +

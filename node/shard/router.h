@@ -150,7 +150,7 @@ void router_hold(struct router *router, unsigned shard, uint64_t until_ms);
 /* Nothing is under way to the shard's state machine. */
 bool router_is_quiet(const struct router *router, unsigned shard);
 /* The next script whose entry was applied without effect (RESULT_LOST); false: none. */
-bool router_take_lost(struct router *router, unsigned shard, struct command_origin *origin);
+bool router_take_lost(struct router *router, struct command_origin *origin);
 /* The last entry that this node knows to be committed. */
 uint64_t router_committed(const struct router *router, unsigned shard);
 /* The last entry whose results have come, those of lost scripts included. */

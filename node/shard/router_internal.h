@@ -149,9 +149,12 @@ struct router {
     struct outcomes *outcomes;
     struct router_stats stats;
 
-    struct shard_set gathering; /* may have commands that were not proposed yet */
-    struct recent_use shards;   /* by clients of any node, as far as this one sees */
-    struct list_node finished;  /* operations with their result, see router_hand_out() */
+    struct shard_set gathering;    /* may have commands that were not proposed yet */
+    struct shard_set ticking;      /* all but those that are far and without operations */
+    struct shard_set with_scripts; /* may have some for router_take_script() */
+    struct shard_set with_lost;    /* ... and for router_take_lost() */
+    struct recent_use shards;      /* by clients of any node, as far as this one sees */
+    struct list_node finished;     /* operations with their result, see router_hand_out() */
 };
 
 /* Each shard has two routes; those for scripts stand behind all others. */

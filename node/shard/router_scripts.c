@@ -23,6 +23,7 @@ void lead_take_script(struct route *route, struct command_origin origin,
     taken->script.stream = forward->stream;
     buffer_append_slice(&taken->script.command, forward->command);
     list_push(&route->scripts, &taken->link);
+    shard_set_add(&route->router->with_scripts, route->number);
 }
 
 static bool take_from(struct route *route, struct router_script *script) {
@@ -38,10 +39,11 @@ static bool take_from(struct route *route, struct router_script *script) {
 }
 
 bool router_take_script(struct router *router, struct router_script *script) {
-    for (unsigned i = 0; i < router->options.n_shards; i++) {
+    SHARD_SET_EACH (i, &router->with_scripts) {
         if (take_from(router_route(router, i, true), script)) {
             return true;
         }
+        shard_set_remove(&router->with_scripts, i);
     }
     return false;
 }
@@ -99,14 +101,14 @@ bool router_is_quiet(const struct router *router, unsigned shard) {
 
 void lead_note_lost(struct route *route, struct command_origin origin) {
     struct buffer *lost = &route[route->router->options.n_shards].lost;
+    shard_set_add(&route->router->with_lost, route->number);
     buffer_put_u32(lost, origin.node);
     buffer_put_u64(lost, origin.boot);
     buffer_put_u64(lost, origin.sequence);
 }
 
-bool router_take_lost(struct router *router, unsigned shard, struct command_origin *origin) {
+static bool take_lost(struct buffer *lost, struct command_origin *origin) {
     enum { SIZE = 4 + 8 + 8 };
-    struct buffer *lost = &router_route(router, shard, true)->lost;
     if (lost->size == 0) {
         return false;
     }
@@ -116,6 +118,16 @@ bool router_take_lost(struct router *router, unsigned shard, struct command_orig
     origin->sequence = reader_u64(&reader);
     lost->size -= SIZE;
     return true;
+}
+
+bool router_take_lost(struct router *router, struct command_origin *origin) {
+    SHARD_SET_EACH (i, &router->with_lost) {
+        if (take_lost(&router_route(router, i, true)->lost, origin)) {
+            return true;
+        }
+        shard_set_remove(&router->with_lost, i);
+    }
+    return false;
 }
 
 bool router_has_scripts(const struct router *router, unsigned shard) {

@@ -241,6 +241,9 @@ static void locate(struct route *route, const struct router_place *place) {
 }
 
 void router_locate(struct router *router, unsigned shard, const struct router_place *place) {
+    if (!place->is_far) {
+        shard_set_add(&router->ticking, shard);
+    }
     locate(router_route(router, shard, false), place);
     locate(router_route(router, shard, true), place);
 }
@@ -379,6 +382,7 @@ bool router_receive(struct router *router, uint64_t from, const struct peer_mess
         if (!forward_decode(message, &forward)) {
             return false;
         }
+        shard_set_add(&router->ticking, message->group);
         bool is_script = (forward.flags & FORWARD_SCRIPT) != 0;
         struct route *route = router_route(router, message->group, is_script);
         if ((forward.flags & (FORWARD_SESSION | FORWARD_EVENTUAL)) != 0) {

@@ -527,7 +527,9 @@ void shard_tick(struct shard *shard, uint64_t now_ms) {
     tick_again(shard, now_ms);
     expire(shard, now_ms);
     shard_commit_due(shard, now_ms);
-    shard_merge_due(shard, now_ms);
+    if (shard->state.applied_index > 0) { /* else there may be no machine */
+        shard_merge_due(shard, now_ms);
+    }
     shard_submit_waiting_pin(shard);
     shard_pump(shard);
 }

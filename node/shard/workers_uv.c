@@ -6,8 +6,8 @@
 
 #include "base/assert.h"
 #include "base/mem.h"
-#include "base/shard_set.h"
 #include "node/machine/ownership.h"
+#include "node/rows/files.h"
 #include "raft/waker.h"
 
 /* Jobs, and results in them, that are handed out in one turn of the loop, which has others to
@@ -25,6 +25,7 @@ struct worker {
     pthread_mutex_t mutex;
     pthread_cond_t wake;
     struct list_node *queues; /* under mutex: jobs of each shard, in order */
+    struct shard_set queued;  /* under mutex: shards whose queue may have some */
     unsigned n_queued;        /* under mutex: in all queues */
     unsigned next;            /* under mutex: shard whose turn it is */
     bool untidy;              /* under mutex: a machine has something to tidy */
@@ -55,6 +56,7 @@ struct workers {
     struct ownership *ownerships; /* of the machines */
     struct machine_options *options;
     unsigned n_shards;
+    bool drops_empty;           /* see workers_open() */
     struct shard_jobs *jobs;    /* loop thread */
     unsigned n_waiting;         /* loop thread: in all of these */
     struct shard_set with_jobs; /* loop thread: that wait, or are out */
@@ -101,16 +103,17 @@ static bool tidy(struct worker *worker) {
 /* The next job of the shard whose turn it is: a shard with much to do delays the others by one of
  * its jobs. Under the mutex. */
 static struct job *next_job(struct worker *worker) {
-    unsigned n_shards = worker->workers->n_shards;
-    for (unsigned i = 0; i < n_shards && worker->n_queued > 0; i++) {
-        struct list_node *queue = &worker->queues[worker->next];
-        worker->next = (worker->next + 1) % n_shards;
-        if (!list_empty(queue)) {
-            struct list_node *node = list_first(queue);
+    while (worker->n_queued > 0) {
+        unsigned shard = shard_set_next(&worker->queued, worker->next);
+        shard = shard < LIMIT_SHARDS ? shard : shard_set_next(&worker->queued, 0);
+        struct list_node *node = list_first(&worker->queues[shard]);
+        worker->next = shard + 1;
+        if (node != NULL) {
             list_remove(node);
             worker->n_queued--;
             return LIST_ENTRY(node, struct job, link);
         }
+        shard_set_remove(&worker->queued, shard);
     }
     return NULL;
 }
@@ -135,6 +138,31 @@ static void note_untidy(struct worker *worker) {
     pthread_mutex_unlock(&worker->mutex);
 }
 
+/* Its files go with those of the replica that was there. Should they stay, they are empty. */
+static void drop_empty(struct machine **machine, const struct machine_options *options,
+                       const struct job *vacated) {
+    char *aside = files_join(vacated->path, ".empty");
+    struct error error = {0};
+    machine_abandon(*machine);
+    *machine = NULL;
+    (void)machine_remove(options, aside, &error);
+    mem_free(aside);
+}
+
+/* A node without room takes neither entries nor snapshots, so a machine can be made. */
+static void run_on_thread(struct workers *workers, struct job *job) {
+    struct machine **machine = &workers->machines[job->shard];
+    const struct machine_options *options = &workers->options[job->shard];
+    struct error error = {0};
+    if (*machine == NULL && machine_open(machine, options, &error) != ERROR_NONE) {
+        assert_fatal("shard %u: cannot begin a replica: %s", job->shard, error.message);
+    }
+    job_run(job, machine, options);
+    if (job->kind == JOB_VACATE && job->code == ERROR_NONE && workers->drops_empty) {
+        drop_empty(machine, options, job);
+    }
+}
+
 static void *worker_main(void *data) {
     struct worker *worker = data;
     struct workers *workers = worker->workers;
@@ -144,7 +172,7 @@ static void *worker_main(void *data) {
         if (job == NULL) {
             untidy = tidy(worker);
         } else {
-            job_run(job, &workers->machines[job->shard], &workers->options[job->shard]);
+            run_on_thread(workers, job);
             untidy = job->kind == JOB_END_COMMIT; /* which leaves rows that may go */
             hand_back(workers, job);
         }
@@ -266,11 +294,12 @@ static void on_part(void *data) {
 
 enum error_code workers_open(struct workers **out, struct uv_loop_s *loop, unsigned n_threads,
                              const struct machine_options *options, unsigned n_shards,
-                             struct error *error) {
+                             const struct shard_set *wanted, struct error *error) {
     struct workers *workers = mem_zalloc(1, sizeof *workers);
     *out = NULL;
     workers->n_threads = n_threads < n_shards ? n_threads : n_shards;
     workers->n_shards = n_shards;
+    workers->drops_empty = wanted != NULL;
     workers->threads = mem_zalloc(workers->n_threads, sizeof *workers->threads);
     workers->machines = mem_zalloc(n_shards, sizeof *workers->machines);
     workers->ownerships = mem_alloc(n_shards * sizeof *workers->ownerships);
@@ -280,6 +309,9 @@ enum error_code workers_open(struct workers **out, struct uv_loop_s *loop, unsig
         workers->options[i].ownership = &workers->ownerships[i];
     }
     for (unsigned i = 0; i < n_shards; i++) {
+        if (wanted != NULL && !shard_set_has(wanted, i)) {
+            continue;
+        }
         enum error_code code = machine_open(&workers->machines[i], &workers->options[i], error);
         if (code != ERROR_NONE) {
             while (i-- > 0) {
@@ -306,15 +338,18 @@ enum error_code workers_open(struct workers **out, struct uv_loop_s *loop, unsig
 }
 
 struct machine_state workers_initial_state(const struct workers *workers, unsigned shard) {
-    return machine_state(workers->machines[shard]);
+    const struct machine *machine = workers->machines[shard];
+    return machine != NULL ? machine_state(machine) : (struct machine_state){.level = 1};
 }
 
 struct slice workers_initial_config(const struct workers *workers, unsigned shard) {
-    return machine_config(workers->machines[shard]);
+    const struct machine *machine = workers->machines[shard];
+    return machine != NULL ? machine_config(machine) : (struct slice){0};
 }
 
 struct machine_room workers_initial_room(const struct workers *workers, unsigned shard) {
-    return machine_room(workers->machines[shard]);
+    struct machine *machine = workers->machines[shard];
+    return machine != NULL ? machine_room(machine) : (struct machine_room){0};
 }
 
 static struct lane *lane_of(struct workers *workers, const struct job *job) {
@@ -326,7 +361,9 @@ static struct lane *lane_of(struct workers *workers, const struct job *job) {
 static void run_in_lane(uv_work_t *work) {
     struct workers *workers = work->data;
     struct job *job = LIST_ENTRY(work, struct lane, work)->running;
-    job_run(job, &workers->machines[job->shard], &workers->options[job->shard]);
+    /* A snapshot is verified without the machine, which its thread may be opening. */
+    struct machine *machine = job->kind == JOB_VERIFY ? NULL : workers->machines[job->shard];
+    job_run(job, &machine, &workers->options[job->shard]);
 }
 
 static void lane_finished(uv_work_t *work, int status);
@@ -465,7 +502,7 @@ static bool run_here(struct workers *workers, struct worker *worker, unsigned sh
     if (jobs->has_heavy || !ownership_borrow(ownership, jobs->n_out > 0)) {
         return false;
     }
-    if (!is_for_loop(workers, worker, shard)) {
+    if (workers->machines[shard] == NULL || !is_for_loop(workers, worker, shard)) {
         ownership_return(ownership);
         return false;
     }
@@ -494,6 +531,7 @@ static void send_to_thread(struct workers *workers, struct worker *worker, unsig
     workers->n_waiting -= n;
     pthread_mutex_lock(&worker->mutex);
     list_take(&worker->queues[shard], &jobs->waiting);
+    shard_set_add(&worker->queued, shard);
     bool was_idle = worker->n_queued == 0;
     worker->n_queued += n;
     pthread_mutex_unlock(&worker->mutex);

@@ -2,16 +2,19 @@
 #pragma once
 
 #include "base/error.h"
+#include "base/shard_set.h"
 #include "node/shard/jobs.h"
 
 struct uv_loop_s;
 struct workers;
 
 /* Opens the machines (`n_shards` options; paths and names must outlive the workers) and starts
- * `n_threads` threads. On error *workers is NULL and everything is closed again. */
+ * `n_threads` threads. With `wanted`, only these: any other is made for its first job, and
+ * JOB_VACATE leaves neither a machine nor files. On error *workers is NULL and everything is closed
+ * again. */
 enum error_code workers_open(struct workers **workers, struct uv_loop_s *loop, unsigned n_threads,
                              const struct machine_options *options, unsigned n_shards,
-                             struct error *error);
+                             const struct shard_set *wanted, struct error *error);
 
 /* State of a shard's machine; only before the first job was submitted. */
 struct machine_state workers_initial_state(const struct workers *workers, unsigned shard);

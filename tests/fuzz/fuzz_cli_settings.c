@@ -17,6 +17,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size) {
     settings_free(&settings);
     static struct node_info node;
     node_info_parse(&node, slice_make(data, size));
+    node_info_free(&node);
     char text[64] = "";
     int64_t ms;
     uint64_t bytes;

@@ -58,7 +58,7 @@ static void take_readiness(struct status *status) {
     status->digest_mismatches = (flags & 16) != 0;
     status->disk_free_bytes = take_u64();
     take_text(status->refusal, sizeof status->refusal);
-    status->n_shards = take_u8() % (LIMIT_SHARDS + 1);
+    status->n_shards = take_u8();
     for (unsigned i = 0; i < status->n_shards; i++) {
         status->shards[i].fault = (enum shard_fault)(take_u8() % 4);
         status->shards[i].staleness_ms = status->shards[i].fault == SHARD_BEHIND ? take_u64() : 0;
@@ -202,6 +202,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size) {
     take_text(method, sizeof method);
     take_text(path, sizeof path);
     take_text(format, sizeof format);
+    status->shards = mem_zalloc(UINT8_MAX, sizeof *status->shards);
     take_status(status);
     enum http_page page = http_page_find(slice_of(method), slice_of(path));
     if (page == HTTP_PAGE_READY) {
@@ -221,6 +222,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size) {
     }
     expect(reply.status >= 200 && reply.status < 600 && reply.type != NULL && reply.body.size > 0);
     buffer_free(&reply.body);
+    mem_free(status->shards);
     mem_free(status);
     return 0;
 }

@@ -102,9 +102,10 @@ static const struct placement *map_of_root(void) {
 
 bool places_are_settled(void) {
     const struct placement *map = map_of_root();
-    bool is_settled = map != NULL;
+    const struct shard_set moving = map != NULL ? placement_moving(map) : shard_set_all(1);
+    bool is_settled = shard_set_is_empty(&moving);
     for (unsigned k = 0; k < cluster_options()->n_shards && is_settled; k++) {
-        is_settled = has_voters_of(map, k) && !placement_is_moving(map, k);
+        is_settled = has_voters_of(map, k);
     }
     for (unsigned i = 1; i <= cluster_options()->n_nodes && is_settled; i++) {
         is_settled = !cluster_node(i)->member || has_its_share(cluster_node(i), map);

@@ -29,6 +29,7 @@ static struct {
     unsigned wakes;
     uint64_t now_ms;
     struct status status; /* what the node tells, but for what the host knows */
+    struct status_shard shards[LIMIT_FEW_SHARDS]; /* for status.shards */
 } t;
 
 /* ---- operations ---- */
@@ -141,6 +142,7 @@ static inline struct session_limits session_fixture_limits(unsigned max_pipeline
 /* A host without sessions. `port` may lack submit and now_ms, which are the fixture's then. */
 static inline void session_fixture_prepare(struct session_limits limits, struct session_port port) {
     memset(&t, 0, sizeof t);
+    t.status.shards = t.shards;
     t.now_ms = 1000;
     port.status = session_fixture_status;
     port.submit = port.submit != NULL ? port.submit : session_fixture_submit;

@@ -33,6 +33,9 @@ static char told[TEXT];
 
 static int setup(void **state) {
     (void)state;
+    for (unsigned i = 0; i <= NODES; i++) {
+        node_info_free(&nodes[i]);
+    }
     memset(nodes, 0, sizeof nodes);
     cluster = (struct cluster_info){.n_nodes = NODES, .n_shards = SHARDS, .nodes = nodes};
     for (unsigned i = 0; i < NODES; i++) {
@@ -70,7 +73,7 @@ TEST_WITH(all_is_well, setup, NULL) {
     uint64_t lag = 0;
     assert_string_equal(nodes[0].version, "0.1.0");
     assert_int_equal(nodes[0].uptime_s, 61);
-    assert_int_equal(nodes[0].shards[0].clock_ms, 9);
+    assert_int_equal(node_info_shard(&nodes[0], 0)->clock_ms, 9);
     assert_ptr_equal(cluster_leader(&cluster, 0), &nodes[0]);
     /* As the leader sees it, and what the node has yet to apply of what it knows. */
     assert_true(cluster_lag(&cluster, &nodes[1], 0, &lag));
@@ -309,4 +312,28 @@ TEST_WITH(full_disks_stop_their_shards, setup_placed, NULL) {
                   "!no key of shard 1 can be written: the disks of nodes 3 and 4 are nearly full\n"
                   "!node 3 is not ready: disk nearly full\n"
                   "!node 4 is not ready: disk nearly full\n");
+}
+
+TEST_WITH(many_shards_are_told_of_together, setup, NULL) {
+    char line[128];
+    cluster.n_shards = 1000;
+    says(1, "replicas:3\r\n");
+    for (unsigned i = SHARDS; i < 700; i++) {
+        snprintf(line, sizeof line, "shard%u:role=leader\r\nmembers%u:1=0,2=0,3=0%s\r\n", i, i,
+                 i >= 698 ? ",4=standby" : "");
+        says(1, line);
+    }
+    assert_health(HEALTH_DOWN, &health_now,
+                  "!no key of shards 700, 701, 702, 703, 704, 705, 706, 707, 708, 709 and 290 more "
+                  "can be read or written: no node leads\n"
+                  "shards 698 and 699 are moving\n");
+}
+
+TEST_WITH(without_shard_0_nobody_is_taken_for_a_stranger, setup, NULL) {
+    says(1, "replicas:3\r\nshard0:role=candidate,leader=0\r\n");
+    says(2, "shard0:leader=0\r\nmembers1:1=0,2=0\r\n");
+    says(3, "shard0:leader=0\r\n");
+    told[0] = '\0';
+    assert_int_equal(cluster_health(&cluster, &health_now, add_line, NULL), HEALTH_DOWN);
+    assert_null(strstr(told, "no member"));
 }

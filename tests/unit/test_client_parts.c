@@ -183,7 +183,7 @@ TEST(topology) {
         HEAD "$5\r\nnodes\r\n*1\r\n*3\r\n:1\r\n$1\r\na\r\n:70000\r\n$7\r\nleaders\r\n*3\r\n:1\r\n:"
              "1\r\n:1"
              "\r\n",
-        "*6\r\n$7\r\ncluster\r\n$1\r\nc\r\n$6\r\nshards\r\n:65\r\n$7\r\nleaders\r\n*0\r\n"};
+        "*6\r\n$7\r\ncluster\r\n$1\r\nc\r\n$6\r\nshards\r\n:1025\r\n$7\r\nleaders\r\n*0\r\n"};
     for (size_t i = 0; i < sizeof bad / sizeof bad[0]; i++) {
         assert_false(parses(bad[i], &topology, nodes, &n));
     }

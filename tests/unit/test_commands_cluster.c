@@ -33,7 +33,8 @@ static int start(bool redirect) {
                                           .client = {"127.0.0.1", 7102},
                                           .peer = {"127.0.0.1", 7202},
                                           .connected = true}},
-                               .n_shards = SHARDS};
+                               .n_shards = SHARDS,
+                               .shards = t.shards};
     t.status.shards[SHARD_OF_DEFAULT].leader = 2;
     t.status.shards[SHARD_OF_FOO].leader = 1;
     return 0;

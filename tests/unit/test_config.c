@@ -134,11 +134,12 @@ TEST(bad_lines_name_place_key_value_and_range) {
     assert_refused("lisetn = 127.0.0.1:1\n",
                    "node.conf:1: unknown key 'lisetn'; did you mean 'listen'?");
     assert_refused("shards\n", "node.conf:1: expected `key = value`");
-    assert_refused("shards = 65\n", "node.conf:1: shards = '65': expected a number from 1 to 64");
-    assert_refused("shards = 0\n", "node.conf:1: shards = '0': expected a number from 1 to 64");
-    assert_refused("shards = -1\n", "node.conf:1: shards = '-1': expected a number from 1 to 64");
+    assert_refused("shards = 1025\n",
+                   "node.conf:1: shards = '1025': expected a number from 1 to 1024");
+    assert_refused("shards = 0\n", "node.conf:1: shards = '0': expected a number from 1 to 1024");
+    assert_refused("shards = -1\n", "node.conf:1: shards = '-1': expected a number from 1 to 1024");
     assert_refused("shards = 4 KiB\n",
-                   "node.conf:1: shards = '4 KiB': expected a number from 1 to 64");
+                   "node.conf:1: shards = '4 KiB': expected a number from 1 to 1024");
     assert_refused("max_value = 99999999999999999999\n",
                    "node.conf:1: max_value = '99999999999999999999': expected a size from 1 to "
                    "64MiB (units: KiB, MiB, GiB)");
@@ -272,6 +273,9 @@ TEST(many_shards_share_the_memory) {
                      ERROR_NONE);
     assert_int_equal(config.shard_cache, 8 * MIB);
     assert_int_equal(config.feed_history, 8 * MIB);
+    assert_int_equal(parse("shards = 1024\n" MINIMAL), ERROR_NONE);
+    assert_int_equal(config.shard_cache, 2 * MIB);
+    assert_int_equal(config.feed_history, 256 * KIB);
     assert_int_equal(parse("shards = 64\nshard_cache = 64MiB\n" MINIMAL), ERROR_INVALID);
 }
 

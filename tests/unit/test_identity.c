@@ -65,7 +65,7 @@ TEST_WITH(floors_outlast_a_start, setup, teardown) {
     struct identity first;
     struct identity second;
     assert_int_equal(identity_open(f->dir, "blue", 2, LIMIT_SHARDS, &first, &f->error), ERROR_NONE);
-    for (unsigned shard = 1; shard < LIMIT_SHARDS; shard++) {
+    for (unsigned shard = 1; shard < LIMIT_SHARDS; shard += shard < 8 ? 1 : 35) {
         const struct log_position floor = {.index = 1000 + shard, .term = shard};
         assert_int_equal(identity_set_floor(f->dir, &first, shard, floor, &f->error), ERROR_NONE);
     }
@@ -95,17 +95,21 @@ TEST_WITH(joining_replica_becomes_a_member, setup, teardown) {
     struct fixture *f = *state;
     struct identity identity;
     struct identity again;
-    assert_int_equal(identity_open(f->dir, "blue", 2, 3, &identity, &f->error), ERROR_NONE);
+    struct shard_set most = shard_set_all(1000);
+    struct shard_set last = {0};
+    shard_set_remove(&most, 700);
+    shard_set_add(&last, 700);
+    assert_int_equal(identity_open(f->dir, "blue", 2, 1000, &identity, &f->error), ERROR_NONE);
     assert_int_equal(identity_join(f->dir, &identity, 77, IDENTITY_JOINING, &f->error), ERROR_NONE);
-    assert_int_equal(identity_arrive(f->dir, &identity, 1 << 0 | 1 << 2, &f->error), ERROR_NONE);
-    assert_int_equal(identity_open(f->dir, "blue", 2, 3, &again, &f->error), ERROR_NONE);
+    assert_int_equal(identity_arrive(f->dir, &identity, &most, &f->error), ERROR_NONE);
+    assert_int_equal(identity_open(f->dir, "blue", 2, 1000, &again, &f->error), ERROR_NONE);
     assert_int_equal(again.standing, IDENTITY_JOINING);
-    assert_int_equal(again.arrived, 5);
+    assert_true(shard_set_equal(&again.arrived, &most));
     assert_int_equal(again.cluster_id, 77);
-    assert_int_equal(identity_arrive(f->dir, &again, 1 << 1, &f->error), ERROR_NONE);
-    assert_int_equal(identity_open(f->dir, "blue", 2, 3, &again, &f->error), ERROR_NONE);
+    assert_int_equal(identity_arrive(f->dir, &again, &last, &f->error), ERROR_NONE);
+    assert_int_equal(identity_open(f->dir, "blue", 2, 1000, &again, &f->error), ERROR_NONE);
     assert_int_equal(again.standing, IDENTITY_MEMBER);
-    assert_int_equal(again.arrived, 0);
+    assert_true(shard_set_is_empty(&again.arrived));
 }
 
 TEST_WITH(unknown_standing, setup, teardown) {

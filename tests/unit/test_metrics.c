@@ -15,6 +15,7 @@ static struct buffer text;
 static int setup(void **state) {
     (void)state;
     status = mem_zalloc(1, sizeof *status);
+    status->shards = mem_zalloc(LIMIT_SHARDS, sizeof *status->shards);
     memset(&process, 0, sizeof process);
     process.build_id = "beef";
     status->node_id = 2;
@@ -28,6 +29,7 @@ static int setup(void **state) {
 static int teardown(void **state) {
     (void)state;
     buffer_free(&text);
+    mem_free(status->shards);
     mem_free(status);
     return 0;
 }
@@ -232,4 +234,41 @@ TEST(the_page_has_this_table) {
     docs_check_table("metrics.md", "| metric, with its labels | meaning |\n|---|---|\n",
                      buffer_slice(&table));
     buffer_free(&table);
+}
+
+static unsigned count_lines(const char *begin) {
+    unsigned n = 0;
+    for (const char *at = render(); (at = strstr(at, begin)) != NULL; at++) {
+        n += at[-1] == '\n';
+    }
+    return n;
+}
+
+TEST_WITH(many_shards_are_summed_up_and_the_wrong_ones_named, setup, teardown) {
+    status->n_shards = 1000;
+    for (unsigned i = 0; i < status->n_shards; i++) {
+        status->shards[i] = (struct status_shard){.role = i % 4 == 0 ? STATUS_LEADER : STATUS_NONE,
+                                                  .leader = 2,
+                                                  .state.keys = 3,
+                                                  .apply_lag = i % 7};
+    }
+    expect_line("invokekv_shard_keys{shard=\"all\"} 3000");
+    expect_line("invokekv_raft_apply_lag_entries{shard=\"all\"} 6");
+    expect_line("invokekv_shards{state=\"led\"} 250");
+    assert_int_equal(count_lines("invokekv_shard_keys"), 1);
+    assert_int_equal(count_lines("invokekv_raft_leader{"), 1);
+
+    for (unsigned i = 100; i < 400; i++) {
+        status->shards[i].fault = SHARD_BEHIND;
+    }
+    status->shards[999] = (struct status_shard){.role = STATUS_FOLLOWER, .fault = SHARD_NO_LEADER};
+    expect_line("invokekv_raft_leader{shard=\"999\"} 0");
+    expect_line("invokekv_shard_ready{shard=\"100\"} 0");
+    expect_line("invokekv_shards{state=\"leaderless\"} 1");
+    expect_line("invokekv_shards{state=\"unready\"} 301");
+    assert_int_equal(count_lines("invokekv_raft_leader{"), 32);
+
+    status->n_shards = LIMIT_FEW_SHARDS;
+    assert_int_equal(count_lines("invokekv_shard_keys"), LIMIT_FEW_SHARDS);
+    expect_none("shard=\"all\"");
 }

@@ -46,7 +46,7 @@ static unsigned begin_moves(void) {
 static bool end_moves(void) {
     bool any = false;
     for (unsigned i = 0; i < map.n_nodes; i++) {
-        any = any || map.nodes[i].votes.bits != map.nodes[i].shards.bits;
+        any = any || !shard_set_equal(&map.nodes[i].votes, &map.nodes[i].shards);
         map.nodes[i].votes = map.nodes[i].shards;
     }
     return any;
@@ -63,7 +63,8 @@ static unsigned settle(void) {
 
 /* But for shard 0. */
 static unsigned held_by(unsigned id) {
-    return (unsigned)__builtin_popcountll(map.nodes[id - 1].shards.bits >> 1);
+    const struct shard_set *shards = &map.nodes[id - 1].shards;
+    return shard_set_count(shards) - shard_set_has(shards, 0);
 }
 
 static unsigned led_by(unsigned id) {
@@ -124,7 +125,7 @@ TEST(a_leadership_is_passed_on_to_a_node_that_shares_no_shard) {
     static const uint64_t leaders[] = {1, 1, 1, 2, 3, 2};
     begin(3, 6, 0);
     for (unsigned i = 0; i < 3; i++) {
-        map.nodes[i].shards.bits = held[i];
+        shard_set_put_word(&map.nodes[i].shards, 0, held[i]);
     }
     for (unsigned k = 0; k < 6; k++) {
         map.shards[k].leader = leaders[k];
@@ -213,7 +214,8 @@ TEST(a_node_that_is_away_keeps_its_shards_and_a_lost_zone_is_made_up_for) {
     assert_in_range(begin_moves(), 2, 4); /* side by side, one for each node */
     (void)settle();
     assert_spread(3, 2);
-    assert_int_equal(map.nodes[0].shards.bits | map.nodes[3].shards.bits, 0);
+    assert_true(shard_set_is_empty(&map.nodes[0].shards) &&
+                shard_set_is_empty(&map.nodes[3].shards));
     map.nodes[0].health = map.nodes[3].health = PLACEMENT_UP;
     (void)settle();
     assert_spread(3, 3);
@@ -230,7 +232,7 @@ TEST(without_a_successor_only_a_node_that_leaves_gives_its_shards_up) {
     assert_int_equal(held_by(3), 3);
     map.nodes[2].fate = PLACEMENT_LEAVES;
     assert_int_equal(settle(), 0);
-    assert_int_equal(map.nodes[2].shards.bits, 0);
+    assert_true(shard_set_is_empty(&map.nodes[2].shards));
 }
 
 TEST(a_node_without_room_gets_nothing_and_loses_what_was_on_its_way) {
@@ -255,10 +257,33 @@ TEST(a_shard_without_a_leader_stays_as_it_is) {
     }
 }
 
+TEST(small_ones_of_many_shards_move_together) {
+    begin(4, 1000, 0);
+    (void)begin_moves();
+    (void)end_moves();
+    map.nodes[3].fate = PLACEMENT_DRAINED;
+    assert_int_equal(begin_moves(), 1);
+    (void)end_moves();
+    for (unsigned k = 0; k < map.n_shards; k++) {
+        map.shards[k].bytes = MIB;
+    }
+    assert_int_equal(begin_moves(), 16);
+    assert_int_equal(begin_moves(), 0);
+    (void)settle();
+    assert_int_equal(held_by(4), 0);
+    map.nodes[3].fate = PLACEMENT_STAYS;
+    assert_int_equal(begin_moves(), 16);
+    const struct shard_set moving = placement_moving(&map);
+    assert_int_equal(shard_set_count(&moving), 16);
+}
+
 TEST(marks_are_written_as_they_were_read) {
-    static const char *const addresses[] = {
-        "10.0.0.4:7201", "[fe80::1%eth0]:7201#812", "a:1#812@00c0ffee12345678~!",
-        "a:1@00c0ffee12345678<=3:8000000000000005:eu-1", "a:1=0:0:"};
+    static const char *const addresses[] = {"10.0.0.4:7201",
+                                            "[fe80::1%eth0]:7201#812",
+                                            "a:1#812@00c0ffee12345678~!",
+                                            "a:1@00c0ffee12345678<=3:8000000000000005:eu-1",
+                                            "a:1=0:0:",
+                                            "a:1=3:200000000000000000000000000000001:b"};
     char written[MARKS_ADDRESS_SIZE];
     for (size_t i = 0; i < sizeof addresses / sizeof addresses[0]; i++) {
         struct marks marks = marks_read(addresses[i]);
@@ -270,4 +295,11 @@ TEST(marks_are_written_as_they_were_read) {
     assert_int_equal(marks.replicas, 3);
     assert_string_equal(marks.zone, "eu-1");
     assert_int_equal(marks_read(addresses[2]).membership, 812);
+    marks = marks_read(addresses[5]);
+    assert_int_equal(shard_set_next(&marks.shards, 1), 129);
+    marks.shards = shard_set_all(LIMIT_SHARDS);
+    marks_write(&marks, written);
+    marks = marks_read(written);
+    assert_int_equal(shard_set_count(&marks.shards), LIMIT_SHARDS);
+    assert_string_equal(marks.zone, "b");
 }

@@ -20,7 +20,8 @@ static void expect_json(const struct status *status, const char *text) {
 }
 
 TEST(ready) {
-    struct status status = {.taken_ms = 1, .n_shards = 2};
+    struct status status = {
+        .taken_ms = 1, .n_shards = 2, .shards = (struct status_shard[2]){{.fault = SHARD_FINE}}};
     assert_true(readiness_is_ready(&status));
     expect_text(&status, "ok\n");
     expect_json(&status, "{\"ready\":true,\"reasons\":[],\"shards\":[{\"shard\":0,\"ready\":true},"
@@ -28,16 +29,20 @@ TEST(ready) {
 }
 
 TEST(every_reason_counts) {
-    static const struct status cases[] = {
+    const struct status cases[] = {
         {.taken_ms = 0},
         {.taken_ms = 1, .is_stopping = true},
         {.taken_ms = 1, .is_joining = true},
         {.taken_ms = 1, .is_unadded = true},
         {.taken_ms = 1, .disk_is_low = true},
         {.taken_ms = 1, .digest_mismatches = 1},
-        {.taken_ms = 1, .n_shards = 1, .shards = {{.fault = SHARD_NO_LEADER}}},
-        {.taken_ms = 1, .n_shards = 1, .shards = {{.fault = SHARD_INSTALLING}}},
-        {.taken_ms = 1, .n_shards = 1, .shards = {{.fault = SHARD_BEHIND}}},
+        {.taken_ms = 1,
+         .n_shards = 1,
+         .shards = (struct status_shard[]){{.fault = SHARD_NO_LEADER}}},
+        {.taken_ms = 1,
+         .n_shards = 1,
+         .shards = (struct status_shard[]){{.fault = SHARD_INSTALLING}}},
+        {.taken_ms = 1, .n_shards = 1, .shards = (struct status_shard[]){{.fault = SHARD_BEHIND}}},
     };
     for (unsigned i = 0; i < sizeof cases / sizeof cases[0]; i++) {
         assert_false(readiness_is_ready(&cases[i]));
@@ -45,15 +50,16 @@ TEST(every_reason_counts) {
 }
 
 TEST(reasons_in_words) {
-    struct status status = {.taken_ms = 1,
-                            .is_stopping = true,
-                            .disk_is_low = true,
-                            .disk_free_bytes = 77,
-                            .n_shards = 4,
-                            .shards = {{.fault = SHARD_NO_LEADER},
-                                       {.fault = SHARD_FINE},
-                                       {.fault = SHARD_BEHIND, .staleness_ms = 12999},
-                                       {.fault = SHARD_INSTALLING}}};
+    struct status status = {
+        .taken_ms = 1,
+        .is_stopping = true,
+        .disk_is_low = true,
+        .disk_free_bytes = 77,
+        .n_shards = 4,
+        .shards = (struct status_shard[]){{.fault = SHARD_NO_LEADER},
+                                          {.fault = SHARD_FINE},
+                                          {.fault = SHARD_BEHIND, .staleness_ms = 12999},
+                                          {.fault = SHARD_INSTALLING}}};
     expect_text(&status, "draining: this node stops\n"
                          "disk nearly full: 77 bytes free; writes are refused\n"
                          "shard 0: no leader known\n"
@@ -66,6 +72,18 @@ TEST(reasons_in_words) {
         "\"reason\":\"no leader known\"},{\"shard\":1,\"ready\":true},{\"shard\":2,"
         "\"ready\":false,\"reason\":\"replica far behind: its state is 12 s old\"},"
         "{\"shard\":3,\"ready\":false,\"reason\":\"installing a snapshot\"}]}\n");
+}
+
+TEST(many_shards_are_summed_up) {
+    static struct status_shard shards[1000];
+    struct status status = {.taken_ms = 1, .n_shards = 1000, .shards = shards};
+    expect_text(&status, "ok\n");
+    for (unsigned i = 700; i < 950; i++) {
+        shards[i].fault = SHARD_NO_LEADER;
+    }
+    shards[999].fault = SHARD_INSTALLING;
+    expect_text(&status, "shard 700: no leader known (and 249 more like it)\n"
+                         "shard 999: installing a snapshot\n");
 }
 
 /* The words of a peer may be anything. */

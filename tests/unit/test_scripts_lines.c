@@ -71,9 +71,8 @@ bool router_propose_scripts(struct router *router, unsigned shard, struct payloa
     return true;
 }
 
-bool router_take_lost(struct router *router, unsigned shard, struct command_origin *origin) {
+bool router_take_lost(struct router *router, struct command_origin *origin) {
     (void)router;
-    (void)shard;
     *origin = w.lost;
     w.lost.node = 0;
     return origin->node != 0;
@@ -254,7 +253,7 @@ static int setup(void **state) {
     memset(&w, 0, sizeof w);
     w.now_ms = 1000;
     w.free = 1;
-    const struct scripts_options options = {.n_shards = 1, .now_ms = now_ms};
+    const struct scripts_options options = {.now_ms = now_ms};
     w.scripts = scripts_new(&options);
     return 0;
 }

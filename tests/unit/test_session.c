@@ -143,13 +143,14 @@ TEST_WITH(server_commands, setup, session_fixture_end) {
     assert_reply("CLUSTER REPLACE 0\r\n", "-ERR node id is not a positive integer\r\n");
     assert_reply("CLUSTER REPLACE two\r\n", "-ERR node id is not a positive integer\r\n");
 
-    t.status = (struct status){.cluster = "test",
-                               .node_id = 2,
-                               .uptime_ms = 90061000,
-                               .n_nodes = 1,
-                               .nodes = {{2, .client = {"127.0.0.1", 7102}, .connected = true}},
-                               .n_shards = 2,
-                               .shards = {{.role = STATUS_LEADER, .leader = 2, .state.keys = 5},
+    t.status = (struct status){
+        .cluster = "test",
+        .node_id = 2,
+        .uptime_ms = 90061000,
+        .n_nodes = 1,
+        .nodes = {{2, .client = {"127.0.0.1", 7102}, .connected = true}},
+        .n_shards = 2,
+        .shards = (struct status_shard[]){{.role = STATUS_LEADER, .leader = 2, .state.keys = 5},
                                           {.role = STATUS_FOLLOWER, .leader = 1, .state.keys = 4}}};
     feed("INFO\r\n");
     complete_integer(t.n_ops - 1, 3);

@@ -10,7 +10,10 @@
 
 /* Three nodes and two shards, seen by node 2: shard 1 is led by node 3. */
 static struct status three_nodes(void) {
-    struct status status = {.cluster = "test", .node_id = 2, .n_nodes = 3, .n_shards = 2};
+    static struct status_shard shards[2];
+    memset(shards, 0, sizeof shards);
+    struct status status = {
+        .cluster = "test", .node_id = 2, .n_nodes = 3, .n_shards = 2, .shards = shards};
     static const char *hosts[] = {"10.0.0.1", "kv2.example", "::1"};
     for (unsigned i = 0; i < 3; i++) {
         status.nodes[i].id = i + 1;
@@ -188,7 +191,9 @@ TEST(map) {
 }
 
 TEST(map_of_more_nodes_than_released_clients_take) {
-    static struct status status = {.cluster = "test", .node_id = 70, .n_shards = 2};
+    static struct status_shard shards[2];
+    static struct status status = {
+        .cluster = "test", .node_id = 70, .n_shards = 2, .shards = shards};
     for (unsigned i = 0; i < LIMIT_NODES; i++) {
         status.nodes[i] = (struct status_node){.id = i + 1, .client = {.host = "h", .port = 1}};
     }
