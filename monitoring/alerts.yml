@@ -47,7 +47,8 @@ groups:
         labels: {severity: page}
         annotations:
           summary: "Half of the nodes of {{ $labels.cluster }} or more are down: nothing is answered"
-      # A leader that cannot be asked is known to those that follow it.
+      # A leader that cannot be asked is known to those that follow it. Of many shards only a node that misses the
+      # leader names one, and it may be cut off.
       - alert: InvokeKvShardWithoutLeader
         expr: |
           max by (job, cluster, shard) (
@@ -55,6 +56,8 @@ groups:
           unless max by (job, cluster, shard) (
             (invokekv_raft_leader unless on (job, instance, shard) invokekv:no_copy)
               * on (job, instance) group_left (cluster) invokekv:up) > 0
+          unless on (job, cluster) min by (job, cluster) (
+            invokekv_shards{state="leaderless"} * on (job, instance) group_left (cluster) invokekv:up) == 0
         for: 30s
         labels: {severity: page}
         annotations:

@@ -89,6 +89,18 @@ test("with replicas a shard that a node lacks, or that moves to it, is no fault"
     });
 });
 
+test("of a thousand shards a few are shown, also when all need a look", async () => {
+    for (const [trouble, first] of [["none", "999"], ["node", "0"]]) {
+        await withMock({ shards: 1000, trouble }, async (url) => {
+            const page = await open(url);
+            await sees(page, "1,000 shards with");
+            const heads = await page.locator("table.shards tbody th").allTextContents();
+            assert.deepEqual([heads.length, heads[0]], [16, first]);
+            await close(page);
+        });
+    }
+});
+
 test("without a node the page says so, keeps what it knew, and goes on by itself", async () => {
     const mock = new Mock();
     const url = await mock.start();

@@ -423,3 +423,30 @@ tests:
           - exp_labels: {severity: ticket, job: kv, cluster: shop}
             exp_annotations:
               summary: "2 shards of shop stay short of copies: see `invoke-kv cluster plan`"
+
+  - name: of many shards, one is named by a node that is cut off, and later has no leader
+    interval: 15s
+    input_series:
+      - series: 'invokekv_build_info{job="kv", instance="a", cluster="shop", node="1"}'
+        values: "1x40"
+      - series: 'up{job="kv", instance="a"}'
+        values: "1x40"
+      - series: 'invokekv_build_info{job="kv", instance="b", cluster="shop", node="2"}'
+        values: "1x40"
+      - series: 'up{job="kv", instance="b"}'
+        values: "1x40"
+      - series: 'invokekv_raft_role{job="kv", instance="a", shard="700", role="leader"}'
+        values: "0x40"
+      - series: 'invokekv_shards{job="kv", instance="a", state="leaderless"}'
+        values: "1000x40"
+      - series: 'invokekv_shards{job="kv", instance="b", state="leaderless"}'
+        values: "0x20 1x20"
+    alert_rule_test:
+      - eval_time: 4m
+        alertname: InvokeKvShardWithoutLeader
+      - eval_time: 8m
+        alertname: InvokeKvShardWithoutLeader
+        exp_alerts:
+          - exp_labels: {severity: page, job: kv, cluster: shop, shard: "700"}
+            exp_annotations:
+              summary: "Shard 700 of shop has no leader: its projects are not served"

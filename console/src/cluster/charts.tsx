@@ -35,11 +35,13 @@ const GRAPHS: Graph[] = [
 const BAD = ["down", "disk_full", "backup_failed", "archive_failed"];
 
 function wordsOf({ kind, node, shards, text }: Mark): string {
+    // Of many shards, the text has the number.
+    const led = shards.length === 0 ? text : `${shards.length === 1 ? "shard" : "shards"} ${shards.join(", ")}`;
     const words: Record<Mark["kind"], string> = {
         started: `node ${node} started`,
         down: `node ${node} fell silent`,
         up: `node ${node} was heard again`,
-        leads: `node ${node} leads ${shards.length === 1 ? "shard" : "shards"} ${shards.join(", ")}`,
+        leads: `node ${node} leads ${led}`,
         disk_full: `the disk of node ${node} was nearly full`,
         disk_has_room: `the disk of node ${node} had room again`,
         backup_failed: `a backup failed on ${text}`,

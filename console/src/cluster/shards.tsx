@@ -5,6 +5,8 @@ import type { Cluster, Replica, Shard } from "../api/types";
 import { bytes, number, plural } from "../format";
 
 const SHOWN = 16;
+/** Of more shards than these, not all that need a look are shown at first. */
+const FEW = 64;
 /** As `invoke-kv cluster status` has it. */
 const LAG_MAX = 10_000;
 /** What is on its way at any moment of a busy shard. */
@@ -92,13 +94,24 @@ function summaryOf(cluster: Cluster, n_wrong: number): string {
     return `${plural(shards.length, "shard")} with ${data}: ${state}${n_moving > 0 ? `; ${n_moving} on the move` : ""}`;
 }
 
+/** Those without a leader, the others that need a look, then by size. */
+function worstFirst(wrong: Shard[], fine: Shard[]): Shard[] {
+    return [
+        ...wrong.filter((shard) => shard.leader === 0),
+        ...wrong.filter((shard) => shard.leader !== 0),
+        ...[...fine].sort((a, b) => (b.used_bytes ?? 0) - (a.used_bytes ?? 0)),
+    ];
+}
+
 /** Who leads what, and who is behind; those that need a look first. While all are fine, in one line. */
 export function Shards({ cluster }: { cluster: Cluster }): JSX.Element {
     const [all, setAll] = useState(false);
     const nodes = cluster.nodes.map((node) => node.id);
     const wrong = cluster.shards.filter((shard) => !isFine(cluster, shard));
-    const ordered = [...wrong, ...cluster.shards.filter((shard) => isFine(cluster, shard))];
-    const shown = all || ordered.length <= SHOWN ? ordered : ordered.slice(0, Math.max(SHOWN, wrong.length));
+    const fine = cluster.shards.filter((shard) => isFine(cluster, shard));
+    const are_many = cluster.shards.length > FEW;
+    const ordered = are_many ? worstFirst(wrong, fine) : [...wrong, ...fine];
+    const shown = all ? ordered : ordered.slice(0, are_many ? SHOWN : Math.max(SHOWN, wrong.length));
     return (
         <section aria-labelledby="shards">
             <h2 id="shards">Shards</h2>
