@@ -122,10 +122,10 @@ class Archiver:
 
 
 class Archives(CommandLineTest):
-    def wait_backups(self, place: str, n: int) -> None:
+    def wait_backups(self, place: str, n: int, timeout_s: float = 60) -> None:
         """An archive gets a backup when it begins, and after a gap."""
         whole = os.path.join(place, "backups/*/*/backup.json")
-        wait_for(lambda: len(glob.glob(whole)) >= n, f"{n} backups in {place}", 60)
+        wait_for(lambda: len(glob.glob(whole)) >= n, f"{n} backups in {place}", timeout_s)
 
     def wait_archived(self, cluster: Cluster) -> None:
         """Until all that is committed by now is archived."""

@@ -196,6 +196,16 @@ def shard_of(project, n_shards):
     return slot_of(project) * n_shards // 16384
 
 
+def projects_of_shards(n_shards):
+    """project_in_shard() of each shard, in one go."""
+    found = {}
+    number = 0
+    while len(found) < n_shards:
+        found.setdefault(shard_of(f"project-{number}", n_shards), f"project-{number}")
+        number += 1
+    return [found[shard] for shard in range(n_shards)]
+
+
 def project_in_shard(shard, n_shards, prefix="project"):
     """A project name that lives in the given shard."""
     number = 0
