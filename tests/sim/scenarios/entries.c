@@ -361,6 +361,8 @@ SCENARIO_SEEDS(a_crash_while_a_snapshot_is_installed, 8) {
     part_network(bit(follower));
     write_entries(leader, 200, 1000);
     UNTIL(log_state(leader->server->log, 0).first > 100);
+    while (net_reset_some(leader->id, follower->id)) { /* with the entries that wait in them */
+    }
     part_network(0);
     UNTIL(group_is_installing(group_of(follower, 0)));
     follower->process->die_by_power = kernel_random(2) == 0;
