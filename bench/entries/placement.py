@@ -86,7 +86,7 @@ class Site:
         self.cluster = Cluster(
             n_nodes, "bench", shards=shards, replicas=self.replicas, insecure_listen="yes"
         )
-        self.projects = [resp.project_in_shard(shard, shards) for shard in range(shards)]
+        self.projects = resp.projects_of_shards(shards)
 
     def start(self, nodes: list[Any]) -> None:
         for node in nodes:
@@ -160,7 +160,7 @@ def serving(network: Loopback, n_nodes: int, shards: int) -> Iterator[Site]:
     site = Site(network, n_nodes, shards)
     try:
         site.start(site.cluster.nodes)
-        site.cluster.wait_ready(60)
+        site.cluster.wait_ready(180)
         site.cluster.wait_newest_level()
         if site.replicas:
             site.wait_settled()

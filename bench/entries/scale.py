@@ -6,6 +6,7 @@
     bench/run scale --only rates --nodes 1 --keys 100000000
     bench/run scale --only clear        FLUSHDB and PROJECT DELETE of many keys, quotas beside them
     bench/run scale --only projects     memory and latency with many projects
+    bench/run scale --only shards       an operation among 1,000 shards and among 8; idle ones
     bench/run scale --keys 1000000 --clear-keys 100000 --projects 10000      smaller
     bench/run scale --setting 'shard_cache = 16MiB'      another configuration; may be repeated
 """
@@ -34,6 +35,7 @@ from common import (
     wait_until,
 )
 from compare.many_keys import measure_rates
+from entries.scale_shards import measure_shards
 
 VALUE = b"x" * 100
 FEW_PROJECTS = 1000
@@ -55,6 +57,7 @@ def add_options(parser: argparse.ArgumentParser) -> None:
     number("--keys", 10000000, "many keys, for the rates")
     number("--clear-keys", 1000000, "keys to clear")
     number("--projects", 100000, "many projects")
+    number("--shards", 1000, "many shards")
     number("--rounds", 3, "of each rate, the median counts")
     number("--requests", 200000, "of a round; in pipelines so many pipelines")
     number("--nodes", 3, "for the rates")
@@ -246,7 +249,12 @@ def measure_projects(directory: str, options: argparse.Namespace) -> bool:
     return is_met
 
 
-MEASURES = {"rates": measure_rates, "clear": measure_clear, "projects": measure_projects}
+MEASURES = {
+    "rates": measure_rates,
+    "clear": measure_clear,
+    "projects": measure_projects,
+    "shards": measure_shards,
+}
 
 
 def measure(directory: str, options: argparse.Namespace) -> bool:

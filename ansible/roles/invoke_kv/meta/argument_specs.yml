@@ -72,7 +72,7 @@ argument_specs:
         type: bool
         default: true
       invoke_kv_shards:
-        description: Number of shards. Never changes once the cluster has started.
+        description: Number of shards, 1 to 1024. Never changes once the cluster has started.
         type: int
         default: 8
       invoke_kv_replicas:
