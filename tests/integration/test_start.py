@@ -88,7 +88,7 @@ class ConfigErrorTest(ClusterTest):
             ("node = 3 127.0.0.1:7913", "node"),
             ("node = 0 127.0.0.1:7913 127.0.0.1:7923", "node"),
             ("shards = 0", "shards"),
-            ("shards = 1000", "shards"),
+            ("shards = 1025", "shards"),
             ("shards = many", "shards"),
             ("max_value = 1TiB", "max_value"),
             ("max_value = 65MiB", "max_value"),
