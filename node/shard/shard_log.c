@@ -72,7 +72,7 @@ static uint64_t held_by_all(const struct shard *shard, uint64_t first) {
     uint64_t least = UINT64_MAX;
     for (unsigned i = 0; i < n; i++) {
         uint64_t match = group_match(shard->group, servers[i].id);
-        uint64_t held = match == 0 && first <= shard->inherited + 1 ? first - 1 : match;
+        uint64_t held = match == 0 && first <= shard->inherited + 1 ? first : match;
         if (servers[i].id != shard->options.self && held > 0 && held + 1 >= first && held < least) {
             least = held;
         }
@@ -93,7 +93,7 @@ static uint64_t missed(struct shard *shard, uint64_t durable_index) {
                  others + bytes <= options->port.room_bytes(options->port.data) / 4;
     shard->missed_bytes = keeps ? bytes : 0;
     options->replay->missed_bytes = others + shard->missed_bytes;
-    return keeps ? durable_index - held : 0;
+    return keeps ? durable_index - held + 1 : 0; /* the term of its last one is compared */
 }
 
 /* Entries to keep behind the commit: at most as many bytes as one covers, or some

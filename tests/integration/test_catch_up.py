@@ -2,6 +2,7 @@
 
 from harness.case import ClusterTest
 from harness.wait import wait_for
+from test_metrics import figures
 
 VALUE = b"x" * 2000
 
@@ -22,7 +23,7 @@ class CatchUpTest(ClusterTest):
 
     def snapshots_after_absence(self, node, keys):
         def commits():
-            return int(self.cluster.leader_of().info()["checkpoints"])
+            return figures(self.cluster.leader_of()).value("invokekv_checkpoints_total", shard="0")
 
         node.stop()
         for _ in range(2):  # the log is cut behind what the node has, unless it is kept
