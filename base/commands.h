@@ -17,7 +17,7 @@
  * READ(OPERATION, number, traits, flags, arguments, function)
  *
  *     number     stands in the log and in messages between nodes, and so belongs to it for ever;
- *                the next free ones are 30 for a write and 93 for a read
+ *                the next free ones are 33 for a write and 94 for a read
  *     traits     enum operation_trait in node/machine/command.c. SINCE_LEVEL(n): cluster members of
  *                an older release do not know it, so it is refused below that feature level
  *     flags      enum command_flags that it may have
@@ -134,6 +134,9 @@ COMMAND("cluster|history", -2, VERB_SERVICE | VERB_OWN, NO_KEYS, SERVER,
         RUNS(verb_cluster_history))
 COMMAND("cluster|info", 2, 0, NO_KEYS, SERVER, "", "Whether the project's shard has a leader",
         RUNS(verb_cluster_info))
+COMMAND("cluster|isolate", 3, VERB_ADMIN | VERB_OWN | VERB_ONE_TIME, NO_KEYS, SERVER, "project",
+        "Begins to give a project's slot a shard of its own; answers its number",
+        RUNS(verb_cluster_isolate))
 COMMAND("cluster|keyslot", 3, 0, NO_KEYS, SERVER, "key", "Slot of a key",
         RUNS(verb_cluster_keyslot))
 COMMAND("cluster|level", -2, VERB_ADMIN | VERB_OWN, NO_KEYS, SERVER,
@@ -162,6 +165,10 @@ COMMAND("cluster|slots", 2, 0, NO_KEYS, SERVER, "",
         "Who leads the project's shard, and its replicas", RUNS(verb_cluster_slots))
 COMMAND("cluster|slowlog", -2, VERB_SERVICE | VERB_OWN, NO_KEYS, SERVER, "[count]",
         "The newest slow commands of all projects", RUNS(verb_cluster_slowlog))
+COMMAND("cluster|split", 3, VERB_ADMIN | VERB_OWN | VERB_ONE_TIME, NO_KEYS, SERVER, "shard",
+        "Begins to give half of a shard to a new one; answers its number", RUNS(verb_cluster_split))
+COMMAND("cluster|splits", 2, VERB_SERVICE | VERB_OWN, NO_KEYS, SERVER, "",
+        "The shards that came from splits, with their slots", RUNS(verb_cluster_splits))
 COMMAND("cluster|topology", 2, VERB_OWN, NO_KEYS, SERVER, "",
         "Nodes, shards and leaders of the whole cluster", RUNS(verb_cluster_topology))
 COMMAND("cluster|transfer", -3, VERB_ADMIN | VERB_OWN, NO_KEYS, SERVER, "shard [node-id]",
@@ -520,6 +527,17 @@ COMMAND("watchver", -3, VERB_READONLY | VERB_FAST | VERB_CONTROL | VERB_OWN | VE
 WRITE(FENCE, 4, PROJECTLESS | ALONE, 0, "", apply_fence)
 /* feature level, see node/machine/machine.h : OK */
 WRITE(RAISE_LEVEL, 26, PROJECTLESS | ALONE, 0, "n", apply_raise_level)
+/* shards of the founding, number of the child, then the parent and the first and last slot of a
+ * struct split, for shard 0 : the number of the child */
+WRITE(PLAN_SPLIT, 30, GROWS | PROJECTLESS | ADMINISTERS | ALONE | SINCE_LEVEL(3), 0, "nnnnn",
+      apply_plan_split)
+/* child, index, whether it is settled, for shard 0 : OK */
+WRITE(NOTE_SPLIT, 31, PROJECTLESS | ALONE | SINCE_LEVEL(3), 0, "nnn", apply_note_split)
+/* a struct slot_map whose last split is planned, for its parent and alone in its entry : OK */
+WRITE(SPLIT, 32, PROJECTLESS | ALONE | SINCE_LEVEL(3), 0, "v", apply_split)
+/* enum split_weight : integers: the slot at which the shard's halves are most alike, the
+ * weight of the lighter one (0: one slot has it all), that of both */
+READ(SPLIT_POINT, 93, PROJECTLESS | ADMINISTERS | ALONE | SINCE_LEVEL(3), 0, "n", read_split_point)
 /* what a script did, see node/machine/command.h : its reply, or RESULT_LOST */
 WRITE(SCRIPT, 28, NESTS | ALONE, 0, "", apply_script)
 /* array of integers: keys, used bytes, quota */

@@ -31,7 +31,8 @@
     X(ERROR_FORGOTTEN, 20, "FORGOTTEN", "the result of that write is no longer kept")              \
     X(ERROR_WRONGPASS, 24, "WRONGPASS", "invalid project-token pair or credential")                \
     X(ERROR_NOPROJECT, 25, "NOPROJECT", "there is no such project")                                \
-    X(ERROR_MISSING, 26, "ERR", "there is no such file")
+    X(ERROR_MISSING, 26, "ERR", "there is no such file")                                           \
+    X(ERROR_ELSEWHERE, 27, "ERR", "the project is in another shard")
 
 enum error_code {
 #define ERROR_ENUM(symbol, number, prefix, description) symbol = number,

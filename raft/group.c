@@ -496,6 +496,27 @@ static void note_lost_election(struct group *group) {
     }
 }
 
+void group_stand_first(struct group *group, uint64_t now_ms) {
+    group_set_now(group, now_ms);
+    group->first_until_ms = now_ms + 2 * (uint64_t)group->options.election_ms;
+}
+
+/* Pre-votes cost no term. Returns when to ask again. */
+static uint64_t ask_first(struct group *group) {
+    enum { AGAIN_MS = 10 };
+    if (group->now_ms >= group->first_until_ms || group_leader(group) != 0) {
+        group->first_until_ms = 0;
+        return UINT64_MAX;
+    }
+    if (group->now_ms >= group->first_again_ms) {
+        group->first_again_ms = group->now_ms + AGAIN_MS;
+        if (libraft_end_wait(&group->raft, group->now_ms)) {
+            group_step(group, &(struct raft_event){.type = RAFT_TIMEOUT});
+        }
+    }
+    return group->first_again_ms;
+}
+
 uint64_t group_tick(struct group *group, uint64_t now_ms) {
     if (!group->started) {
         return now_ms + 1000;
@@ -514,7 +535,8 @@ uint64_t group_tick(struct group *group, uint64_t now_ms) {
             note_lost_election(group);
         }
     }
-    uint64_t next = next_timeout(group);
+    uint64_t again_ms = ask_first(group);
+    uint64_t next = next_timeout(group) < again_ms ? next_timeout(group) : again_ms;
     if (libraft_state(&group->raft) == RAFT_LEADER) {
         group_pump(group);
         if (read_index_is_waiting(&group->reads)) {

@@ -102,6 +102,9 @@ struct payload *group_encode_config(const struct group_server *servers, unsigned
 /* False when the bytes are not a configuration. */
 bool group_config_is_valid(struct slice config);
 
+/* What it says behind a server's id, for mem_free(); NULL: that is none of it. */
+char *group_config_address(struct slice config, uint64_t id);
+
 /* True when the log holds nothing for this group: it was never part of a cluster. */
 bool group_is_blank(const struct group *group);
 /* Writes the first entry, the cluster's initial configuration, which must be the same on every
@@ -172,6 +175,10 @@ void group_link_up(struct group *group, uint64_t now_ms, uint64_t node);
 /* `node` is known to be gone (its process ended): when it led, an election starts at once rather
  * than after the election timeout. Safe in any case: pre-vote asks the others first. */
 void group_peer_gone(struct group *group, uint64_t now_ms, uint64_t node);
+
+/* The group is new, and so are the other replicas in a moment: this one asks them at once, and
+ * again and again for a while, until somebody leads. */
+void group_stand_first(struct group *group, uint64_t now_ms);
 
 /* Proposes command entries; takes own references. False when this node does not lead or is handing
  * leadership over: nothing was proposed. Otherwise *first is the index of the first one. */

@@ -2,6 +2,7 @@
 #include <string.h>
 
 #include "base/assert.h"
+#include "base/mem.h"
 #include "raft/group_internal.h"
 
 struct payload *group_encode_config(const struct group_server *servers, unsigned n) {
@@ -102,4 +103,17 @@ bool group_self_votes(const struct group *group, struct slice config, bool alone
     }
     raft_configuration_close(&decoded);
     return found && (!alone || n == 1);
+}
+
+char *group_config_address(struct slice config, uint64_t id) {
+    struct raft_configuration decoded;
+    char *address = NULL;
+    if (!group_config_decode(config, &decoded)) {
+        return NULL;
+    }
+    for (unsigned i = 0; i < decoded.n && address == NULL; i++) {
+        address = decoded.servers[i].id == id ? mem_strdup(decoded.servers[i].address) : NULL;
+    }
+    raft_configuration_close(&decoded);
+    return address;
 }

@@ -124,6 +124,8 @@ struct group {
     bool reads_asked_all;   /* ... to all voters, or to a majority */
 
     uint64_t commit_seen;    /* configurations up to here were fed back */
+    uint64_t first_until_ms; /* see group_stand_first() */
+    uint64_t first_again_ms;
     bool fast_election;      /* the election timeout is lowered */
     unsigned lost_elections; /* with short timeouts */
     uint64_t elections;

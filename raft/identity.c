@@ -144,7 +144,7 @@ static enum error_code identity_write(const char *dir, const struct identity *id
     for (unsigned i = 0; i < words_of_arrived(identity); i++) {
         buffer_put_u64(&bytes, identity->arrived.words[i]);
     }
-    for (unsigned i = 0; i < identity->n_shards; i++) {
+    for (unsigned i = 0; i < LIMIT_SHARDS; i++) {
         if (identity->floors[i].index > 0) {
             buffer_put_u32(&bytes, i);
             buffer_put_u64(&bytes, identity->floors[i].index);
@@ -182,7 +182,7 @@ static enum error_code identity_create(const char *dir, const char *cluster, uin
 static bool read_floors(struct reader *body, struct identity *identity) {
     while (!body->failed && body->rest.size > 0) {
         uint32_t shard = reader_u32(body);
-        if (shard >= identity->n_shards) {
+        if (shard >= LIMIT_SHARDS) {
             return false;
         }
         identity->floors[shard].index = reader_u64(body);
@@ -343,7 +343,7 @@ enum error_code identity_arrive(const char *dir, struct identity *identity,
 enum error_code identity_set_floor(const char *dir, struct identity *identity, unsigned shard,
                                    struct log_position floor, struct error *error) {
     struct identity changed = *identity;
-    ASSERT(shard < identity->n_shards && !log_position_is_before(floor, identity->floors[shard]));
+    ASSERT(shard < LIMIT_SHARDS && !log_position_is_before(floor, identity->floors[shard]));
     changed.floors[shard] = floor;
     return identity_change(dir, identity, &changed, error);
 }

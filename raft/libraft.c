@@ -86,3 +86,11 @@ struct raft_configuration libraft_swap_configuration(struct raft *raft,
     raft->configuration = config;
     return own;
 }
+
+bool libraft_end_wait(struct raft *raft, uint64_t now_ms) {
+    if (raft->state == RAFT_CANDIDATE && !raft->candidate_state.in_pre_vote) {
+        return false;
+    }
+    raft->election_timer_start = now_ms - (raft_timeout(raft) - raft->election_timer_start);
+    return true;
+}

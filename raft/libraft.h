@@ -58,3 +58,5 @@ void libraft_wait_for_answers(struct raft *raft, uint64_t now_ms, uint64_t heard
 /* Puts another configuration in the place of the newest one, and returns that. */
 struct raft_configuration libraft_swap_configuration(struct raft *raft,
                                                      struct raft_configuration config);
+/* Of one that does not lead: its election timeout is over now. False: it waits for real votes. */
+bool libraft_end_wait(struct raft *raft, uint64_t now_ms);

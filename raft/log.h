@@ -23,7 +23,7 @@ struct log;
 
 struct log_options {
     const char *dir;       /* directory of the segments; created when missing */
-    unsigned n_groups;     /* groups are numbered 0 .. n_groups - 1 */
+    unsigned n_groups;     /* of the founding, numbered from 0; see log_add_groups() */
     uint64_t segment_size; /* bytes, at least LIMIT_SEGMENT_SIZE_MIN, rounded up to 4 KiB */
     uint64_t cache_size;   /* bytes of recent entries kept in memory, all groups together */
     uint64_t identity;     /* random incarnation of the data directory, stamped into segments */
@@ -82,6 +82,12 @@ enum error_code log_open(struct log **log, struct uv_loop_s *loop,
 /* Starts closing: writes what is pending, seals the tail, stops the thread; `closed` runs on the
  * loop after the last completion, and the log is freed after it returns. */
 void log_close(struct log *log, void (*closed)(void *data), void *data);
+
+/* There are so many groups from now on, at least. A new one is empty, and nothing is written for
+ * it. */
+void log_add_groups(struct log *log, unsigned n_groups);
+/* With those that were added and have anything on the disk. */
+unsigned log_groups(const struct log *log);
 
 struct log_group_state log_state(const struct log *log, unsigned group);
 

@@ -52,16 +52,32 @@ struct log_index {
 };
 
 struct log_index *log_index_new(unsigned n_groups, uint64_t cache_size) {
-    ASSERT(n_groups > 0 && n_groups <= LIMIT_SHARDS);
     struct log_index *index = mem_zalloc(1, sizeof *index);
-    index->n_groups = n_groups;
-    index->groups = mem_zalloc(n_groups, sizeof *index->groups);
-    for (unsigned g = 0; g < n_groups; g++) {
-        index->groups[g].state.first = 1;
-        index->groups[g].expected = UINT64_MAX;
-    }
     index->cache_size = cache_size;
+    log_index_add_groups(index, n_groups);
     return index;
+}
+
+void log_index_add_groups(struct log_index *index, unsigned n_groups) {
+    ASSERT(n_groups > 0 && n_groups <= LIMIT_SHARDS);
+    unsigned before = index->n_groups;
+    if (n_groups <= before) {
+        return;
+    }
+    index->n_groups = n_groups;
+    index->groups = mem_realloc(index->groups, n_groups * sizeof *index->groups);
+    for (unsigned g = before; g < n_groups; g++) {
+        index->groups[g] = (struct group){.state.first = 1, .expected = UINT64_MAX};
+    }
+    for (uint32_t s = 0; s < index->n_segments; s++) {
+        uint32_t **by_group = &index->segments[s].by_group;
+        *by_group = mem_realloc(*by_group, n_groups * sizeof **by_group);
+        memset(*by_group + before, 0, (n_groups - before) * sizeof **by_group);
+    }
+}
+
+unsigned log_index_groups(const struct log_index *index) {
+    return index->n_groups;
 }
 
 static struct group *group_of(const struct log_index *index, unsigned group) {

@@ -33,6 +33,9 @@ struct log_index_entry {
 };
 
 struct log_index *log_index_new(unsigned n_groups, uint64_t cache_size);
+/* There are so many from now on, at least. */
+void log_index_add_groups(struct log_index *index, unsigned n_groups);
+unsigned log_index_groups(const struct log_index *index);
 void log_index_free(struct log_index *index);
 
 struct log_group_state log_index_state(const struct log_index *index, unsigned group);

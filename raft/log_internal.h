@@ -58,7 +58,6 @@ struct log {
     const struct storage *storage;
     char *dir;
     struct log_files files;
-    unsigned n_groups;
     struct log_index *index;
     struct segment_list segments; /* in use, oldest first */
     uint64_t segment_bytes;

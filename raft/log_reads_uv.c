@@ -377,7 +377,7 @@ static void relocate_collect(struct log *log, struct read *read, unsigned group,
 void log_relocate(struct log *log) {
     struct read *read = read_new(log, 0, RELOCATE_ENTRIES);
     uint64_t bytes = 0;
-    for (unsigned g = 0; g < log->n_groups; g++) {
+    for (unsigned g = 0; g < log_groups(log); g++) {
         if (log_index_oldest_live(log->index, g) > 0) {
             relocate_collect(log, read, g, &bytes);
         }

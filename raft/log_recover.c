@@ -14,7 +14,6 @@
 
 struct replay {
     struct log_index *index;
-    unsigned n_groups;
     const struct log_segment_header *header;
     struct slice segment;
     uint32_t seed;
@@ -36,10 +35,14 @@ static bool states_equal(const struct log_group_state *a, const struct log_group
 static enum error_code replay_state(const struct replay *replay, uint64_t offset,
                                     struct slice payload) {
     struct log_group_state states[LIMIT_SHARDS];
-    if (offset != LOG_BLOCK || !log_state_decode(payload, states, replay->n_groups)) {
+    size_t n_groups = payload.size / LOG_STATE_SIZE;
+    if (offset != LOG_BLOCK || n_groups > LIMIT_SHARDS ||
+        n_groups < log_index_groups(replay->index) ||
+        !log_state_decode(payload, states, (unsigned)n_groups)) {
         return replay_contradiction(replay, offset, "unexpected record of the groups' states");
     }
-    for (unsigned g = 0; g < replay->n_groups; g++) {
+    log_index_add_groups(replay->index, (unsigned)n_groups);
+    for (unsigned g = 0; g < n_groups; g++) {
         if (replay->oldest) {
             if (!log_index_restore(replay->index, g, &states[g])) {
                 return replay_contradiction(replay, offset, "a group has impossible bounds");
@@ -109,9 +112,10 @@ static enum error_code replay_record(const struct replay *replay, uint64_t offse
     if (record->type == LOG_RECORD_PAD || record->type == LOG_RECORD_SEAL) {
         return ERROR_NONE;
     }
-    if (record->group >= replay->n_groups) {
+    if (record->group >= LIMIT_SHARDS) {
         return replay_contradiction(replay, offset, "a record belongs to an unknown group");
     }
+    log_index_add_groups(replay->index, record->group + 1U);
     return replay_group_record(replay, offset, record);
 }
 
@@ -131,12 +135,11 @@ static enum error_code replay_batch(const struct replay *replay, uint64_t from, 
     return ERROR_NONE;
 }
 
-enum error_code log_replay_segment(struct log_index *index, unsigned n_groups,
-                                   const struct log_segment_header *header, struct slice segment,
-                                   bool oldest, struct log_replay_end *end, struct error *error) {
+enum error_code log_replay_segment(struct log_index *index, const struct log_segment_header *header,
+                                   struct slice segment, bool oldest, struct log_replay_end *end,
+                                   struct error *error) {
     const struct replay replay = {
         .index = index,
-        .n_groups = n_groups,
         .header = header,
         .segment = segment,
         .seed = log_record_seed(header->identity, header->number),
@@ -350,9 +353,8 @@ static enum error_code recover_segment(struct recover *recover, uint64_t number,
     }
     if (code == ERROR_NONE) {
         log_index_segment_add(recover->index, (uint32_t)number);
-        code = log_replay_segment(recover->index, recover->files->n_groups, &header,
-                                  buffer_slice(&recover->bytes), oldest, &recover->end,
-                                  recover->error);
+        code = log_replay_segment(recover->index, &header, buffer_slice(&recover->bytes), oldest,
+                                  &recover->end, recover->error);
     }
     if (code != ERROR_NONE) {
         return error_wrap(recover->error, "log segment %s", path);
@@ -370,12 +372,13 @@ static void replace_torn_batch(struct recover *recover, uint64_t segment) {
     struct log_record record = {.type = LOG_RECORD_PAD, .last = true, .sequence = end->sequence};
     if (end->offset == LOG_BLOCK) {
         struct log_group_state states[LIMIT_SHARDS];
-        for (unsigned g = 0; g < files->n_groups; g++) {
+        unsigned n_groups = log_index_groups(recover->index);
+        for (unsigned g = 0; g < n_groups; g++) {
             states[g] = log_index_state(recover->index, g);
         }
-        log_state_encode(states, files->n_groups, payload);
+        log_state_encode(states, n_groups, payload);
         record.type = LOG_RECORD_STATE;
-        record.size = files->n_groups * LOG_STATE_SIZE;
+        record.size = n_groups * LOG_STATE_SIZE;
     }
     record.payload_crc = crc32c(0, payload, record.size);
     ASSERT(end->offset + log_record_size(record.size) <= recover->bytes.size);
@@ -455,7 +458,7 @@ static enum error_code recover_tail(struct recover *recover) {
 }
 
 static enum error_code check_complete(const struct recover *recover) {
-    for (unsigned g = 0; g < recover->files->n_groups; g++) {
+    for (unsigned g = 0; g < log_index_groups(recover->index); g++) {
         uint64_t missing = log_index_unplaced(recover->index, g);
         if (missing != 0) {
             return error_set(recover->error, ERROR_CORRUPT,

@@ -48,6 +48,6 @@ struct log_replay_end {
 /* Pure: replays all whole batches of one segment, whose number the index knows already. `oldest`:
  * the state at its start is taken over rather than compared. ERROR_CORRUPT when intact records
  * contradict each other. */
-enum error_code log_replay_segment(struct log_index *index, unsigned n_groups,
-                                   const struct log_segment_header *header, struct slice segment,
-                                   bool oldest, struct log_replay_end *end, struct error *error);
+enum error_code log_replay_segment(struct log_index *index, const struct log_segment_header *header,
+                                   struct slice segment, bool oldest, struct log_replay_end *end,
+                                   struct error *error);

@@ -268,13 +268,21 @@ void log_set_short_of_room(struct log *log, bool is_short) {
     }
 }
 
+void log_add_groups(struct log *log, unsigned n_groups) {
+    log_index_add_groups(log->index, n_groups);
+}
+
+unsigned log_groups(const struct log *log) {
+    return log_index_groups(log->index);
+}
+
 bool log_pinned_by(const struct log *log, unsigned max_segments, unsigned *group) {
     if (log->segments.n <= max_segments ||
         log_index_segment_oldest(log->index) == log_index_segment_newest(log->index)) {
         return false;
     }
     uint64_t most = 0;
-    for (unsigned g = 0; g < log->n_groups; g++) {
+    for (unsigned g = 0; g < log_groups(log); g++) {
         uint64_t live = log_index_oldest_live(log->index, g);
         if (live > most) {
             most = live;
@@ -376,7 +384,7 @@ static void log_completions(void *data) {
 
 static void log_start_writer(struct log *log, const struct log_recovery *recovery) {
     struct log_group_state states[LIMIT_SHARDS];
-    for (unsigned g = 0; g < log->n_groups; g++) {
+    for (unsigned g = 0; g < log_groups(log); g++) {
         states[g] = log_index_state(log->index, g);
     }
     const struct log_writer_host host = {
@@ -386,7 +394,7 @@ static void log_start_writer(struct log *log, const struct log_recovery *recover
         .segment_started = thread_segment_started,
         .completed = thread_completed,
     };
-    log->writer = log_writer_new(&log->files, &host, &recovery->tail, states);
+    log->writer = log_writer_new(&log->files, &host, &recovery->tail, states, log_groups(log));
     log->room = log_writer_room(log->writer);
 }
 
@@ -416,7 +424,6 @@ static struct log *log_new(struct uv_loop_s *loop, const struct log_options *opt
         .segment_size = log_round_up(options->segment_size),
         .n_groups = options->n_groups,
     };
-    log->n_groups = options->n_groups;
     log->index = log_index_new(options->n_groups, options->cache_size);
     log->next_ticket = 1;
     log_op_list_init(&log->pending);

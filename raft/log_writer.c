@@ -32,6 +32,7 @@ struct log_writer {
     struct log_tail tail;
     uint32_t seed;
     struct log_group_state *states; /* as of the last record in the batch */
+    unsigned n_groups;
     struct log_writer_stats stats;
 
     /* The batch being built. */
@@ -103,9 +104,9 @@ void log_op_list_move(struct log_op_list *to, struct log_op_list *from) {
 }
 
 struct log_writer *log_writer_new(const struct log_files *files, const struct log_writer_host *host,
-                                  const struct log_tail *tail,
-                                  const struct log_group_state *states) {
-    ASSERT(files->n_groups > 0 && files->n_groups <= LIMIT_SHARDS);
+                                  const struct log_tail *tail, const struct log_group_state *states,
+                                  unsigned n_groups) {
+    ASSERT(n_groups >= files->n_groups && n_groups <= LIMIT_SHARDS);
     ASSERT(tail->offset >= LOG_BLOCK && tail->offset <= tail->size);
     struct log_writer *writer = mem_zalloc(1, sizeof *writer);
     writer->files = *files;
@@ -113,7 +114,8 @@ struct log_writer *log_writer_new(const struct log_files *files, const struct lo
     writer->host = *host;
     writer->tail = *tail;
     writer->seed = log_record_seed(files->identity, tail->number);
-    writer->states = mem_dup(states, files->n_groups * sizeof *states);
+    writer->states = mem_dup(states, n_groups * sizeof *states);
+    writer->n_groups = n_groups;
     return writer;
 }
 
@@ -202,9 +204,9 @@ static void batch_add(struct log_writer *writer, struct log_record record, struc
 
 static void batch_add_state(struct log_writer *writer) {
     uint8_t payload[LIMIT_SHARDS * LOG_STATE_SIZE];
-    log_state_encode(writer->states, writer->files.n_groups, payload);
+    log_state_encode(writer->states, writer->n_groups, payload);
     batch_add(writer, (struct log_record){.type = LOG_RECORD_STATE},
-              slice_make(payload, (size_t)writer->files.n_groups * LOG_STATE_SIZE));
+              slice_make(payload, (size_t)writer->n_groups * LOG_STATE_SIZE));
 }
 
 static uint64_t now_ns(void) {
@@ -293,8 +295,7 @@ static bool worth_waiting(const struct log_writer *writer, int result) {
 
 /* Goes on in a new segment that has room for a record with this payload. */
 static void segment_switch(struct log_writer *writer, uint64_t payload_size) {
-    uint64_t needed = LOG_BLOCK +
-                      log_record_size((uint64_t)writer->files.n_groups * LOG_STATE_SIZE) +
+    uint64_t needed = LOG_BLOCK + log_record_size((uint64_t)writer->n_groups * LOG_STATE_SIZE) +
                       log_record_size(payload_size);
     uint64_t size = writer->files.segment_size;
     if (needed > size) {
@@ -321,6 +322,15 @@ static void segment_switch(struct log_writer *writer, uint64_t payload_size) {
     writer->tail.offset = LOG_BLOCK;
     writer->seed = log_record_seed(writer->files.identity, number);
     writer->host.segment_started(writer->host.context, number, spare.file, size);
+}
+
+/* A group that was added begins with its first record. */
+static struct log_group_state *state_of(struct log_writer *writer, unsigned group) {
+    while (group >= writer->n_groups) {
+        writer->states = mem_realloc(writer->states, (group + 1) * sizeof *writer->states);
+        writer->states[writer->n_groups++] = (struct log_group_state){.first = 1};
+    }
+    return &writer->states[group];
 }
 
 static void state_apply_entry(struct log_group_state *state, uint64_t index) {
@@ -350,7 +360,7 @@ static bool batch_add_entries(struct log_writer *writer, struct log_op *op) {
         };
         batch_add(writer, record, payload_slice(entry->payload));
         if (append) {
-            state_apply_entry(&writer->states[op->group], index);
+            state_apply_entry(state_of(writer, op->group), index);
         }
         op->n_written++;
     }
@@ -362,7 +372,7 @@ static bool batch_add_small(struct log_writer *writer, const struct log_op *op) 
         return false;
     }
     struct log_record record = {.group = op->group, .term = op->term, .index = op->index};
-    struct log_group_state *state = &writer->states[op->group];
+    struct log_group_state *state = state_of(writer, op->group);
     switch (op->type) {
     case LOG_OP_VOTE:
         record.type = LOG_RECORD_VOTE;

@@ -96,10 +96,10 @@ struct log_tail {
 
 struct log_writer;
 
-/* Copies `dir` and the states of the groups (n_groups of them). */
+/* Copies `dir` and the states of the groups (n_groups of them, no fewer than those of `files`). */
 struct log_writer *log_writer_new(const struct log_files *files, const struct log_writer_host *host,
-                                  const struct log_tail *tail,
-                                  const struct log_group_state *states);
+                                  const struct log_tail *tail, const struct log_group_state *states,
+                                  unsigned n_groups);
 void log_writer_free(struct log_writer *writer);
 
 /* Makes all of `ops` durable, in one batch or several, and completes them batch by batch. */

@@ -37,7 +37,8 @@ void verb_cluster_info(struct call *call) {
 }
 
 void verb_cluster_topology(struct call *call) {
-    topology_write_map(call_reply(call), session_status(call->session), call_version(call));
+    topology_write_map(call_reply(call), session_status(call->session),
+                       session_slots(call->session), call_version(call));
 }
 
 void verb_cluster_myid(struct call *call) {

@@ -14,6 +14,13 @@ static void set_level(struct call *call, enum read_level level, uint64_t max_sta
     call_ok(call);
 }
 
+/* One may have come from the other, perhaps by a split that this node has yet to hear of. */
+static bool may_be_related(const struct slot_map *slots, unsigned shard, unsigned own) {
+    return shard >= slot_map_shards(slots)
+               ? shard < LIMIT_SHARDS
+               : slot_map_founder(slots, shard) == slot_map_founder(slots, own);
+}
+
 /* A position only ever raises what the session has to see. */
 static bool take_position(struct call *call, struct slice text) {
     struct session *session = call->session;
@@ -26,15 +33,14 @@ static bool take_position(struct call *call, struct slice text) {
         call_error(call, "BADTOKEN", "%s", error.message);
         return false;
     }
-    if (shard != session_shard(session)) {
+    unsigned own = session_shard(session);
+    if (!may_be_related(session_slots(session), shard, own)) {
         call_error(call, "BADTOKEN",
                    "this session token is of shard %u; project '%s' lives in shard %u", shard,
-                   project_label(session_project(session)).text, session_shard(session));
+                   project_label(session_project(session)).text, own);
         return false;
     }
-    if (index > session->seen[shard]) {
-        session->seen[shard] = index;
-    }
+    session_note_seen(session, own, shard == own ? index : SESSION_SEEN_UNKNOWN, false);
     return true;
 }
 
@@ -114,6 +120,6 @@ void verb_token(struct call *call) {
     const struct session *session = call->session;
     char text[POSITION_SIZE + 1];
     unsigned shard = session_shard(session);
-    position_write(text, session->host->limits.cluster, shard, session->seen[shard]);
+    position_write(text, session->host->limits.cluster, shard, session_seen(session, shard));
     resp_write_bulk(call_reply(call), slice_of(text));
 }

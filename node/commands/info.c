@@ -146,8 +146,8 @@ static bool is_allowed(const struct call *call, const char *section) {
 
 /* Clients give INFO for each new connection, and do not want a line for each of many shards. */
 static bool is_wanted(const struct call *call, const char *section) {
-    bool is_usual =
-        strcmp(section, "Shards") != 0 || call->session->host->limits.n_shards <= LIMIT_FEW_SHARDS;
+    bool is_usual = strcmp(section, "Shards") != 0 ||
+                    slot_map_shards(session_slots(call->session)) <= LIMIT_FEW_SHARDS;
     bool wanted = call->argc == 1 && is_usual;
     for (unsigned i = 1; i < call->argc; i++) {
         struct slice word = call->argv[i];

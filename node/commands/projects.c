@@ -277,7 +277,7 @@ static bool write_info(struct call_step *base, struct session *session, const st
     uint64_t rate = reader_u64(&numbers);
     bool with_rate = ((struct info_step *)base)->with_rate && !numbers.failed;
     const struct status *status = session_status(session);
-    unsigned shard = slot_shard(slot_of(project), session->host->limits.n_shards);
+    unsigned shard = slot_map_owner(session_slots(session), slot_of(project));
     char percent[32];
     format_percent(percent, sizeof percent, used, quota);
     resp_write_map(out, 7 + with_rate, session->version);
@@ -388,7 +388,7 @@ static bool gather_list(struct call_step *base, struct session *session,
         return true;
     }
     step->shard++;
-    if (step->shard == session->host->limits.n_shards) {
+    if (step->shard >= slot_map_shards(session_slots(session))) {
         write_list(step, 0, out);
     } else if (step->wanted == 0) {
         write_list(step, (uint64_t)step->shard << CURSOR_PROJECT_BITS, out);
@@ -417,7 +417,7 @@ static bool parse_list(struct call *call, struct list_options *options) {
             return false;
         }
     }
-    if (options->cursor >> CURSOR_PROJECT_BITS >= call->session->host->limits.n_shards) {
+    if (options->cursor >> CURSOR_PROJECT_BITS >= slot_map_shards(session_slots(call->session))) {
         call_error(call, "ERR", "invalid cursor");
         return false;
     }

@@ -160,7 +160,6 @@ void verb_script_exists(struct call *call) {
     struct command command = {.kind = COMMAND_VERSIONS, .project = buffer_slice(&name)};
     step->done = tell_existing;
     call_step_prepare(step, call->session, &command, keys, n);
-    step->shard = session_shard(call->session);
     call_submit_step(call, step);
     buffer_free(&name);
     mem_free(shas);

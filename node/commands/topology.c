@@ -210,25 +210,46 @@ static void write_map_nodes(struct buffer *out, const char *name,
     }
 }
 
-void topology_write_map(struct buffer *out, const struct status *status, int version) {
+/* Of each shard behind those of the founding: parent, first and last slot, leader. */
+static void write_map_splits(struct buffer *out, const struct status *status,
+                             const struct slot_map *slots) {
+    write_text(out, "splits");
+    resp_write_array(out, slot_map_shards(slots) - slots->n_founded);
+    for (unsigned shard = slots->n_founded; shard < slot_map_shards(slots); shard++) {
+        const struct split *split = slot_map_split(slots, shard);
+        resp_write_array(out, 4);
+        resp_write_integer(out, split->parent);
+        resp_write_integer(out, split->first);
+        resp_write_integer(out, split->last);
+        resp_write_integer(out, topology_leader(status, shard));
+    }
+}
+
+/* Clients that know no splits see the shards of the founding, whose leaders send operations on. */
+void topology_write_map(struct buffer *out, const struct status *status,
+                        const struct slot_map *slots, int version) {
     const struct status_node *nodes[LIMIT_NODES];
     unsigned n_more = status->n_nodes > TOPOLOGY_NODES ? status->n_nodes - TOPOLOGY_NODES : 0;
     order_nodes(status, nodes);
-    resp_write_map(out, n_more > 0 ? 6 : 5, version);
+    bool has_split = slot_map_shards(slots) > slots->n_founded;
+    resp_write_map(out, 5U + (n_more > 0) + has_split, version);
     write_text(out, "cluster");
     write_text(out, status->cluster);
     write_text(out, "self");
     resp_write_integer(out, status->node_id);
     write_text(out, "shards");
-    resp_write_integer(out, status->n_shards);
+    resp_write_integer(out, slots->n_founded);
     write_map_nodes(out, "nodes", nodes, status->n_nodes - n_more);
     write_text(out, "leaders");
-    resp_write_array(out, status->n_shards);
-    for (unsigned shard = 0; shard < status->n_shards; shard++) {
+    resp_write_array(out, slots->n_founded);
+    for (unsigned shard = 0; shard < slots->n_founded; shard++) {
         resp_write_integer(out, topology_leader(status, shard));
     }
     if (n_more > 0) {
         write_map_nodes(out, "more_nodes", nodes + TOPOLOGY_NODES, n_more);
+    }
+    if (has_split) {
+        write_map_splits(out, status, slots);
     }
 }
 

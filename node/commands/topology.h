@@ -9,6 +9,7 @@
 #pragma once
 
 #include "base/bytes.h"
+#include "base/slot_map.h"
 #include "node/sessions/status.h"
 
 enum { TOPOLOGY_NODE_ID_SIZE = 40 }; /* hexadecimal digits */
@@ -33,7 +34,8 @@ void topology_write_slots(struct buffer *out, const struct status *status, unsig
 void topology_write_shards(struct buffer *out, const struct status *status, unsigned shard,
                            int version);
 /* CLUSTER TOPOLOGY: a map with the whole cluster, for clients that know what a shard is. */
-void topology_write_map(struct buffer *out, const struct status *status, int version);
+void topology_write_map(struct buffer *out, const struct status *status,
+                        const struct slot_map *slots, int version);
 /* Text, not a RESP value. */
 void topology_write_nodes(struct buffer *out, const struct status *status, unsigned shard);
 void topology_write_info(struct buffer *out, const struct status *status, unsigned shard);

@@ -213,7 +213,8 @@ enum error_code apply_command(const struct batch_context *batch, const struct co
     if (kind >= sizeof(handlers) / sizeof(handlers[0]) || handlers[kind] == NULL) {
         return read_command(batch->machine, command, result, error);
     }
-    if (!access_is_allowed(&batch->machine->projects, command, result)) {
+    if (splits_refuse(batch->machine, command, result) ||
+        !access_is_allowed(&batch->machine->projects, command, result)) {
         return ERROR_NONE;
     }
     struct project *project = apply_existing_project(batch, command);

@@ -57,6 +57,9 @@ bool apply_fits_limit(uint64_t size, uint64_t limit, struct result *result);
 struct project *apply_project(const struct batch_context *batch, const struct command *command,
                               struct result *result);
 
+/* All of removing a project, but for projects_remove(). */
+void apply_empty_project(const struct batch_context *batch, struct project *project);
+
 /* Writes the key when the quota allows it and the project can be created; otherwise fills the
  * result. */
 enum error_code apply_store(const struct batch_context *batch, const struct command *command,

@@ -65,14 +65,18 @@ enum error_code apply_project_create(const struct batch_context *batch,
 }
 
 /* The rows stay for a while under the project's number, which no other project will ever have. */
-static void remove_project(const struct batch_context *batch, struct project *project) {
+void apply_empty_project(const struct batch_context *batch, struct project *project) {
     struct machine *machine = batch->machine;
     apply_drop_rows(batch, project);
     token_remove_all(machine, project);
     tables_u64_is(&machine->tables, project->id);
     tables_note(&machine->tables, STATEMENT_PROJECT_REMOVE);
     machine->state.digest -= digest_project(project->seed, project->quota);
-    projects_remove(&machine->projects, project);
+}
+
+static void remove_project(const struct batch_context *batch, struct project *project) {
+    apply_empty_project(batch, project);
+    projects_remove(&batch->machine->projects, project);
 }
 
 /* The one with the texts of its scripts, NULL: there is none. */

@@ -152,6 +152,10 @@ bool command_is_administrative(enum command_kind kind) {
     return rule != NULL && (rule->traits & ADMINISTERS) != 0;
 }
 
+bool command_has_project(enum command_kind kind) {
+    return (command_rules[(uint8_t)kind].traits & PROJECTLESS) == 0;
+}
+
 bool command_may_grow(struct slice bytes) {
     const struct command_rule *rule = bytes.size > 0 ? command_rule_of(bytes.data[0]) : NULL;
     if (rule == NULL) {
@@ -505,6 +509,18 @@ struct command command_view(struct slice bytes) {
     command.kind = (enum command_kind)kind;
     command.expiry_mode = (enum command_expiry)mode;
     return command;
+}
+
+void command_encode_numbers(struct buffer *out, const struct command *command,
+                            const uint64_t *numbers, uint32_t n) {
+    uint8_t bytes[COMMAND_NUMBERS_MAX][sizeof(uint64_t)];
+    struct slice args[COMMAND_NUMBERS_MAX] = {{0}};
+    ASSERT(n <= COMMAND_NUMBERS_MAX);
+    for (uint32_t i = 0; i < n; i++) {
+        bytes_put_u64(bytes[i], numbers[i]);
+        args[i] = slice_make(bytes[i], sizeof bytes[i]);
+    }
+    command_encode(out, command, args, n);
 }
 
 enum error_code command_decode(struct slice bytes, struct command *command, struct error *error) {

@@ -112,6 +112,9 @@ enum command_aspect {
 };
 
 /* What a token allows. */
+/* What the halves of a shard are to be alike in. */
+enum split_weight { SPLIT_BY_BYTES, SPLIT_BY_LOAD, SPLIT_BY_PROJECTS };
+
 enum command_access { COMMAND_ACCESS_READONLY = 1, COMMAND_ACCESS_READWRITE = 2 };
 enum { COMMAND_SALT_SIZE = 16, COMMAND_HASH_SIZE = 32 };
 /* PROJECT_CREATE: the default quota of its batch. */
@@ -162,6 +165,8 @@ static inline bool command_is_write(enum command_kind kind) {
 bool command_answers_value(const struct command *command);
 /* About projects and tokens rather than about keys. */
 bool command_is_administrative(enum command_kind kind);
+/* False: it belongs to a shard. */
+bool command_has_project(enum command_kind kind);
 /* Whether an encoded write may make the state larger: refused when disks run full. */
 bool command_may_grow(struct slice bytes);
 /* Whether an encoded write has to be the last one of its entry, see ATOMIC above. */
@@ -176,6 +181,10 @@ struct slice command_project(struct slice bytes);
 /* Appends the encoded command with the given arguments. */
 void command_encode(struct buffer *out, const struct command *command, const struct slice *args,
                     uint32_t n_args);
+/* The same where all are numbers, up to COMMAND_NUMBERS_MAX. */
+enum { COMMAND_NUMBERS_MAX = 8 };
+void command_encode_numbers(struct buffer *out, const struct command *command,
+                            const uint64_t *numbers, uint32_t n);
 /* Decodes and checks everything: kind, flags, project size, argument count and sizes against what
  * the kind takes. Slices point into `bytes`. */
 enum error_code command_decode(struct slice bytes, struct command *command, struct error *error);
@@ -266,6 +275,11 @@ void result_free(struct result *result);
 struct result_view result_view_of(const struct result *result);
 void result_set_error(struct result *result, enum error_code code, const char *format, ...)
     __attribute__((format(printf, 3, 4)));
+/* ERROR_ELSEWHERE, with the newest split that the shard knows to have happened. No client sees it.
+ */
+void result_set_elsewhere(struct result *result, unsigned child, uint64_t index);
+/* False: it is another one. */
+bool result_is_elsewhere(const struct result *result, unsigned *child, uint64_t *index);
 /* Makes `result` an array, to be followed by `count` elements. */
 void result_begin_array(struct result *result, uint32_t count);
 void result_add_nil(struct result *result);

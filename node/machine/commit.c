@@ -116,7 +116,7 @@ enum error_code machine_list_merged(struct machine *machine, struct error *error
     return code == ERROR_NONE ? expiry_settle(machine, error) : code;
 }
 
-static enum error_code commit_at_once(struct machine *machine, struct error *error) {
+enum error_code machine_commit_at_once(struct machine *machine, struct error *error) {
     machine_begin_commit(machine);
     enum error_code code = machine_write_commit(machine, error);
     enum error_code ended = machine_end_commit(machine, code == ERROR_NONE, error);
@@ -131,7 +131,7 @@ enum error_code machine_commit_all(struct machine *machine, struct error *error)
     if (code != ERROR_NONE || machine->committed.applied_index == machine->state.applied_index) {
         return code;
     }
-    return commit_at_once(machine, error);
+    return machine_commit_at_once(machine, error);
 }
 
 /* Who commits at once has no merges beside it. */
@@ -148,7 +148,7 @@ static enum error_code merge_what_is_due(struct machine *machine, struct error *
 }
 
 enum error_code machine_commit_anyway(struct machine *machine, struct error *error) {
-    enum error_code code = commit_at_once(machine, error);
+    enum error_code code = machine_commit_at_once(machine, error);
     return code == ERROR_NONE ? merge_what_is_due(machine, error) : code;
 }
 

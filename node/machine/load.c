@@ -161,6 +161,9 @@ enum error_code machine_load(struct machine *machine, struct error *error) {
         code = tokens_load(machine, error);
     }
     if (code == ERROR_NONE) {
+        code = splits_load(machine, error);
+    }
+    if (code == ERROR_NONE) {
         code = check_totals(machine, error);
     }
     if (code == ERROR_NONE) {

@@ -17,6 +17,7 @@
 
 struct machine *machine_new(const struct machine_options *options) {
     struct machine *machine = mem_zalloc(1, sizeof *machine);
+    machine->shard = options->shard;
     machine->level_max = options->level_max != 0 ? options->level_max : MACHINE_LEVEL_MAX;
     machine->share =
         (struct row_share){.budget = options->rows_bytes > 0 ? options->rows_budget : NULL,
@@ -54,6 +55,7 @@ enum error_code machine_open_rows(struct machine *machine, const struct machine_
     const struct rows_options rows = {.path = options->is_in_memory ? NULL : options->path,
                                       .shard = machine->tables.database.handle,
                                       .filter_bytes = row_share_limit(&machine->filters),
+                                      .defers_filters = options->defers_filters,
                                       .file_bytes = FILE_BYTES};
     enum error_code code = rows_open(&machine->rows, &rows, error);
     if (code == ERROR_NONE) {
@@ -107,6 +109,7 @@ void machine_abandon(struct machine *machine) {
     row_share_note(&machine->share, 0);
     row_share_note(&machine->filters, 0);
     projects_free(&machine->projects);
+    slot_map_free(&machine->slots);
     once_free(&machine->once);
     tokens_free(&machine->tokens);
     scan_cursors_free(&machine->cursors);
@@ -152,6 +155,7 @@ struct machine_state machine_state(const struct machine *machine) {
     state.replay_us = machine->replay_us;
     state.change_us = machine_change_us(machine);
     state.uncommitted_bytes = machine->uncommitted_bytes;
+    state.projects = machine->projects.count;
     state.sessions = machine->once.count;
     state.session_bytes = machine->once.bytes;
     return state;
@@ -196,6 +200,10 @@ void machine_share_filters(struct machine *machine) {
 }
 
 bool machine_tidy(struct machine *machine) {
+    if (rows_load_filter(machine->rows)) {
+        machine_share_filters(machine);
+        return true;
+    }
     uint64_t before = rows_memory(machine->rows).bytes;
     bool settles = rows_settle(machine->rows);
     machine_hold_to_limit(machine);

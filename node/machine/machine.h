@@ -19,7 +19,7 @@
  *
  *   1  the rules of the first release
  *   2  see the uses of MACHINE_LEVEL_2
- *   3  there is ATOMIC, see node/machine/command.h
+ *   3  there are ATOMIC, see node/machine/command.h, and splits
  *
  * Threads: one thread at a time per machine, but for what is said to be for any; different machines
  * are independent. */
@@ -31,6 +31,7 @@
 #include "base/bytes.h"
 #include "base/error.h"
 #include "base/limits.h"
+#include "base/slot_map.h"
 #include "node/machine/command.h"
 #include "node/machine/events.h"
 #include "node/machine/row_budget.h"
@@ -52,6 +53,7 @@ struct machine_options {
     uint64_t rows_bytes;   /* memory for rows between two calls */
     uint64_t filter_bytes; /* and for filters, which tell that a file does not have a key */
     unsigned level_max;    /* highest feature level that may be applied, 0: MACHINE_LEVEL_MAX */
+    bool defers_filters;   /* machine_tidy() loads them: opening takes no longer for many rows */
     bool is_in_memory;     /* there are no files, nor commits */
     /* NULL, or rows may take what other machines leave of this. */
     struct row_budget *rows_budget;
@@ -65,10 +67,12 @@ struct machine_state {
     uint64_t config_index; /* index of the entry that `config` came from, 0 when none */
     uint64_t clock_ms;
     unsigned level;             /* feature level */
+    unsigned split_steps;       /* slot_map_steps() of machine_slots() */
     uint64_t digest;            /* order-independent digest of all live rows and projects */
     uint64_t next_expiry_ms;    /* earliest expiry of a live row, 0 when nothing expires */
     uint64_t keys;              /* live rows of all projects */
     uint64_t used_bytes;        /* key bytes + value bytes of those */
+    uint64_t projects;          /* with those that hold scripts */
     uint64_t sessions;          /* of exactly-once writes */
     uint64_t session_bytes;     /* what they keep, as counted for their bound */
     uint64_t unwritten;         /* rows that the next commit writes */
@@ -225,6 +229,23 @@ enum error_code machine_replace(const struct machine_options *options, const cha
 enum error_code machine_remove(const struct machine_options *options, const char *leftovers,
                                struct error *error);
 
+/* Splits, as far as this shard has heard of them: its own, and all before. */
+const struct slot_map *machine_slots(const struct machine *machine);
+/* Whether a batch is a SPLIT; and its list, which the caller frees, with the split as the last. */
+bool machine_entry_splits(struct slice payload);
+bool machine_read_split(struct slice payload, struct slot_map *told);
+/* Before the parent applies that entry, with all before it committed: makes the state of the child,
+ * whose database is to be `path`, beside that. It is *born* then, durably, unless the entry has no
+ * effect. Takes no longer for many rows. On error nothing is left of it. */
+enum error_code machine_make_child(struct machine *parent, const char *cluster, const char *path,
+                                   const struct machine_entry *entry, struct error *error);
+bool machine_is_born(const char *path);
+/* Puts that state in place of the closed database, which has nothing. After a crash or an error it
+ * is still born, or in place. */
+enum error_code machine_take_birth(const char *path, struct error *error);
+/* Removes it, or what is left of it. */
+enum error_code machine_forget_birth(const char *path, struct error *error);
+
 /* Makes the closed database at `options->path` the beginning of a new cluster: the name becomes
  * `options->cluster`, the Raft configuration `config`, as of its last entry. Durable on success. */
 enum error_code machine_adopt(const struct machine_options *options, struct slice config,
@@ -246,7 +267,8 @@ struct machine_room {
     bool is_behind;      /* commits should wait for merges: see rows_are_behind() */
 };
 struct machine_room machine_room(const struct machine *machine);
-/* Gives back a little of the memory that others want; true while there is more to do. */
+/* Gives back a little of the memory that others want, or loads a filter that was deferred; true
+ * while there is more to do. */
 bool machine_tidy(struct machine *machine);
 
 /* Recounts keys, bytes and digest from the rows, for tests and offline checks. ERROR_CORRUPT when

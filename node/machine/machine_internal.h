@@ -23,6 +23,8 @@ struct commit {
 };
 
 struct machine {
+    unsigned shard;
+    struct slot_map slots; /* without splits it tells nothing */
     struct tables tables;
     struct rows *rows;
     struct projects projects;
@@ -77,6 +79,8 @@ enum {
 };
 
 /* A commit without merges; none is under way. */
+enum error_code machine_commit_at_once(struct machine *machine, struct error *error);
+/* The same with what merges have done, unless all is committed. */
 enum error_code machine_commit_all(struct machine *machine, struct error *error);
 /* machine_commit() of changes that no entry has made. */
 enum error_code machine_commit_anyway(struct machine *machine, struct error *error);
@@ -112,6 +116,15 @@ enum error_code machine_load(struct machine *machine, struct error *error);
 /* ERROR_MISMATCH unless the meta row names this cluster and shard. */
 enum error_code machine_check_identity(struct machine *machine,
                                        const struct machine_options *options, struct error *error);
+
+/* splits.c */
+
+enum error_code splits_load(struct machine *machine, struct error *error);
+/* True, with the result filled, when the command's project is another shard's by now. */
+bool splits_refuse(const struct machine *machine, const struct command *command,
+                   struct result *result);
+/* An entry SPLIT with this list has an effect here. */
+bool splits_is_due(const struct machine *machine, const struct slot_map *told);
 
 /* rows.c: one key of a project. */
 

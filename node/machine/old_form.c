@@ -67,10 +67,7 @@ static enum error_code fill(struct machine *machine, const struct machine_option
         return code;
     }
     once_adopt_large(machine);
-    machine_begin_commit(machine);
-    code = machine_write_commit(machine, error);
-    enum error_code ended = machine_end_commit(machine, code == ERROR_NONE, error);
-    code = code == ERROR_NONE ? ended : code;
+    code = machine_commit_at_once(machine, error);
     return code == ERROR_NONE ? tables_empty_wal(&machine->tables, error) : code;
 }
 

@@ -3,11 +3,13 @@
  * The log orders a retry behind the attempt before it, wherever the two were sent to, so looking
  * into the table when the retry is applied is all that is needed. */
 #include <inttypes.h>
+#include <string.h>
 
 #include "base/assert.h"
 #include "base/fair_share.h"
 #include "base/limits.h"
 #include "node/machine/apply.h"
+#include "node/machine/once_stamp.h"
 #include "node/machine/project_name.h"
 
 /* Sessions that wait for their end are no keys, so they have a budget of their own, counted in rows
@@ -106,12 +108,73 @@ static void answer_id(struct result *result, struct slice id) {
     }
 }
 
+/* NULL, with the result filled, when there is no room for it. */
+static struct once_session *add_session(struct machine *machine, const struct command *command,
+                                        struct slice id, uint64_t ttl_ms, uint64_t expires_at_ms,
+                                        struct result *result) {
+    struct once *once = &machine->once;
+    bool shares = has_shares(machine);
+    struct slice payer = payer_of(command);
+    if (!shares && once->count == LIMIT_ONCE_SESSIONS_LEVEL_1) {
+        result_set_error(result, ERROR_BUSY,
+                         "a shard holds at most %d sessions; close some or wait until they expire",
+                         LIMIT_ONCE_SESSIONS_LEVEL_1);
+        return NULL;
+    }
+    if (shares &&
+        !may_have_session(once, payer, once_payers_use(&once->payers, payer).sessions, result)) {
+        return NULL;
+    }
+    struct once_session *session = once_add(once, id, ttl_ms, expires_at_ms, 1);
+    if (shares) {
+        once_charge(once, session, payer);
+    }
+    once_mark(once, session);
+    return session;
+}
+
+/* What the id says while other shards may take the session up, else nothing: see once_stamp.h. */
+static struct once_stamp stamp_in_force(const struct batch_context *batch, const uint8_t *id) {
+    const struct machine *machine = batch->machine;
+    const struct once_stamp stamp = once_stamp_of(id);
+    bool is_in_force = stamp.until_ms > batch->now_ms && stamp.ttl_ms >= LIMIT_ONCE_TTL_MIN_MS &&
+                       stamp.ttl_ms <= LIMIT_ONCE_TTL_MAX_MS &&
+                       stamp.until_ms <= batch->now_ms + 2 * (uint64_t)LIMIT_ONCE_TTL_MAX_MS &&
+                       slot_map_has_split(&machine->slots, machine->shard);
+    return is_in_force ? stamp : (struct once_stamp){0};
+}
+
+/* It stays as long as its stamp is in force. */
+static bool is_closed(const struct once_session *session) {
+    return session->low == INT64_MAX && once_stamp_of(session->id).until_ms != 0;
+}
+
+/* The open session of this id, which may be taken up now; NULL, with the result filled: none. */
+static struct once_session *find_open(const struct batch_context *batch,
+                                      const struct command *command, struct slice id,
+                                      struct result *result) {
+    struct once_session *session = once_find(&batch->machine->once, id);
+    if (session != NULL && !is_closed(session)) {
+        return session;
+    }
+    const struct once_stamp stamp = stamp_in_force(batch, id.data);
+    if (session == NULL && stamp.until_ms != 0) {
+        return add_session(batch->machine, command, id, stamp.ttl_ms, stamp.until_ms, result);
+    }
+    result_set_error(result, ERROR_NOSESSION,
+                     "this session was closed, has expired or never was; this attempt had no "
+                     "effect");
+    return NULL;
+}
+
 enum error_code apply_once_open(const struct batch_context *batch, const struct command *command,
                                 struct result *result, struct error *error) {
     (void)error;
-    struct once *once = &batch->machine->once;
+    struct machine *machine = batch->machine;
     struct reader args = reader_make(command->args);
-    struct slice id = command_next_arg(&args);
+    uint8_t bytes[COMMAND_SESSION_SIZE];
+    struct slice id = slice_make(bytes, sizeof bytes);
+    memcpy(bytes, command_next_arg(&args).data, sizeof bytes);
     uint64_t ttl_ms = apply_next_number(&args);
     if (ttl_ms < LIMIT_ONCE_TTL_MIN_MS || ttl_ms > LIMIT_ONCE_TTL_MAX_MS) {
         result_set_error(result, ERROR_INVALID,
@@ -124,28 +187,16 @@ enum error_code apply_once_open(const struct batch_context *batch, const struct 
         result_set_error(result, ERROR_INVALID, "the session would expire beyond the end of time");
         return ERROR_NONE;
     }
-    if (once_find(once, id) != NULL) {
+    if (slot_map_has_split(&machine->slots, machine->shard)) {
+        once_stamp_put(bytes, (struct once_stamp){.until_ms = expires_at_ms, .ttl_ms = ttl_ms});
+        uint64_t until_ms = once_stamp_of(bytes).until_ms;
+        expires_at_ms = until_ms > expires_at_ms ? until_ms : expires_at_ms;
+    }
+    if (once_find(&machine->once, id) != NULL) {
         result_set_error(result, ERROR_INVALID, "there is a session of that id already");
-        return ERROR_NONE;
+    } else if (add_session(machine, command, id, ttl_ms, expires_at_ms, result) != NULL) {
+        answer_id(result, id);
     }
-    bool shares = has_shares(batch->machine);
-    struct slice payer = payer_of(command);
-    if (!shares && once->count == LIMIT_ONCE_SESSIONS_LEVEL_1) {
-        result_set_error(result, ERROR_BUSY,
-                         "a shard holds at most %d sessions; close some or wait until they expire",
-                         LIMIT_ONCE_SESSIONS_LEVEL_1);
-        return ERROR_NONE;
-    }
-    if (shares &&
-        !may_have_session(once, payer, once_payers_use(&once->payers, payer).sessions, result)) {
-        return ERROR_NONE;
-    }
-    struct once_session *session = once_add(once, id, ttl_ms, expires_at_ms, 1);
-    if (shares) {
-        once_charge(once, session, payer);
-    }
-    once_mark(once, session);
-    answer_id(result, id);
     return ERROR_NONE;
 }
 
@@ -153,10 +204,15 @@ enum error_code apply_once_close(const struct batch_context *batch, const struct
                                  struct result *result, struct error *error) {
     (void)error;
     struct reader args = reader_make(command->args);
-    struct once_session *session = once_find(&batch->machine->once, command_next_arg(&args));
+    struct slice id = command_next_arg(&args);
+    struct result refusal = {0};
+    struct once_session *session = find_open(batch, command, id, &refusal);
+    result_free(&refusal);
     result->kind = RESULT_INTEGER;
     result->integer = session != NULL;
-    if (session != NULL) {
+    if (session != NULL && stamp_in_force(batch, id.data).until_ms != 0) {
+        once_forget(batch->machine, session, INT64_MAX);
+    } else if (session != NULL) {
         once_remove(batch->machine, session);
     }
     return ERROR_NONE;
@@ -238,14 +294,11 @@ enum error_code apply_once(const struct batch_context *batch, const struct comma
                            struct result *result, struct error *error) {
     struct machine *machine = batch->machine;
     struct reader args = reader_make(command->args);
-    struct once_session *session = once_find(&machine->once, command_next_arg(&args));
+    struct once_session *session = find_open(batch, command, command_next_arg(&args), result);
     uint64_t sequence = apply_next_number(&args);
     uint64_t low = apply_next_number(&args);
     struct slice nested = command_next_arg(&args);
     if (session == NULL) {
-        result_set_error(result, ERROR_NOSESSION,
-                         "this session was closed, has expired or never was; this attempt had no "
-                         "effect");
         return ERROR_NONE;
     }
     if (sequence == 0 || sequence > INT64_MAX || low > sequence) {

@@ -6,12 +6,17 @@
 #include "base/bytes.h"
 #include "base/error.h"
 #include "base/limits.h"
+#include "base/slot.h"
 
 /* The texts of a project's scripts are rows of another project, whose name is the same behind this
  * byte: no client can name it, and nobody is told of it. */
 enum { PROJECT_OF_SCRIPTS = 0x01, PROJECT_NAME_MAX = LIMIT_PROJECT_NAME + 1 };
 static inline bool project_is_of_scripts(struct slice name) {
     return name.size > 0 && name.data[0] == PROJECT_OF_SCRIPTS;
+}
+/* Scripts are where their project is. */
+static inline unsigned project_slot(struct slice name) {
+    return slot_of(project_is_of_scripts(name) ? slice_make(name.data + 1, name.size - 1) : name);
 }
 /* Its name; the caller frees it. */
 struct buffer project_of_scripts(struct slice project);

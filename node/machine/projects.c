@@ -145,22 +145,39 @@ struct project *projects_take_dirty(struct projects *projects) {
     return NULL;
 }
 
-void projects_remove(struct projects *projects, struct project *project) {
+/* But for its place in by_id. */
+static void forget(struct projects *projects, struct project *project) {
     ASSERT(project->n_tokens == 0);
     struct project **link = bucket_of(projects, project->seed);
     while (*link != project) {
         link = &(*link)->next_in_bucket;
     }
     *link = project->next_in_bucket;
-    size_t at = projects_place_after(projects, project->id - 1);
-    ASSERT(projects->by_id[at] == project);
-    projects->count--;
     projects->n_of_scripts -= project_is_of_scripts(project_name(project));
-    memmove(&projects->by_id[at], &projects->by_id[at + 1],
-            (projects->count - at) * sizeof projects->by_id[0]);
     if (project->is_dirty) {
         project->is_gone = true;
     } else {
         free_project(project);
     }
+}
+
+void projects_remove(struct projects *projects, struct project *project) {
+    size_t at = projects_place_after(projects, project->id - 1);
+    ASSERT(projects->by_id[at] == project);
+    projects->count--;
+    memmove(&projects->by_id[at], &projects->by_id[at + 1],
+            (projects->count - at) * sizeof projects->by_id[0]);
+    forget(projects, project);
+}
+
+void projects_remove_some(struct projects *projects, const bool *goes) {
+    size_t kept = 0;
+    for (size_t i = 0; i < projects->count; i++) {
+        if (goes[i]) {
+            forget(projects, projects->by_id[i]);
+        } else {
+            projects->by_id[kept++] = projects->by_id[i];
+        }
+    }
+    projects->count = kept;
 }

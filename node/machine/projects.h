@@ -98,6 +98,8 @@ struct project *projects_add(struct projects *projects, struct slice name, uint6
 /* Forgets a project and frees it. It must have no tokens. Moves the places of those made later in
  * by_id: a few microseconds for ten thousand. */
 void projects_remove(struct projects *projects, struct project *project);
+/* The same for many, by their places there. */
+void projects_remove_some(struct projects *projects, const bool *goes);
 
 void projects_mark_dirty(struct projects *projects, struct project *project);
 /* Next project to write back, taken from the list; NULL when there is none. */

@@ -296,7 +296,8 @@ enum error_code read_command(struct machine *machine, const struct command *comm
         result_set_error(result, ERROR_INVALID, "command %zu does not only read", kind);
         return ERROR_NONE;
     }
-    if (!access_is_allowed(&machine->projects, command, result)) {
+    if (splits_refuse(machine, command, result) ||
+        !access_is_allowed(&machine->projects, command, result)) {
         return ERROR_NONE;
     }
     count_request(machine, project, command->kind);

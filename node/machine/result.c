@@ -30,6 +30,23 @@ void result_set_error(struct result *result, enum error_code code, const char *f
     buffer_append(&result->data, message, kept);
 }
 
+void result_set_elsewhere(struct result *result, unsigned child, uint64_t index) {
+    result_free(result);
+    *result = (struct result){.kind = RESULT_ERROR, .code = ERROR_ELSEWHERE};
+    buffer_put_u16(&result->data, (uint16_t)child);
+    buffer_put_u64(&result->data, index);
+}
+
+bool result_is_elsewhere(const struct result *result, unsigned *child, uint64_t *index) {
+    if (result->kind != RESULT_ERROR || result->code != ERROR_ELSEWHERE) {
+        return false;
+    }
+    struct reader reader = reader_make(buffer_slice(&result->data));
+    *child = reader_u16(&reader);
+    *index = reader_u64(&reader);
+    return true;
+}
+
 void result_begin_array(struct result *result, uint32_t count) {
     result_free(result);
     result->kind = RESULT_ARRAY;

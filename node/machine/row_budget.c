@@ -2,9 +2,17 @@
 
 #include <stddef.h>
 
+/* Splits make more machines than the parts were made for. */
+static uint64_t own_part(const struct row_share *share) {
+    unsigned n = atomic_load(&share->budget->n_machines);
+    uint64_t even = n > 0 ? atomic_load(&share->budget->total_bytes) / n : UINT64_MAX;
+    return share->own_bytes < even ? share->own_bytes : even;
+}
+
 /* With so little left of it, a machine wants more than its own part. */
 static bool wants_more(const struct row_share *share) {
-    return share->taken_bytes >= share->own_bytes - share->own_bytes / 8;
+    uint64_t own = own_part(share);
+    return share->taken_bytes >= own - own / 8;
 }
 
 void row_share_note(struct row_share *share, uint64_t bytes) {
@@ -12,11 +20,11 @@ void row_share_note(struct row_share *share, uint64_t bytes) {
     if (budget == NULL || bytes == share->taken_bytes) {
         return;
     }
-    bool wanted = wants_more(share);
     atomic_fetch_add(&budget->taken_bytes, bytes - share->taken_bytes);
     share->taken_bytes = bytes;
-    if (wants_more(share) != wanted) {
-        atomic_fetch_add(&budget->n_wanting, wanted ? -1U : 1U);
+    if ((bytes > 0 && wants_more(share)) != share->is_wanting) {
+        share->is_wanting = !share->is_wanting;
+        atomic_fetch_add(&budget->n_wanting, share->is_wanting ? 1U : -1U);
     }
 }
 
@@ -27,10 +35,10 @@ uint64_t row_share_limit(const struct row_share *share) {
     }
     uint64_t others = atomic_load(&budget->taken_bytes) - share->taken_bytes;
     uint64_t left = budget->total_bytes > others ? budget->total_bytes - others : 0;
-    unsigned n_others = atomic_load(&budget->n_wanting) - (wants_more(share) ? 1 : 0);
+    unsigned n_others = atomic_load(&budget->n_wanting) - (share->is_wanting ? 1 : 0);
     uint64_t fair = budget->total_bytes / (n_others + 1);
     uint64_t limit = left < fair ? left : fair;
-    return limit > share->own_bytes ? limit : share->own_bytes;
+    return limit > own_part(share) ? limit : own_part(share);
 }
 
 bool row_budget_is_contested(const struct row_budget *budget) {

@@ -10,7 +10,9 @@
 #include <stdint.h>
 
 struct row_budget {
-    uint64_t total_bytes;
+    atomic_uint_least64_t total_bytes;
+    atomic_uint
+        n_machines; /* where their own parts would be more than all, each has as much; 0: never */
     atomic_uint_least64_t taken_bytes; /* by all machines */
     atomic_uint n_wanting;             /* machines that use up their own part, or more */
 };
@@ -20,6 +22,7 @@ struct row_share {
     struct row_budget *budget; /* NULL: it has its own part and no more */
     uint64_t own_bytes;
     uint64_t taken_bytes; /* as noted last */
+    bool is_wanting;      /* it counts in n_wanting */
 };
 
 /* The machine's rows take so much by now. */

@@ -221,6 +221,26 @@ static enum error_code copy_table(const struct database *from, const struct data
                : database_error(rc != SQLITE_OK ? to : from, rc != SQLITE_OK ? rc : got, error);
 }
 
+enum error_code tables_have_splits(const struct database *database, bool *have,
+                                   struct error *error) {
+    int64_t n = 0;
+    enum error_code code = database_query(
+        database, "SELECT count(*) FROM sqlite_schema WHERE name = 'splits'", &n, error);
+    *have = n > 0;
+    return code;
+}
+
+static enum error_code copy_splits(const struct database *from, const struct database *to,
+                                   struct error *error) {
+    bool have;
+    enum error_code code = tables_have_splits(from, &have, error);
+    if (code != ERROR_NONE || !have) {
+        return code;
+    }
+    code = database_execute(to, statement_sql[STATEMENT_SPLITS_MAKE], error);
+    return code == ERROR_NONE ? copy_table(from, to, "splits", "?1, ?2", error) : code;
+}
+
 enum error_code tables_copy(const struct database *from, const struct database *to,
                             struct error *error) {
     static const struct {
@@ -235,7 +255,7 @@ enum error_code tables_copy(const struct database *from, const struct database *
     for (size_t i = 0; i < sizeof tables / sizeof tables[0] && code == ERROR_NONE; i++) {
         code = copy_table(from, to, tables[i].name, tables[i].marks, error);
     }
-    return code;
+    return code == ERROR_NONE ? copy_splits(from, to, error) : code;
 }
 
 enum error_code tables_copy_whole(const struct database *from, const char *path,

@@ -20,6 +20,10 @@
                           "digest = ?4, keys = ?5, used_bytes = ?6, wall_offset = ?7, "            \
                           "config_index = ?8, config = ?9, last_project = ?10 WHERE id = 1")       \
     X(STATEMENT_LEVEL_PUT, "UPDATE form SET level = ?1")                                           \
+    X(STATEMENT_SPLITS_MAKE,                                                                       \
+      "CREATE TABLE IF NOT EXISTS splits (id INTEGER PRIMARY KEY, list BLOB NOT NULL)")            \
+    X(STATEMENT_SPLITS_GET, "SELECT list FROM splits")                                             \
+    X(STATEMENT_SPLITS_PUT, "INSERT OR REPLACE INTO splits VALUES (1, ?1)")                        \
     X(STATEMENT_PROJECT_ALL, "SELECT id, name, epoch, quota, used_bytes, keys, digest "            \
                              "FROM projects ORDER BY id")                                          \
     X(STATEMENT_PROJECT_PUT, "INSERT OR REPLACE INTO projects "                                    \
@@ -115,6 +119,9 @@ struct slice tables_bytes(const struct tables *tables, enum statement statement,
 /* The schema of all but the rows, and what makes a file one of ours. */
 enum error_code tables_create(const struct database *database, const char *cluster, unsigned shard,
                               struct error *error);
+/* That table is made with the first split that the shard hears of. */
+enum error_code tables_have_splits(const struct database *database, bool *have,
+                                   struct error *error);
 /* Copies all rows of the small tables between databases that have them. */
 enum error_code tables_copy(const struct database *from, const struct database *to,
                             struct error *error);

@@ -5,12 +5,6 @@
 #include "node/machine/tokens.h"
 #include "node/rows/digest.h"
 
-/* Scripts are where their project is. */
-static unsigned shard_of(struct slice name, unsigned n_shards) {
-    size_t mark = project_is_of_scripts(name) ? 1 : 0;
-    return slot_shard(slot_of(slice_make(name.data + mark, name.size - mark)), n_shards);
-}
-
 /* Versions and the numbers of tokens are indices of entries, and none may be given again: so the
  * latest index. By the earliest clock every row is still alive. */
 static void take_state(struct machine *machine, const struct machine_state *other) {
@@ -98,7 +92,7 @@ enum error_code machine_take_projects(struct machine *machine, struct machine *f
     take_state(machine, &from->state);
     for (size_t i = 0; i < from->projects.count && code == ERROR_NONE; i++) {
         const struct project *project = from->projects.by_id[i];
-        if (shard_of(project_name(project), n_shards) == shard) {
+        if (slot_shard(project_slot(project_name(project)), n_shards) == shard) {
             code = take_project(machine, from, project, error);
         }
     }

@@ -117,6 +117,10 @@ enum error_code files_copy(const char *from, const char *to, struct error *error
     return code;
 }
 
+enum error_code files_share(const char *from, const char *to, struct error *error) {
+    return link(from, to) == 0 ? ERROR_NONE : files_copy(from, to, error);
+}
+
 bool files_cut(const char *path) {
     struct stat info;
     int fd = open(path, O_WRONLY | O_CLOEXEC);

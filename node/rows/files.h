@@ -18,6 +18,9 @@ char *files_join(const char *path, const char *suffix);
 enum error_code files_sync_directory_of(const char *path, struct error *error);
 /* Makes the file's contents durable. A failed fsync does not return. */
 enum error_code files_sync(const char *path, struct error *error);
+/* A second name for a file that never changes, or where there is none a copy. `to` must not exist.
+ */
+enum error_code files_share(const char *from, const char *to, struct error *error);
 /* Copies a file, and syncs the copy. */
 enum error_code files_copy(const char *from, const char *to, struct error *error);
 /* The same of `size` bytes of an open file, which is called `from` and loses them on the way: where

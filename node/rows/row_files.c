@@ -52,9 +52,11 @@ enum error_code rows_open_file(struct rows *rows, uint64_t number, uint64_t salt
     struct row_file *opened = mem_zalloc(1, sizeof *opened);
     opened->number = number;
     opened->refs = 1;
+    opened->lacks_filter = rows->options.defers_filters && number != OLD_FORM;
+    const struct sorted_room room =
+        opened->lacks_filter ? (struct sorted_room){0} : room_of(rows, is_oldest);
     enum error_code code = number == OLD_FORM ? old_table_open(&opened->rows, path, error)
-                                              : sorted_open(&opened->rows, path, salt,
-                                                            room_of(rows, is_oldest), error);
+                                              : sorted_open(&opened->rows, path, salt, room, error);
     mem_free(path);
     *file = NULL;
     if (code != ERROR_NONE) {
@@ -66,6 +68,25 @@ enum error_code rows_open_file(struct rows *rows, uint64_t number, uint64_t salt
     pthread_mutex_unlock(&rows->lock);
     *file = opened;
     return ERROR_NONE;
+}
+
+/* Damage is left to be found by who reads there. */
+bool rows_load_filter(struct rows *rows) {
+    const struct row_list *list = rows->list;
+    unsigned i = 0;
+    while (i < list->n_parts && !list->parts[i].file->lacks_filter) {
+        i++;
+    }
+    if (i == list->n_parts) {
+        return false;
+    }
+    struct row_file *file = list->parts[i].file;
+    file->lacks_filter = false;
+    (void)sorted_load_filter(&file->rows, room_of(rows, i >= list->runs[list->n_runs - 1]), NULL);
+    pthread_mutex_lock(&rows->lock);
+    rows->filter_bytes += sorted_memory(&file->rows);
+    pthread_mutex_unlock(&rows->lock);
+    return true;
 }
 
 void rows_note_written(struct rows *rows, uint64_t bytes) {
@@ -254,6 +275,7 @@ enum error_code rows_remove_files(const char *path, struct error *error) {
 struct move {
     const char *from;
     const char *to;
+    enum error_code (*how)(const char *from, const char *to, struct error *error);
 };
 
 static enum error_code move_one(void *data, const char *path, struct error *error) {
@@ -264,13 +286,20 @@ static enum error_code move_one(void *data, const char *path, struct error *erro
         return ERROR_NONE;
     }
     char *to = bundle_path(move->to, kind, number);
-    enum error_code code = files_rename(path, to, error);
+    enum error_code code = move->how(path, to, error);
     mem_free(to);
     return code;
 }
 
+static enum error_code move_all(struct move move, struct error *error) {
+    enum error_code code = files_visit(move.from, "-", move_one, &move, error);
+    return code == ERROR_NONE ? files_sync_directory_of(move.to, error) : code;
+}
+
 enum error_code rows_move_files(const char *from, const char *to, struct error *error) {
-    struct move move = {.from = from, .to = to};
-    enum error_code code = files_visit(from, "-", move_one, &move, error);
-    return code == ERROR_NONE ? files_sync_directory_of(to, error) : code;
+    return move_all((struct move){.from = from, .to = to, .how = files_rename}, error);
+}
+
+enum error_code rows_share_files(const char *from, const char *to, struct error *error) {
+    return move_all((struct move){.from = from, .to = to, .how = files_share}, error);
 }

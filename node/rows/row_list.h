@@ -17,6 +17,7 @@ struct row_file {
     bool is_dropped;         /* no list on disk names it: it goes with the last reference */
     struct row_file *next;   /* of those that go */
     struct sorted_file rows; /* open for the owner; `about` never changes and is for all */
+    bool lacks_filter;       /* see rows_load_filter(); the owner's */
     uint64_t clears;         /* clears up to this number have no rows in it */
 
     /* The first row that may be the next to expire: an entry of the file's list and a row of its

@@ -63,6 +63,7 @@ struct rows_options {
     sqlite3 *shard;        /* has the list; stays open as long as the rows, synchronous = FULL */
     uint64_t filter_bytes; /* memory for filters and indexes of files */
     uint64_t file_bytes;   /* size at which a run goes on in the next file */
+    bool defers_filters;   /* see rows_load_filter() */
     bool only_reads;       /* nothing on disk changes */
 };
 
@@ -83,6 +84,8 @@ enum error_code rows_open_old_form(struct rows **rows, const char *path, struct 
 enum error_code rows_remove_files(const char *path, struct error *error);
 /* Gives them the names of another database's, durably. */
 enum error_code rows_move_files(const char *from, const char *to, struct error *error);
+/* The same, and they keep their own names too. */
+enum error_code rows_share_files(const char *from, const char *to, struct error *error);
 /* What was not committed is gone. No merge, snapshot or commit may be under way. */
 void rows_close(struct rows *rows);
 
@@ -187,6 +190,9 @@ struct rows_memory {
 struct rows_memory rows_memory(const struct rows *rows);
 /* Instead of options.filter_bytes, for files that are opened from now on. */
 void rows_allow_filters(struct rows *rows, uint64_t bytes);
+/* Loads index and filter of the next file that was opened without them; false: there is none. Until
+ * then SQLite finds its rows. */
+bool rows_load_filter(struct rows *rows);
 /* Forgets what memory has of a row that was found and not changed. */
 void rows_forget(struct rows *rows, struct kept_row *kept);
 /* Lets rows go that files have, until all take so much, or no such row is left. */
@@ -220,3 +226,6 @@ enum error_code rows_snapshot_verify(struct rows_snapshot *snapshot, struct erro
  * False, and there are none: one is of the old form, or the file system has one name for a file. */
 bool rows_snapshot_link(struct rows_snapshot *snapshot, const char *path,
                         struct bundle_parts *parts);
+/* The same for all of its files, which are copied where they cannot have two names. */
+enum error_code rows_snapshot_share(struct rows_snapshot *snapshot, const char *path,
+                                    struct error *error);

@@ -241,3 +241,19 @@ bool rows_snapshot_link(struct rows_snapshot *snapshot, const char *path,
     }
     return is_linked;
 }
+
+enum error_code rows_snapshot_share(struct rows_snapshot *snapshot, const char *path,
+                                    struct error *error) {
+    struct bundle_parts parts = {0};
+    enum error_code code = ERROR_NONE;
+    list_files(snapshot->list, &parts);
+    for (unsigned i = 0; i < parts.n && code == ERROR_NONE; i++) {
+        char *from = rows_file_path(snapshot->rows, parts.items[i].kind, parts.items[i].number);
+        char *to = bundle_path(path, parts.items[i].kind, parts.items[i].number);
+        code = files_share(from, to, error);
+        mem_free(from);
+        mem_free(to);
+    }
+    bundle_parts_free(&parts);
+    return code;
+}

@@ -47,8 +47,7 @@ static enum error_code read_filter(struct sorted_file *file, uint64_t bytes, uin
     return ERROR_NONE;
 }
 
-static enum error_code prepare(struct sorted_file *file, uint64_t salt, struct sorted_room room,
-                               struct error *error) {
+static enum error_code prepare(struct sorted_file *file, uint64_t salt, struct error *error) {
     sqlite3_stmt *get = sealed_prepare(&file->file, "SELECT data FROM about WHERE id = ?1", error);
     file->find = sealed_prepare(
         &file->file, "SELECT block FROM firsts WHERE key <= ?1 ORDER BY key DESC LIMIT 1", error);
@@ -58,17 +57,22 @@ static enum error_code prepare(struct sorted_file *file, uint64_t salt, struct s
         return file->file.failed;
     }
     struct slice data = {0};
-    uint64_t bytes = 0;
-    uint32_t sum = 0;
     enum error_code code = sealed_get(&file->file, get, 0, &data, error);
-    if (code == ERROR_NONE && !read_about(&file->about, salt, data, &bytes, &sum)) {
+    if (code == ERROR_NONE &&
+        !read_about(&file->about, salt, data, &file->filter_size, &file->filter_sum)) {
         code = sealed_damaged(&file->file, "head", 0, error);
     }
     sqlite3_finalize(get);
     file->about.bytes = database_file_bytes(&file->file);
+    return code;
+}
+
+enum error_code sorted_load_filter(struct sorted_file *file, struct sorted_room room,
+                                   struct error *error) {
+    enum error_code code = ERROR_NONE;
     uint64_t index_bytes = file->about.blocks * BLOCK_INDEX_BYTES;
-    if (code == ERROR_NONE && bytes + index_bytes <= room.all_bytes) {
-        code = read_filter(file, bytes, sum, error);
+    if (file->filter_size + index_bytes <= room.all_bytes) {
+        code = read_filter(file, file->filter_size, file->filter_sum, error);
     }
     if (code == ERROR_NONE && index_bytes <= room.index_bytes) {
         code = block_index_open(&file->index, &file->file, file->about.blocks,
@@ -86,7 +90,8 @@ enum error_code sorted_open(struct sorted_file *file, const char *path, uint64_t
     *file = (struct sorted_file){0};
     enum error_code code = sealed_open(&file->file, path, error);
     if (code == ERROR_NONE) {
-        code = prepare(file, salt, room, error);
+        code = prepare(file, salt, error);
+        code = code == ERROR_NONE ? sorted_load_filter(file, room, error) : code;
         if (code != ERROR_NONE) {
             sorted_close(file);
         }

@@ -70,6 +70,8 @@ struct sorted_file {
     bool is_old_table;        /* see old_table.c */
     struct sorted_about about;
     struct key_filter filter; /* without words: any key may be there */
+    uint64_t filter_size;     /* as the file has it */
+    uint32_t filter_sum;
     struct block_index index;
 };
 
@@ -83,6 +85,9 @@ struct sorted_room {
 /* ERROR_CORRUPT unless it has that salt. */
 enum error_code sorted_open(struct sorted_file *file, const char *path, uint64_t salt,
                             struct sorted_room room, struct error *error);
+/* Index and filter of a file that was opened without room for them. */
+enum error_code sorted_load_filter(struct sorted_file *file, struct sorted_room room,
+                                   struct error *error);
 void sorted_close(struct sorted_file *file);
 /* Reads all of a file that need not be open. ERROR_CORRUPT names what is damaged. */
 enum error_code sorted_check(const char *path, uint64_t salt, struct error *error);

@@ -42,6 +42,7 @@ static void submit_read(struct line *line, struct op *op, const struct command *
                         const struct slice *args, uint32_t n_args) {
     const struct run *run = first_of(line);
     *op = (struct op){.shard = line->shard,
+                      .stays = run->op == NULL, /* behind a split its origin sends it on */
                       .level = READ_SESSION,
                       .min_index = router_committed(line->scripts->options.router, line->shard),
                       .is_modest = is_modest,

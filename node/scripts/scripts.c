@@ -21,11 +21,13 @@ static struct list_node *lines_beside(struct scripts *scripts, struct slice proj
     return &scripts->lines[hash % SCRIPTS_LINES];
 }
 
-static struct line *find_line(struct scripts *scripts, struct slice project, bool is_reads) {
+static struct line *find_line(struct scripts *scripts, unsigned shard, struct slice project,
+                              bool is_reads) {
     struct list_node *list = lines_beside(scripts, project, is_reads);
     for (struct list_node *at = list->next; at != list; at = at->next) {
         struct line *line = LIST_ENTRY(at, struct line, link);
-        if (line->is_reads == is_reads && slice_equal(line_name(line), project)) {
+        if (line->is_reads == is_reads && line->shard == shard &&
+            slice_equal(line_name(line), project)) {
             return line;
         }
     }
@@ -34,7 +36,7 @@ static struct line *find_line(struct scripts *scripts, struct slice project, boo
 
 static struct line *get_line(struct scripts *scripts, unsigned shard, struct slice project,
                              bool is_reads) {
-    struct line *line = find_line(scripts, project, is_reads);
+    struct line *line = find_line(scripts, shard, project, is_reads);
     if (line != NULL) {
         return line;
     }
@@ -109,6 +111,7 @@ static void free_run(struct line *line, struct run *run) {
 void run_answer(struct line *line, struct run *run, struct result *result) {
     if (run->op != NULL) {
         run->op->seen_index = line->rows.seen_index;
+        run->op->shard = line->rows.seen_index > 0 ? line->rows.shard : run->op->shard;
         run->op->done(run->op, result);
     } else {
         router_answer_script(line->scripts->options.router, &run->script, result);
@@ -139,8 +142,8 @@ static bool kill_running(struct line *line) {
 /* SCRIPT KILL: ends the project's script that runs here, or one that may not write. */
 static void answer_kill(struct line *line, struct run *run) {
     struct result result = {.kind = RESULT_REPLY};
-    bool is_told = kill_running(find_line(line->scripts, line_name(line), false)) ||
-                   kill_running(find_line(line->scripts, line_name(line), true));
+    bool is_told = kill_running(find_line(line->scripts, line->shard, line_name(line), false)) ||
+                   kill_running(find_line(line->scripts, line->shard, line_name(line), true));
     buffer_append_slice(
         &result.data,
         slice_of(is_told ? "+OK\r\n" : "-NOTBUSY No scripts in execution right now.\r\n"));

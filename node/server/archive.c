@@ -102,7 +102,7 @@ static void put_cached(const struct server *server, unsigned shard, uint64_t ind
 
 static void read_entries(struct server *server, unsigned shard, uint64_t index, struct buffer *out,
                          int version, struct error *error) {
-    if (shard >= server->config->shards || !has_log(server, shard)) {
+    if (shard >= server->n_shards || !has_log(server, shard)) {
         (void)error_set(error, ERROR_INVALID, "this node holds no shard %u now", shard);
         return;
     }
@@ -159,8 +159,8 @@ static void write_state(const struct server *server, struct buffer *out, int ver
     uint64_t heard_ms = archive->reported_ms > 0 ? archive->reported_ms : server->started_ms;
     resp_write_number_field(out, "silence_ms", now_ms - heard_ms);
     resp_write_bulk(out, slice_of("shards"));
-    resp_write_array(out, server->config->shards);
-    for (unsigned i = 0; i < server->config->shards; i++) {
+    resp_write_array(out, server->n_shards);
+    for (unsigned i = 0; i < server->n_shards; i++) {
         bool is_whole = has_log(server, i);
         resp_write_array(out, 4);
         resp_write_integer(out,
@@ -194,9 +194,16 @@ void server_open_archive(struct server *server) {
         }
         (void)fclose(file);
     }
-    for (unsigned i = 0; i < server->config->shards; i++) {
+    for (unsigned i = 0; i < server->n_shards; i++) {
         shard_keep_for_archive(&server->shards[i], may_wait(server), 0);
     }
+}
+
+/* Its entries begin behind the split. */
+void server_archive_child(struct server *server, unsigned child) {
+    server->archive.archived[child] = slot_map_split(&server->slots, child)->index;
+    shard_keep_for_archive(&server->shards[child], may_wait(server),
+                           server->archive.archived[child]);
 }
 
 static void turn_on(struct server *server, uint64_t place) {
@@ -248,7 +255,7 @@ void server_update_archive(struct server *server) {
     uint64_t most = 0;
     unsigned longest = 0;
     archive->waiting_bytes = 0;
-    for (unsigned i = 0; i < server->config->shards && may_wait(server); i++) {
+    for (unsigned i = 0; i < server->n_shards && may_wait(server); i++) {
         uint64_t bytes = waiting_bytes(server, i);
         archive->waiting_bytes += bytes;
         longest = bytes > most ? i : longest;
@@ -263,7 +270,7 @@ void server_update_archive(struct server *server) {
     } else if (archive->waiting_bytes > server->config->archive_log) {
         give_way(server, longest, "archive_log is reached");
     }
-    for (unsigned i = 0; i < server->config->shards; i++) {
+    for (unsigned i = 0; i < server->n_shards; i++) {
         shard_keep_for_archive(&server->shards[i], may_wait(server) && !archive->gave_way[i],
                                archive->archived[i]);
     }
@@ -285,9 +292,9 @@ static void take_report(struct server *server, const struct archive_request *req
                         struct error *error) {
     struct server_archive *archive = &server->archive;
     uint64_t now_ms = server_now(server);
-    if (request->n != server->config->shards) {
-        (void)error_set(error, ERROR_INVALID, "the cluster has %u shards, not %u",
-                        server->config->shards, request->n);
+    if (request->n < server->config->shards || request->n > LIMIT_SHARDS) {
+        (void)error_set(error, ERROR_INVALID, "the cluster has %u shards, not %u", server->n_shards,
+                        request->n);
         return;
     }
     uint64_t known = archive->writer == request->writer ? archive->writer_gaps : 0;
@@ -297,7 +304,7 @@ static void take_report(struct server *server, const struct archive_request *req
     archive->reported_ms = now_ms;
     uint64_t whole_ms = now_ms > request->age_ms ? now_ms - request->age_ms : 1;
     archive->whole_ms = whole_ms > archive->whole_ms ? whole_ms : archive->whole_ms;
-    for (unsigned i = 0; i < request->n; i++) {
+    for (unsigned i = 0; i < request->n && i < server->n_shards; i++) {
         archive->archived[i] = request->archived[i];
         archive->gave_way[i] =
             archive->gave_way[i] && request->archived[i] + 1 < log_state(server->log, i).first;

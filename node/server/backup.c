@@ -199,7 +199,7 @@ static void was_pinned(void *data, struct job *job) {
 static enum error_code begin(struct server *server, const struct backup_request *request,
                              struct buffer *out, struct error *error) {
     unsigned shard = request->shard;
-    if (!server->started || server->stopping || shard >= server->config->shards ||
+    if (!server->started || server->stopping || shard >= server->n_shards ||
         server_is_far(server, shard)) {
         return error_set(error, ERROR_INVALID, "this node holds no shard %u now", shard);
     }

@@ -15,6 +15,7 @@ enum error_code server_archive(void *data, const struct archive_request *request
                                struct buffer *out, int version, struct error *error);
 /* Finds out whether the cluster has an archive. */
 void server_open_archive(struct server *server);
+void server_archive_child(struct server *server, unsigned child);
 /* Tells the shards what to keep for it. Often: clients fill a small disk within a second. */
 void server_update_archive(struct server *server);
 /* Nobody archives any more: no log waits for it, until somebody does. */

@@ -81,7 +81,7 @@ uint64_t server_directory_to_name(const struct server *server, unsigned shard, u
 
 /* No group goes by what this node remembers of `id` any more. */
 static bool is_named_everywhere(const struct server *server, uint64_t id) {
-    for (unsigned i = 0; i < server->config->shards; i++) {
+    for (unsigned i = 0; i < server->n_shards; i++) {
         const struct group *group = server_group_to_go_by(server, i);
         if (server_presence_of(group, id) != ABSENT && server_directory_of(group, id) == 0) {
             return false;

@@ -4,24 +4,69 @@
  * message, or another replica, only means the same question again.
  *
  *   FOLLOW  u64 question, u64 after
- *   EVENTS  the same, u64 since, u64 index (see feed_import()), then the events, attached when they
- *           are large */
+ *   EVENTS  the same, u64 since, u64 index (see feed_import()), u16 the newest shard and u64 the
+ * index of the split that made it (0: none did), then the events, attached when they are large */
 #include "node/server/places.h"
+#include "node/server/splits.h"
 #include "node/shard/forward.h"
 
 enum {
     ANSWER_MS = 500,        /* without events, a question is answered after this */
     PATIENCE_MS = 1500,     /* without an answer, or with none that gets on, another one is asked */
     GIVE_UP_MS = 10000,     /* then a replica of its own counts, with a gap */
+    BIRTH_MS = 2000,        /* a shard that came from a split is waited for so long */
     LINGER_MS = 30000,      /* behind the last subscriber: who lost its connection comes back */
     ANSWER_BYTES = 32 << 20 /* more events than these are a gap */
 };
 
-void server_open_far_feeds(struct server *server) {
-    for (unsigned i = 0; i < server->config->shards; i++) {
-        list_init(&server->far_feeds[i].waiting);
-        server->far_feeds[i].replica_index = server->shards[i].state.applied_index;
+void server_open_far_feed(struct server *server, unsigned shard) {
+    list_init(&server->far_feeds[shard].waiting);
+    server->far_feeds[shard].replica_index = server->shards[shard].state.applied_index;
+}
+
+/* --- splits ----------------------------------------------------------------------------------- */
+
+static void hand_over_all(struct server *server) {
+    while (server->splits.n_fed < server->n_shards) {
+        feed_hand_over(server->feed, &server->slots, server->splits.n_fed++);
     }
+}
+
+/* The split whose subscribers are still with the parent; NULL: none. */
+static const struct split *unfed_split(const struct server *server) {
+    return server->splits.n_fed < server->n_shards
+               ? slot_map_split(&server->slots, server->splits.n_fed)
+               : NULL;
+}
+
+/* A replica of the parent here first tells them what happened before the split. Without one they
+ * get that from the child's replicas, which have taken it over. */
+void server_hand_over_feeds(struct server *server, uint64_t now_ms) {
+    const struct split *split = unfed_split(server);
+    unsigned child = server->splits.n_fed;
+    if (split != NULL && (server_is_far(server, split->parent) || child + 1 < server->n_shards ||
+                          feed_index(server->feed, split->parent) >= split->index ||
+                          now_ms >= server->splits.changed_ms[child] + BIRTH_MS)) {
+        hand_over_all(server);
+    }
+}
+
+/* The shard's feed is about to go on up to this index. */
+static void hand_over_before(struct server *server, unsigned shard, uint64_t index) {
+    const struct split *split = unfed_split(server);
+    if (split != NULL &&
+        (shard >= server->splits.n_fed || server->splits.n_fed + 1 < server->n_shards ||
+         (shard == split->parent && index > split->index))) {
+        hand_over_all(server);
+    }
+}
+
+/* New subscribers wait a moment. */
+static bool is_coming(const struct server *server, unsigned shard) {
+    bool is_young = shard >= server->config->shards &&
+                    server_now(NULL) < server->splits.changed_ms[shard] + BIRTH_MS;
+    return shard >= server->splits.n_fed || (is_young && !server_is_far(server, shard) &&
+                                             !router_replica_is_whole(server->router, shard));
 }
 
 /* --- being followed --------------------------------------------------------------------------- */
@@ -41,6 +86,9 @@ static void answer(struct server *server, unsigned shard, const struct feed_aske
     buffer_put_u64(&header, asker->after);
     buffer_put_u64(&header, since);
     buffer_put_u64(&header, index);
+    const struct split *newest = slot_map_split(&server->slots, server->n_shards - 1);
+    buffer_put_u16(&header, (uint16_t)(server->n_shards - 1));
+    buffer_put_u64(&header, newest != NULL ? newest->index : 0);
     enum peer_priority priority =
         forward_put_body(PEER_MESSAGE_EVENTS, (uint16_t)shard, buffer_slice(&events), &header,
                          &attachment, &message);
@@ -83,6 +131,7 @@ void server_feed_applied(struct server *server, unsigned shard, const struct sha
     uint64_t now_ms = server_now(server);
     uint64_t before = event->job != NULL ? event->job->entries[0].index - 1 : event->index;
     far->replica_index = event->index;
+    hand_over_before(server, shard, event->job != NULL ? event->index : event->index + 1);
     if (!far->is_following) {
         feed_restart(server->feed, shard, before);
     }
@@ -90,6 +139,7 @@ void server_feed_applied(struct server *server, unsigned shard, const struct sha
     if (event->job != NULL && before <= has && has < event->index) {
         feed_applied(server->feed, shard, &event->job->events, event->index, now_ms);
     }
+    server_hand_over_feeds(server, now_ms);
     if (far->n_askers > 0) {
         answer_due(server, shard, now_ms);
     }
@@ -97,8 +147,9 @@ void server_feed_applied(struct server *server, unsigned shard, const struct sha
 
 bool server_feed_is_far(void *data, unsigned shard) {
     const struct server *server = data;
-    return server_is_far(server, shard) && feed_is_on(server->feed) &&
-           !server->far_feeds[shard].is_current;
+    return feed_is_on(server->feed) &&
+           (is_coming(server, shard) ||
+            (server_is_far(server, shard) && !server->far_feeds[shard].is_current));
 }
 
 bool server_feed_is_served(void *data, unsigned shard) {
@@ -165,13 +216,13 @@ void server_await_feed(struct server *server, struct op *op) {
     }
     op->deadline_ms = now_ms + server->config->request_timeout_ms;
     list_push(&far->waiting, &op->link);
-    if (!far->is_following) {
+    if (!far->is_following && !is_coming(server, op->shard)) {
         begin_following(server, op->shard, now_ms);
     }
 }
 
 void server_close_far_feeds(struct server *server) {
-    for (unsigned i = 0; i < server->config->shards; i++) {
+    for (unsigned i = 0; i < server->n_shards; i++) {
         let_pass(server, i, UINT64_MAX);
     }
 }
@@ -204,13 +255,17 @@ static void update_feed(struct server *server, unsigned shard, uint64_t now_ms) 
     }
     if (!far->is_following && !is_far) {
         feed_restart(server->feed, shard, far->replica_index);
+        let_pass(server, shard, UINT64_MAX);
     }
     answer_due(server, shard, now_ms);
 }
 
 void server_update_far_feeds(struct server *server, uint64_t now_ms) {
-    for (unsigned i = 1; i < server->config->shards && feed_is_on(server->feed); i++) {
-        update_feed(server, i, now_ms);
+    server_hand_over_feeds(server, now_ms);
+    for (unsigned i = 1; i < server->n_shards && feed_is_on(server->feed); i++) {
+        if (!is_coming(server, i)) {
+            update_feed(server, i, now_ms);
+        }
     }
 }
 
@@ -232,14 +287,18 @@ static bool take_events(struct server *server, const struct peer_message *messag
     uint64_t before = feed_index(server->feed, shard);
     uint64_t since = reader_u64(reader);
     uint64_t index = reader_u64(reader);
+    unsigned newest = reader_u16(reader);
+    uint64_t split_index = reader_u64(reader);
     struct slice events;
     if (reader->failed || !forward_take_body(message, reader, &events) ||
         !machine_events_are_sound(events, index)) {
         return false;
     }
-    if (!far->is_following || asked->after > before) {
+    if (!far->is_following || asked->after > before ||
+        !server_learn_split(server, newest, split_index)) {
         return true;
     }
+    hand_over_before(server, shard, index);
     feed_import(server->feed, shard, since, events, index, asked->asked_ms);
     note_progress(server, shard, before, asked->asked_ms);
     far->is_current = true;

@@ -275,7 +275,7 @@ void server_tell_health(struct server *server, uint64_t now_ms) {
     if (now_ms < server->health.told_ms + TELL_MS || now_ms < server->health.calm_until_ms) {
         return;
     }
-    server->health.calm_until_ms = config->shards > LIMIT_FEW_SHARDS ? now_ms + NEWS_MS : 0;
+    server->health.calm_until_ms = server->n_shards > LIMIT_FEW_SHARDS ? now_ms + NEWS_MS : 0;
     server->health.told_ms = now_ms;
     write_report(server, now_ms, &report);
     struct peer_message message = {.type = PEER_MESSAGE_HEALTH, .header = buffer_slice(&report)};

@@ -5,6 +5,7 @@
 #include "node/server/cluster.h"
 #include "node/server/parts.h"
 #include "node/server/places.h"
+#include "node/server/splits.h"
 
 enum {
     ROUNDS_HERE = 4, /* in which the loop runs jobs of state machines itself */
@@ -30,6 +31,7 @@ static bool has_turn(struct server *server, unsigned shard, uint64_t to, uint64_
 
 static bool may_send_snapshot(struct server *server, unsigned shard, uint64_t to, uint64_t now_ms) {
     return !server->closing && server->streams != NULL && peers_is_up(server->peers, to) &&
+           server_may_send_state(server, shard, server->shards[shard].state.applied_index) &&
            server_counts(server, shard, to) && has_turn(server, shard, to, now_ms);
 }
 
@@ -101,6 +103,7 @@ static void note_applied(struct server *server, unsigned shard, const struct sha
 static void take_shard_events(struct server *server) {
     SHARD_SET_EACH (i, &server->shards_with_events) {
         struct shard_event event;
+        server_learn_splits(server, i);
         while (shard_take(&server->shards[i], &event)) {
             if (event.kind == SHARD_ROLE_CHANGED) {
                 note_role(server, i);
@@ -112,6 +115,7 @@ static void take_shard_events(struct server *server) {
         }
         server_note_lead(server, i);
     }
+    server_note_births(server);
     if (server->places.has_news) {
         server_tell_leads(server);
     }
@@ -144,12 +148,12 @@ static uint64_t settle(struct server *server, uint64_t now_ms) {
 }
 
 static unsigned count_blocks(const struct server *server) {
-    return (server->config->shards + SERVER_DUE_BLOCK - 1) / SERVER_DUE_BLOCK;
+    return (server->n_shards + SERVER_DUE_BLOCK - 1) / SERVER_DUE_BLOCK;
 }
 
 static unsigned end_of_block(const struct server *server, unsigned block) {
     unsigned end = (block + 1) * SERVER_DUE_BLOCK;
-    return end < server->config->shards ? end : server->config->shards;
+    return end < server->n_shards ? end : server->n_shards;
 }
 
 static uint64_t earliest(const uint64_t *times_ms, unsigned from, unsigned end) {

@@ -12,6 +12,7 @@
 #include "node/server/cluster.h"
 #include "node/server/parts.h"
 #include "node/server/places.h"
+#include "node/server/splits.h"
 
 enum { SAY_AGAIN_MS = 10000 /* between two lines about a peer that is refused again and again */ };
 
@@ -58,7 +59,7 @@ static void note_seen(struct server *server, uint64_t node, const struct peer_id
 
 /* False when a node that is still a member has no line in `fresh`. */
 static bool keeps_members(const struct server *server, const struct config *fresh) {
-    for (unsigned i = 0; i < server->config->shards; i++) {
+    for (unsigned i = 0; i < server->n_shards; i++) {
         struct group_server servers[LIMIT_NODES];
         unsigned n = group_servers(server_group_to_go_by(server, i), servers);
         for (unsigned k = 0; k < n; k++) {
@@ -183,7 +184,7 @@ static enum error_code check_incarnation(struct server *server, uint64_t node,
 }
 
 static bool votes_somewhere(const struct server *server, uint64_t node) {
-    for (unsigned i = 0; i < server->config->shards; i++) {
+    for (unsigned i = 0; i < server->n_shards; i++) {
         if (server_presence_of(server_group_to_go_by(server, i), node) == VOTER) {
             return true;
         }
@@ -308,9 +309,9 @@ static bool start_groups(struct server *server, struct error *error) {
         }
     }
     server->started = true;
+    server_note_births(server);
     say_info("started", "node=%u cluster=%s shards=%u boot=%llu", server->config->node_id,
-             server->config->cluster, server->config->shards,
-             (unsigned long long)server->identity.boot);
+             server->config->cluster, server->n_shards, (unsigned long long)server->identity.boot);
     return true;
 }
 

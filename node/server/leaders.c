@@ -111,13 +111,13 @@ static bool take_leads(struct server *server, uint64_t from, struct slice bytes)
     while (reader.rest.size > 0) {
         struct server_lead lead = {.leader = from, .heard_ms = wish.heard_ms};
         unsigned shard = reader_u16(&reader);
-        if (!read_lead(&reader, &lead) || shard == 0 || shard >= server->config->shards) {
+        if (!read_lead(&reader, &lead) || shard == 0 || shard >= LIMIT_SHARDS) {
             return false;
         }
         take_lead(&server->places.leads[shard], &lead);
         shard_set_add(&told, shard);
     }
-    for (unsigned i = 1; i < server->config->shards; i++) {
+    for (unsigned i = 1; i < server->n_shards; i++) {
         struct server_lead *lead = &server->places.leads[i];
         if (lead->leader == from) {
             lead->leader = shard_set_has(&told, i) ? from : 0;
@@ -174,7 +174,7 @@ static void write_leads(const struct server *server, struct buffer *out) {
     buffer_put_u8(out, (uint8_t)config->replicas);
     buffer_put_u64(out, server->disk.free > reserve ? server->disk.free - reserve : 0);
     buffer_put_bytes(out, slice_of(config->zone));
-    for (unsigned i = 0; i < config->shards; i++) {
+    for (unsigned i = 0; i < server->n_shards; i++) {
         if (is_to_be_told(server, i)) {
             put_lead(server, i, out);
         }

@@ -18,6 +18,7 @@ enum {
     READER_PATIENCE_MS = 600000 /* silence after which a reader is not waited for */
 };
 
+/* A shard that came from a split has its parent's, also while it has no state here. */
 unsigned server_level(const struct server *server) {
     unsigned level = release_level();
     for (unsigned i = 0; i < server->config->shards; i++) {
@@ -29,7 +30,7 @@ unsigned server_level(const struct server *server) {
 
 unsigned server_level_needed(const struct server *server) {
     unsigned level = 1;
-    for (unsigned i = 0; i < server->config->shards; i++) {
+    for (unsigned i = 0; i < server->n_shards; i++) {
         const struct shard *shard = &server->shards[i];
         unsigned asked = shard_level_asked(shard);
         level = shard->state.level > level ? shard->state.level : level;
@@ -127,7 +128,7 @@ static bool may_rise(const struct server *server, unsigned shard, unsigned next)
 }
 
 static void raise_levels(struct server *server) {
-    for (unsigned i = 0; i < server->config->shards; i++) {
+    for (unsigned i = 0; i < server->n_shards; i++) {
         struct shard *shard = &server->shards[i];
         unsigned next = shard->state.level + 1;
         if (next <= release_level() && shard_is_ready(shard) &&

@@ -29,6 +29,15 @@ bool server_is_mapped(const struct server *server, unsigned shard, uint64_t id) 
     return node != NULL && shard_set_has(&node->shards, shard);
 }
 
+bool server_map_knows(const struct server *server, unsigned shard) {
+    const struct placement *map = &server->places.map;
+    bool knows = !server->places.is_placed || shard < server->config->shards;
+    for (unsigned i = 0; i < map->n_nodes && !knows; i++) {
+        knows = shard_set_has(&map->nodes[i].shards, shard);
+    }
+    return knows;
+}
+
 static bool is_linked(const struct server *server, uint64_t id) {
     return id == server->config->node_id ||
            (peers_is_up(server->peers, id) && server_counts(server, 0, id));
@@ -56,7 +65,7 @@ static enum placement_health health_of(const struct server *server, uint64_t id,
 
 static struct shard_set votes_of(const struct server *server, const struct group_server *member) {
     struct shard_set votes = shard_set_all(member->voter ? 1 : 0);
-    for (unsigned k = 1; k < server->config->shards; k++) {
+    for (unsigned k = 1; k < server->n_shards; k++) {
         if (server->places.is_placed ? server_lead_has(&server->places.leads[k], member->id, true)
                                      : server_presence_of(server->groups[k], member->id) == VOTER) {
             shard_set_add(&votes, k);
@@ -82,7 +91,7 @@ static void read_node(const struct server *server, const struct group_server *me
 
 static void read_shards(struct server *server) {
     struct placement *map = &server->places.map;
-    map->n_shards = server->config->shards;
+    map->n_shards = server->n_shards;
     map->shards[0].leader = group_leader(server->groups[0]);
     for (unsigned k = 1; k < map->n_shards; k++) {
         const struct server_lead *lead = &server->places.leads[k];
@@ -91,6 +100,19 @@ static void read_shards(struct server *server) {
             .leader = server->places.is_placed ? heard : group_leader(server->groups[k]),
             .bytes = server->places.is_placed ? lead->bytes : server->shards[k].room.file_bytes,
             .load = (uint64_t)lead->load};
+    }
+}
+
+/* A shard that came from a split is to be where it is, until the marks have it. */
+static void place_children(struct server *server) {
+    struct placement *map = &server->places.map;
+    for (unsigned k = server->config->shards; k < server->n_shards; k++) {
+        bool is_known = server_map_knows(server, k);
+        for (unsigned i = 0; i < map->n_nodes && !is_known; i++) {
+            if (shard_set_has(&map->nodes[i].votes, k)) {
+                shard_set_add(&map->nodes[i].shards, k);
+            }
+        }
     }
 }
 
@@ -117,6 +139,7 @@ void server_read_map(struct server *server, uint64_t now_ms) {
         }
     }
     read_shards(server);
+    place_children(server);
 }
 
 /* --- changing --------------------------------------------------------------------------------- */

@@ -7,6 +7,7 @@
 #include "node/server/marks.h"
 #include "node/server/membership.h"
 #include "node/server/places.h"
+#include "node/server/splits.h"
 
 enum {
     CAUGHT_UP_ENTRIES = 64,
@@ -106,7 +107,7 @@ bool server_may_forget(const struct server *server, uint64_t node) {
         server_directory_of(server->groups[0], node) != 0) {
         return false; /* it may vote in shards that are far */
     }
-    for (unsigned i = 0; i < server->config->shards && server->started; i++) {
+    for (unsigned i = 0; i < server->n_shards && server->started; i++) {
         const struct group *group = server_group_to_go_by(server, i);
         enum server_presence presence = server_presence_of(group, node);
         bool leads = group_role(group) == GROUP_LEADER;
@@ -251,7 +252,7 @@ static bool is_out_of(const struct server *server, unsigned shard, uint64_t id) 
 }
 
 static bool is_out_of_the_others(const struct server *server, uint64_t id) {
-    for (unsigned i = 1; i < server->config->shards; i++) {
+    for (unsigned i = 1; i < server->n_shards; i++) {
         if (!is_out_of(server, i, id)) {
             return false;
         }
@@ -408,7 +409,8 @@ static void update_group(struct server *server, unsigned shard, uint64_t now_ms)
     uint64_t wanted[LIMIT_NODES];
     struct view_context context = {.server = server, .group = group, .shard = shard};
     if (!shard_is_ready(&server->shards[shard]) || group_is_changing(group) ||
-        group_is_transferring(group)) {
+        group_is_transferring(group) || server_is_splitting(server, shard) ||
+        !server_map_knows(server, shard)) {
         return;
     }
     if (is_dismissed(server, shard, now_ms)) {
@@ -465,7 +467,7 @@ static void dismiss_outsider(struct server *server, unsigned shard, uint64_t now
 
 void server_update_members(struct server *server, uint64_t now_ms) {
     server_update_change(server, now_ms);
-    for (unsigned i = 0; i < server->config->shards; i++) {
+    for (unsigned i = 0; i < server->n_shards; i++) {
         if (group_role(server->groups[i]) == GROUP_LEADER) {
             update_group(server, i, now_ms);
         } else {

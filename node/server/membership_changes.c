@@ -75,7 +75,7 @@ enum server_presence server_former_presence(const struct server *server, const s
 }
 
 static bool is_member(const struct server *server, uint64_t node) {
-    for (unsigned i = 0; i < server->config->shards; i++) {
+    for (unsigned i = 0; i < server->n_shards; i++) {
         if (server_presence_of(server_group_to_go_by(server, i), node) != ABSENT) {
             return true;
         }
@@ -85,7 +85,7 @@ static bool is_member(const struct server *server, uint64_t node) {
 
 static void watch_leaving(struct server *server) {
     struct server_change *change = &server->members.change;
-    for (unsigned i = 0; i < server->config->shards; i++) {
+    for (unsigned i = 0; i < server->n_shards; i++) {
         const struct group *group = server_group_to_go_by(server, i);
         enum server_presence presence = server_former_presence(server, group, change->node);
         /* A leader takes a standby out as well: it knows how much log the former self had. */
@@ -99,7 +99,7 @@ static void watch_leaving(struct server *server) {
     if (server->places.is_placed && server_is_leaving(server, change->node)) {
         change->until_ms = server_now(server) + CHANGE_LASTS_MS; /* its shards take their time */
     }
-    if (shard_set_count(&change->out) != server->config->shards) {
+    if (shard_set_count(&change->out) != server->n_shards) {
         return;
     }
     /* Taken out and back meanwhile, as it was: it has to stay known. */
@@ -341,7 +341,7 @@ static enum error_code check_change(const struct server *server, enum cluster_ch
 
 static uint64_t newest_membership(const struct server *server, uint64_t node) {
     uint64_t newest = 0;
-    for (unsigned i = 0; i < server->config->shards; i++) {
+    for (unsigned i = 0; i < server->n_shards; i++) {
         uint64_t membership = server_membership_of(server_group_to_go_by(server, i), node);
         newest = membership > newest ? membership : newest;
     }
@@ -379,9 +379,9 @@ enum error_code server_change_members(struct server *server, enum cluster_change
 
 enum error_code server_transfer(struct server *server, unsigned shard, uint64_t node,
                                 struct error *error) {
-    if (shard >= server->config->shards) {
+    if (shard >= server->n_shards) {
         return error_set(error, ERROR_INVALID, "no shard %u: there are %u, from 0 on", shard,
-                         server->config->shards);
+                         server->n_shards);
     }
     struct group *group = server->groups[shard];
     uint64_t leader = server_leader_of(server, shard);
@@ -418,7 +418,7 @@ void server_note_new_directory(struct server *server, uint64_t node) {
     if (change->kind == CLUSTER_REMOVE) {
         end_change(server, "a node was removed"); /* ... and comes back: it must not go again */
     } else if (change->kind == CLUSTER_REPLACE && !change->brings_in) {
-        change->out = shard_set_all(server->config->shards);
+        change->out = shard_set_all(server->n_shards);
         bring_in(server);
     }
 }

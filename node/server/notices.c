@@ -22,7 +22,7 @@ void server_notices_init(struct server *server) {
 }
 
 void server_notices_free(struct server *server) {
-    for (unsigned i = 0; i < server->config->shards; i++) {
+    for (unsigned i = 0; i < server->n_shards; i++) {
         mem_free(server->notices.tops[i]);
     }
 }
@@ -145,7 +145,7 @@ static void walk_step(struct server *server, struct machine_top *top) {
 /* Only the leader tells of a shard's projects: three nodes would tell the same. */
 static void update_walks(struct server *server, uint64_t now_ms) {
     struct server_notices *notices = &server->notices;
-    for (unsigned i = 0; i < server->config->shards; i++) {
+    for (unsigned i = 0; i < server->n_shards; i++) {
         if (group_role(server->groups[i]) != GROUP_LEADER) {
             forget_projects(notices, i);
             continue;
@@ -165,7 +165,7 @@ static void gather_projects(struct server *server) {
     struct machine_top *all = &server->status.top;
     all->most = server->config->metrics_projects;
     all->n = 0;
-    for (unsigned i = 0; i < server->config->shards; i++) {
+    for (unsigned i = 0; i < server->n_shards; i++) {
         const struct machine_top *top = server->notices.tops[i];
         struct status_shard *shard = &server->status.shards[i];
         shard->has_projects = top != NULL;

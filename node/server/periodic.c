@@ -6,6 +6,7 @@
 #include "node/server/disk.h"
 #include "node/server/parts.h"
 #include "node/server/places.h"
+#include "node/server/splits.h"
 #include "node/sessions/subscriptions.h"
 #include "node/shard/forward.h"
 
@@ -17,7 +18,7 @@ enum {
 
 unsigned server_leads(const struct server *server) {
     unsigned n = 0;
-    for (unsigned i = 0; i < server->config->shards; i++) {
+    for (unsigned i = 0; i < server->n_shards; i++) {
         n += group_role(server->groups[i]) == GROUP_LEADER ? 1 : 0;
     }
     return n;
@@ -75,8 +76,8 @@ static bool hand_to(struct server *server, unsigned shard, uint64_t to, uint64_t
 }
 
 static void balance_in_turn(struct server *server, uint64_t now_ms) {
-    unsigned left = placement_at_once(server->config->shards);
-    for (unsigned i = 0; i < server->config->shards && left > 0; i++) {
+    unsigned left = placement_at_once(server->n_shards);
+    for (unsigned i = 0; i < server->n_shards && left > 0; i++) {
         left -= hand_to(server, i, leader_in_turn(server, i), now_ms) ? 1 : 0;
     }
 }
@@ -126,7 +127,7 @@ static void free_segments(struct server *server) {
 }
 
 static void hand_over(struct server *server, uint64_t now_ms) {
-    for (unsigned i = 0; i < server->config->shards; i++) {
+    for (unsigned i = 0; i < server->n_shards; i++) {
         if (group_role(server->groups[i]) == GROUP_LEADER) {
             (void)group_transfer(server->groups[i], now_ms, 0);
         }
@@ -183,6 +184,7 @@ void server_on_tick(struct server *server) {
     }
     if (server->started && !server->stopping) {
         update_space(server, now_ms);
+        server_update_splits(server, now_ms);
     }
     router_tick(server->router, now_ms);
     if (server->started) {
@@ -206,6 +208,7 @@ void server_on_tick(struct server *server) {
             server_update_level(server, now_ms);
             balance(server, now_ms);
             server_update_members(server, now_ms);
+            server_consider_splits(server, now_ms);
             server_update_backup(server, now_ms);
             free_segments(server);
         }

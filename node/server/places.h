@@ -23,6 +23,8 @@ void server_read_map(struct server *server, uint64_t now_ms);
 const struct placement *server_next_map(struct server *server, uint64_t now_ms);
 /* Voters of each shard by the map; 0: there is none. */
 unsigned server_replicas(const struct server *server);
+/* False: it has just come from a split, and nobody is to vote in it yet. */
+bool server_map_knows(const struct server *server, unsigned shard);
 /* The node is to vote in the shard. */
 bool server_is_mapped(const struct server *server, unsigned shard, uint64_t id);
 /* It leaves the cluster, and what it has cannot be counted on until then. */
@@ -62,7 +64,9 @@ void server_locate(struct server *server, unsigned shard);
 void server_update_places(struct server *server, uint64_t now_ms);
 
 /* far_feed.c */
-void server_open_far_feeds(struct server *server);
+void server_open_far_feed(struct server *server, unsigned shard);
+/* Gives shards that came from a split their parents' subscribers and history, when it is time. */
+void server_hand_over_feeds(struct server *server, uint64_t now_ms);
 /* What waits for a feed goes on without. */
 void server_close_far_feeds(struct server *server);
 /* This node's replica has applied entries, or a snapshot. */

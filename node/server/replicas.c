@@ -124,7 +124,7 @@ void server_update_places(struct server *server, uint64_t now_ms) {
     unsigned n_vacated = 0;
     server_read_map(server, now_ms);
     server_tell_leads(server);
-    for (unsigned i = 0; i < server->config->shards; i++) {
+    for (unsigned i = 0; i < server->n_shards; i++) {
         server->shards[i].is_placed = places->is_placed && i != 0;
         server_locate(server, i);
         note_presence(server, i);
@@ -132,5 +132,5 @@ void server_update_places(struct server *server, uint64_t now_ms) {
             n_vacated += vacate(server, i, now_ms) ? 1 : 0;
         }
     }
-    server->replay.shards = server->config->shards - shard_set_count(&places->far);
+    server->replay.shards = server->n_shards - shard_set_count(&places->far);
 }

@@ -10,7 +10,7 @@ enum { INSTALL_BYTES = 256 << 10 }; /* around a snapshot that is put in place of
 /* What is not committed will be written: a row about as long as the entry that it came with. */
 static uint64_t left_bytes(const struct server *server) {
     uint64_t left = server->disk.free;
-    for (unsigned i = 0; i < server->config->shards; i++) {
+    for (unsigned i = 0; i < server->n_shards; i++) {
         uint64_t grows = server->shards[i].state.uncommitted_bytes;
         left -= grows < left ? grows : left;
     }
@@ -41,7 +41,7 @@ void server_check_disk(struct server *server) {
     server->disk.full = left < reserve / 2;
     bool any_low = false;
     server->disk.is_short_of_room = is_short_of_room(server, left);
-    for (unsigned i = 0; i < server->config->shards; i++) {
+    for (unsigned i = 0; i < server->n_shards; i++) {
         server->disk.shard_low[i] = left < reserve;
         any_low = any_low || server->disk.shard_low[i];
         shard_set_short_of_room(&server->shards[i], server->disk.is_short_of_room);

@@ -22,6 +22,7 @@
 #include "node/server/disk.h"
 #include "node/server/parts.h"
 #include "node/server/places.h"
+#include "node/server/splits.h"
 #include "node/sessions/project_limits.h"
 
 enum {
@@ -65,24 +66,35 @@ static char *path_in(const struct server *server, const char *name) {
 
 static const char shard_prefix[] = "/shard-"; /* of all their files in the data directory */
 
-/* What a backup, or a snapshot on its way, left behind when the process ended. */
+/* A name of a file with rows that machine_take_birth() has not come to remove. */
+static bool is_left_of_birth(const char *path) {
+    const char *born = strstr(strrchr(path, '/'), ".db.born-");
+    if (born == NULL) {
+        return false;
+    }
+    char *database = mem_strdup(path);
+    database[born - path + 3] = '\0';
+    bool is_left = !machine_is_born(database);
+    mem_free(database);
+    return is_left;
+}
+
+/* What a backup, a split, or a snapshot on its way, left behind when the process ended. */
 static enum error_code remove_copy(void *data, const char *path, struct error *error) {
     const char *name = strrchr(path, '/');
     (void)data;
     (void)error;
     if (strstr(name, ".db.backup") != NULL || strstr(name, ".db.incoming") != NULL ||
-        strstr(name, ".db" SNAPSHOT_SUFFIX) != NULL) {
+        strstr(name, ".db" SNAPSHOT_SUFFIX) != NULL || is_left_of_birth(path)) {
         (void)files_remove(path, "", NULL);
     }
     return ERROR_NONE;
 }
 
-static void name_databases(struct server *server) {
-    for (unsigned i = 0; i < server->config->shards; i++) {
-        char name[32];
-        snprintf(name, sizeof name, "shard-%u.db", i);
-        server->db_paths[i] = path_in(server, name);
-    }
+char *server_database_path(const struct server *server, unsigned shard) {
+    char name[32];
+    snprintf(name, sizeof name, "shard-%u.db", shard);
+    return path_in(server, name);
 }
 
 /* Before anything is written: the disk may be full. */
@@ -106,7 +118,6 @@ static enum error_code open_data_dir(struct server *server, struct error *error)
     if (code != ERROR_NONE) {
         return code;
     }
-    name_databases(server);
     make_room(server);
     return known_peers_load(config->data_dir, &server->identity, &server->members.known_peers,
                             error);
@@ -137,13 +148,13 @@ static uint64_t rows_of_cache(uint64_t cache_bytes) {
 
 /* For the rows of all shards. Where there are many shards and little memory, one alone does not get
  * all of it. */
-static uint64_t rows_of_node(const struct config *config) {
+static uint64_t rows_of_node(const struct config *config, unsigned n_shards) {
     enum { MEMORY_SHARE = 8 };
     uint64_t own = rows_of_cache(config->shard_cache);
     uint64_t memory = memory_size("");
     memory = config->max_memory != 0 && config->max_memory < memory ? config->max_memory : memory;
     uint64_t most = memory / MEMORY_SHARE > own ? memory / MEMORY_SHARE : own;
-    return config->shards * own < most ? config->shards * own : most;
+    return n_shards * own < most ? n_shards * own : most;
 }
 
 static enum error_code note_file(void *data, const char *path, struct error *error) {
@@ -170,25 +181,35 @@ static enum error_code open_workers(struct server *server, const struct machine_
                               config->shards, are_many ? &with_files : NULL, error);
 }
 
-static enum error_code open_machines(struct server *server, struct error *error) {
-    /* Filters go back only with their files. So each shard is sure of a quarter of its part, and
-     * three quarters are shared: together that is never more than all parts. */
+/* Filters go back only with their files. So each shard is sure of a quarter of its part, and three
+ * quarters are shared: together that is never more than all parts. */
+static void share_memory(struct server *server, unsigned n_shards) {
     uint64_t own = rows_of_cache(server->config->shard_cache);
-    uint64_t all = rows_of_node(server->config);
-    struct machine_options *options = mem_alloc(server->config->shards * sizeof *options);
+    uint64_t all = rows_of_node(server->config, n_shards);
     server->rows_budget.total_bytes = all;
     server->filters_budget.total_bytes = all - all / 4 > own ? all - all / 4 : own;
+}
+
+static struct machine_options name_machine(struct server *server, unsigned shard) {
+    uint64_t own = rows_of_cache(server->config->shard_cache);
+    server->db_paths[shard] = server_database_path(server, shard);
+    return (struct machine_options){
+        .level_max = release_level(),
+        .path = server->db_paths[shard],
+        .cluster = server->config->cluster,
+        .shard = shard,
+        .filter_bytes = own / 4,
+        .rows_bytes = own,
+        .filters_budget = &server->filters_budget,
+        .rows_budget = &server->rows_budget,
+    };
+}
+
+static enum error_code open_machines(struct server *server, struct error *error) {
+    struct machine_options *options = mem_alloc(server->config->shards * sizeof *options);
+    share_memory(server, server->config->shards);
     for (unsigned i = 0; i < server->config->shards; i++) {
-        options[i] = (struct machine_options){
-            .level_max = release_level(),
-            .path = server->db_paths[i],
-            .cluster = server->config->cluster,
-            .shard = i,
-            .filter_bytes = own / 4,
-            .rows_bytes = own,
-            .filters_budget = &server->filters_budget,
-            .rows_budget = &server->rows_budget,
-        };
+        options[i] = name_machine(server, i);
     }
     enum error_code code = open_workers(server, options, error);
     mem_free(options);
@@ -201,42 +222,74 @@ static uint64_t process_tag(const struct server *server) {
     return server->identity.incarnation + server->identity.boot;
 }
 
-static void make_groups(struct server *server) {
+static void make_group(struct server *server, unsigned i) {
     const struct config *config = server->config;
-    struct prng prng;
-    prng_seed(&prng, server->identity.incarnation ^ server->identity.boot ^ server_now(server));
+    struct group_options options = {.number = i,
+                                    .self = config->node_id,
+                                    .log = server->log,
+                                    .heartbeat_ms = (unsigned)config->heartbeat_ms,
+                                    .election_ms = (unsigned)config->election_ms,
+                                    .reads_only = config->role == CONFIG_ROLE_READER,
+                                    .floor = server->identity.floors[i],
+                                    .seed = prng_next(&server->prng),
+                                    .port = server_group_port(server),
+                                    .stirred = &server->stirred_groups};
+    server->groups[i] = group_new(&options);
+    struct shard_options shard = {.number = i,
+                                  .self = config->node_id,
+                                  .boot = process_tag(server),
+                                  .log = server->log,
+                                  .group = server->groups[i],
+                                  .workers = server->workers,
+                                  .port = server_shard_port(server),
+                                  .replay = &server->replay,
+                                  .with_events = &server->shards_with_events,
+                                  .snapshot_log_bytes = config->snapshot_log_bytes,
+                                  .trailing_entries = (unsigned)config->trailing_entries,
+                                  .catch_up_log = config->catch_up_log,
+                                  .tick_ms = (unsigned)config->heartbeat_ms};
+    shard.feed_bytes = (size_t)config->feed_history;
+    struct machine_state state = workers_initial_state(server->workers, i);
+    shard_init(&server->shards[i], &shard, state);
+    feed_restart(server->feed, i, state.applied_index);
+}
+
+static void make_groups(struct server *server) {
+    prng_seed(&server->prng,
+              server->identity.incarnation ^ server->identity.boot ^ server_now(server));
     server->replay =
-        (struct shard_replay){.shards = config->shards, .most_us = SHARD_REPLAY_MOST_US};
-    for (unsigned i = 0; i < config->shards; i++) {
-        struct group_options options = {.number = i,
-                                        .self = config->node_id,
-                                        .log = server->log,
-                                        .heartbeat_ms = (unsigned)config->heartbeat_ms,
-                                        .election_ms = (unsigned)config->election_ms,
-                                        .reads_only = config->role == CONFIG_ROLE_READER,
-                                        .floor = server->identity.floors[i],
-                                        .seed = prng_next(&prng),
-                                        .port = server_group_port(server),
-                                        .stirred = &server->stirred_groups};
-        server->groups[i] = group_new(&options);
-        struct shard_options shard = {.number = i,
-                                      .self = config->node_id,
-                                      .boot = process_tag(server),
-                                      .log = server->log,
-                                      .group = server->groups[i],
-                                      .workers = server->workers,
-                                      .port = server_shard_port(server),
-                                      .replay = &server->replay,
-                                      .with_events = &server->shards_with_events,
-                                      .snapshot_log_bytes = config->snapshot_log_bytes,
-                                      .trailing_entries = (unsigned)config->trailing_entries,
-                                      .catch_up_log = config->catch_up_log,
-                                      .tick_ms = (unsigned)config->heartbeat_ms};
-        shard.feed_bytes = (size_t)config->feed_history;
-        struct machine_state state = workers_initial_state(server->workers, i);
-        shard_init(&server->shards[i], &shard, state);
-        feed_restart(server->feed, i, state.applied_index);
+        (struct shard_replay){.shards = server->n_shards, .most_us = SHARD_REPLAY_MOST_US};
+    for (unsigned i = 0; i < server->n_shards; i++) {
+        make_group(server, i);
     }
+}
+
+/* Splits do not raise what the feeds of all shards take beyond that of a few. */
+static size_t feed_of_each(const struct config *config, unsigned n_shards) {
+    enum { FEW = 8 };
+    uint64_t parts = config->shards > FEW ? config->shards : FEW;
+    uint64_t bytes = config->feed_history * parts / (n_shards > parts ? n_shards : parts);
+    uint64_t least = config->feed_history < 64 * KIB ? config->feed_history : 64 * KIB;
+    return (size_t)(bytes > least ? bytes : least);
+}
+
+enum error_code server_add_shard(struct server *server, struct error *error) {
+    unsigned shard = server->n_shards;
+    const struct machine_options options = name_machine(server, shard);
+    share_memory(server, shard + 1);
+    enum error_code code = workers_add(server->workers, &options, machine_exists(&options), error);
+    if (code != ERROR_NONE) {
+        return code;
+    }
+    server->n_shards++;
+    log_add_groups(server->log, server->n_shards);
+    feed_add_shard(server->feed, feed_of_each(server->config, server->n_shards));
+    make_group(server, shard);
+    router_add_shard(server->router);
+    server_open_far_feed(server, shard);
+    shard_set_add(&server->present, shard);
+    shard_set_add(&server->stirred_groups, shard);
+    return ERROR_NONE;
 }
 
 static void make_router(struct server *server) {
@@ -245,6 +298,7 @@ static void make_router(struct server *server) {
                                      .boot = process_tag(server),
                                      .n_shards = config->shards,
                                      .shards = server->shards,
+                                     .slots = &server->slots,
                                      .request_timeout_ms = (unsigned)config->request_timeout_ms,
                                      .inflight_bytes_max = config->max_memory_inflight,
                                      .window_bytes = config->shard_window,
@@ -348,6 +402,7 @@ static enum error_code open_clients(struct server *server, struct error *error) 
     const struct config *config = server->config;
     struct session_limits limits = {.cluster = config->cluster,
                                     .n_shards = config->shards,
+                                    .slots = &server->slots,
                                     .max_value = config->max_value,
                                     .max_pipeline = config->max_pipeline,
                                     .max_output = (size_t)config->max_output,
@@ -471,7 +526,7 @@ static void free_server(struct server *server) {
     sandboxes_close(server->sandboxes);
     feed_free(server->feed);
     logins_free(server->logins);
-    for (unsigned i = 0; i < server->config->shards; i++) {
+    for (unsigned i = 0; i < server->n_shards; i++) {
         shard_free(&server->shards[i]);
         group_free(server->groups[i]);
         mem_free(server->db_paths[i]);
@@ -490,6 +545,7 @@ static void free_server(struct server *server) {
         (void)close(server->lock_fd);
     }
     buffer_free(&server->archive.piece.bytes);
+    slot_map_free(&server->slots);
     mem_free(server->shards);
     mem_free(server->digests);
     mem_free(server->far_feeds);
@@ -527,7 +583,7 @@ static void workers_closed(void *data) {
 static void peers_closed(void *data) {
     struct server *server = data;
     server->peers = NULL;
-    for (unsigned i = 0; i < server->config->shards; i++) {
+    for (unsigned i = 0; i < server->n_shards; i++) {
         shard_stop(&server->shards[i]);
     }
     workers_close(server->workers, workers_closed, server);
@@ -641,13 +697,15 @@ void server_stop(struct server *server) {
 }
 
 static void allocate_shards(struct server *server) {
-    unsigned n = server->config->shards;
+    const unsigned n = LIMIT_SHARDS;
+    server->n_shards = server->config->shards;
+    server->slots.n_founded = server->n_shards;
     server->shards = mem_zalloc(n, sizeof *server->shards);
     server->digests = mem_zalloc(n, sizeof *server->digests);
     server->far_feeds = mem_zalloc(n, sizeof *server->far_feeds);
     server->places.leads = mem_zalloc(n, sizeof *server->places.leads);
     server->status.shards = mem_zalloc(n, sizeof *server->status.shards);
-    server->present = shard_set_all(n);
+    server->present = shard_set_all(server->n_shards);
 }
 
 enum error_code server_open(struct server **out, struct uv_loop_s *loop, struct config *config,
@@ -673,9 +731,12 @@ enum error_code server_open(struct server **out, struct uv_loop_s *loop, struct 
     server->feed = feed_new(config->shards, (size_t)config->feed_history);
     make_groups(server);
     make_router(server);
-    server_open_far_feeds(server);
+    for (unsigned i = 0; i < server->n_shards; i++) {
+        server_open_far_feed(server, i);
+    }
     make_scripts(server);
-    code = open_peers(server, error);
+    code = server_open_splits(server, error);
+    code = code != ERROR_NONE ? code : open_peers(server, error);
     code = code != ERROR_NONE ? code : open_clients(server, error);
     if (code != ERROR_NONE) {
         return code;

@@ -1,9 +1,10 @@
 /* The server's state, which its own files share. What each of them does for the others stands in
- * cluster.h, places.h, disk.h, backups.h and parts.h. */
+ * cluster.h, places.h, splits.h, disk.h, backups.h and parts.h. */
 #pragma once
 
 #include <uv.h>
 
+#include "base/prng.h"
 #include "node/config/tls_files.h"
 #include "node/connections/dispatch.h"
 #include "node/connections/listener_uv.h"
@@ -278,6 +279,34 @@ struct server_dues {
     uint64_t group_ms[LIMIT_SHARDS];
 };
 
+struct server;
+
+/* A command that the server itself gives a shard: see server_ask(). */
+struct server_question {
+    struct op op;
+    bool is_open;
+    void (*done)(struct server *server, unsigned shard, const struct result *result); /* or NULL */
+};
+
+/* splits.c, split_policy.c */
+struct server_splits {
+    struct shard_set unborn;           /* children whose state is to be looked for */
+    uint64_t changed_ms[LIMIT_SHARDS]; /* when this node learnt of the last split of each */
+    unsigned planned;                  /* the child that it knows to be planned ... */
+    uint64_t planned_ms;               /* ... since then */
+    struct server_question note;
+    unsigned n_fed; /* shards whose change feed is their own: see server_hand_over_feeds() */
+
+    struct server_question plan;
+    unsigned considered;      /* the shard that this is about */
+    enum split_weight weight; /* and what it has too much of */
+    uint64_t rests_since_ms[LIMIT_SHARDS];
+    uint64_t led[LIMIT_SHARDS]; /* router_led() ... */
+    uint64_t led_ms;            /* ... as of then */
+    unsigned busiest;
+    uint64_t busiest_since_ms;
+};
+
 struct history_note;
 
 struct server {
@@ -289,16 +318,20 @@ struct server {
     struct identity identity;
     struct server_members members;
     struct server_places places;
+    struct slot_map slots; /* what this node knows of splits */
+    unsigned n_shards;     /* of the founding, and from these */
+    struct server_splits splits;
     struct server_level level;
     struct server_health health;
     struct server_disk disk;
     struct server_reserve reserve;
+    struct prng prng; /* seeds of the groups */
     struct log *log;
     struct workers *workers;
     struct group *groups[LIMIT_SHARDS];
     struct shard_set stirred_groups;
     struct server_dues dues;
-    struct shard *shards;     /* what is large is there for config->shards, not for their limit */
+    struct shard *shards; /* what is large has room for LIMIT_SHARDS, untouched behind n_shards */
     struct shard_set present; /* not far, or something of them is here: these have ticks */
     struct shard_set shards_with_events;
     struct shard_replay replay;
@@ -369,6 +402,9 @@ struct server {
 
 uint64_t server_now(void *data);  /* monotonic ms */
 uint64_t server_wall(void *data); /* ms since the Unix epoch */
+
+/* Of a shard, whether there is one or not; mem_free() it. */
+char *server_database_path(const struct server *server, unsigned shard);
 
 /* Ends its parts, once the stop has had its time. */
 void server_close(struct server *server);

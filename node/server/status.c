@@ -247,7 +247,7 @@ const struct status *server_status(void *data) {
     gather_clients(server, to);
     gather_resources(server, to);
     gather_nodes(server);
-    to->n_shards = server->config->shards;
+    to->n_shards = server->n_shards;
     for (unsigned i = 0; i < to->n_shards; i++) {
         gather_shard(server, i, now_ms);
     }
@@ -264,7 +264,7 @@ const struct status *server_status(void *data) {
 static void describe(const struct server *server, char *text, size_t size) {
     if (readiness_is_ready(&server->status)) {
         snprintf(text, size, "serves; leads %u of %u shards", server_leads(server),
-                 server->config->shards);
+                 server->n_shards);
         return;
     }
     struct buffer reasons = {0};

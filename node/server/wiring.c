@@ -9,6 +9,7 @@
 #include "node/server/disk.h"
 #include "node/server/parts.h"
 #include "node/server/places.h"
+#include "node/server/splits.h"
 #include "node/shard/forward.h"
 #include "raft/messages.h"
 
@@ -82,7 +83,7 @@ static bool shard_send_snapshot(void *data, unsigned shard, uint64_t to,
     bool moves = server->places.is_placed && server_is_mapped(server, shard, to) &&
                  server_presence_of(server->groups[shard], to) == STANDBY;
     source.bytes_per_s = moves ? server->config->move_rate : 0;
-    if (server->closing ||
+    if (server->closing || !server_may_send_state(server, shard, info->index) ||
         !snapshot_streams_send(server->streams, to, (uint16_t)shard, &source, info)) {
         mem_free(sending);
         return false;
@@ -121,7 +122,8 @@ struct shard_port server_shard_port(struct server *server) {
                                .send_snapshot = shard_send_snapshot,
                                .drop_snapshot = shard_drop_snapshot,
                                .room_bytes = shard_room_bytes,
-                               .discard = shard_discard};
+                               .discard = shard_discard,
+                               .child_path = server_child_path};
 }
 
 /* --- router ----------------------------------------------------------------------------------- */
@@ -146,6 +148,10 @@ static enum memory_level router_memory(void *data) {
     return server_memory_level(data, &used, &max);
 }
 
+static void router_on_split(void *data, unsigned child, uint64_t index) {
+    (void)server_learn_split(data, child, index);
+}
+
 struct router_port server_router_port(struct server *server) {
     return (struct router_port){.data = server,
                                 .memory = router_memory,
@@ -154,6 +160,7 @@ struct router_port server_router_port(struct server *server) {
                                 .link_epoch = router_link_epoch,
                                 .replies_are_full = router_replies_full,
                                 .queued_bytes = port_queued_bytes,
+                                .on_split = router_on_split,
                                 .disk_is_low = router_disk_low};
 }
 
@@ -196,7 +203,7 @@ static bool receive_other(struct server *server, uint64_t from, struct peer_mess
 static void peers_message(void *data, uint64_t from, struct peer_message *message) {
     struct server *server = data;
     bool sound = true;
-    if (server->closing || message->group >= server->config->shards) {
+    if (server->closing || message->group >= server->n_shards) {
         drop_message(message);
         return;
     }
@@ -237,7 +244,7 @@ static void peers_link_out(void *data, uint64_t node, bool up, uint64_t epoch) {
                 server->members.accepted[i] = true;
             }
         }
-        for (unsigned i = 0; i < server->config->shards; i++) {
+        for (unsigned i = 0; i < server->n_shards; i++) {
             group_link_up(server->groups[i], server_now(server), node);
         }
         server_try_start(server);
@@ -256,7 +263,7 @@ static void peers_link_in(void *data, uint64_t node, bool up, uint64_t epoch) {
 
 static void peers_gone(void *data, uint64_t node) {
     struct server *server = data;
-    for (unsigned i = 0; i < server->config->shards && !server->closing; i++) {
+    for (unsigned i = 0; i < server->n_shards && !server->closing; i++) {
         group_peer_gone(server->groups[i], server_now(server), node);
     }
 }
@@ -295,7 +302,7 @@ struct peers_callbacks server_peers_callbacks(struct server *server) {
 static bool snapshot_offer(void *data, uint64_t from, uint16_t group,
                            const struct snapshot_info *info, char *path, size_t path_size) {
     struct server *server = data;
-    if (server->closing || !server->started || group >= server->config->shards ||
+    if (server->closing || !server->started || group >= server->n_shards ||
         !shard_accepts_snapshot(&server->shards[group], info) ||
         !server_has_room_for(server, group, info->size)) {
         return false;

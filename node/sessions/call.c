@@ -454,9 +454,8 @@ static void session_op_done(struct op *op, struct result *result) {
     }
     place_count(place);
 
-    if (op->seen_index > session->seen[op->shard]) {
-        session->seen[op->shard] = op->seen_index;
-    }
+    session_note_seen(session, op->shard, op->seen_index,
+                      op->is_write || op->level == READ_LINEARIZABLE);
     unsigned *under_way = op->is_write ? &session->writes : &session->reads;
     ASSERT(*under_way > 0 && session->op_bytes >= place->op_bytes);
     --*under_way;
@@ -486,6 +485,10 @@ struct command call_complete(const struct session *session, const struct command
 static void place_submit(struct reply_place *place) {
     struct session *session = place->session;
     struct session_host *host = session->host;
+    place->op.min_index = session_seen(session, place->op.shard);
+    if (place->op.min_index == SESSION_SEEN_UNKNOWN && place->op.level == READ_SESSION) {
+        place->op.level = READ_LINEARIZABLE;
+    }
     place->op_bytes = place->op.command.size;
     place->project_key = session->project_key;
     if (place->project_key != 0) {
@@ -500,7 +503,6 @@ static void place_submit(struct reply_place *place) {
 
 void call_submit_as(struct call *call, struct submission *submission) {
     struct session *session = call->session;
-    struct session_host *host = session->host;
     ASSERT(!session->answered && call->queueing == NULL);
     session->answered = true;
 
@@ -515,10 +517,9 @@ void call_submit_as(struct call *call, struct submission *submission) {
     struct command complete = call_complete(session, submission->command);
     place->op.is_write = command_is_write(complete.kind);
     call_encode(call, &place->op, &complete, submission);
-    place->op.shard = slot_shard(session->access.slot, host->limits.n_shards);
+    place->op.shard = slot_map_owner(session_slots(session), session->access.slot);
     place->op.after_writes = !place->op.is_write && session->writes > 0;
     place->op.level = submission->level;
-    place->op.min_index = session->seen[place->op.shard];
     place->op.max_stale_ms = session->max_stale_ms;
     place->op.is_modest = session_op_is_modest;
     place->op.client = session->id;
@@ -533,7 +534,7 @@ void call_step_prepare(struct call_step *step, const struct session *session,
                        const struct command *command, const struct slice *args, unsigned n_args) {
     step->command.size = 0;
     command_encode(&step->command, command, args, n_args);
-    step->shard = slot_shard(slot_of(command->project), session->host->limits.n_shards);
+    step->shard = slot_map_owner(session_slots(session), project_slot(command->project));
     step->is_write = command_is_write(command->kind);
 }
 
@@ -546,7 +547,6 @@ static void place_send_step(struct reply_place *place) {
                             .is_write = step->is_write,
                             .after_writes = !step->is_write && session->writes > 0,
                             .level = step->is_local ? READ_SESSION : READ_LINEARIZABLE,
-                            .min_index = session->seen[step->shard],
                             .needs_feed = step->needs_feed,
                             .is_modest = session_op_is_modest,
                             .client = session->id,

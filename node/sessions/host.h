@@ -9,6 +9,7 @@
 #include "base/error.h"
 #include "base/limits.h"
 #include "base/list.h"
+#include "base/slot_map.h"
 #include "node/process/memory_ceiling.h"
 #include "node/sessions/bounds.h"
 
@@ -102,15 +103,16 @@ struct level_request {
 };
 
 struct session_limits {
-    const char *cluster; /* its name */
-    unsigned n_shards;
-    uint64_t max_value;    /* bytes */
-    unsigned max_pipeline; /* operations of a session under way */
-    size_t max_output;     /* bytes of unsent replies, plus one reply */
-    uint64_t max_input;    /* bytes of half-received commands, all sessions together */
-    bool redirect;         /* connections begin with CLUSTER REDIRECT ON */
-    uint64_t slow_us;      /* operations that take as long are told to on_slow; 0: none are */
-    uint64_t slowlog_us;   /* ... and these stand in SLOWLOG */
+    const char *cluster;          /* its name */
+    unsigned n_shards;            /* of the founding */
+    const struct slot_map *slots; /* changes with splits; NULL: there are none */
+    uint64_t max_value;           /* bytes */
+    unsigned max_pipeline;        /* operations of a session under way */
+    size_t max_output;            /* bytes of unsent replies, plus one reply */
+    uint64_t max_input;           /* bytes of half-received commands, all sessions together */
+    bool redirect;                /* connections begin with CLUSTER REDIRECT ON */
+    uint64_t slow_us;    /* operations that take as long are told to on_slow; 0: none are */
+    uint64_t slowlog_us; /* ... and these stand in SLOWLOG */
     unsigned max_project_connections; /* as in `projects` of the host, for messages */
     unsigned requests_per_second;     /* as in `projects` of the host, for messages */
 };
@@ -207,6 +209,7 @@ struct reply_place;
 /* What all sessions of a node share. Must outlive the sessions and their operations. */
 struct session_host {
     struct session_limits limits;
+    struct slot_map unsplit; /* for limits without slots */
     struct session_port port;
     const struct credentials *credentials; /* NULL: auth = off; set it before the first session */
     struct logins *logins; /* NULL: not bounded, not counted; set it before the first session */

@@ -11,6 +11,7 @@ void session_host_init(struct session_host *host, const struct session_limits *l
                        const struct session_port *port) {
     ASSERT(limits->n_shards > 0 && limits->max_pipeline > 0 && limits->max_output > 0);
     *host = (struct session_host){.limits = *limits, .port = *port};
+    host->unsplit.n_founded = limits->n_shards;
     list_init(&host->sessions);
     list_init(&host->watches);
 }
@@ -36,7 +37,6 @@ struct session *session_new(struct session_host *host, const char *peer, const c
     session->active_ms = session->since_ms;
     session->parser = resp_parser_new(&limits);
     session->read_window = SESSION_READ_WINDOW;
-    session->seen = mem_zalloc(host->limits.n_shards, sizeof *session->seen);
     list_init(&session->places);
     list_push(&host->sessions, &session->link);
     host->n_sessions++;

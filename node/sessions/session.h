@@ -38,7 +38,8 @@ struct session {
     /* What reads of this connection ask for; see docs/guarantees.md. */
     enum read_level consistency;
     uint64_t max_stale_ms; /* READ_EVENTUAL: 0: any age will do */
-    uint64_t *seen;        /* per shard: highest log index that was written or read */
+    uint64_t *seen;        /* see session_seen(); for so many shards: */
+    unsigned n_seen;
 
     bool redirect; /* what only the leader can do is answered with -MOVED elsewhere */
     struct transaction transaction; /* MULTI and WATCH */
@@ -88,6 +89,14 @@ const struct status *session_status(const struct session *session);
 bool session_has_level(const struct session *session, unsigned level);
 /* The shard of the connection's project. */
 unsigned session_shard(const struct session *session);
+const struct slot_map *session_slots(const struct session *session);
+/* The highest log index of a shard that was written or read. SESSION_SEEN_UNKNOWN: the session has
+ * seen its projects in a shard that has split since, or came from a split; so the leader has to
+ * answer until it has once. */
+#define SESSION_SEEN_UNKNOWN UINT64_MAX
+uint64_t session_seen(const struct session *session, unsigned shard);
+/* `is_newest`: nothing that was acknowledged before lies behind that. */
+void session_note_seen(struct session *session, unsigned shard, uint64_t index, bool is_newest);
 
 static inline struct slice session_project(const struct session *session) {
     return slice_make(session->access.project, session->access.project_size);

@@ -3,6 +3,7 @@
 #include "base/assert.h"
 #include "base/limits.h"
 #include "base/mem.h"
+#include "node/machine/project_name.h"
 #include "node/shard/feed_history.h"
 
 /* Those who read a project. */
@@ -30,14 +31,23 @@ struct feed {
 
 struct feed *feed_new(unsigned n_shards, size_t history_bytes) {
     ASSERT(n_shards <= LIMIT_SHARDS);
-    struct feed *feed = mem_zalloc(1, sizeof *feed + n_shards * sizeof feed->shards[0]);
+    struct feed *feed = mem_zalloc(1, sizeof *feed + LIMIT_SHARDS * sizeof feed->shards[0]);
     feed->history_bytes = history_bytes;
-    feed->n_shards = n_shards;
-    for (unsigned i = 0; i < n_shards; i++) {
-        feed_history_init(&feed->shards[i].history, history_bytes);
-        list_init(&feed->shards[i].audiences);
+    while (feed->n_shards < n_shards) {
+        feed_add_shard(feed, history_bytes);
     }
     return feed;
+}
+
+void feed_add_shard(struct feed *feed, size_t history_bytes) {
+    ASSERT(feed->n_shards < LIMIT_SHARDS);
+    struct feed_shard *shard = &feed->shards[feed->n_shards++];
+    feed_history_init(&shard->history, history_bytes);
+    list_init(&shard->audiences);
+    for (unsigned i = 0; i < feed->n_shards && history_bytes < feed->history_bytes; i++) {
+        feed_history_bound(&feed->shards[i].history, history_bytes);
+    }
+    feed->history_bytes = history_bytes;
 }
 
 void feed_free(struct feed *feed) {
@@ -347,6 +357,49 @@ void feed_applied(struct feed *feed, unsigned number, const struct machine_event
         return;
     }
     take_in(shard, buffer_slice(&events->bytes), index, now_ms);
+}
+
+struct hand_over {
+    const struct slot_map *slots;
+    unsigned child;
+};
+
+/* Also to a child of the child: that split is handed over next. */
+static bool goes(const void *data, struct slice project) {
+    const struct hand_over *hand = data;
+    unsigned owner = slot_map_owner(hand->slots, project_slot(project));
+    while (owner > hand->child && owner >= hand->slots->n_founded) {
+        owner = slot_map_split(hand->slots, owner)->parent;
+    }
+    return owner == hand->child;
+}
+
+static void turn_readers(struct list_node *readers, unsigned shard) {
+    for (struct list_node *node = readers->next; node != readers; node = node->next) {
+        reader_of(node)->shard = shard;
+    }
+}
+
+void feed_hand_over(struct feed *feed, const struct slot_map *slots, unsigned child) {
+    const struct split *split = slot_map_split(slots, child);
+    const struct hand_over hand = {.slots = slots, .child = child};
+    struct feed_shard *from = &feed->shards[split->parent];
+    struct feed_shard *to = &feed->shards[child];
+    if (!feed_is_on(feed) || to->applied > 0) {
+        return;
+    }
+    to->applied = from->applied < split->index ? from->applied : split->index;
+    feed_history_move(&from->history, &to->history, to->applied, goes, &hand);
+    for (struct list_node *node = from->audiences.next; node != &from->audiences;) {
+        struct feed_audience *audience = LIST_ENTRY(node, struct feed_audience, link);
+        node = node->next;
+        if (goes(&hand, slice_make(audience->project->name, audience->project->name_size))) {
+            list_remove(&audience->link);
+            list_push(&to->audiences, &audience->link);
+            turn_readers(&audience->live, child);
+            turn_readers(&audience->behind, child);
+        }
+    }
 }
 
 uint64_t feed_export(const struct feed *feed, unsigned shard, uint64_t after, struct buffer *out) {

@@ -16,6 +16,7 @@
 
 #include "base/bytes.h"
 #include "base/list.h"
+#include "base/slot_map.h"
 #include "node/machine/events.h"
 
 struct feed;
@@ -60,6 +61,8 @@ struct feed_reader {
 
 /* `history_bytes` for each shard, 0: the feed is off and no reader can be opened. */
 struct feed *feed_new(unsigned n_shards, size_t history_bytes);
+/* One more. All have so many bytes from now on, which may be less than before. */
+void feed_add_shard(struct feed *feed, size_t history_bytes);
 /* All readers must be closed. */
 void feed_free(struct feed *feed);
 bool feed_is_on(const struct feed *feed);
@@ -71,6 +74,10 @@ void feed_restart(struct feed *feed, unsigned shard, uint64_t index);
  * feed has had already may be among them. */
 void feed_applied(struct feed *feed, unsigned shard, const struct machine_events *events,
                   uint64_t index, uint64_t now_ms);
+
+/* History and readers of the projects that a split has moved go to its child, whose indexes go on
+ * from the parent's. Before the child has any, and before the parent has passed the split. */
+void feed_hand_over(struct feed *feed, const struct slot_map *slots, unsigned child);
 
 /* For a node without a replica: see feed_history_export(). */
 uint64_t feed_export(const struct feed *feed, unsigned shard, uint64_t after, struct buffer *out);

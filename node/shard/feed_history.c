@@ -39,6 +39,10 @@ void feed_history_init(struct feed_history *history, size_t bytes) {
     history->limit = bytes - size;
 }
 
+void feed_history_bound(struct feed_history *history, size_t bytes) {
+    history->limit = bytes < history->limit ? bytes : history->limit;
+}
+
 void feed_history_free(struct feed_history *history) {
     feed_history_restart(history, history->begins);
     ASSERT(history->n_projects == 0 && history->bytes == 0);
@@ -301,6 +305,67 @@ void feed_history_restart(struct feed_history *history, uint64_t index) {
     }
     history->begins = index;
     history->dropped = index > history->dropped ? index : history->dropped;
+}
+
+/* --- splits ----------------------------------------------------------------------------------- */
+
+static uint64_t at_most(uint64_t index, uint64_t most) {
+    return index < most ? index : most;
+}
+
+/* The other may have fewer places: each stands for those whose numbers end alike. */
+static void copy_forgotten(const struct feed_history *from, struct feed_history *to,
+                           uint64_t index) {
+    size_t n = from->n_forgotten > to->n_forgotten ? from->n_forgotten : to->n_forgotten;
+    for (size_t i = 0; i < 2 * n && from->forgotten_until > 0; i++) {
+        unsigned which = i >= n;
+        uint64_t hash = (uint64_t)(i % n) << (32 * which);
+        uint64_t dropped = at_most(*forgotten_at(from, hash, which), index);
+        uint64_t *place = forgotten_at(to, hash, which);
+        *place = dropped > *place ? dropped : *place;
+    }
+    to->forgotten_until = at_most(from->forgotten_until, index);
+}
+
+static void move_project(struct feed_history *from, struct feed_history *to,
+                         struct feed_project *project) {
+    size_t bytes = project->bytes;
+    weigh(from, project, 0);
+    from->n_projects--;
+    if (to->n_projects++ == to->n_buckets) {
+        grow_buckets(to);
+    }
+    project->next_in_bucket = NULL;
+    *place_of(to, project->hash, name_of(project)) = project;
+    weigh(to, project, bytes);
+}
+
+void feed_history_move(struct feed_history *from, struct feed_history *to, uint64_t index,
+                       bool (*goes)(const void *data, struct slice project), const void *data) {
+    ASSERT(to->n_projects == 0);
+    to->begins = at_most(from->begins, index);
+    to->dropped = at_most(from->dropped, index);
+    copy_forgotten(from, to, index);
+    for (size_t i = 0; i < from->n_buckets; i++) {
+        struct feed_project **place = &from->buckets[i];
+        while (*place != NULL) {
+            struct feed_project *project = *place;
+            if (goes(data, name_of(project))) {
+                *place = project->next_in_bucket;
+                move_project(from, to, project);
+            } else {
+                place = &project->next_in_bucket;
+            }
+        }
+    }
+    for (struct list_node *node = from->aged.next; node != &from->aged;) {
+        struct feed_block *block = LIST_ENTRY(node, struct feed_block, aged);
+        node = node->next;
+        if (goes(data, name_of(block->project))) {
+            list_remove(&block->aged);
+            list_push(&to->aged, &block->aged);
+        }
+    }
 }
 
 /* --- for other nodes -------------------------------------------------------------------------- */

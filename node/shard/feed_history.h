@@ -67,6 +67,8 @@ struct feed_history {
 
 /* All memory stays within `bytes`, but for what came last. */
 void feed_history_init(struct feed_history *history, size_t bytes);
+/* Lowers that bound: feed_history_excess() tells of what is beyond. */
+void feed_history_bound(struct feed_history *history, size_t bytes);
 void feed_history_free(struct feed_history *history);
 
 /* Adds an entry if there is none; feed_history_settle() must follow once it may be without use. */
@@ -88,6 +90,11 @@ void feed_history_drop(struct feed_history *history, struct feed_block *block);
 void feed_history_lose(struct feed_history *history, struct feed_project *project, uint64_t index);
 /* Drops everything: events up to `index` are unknown. */
 void feed_history_restart(struct feed_history *history, uint64_t index);
+
+/* Gives the projects that `goes` names to an empty history, with their events and what is known to
+ * be missing up to `index`. They stay where they are in memory. */
+void feed_history_move(struct feed_history *from, struct feed_history *to, uint64_t index,
+                       bool (*goes)(const void *data, struct slice project), const void *data);
 
 /* Appends the events behind `after` as records of machine/events.h, each project's in their order;
  * where some of a project's were dropped, a MACHINE_EVENT_UNKNOWN stands for them. Returns the

@@ -37,6 +37,7 @@ void job_free(struct job *job) {
     snapshot_file_close(job->snapshot_file);
     machine_export_end(job->export);
     buffer_free(&job->config);
+    buffer_free(&job->splits);
     machine_events_free(&job->events);
     mem_free(job);
 }
@@ -274,6 +275,31 @@ static void run_install(struct job *job, struct machine **machine,
     job->code = machine_open(machine, options, &job->error);
 }
 
+static void run_make_child(struct job *job, struct machine *machine,
+                           const struct machine_options *options) {
+    const struct machine_entry entry = {.index = job->entries[0].index,
+                                        .term = job->entries[0].term,
+                                        .kind = MACHINE_COMMANDS,
+                                        .payload = payload_slice(job->entries[0].payload)};
+    job->code = machine_make_child(machine, options->cluster, job->path, &entry, &job->error);
+}
+
+/* Clients wait for it. */
+static void run_birth(struct job *job, struct machine **machine,
+                      const struct machine_options *options) {
+    struct machine_options hurried = *options;
+    hurried.defers_filters = true;
+    if (*machine != NULL) {
+        machine_abandon(*machine);
+        *machine = NULL;
+    }
+    job->code = machine_take_birth(options->path, &job->error);
+    job->code = job->code == ERROR_NONE ? machine_open(machine, &hurried, &job->error) : job->code;
+    if (job->code == ERROR_NONE) {
+        buffer_append_slice(&job->config, machine_config(*machine));
+    }
+}
+
 bool job_runs_beside(enum job_kind kind) {
     return kind == JOB_WRITE_COMMIT || kind == JOB_MERGE || kind == JOB_EXPORT ||
            kind == JOB_VERIFY;
@@ -325,6 +351,12 @@ static void run(struct job *job, struct machine **machine, const struct machine_
     case JOB_TOP:
         machine_top_step(*machine, job->top);
         break;
+    case JOB_MAKE_CHILD:
+        run_make_child(job, *machine, options);
+        break;
+    case JOB_BIRTH:
+        run_birth(job, machine, options);
+        break;
     default:
         run_install(job, machine, options);
         break;
@@ -336,11 +368,15 @@ void job_run(struct job *job, struct machine **machine, const struct machine_opt
         run_beside(job, *machine, options);
         return;
     }
+    unsigned steps = *machine != NULL ? slot_map_steps(machine_slots(*machine)) : 0;
     run(job, machine, options);
     if (*machine != NULL) {
         job->state = machine_state(*machine);
+        if (job->state.split_steps > steps) {
+            slot_map_encode(machine_slots(*machine), &job->splits);
+        }
         if (job->kind == JOB_END_COMMIT || job->kind == JOB_LIST_MERGED ||
-            job->kind == JOB_INSTALL || job->kind == JOB_VACATE) {
+            job->kind == JOB_INSTALL || job->kind == JOB_VACATE || job->kind == JOB_BIRTH) {
             job->room = machine_room(*machine);
         }
     }

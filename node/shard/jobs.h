@@ -25,7 +25,9 @@ enum job_kind {
     JOB_TOP,         /* the projects that use most: a step of the walk, see machine_top_step() */
     JOB_VERIFY,      /* unpacks and checks a received one before Raft hears of it, likewise */
     JOB_INSTALL,     /* replaces the state by it */
-    JOB_VACATE       /* ... or by an empty one */
+    JOB_VACATE,      /* ... or by an empty one, ... */
+    JOB_BIRTH,       /* ... or by the one that a split has made */
+    JOB_MAKE_CHILD   /* makes that one: see machine_make_child() */
 };
 
 struct job_entry {
@@ -81,7 +83,7 @@ struct job {
     void (*done)(struct job *job);
     void *data;
 
-    /* JOB_APPLY in: */
+    /* JOB_APPLY in; JOB_MAKE_CHILD has one entry: */
     struct job_entry *entries;
     unsigned n_entries;
     uint32_t self;            /* results of this node's own commands are wanted ... */
@@ -121,8 +123,8 @@ struct job {
     /* JOB_TOP in and out; owned by the job. */
     struct machine_top *top;
 
-    /* JOB_VERIFY, JOB_INSTALL in: path of the file; JOB_VACATE out: what the names of files begin
-     * with that are to be removed. Owned by the job. */
+    /* JOB_VERIFY, JOB_INSTALL, JOB_MAKE_CHILD in: path of the file; JOB_VACATE out: what the names
+     * of files begin with that are to be removed. Owned by the job. */
     char *path;
 
     /* JOB_PIN out, JOB_EXPORT in: owned by the job. */
@@ -138,9 +140,10 @@ struct job {
     enum error_code code;
     struct error error;
     struct machine_state state; /* of the machine after the job; JOB_VERIFY: of the staged file */
+    struct buffer splits;       /* machine_slots(), encoded, when the job has changed them */
     struct machine_room room;   /* JOB_END_COMMIT, JOB_LIST_MERGED, JOB_INSTALL, JOB_PIN */
     /* JOB_END_COMMIT: the state that is durable by now; JOB_PIN, JOB_EXPORT: what the snapshot has;
-     * with its configuration. */
+     * with its configuration, which JOB_BIRTH tells too. */
     struct machine_state committed;
     struct buffer config;
 };

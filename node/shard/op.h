@@ -25,7 +25,8 @@ enum op_state {
     OP_PROPOSED,  /* write: in a log entry of this leader */
     OP_FORWARDED, /* sent to the leader */
     OP_READING,   /* read: waits for the leadership check or for the state machine */
-    OP_ANSWERED   /* read: by another node's replica; waits for its client's earlier ones */
+    OP_ANSWERED,  /* read: by another node's replica; waits for its client's earlier ones */
+    OP_MOVING     /* waits at the gate of a shard that came from a split: router_moves.c */
 };
 
 /* Where a read may be answered; see docs/guarantees.md. */
@@ -40,7 +41,8 @@ struct op {
     struct buffer command; /* encoded, see node/machine/command.h; freed by the op's owner */
     /* Large writes: the payload in which the command lies, and which is sent or proposed itself. */
     struct payload *holder;
-    unsigned shard;
+    unsigned shard; /* the router makes it the one that has the project by now, ... */
+    bool stays;     /* ... unless this is set: then ERROR_ELSEWHERE is a result */
     bool is_write;
     /* Read only: must see every earlier write of this node to the shard, although those are not yet
      * acknowledged (a pipelined GET behind a SET). */
@@ -64,7 +66,10 @@ struct op {
 
     /* Kept by the router. */
     struct list_node link;
-    bool is_script; /* write: an EVAL, which the leader runs before it proposes anything */
+    struct list_node among_all;
+    uint64_t arrival; /* counts those that were submitted */
+    bool is_astray;   /* OP_MOVING: its shard has refused it */
+    bool is_script;   /* write: an EVAL, which the leader runs before it proposes anything */
     enum op_state state;
     uint64_t sequence;    /* 0: not on its way yet */
     uint64_t project;     /* stands for the project of its command */

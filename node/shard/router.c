@@ -21,6 +21,8 @@ static bool enter_op(struct router *router, struct op *op) {
         return false;
     }
     router->stats.inflight++;
+    op->arrival = ++router->arrivals;
+    list_push(&router->ops, &op->among_all);
     op->bytes = op->command.size;
     router->stats.inflight_bytes += op->bytes;
     return true;
@@ -43,9 +45,7 @@ static void unnumber_op(struct router *router, struct op *op) {
 }
 
 static void leave_op(struct router *router, struct op *op) {
-    if (op->sequence != 0) {
-        unnumber_op(router, op);
-    }
+    list_remove(&op->among_all);
     router->stats.inflight--;
     router->stats.inflight_bytes -= op->bytes;
 }
@@ -62,6 +62,13 @@ void router_finish(struct router *router, struct op *op, struct result *result) 
     list_remove(&op->link);
     if (!op->is_remote) {
         router_leave_window(&router->routes[op->shard], op);
+        if (op->sequence != 0) {
+            unnumber_op(router, op);
+        }
+        if (moves_take(router, op, result)) {
+            result_free(result);
+            return;
+        }
         leave_op(router, op);
     }
     if (op->job != NULL) {
@@ -74,6 +81,7 @@ void router_finish(struct router *router, struct op *op, struct result *result) 
 }
 
 void router_hand_out(struct router *router) {
+    moves_go_on(router);
     while (!list_empty(&router->finished)) {
         struct op *op = LIST_ENTRY(list_first(&router->finished), struct op, link);
         struct result result = op->result;
@@ -267,26 +275,46 @@ static bool must_queue(const struct route *route, const struct op *op) {
             (op->after_writes && turns_has(&route->turns, op->project)));
 }
 
-void router_submit(struct router *router, struct op *op) {
-    ASSERT(op->shard < router->options.n_shards);
-    op->is_script = command_is(buffer_slice(&op->command), COMMAND_EVAL);
-    struct route *route = router_route_of(router, op);
-    shard_set_add(&router->ticking, op->shard);
+static void begin_way(struct op *op) {
     list_init(&op->link);
     op->state = OP_NEW;
-    op->is_remote = false;
     op->outcome_lost = false;
     op->in_window = false;
+    op->is_astray = false;
     op->job = NULL;
     op->sequence = 0;
     op->term = 0;
     op->seen_index = 0;
     op->tries = 0;
+}
+
+static void send_off(struct router *router, struct op *op, uint64_t now_ms) {
+    struct route *route = router_route_of(router, op);
+    shard_set_add(&router->ticking, op->shard);
+    router_note_use(router, op->shard, now_ms);
+    router_note_project(route, op->project, now_ms);
+    if (!op->is_write && op->level != READ_LINEARIZABLE) {
+        local_submit(route, op);
+    } else if (must_queue(route, op) || !dispatch_new(route, op)) {
+        op->state = OP_PARKED;
+        turns_wait(&route->turns, op);
+    }
+}
+
+void router_set_out(struct router *router, struct op *op) {
+    router_route_of(router, op)->expire_at_ms = 0; /* it has less time than a new one */
+    begin_way(op);
+    send_off(router, op, router_now(router));
+}
+
+void router_submit(struct router *router, struct op *op) {
+    ASSERT(op->shard < router->options.n_shards);
+    op->is_script = command_is(buffer_slice(&op->command), COMMAND_EVAL);
+    op->is_remote = false;
+    begin_way(op);
     uint64_t now_ms = router_now(router);
     op->deadline_ms = now_ms + router->options.request_timeout_ms;
     op->project = router_project(router, command_project(buffer_slice(&op->command)));
-    router_note_use(router, op->shard, now_ms);
-    router_note_project(route, op->project, now_ms);
     uint64_t max = router->options.inflight_bytes_max;
     bool fits =
         router->stats.inflight == 0 || router->stats.inflight_bytes + op->command.size <= max;
@@ -300,13 +328,8 @@ void router_submit(struct router *router, struct op *op) {
                          (unsigned long long)router->stats.inflight_bytes, ROUTER_SLOTS,
                          (unsigned long long)max);
         keep_result(router, op, &result);
-        return;
-    }
-    if (!op->is_write && op->level != READ_LINEARIZABLE) {
-        local_submit(route, op);
-    } else if (must_queue(route, op) || !dispatch_new(route, op)) {
-        op->state = OP_PARKED;
-        turns_wait(&route->turns, op);
+    } else if (!moves_hold(router, op)) {
+        send_off(router, op, now_ms);
     }
 }
 
@@ -365,42 +388,62 @@ uint64_t router_flush(struct router *router) {
 
 /* --- life ------------------------------------------------------------------------------------- */
 
+static void init_route(struct router *router, unsigned shard, bool is_scripts) {
+    struct route *route = router_route(router, shard, is_scripts);
+    route->router = router;
+    route->is_scripts = is_scripts;
+    route->number = shard;
+    route->shard = &router->options.shards[shard];
+    list_init(&route->scripts);
+    turns_init(&route->turns);
+    list_init(&route->parked);
+    list_init(&route->inflight);
+    list_init(&route->reading);
+    list_init(&route->executing);
+    list_init(&route->local);
+    list_init(&route->far_reads.sent);
+    route->applied.index = route->shard->state.applied_index;
+    route->applied.term = route->shard->state.applied_term;
+}
+
+static void init_shard(struct router *router, unsigned shard) {
+    init_route(router, shard, false);
+    init_route(router, shard, true);
+    outcomes_restart(router->outcomes, shard, router_route(router, shard, false)->applied);
+    shard_set_add(&router->ticking, shard);
+}
+
+/* Routes stay where they are, and those of shards that never come are never touched. */
 struct router *router_new(const struct router_options *options) {
     struct router *router = mem_zalloc(1, sizeof *router);
     router->options = *options;
     router->slots = mem_zalloc(ROUTER_SLOTS, sizeof *router->slots);
-    router->routes = mem_zalloc((size_t)2 * options->n_shards, sizeof *router->routes);
+    router->routes = mem_zalloc((size_t)2 * LIMIT_SHARDS, sizeof *router->routes);
     router->next_sequence = 1;
-    router->ticking = shard_set_all(options->n_shards);
     /* An origin asks within its time for the request, about entries behind one that it heard of a
      * while before. */
-    router->outcomes = outcomes_new(options->n_shards, (uint64_t)2 * options->request_timeout_ms +
-                                                           2 * ROUTER_SILENCE_MS);
+    router->outcomes = outcomes_new(LIMIT_SHARDS, (uint64_t)2 * options->request_timeout_ms +
+                                                      2 * ROUTER_SILENCE_MS);
     list_init(&router->finished);
-    for (unsigned i = 0; i < 2 * options->n_shards; i++) {
-        struct route *route = &router->routes[i];
-        route->router = router;
-        route->is_scripts = i >= options->n_shards;
-        route->number = route->is_scripts ? i - options->n_shards : i;
-        route->shard = &options->shards[route->number];
-        list_init(&route->scripts);
-        turns_init(&route->turns);
-        list_init(&route->parked);
-        list_init(&route->inflight);
-        list_init(&route->reading);
-        list_init(&route->executing);
-        list_init(&route->local);
-        list_init(&route->far_reads.sent);
-        route->applied.index = route->shard->state.applied_index;
-        route->applied.term = route->shard->state.applied_term;
-        outcomes_restart(router->outcomes, route->number, route->applied);
+    list_init(&router->ops);
+    list_init(&router->gate);
+    for (unsigned i = 0; i < options->n_shards; i++) {
+        init_shard(router, i);
     }
     return router;
 }
 
+void router_add_shard(struct router *router) {
+    unsigned shard = router->options.n_shards++;
+    init_shard(router, shard);
+    router_route(router, shard, false)->born_ms = router_now(router);
+    shard_set_add(&router->gated, shard);
+}
+
 void router_free(struct router *router) {
+    moves_close(router);
     for (unsigned i = 0; i < 2 * router->options.n_shards; i++) {
-        struct route *route = &router->routes[i];
+        struct route *route = router_route(router, i / 2, i % 2 != 0);
         lead_abandon(route);
         lead_drop_scripts(route);
         local_close(route);

@@ -16,6 +16,8 @@
  * A node without a replica of the shard, which is *far* from it, asks the leader for what it would
  * have seen in the log (router_recall.c), and has other nodes answer all reads (router_far.c).
  *
+ * Operations of a project that a split has moved go on to the new shard: router_moves.c.
+ *
  * No I/O of its own. Threads: loop thread only. */
 #pragma once
 
@@ -42,13 +44,16 @@ struct router_port {
     enum memory_level (*memory)(void *data);
     /* Bytes that wait to be sent to a peer. */
     uint64_t (*queued_bytes)(void *data, uint64_t node);
+    /* A shard has said that this split has happened. */
+    void (*on_split)(void *data, unsigned child, uint64_t index);
 };
 
 struct router_options {
     uint64_t self;
-    uint64_t boot; /* never used before by a process with this node id */
-    unsigned n_shards;
+    uint64_t boot;     /* never used before by a process with this node id */
+    unsigned n_shards; /* grows by router_add_shard() */
     struct shard *shards;
+    const struct slot_map *slots;
     unsigned request_timeout_ms;
     uint64_t inflight_bytes_max; /* of all operations of this node's clients */
     /* Writes under way to a shard while others, or several projects of it, are in use. */
@@ -60,6 +65,9 @@ struct router_options {
 struct router *router_new(const struct router_options *options);
 /* Answers what is left with -UNCERTAIN or -NOLEADER, then frees. */
 void router_free(struct router *router);
+
+/* options.slots has one more, which options.shards is ready for. */
+void router_add_shard(struct router *router);
 
 /* What happened to a shard. Moves results out of the event's job. */
 void router_on_shard(struct router *router, unsigned shard, const struct shard_event *event);

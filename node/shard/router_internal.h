@@ -72,6 +72,7 @@ struct route {
     struct shard *shard;
     bool is_scripts; /* the second one of the shard, for scripts alone: router_scripts.c */
     struct router_place place;
+    uint64_t born_ms; /* this node learnt then that a split has made it */
 
     /* Operations of this node's clients that have yet to be sent for the first time, and then get
      * their sequence. */
@@ -154,13 +155,17 @@ struct router {
     struct shard_set with_scripts; /* may have some for router_take_script() */
     struct shard_set with_lost;    /* ... and for router_take_lost() */
     struct recent_use shards;      /* by clients of any node, as far as this one sees */
-    struct list_node finished;     /* operations with their result, see router_hand_out() */
+    struct list_node ops;          /* of this node's clients, all that are under way */
+    uint64_t arrivals;
+    struct list_node gate;     /* OP_MOVING, by their arrival */
+    struct shard_set gated;    /* new ones for these go there too */
+    struct list_node finished; /* operations with their result, see router_hand_out() */
 };
 
 /* Each shard has two routes; those for scripts stand behind all others. */
 static inline struct route *router_route(const struct router *router, unsigned shard,
                                          bool is_scripts) {
-    return &router->routes[shard + (is_scripts ? router->options.n_shards : 0)];
+    return &router->routes[shard + (is_scripts ? LIMIT_SHARDS : 0)];
 }
 static inline struct route *router_route_of(const struct router *router, const struct op *op) {
     return router_route(router, op->shard, op->is_script);
@@ -207,6 +212,18 @@ bool router_leads(const struct route *route);
 void router_number(struct router *router, struct op *op);
 bool router_send(struct route *route, uint64_t to, enum peer_priority priority,
                  const struct forward *forward);
+
+/* On its way to op->shard, for the first time or anew. */
+void router_set_out(struct router *router, struct op *op);
+
+/* router_moves.c */
+/* A new operation gets its shard. True: it waits at the gate. */
+bool moves_hold(struct router *router, struct op *op);
+/* One that is on no way any more has this result. True: it waits at the gate instead. */
+bool moves_take(struct router *router, struct op *op, const struct result *result);
+/* Lets go what need not wait any more. */
+void moves_go_on(struct router *router);
+void moves_close(struct router *router);
 
 /* router_settle.c */
 /* Sends a fence behind operations that have no answer. */

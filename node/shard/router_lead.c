@@ -497,7 +497,7 @@ void lead_receive(struct route *route, uint64_t from, const struct forward *forw
     if (route->is_scripts) {
         /* What was proposed stands before it in the log, and nothing else may come behind it. */
         lead_fence_scripts(route, from);
-        route -= router->options.n_shards;
+        route = router_route(router, route->number, false);
         if (!has_slots(route)) {
             return; /* another one will come */
         }

@@ -100,7 +100,7 @@ bool router_is_quiet(const struct router *router, unsigned shard) {
 }
 
 void lead_note_lost(struct route *route, struct command_origin origin) {
-    struct buffer *lost = &route[route->router->options.n_shards].lost;
+    struct buffer *lost = &router_route(route->router, route->number, true)->lost;
     shard_set_add(&route->router->with_lost, route->number);
     buffer_put_u32(lost, origin.node);
     buffer_put_u64(lost, origin.boot);

@@ -210,11 +210,11 @@ void router_on_shard(struct router *router, unsigned shard, const struct shard_e
     switch (event->kind) {
     case SHARD_APPLIED:
         on_applied(route, event);
-        on_scripts_applied(route + router->options.n_shards, event);
+        on_scripts_applied(router_route(router, shard, true), event);
         return;
     case SHARD_ROLE_CHANGED:
         on_role(route, event->lead_was_lost);
-        on_role(route + router->options.n_shards, event->lead_was_lost);
+        on_role(router_route(router, shard, true), event->lead_was_lost);
         return;
     case SHARD_READS_MOVED:
         lead_run_reads(route);
@@ -304,7 +304,7 @@ void fence_if_needed(struct route *route, uint64_t now_ms) {
 void router_on_link(struct router *router, uint64_t node, bool up) {
     uint64_t now_ms = router_now(router);
     for (unsigned i = 0; i < 2 * router->options.n_shards; i++) {
-        struct route *route = &router->routes[i];
+        struct route *route = router_route(router, i / 2, i % 2 != 0);
         struct list_node taken;
         if (route->far_reads.source == node && !up) {
             far_take_back(route);

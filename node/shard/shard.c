@@ -62,6 +62,8 @@ void shard_free(struct shard *shard) {
         mem_free(shard->waiting_pin->data);
         job_free(shard->waiting_pin);
     }
+    shard_end_waiting(shard);
+    buffer_free(&shard->split.news);
     buffer_free(&shard->durable_config);
     buffer_free(&shard->received_config);
     mem_free(shard->received_path);
@@ -89,6 +91,10 @@ void shard_take_state(struct shard *shard, const struct job *job) {
     shard_note_replay(shard, &job->state);
     shard->state = job->state;
     shard->applied_term = job->state.applied_term;
+    if (job->splits.size > 0) {
+        shard->split.news.size = 0;
+        buffer_append_slice(&shard->split.news, buffer_slice(&job->splits));
+    }
 }
 
 static void apply_done(struct job *job) {
@@ -178,6 +184,20 @@ static void submit_apply(struct shard *shard, struct job *job) {
     workers_submit(shard->options.workers, job);
 }
 
+/* It is a job of its own. */
+static bool splits(const struct log_entry *entry) {
+    return entry->kind == LOG_ENTRY_COMMAND && machine_entry_splits(payload_slice(entry->payload));
+}
+
+/* How many of these, from the next one on, are the next job. */
+static unsigned count_job(struct shard *shard, const struct log_entry *entries, unsigned n) {
+    unsigned taken = 0;
+    while (taken < n && !splits(&entries[taken])) {
+        taken++;
+    }
+    return taken == 0 && n > 0 && shard_may_pass(shard, entries) ? 1 : taken;
+}
+
 struct fetch {
     struct shard *shard;
     uint64_t epoch;
@@ -199,10 +219,11 @@ static void fetched(void *data, enum error_code code, uint64_t first, struct log
     }
     /* The log ends its reads after the state machine's threads have ended. */
     bool takes = !shard->stopped && !group_is_installing(shard->group);
-    if (!current || n == 0 || first != shard->next || !takes) {
-        for (unsigned i = 0; i < n; i++) {
-            payload_unref(entries[i].payload);
-        }
+    unsigned taken = current && first == shard->next && takes ? count_job(shard, entries, n) : 0;
+    while (n > taken) {
+        payload_unref(entries[--n].payload);
+    }
+    if (n == 0) {
         shard_pump(shard);
         return;
     }
@@ -227,7 +248,8 @@ static void fetch_entries(struct shard *shard, uint64_t last) {
 
 static bool can_apply(const struct shard *shard, uint64_t commit) {
     return !shard->stopped && shard->next <= commit && !shard->fetching && !shard->receiving_job &&
-           !shard->state.is_full && (shard->paced_until_ms == 0 || shard->applies_out == 0) &&
+           shard->split.entry.payload == NULL && !shard->state.is_full &&
+           (shard->paced_until_ms == 0 || shard->applies_out == 0) &&
            shard_now_of(shard) >= shard->paced_until_ms && !group_is_installing(shard->group) &&
            shard->bytes_out < APPLY_BYTES_OUT;
 }
@@ -239,24 +261,39 @@ static void keep_ahead(struct shard *shard) {
                held < shard->next ? held + 1 : shard->next);
 }
 
+/* Of `entry`, whose reference it takes, and of those behind it that are in memory. */
+static void apply_cached(struct shard *shard, struct log_entry entry, uint64_t commit) {
+    uint64_t left = commit - shard->next + 1;
+    struct job *job = new_apply(shard, left < APPLY_ENTRIES ? (unsigned)left : APPLY_ENTRIES);
+    uint64_t bytes = entry.payload->size;
+    bool is_alone = splits(&entry);
+    add_entry(shard, job, &entry);
+    while (!is_alone && shard->next <= commit && job->n_entries < APPLY_ENTRIES &&
+           bytes < APPLY_BYTES &&
+           log_cached(shard->options.log, shard->options.number, shard->next, &entry)) {
+        if (splits(&entry)) {
+            payload_unref(entry.payload);
+            break;
+        }
+        bytes += entry.payload->size;
+        add_entry(shard, job, &entry);
+    }
+    submit_apply(shard, job);
+}
+
 void shard_pump(struct shard *shard) {
     uint64_t commit = group_commit(shard->group);
     keep_ahead(shard);
+    shard_go_on_splitting(shard);
     while (can_apply(shard, commit)) {
         struct log_entry entry;
         if (!log_cached(shard->options.log, shard->options.number, shard->next, &entry)) {
             fetch_entries(shard, commit);
-            return;
+        } else if (count_job(shard, &entry, 1) > 0) {
+            apply_cached(shard, entry, commit);
+        } else {
+            payload_unref(entry.payload);
         }
-        uint64_t left = commit - shard->next + 1;
-        struct job *job = new_apply(shard, left < APPLY_ENTRIES ? (unsigned)left : APPLY_ENTRIES);
-        uint64_t bytes = 0;
-        do {
-            bytes += entry.payload->size;
-            add_entry(shard, job, &entry);
-        } while (shard->next <= commit && job->n_entries < APPLY_ENTRIES && bytes < APPLY_BYTES &&
-                 log_cached(shard->options.log, shard->options.number, shard->next, &entry));
-        submit_apply(shard, job);
     }
 }
 
@@ -306,29 +343,33 @@ static bool propose_batch(struct shard *shard, struct buffer *batch, uint64_t no
 }
 
 /* Once its index is applied, or a later term, the entry was, too, or never will be. */
+bool shard_is_asked(const struct shard *shard, const struct shard_asked *asked) {
+    return shard->state.applied_index < asked->index && shard->state.applied_term <= asked->term;
+}
+
+bool shard_ask(struct shard *shard, enum command_kind kind, struct slice arg,
+               struct shard_asked *asked) {
+    const struct command head = {.kind = kind};
+    struct buffer command = {0};
+    struct buffer batch = {0};
+    command_encode(&command, &head, &arg, 1);
+    command_batch_begin(&batch, shard_time_ms(shard), LIMIT_QUOTA_DEFAULT);
+    command_batch_add(&batch, (struct command_origin){0}, buffer_slice(&command));
+    buffer_free(&command);
+    *asked = (struct shard_asked){.term = group_term(shard->group)};
+    return propose_batch(shard, &batch, shard_now_of(shard), &asked->index);
+}
+
 unsigned shard_level_asked(const struct shard *shard) {
-    bool is_settled = shard->state.applied_index >= shard->level_index ||
-                      shard->state.applied_term > shard->level_term;
-    return is_settled ? 0 : shard->level_asked;
+    return shard_is_asked(shard, &shard->level_entry) ? shard->level_asked : 0;
 }
 
 void shard_raise_level(struct shard *shard, unsigned level) {
-    if (!shard_is_ready(shard) || shard_level_asked(shard) != 0) {
-        return;
-    }
-    struct buffer number = {0};
-    buffer_put_u64(&number, level);
-    struct slice arg = buffer_slice(&number);
-    struct command raise = {.kind = COMMAND_RAISE_LEVEL};
-    struct buffer command = {0};
-    command_encode(&command, &raise, &arg, 1);
-    struct buffer batch = {0};
-    command_batch_begin(&batch, shard_time_ms(shard), LIMIT_QUOTA_DEFAULT);
-    command_batch_add(&batch, (struct command_origin){0}, buffer_slice(&command));
-    buffer_free(&number);
-    buffer_free(&command);
-    shard->level_term = group_term(shard->group);
-    if (propose_batch(shard, &batch, shard_now_of(shard), &shard->level_index)) {
+    uint8_t number[sizeof(uint64_t)];
+    bytes_put_u64(number, level);
+    if (shard_is_ready(shard) && shard_level_asked(shard) == 0 &&
+        shard_ask(shard, COMMAND_RAISE_LEVEL, slice_make(number, sizeof number),
+                  &shard->level_entry)) {
         shard->level_asked = level;
     }
 }

@@ -25,6 +25,9 @@ struct shard_port {
     uint64_t (*room_bytes)(void *data);
     /* Removes a received file that is not wanted, and what was unpacked of it. */
     void (*discard)(void *data, const char *path);
+    /* Where the database of the child is to be, which this entry SPLIT makes, for mem_free(); NULL:
+     * this node wants none from here. `config` is the one that the child begins with. */
+    char *(*child_path)(void *data, struct slice entry, struct slice config);
 };
 
 /* What happened to a shard and concerns others. */
@@ -91,6 +94,23 @@ struct shard_stats {
     uint64_t snapshots_sent;
     uint64_t snapshots_installed;
     uint64_t snapshots_failed; /* to be sent, or to be received */
+};
+
+/* An entry that this node has proposed for the shard itself. */
+struct shard_asked {
+    uint64_t index; /* 0: none */
+    uint64_t term;
+};
+
+/* shard_split.c */
+struct shard_split {
+    struct shard_asked asked;
+    struct job_entry entry; /* the next one to apply, which waits for its child; no payload: none */
+    bool is_making;
+    uint64_t retry_after_ms;
+    uint64_t passed;    /* the entry of this index need not wait any more */
+    bool stands_first;  /* of the child: this node led its parent */
+    struct buffer news; /* machine_slots(), encoded, when they have changed; the owner empties it */
 };
 
 struct shard {
@@ -166,11 +186,13 @@ struct shard {
     /* Not ready before the state machine's clock has come so far; 0: does not wait for that. */
     uint64_t opening_clock_ms;
     uint64_t last_tick_ms;
-    unsigned level_asked; /* feature level that this node proposed last, 0: none ... */
-    uint64_t level_index; /* ... in the entry of this index */
-    uint64_t level_term;
+    unsigned level_asked; /* feature level that this node proposed last, 0: none */
+    struct shard_asked level_entry;
     uint64_t tick_index; /* the newest tick, and its time; 0: none in this leadership */
     uint64_t tick_time_ms;
+
+    struct shard_split split;
+    bool is_being_born; /* see shard_take_birth(); `receiving_job` is set as well */
 
     struct shard_stats stats;
 
@@ -216,6 +238,17 @@ unsigned shard_level_asked(const struct shard *shard);
 /* Proposes that the rules of this feature level hold from now on: all members must know them. Does
  * nothing while one is proposed. */
 void shard_raise_level(struct shard *shard, unsigned level);
+
+/* Proposes the planned split of this list, which the shard is the parent of, unless that has been
+ * done and may still come. */
+void shard_propose_split(struct shard *shard, const struct slot_map *slots);
+bool shard_has_proposed_split(const struct shard *shard);
+/* For a replica that has nothing: takes up the state that its parent has made, and starts the group
+ * with it. False: not now. */
+bool shard_take_birth(struct shard *shard, const struct shard *parent);
+
+/* Commits what was applied, unless that is under way. */
+void shard_commit(struct shard *shard);
 
 /* Tells whether this node's disk is nearly full: what the shard holds and does not need is given
  * back then, down to the log that slow followers may want. */

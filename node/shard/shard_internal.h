@@ -9,6 +9,18 @@ void shard_take_state(struct shard *shard, const struct job *job);
 /* Hands committed entries to the state machine, within bounds. */
 void shard_pump(struct shard *shard);
 
+/* Proposes a command with this argument as an entry of its own. False: not now. */
+bool shard_ask(struct shard *shard, enum command_kind kind, struct slice arg,
+               struct shard_asked *asked);
+/* It may still be applied. */
+bool shard_is_asked(const struct shard *shard, const struct shard_asked *asked);
+
+/* shard_split.c */
+/* The next entry is a SPLIT. False: it waits until the child is made, and no other may pass. */
+bool shard_may_pass(struct shard *shard, const struct log_entry *entry);
+void shard_go_on_splitting(struct shard *shard);
+void shard_end_waiting(struct shard *shard);
+
 /* shard_commits.c */
 
 /* The state machine's new state says so much, while shard->state has what it said before. What is
@@ -16,8 +28,6 @@ void shard_pump(struct shard *shard);
 void shard_note_replay(struct shard *shard, const struct machine_state *state);
 /* Notes that entries were applied. */
 void shard_note_applied(struct shard *shard);
-/* Commits what was applied, unless that is under way. */
-void shard_commit(struct shard *shard);
 /* Commits when it is time, and merges. */
 void shard_commit_due(struct shard *shard, uint64_t now_ms);
 void shard_merge_due(struct shard *shard, uint64_t now_ms);
@@ -45,5 +55,9 @@ void shard_count_log_from(struct shard *shard, uint64_t durable_index);
 void shard_send_snapshot(struct shard *shard, uint64_t to);
 /* Goes on with a snapshot that had to wait for a commit. */
 void shard_submit_waiting_pin(struct shard *shard);
+/* The job has put another state in place, which has this configuration; ... */
+void shard_take_place(struct shard *shard, const struct job *job, struct slice config);
+/* ... and the group goes on behind it. */
+void shard_note_new_state(struct shard *shard);
 void shard_end_installing(struct shard *shard);
 void shard_verify_received(struct shard *shard);

@@ -197,12 +197,7 @@ static void end_receiving(struct shard *shard) {
     buffer_free(&shard->received_config);
 }
 
-static void install_done(struct job *job) {
-    struct shard *shard = job->data;
-    if (job->code != ERROR_NONE) {
-        assert_fatal("shard %u: cannot put the received snapshot in place: %s",
-                     shard->options.number, job->error.message);
-    }
+void shard_take_place(struct shard *shard, const struct job *job, struct slice config) {
     shard_take_state(shard, job);
     shard->room = job->room;
     if (job->state.applied_index > shard->settled) {
@@ -211,9 +206,18 @@ static void install_done(struct job *job) {
     shard->next = job->state.applied_index + 1;
     shard->durable = job->state;
     shard->durable_config.size = 0;
-    buffer_append_slice(&shard->durable_config, buffer_slice(&shard->received_config));
+    buffer_append_slice(&shard->durable_config, config);
     shard_count_log_from(shard, job->state.applied_index);
     cluster_time_observe(&shard->clock, job->state.clock_ms, shard_now_of(shard));
+}
+
+static void install_done(struct job *job) {
+    struct shard *shard = job->data;
+    if (job->code != ERROR_NONE) {
+        assert_fatal("shard %u: cannot put the received snapshot in place: %s",
+                     shard->options.number, job->error.message);
+    }
+    shard_take_place(shard, job, buffer_slice(&shard->received_config));
     job_free(job);
     end_receiving(shard);
     group_install(shard->group);
@@ -282,6 +286,10 @@ void shard_end_installing(struct shard *shard) {
     shard->stats.snapshots_installed++;
     say_info("snapshot installed", "shard=%u number=%llu", shard->options.number,
              (unsigned long long)shard->state.applied_index);
+    shard_note_new_state(shard);
+}
+
+void shard_note_new_state(struct shard *shard) {
     shard->installed = (struct shard_event){
         .kind = SHARD_APPLIED, .index = shard->state.applied_index, .term = shard->applied_term};
     shard_note_event(shard);

@@ -11,7 +11,7 @@ bool shard_has_anything(const struct shard *shard) {
 
 bool shard_may_vacate(const struct shard *shard, struct log_position floor) {
     bool applies = shard->applies_out > 0 || shard->fetching || !list_empty(&shard->applied) ||
-                   shard->installed.index > 0;
+                   shard->installed.index > 0 || shard->split.is_making;
     return !shard->stopped && !applies && !shard_uses_files(shard) && shard->pins == 0 &&
            !shard->receiving_job && shard->lead_term == 0 && group_may_vacate(shard->group, floor);
 }
@@ -28,6 +28,9 @@ static void begin_anew(struct shard *shard, const struct job *job) {
     shard->retain_until_ms = 0;
     shard->cut_is_due = false;
     shard->level_asked = 0;
+    shard->split.asked = (struct shard_asked){0};
+    shard->split.passed = 0;
+    shard_end_waiting(shard);
     shard_count_log_from(shard, 0);
     cluster_time_init(&shard->clock, 0, shard_now_of(shard));
     shard->receiving_job = false;

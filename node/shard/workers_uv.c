@@ -1,6 +1,7 @@
 #include "node/shard/workers_uv.h"
 
 #include <pthread.h>
+#include <stdatomic.h>
 #include <stdio.h>
 #include <uv.h>
 
@@ -55,7 +56,7 @@ struct workers {
     struct machine **machines;
     struct ownership *ownerships; /* of the machines */
     struct machine_options *options;
-    unsigned n_shards;
+    atomic_uint n_shards;       /* the arrays have room for LIMIT_SHARDS */
     bool drops_empty;           /* see workers_open() */
     struct shard_jobs *jobs;    /* loop thread */
     unsigned n_waiting;         /* loop thread: in all of these */
@@ -154,11 +155,13 @@ static void run_on_thread(struct workers *workers, struct job *job) {
     struct machine **machine = &workers->machines[job->shard];
     const struct machine_options *options = &workers->options[job->shard];
     struct error error = {0};
-    if (*machine == NULL && machine_open(machine, options, &error) != ERROR_NONE) {
+    if (*machine == NULL && job->kind != JOB_BIRTH &&
+        machine_open(machine, options, &error) != ERROR_NONE) {
         assert_fatal("shard %u: cannot begin a replica: %s", job->shard, error.message);
     }
     job_run(job, machine, options);
-    if (job->kind == JOB_VACATE && job->code == ERROR_NONE && workers->drops_empty) {
+    if (job->kind == JOB_VACATE && job->code == ERROR_NONE &&
+        (workers->drops_empty || job->shard >= LIMIT_FEW_SHARDS)) {
         drop_empty(machine, options, job);
     }
 }
@@ -173,7 +176,8 @@ static void *worker_main(void *data) {
             untidy = tidy(worker);
         } else {
             run_on_thread(workers, job);
-            untidy = job->kind == JOB_END_COMMIT; /* which leaves rows that may go */
+            /* The one leaves rows that may go, the other filters to load. */
+            untidy = job->kind == JOB_END_COMMIT || job->kind == JOB_BIRTH;
             hand_back(workers, job);
         }
         if (untidy) {
@@ -186,6 +190,9 @@ static void *worker_main(void *data) {
 static void free_all(struct workers *workers) {
     for (unsigned i = 0; i < workers->n_shards; i++) {
         ownership_destroy(&workers->ownerships[i]);
+    }
+    for (unsigned i = 0; i < workers->n_threads; i++) {
+        mem_free(workers->threads[i].queues);
     }
     mem_free(workers->jobs);
     mem_free(workers->machines);
@@ -213,7 +220,6 @@ static void finish_close(struct workers *workers) {
         pthread_join(worker->thread, NULL);
         pthread_cond_destroy(&worker->wake);
         pthread_mutex_destroy(&worker->mutex);
-        mem_free(worker->queues);
     }
     for (unsigned i = 0; i < workers->n_shards; i++) {
         machine_close(workers->machines[i]);
@@ -271,10 +277,6 @@ static void start_threads(struct workers *workers) {
     for (unsigned i = 0; i < workers->n_threads; i++) {
         struct worker *worker = &workers->threads[i];
         worker->workers = workers;
-        worker->queues = mem_alloc(workers->n_shards * sizeof *worker->queues);
-        for (unsigned shard = 0; shard < workers->n_shards; shard++) {
-            list_init(&worker->queues[shard]);
-        }
         pthread_mutex_init(&worker->mutex, NULL);
         pthread_cond_init(&worker->wake, NULL);
         int rv = pthread_create(&worker->thread, NULL, worker_main, worker);
@@ -292,27 +294,45 @@ static void on_part(void *data) {
     }
 }
 
+enum error_code workers_add(struct workers *workers, const struct machine_options *options,
+                            bool opens, struct error *error) {
+    unsigned shard = workers->n_shards;
+    ASSERT(shard < LIMIT_SHARDS);
+    workers->options[shard] = *options;
+    workers->options[shard].ownership = &workers->ownerships[shard];
+    ownership_init(&workers->ownerships[shard], on_part, workers);
+    list_init(&workers->jobs[shard].waiting);
+    list_init(&workers->threads[shard % workers->n_threads].queues[shard]);
+    enum error_code code =
+        opens ? machine_open(&workers->machines[shard], &workers->options[shard], error)
+              : ERROR_NONE;
+    workers->n_shards++; /* threads see it from here on */
+    return code;
+}
+
+static struct workers *workers_new(unsigned n_threads) {
+    struct workers *workers = mem_zalloc(1, sizeof *workers);
+    workers->n_threads = n_threads;
+    workers->threads = mem_zalloc(n_threads, sizeof *workers->threads);
+    for (unsigned i = 0; i < n_threads; i++) {
+        workers->threads[i].queues = mem_zalloc(LIMIT_SHARDS, sizeof(struct list_node));
+    }
+    workers->machines = mem_zalloc(LIMIT_SHARDS, sizeof *workers->machines);
+    workers->ownerships = mem_alloc(LIMIT_SHARDS * sizeof *workers->ownerships);
+    workers->options = mem_alloc(LIMIT_SHARDS * sizeof *workers->options);
+    workers->jobs = mem_zalloc(LIMIT_SHARDS, sizeof *workers->jobs);
+    return workers;
+}
+
 enum error_code workers_open(struct workers **out, struct uv_loop_s *loop, unsigned n_threads,
                              const struct machine_options *options, unsigned n_shards,
                              const struct shard_set *wanted, struct error *error) {
-    struct workers *workers = mem_zalloc(1, sizeof *workers);
+    struct workers *workers = workers_new(n_threads);
     *out = NULL;
-    workers->n_threads = n_threads < n_shards ? n_threads : n_shards;
-    workers->n_shards = n_shards;
     workers->drops_empty = wanted != NULL;
-    workers->threads = mem_zalloc(workers->n_threads, sizeof *workers->threads);
-    workers->machines = mem_zalloc(n_shards, sizeof *workers->machines);
-    workers->ownerships = mem_alloc(n_shards * sizeof *workers->ownerships);
-    workers->options = mem_dup(options, n_shards * sizeof *options);
     for (unsigned i = 0; i < n_shards; i++) {
-        ownership_init(&workers->ownerships[i], on_part, workers);
-        workers->options[i].ownership = &workers->ownerships[i];
-    }
-    for (unsigned i = 0; i < n_shards; i++) {
-        if (wanted != NULL && !shard_set_has(wanted, i)) {
-            continue;
-        }
-        enum error_code code = machine_open(&workers->machines[i], &workers->options[i], error);
+        enum error_code code =
+            workers_add(workers, &options[i], wanted == NULL || shard_set_has(wanted, i), error);
         if (code != ERROR_NONE) {
             while (i-- > 0) {
                 machine_close(workers->machines[i]);
@@ -324,10 +344,6 @@ enum error_code workers_open(struct workers **out, struct uv_loop_s *loop, unsig
     list_init(&workers->done);
     for (unsigned i = 0; i < LANES; i++) {
         list_init(&workers->lanes[i].waiting);
-    }
-    workers->jobs = mem_zalloc(n_shards, sizeof *workers->jobs);
-    for (unsigned i = 0; i < n_shards; i++) {
-        list_init(&workers->jobs[i].waiting);
     }
     pthread_mutex_init(&workers->done_mutex, NULL);
     workers->loop = loop;
@@ -345,6 +361,11 @@ struct machine_state workers_initial_state(const struct workers *workers, unsign
 struct slice workers_initial_config(const struct workers *workers, unsigned shard) {
     const struct machine *machine = workers->machines[shard];
     return machine != NULL ? machine_config(machine) : (struct slice){0};
+}
+
+const struct slot_map *workers_initial_slots(const struct workers *workers, unsigned shard) {
+    const struct machine *machine = workers->machines[shard];
+    return machine != NULL ? machine_slots(machine) : NULL;
 }
 
 struct machine_room workers_initial_room(const struct workers *workers, unsigned shard) {

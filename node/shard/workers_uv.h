@@ -16,9 +16,15 @@ enum error_code workers_open(struct workers **workers, struct uv_loop_s *loop, u
                              const struct machine_options *options, unsigned n_shards,
                              const struct shard_set *wanted, struct error *error);
 
+/* One more, for a shard that a split makes. Unless it `opens`, it is made for its first job. */
+enum error_code workers_add(struct workers *workers, const struct machine_options *options,
+                            bool opens, struct error *error);
+
 /* State of a shard's machine; only before the first job was submitted. */
 struct machine_state workers_initial_state(const struct workers *workers, unsigned shard);
 struct slice workers_initial_config(const struct workers *workers, unsigned shard);
+const struct slot_map *workers_initial_slots(const struct workers *workers,
+                                             unsigned shard); /* or NULL */
 struct machine_room workers_initial_room(const struct workers *workers, unsigned shard);
 
 /* Takes a job over. It begins with the next workers_flush(); one that runs beside the others, with

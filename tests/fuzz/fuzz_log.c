@@ -68,8 +68,7 @@ static void replay(bool oldest) {
     struct log_replay_end end;
     struct error error;
     log_index_segment_add(index, NUMBER);
-    enum error_code code =
-        log_replay_segment(index, GROUPS, &header, segment, oldest, &end, &error);
+    enum error_code code = log_replay_segment(index, &header, segment, oldest, &end, &error);
     ASSERT(code == ERROR_NONE || code == ERROR_CORRUPT);
     ASSERT(end.offset >= LOG_BLOCK && end.offset <= SIZE && end.sequence >= BASE);
     for (unsigned g = 0; g < GROUPS; g++) {

@@ -4,6 +4,7 @@
 
 #include "base/mem.h"
 #include "base/prng.h"
+#include "node/machine/project_name.h"
 #include "node/machine/projects.h"
 #include "node/shard/feed.h"
 #include "node/shard/feed_history.h"
@@ -122,6 +123,31 @@ static void happen_much(size_t bytes) {
     for (size_t sum = 0; sum < bytes; sum += sizeof key) {
         happen("noise", key);
     }
+}
+
+TEST_WITH(readers_and_history_follow_a_split, setup, teardown) {
+    struct witness *all[] = {witness_new(), witness_new(), witness_new()};
+    struct slot_map slots = {.n_founded = 1};
+    uint16_t slot = (uint16_t)project_slot(slice_of("goes"));
+    feed_reader_open(t.feed, &all[0]->reader, 0, slice_of("goes"));
+    feed_reader_open(t.feed, &all[1]->reader, 0, slice_of("stays"));
+    happen("goes", "a");
+    happen("stays", "b");
+    assert_true(slot_map_note(&slots, 1, (struct split){0, slot, slot, false, t.index}));
+    feed_hand_over(t.feed, &slots, 1);
+    t.events.index = t.index + 1;
+    record("goes", "c");
+    feed_applied(t.feed, 1, &t.events, t.index + 1, t.now_ms);
+    machine_events_free(&t.events);
+    t.events = (struct machine_events){.limit_bytes = HISTORY};
+    happen("stays", "d");
+    assert_true(feed_reader_open_from(t.feed, &all[2]->reader, 1, slice_of("goes"), 0));
+    feed_reader_run(&all[2]->reader);
+    for (unsigned i = 0; i < 3; i++) {
+        expect(all[i], i == 1 ? "2:b 3:d " : "1:a 3:c ");
+        witness_free(all[i]);
+    }
+    slot_map_free(&slots);
 }
 
 TEST_WITH(at_the_end, setup, teardown) {

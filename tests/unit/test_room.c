@@ -6,7 +6,7 @@
 
 static struct config config = {.shards = 1, .min_free_disk = 16 * MIB};
 static struct shard shards[1];
-static struct server server = {.config = &config, .shards = shards};
+static struct server server = {.config = &config, .shards = shards, .n_shards = 1};
 
 /* A disk with so much free, beside a database of so much. */
 static bool has_room(uint64_t free_mib, uint64_t database_mib, uint64_t snapshot_mib) {

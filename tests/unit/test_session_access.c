@@ -244,17 +244,19 @@ TEST_WITH(who_may_give_what, setup_required, teardown) {
         "client|list",      "cluster|archive",   "cluster|backup", "cluster|add",
         "cluster|members",  "cluster|rebalance", "cluster|remove", "cluster|replace",
         "cluster|transfer", "config|resetstat",  "project|delete", "project|set-quota",
-        "project|token",    "cluster|level",     "cluster|drain",
+        "project|token",    "cluster|level",     "cluster|drain",  "cluster|split",
+        "cluster|isolate",
     };
     static const char *const of_services[] = {"cluster|health",  "cluster|history", "cluster|plan",
-                                              "cluster|slowlog", "project|create",  "project|list"};
+                                              "cluster|slowlog", "project|create",  "project|list",
+                                              "cluster|splits"};
     static const char *const of_anybody[] = {"auth", "hello", "quit", "reset"};
     const struct {
         unsigned flag;
         const char *const *names;
         unsigned n;
     } lists[] = {
-        {VERB_ADMIN, of_admins, 15}, {VERB_SERVICE, of_services, 6}, {VERB_NO_AUTH, of_anybody, 4}};
+        {VERB_ADMIN, of_admins, 17}, {VERB_SERVICE, of_services, 7}, {VERB_NO_AUTH, of_anybody, 4}};
     unsigned count;
     const struct verb *verbs = verb_table(&count);
     for (unsigned l = 0; l < 3; l++) {

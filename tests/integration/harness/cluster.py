@@ -351,7 +351,7 @@ class Cluster:
         if running != expected:
             raise Hopeless(f"running are {running} of {expected}")
         views = {node.id: node.shards() for node in running}
-        return why_without_leader(views, self.n_shards) is None
+        return why_without_leader(views, self._count_shards(views.values())) is None
 
     def leader_of(self, project="default", timeout_s=30):
         """The node that leads the project's shard, in the eyes of itself and of a majority."""
@@ -386,7 +386,12 @@ class Cluster:
         wait_for(self._is_caught_up, "all nodes to catch up", timeout_s * Options.slowdown(), 0.1)
 
     def _is_caught_up(self):
-        return why_behind([node.shards() for node in self.running()], self.n_shards) is None
+        views = [node.shards() for node in self.running()]
+        return why_behind(views, self._count_shards(views)) is None
+
+    def _count_shards(self, views):
+        """With those that came from splits."""
+        return max([self.n_shards, *map(len, views)])
 
     def log_tails(self, lines=25):
         return "\n".join(node.log_tail(lines) for node in self.nodes)

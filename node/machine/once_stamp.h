@@ -1,0 +1,36 @@
+/* Sessions that are opened in a shard that has split.
+ *
+ * A client may have one session for all shards that came from one of the founding, and opens it in
+ * one of them. So its id tells the others until when they may take it up: the time at which it
+ * would expire unused. None of them forgets it before that, so none takes it up twice.
+ *
+ *     8 random bytes, u32 that time in seconds, u16 its lifetime in 2 seconds, u16 a check
+ *
+ * Pure. */
+#pragma once
+
+#include "base/crc32c.h"
+#include "node/machine/command.h"
+
+enum { ONCE_STAMP_TIME = 8, ONCE_STAMP_TTL = 12, ONCE_STAMP_CHECK = 14, ONCE_STAMP_UNIT_MS = 2000 };
+
+struct once_stamp {
+    uint64_t until_ms; /* 0: the id has none */
+    uint64_t ttl_ms;
+};
+
+static inline void once_stamp_put(uint8_t id[COMMAND_SESSION_SIZE], struct once_stamp stamp) {
+    bytes_put_u32(id + ONCE_STAMP_TIME, (uint32_t)((stamp.until_ms + 999) / 1000));
+    bytes_put_u16(id + ONCE_STAMP_TTL,
+                  (uint16_t)((stamp.ttl_ms + ONCE_STAMP_UNIT_MS - 1) / ONCE_STAMP_UNIT_MS));
+    bytes_put_u16(id + ONCE_STAMP_CHECK, (uint16_t)crc32c(0, id, ONCE_STAMP_CHECK));
+}
+
+static inline struct once_stamp once_stamp_of(const uint8_t id[COMMAND_SESSION_SIZE]) {
+    if (bytes_get_u16(id + ONCE_STAMP_CHECK) != (uint16_t)crc32c(0, id, ONCE_STAMP_CHECK)) {
+        return (struct once_stamp){0};
+    }
+    return (struct once_stamp){.until_ms = (uint64_t)bytes_get_u32(id + ONCE_STAMP_TIME) * 1000,
+                               .ttl_ms = (uint64_t)bytes_get_u16(id + ONCE_STAMP_TTL) *
+                                         ONCE_STAMP_UNIT_MS};
+}

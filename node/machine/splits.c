@@ -1,0 +1,213 @@
+/* Splits as the state machine has them: docs/splits.md.
+ *
+ * Shard 0 keeps the list and so gives them their order. The parent's entry SPLIT brings the list
+ * along, and is applied twice: to the parent, and to a copy of it that has the child's number
+ * (child.c). Each drops the projects that are the other's. */
+#include "base/mem.h"
+#include "node/machine/apply.h"
+#include "node/machine/project_name.h"
+
+/* ---- the table ---- */
+
+/* Only a shard that has heard of a split has it. */
+enum error_code splits_load(struct machine *machine, struct error *error) {
+    struct tables *tables = &machine->tables;
+    bool found = false;
+    slot_map_free(&machine->slots);
+    enum error_code code = tables_have_splits(&tables->database, &found, error);
+    code = code == ERROR_NONE && found ? tables_step(tables, STATEMENT_SPLITS_GET, &found, error)
+                                       : code;
+    if (code != ERROR_NONE || !found) {
+        return code;
+    }
+    if (!slot_map_decode(tables_bytes(tables, STATEMENT_SPLITS_GET, 0), &machine->slots)) {
+        code = error_set(error, ERROR_CORRUPT,
+                         "%s is damaged: its list of splits cannot be; rebuild it from its peers",
+                         tables->database.path);
+    }
+    tables_reset(tables, STATEMENT_SPLITS_GET);
+    machine->state.split_steps = slot_map_steps(&machine->slots);
+    return code;
+}
+
+static void save(struct machine *machine) {
+    struct buffer bytes = {0};
+    slot_map_encode(&machine->slots, &bytes);
+    tables_note(&machine->tables, STATEMENT_SPLITS_MAKE);
+    tables_bytes_are(&machine->tables, buffer_slice(&bytes));
+    tables_note(&machine->tables, STATEMENT_SPLITS_PUT);
+    buffer_free(&bytes);
+    machine->state.split_steps = slot_map_steps(&machine->slots);
+}
+
+const struct slot_map *machine_slots(const struct machine *machine) {
+    return &machine->slots;
+}
+
+/* ---- whose project it is ---- */
+
+static bool is_own(const struct machine *machine, struct slice project) {
+    return slot_map_owner(&machine->slots, project_slot(project)) == machine->shard;
+}
+
+bool splits_refuse(const struct machine *machine, const struct command *command,
+                   struct result *result) {
+    const struct slot_map *slots = &machine->slots;
+    if (slots->n_splits == 0 || !command_has_project(command->kind) ||
+        projects_find(&machine->projects, command->project) != NULL ||
+        is_own(machine, command->project)) {
+        return false;
+    }
+    unsigned newest = slot_map_shards(slots) - 1;
+    const struct split *split = slot_map_split(slots, newest);
+    result_set_elsewhere(result, newest, split != NULL ? split->index : 0);
+    return true;
+}
+
+/* ---- shard 0: the list ---- */
+
+/* False, with the result filled, when it cannot be. */
+static bool check_plan(const struct slot_map *slots, uint64_t child, const struct split *split,
+                       struct result *result) {
+    unsigned all = slot_map_count(slots, split->parent, 0, SLOT_COUNT - 1);
+    unsigned taken = slot_map_count(slots, split->parent, split->first, split->last);
+    if (slot_map_open_split(slots) != NULL || child != slot_map_shards(slots)) {
+        result_set_error(result, ERROR_BUSY, "another split is under way; try again");
+    } else if (child >= LIMIT_SHARDS) {
+        result_set_error(result, ERROR_TOOBIG, "a cluster has at most %d shards", LIMIT_SHARDS);
+    } else if (taken == 0 || taken == all) {
+        result_set_error(result, ERROR_INVALID, "shard %u has %s", split->parent,
+                         all == 1 ? "a single slot, and cannot be split" : "no such slots");
+    } else {
+        return true;
+    }
+    return false;
+}
+
+enum error_code apply_plan_split(const struct batch_context *batch, const struct command *command,
+                                 struct result *result, struct error *error) {
+    (void)error;
+    struct slot_map *slots = &batch->machine->slots;
+    struct reader args = reader_make(command->args);
+    uint64_t founded = apply_next_number(&args);
+    uint64_t child = apply_next_number(&args);
+    struct split split = {0};
+    split.parent = (uint16_t)apply_next_number(&args);
+    split.first = (uint16_t)(apply_next_number(&args) % SLOT_COUNT);
+    split.last = (uint16_t)(apply_next_number(&args) % SLOT_COUNT);
+    if (slots->n_splits == 0) {
+        slots->n_founded = founded > 0 && founded <= LIMIT_SHARDS ? (unsigned)founded : 1;
+    }
+    if (check_plan(slots, child, &split, result) && slot_map_note(slots, (unsigned)child, split)) {
+        save(batch->machine);
+        result->kind = RESULT_INTEGER;
+        result->integer = (int64_t)child;
+    }
+    return ERROR_NONE;
+}
+
+enum error_code apply_note_split(const struct batch_context *batch, const struct command *command,
+                                 struct result *result, struct error *error) {
+    (void)result;
+    (void)error;
+    struct slot_map *slots = &batch->machine->slots;
+    struct reader args = reader_make(command->args);
+    const struct split *open = slot_map_open_split(slots);
+    if (open == NULL || apply_next_number(&args) != slot_map_newest(slots)) {
+        return ERROR_NONE;
+    }
+    struct split split = *open;
+    split.index = apply_next_number(&args);
+    split.is_settled = apply_next_number(&args) != 0;
+    if (slot_map_note(slots, slot_map_newest(slots), split)) {
+        save(batch->machine);
+    }
+    return ERROR_NONE;
+}
+
+/* ---- parent and child ---- */
+
+bool splits_is_due(const struct machine *machine, const struct slot_map *told) {
+    const struct split *planned = slot_map_open_split(told);
+    return planned != NULL && planned->index == 0 &&
+           slot_map_steps(&machine->slots) <= slot_map_steps(told) &&
+           (planned->parent == machine->shard || slot_map_newest(told) == machine->shard);
+}
+
+/* Nothing happens to their keys: subscribers hear nothing. */
+static void drop_others(const struct batch_context *batch) {
+    struct machine *machine = batch->machine;
+    struct projects *projects = &machine->projects;
+    struct machine_events *events = machine->events;
+    bool *goes = mem_zalloc(projects->count, sizeof *goes);
+    machine->events = NULL;
+    slot_map_index(&machine->slots);
+    for (size_t i = 0; i < projects->count; i++) {
+        goes[i] = !is_own(machine, project_name(projects->by_id[i]));
+        if (goes[i]) {
+            apply_empty_project(batch, projects->by_id[i]);
+        }
+    }
+    projects_remove_some(projects, goes);
+    machine->events = events;
+    mem_free(goes);
+}
+
+/* A second entry for the same split, of another leader, does nothing. */
+enum error_code apply_split(const struct batch_context *batch, const struct command *command,
+                            struct result *result, struct error *error) {
+    (void)result;
+    struct machine *machine = batch->machine;
+    struct reader args = reader_make(command->args);
+    struct slot_map told;
+    if (!slot_map_decode(command_next_arg(&args), &told)) {
+        return error_set(error, ERROR_CORRUPT, "a list of splits that cannot be");
+    }
+    if (!splits_is_due(machine, &told)) {
+        slot_map_free(&told);
+        return ERROR_NONE;
+    }
+    told.splits[told.n_splits - 1].index = batch->index;
+    slot_map_free(&machine->slots);
+    machine->slots = told;
+    save(machine);
+    drop_others(batch);
+    return ERROR_NONE;
+}
+
+/* ---- where to split ---- */
+
+enum error_code read_split_point(struct machine *machine, const struct project *project,
+                                 const struct command *command, struct result *result,
+                                 struct error *error) {
+    (void)project;
+    (void)error;
+    struct reader args = reader_make(command->args);
+    uint64_t by = apply_next_number(&args);
+    uint64_t *weights = mem_zalloc(SLOT_COUNT, sizeof *weights);
+    uint64_t all = 0;
+    for (size_t i = 0; i < machine->projects.count; i++) {
+        const struct project *each = machine->projects.by_id[i];
+        uint64_t weight = by == SPLIT_BY_LOAD    ? request_rate_of(each->rate, read_now_ms(machine))
+                          : by == SPLIT_BY_BYTES ? each->used_bytes
+                                                 : 1;
+        weights[project_slot(project_name(each))] += weight;
+        all += weight;
+    }
+    uint64_t best = 0;
+    uint64_t lighter = 0;
+    uint64_t below = 0;
+    for (unsigned slot = 0; slot < SLOT_COUNT; below += weights[slot++]) {
+        uint64_t less = below < all - below ? below : all - below;
+        if (less > lighter && weights[slot] > 0) {
+            best = slot;
+            lighter = less;
+        }
+    }
+    mem_free(weights);
+    result->kind = RESULT_INTEGERS;
+    buffer_put_u64(&result->data, best);
+    buffer_put_u64(&result->data, lighter);
+    buffer_put_u64(&result->data, all);
+    return ERROR_NONE;
+}
