@@ -22,8 +22,8 @@ static atomic_bool must_stop;
 
 /* What a killed process leaves to the one that looks after it. */
 static struct {
-    struct model committed;
-    struct model uncertain; /* of a commit that may or may not have happened */
+    struct model states[2]; /* the other is of a commit that may not have happened, or is torn */
+    atomic_uint committed;
 } * shared;
 
 static void make_dir(void) {
@@ -78,9 +78,9 @@ static void commit_beside(unsigned n_changes) {
     }
     model_expire(&test);
     CHECK(pthread_join(writer, NULL) == 0);
-    shared->uncertain = point;
+    shared->states[!shared->committed] = point;
     CHECK(model_end_commit(&test, point.entry));
-    shared->committed = point;
+    shared->committed = !shared->committed;
 }
 
 static void work(unsigned n_commits) {
@@ -128,9 +128,11 @@ static void open_and_check(void) {
     CHECK(sqlite3_prepare_v2(test.shard, "SELECT entry FROM applied", -1, &get, NULL) == SQLITE_OK);
     uint64_t applied = sqlite3_step(get) == SQLITE_ROW ? (uint64_t)sqlite3_column_int64(get, 0) : 0;
     sqlite3_finalize(get);
-    CHECK(applied == shared->committed.entry || applied == shared->uncertain.entry);
-    test.now = applied == shared->committed.entry ? shared->committed : shared->uncertain;
-    shared->committed = test.now;
+    if (applied != shared->states[shared->committed].entry) {
+        shared->committed = !shared->committed;
+    }
+    test.now = shared->states[shared->committed];
+    CHECK(applied == test.now.entry);
     model_check_all(&test);
 }
 
@@ -150,12 +152,12 @@ TEST(a_killed_process_leaves_its_last_commit) {
             work(UINT32_MAX);
         }
         int status;
-        uint64_t entry = shared->committed.entry;
+        uint64_t entry = shared->states[shared->committed].entry;
         (void)usleep((useconds_t)prng_below(&moments, longest_us));
         assert_int_equal(kill(pid, SIGKILL), 0);
         assert_int_equal(waitpid(pid, &status, 0), pid);
         assert_true(WIFSIGNALED(status) && WTERMSIG(status) == SIGKILL);
-        bool has_committed = shared->committed.entry != entry;
+        bool has_committed = shared->states[shared->committed].entry != entry;
         longest_us = has_committed || longest_us > 10000000 ? 200000 : 2 * longest_us;
     }
     open_and_check();
