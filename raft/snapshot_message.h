@@ -31,7 +31,7 @@ enum snapshot_kind {
 
 static_assert((int)SNAPSHOT_ABORT <= (int)PEER_MESSAGE_SNAPSHOT_LAST, "types of this layer");
 
-enum { SNAPSHOT_REASON_MAX = 400, SNAPSHOT_CONFIG_MAX = 64 * 1024 };
+enum { SNAPSHOT_REASON_MAX = 400, SNAPSHOT_CONFIG_MAX = 128 * 1024 };
 
 struct snapshot_id {
     uint64_t boot;
