@@ -12,6 +12,7 @@
 
 #include "base/crc32c.h"
 #include "base/mem.h"
+#include "base/slot_map.h"
 #include "base/version.h"
 #include "client/cli/backup_place.h"
 #include "client/cli/gather.h"
@@ -20,6 +21,7 @@
 enum {
     ATTEMPTS = 6,        /* of each shard ... */
     READER_ATTEMPTS = 2, /* ... the first of them at readers */
+    ROUNDS = 8,          /* over the shards, for those that have split since they were copied */
     FILES_LEVEL = 3,     /* the feature level from which nodes give a shard's files */
     COPY_MS = 3600000,   /* how long a node may take to copy a shard */
     PIECE_MS = 60000,    /* and to read a piece */
@@ -35,8 +37,9 @@ struct backing_up {
     struct progress progress;
     struct progress_state state;
     struct cluster_info cluster;
-    uint64_t viewed_ns; /* that was gathered then; 0: it is not to be gone by */
-    char failure[1024]; /* of the newest attempt */
+    struct slot_map slots; /* what the nodes knew that the copies are from */
+    uint64_t viewed_ns;    /* that was gathered then; 0: it is not to be gone by */
+    char failure[1024];    /* of the newest attempt */
 };
 
 static void pause_ms(long ms) {
@@ -59,6 +62,40 @@ static bool write_file(const struct backing_up *all, const char *name, struct sl
         close(file);
     }
     return good;
+}
+
+/* --- splits ----------------------------------------------------------------------------------- */
+
+/* A copy from behind a split lacks the slots of the child, which so belongs to the backup, with all
+ * before it. */
+static void add_children(struct backing_up *all) {
+    struct backup_manifest *manifest = &all->manifest;
+    for (unsigned child = manifest->n_shards; child < slot_map_shards(&all->slots); child++) {
+        const struct split *split = slot_map_split(&all->slots, child);
+        if (split != NULL && manifest->shards[split->parent].index >= split->index) {
+            manifest->n_shards = child + 1;
+        }
+    }
+}
+
+/* The entry that a shard's copy must have, or it would have slots of a child in the backup. */
+static uint64_t least_index(const struct backing_up *all, unsigned shard) {
+    for (unsigned child = all->manifest.n_shards - 1; child > shard; child--) {
+        const struct split *split = slot_map_split(&all->slots, child);
+        if (split != NULL && split->parent == shard && split->index != 0) {
+            return split->index;
+        }
+    }
+    return 1;
+}
+
+/* The first shard from this one on that has no copy, or too old a one; n_shards: none. */
+static unsigned next_wanted(const struct backing_up *all, unsigned shard) {
+    while (shard < all->manifest.n_shards &&
+           all->manifest.shards[shard].index >= least_index(all, shard)) {
+        shard++;
+    }
+    return shard;
 }
 
 /* --- one shard from one node ------------------------------------------------------------------ */
@@ -160,6 +197,23 @@ static bool take_files(struct fetching *fetching, const struct backup_shard *sha
     return shard->size > 0 || fails(fetching, "STATE", "an empty database");
 }
 
+static bool take_splits(struct fetching *fetching, const struct backup_shard *shard,
+                        const ikv_value *map) {
+    struct slot_map *slots = &fetching->all->slots;
+    const ikv_value *list = cli_field(map, "splits");
+    struct slot_map told;
+    if (list != NULL) {
+        if (!slot_map_decode(cli_slice(list), &told)) {
+            return fails(fetching, "STATE", "it answered nonsense");
+        }
+        slots->n_founded = told.n_founded;
+        (void)slot_map_join(slots, &told);
+        slot_map_free(&told);
+    }
+    return shard->index >= least_index(fetching->all, fetching->shard) ||
+           fails(fetching, "STATE", "its copy is from before a split");
+}
+
 /* Waits until the node has made its copy. */
 static bool wait_copied(struct fetching *fetching, struct backup_shard *shard) {
     for (long waited_ms = 0; waited_ms < COPY_MS && !cli_interrupted;) {
@@ -178,7 +232,8 @@ static bool wait_copied(struct fetching *fetching, struct backup_shard *shard) {
         shard->keys = cli_field_number(map, "keys");
         shard->used_bytes = cli_field_number(map, "used_bytes");
         bool is_ready = strcmp(state, "ready") == 0;
-        bool good = !is_ready || take_files(fetching, shard, map);
+        bool good =
+            !is_ready || (take_splits(fetching, shard, map) && take_files(fetching, shard, map));
         ikv_reply_free(reply);
         if (is_ready) {
             return good;
@@ -384,6 +439,27 @@ static void drop_parts(const struct fetching *fetching) {
     }
 }
 
+/* Of a copy that a newer one is to replace, also what it has taken over. */
+static void drop_copy(struct backing_up *all, const struct backup_shard *shard) {
+    struct earlier_backup *earlier = all->options->earlier;
+    struct backup_parts parts = {0};
+    char name[BACKUP_FILE_SIZE];
+    char path[PATH_MAX];
+    (void)backup_read_parts(all->dir, shard, &parts, NULL);
+    for (size_t i = 0; i < parts.n; i++) {
+        path_of(all, parts.items[i].file, path);
+        if (unlink(path) != 0 && earlier != NULL) {
+            snprintf(path, sizeof path, "%s/%s", earlier->new_path, parts.items[i].file);
+            (void)store_remove(earlier->store, path, NULL); /* no list will name it */
+            earlier->taken_bytes -= parts.items[i].size;
+        }
+    }
+    backup_parts_free(&parts);
+    backup_parts_name(shard, name);
+    path_of(all, name, path);
+    (void)unlink(path);
+}
+
 static bool fetch_from(struct backing_up *all, unsigned number, const struct node_info *node) {
     struct backup_shard *shard = &all->manifest.shards[number];
     struct fetching fetching = {.all = all,
@@ -446,7 +522,7 @@ static const struct node_info *choose(const struct cluster_info *cluster, unsign
 
 /* To ask about many shards takes longer than to fetch a small one. */
 static int view_cluster(struct backing_up *all) {
-    if (all->cluster.n_shards > LIMIT_FEW_SHARDS && all->viewed_ns != 0 &&
+    if (all->manifest.n_shards > LIMIT_FEW_SHARDS && all->viewed_ns != 0 &&
         cli_now_ns() < all->viewed_ns + VIEW_MS * UINT64_C(1000000)) {
         return EXIT_OK;
     }
@@ -561,16 +637,45 @@ static int write_manifest(struct backing_up *all) {
                 : cli_fail(all->cli, EXIT_LOCAL, "cannot write %s: %s", path, strerror(errno));
 }
 
+static int fetch_wanted(struct backing_up *all) {
+    const struct backup_manifest *manifest = &all->manifest;
+    int code = EXIT_OK;
+    for (unsigned i = next_wanted(all, 0); i < manifest->n_shards && code == EXIT_OK;
+         i = next_wanted(all, i + 1)) {
+        if (manifest->shards[i].index > 0) {
+            cli_note(all->cli, "invoke-kv: shard %u has split meanwhile; copying it again", i);
+            drop_copy(all, &manifest->shards[i]);
+        } else {
+            all->state.done++;
+            all->state.count++;
+        }
+        code = fetch_shard(all, i);
+        add_children(all);
+        all->state.total = manifest->n_shards;
+        progress_tell(&all->progress, &all->state);
+    }
+    return code;
+}
+
+/* Until every slot is there once. */
+static int fetch_shards(struct backing_up *all) {
+    for (unsigned round = 0; round < ROUNDS; round++) {
+        int code = fetch_wanted(all);
+        if (code != EXIT_OK || next_wanted(all, 0) == all->manifest.n_shards) {
+            return code;
+        }
+    }
+    return cli_fail(all->cli, EXIT_UNREACHABLE,
+                    "shards split faster than they are copied, %d times over: try again later, or "
+                    "with a higher rate",
+                    ROUNDS);
+}
+
 static int fetch_all(struct backing_up *all) {
     int code = make_dir(all->cli, all->dir);
     code = code == EXIT_OK ? fetch_description(all->cli, &all->manifest) : code;
     all->state.total = all->manifest.n_shards;
-    for (unsigned i = 0; i < all->manifest.n_shards && code == EXIT_OK; i++) {
-        code = fetch_shard(all, i);
-        all->state.done = i + 1;
-        all->state.count = i + 1;
-        progress_tell(&all->progress, &all->state);
-    }
+    code = code == EXIT_OK ? fetch_shards(all) : code;
     code = code == EXIT_OK ? sync_dir(all, "") : code;
     code = code == EXIT_OK ? sync_dir(all, "/..") : code;
     return code == EXIT_OK ? write_manifest(all) : code;
@@ -590,6 +695,7 @@ int fetch_backup(struct cli *cli, const char *dir, const struct fetch_options *o
     }
     *manifest = all->manifest;
     cluster_free(&all->cluster);
+    slot_map_free(&all->slots);
     mem_free(all);
     return code;
 }

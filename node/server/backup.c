@@ -247,10 +247,21 @@ static void write_parts(const struct backup *backup, struct buffer *out) {
     }
 }
 
+/* All that this node knows, and so all that its copy has gone through. */
+static void write_splits(const struct slot_map *slots, struct buffer *out) {
+    struct buffer list = {0};
+    slot_map_encode(slots, &list);
+    resp_write_bulk(out, slice_of("splits"));
+    resp_write_bulk(out, buffer_slice(&list));
+    buffer_free(&list);
+}
+
 static void write_state(const struct backup *backup, struct buffer *out, int version) {
     static const char *const words[] = {"copying", "copying", "ready", "failed"};
     char digest[17];
-    resp_write_map(out, 10, version);
+    const struct slot_map *slots = &backup->server->slots;
+    bool tells_splits = backup->state == BACKUP_READY && slots->n_splits > 0;
+    resp_write_map(out, 10U + tells_splits, version);
     resp_write_bulk(out, slice_of("state"));
     resp_write_bulk(out, slice_of(words[backup->state]));
     resp_write_number_field(out, "size",
@@ -266,6 +277,9 @@ static void write_state(const struct backup *backup, struct buffer *out, int ver
     snprintf(digest, sizeof digest, "%016llx", (unsigned long long)backup->machine.digest);
     resp_write_bulk(out, slice_of(digest));
     write_parts(backup, out);
+    if (tells_splits) {
+        write_splits(slots, out);
+    }
 }
 
 static void write_piece(struct backup *backup, uint64_t offset, struct buffer *out, int version) {
