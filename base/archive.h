@@ -22,7 +22,10 @@
  *
  * Committed entries are the same on every node. So files may overlap, as those of two archivers do:
  * a reader passes over what it has. A shard whose next entries begin later than expected has a gap,
- * which only a newer backup gets over. */
+ * which only a newer backup gets over.
+ *
+ * The number of shards grows with splits. A child's entries begin behind the index of its split,
+ * and in no earlier file than the one that has this entry of its parent. */
 #pragma once
 
 #include <stdint.h>

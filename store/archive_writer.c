@@ -69,10 +69,20 @@ static bool add_part(struct archive_part *part, const struct archive_part *next,
     return true;
 }
 
+/* Shards that later files have come from splits, and begin where the first of them says. */
+static void add_shards(struct archive_file *file, const struct archive_file *later) {
+    for (; file->n_shards < later->n_shards; file->n_shards++) {
+        file->parts[file->n_shards] = later->parts[file->n_shards];
+    }
+}
+
 /* Makes one file of several. False: they do not follow each other. */
 static bool join_entries(struct archive_piece_file *const *pieces, unsigned n,
                          struct buffer *bytes) {
     struct archive_file *file = mem_dup(&pieces[0]->archived.file, sizeof pieces[0]->archived.file);
+    for (unsigned i = 1; i < n; i++) {
+        add_shards(file, &pieces[i]->archived.file);
+    }
     struct buffer *entries = mem_zalloc(file->n_shards, sizeof *entries);
     bool good = true;
     for (unsigned shard = 0; shard < file->n_shards; shard++) {
@@ -80,8 +90,7 @@ static bool join_entries(struct archive_piece_file *const *pieces, unsigned n,
         part->last = part->first - 1;
         for (unsigned i = 0; i < n && good; i++) {
             const struct archive_file *next = &pieces[i]->archived.file;
-            good = next->n_shards == file->n_shards &&
-                   add_part(part, &next->parts[shard], &entries[shard]);
+            good = shard >= next->n_shards || add_part(part, &next->parts[shard], &entries[shard]);
         }
         part->entries = buffer_slice(&entries[shard]);
     }
@@ -228,7 +237,8 @@ enum error_code archive_writer_put(struct archive_writer *writer, const struct a
 
 /* Everything before the entries of a file is archived, too. */
 static void note_last(struct archive_file *last, const struct archive_file *file) {
-    for (unsigned i = 0; i < last->n_shards && i < file->n_shards; i++) {
+    add_shards(last, file);
+    for (unsigned i = 0; i < file->n_shards; i++) {
         struct archive_part *part = &last->parts[i];
         const struct archive_part *found = &file->parts[i];
         if (found->last >= part->last) {

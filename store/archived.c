@@ -63,7 +63,8 @@ static uint64_t id_of(const struct backup_manifest *backup) {
     return strtoull(backup->cluster_id, NULL, 16);
 }
 
-/* The backup has all that is archived in this file and before it. */
+/* The backup has all that is archived in this file and before it. A shard that it lacks has no
+ * entries before a split that it lacks too. */
 static bool is_past(const struct archive_file *file, const struct backup_manifest *backup) {
     for (unsigned i = 0; i < file->n_shards && i < backup->n_shards; i++) {
         if (file->parts[i].last > backup->shards[i].index) {

@@ -14,9 +14,12 @@ enum { LOOK_MS = 60000, AGAIN_MS = 600000 };
 
 /* --- what is there ---------------------------------------------------------------------------- */
 
-static bool reaches(const struct backup_manifest *backup, const struct archive_file *archived) {
+/* A shard that is younger than the backup comes from its parent's entries. */
+static bool reaches(const struct backup_manifest *backup, const struct archive_file *archived,
+                    const struct source_state *state) {
     for (unsigned i = 0; i < archived->n_shards; i++) {
-        if (i >= backup->n_shards || backup->shards[i].index + 1 < archived->parts[i].since) {
+        uint64_t index = i < backup->n_shards ? backup->shards[i].index : state->shards[i].split;
+        if (index + 1 < archived->parts[i].since) {
             return false;
         }
     }
@@ -25,7 +28,8 @@ static bool reaches(const struct backup_manifest *backup, const struct archive_f
 
 /* *found: archived entries follow the newest whole backup without a gap. */
 static enum error_code find(struct store *store, const char *cluster,
-                            const struct archive_file *archived, bool *found, struct error *error) {
+                            const struct archive_file *archived, const struct source_state *state,
+                            bool *found, struct error *error) {
     struct backups backups;
     struct backup_manifest *manifest = mem_zalloc(1, sizeof *manifest);
     enum error_code code = backups_list(store, cluster, &backups, error);
@@ -36,7 +40,7 @@ static enum error_code find(struct store *store, const char *cluster,
     if (code == ERROR_NONE && at > 0) {
         code = backups_read_manifest(store, backups.entries[at - 1].path, manifest, error);
     }
-    *found = code == ERROR_NONE && at > 0 && reaches(manifest, archived);
+    *found = code == ERROR_NONE && at > 0 && reaches(manifest, archived, state);
     backups_free(&backups);
     mem_free(manifest);
     return code;
@@ -91,13 +95,13 @@ static bool is_at_work(struct archive_base *base, const struct cli *cli, uint64_
 
 void archive_base_look(struct archive_base *base, struct cli *cli, struct store *store,
                        const char *place, const char *cluster, const struct archive_file *archived,
-                       uint64_t now_ms) {
+                       const struct source_state *state, uint64_t now_ms) {
     struct error error = {0};
     if (is_at_work(base, cli, now_ms) || base->is_there || now_ms < base->look_after_ms) {
         return;
     }
     base->look_after_ms = now_ms + LOOK_MS;
-    if (find(store, cluster, archived, &base->is_there, &error) != ERROR_NONE) {
+    if (find(store, cluster, archived, state, &base->is_there, &error) != ERROR_NONE) {
         cli_note(cli, "invoke-kv: cannot read the backups: %s", error.message);
     } else if (!base->is_there) {
         begin(base, cli, place);

@@ -5,6 +5,7 @@
 #include <sys/types.h>
 
 #include "base/archive.h"
+#include "client/cli/archive_source.h"
 #include "client/cli/cli.h"
 #include "store/store.h"
 
@@ -18,4 +19,4 @@ struct archive_base {
  * Does not wait for it: to be called now and then. */
 void archive_base_look(struct archive_base *base, struct cli *cli, struct store *store,
                        const char *place, const char *cluster, const struct archive_file *archived,
-                       uint64_t now_ms);
+                       const struct source_state *state, uint64_t now_ms);

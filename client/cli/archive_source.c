@@ -85,6 +85,15 @@ static void take_text(const ikv_value *map, const char *name, char *to, size_t s
     snprintf(to, size, "%.*s", is_text ? (int)value->size : 0, is_text ? value->data : "");
 }
 
+static bool take_split(const ikv_value *told, unsigned number, struct source_shard *shard) {
+    if (told->size < 6) {
+        return true;
+    }
+    shard->parent = (unsigned)told->elements[4].integer;
+    shard->split = (uint64_t)told->elements[5].integer;
+    return shard->parent < number && shard->split > 0;
+}
+
 static bool take_shards(const ikv_value *shards, unsigned node, struct source_state *state) {
     if (shards == NULL || shards->type != IKV_ARRAY || shards->size == 0 ||
         shards->size > LIMIT_SHARDS) {
@@ -103,6 +112,9 @@ static bool take_shards(const ikv_value *shards, unsigned node, struct source_st
             .covered_ms = (uint64_t)shard->elements[2].integer,
             .age_ms = (uint64_t)shard->elements[3].integer,
         };
+        if (!take_split(shard, i, &state->shards[i])) {
+            return false;
+        }
     }
     return true;
 }
@@ -270,7 +282,8 @@ static bool is_complete(const struct source_state *state, const uint64_t *next) 
 
 static void take_better(struct source_state *state, const struct source_state *other,
                         const uint64_t *next) {
-    for (unsigned i = 0; i < state->n_shards && other->cluster_id == state->cluster_id; i++) {
+    unsigned n = other->n_shards < state->n_shards ? other->n_shards : state->n_shards;
+    for (unsigned i = 0; i < n && other->cluster_id == state->cluster_id; i++) {
         if (is_better(&other->shards[i], &state->shards[i], next_of(next, i))) {
             state->shards[i] = other->shards[i];
         }

@@ -28,6 +28,8 @@ struct source_shard {
     uint64_t commit;     /* last entry that it knows to be committed; 0: none, or no shard */
     uint64_t covered_ms; /* what was acknowledged before this cluster time is among them; 0: ? */
     uint64_t age_ms;     /* for so long others may have committed more */
+    unsigned parent;     /* of one that came from a split, ... */
+    uint64_t split;      /* ... and the entry there, behind which its own begin; else 0 */
 };
 
 struct source_state {

@@ -152,7 +152,8 @@ static void begin_anew(struct archive_file *file, uint64_t number,
     *file = (struct archive_file){
         .cluster_id = state->cluster_id, .number = number, .n_shards = state->n_shards};
     for (unsigned i = 0; i < state->n_shards; i++) {
-        uint64_t first = state->shards[i].first;
+        const struct source_shard *there = &state->shards[i];
+        uint64_t first = there->first > there->split ? there->first : there->split + 1;
         file->parts[i] = (struct archive_part){.since = first, .last = first - 1};
     }
 }
@@ -220,6 +221,19 @@ static bool has_turn(struct archiver *archiver, struct source_state *state) {
 
 /* --- collecting ------------------------------------------------------------------------------- */
 
+/* A child's entries begin behind its split. The node that was asked may know fewer shards than the
+ * archive has: others are asked for those. */
+static void follow_splits(struct archive_file *file, struct source_state *state) {
+    for (; file->n_shards < state->n_shards; file->n_shards++) {
+        uint64_t split = state->shards[file->n_shards].split;
+        file->parts[file->n_shards] =
+            (struct archive_part){.since = split + 1, .first = split + 1, .last = split};
+    }
+    for (; state->n_shards < file->n_shards; state->n_shards++) {
+        state->shards[state->n_shards] = (struct source_shard){.commit = 0};
+    }
+}
+
 /* For each shard a node that has it, and its next entries. */
 static void find_sources(struct archiver *archiver, unsigned without, struct source_state *state) {
     uint64_t next[LIMIT_SHARDS];
@@ -261,6 +275,9 @@ static bool leave_gaps(struct archiver *archiver, const struct source_state *sta
 static bool collect_shard(struct archiver *archiver, unsigned shard,
                           const struct source_shard *there) {
     struct archive_part *part = &archiver->file.parts[shard];
+    if (archiver->file.parts[there->parent].last < there->split) {
+        return true; /* a restore needs the entry that makes the child before those of the child */
+    }
     while (part->last < there->commit && archiver->bytes < ARCHIVED_SIZE && !cli_interrupted) {
         uint64_t before = archiver->entries[shard].size;
         if (!source_read(&archiver->source, there->node, shard, part->last + 1,
@@ -334,6 +351,7 @@ static void take_turn(struct archiver *archiver, struct source_state *state, boo
     if (!has_turn(archiver, state)) {
         return;
     }
+    follow_splits(&archiver->file, state);
     find_sources(archiver, archiver->source.at, state);
     if (!leave_gaps(archiver, state) || !collect(archiver, state, &age_ms)) {
         return;
@@ -349,7 +367,7 @@ static void take_turn(struct archiver *archiver, struct source_state *state, boo
     report(archiver);
     end_trouble(archiver);
     archive_base_look(&archiver->base, archiver->cli, archiver->store, archiver->place,
-                      archiver->cluster, &archiver->file, now_ms());
+                      archiver->cluster, &archiver->file, state, now_ms());
     join_files(archiver);
 }
 

@@ -162,12 +162,17 @@ static void write_state(const struct server *server, struct buffer *out, int ver
     resp_write_array(out, server->n_shards);
     for (unsigned i = 0; i < server->n_shards; i++) {
         bool is_whole = has_log(server, i);
-        resp_write_array(out, 4);
+        const struct split *split = slot_map_split(&server->slots, i);
+        resp_write_array(out, split != NULL ? 6 : 4);
         resp_write_integer(out,
                            server_is_far(server, i) ? 1 : (int64_t)log_state(server->log, i).first);
         resp_write_integer(out, is_whole ? (int64_t)committed(server, i) : 0);
         resp_write_integer(out, is_whole ? (int64_t)covered_ms(server, i) : 0);
         resp_write_integer(out, (int64_t)age_ms(server, i, now_ms));
+        if (split != NULL) {
+            resp_write_integer(out, split->parent);
+            resp_write_integer(out, (int64_t)split->index);
+        }
     }
 }
 
@@ -303,7 +308,10 @@ static void take_report(struct server *server, const struct archive_request *req
     archive->writer_gaps = request->gaps;
     archive->reported_ms = now_ms;
     uint64_t whole_ms = now_ms > request->age_ms ? now_ms - request->age_ms : 1;
-    archive->whole_ms = whole_ms > archive->whole_ms ? whole_ms : archive->whole_ms;
+    /* An archiver that knows no splits never has all: the archive's age shows that. */
+    if (request->n >= server->n_shards && whole_ms > archive->whole_ms) {
+        archive->whole_ms = whole_ms;
+    }
     for (unsigned i = 0; i < request->n && i < server->n_shards; i++) {
         archive->archived[i] = request->archived[i];
         archive->gave_way[i] =

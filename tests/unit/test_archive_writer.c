@@ -245,6 +245,34 @@ ARCHIVE_TEST(large_files_are_done) {
     end(&archiver);
 }
 
+ARCHIVE_TEST(files_from_before_and_after_a_split_are_joined) {
+    static struct archiver archiver;
+    enum { BEFORE = 5, SPLIT = 100 };
+    steps_left = UINT32_MAX;
+    check_one_in = 0;
+    start(&archiver);
+    archiver.file.n_shards = 1;
+    for (unsigned i = 0; i < BEFORE; i++) {
+        assert_true(turn(&archiver, 0, 20));
+    }
+    archiver.file.n_shards = SHARDS;
+    archiver.file.parts[1] = (struct archive_part){.since = SPLIT + 1, .last = SPLIT};
+    backup_at[1] = SPLIT;
+    for (unsigned i = BEFORE; i <= ARCHIVE_JOINED; i++) {
+        assert_true(turn(&archiver, 3, 20));
+    }
+    assert_int_equal(count_files(), 2);
+    check();
+
+    /* One that has not heard of the split writes the newest file: the next goes on for both. */
+    archiver.file.n_shards = 1;
+    assert_true(turn(&archiver, 0, 20));
+    end(&archiver);
+    start(&archiver);
+    assert_int_equal(archiver.file.n_shards, SHARDS);
+    end(&archiver);
+}
+
 /* One that is believed dead writes on twice, in which time its files may be joined by two. */
 static void run_life(struct archiver *archiver, struct archiver *other) {
     bool is_believed_dead = rand() % 2 == 0; /* NOLINT */
