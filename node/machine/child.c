@@ -124,6 +124,10 @@ bool machine_is_born(const char *path) {
     return files_exists(path, born_suffix);
 }
 
+char *machine_birth_path(const char *path) {
+    return files_join(path, born_suffix);
+}
+
 enum error_code machine_forget_birth(const char *path, struct error *error) {
     char *born = files_join(path, born_suffix);
     enum error_code code = ERROR_NONE;

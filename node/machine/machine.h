@@ -231,6 +231,9 @@ enum error_code machine_remove(const struct machine_options *options, const char
 
 /* Splits, as far as this shard has heard of them: its own, and all before. */
 const struct slot_map *machine_slots(const struct machine *machine);
+/* The same of a snapshot, whose files with rows need not be there. The caller frees it. */
+enum error_code machine_read_slots(const struct machine_options *options, struct slot_map *slots,
+                                   struct error *error);
 /* Whether a batch is a SPLIT; and its list, which the caller frees, with the split as the last. */
 bool machine_entry_splits(struct slice payload);
 bool machine_read_split(struct slice payload, struct slot_map *told);
@@ -240,6 +243,8 @@ bool machine_read_split(struct slice payload, struct slot_map *told);
 enum error_code machine_make_child(struct machine *parent, const char *cluster, const char *path,
                                    const struct machine_entry *entry, struct error *error);
 bool machine_is_born(const char *path);
+/* Where that state lies, as a snapshot; mem_free() it. */
+char *machine_birth_path(const char *path);
 /* Puts that state in place of the closed database, which has nothing. After a crash or an error it
  * is still born, or in place. */
 enum error_code machine_take_birth(const char *path, struct error *error);

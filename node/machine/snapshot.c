@@ -169,6 +169,19 @@ enum error_code machine_open_to_read(struct machine **machine,
     return code;
 }
 
+enum error_code machine_read_slots(const struct machine_options *options, struct slot_map *slots,
+                                   struct error *error) {
+    struct machine *machine = machine_new(options);
+    enum error_code code =
+        tables_open_to_read(&machine->tables, options->path, machine->level_max, error);
+    code = code == ERROR_NONE ? machine_check_identity(machine, options, error) : code;
+    code = code == ERROR_NONE ? splits_load(machine, error) : code;
+    *slots = machine->slots;
+    machine->slots = (struct slot_map){0};
+    machine_abandon(machine);
+    return code;
+}
+
 bool machine_is_old_form(const struct machine *machine) {
     return machine->tables.is_old_form;
 }

@@ -21,6 +21,7 @@
 #include "node/offline/replay.h"
 #include "node/offline/reshard.h"
 #include "node/offline/source.h"
+#include "node/offline/survivor.h"
 #include "node/offline/until.h"
 #include "node/process/release.h"
 #include "node/rows/files.h"
@@ -134,13 +135,12 @@ static struct shard_set share_of(const struct config *config) {
 }
 
 static enum error_code check_backup(const char *backup_dir, const struct config *config,
-                                    struct backup_manifest *manifest, struct error *error) {
-    enum error_code code = backup_read_manifest(backup_dir, manifest, error);
-    if (code != ERROR_NONE) {
-        return code;
-    }
-    const struct shard_set needed =
-        reshard_sources(share_of(config), config->shards, manifest->n_shards);
+                                    const struct backup_manifest *manifest, struct layout *layout,
+                                    struct error *error) {
+    enum error_code code = layout_read(backup_dir, manifest, layout, error);
+    const struct shard_set needed = code == ERROR_NONE
+                                        ? reshard_sources(share_of(config), config->shards, layout)
+                                        : (struct shard_set){0};
     SHARD_SET_EACH (i, &needed) {
         code = code == ERROR_NONE ? check_shard(backup_dir, manifest, i, error) : code;
     }
@@ -274,33 +274,34 @@ static enum error_code restore(const char *backup_dir, bool moves, const struct 
 }
 
 static enum error_code restore_resharded(const char *backup_dir, const struct config *config,
-                                         struct backup_manifest *manifest, struct error *error) {
+                                         struct backup_manifest *manifest,
+                                         const struct layout *layout, struct error *error) {
     char dir[CONFIG_PATH_SIZE + 16];
     snprintf(dir, sizeof dir, "%s/resharding", config->data_dir);
     printf("the projects of %u shards go into %u\n", manifest->n_shards, config->shards);
     backups_drop_fetched(dir); /* of a restore that was killed */
     enum error_code code =
-        reshard(backup_dir, manifest, dir, share_of(config), config->shards, error);
+        reshard(backup_dir, manifest, layout, dir, share_of(config), config->shards, error);
     code = code == ERROR_NONE ? restore(dir, true, config, manifest, error) : code;
     backups_drop_fetched(dir);
     return code;
 }
 
-/* Makes `dir` the backup that the place has of that moment. */
+/* Makes `dir` and `manifest` the backup that the place has of that moment. */
 static enum error_code bring(const struct source_wish *wish, const struct config *config,
-                             const char *dir, int *lock, struct error *error) {
+                             const char *dir, struct backup_manifest *manifest, int *lock,
+                             struct error *error) {
     const char *until = wish->until;
     struct source *source = mem_zalloc(1, sizeof *source);
     uint64_t until_ms = UNTIL_LATEST;
     enum error_code code = until != NULL ? until_parse(until, &until_ms, error) : ERROR_NONE;
     code = code == ERROR_NONE ? source_open(source, wish, config->cluster, until_ms, error) : code;
     code = code == ERROR_NONE ? lock_empty(config, lock, error) : code;
-    code = code == ERROR_NONE ? source_fetch(source, REPLAY_ALL_SHARDS, dir, error) : code;
+    code = code == ERROR_NONE ? source_fetch(source, dir, error) : code;
     if (code == ERROR_NONE && until != NULL) {
-        code = replay(source->store, dir, &source->manifest, until_ms, REPLAY_ALL_SHARDS, stdout,
-                      error);
+        code = replay(source->store, dir, &source->manifest, until_ms, NULL, stdout, error);
     }
-    code = code == ERROR_NONE ? source_describe(source, dir, error) : code;
+    *manifest = source->manifest;
     source_close(source);
     mem_free(source);
     return code;
@@ -309,18 +310,20 @@ static enum error_code bring(const struct source_wish *wish, const struct config
 int offline_restore(const struct source_wish *wish, const struct config *config) {
     struct backup_manifest *manifest = mem_zalloc(1, sizeof *manifest);
     struct error error = {0};
+    struct layout layout;
     char scratch[CONFIG_PATH_SIZE + 16];
     int lock = -1;
     bool is_backup = wish->until == NULL && source_is_backup(wish->place);
     const char *dir = is_backup ? wish->place : scratch;
     snprintf(scratch, sizeof scratch, "%s/restoring", config->data_dir);
-    enum error_code code = is_backup ? ERROR_NONE : bring(wish, config, scratch, &lock, &error);
-    code = code == ERROR_NONE ? check_backup(dir, config, manifest, &error) : code;
+    enum error_code code = is_backup ? backup_read_manifest(dir, manifest, &error)
+                                     : bring(wish, config, scratch, manifest, &lock, &error);
+    code = code == ERROR_NONE ? check_backup(dir, config, manifest, &layout, &error) : code;
     code = code == ERROR_NONE && lock < 0 ? lock_empty(config, &lock, &error) : code;
     if (code == ERROR_NONE) {
-        code = manifest->n_shards == config->shards
+        code = manifest->n_shards == config->shards && !layout.knows_splits
                    ? restore(dir, !is_backup, config, manifest, &error)
-                   : restore_resharded(dir, config, manifest, &error);
+                   : restore_resharded(dir, config, manifest, &layout, &error);
     }
     if (!is_backup && lock >= 0) {
         backups_drop_fetched(scratch);
@@ -343,44 +346,6 @@ int offline_restore(const struct source_wish *wish, const struct config *config)
 
 /* --- recover ---------------------------------------------------------------------------------- */
 
-static enum error_code recover_shard(struct log_tool *tool, const struct config *config,
-                                     unsigned shard, struct log_position floor,
-                                     struct payload *alone, struct log_request *request,
-                                     struct error *error) {
-    char path[PATH_SIZE];
-    struct machine *machine = NULL;
-    shard_path(path, config->data_dir, shard);
-    struct machine_options options = {.path = path,
-                                      .cluster = config->cluster,
-                                      .shard = shard,
-                                      .filter_bytes = CACHE,
-                                      .level_max = release_level()};
-    enum error_code code = machine_open(&machine, &options, error);
-    if (code != ERROR_NONE) {
-        return code;
-    }
-    struct machine_state state = machine_state(machine);
-    code = machine_commit(machine, error); /* the log may be reset behind it */
-    machine_close(machine);
-    if (code != ERROR_NONE) {
-        return code;
-    }
-    rescue_reconcile(tool->log, shard, state.applied_index, state.applied_term);
-    struct log_group_state log = log_state(tool->log, shard);
-    if (log.last == 0 || log.last < floor.index || log.first > state.applied_index + 1) {
-        return error_set(
-            error, ERROR_CORRUPT,
-            "shard %u is not whole on this node (state at entry %" PRIu64 ", log from %" PRIu64
-            " to %" PRIu64
-            "): recover from another one; with `replicas` only a reader has all shards, "
-            "else restore a backup",
-            shard, state.applied_index, log.first, log.last);
-    }
-    rescue_take_over(tool->log, shard, config->node_id, alone, request);
-    printf("shard %u: up to entry %" PRIu64 " of term %" PRIu64 "\n", shard, log.last, log.term);
-    return ERROR_NONE;
-}
-
 static enum error_code recover_log(const struct config *config, const struct identity *identity,
                                    struct error *error) {
     struct log_tool tool;
@@ -389,20 +354,26 @@ static enum error_code recover_log(const struct config *config, const struct ide
     if (code != ERROR_NONE) {
         return code;
     }
+    const struct survivor survivor = {
+        .config = config, .identity = identity, .log = tool.log, .loop = &tool.loop};
+    unsigned n_shards = 0;
+    code = survivor_gather(&survivor, &n_shards, error);
+    if (code != ERROR_NONE) {
+        return code; /* the node is still one of its cluster, and the process ends */
+    }
     const struct config_node *self = config_find_node(config, config->node_id);
     config_format_address(&self->peer, address, sizeof address);
     struct group_server server = {.id = config->node_id, .address = address, .voter = true};
     struct payload *alone = group_encode_config(&server, 1);
-    for (unsigned i = 0; i < config->shards && code == ERROR_NONE; i++) {
-        bool last = i + 1 == config->shards;
-        code = recover_shard(&tool, config, i, identity->floors[i], alone,
-                             last ? &tool.request : NULL, error);
+    for (unsigned i = 0; i < n_shards; i++) {
+        struct log_group_state log = log_state(tool.log, i);
+        rescue_take_over(tool.log, i, config->node_id, alone,
+                         i + 1 == n_shards ? &tool.request : NULL);
+        printf("shard %u: up to entry %" PRIu64 " of term %" PRIu64 "\n", i, log.last, log.term);
     }
     payload_unref(alone);
-    if (code == ERROR_NONE) {
-        tool_finish(&tool);
-    }
-    return code; /* on failure nothing was handed to the disk, and the process ends */
+    tool_finish(&tool);
+    return ERROR_NONE;
 }
 
 static enum error_code recover(const struct config *config, struct error *error) {

@@ -172,19 +172,6 @@ static enum error_code export_keys(const char *dir, const struct source *source,
     return code;
 }
 
-/* The backup that is taken in place of a damaged one may have another number of shards. */
-static enum error_code fetch_shard_of(struct source *source, const char *project, const char *dir,
-                                      unsigned *shard, struct error *error) {
-    enum error_code code;
-    unsigned n_shards;
-    do {
-        n_shards = source->manifest.n_shards;
-        *shard = slot_shard(slot_of(slice_of(project)), n_shards);
-        code = source_fetch(source, *shard, dir, error);
-    } while (code == ERROR_NONE && source->manifest.n_shards != n_shards);
-    return code;
-}
-
 int offline_restore_project(const struct source_wish *wish, const char *project,
                             const struct config *config) {
     const char *until = wish->until;
@@ -200,13 +187,13 @@ int offline_restore_project(const struct source_wish *wish, const char *project,
         code = error_set_errno(&error, errno, "cannot make %s", dir);
     }
     if (code == ERROR_NONE) {
-        unsigned shard;
-        code = fetch_shard_of(source, project, dir, &shard, &error);
+        struct replay_only only = {.slot = slot_of(slice_of(project))};
+        code = source_fetch_slot(source, &only, dir, &error);
         if (code == ERROR_NONE && until != NULL) {
-            code = replay(source->store, dir, &source->manifest, until_ms, shard, stderr, &error);
+            code = replay(source->store, dir, &source->manifest, until_ms, &only, stderr, &error);
         }
-        code =
-            code == ERROR_NONE ? export_keys(dir, source, shard, project, until_ms, &error) : code;
+        code = code == ERROR_NONE ? export_keys(dir, source, only.shard, project, until_ms, &error)
+                                  : code;
         backups_drop_fetched(dir);
     }
     source_close(source);

@@ -32,13 +32,86 @@ struct replayed {
 };
 
 struct replaying {
+    const char *dir;
+    struct backup_manifest *manifest;
+    struct replay_only *only;
     uint64_t until_ms;
-    unsigned n_shards;
     struct replayed shards[LIMIT_SHARDS];
     struct machine_entry batch[BATCH];
     unsigned n;
     bool lacks_file; /* the list is too old, or a file is gone */
 };
+
+/* --- shards ----------------------------------------------------------------------------------- */
+
+static void path_of(const struct replaying *all, unsigned number, char path[PATH_MAX]) {
+    char file[BACKUP_FILE_SIZE];
+    backup_file_name(number, file);
+    snprintf(path, PATH_MAX, "%s/%s", all->dir, file);
+}
+
+static enum error_code open_shard(struct replaying *all, unsigned number, struct error *error) {
+    struct replayed *shard = &all->shards[number];
+    uint64_t cache_bytes = CACHE_ALL / (all->only != NULL ? 1 : all->manifest->n_shards);
+    char path[PATH_MAX];
+    path_of(all, number, path);
+    struct machine_options options = {.path = path,
+                                      .cluster = all->manifest->cluster,
+                                      .shard = number,
+                                      .filter_bytes = cache_bytes / 2,
+                                      .rows_bytes = cache_bytes / 2,
+                                      .level_max = release_level()};
+    shard->number = number;
+    shard->described = &all->manifest->shards[number];
+    backup_file_name(number, shard->described->file);
+    enum error_code code = machine_open(&shard->machine, &options, error);
+    if (code == ERROR_NONE) {
+        shard->applied = machine_state(shard->machine).applied_index;
+        shard->time_ms = machine_state(shard->machine).clock_ms;
+    }
+    return code;
+}
+
+/* --- splits ----------------------------------------------------------------------------------- */
+
+/* The child that this entry makes, if it is wanted; else 0. */
+static unsigned child_of(const struct replaying *all, const struct machine_entry *entry) {
+    const struct replay_only *only = all->only;
+    struct slot_map told;
+    if (entry->kind != MACHINE_COMMANDS || !machine_read_split(entry->payload, &told)) {
+        return 0;
+    }
+    unsigned child = slot_map_newest(&told);
+    const struct split *split = slot_map_split(&told, child);
+    bool is_wanted = split != NULL &&
+                     (only == NULL || (only->slot >= split->first && only->slot <= split->last));
+    slot_map_free(&told);
+    return is_wanted ? child : 0;
+}
+
+/* With all entries before this one applied. A second entry for the same split makes nothing. */
+static enum error_code make_child(struct replaying *all, struct replayed *parent, unsigned child,
+                                  const struct machine_entry *entry, struct error *error) {
+    struct backup_manifest *manifest = all->manifest;
+    char path[PATH_MAX];
+    path_of(all, child, path);
+    enum error_code code = machine_commit(parent->machine, error);
+    if (code == ERROR_NONE) {
+        code = machine_make_child(parent->machine, manifest->cluster, path, entry, error);
+    }
+    if (code != ERROR_NONE || !machine_is_born(path)) {
+        return code;
+    }
+    manifest->n_shards = child < manifest->n_shards ? manifest->n_shards : child + 1;
+    if (all->only != NULL) {
+        all->only->shard = child;
+        machine_abandon(parent->machine);
+        parent->machine = NULL;
+        parent->is_done = true;
+    }
+    code = machine_take_birth(path, error);
+    return code == ERROR_NONE ? open_shard(all, child, error) : code;
+}
 
 /* --- entries ---------------------------------------------------------------------------------- */
 
@@ -70,6 +143,22 @@ static enum error_code time_of(const struct archive_entry *entry, uint64_t *time
     return code;
 }
 
+static enum error_code add_entry(struct replaying *all, struct replayed *shard,
+                                 const struct archive_entry *archived, struct error *error) {
+    const struct machine_entry entry = {.index = archived->index,
+                                        .term = archived->term,
+                                        .kind = (enum machine_entry_kind)archived->kind,
+                                        .payload = archived->payload};
+    unsigned child = child_of(all, &entry);
+    enum error_code code =
+        child > 0 || all->n == BATCH ? apply_batch(all, shard, error) : ERROR_NONE;
+    code = code == ERROR_NONE && child > 0 ? make_child(all, shard, child, &entry, error) : code;
+    if (code == ERROR_NONE && shard->machine != NULL) {
+        all->batch[all->n++] = entry;
+    }
+    return code;
+}
+
 /* The entries of one file that the shard does not have, up to the moment. */
 static enum error_code apply_part(struct replaying *all, struct replayed *shard,
                                   const struct archive_part *part, struct error *error) {
@@ -91,14 +180,10 @@ static enum error_code apply_part(struct replaying *all, struct replayed *shard,
             shard->is_done = true;
             break;
         }
-        all->batch[all->n++] = (struct machine_entry){.index = entry.index,
-                                                      .term = entry.term,
-                                                      .kind = (enum machine_entry_kind)entry.kind,
-                                                      .payload = entry.payload};
         shard->time_ms = time_ms > shard->time_ms ? time_ms : shard->time_ms;
         shard->uncommitted_bytes += entry.payload.size;
         next++;
-        code = code == ERROR_NONE && all->n == BATCH ? apply_batch(all, shard, error) : code;
+        code = code == ERROR_NONE ? add_entry(all, shard, &entry, error) : code;
     }
     return code == ERROR_NONE ? apply_batch(all, shard, error) : code;
 }
@@ -162,7 +247,7 @@ static enum error_code take_part(struct replaying *all, struct replayed *shard,
 }
 
 static bool is_over(const struct replaying *all) {
-    for (unsigned i = 0; i < all->n_shards; i++) {
+    for (unsigned i = 0; i < all->manifest->n_shards; i++) {
         if (all->shards[i].machine != NULL && !all->shards[i].is_done) {
             return false;
         }
@@ -170,14 +255,11 @@ static bool is_over(const struct replaying *all) {
     return true;
 }
 
+/* Parents come before their children. */
 static enum error_code take_file(struct replaying *all, const struct archive_file *file,
                                  struct error *error) {
     enum error_code code = ERROR_NONE;
-    if (file->n_shards != all->n_shards) {
-        return error_set(error, ERROR_MISMATCH, "the archive has %u shards, the backup %u",
-                         file->n_shards, all->n_shards);
-    }
-    for (unsigned i = 0; i < all->n_shards && code == ERROR_NONE; i++) {
+    for (unsigned i = 0; i < file->n_shards && code == ERROR_NONE; i++) {
         code = take_part(all, &all->shards[i], &file->parts[i], error);
     }
     return code;
@@ -221,7 +303,8 @@ static enum error_code read_files(struct replaying *all, struct store *store,
     const struct timespec pause = {.tv_sec = LOOK_S};
     enum error_code code = read_listed(all, store, reached, error);
     for (unsigned looks = 1; code == ERROR_MISSING && all->lacks_file && looks < LOOKS; looks++) {
-        for (unsigned i = 0; i < all->n_shards; i++) {
+        reached->n_shards = all->manifest->n_shards;
+        for (unsigned i = 0; i < reached->n_shards; i++) {
             const struct replayed *shard = &all->shards[i];
             uint64_t *index = &reached->shards[i].index;
             looks = shard->machine != NULL && shard->applied > *index ? 0 : looks;
@@ -235,25 +318,6 @@ static enum error_code read_files(struct replaying *all, struct store *store,
 }
 
 /* --- the backup ------------------------------------------------------------------------------- */
-
-static enum error_code open_shard(struct replayed *shard, const char *dir,
-                                  struct backup_manifest *manifest, uint64_t cache_bytes,
-                                  struct error *error) {
-    char path[PATH_MAX];
-    snprintf(path, sizeof path, "%s/%s", dir, shard->described->file);
-    struct machine_options options = {.path = path,
-                                      .cluster = manifest->cluster,
-                                      .shard = shard->number,
-                                      .filter_bytes = cache_bytes / 2,
-                                      .rows_bytes = cache_bytes / 2,
-                                      .level_max = release_level()};
-    enum error_code code = machine_open(&shard->machine, &options, error);
-    if (code == ERROR_NONE) {
-        shard->applied = machine_state(shard->machine).applied_index;
-        shard->time_ms = machine_state(shard->machine).clock_ms;
-    }
-    return code;
-}
 
 /* The manifest says of the file what it now holds. */
 static enum error_code close_shard(struct replayed *shard, const char *dir, struct error *error) {
@@ -309,22 +373,20 @@ static void date_anew(struct backup_manifest *manifest, uint64_t until_ms) {
 }
 
 enum error_code replay(struct store *store, const char *dir, struct backup_manifest *manifest,
-                       uint64_t until_ms, unsigned only, FILE *told, struct error *error) {
+                       uint64_t until_ms, struct replay_only *only, FILE *told,
+                       struct error *error) {
     struct replaying *all = mem_zalloc(1, sizeof *all);
     struct backup_manifest *before = mem_dup(manifest, sizeof *manifest);
     enum error_code code = ERROR_NONE;
     all->until_ms = until_ms;
-    all->n_shards = manifest->n_shards;
-    for (unsigned i = 0; i < all->n_shards && code == ERROR_NONE; i++) {
-        all->shards[i].number = i;
-        all->shards[i].described = &manifest->shards[i];
-        if (only == i || only == REPLAY_ALL_SHARDS) {
-            uint64_t n = only == i ? 1 : all->n_shards;
-            code = open_shard(&all->shards[i], dir, manifest, CACHE_ALL / n, error);
-        }
+    all->dir = dir;
+    all->manifest = manifest;
+    all->only = only;
+    for (unsigned i = 0; i < manifest->n_shards && code == ERROR_NONE; i++) {
+        code = only == NULL || only->shard == i ? open_shard(all, i, error) : code;
     }
     code = code == ERROR_NONE ? read_files(all, store, before, error) : code;
-    for (unsigned i = 0; i < all->n_shards; i++) {
+    for (unsigned i = 0; i < manifest->n_shards; i++) {
         struct replayed *shard = &all->shards[i];
         if (shard->machine != NULL && code == ERROR_NONE) {
             code = finish_shard(all, shard, dir, told, error);

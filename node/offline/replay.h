@@ -8,15 +8,20 @@
 #include "base/backup.h"
 #include "store/store.h"
 
-enum { REPLAY_ALL_SHARDS = LIMIT_SHARDS };
+/* One slot, and the shard that has it: after a split that may be another one. */
+struct replay_only {
+    unsigned slot;
+    unsigned shard;
+};
 
 /* `dir` holds the files of the backup that `manifest` describes. They are changed, and the manifest
  * with them: together they are the backup that would have been made at cluster time `until_ms`,
  * with every write that was acknowledged before and none that was sent later. UNTIL_LATEST: all
- * that is archived. Only of `shard`, or of REPLAY_ALL_SHARDS. Says in `told` which moment each
- * shard reached.
+ * that is archived. Splits up to then are carried out, and add shards. `only` NULL: all of them.
+ * Says in `told` which moment each shard reached.
  *
  * ERROR_MISSING: a gap, or the end of the archive, lies before that moment; the message tells which
  * moments can be had. */
 enum error_code replay(struct store *store, const char *dir, struct backup_manifest *manifest,
-                       uint64_t until_ms, unsigned shard, FILE *told, struct error *error);
+                       uint64_t until_ms, struct replay_only *only, FILE *told,
+                       struct error *error);

@@ -15,15 +15,17 @@ enum { FILTER_BYTES = 16 << 20, ROWS_BYTES = 64 << 20 };
 struct resharding {
     const char *from;
     const struct backup_manifest *manifest;
+    const struct layout *layout;
     const char *to;
     unsigned n_shards;
 };
 
-struct shard_set reshard_sources(struct shard_set shards, unsigned n_to, unsigned n_from) {
+struct shard_set reshard_sources(struct shard_set shards, unsigned n_to,
+                                 const struct layout *layout) {
     struct shard_set sources = {0};
     for (unsigned slot = 0; slot < SLOT_COUNT; slot++) {
         if (shard_set_has(&shards, slot_shard(slot, n_to))) {
-            shard_set_add(&sources, slot_shard(slot, n_from));
+            shard_set_add(&sources, layout->owners[slot]);
         }
     }
     return sources;
@@ -66,7 +68,7 @@ static enum error_code make_shard(const struct resharding *all, unsigned shard,
         return code;
     }
     shard_set_add(&own, shard);
-    const struct shard_set sources = reshard_sources(own, all->n_shards, all->manifest->n_shards);
+    const struct shard_set sources = reshard_sources(own, all->n_shards, all->layout);
     SHARD_SET_EACH (i, &sources) {
         code = code == ERROR_NONE ? take_from(all, i, machine, shard, error) : code;
     }
@@ -78,12 +80,13 @@ static enum error_code make_shard(const struct resharding *all, unsigned shard,
     return code == ERROR_NONE ? code : error_wrap(error, "shard %u of %u", shard, all->n_shards);
 }
 
-enum error_code reshard(const char *from, struct backup_manifest *manifest, const char *to,
-                        struct shard_set shards, unsigned n_shards, struct error *error) {
+enum error_code reshard(const char *from, struct backup_manifest *manifest,
+                        const struct layout *layout, const char *to, struct shard_set shards,
+                        unsigned n_shards, struct error *error) {
     struct backup_manifest *before = mem_alloc(sizeof *before);
     *before = *manifest;
     const struct resharding all = {
-        .from = from, .manifest = before, .to = to, .n_shards = n_shards};
+        .from = from, .manifest = before, .layout = layout, .to = to, .n_shards = n_shards};
     enum error_code code =
         mkdir(to, 0700) == 0 ? ERROR_NONE : error_set_errno(error, errno, "cannot make %s", to);
     manifest->n_shards = n_shards;

@@ -33,6 +33,19 @@ static struct machine_options *describe(struct shard_file *file, const char *dir
     return &file->options;
 }
 
+unsigned offline_count_shards(const char *dir, unsigned n_founded) {
+    char path[PATH_SIZE];
+    const struct machine_options options = {.path = path};
+    unsigned n = LIMIT_SHARDS;
+    for (; n > n_founded; n--) {
+        snprintf(path, sizeof path, "%s/shard-%u.db", dir, n - 1);
+        if (machine_exists(&options) || machine_is_born(path)) {
+            break;
+        }
+    }
+    return n;
+}
+
 /* For the time of `work`, no node runs on the directory. */
 static int run_locked(const char *dir,
                       enum error_code (*work)(const char *dir, const struct identity *identity,
@@ -60,12 +73,11 @@ struct wish {
     const char *file;
 };
 
-static enum error_code check_wish(const struct wish *wish, const struct identity *identity,
-                                  int64_t *shard, struct error *error) {
-    if (!number_parse_integer(slice_of(wish->shard), shard) || *shard < 0 ||
-        *shard >= identity->n_shards) {
+static enum error_code check_wish(const struct wish *wish, unsigned n_shards, int64_t *shard,
+                                  struct error *error) {
+    if (!number_parse_integer(slice_of(wish->shard), shard) || *shard < 0 || *shard >= n_shards) {
         return error_set(error, ERROR_INVALID, "there is no shard %s: the node has 0 to %u",
-                         wish->shard, identity->n_shards - 1);
+                         wish->shard, n_shards - 1);
     }
     if (files_exists(wish->file, "")) {
         return error_set(error, ERROR_INVALID, "%s is there already", wish->file);
@@ -79,20 +91,27 @@ static enum error_code export_shard(const char *dir, const struct identity *iden
     struct machine *machine = NULL;
     struct shard_file file;
     int64_t shard;
-    enum error_code code = check_wish(wish, identity, &shard, error);
+    unsigned n_shards = offline_count_shards(dir, identity->n_shards);
+    enum error_code code = check_wish(wish, n_shards, &shard, error);
     if (code != ERROR_NONE) {
         return code;
     }
     const struct machine_options *options = describe(&file, dir, identity, (unsigned)shard);
+    if (machine_is_born(options->path)) {
+        return error_set(error, ERROR_MISSING,
+                         "shard %u is just coming from a split: start the node, and stop it again",
+                         options->shard);
+    }
     if (!machine_exists(options)) {
         return error_set(error, ERROR_MISSING, "%s is missing%s", options->path,
-                         identity->n_shards > LIMIT_FEW_SHARDS
+                         n_shards > LIMIT_FEW_SHARDS || shard >= identity->n_shards
                              ? ": invoke-kv cluster plan --json tells who has the shard"
                              : "");
     }
     code = machine_open(&machine, options, error);
-    /* A founder has every shard until it gives one up. */
-    bool has_it = identity->standing == IDENTITY_FOUNDER && identity->floors[shard].index == 0;
+    /* A founder has every shard of the founding until it gives one up. */
+    bool has_it = shard < identity->n_shards && identity->standing == IDENTITY_FOUNDER &&
+                  identity->floors[shard].index == 0;
     if (code == ERROR_NONE && machine_state(machine).applied_index == 0 && !has_it) {
         code = error_set(error, ERROR_MISSING,
                          "this node has nothing of shard %u: invoke-kv cluster plan tells who has",

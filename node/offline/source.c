@@ -9,7 +9,7 @@
 #include <unistd.h>
 
 #include "base/mem.h"
-#include "node/offline/replay.h"
+#include "node/offline/layout.h"
 #include "node/offline/until.h"
 
 bool source_is_backup(const char *place) {
@@ -160,48 +160,73 @@ void source_close(struct source *source) {
 
 /* --- fetching --------------------------------------------------------------------------------- */
 
-static enum error_code fetch(const struct source *source, unsigned shard, const char *dir,
-                             struct error *error) {
+static enum error_code fetch_shard(const struct source *source, const struct backup_shard *shard,
+                                   const char *dir, struct error *error) {
+    return backups_fetch_shard(source->store, source->backups.entries[source->at].path, dir, shard,
+                               error);
+}
+
+static enum error_code fetch_all(const struct source *source, const char *dir,
+                                 struct error *error) {
     const struct backup_manifest *manifest = &source->manifest;
+    struct layout layout;
     enum error_code code = ERROR_NONE;
+    for (unsigned i = 0; i < manifest->n_shards && code == ERROR_NONE; i++) {
+        code = fetch_shard(source, &manifest->shards[i], dir, error);
+    }
+    return code == ERROR_NONE ? layout_read(dir, manifest, &layout, error) : code;
+}
+
+/* The last shard's database tells which one it is, without the files with its rows. */
+static enum error_code fetch_only(const struct source *source, struct replay_only *only,
+                                  const char *dir, struct error *error) {
+    const struct backup_manifest *manifest = &source->manifest;
+    unsigned last = manifest->n_shards - 1;
+    struct backup_shard database = manifest->shards[last];
+    struct layout layout;
+    database.parts_sha256[0] = '\0';
+    database.parts_size = 0;
+    enum error_code code = fetch_shard(source, &database, dir, error);
+    code = code == ERROR_NONE ? layout_read_for(dir, manifest, last, &layout, error) : code;
+    if (code != ERROR_NONE) {
+        return code;
+    }
+    only->shard = layout.owners[only->slot];
+    if (only->shard == last && !backup_has_parts(&manifest->shards[last])) {
+        return ERROR_NONE;
+    }
+    if (only->shard == last) { /* it comes once more, with its rows */
+        char path[PATH_MAX];
+        snprintf(path, sizeof path, "%s/%s", dir, database.file);
+        (void)unlink(path);
+    }
+    code = fetch_shard(source, &manifest->shards[only->shard], dir, error);
+    return code == ERROR_NONE ? layout_read_for(dir, manifest, only->shard, &layout, error) : code;
+}
+
+static enum error_code fetch(const struct source *source, struct replay_only *only, const char *dir,
+                             struct error *error) {
     backups_drop_fetched(dir);
     if (mkdir(dir, 0700) != 0) {
         return error_set_errno(error, errno, "cannot make %s", dir);
     }
-    for (unsigned i = 0; i < manifest->n_shards && code == ERROR_NONE; i++) {
-        if (shard == i || shard == REPLAY_ALL_SHARDS) {
-            code = backups_fetch_shard(source->store, source->backups.entries[source->at].path, dir,
-                                       &manifest->shards[i], error);
-        }
-    }
-    return code;
+    return only != NULL ? fetch_only(source, only, dir, error) : fetch_all(source, dir, error);
 }
 
-enum error_code source_fetch(struct source *source, unsigned shard, const char *dir,
-                             struct error *error) {
-    enum error_code code = fetch(source, shard, dir, error);
+enum error_code source_fetch_slot(struct source *source, struct replay_only *only, const char *dir,
+                                  struct error *error) {
+    enum error_code code = fetch(source, only, dir, error);
     while (code == ERROR_CORRUPT || code == ERROR_MISSING) {
         fprintf(stderr, "invoke-kvd: %s; trying the backup before\n", error->message);
         code = choose(source, error);
         if (code != ERROR_NONE) {
             return code;
         }
-        code = fetch(source, shard, dir, error);
+        code = fetch(source, only, dir, error);
     }
     return code;
 }
 
-enum error_code source_describe(const struct source *source, const char *dir, struct error *error) {
-    char path[PATH_MAX];
-    struct buffer text = {0};
-    enum error_code code = ERROR_NONE;
-    snprintf(path, sizeof path, "%s/" BACKUP_MANIFEST, dir);
-    backup_write_manifest(&source->manifest, &text);
-    FILE *file = fopen(path, "we");
-    bool good = file != NULL && fwrite(text.data, 1, text.size, file) == text.size;
-    if ((file != NULL && fclose(file) != 0) || !good) {
-        code = error_set_errno(error, errno, "cannot write %s", path);
-    }
-    buffer_free(&text);
-    return code;
+enum error_code source_fetch(struct source *source, const char *dir, struct error *error) {
+    return source_fetch_slot(source, NULL, dir, error);
 }

@@ -5,6 +5,7 @@
 #include <stdbool.h>
 #include <stdint.h>
 
+#include "node/offline/replay.h"
 #include "store/backups.h"
 
 struct source {
@@ -36,10 +37,9 @@ enum error_code source_open(struct source *source, const struct source_wish *wis
                             uint64_t until_ms, struct error *error);
 void source_close(struct source *source);
 
-/* Brings its files into `dir`, which is made, and checks them; of REPLAY_ALL_SHARDS, or of one.
- * When the backup is damaged, says so and takes the one before. backups_drop_fetched() removes it.
- */
-enum error_code source_fetch(struct source *source, unsigned shard, const char *dir,
-                             struct error *error);
-/* Writes the manifest beside them, so that `dir` is a backup. */
-enum error_code source_describe(const struct source *source, const char *dir, struct error *error);
+/* Brings its files into `dir`, which is made, and checks them. When the backup is damaged, or has a
+ * slot twice or not at all, says so and takes the one before. backups_drop_fetched() removes it. */
+enum error_code source_fetch(struct source *source, const char *dir, struct error *error);
+/* The same for the one shard that has `only->slot`, which `only` then names. */
+enum error_code source_fetch_slot(struct source *source, struct replay_only *only, const char *dir,
+                                  struct error *error);

@@ -159,6 +159,11 @@ static enum error_code check_on_disk(const char *path, struct error *error) {
     return code;
 }
 
+static enum error_code visit_on_disk(void *data, const char *path, struct error *error) {
+    (void)data;
+    return check_on_disk(path, error);
+}
+
 /* --- log and databases ------------------------------------------------------------------------ */
 
 static int verify_log(const char *dir, const struct identity *identity, struct log_index *index) {
@@ -232,6 +237,26 @@ static enum error_code check_database(const char *dir, const struct machine_opti
     return code == ERROR_NONE ? check_all_on_disk(dir, options->path, error) : code;
 }
 
+/* The state that a split has made for a child, and the next start takes up or removes. */
+static int verify_birth(const char *name, struct machine_options options) {
+    struct error error = {0};
+    struct machine_state state = {0};
+    if (!machine_is_born(options.path)) {
+        return SOUND;
+    }
+    char *path = machine_birth_path(options.path);
+    options.path = path;
+    enum error_code code = machine_verify(&options, true, &state, &error);
+    code = code == ERROR_NONE ? files_visit(path, "", visit_on_disk, NULL, &error) : code;
+    mem_free(path);
+    if (code != ERROR_NONE) {
+        return report(name, &error);
+    }
+    printf("%s: from a split at entry %" PRIu64 ", %" PRIu64 " keys, not taken up yet: sound\n",
+           name, state.applied_index, state.keys);
+    return SOUND;
+}
+
 static int verify_shard(const char *dir, const struct identity *identity, unsigned shard,
                         const struct log_index *index) {
     char path[PATH_SIZE];
@@ -246,6 +271,10 @@ static int verify_shard(const char *dir, const struct identity *identity, unsign
                                       .filter_bytes = CACHE,
                                       .level_max = release_level()};
     struct log_group_state log = log_index_state(index, shard);
+    int birth = verify_birth(name, options);
+    if (birth != SOUND) {
+        return birth;
+    }
     if (log.last == 0 && !machine_exists(&options)) {
         printf("%s: nothing yet: sound\n", name); /* or it is on other nodes */
         return SOUND;
@@ -288,7 +317,8 @@ static int verify_taken(const char *dir, const struct identity *identity) {
     int status = verify_peers(dir, identity);
     int log = verify_log(dir, identity, index);
     status = worse(status, log);
-    for (unsigned i = 0; i < identity->n_shards && log == SOUND; i++) {
+    log_index_add_groups(index, offline_count_shards(dir, identity->n_shards));
+    for (unsigned i = 0; i < log_index_groups(index) && log == SOUND; i++) {
         status = worse(status, verify_shard(dir, identity, i, index));
     }
     log_index_free(index);

@@ -1,0 +1,95 @@
+#include "node/offline/layout.h"
+
+#include <limits.h>
+#include <stdio.h>
+
+#include "node/machine/machine.h"
+#include "node/process/release.h"
+
+static enum error_code refuse_foreign(const struct backup_shard *shard, struct error *error) {
+    return error_set(error, ERROR_CORRUPT, "the splits in %s do not fit the other shards",
+                     shard->file);
+}
+
+/* Adds the shard's list to `all`. */
+static enum error_code read_list(const char *dir, const struct backup_manifest *manifest,
+                                 unsigned shard, struct slot_map *all, struct error *error) {
+    const struct backup_shard *described = &manifest->shards[shard];
+    char path[PATH_MAX];
+    struct slot_map own;
+    snprintf(path, sizeof path, "%s/%s", dir, described->file);
+    const struct machine_options options = {
+        .path = path, .cluster = manifest->cluster, .shard = shard, .level_max = release_level()};
+    enum error_code code = machine_read_slots(&options, &own, error);
+    if (code == ERROR_NONE && own.n_splits > 0) {
+        all->n_founded = all->n_splits == 0 ? own.n_founded : all->n_founded;
+        (void)slot_map_join(all, &own);
+        code = all->n_founded == own.n_founded ? code : refuse_foreign(described, error);
+    }
+    slot_map_free(&own);
+    /* Damage is the likelier cause, and the checksum tells it best. */
+    struct error damage = {0};
+    if (code != ERROR_NONE && backup_check_file(dir, described, &damage) != ERROR_NONE) {
+        return error_set(error, damage.code, "%s", damage.message);
+    }
+    return code;
+}
+
+/* The parent has given the slots away exactly when the child is there. */
+static enum error_code follow(const struct backup_manifest *manifest, const struct split *split,
+                              unsigned child, struct layout *layout, struct error *error) {
+    bool has_given = layout_has_shard(manifest, split->parent) &&
+                     manifest->shards[split->parent].index >= split->index;
+    if (has_given != layout_has_shard(manifest, child)) {
+        return error_set(error, ERROR_CORRUPT,
+                         "the backup has slots %s: shard %u is from %s the split that made shard "
+                         "%u, which is %s. An invoke-kv that knows no splits makes such backups",
+                         has_given ? "not at all" : "twice", split->parent,
+                         has_given ? "after" : "before", child,
+                         has_given ? "missing" : "there too");
+    }
+    for (unsigned slot = split->first; slot <= split->last && has_given; slot++) {
+        if (layout->owners[slot] == split->parent) {
+            layout->owners[slot] = (uint16_t)child;
+        }
+    }
+    return ERROR_NONE;
+}
+
+static enum error_code lay_out(const struct backup_manifest *manifest, const struct slot_map *all,
+                               struct layout *layout, struct error *error) {
+    enum error_code code = ERROR_NONE;
+    if (manifest->n_shards < all->n_founded || manifest->n_shards > slot_map_shards(all)) {
+        return refuse_foreign(&manifest->shards[manifest->n_shards - 1], error);
+    }
+    layout->knows_splits = all->n_splits > 0;
+    for (unsigned slot = 0; slot < SLOT_COUNT; slot++) {
+        layout->owners[slot] = (uint16_t)slot_shard(slot, all->n_founded);
+    }
+    for (unsigned i = all->n_founded; i < slot_map_shards(all) && code == ERROR_NONE; i++) {
+        code = follow(manifest, slot_map_split(all, i), i, layout, error);
+    }
+    return code;
+}
+
+enum error_code layout_read(const char *dir, const struct backup_manifest *manifest,
+                            struct layout *layout, struct error *error) {
+    struct slot_map all = {.n_founded = manifest->n_shards};
+    enum error_code code = ERROR_NONE;
+    for (unsigned i = 0; i < manifest->n_shards && code == ERROR_NONE; i++) {
+        code = layout_has_shard(manifest, i) ? read_list(dir, manifest, i, &all, error) : code;
+    }
+    code = code == ERROR_NONE ? lay_out(manifest, &all, layout, error) : code;
+    slot_map_free(&all);
+    return code;
+}
+
+enum error_code layout_read_for(const char *dir, const struct backup_manifest *manifest,
+                                unsigned shard, struct layout *layout, struct error *error) {
+    struct slot_map all = {.n_founded = manifest->n_shards};
+    enum error_code code = read_list(dir, manifest, manifest->n_shards - 1, &all, error);
+    code = code == ERROR_NONE ? read_list(dir, manifest, shard, &all, error) : code;
+    code = code == ERROR_NONE ? lay_out(manifest, &all, layout, error) : code;
+    slot_map_free(&all);
+    return code;
+}

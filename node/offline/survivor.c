@@ -1,0 +1,276 @@
+#include "node/offline/survivor.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+
+#include <uv.h>
+
+#include "base/mem.h"
+#include "node/machine/machine.h"
+#include "node/offline/offline.h"
+#include "node/process/release.h"
+#include "raft/rescue.h"
+
+enum { PATH_SIZE = CONFIG_PATH_SIZE + 64, CACHE = 16 << 20, PIECE = 4 << 20, PIECE_ENTRIES = 1024 };
+
+#define ELSEWHERE                                                                                  \
+    "recover from another one; with `replicas` only a reader has all shards, else restore a "      \
+    "backup"
+
+struct found {
+    bool is_given;     /* a child whose parent has the split here, in its state or its log */
+    uint64_t split;    /* that entry, while the parent has not applied it; else 0 */
+    unsigned parent;   /* whose entry it is */
+    bool lacks_state;  /* so far */
+    uint64_t apply_to; /* of a parent: the last entry that makes a child without a state */
+};
+
+struct gathering {
+    const struct survivor *survivor;
+    unsigned n_shards;
+    struct found found[LIMIT_SHARDS];
+    unsigned shard; /* the one that is looked at */
+    struct machine *machine;
+};
+
+static void path_of(const struct gathering *all, unsigned shard, char path[PATH_SIZE]) {
+    snprintf(path, PATH_SIZE, "%s/shard-%u.db", all->survivor->config->data_dir, shard);
+}
+
+static enum error_code open_shard(struct gathering *all, unsigned shard, struct error *error) {
+    char path[PATH_SIZE];
+    path_of(all, shard, path);
+    const struct machine_options options = {.path = path,
+                                            .cluster = all->survivor->config->cluster,
+                                            .shard = shard,
+                                            .filter_bytes = CACHE,
+                                            .rows_bytes = CACHE,
+                                            .level_max = release_level()};
+    all->shard = shard;
+    return machine_open(&all->machine, &options, error);
+}
+
+static void close_shard(struct gathering *all) {
+    machine_close(all->machine);
+    all->machine = NULL;
+}
+
+/* --- the log's entries ------------------------------------------------------------------------ */
+
+typedef enum error_code (*visit_fn)(struct gathering *all, const struct machine_entry *entry,
+                                    struct error *error);
+
+struct piece {
+    bool is_read;
+    enum error_code code;
+    struct log_entry *entries;
+    unsigned n;
+};
+
+static void was_read(void *data, enum error_code code, uint64_t first, struct log_entry *entries,
+                     unsigned n) {
+    (void)first;
+    *(struct piece *)data =
+        (struct piece){.is_read = true,
+                       .code = code,
+                       .entries = n > 0 ? mem_dup(entries, n * sizeof *entries) : NULL,
+                       .n = n};
+}
+
+static enum error_code read_piece(const struct gathering *all, uint64_t first, uint64_t last,
+                                  struct piece *piece, struct error *error) {
+    uint64_t left = last - first + 1;
+    log_read(all->survivor->log, all->shard, first,
+             left < PIECE_ENTRIES ? (unsigned)left : PIECE_ENTRIES, PIECE, was_read, piece);
+    while (!piece->is_read) {
+        uv_run(all->survivor->loop, UV_RUN_ONCE);
+    }
+    return piece->code == ERROR_NONE
+               ? ERROR_NONE
+               : error_set(error, piece->code, "cannot read entry %" PRIu64 " of shard %u: %s",
+                           first, all->shard, error_describe(piece->code));
+}
+
+/* Those behind the open shard's state, up to `last`. */
+static enum error_code walk(struct gathering *all, uint64_t last, visit_fn visit,
+                            struct error *error) {
+    uint64_t next = machine_state(all->machine).applied_index + 1;
+    enum error_code code = ERROR_NONE;
+    while (next <= last && code == ERROR_NONE) {
+        struct piece piece = {.is_read = false};
+        code = read_piece(all, next, last, &piece, error);
+        for (unsigned i = 0; i < piece.n; i++) {
+            const struct log_entry *read = &piece.entries[i];
+            const struct machine_entry entry = {.index = next++,
+                                                .term = read->term,
+                                                .kind = (enum machine_entry_kind)read->kind,
+                                                .payload = payload_slice(read->payload)};
+            code = code == ERROR_NONE ? visit(all, &entry, error) : code;
+            payload_unref(read->payload);
+        }
+        mem_free(piece.entries);
+    }
+    return code;
+}
+
+/* 0: the entry is no split. */
+static unsigned child_of(const struct machine_entry *entry) {
+    struct slot_map told;
+    if (entry->kind != MACHINE_COMMANDS || !machine_read_split(entry->payload, &told)) {
+        return 0;
+    }
+    unsigned child = told.n_splits > 0 ? slot_map_newest(&told) : 0;
+    slot_map_free(&told);
+    return child;
+}
+
+/* --- looking ---------------------------------------------------------------------------------- */
+
+static void note_shards(struct gathering *all, unsigned n_shards) {
+    all->n_shards = n_shards > all->n_shards ? n_shards : all->n_shards;
+    log_add_groups(all->survivor->log, all->n_shards);
+}
+
+static void note_applied_splits(struct gathering *all) {
+    const struct slot_map *slots = machine_slots(all->machine);
+    for (unsigned child = slots->n_founded; child < slot_map_shards(slots); child++) {
+        if (slot_map_split(slots, child)->parent == all->shard) {
+            all->found[child].is_given = true;
+        }
+    }
+    note_shards(all, slots->n_splits > 0 ? slot_map_shards(slots) : 0);
+}
+
+/* Of several entries for one split the first counts. */
+static enum error_code note_split(struct gathering *all, const struct machine_entry *entry,
+                                  struct error *error) {
+    unsigned child = child_of(entry);
+    (void)error;
+    if (child > all->shard && !all->found[child].is_given) {
+        all->found[child] =
+            (struct found){.is_given = true, .split = entry->index, .parent = all->shard};
+        note_shards(all, child + 1);
+    }
+    return ERROR_NONE;
+}
+
+/* Gives the log what the open shard's state has, and looks for splits in both. */
+static enum error_code look_at_state(struct gathering *all, struct error *error) {
+    const struct survivor *survivor = all->survivor;
+    struct machine_state state = machine_state(all->machine);
+    enum error_code code = machine_commit(all->machine, error); /* the log may be reset behind it */
+    if (code != ERROR_NONE) {
+        return code;
+    }
+    rescue_reconcile(survivor->log, all->shard, state.applied_index, state.applied_term);
+    struct log_group_state log = log_state(survivor->log, all->shard);
+    if (log.last == 0 || log.last < survivor->identity->floors[all->shard].index ||
+        log.first > state.applied_index + 1) {
+        return error_set(error, ERROR_CORRUPT,
+                         "shard %u is not whole on this node (state at entry %" PRIu64
+                         ", log from %" PRIu64 " to %" PRIu64 "): " ELSEWHERE,
+                         all->shard, state.applied_index, log.first, log.last);
+    }
+    note_applied_splits(all);
+    return walk(all, log.last, note_split, error);
+}
+
+/* A child that has never had anything gets its state from its parent. */
+static bool can_be_made(const struct gathering *all, unsigned child) {
+    const struct survivor *survivor = all->survivor;
+    char path[PATH_SIZE];
+    path_of(all, child, path);
+    return machine_state(all->machine).applied_index == 0 &&
+           log_state(survivor->log, child).last == 0 &&
+           survivor->identity->floors[child].index == 0 &&
+           (all->found[child].split > 0 || machine_is_born(path));
+}
+
+static enum error_code look(struct gathering *all, unsigned shard, struct error *error) {
+    struct found *found = &all->found[shard];
+    bool is_child = shard >= all->survivor->config->shards;
+    if (is_child && !found->is_given) {
+        return error_set(
+            error, ERROR_CORRUPT,
+            "shard %u came from a split that its parent on this node lacks: " ELSEWHERE, shard);
+    }
+    enum error_code code = open_shard(all, shard, error);
+    found->lacks_state = code == ERROR_NONE && is_child && can_be_made(all, shard);
+    if (found->lacks_state && found->split > 0) {
+        all->found[found->parent].apply_to = found->split;
+    }
+    code = code == ERROR_NONE && !found->lacks_state ? look_at_state(all, error) : code;
+    close_shard(all);
+    return code;
+}
+
+/* --- splitting -------------------------------------------------------------------------------- */
+
+/* Files with two names are not given to the node's user any more: so before they get the child's.
+ */
+static enum error_code make_child(struct gathering *all, const char *path,
+                                  const struct machine_entry *entry, struct error *error) {
+    const struct config *config = all->survivor->config;
+    const struct owner owner = owner_of(config->data_dir);
+    enum error_code code = machine_commit(all->machine, error);
+    if (code == ERROR_NONE && !owner_give(&owner, config->data_dir)) {
+        code = error_set(error, ERROR_IO, "shard %u cannot be split", all->shard);
+    }
+    return code == ERROR_NONE
+               ? machine_make_child(all->machine, config->cluster, path, entry, error)
+               : code;
+}
+
+static enum error_code apply(struct gathering *all, const struct machine_entry *entry,
+                             struct error *error) {
+    unsigned child = child_of(entry);
+    char path[PATH_SIZE];
+    path_of(all, child, path);
+    enum error_code code = ERROR_NONE;
+    if (all->found[child].lacks_state && !machine_is_born(path)) {
+        code = make_child(all, path, entry, error);
+    } else if (machine_state(all->machine).has_many_rows) {
+        code = machine_commit(all->machine, error);
+    }
+    return code == ERROR_NONE ? machine_apply(all->machine, entry, 1, NULL, NULL, error) : code;
+}
+
+static enum error_code make_children(struct gathering *all, unsigned parent, struct error *error) {
+    enum error_code code = open_shard(all, parent, error);
+    code = code == ERROR_NONE ? walk(all, all->found[parent].apply_to, apply, error) : code;
+    if (code != ERROR_NONE && all->machine != NULL) {
+        machine_abandon(all->machine);
+        all->machine = NULL;
+    }
+    close_shard(all);
+    return code;
+}
+
+static enum error_code take_birth(struct gathering *all, unsigned child, struct error *error) {
+    char path[PATH_SIZE];
+    path_of(all, child, path);
+    enum error_code code = machine_take_birth(path, error);
+    code = code == ERROR_NONE ? open_shard(all, child, error) : code;
+    code = code == ERROR_NONE ? look_at_state(all, error) : code;
+    close_shard(all);
+    return code;
+}
+
+enum error_code survivor_gather(const struct survivor *survivor, unsigned *n_shards,
+                                struct error *error) {
+    struct gathering *all = mem_zalloc(1, sizeof *all);
+    enum error_code code = ERROR_NONE;
+    all->survivor = survivor;
+    all->n_shards = log_groups(survivor->log);
+    for (unsigned i = 0; i < all->n_shards && code == ERROR_NONE; i++) {
+        code = look(all, i, error);
+    }
+    for (unsigned i = 0; i < all->n_shards && code == ERROR_NONE; i++) {
+        code = all->found[i].lacks_state ? take_birth(all, i, error) : code;
+        code =
+            code == ERROR_NONE && all->found[i].apply_to > 0 ? make_children(all, i, error) : code;
+    }
+    *n_shards = all->n_shards;
+    mem_free(all);
+    return code;
+}
