@@ -1,7 +1,7 @@
 # Brings data back. All nodes stop; what they have is set aside, beside /var/lib/invoke-kv, not removed.
 #
 #   from a backup on the controller (backup.yml with invoke_kv_backup_fetch_dir), or one that is on
-#   every host already; into this cluster or a new one of the same number of shards:
+#   every host already; into this cluster or a new one, which has invoke_kv_shards whatever the backup has:
 #
 #     ansible-playbook -i inventory/prod restore.yml -e confirm=CLUSTER -e backup=/srv/backups/prod/TIME
 #     ansible-playbook -i inventory/prod restore.yml -e confirm=CLUSTER -e backup_on_hosts=/var/backups/...

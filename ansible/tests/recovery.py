@@ -82,9 +82,6 @@ def step_backup(context):
         )
     output = context.play("restore.yml", "-e", f"backup={backup}", fails=True)
     assert "confirm=lab" in output, output
-    wrong = ["-e", "confirm=lab", "-e", f"backup={backup}", "-e", "invoke_kv_shards=4"]
-    output = context.play("restore.yml", *wrong, fails=True)
-    assert "The backup has 8 shards and invoke_kv_shards is 4" in output, output
     context.play("restore.yml", "-e", "confirm=lab", "-e", f"backup={backup}")
     context.wait_healthy()
     assert_equal_contents(context, expected)

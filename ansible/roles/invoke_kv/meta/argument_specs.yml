@@ -72,7 +72,7 @@ argument_specs:
         type: bool
         default: true
       invoke_kv_shards:
-        description: Number of shards, 1 to 1024. Never changes once the cluster has started.
+        description: Number of shards of the founding, 1 to 1024. Stays as it is when shards split.
         type: int
         default: 8
       invoke_kv_replicas:

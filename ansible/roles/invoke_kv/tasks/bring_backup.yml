@@ -54,21 +54,6 @@
     directory_mode: "0700"
   when: backup_on_hosts | length > 0
 
-- name: Count its shards
-  ansible.builtin.find:
-    paths: "{{ invoke_kv_beside }}restore"
-    patterns: shard-*.db
-  register: invoke_kv_backup_shards
-
-- name: It has as many shards as the configuration
-  ansible.builtin.assert:
-    that: invoke_kv_backup_shards.matched == invoke_kv_shards | int
-    fail_msg: >-
-      The backup has {{ invoke_kv_backup_shards.matched }} shards and invoke_kv_shards is {{ invoke_kv_shards }}: this
-      playbook keeps the number, and `invoke-kvd restore` on each host can change it. Nothing was stopped
-    quiet: true
-  when: not ansible_check_mode
-
 - name: Check it
   ansible.builtin.command: runuser -u invoke-kv -- invoke-kv backup --verify {{ invoke_kv_beside }}restore
   changed_when: false
