@@ -20,6 +20,7 @@
 #include "node/config/tls_files.h"
 #include "node/machine/page_memory.h"
 #include "node/offline/offline.h"
+#include "node/offline/owner.h"
 #include "node/process/crash.h"
 #include "node/process/logging.h"
 #include "node/process/release.h"

@@ -3,9 +3,6 @@
  * and offline_restore(): 2 damaged. */
 #pragma once
 
-#include <stdbool.h>
-#include <sys/types.h>
-
 #include "node/config/config.h"
 #include "node/offline/source.h"
 
@@ -35,18 +32,3 @@ int offline_export(const char *dir, const char *shard, const char *file);
 /* Writes all shards in the form that the release before opens, as long as the cluster's feature
  * level is one that it knows. Can be repeated, also after a crash. */
 int offline_go_back(const struct config *config);
-
-/* Tools that root runs leave a data directory to the user of its node. */
-
-struct owner {
-    bool is_other; /* this process is root, and the directory is for somebody else */
-    uid_t user;
-    gid_t group;
-};
-
-/* Who owns the directory; while there is none, the package's user, if there is one. */
-struct owner owner_of(const char *dir);
-
-/* Gives the owner what root has made in the directory, or made of it. False: not all of it, with
- * the reason printed. */
-bool owner_give(const struct owner *owner, const char *dir);

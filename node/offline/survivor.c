@@ -7,7 +7,7 @@
 
 #include "base/mem.h"
 #include "node/machine/machine.h"
-#include "node/offline/offline.h"
+#include "node/offline/owner.h"
 #include "node/process/release.h"
 #include "raft/rescue.h"
 
