@@ -78,7 +78,8 @@ class BackupTest(SplitBackups):
         os.mkdir(place)
         conf = self.configure(target=place)
         self.assertIn("proved: ", self.timer(conf, "--now").text)
-        self.back_up_during_splits(node, conf, f"{self.folder}/invoke-kv-scratch*/backup/shard-0.db")
+        copied = f"{self.folder}/invoke-kv-scratch*/backup/shard-0.db"
+        self.back_up_during_splits(node, conf, copied)
         self.tool("restore", os.path.join(place, self.listed(conf)[-1]["backup"]), *self.into(3))
         self.assertIn("proved: ", self.timer(conf, "--now").text)
         self.assertRegex(self.timer(conf, "--now").text, "(?s)unchanged since.*proved: ")
@@ -107,7 +108,8 @@ class BackupTest(SplitBackups):
             with open(f"{after}/backup.json", "w", encoding="utf-8") as file:
                 json.dump({**manifest, "shards": shards}, file)
             for source in (after, place):
-                self.assertIn(words, self.tool("restore", source, *self.into(len(shards)), status=1))
+                said = self.tool("restore", source, *self.into(len(shards)), status=1)
+                self.assertIn(words, said)
             self.assertIn(words, self.tool(*self.project_words(place, project), status=1))
 
         manifest = described(after)
@@ -228,7 +230,8 @@ class DataDirectoryTest(SplitBackups):
         shutil.rmtree(node.data)
         shutil.copytree(copy, node.data)
         self.assertIn("not taken up yet: sound", self.tool("verify", node.data))
-        self.assertIn("start the node", self.tool("export", node.data, "1", self.path("1"), status=1))
+        said = self.tool("export", node.data, "1", self.path("1.sqlite"), status=1)
+        self.assertIn("start the node", said)
         self.recover(node)
         self.assert_goes_on_alone(node, 2)
         os.remove(glob.glob(f"{copy}/shard-1.db.born-rows-*")[0])
