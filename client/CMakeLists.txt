@@ -16,7 +16,7 @@ include(GNUInstallDirs)
 get_filename_component(CLIENT_ROOT ${CMAKE_CURRENT_SOURCE_DIR} DIRECTORY)
 
 file(GLOB CLIENT_SOURCES CONFIGURE_DEPENDS src/*.c)
-set(CLIENT_BASE_SOURCES assert bytes mem number prng slot)
+set(CLIENT_BASE_SOURCES assert bytes mem number prng slot slot_map)
 list(TRANSFORM CLIENT_BASE_SOURCES PREPEND ${CLIENT_ROOT}/base/)
 list(TRANSFORM CLIENT_BASE_SOURCES APPEND .c)
 

@@ -40,6 +40,7 @@ static void client_free(ikv_client *client) {
     free(client->default_name);
     free(client->default_token);
     free(client->identities);
+    free(client->topology.slots.splits);
     free(client->scratch);
     close_fd(client->wake_fd);
     close_fd(client->epoll_fd);

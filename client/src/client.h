@@ -20,6 +20,7 @@
 #include "base/limits.h"
 #include "base/list.h"
 #include "base/prng.h"
+#include "base/slot_map.h"
 #include "client/include/invoke_kv.h"
 #include "client/src/options.h"
 #include "client/src/wheel.h"
@@ -56,7 +57,8 @@ struct topology {
     bool known;
     bool unsupported; /* the server does not have it: seeds are all there is */
     char cluster[CLIENT_TEXT_SIZE];
-    unsigned n_shards;
+    unsigned n_shards;               /* of the founding, and from splits */
+    struct slot_map slots;           /* its splits are from malloc(): topology_free() */
     uint32_t leaders[CLIENT_SHARDS]; /* node ids, 0: none known */
 };
 
@@ -124,6 +126,7 @@ struct ikv_client {
     unsigned n_nodes;
     unsigned next_node; /* round robin */
     struct topology topology;
+    uint64_t slots_changes; /* times that a topology brought other slots than the one before */
     uint64_t leaderless_since_ms[CLIENT_SHARDS]; /* by the topologies in a row; 0: has a leader */
     bool topology_wanted;                        /* it may have changed: to be asked for, soon */
     unsigned topology_asking;                    /* questions under way */

@@ -187,6 +187,8 @@ void connection_free(struct connection *connection) {
     free(connection->told_error);
     identity_map_free(&connection->authorised);
     identity_map_free(&connection->authorising);
+    identity_map_free(&connection->primed);
+    identity_map_free(&connection->priming);
     free(connection);
 }
 
@@ -381,12 +383,11 @@ static void take_of_name(struct list_node *from, uint64_t name, uint64_t identit
     }
 }
 
-static void take_of_shard(struct connection *connection, uint64_t shard, struct list_node *to) {
+static void take_of_slot(struct connection *connection, uint64_t slot, struct list_node *to) {
     for (struct list_node *at = connection->unprimed.next; at != &connection->unprimed;) {
         struct request *request = LIST_ENTRY(at, struct request, link);
-        unsigned own;
         at = at->next;
-        if (!project_shard(request->project, &own) || own == shard) {
+        if (request->project->identity->slot + 1 == slot) {
             list_remove(&request->link);
             list_push(to, &request->link);
         }
@@ -437,15 +438,15 @@ static void answer_authorise(struct connection *connection, uint64_t name) {
     push_back(connection, &others);
 }
 
-static void answer_prime(struct connection *connection, uint64_t shard) {
+static void answer_prime(struct connection *connection, uint64_t slot) {
     struct list_node waiting;
     list_init(&waiting);
-    shard_set_remove(&connection->priming, (unsigned)shard);
-    take_of_shard(connection, shard, &waiting);
+    identity_map_remove(&connection->priming, slot);
+    take_of_slot(connection, slot, &waiting);
     if (connection->builder.root.type == IKV_ERROR) {
         list_take(&connection->refused, &waiting);
     } else {
-        shard_set_add(&connection->primed, (unsigned)shard);
+        (void)identity_map_put(&connection->primed, slot, 1); /* else it is primed again */
         push_back(connection, &waiting);
     }
 }

@@ -8,7 +8,6 @@
  * use before. */
 #pragma once
 
-#include "base/shard_set.h"
 #include "client/src/identity_map.h"
 #include "client/src/node.h"
 #include "client/src/text.h"
@@ -39,7 +38,7 @@ struct entry {
     uint32_t replies;        /* still to come */
     uint64_t start;          /* where its bytes begin in all that was written */
     struct request *request; /* ENTRY_REQUEST; NULL: nobody waits any more */
-    uint64_t subject;        /* ENTRY_AUTHORISE: name; ENTRY_PRIME: shard */
+    uint64_t subject;        /* ENTRY_AUTHORISE: name; ENTRY_PRIME: slot + 1 */
 };
 
 struct connection {
@@ -104,7 +103,7 @@ struct connection {
     bool level_set;
     uint32_t max_stale_ms;
     bool needs_priming;
-    struct shard_set primed;
-    struct shard_set priming;
+    struct identity_map primed; /* sets of slots, each plus one */
+    struct identity_map priming;
     struct list_node unprimed; /* requests that wait for that */
 };

@@ -1,5 +1,6 @@
 /* Which identity is authorised for a name: the last one of that name that was. The node knows a
- * token for each name, so two identities of one name take turns. */
+ * token for each name, so two identities of one name take turns. Also serves as a set of numbers
+ * that are not 0. */
 #pragma once
 
 #include <stdbool.h>

@@ -5,7 +5,11 @@
  * A session is opened with the first write to a shard. A write keeps its session and number however
  * often it is sent. What the cluster has answered `-NOSESSION` to had no effect; if an earlier
  * attempt may have had one, nobody will ever know, else the write gets a number of the next
- * session. */
+ * session.
+ *
+ * A split gives the child a copy of each session, so a write under way keeps its number there too.
+ * New writes of the projects that went take a session of the child's: a copy expires by itself
+ * where nobody uses it, which would end a session that two shards share for both. */
 #pragma once
 
 #include "client/src/request.h"

@@ -115,14 +115,14 @@ static bool start_over(struct connection *connection) {
     connection->redirect = -1;
     connection->level_set = false;
     connection->needs_priming = true;
-    connection->primed = (struct shard_set){0};
+    identity_map_free(&connection->primed);
     return put_words(connection, ENTRY_SETTING, 0, 1, reset) &&
            (options->secret == NULL || put_words(connection, ENTRY_GREETING, 0, 3, auth));
 }
 
 static bool put_authorise(struct connection *connection, const struct identity *identity) {
     if (connection->authorised.count >= TOKENS_MAX && connection->authorising.count == 0 &&
-        shard_set_is_empty(&connection->priming) && !start_over(connection)) {
+        connection->priming.count == 0 && !start_over(connection)) {
         return false;
     }
     identity_map_remove(&connection->authorised, identity->name_id);
@@ -155,24 +155,25 @@ static bool put_session_level(struct connection *connection) {
 }
 
 /* A session that goes on over a new connection first reads at the leader: the answer raises what
- * this connection has seen of the shard above all that the session saw before. */
-static bool put_prime(struct connection *connection, unsigned shard) {
+ * this connection has seen of the shard above all that the session saw before. That holds
+ * for the slot alone: others may have gone to another shard, by a split that is not known here. */
+static bool put_prime(struct connection *connection, uint64_t slot) {
     static const char *const strict[] = {"CONSISTENCY", "LINEARIZABLE"};
     static const char *const read[] = {"EXISTS", "invoke-kv"};
-    shard_set_add(&connection->priming, shard);
-    return put_words(connection, ENTRY_SETTING, 0, 2, strict) &&
-           put_words(connection, ENTRY_PRIME, shard, 2, read) && put_session_level(connection);
+    return identity_map_put(&connection->priming, slot, 1) &&
+           put_words(connection, ENTRY_SETTING, 0, 2, strict) &&
+           put_words(connection, ENTRY_PRIME, slot, 2, read) && put_session_level(connection);
 }
 
 static enum step prepare_session(struct connection *connection, struct request *request) {
-    unsigned shard;
+    uint64_t slot = request->project->identity->slot + 1;
     if (connection->needs_priming && request->retry_safe &&
-        project_shard(request->project, &shard) && !shard_set_has(&connection->primed, shard)) {
+        identity_map_get(&connection->primed, slot) == 0) {
         request_wait(request, &connection->unprimed);
-        if (shard_set_has(&connection->priming, shard)) {
+        if (identity_map_get(&connection->priming, slot) != 0) {
             return STEP_WAITS;
         }
-        return put_prime(connection, shard) ? STEP_WAITS : STEP_NO_MEMORY;
+        return put_prime(connection, slot) ? STEP_WAITS : STEP_NO_MEMORY;
     }
     return connection->level_set || put_session_level(connection) ? STEP_GO : STEP_NO_MEMORY;
 }

@@ -130,11 +130,17 @@ void project_unref(struct ikv_project *project) {
 }
 
 bool project_shard(const struct ikv_project *project, unsigned *shard) {
-    const struct topology *topology = &project->client->topology;
-    if (topology->known) {
-        *shard = slot_shard(project->identity->slot, topology->n_shards);
+    const ikv_client *client = project->client;
+    struct identity *identity = project->identity;
+    if (!client->topology.known) {
+        return false;
     }
-    return topology->known;
+    if (identity->slots_changes != client->slots_changes) { /* it takes a look at each split */
+        identity->slots_changes = client->slots_changes;
+        identity->shard = slot_map_owner(&client->topology.slots, identity->slot);
+    }
+    *shard = identity->shard;
+    return true;
 }
 
 static int check(const ikv_client *client, const char *name, const char *token,

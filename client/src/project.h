@@ -11,8 +11,10 @@ struct identity {
     uint64_t name_id; /* the same for all identities of a name */
     uint64_t refs;
     unsigned slot;
-    char *token; /* NULL: none */
-    char name[]; /* NUL-terminated */
+    unsigned shard;         /* the client's thread: that of the slot ... */
+    uint64_t slots_changes; /* ... when the client had counted so many */
+    char *token;            /* NULL: none */
+    char name[];            /* NUL-terminated */
 };
 
 struct ikv_project {
@@ -26,5 +28,6 @@ struct ikv_project {
 void project_ref(struct ikv_project *project);
 /* Any thread. */
 void project_unref(struct ikv_project *project);
-/* The shard that the project lives in; false without a topology. The client's thread. */
+/* The shard that the project lives in, as far as the client knows of splits; false without a
+ * topology. The client's thread. */
 bool project_shard(const struct ikv_project *project, unsigned *shard);

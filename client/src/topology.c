@@ -69,22 +69,69 @@ static bool parse_leaders(const ikv_value *value, struct topology *topology) {
     return true;
 }
 
+/* [parent, first slot, last slot, leader] of the next shard. */
+static bool parse_split(const ikv_value *value, struct topology *topology) {
+    const int64_t most[] = {topology->n_shards - 1, SLOT_COUNT - 1, SLOT_COUNT - 1, UINT32_MAX};
+    int64_t numbers[4];
+    if (value->type != IKV_ARRAY || value->size < 4) {
+        return false;
+    }
+    for (unsigned i = 0; i < 4; i++) {
+        if (!value_number(&value->elements[i], &numbers[i]) || numbers[i] < 0 ||
+            numbers[i] > most[i]) {
+            return false;
+        }
+    }
+    /* Only those that have happened are told; at which entry is nothing to a client. */
+    topology->slots.splits[topology->slots.n_splits++] =
+        (struct split){.parent = (uint16_t)numbers[0],
+                       .first = (uint16_t)numbers[1],
+                       .last = (uint16_t)numbers[2],
+                       .index = 1};
+    topology->leaders[topology->n_shards++] = (uint32_t)numbers[3];
+    return true;
+}
+
+/* Not by slot_map_note(), which ends the process when there is no memory. */
+static bool parse_splits(const ikv_value *value, struct topology *topology) {
+    if (value->type != IKV_ARRAY || value->size > CLIENT_SHARDS - topology->n_shards) {
+        return false;
+    }
+    topology->slots.splits = calloc(value->size + 1, sizeof(struct split));
+    bool is_sound = topology->slots.splits != NULL;
+    for (size_t i = 0; i < value->size && is_sound; i++) {
+        is_sound = parse_split(&value->elements[i], topology);
+    }
+    if (!is_sound) {
+        topology_free(topology);
+    }
+    return is_sound;
+}
+
+void topology_free(struct topology *topology) {
+    free(topology->slots.splits);
+    topology->slots = (struct slot_map){.n_founded = topology->slots.n_founded};
+}
+
 bool topology_parse(const ikv_value *value, struct topology *topology,
                     struct topology_node nodes[CLIENT_NODES], unsigned *n_nodes) {
     const ikv_value *cluster = value_field(value, "cluster");
     const ikv_value *shards = value_field(value, "shards");
     const ikv_value *more = value_field(value, "more_nodes");
+    const ikv_value *splits = value_field(value, "splits");
     int64_t n_shards;
     if (cluster == NULL || cluster->type != IKV_STRING || shards == NULL ||
         !value_number(shards, &n_shards) || n_shards < 1 || n_shards > CLIENT_SHARDS) {
         return false;
     }
     *topology = (struct topology){.known = true, .n_shards = (unsigned)n_shards};
+    topology->slots.n_founded = topology->n_shards;
     snprintf(topology->cluster, sizeof topology->cluster, "%s", cluster->data);
     *n_nodes = 0;
     return parse_nodes(value_field(value, "nodes"), nodes, n_nodes) &&
            (more == NULL || parse_nodes(more, nodes, n_nodes)) &&
-           parse_leaders(value_field(value, "leaders"), topology);
+           parse_leaders(value_field(value, "leaders"), topology) &&
+           (splits == NULL || parse_splits(splits, topology));
 }
 
 /* --- taking over ------------------------------------------------------------------------------ */
@@ -152,6 +199,8 @@ static void log_changes(const ikv_client *client, const struct topology *topolog
     if (!known->known) {
         client_log(client, IKV_LOG_INFO, "cluster %.100s: %u nodes, %u shards", topology->cluster,
                    n_nodes, topology->n_shards);
+    } else if (known->n_shards != topology->n_shards) {
+        client_log(client, IKV_LOG_INFO, "the cluster has %u shards", topology->n_shards);
     }
     for (unsigned i = 0; i < topology->n_shards; i++) {
         uint32_t leader = topology->leaders[i];
@@ -163,10 +212,25 @@ static void log_changes(const ikv_client *client, const struct topology *topolog
     }
 }
 
+static bool has_same_slots(const struct slot_map *a, const struct slot_map *b) {
+    bool is_same = a->n_founded == b->n_founded && a->n_splits == b->n_splits;
+    for (unsigned i = 0; i < a->n_splits && is_same; i++) {
+        is_same = a->splits[i].parent == b->splits[i].parent &&
+                  a->splits[i].first == b->splits[i].first &&
+                  a->splits[i].last == b->splits[i].last;
+    }
+    return is_same;
+}
+
+/* Also one with fewer splits, of a node that is behind or of a cluster that was restored: nodes
+ * send on what is not theirs, and a session is valid wherever its projects go. The client owns it
+ * from here on. */
 static void take_over(ikv_client *client, const struct topology *topology,
                       const struct topology_node *nodes, unsigned n_nodes) {
-    const struct topology known = client->topology;
+    struct topology known = client->topology;
     log_changes(client, topology, n_nodes);
+    client->slots_changes += !has_same_slots(&known.slots, &topology->slots);
+    topology_free(&known);
     client->topology = *topology;
     for (unsigned i = 0; i < topology->n_shards; i++) {
         topology_set_leader(client, i, topology->leaders[i]);

@@ -20,6 +20,8 @@ void topology_wait(struct request *request);
 void topology_set_leader(ikv_client *client, unsigned shard, uint32_t id);
 /* The reply to ikv_topology(). */
 void topology_answer(struct request *request);
-/* Fills `topology` and `nodes` from a reply; false when it is not one. Pure. */
+/* Fills `topology` and `nodes` from a reply; false when it is not one, or without memory: then
+ * nothing is to be freed. Pure. */
 bool topology_parse(const ikv_value *value, struct topology *topology,
                     struct topology_node nodes[CLIENT_NODES], unsigned *n_nodes);
+void topology_free(struct topology *topology);

@@ -189,6 +189,33 @@ TEST(topology) {
     }
 }
 
+#define WITH_SPLITS                                                                                \
+    "*10\r\n$7\r\ncluster\r\n$1\r\nc\r\n$6\r\nshards\r\n:1\r\n" NODES                              \
+    "$7\r\nleaders\r\n*1\r\n:2\r\n$6\r\nsplits\r\n"
+
+TEST(topology_with_splits) {
+    struct topology topology;
+    struct topology_node nodes[CLIENT_NODES];
+    unsigned n = 0;
+    assert_true(parses(WITH_SPLITS "*2\r\n*4\r\n:0\r\n:100\r\n:16383\r\n:1\r\n"
+                                   "*4\r\n:1\r\n:0\r\n:200\r\n:0\r\n",
+                       &topology, nodes, &n));
+    assert_int_equal(topology.n_shards, 3);
+    assert_int_equal(topology.leaders[1], 1);
+    assert_int_equal(slot_map_owner(&topology.slots, 99), 0);
+    assert_int_equal(slot_map_owner(&topology.slots, 200), 2);
+    assert_int_equal(slot_map_owner(&topology.slots, 201), 1);
+    topology_free(&topology);
+    static const char *const bad[] = {WITH_SPLITS ":1\r\n",
+                                      WITH_SPLITS "*1\r\n*3\r\n:0\r\n:1\r\n:2\r\n",
+                                      WITH_SPLITS "*1\r\n*4\r\n:1\r\n:1\r\n:2\r\n:1\r\n",
+                                      WITH_SPLITS "*1\r\n*4\r\n:0\r\n:1\r\n:16384\r\n:1\r\n",
+                                      WITH_SPLITS "*1\r\n*4\r\n:0\r\n:1\r\n:2\r\n:-1\r\n"};
+    for (size_t i = 0; i < sizeof bad / sizeof bad[0]; i++) {
+        assert_false(parses(bad[i], &topology, nodes, &n));
+    }
+}
+
 /* Nodes 1 to n, those behind the 64th in a field of their own. */
 static bool parses_many(unsigned n, struct topology_node *nodes, unsigned *n_nodes) {
     static char text[16384];

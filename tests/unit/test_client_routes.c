@@ -184,6 +184,32 @@ TEST(each_shard_has_its_leader) {
     stop(&fixture);
 }
 
+/* All slots of shard 0 and of shard 1 have gone to children that node 3 leads. */
+TEST(children_have_leaders_of_their_own) {
+    static const char splits[] = "$6\r\nsplits\r\n*2\r\n*4\r\n:0\r\n:0\r\n:16383\r\n:3\r\n"
+                                 "*4\r\n:1\r\n:0\r\n:16383\r\n:3\r\n";
+    struct fixture fixture = {.n = 3};
+    for (unsigned i = 0; i < 3; i++) {
+        fake_bind(&fixture.servers[i]);
+    }
+    fake_name_each_other(fixture.servers, 3);
+    for (unsigned i = 0; i < 3; i++) {
+        char *topology = fixture.servers[i].topology;
+        topology[2] = '2'; /* of "*10" */
+        memcpy(topology + strlen(topology), splits, sizeof splits);
+        fake_serve(&fixture.servers[i], NULL, NULL);
+    }
+    open_client(&fixture, NULL);
+    for (int i = 0; i < 30; i++) {
+        char name[16];
+        snprintf(name, sizeof name, "name%d", i);
+        assert_get(fixture.client, name, NULL, IKV_OK);
+    }
+    assert_int_equal(fake_count(&fixture.servers[2], " GET name"), 30);
+    assert_int_equal(fake_count(&fixture.servers[2], "ONCE OPEN"), 3);
+    stop(&fixture);
+}
+
 /* The node that the topology names as leader sends everything to node 3. */
 static enum fake_action move_to_third(struct fake_server *server, struct fake_command *command) {
     struct fake_server *third = server->data;
@@ -288,6 +314,11 @@ TEST(session_goes_on) {
     assert_true(session != NULL && strstr(session, "GET two") != NULL);
     free(log);
     assert_int_equal(fake_count(server, "CONSISTENCY LINEARIZABLE"), 1);
+    ikv_project_close(project);
+    /* Of the same shard, unless that has split meanwhile. */
+    assert_int_equal(ikv_project_open(fixture.client, "q", NULL, IKV_SESSION, 0, &project), IKV_OK);
+    assert_int_equal(ikv_get(project, ikv_text("four"), 5000, NULL), IKV_OK);
+    assert_int_equal(fake_count(server, "[q] EXISTS"), 1);
     ikv_project_close(project);
     stop(&fixture);
 }
