@@ -72,13 +72,20 @@ static unsigned call_slot(const struct call *call) {
     return first > 0 && (unsigned)first < call->argc ? topology_key_slot(call->argv[first]) : 0;
 }
 
+/* The leader of a shard of the founding sends on for all that came from it: a library that knows no
+ * splits takes whoever is named for the leader of them all, and would be sent to and fro. */
 bool call_redirect(struct call *call, bool needs_leader) {
     const struct session *session = call->session;
     const struct session_port *port = &session->host->port;
     const char *host;
     uint16_t number;
-    if (!session->redirect || !needs_leader ||
-        !port->find_leader(port->data, session_shard(session), &host, &number)) {
+    if (!session->redirect || !needs_leader) {
+        return false;
+    }
+    unsigned shard = session_shard(session);
+    unsigned founder = slot_map_founder(session_slots(session), shard);
+    if ((founder != shard && !port->find_leader(port->data, founder, &host, &number)) ||
+        !port->find_leader(port->data, shard, &host, &number)) {
         return false;
     }
     call_error(call, "MOVED", "%u %s:%u", call_slot(call), host, number);
