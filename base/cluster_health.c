@@ -67,6 +67,11 @@ static const struct cure {
     {WARNING, "cannot talk to each other", "Open the port for nodes (7201) between them."},
     {WARNING, "cannot reach node", "Open the port for nodes (7201) between them."},
     {WARNING, "refuse", "The reason stands there; the runbook has a row for it."},
+    {WARNING, "has been splitting",
+     "It waits for a leader of the shard and of shard 0, for room on the disks of its voters, or "
+     "for "
+     "a change of its members to end."},
+    {WARNING, "is splitting", "Wait: it ends by itself."},
     {WARNING, "is at work", "Wait: it ends by itself."},
     {WARNING, "are changing", "Wait: it ends by itself."},
     {WARNING, " moving", "Wait: it ends by itself. invoke-kv cluster plan shows what is to come."},
@@ -632,6 +637,34 @@ static void judge_backups(struct judging *judging) {
     }
 }
 
+/* --- splits ----------------------------------------------------------------------------------- */
+
+enum { SPLIT_SLOW_S = 3 /* most take less than one */, SPLIT_LATE_S = 5 * 60 };
+
+static void judge_split(struct judging *judging) {
+    const struct node_info *node = cluster_open_split(judging->cluster);
+    char age[SPAN_SIZE];
+    if (node != NULL && node->split_age_s >= SPLIT_LATE_S) {
+        found(judging, HEALTH_DEGRADED, "shard %" PRIu64 " has been splitting for %s",
+              node->split_parent, span(node->split_age_s, age));
+    } else if (node != NULL && node->split_age_s >= SPLIT_SLOW_S) {
+        found(judging, HEALTH_GOOD, "shard %" PRIu64 " is splitting: its child is shard %" PRIu64,
+              node->split_parent, node->split_child);
+    }
+}
+
+/* Nodes tell at different times, so that a young shard seems to lack a leader or followers. That is
+ * no fault, but reason enough not to stop a node now. */
+static struct cluster_info with_judged_shards(const struct cluster_info *cluster,
+                                              const struct health_question *question) {
+    struct cluster_info judged = *cluster;
+    judged.n_shards = question->is_about_members ? cluster->n_shards + cluster->n_unled
+                                                 : cluster->n_shards - cluster->n_young;
+    judged.n_young = 0;
+    judged.n_unled = 0;
+    return judged;
+}
+
 /* --- certificates ----------------------------------------------------------------------------- */
 
 enum { CERTIFICATE_SOON_S = 14 * 86400 };
@@ -657,8 +690,8 @@ static void judge_certificates(struct judging *judging) {
     }
 }
 
-enum health cluster_health(const struct cluster_info *cluster,
-                           const struct health_question *question, health_tell tell, void *data) {
+static enum health judge(const struct cluster_info *cluster, const struct health_question *question,
+                         health_tell tell, void *data) {
     struct judging judging = {.cluster = cluster,
                               .question = question,
                               .tell = tell,
@@ -699,8 +732,15 @@ enum health cluster_health(const struct cluster_info *cluster,
     judge_unlisted(&judging);
     judge_shards(&judging);
     if (!question->is_about_members) {
+        judge_split(&judging);
         judge_backups(&judging);
         judge_certificates(&judging);
     }
     return judging.health;
+}
+
+enum health cluster_health(const struct cluster_info *cluster,
+                           const struct health_question *question, health_tell tell, void *data) {
+    const struct cluster_info judged = with_judged_shards(cluster, question);
+    return judge(&judged, question, tell, data);
 }

@@ -25,6 +25,49 @@ const struct node_info *cluster_leader(const struct cluster_info *cluster, unsig
     return leader;
 }
 
+void cluster_count_shards(struct cluster_info *cluster, unsigned n_founded) {
+    uint64_t n_all = n_founded;
+    uint64_t n_old = n_founded;
+    for (unsigned i = 0; i < cluster->n_nodes; i++) {
+        const struct node_info *node = &cluster->nodes[i];
+        if (node->n_shards == n_founded + node->splits && node->n_shards <= INFO_SHARDS &&
+            node->n_young <= node->splits) {
+            uint64_t n = node->n_shards - node->n_young;
+            n_old = n > n_old ? n : n_old;
+            n_all = node->n_shards > n_all ? node->n_shards : n_all;
+        }
+    }
+    cluster->n_shards = (unsigned)n_old;
+    while (cluster->n_shards < n_all && cluster_leader(cluster, cluster->n_shards) != NULL) {
+        cluster->n_shards++;
+    }
+    cluster->n_young = cluster->n_shards - (unsigned)n_old;
+    cluster->n_unled = (unsigned)n_all - cluster->n_shards;
+}
+
+/* A node that is cut off takes it to be under way for ever. */
+static bool is_split_done(const struct cluster_info *cluster, uint64_t child) {
+    for (unsigned i = 0; i < cluster->n_nodes; i++) {
+        const struct node_info *node = &cluster->nodes[i];
+        if (node->splits > 0 && node->n_shards > child && node->split_child != child) {
+            return true;
+        }
+    }
+    return false;
+}
+
+const struct node_info *cluster_open_split(const struct cluster_info *cluster) {
+    const struct node_info *first = NULL;
+    for (unsigned i = 0; i < cluster->n_nodes; i++) {
+        const struct node_info *node = &cluster->nodes[i];
+        if (node->is_up && node->split_child != 0 && !is_split_done(cluster, node->split_child) &&
+            (first == NULL || node->split_age_s > first->split_age_s)) {
+            first = node;
+        }
+    }
+    return first;
+}
+
 const struct member_info *cluster_member(const struct cluster_info *cluster, unsigned shard,
                                          uint64_t id) {
     const struct node_info *leader = cluster_leader(cluster, shard);
@@ -60,7 +103,8 @@ bool cluster_holds(const struct cluster_info *cluster, const struct node_info *n
 /* Its leader counts a node in before the node hears of that. */
 const char *cluster_role(const struct node_info *node, unsigned shard) {
     const char *role = node_info_shard(node, shard)->role;
-    bool is_untold = role[0] == '\0' && node->n_shards > LIMIT_FEW_SHARDS;
+    bool is_untold = role[0] == '\0' && (node->n_shards > LIMIT_FEW_SHARDS ||
+                                         (node->n_shards > 0 && shard >= node->n_shards));
     return is_untold || strcmp(role, "none") == 0 ? "standby" : role;
 }
 
@@ -84,6 +128,10 @@ bool cluster_lag(const struct cluster_info *cluster, const struct node_info *nod
     if (leader == NULL || !node->is_up || !node_info_has_shard(node, shard) ||
         (member == NULL && !cluster_holds(cluster, node, shard))) {
         return false;
+    }
+    if (shard >= cluster->n_shards - cluster->n_young && member != NULL &&
+        member->behind >= node_info_shard(leader, shard)->commit) {
+        return false; /* a child's first leader has yet to hear of it */
     }
     uint64_t known = member != NULL ? own->commit : node_info_shard(leader, shard)->commit;
     *lag = known > own->applied ? known - own->applied : 0;

@@ -68,6 +68,9 @@ struct node_info {
     /* Those that health is judged and shown by; node_info.c has their names. */
     uint64_t n_shards; /* 0: the node has told nothing */
     uint64_t replicas; /* voters that each shard is to have; 0: every node has every shard */
+    uint64_t splits;   /* so many of n_shards came from these ... */
+    uint64_t n_young;  /* ... and so many of those a moment ago */
+    uint64_t split_child, split_parent, split_age_s; /* of one under way; child 0: none */
     uint64_t uptime_s, requests_total, requests_per_1000s, latency_p50_us, latency_p99_us;
     uint64_t errors_per_1000s, unserved_per_1000s; /* of the requests */
     uint64_t connections, connections_max, memory_bytes, memory_max_bytes;
@@ -119,12 +122,19 @@ struct cluster_info {
     char name[256];
     unsigned n_nodes;
     unsigned n_shards;
+    unsigned n_young;        /* the last of them: splits made these a moment ago */
+    unsigned n_unled;        /* behind them: as young, and no node tells yet that it leads them */
     uint64_t now_s;          /* since the Unix epoch */
     struct node_info *nodes; /* owned by the caller */
 };
 
 /* Releases its nodes. */
 void cluster_free(struct cluster_info *cluster);
+/* Sets the three numbers of shards by what the nodes tell, which learn of a split one after the
+ * other. Nodes that were founded with another number do not count. */
+void cluster_count_shards(struct cluster_info *cluster, unsigned n_founded);
+/* The node that has known longest of the split that is under way; NULL: none is. */
+const struct node_info *cluster_open_split(const struct cluster_info *cluster);
 /* The node that says that it leads the shard, in the newest term; NULL when there is none. */
 const struct node_info *cluster_leader(const struct cluster_info *cluster, unsigned shard);
 /* The node among the members of the shard, as its leader sees them; NULL: not there, or not told.

@@ -129,6 +129,14 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: "{{ $value }} shards of {{ $labels.cluster }} stay short of copies: see `invoke-kv cluster plan`"
+      # A node that is cut off does not hear of its end.
+      - alert: InvokeKvSplitStuck
+        expr: |
+          min by (job, cluster) (
+            invokekv_split_age_seconds * on (job, instance) group_left (cluster) invokekv:up) > 300
+        labels: {severity: ticket}
+        annotations:
+          summary: "A split in {{ $labels.cluster }} does not end: see `invoke-kv cluster status`"
       - alert: InvokeKvApplyBehind
         expr: invokekv_raft_apply_lag_entries > 10000
         for: 5m

@@ -212,7 +212,7 @@ static int look(struct cli *cli, const struct cluster_info *cluster, struct foll
         change->given_ms = given ? now_ms() : change->given_ms;
     }
     change->n_done = change->given_ms != 0 ? count_done(cluster, goal, change->id) : 0;
-    change->is_reached = change->n_done == cluster->n_shards &&
+    change->is_reached = change->n_done == cluster->n_shards && cluster->n_unled == 0 &&
                          (goal->is_settled == NULL || goal->is_settled(cli, cluster, change->id));
     return EXIT_OK;
 }

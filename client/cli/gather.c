@@ -250,6 +250,7 @@ int cluster_gather(struct cli *cli, struct cluster_info *cluster) {
                         "the nodes tell nothing of their shards to the holder of a token; use "
                         "--user and --secret-file");
     }
+    cluster_count_shards(cluster, cluster->n_shards); /* the topology's is that of the founding */
     return code;
 }
 

@@ -74,12 +74,14 @@ static void take_health(struct view *view, struct slice reply) {
             take_node(view, &reply);
         }
     }
+    unsigned n_founded = 0;
     for (unsigned i = 0; i < view->cluster.n_nodes; i++) {
-        uint64_t n_shards = view->cluster.nodes[i].n_shards;
-        if (n_shards > 0 && n_shards <= INFO_SHARDS) {
-            view->cluster.n_shards = (unsigned)n_shards;
+        const struct node_info *node = &view->cluster.nodes[i];
+        if (node->n_shards > node->splits && node->n_shards <= INFO_SHARDS) {
+            n_founded = (unsigned)(node->n_shards - node->splits);
         }
     }
+    cluster_count_shards(&view->cluster, n_founded);
 }
 
 /* --- problems --------------------------------------------------------------------------------- */

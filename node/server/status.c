@@ -24,6 +24,10 @@ static enum shard_fault fault_of(const struct server *server, unsigned shard,
     return status->staleness_ms >= STATUS_STALE_MS ? SHARD_BEHIND : SHARD_FINE;
 }
 
+static bool is_young(const struct status_shard *shard, uint64_t now_ms) {
+    return shard->born_ms != 0 && now_ms < shard->born_ms + STATUS_YOUNG_MS;
+}
+
 static enum status_role role_of(enum group_role role, bool votes, bool is_reader) {
     switch (role) {
     case GROUP_LEADER:
@@ -88,7 +92,8 @@ static void gather_shard(struct server *server, unsigned i, uint64_t now_ms) {
     const struct group *group = server->groups[i];
     const struct shard *shard = &server->shards[i];
     uint64_t fresh_ms = router_fresh_ms(server->router, i);
-    uint64_t since_ms = fresh_ms > 0 ? fresh_ms : server->started_ms;
+    uint64_t begun_ms = to->born_ms != 0 ? to->born_ms : server->started_ms;
+    uint64_t since_ms = fresh_ms > 0 ? fresh_ms : begun_ms;
     to->leader = group_leader(group);
     to->term = group_term(group);
     to->commit = group_commit(group);
@@ -111,6 +116,41 @@ static void gather_shard(struct server *server, unsigned i, uint64_t now_ms) {
     if (server_is_far(server, i)) {
         gather_far(server, i, to);
     }
+    if (is_young(to, now_ms)) {
+        to->fault = SHARD_FINE; /* else each split would take all nodes from a load balancer */
+    }
+}
+
+static void gather_shards(struct server *server, struct status *to, uint64_t now_ms) {
+    for (unsigned i = to->n_shards; i < server->n_shards; i++) {
+        to->shards[i].born_ms = i >= server->slots.n_founded ? server->splits.changed_ms[i] : 0;
+    }
+    to->n_shards = server->n_shards;
+    to->shards_young = 0;
+    for (unsigned i = 0; i < to->n_shards; i++) {
+        gather_shard(server, i, now_ms);
+        to->shards_young += is_young(&to->shards[i], now_ms);
+    }
+}
+
+static uint64_t split_known_ms(const struct server *server, unsigned child, uint64_t now_ms) {
+    if (server->splits.planned == child) {
+        return server->splits.planned_ms;
+    }
+    if (child >= server->n_shards) {
+        return now_ms; /* the next tick notes it */
+    }
+    uint64_t born_ms = server->status.shards[child].born_ms;
+    return born_ms != 0 ? born_ms : server->started_ms;
+}
+
+static void gather_splits(const struct server *server, struct status *to, uint64_t now_ms) {
+    const struct split *open = slot_map_open_split(&server->slots);
+    to->splits = server->n_shards - server->slots.n_founded;
+    to->split_child = open != NULL ? slot_map_newest(&server->slots) : 0;
+    to->split_parent = open != NULL ? open->parent : 0;
+    uint64_t known_ms = open != NULL ? split_known_ms(server, to->split_child, now_ms) : now_ms;
+    to->split_age_ms = now_ms > known_ms ? now_ms - known_ms : 0;
 }
 
 static unsigned count_short(const struct placement *map) {
@@ -247,10 +287,8 @@ const struct status *server_status(void *data) {
     gather_clients(server, to);
     gather_resources(server, to);
     gather_nodes(server);
-    to->n_shards = server->n_shards;
-    for (unsigned i = 0; i < to->n_shards; i++) {
-        gather_shard(server, i, now_ms);
-    }
+    gather_shards(server, to, now_ms);
+    gather_splits(server, to, now_ms);
     gather_places(server, to);
     server_proved_backup_status(server, to);
     gather_life(server, to);

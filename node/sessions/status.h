@@ -60,6 +60,8 @@ enum shard_fault {
     SHARD_BEHIND      /* its state is older than STATUS_STALE_MS */
 };
 enum { STATUS_STALE_MS = 10000 };
+/* So long a shard that a split has made may lack its state or a leader, and nothing is wrong. */
+enum { STATUS_YOUNG_MS = 5000 };
 
 struct status_member {
     uint32_t id;
@@ -75,6 +77,7 @@ struct status_shard {
 
     enum status_role role;
     bool is_changing; /* its members are */
+    uint64_t born_ms; /* when the node learnt of the split that made it; 0: before its start */
 
     enum shard_fault fault;
     bool has_staleness;      /* false: this replica never held all that was committed ... */

@@ -424,6 +424,37 @@ tests:
             exp_annotations:
               summary: "2 shards of shop stay short of copies: see `invoke-kv cluster plan`"
 
+  - name: a split that does not end, and one of whose end a node has not heard
+    interval: 1m
+    input_series:
+      - series: 'invokekv_build_info{job="kv", instance="a", cluster="shop", node="1"}'
+        values: "1x10"
+      - series: 'up{job="kv", instance="a"}'
+        values: "1x10"
+      - series: 'invokekv_split_age_seconds{job="kv", instance="a"}'
+        values: "0+60x10"
+      - series: 'invokekv_build_info{job="kv", instance="y", cluster="other", node="1"}'
+        values: "1x10"
+      - series: 'up{job="kv", instance="y"}'
+        values: "1x10"
+      - series: 'invokekv_split_age_seconds{job="kv", instance="y"}'
+        values: "0+60x10"
+      - series: 'invokekv_build_info{job="kv", instance="z", cluster="other", node="2"}'
+        values: "1x10"
+      - series: 'up{job="kv", instance="z"}'
+        values: "1x10"
+      - series: 'invokekv_split_age_seconds{job="kv", instance="z"}'
+        values: "0x10"
+    alert_rule_test:
+      - eval_time: 4m
+        alertname: InvokeKvSplitStuck
+      - eval_time: 8m
+        alertname: InvokeKvSplitStuck
+        exp_alerts:
+          - exp_labels: {severity: ticket, job: kv, cluster: shop}
+            exp_annotations:
+              summary: "A split in shop does not end: see `invoke-kv cluster status`"
+
   - name: of many shards, one is named by a node that is cut off, and later has no leader
     interval: 15s
     input_series:

@@ -117,6 +117,46 @@ TEST_WITH(own_word, setup, NULL) {
                   "node 2 is not ready: draining (1 of 2 reasons)\nnode 2 is at work: remove 3\n");
 }
 
+/* Node 1 is the first to know of shard 2. */
+TEST_WITH(a_young_shard, setup, NULL) {
+    says(1, "shards:3\r\nsplits:1\r\nshards_young:1\r\nshard2:role=candidate,leader=0\r\n");
+    says(2, "shards:2\r\n");
+    says(3, "shards:8\r\n"); /* of another founding */
+    cluster_count_shards(&cluster, SHARDS);
+    assert_int_equal(cluster.n_shards, 2);
+    assert_health(HEALTH_GOOD, &health_now, "");
+    const char *outage = "!no key of shard 2 can be read or written: no node leads\n";
+    assert_health(HEALTH_DOWN, &health_to_spare, outage);
+
+    says(
+        1,
+        "shard2:role=leader,commit=20001,applied=20001\r\nmembers2:changing=0,1=0,2=20001,3=0\r\n");
+    cluster_count_shards(&cluster, SHARDS);
+    assert_int_equal(cluster.n_shards, 3);
+    assert_string_equal(cluster_role(&nodes[1], 2), "standby");
+    assert_health(HEALTH_GOOD, &health_now, "");
+
+    says(1, "shards_young:0\r\n");
+    cluster_count_shards(&cluster, SHARDS);
+    assert_health(HEALTH_DEGRADED, &health_now,
+                  "node 2 is behind in 1 of 3 shards, by up to 20001 entries\n");
+    says(1, "shard2:role=candidate\r\n");
+    cluster_count_shards(&cluster, SHARDS);
+    assert_health(HEALTH_DOWN, &health_now, outage);
+}
+
+TEST_WITH(a_split_under_way, setup, NULL) {
+    says(1, "shards:2\r\nsplit_child:2\r\nsplit_parent:1\r\nsplit_age_s:2\r\n");
+    assert_health(HEALTH_GOOD, &health_now, "");
+    says(1, "split_age_s:299\r\n");
+    assert_health(HEALTH_GOOD, &health_now, "shard 1 is splitting: its child is shard 2\n");
+    says(2, "shards:2\r\nsplit_child:2\r\nsplit_parent:1\r\nsplit_age_s:420\r\n");
+    assert_health(HEALTH_DEGRADED, &health_now, "shard 1 has been splitting for 7 minutes\n");
+    assert_health(HEALTH_GOOD, &health_to_spare, "");
+    says(3, "shards:3\r\nsplits:1\r\n"); /* the others have not heard of its end */
+    assert_health(HEALTH_GOOD, &health_now, "");
+}
+
 /* They are told before they do harm. */
 TEST_WITH(certificates, setup, NULL) {
     cluster.now_s = 1800000000;
