@@ -161,6 +161,13 @@ static void print_verdict(struct cli *cli, uint64_t replicas, const ikv_value *m
     }
 }
 
+static void print_split(struct cli *cli, const ikv_value *split) {
+    cli_print(cli, "  shard %" PRIu64 " is splitting: its child, shard %" PRIu64 ", is ",
+              cli_field_number(split, "parent"), cli_field_number(split, "shard"));
+    cli_put_readable(cli, text_of(split, "state"));
+    cli_print(cli, "\n");
+}
+
 static void print_text(struct cli *cli, const ikv_value *plan) {
     const ikv_value *nodes = list_of(plan, "nodes");
     const ikv_value *moves = list_of(plan, "moves");
@@ -170,6 +177,9 @@ static void print_text(struct cli *cli, const ikv_value *plan) {
         cli_print(cli, "  waits: ");
         cli_put_readable(cli, text_of(plan, "waits"));
         cli_print(cli, "\n");
+    }
+    if (cli_field(plan, "split") != NULL) {
+        print_split(cli, cli_field(plan, "split"));
     }
     if (nodes->size > 0) {
         print_nodes(cli, nodes, moves, is_whole);
@@ -221,6 +231,14 @@ static void json_list(struct buffer *out, const ikv_value *plan, const char *nam
     json_close(out, ']');
 }
 
+static void json_split(struct buffer *out, const ikv_value *split) {
+    json_open(out, "split", '{');
+    json_put_unsigned(out, "shard", cli_field_number(split, "shard"));
+    json_put_unsigned(out, "parent", cli_field_number(split, "parent"));
+    json_put_words(out, "state", text_of(split, "state"));
+    json_close(out, '}');
+}
+
 static void print_json(struct cli *cli, const ikv_value *plan) {
     json_open(&cli->out, NULL, '{');
     json_put_unsigned(&cli->out, "replicas", cli_field_number(plan, "replicas"));
@@ -229,6 +247,9 @@ static void print_json(struct cli *cli, const ikv_value *plan) {
     json_list(&cli->out, plan, "moves", json_move);
     if (cli_field_number(plan, "more_moves") != 0) {
         json_put_bool(&cli->out, "more_moves", true);
+    }
+    if (cli_field(plan, "split") != NULL) {
+        json_split(&cli->out, cli_field(plan, "split"));
     }
     cli_json_close(cli);
 }

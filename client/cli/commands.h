@@ -125,6 +125,8 @@ int run_cluster_remove(struct cli *cli, const struct arguments *arguments);
 int run_cluster_replace(struct cli *cli, const struct arguments *arguments);
 int run_cluster_transfer(struct cli *cli, const struct arguments *arguments);
 int run_cluster_rebalance(struct cli *cli, const struct arguments *arguments);
+int run_cluster_split(struct cli *cli, const struct arguments *arguments);
+int run_cluster_isolate(struct cli *cli, const struct arguments *arguments);
 int run_cluster_level(struct cli *cli, const struct arguments *arguments);
 int run_cluster_status(struct cli *cli, const struct arguments *arguments);
 int run_bench(struct cli *cli, const struct arguments *arguments);

@@ -137,6 +137,15 @@ static bool add_coming(struct moves *moves, const struct placement *map) {
     return !has_more;
 }
 
+static void write_split(struct buffer *out, const struct slot_map *slots, int version) {
+    const struct split *split = slot_map_open_split(slots);
+    resp_write_bulk(out, slice_of("split"));
+    resp_write_map(out, 3, version);
+    resp_write_number_field(out, "shard", slot_map_newest(slots));
+    resp_write_number_field(out, "parent", split->parent);
+    resp_write_text_field(out, "state", split->index != 0 ? "electing" : "planned");
+}
+
 void server_write_plan(void *data, struct buffer *out, int version) {
     struct server *server = data;
     const struct placement *map = &server->places.map;
@@ -152,7 +161,8 @@ void server_write_plan(void *data, struct buffer *out, int version) {
         }
     }
     bool is_whole = !is_placed || add_coming(&moves, map);
-    resp_write_map(out, is_whole ? 4 : 5, version);
+    bool is_splitting = slot_map_open_split(&server->slots) != NULL;
+    resp_write_map(out, 4U + !is_whole + is_splitting, version);
     resp_write_number_field(out, "replicas", server_replicas(server));
     resp_write_text_field(out, "waits", why);
     resp_write_bulk(out, slice_of("nodes"));
@@ -166,5 +176,8 @@ void server_write_plan(void *data, struct buffer *out, int version) {
     buffer_free(&moves.bytes);
     if (!is_whole) {
         resp_write_number_field(out, "more_moves", 1);
+    }
+    if (is_splitting) {
+        write_split(out, &server->slots, version);
     }
 }

@@ -1,0 +1,226 @@
+/* cluster split and cluster isolate: docs/splits.md. */
+#include <time.h>
+
+#include "base/json.h"
+#include "base/slot_map.h"
+#include "client/cli/commands.h"
+#include "client/cli/gather.h"
+#include "client/cli/units.h"
+
+enum { LOOK_MS = 100 /* between two looks at the nodes */ };
+
+struct splitting {
+    const char *verb;
+    const char *word;
+    bool isolates; /* `word` is a project */
+    bool is_given;
+    bool is_done;
+    unsigned shard;        /* once it is given: the child */
+    bool was_alone;        /* the project had that shard before */
+    struct slot_map slots; /* as a node told last */
+};
+
+static int64_t now_ms(void) {
+    return (int64_t)(cli_now_ns() / 1000000u);
+}
+
+/* --- what the nodes know ---------------------------------------------------------------------- */
+
+/* One that is cut off learns nothing, and is not waited for. */
+static bool takes_part(const struct node_info *node) {
+    return node->is_reached && node_info_shard(node, 0)->leader != 0;
+}
+
+/* The one that knows of most shards; NULL: none takes part. */
+static const struct node_info *choose_node(const struct cluster_info *cluster) {
+    const struct node_info *best = NULL;
+    for (unsigned i = 0; i < cluster->n_nodes; i++) {
+        const struct node_info *node = &cluster->nodes[i];
+        best = takes_part(node) && (best == NULL || node->splits > best->splits) ? node : best;
+    }
+    return best;
+}
+
+/* So that the next command may name the child, whichever node it meets. */
+static bool is_done_for_all(const struct cluster_info *cluster, unsigned child) {
+    for (unsigned i = 0; i < cluster->n_nodes; i++) {
+        const struct node_info *node = &cluster->nodes[i];
+        if (takes_part(node) && (node->n_shards <= child || node->split_child == child)) {
+            return false;
+        }
+    }
+    return true;
+}
+
+static void take_split(struct slot_map *slots, const ikv_value *told) {
+    const ikv_value *state = cli_field(told, "state");
+    unsigned child = (unsigned)cli_field_number(told, "shard");
+    const struct split split = {.parent = (uint16_t)cli_field_number(told, "parent"),
+                                .first = (uint16_t)cli_field_number(told, "first_slot"),
+                                .last = (uint16_t)cli_field_number(told, "last_slot"),
+                                .is_settled = state != NULL &&
+                                              slice_equal(cli_slice(state), slice_of("done")),
+                                .index = cli_field_number(told, "index")};
+    slots->n_founded = slots->n_splits == 0 ? child : slots->n_founded;
+    (void)slot_map_note(slots, child, split);
+}
+
+/* False: the node does not tell now. */
+static bool read_slots(struct cli *cli, const struct node_info *node, struct slot_map *slots) {
+    const ikv_bytes words[] = {ikv_text("CLUSTER"), ikv_text("SPLITS")};
+    ikv_reply *reply = NULL;
+    bool is_told = ikv_node_command(cli->client, node->address, 2, words, 0, &reply) == IKV_OK &&
+                   ikv_reply_value(reply)->type == IKV_ARRAY;
+    slot_map_free(slots);
+    for (size_t i = 0; is_told && i < ikv_reply_value(reply)->size; i++) {
+        take_split(slots, &ikv_reply_value(reply)->elements[i]);
+    }
+    ikv_reply_free(reply);
+    return is_told;
+}
+
+static unsigned count_slots(const struct slot_map *slots, unsigned shard) {
+    return slot_map_count(slots, shard, 0, SLOT_COUNT - 1);
+}
+
+/* --- giving the command ----------------------------------------------------------------------- */
+
+/* A split whose answer was lost is not asked for again, for that may be a second one. A project is
+ * isolated only once. */
+static bool may_try_again(const struct splitting *splitting, int error) {
+    return error == IKV_ERR_BUSY || error == IKV_ERR_NO_LEADER || error == IKV_ERR_TIMEOUT ||
+           error == IKV_ERR_UNREACHABLE ||
+           (error == IKV_ERR_UNKNOWN_OUTCOME && splitting->isolates);
+}
+
+static int give(struct cli *cli, const struct node_info *node, struct splitting *splitting) {
+    const ikv_bytes words[] = {ikv_text("CLUSTER"), ikv_text(splitting->verb),
+                               ikv_text(splitting->word)};
+    ikv_reply *reply = NULL;
+    int64_t child = 0;
+    int code = EXIT_OK;
+    int error = ikv_node_command(cli->client, node->address, 3, words, 0, &reply);
+    if (error == IKV_OK && cli_number(ikv_reply_value(reply), &child)) {
+        splitting->is_given = true;
+        splitting->shard = (unsigned)child;
+    } else if (error == IKV_OK) {
+        code = cli_fail(cli, EXIT_UNKNOWN, "CLUSTER %s answered nonsense", splitting->verb);
+    } else if (!may_try_again(splitting, error)) {
+        code = cli_fail_reply(cli, error, reply, NULL);
+    }
+    ikv_reply_free(reply);
+    return code;
+}
+
+/* Each shard of the founding has many slots. */
+static bool is_alone(struct cli *cli, const struct node_info *node, struct splitting *splitting) {
+    if (!read_slots(cli, node, &splitting->slots) || splitting->slots.n_splits == 0) {
+        return false;
+    }
+    splitting->shard = slot_map_owner(&splitting->slots, slot_of(slice_of(splitting->word)));
+    return count_slots(&splitting->slots, splitting->shard) == 1;
+}
+
+static int look(struct cli *cli, const struct cluster_info *cluster, struct splitting *splitting) {
+    const struct node_info *node = choose_node(cluster);
+    if (node == NULL) {
+        return EXIT_OK;
+    }
+    if (splitting->is_given) {
+        splitting->is_done = is_done_for_all(cluster, splitting->shard) &&
+                             read_slots(cli, node, &splitting->slots) &&
+                             slot_map_split(&splitting->slots, splitting->shard) != NULL;
+        return EXIT_OK;
+    }
+    if (cluster_open_split(cluster) != NULL) {
+        return EXIT_OK;
+    }
+    splitting->was_alone = splitting->isolates && is_alone(cli, node, splitting);
+    splitting->is_done = splitting->was_alone;
+    return splitting->is_done ? EXIT_OK : give(cli, node, splitting);
+}
+
+/* --- the commands ----------------------------------------------------------------------------- */
+
+static void print_json(struct cli *cli, const struct splitting *splitting) {
+    json_open(&cli->out, NULL, '{');
+    json_put_unsigned(&cli->out, "shard", splitting->shard);
+    json_put_unsigned(&cli->out, "slots", count_slots(&splitting->slots, splitting->shard));
+    if (splitting->was_alone) {
+        json_put_null(&cli->out, "parent");
+    } else {
+        json_put_unsigned(&cli->out, "parent",
+                          slot_map_split(&splitting->slots, splitting->shard)->parent);
+    }
+    cli_json_close(cli);
+}
+
+static void print_text(struct cli *cli, const struct splitting *splitting) {
+    unsigned n = count_slots(&splitting->slots, splitting->shard);
+    if (splitting->was_alone) {
+        cli_print(cli, "shard %u has this project's slot alone already\n", splitting->shard);
+    } else {
+        cli_print(cli, "shard %u has %u slot%s of shard %u now\n", splitting->shard, n,
+                  n == 1 ? "" : "s", slot_map_split(&splitting->slots, splitting->shard)->parent);
+    }
+}
+
+static int fail_late(struct cli *cli, const struct splitting *splitting) {
+    if (splitting->is_given) {
+        return cli_fail(cli, EXIT_NO,
+                        "shard %u is not there yet; the split goes on without this command: "
+                        "invoke-kv cluster status",
+                        splitting->shard);
+    }
+    return cli_fail(cli, EXIT_NO,
+                    "its turn has not come: another split is under way, or a leader is missing; "
+                    "see invoke-kv cluster status");
+}
+
+static int follow(struct cli *cli, struct splitting *splitting, int64_t deadline_ms) {
+    const struct timespec pause = {.tv_nsec = LOOK_MS * 1000000L};
+    for (;;) {
+        struct cluster_info cluster;
+        int code = cluster_gather(cli, &cluster);
+        code = code == EXIT_OK ? look(cli, &cluster, splitting) : code;
+        cluster_free(&cluster);
+        if (code != EXIT_OK || splitting->is_done) {
+            return code;
+        }
+        if (now_ms() >= deadline_ms || cli_interrupted) {
+            return fail_late(cli, splitting);
+        }
+        nanosleep(&pause, NULL);
+    }
+}
+
+static int run(struct cli *cli, const struct arguments *arguments, struct splitting *splitting) {
+    const char *within = argument_option(arguments, "within");
+    int64_t within_ms = 60000;
+    if (within != NULL && !units_parse_duration(within, &within_ms)) {
+        return cli_fail(cli, EXIT_USAGE, "--within: '%s' is no time, such as 60s", within);
+    }
+    cli_catch_signals();
+    int code = follow(cli, splitting, now_ms() + within_ms);
+    if (code == EXIT_OK && cli->json) {
+        print_json(cli, splitting);
+    } else if (code == EXIT_OK) {
+        print_text(cli, splitting);
+    }
+    slot_map_free(&splitting->slots);
+    return code;
+}
+
+int run_cluster_split(struct cli *cli, const struct arguments *arguments) {
+    struct splitting splitting = {.verb = "SPLIT", .word = arguments->words[0]};
+    int64_t shard;
+    if (!units_parse_number(splitting.word, 0, LIMIT_SHARDS - 1, &shard)) {
+        return cli_fail(cli, EXIT_USAGE, "'%s' is no shard: a number from 0 on", splitting.word);
+    }
+    return run(cli, arguments, &splitting);
+}
+
+int run_cluster_isolate(struct cli *cli, const struct arguments *arguments) {
+    struct splitting splitting = {.verb = "ISOLATE", .word = arguments->words[0], .isolates = true};
+    return run(cli, arguments, &splitting);
+}

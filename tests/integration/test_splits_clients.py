@@ -1,0 +1,237 @@
+"""The command line, the library and what judges health, while shards split: docs/splits.md."""
+
+import json
+import os
+import re
+import subprocess
+import threading
+import time
+
+from harness.cli import NO, REFUSED, USAGE, CliTest, program
+from harness.cluster import Options
+from harness.resp import project_in_shard
+from harness.wait import wait_for
+from test_many_shards import page
+from test_splits import shard_of
+from test_upgrade import release_before
+
+PUBLISHED_S = 0.6  # /metrics is no older
+
+
+def counted(cluster, pattern):
+    """The sum of these metrics over all nodes."""
+    pages = "".join(page(node, "/metrics") for node in cluster.nodes)
+    return sum(map(int, re.findall(rf"^invokekv_{pattern} (\d+)$", pages, re.MULTILINE)))
+
+
+def view_of(node):
+    return json.loads(page(node, "/api/v1/cluster"))
+
+
+class SplitsCli(CliTest):
+    def begin(self, n=3, **settings):
+        self.cluster = self.start_cluster(n, **{"shards": 1, "rebalance": "no", **settings})
+        self.cluster.wait_newest_level()
+        self.use(self.cluster)
+        return self.cluster
+
+    def lead_apart(self):
+        """Shards 0, 1 and 2 get three leaders."""
+        for shard in range(3):
+            self.run_cli("cluster", "transfer", shard, "--to", shard + 1)
+        self.cluster.wait_ready()
+
+
+class CommandsTest(SplitsCli):
+    def test_split_and_isolate(self):
+        cluster = self.begin()
+        text = self.run_cli("cluster", "split", 0).text
+        self.assertEqual(text, "shard 1 has 8192 slots of shard 0 now\n")
+        several = [self.spawn("cluster", "split", 1, "--json") for _ in range(2)]
+        answers = (json.loads(each.communicate(timeout=120)[0]) for each in several)
+        told = sorted(tuple(answer.values()) for answer in answers)
+        self.assertEqual(told, [(2, 4096, 1), (3, 2048, 1)])
+
+        self.run_cli("set", "key", "1", "--project", "shop")
+        for parent in (shard_of(cluster[1], "shop"), None):
+            answer = self.json("cluster", "isolate", "shop")
+            self.assertEqual(answer, {"shard": 4, "slots": 1, "parent": parent})
+        self.assertIn("a single slot", self.run_cli("cluster", "split", 4, expect=REFUSED).err)
+        self.assertIn("from 0 to 4", self.run_cli("cluster", "split", 5, expect=REFUSED).err)
+        self.run_cli("cluster", "split", "x", expect=USAGE)
+
+        other = cluster[1 + cluster[1].shards()[0]["leader"] % 3]
+        self.run_cli("cluster", "transfer", 4, "--to", other.id)
+        cluster.wait_ready()
+        status = self.json("cluster", "status")
+        self.assertEqual([shard["keys"] for shard in status["shards"]], [0, 0, 0, 0, 1])
+        wait_for(lambda: counted(cluster, "splits") == 3 * 4, "all nodes to count the splits")
+
+        def detours():
+            return counted(cluster, r'requests_(?:forwarded_total|total{.*result="MOVED"})')
+
+        def goes_straight():  # the nodes send a little of their own
+            before = detours()
+            self.run_cli("incr", "key", "--project", "shop")
+            time.sleep(PUBLISHED_S)
+            return detours() == before
+
+        wait_for(goes_straight, "a write that goes to the child's leader at once", 10)
+
+    def test_splits_are_no_fault(self):
+        cluster = self.begin()
+        self.run_cli("cluster", "status", "--wait-healthy")
+        wait_for(lambda: all(view_of(node)["state"] == "good" for node in cluster.nodes), "health")
+        seen, is_over = [], threading.Event()
+
+        def look():
+            while not is_over.is_set():
+                for node in cluster.nodes:
+                    view = view_of(node)
+                    seen.append((view["state"], len(view["shards"]), view["problems"]))
+
+        looker = threading.Thread(target=look)
+        looker.start()
+        words = ("cluster", "status", "--watch", "--interval", "10ms", "--json")
+        status = self.spawn(*words, stdout=self.output())
+        try:
+            for parent in (0, 1, 0, 2):
+                self.run_cli("cluster", "split", parent)
+            wait_for(lambda: seen[-1][1] == 5, "the API to tell of all shards")
+        finally:
+            is_over.set()
+            looker.join()
+        status.terminate()
+        status.wait()
+        with open(self.path("output"), encoding="utf-8") as file:
+            looks = [json.loads(line) for line in file]
+        faults = {problem["text"] for each in seen if each[0] != "good" for problem in each[2]}
+        self.assertEqual(faults, set())
+        self.assertEqual([each["problems"] for each in looks if each["health"] != "good"], [])
+        self.assertGreater(len({len(each["shards"]) for each in looks}), 2)
+
+    def output(self):
+        file = open(self.path("output"), "wb")
+        self.addCleanup(file.close)
+        return file
+
+    def test_a_split_that_waits_is_named(self):
+        cluster = self.begin(4, shards=4, replicas=3)
+
+        def voters():
+            plan = self.json("cluster", "plan")
+            found = [{node["id"] for node in plan["nodes"] if k in node["votes"]} for k in range(4)]
+            return not plan["moves"] and set(map(len, found)) == {3} and found
+
+        root, *others = wait_for(voters, "the shards to be placed", 60, 0.1)
+        parent, its = next((k, its) for k, its in enumerate(others, 1) if its != root)
+        victims = [cluster[min(its - root)], cluster[min(its & root)]]
+        for node in victims:
+            node.kill()
+        served, stuck = project_in_shard(0, 4), project_in_shard(parent, 4)
+        wait_for(lambda: cluster.running()[0].call("SET", "key", 1, project=served), "shard 0")
+        late = self.run_cli("cluster", "isolate", stuck, "--within", "1s", expect=NO)
+        self.assertIn("shard 4 is not there yet", late.err)
+        late = self.run_cli("cluster", "split", 0, "--within", "200ms", expect=NO)
+        self.assertIn("its turn has not come", late.err)
+        split = self.json("cluster", "plan")["split"]
+        self.assertEqual(split, {"shard": 4, "parent": parent, "state": "planned"})
+        self.assertIn("its child, shard 4, is planned", self.run_cli("cluster", "plan").text)
+        named = f"(shard {parent} is splitting"
+        wait_for(lambda: named in self.run_cli("cluster", "status", expect=None).text, "it to age")
+
+        waiting = self.spawn("cluster", "split", 0, "--json")
+        for node in victims:
+            node.start()
+        self.assertEqual(json.loads(waiting.communicate(timeout=120)[0])["shard"], 5)
+        self.assertNotIn("split", self.json("cluster", "plan"))
+
+    def test_a_watch_resumes_behind_a_split(self):
+        cluster = self.begin()
+        self.environment["INVOKE_KV_PROJECT"] = "shop"
+        self.run_cli("set", "first", "1")
+        watch = self.spawn("watch", "--count", 6)
+        start = re.search(rb"watching from index (\d+)", watch.stderr.readline())[1].decode()
+        self.run_cli("set", "before", "1")
+        self.run_cli("cluster", "isolate", "shop")
+        self.run_cli("set", "after", "1")
+        resumed = self.run_cli("watch", "--from", start, "--count", 2, "-q").text
+        self.assertEqual(resumed.split()[2::3], ["before", "after"])
+        for node in cluster.nodes:  # one of them has the watch
+            node.stop()
+            self.run_cli("set", f"without-{node.id}", "1")
+            node.start()
+            cluster.wait_ready()
+        self.run_cli("set", "last", "1")
+        keys = watch.communicate(timeout=60 * Options.slowdown())[0].decode().split()[2::3]
+        self.assertEqual(keys, ["before", "after", "without-1", "without-2", "without-3", "last"])
+
+
+class LibrariesTest(SplitsCli):
+    """tests/client/load.c, whose counters tell of a write that is carried out twice."""
+
+    N_PROJECTS = 12
+
+    def start_load(self, name, libraries):
+        seeds = self.environment["INVOKE_KV_SERVER"]
+        arguments = ["-p", "500", seeds, name, str(self.N_PROJECTS), "4", "0"]
+        process = subprocess.Popen(
+            [program("tests/client/client_load"), *arguments],
+            env={**os.environ, "LD_LIBRARY_PATH": libraries},
+            stdout=subprocess.PIPE,
+            text=True,
+        )
+        self.addCleanup(process.communicate)
+        self.addCleanup(process.kill)
+        self.wait_for_additions(name)
+        with open(f"/proc/{process.pid}/maps", encoding="utf-8") as file:
+            self.assertIn(f"{libraries}/libinvokekv.so", file.read())
+        return process
+
+    def wait_for_additions(self, name, n=1):
+        node = self.cluster.running()[0]
+
+        def counters():
+            projects = (f"{name}-{i}" for i in range(self.N_PROJECTS))
+            return [int(node.call("GET", "counter", project=project) or 0) for project in projects]
+
+        before = counters()
+        wait_for(lambda: all(a + n <= b for a, b in zip(before, counters())), "additions", 60)
+
+    def split_under_load(self, build):
+        """One client opens its session before the splits, one between them, one behind them."""
+        libraries = os.path.realpath(os.path.join(build, "client"))
+        cluster = self.begin()
+        loads = {"before": self.start_load("before", libraries)}
+        self.run_cli("cluster", "split", 0)
+        loads["between"] = self.start_load("between", libraries)
+        cluster[1].call("CLUSTER", "SPLIT", 1)
+        victim = cluster[cluster[1].shards()[1]["leader"]]
+        wait_for(lambda: len(victim.shards()) == 3, "the child", 30, 0.002)
+        victim.kill()  # answers are lost, and the writes come again: some to the child
+        victim.start()
+        cluster.wait_ready()
+        self.lead_apart()
+        loads["behind"] = self.start_load("behind", libraries)
+        for name in loads:
+            homes = {shard_of(cluster[1], f"{name}-{i}") for i in range(self.N_PROJECTS)}
+            self.assertGreater(len(homes), 1)
+
+        def is_sent_nowhere():
+            before = counted(cluster, r'requests_total{.*result="MOVED"}')
+            self.wait_for_additions("before", 5)
+            time.sleep(PUBLISHED_S)
+            return counted(cluster, r'requests_total{.*result="MOVED"}') == before
+
+        wait_for(is_sent_nowhere, "clients to stay with the leaders that they know", 10)
+        for name, process in loads.items():
+            process.terminate()
+            told = json.loads(process.communicate(timeout=60)[0])
+            self.report(f"{name}: {told}")
+            self.assertEqual((told["failed"], told["unknown"], told["wrong"]), (0, 0, 0))
+
+    def test_this_release(self):
+        self.split_under_load(program(""))
+
+    def test_the_release_before(self):
+        self.split_under_load(os.path.dirname(os.path.dirname(release_before())))
