@@ -10,13 +10,14 @@ import os
 import random
 from collections.abc import Callable
 
-from harness import bitrot, layout
+from harness import bitrot, layout, splits
 from harness.disk import SURVIVE_DRAWN, SURVIVE_NONE
 from harness.hosts import Node
 from harness.resp import ReplyError
 from harness.verdict import NotYet
 
 REPLACE_TIMEOUT_S = 120
+SHARDS_MAX = 32  # by splits: each takes probes, and memory of every node
 
 
 class Fault:
@@ -24,7 +25,7 @@ class Fault:
     exclusive = False
     lingers = 0  # else its turn among those that do
     seconds = (2.0, 8.0)  # shortest and longest
-    needs = ()  # of "network", "disk", "clock", "places"
+    needs = ()  # of "network", "disk", "clock", "places", "splits"
 
     def __init__(self, run, spec):
         self.run = run
@@ -545,13 +546,72 @@ class Drain(Fault):
 
     def _is_empty(self) -> bool:
         roles = [shard["role"] for shard in self.nodes[0].shards().values()]
-        return roles == ["standby"] + ["none"] * (self.cluster.n_shards - 1)
+        return roles[:1] == ["standby"] and set(roles[1:]) <= {"none"}
 
     def end(self) -> None:
         if self._goes_all_the_way():
             self._insist("DRAIN", True)
             self.run.wait_until(self._is_empty, f"{self.targets()} to be empty", REPLACE_TIMEOUT_S)
         self._insist("ADD", False)
+
+
+# --- splits ---------------------------------------------------------------------------------------
+
+
+class Split(Fault):
+    """Shards are split and projects isolated, a few times while other faults go on."""
+
+    kind = "split"
+    needs = ("splits",)
+    seconds = (1.0, 6.0)
+
+    def begin(self) -> None:
+        self.details["orders"] = []
+        self._order()
+
+    def steps(self) -> list[tuple[float, Callable[[], None]]]:
+        return [(self.random.uniform(0, self.spec["seconds"]), self._order)]
+
+    def _order(self) -> None:
+        """Other faults may be in the way, and one that is not answered may happen all the same."""
+        self.parent = self.random.randrange(self.cluster.n_shards)
+        if self.cluster.n_shards >= SHARDS_MAX:
+            return
+        teller = self.random.choice(self.cluster.running() or self.cluster.nodes)
+        words = ["SPLIT", str(self.parent)]
+        try:
+            with teller.client(timeout_s=1) as client:
+                if self.random.random() < 0.3 and (projects := splits.projects_of(client)):
+                    words = ["ISOLATE", self.random.choice(projects)]
+                    self.parent = splits.shard_of(client, words[1])
+                answer = client.call("CLUSTER", *words)
+        except (OSError, ReplyError) as error:
+            answer = error
+        self.details["orders"].append(f"{' '.join(words)} at {teller.name}: {answer}")
+
+
+class SplitKill(Split):
+    """A split, and the leader of the parent or of shard 0 is killed in the middle of it."""
+
+    kind = "split-kill"
+    seconds = (0.5, 3.0)
+
+    def begin(self) -> None:
+        self.details["orders"] = []
+        self._order()
+        parent = self.parent if self.pick % 3 else 0
+        self.run.pause(self.random.uniform(0, 0.4))
+        leader = self.run.watch.leader_of(parent)
+        self.nodes = [node for node in self.cluster.nodes if node.id == leader]
+        for node in self.nodes:
+            node.kill()
+
+    def steps(self) -> list[tuple[float, Callable[[], None]]]:
+        return []
+
+    def end(self) -> None:
+        for node in self.nodes:
+            node.start()
 
 
 # --- faults that need the cluster for themselves --------------------------------------------------
@@ -727,6 +787,7 @@ KINDS = {
         *(DiskFull, DiskReadOnly, DiskSlow, DiskFailingSync),
         *(PowerLoss, PowerLossMajority, PowerLossAll),
         *(LoseNode, LoseZone, Drain),
+        *(Split, SplitKill),
         *(Replace, BitRotLog, BitRotDatabase, Rolling, Membership),
     )
 }

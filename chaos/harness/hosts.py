@@ -10,7 +10,7 @@ import time
 from collections.abc import Callable
 from typing import Any
 
-from harness import layout, net
+from harness import layout, net, splits
 from harness.disk import ChaosDisk
 from harness.resp import Client, ReplyError
 from harness.server import Server, Shards, end_with_parent, why_behind, why_without_leader
@@ -176,9 +176,11 @@ class Cluster:
         self.network = network
         self.binary = binary
         self.settings = settings
-        self.n_shards = int(settings["shards"])
+        self.n_founded = int(settings["shards"])
+        self.n_shards = self.n_founded  # with those from splits, as far as nodes were heard to tell
         self.replicas = int(settings.get("replicas", 0))  # 0: every node has every shard
         self.clocks = False
+        self.can_split = False  # all releases of the run know splits
         self.base_port = 20000 + os.getpid() % 1000 * 10
         self.nodes = [Node(self, number) for number in range(1, n_nodes + 1)]
 
@@ -210,10 +212,18 @@ class Cluster:
                 views[node.id] = node.shards()
             except (OSError, ReplyError, ValueError) as error:
                 return f"{node.name} does not answer: {error}"
-            if len(views[node.id]) != self.n_shards:
-                return f"{node.name} does not tell of all shards yet"
+            if self.can_split and (why := splits.why_open(node)):
+                return f"{node.name}: {why}"
+        if why := self._why_uneven(views):
+            return why
         why_not_placed = self._why_misplaced if self.replicas else self._why_without_votes
         return why_without_leader(views, self.n_shards) or why_not_placed(views)
+
+    def _why_uneven(self, views: dict[int, Shards]) -> str | None:
+        """Learns of new shards. None when all these nodes know of all."""
+        self.n_shards = max([self.n_shards, *map(len, views.values())])
+        behind = [node for node, view in views.items() if len(view) != self.n_shards]
+        return f"nodes {behind} do not tell of all shards yet" if behind else None
 
     def _why_misplaced(self, views: dict[int, Shards]) -> str | None:
         for node in self.nodes:
@@ -269,7 +279,13 @@ class Cluster:
         lost = [node.id for node in self.nodes if node.losses]
         if not views:
             return None, list(range(self.n_shards))
+        uneven = self._why_uneven(views)
         plan = layout.plan_of(self.node(min(views)))
         stuck = layout.beyond_repair(plan, lost, self.n_shards)
-        why = self._first(lambda k: None if k in stuck else layout.why_unrepaired(views, plan, k))
+        if uneven and not stuck:
+            return uneven, stuck
+        known = min(map(len, views.values()))  # a split that is stuck stays unknown to some
+        why = self._first(
+            lambda k: None if k in stuck or k >= known else layout.why_unrepaired(views, plan, k)
+        )
         return why, stuck

@@ -52,13 +52,18 @@ def plan_of(node: Server) -> Plan:
     return Plan(plan["replicas"], plan["waits"], places, [_fields(each) for each in plan["moves"]])
 
 
+def _role(view: Shards, shard: int) -> str:
+    """A node may not have heard of the split that made it."""
+    return str(view[shard]["role"]) if shard in view else "none"
+
+
 def voters_of(views: Views, shard: int) -> set[int]:
-    return {node for node, view in views.items() if view[shard]["role"] in VOTING}
+    return {node for node, view in views.items() if _role(view, shard) in VOTING}
 
 
 def holders_of(views: Views, shard: int) -> set[int]:
     """With those that have no vote, as most have in shard 0."""
-    return {node for node, view in views.items() if view[shard]["role"] != "none"}
+    return {node for node, view in views.items() if _role(view, shard) != "none"}
 
 
 def why_moving(plan: Plan, members: Collection[int], replicas: int) -> str | None:

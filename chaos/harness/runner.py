@@ -191,6 +191,7 @@ class Run:
         self.cluster = hosts.Cluster(
             self.directory, self.network, options.nodes, options.binary, settings
         )
+        self.cluster.can_split = options.can_split
         for text in own:
             node, setting = text.split(".", 1)
             self.cluster.node(int(node[1:])).settings.update([setting.split("=", 1)])
@@ -402,7 +403,7 @@ class Run:
             lambda: self.cluster.why_unhealthy() is None, "the first start", START_TIMEOUT_S
         ):
             raise Aborted()
-        self.prober = Prober(self.cluster)
+        self.prober = Prober(self.cluster, self.watch)
         self.prober.start()
         self.start_load()
         try:

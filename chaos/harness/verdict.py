@@ -8,6 +8,7 @@ import sqlite3
 import subprocess
 import time
 
+from harness import splits
 from harness.exports import copy_shards, export_shard
 
 MAX_ROWS_TOLD = 10
@@ -114,15 +115,18 @@ def _left_behind(program: str, copy: str, shard: int) -> str | None:
     try:
         export_shard(program, copy, shard, os.path.join(copy, f"left-of-{shard}.db"))
     except ValueError as error:
-        return None if "has nothing of shard" in str(error) else f"something unreadable: {error}"
+        has_nothing = "has nothing of shard" in str(error) or f"shard-{shard}.db is missing" in str(error)
+        return None if has_nothing else f"something unreadable: {error}"
     return "a state of it"
 
 
 def compare_replicas(cluster, folder):
     """(complaints, summary). The cluster is at rest; the copies stay in `folder` when they differ."""
     holders = cluster.holders()
+    told = {node.name: splits.splits_at(node) if cluster.can_split else [] for node in cluster.nodes}
     copy_databases(cluster, folder)
-    found, keys = [], 0
+    found, keys = splits.disagreements(told), 0
+    owners = splits.owners_of(cluster.n_founded, told[cluster.nodes[0].name])
     for shard in range(cluster.n_shards):
         try:
             for node in cluster.others(*holders[shard]):
@@ -134,6 +138,8 @@ def compare_replicas(cluster, folder):
                 exported = os.path.join(folder, f"{node.name}-shard-{shard}.db")
                 paths[node.name] = export_shard(node.binary, copy, shard, exported)
             found += _compare_shard(shard, paths)
+            for name, path in paths.items():
+                found += splits.strangers(f"shard {shard} of {name}", path, shard, owners)
             with sqlite3.connect(next(iter(paths.values()))) as database:
                 keys += database.execute("SELECT keys FROM meta").fetchone()[0]
         except (sqlite3.Error, ValueError) as error:
@@ -142,6 +148,8 @@ def compare_replicas(cluster, folder):
         shutil.rmtree(folder)
     copies = len(holders[cluster.n_shards - 1])
     summary = f"{copies} replicas of {cluster.n_shards} shards, {keys} keys"
+    if cluster.n_shards > cluster.n_founded:
+        summary += f"; {cluster.n_shards - cluster.n_founded} splits"
     if cluster.replicas:
         moves = sum(node.log().count("moves a shard") for node in cluster.nodes)
         summary += f"; {moves} moves were begun"

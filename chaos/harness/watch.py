@@ -6,7 +6,7 @@ import socket
 import threading
 import time
 
-from harness import layout, resp
+from harness import layout, resp, splits
 
 POLL_S = 0.2
 PROBE_S = 0.03
@@ -28,7 +28,10 @@ class LeaderWatch(threading.Thread):
         while not self.stopping.wait(POLL_S):
             try:
                 client = client or self.node.client(timeout_s=1)
-                self.watch.note(self.node.id, resp.shards_of(client))
+                shards = resp.shards_of(client)
+                if len(shards) > self.watch.n_mapped:
+                    self.watch.note_splits(splits.splits_of(client))
+                self.watch.note(self.node.id, shards)
             except (OSError, resp.ReplyError, ValueError):
                 if client:
                     client.close()
@@ -46,6 +49,8 @@ class Watch:
         self.leaders = {}  # shard: (term, node)
         self.views = {}  # node: what it told last
         self.changes = []  # (time in ns, shard, term, node)
+        self.n_mapped = cluster.n_founded  # shards in ...
+        self.owners = splits.owners_of(cluster.n_founded, [])  # ... the shard of each slot
         self.threads = [LeaderWatch(self, node) for node in cluster.nodes]
 
     def start(self):
@@ -65,8 +70,9 @@ class Watch:
 
     def note(self, node, shards):
         with self.lock:
-            if len(shards) == self.cluster.n_shards:
+            if len(shards) >= self.cluster.n_founded:
                 self.views[node] = shards
+                self.cluster.n_shards = max(self.cluster.n_shards, len(shards))
             for number, shard in shards.items():
                 if shard["role"] != "leader":
                     continue
@@ -75,6 +81,13 @@ class Watch:
                     self.leaders[number] = (shard["term"], node)
                     if known != node:
                         self.changes.append((time.monotonic_ns(), number, shard["term"], node))
+
+    def note_splits(self, known: list[splits.Split]) -> None:
+        made = [split for split in known if split.index != 0]
+        with self.lock:
+            if self.cluster.n_founded + len(made) > self.n_mapped:
+                self.n_mapped = self.cluster.n_founded + len(made)
+                self.owners = splits.owners_of(self.cluster.n_founded, made)
 
     def leader_of(self, shard):
         """Number of the node, 0 when unknown."""
@@ -97,6 +110,7 @@ class _Probe:
         self.prober = prober
         self.node = node
         self.shard = shard
+        self.project = project
         self.hello = resp.encode("AUTH", project, "open")
         self.socket = None
         self.sent = 0.0
@@ -175,22 +189,32 @@ class Prober(threading.Thread):
 
     LEAST_GAP_S = 0.1
 
-    def __init__(self, cluster):
+    def __init__(self, cluster, watch):
         super().__init__(daemon=True, name="prober")
         self.cluster = cluster
+        self.watch = watch
         self.selector = selectors.DefaultSelector()
         self.stopping = threading.Event()
-        self.last_ok = [None] * cluster.n_shards
+        self.last_ok = {}  # shard: ns
         self.gaps = []  # (shard, from ns, to ns)
         self.n_ok = 0
         self.probes = []
-        for shard in range(cluster.n_shards):
-            project = resp.project_in_shard(shard, cluster.n_shards, "chaos-probe")
-            self.probes += [_Probe(self, node, shard, project) for node in cluster.nodes]
+        self.nodes = list(cluster.nodes)
+        self.probed = None  # the owners of slots that the probes were made for
+
+    def _cover_shards(self) -> None:
+        """A probe whose project has gone to a child stays with it, and the parent gets new ones."""
+        self.probed = owners = self.watch.owners
+        for probe in self.probes:
+            probe.shard = owners[resp.slot_of(probe.project)]
+        for shard in set(owners) - {probe.shard for probe in self.probes}:
+            project = splits.project_in(owners, shard, "chaos-probe")
+            self.probes += [_Probe(self, node, shard, project) for node in self.nodes]
+            self.last_ok.pop(shard, None)
 
     def note(self, shard):
         now = time.monotonic_ns()
-        last = self.last_ok[shard]
+        last = self.last_ok.get(shard)
         self.last_ok[shard] = now
         self.n_ok += 1
         if last is not None and now - last > self.LEAST_GAP_S * NS:
@@ -199,10 +223,12 @@ class Prober(threading.Thread):
     def available(self, within_s=1.0):
         """How many shards were written to within the last second."""
         limit = time.monotonic_ns() - int(within_s * NS)
-        return sum(last is not None and last > limit for last in self.last_ok)
+        return sum(last > limit for last in list(self.last_ok.values()))
 
     def run(self):
         while not self.stopping.is_set():
+            if self.probed is not self.watch.owners:
+                self._cover_shards()
             for key, events in self.selector.select(0.01):
                 key.data.on_ready(events, time.monotonic())
             now = time.monotonic()
