@@ -77,6 +77,9 @@ struct group_options {
     struct log *log;
     unsigned heartbeat_ms;
     unsigned election_ms;
+    /* The group did not begin with a log that all voters have: so a replica that never had anything
+     * may be a voter, and answers candidates. They know its data directory. */
+    bool votes_blank;
     bool reads_only;           /* this node is a reader: see enum group_peer_role */
     struct log_position floor; /* see group_vacate() */
     uint64_t seed;             /* of the election timers' randomness */

@@ -326,9 +326,11 @@ static void receive_append_result(struct group *group, struct raft_message *mess
  * entry that made it a voter may have reached nobody but the candidate, which then cannot lead
  * without it. libraft looks for this node in the configuration, for nothing else, when a follower
  * is asked; and it takes its leader for alive for ever where this node does not vote. A node that
- * knows no configuration at all has nothing to vote with. */
+ * knows no configuration at all has nothing to vote with, but see group_options.votes_blank. */
 static void deliver_to_voter(struct group *group, struct raft_message *message) {
-    if (is_voter(group, group->options.self) || libraft_configuration(&group->raft)->n == 0 ||
+    bool votes_blank = group->options.votes_blank && group->options.floor.index == 0;
+    if (is_voter(group, group->options.self) ||
+        (libraft_configuration(&group->raft)->n == 0 && !votes_blank) ||
         libraft_state(&group->raft) != RAFT_FOLLOWER) {
         deliver(group, message);
         return;

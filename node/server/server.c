@@ -230,6 +230,7 @@ static void make_group(struct server *server, unsigned i) {
                                     .heartbeat_ms = (unsigned)config->heartbeat_ms,
                                     .election_ms = (unsigned)config->election_ms,
                                     .reads_only = config->role == CONFIG_ROLE_READER,
+                                    .votes_blank = i >= config->shards,
                                     .floor = server->identity.floors[i],
                                     .seed = prng_next(&server->prng),
                                     .port = server_group_port(server),
