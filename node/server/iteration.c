@@ -30,9 +30,15 @@ static bool has_turn(struct server *server, unsigned shard, uint64_t to, uint64_
 }
 
 static bool may_send_snapshot(struct server *server, unsigned shard, uint64_t to, uint64_t now_ms) {
-    return !server->closing && server->streams != NULL && peers_is_up(server->peers, to) &&
-           server_may_send_state(server, shard, server->shards[shard].state.applied_index) &&
-           server_counts(server, shard, to) && has_turn(server, shard, to, now_ms);
+    if (server->closing || server->streams == NULL || !peers_is_up(server->peers, to) ||
+        !server_counts(server, shard, to)) {
+        return false;
+    }
+    if (!server_may_send_state(server, shard, server->shards[shard].state.applied_index)) {
+        server_tell_splits(server, to);
+        return false;
+    }
+    return has_turn(server, shard, to, now_ms);
 }
 
 /* Consensus decided something: shards hand commits to their state machines. */

@@ -11,6 +11,7 @@
 #include "node/server/marks.h"
 #include "node/server/parts.h"
 #include "node/server/places.h"
+#include "node/shard/forward.h"
 
 enum {
     BLANK_MS = 1000,       /* a child waits so long for its parent's replica before it votes */
@@ -79,6 +80,26 @@ bool server_learn_split(struct server *server, unsigned child, uint64_t index) {
         take_up_shards(server);
     }
     return child < server->n_shards;
+}
+
+void server_tell_splits(struct server *server, uint64_t to) {
+    struct buffer list = {0};
+    slot_map_encode(&server->slots, &list);
+    struct peer_message message = {.type = PEER_MESSAGE_SPLITS, .header = buffer_slice(&list)};
+    (void)peers_send(server->peers, to, PEER_PRIORITY_NORMAL, &message);
+    buffer_free(&list);
+}
+
+bool server_receive_splits(struct server *server, struct slice list) {
+    struct slot_map told;
+    if (!slot_map_decode(list, &told)) {
+        return false;
+    }
+    if (server->started && slot_map_join(&server->slots, &told)) {
+        take_up_shards(server);
+    }
+    slot_map_free(&told);
+    return true;
 }
 
 /* Shard 0 is where a start finds them. */

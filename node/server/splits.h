@@ -14,6 +14,10 @@ void server_learn_splits(struct server *server, unsigned shard);
 void server_note_births(struct server *server);
 /* Somebody knows that this split has happened. False: this node does not know what it is yet. */
 bool server_learn_split(struct server *server, unsigned child, uint64_t index);
+/* PEER_MESSAGE_SPLITS has the list, encoded. For a follower that gets no snapshot because of a
+ * split: the child may need its vote, and shard 0 cannot tell it when that is the parent. */
+void server_tell_splits(struct server *server, uint64_t to);
+bool server_receive_splits(struct server *server, struct slice list); /* false: malformed */
 /* See shard_port.child_path. */
 char *server_child_path(void *data, struct slice entry, struct slice config);
 /* With every tick. */
