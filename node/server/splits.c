@@ -267,8 +267,8 @@ static void prepare_parent(struct server *server, struct shard *parent, uint64_t
         splits->planned_ms = now_ms;
     }
     bool has_much = parent->state.uncommitted_bytes >= AHEAD_BYTES;
-    if (!parent->is_committing && now_ms >= splits->planned_ms + AHEAD_LEAST_MS &&
-        (!has_much || now_ms >= splits->planned_ms + AHEAD_MOST_MS) && shard_is_ready(parent) &&
+    uint64_t wait_ms = has_much || parent->is_committing ? AHEAD_MOST_MS : AHEAD_LEAST_MS;
+    if (now_ms >= splits->planned_ms + wait_ms && shard_is_ready(parent) &&
         members_are_settled(parent->group) && group_quorum_has_space(parent->group)) {
         shard_propose_split(parent, &server->slots);
     } else if (has_much) {
