@@ -327,13 +327,21 @@ void verb_project_info(struct call *call) {
 
 /* ---- PROJECT LIST ----
  *
- * A cursor is the number of a shard, and that of the last project which was listed there. */
+ * A cursor is the number of a shard, and that of the last project which was listed there. A bit
+ * between them tells that the shard came from a split, which another node may have yet to hear of.
+ */
 
-enum { CURSOR_PROJECT_BITS = 48, LIST_COUNT_DEFAULT = 100 };
+enum { CURSOR_PROJECT_BITS = 48, LIST_COUNT_DEFAULT = 100, LIST_TRIES = 100 };
+#define CURSOR_OF_CHILD ((uint64_t)1 << (CURSOR_PROJECT_BITS - 1))
+
+static const char split_is_unknown[] =
+    "a shard was split, and this node has yet to hear of it; try again";
 
 struct list_step {
     struct call_step base;
     unsigned shard;
+    uint64_t after;  /* the project that was asked for last */
+    unsigned tries;  /* in vain, for this node to hear of a split */
     uint64_t wanted; /* names still to be found */
     uint64_t found;
     struct buffer names; /* as the reply will have them */
@@ -345,6 +353,7 @@ static void release_list(struct call_step *base) {
 
 static void prepare_list(struct list_step *step, const struct session *session, uint64_t after) {
     uint8_t numbers[2][8];
+    step->after = after;
     bytes_put_u64(numbers[0], after);
     bytes_put_u64(numbers[1], step->wanted);
     const struct slice args[] = {slice_make(numbers[0], 8), slice_make(numbers[1], 8)};
@@ -363,6 +372,28 @@ static void write_list(const struct list_step *step, uint64_t cursor, struct buf
     buffer_append_slice(out, buffer_slice(&step->names));
 }
 
+static uint64_t cursor_at(const struct session *session, unsigned shard, uint64_t after) {
+    bool is_child = shard >= session->host->limits.n_shards;
+    return (uint64_t)shard << CURSOR_PROJECT_BITS | (is_child ? CURSOR_OF_CHILD : 0) | after;
+}
+
+/* A shard that knows of splits ends its answer with the number of shards. */
+static bool knows_more_shards(const struct session *session, const struct result *result) {
+    const struct buffer *data = &result->data;
+    return bytes_get_u32(data->data) > 2 &&
+           bytes_get_u64(data->data + data->size - sizeof(uint64_t)) >
+               slot_map_shards(session_slots(session));
+}
+
+static void list_again(struct list_step *step, const struct session *session, struct buffer *out) {
+    if (++step->tries < LIST_TRIES) {
+        prepare_list(step, session, step->after);
+        step->base.again = true;
+    } else {
+        resp_write_error(out, "BUSY", split_is_unknown);
+    }
+}
+
 /* Takes the names of one shard; goes on with the next while there is room for more. */
 static bool gather_list(struct call_step *base, struct session *session,
                         const struct result *result, struct buffer *out) {
@@ -370,8 +401,12 @@ static bool gather_list(struct call_step *base, struct session *session,
     if (result->kind != RESULT_ARRAY) {
         return false;
     }
+    if (knows_more_shards(session, result)) {
+        list_again(step, session, out);
+        return true;
+    }
     struct reader reader = reader_make(buffer_slice(&result->data));
-    (void)reader_u32(&reader); /* two elements: the number to go on with, and the names */
+    (void)reader_u32(&reader); /* of elements: the number to go on with, and the names */
     (void)reader_u8(&reader);
     uint64_t next = reader_u64(&reader);
     (void)reader_u8(&reader);
@@ -384,14 +419,14 @@ static bool gather_list(struct call_step *base, struct session *session,
     step->found += count;
     step->wanted -= count;
     if (next != 0) {
-        write_list(step, (uint64_t)step->shard << CURSOR_PROJECT_BITS | next, out);
+        write_list(step, cursor_at(session, step->shard, next), out);
         return true;
     }
     step->shard++;
     if (step->shard >= slot_map_shards(session_slots(session))) {
         write_list(step, 0, out);
     } else if (step->wanted == 0) {
-        write_list(step, (uint64_t)step->shard << CURSOR_PROJECT_BITS, out);
+        write_list(step, cursor_at(session, step->shard, 0), out);
     } else {
         prepare_list(step, session, 0);
         step->base.again = true;
@@ -417,8 +452,11 @@ static bool parse_list(struct call *call, struct list_options *options) {
             return false;
         }
     }
-    if (options->cursor >> CURSOR_PROJECT_BITS >= slot_map_shards(session_slots(call->session))) {
-        call_error(call, "ERR", "invalid cursor");
+    int64_t shard = options->cursor >> CURSOR_PROJECT_BITS;
+    if (shard >= slot_map_shards(session_slots(call->session))) {
+        bool may_come = ((uint64_t)options->cursor & CURSOR_OF_CHILD) != 0 && shard < LIMIT_SHARDS;
+        call_error(call, may_come ? "BUSY" : "ERR", "%s",
+                   may_come ? split_is_unknown : "invalid cursor");
         return false;
     }
     if (options->count < 1 || options->count > LIMIT_PROJECTS_LISTED) {
@@ -440,7 +478,7 @@ void verb_project_list(struct call *call) {
     step->base.blocks = true;
     step->shard = (unsigned)(cursor >> CURSOR_PROJECT_BITS);
     step->wanted = (uint64_t)options.count;
-    prepare_list(step, call->session, cursor & (((uint64_t)1 << CURSOR_PROJECT_BITS) - 1));
+    prepare_list(step, call->session, cursor & (CURSOR_OF_CHILD - 1));
     call_submit_step(call, &step->base);
 }
 

@@ -28,7 +28,8 @@ enum error_code read_project_list(struct machine *machine, const struct project 
     for (uint32_t i = 0; i < count; i++) {
         shown += !project_is_of_scripts(project_name(projects->by_id[from + i]));
     }
-    result_begin_array(result, 2);
+    bool has_splits = machine->slots.n_splits > 0;
+    result_begin_array(result, has_splits ? 3 : 2);
     bool ends = count == left || count == 0;
     result_add_integer(result, ends ? 0 : (int64_t)projects->by_id[from + count - 1]->id);
     result_add_array(result, shown);
@@ -37,6 +38,9 @@ enum error_code read_project_list(struct machine *machine, const struct project 
         if (!project_is_of_scripts(name)) {
             result_add_bulk(result, name);
         }
+    }
+    if (has_splits) { /* who asks may not know yet where the other projects are */
+        result_add_integer(result, slot_map_shards(&machine->slots));
     }
     return ERROR_NONE;
 }
