@@ -385,7 +385,8 @@ void feed_hand_over(struct feed *feed, const struct slot_map *slots, unsigned ch
     const struct hand_over hand = {.slots = slots, .child = child};
     struct feed_shard *from = &feed->shards[split->parent];
     struct feed_shard *to = &feed->shards[child];
-    if (!feed_is_on(feed) || to->applied > 0) {
+    uint64_t found = to->applied; /* a child from before the node's start has gone on from there */
+    if (!feed_is_on(feed)) {
         return;
     }
     to->applied = from->applied < split->index ? from->applied : split->index;
@@ -400,6 +401,7 @@ void feed_hand_over(struct feed *feed, const struct slot_map *slots, unsigned ch
             turn_readers(&audience->behind, child);
         }
     }
+    feed_restart(feed, child, found);
 }
 
 uint64_t feed_export(const struct feed *feed, unsigned shard, uint64_t after, struct buffer *out) {

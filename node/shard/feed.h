@@ -76,7 +76,7 @@ void feed_applied(struct feed *feed, unsigned shard, const struct machine_events
                   uint64_t index, uint64_t now_ms);
 
 /* History and readers of the projects that a split has moved go to its child, whose indexes go on
- * from the parent's. Before the child has any, and before the parent has passed the split. */
+ * from the parent's. Before the child has events, and before the parent has passed the split. */
 void feed_hand_over(struct feed *feed, const struct slot_map *slots, unsigned child);
 
 /* For a node without a replica: see feed_history_export(). */
