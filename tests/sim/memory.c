@@ -5,6 +5,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/mman.h>
 
 #include "base/assert.h"
 #include "tests/sim/kernel.h"
@@ -18,14 +19,14 @@ void *__wrap_calloc(size_t count, size_t size);
 void *__wrap_realloc(void *pointer, size_t size);
 void __wrap_free(void *pointer);
 
-enum { BLOCK_MAGIC = 0x51b10c };
+enum { BLOCK_MAGIC = 0x51b10c, MAPPED_BYTES = 128 * 1024 };
 
 struct block {
     struct list_node node;
     struct process *owner;
     size_t size;
     uint64_t magic;
-    uint64_t padding; /* 16 byte alignment behind it */
+    uint64_t is_mapped; /* as wide for 16 byte alignment behind it */
 };
 
 void *sim_alloc(size_t size) {
@@ -55,6 +56,7 @@ static void block_own(struct block *block, size_t size) {
     block->owner = owner;
     block->size = size;
     block->magic = BLOCK_MAGIC;
+    block->is_mapped = false;
     list_init(&block->node);
     if (owner != NULL) {
         list_push(&owner->blocks, &block->node);
@@ -70,16 +72,31 @@ static void block_disown(struct block *block) {
     }
 }
 
+static void block_free(struct block *block) {
+    block->magic = 0;
+    if (block->is_mapped) {
+        (void)munmap(block, sizeof *block + block->size);
+    } else {
+        __real_free(block);
+    }
+}
+
 void *__wrap_malloc(size_t size) {
     struct block *block = sim_realloc(NULL, sizeof *block + size);
     block_own(block, size);
     return block + 1;
 }
 
+/* The server has room for many shards, which costs nothing as long as nobody touches it. */
 void *__wrap_calloc(size_t count, size_t size) {
-    void *pointer = __wrap_malloc(count * size);
-    memset(pointer, 0, count * size);
-    return pointer;
+    size_t bytes = sizeof(struct block) + count * size;
+    void *pages = bytes < MAPPED_BYTES ? MAP_FAILED
+                                       : mmap(NULL, bytes, PROT_READ | PROT_WRITE,
+                                              MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
+    struct block *block = pages != MAP_FAILED ? pages : sim_alloc(bytes);
+    block_own(block, count * size);
+    block->is_mapped = pages != MAP_FAILED;
+    return block + 1;
 }
 
 void *__wrap_realloc(void *pointer, size_t size) {
@@ -89,7 +106,15 @@ void *__wrap_realloc(void *pointer, size_t size) {
     struct block *block = (struct block *)pointer - 1;
     struct process *owner = block->owner;
     block_disown(block);
-    block = sim_realloc(block, sizeof *block + size);
+    if (block->is_mapped) {
+        struct block *copy = sim_realloc(NULL, sizeof *block + size);
+        memcpy(copy, block, sizeof *block + (size < block->size ? size : block->size));
+        block_free(block);
+        block = copy;
+        block->is_mapped = false;
+    } else {
+        block = sim_realloc(block, sizeof *block + size);
+    }
     block->owner = owner;
     block->size = size;
     list_init(&block->node);
@@ -106,8 +131,7 @@ void __wrap_free(void *pointer) {
     }
     struct block *block = (struct block *)pointer - 1;
     block_disown(block);
-    block->magic = 0;
-    __real_free(block);
+    block_free(block);
 }
 
 uint64_t memory_release(struct process *process) {
@@ -115,8 +139,7 @@ uint64_t memory_release(struct process *process) {
     while (!list_empty(&process->blocks)) {
         struct block *block = LIST_ENTRY(list_first(&process->blocks), struct block, node);
         list_remove(&block->node);
-        block->magic = 0;
-        __real_free(block);
+        block_free(block);
         n++;
     }
     process->bytes = 0;
