@@ -358,13 +358,11 @@ SCENARIO_SEEDS(a_crash_while_a_snapshot_is_installed, 8) {
     found_cluster(that_cuts(1));
     struct node *leader = leader_of(0);
     struct node *follower = other_node(leader->id, 0);
-    part_network(bit(follower));
+    node_kill(follower, false); /* over a link that was cut, the entries may come after all */
     write_entries(leader, 200, 1000);
     UNTIL(log_state(leader->server->log, 0).first > 100);
-    while (net_reset_some(leader->id, follower->id)) { /* with the entries that wait in them */
-    }
-    part_network(0);
-    UNTIL(group_is_installing(group_of(follower, 0)));
+    node_start(follower);
+    UNTIL(follower->server != NULL && group_is_installing(group_of(follower, 0)));
     follower->process->die_by_power = kernel_random(2) == 0;
     follower->process->die_after_ios = 1 + kernel_random(30);
     while (follower->state != NODE_DOWN) {
