@@ -9,8 +9,8 @@ set(SIM_WRAPPED
   pthread_mutex_unlock pthread_cond_init pthread_cond_destroy pthread_cond_signal
   pthread_cond_wait
   # Of the server itself: what nodes tell each other, and when a log begins anew, see messages.h;
-  # and what their state machines are to do, see held.h.
-  peers_send log_reset workers_submit)
+  # what their state machines are to do, see held.h; and what these make of splits, see splits.c.
+  peers_send log_reset workers_submit job_run apply_split)
 set(SIM_LINK_OPTIONS)
 foreach(function ${SIM_WRAPPED})
   list(APPEND SIM_LINK_OPTIONS "LINKER:--wrap=${function}")

@@ -23,17 +23,20 @@ struct client_options {
     /* How much older than their bound eventual reads may be: leaders that were deposed without
      * knowing it (docs/guarantees.md). Messages that were read late come on top. */
     uint64_t stale_slack_ns;
-    double multi_key; /* share of projects with operations on several keys */
-    double numbering; /* share of model clients that number their writes (ONCE) */
-    double expiry;    /* share of writes with an expiry */
-    double drift;     /* most that a clock is off */
-    uint64_t kinds;   /* bit by enum op_kind: which ones occur */
+    double multi_key;    /* share of projects with operations on several keys */
+    double numbering;    /* share of model clients that number their writes (ONCE) */
+    double expiry;       /* share of writes with an expiry */
+    double drift;        /* most that a clock is off */
+    uint64_t kinds;      /* bit by enum op_kind: which ones occur */
+    bool keeps_sessions; /* for the next project, if that began in the same shard */
 };
 
 void clients_start(const struct client_options *options);
 /* No further operations; what is under way comes to its end. */
 void clients_stop(void);
 bool clients_are_idle(void);
+/* One that they work in now. */
+const char *clients_some_project(void);
 /* Checks all histories to their end. */
 void clients_finish(void);
 /* From now on keys must be gone when their time is over. */

@@ -91,6 +91,8 @@ struct client {
     bool follows;             /* wants to be sent to the leader (CLUSTER REDIRECT) */
     unsigned sent_to;         /* by a node that does not lead; 0: nowhere */
     char session[SHORT_TEXT]; /* empty: none */
+    uint64_t session_asked_at;
+    unsigned session_slot; /* of the project in which it was opened */
     uint64_t n_numbered;
     bool has_retry;
     struct pending retry;

@@ -7,6 +7,7 @@
 #include "base/assert.h"
 #include "chaos/check/report.h"
 #include "tests/sim/cluster.h"
+#include "tests/sim/splits.h"
 
 /* Of the search through one history. */
 enum { PAIRS_MAX = 300000, STEPS_MAX = 100 * PAIRS_MAX };
@@ -156,6 +157,35 @@ static void send_again(struct client *client) {
     send_op(client, &client->retry);
 }
 
+/* Far less than a session lasts. */
+static bool has_young_session(const struct client *client) {
+    return client->session[0] != '\0' && kernel_now() < client->session_asked_at + 20 * SIM_S;
+}
+
+/* A session is valid in all shards that came from one of the founding. */
+static bool keeps_session(const struct client *client, unsigned slot) {
+    const struct slot_map *slots = splits_known();
+    if (!clients_options()->keeps_sessions || !has_young_session(client) ||
+        slot_shard(slot, slots->n_founded) != slot_shard(client->session_slot, slots->n_founded)) {
+        return false;
+    }
+    if (slot_map_owner(slots, slot) != slot_map_owner(slots, client->session_slot)) {
+        cover("sessions taken to another shard");
+    }
+    return true;
+}
+
+static void bind_with_session(struct client *client) {
+    unsigned slot = slot_of(slice_of(client->project->now->name));
+    if (!bind_project(client) || keeps_session(client, slot)) {
+        return;
+    }
+    client->session[0] = '\0';
+    client->session_asked_at = kernel_now();
+    client->session_slot = slot;
+    client_ask(client, PENDING_SESSION, "ONCE OPEN");
+}
+
 static void numbering_send(struct client *client) {
     if (client->n_pending > 0) {
         return;
@@ -165,11 +195,7 @@ static void numbering_send(struct client *client) {
         return;
     }
     if (client->bound == NULL) {
-        client->session[0] = '\0';
-        if (!bind_project(client)) {
-            return;
-        }
-        client_ask(client, PENDING_SESSION, "ONCE OPEN");
+        bind_with_session(client);
         return;
     }
     send_new(client);
@@ -217,6 +243,9 @@ static bool is_about_attempt(struct client *client, struct pending *pending,
         return false;
     }
     if (line_is_error(reply, "NOSESSION")) {
+        if (has_young_session(client) && early_until == 0) {
+            client_fail(client, "its session is gone before its time", reply);
+        }
         cover("sessions lost");
         client->session[0] = '\0';
         client->bound = NULL;
@@ -264,6 +293,11 @@ void model_start(void) {
 
 struct project *model_project(unsigned number) {
     return &projects[number];
+}
+
+const char *clients_some_project(void) {
+    uint64_t number = kernel_random(clients_options()->n_projects + 1);
+    return number < clients_options()->n_projects ? projects[number].now->name : OWNERS;
 }
 
 void model_finish(void) {

@@ -13,6 +13,7 @@
 #include "tests/sim/network.h"
 #include "tests/sim/places.h"
 #include "tests/sim/posix.h"
+#include "tests/sim/splits.h"
 #include "tests/sim/upgrades.h"
 #include "tests/sim/uv.h"
 
@@ -29,6 +30,10 @@ const struct cluster_options *cluster_options(void) {
 struct node *cluster_node(unsigned id) {
     ASSERT(id >= 1 && id <= options.n_nodes);
     return &nodes[id];
+}
+
+unsigned cluster_shards(void) {
+    return slot_map_shards(splits_known());
 }
 
 /* ---- a node's process ---- */
@@ -81,6 +86,11 @@ static void make_config(const struct node *node, struct config *config) {
     set(config, "replicas=%u", places_replicas());
     if (options.repair_after_ms > 0) {
         set(config, "repair_after=%llu", (unsigned long long)options.repair_after_ms);
+    }
+    if (options.split_after_ms > 0) {
+        set(config, "shard_split_size=%llu", (unsigned long long)options.split_size);
+        set(config, "shard_split_load=%llu", (unsigned long long)options.split_load);
+        set(config, "shard_split_after=%llu", (unsigned long long)options.split_after_ms);
     }
     if (options.n_zones > 0) {
         set(config, "zone=z%u", places_zone_of(node));
@@ -235,8 +245,13 @@ void node_set_ready(struct node *node, bool ready) {
 static void on_iteration(struct process *process) {
     if (process->node->server != NULL) {
         invariants_check(process->node);
+        splits_check(process->node);
         covered_check(process->node);
         upgrades_check(process->node);
+    }
+    if (splitter_has_stopped()) {
+        process->node->config.shard_split_size = 0;
+        process->node->config.shard_split_load = 0;
     }
 }
 
@@ -251,6 +266,7 @@ void cluster_start(const struct cluster_options *wanted) {
         nodes[i].listed = i <= options.n_founders;
         nodes[i].member = nodes[i].listed;
     }
+    splits_start();
     places_start();
     upgrades_start(options.upgrades);
     for (unsigned i = 1; i <= options.n_founders; i++) {
@@ -277,11 +293,15 @@ unsigned cluster_some_member(void) {
     return id;
 }
 
+static bool serves(const struct server *server, unsigned shard) {
+    return server != NULL && server->started && shard < server->n_shards;
+}
+
 unsigned cluster_leader(unsigned shard) {
     unsigned leader = 0;
     uint64_t term = 0;
     for (unsigned i = 1; i <= options.n_nodes; i++) {
-        if (nodes[i].server != NULL && nodes[i].server->started) {
+        if (serves(nodes[i].server, shard)) {
             const struct group *group = nodes[i].server->groups[shard];
             if (group_role(group) == GROUP_LEADER && group_term(group) > term) {
                 leader = i;
@@ -301,7 +321,7 @@ struct transfer {
 static void run_transfer(void *data) {
     struct transfer *transfer = data;
     struct server *server = nodes[transfer->node].server;
-    if (server != NULL && server->started &&
+    if (serves(server, transfer->shard) &&
         group_role(server->groups[transfer->shard]) == GROUP_LEADER) {
         if (group_transfer(server->groups[transfer->shard], server_now(server), transfer->to)) {
             cover("leadership transfer");
@@ -340,9 +360,8 @@ bool cluster_has_all_voters(void) {
         return places_are_settled();
     }
     for (unsigned i = 1; i <= options.n_nodes; i++) {
-        for (unsigned k = 0; k < options.n_shards && nodes[i].member; k++) {
-            if (nodes[i].server == NULL || !nodes[i].server->started ||
-                !are_members(nodes[i].server->groups[k])) {
+        for (unsigned k = 0; k < cluster_shards() && nodes[i].member; k++) {
+            if (!serves(nodes[i].server, k) || !are_members(nodes[i].server->groups[k])) {
                 return false;
             }
         }
@@ -367,7 +386,7 @@ bool cluster_is_healthy(char *reason, size_t size) {
             return false;
         }
     }
-    for (unsigned k = 0; k < options.n_shards; k++) {
+    for (unsigned k = 0; k < cluster_shards(); k++) {
         unsigned leader = cluster_leader(k);
         if (leader == 0 || !shard_is_ready(&nodes[leader].server->shards[k])) {
             snprintf(reason, size, "shard %u has no leader that is ready", k);
@@ -382,13 +401,13 @@ bool cluster_is_healthy(char *reason, size_t size) {
 }
 
 bool cluster_is_even(void) {
-    for (unsigned k = 0; k < options.n_shards; k++) {
+    for (unsigned k = 0; k < cluster_shards(); k++) {
         const struct machine_state *first = NULL;
         for (unsigned i = 1; i <= options.n_nodes; i++) {
             if (!nodes[i].member) {
                 continue;
             }
-            if (nodes[i].server == NULL) {
+            if (nodes[i].server == NULL || k >= nodes[i].server->n_shards) {
                 return false;
             }
             if (server_is_far(nodes[i].server, k)) {
@@ -406,14 +425,14 @@ bool cluster_is_even(void) {
             first = state;
         }
     }
-    return true;
+    return splits_are_done();
 }
 
 /* ---- files of a node that is down ---- */
 
 static void verify_main(void *data) {
     struct node *node = data;
-    for (unsigned k = 0; k < options.n_shards; k++) {
+    for (unsigned k = 0; k < cluster_shards(); k++) {
         char path[64];
         struct error error = {0};
         snprintf(path, sizeof path, "/data/shard-%u.db", k);

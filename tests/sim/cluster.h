@@ -4,7 +4,7 @@
 #include "node/config/config.h"
 #include "tests/sim/kernel.h"
 
-enum { SIM_NODES = 7, SIM_SHARDS = 6 };
+enum { SIM_NODES = 7, SIM_SHARDS = 12 };
 enum { CLIENT_PORT = 7101, PEER_PORT = 7201 };
 
 /* What the users `service` and `admin` show where a token is asked for. */
@@ -39,7 +39,7 @@ struct node {
 struct cluster_options {
     unsigned n_nodes;    /* that there may be */
     unsigned n_founders; /* the first of them: members from the beginning */
-    unsigned n_shards;
+    unsigned n_shards;   /* of the founding */
     uint64_t heartbeat_ms;
     uint64_t election_ms;
     uint64_t snapshot_log_bytes;
@@ -54,13 +54,18 @@ struct cluster_options {
     unsigned replicas; /* at first: places.h */
     unsigned n_zones;  /* nodes are in them in turn; 0: they name none */
     uint64_t repair_after_ms;
-    bool upgrades; /* it begins with the release before: upgrades.h */
-    bool auth;     /* clients must show a token, or one of the secrets above */
+    uint64_t split_size;     /* shard_split_size, ... */
+    uint64_t split_load;     /* ... _load and ... */
+    uint64_t split_after_ms; /* ... _after; 0: shards do not split by themselves */
+    bool upgrades;           /* it begins with the release before: upgrades.h */
+    bool auth;               /* clients must show a token, or one of the secrets above */
 };
 
 void cluster_start(const struct cluster_options *options);
 const struct cluster_options *cluster_options(void);
 struct node *cluster_node(unsigned id); /* 1 to n_nodes */
+/* With those that came from splits, whether a node knows of them or not. */
+unsigned cluster_shards(void);
 void node_start(struct node *node);
 /* kill -9, or a power loss of its host. */
 void node_kill(struct node *node, bool by_power);
@@ -97,6 +102,12 @@ void invariants_note_promise(const struct node *node, unsigned shard, uint64_t t
                              uint64_t voted_for);
 /* The node's disk is empty now: what it had promised is void. */
 void invariants_forget_node(const struct node *node);
+/* A replica has applied the entry that makes this shard, which goes on from there: with this
+ * configuration, from the entry of that index, and at this time. */
+void invariants_note_split(unsigned child, uint64_t config_index, struct slice config,
+                           uint64_t clock_ms);
+/* Somebody takes the split that made this shard for done. */
+void invariants_check_settled(unsigned child);
 /* So many voters of some shard do not know its time that a majority may go by wall clocks. */
 bool invariants_walls_may_decide(void);
 uint64_t invariants_checked(void);
@@ -106,3 +117,5 @@ void covered_check(const struct node *node);
 
 /* origins.c: of each committed entry with commands, once. */
 void origins_note_committed(unsigned shard, uint64_t index, struct slice entry);
+/* The shard begins behind this entry of its parent, at this time. */
+void origins_note_split(unsigned child, uint64_t index, uint64_t time_ms);

@@ -37,7 +37,7 @@ static void note_committed(struct acknowledged *shard, uint64_t commit, uint64_t
 
 /* Whoever has the newest commit first leads. */
 static void note_commits(const struct server *server) {
-    for (unsigned k = 0; k < cluster_options()->n_shards; k++) {
+    for (unsigned k = 0; k < server->n_shards; k++) {
         uint64_t commit = group_commit(server->groups[k]);
         if (commit > shards[k].committed) {
             struct group_clock clock;

@@ -9,6 +9,7 @@
 #include "tests/sim/cluster.h"
 #include "tests/sim/members.h"
 #include "tests/sim/places.h"
+#include "tests/sim/splits.h"
 
 struct entry {
     uint64_t term; /* 0: not committed as far as anybody was seen */
@@ -46,6 +47,7 @@ struct shard_facts {
     unsigned n_commits;
     unsigned commits_capacity;
     struct members members; /* the newest committed ones */
+    uint64_t born_ms;       /* its clock, when it came from a split */
     struct term_leader *leaders;
     unsigned n_leaders;
     unsigned leaders_capacity;
@@ -58,6 +60,7 @@ struct node_facts {
     uint64_t process; /* number of the one that what follows is about */
     uint64_t commit;
     uint64_t applied;
+    uint64_t clock_ms; /* the shard's, at that entry */
     uint64_t settled;
     uint64_t fresh_ms;   /* as it claims, see check_fresh() */
     uint64_t led_term;   /* the one that it led in after the iteration before, 0: none */
@@ -177,15 +180,10 @@ static struct members members_of(const struct group *group) {
     return members;
 }
 
-/* One server at a time, and only nodes that an operator has let in. */
-static void check_change(struct shard_facts *facts, const struct node *node, unsigned k,
-                         uint64_t index, struct slice bytes) {
+static struct members read_members(unsigned k, uint64_t index, struct slice bytes) {
     struct raft_configuration config;
     struct raft_buffer buffer = {.base = (void *)(uintptr_t)bytes.data, .len = bytes.size};
     struct members members = {.index = index};
-    if (index <= facts->members.index) {
-        return;
-    }
     if (raft_configuration_decode(&buffer, &config) != 0) {
         sim_fail("MEMBERS shard %u: nobody can read the configuration in entry %llu", k,
                  (unsigned long long)index);
@@ -194,14 +192,24 @@ static void check_change(struct shard_facts *facts, const struct node *node, uns
         uint64_t bit = (uint64_t)1 << config.servers[i].id;
         members.all |= bit;
         members.voters |= config.servers[i].role == RAFT_VOTER ? bit : 0;
-        if (!cluster_node((unsigned)config.servers[i].id)->listed &&
-            (facts->members.all & bit) == 0) {
-            sim_fail(
-                "MEMBERS shard %u: entry %llu makes a member of node %llu, which nobody wanted", k,
-                (unsigned long long)index, (unsigned long long)config.servers[i].id);
-        }
     }
     raft_configuration_close(&config);
+    return members;
+}
+
+/* One server at a time, and only nodes that an operator has let in. */
+static void check_change(struct shard_facts *facts, const struct node *node, unsigned k,
+                         uint64_t index, struct slice bytes) {
+    if (index <= facts->members.index) {
+        return;
+    }
+    const struct members members = read_members(k, index, bytes);
+    for (unsigned id = 1; id < 64; id++) {
+        if (((members.all & ~facts->members.all) >> id & 1) != 0 && !cluster_node(id)->listed) {
+            sim_fail("MEMBERS shard %u: entry %llu makes a member of node %u, which nobody wanted",
+                     k, (unsigned long long)index, id);
+        }
+    }
     if (facts->members.voters != 0 && (count(members.voters ^ facts->members.voters) > 1 ||
                                        count(members.all ^ facts->members.all) > 1)) {
         sim_fail("MEMBERS shard %u: entry %llu changes voters from %llx to %llx at once, seen on "
@@ -312,6 +320,17 @@ static void check_reads(const struct node *node, unsigned k, uint64_t round) {
     n_checked++;
 }
 
+/* A child that has no state here yet has its parent's time. */
+static bool knows_time(const struct server *server, unsigned k) {
+    const struct split *split = slot_map_split(splits_known(), k);
+    if (k < server->n_shards && server->shards[k].clock.anchored) {
+        return true;
+    }
+    return split != NULL && !split->is_settled &&
+           (k >= server->n_shards || server->shards[k].state.applied_index == 0) &&
+           knows_time(server, split->parent);
+}
+
 /* One voter more than needed counts as ignorant: a change of members may be under way. */
 static bool walls_may_decide(unsigned k) {
     unsigned n_voters = 0;
@@ -322,13 +341,13 @@ static bool walls_may_decide(unsigned k) {
         bool votes = voters != 0 ? (voters >> i & 1) != 0 : node->member;
         const struct server *server = node->server;
         n_voters += votes ? 1 : 0;
-        n_know += votes && server != NULL && server->started && server->shards[k].clock.anchored;
+        n_know += votes && server != NULL && server->started && knows_time(server, k);
     }
     return 2 * (n_voters - n_know) >= n_voters;
 }
 
 bool invariants_walls_may_decide(void) {
-    for (unsigned k = 0; k < cluster_options()->n_shards; k++) {
+    for (unsigned k = 0; k < cluster_shards(); k++) {
         if (walls_may_decide(k)) {
             return true;
         }
@@ -464,6 +483,52 @@ static void check_fresh(const struct shard_facts *facts, struct node_facts *own,
     n_checked++;
 }
 
+/* ---- shards that came from splits ---- */
+
+void invariants_note_split(unsigned child, uint64_t config_index, struct slice config,
+                           uint64_t clock_ms) {
+    const struct split *split = slot_map_split(splits_known(), child);
+    shards[child].members = read_members(child, config_index, config);
+    shards[child].born_ms = clock_ms;
+    note_commit(&shards[child], split->index);
+    origins_note_split(child, split->index, clock_ms);
+    for (unsigned i = 1; i <= SIM_NODES; i++) {
+        uint64_t emptied = emptied_at[i][split->parent];
+        emptied_at[i][child] = emptied < split->index ? emptied : split->index;
+    }
+}
+
+void invariants_check_settled(unsigned child) {
+    if (shards[child].committed <= slot_map_split(splits_known(), child)->index) {
+        sim_fail("SETTLED shard %u has committed nothing, and its split is taken for done", child);
+    }
+}
+
+/* Versions are indexes: they go on from the parent's, and so does the clock. */
+static void check_child(const struct node *node, unsigned k, const struct split *split) {
+    const struct machine_state *state = &node->server->shards[k].state;
+    bool leads = group_role(node->server->groups[k]) == GROUP_LEADER;
+    if ((leads || state->applied_index > 0) &&
+        (state->applied_index < split->index || state->clock_ms < shards[k].born_ms)) {
+        sim_fail("CHILD shard %u: node %u %s with entry %llu at the time %llu, and the split was "
+                 "entry %llu at %llu",
+                 k, node->id, leads ? "leads" : "follows", (unsigned long long)state->applied_index,
+                 (unsigned long long)state->clock_ms, (unsigned long long)split->index,
+                 (unsigned long long)shards[k].born_ms);
+    }
+}
+
+/* ---- all of it ---- */
+
+static void check_clock(struct node_facts *own, const struct node *node, unsigned k) {
+    const struct machine_state *state = &node->server->shards[k].state;
+    if (own->applied > 0 && state->applied_index > 0 && state->clock_ms < own->clock_ms) {
+        sim_fail("CLOCK shard %u: it goes back by %llu ms on node %u", k,
+                 (unsigned long long)(own->clock_ms - state->clock_ms), node->id);
+    }
+    own->clock_ms = state->clock_ms;
+}
+
 static void check_shard(const struct node *node, unsigned k) {
     struct shard_facts *facts = &shards[k];
     struct node_facts *own = &node_facts[node->id][k];
@@ -543,6 +608,10 @@ static void check_shard(const struct node *node, unsigned k) {
     }
     own->settled = shard->settled;
     check_fresh(facts, own, node, k);
+    check_clock(own, node, k);
+    if (k >= cluster_options()->n_shards) {
+        check_child(node, k, slot_map_split(splits_known(), k));
+    }
     if (shard->state.applied_index != own->applied) {
         own->applied = shard->state.applied_index;
         check_digest(facts, node, k, &shard->state);
@@ -553,7 +622,7 @@ void invariants_check(struct node *node) {
     if (!node->server->started) {
         return;
     }
-    for (unsigned k = 0; k < cluster_options()->n_shards; k++) {
+    for (unsigned k = 0; k < node->server->n_shards; k++) {
         check_shard(node, k);
     }
 }

@@ -31,6 +31,7 @@ static void usage(FILE *to) {
           "  --shrink      when the run fails: looks for a smaller one that fails alike\n"
           "  --swarm       many seeds on all cores; coverage and totals at the end\n"
           "  --placed      whatever the seed, each shard is on three of the nodes\n"
+          "  --splits      whatever the seed, shards split\n"
           "  --cpu         minutes of processor time instead of real ones\n"
           "  --list FILE   the seeds of a file, with their options, one line each\n"
           "  --scenarios   what tests/sim/scenarios/ sets up; WORD: those with it in their name\n"
@@ -98,6 +99,8 @@ int main(int argc, char **argv) {
             shrink = true;
         } else if (strcmp(name, "--placed") == 0) {
             wanted.is_placed = true;
+        } else if (strcmp(name, "--splits") == 0) {
+            wanted.has_splits = true;
         } else if (strcmp(name, "--cpu") == 0) {
             swarm.cpu_minutes = true;
         } else if (strcmp(name, "--swarm") == 0) {

@@ -70,7 +70,7 @@ static void change_now_and_then(enum cluster_change kind) {
 
 /* In the committed configurations of all shards, as their leaders see them. */
 static bool is_everywhere(enum server_presence presence) {
-    for (unsigned k = 0; k < cluster_options()->n_shards; k++) {
+    for (unsigned k = 0; k < cluster_shards(); k++) {
         unsigned leader = cluster_leader(k);
         if (leader == 0) {
             return false;
@@ -132,7 +132,7 @@ static void begin(void) {
         cover(node->starts > 0 ? "nodes added again" : "nodes added");
         node_start(node);
     } else if (cluster_count_members() > 1) {
-        unsigned leader = cluster_leader((unsigned)kernel_random(cluster_options()->n_shards));
+        unsigned leader = cluster_leader((unsigned)kernel_random(cluster_shards()));
         subject = leader != 0 && kernel_random(2) == 0 ? leader : inside;
         change = CHANGE_REMOVING;
         places_on_sent_away(cluster_node(subject));
@@ -154,7 +154,7 @@ static void note_removed(void) {
         nemesis_part_from_others(bit_of(subject) | bit_of(leader));
         return;
     }
-    for (unsigned k = 0; k < cluster_options()->n_shards; k++) {
+    for (unsigned k = 0; k < cluster_shards(); k++) {
         nemesis_depose(k);
     }
 }

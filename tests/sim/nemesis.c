@@ -52,7 +52,7 @@ static struct node *some_node(void) {
 
 /* Trouble is worst where a leader is. */
 static struct node *some_leader(void) {
-    unsigned leader = cluster_leader((unsigned)kernel_random(cluster_options()->n_shards));
+    unsigned leader = cluster_leader((unsigned)kernel_random(cluster_shards()));
     return leader == 0 || kernel_random(2) == 0 ? some_node() : cluster_node(leader);
 }
 
@@ -254,7 +254,7 @@ static void depose(unsigned shard, unsigned to, uint64_t late_ns) {
 }
 
 static void transfer(const struct node *to) {
-    unsigned shard = (unsigned)kernel_random(cluster_options()->n_shards);
+    unsigned shard = (unsigned)kernel_random(cluster_shards());
     depose(shard, to->id, kernel_random(2) == 0 ? 60 * SIM_MS : 0);
 }
 
@@ -317,7 +317,7 @@ static void go_on_hunting(void *data) {
     struct node *node = hunt->node;
     bool over = healing || kernel_now() >= hunt->until || node->state != NODE_UP ||
                 damage_after_stop == node->id || node->server == NULL || !node->server->started;
-    for (unsigned k = 0; k < cluster_options()->n_shards && !over; k++) {
+    for (unsigned k = 0; !over && k < node->server->n_shards; k++) {
         if (is_ahead_of_log(hunt, k)) {
             cover("killed ahead of the log");
             kill_node(node, false);
@@ -586,16 +586,14 @@ static void strike(enum fault fault) {
     case FAULT_PLACES:
         places_strike();
         break;
+    case FAULT_SPLITS: /* they have their own times */
     case FAULTS:
         break;
     }
 }
 
-static void next_fault(void *data) {
+static void strike_some(void *data) {
     (void)data;
-    if (healing) {
-        return;
-    }
     uint64_t n = 0;
     enum fault chosen = FAULTS;
     for (unsigned i = 0; i < FAULTS; i++) {
@@ -603,10 +601,26 @@ static void next_fault(void *data) {
             chosen = (enum fault)i;
         }
     }
-    if (chosen != FAULTS) {
+    if (chosen != FAULTS && !healing) {
         strike(chosen);
     }
-    kernel_at(kernel_now() + kernel_delay(mean_ns), NULL, next_fault, NULL);
+}
+
+static void next_fault(void *data) {
+    if (!healing) {
+        strike_some(data);
+        kernel_at(kernel_now() + kernel_delay(mean_ns), NULL, next_fault, NULL);
+    }
+}
+
+void nemesis_on_split(struct node *node) {
+    if (node->state == NODE_UP && may_crash(node) && kernel_random(4) == 0) {
+        cover("power lost while a child is made or taken up");
+        node->process->die_by_power = true;
+        node->process->die_after_ios = 1 + kernel_random(80);
+    } else if (kinds != 0 && kernel_random(4) == 0) {
+        kernel_at(kernel_now() + kernel_delay(2 * SIM_MS), NULL, strike_some, NULL);
+    }
 }
 
 /* What a start repairs must be on the disk before anything relies on it. */
@@ -653,7 +667,7 @@ static void watch(void *data) {
 }
 
 void nemesis_start(uint64_t wanted, uint64_t mean) {
-    kinds = wanted;
+    kinds = wanted & ~((uint64_t)1 << FAULT_SPLITS);
     mean_ns = mean;
     kernel_at(kernel_now(), NULL, watch, NULL);
     kernel_at(kernel_now() + kernel_delay(mean_ns), NULL, next_fault, NULL);

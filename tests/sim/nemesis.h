@@ -30,7 +30,8 @@ struct node;
     X(FAULT_LOST_FILE, "lost-file")                                                                \
     X(FAULT_MEMBERS, "members")                                                                    \
     X(FAULT_UPGRADE, "upgrade")                                                                    \
-    X(FAULT_PLACES, "places")
+    X(FAULT_PLACES, "places")                                                                      \
+    X(FAULT_SPLITS, "splits")
 
 enum fault {
 #define FAULT_ENUM(symbol, name) symbol,
@@ -52,6 +53,9 @@ void nemesis_on_reset(struct node *node, bool at_start);
 /* SQLite moves pages into the database, and relies on a WAL that a failed sync may have forgotten:
  * now and then the power goes before it is done. */
 void nemesis_on_database_write(struct node *node);
+/* The node begins to make a child's state, or to take it up. A split is over in milliseconds, so
+ * now and then its power goes meanwhile, or another fault comes. */
+void nemesis_on_split(struct node *node);
 /* No more faults; what is broken gets repaired, all nodes are started. */
 void nemesis_heal(void);
 /* Nodes that end are not started again. */

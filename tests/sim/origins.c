@@ -68,6 +68,10 @@ static void note(const struct place *place) {
     }
 }
 
+void origins_note_split(unsigned child, uint64_t index, uint64_t time_ms) {
+    newest[child] = (struct newest){index, time_ms};
+}
+
 void origins_note_committed(unsigned shard, uint64_t index, struct slice entry) {
     struct command_batch batch;
     struct command command;

@@ -80,7 +80,8 @@ static bool has_voters_of(const struct placement *map, unsigned shard) {
 static bool has_its_share(const struct node *node, const struct placement *map) {
     const struct placement_node *placed = placement_find(map, node->id);
     if (!is_serving(node) || !node->server->places.is_placed || placed == NULL ||
-        placed->health != PLACEMENT_UP || placed->fate >= PLACEMENT_LEAVES) {
+        node->server->n_shards < map->n_shards || placed->health != PLACEMENT_UP ||
+        placed->fate >= PLACEMENT_LEAVES) {
         return false;
     }
     for (unsigned k = 1; k < map->n_shards; k++) {
@@ -103,8 +104,8 @@ static const struct placement *map_of_root(void) {
 bool places_are_settled(void) {
     const struct placement *map = map_of_root();
     const struct shard_set moving = map != NULL ? placement_moving(map) : shard_set_all(1);
-    bool is_settled = shard_set_is_empty(&moving);
-    for (unsigned k = 0; k < cluster_options()->n_shards && is_settled; k++) {
+    bool is_settled = shard_set_is_empty(&moving) && map->n_shards == cluster_shards();
+    for (unsigned k = 0; k < cluster_shards() && is_settled; k++) {
         is_settled = has_voters_of(map, k);
     }
     for (unsigned i = 1; i <= cluster_options()->n_nodes && is_settled; i++) {

@@ -9,6 +9,7 @@
 #include "tests/sim/nemesis.h"
 #include "tests/sim/network.h"
 #include "tests/sim/places.h"
+#include "tests/sim/splits.h"
 #include "tests/sim/upgrades.h"
 #include "tests/sim/vfs.h"
 #include "tests/sim/workloads.h"
@@ -42,6 +43,7 @@ struct plan {
     uint64_t faults;
     uint64_t fault_mean_ns;
     uint64_t chaos_ns;
+    unsigned n_splits;
     double drift;
 };
 
@@ -107,6 +109,29 @@ static void plan_places(uint64_t seed, struct plan *plan, const struct run_limit
     plan->fault_mean_ns = PICK(&prng, 300 * SIM_MS, SIM_S, SIM_S, 2 * SIM_S);
 }
 
+/* And in some shards split: an operator wants it, and in half of these the nodes do as well. */
+static void plan_splits(uint64_t seed, struct plan *plan, const struct run_limits *limits) {
+    const uint64_t bit = (uint64_t)1 << FAULT_SPLITS;
+    struct prng prng;
+    prng_seed(&prng, seed ^ 0x73706c69);
+    plan->faults &= ~bit;
+    if ((prng_below(&prng, 3) != 0 && !limits->has_splits) || (limits->faults_off & bit) != 0) {
+        return;
+    }
+    plan->faults |= bit;
+    plan->n_splits = (unsigned)PICK(&prng, 1, 2, 3, 4);
+    plan->clients.keeps_sessions = true;
+    if (prng_below(&prng, 4) != 0) { /* with the release before, most of the run goes by without */
+        plan->cluster.upgrades = false;
+        plan->faults &= ~((uint64_t)1 << FAULT_UPGRADE);
+    }
+    if (prng_below(&prng, 2) == 0) {
+        plan->cluster.split_size = PICK(&prng, 0, 100, 100, 2000);
+        plan->cluster.split_load = PICK(&prng, 0, 20);
+        plan->cluster.split_after_ms = PICK(&prng, 500, 2000);
+    }
+}
+
 /* With no rows in memory, with so few that they come and go all the time, and with enough. */
 static uint64_t pick_cache(uint64_t seed) {
     struct prng prng;
@@ -116,7 +141,7 @@ static uint64_t pick_cache(uint64_t seed) {
 
 static struct plan make_plan(uint64_t seed, const struct run_limits *limits) {
     struct prng prng;
-    struct plan plan;
+    struct plan plan = {0};
     prng_seed(&prng, seed ^ 0x706c616e);
     plan.cluster =
         (struct cluster_options){.n_nodes = (unsigned)PICK(&prng, 1, 3, 3, 3, 3, 3, 2, 4, 5, 5, 7),
@@ -189,6 +214,7 @@ static struct plan make_plan(uint64_t seed, const struct run_limits *limits) {
     plan_places(seed, &plan, limits);
     plan_members(seed, &plan, limits);
     plan_upgrades(seed, &plan, limits);
+    plan_splits(seed, &plan, limits);
     plan.workloads = plan_workloads(seed, &plan.clients);
     plan.cluster.auth = plan.workloads.tokens;
     if (limits->seconds > 0) {
@@ -243,6 +269,10 @@ static bool is_healthy(void) {
 }
 
 static bool is_healed(void) {
+    if (is_healthy() && !splits_are_done()) {
+        snprintf(reason, sizeof reason, "a split does not end");
+        return false;
+    }
     if (is_healthy() && !places_are_done()) {
         snprintf(reason, sizeof reason, "shards are not where they should be");
         return false;
@@ -321,7 +351,11 @@ struct run_result run_seed(uint64_t seed, const struct run_limits *limits) {
     clients_start(&plan.clients);
     workloads_start(&plan.workloads);
     nemesis_start(plan.faults, plan.fault_mean_ns);
+    if (plan.n_splits > 0) {
+        splitter_start(plan.n_splits, plan.chaos_ns / (2 * plan.n_splits + 4));
+    }
     run_for(plan.chaos_ns);
+    splitter_stop();
     nemesis_heal();
     sim_log("no more faults");
     if (!run_until(is_healed, HEALTHY_WITHIN)) {

@@ -11,6 +11,7 @@ struct run_limits {
     unsigned clients;
     unsigned shards;
     bool is_placed;      /* every seed has `replicas` */
+    bool has_splits;     /* and splits */
     uint64_t seconds;    /* of faults, simulated */
     uint64_t faults_off; /* bit by enum fault */
 };

@@ -77,6 +77,14 @@ static const char *const required[] = {"leaders elected",
                                        "nodes that go back to the release before",
                                        "feature levels ordered",
                                        "feature levels that wait",
+                                       "shards split by an operator",
+                                       "projects isolated",
+                                       "splits a shard",
+                                       "splits done",
+                                       "splits with keys on both sides added up",
+                                       "power lost while a child is made or taken up",
+                                       "snapshots of shards that came from a split",
+                                       "sessions taken to another shard",
                                        "keepalive found a dead link"};
 
 struct totals {
@@ -126,6 +134,9 @@ void swarm_format_command(char *text, size_t size, uint64_t seed, const struct r
     }
     if (limits->is_placed) {
         n += (size_t)snprintf(text + n, size - n, " --placed");
+    }
+    if (limits->has_splits) {
+        n += (size_t)snprintf(text + n, size - n, " --splits");
     }
     if (limits->shards > 0) {
         n += (size_t)snprintf(text + n, size - n, " --shards %u", limits->shards);

@@ -112,7 +112,7 @@ void upgrades_check(const struct node *node) {
     if (!enabled || is_ordered) {
         return;
     }
-    for (unsigned i = 0; i < cluster_options()->n_shards; i++) {
+    for (unsigned i = 0; i < node->server->n_shards; i++) {
         if (node->server->shards[i].state.level == NEW && !is_time(node)) {
             sim_fail("LEVEL node %u uses level %d of shard %u before its time", node->id, NEW, i);
         }

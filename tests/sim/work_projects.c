@@ -3,6 +3,7 @@
  * unknown, is not waited for: the next project gets another name. Else it gets the same, and must
  * begin empty. */
 #include "tests/sim/projects.h"
+#include "tests/sim/splits.h"
 
 #include <stdio.h>
 #include <string.h>
@@ -52,6 +53,7 @@ struct admin {
     bool listing;
     char cursor[24];
     unsigned seen[PROJECT_PLACES]; /* in this walk */
+    unsigned splits_done;          /* before it */
 };
 
 static struct place places[PROJECT_PLACES];
@@ -236,6 +238,7 @@ static void list(struct admin *admin) {
         admin->listing = true;
         snprintf(admin->cursor, sizeof admin->cursor, "0");
         memset(admin->seen, 0, sizeof admin->seen);
+        admin->splits_done = slot_map_steps(splits_known()) / 3;
     }
     admin->errand = ERRAND_LIST;
     worker_ask(&admin->worker, "PROJECT LIST CURSOR %s COUNT %u", admin->cursor,
@@ -354,7 +357,9 @@ static void check_list(const struct admin *admin) {
     for (unsigned i = 0; i < PROJECT_PLACES; i++) {
         enum place_state state = places[i].state;
         unsigned expected = state == PLACE_EMPTY ? 0 : 1;
-        if (state != PLACE_GOING && admin->seen[i] != expected) {
+        unsigned n_moves = splits_known()->n_splits - admin->splits_done; /* each may add one */
+        if (state != PLACE_GOING &&
+            (admin->seen[i] < expected || admin->seen[i] > expected * (1 + n_moves))) {
             sim_fail("WORKLOAD admin: a whole walk by PROJECT LIST showed %s %u times, not %u",
                      places[i].name, admin->seen[i], expected);
         }

@@ -265,6 +265,11 @@ void workloads_start(const struct workload_options *wanted) {
     add(&worker_tokens, options.tokens ? 3 : 0);
 }
 
+const char *workloads_some_project(void) {
+    const char *project = n_workers > 0 ? workers[kernel_random(n_workers)]->project : "";
+    return project[0] != '\0' ? project : NULL;
+}
+
 void workloads_stop(void) {
     stopped = true;
 }

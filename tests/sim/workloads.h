@@ -33,3 +33,5 @@ void workloads_finish(void);
 /* Answers of the worker that has the fewest since the last call; UINT64_MAX: there is none. */
 uint64_t workloads_progress(void);
 uint64_t workloads_operations(void);
+/* One that they work in; NULL: none. */
+const char *workloads_some_project(void);

@@ -1,0 +1,215 @@
+/* What must hold of splits, beyond what invariants.c asks of every shard: all lists are beginnings
+ * of one, a project is in its owner alone, and parent and child add up to what the parent was. */
+#include "tests/sim/splits.h"
+
+#include "base/assert.h"
+#include "node/machine/apply.h"
+#include "node/machine/project_name.h"
+#include "node/server/state.h"
+#include "tests/sim/cluster.h"
+#include "tests/sim/nemesis.h"
+
+/* Of a shard's projects; both sides of a split keep all sessions. */
+struct contents {
+    uint64_t digest;
+    uint64_t keys;
+    uint64_t bytes;
+    uint64_t projects;
+};
+
+/* What the first replica has made of the entry, as the parent or as the child. */
+struct side {
+    bool is_seen;
+    struct contents before;
+    struct contents after;
+    uint64_t sessions; /* their digest */
+    uint64_t clock_ms;
+};
+
+static struct split list[SIM_SHARDS];
+static struct slot_map known = {.splits = list}; /* not on the heap, which is the processes' */
+static struct side sides[SIM_SHARDS][2];         /* by child: its parent, itself */
+
+void splits_start(void) {
+    known.n_founded = cluster_options()->n_shards;
+}
+
+const struct slot_map *splits_known(void) {
+    return &known;
+}
+
+/* ---- one list ---- */
+
+static bool agree(const struct split *a, const struct split *b) {
+    return a->parent == b->parent && a->first == b->first && a->last == b->last &&
+           (a->index == b->index || a->index == 0 || b->index == 0);
+}
+
+/* `was_applied`: by a replica of the parent or the child, who alone can tell a new index. */
+static void check_list(const struct slot_map *slots, unsigned host, bool was_applied) {
+    ASSERT(slots->n_founded + slots->n_splits <= SIM_SHARDS);
+    for (unsigned i = 0; i < slots->n_splits; i++) {
+        const struct split *split = &slots->splits[i];
+        if (i == known.n_splits) {
+            list[known.n_splits++] =
+                (struct split){.parent = split->parent, .first = split->first, .last = split->last};
+        }
+        bool is_made_up = split->index != 0 && list[i].index == 0 && !was_applied;
+        if (slots->n_founded != known.n_founded || !agree(split, &list[i]) || is_made_up) {
+            sim_fail(
+                "SLOTS shard %u has the slots %u-%u of shard %u from entry %llu on at node %u, "
+                "and %u-%u of shard %u from entry %llu on elsewhere",
+                known.n_founded + i, split->first, split->last, split->parent,
+                (unsigned long long)split->index, host, list[i].first, list[i].last, list[i].parent,
+                (unsigned long long)list[i].index);
+        }
+        if (split->is_settled && !list[i].is_settled) {
+            invariants_check_settled(known.n_founded + i);
+            cover("splits done");
+        }
+        list[i].index = split->index != 0 ? split->index : list[i].index;
+        list[i].is_settled |= split->is_settled;
+    }
+}
+
+/* What operations are routed by. */
+static void check_owners(const struct node *node) {
+    const struct slot_map *slots = &node->server->slots;
+    const struct slot_map plain = {
+        .n_founded = slots->n_founded, .n_splits = slots->n_splits, .splits = slots->splits};
+    for (unsigned slot = 0; slot < SLOT_COUNT; slot++) {
+        unsigned owner = slot_map_owner(slots, slot);
+        if (owner != slot_map_owner(&plain, slot) || owner >= node->server->n_shards) {
+            sim_fail("SLOTS node %u takes shard %u for the owner of slot %u", node->id, owner,
+                     slot);
+        }
+    }
+}
+
+void splits_check(const struct node *node) {
+    static unsigned steps[SIM_NODES + 1];
+    const struct slot_map *slots = &node->server->slots;
+    check_list(slots, node->id, false);
+    if (steps[node->id] != slot_map_steps(slots)) {
+        steps[node->id] = slot_map_steps(slots);
+        check_owners(node);
+    }
+}
+
+bool splits_are_done(void) {
+    for (unsigned i = 1; i <= cluster_options()->n_nodes && known.n_splits > 0; i++) {
+        const struct server *server = cluster_node(i)->server;
+        if (cluster_node(i)->member &&
+            (server == NULL || server->shards[0].state.split_steps != 3 * known.n_splits)) {
+            return false;
+        }
+    }
+    return true;
+}
+
+/* ---- state machines ---- */
+
+/* From this place on, in the order in which they were made. */
+static void check_projects(const struct machine *machine, size_t from) {
+    for (size_t i = from; i < machine->projects.count; i++) {
+        struct slice name = project_name(machine->projects.by_id[i]);
+        unsigned owner = slot_map_owner(&machine->slots, project_slot(name));
+        if (owner != machine->shard) {
+            sim_fail("PROJECT shard %u has %.*s at entry %llu, which is shard %u's", machine->shard,
+                     (int)name.size, (const char *)name.data,
+                     (unsigned long long)machine->state.applied_index, owner);
+        }
+    }
+}
+
+static struct contents contents_of(const struct machine *machine) {
+    return (struct contents){.digest = machine->state.digest - machine->once.settled_digest,
+                             .keys = machine->state.keys,
+                             .bytes = machine->state.used_bytes,
+                             .projects = machine->projects.count};
+}
+
+static bool add_up(struct contents whole, struct contents a, struct contents b) {
+    return whole.digest == a.digest + b.digest && whole.keys == a.keys + b.keys &&
+           whole.bytes == a.bytes + b.bytes && whole.projects == a.projects + b.projects;
+}
+
+static void check_sides(unsigned number, const struct side *parent, const struct side *child) {
+    if (!add_up(parent->before, parent->after, child->after) ||
+        parent->sessions != child->sessions || parent->clock_ms != child->clock_ms) {
+        sim_fail("HALVES shard %u and its parent do not add up: %llu and %llu keys of %llu, "
+                 "sessions %llx and %llx, clocks %llu and %llu",
+                 number, (unsigned long long)child->after.keys,
+                 (unsigned long long)parent->after.keys, (unsigned long long)parent->before.keys,
+                 (unsigned long long)child->sessions, (unsigned long long)parent->sessions,
+                 (unsigned long long)child->clock_ms, (unsigned long long)parent->clock_ms);
+    }
+    if (parent->after.keys > 0 && child->after.keys > 0) {
+        cover("splits with keys on both sides added up");
+    }
+}
+
+/* Other replicas are compared with the first by their digests. */
+static void note_split(const struct machine *machine, struct contents before) {
+    unsigned child = slot_map_newest(&machine->slots);
+    bool is_new = child >= cluster_shards();
+    check_list(&machine->slots, process_current()->host->number, true);
+    check_projects(machine, 0);
+    if (is_new) {
+        invariants_note_split(child, machine->state.config_index, machine_config(machine),
+                              machine->state.clock_ms);
+    }
+    struct side *both = sides[child];
+    both[machine->shard == child] = (struct side){.is_seen = true,
+                                                  .before = before,
+                                                  .after = contents_of(machine),
+                                                  .sessions = machine->once.digest,
+                                                  .clock_ms = machine->state.clock_ms};
+    if (both[0].is_seen && both[1].is_seen) {
+        check_sides(child, &both[0], &both[1]);
+    }
+}
+
+/* The linker calls these two instead of the server's. */
+enum error_code __real_apply_split(const struct batch_context *batch, const struct command *command,
+                                   struct result *result, struct error *error);
+enum error_code __wrap_apply_split(const struct batch_context *batch, const struct command *command,
+                                   struct result *result, struct error *error);
+void __real_job_run(struct job *job, struct machine **machine,
+                    const struct machine_options *options);
+void __wrap_job_run(struct job *job, struct machine **machine,
+                    const struct machine_options *options);
+
+enum error_code __wrap_apply_split(const struct batch_context *batch, const struct command *command,
+                                   struct result *result, struct error *error) {
+    const struct machine *machine = batch->machine;
+    const struct contents before = contents_of(machine);
+    enum error_code code = __real_apply_split(batch, command, result, error);
+    const struct split *split = slot_map_open_split(&machine->slots);
+    if (code == ERROR_NONE && split != NULL && split->index == batch->index &&
+        (machine->shard == split->parent || machine->shard == slot_map_newest(&machine->slots))) {
+        note_split(machine, before);
+    } else {
+        cover("second entries for one split");
+    }
+    return code;
+}
+
+void __wrap_job_run(struct job *job, struct machine **machine,
+                    const struct machine_options *options) {
+    bool is_whole = job->kind == JOB_INSTALL || job->kind == JOB_BIRTH;
+    uint64_t last_id = job->kind == JOB_APPLY ? (*machine)->projects.last_id : 0;
+    struct node *node = process_current()->node;
+    if (node != NULL && (job->kind == JOB_MAKE_CHILD || job->kind == JOB_BIRTH)) {
+        nemesis_on_split(node);
+    }
+    __real_job_run(job, machine, options);
+    if (job->kind == JOB_INSTALL && job->shard >= known.n_founded) {
+        cover("snapshots of shards that came from a split");
+    }
+    if (node != NULL && job->code == ERROR_NONE && (is_whole || job->kind == JOB_APPLY) &&
+        (*machine)->slots.n_splits > 0) {
+        check_list(&(*machine)->slots, node->id, false);
+        check_projects(*machine, projects_place_after(&(*machine)->projects, last_id));
+    }
+}
