@@ -453,6 +453,33 @@ BUGS: dict[str, tuple[str, ...]] = {
         "unit/reserve", "node/server/reserve.c",
         "        server->reserve.is_lent = false;\n        hold_reserve(server);",
         "        server->reserve.is_lent = false;\n"),
+    "snapshot-behind-split": (
+        "a parent sends a snapshot from behind a split whose child may be on one node only",
+        "scenario/the_only_node_with_the_child", "node/server/splits.c",
+        "split->index != 0 && index >= split->index) {\n", "split->index != 0 && index == 0) {\n"),
+    "split-done-at-once": (
+        "a split is taken for done before a majority has the child",
+        "scenario/the_only_node_with_the_child", "node/server/splits.c",
+        "group_commit(server->groups[child]) > split.index;",
+        "group_commit(server->groups[child]) >= split.index;"),
+    "child-for-any-directory": (
+        "a replaced node makes a child whose members name the directory that was lost",
+        "scenario/a_replaced_node_replays", "node/server/splits.c",
+        "    return is_named;\n", "    return is_named || config.size > 0;\n"),
+    "gate-opens-early": (
+        "writes go to a child while older ones are still with its parent",
+        "scenario/pipelined_writes_of_far", "node/shard/router_moves.c",
+        "        if (owner != op->shard) {\n", "        if (owner != op->shard && !op->is_write) {\n"),
+    "parent-keeps-writing": (
+        "a parent carries out writes for projects that it has given away",
+        "scenario/pipelined_writes_keep", "node/machine/splits.c",
+        "    if (slots->n_splits == 0 || !command_has_project(command->kind) ||\n",
+        "    if (slots->n_splits == 0 || !command_has_project(command->kind) ||\n"
+        "        command_is_write(command->kind) ||\n"),
+    "birth-moves-rows": (
+        "the rows of a child lose their old names before its database has its new one",
+        "scenario/a_lone_node_loses_power", "node/machine/child.c",
+        "rows_share_files(born, path, error)", "rows_move_files(born, path, error)"),
 }
 
 

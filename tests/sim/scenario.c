@@ -23,6 +23,7 @@ static struct scenario {
     unsigned n_seeds;
 } scenarios[SCENARIOS_MAX];
 static unsigned n_scenarios;
+static unsigned present_seed;
 
 void scenario_add(const char *name, void (*run)(void), unsigned n_seeds) {
     ASSERT(n_scenarios < SCENARIOS_MAX);
@@ -31,11 +32,16 @@ void scenario_add(const char *name, void (*run)(void), unsigned n_seeds) {
 
 /* ---- running them ---- */
 
+unsigned scenario_seed(void) {
+    return present_seed;
+}
+
 static void run_here(const struct scenario *scenario, uint64_t seed) {
     char command[200];
     snprintf(command, sizeof command, "--scenarios %s", scenario->name);
     sim_tell_failures(command, true);
     alarm(LIMIT_S);
+    present_seed = (unsigned)seed;
     memory_install();
     kernel_start(seed);
     vfs_install();

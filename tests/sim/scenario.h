@@ -32,6 +32,9 @@ void scenario_add(const char *name, void (*run)(void), unsigned n_seeds);
 /* All whose name contains `word`; NULL: all. Returns 1 when one failed, 64 when there is none. */
 int scenarios_run(const char *word, bool log);
 
+/* Of this run, from 1 on. */
+unsigned scenario_seed(void);
+
 /* ---- time ---- */
 
 /* Runs until it is so, and fails when it is not within a simulated minute. */
@@ -104,6 +107,12 @@ unsigned talk_answers(const struct talk *talk);
 const char *talk_answer(struct talk *talk);
 
 #define EXPECT_NEXT(answer, talk) expect_text(answer, talk_answer(talk), __FILE__, __LINE__)
+#define EXPECT_OF(answer, whom, ...)                                                               \
+    do {                                                                                           \
+        struct talk *at = (whom);                                                                  \
+        talk_send(at, __VA_ARGS__);                                                                \
+        EXPECT_NEXT(answer, at);                                                                   \
+    } while (0)
 
 /* One command on a connection of its own. */
 const char *ask(unsigned node, const char *format, ...) __attribute__((format(printf, 2, 3)));

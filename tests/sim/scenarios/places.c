@@ -56,13 +56,6 @@ static struct talk *talk_in(const struct node *node, unsigned shard) {
     return talk;
 }
 
-#define EXPECT_OF(answer, whom, ...)                                                               \
-    do {                                                                                           \
-        struct talk *at = (whom);                                                                  \
-        talk_send(at, __VA_ARGS__);                                                                \
-        EXPECT_NEXT(answer, at);                                                                   \
-    } while (0)
-
 static void order(const char *change, const struct node *node) {
     UNTIL(strcmp(ask(other_node(node->id, 0)->id, "CLUSTER %s %u", change, node->id), "OK") == 0);
 }

@@ -1,0 +1,488 @@
+/* Shards that split at the worst of moments. splits.c and invariants.c see to what must hold
+ * inside; these ask for the keys, and wait for the split to end. */
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "node/server/cluster.h"
+#include "node/server/places.h"
+#include "tests/sim/held.h"
+#include "tests/sim/places.h"
+#include "tests/sim/scenario.h"
+#include "tests/sim/splits.h"
+
+/* The last shard of the founding is the parent. Of its two projects, `goes` is isolated. */
+static unsigned parent;
+static unsigned child;
+static char stays[16];
+static char goes[16];
+
+static void name_project(char name[16], const char *word) {
+    unsigned number = 0;
+    do {
+        snprintf(name, 16, "%s%u", word, number++);
+    } while (slot_shard(slot_of(slice_of(name)), child) != parent);
+}
+
+static struct talk *talk_in(const struct node *node, const char *project) {
+    struct talk *talk = talk_to(node->id);
+    EXPECT_OF("OK", talk, "AUTH %s x", project);
+    return talk;
+}
+
+static void send_large(struct talk *talk, const char *command) {
+    static const uint8_t value[40000];
+    talk_send_value(talk, slice_make(value, sizeof value), command);
+}
+
+/* So much that it is committed into files, and the log is cut. */
+static void write_much(const struct node *node, const char *project) {
+    struct talk *talk = talk_in(node, project);
+    for (unsigned i = 0; i < 6; i++) {
+        send_large(talk, "SET large");
+        EXPECT_NEXT("OK", talk);
+    }
+    run_for_ms(200);
+}
+
+enum { LONG_LOG = 4096 };
+
+/* Without `trailing_entries` its log is cut all the time. */
+static void found_parent(struct cluster_options options) {
+    if (options.trailing_entries == 0) {
+        options.snapshot_log_bytes = 64 * KIB;
+        options.trailing_entries = 1;
+    }
+    found_cluster(options);
+    child = cluster_shards();
+    parent = child - 1;
+    name_project(stays, "stays");
+    name_project(goes, "goes");
+    UNTIL(server_level(cluster_node(1)->server) == MACHINE_LEVEL_3 && places_are_done());
+    write_much(cluster_node(1), goes);
+    EXPECT_OF("OK", talk_in(cluster_node(1), stays), "SET a stays");
+    EXPECT_OF("OK", talk_in(cluster_node(1), goes), "SET a goes");
+    settle_cluster();
+}
+
+static void plan_split(const struct node *node) {
+    UNTIL(strtoul(ask(node->id, "CLUSTER ISOLATE %s", goes), NULL, 10) == child);
+}
+
+static void expect_keys(const struct node *node) {
+    (void)leader_of(parent);
+    (void)leader_of(child);
+    EXPECT_OF("stays", talk_in(node, stays), "GET a");
+    struct talk *talk = talk_in(node, goes);
+    EXPECT_OF("goes", talk, "GET a");
+    EXPECT_OF("40000", talk, "STRLEN large");
+    EXPECT_OF("OK", talk, "SET b 1");
+}
+
+static bool has_leftovers(const struct node *node) {
+    const struct disk_names *names = &node->host->disk->names;
+    for (size_t i = 0; i < names->n; i++) {
+        if (strstr(names->items[i].path, ".born") != NULL ||
+            strstr(names->items[i].path, "-split") != NULL) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static void expect_done(void) {
+    UNTIL(splits_are_done() && places_are_done());
+    settle_cluster();
+    EXPECT(cluster_shards() == child + 1);
+    for (unsigned id = 1; id <= cluster_options()->n_nodes; id++) {
+        expect_keys(cluster_node(id));
+        UNTIL(!has_leftovers(cluster_node(id)));
+    }
+}
+
+static bool has_child(const struct node *node) {
+    return node->server != NULL && node->server->shards[child].state.applied_index > 0;
+}
+
+static uint64_t snapshots_of(const struct node *node, unsigned shard) {
+    return node->server->shards[shard].stats.snapshots_installed;
+}
+
+static struct node *follower(void) {
+    return other_node(leader_of(parent)->id, 0);
+}
+
+static void restart(struct node *node) {
+    node_start(node);
+    UNTIL(node->server != NULL && node->server->started);
+}
+
+static bool is_of_child(unsigned from, unsigned to, const struct peer_message *message) {
+    (void)from;
+    (void)to;
+    return message->group == child;
+}
+
+static void lose_disk(struct node *node) {
+    node_kill(node, true);
+    disk_wipe(node->host->disk);
+    invariants_forget_node(node);
+    places_on_sent_away(node);
+    node->joins = true;
+}
+
+static void replace(struct node *node) {
+    restart(node);
+    UNTIL(strcmp(ask(other_node(node->id, 0)->id, "CLUSTER REPLACE %u", node->id), "OK") == 0);
+}
+
+/* --- without faults --------------------------------------------------------------------------- */
+
+SCENARIO_SEEDS(a_split_needs_no_snapshot_and_the_child_is_led_where_its_parent_is, 3) {
+    found_parent((struct cluster_options){.n_nodes = 3});
+    struct node *leader = leader_of(parent);
+    plan_split(follower());
+    UNTIL(cluster_shards() > child);
+    uint64_t split_at = kernel_now();
+    EXPECT(leader_of(child) == leader && kernel_now() < split_at + 200 * SIM_MS);
+    expect_done();
+    for (unsigned id = 1; id <= 3; id++) {
+        EXPECT(snapshots_of(cluster_node(id), child) == 0);
+    }
+}
+
+/* Each node has its own connection and key, and always some writes on their way. */
+static void count_across_split(void) {
+    enum { AHEAD = 60 };
+    unsigned n_nodes = cluster_options()->n_nodes;
+    struct talk *talks[SIM_NODES + 1];
+    unsigned n_sent[SIM_NODES + 1] = {0};
+    unsigned n_answered[SIM_NODES + 1] = {0};
+    for (unsigned id = 1; id <= n_nodes; id++) {
+        talks[id] = talk_in(cluster_node(id), goes);
+    }
+    plan_split(cluster_node(1));
+    for (unsigned left = 100; left > 0; left -= splits_are_done() ? 1 : 0) {
+        for (unsigned id = 1; id <= n_nodes; id++) {
+            while (talk_answers(talks[id]) > 0) {
+                EXPECT(strtoul(talk_answer(talks[id]), NULL, 10) == ++n_answered[id]);
+            }
+            if (n_sent[id] < n_answered[id] + AHEAD && (id == 1 || kernel_random(2) == 0)) {
+                talk_send(talks[id], "INCR n%u", id);
+                n_sent[id]++;
+            }
+        }
+        run_for_ms(1);
+        EXPECT(kernel_now() < 20 * SIM_S);
+    }
+    for (unsigned id = 1; id <= n_nodes; id++) {
+        while (n_answered[id] < n_sent[id]) {
+            EXPECT(strtoul(talk_answer(talks[id]), NULL, 10) == ++n_answered[id]);
+        }
+    }
+}
+
+SCENARIO_SEEDS(pipelined_writes_keep_their_order_across_a_split, 3) {
+    found_parent((struct cluster_options){.n_nodes = 3, .trailing_entries = LONG_LOG});
+    count_across_split();
+}
+
+SCENARIO(a_split_does_not_wait_for_ever_for_a_parent_that_commits_with_each_tick) {
+    found_parent((struct cluster_options){0});
+    count_across_split();
+}
+
+/* A node hears of the split by shard 0 while its earlier writes are still with the parent. */
+SCENARIO_SEEDS(pipelined_writes_of_far_nodes_keep_their_order_across_a_split, 3) {
+    found_parent((struct cluster_options){
+        .n_nodes = 5, .n_shards = 2, .replicas = 3, .trailing_entries = LONG_LOG});
+    for (unsigned id = 1; id <= 5; id++) {
+        net_path(id, leader_of(parent)->id)->distance_ns =
+            server_is_far(cluster_node(id)->server, parent) ? 80 * SIM_MS : 0;
+    }
+    count_across_split();
+}
+
+SCENARIO(numbered_writes_and_versions_go_on_across_a_split) {
+    char session[64];
+    found_parent((struct cluster_options){.n_nodes = 3});
+    struct talk *talk = talk_in(cluster_node(2), goes);
+    talk_send(talk, "ONCE OPEN");
+    snprintf(session, sizeof session, "%s", talk_answer(talk));
+    EXPECT_OF("1", talk, "ONCE %s 1 INCR n", session);
+    talk_send(talk, "GETVER n");
+    uint64_t version = strtoull(talk_answer(talk) + strlen("[1, "), NULL, 10);
+    plan_split(cluster_node(1));
+    expect_done();
+    EXPECT_OF("1", talk, "ONCE %s 1 INCR n", session);
+    talk_send(talk, "GETVER n");
+    EXPECT(version > 0 && strtoull(talk_answer(talk) + strlen("[1, "), NULL, 10) == version);
+    EXPECT_OF("2", talk, "ONCE %s 2 INCR n", session);
+    talk_send(talk, "GETVER n");
+    EXPECT(strtoull(talk_answer(talk) + strlen("[2, "), NULL, 10) > version);
+    EXPECT_OF("1", talk_in(cluster_node(3), stays), "ONCE %s 3 INCR n", session);
+}
+
+/* --- crashes ---------------------------------------------------------------------------------- */
+
+enum { SPLIT_CALLS = 300 }; /* more than a node makes of its disk between plan and end */
+
+/* False: the split was done before. */
+static bool lose_power_at(struct node *node, unsigned call) {
+    node->process->die_by_power = true;
+    node->process->die_after_ios = call;
+    UNTIL(node->state == NODE_DOWN || splits_are_done());
+    bool has_struck = node->state == NODE_DOWN;
+    node_kill(node, true);
+    return has_struck;
+}
+
+/* Nobody else has what it loses. */
+SCENARIO_SEEDS(a_lone_node_loses_power_at_each_call_of_a_split, SPLIT_CALLS) {
+    found_parent((struct cluster_options){0});
+    plan_split(cluster_node(1));
+    bool has_struck = lose_power_at(cluster_node(1), scenario_seed());
+    EXPECT(!has_struck || scenario_seed() < SPLIT_CALLS);
+    restart(cluster_node(1));
+    expect_done();
+}
+
+SCENARIO_SEEDS(all_nodes_lose_power_at_some_call_of_a_split, SPLIT_CALLS / 20) {
+    found_parent((struct cluster_options){.n_nodes = 3, .n_shards = 1 + scenario_seed() % 2});
+    plan_split(cluster_node(1));
+    (void)lose_power_at(leader_of(parent), 20 * scenario_seed());
+    for (unsigned id = 1; id <= 3; id++) {
+        node_kill(cluster_node(id), true);
+        node_start(cluster_node(id));
+    }
+    expect_done();
+}
+
+/* The others end it without the leader. */
+SCENARIO_SEEDS(the_leader_loses_power_at_some_call_of_a_split, SPLIT_CALLS / 20) {
+    found_parent((struct cluster_options){.n_nodes = 3, .n_shards = 1 + scenario_seed() % 2});
+    struct node *leader = leader_of(parent);
+    plan_split(leader);
+    (void)lose_power_at(leader, 20 * scenario_seed() - 10);
+    expect_keys(other_node(leader->id, 0));
+    restart(leader);
+    expect_done();
+}
+
+/* --- leaders ---------------------------------------------------------------------------------- */
+
+static struct node *cut_off;
+
+static bool is_behind_entry(unsigned from, unsigned to, const struct peer_message *message) {
+    bool is_lost = scenario_seed() % 2 == 0 ? from == cut_off->id : to == cut_off->id;
+    return is_lost && message->group == parent &&
+           shard_has_proposed_split(&cut_off->server->shards[parent]);
+}
+
+/* In turn, nobody gets the entry, and the leader does not hear that all have it. */
+SCENARIO_SEEDS(the_leader_changes_at_the_entry_of_a_split, 4) {
+    found_parent((struct cluster_options){.n_nodes = 3, .n_shards = 2});
+    cut_off = leader_of(parent);
+    lose_messages(is_behind_entry);
+    plan_split(cut_off);
+    UNTIL(shard_has_proposed_split(&cut_off->server->shards[parent]));
+    run_for_ms(20);
+    part_network((uint64_t)1 << cut_off->id);
+    EXPECT(cluster_shards() == child);
+    expect_keys(other_node(cut_off->id, 0));
+    lose_messages(NULL);
+    part_network(0);
+    expect_done();
+}
+
+/* --- replicas that are behind ----------------------------------------------------------------- */
+
+SCENARIO_SEEDS(a_replica_that_was_away_for_a_split_gets_both_shards, 4) {
+    found_parent((struct cluster_options){.n_nodes = 3, .n_shards = 1 + scenario_seed() % 2});
+    struct node *away = follower();
+    node_kill(away, true);
+    plan_split(leader_of(0));
+    expect_keys(leader_of(0));
+    write_much(leader_of(0), stays);
+    write_much(leader_of(0), goes);
+    restart(away);
+    expect_done();
+    EXPECT(snapshots_of(away, parent) > 0 && snapshots_of(away, child) > 0);
+}
+
+SCENARIO_SEEDS(a_snapshot_from_before_a_split_is_under_way, 4) {
+    found_parent((struct cluster_options){.n_nodes = 3, .n_shards = 1 + scenario_seed() % 2});
+    struct node *away = follower();
+    node_kill(away, true);
+    write_much(leader_of(parent), stays);
+    restart(away);
+    hold_jobs(away, true);
+    UNTIL(away->server->shards[parent].receiving_job);
+    plan_split(leader_of(parent));
+    expect_keys(leader_of(parent));
+    hold_jobs(away, false);
+    expect_done();
+}
+
+/* One voter has applied the entry and has the child, one has acknowledged it and is down, and the
+ * third one has been away for longer than the log reaches. The child gets nothing through. */
+static void split_with_one_child(struct node *leader, struct node *acked, struct node *away) {
+    node_kill(away, true);
+    write_much(leader, stays);
+    lose_messages(is_of_child);
+    plan_split(leader);
+    UNTIL(acked->server->slots.n_splits > 0);
+    hold_jobs(acked, true);
+    UNTIL(has_child(leader));
+    write_much(leader, stays);
+    node_kill(acked, true);
+}
+
+/* Were the two to get snapshots of the parent, the child would be gone with the one disk. */
+SCENARIO_SEEDS(the_only_node_with_the_child_of_a_split_loses_its_disk, 4) {
+    found_parent((struct cluster_options){.n_nodes = 3, .n_shards = 1 + scenario_seed() % 2});
+    struct node *leader = leader_of(parent);
+    struct node *acked = follower();
+    struct node *away = other_node(leader->id, acked->id);
+    split_with_one_child(leader, acked, away);
+    restart(away);
+    struct talk *talk = talk_in(leader, stays);
+    for (unsigned i = 0; i < 12; i++) {
+        send_large(talk, "SET large");
+        run_for_ms(500);
+    }
+    restart(acked);
+    run_for_ms(5000);
+    lose_disk(leader);
+    lose_messages(NULL);
+    expect_keys(acked);
+    replace(leader);
+    expect_done();
+}
+
+/* The voter that was away can neither catch up with the parent, nor hear of the child there. */
+SCENARIO_SEEDS(a_split_ends_with_a_majority_of_which_one_needs_a_snapshot, 4) {
+    found_parent((struct cluster_options){.n_nodes = 3, .n_shards = 1 + scenario_seed() % 2});
+    struct node *leader = leader_of(parent);
+    struct node *acked = follower();
+    struct node *away = other_node(leader->id, acked->id);
+    split_with_one_child(leader, acked, away);
+    lose_messages(NULL);
+    restart(away);
+    expect_keys(away);
+    restart(acked);
+    expect_done();
+}
+
+/* Its own replica would tell it of the child, and so would any operation for the project. */
+SCENARIO(a_node_that_has_not_heard_of_a_split_lists_no_part_of_the_projects) {
+    found_parent((struct cluster_options){.n_nodes = 3});
+    struct node *leader = leader_of(parent);
+    struct node *late = follower();
+    hold_entries(late, true);
+    plan_split(leader);
+    (void)leader_of(child);
+    EXPECT(begins(ask(late->id, "PROJECT LIST"), "BUSY"));
+    uint64_t cursor = strtoull(ask(leader->id, "PROJECT LIST COUNT 1") + 1, NULL, 10);
+    EXPECT(begins(ask(late->id, "PROJECT LIST CURSOR %llu", (unsigned long long)cursor), "BUSY"));
+    hold_entries(late, false);
+    expect_done();
+    EXPECT(strstr(ask(late->id, "PROJECT LIST CURSOR %llu", (unsigned long long)cursor), goes) !=
+           NULL);
+}
+
+/* The node has the child, and forgets of it until its parent has applied the entry again. */
+SCENARIO(a_watch_follows_its_project_to_the_child_of_a_split_that_is_replayed) {
+    found_parent((struct cluster_options){.n_nodes = 3, .trailing_entries = LONG_LOG});
+    struct node *node = follower();
+    plan_split(node);
+    UNTIL(has_child(node));
+    node_kill(node, true);
+    part_network((uint64_t)1 << node->id);
+    restart(node);
+    EXPECT(node->server->n_shards == child);
+    struct talk *watch = talk_in(node, goes);
+    EXPECT_OF("OK", watch, "CONSISTENCY EVENTUAL");
+    talk_send(watch, "WATCHKEYS b");
+    EXPECT(begins(talk_answer(watch), "[watchkeys"));
+    part_network(0);
+    expect_done();
+    UNTIL(talk_answers(watch) > 0 && strstr(talk_answer(watch), "set, b") != NULL);
+}
+
+/* --- replaced nodes --------------------------------------------------------------------------- */
+
+static bool is_of_child_and_to(unsigned from, unsigned to, const struct peer_message *message) {
+    return is_of_child(from, to, message) && to == cut_off->id;
+}
+
+/* The child's first members name the directory that was lost, and its votes are forgotten. */
+SCENARIO_SEEDS(a_replaced_node_replays_the_entry_of_a_split, 4) {
+    found_parent((struct cluster_options){
+        .n_nodes = 3, .n_shards = 1 + scenario_seed() % 2, .trailing_entries = LONG_LOG});
+    plan_split(cluster_node(1));
+    expect_done();
+    struct node *lost = follower();
+    lose_disk(lost);
+    cut_off = lost;
+    lose_messages(is_of_child_and_to);
+    replace(lost);
+    UNTIL(lost->server->shards[parent].state.applied_index >= splits_known()->splits[0].index);
+    run_for_ms(3000);
+    EXPECT(snapshots_of(lost, parent) == 0 && !has_child(lost));
+    lose_messages(NULL);
+    expect_done();
+}
+
+/* --- disks and shard 0 ------------------------------------------------------------------------ */
+
+SCENARIO(a_split_waits_for_room) {
+    found_parent((struct cluster_options){.n_nodes = 3});
+    plan_split(cluster_node(1));
+    fill_disks(true);
+    run_for_ms(3000);
+    EXPECT(splits_known()->n_splits == 1 && cluster_shards() == child);
+    fill_disks(false);
+    expect_done();
+}
+
+SCENARIO_SEEDS(the_disk_is_full_from_some_write_of_a_split_on, SPLIT_CALLS / 10) {
+    found_parent((struct cluster_options){0});
+    struct node *node = cluster_node(1);
+    struct disk *disk = node->host->disk;
+    plan_split(node);
+    node->process->io_failed = true; /* where it is its log that finds no room, it ends */
+    disk->full_after = 4 * scenario_seed();
+    disk->stays_full = true;
+    run_for_ms(2000);
+    disk->full_after = 0;
+    if (node->state == NODE_DOWN) {
+        restart(node);
+    }
+    expect_done();
+}
+
+static bool is_of_shard_0(unsigned from, unsigned to, const struct peer_message *message) {
+    (void)from;
+    (void)to;
+    return message->group == 0 && message->type <= PEER_MESSAGE_RAFT_LAST;
+}
+
+/* Nodes that start find the child by their replica of the parent. */
+SCENARIO_SEEDS(a_split_that_is_planned_needs_no_majority_of_shard_0, 3) {
+    found_parent((struct cluster_options){.n_nodes = 3, .n_shards = 2});
+    plan_split(cluster_node(1));
+    for (unsigned id = 1; id <= 3; id++) {
+        UNTIL(cluster_node(id)->server->slots.n_splits > 0);
+    }
+    lose_messages(is_of_shard_0);
+    expect_keys(cluster_node(2));
+    for (unsigned id = 1; id <= 3; id++) {
+        node_kill(cluster_node(id), true);
+        restart(cluster_node(id));
+    }
+    expect_keys(cluster_node(3));
+    EXPECT(!splits_are_done());
+    lose_messages(NULL);
+    expect_done();
+}
