@@ -34,13 +34,22 @@ const struct slot_map *session_slots(const struct session *session) {
     return host->limits.slots != NULL ? host->limits.slots : &host->unsplit;
 }
 
-/* A shard begins with all that its parent had. */
+/* A client that knows no splits takes all shards that came from one of the founding for that one,
+ * and expects what it has read in one of them to count for all. */
+static bool has_seen_kin(const struct session *session, unsigned shard) {
+    const struct slot_map *slots = session_slots(session);
+    unsigned founder = slot_map_founder(slots, shard);
+    for (unsigned i = 0; i < session->n_seen && slots->n_splits > 0; i++) {
+        if (session->seen[i] != 0 && slot_map_founder(slots, i) == founder) {
+            return true;
+        }
+    }
+    return false;
+}
+
 uint64_t session_seen(const struct session *session, unsigned shard) {
     uint64_t seen = shard < session->n_seen ? session->seen[shard] : 0;
-    const struct split *split = seen == 0 ? slot_map_split(session_slots(session), shard) : NULL;
-    return split != NULL && session_seen(session, split->parent) == SESSION_SEEN_UNKNOWN
-               ? SESSION_SEEN_UNKNOWN
-               : seen;
+    return seen == 0 && has_seen_kin(session, shard) ? SESSION_SEEN_UNKNOWN : seen;
 }
 
 void session_note_seen(struct session *session, unsigned shard, uint64_t index, bool is_newest) {

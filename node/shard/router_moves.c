@@ -22,9 +22,18 @@ static unsigned owner_of(const struct router *router, const struct op *op) {
     return slot_map_owner(router->options.slots, project_slot(command_project(command)));
 }
 
-/* A shard that came from another begins with all that a session can have seen of its projects. */
-static void turn_to(struct op *op, unsigned shard) {
-    op->min_index = op->shard == shard ? op->min_index : 0;
+/* A child begins with all that its parent had. A session that has seen the parent later than that
+ * may have to see more of the child, too, and only its leader knows how much. */
+static void turn_to(const struct router *router, struct op *op, unsigned shard) {
+    const struct split *split = slot_map_split(router->options.slots, shard);
+    if (op->shard == shard) {
+        return;
+    }
+    if (op->level == READ_SESSION && op->min_index > 0 &&
+        (split == NULL || split->parent != op->shard || op->min_index > split->index)) {
+        op->level = READ_LINEARIZABLE;
+    }
+    op->min_index = 0;
     op->shard = shard;
 }
 
@@ -41,7 +50,7 @@ bool moves_hold(struct router *router, struct op *op) {
     if (router->options.slots->n_splits == 0) {
         return false;
     }
-    turn_to(op, owner_of(router, op));
+    turn_to(router, op, owner_of(router, op));
     if (op->stays || !shard_set_has(&router->gated, op->shard)) {
         return false;
     }
@@ -132,7 +141,7 @@ void moves_go_on(struct router *router) {
         } else if (shard_set_has(&router->gated, owner) || (op->is_astray && owner == op->shard)) {
             wait_at_gate(router, op);
         } else {
-            turn_to(op, owner);
+            turn_to(router, op, owner);
             router_set_out(router, op);
         }
     }

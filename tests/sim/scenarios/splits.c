@@ -223,6 +223,21 @@ SCENARIO(numbered_writes_and_versions_go_on_across_a_split) {
     EXPECT_OF("1", talk_in(cluster_node(3), stays), "ONCE %s 3 INCR n", session);
 }
 
+/* Libraries that know no splits read once at the leader, and take that for all of the founder. */
+SCENARIO(a_session_that_has_seen_the_parent_does_not_go_back_in_the_child) {
+    found_parent((struct cluster_options){.n_nodes = 3});
+    plan_split(cluster_node(1));
+    expect_done();
+    struct node *behind = other_node(leader_of(child)->id, leader_of(parent)->id);
+    struct talk *talk = talk_in(behind, stays);
+    EXPECT_OF("stays", talk, "GET a");
+    EXPECT_OF("OK", talk, "CONSISTENCY SESSION");
+    EXPECT_OF("OK", talk, "PROJECT USE %s", goes);
+    part_network((uint64_t)1 << behind->id);
+    talk_send(talk, "GET a");
+    EXPECT(begins(talk_answer(talk), "NOLEADER"));
+}
+
 /* --- crashes ---------------------------------------------------------------------------------- */
 
 enum { SPLIT_CALLS = 300 }; /* more than a node makes of its disk between plan and end */
