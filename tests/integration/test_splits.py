@@ -177,7 +177,10 @@ class SplitTest(Splits):
             self.assertEqual(there.call("ONCE", "CLOSE", session), 1)
             with self.assertRaisesRegex(ReplyError, "NOSESSION"):
                 there.call("ONCE", session, 2, "INCR", "n")
-            wait_for(lambda: sum(shard["sessions"] for shard in node.shards().values()) == 0, "the session to expire")
+            wait_for(
+                lambda: not any(shard["sessions"] for shard in node.shards().values()),
+                "the session to expire",
+            )
             for client in (here, there):
                 with self.assertRaisesRegex(ReplyError, "NOSESSION"):
                     client.call("ONCE", session, 2, "INCR", "n")
