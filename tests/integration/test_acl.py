@@ -25,7 +25,7 @@ EXAMPLES = {
     "auth": ("@user", "@secret"), "hello": ("3", "AUTH", "@user", "@secret"), "cluster redirect": ("OFF",),
     "cluster backup": ("STATE", "1"), "cluster archive": ("READ", "64", "1"), "config set": ("save", ""),
     "getex": ("s", "PERSIST"), "project create": ("@new",), "project token": ("LIST", "spare"),
-    "project use": (PROJECT,), "atomic": ("SUM", "s", "1"),
+    "project use": (PROJECT,), "atomic": ("SUM", "s", "1"), "cluster isolate": ("",),
 }  # fmt: skip
 
 
@@ -43,6 +43,7 @@ OWN_ERRORS = {
     "cluster replace": "no node", "cluster add": "no node", "cluster backup": "not under way", "cluster archive": "no shard 64", "cluster remove": "no node",
     "cluster drain": "no node", "cluster transfer": "no shard", "config set": "settings cannot be changed", "discard": "without MULTI",
     "exec": "without MULTI", "evalsha": "NOSCRIPT", "evalsha_ro": "NOSCRIPT", "object freq": "LFU", "script kill": "NOTBUSY", "unwatchkeys": "",
+    "cluster split": "not a number from", "cluster isolate": "project",
 }  # fmt: skip
 
 
