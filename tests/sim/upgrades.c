@@ -11,8 +11,9 @@ enum { OLD = MACHINE_LEVEL_MAX - 1, NEW = MACHINE_LEVEL_MAX, AFTER_MS = 5000 };
 
 static bool enabled;
 static bool healing;
-static bool is_ordered; /* now, whatever the time: nobody goes back from here on */
-static bool is_timed;   /* AFTER_MS after the last upgrade: neither */
+static bool is_ordered;    /* now, whatever the time: nobody goes back from here on */
+static bool is_timed;      /* AFTER_MS after the last upgrade: neither */
+static bool has_been_time; /* who is added after that does not take the level back */
 static uint64_t upgraded_at[SIM_NODES + 1]; /* when each last came with a newer release */
 static uint64_t order_again_at;
 
@@ -109,9 +110,10 @@ static bool is_time(const struct node *node) {
 }
 
 void upgrades_check(const struct node *node) {
-    if (!enabled || is_ordered) {
+    if (!enabled || is_ordered || has_been_time) {
         return;
     }
+    has_been_time = group_role(node->server->groups[0]) == GROUP_LEADER && is_time(node);
     for (unsigned i = 0; i < node->server->n_shards; i++) {
         if (node->server->shards[i].state.level == NEW && !is_time(node)) {
             sim_fail("LEVEL node %u uses level %d of shard %u before its time", node->id, NEW, i);
