@@ -128,8 +128,9 @@ def measure_pause(megabytes: int, rate: int) -> bool:
     failed = filler.failed + sum(written.failed for written in calm + split)
     is_met = failed == 0 and longest[-1] < PAUSE_GOAL_MS
     say(
-        f"  {megabytes:>5,} MB   longest write: median {statistics.median(longest):.0f} ms, at most "
-        f"{longest[-1]:.0f}; without a split {statistics.median(w.max_ms for w in calm):.0f}; "
+        f"  {megabytes:>5,} MB   longest write: median {statistics.median(longest):.0f} ms, "
+        f"at most {longest[-1]:.0f}; "
+        f"without a split {statistics.median(w.max_ms for w in calm):.0f}; "
         f"{failed} failed   (goal: below {PAUSE_GOAL_MS} ms, and none failed) {verdict(is_met)}"
     )
     return is_met

@@ -53,8 +53,8 @@ enum error_code rows_open_file(struct rows *rows, uint64_t number, uint64_t salt
     opened->number = number;
     opened->refs = 1;
     opened->lacks_filter = rows->options.defers_filters && number != OLD_FORM;
-    const struct sorted_room room =
-        opened->lacks_filter ? (struct sorted_room){0} : room_of(rows, is_oldest);
+    const struct sorted_room none = {0};
+    const struct sorted_room room = opened->lacks_filter ? none : room_of(rows, is_oldest);
     enum error_code code = number == OLD_FORM ? old_table_open(&opened->rows, path, error)
                                               : sorted_open(&opened->rows, path, salt, room, error);
     mem_free(path);

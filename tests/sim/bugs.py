@@ -469,7 +469,8 @@ BUGS: dict[str, tuple[str, ...]] = {
     "gate-opens-early": (
         "writes go to a child while older ones are still with its parent",
         "scenario/pipelined_writes_of_far", "node/shard/router_moves.c",
-        "        if (owner != op->shard) {\n", "        if (owner != op->shard && !op->is_write) {\n"),
+        "        if (owner != op->shard) {\n",
+        "        if (owner != op->shard && !op->is_write) {\n"),
     "parent-keeps-writing": (
         "a parent carries out writes for projects that it has given away",
         "scenario/pipelined_writes_keep", "node/machine/splits.c",
