@@ -11,7 +11,7 @@ from harness.resp import ReplyError
 from harness.wait import wait_for
 
 PROJECTS = [f"project-{i}" for i in range(12)]
-PAUSE_S = 2  # a busy machine's; bench/run splits measures it
+PAUSE_S = 10  # a busy machine's; bench/run splits measures it
 
 
 def fields(reply):
@@ -94,7 +94,7 @@ class Splits(ClusterTest):
                 counter.join()
         self.assertEqual([counter.wrong for counter in counters], [None] * len(counters))
         self.report(f"longest pause: {max(c.longest_s for c in counters) * 1000:.0f} ms")
-        self.assertLess(max(counter.longest_s for counter in counters), PAUSE_S * 5)
+        self.assertLess(max(counter.longest_s for counter in counters), PAUSE_S)
 
 
 class SplitTest(Splits):
@@ -230,7 +230,8 @@ class SplitTest(Splits):
         self.check_keys()
 
     def test_by_size_and_then_they_rest(self):
-        node = self.begin(1, shard_split_size="1MiB", shard_split_after="300ms")[1]
+        self.begin(1, shard_split_size="1MiB", shard_split_load=0, shard_split_after="300ms")
+        node = self.cluster[1]
         for project in PROJECTS:
             with node.client(project) as client:
                 client.call("SET", "fill", b"x" * 300000)
@@ -249,7 +250,7 @@ class SplitTest(Splits):
         self.check_keys()
 
     def test_by_the_number_of_projects(self):
-        node = self.begin(1, shard_split_after="300ms")[1]
+        node = self.begin(1, shard_split_load=0, shard_split_after="300ms")[1]
         with node.client() as client:
             for start in range(0, 20000, 500):
                 client.pipeline([("PROJECT", "CREATE", f"p{i}") for i in range(start, start + 500)])
