@@ -561,10 +561,11 @@ static bool put_view(struct v8 *v8, struct slice buffer) {
     if (offset > buffer.size || size > buffer.size - offset) {
         return is_cut(v8);
     }
+    const struct slice view = slice_make(size > 0 ? buffer.data + offset : buffer.data, size);
     size_t i = begin(v8);
-    put_base64(v8, slice_make(buffer.data + offset, size));
+    put_base64(v8, view);
     told_at(v8, i)->begin = before;
-    told_at(v8, i)->bytes = slice_make(buffer.data + offset, size);
+    told_at(v8, i)->bytes = view;
     end(v8, i);
     return true;
 }
