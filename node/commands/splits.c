@@ -47,8 +47,7 @@ static bool go_on(struct call_step *base, struct session *session, const struct 
 
 /* NULL: answered with an error. */
 static struct split_step *begin(struct call *call, unsigned parent) {
-    if (!session_has_level(call->session, MACHINE_LEVEL_3)) {
-        call_error(call, "ERR", "splits begin with feature level 3: see invoke-kv cluster level");
+    if (!call_check_level(call, MACHINE_LEVEL_3)) {
         return NULL;
     }
     struct split_step *step = mem_zalloc(1, sizeof *step);

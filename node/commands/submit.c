@@ -6,7 +6,6 @@
 #include "node/commands/commands.h"
 #include "node/history/busy_keys.h"
 #include "node/sessions/call.h"
-#include "node/sessions/status.h"
 
 enum { SAMPLED_WORDS = 16 };
 
@@ -21,17 +20,6 @@ static bool once_accepts(struct call *call, enum command_kind kind) {
         return true;
     }
     call_error(call, "ERR", "ONCE is for commands that write keys; '%s' is none", call->verb->name);
-    return false;
-}
-
-/* Members of an older release could not read it. What a script does is written in older words. */
-static bool is_known_everywhere(struct call *call, unsigned level) {
-    if (level == 0 || call->session->host->port.status == NULL ||
-        session_has_level(call->session, level)) {
-        return true;
-    }
-    call_error(call, "ERR", "'%s' needs feature level %u, see CLUSTER LEVEL", call->verb->name,
-               level);
     return false;
 }
 
@@ -57,7 +45,7 @@ static void sample_keys(const struct call *call, const struct command_rule *rule
 void call_submit(struct call *call, const struct command *command, const struct slice *args,
                  unsigned n_args) {
     const struct command_rule *rule = &command_rules[command->kind];
-    if (!is_known_everywhere(call, rule->level)) {
+    if (!call_check_level(call, rule->level)) {
         return;
     }
     if (--call->session->host->until_sample == 0) {

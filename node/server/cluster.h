@@ -63,6 +63,8 @@ void server_follow_directories(struct server *server);
 /* level.c: the feature level that the cluster uses */
 /* Of the shard that is furthest behind. */
 unsigned server_level(const struct server *server);
+/* It may be higher: a replica that is new, or replays its log, begins at a level that is past. */
+bool server_level_is_unsure(const struct server *server);
 /* What a peer must know at least, since it will meet entries of that level. */
 unsigned server_level_needed(const struct server *server);
 /* The newest that `node` knows; 0: it is not connected. */

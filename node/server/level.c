@@ -28,6 +28,17 @@ unsigned server_level(const struct server *server) {
     return level;
 }
 
+bool server_level_is_unsure(const struct server *server) {
+    unsigned level = server_level(server);
+    for (unsigned i = 0; i < server->config->shards; i++) {
+        if (server->shards[i].state.level == level && !server_is_far(server, i) &&
+            router_fresh_ms(server->router, i) > 0) {
+            return false;
+        }
+    }
+    return true;
+}
+
 unsigned server_level_needed(const struct server *server) {
     unsigned level = 1;
     for (unsigned i = 0; i < server->n_shards; i++) {

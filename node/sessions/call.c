@@ -11,6 +11,7 @@
 #include "node/machine/project_name.h"
 #include "node/sessions/project_limits.h"
 #include "node/sessions/requests.h"
+#include "node/sessions/status.h"
 #include "node/shard/op.h"
 
 /* The place of a reply that cannot be sent yet: that of an operation, or of local replies behind
@@ -623,6 +624,20 @@ bool call_check_project(struct call *call, struct slice name) {
         call_error(call, error_prefix(code), "%s", error.message);
     }
     return code == ERROR_NONE;
+}
+
+bool call_check_level(struct call *call, unsigned level) {
+    if (level == 0 || call->session->host->port.status == NULL ||
+        session_has_level(call->session, level)) {
+        return true;
+    }
+    if (session_status(call->session)->is_level_unsure) {
+        call_error(call, "NOLEADER", "this node has yet to hear the cluster's feature level");
+    } else {
+        call_error(call, "ERR", "'%s' needs feature level %u, see CLUSTER LEVEL", call->verb->name,
+                   level);
+    }
+    return false;
 }
 
 void call_ok(struct call *call) {

@@ -20,6 +20,8 @@ void call_ok(struct call *call);
 void call_syntax_error(struct call *call);
 /* False: no project can have this name, and the command is answered with an error. */
 bool call_check_project(struct call *call, struct slice name);
+/* False, and answered likewise: members of an older release might not be able to read it. */
+bool call_check_level(struct call *call, unsigned level);
 /* An operation whose result has to be worked on before it is a reply, or that is for another
  * project than the connection's. Made by mem_zalloc(), often as the head of something larger; the
  * session frees it, also when the connection goes first. */

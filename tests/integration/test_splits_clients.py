@@ -143,7 +143,9 @@ class CommandsTest(SplitsCli):
         waiting = self.spawn("cluster", "split", 0, "--json")
         for node in victims:
             node.start()
-        self.assertEqual(json.loads(waiting.communicate(timeout=120)[0])["shard"], 5)
+        out, err = waiting.communicate(timeout=120)
+        self.assertEqual(waiting.returncode, 0, err)
+        self.assertEqual(json.loads(out)["shard"], 5)
         self.assertNotIn("split", self.json("cluster", "plan"))
 
     def test_a_watch_resumes_behind_a_split(self):

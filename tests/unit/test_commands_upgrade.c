@@ -56,6 +56,14 @@ TEST_WITH(what_has_no_older_words_is_refused, setup, session_fixture_end) {
     assert_int_equal(command_of(0).kind, COMMAND_ATOMIC);
 }
 
+TEST_WITH(a_node_that_catches_up_refuses_nothing_for_good, setup, session_fixture_end) {
+    t.status.is_level_unsure = true;
+    feed("ATOMIC SUM n 1\r\n");
+    assert_string_equal(sent(),
+                        "-NOLEADER this node has yet to hear the cluster's feature level\r\n");
+    assert_int_equal(t.n_ops, 0);
+}
+
 TEST_WITH(script_flush_waits, setup, session_fixture_end) {
     feed("SCRIPT FLUSH\r\n");
     assert_int_equal(command_of(0).kind, COMMAND_PERSIST);
