@@ -310,6 +310,11 @@ static bool start_groups(struct server *server, struct error *error) {
     }
     server->started = true;
     server_note_births(server);
+    for (unsigned i = server->config->shards; i < server->n_shards; i++) {
+        if (group_is_started(server->groups[i]) && check_role(server, i, error) != ERROR_NONE) {
+            return false;
+        }
+    }
     say_info("started", "node=%u cluster=%s shards=%u boot=%llu", server->config->node_id,
              server->config->cluster, server->n_shards, (unsigned long long)server->identity.boot);
     return true;

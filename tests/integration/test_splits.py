@@ -128,6 +128,22 @@ class SplitTest(Splits):
             wait_for(lambda: held() == [3] * 5, "the new shards to be spread", 90)
         self.check_keys()
 
+    def test_a_voter_of_a_child_does_not_become_a_reader(self):
+        cluster = self.begin(5, replicas=3)
+        self.split("SPLIT", 0)
+
+        def votes_in_child_only(node):
+            root, child = (node.shards()[k]["role"] in ("leader", "follower") for k in (0, 1))
+            return child and not root
+
+        node = wait_for(lambda: next(filter(votes_in_child_only, cluster.nodes), None), "moves", 90)
+        node.stop()
+        node.settings["role"] = "reader"
+        node.write_config()
+        node.start()
+        self.assertNotEqual(node.wait_exit(), 0)
+        self.assertIn("role = reader, and this node votes in shard 1", node.log())
+
     def test_what_a_project_has_goes_along(self):
         node = self.begin()[2]
         with node.client("shop") as client:
