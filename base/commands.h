@@ -531,8 +531,8 @@ WRITE(RAISE_LEVEL, 26, PROJECTLESS | ALONE, 0, "n", apply_raise_level)
  * struct split, for shard 0 : the number of the child */
 WRITE(PLAN_SPLIT, 30, GROWS | PROJECTLESS | ADMINISTERS | ALONE | SINCE_LEVEL(3), 0, "nnnnn",
       apply_plan_split)
-/* child, index, whether it is settled, for shard 0 : OK */
-WRITE(NOTE_SPLIT, 31, PROJECTLESS | ALONE | SINCE_LEVEL(3), 0, "nnn", apply_note_split)
+/* a struct slot_map, as far as somebody knows it, for shard 0 : OK */
+WRITE(NOTE_SPLIT, 31, PROJECTLESS | ALONE | SINCE_LEVEL(3), 0, "v", apply_note_split)
 /* a struct slot_map whose last split is planned, for its parent and alone in its entry : OK */
 WRITE(SPLIT, 32, PROJECTLESS | ALONE | SINCE_LEVEL(3), 0, "v", apply_split)
 /* enum split_weight : integers: the slot at which the shard's halves are most alike, the

@@ -106,22 +106,29 @@ enum error_code apply_plan_split(const struct batch_context *batch, const struct
     return ERROR_NONE;
 }
 
+static enum error_code read_list(const struct command *command, struct slot_map *told,
+                                 struct error *error) {
+    struct reader args = reader_make(command->args);
+    return slot_map_decode(command_next_arg(&args), told)
+               ? ERROR_NONE
+               : error_set(error, ERROR_CORRUPT, "a list of splits that cannot be");
+}
+
+/* It brings the whole list: after `recover` this shard may lack a plan that the parent has. */
 enum error_code apply_note_split(const struct batch_context *batch, const struct command *command,
                                  struct result *result, struct error *error) {
     (void)result;
-    (void)error;
     struct slot_map *slots = &batch->machine->slots;
-    struct reader args = reader_make(command->args);
-    const struct split *open = slot_map_open_split(slots);
-    if (open == NULL || apply_next_number(&args) != slot_map_newest(slots)) {
-        return ERROR_NONE;
+    struct slot_map told;
+    enum error_code code = read_list(command, &told, error);
+    if (code != ERROR_NONE) {
+        return code;
     }
-    struct split split = *open;
-    split.index = apply_next_number(&args);
-    split.is_settled = apply_next_number(&args) != 0;
-    if (slot_map_note(slots, slot_map_newest(slots), split)) {
+    slots->n_founded = slots->n_splits == 0 ? told.n_founded : slots->n_founded;
+    if (slot_map_join(slots, &told)) {
         save(batch->machine);
     }
+    slot_map_free(&told);
     return ERROR_NONE;
 }
 
@@ -158,14 +165,11 @@ enum error_code apply_split(const struct batch_context *batch, const struct comm
                             struct result *result, struct error *error) {
     (void)result;
     struct machine *machine = batch->machine;
-    struct reader args = reader_make(command->args);
     struct slot_map told;
-    if (!slot_map_decode(command_next_arg(&args), &told)) {
-        return error_set(error, ERROR_CORRUPT, "a list of splits that cannot be");
-    }
-    if (!splits_is_due(machine, &told)) {
+    enum error_code code = read_list(command, &told, error);
+    if (code != ERROR_NONE || !splits_is_due(machine, &told)) {
         slot_map_free(&told);
-        return ERROR_NONE;
+        return code;
     }
     told.splits[told.n_splits - 1].index = batch->index;
     slot_map_free(&machine->slots);

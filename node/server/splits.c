@@ -33,14 +33,19 @@ static void answered(struct op *op, struct result *result) {
     }
 }
 
-void server_ask(struct server *server, struct server_question *question, unsigned shard,
-                enum command_kind kind, const uint64_t *numbers, unsigned n) {
-    const struct command command = {.kind = kind};
+static struct buffer *open_question(struct server *server, struct server_question *question,
+                                    unsigned shard, enum command_kind kind) {
     ASSERT(!question->is_open);
     question->is_open = true;
     question->op = (struct op){
         .shard = shard, .is_write = command_is_write(kind), .done = answered, .data = server};
-    command_encode_numbers(&question->op.command, &command, numbers, n);
+    return &question->op.command;
+}
+
+void server_ask(struct server *server, struct server_question *question, unsigned shard,
+                enum command_kind kind, const uint64_t *numbers, unsigned n) {
+    const struct command command = {.kind = kind};
+    command_encode_numbers(open_question(server, question, shard, kind), &command, numbers, n);
     router_submit(server->router, &question->op);
 }
 
@@ -291,13 +296,21 @@ static bool leads(const struct server *server, unsigned shard) {
 }
 
 static void tell_shard_0(struct server *server) {
+    const struct command command = {.kind = COMMAND_NOTE_SPLIT};
+    struct server_question *note = &server->splits.note;
     unsigned child = slot_map_newest(&server->slots);
     const struct split *split = slot_map_split(&server->slots, child);
-    const uint64_t numbers[] = {child, split->index, split->is_settled};
-    if (split->index != 0 && server->shards[0].state.split_steps < slot_map_steps(&server->slots) &&
-        !server->splits.note.is_open && (leads(server, child) || leads(server, split->parent))) {
-        server_ask(server, &server->splits.note, 0, COMMAND_NOTE_SPLIT, numbers, 3);
+    if (split->index == 0 ||
+        server->shards[0].state.split_steps >= slot_map_steps(&server->slots) || note->is_open ||
+        (!leads(server, child) && !leads(server, split->parent))) {
+        return;
     }
+    struct buffer list = {0};
+    slot_map_encode(&server->slots, &list);
+    const struct slice arg = buffer_slice(&list);
+    command_encode(open_question(server, note, 0, command.kind), &command, &arg, 1);
+    buffer_free(&list);
+    router_submit(server->router, &note->op);
 }
 
 void server_update_splits(struct server *server, uint64_t now_ms) {

@@ -161,6 +161,23 @@ TEST_WITH(a_second_entry_for_the_same_split_does_nothing, setup_parent, teardown
     assert_int_equal(machine_state(f.machine).keys, KEYS);
 }
 
+TEST_WITH(the_list_takes_splits_whose_plans_it_lacks, setup_parent, teardown_both) {
+    struct slot_map map = {.n_founded = FOUNDED};
+    struct buffer list = {0};
+    assert_true(slot_map_note(&map, CHILD, (struct split){1, 0, 5000, true, 17}));
+    assert_true(slot_map_note(&map, CHILD + 1, (struct split){2, 0, 9000, false, 23}));
+    slot_map_encode(&map, &list);
+    const struct slice arg = buffer_slice(&list);
+    begin();
+    batch_add(&f.batch, &(struct command){.kind = COMMAND_NOTE_SPLIT}, &arg, 1);
+    fixture_apply(&f);
+    fixture_reopen(&f);
+    assert_int_equal(slot_map_steps(machine_slots(f.machine)), slot_map_steps(&map));
+    assert_int_equal(slot_map_split(machine_slots(f.machine), CHILD + 1)->index, 23);
+    buffer_free(&list);
+    slot_map_free(&map);
+}
+
 TEST_WITH(a_write_that_is_sent_again_to_the_child_happens_once, setup_parent, teardown_both) {
     begin();
     add_open_by(stays, COMMAND_TOKEN_OPEN, 1, TTL_MS);
