@@ -355,9 +355,10 @@ void peers_close(struct peers *peers, void (*closed)(void *data), void *data) {
 
 /* ---- use ---- */
 
-/* The link to `node` when it is up. */
+/* The link to `node` when it is up. A node that stops goes on applying entries when its peers are
+ * closed and NULL: then none is. */
 static struct out_link *up_link(const struct peers *peers, uint64_t node) {
-    const struct peer *peer = peers_find((struct peers *)peers, node);
+    const struct peer *peer = peers != NULL ? peers_find((struct peers *)peers, node) : NULL;
     bool up = peer != NULL && peer->out != NULL && peer->out->state == OUT_UP;
     return up ? peer->out : NULL;
 }

@@ -18,18 +18,17 @@
 static bool port_send(void *data, uint64_t to, enum peer_priority priority,
                       const struct peer_message *message) {
     struct server *server = data;
-    return server->peers != NULL && server_may_tell(server, to, message) &&
-           peers_send(server->peers, to, priority, message);
+    return server_may_tell(server, to, message) && peers_send(server->peers, to, priority, message);
 }
 
 static uint64_t port_queued_bytes(void *data, uint64_t to) {
     struct server *server = data;
-    return server->peers != NULL ? peers_queued_bytes(server->peers, to) : 0;
+    return peers_queued_bytes(server->peers, to);
 }
 
 static uint64_t port_bulk_queued(void *data, uint64_t to, uint16_t group) {
     struct server *server = data;
-    return server->peers != NULL ? peers_bulk_queued(server->peers, to, group) : 0;
+    return peers_bulk_queued(server->peers, to, group);
 }
 
 static bool port_disk_low(void *data, unsigned group) {
@@ -130,7 +129,7 @@ struct shard_port server_shard_port(struct server *server) {
 
 static uint64_t router_link_epoch(void *data, uint64_t node) {
     struct server *server = data;
-    return server->peers != NULL ? peers_epoch(server->peers, node) : 0;
+    return peers_epoch(server->peers, node);
 }
 
 static bool router_disk_low(void *data, unsigned shard) {

@@ -28,6 +28,14 @@ TEST_WITH(pair_exchanges_messages, setup_test, teardown_test) {
     assert_false(send_text(&nodes[0], 9, PEER_PRIORITY_NORMAL, 'x', "to nobody"));
 }
 
+TEST_WITH(closed_ones_have_no_links, setup_test, teardown_test) {
+    open_pair();
+    node_close(&nodes[0]);
+    assert_false(peers_is_up(nodes[0].peers, 2));
+    assert_int_equal(peers_epoch(nodes[0].peers, 2), 0);
+    assert_false(send_text(&nodes[0], 2, PEER_PRIORITY_NORMAL, 'x', "late"));
+}
+
 TEST_WITH(host_names, setup_test, teardown_test) {
     struct setup named = usual;
     named.host = "localhost";
