@@ -101,7 +101,7 @@ static enum error_code load_project(struct machine *machine, struct error *error
     uint64_t id = tables_u64(tables, all, PROJECT_ID);
     /* They come in the order of their ids, which differ and are positive as signed numbers. */
     if (id == 0 || id > INT64_MAX || !projects_have_room(&machine->projects, name) ||
-        name.size > PROJECT_NAME_MAX || projects_find(&machine->projects, name) != NULL) {
+        name.size > PROJECT_NAME_MAX) {
         return damaged(machine, error, "its list of projects cannot be");
     }
     struct project *project = projects_add(&machine->projects, name, id);
@@ -117,8 +117,13 @@ static enum error_code load_projects(struct machine *machine, struct error *erro
     for (;;) {
         bool found = false;
         enum error_code code = tables_step(&machine->tables, STATEMENT_PROJECT_ALL, &found, error);
-        if (code != ERROR_NONE || !found) {
+        if (code != ERROR_NONE) {
             return code;
+        }
+        if (!found) {
+            return projects_have_twins(&machine->projects)
+                       ? damaged(machine, error, "its list of projects cannot be")
+                       : ERROR_NONE;
         }
         code = load_project(machine, error);
         if (code != ERROR_NONE) {

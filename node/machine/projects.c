@@ -43,17 +43,30 @@ static struct project **bucket_of(const struct projects *projects, uint64_t seed
     return &projects->buckets[seed & (projects->n_buckets - 1)];
 }
 
-struct project *projects_find(const struct projects *projects, struct slice name) {
-    if (projects->count == 0) {
-        return NULL;
-    }
-    uint64_t seed = digest_seed(name);
-    struct project *project = *bucket_of(projects, seed);
+static struct project *find_from(struct project *project, uint64_t seed, struct slice name) {
     while (project != NULL &&
            !(project->seed == seed && slice_equal(project_name(project), name))) {
         project = project->next_in_bucket;
     }
     return project;
+}
+
+struct project *projects_find(const struct projects *projects, struct slice name) {
+    if (projects->count == 0) {
+        return NULL;
+    }
+    uint64_t seed = digest_seed(name);
+    return find_from(*bucket_of(projects, seed), seed, name);
+}
+
+bool projects_have_twins(const struct projects *projects) {
+    for (size_t i = 0; i < projects->count; i++) {
+        const struct project *project = projects->by_id[i];
+        if (find_from(project->next_in_bucket, project->seed, project_name(project)) != NULL) {
+            return true;
+        }
+    }
+    return false;
 }
 
 struct project *projects_by_id(const struct projects *projects, uint64_t id) {
@@ -80,6 +93,15 @@ static void link_into_bucket(struct projects *projects, struct project *project)
     *bucket = project;
 }
 
+static void link_all(struct projects *projects) {
+    mem_free(projects->buckets);
+    projects->buckets = mem_zalloc(projects->capacity, sizeof(projects->buckets[0]));
+    projects->n_buckets = projects->capacity;
+    for (size_t i = 0; i < projects->count; i++) {
+        link_into_bucket(projects, projects->by_id[i]);
+    }
+}
+
 static void grow(struct projects *projects) {
     if (projects->count < projects->capacity) {
         return;
@@ -87,12 +109,7 @@ static void grow(struct projects *projects) {
     size_t capacity = projects->capacity == 0 ? BUCKETS_MIN : 2 * projects->capacity;
     projects->by_id = mem_realloc(projects->by_id, capacity * sizeof(projects->by_id[0]));
     projects->capacity = capacity;
-    mem_free(projects->buckets);
-    projects->buckets = mem_zalloc(capacity, sizeof(projects->buckets[0]));
-    projects->n_buckets = capacity;
-    for (size_t i = 0; i < projects->count; i++) {
-        link_into_bucket(projects, projects->by_id[i]);
-    }
+    link_all(projects);
 }
 
 /* Projects that use scripts are not half as many for that. */
@@ -145,14 +162,9 @@ struct project *projects_take_dirty(struct projects *projects) {
     return NULL;
 }
 
-/* But for its place in by_id. */
+/* But for its places in by_id and in its bucket. */
 static void forget(struct projects *projects, struct project *project) {
     ASSERT(project->n_tokens == 0);
-    struct project **link = bucket_of(projects, project->seed);
-    while (*link != project) {
-        link = &(*link)->next_in_bucket;
-    }
-    *link = project->next_in_bucket;
     projects->n_of_scripts -= project_is_of_scripts(project_name(project));
     if (project->is_dirty) {
         project->is_gone = true;
@@ -164,6 +176,11 @@ static void forget(struct projects *projects, struct project *project) {
 void projects_remove(struct projects *projects, struct project *project) {
     size_t at = projects_place_after(projects, project->id - 1);
     ASSERT(projects->by_id[at] == project);
+    struct project **link = bucket_of(projects, project->seed);
+    while (*link != project) {
+        link = &(*link)->next_in_bucket;
+    }
+    *link = project->next_in_bucket;
     projects->count--;
     memmove(&projects->by_id[at], &projects->by_id[at + 1],
             (projects->count - at) * sizeof projects->by_id[0]);
@@ -180,4 +197,5 @@ void projects_remove_some(struct projects *projects, const bool *goes) {
         }
     }
     projects->count = kept;
+    link_all(projects);
 }

@@ -84,6 +84,8 @@ void projects_free(struct projects *projects);
 
 /* NULL when there is none. */
 struct project *projects_find(const struct projects *projects, struct slice name);
+/* Whether two have one name: for many, this is quicker than a search before each is added. */
+bool projects_have_twins(const struct projects *projects);
 struct project *projects_by_id(const struct projects *projects, uint64_t id);
 /* Place in by_id of the first project with an id greater than this one; `count` when there is none.
  */

@@ -20,7 +20,8 @@ static size_t find(const struct clears *clears, uint64_t project) {
 }
 
 void clears_add(struct clears *clears, struct clear clear) {
-    size_t at = find(clears, clear.project);
+    bool is_last = clears->n == 0 || clears->items[clears->n - 1].project < clear.project;
+    size_t at = is_last ? clears->n : find(clears, clear.project);
     if (at < clears->n && clears->items[at].project == clear.project) {
         struct clear *item = &clears->items[at];
         item->epoch = clear.epoch > item->epoch ? clear.epoch : item->epoch;
@@ -28,22 +29,33 @@ void clears_add(struct clears *clears, struct clear clear) {
         item->bytes += clear.bytes;
         return;
     }
-    clears->items = mem_realloc(clears->items, (clears->n + 1) * sizeof *clears->items);
+    if (clears->n == clears->capacity) {
+        clears->capacity += clears->capacity / 2 + 1;
+        clears->items = mem_realloc(clears->items, clears->capacity * sizeof *clears->items);
+    }
     memmove(&clears->items[at + 1], &clears->items[at], (clears->n - at) * sizeof *clears->items);
     clears->items[at] = clear;
     clears->n++;
 }
 
+/* In one pass over both: a split clears projects by the ten thousand. */
 void clears_take(struct clears *clears, struct clears *from) {
-    for (size_t i = 0; i < from->n; i++) {
-        clears_add(clears, from->items[i]);
+    if (from->n > 0) {
+        struct clears both = {0};
+        for (size_t i = 0, j = 0; i < clears->n || j < from->n;) {
+            bool is_own = j == from->n ||
+                          (i < clears->n && clears->items[i].project < from->items[j].project);
+            clears_add(&both, is_own ? clears->items[i++] : from->items[j++]);
+        }
+        clears_free(clears);
+        *clears = both;
     }
     clears->number = from->number;
     clears_free(from);
 }
 
 struct clears clears_copy(const struct clears *clears) {
-    struct clears copy = *clears;
+    struct clears copy = {.n = clears->n, .capacity = clears->n, .number = clears->number};
     copy.items = clears->n > 0 ? mem_dup(clears->items, clears->n * sizeof *clears->items) : NULL;
     return copy;
 }

@@ -17,6 +17,7 @@ struct clear {
 struct clears {
     struct clear *items; /* by project */
     size_t n;
+    size_t capacity;
     uint64_t number;
 };
 
