@@ -1,5 +1,6 @@
-"""What clients notice of splits: the pause beside a small shard and a large one, and half an hour
-of load while the data grows and its shards split by themselves.
+"""What clients notice of splits: the pause beside a small shard, a large one and one with all the
+projects that it may have, and half an hour of load while the data grows and its shards split by
+themselves.
 
     bench/run splits
     bench/run splits --only pause
@@ -38,6 +39,7 @@ def add_options(parser: argparse.ArgumentParser) -> None:
     number("--rate", 1000, "writes a second whose time is taken")
     number("--small-mb", 10, "pause: the small shard")
     number("--large-mb", 4000, "pause: the large one")
+    number("--projects", 99900, "pause: more for a small one, each with a key")
     number("--first-mb", 1000, "growth: the data at its beginning")
     number("--last-mb", 8000, "growth: and at its end")
     number("--minutes", 30, "growth: between the two")
@@ -104,17 +106,25 @@ def splits_of(site: Site) -> list[dict[bytes, Any]]:
     return list(site.cluster[1].call("CLUSTER", "SPLITS", protocol=3))
 
 
+def add_projects(site: Site, count: int) -> None:
+    with site.cluster[1].client() as client:
+        for first in range(0, count, PORTION):
+            names = (f"tenant-{n}" for n in range(first, min(first + PORTION, count)))
+            client.pipeline([c for n in names for c in (("PROJECT", "USE", n), ("SET", "k", "v"))])
+
+
 def isolate(site: Site, project: str) -> None:
     child = site.cluster[1].call("CLUSTER", "ISOLATE", project)
     wanted = {(child, b"done")}
     wait_until(lambda: wanted <= {(s[b"shard"], s[b"state"]) for s in splits_of(site)}, "a split")
 
 
-def measure_pause(megabytes: int, rate: int) -> bool:
+def measure_pause(megabytes: int, more_projects: int, rate: int) -> bool:
     """Each round takes one project out, so the parent keeps nearly its size."""
     calm, split = [], []
     with serving(0) as (site, filler):
         filler.fill(megabytes)
+        add_projects(site, more_projects)
         for project in site.projects[:ROUNDS]:
             with site.writing(rate) as written:
                 time.sleep(2 * AROUND_S)
@@ -128,8 +138,8 @@ def measure_pause(megabytes: int, rate: int) -> bool:
     failed = filler.failed + sum(written.failed for written in calm + split)
     is_met = failed == 0 and longest[-1] < PAUSE_GOAL_MS
     say(
-        f"  {megabytes:>5,} MB   longest write: median {statistics.median(longest):.0f} ms, "
-        f"at most {longest[-1]:.0f}; "
+        f"  {megabytes:>5,} MB, {PROJECTS + more_projects:>6,} projects   "
+        f"longest write: median {statistics.median(longest):.0f} ms, at most {longest[-1]:.0f}; "
         f"without a split {statistics.median(w.max_ms for w in calm):.0f}; "
         f"{failed} failed   (goal: below {PAUSE_GOAL_MS} ms, and none failed) {verdict(is_met)}"
     )
@@ -163,7 +173,9 @@ def measure(directory: str, options: argparse.Namespace) -> bool:
     met = []
     if options.only != "growth":
         say(f"{ROUNDS} splits of a shard, with {options.rate:,} writes a second")
-        met += [measure_pause(size, options.rate) for size in (options.small_mb, options.large_mb)]
+        small, large = options.small_mb, options.large_mb
+        shapes = ((small, 0), (small, options.projects), (large, 0))
+        met += [measure_pause(*shape, options.rate) for shape in shapes]
     if options.only != "pause":
         say(f"from {options.first_mb:,} to {options.last_mb:,} MB")
         met.append(measure_growth(options))

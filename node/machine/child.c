@@ -1,9 +1,12 @@
 /* The files of a shard that a split makes: a copy of its parent's small database, and a second name
  * for each file with rows, whatever their size. Merges drop the other's rows later, on both sides.
  *
+ * Clients wait for all this, so nothing is taken out of the copy: it holds the entry SPLIT in a
+ * table `birth`, and whoever opens it applies that, until its first commit.
+ *
  *     | step                                          | a crash after it leaves                  |
  *     |-----------------------------------------------|------------------------------------------|
- *     | the copy `CHILD.incoming-split` applies SPLIT | that, which the parent makes again       |
+ *     | the copy `CHILD.incoming-split` gets SPLIT    | that, which the parent makes again       |
  *     | it is renamed `CHILD.born`                    | the child's state, whole                 |
  *     | the parent applies SPLIT                      | the same: the parent cannot make it now  |
  *     | the rows get the child's names as well        | the same                                 |
@@ -39,44 +42,49 @@ bool machine_read_split(struct slice payload, struct slot_map *told) {
 
 /* ---- making it ---- */
 
-static enum error_code renumber(const char *path, unsigned shard, struct error *error) {
-    struct database database = {.path = mem_strdup(path)};
-    char sql[128];
-    snprintf(
-        sql, sizeof sql,
-        "PRAGMA locking_mode = EXCLUSIVE; PRAGMA synchronous = OFF; UPDATE meta SET shard = %u",
-        shard);
+static enum error_code put_entry(const struct database *database, const struct machine_entry *entry,
+                                 struct error *error) {
+    sqlite3_stmt *put = NULL;
+    int rc = sqlite3_prepare_v2(database->handle, "INSERT INTO birth VALUES (?1, ?2, ?3)", -1, &put,
+                                NULL);
+    (void)sqlite3_bind_int64(put, 1, (int64_t)entry->index);
+    (void)sqlite3_bind_int64(put, 2, (int64_t)entry->term);
+    (void)sqlite3_bind_blob64(put, 3, entry->payload.data, entry->payload.size, SQLITE_STATIC);
+    rc = rc == SQLITE_OK ? sqlite3_step(put) : rc;
+    enum error_code code = rc == SQLITE_DONE ? ERROR_NONE : database_error(database, rc, error);
+    sqlite3_finalize(put);
+    return code;
+}
+
+/* Gives the copy the child's number and the entry. */
+static enum error_code mark(const struct machine_options *child, const struct machine_entry *entry,
+                            struct error *error) {
+    struct database database = {.path = mem_strdup(child->path)};
+    char sql[256];
+    snprintf(sql, sizeof sql,
+             "PRAGMA locking_mode = EXCLUSIVE; PRAGMA synchronous = OFF;"
+             "UPDATE meta SET shard = %u; CREATE TABLE birth"
+             " (log_index INTEGER NOT NULL, term INTEGER NOT NULL, entry BLOB NOT NULL)",
+             child->shard);
     int rc =
-        sqlite3_open_v2(path, &database.handle,
+        sqlite3_open_v2(child->path, &database.handle,
                         SQLITE_OPEN_READWRITE | SQLITE_OPEN_NOMUTEX | SQLITE_OPEN_EXRESCODE, NULL);
     enum error_code code = rc == SQLITE_OK ? database_execute(&database, sql, error)
                                            : database_error(&database, rc, error);
+    code = code == ERROR_NONE ? put_entry(&database, entry, error) : code;
+    /* Closing does that too, but tells of no error. */
+    code = code == ERROR_NONE
+               ? database_execute(&database, "PRAGMA wal_checkpoint(TRUNCATE)", error)
+               : code;
     database_close(&database);
     return code;
 }
 
-static enum error_code copy(struct machine *parent, const struct machine_options *child,
-                            struct error *error) {
+static enum error_code copy(struct machine *parent, const char *path, struct error *error) {
     struct rows_snapshot *rows = rows_snapshot_take(parent->rows);
-    enum error_code code = rows_snapshot_share(rows, child->path, error);
+    enum error_code code = rows_snapshot_share(rows, path, error);
     rows_snapshot_release(rows);
-    code =
-        code == ERROR_NONE ? tables_copy_whole(&parent->tables.database, child->path, error) : code;
-    return code == ERROR_NONE ? renumber(child->path, child->shard, error) : code;
-}
-
-static enum error_code apply_to_copy(const struct machine_options *options,
-                                     const struct machine_entry *entry, struct error *error) {
-    struct machine *child;
-    enum error_code code = machine_open_file(&child, options, error);
-    if (code != ERROR_NONE) {
-        return code;
-    }
-    code = machine_apply(child, entry, 1, NULL, NULL, error);
-    code = code == ERROR_NONE ? machine_commit_all(child, error) : code;
-    code = code == ERROR_NONE ? tables_empty_wal(&child->tables, error) : code;
-    machine_abandon(child);
-    return code;
+    return code == ERROR_NONE ? tables_copy_whole(&parent->tables.database, path, error) : code;
 }
 
 static enum error_code make(struct machine *parent, const struct machine_options *child,
@@ -84,8 +92,8 @@ static enum error_code make(struct machine *parent, const struct machine_options
                             struct error *error) {
     enum error_code code = files_remove_all(child->path, "", error);
     code = code == ERROR_NONE ? files_remove_all(born, "-", error) : code;
-    code = code == ERROR_NONE ? copy(parent, child, error) : code;
-    code = code == ERROR_NONE ? apply_to_copy(child, entry, error) : code;
+    code = code == ERROR_NONE ? copy(parent, child->path, error) : code;
+    code = code == ERROR_NONE ? mark(child, entry, error) : code;
     code = code == ERROR_NONE ? files_sync(child->path, error) : code;
     code = code == ERROR_NONE ? rows_move_files(child->path, born, error) : code;
     code = code == ERROR_NONE ? files_rename(child->path, born, error) : code;
@@ -96,7 +104,7 @@ static enum error_code make(struct machine *parent, const struct machine_options
     return files_sync_directory_of(born, error);
 }
 
-enum error_code machine_make_child(struct machine *parent, const char *cluster, const char *path,
+enum error_code machine_make_child(struct machine *parent, const char *path,
                                    const struct machine_entry *entry, struct error *error) {
     struct slot_map told;
     ASSERT(!parent->is_committing && parent->committed.applied_index + 1 == entry->index);
@@ -106,10 +114,7 @@ enum error_code machine_make_child(struct machine *parent, const char *cluster, 
     }
     char *unfinished = files_join(path, unfinished_suffix);
     char *born = files_join(path, born_suffix);
-    const struct machine_options child = {.path = unfinished,
-                                          .cluster = cluster,
-                                          .shard = slot_map_newest(&told),
-                                          .level_max = parent->level_max};
+    const struct machine_options child = {.path = unfinished, .shard = slot_map_newest(&told)};
     enum error_code code =
         splits_is_due(parent, &told) ? make(parent, &child, entry, born, error) : ERROR_NONE;
     mem_free(born);
@@ -150,4 +155,34 @@ enum error_code machine_take_birth(const char *path, struct error *error) {
     code = code == ERROR_NONE ? files_sync_directory_of(path, error) : code;
     mem_free(born);
     return code == ERROR_NONE ? machine_forget_birth(path, error) : code;
+}
+
+enum error_code child_apply_birth(struct machine *machine, struct error *error) {
+    struct tables *tables = &machine->tables;
+    bool found = false;
+    enum error_code code = tables_have(&tables->database, "birth", &found, error);
+    if (code != ERROR_NONE || !found) {
+        return code;
+    }
+    code = tables_step(tables, STATEMENT_BIRTH_GET, &found, error);
+    if (code != ERROR_NONE) {
+        return code;
+    }
+    struct buffer payload = {0};
+    struct machine_entry entry = {.kind = MACHINE_COMMANDS};
+    if (found) {
+        buffer_append_slice(&payload, tables_bytes(tables, STATEMENT_BIRTH_GET, 2));
+        entry.index = tables_u64(tables, STATEMENT_BIRTH_GET, 0);
+        entry.term = tables_u64(tables, STATEMENT_BIRTH_GET, 1);
+        entry.payload = buffer_slice(&payload);
+        tables_reset(tables, STATEMENT_BIRTH_GET);
+    }
+    tables_note(tables, STATEMENT_BIRTH_DROP);
+    code = entry.index == machine->state.applied_index + 1 && machine_entry_splits(entry.payload)
+               ? machine_apply(machine, &entry, 1, NULL, NULL, error)
+               : error_set(error, ERROR_CORRUPT,
+                           "%s is damaged: it lacks its split; rebuild it from its peers",
+                           tables->database.path);
+    buffer_free(&payload);
+    return code;
 }

@@ -74,6 +74,9 @@ static enum error_code open_files(struct machine *machine, const struct machine_
     if (code == ERROR_NONE) {
         code = machine_load(machine, error);
     }
+    if (code == ERROR_NONE) {
+        code = child_apply_birth(machine, error);
+    }
     /* A fresh file must be in its directory before anybody relies on it. */
     if (code == ERROR_NONE && !options->is_in_memory && machine->state.applied_index == 0) {
         code = files_sync_directory_of(options->path, error);
@@ -155,7 +158,6 @@ struct machine_state machine_state(const struct machine *machine) {
     state.replay_us = machine->replay_us;
     state.change_us = machine_change_us(machine);
     state.uncommitted_bytes = machine->uncommitted_bytes;
-    state.projects = machine->projects.count;
     state.sessions = machine->once.count;
     state.session_bytes = machine->once.bytes;
     return state;

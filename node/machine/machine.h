@@ -72,7 +72,6 @@ struct machine_state {
     uint64_t next_expiry_ms;    /* earliest expiry of a live row, 0 when nothing expires */
     uint64_t keys;              /* live rows of all projects */
     uint64_t used_bytes;        /* key bytes + value bytes of those */
-    uint64_t projects;          /* with those that hold scripts */
     uint64_t sessions;          /* of exactly-once writes */
     uint64_t session_bytes;     /* what they keep, as counted for their bound */
     uint64_t unwritten;         /* rows that the next commit writes */
@@ -240,10 +239,10 @@ bool machine_read_split(struct slice payload, struct slot_map *told);
 /* Before the parent applies that entry, with all before it committed: makes the state of the child,
  * whose database is to be `path`, beside that. It is *born* then, durably, unless the entry has no
  * effect. Takes no longer for many rows. On error nothing is left of it. */
-enum error_code machine_make_child(struct machine *parent, const char *cluster, const char *path,
+enum error_code machine_make_child(struct machine *parent, const char *path,
                                    const struct machine_entry *entry, struct error *error);
 bool machine_is_born(const char *path);
-/* Where that state lies, as a snapshot; mem_free() it. */
+/* Where that state lies: read as a snapshot, it is the parent's before the entry. mem_free() it. */
 char *machine_birth_path(const char *path);
 /* Puts that state in place of the closed database, which has nothing. After a crash or an error it
  * is still born, or in place. */

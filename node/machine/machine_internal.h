@@ -117,6 +117,10 @@ enum error_code machine_load(struct machine *machine, struct error *error);
 enum error_code machine_check_identity(struct machine *machine,
                                        const struct machine_options *options, struct error *error);
 
+/* child.c: behind loading. A child that has yet to commit applies its split. */
+
+enum error_code child_apply_birth(struct machine *machine, struct error *error);
+
 /* splits.c */
 
 enum error_code splits_load(struct machine *machine, struct error *error);

@@ -14,7 +14,7 @@ enum error_code splits_load(struct machine *machine, struct error *error) {
     struct tables *tables = &machine->tables;
     bool found = false;
     slot_map_free(&machine->slots);
-    enum error_code code = tables_have_splits(&tables->database, &found, error);
+    enum error_code code = tables_have(&tables->database, "splits", &found, error);
     code = code == ERROR_NONE && found ? tables_step(tables, STATEMENT_SPLITS_GET, &found, error)
                                        : code;
     if (code != ERROR_NONE || !found) {
@@ -192,9 +192,8 @@ enum error_code read_split_point(struct machine *machine, const struct project *
     uint64_t all = 0;
     for (size_t i = 0; i < machine->projects.count; i++) {
         const struct project *each = machine->projects.by_id[i];
-        uint64_t weight = by == SPLIT_BY_LOAD    ? request_rate_of(each->rate, read_now_ms(machine))
-                          : by == SPLIT_BY_BYTES ? each->used_bytes
-                                                 : 1;
+        uint64_t weight = by == SPLIT_BY_LOAD ? request_rate_of(each->rate, read_now_ms(machine))
+                                              : each->used_bytes;
         weights[project_slot(project_name(each))] += weight;
         all += weight;
     }

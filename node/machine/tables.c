@@ -221,11 +221,12 @@ static enum error_code copy_table(const struct database *from, const struct data
                : database_error(rc != SQLITE_OK ? to : from, rc != SQLITE_OK ? rc : got, error);
 }
 
-enum error_code tables_have_splits(const struct database *database, bool *have,
-                                   struct error *error) {
+enum error_code tables_have(const struct database *database, const char *table, bool *have,
+                            struct error *error) {
     int64_t n = 0;
-    enum error_code code = database_query(
-        database, "SELECT count(*) FROM sqlite_schema WHERE name = 'splits'", &n, error);
+    char sql[96];
+    snprintf(sql, sizeof sql, "SELECT count(*) FROM sqlite_schema WHERE name = '%s'", table);
+    enum error_code code = database_query(database, sql, &n, error);
     *have = n > 0;
     return code;
 }
@@ -233,7 +234,7 @@ enum error_code tables_have_splits(const struct database *database, bool *have,
 static enum error_code copy_splits(const struct database *from, const struct database *to,
                                    struct error *error) {
     bool have;
-    enum error_code code = tables_have_splits(from, &have, error);
+    enum error_code code = tables_have(from, "splits", &have, error);
     if (code != ERROR_NONE || !have) {
         return code;
     }

@@ -24,6 +24,8 @@
       "CREATE TABLE IF NOT EXISTS splits (id INTEGER PRIMARY KEY, list BLOB NOT NULL)")            \
     X(STATEMENT_SPLITS_GET, "SELECT list FROM splits")                                             \
     X(STATEMENT_SPLITS_PUT, "INSERT OR REPLACE INTO splits VALUES (1, ?1)")                        \
+    X(STATEMENT_BIRTH_GET, "SELECT log_index, term, entry FROM birth")                             \
+    X(STATEMENT_BIRTH_DROP, "DROP TABLE birth")                                                    \
     X(STATEMENT_PROJECT_ALL, "SELECT id, name, epoch, quota, used_bytes, keys, digest "            \
                              "FROM projects ORDER BY id")                                          \
     X(STATEMENT_PROJECT_PUT, "INSERT OR REPLACE INTO projects "                                    \
@@ -119,9 +121,9 @@ struct slice tables_bytes(const struct tables *tables, enum statement statement,
 /* The schema of all but the rows, and what makes a file one of ours. */
 enum error_code tables_create(const struct database *database, const char *cluster, unsigned shard,
                               struct error *error);
-/* That table is made with the first split that the shard hears of. */
-enum error_code tables_have_splits(const struct database *database, bool *have,
-                                   struct error *error);
+/* `splits` is made with the first one that the shard hears of; `birth`: child.c. */
+enum error_code tables_have(const struct database *database, const char *table, bool *have,
+                            struct error *error);
 /* Copies all rows of the small tables between databases that have them. */
 enum error_code tables_copy(const struct database *from, const struct database *to,
                             struct error *error);

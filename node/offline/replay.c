@@ -97,7 +97,7 @@ static enum error_code make_child(struct replaying *all, struct replayed *parent
     path_of(all, child, path);
     enum error_code code = machine_commit(parent->machine, error);
     if (code == ERROR_NONE) {
-        code = machine_make_child(parent->machine, manifest->cluster, path, entry, error);
+        code = machine_make_child(parent->machine, path, entry, error);
     }
     if (code != ERROR_NONE || !machine_is_born(path)) {
         return code;

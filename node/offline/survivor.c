@@ -216,9 +216,7 @@ static enum error_code make_child(struct gathering *all, const char *path,
     if (code == ERROR_NONE && !owner_give(&owner, config->data_dir)) {
         code = error_set(error, ERROR_IO, "shard %u cannot be split", all->shard);
     }
-    return code == ERROR_NONE
-               ? machine_make_child(all->machine, config->cluster, path, entry, error)
-               : code;
+    return code == ERROR_NONE ? machine_make_child(all->machine, path, entry, error) : code;
 }
 
 static enum error_code apply(struct gathering *all, const struct machine_entry *entry,

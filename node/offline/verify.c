@@ -252,8 +252,8 @@ static int verify_birth(const char *name, struct machine_options options) {
     if (code != ERROR_NONE) {
         return report(name, &error);
     }
-    printf("%s: from a split at entry %" PRIu64 ", %" PRIu64 " keys, not taken up yet: sound\n",
-           name, state.applied_index, state.keys);
+    printf("%s: from a split at entry %" PRIu64 ", not taken up yet: sound\n", name,
+           state.applied_index + 1);
     return SOUND;
 }
 

@@ -275,13 +275,12 @@ static void run_install(struct job *job, struct machine **machine,
     job->code = machine_open(machine, options, &job->error);
 }
 
-static void run_make_child(struct job *job, struct machine *machine,
-                           const struct machine_options *options) {
+static void run_make_child(struct job *job, struct machine *machine) {
     const struct machine_entry entry = {.index = job->entries[0].index,
                                         .term = job->entries[0].term,
                                         .kind = MACHINE_COMMANDS,
                                         .payload = payload_slice(job->entries[0].payload)};
-    job->code = machine_make_child(machine, options->cluster, job->path, &entry, &job->error);
+    job->code = machine_make_child(machine, job->path, &entry, &job->error);
 }
 
 /* Clients wait for it. */
@@ -352,7 +351,7 @@ static void run(struct job *job, struct machine **machine, const struct machine_
         machine_top_step(*machine, job->top);
         break;
     case JOB_MAKE_CHILD:
-        run_make_child(job, *machine, options);
+        run_make_child(job, *machine);
         break;
     case JOB_BIRTH:
         run_birth(job, machine, options);

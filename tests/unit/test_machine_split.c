@@ -77,8 +77,7 @@ static struct machine_entry split_entry(void) {
 static void make_child(void) {
     assert_int_equal(machine_commit_all(f.machine, &f.error), ERROR_NONE);
     const struct machine_entry entry = split_entry();
-    assert_int_equal(machine_make_child(f.machine, "test", child.path, &entry, &f.error),
-                     ERROR_NONE);
+    assert_int_equal(machine_make_child(f.machine, child.path, &entry, &f.error), ERROR_NONE);
 }
 
 static void open_child(void) {
@@ -148,6 +147,21 @@ TEST_WITH(after_a_crash_the_child_is_made_again, setup_parent, teardown_both) {
     split();
     fixture_recount(&child);
     assert_int_equal(machine_state(child.machine).keys, KEYS);
+}
+
+TEST_WITH(a_child_applies_its_split_until_it_has_committed, setup_parent, teardown_both) {
+    split();
+    const struct machine_state born = machine_state(child.machine);
+    assert_int_equal(born.committed_index + 1, born.applied_index);
+    for (unsigned commits = 0; commits < 2; commits++) {
+        fixture_crash(&child);
+        const struct machine_state again = machine_state(child.machine);
+        assert_int_equal(again.committed_index, born.committed_index + commits);
+        assert_int_equal(again.applied_index, born.applied_index);
+        assert_int_equal(again.digest, born.digest);
+        assert_int_equal(machine_commit(child.machine, &f.error), ERROR_NONE);
+    }
+    fixture_recount(&child);
 }
 
 TEST_WITH(a_second_entry_for_the_same_split_does_nothing, setup_parent, teardown_both) {
