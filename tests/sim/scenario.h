@@ -72,6 +72,9 @@ struct node *other_node(unsigned a, unsigned b);
 /* The nodes of a side (bit 1: node 1) hear only each other, the rest likewise. Clients reach all.
  * 0: everybody hears everybody. */
 void part_network(uint64_t side);
+static inline uint64_t bit(const struct node *node) {
+    return (uint64_t)1 << node->id;
+}
 /* Runs `work(data)` in the node's process, as its loop would. */
 void run_in_node(struct node *node, void (*work)(void *data), void *data);
 

@@ -10,10 +10,6 @@ enum { HEARTBEAT_MS = 50, ELECTION_MS = 500 };
 
 static const struct cluster_options three = {.n_nodes = 3};
 
-static uint64_t bit(const struct node *node) {
-    return (uint64_t)1 << node->id;
-}
-
 /* Appends so many entries to the shard's log, of about so many bytes, and waits for them. */
 static void write_entries(const struct node *leader, unsigned n, unsigned bytes) {
     struct talk *talk = talk_to(leader->id);

@@ -15,10 +15,6 @@ static uint64_t term_of(const struct node *node) {
     return group_term(group_of(node, 0));
 }
 
-static uint64_t bit(const struct node *node) {
-    return (uint64_t)1 << node->id;
-}
-
 /* Runs until there is a leader other than `old`. */
 static struct node *next_leader(const struct node *old) {
     UNTIL(cluster_leader(0) != 0 && cluster_leader(0) != old->id);

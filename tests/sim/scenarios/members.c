@@ -9,10 +9,6 @@
 
 enum { HEARTBEAT_MS = 50, ELECTION_MS = 500 };
 
-static uint64_t bit(const struct node *node) {
-    return (uint64_t)1 << node->id;
-}
-
 struct request {
     struct node *at;
     enum cluster_change kind;

@@ -15,10 +15,6 @@ enum { MANY = 40, TIMEOUT_MS = 5000 };
 
 static const struct cluster_options three = {.n_nodes = 3};
 
-static uint64_t bit(const struct node *node) {
-    return (uint64_t)1 << node->id;
-}
-
 static struct talk *send_sets(const struct node *node, const char *name, unsigned n) {
     struct talk *talk = talk_to(node->id);
     for (unsigned i = 0; i < n; i++) {

@@ -60,10 +60,6 @@ static void order(const char *change, const struct node *node) {
     UNTIL(strcmp(ask(other_node(node->id, 0)->id, "CLUSTER %s %u", change, node->id), "OK") == 0);
 }
 
-static uint64_t bit(const struct node *node) {
-    return (uint64_t)1 << node->id;
-}
-
 /* --- where they are --------------------------------------------------------------------------- */
 
 SCENARIO(shards_are_spread_and_every_node_answers_for_all) {

@@ -29,10 +29,6 @@ static bool change_members(struct node *at, enum cluster_change kind, unsigned s
     return request.taken;
 }
 
-static uint64_t bit(const struct node *node) {
-    return (uint64_t)1 << node->id;
-}
-
 static enum server_presence presence_of(const struct node *seen_by, unsigned id) {
     return server_presence_of(group_of(seen_by, 0), id);
 }

@@ -12,10 +12,6 @@ enum { TIMEOUT_MS = 5000 };
 
 static const struct cluster_options three = {.n_nodes = 3};
 
-static uint64_t bit(const struct node *node) {
-    return (uint64_t)1 << node->id;
-}
-
 /* A connection whose reads have this consistency. */
 static struct talk *reader_at(const struct node *node, const char *consistency) {
     struct talk *talk = talk_to(node->id);
