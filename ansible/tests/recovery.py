@@ -62,7 +62,8 @@ def step_backup(context):
         "backup.yml", "-e", f"invoke_kv_backup_fetch_dir={fetched}", "-e", "invoke_kv_backup_keep=1"
     )
     context.finish(load)
-    # One of a cluster that rests, to compare with.
+    # One of a cluster that rests, to compare with; it has a shard more than the inventory.
+    host.cli("cluster", "isolate", "shop")
     expected = contents(context)
     context.play(
         "backup.yml", "-e", f"invoke_kv_backup_fetch_dir={fetched}", "-e", "invoke_kv_backup_keep=1"
