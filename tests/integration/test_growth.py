@@ -1,29 +1,14 @@
 """A cluster that the release before has founded outgrows its three machines, and the clients of
 that release go on."""
 
-import json
-import os
-import subprocess
-
 from harness.case import long
-from harness.cli import program
+from harness.library_load import LibraryLoad
 from harness.load import Load
 from harness.resp import shard_of
 from harness.wait import wait_for
 from test_members import as_map
 from test_placement import PROJECTS, SHARDS, Placed, fill, shards_of
 from test_upgrade import release_before
-
-COUNTED = [f"older-{number}" for number in range(14)]
-
-
-def counters(node):
-    return [int(node.call("GET", "counter", project=project) or 0) for project in COUNTED]
-
-
-def wait_for_additions(node):
-    before = counters(node)
-    wait_for(lambda: all(a < b for a, b in zip(before, counters(node))), "all counters to grow", 60)
 
 
 class GrowthTest(Placed):
@@ -44,33 +29,13 @@ class GrowthTest(Placed):
             self.succeeds(cluster, "cluster", "add", new.id)
         return self.settle(cluster)
 
-    def start_old_clients(self, node):
-        """tests/client/load.c with the library of the release before, which is told of one node."""
-        self.assertEqual({shard_of(project, SHARDS) for project in COUNTED}, set(range(SHARDS)))
-        libraries = os.path.realpath(os.path.join(os.path.dirname(release_before()), "../client"))
-        arguments = ["-p", "4000", f"127.0.0.1:{node.port}", "older", str(len(COUNTED)), "4", "0"]
-        process = subprocess.Popen(
-            [program("tests/client/client_load"), *arguments],
-            env={**os.environ, "LD_LIBRARY_PATH": libraries},
-            stdout=subprocess.PIPE,
-            text=True,
-        )
-        self.addCleanup(process.communicate)
-        self.addCleanup(process.kill)
-        wait_for_additions(node)
-        with open(f"/proc/{process.pid}/maps", encoding="utf-8") as file:
-            self.assertIn(f"{libraries}/libinvokekv.so", file.read())
-        return process
-
     def drain_under_old_clients(self, cluster, node):
-        clients = self.start_old_clients(node)
+        clients = LibraryLoad(self, release_before(), [node], "older", 14, 4000)
+        self.assertEqual({shard_of(name, SHARDS) for name in clients.projects}, set(range(SHARDS)))
         self.succeeds(cluster, "cluster", "drain", node.id)
         self.assertEqual(shards_of(self.settle(cluster), node), set())
-        wait_for_additions(node)
-        clients.terminate()
-        told = json.loads(clients.communicate(timeout=60)[0])
-        self.report(f"clients of the release before: {told}")
-        self.assertEqual((told["failed"], told["unknown"], told["wrong"]), (0, 0, 0))
+        clients.wait_for_additions()
+        clients.finish()
 
     @long
     def test_from_three_nodes_to_five_under_load(self):

@@ -1,14 +1,13 @@
 """The command line, the library and what judges health, while shards split: docs/splits.md."""
 
 import json
-import os
 import re
-import subprocess
 import threading
 import time
 
-from harness.cli import NO, REFUSED, USAGE, CliTest, program
+from harness.cli import NO, REFUSED, USAGE, CliTest
 from harness.cluster import Options
+from harness.library_load import LibraryLoad
 from harness.resp import project_in_shard
 from harness.wait import wait_for
 from test_many_shards import page
@@ -170,43 +169,15 @@ class CommandsTest(SplitsCli):
 
 
 class LibrariesTest(SplitsCli):
-    """tests/client/load.c, whose counters tell of a write that is carried out twice."""
+    def start_load(self, server, name):
+        return LibraryLoad(self, server, self.cluster.nodes, name, 12, 500)
 
-    N_PROJECTS = 12
-
-    def start_load(self, name, libraries):
-        seeds = self.environment["INVOKE_KV_SERVER"]
-        arguments = ["-p", "500", seeds, name, str(self.N_PROJECTS), "4", "0"]
-        process = subprocess.Popen(
-            [program("tests/client/client_load"), *arguments],
-            env={**os.environ, "LD_LIBRARY_PATH": libraries},
-            stdout=subprocess.PIPE,
-            text=True,
-        )
-        self.addCleanup(process.communicate)
-        self.addCleanup(process.kill)
-        self.wait_for_additions(name)
-        with open(f"/proc/{process.pid}/maps", encoding="utf-8") as file:
-            self.assertIn(f"{libraries}/libinvokekv.so", file.read())
-        return process
-
-    def wait_for_additions(self, name, n=1):
-        node = self.cluster.running()[0]
-
-        def counters():
-            projects = (f"{name}-{i}" for i in range(self.N_PROJECTS))
-            return [int(node.call("GET", "counter", project=project) or 0) for project in projects]
-
-        before = counters()
-        wait_for(lambda: all(a + n <= b for a, b in zip(before, counters())), "additions", 60)
-
-    def split_under_load(self, build):
+    def split_under_load(self, server):
         """One client opens its session before the splits, one between them, one behind them."""
-        libraries = os.path.realpath(os.path.join(build, "client"))
         cluster = self.begin()
-        loads = {"before": self.start_load("before", libraries)}
+        loads = [self.start_load(server, "before")]
         self.run_cli("cluster", "split", 0)
-        loads["between"] = self.start_load("between", libraries)
+        loads.append(self.start_load(server, "between"))
         cluster[1].call("CLUSTER", "SPLIT", 1)
         victim = cluster[cluster[1].shards()[1]["leader"]]
         wait_for(lambda: len(victim.shards()) == 3, "the child", 30, 0.002)
@@ -214,26 +185,34 @@ class LibrariesTest(SplitsCli):
         victim.start()
         cluster.wait_ready()
         self.lead_apart()
-        loads["behind"] = self.start_load("behind", libraries)
-        for name in loads:
-            homes = {shard_of(cluster[1], f"{name}-{i}") for i in range(self.N_PROJECTS)}
-            self.assertGreater(len(homes), 1)
+        loads.append(self.start_load(server, "behind"))
+        for load in loads:
+            self.assertGreater(len({shard_of(cluster[1], name) for name in load.projects}), 1)
 
         def is_sent_nowhere():
             before = counted(cluster, r'requests_total{.*result="MOVED"}')
-            self.wait_for_additions("before", 5)
+            loads[0].wait_for_additions(5)
             time.sleep(PUBLISHED_S)
             return counted(cluster, r'requests_total{.*result="MOVED"}') == before
 
         wait_for(is_sent_nowhere, "clients to stay with the leaders that they know", 10)
-        for name, process in loads.items():
-            process.terminate()
-            told = json.loads(process.communicate(timeout=60)[0])
-            self.report(f"{name}: {told}")
-            self.assertEqual((told["failed"], told["unknown"], told["wrong"]), (0, 0, 0))
+        for load in loads:
+            load.finish()
 
     def test_this_release(self):
-        self.split_under_load(program(""))
+        self.split_under_load(Options.binary)
 
     def test_the_release_before(self):
-        self.split_under_load(os.path.dirname(os.path.dirname(release_before())))
+        self.split_under_load(release_before())
+
+    def test_more_shards_than_the_release_before_knows(self):
+        cluster = self.begin(shards=64)
+        before = self.start_load(release_before(), "before")
+        for project in (*before.projects[:2], "behind-0"):
+            self.run_cli("cluster", "isolate", project)
+        self.assertEqual(shard_of(cluster[1], before.projects[1]), 65)
+        behind = self.start_load(release_before(), "behind")
+        self.assertEqual(shard_of(cluster[1], behind.projects[0]), 66)
+        for load in (before, behind):
+            load.wait_for_additions(5)
+            load.finish()
