@@ -113,7 +113,7 @@ enum command_aspect {
 
 /* What a token allows. */
 /* What the halves of a shard are to be alike in. */
-enum split_weight { SPLIT_BY_BYTES, SPLIT_BY_LOAD };
+enum split_weight { SPLIT_BY_BYTES, SPLIT_BY_LOAD, SPLIT_BY_PROJECTS };
 
 enum command_access { COMMAND_ACCESS_READONLY = 1, COMMAND_ACCESS_READWRITE = 2 };
 enum { COMMAND_SALT_SIZE = 16, COMMAND_HASH_SIZE = 32 };

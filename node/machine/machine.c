@@ -158,6 +158,7 @@ struct machine_state machine_state(const struct machine *machine) {
     state.replay_us = machine->replay_us;
     state.change_us = machine_change_us(machine);
     state.uncommitted_bytes = machine->uncommitted_bytes;
+    state.projects = machine->projects.count;
     state.sessions = machine->once.count;
     state.session_bytes = machine->once.bytes;
     return state;

@@ -72,6 +72,7 @@ struct machine_state {
     uint64_t next_expiry_ms;    /* earliest expiry of a live row, 0 when nothing expires */
     uint64_t keys;              /* live rows of all projects */
     uint64_t used_bytes;        /* key bytes + value bytes of those */
+    uint64_t projects;          /* with those that hold scripts */
     uint64_t sessions;          /* of exactly-once writes */
     uint64_t session_bytes;     /* what they keep, as counted for their bound */
     uint64_t unwritten;         /* rows that the next commit writes */

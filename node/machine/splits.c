@@ -192,8 +192,9 @@ enum error_code read_split_point(struct machine *machine, const struct project *
     uint64_t all = 0;
     for (size_t i = 0; i < machine->projects.count; i++) {
         const struct project *each = machine->projects.by_id[i];
-        uint64_t weight = by == SPLIT_BY_LOAD ? request_rate_of(each->rate, read_now_ms(machine))
-                                              : each->used_bytes;
+        uint64_t weight = by == SPLIT_BY_LOAD    ? request_rate_of(each->rate, read_now_ms(machine))
+                          : by == SPLIT_BY_BYTES ? each->used_bytes
+                                                 : 1;
         weights[project_slot(project_name(each))] += weight;
         all += weight;
     }

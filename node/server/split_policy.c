@@ -6,9 +6,13 @@
 #include "node/server/parts.h"
 #include "node/server/splits.h"
 
-enum { SHARE_LEAST = 10 }; /* a split that takes less than one part of so many helps nobody */
+enum {
+    SHARE_LEAST = 10,     /* a split that takes less than one part of so many helps nobody */
+    PROJECTS_MOST = 20000 /* unlike rows they are copied while clients wait */
+};
 
-static const char *const reasons[] = {[SPLIT_BY_BYTES] = "size", [SPLIT_BY_LOAD] = "load"};
+static const char *const reasons[] = {
+    [SPLIT_BY_BYTES] = "size", [SPLIT_BY_LOAD] = "load", [SPLIT_BY_PROJECTS] = "projects"};
 
 static void planned(struct server *server, unsigned shard, const struct result *result) {
     const struct server_splits *splits = &server->splits;
@@ -87,10 +91,13 @@ void server_consider_splits(struct server *server, uint64_t now_ms) {
     for (unsigned n = 1; n <= server->n_shards; n++) {
         unsigned i = (splits->considered + n) % server->n_shards; /* each has its turn */
         bool is_large = most_bytes > 0 && server->shards[i].state.used_bytes > most_bytes;
+        bool is_crowded = most_bytes > 0 && server->shards[i].state.projects > PROJECTS_MOST;
         bool is_busy = i == splits->busiest && has_lasted(server, splits->busiest_since_ms, now_ms);
-        if ((is_large || is_busy) && may_split(server, i, now_ms)) {
+        if ((is_large || is_crowded || is_busy) && may_split(server, i, now_ms)) {
             splits->considered = i;
-            splits->weight = is_busy ? SPLIT_BY_LOAD : SPLIT_BY_BYTES;
+            splits->weight = is_crowded ? SPLIT_BY_PROJECTS
+                             : is_busy  ? SPLIT_BY_LOAD
+                                        : SPLIT_BY_BYTES;
             const uint64_t weight = splits->weight;
             splits->plan.done = point_found;
             server_ask(server, &splits->plan, i, COMMAND_SPLIT_POINT, &weight, 1);

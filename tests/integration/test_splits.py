@@ -265,6 +265,15 @@ class SplitTest(Splits):
         self.assertLess(len(splits_of(node)), 8)
         self.check_keys()
 
+    def test_by_the_number_of_projects(self):
+        node = self.begin(1, shard_split_load=0, shard_split_after="300ms")[1]
+        with node.client() as client:
+            for start in range(0, 20000, 500):
+                client.pipeline([("PROJECT", "CREATE", f"p{i}") for i in range(start, start + 500)])
+        node.wait_for_log("splits a shard.*reason=projects")
+        self.wait_done(1)
+        self.check_keys()
+
     def test_by_load(self):
         node = self.begin(1, shard_split_load=200, shard_split_after="1s")[1]
         with self.counting():
