@@ -42,6 +42,10 @@ bool machine_read_split(struct slice payload, struct slot_map *told) {
 
 /* ---- making it ---- */
 
+struct rows_spares *machine_open_spares(struct machine *parent) {
+    return rows_open_spares(parent->rows);
+}
+
 static enum error_code put_entry(const struct database *database, const struct machine_entry *entry,
                                  struct error *error) {
     sqlite3_stmt *put = NULL;

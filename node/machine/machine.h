@@ -36,6 +36,8 @@
 #include "node/machine/events.h"
 #include "node/machine/row_budget.h"
 
+struct rows_spares;
+
 enum { MACHINE_LEVEL_2 = 2, MACHINE_LEVEL_3 = 3, MACHINE_LEVEL_MAX = MACHINE_LEVEL_3 };
 enum { MACHINE_PURGE_STEP = 4096 };
 /* What one call of machine_read() may gather, and several before the last, unless a single result
@@ -55,6 +57,8 @@ struct machine_options {
     unsigned level_max;    /* highest feature level that may be applied, 0: MACHINE_LEVEL_MAX */
     bool defers_filters;   /* machine_tidy() loads them: opening takes no longer for many rows */
     bool is_in_memory;     /* there are no files, nor commits */
+    /* NULL, or with `defers_filters` the parent's files: see machine_open_spares(). */
+    struct rows_spares *spares;
     /* NULL, or rows may take what other machines leave of this. */
     struct row_budget *rows_budget;
     struct row_budget *filters_budget; /* the same for filters */
@@ -237,6 +241,8 @@ enum error_code machine_read_slots(const struct machine_options *options, struct
 /* Whether a batch is a SPLIT; and its list, which the caller frees, with the split as the last. */
 bool machine_entry_splits(struct slice payload);
 bool machine_read_split(struct slice payload, struct slot_map *told);
+/* Opens the parent's files ahead for its child, on a thread like a merge: rows_spares_free(). */
+struct rows_spares *machine_open_spares(struct machine *parent);
 /* Before the parent applies that entry, with all before it committed: makes the state of the child,
  * whose database is to be `path`, beside that. It is *born* then, durably, unless the entry has no
  * effect. Takes no longer for many rows. On error nothing is left of it. */

@@ -55,8 +55,12 @@ enum error_code rows_open_file(struct rows *rows, uint64_t number, uint64_t salt
     opened->lacks_filter = rows->options.defers_filters && number != OLD_FORM;
     const struct sorted_room none = {0};
     const struct sorted_room room = opened->lacks_filter ? none : room_of(rows, is_oldest);
-    enum error_code code = number == OLD_FORM ? old_table_open(&opened->rows, path, error)
-                                              : sorted_open(&opened->rows, path, salt, room, error);
+    enum error_code code = ERROR_NONE;
+    if (number == OLD_FORM) {
+        code = old_table_open(&opened->rows, path, error);
+    } else if (!rows_take_spare(rows, path, number, salt, &opened->rows)) {
+        code = sorted_open(&opened->rows, path, salt, room, error);
+    }
     mem_free(path);
     *file = NULL;
     if (code != ERROR_NONE) {

@@ -55,6 +55,7 @@
 enum { ROW_PACKED_MAX = 4096 };
 
 struct rows;
+struct rows_spares;
 
 struct rows_options {
     /* What the names of the files begin with; NULL: the rows stand in memory alone, and there are
@@ -65,6 +66,8 @@ struct rows_options {
     uint64_t file_bytes;   /* size at which a run goes on in the next file */
     bool defers_filters;   /* see rows_load_filter() */
     bool only_reads;       /* nothing on disk changes */
+    /* NULL, or opening takes from these what it can; only with `defers_filters`. */
+    struct rows_spares *spares;
 };
 
 /* Opens the files that the list names, and removes others. No transaction may be open. On error
@@ -86,6 +89,9 @@ enum error_code rows_remove_files(const char *path, struct error *error);
 enum error_code rows_move_files(const char *from, const char *to, struct error *error);
 /* The same, and they keep their own names too. */
 enum error_code rows_share_files(const char *from, const char *to, struct error *error);
+/* Opens all files once more, for other rows that will share them. On a thread like a merge. */
+struct rows_spares *rows_open_spares(struct rows *rows);
+void rows_spares_free(struct rows_spares *spares);
 /* What was not committed is gone. No merge, snapshot or commit may be under way. */
 void rows_close(struct rows *rows);
 

@@ -91,6 +91,12 @@ void rows_drop_change(struct rows *rows, struct list_change *change);
 /* Closes files that were replaced. */
 void rows_close_gone(struct rows *rows);
 
+/* spares.c: true when the file at `path` is open by that. */
+bool rows_take_spare(const struct rows *rows, const char *path, uint64_t number, uint64_t salt,
+                     struct sorted_file *file);
+bool rows_take_spare_values(const struct rows *rows, const char *path, uint64_t number,
+                            uint64_t salt, struct value_file *file);
+
 /* ---- the list on disk: list_table.c ---- */
 
 enum error_code list_table_load(struct rows *rows, struct error *error);

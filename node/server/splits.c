@@ -19,6 +19,8 @@ enum {
     AHEAD_LEAST_MS = 100,  /* for all replicas of a parent to commit what has gathered, ... */
     AHEAD_MOST_MS = 2000,  /* ... however much comes meanwhile, ... */
     AHEAD_BYTES = 1 << 20, /* ... so that no more than this is left for the pause */
+    MANY_FILES_BYTES = 256 << 20,  /* all replicas get the most time to open them for the child */
+    CALM_MS = AHEAD_MOST_MS + 1000 /* merges wait no longer */
 };
 
 /* --- asking shards ---------------------------------------------------------------------------- */
@@ -203,7 +205,7 @@ static bool parent_is_on_its_way(const struct server *server, unsigned child, ui
 /* False: it has to be looked at again. */
 static bool see_to_child(struct server *server, unsigned child, uint64_t now_ms) {
     struct shard *shard = &server->shards[child];
-    const struct shard *parent = &server->shards[slot_map_split(&server->slots, child)->parent];
+    struct shard *parent = &server->shards[slot_map_split(&server->slots, child)->parent];
     const char *path = server->db_paths[child];
     if (shard->receiving_job || parent->split.is_making) {
         return false;
@@ -272,13 +274,22 @@ static void prepare_parent(struct server *server, struct shard *parent, uint64_t
         splits->planned_ms = now_ms;
     }
     bool has_much = parent->state.uncommitted_bytes >= AHEAD_BYTES;
-    uint64_t wait_ms = has_much || parent->is_committing ? AHEAD_MOST_MS : AHEAD_LEAST_MS;
+    bool is_slow = has_much || parent->is_committing || parent->room.file_bytes >= MANY_FILES_BYTES;
+    uint64_t wait_ms = is_slow ? AHEAD_MOST_MS : AHEAD_LEAST_MS;
+    shard_open_spares(parent);
     if (now_ms >= splits->planned_ms + wait_ms && shard_is_ready(parent) &&
         members_are_settled(parent->group) && group_quorum_has_space(parent->group)) {
         shard_propose_split(parent, &server->slots);
     } else if (has_much) {
         shard_commit(parent);
     }
+}
+
+bool server_splits_soon(void *data) {
+    const struct server *server = data;
+    const struct split *open = slot_map_open_split(&server->slots);
+    return open != NULL && server_now(NULL) < server->splits.planned_ms + CALM_MS &&
+           shard_has_anything(&server->shards[open->parent]);
 }
 
 /* An entry of the child's own is committed: so a majority has its state. */

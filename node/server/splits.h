@@ -18,7 +18,8 @@ bool server_learn_split(struct server *server, unsigned child, uint64_t index);
  * split: the child may need its vote, and shard 0 cannot tell it when that is the parent. */
 void server_tell_splits(struct server *server, uint64_t to);
 bool server_receive_splits(struct server *server, struct slice list); /* false: malformed */
-/* See shard_port.child_path. */
+/* See shard_port. */
+bool server_splits_soon(void *data);
 char *server_child_path(void *data, struct slice entry, struct slice config);
 /* With every tick. */
 void server_update_splits(struct server *server, uint64_t now_ms);

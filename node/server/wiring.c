@@ -122,7 +122,8 @@ struct shard_port server_shard_port(struct server *server) {
                                .drop_snapshot = shard_drop_snapshot,
                                .room_bytes = shard_room_bytes,
                                .discard = shard_discard,
-                               .child_path = server_child_path};
+                               .child_path = server_child_path,
+                               .splits_soon = server_splits_soon};
 }
 
 /* --- router ----------------------------------------------------------------------------------- */

@@ -7,6 +7,7 @@
 #include "base/limits.h"
 #include "base/mem.h"
 #include "node/rows/files.h"
+#include "node/rows/rows.h"
 
 struct job *job_new(enum job_kind kind, unsigned shard, void (*done)(struct job *job), void *data) {
     struct job *job = mem_zalloc(1, sizeof *job);
@@ -36,6 +37,7 @@ void job_free(struct job *job) {
     mem_free(job->top);
     snapshot_file_close(job->snapshot_file);
     machine_export_end(job->export);
+    rows_spares_free(job->spares);
     buffer_free(&job->config);
     buffer_free(&job->splits);
     machine_events_free(&job->events);
@@ -288,6 +290,7 @@ static void run_birth(struct job *job, struct machine **machine,
                       const struct machine_options *options) {
     struct machine_options hurried = *options;
     hurried.defers_filters = true;
+    hurried.spares = job->spares;
     if (*machine != NULL) {
         machine_abandon(*machine);
         *machine = NULL;
@@ -301,7 +304,7 @@ static void run_birth(struct job *job, struct machine **machine,
 
 bool job_runs_beside(enum job_kind kind) {
     return kind == JOB_WRITE_COMMIT || kind == JOB_MERGE || kind == JOB_EXPORT ||
-           kind == JOB_VERIFY;
+           kind == JOB_VERIFY || kind == JOB_OPEN_SPARES;
 }
 
 static void run_beside(struct job *job, struct machine *machine,
@@ -312,6 +315,9 @@ static void run_beside(struct job *job, struct machine *machine,
         break;
     case JOB_MERGE:
         job->code = machine_merge(machine, job->is_idle, &job->did, &job->error);
+        break;
+    case JOB_OPEN_SPARES:
+        job->spares = machine_open_spares(machine);
         break;
     case JOB_EXPORT:
         run_export(job, options);

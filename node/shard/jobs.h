@@ -27,7 +27,8 @@ enum job_kind {
     JOB_INSTALL,     /* replaces the state by it */
     JOB_VACATE,      /* ... or by an empty one, ... */
     JOB_BIRTH,       /* ... or by the one that a split has made */
-    JOB_MAKE_CHILD   /* makes that one: see machine_make_child() */
+    JOB_OPEN_SPARES, /* opens its files ahead, in place of a merge */
+    JOB_MAKE_CHILD   /* makes it: see machine_make_child() */
 };
 
 struct job_entry {
@@ -126,6 +127,9 @@ struct job {
     /* JOB_VERIFY, JOB_INSTALL, JOB_MAKE_CHILD in: path of the file; JOB_VACATE out: what the names
      * of files begin with that are to be removed. Owned by the job. */
     char *path;
+
+    /* JOB_OPEN_SPARES out, JOB_BIRTH in; owned by the job. */
+    struct rows_spares *spares;
 
     /* JOB_PIN out, JOB_EXPORT in: owned by the job. */
     struct machine_export *export;

@@ -5,6 +5,7 @@
 #include "base/assert.h"
 #include "base/mem.h"
 #include "node/process/logging.h"
+#include "node/rows/rows.h"
 #include "node/shard/shard_internal.h"
 
 enum {
@@ -63,6 +64,7 @@ void shard_free(struct shard *shard) {
         job_free(shard->waiting_pin);
     }
     shard_end_waiting(shard);
+    rows_spares_free(shard->split.spares);
     buffer_free(&shard->split.news);
     buffer_free(&shard->durable_config);
     buffer_free(&shard->received_config);
@@ -571,6 +573,7 @@ void shard_tick(struct shard *shard, uint64_t now_ms) {
     if (shard->state.applied_index > 0) { /* else there may be no machine */
         shard_merge_due(shard, now_ms);
     }
+    shard_drop_old_spares(shard, now_ms);
     shard_submit_waiting_pin(shard);
     shard_pump(shard);
 }

@@ -28,6 +28,8 @@ struct shard_port {
     /* Where the database of the child is to be, which this entry SPLIT makes, for mem_free(); NULL:
      * this node wants none from here. `config` is the one that the child begins with. */
     char *(*child_path)(void *data, struct slice entry, struct slice config);
+    /* Clients are about to wait for a split, which merges would make longer. */
+    bool (*splits_soon)(void *data);
 };
 
 /* What happened to a shard and concerns others. */
@@ -107,6 +109,8 @@ struct shard_split {
     struct shard_asked asked;
     struct job_entry entry; /* the next one to apply, which waits for its child; no payload: none */
     bool is_making;
+    struct rows_spares *spares; /* of the parent, until its child takes them; or NULL */
+    uint64_t spares_until_ms;
     uint64_t retry_after_ms;
     uint64_t passed;    /* the entry of this index need not wait any more */
     bool stands_first;  /* of the child: this node led its parent */
@@ -239,13 +243,15 @@ unsigned shard_level_asked(const struct shard *shard);
  * nothing while one is proposed. */
 void shard_raise_level(struct shard *shard, unsigned level);
 
+/* The parent of a planned split opens its files for the child, unless it has or cannot now. */
+void shard_open_spares(struct shard *shard);
 /* Proposes the planned split of this list, which the shard is the parent of, unless that has been
  * done and may still come. */
 void shard_propose_split(struct shard *shard, const struct slot_map *slots);
 bool shard_has_proposed_split(const struct shard *shard);
 /* For a replica that has nothing: takes up the state that its parent has made, and starts the group
  * with it. False: not now. */
-bool shard_take_birth(struct shard *shard, const struct shard *parent);
+bool shard_take_birth(struct shard *shard, struct shard *parent);
 
 /* Commits what was applied, unless that is under way. */
 void shard_commit(struct shard *shard);

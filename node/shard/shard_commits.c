@@ -151,10 +151,12 @@ static void merged(struct job *job) {
 }
 
 void shard_merge_due(struct shard *shard, uint64_t now_ms) {
+    const struct shard_port *port = &shard->options.port;
     bool is_idle = shard->is_short_of_room || now_ms >= shard->last_applied_ms + IDLE_MERGE_MS;
     bool is_done = shard->has_merged_all && (shard->merged_idle || !is_idle);
     if (shard->is_merging || is_done || shard->stopped || shard->receiving_job ||
-        now_ms < shard->retry_after_ms) {
+        now_ms < shard->retry_after_ms ||
+        (!shard->room.is_behind && port->splits_soon(port->data))) {
         return;
     }
     struct job *job = job_new(JOB_MERGE, shard->options.number, merged, shard);

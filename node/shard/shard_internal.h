@@ -19,6 +19,7 @@ bool shard_is_asked(const struct shard *shard, const struct shard_asked *asked);
 /* The next entry is a SPLIT. False: it waits until the child is made, and no other may pass. */
 bool shard_may_pass(struct shard *shard, const struct log_entry *entry);
 void shard_go_on_splitting(struct shard *shard);
+void shard_drop_old_spares(struct shard *shard, uint64_t now_ms);
 void shard_end_waiting(struct shard *shard);
 
 /* shard_commits.c */

@@ -3,11 +3,41 @@
 #include "base/assert.h"
 #include "base/mem.h"
 #include "node/process/logging.h"
+#include "node/rows/rows.h"
 #include "node/shard/shard_internal.h"
 
-enum { RETRY_MS = 500 }; /* after there was no room */
+enum {
+    RETRY_MS = 500,   /* after there was no room */
+    SPARES_MS = 30000 /* that they are kept: this node may never make the child */
+};
 
 /* ---- the parent ---- */
+
+static void spares_opened(struct job *job) {
+    struct shard *shard = job->data;
+    shard->is_merging = false;
+    shard->split.spares = job->spares;
+    shard->split.spares_until_ms = shard_now_of(shard) + SPARES_MS;
+    job->spares = NULL;
+    job_free(job);
+    shard_go_on(shard);
+}
+
+void shard_open_spares(struct shard *shard) {
+    if (shard->split.spares == NULL && shard->state.applied_index > 0 && !shard->is_merging &&
+        !shard->stopped && !shard->receiving_job) {
+        shard->is_merging = true;
+        workers_submit(shard->options.workers,
+                       job_new(JOB_OPEN_SPARES, shard->options.number, spares_opened, shard));
+    }
+}
+
+void shard_drop_old_spares(struct shard *shard, uint64_t now_ms) {
+    if (shard->split.spares != NULL && now_ms >= shard->split.spares_until_ms) {
+        rows_spares_free(shard->split.spares);
+        shard->split.spares = NULL;
+    }
+}
 
 void shard_propose_split(struct shard *shard, const struct slot_map *slots) {
     struct buffer list = {0};
@@ -115,19 +145,22 @@ static void born(struct job *job) {
     job_free(job);
 }
 
-static void take_birth(struct shard *shard) {
-    if (!shard->stopped) {
-        workers_submit(shard->options.workers,
-                       job_new(JOB_BIRTH, shard->options.number, born, shard));
+static void take_birth(struct shard *shard, struct rows_spares *spares) {
+    struct job *job = job_new(JOB_BIRTH, shard->options.number, born, shard);
+    job->spares = spares;
+    if (shard->stopped) {
+        job_free(job);
+    } else {
+        workers_submit(shard->options.workers, job);
     }
 }
 
 static void group_is_reset(struct log_request *request) {
-    take_birth(request->data);
+    take_birth(request->data, NULL);
 }
 
 /* A group that has begun without a state may have voted, and keeps that. */
-bool shard_take_birth(struct shard *shard, const struct shard *parent) {
+bool shard_take_birth(struct shard *shard, struct shard *parent) {
     const struct log_position no_floor = {0};
     bool has_begun = group_is_started(shard->group);
     if (shard->receiving_job || (has_begun && !shard_may_vacate(shard, no_floor))) {
@@ -143,7 +176,8 @@ bool shard_take_birth(struct shard *shard, const struct shard *parent) {
         shard->vacating = (struct log_request){.done = group_is_reset, .data = shard};
         group_vacate(shard->group, no_floor, &shard->vacating);
     } else {
-        take_birth(shard);
+        take_birth(shard, parent->split.spares);
+        parent->split.spares = NULL;
     }
     return true;
 }

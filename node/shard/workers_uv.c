@@ -374,8 +374,9 @@ struct machine_room workers_initial_room(const struct workers *workers, unsigned
 }
 
 static struct lane *lane_of(struct workers *workers, const struct job *job) {
+    bool merges = job->kind == JOB_MERGE || job->kind == JOB_OPEN_SPARES;
     return &workers->lanes[job->kind == JOB_WRITE_COMMIT ? LANE_COMMITS
-                           : job->kind == JOB_MERGE      ? LANE_MERGES
+                           : merges                      ? LANE_MERGES
                                                          : LANE_SNAPSHOTS];
 }
 

@@ -1,6 +1,9 @@
 /* The entry SPLIT, as parent and child apply it. The parent is the last of four founders. */
+#include <fcntl.h>
+
 #include "node/machine/machine_internal.h"
 #include "node/machine/project_name.h"
+#include "node/rows/files.h"
 #include "tests/unit/once_fixture.h"
 
 enum { FOUNDED = 4, PARENT = 3, CHILD = 4, KEYS = 300 };
@@ -137,6 +140,27 @@ TEST_WITH(merges_of_one_leave_the_others_files_alone, setup_parent, teardown_bot
     }
     fixture_expect(&child, goes, "key-1", "ggggggg");
     fixture_expect(&f, stays, "key-1", "sssssss");
+}
+
+static enum error_code swap_for(void *other, const char *path, struct error *error) {
+    assert_int_equal(unlink(path), 0);
+    return files_share(other, path, error);
+}
+
+/* Its names come to stand for an empty file: only what was opened before has rows. */
+TEST_WITH(the_child_takes_files_that_were_opened_ahead, setup_parent, teardown_both) {
+    char *empty = files_join(f.path, ".empty");
+    assert_int_equal(close(creat(empty, 0600)), 0);
+    make_child();
+    child.options.spares = machine_open_spares(f.machine);
+    child.options.defers_filters = true;
+    assert_int_equal(machine_take_birth(child.path, &f.error), ERROR_NONE);
+    assert_int_equal(files_visit(child.path, "-rows-", swap_for, empty, NULL), ERROR_NONE);
+    fixture_open(&child);
+    rows_spares_free(child.options.spares);
+    fixture_expect(&child, goes, "key-1", "ggggggg");
+    assert_int_equal(unlink(empty), 0);
+    mem_free(empty);
 }
 
 TEST_WITH(after_a_crash_the_child_is_made_again, setup_parent, teardown_both) {
