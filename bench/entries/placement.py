@@ -180,11 +180,12 @@ class Costs:
 
 
 def file_bytes(data: str) -> int:
-    total = 0
+    sizes = {}  # by inode: a parent and its child have two names for one file
     for file in glob.glob(f"{data}/shard-*"):
         with contextlib.suppress(FileNotFoundError):  # merged meanwhile
-            total += os.path.getsize(file)
-    return total
+            found = os.stat(file)
+            sizes[found.st_ino] = found.st_size
+    return sum(sizes.values())
 
 
 def measure_held(site: Site) -> int:

@@ -1,6 +1,5 @@
-"""What clients notice of splits: the pause beside a small shard, a large one and one with all the
-projects that it may have, and half an hour of load while the data grows and its shards split by
-themselves.
+"""What clients notice of splits: the pause beside a small shard, a large one and one with many
+projects, and half an hour of load while the data grows and its shards split by themselves.
 
     bench/run splits
     bench/run splits --only pause
@@ -39,7 +38,7 @@ def add_options(parser: argparse.ArgumentParser) -> None:
     number("--rate", 1000, "writes a second whose time is taken")
     number("--small-mb", 10, "pause: the small shard")
     number("--large-mb", 4000, "pause: the large one")
-    number("--projects", 99900, "pause: more for a small one, each with a key")
+    number("--projects", 20000, "pause: more for a small one, each with a key")
     number("--first-mb", 1000, "growth: the data at its beginning")
     number("--last-mb", 8000, "growth: and at its end")
     number("--minutes", 30, "growth: between the two")
