@@ -59,10 +59,9 @@ static enum error_code take_values(struct rows *rows, sqlite3_stmt *row, struct 
                                 .value_bytes = column(row, 4)};
     struct row_file *file = rows_value_file_new(column(row, 2), about);
     char *path = rows_file_path(rows, FILE_VALUES, file->number);
-    enum error_code code =
-        rows_take_spare_values(rows, path, file->number, about.salt, &file->value_file)
-            ? ERROR_NONE
-            : value_open(&file->value_file, path, about.salt, error);
+    enum error_code code = rows_take_spare_values(rows, path, file->number, &file->value_file)
+                               ? ERROR_NONE
+                               : value_open(&file->value_file, path, about.salt, error);
     mem_free(path);
     row_list_add_values(rows->list, file);
     return code;

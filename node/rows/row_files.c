@@ -58,7 +58,7 @@ enum error_code rows_open_file(struct rows *rows, uint64_t number, uint64_t salt
     enum error_code code = ERROR_NONE;
     if (number == OLD_FORM) {
         code = old_table_open(&opened->rows, path, error);
-    } else if (!rows_take_spare(rows, path, number, salt, &opened->rows)) {
+    } else if (!rows_take_spare(rows, path, number, &opened->rows)) {
         code = sorted_open(&opened->rows, path, salt, room, error);
     }
     mem_free(path);

@@ -92,10 +92,10 @@ void rows_drop_change(struct rows *rows, struct list_change *change);
 void rows_close_gone(struct rows *rows);
 
 /* spares.c: true when the file at `path` is open by that. */
-bool rows_take_spare(const struct rows *rows, const char *path, uint64_t number, uint64_t salt,
+bool rows_take_spare(const struct rows *rows, const char *path, uint64_t number,
                      struct sorted_file *file);
 bool rows_take_spare_values(const struct rows *rows, const char *path, uint64_t number,
-                            uint64_t salt, struct value_file *file);
+                            struct value_file *file);
 
 /* ---- the list on disk: list_table.c ---- */
 

@@ -5,7 +5,7 @@
 
 struct spare {
     uint64_t number; /* 0: taken, or it could not be opened */
-    uint64_t salt;
+    ino_t inode;
     struct sorted_file rows; /* one of the two */
     struct value_file values;
 };
@@ -19,11 +19,15 @@ static struct spare open_spare(const struct rows *rows, const struct row_file *f
                                enum file_kind kind) {
     const struct sorted_room none = {0};
     char *path = rows_file_path(rows, kind, file->number);
-    struct spare spare = {.salt = kind == FILE_ROWS ? file->rows.about.salt : file->values.salt};
+    struct spare spare = {0};
+    struct stat info;
     enum error_code code = kind == FILE_ROWS
-                               ? sorted_open(&spare.rows, path, spare.salt, none, NULL)
-                               : value_open(&spare.values, path, spare.salt, NULL);
-    spare.number = code == ERROR_NONE ? file->number : 0;
+                               ? sorted_open(&spare.rows, path, file->rows.about.salt, none, NULL)
+                               : value_open(&spare.values, path, file->values.salt, NULL);
+    if (code == ERROR_NONE && stat(path, &info) == 0) {
+        spare.number = file->number;
+        spare.inode = info.st_ino;
+    }
     mem_free(path);
     return spare;
 }
@@ -63,14 +67,15 @@ void rows_spares_free(struct rows_spares *spares) {
     mem_free(spares);
 }
 
-/* A file with one name may be a copy: then the spare is the parent's alone, which will cut it. */
-static struct spare *find(const struct rows *rows, const char *path, uint64_t number,
-                          uint64_t salt) {
+/* The same bytes are not enough: where `path` is a copy, or a snapshot has brought the file again,
+ * the parent cuts the one that is open. */
+static struct spare *find(const struct rows *rows, const char *path, uint64_t number) {
     const struct rows_spares *spares = rows->options.spares;
     struct stat info;
     for (unsigned i = 0; spares != NULL && number != OLD_FORM && i < spares->n; i++) {
-        if (spares->items[i].number == number && spares->items[i].salt == salt) {
-            return stat(path, &info) == 0 && info.st_nlink > 1 ? &spares->items[i] : NULL;
+        struct spare *spare = &spares->items[i];
+        if (spare->number == number) {
+            return stat(path, &info) == 0 && info.st_ino == spare->inode ? spare : NULL;
         }
     }
     return NULL;
@@ -82,9 +87,9 @@ static void take(struct spare *spare, struct database *file, const char *path) {
     *spare = (struct spare){0};
 }
 
-bool rows_take_spare(const struct rows *rows, const char *path, uint64_t number, uint64_t salt,
+bool rows_take_spare(const struct rows *rows, const char *path, uint64_t number,
                      struct sorted_file *file) {
-    struct spare *spare = find(rows, path, number, salt);
+    struct spare *spare = find(rows, path, number);
     if (spare != NULL) {
         *file = spare->rows;
         take(spare, &file->file, path);
@@ -93,8 +98,8 @@ bool rows_take_spare(const struct rows *rows, const char *path, uint64_t number,
 }
 
 bool rows_take_spare_values(const struct rows *rows, const char *path, uint64_t number,
-                            uint64_t salt, struct value_file *file) {
-    struct spare *spare = find(rows, path, number, salt);
+                            struct value_file *file) {
+    struct spare *spare = find(rows, path, number);
     if (spare != NULL) {
         *file = spare->values;
         take(spare, &file->file, path);

@@ -204,6 +204,7 @@ int __wrap_flock(int fd, int operation) {
 
 static void fill_stat(const struct inode *inode, struct stat *info) {
     memset(info, 0, sizeof *info);
+    info->st_ino = (ino_t)(uintptr_t)inode;
     info->st_nlink = disk_count_names(disk_here(), inode);
     info->st_size = (off_t)inode->size;
     info->st_mode = inode->is_dir ? S_IFDIR | 0700 : S_IFREG | 0600;

@@ -142,25 +142,48 @@ TEST_WITH(merges_of_one_leave_the_others_files_alone, setup_parent, teardown_bot
     fixture_expect(&f, stays, "key-1", "sssssss");
 }
 
-static enum error_code swap_for(void *other, const char *path, struct error *error) {
-    assert_int_equal(unlink(path), 0);
-    return files_share(other, path, error);
+static unsigned count_descriptors(void) {
+    unsigned n = 0;
+    for (int fd = 0; fd < 1024; fd++) {
+        n += fcntl(fd, F_GETFD) != -1;
+    }
+    return n;
 }
 
-/* Its names come to stand for an empty file: only what was opened before has rows. */
-TEST_WITH(the_child_takes_files_that_were_opened_ahead, setup_parent, teardown_both) {
-    char *empty = files_join(f.path, ".empty");
-    assert_int_equal(close(creat(empty, 0600)), 0);
-    make_child();
-    child.options.spares = machine_open_spares(f.machine);
+static enum error_code make_a_copy(void *data, const char *path, struct error *error) {
+    char *copy = files_join(f.path, ".copy");
+    (void)data;
+    enum error_code code = files_copy(path, copy, error);
+    code = code == ERROR_NONE ? files_rename(copy, path, error) : code;
+    mem_free(copy);
+    return code;
+}
+
+/* Returns how many files with rows it has opened by itself. */
+static unsigned open_child_with(struct rows_spares *spares) {
+    enum { OF_DATABASE = 3 };
+    unsigned before = count_descriptors();
+    child.options.spares = spares;
     child.options.defers_filters = true;
-    assert_int_equal(machine_take_birth(child.path, &f.error), ERROR_NONE);
-    assert_int_equal(files_visit(child.path, "-rows-", swap_for, empty, NULL), ERROR_NONE);
-    fixture_open(&child);
-    rows_spares_free(child.options.spares);
+    open_child();
+    unsigned opened = count_descriptors() - before - OF_DATABASE;
+    rows_spares_free(spares);
     fixture_expect(&child, goes, "key-1", "ggggggg");
-    assert_int_equal(unlink(empty), 0);
-    mem_free(empty);
+    return opened;
+}
+
+TEST_WITH(the_child_takes_files_that_were_opened_ahead, setup_parent, teardown_both) {
+    make_child();
+    assert_int_equal(open_child_with(machine_open_spares(f.machine)), 0);
+}
+
+TEST_WITH(the_child_leaves_files_that_were_replaced_since, setup_parent, teardown_both) {
+    assert_int_equal(machine_commit_all(f.machine, &f.error), ERROR_NONE);
+    struct rows_spares *spares = machine_open_spares(f.machine);
+    assert_int_equal(files_visit(f.path, "-rows-", make_a_copy, NULL, NULL), ERROR_NONE);
+    fixture_crash(&f);
+    make_child();
+    assert_int_not_equal(open_child_with(spares), 0);
 }
 
 TEST_WITH(after_a_crash_the_child_is_made_again, setup_parent, teardown_both) {
