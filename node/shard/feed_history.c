@@ -319,7 +319,7 @@ static void copy_forgotten(const struct feed_history *from, struct feed_history 
     size_t n = from->n_forgotten > to->n_forgotten ? from->n_forgotten : to->n_forgotten;
     for (size_t i = 0; i < 2 * n && from->forgotten_until > 0; i++) {
         unsigned which = i >= n;
-        uint64_t hash = (uint64_t)(i % n) << (32 * which);
+        uint64_t hash = (uint64_t)(i - which * n) << (32 * which);
         uint64_t dropped = at_most(*forgotten_at(from, hash, which), index);
         uint64_t *place = forgotten_at(to, hash, which);
         *place = dropped > *place ? dropped : *place;
