@@ -395,10 +395,13 @@ static struct member describe(const struct server *server, unsigned shard,
     bool is_placed = server->places.is_placed;
     bool is_of_use = server_presence_of(server->groups[0], id) != ABSENT &&
                      !server_is_void(server, id) && (shard == 0 || !is_another(server, shard, id));
+    /* A standby gets no vote that the map would take away again: it may be left from a move that
+     * was given up, or that of the shard's parent. */
+    bool may_be_spare = is_placed && (shard == 0 || !member->voter);
     return (struct member){.id = id,
                            .voter = member->voter,
                            .reads_only = reads_only(server->groups[shard], id),
-                           .is_spare = is_placed && shard == 0 && !server_is_mapped(server, 0, id),
+                           .is_spare = may_be_spare && !server_is_mapped(server, shard, id),
                            .can_wait = is_placed && is_of_use};
 }
 
