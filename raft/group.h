@@ -48,8 +48,9 @@ struct group_port {
     uint64_t (*bulk_queued)(void *data, uint64_t to, uint16_t group);
     /* This node's disk has no room for the group. */
     bool (*disk_low)(void *data, unsigned group);
-    /* ... and hardly any for what this node has accepted already. May be NULL. */
-    bool (*disk_full)(void *data);
+    /* Counts entries of so many bytes as written. False: the disk has hardly room for what this
+     * node has accepted already. May be NULL. */
+    bool (*claim_room)(void *data, uint64_t bytes);
     /* This replica's cluster time, for the answer to a probe and for a leader's appends. */
     void (*clock)(void *data, unsigned group, struct group_clock *clock);
 };

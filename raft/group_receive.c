@@ -104,10 +104,14 @@ static bool is_tiny(const struct peer_message *message) {
 
 /* For entries in the log, and for what they make of the state machine. What a new leader has to
  * commit before it answers anybody, if only by a refusal, makes nothing of it. */
-static bool has_room(const struct group *group, const struct peer_message *message) {
+static bool claim_room(const struct group *group, const struct peer_message *message) {
     const struct group_port *port = &group->options.port;
+    uint64_t bytes = 0;
+    for (unsigned i = 0; i < message->n_attachments; i++) {
+        bytes += message->attachments[i]->size;
+    }
     return log_has_space(group->options.log) &&
-           (port->disk_full == NULL || !port->disk_full(port->data) || is_tiny(message));
+           (port->claim_room == NULL || port->claim_room(port->data, bytes) || is_tiny(message));
 }
 
 static void note_clock(struct group *group, uint64_t from, const struct group_clock *clock) {
@@ -161,7 +165,7 @@ static bool receive_append(struct group *group, struct raft_message *message,
     /* Without room the entries are as good as lost on the way: the leader goes on with
      * the others and sends them again. And what was cut off cannot be compared any more. In both
      * cases answer as if a heartbeat had come that is anchored at something certain. */
-    bool full = n > 0 && !has_room(group, from);
+    bool full = n > 0 && !claim_room(group, from);
     if (full || is_cut_off(group, prev_index)) {
         anchor_at_committed(group, &prev_index, &prev_term);
         n = 0;

@@ -5,6 +5,8 @@
 
 /* room.c */
 void server_check_disk(struct server *server);
+/* For entries of a leader. False: the disk is full. */
+bool server_claim_room(struct server *server, uint64_t bytes);
 /* For a snapshot of `size` bytes that will replace the shard's database. */
 bool server_has_room_for(const struct server *server, unsigned shard, uint64_t size);
 /* The disk has no room for this shard, or the log has none: the node refuses what grows. */

@@ -22,6 +22,12 @@ static bool is_short_of_room(const struct server *server, uint64_t left) {
     return left < server->config->min_free_disk / 2 * 3;
 }
 
+/* What the log has taken already has to find room in the databases. */
+static void note_left(struct server *server, uint64_t left) {
+    server->disk.left = left;
+    server->disk.full = left < server->config->min_free_disk / 2;
+}
+
 static void say_disk(const struct server *server) {
     say_warn(server->disk.low ? "disk nearly full: refusing writes" : "disk has room again",
              "free_bytes=%llu min_free_disk=%llu", (unsigned long long)server->disk.free,
@@ -37,8 +43,7 @@ void server_check_disk(struct server *server) {
     server->disk.total = (uint64_t)disk.f_blocks * disk.f_frsize;
     uint64_t reserve = server->config->min_free_disk;
     uint64_t left = left_bytes(server);
-    /* What the log has taken already has to find room in the databases. */
-    server->disk.full = left < reserve / 2;
+    note_left(server, left);
     bool any_low = false;
     server->disk.is_short_of_room = is_short_of_room(server, left);
     for (unsigned i = 0; i < server->n_shards; i++) {
@@ -51,6 +56,18 @@ void server_check_disk(struct server *server) {
         server->disk.low = any_low;
         say_disk(server);
     }
+}
+
+/* A follower that catches up would fill the disk between two looks at it. */
+bool server_claim_room(struct server *server, uint64_t bytes) {
+    if (server->disk.full) {
+        return false;
+    }
+    uint64_t takes = 2 * bytes;   /* in the log, and as rows */
+    if (server->disk.total > 0) { /* else nothing is known of it */
+        note_left(server, server->disk.left > takes ? server->disk.left - takes : 0);
+    }
+    return true;
 }
 
 bool server_has_room_for(const struct server *server, unsigned shard, uint64_t size) {

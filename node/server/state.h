@@ -198,6 +198,7 @@ struct server_disk {
     bool shard_low[LIMIT_SHARDS];
     uint64_t total;
     bool full;             /* down to what was accepted needs: followers take no entries */
+    uint64_t left;         /* of `free`, when what was accepted is written */
     bool is_short_of_room; /* files are to give back what they do not need */
     uint64_t free;
     struct space space;

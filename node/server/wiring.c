@@ -35,8 +35,8 @@ static bool port_disk_low(void *data, unsigned group) {
     return server_disk_is_low(data, group);
 }
 
-static bool port_disk_full(void *data) {
-    return ((struct server *)data)->disk.full;
+static bool port_claim_room(void *data, uint64_t bytes) {
+    return server_claim_room(data, bytes);
 }
 
 static void group_clock_port(void *data, unsigned group, struct group_clock *clock) {
@@ -50,7 +50,7 @@ struct group_port server_group_port(struct server *server) {
                                .queued_bytes = port_queued_bytes,
                                .bulk_queued = port_bulk_queued,
                                .disk_low = port_disk_low,
-                               .disk_full = port_disk_full,
+                               .claim_room = port_claim_room,
                                .clock = group_clock_port};
 }
 

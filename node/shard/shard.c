@@ -574,6 +574,7 @@ void shard_tick(struct shard *shard, uint64_t now_ms) {
         shard_merge_due(shard, now_ms);
     }
     shard_drop_old_spares(shard, now_ms);
+    shard_help_full_followers(shard, now_ms);
     shard_submit_waiting_pin(shard);
     shard_pump(shard);
 }

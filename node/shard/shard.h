@@ -144,6 +144,7 @@ struct shard {
     uint64_t commit_began_ms;
     uint64_t commit_after_ms; /* what was applied is to be committed then; 0: nothing is */
     uint64_t retry_after_ms;  /* there was no room; 0: there was */
+    uint64_t quiet_until_ms;  /* that was logged */
     struct machine_room room; /* as of the last of them */
     bool is_short_of_room;    /* see shard_set_short_of_room() */
 

@@ -11,6 +11,7 @@ enum {
     SHORT_MS = 200,       /* the same where room is short */
     COMMIT_MS = 30000,    /* after the first entry, at the latest */
     RETRY_MS = 500,       /* after there was no room */
+    QUIET_MS = 60000,     /* between two lines about that */
     IDLE_MERGE_MS = 5000, /* without entries: merges have time to leave little unused */
     PACE_MS = 5           /* from one job of entries to the next, while merges are behind */
 };
@@ -25,11 +26,13 @@ static bool has_worked(struct shard *shard, const struct job *job, const char *w
         job->code != ERROR_LOCKED) {
         assert_fatal("shard %u: cannot %s: %s", shard->options.number, what, job->error.message);
     }
-    if (job->code != ERROR_NONE && shard->retry_after_ms == 0) {
+    uint64_t now_ms = shard_now_of(shard);
+    if (job->code != ERROR_NONE && now_ms >= shard->quiet_until_ms) {
+        shard->quiet_until_ms = now_ms + QUIET_MS;
         say_info("cannot write to the shard's files; retrying", "shard=%u reason=%s",
                  shard->options.number, job->error.message);
     }
-    shard->retry_after_ms = job->code != ERROR_NONE ? shard_now_of(shard) + RETRY_MS : 0;
+    shard->retry_after_ms = job->code != ERROR_NONE ? now_ms + RETRY_MS : 0;
     return job->code == ERROR_NONE;
 }
 

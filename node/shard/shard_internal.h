@@ -54,6 +54,7 @@ void shard_count_log_from(struct shard *shard, uint64_t durable_index);
 /* shard_snapshots.c */
 
 void shard_send_snapshot(struct shard *shard, uint64_t to);
+void shard_help_full_followers(struct shard *shard, uint64_t now_ms);
 /* Goes on with a snapshot that had to wait for a commit. */
 void shard_submit_waiting_pin(struct shard *shard);
 /* The job has put another state in place, which has this configuration; ... */

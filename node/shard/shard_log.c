@@ -8,7 +8,6 @@ enum {
     LAG_CUTS = 8,           /* so many cuts behind, a follower that answers gets a snapshot */
     OFFSET_MS = 50,         /* the offset from the wall clock is kept up to this ... */
     OFFSET_EVERY_MS = 1000, /* ... after this time */
-    SMALL_BYTES = 4 << 20,  /* a state that is sent rather than entries */
     SHORT_BYTES = 1 << 20,  /* of log are worth a commit when room is short */
     LARGE_BYTES = 16 << 20  /* a state that is worth keeping entries for those who are away */
 };
@@ -99,13 +98,13 @@ static uint64_t missed(struct shard *shard, uint64_t durable_index) {
 /* Entries to keep behind the commit: at most as many bytes as one covers, or some
  * times that for followers that answer, so that the log's size stays bounded whatever the size of
  * its entries. */
-static unsigned trailing_of(const struct shard *shard, uint64_t durable_index, bool keeps) {
-    uint64_t trailing = keeps ? shard->options.trailing_entries : 0;
+static unsigned trailing_of(const struct shard *shard, uint64_t durable_index) {
+    uint64_t trailing = shard->options.trailing_entries;
     uint64_t most_bytes = log_share(shard) / (shard->is_short_of_room ? 16 : 1);
     if (shard->entries_since_cut > 0) {
         uint64_t mean_bytes = shard->bytes_since_cut / shard->entries_since_cut + 1;
         uint64_t fits = most_bytes / mean_bytes + 1;
-        uint64_t lacks = keeps ? lacking(shard, durable_index, LAG_CUTS * fits) : 0;
+        uint64_t lacks = lacking(shard, durable_index, LAG_CUTS * fits);
         trailing = fits < trailing ? fits : trailing;
         trailing = lacks > trailing ? lacks : trailing;
     }
@@ -116,38 +115,20 @@ static unsigned trailing_of(const struct shard *shard, uint64_t durable_index, b
     }
     uint64_t retained = retained_of(shard, durable_index);
     trailing = retained > trailing ? retained : trailing;
-    if (keeps && shard->keeps_for_archive && shard->archived < durable_index &&
+    if (shard->keeps_for_archive && shard->archived < durable_index &&
         durable_index - shard->archived > trailing) {
         trailing = durable_index - shard->archived;
     }
     return trailing < UINT32_MAX ? (unsigned)trailing : UINT32_MAX;
 }
 
-/* A follower without room takes no entries, not even the deletes behind those that it has no room
- * for. Once little is left, the database brings it all of them at once. `before` was durable here a
- * commit ago: who does not have it yet is not merely slow. */
-static bool has_stuck_follower(const struct shard *shard, uint64_t before) {
-    uint64_t voters[LIMIT_NODES];
-    unsigned n = group_voters(shard->group, voters);
-    if (group_role(shard->group) != GROUP_LEADER || shard->room.data_bytes > SMALL_BYTES) {
-        return false;
-    }
-    for (unsigned i = 0; i < n; i++) {
-        if (group_peer_space(shard->group, voters[i]) == GROUP_SPACE_LOW &&
-            group_match(shard->group, voters[i]) < before) {
-            return true;
-        }
-    }
-    return false;
-}
-
 /* Cuts the log behind what is durable. Once cut behind an entry it is not cut again before there
  * are others: so what is kept for somebody counts as if it was not durable, and may go a moment
  * later. */
-static void cut(struct shard *shard, bool keeps) {
+static void cut(struct shard *shard) {
     const struct machine_state *durable = &shard->durable;
-    unsigned trailing = trailing_of(shard, durable->applied_index, keeps);
-    uint64_t away = missed(shard, keeps ? durable->applied_index : 0);
+    unsigned trailing = trailing_of(shard, durable->applied_index);
+    uint64_t away = missed(shard, durable->applied_index);
     trailing = away > trailing ? (unsigned)away : trailing;
     unsigned own = shard->options.trailing_entries;
     uint64_t kept = trailing > own ? trailing - own : 0;
@@ -162,13 +143,12 @@ static void cut(struct shard *shard, bool keeps) {
 }
 
 void shard_note_commit(struct shard *shard, const struct job *job) {
-    bool keeps = !has_stuck_follower(shard, shard->durable.applied_index);
     shard->durable = job->committed;
     shard->durable_config.size = 0;
     buffer_append_slice(&shard->durable_config, buffer_slice(&job->config));
     shard->stats.checkpoints++;
     shard->stats.checkpoint_ms += shard_now_of(shard) - shard->commit_began_ms;
-    cut(shard, keeps);
+    cut(shard);
 }
 
 /* The cluster's time has moved away from this wall clock: a power failure must not forget it. */
@@ -189,7 +169,7 @@ void shard_keep_for_archive(struct shard *shard, bool keeps, uint64_t archived) 
 
 void shard_want_cut(struct shard *shard) {
     if (shard->state.committed_index == shard->state.applied_index && !shard->is_committing) {
-        cut(shard, true);
+        cut(shard);
     } else {
         shard_commit(shard);
     }
@@ -197,7 +177,7 @@ void shard_want_cut(struct shard *shard) {
 
 void shard_cut_again(struct shard *shard, uint64_t now_ms) {
     if (shard->cut_is_due && now_ms >= shard->cut_after_ms) {
-        cut(shard, true);
+        cut(shard);
     }
 }
 

@@ -6,10 +6,12 @@
 #include "node/shard/shard_internal.h"
 
 enum {
-    RETAIN_MS = 60000,   /* how long the log waits for a follower that got a snapshot */
-    PIN_RETRY_MS = 1000, /* after a snapshot could not be made */
-    INSTALL_MS = 1000,   /* that a follower may take to put one in place, and ... */
-    INSTALL_TIMES = 4    /* ... so many times what the way took */
+    RETAIN_MS = 60000,    /* how long the log waits for a follower that got a snapshot */
+    PIN_RETRY_MS = 1000,  /* after a snapshot could not be made */
+    INSTALL_MS = 1000,    /* that a follower may take to put one in place, and ... */
+    INSTALL_TIMES = 4,    /* ... so many times what the way took */
+    STUCK_MS = 1000,      /* after a commit: who does not have its entries is not merely slow */
+    SMALL_BYTES = 4 << 20 /* a state that is sent rather than entries */
 };
 
 /* Who wants a snapshot. */
@@ -143,6 +145,23 @@ void shard_send_snapshot(struct shard *shard, uint64_t to) {
         return;
     }
     submit_pin(shard, (struct pin){.to = to, .match = match});
+}
+
+/* A follower without room takes no entries, not even the deletes behind those that it has no room
+ * for. Once little is left, a snapshot brings it all of them at once. */
+void shard_help_full_followers(struct shard *shard, uint64_t now_ms) {
+    if (group_role(shard->group) != GROUP_LEADER || shard->room.data_bytes > SMALL_BYTES ||
+        now_ms < shard->commit_began_ms + STUCK_MS) {
+        return;
+    }
+    uint64_t voters[LIMIT_NODES];
+    unsigned n = group_voters(shard->group, voters);
+    for (unsigned i = 0; i < n; i++) {
+        if (group_peer_space(shard->group, voters[i]) == GROUP_SPACE_LOW &&
+            group_match(shard->group, voters[i]) < shard->durable.applied_index) {
+            shard_send_snapshot(shard, voters[i]);
+        }
+    }
 }
 
 bool shard_pin_backup(struct shard *shard, bool wants_old_form,

@@ -471,6 +471,10 @@ BUGS: dict[str, tuple[str, ...]] = {
         "scenario/pipelined_writes_of_far", "node/shard/router_moves.c",
         "        if (owner != op->shard) {\n",
         "        if (owner != op->shard && !op->is_write) {\n"),
+    "full-follower-left": (
+        "a follower without room is left behind, although the shard has become small",
+        "scenario/a_full_follower_gets", "node/shard/shard.c",
+        "    shard_help_full_followers(shard, now_ms);\n", ""),
     "parent-keeps-writing": (
         "a parent carries out writes for projects that it has given away",
         "scenario/pipelined_writes_keep", "node/machine/splits.c",

@@ -266,6 +266,23 @@ SCENARIO(a_follower_with_a_full_disk_stays_behind) {
     UNTIL(group_quorum_has_space(group_of(leader, 0)));
 }
 
+/* The log still has what it lacks, and nothing more is written that would have it cut. */
+SCENARIO_SEEDS(a_full_follower_gets_a_small_state_in_place_of_entries, 3) {
+    found_cluster(three);
+    struct node *leader = leader_of(0);
+    struct node *follower = other_node(leader->id, 0);
+    for (unsigned i = 0; i < 100; i++) {
+        EXPECT_ANSWER("OK", leader->id, "SET old-%u %04000u", i, i);
+    }
+    run_for_ms(15000); /* these are in its files */
+    follower->host->disk->capacity = follower->host->disk->used + MIB;
+    run_for_ms(3000);
+    write_entries(leader, 5, 100);
+    EXPECT(group_last(group_of(follower, 0)) < group_commit(group_of(leader, 0)));
+    EXPECT_ANSWER("OK", leader->id, "FLUSHALL");
+    UNTIL(group_last(group_of(follower, 0)) == group_last(group_of(leader, 0)));
+}
+
 /* What it lacks is neither in memory nor cut off. */
 SCENARIO(a_slow_follower_is_fed_from_files) {
     struct cluster_options options = three;
