@@ -4,6 +4,7 @@ import argparse
 import contextlib
 import glob
 import os
+import random
 import statistics
 import threading
 import time
@@ -19,6 +20,7 @@ from compare.works import CALM_S, KEYS, OWN, PIPELINED
 ROW_BYTES = 120  # a key of bench-load, its value, and their lengths
 LONGEST_REST_S = 300
 REST_BYTES = 1 << 16  # a second of them on all nodes is rest
+READ_ROUNDS = 3  # for each of --rounds: they are short, and differ much
 HUGE_KEYS = 100000000  # from here on the second of two goals counts
 
 Goals = tuple[float, float]
@@ -39,15 +41,12 @@ class Work:
 SET_50 = Work("SET, 50 connections", "", 0.5, None)
 SET_PIPELINED = Work("SET, pipelines of 16", PIPELINED, 16, (0.6, 0.4))
 SET_NEW = Work("SET of new keys, pipelined", f"{PIPELINED} --new", 4, (0.6, 0.4))
-# New keys come last: they change what the others would find.
-WORKS = (
+GETS = (
     Work("GET, 1 connection", "--get --connections 1", 0.125, (0.8, 0.6)),
     Work("GET, 50 connections", "--get", 0.5, (0.8, 0.6)),
     Work("GET, pipelines of 16", f"--get {PIPELINED}", 4, (0.5, 0.3)),
-    SET_50,
-    SET_PIPELINED,
-    SET_NEW,
 )
+WORKS = (*GETS, SET_50, SET_PIPELINED, SET_NEW)
 
 
 @dataclass
@@ -79,7 +78,7 @@ def room(cluster: Cluster) -> int:
 
 
 class Trial:
-    """All works on one cluster, which is alone on the machine: merges of another would slow it."""
+    """All works on one cluster, while the other rests: its merges would slow this one."""
 
     def __init__(self, cluster: Cluster, keys: int, options: argparse.Namespace) -> None:
         self.cluster = cluster
@@ -87,7 +86,7 @@ class Trial:
         self.options = options
         self.found = Found()
 
-    def run(self) -> Found:
+    def fill(self) -> None:
         found = self.found
         lift_quota(self.cluster)
         before = written_bytes(self.cluster)
@@ -96,8 +95,11 @@ class Trial:
         if self.keys == KEYS:
             warm_up(InvokeKv(OWN, self.cluster))
             self._rest()
-        for work in WORKS[:-2]:
-            self._measure(work)
+
+    def write(self) -> None:
+        """New keys come last: they change what the others would find."""
+        found = self.found
+        self._measure(SET_50)
         self._rest()
         before = written_bytes(self.cluster)
         with self._watching_room():
@@ -109,7 +111,7 @@ class Trial:
             self._go_calmly()
         self._measure(SET_NEW)
         self._kill_and_start()
-        return found
+        self._rest()
 
     def _load(self, options: str, *more: str) -> Sample:
         words = [*options.split(), "--keys", str(self.keys), *more]
@@ -118,19 +120,27 @@ class Trial:
     def _measure(self, work: Work) -> int:
         """Rounds follow each other without a rest: a rate is what can be kept up beside merges.
         Returns how many requests they were."""
-        requests = max(1, round(self.options.requests * work.length))
         rates = []
-        self._read_files()
+        self.read_files()
         for _ in range(self.options.rounds):
-            rates.append(rate_of(self._load(work.options, "--requests", str(requests))))
+            rates.append(self.rate_in_round(work))
             if work is SET_NEW and self.keys == KEYS:
                 self.cluster[1].call("FLUSHDB")  # few keys stay few
                 self._load(f"--fill {PIPELINED}")
+        self.note(work, rates)
+        return self._requests(work) * len(rates)
+
+    def _requests(self, work: Work) -> int:
+        return max(1, round(float(self.options.requests) * work.length))
+
+    def rate_in_round(self, work: Work) -> float:
+        return rate_of(self._load(work.options, "--requests", str(self._requests(work))))
+
+    def note(self, work: Work, rates: list[float]) -> None:
         self.found.rates[work] = statistics.median(rates)
         say(f"  {self.keys:>11,} keys  {work.title:<28}" + "".join(f"{r:>10,.0f}/s" for r in rates))
-        return requests * len(rates)
 
-    def _read_files(self) -> None:
+    def read_files(self) -> None:
         """Into the kernel's cache, of which some hosts take what was not used for a minute."""
         for node in self.cluster.nodes:
             for path in glob.glob(f"{node.data}/shard-*"):
@@ -172,7 +182,7 @@ class Trial:
 
     def _go_calmly(self) -> None:
         await_calm_disk(self.cluster.directory)
-        self._read_files()
+        self.read_files()
         rate = max(1, round(self.found.rates[SET_50] / 2))
         options = f"--rate {rate} --milliseconds {CALM_S * 1000}"
         self.found.calm = self._load(options, "--disk", self.cluster.directory)
@@ -227,12 +237,33 @@ def report(keys: int, few: Found, many: Found) -> bool:
     return all(met)
 
 
+def read_in_turns(trials: list[Trial], rounds: int) -> None:
+    """Reads leave no work behind, so both can meet the machine as it is in the same minute."""
+    for work in GETS:
+        rates: dict[Trial, list[float]] = {trial: [] for trial in trials}
+        for trial in trials:
+            trial.read_files()
+        for _ in range(rounds):
+            for trial in random.sample(trials, len(trials)):
+                rates[trial].append(trial.rate_in_round(work))
+        for trial in trials:
+            trial.note(work, rates[trial])
+
+
 def measure_rates(directory: str, options: argparse.Namespace) -> bool:
-    found = []
-    for keys in (KEYS, options.keys):
-        with serving(directory, options.nodes, options.setting) as cluster:
-            try:
-                found.append(Trial(cluster, keys, options).run())
-            except Failed as error:
-                give_up(f"{error}\n{cluster.log_tails()}")
-    return report(options.keys, *found)
+    with contextlib.ExitStack() as clusters:
+
+        def begin(keys: int) -> Trial:
+            cluster = clusters.enter_context(serving(directory, options.nodes, options.setting))
+            return Trial(cluster, keys, options)
+
+        few, many = trials = [begin(KEYS), begin(options.keys)]
+        try:
+            for trial in trials:
+                trial.fill()
+            read_in_turns(trials, READ_ROUNDS * options.rounds)
+            for trial in trials:
+                trial.write()
+        except Failed as error:
+            give_up("\n".join([str(error), *(trial.cluster.log_tails() for trial in trials)]))
+    return report(options.keys, few.found, many.found)
