@@ -173,8 +173,12 @@ static unsigned open_child_with(struct rows_spares *spares) {
 }
 
 TEST_WITH(the_child_takes_files_that_were_opened_ahead, setup_parent, teardown_both) {
+    static char apart[2 * ROW_PACKED_MAX];
+    memset(apart, 'a', sizeof apart - 1);
+    set(&f, goes, "apart", apart);
     make_child();
     assert_int_equal(open_child_with(machine_open_spares(f.machine)), 0);
+    fixture_expect(&child, goes, "apart", apart);
 }
 
 TEST_WITH(the_child_leaves_files_that_were_replaced_since, setup_parent, teardown_both) {

@@ -585,6 +585,14 @@ TEST_WITH(damaged_tables_are_refused, setup, teardown) {
     assert_non_null(strstr(f.error.message, "do not add up"));
 }
 
+TEST_WITH(two_projects_of_one_name_are_refused, setup, teardown) {
+    set("p", "k", "v");
+    set("q", "k", "v");
+    damage("UPDATE projects SET name = CAST('p' AS BLOB)");
+    assert_int_equal(machine_open(&f.machine, &f.options, &f.error), ERROR_CORRUPT);
+    assert_non_null(strstr(f.error.message, "its list of projects cannot be"));
+}
+
 TEST(the_rate_of_requests_follows_the_last_seconds) {
     enum { BEGIN = 10 * REQUEST_RATE_MS, N = 8 };
     struct request_rate rate = {0};
