@@ -186,3 +186,7 @@ enum error_code machine_merge(struct machine *machine, bool is_idle, bool *did,
                               struct error *error) {
     return rows_merge(machine->rows, is_idle, did, error);
 }
+
+void machine_pace_merges(struct machine *machine, uint64_t bytes_per_s) {
+    rows_pace_merges(machine->rows, bytes_per_s);
+}

@@ -152,6 +152,7 @@ struct slice machine_committed_config(const struct machine *machine);
  * rows_merge(). Its outcome waits for the next commit, or for machine_list_merged(). */
 enum error_code machine_merge(struct machine *machine, bool is_idle, bool *did,
                               struct error *error);
+void machine_pace_merges(struct machine *machine, uint64_t bytes_per_s);
 bool machine_wants_list(const struct machine *machine);
 enum error_code machine_list_merged(struct machine *machine, struct error *error);
 

@@ -13,6 +13,8 @@ enum { FAN = 6, IDLE_SHARE = 8, BUSY_SHARE = 2 };
 /* A step writes so much of what it merges, and at most so many files: the room that a merge
  * needs. */
 enum { STEP_SHARE = 8, STEP_FILES = 4 };
+/* A merge that is not behind rests between its turns, some times as long as these take. */
+enum { REST_LEAST_US = 500, REST_MOST_US = 4000 };
 
 struct merge_step {
     struct rows *rows;
@@ -177,7 +179,8 @@ static void add_runs(struct merge_step *step, struct join *join) {
     }
     step->rewrites_all = step->clears.n > 0 || (step->writer.is_oldest && has_old_form(list));
     uint64_t file_bytes = step->rows->options.file_bytes;
-    uint64_t share = bytes / STEP_SHARE;
+    /* Snapshots, splits and a stop wait for the end of a step. */
+    uint64_t share = step->writer.rest_us > REST_LEAST_US ? 0 : bytes / STEP_SHARE;
     step->most_bytes = share < file_bytes                ? file_bytes
                        : share > STEP_FILES * file_bytes ? STEP_FILES * file_bytes
                                                          : share;
@@ -237,12 +240,25 @@ static void end_step(struct merge_step *step, bool is_done) {
     clears_free(&step->clears);
 }
 
+void rows_pace_merges(struct rows *rows, uint64_t bytes_per_s) {
+    rows->merge_bytes_per_s = bytes_per_s;
+}
+
+static unsigned rest_us(const struct rows *rows) {
+    uint64_t pace = rows->merge_bytes_per_s;
+    uint64_t us = pace > 0 ? (uint64_t)SORTED_TURN_BYTES * 1000000 / pace : 0;
+    return is_behind(rows->list, rows) ? 0
+           : us < REST_LEAST_US        ? REST_LEAST_US
+           : us > REST_MOST_US         ? REST_MOST_US
+                                       : (unsigned)us;
+}
+
 static enum error_code merge_runs(struct rows *rows, struct merge_plan *plan, struct error *error) {
     struct merge_step step = {.rows = rows, .list = rows->list, .plan = plan};
     step.list->refs++;
     step.clears = clears_copy(&rows->clears);
-    step.writer = (struct run_writer){
-        .rows = rows, .clears = step.clears.number, .gives_way = !is_behind(rows->list, rows)};
+    step.writer =
+        (struct run_writer){.rows = rows, .clears = step.clears.number, .rest_us = rest_us(rows)};
     step.change = (struct list_change){
         .has_merged = true, .newest = plan->newest, .oldest = plan->oldest, .run = plan->oldest};
     buffer_append_slice(&step.change.since, buffer_slice(&plan->since));

@@ -179,6 +179,8 @@ bool rows_settle(struct rows *rows);
  * a commit. After an error, such as a full disk, all is as before: try again later. `is_idle`
  * merges more, so that little room is lost. */
 enum error_code rows_merge(struct rows *rows, bool is_idle, bool *did, struct error *error);
+/* On that thread: the next steps need not write faster, unless they are behind. 0: no such word. */
+void rows_pace_merges(struct rows *rows, uint64_t bytes_per_s);
 
 /* Commits should wait: merges have fallen so far behind that files take twice the room of the rows,
  * or reads have many runs to look at. */

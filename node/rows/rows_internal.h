@@ -59,6 +59,7 @@ struct rows {
     bool has_merged;
     bool takes_merged;          /* the open transaction has it */
     struct merge_plan plans[2]; /* for some runs, and for all: see merge.c */
+    uint64_t merge_bytes_per_s; /* see rows_pace_merges() */
     struct row_file *gone;      /* files to close, which is not for the owner to wait for */
     struct removal *removal;
     uint64_t last_file; /* numbers that were given */

@@ -9,7 +9,7 @@ static enum error_code begin(struct run_writer *writer, struct error *error) {
     enum error_code code = sorted_writer_begin(&writer->writer, path, error);
     mem_free(path);
     writer->number = code == ERROR_NONE ? number : 0;
-    writer->writer.gives_way = writer->gives_way;
+    writer->writer.rest_us = writer->rest_us;
     writer->writer.is_oldest = writer->is_oldest;
     return code;
 }

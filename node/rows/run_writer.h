@@ -6,9 +6,9 @@
 /* Zeroed but for `rows` it is valid. */
 struct run_writer {
     struct rows *rows;
-    uint64_t clears; /* see struct row_file */
-    bool gives_way;  /* see sealed_write_back() */
-    bool is_oldest;  /* of all runs */
+    uint64_t clears;  /* see struct row_file */
+    unsigned rest_us; /* see struct sorted_writer */
+    bool is_oldest;   /* of all runs */
     struct sorted_writer writer;
     uint64_t number; /* of the file that is being written; 0: none */
     uint64_t bytes;  /* of the files before */

@@ -32,6 +32,8 @@ void sorted_about_free(struct sorted_about *about);
 
 /* ---- writing ---- */
 
+enum { SORTED_TURN_BYTES = 64 << 10 };
+
 struct sorted_writer {
     struct database file;
     sqlite3_stmt *put_block;
@@ -43,7 +45,7 @@ struct sorted_writer {
     struct sorted_about about;
     uint64_t written; /* since the last write-back */
     /* Set after the beginning: */
-    bool gives_way; /* see sealed_write_back() */
+    unsigned rest_us; /* after each SORTED_TURN_BYTES; not 0: it gives way on the disk too */
     bool is_oldest; /* it is asked last, and mostly has what is looked for: a smaller filter does */
 };
 

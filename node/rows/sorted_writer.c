@@ -10,9 +10,8 @@
 
 enum { FILTER_BITS = 16, OLDEST_FILTER_BITS = 10 };
 /* After so many blocks, whoever waits for this processor gets it. A write passes through several
- * threads on each node, and would wait for a whole turn of the scheduler at each of them. Who gives
- * way rests besides, some times as long as the blocks took. */
-enum { TURN_BLOCKS = 16, TURN_REST_US = 500 };
+ * threads on each node, and would wait for a whole turn of the scheduler at each of them. */
+enum { TURN_BLOCKS = SORTED_TURN_BYTES / BLOCK_PAGE };
 
 static const char schema[] =
     "CREATE TABLE about (id INTEGER PRIMARY KEY, data BLOB NOT NULL);"
@@ -60,11 +59,11 @@ static enum error_code end_block(struct sorted_writer *writer, struct error *err
     enum error_code code =
         sealed_put(&writer->file, writer->put_block, number, buffer_slice(&writer->packed), error);
     if (number % TURN_BLOCKS == 0) {
-        (void)(writer->gives_way ? usleep(TURN_REST_US) : sched_yield());
+        (void)(writer->rest_us > 0 ? usleep(writer->rest_us) : sched_yield());
     }
     if (writer->written >= SEALED_PIECE) {
         writer->written = 0;
-        sealed_write_back(&writer->file, writer->gives_way);
+        sealed_write_back(&writer->file, writer->rest_us > 0);
     }
     return code;
 }

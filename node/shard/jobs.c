@@ -314,6 +314,7 @@ static void run_beside(struct job *job, struct machine *machine,
         job->code = machine_write_commit(machine, &job->error);
         break;
     case JOB_MERGE:
+        machine_pace_merges(machine, job->bytes_per_s);
         job->code = machine_merge(machine, job->is_idle, &job->did, &job->error);
         break;
     case JOB_OPEN_SPARES:

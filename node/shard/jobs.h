@@ -117,8 +117,9 @@ struct job {
     /* JOB_END_COMMIT in: how writing it ended. */
     bool is_written;
 
-    /* JOB_MERGE in: there is time for more; out: there was something to do. */
+    /* JOB_MERGE in: there is time for more, and its pace; out: there was something to do. */
     bool is_idle;
+    uint64_t bytes_per_s;
     bool did;
 
     /* JOB_TOP in and out; owned by the job. */

@@ -178,6 +178,7 @@ static void add_entry(struct shard *shard, struct job *job, const struct log_ent
     shard->bytes_out += entry->payload->size;
     shard->bytes_since_cut += entry->payload->size;
     shard->options.replay->log_bytes += entry->payload->size;
+    shard->options.replay->inflow.bytes += entry->payload->size;
     shard->entries_since_cut++;
 }
 

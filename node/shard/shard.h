@@ -60,6 +60,12 @@ struct shard_replay {
     uint64_t most_us;      /* stays below this: shards commit in time */
     uint64_t log_bytes;    /* the sum of their bytes_since_cut */
     uint64_t missed_bytes; /* and of theirs */
+    /* Entries that they have applied, which merges keep up with. */
+    struct {
+        uint64_t bytes_per_s; /* until ... */
+        uint64_t since_ms;    /* ... this time, after which there were ... */
+        uint64_t bytes;       /* ... these */
+    } inflow;
 };
 
 enum { SHARD_REPLAY_MOST_US = 3000000 };

@@ -153,6 +153,19 @@ static void merged(struct job *job) {
     }
 }
 
+/* A merge at full speed takes the processors and the disk from clients for as long as it lasts,
+ * and on all replicas at once. Each byte is merged up to four times: this leaves room for more. */
+static uint64_t merge_pace(struct shard_replay *replay, uint64_t now_ms) {
+    enum { TIMES = 12, SAMPLE_MS = 1000 };
+    uint64_t passed_ms = now_ms - replay->inflow.since_ms;
+    if (passed_ms >= SAMPLE_MS) {
+        replay->inflow.bytes_per_s = replay->inflow.bytes * 1000 / passed_ms;
+        replay->inflow.since_ms = now_ms;
+        replay->inflow.bytes = 0;
+    }
+    return TIMES * replay->inflow.bytes_per_s + 1;
+}
+
 void shard_merge_due(struct shard *shard, uint64_t now_ms) {
     const struct shard_port *port = &shard->options.port;
     bool is_idle = shard->is_short_of_room || now_ms >= shard->last_applied_ms + IDLE_MERGE_MS;
@@ -164,6 +177,7 @@ void shard_merge_due(struct shard *shard, uint64_t now_ms) {
     }
     struct job *job = job_new(JOB_MERGE, shard->options.number, merged, shard);
     job->is_idle = is_idle;
+    job->bytes_per_s = is_idle ? 0 : merge_pace(shard->options.replay, now_ms);
     shard->is_merging = true;
     workers_submit(shard->options.workers, job);
 }

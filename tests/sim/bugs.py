@@ -475,6 +475,10 @@ BUGS: dict[str, tuple[str, ...]] = {
         "a follower without room is left behind, although the shard has become small",
         "scenario/a_full_follower_gets", "node/shard/shard.c",
         "    shard_help_full_followers(shard, now_ms);\n", ""),
+    "merges-hurry": (
+        "merges run at full speed beside a few writes",
+        "scenario/merges_take_their_time", "node/shard/jobs.c",
+        "        machine_pace_merges(machine, job->bytes_per_s);\n", ""),
     "parent-keeps-writing": (
         "a parent carries out writes for projects that it has given away",
         "scenario/pipelined_writes_keep", "node/machine/splits.c",

@@ -351,3 +351,33 @@ SCENARIO(a_full_cache_is_committed_early) {
     EXPECT(kernel_now() < began + 900 * SIM_MS);
     EXPECT(shard->state.committed_index > committed + 500);
 }
+
+/* Sets the same keys again and again, resting so long after each; returns the longest step of a
+ * merge meanwhile. */
+static uint64_t longest_merge_ms(struct talk *talk, unsigned together, uint64_t rest_ms) {
+    enum { KEYS = 2000 };
+    const struct shard *shard = shard_of(leader_of(0));
+    uint64_t longest = 0;
+    uint64_t since = kernel_now();
+    for (unsigned i = 0; i < 8 * KEYS; i += together) {
+        for (unsigned k = 0; k < together; k++) {
+            send_fill(talk, (i + k) % KEYS);
+        }
+        for (unsigned k = 0; k < together; k++) {
+            EXPECT_NEXT("OK", talk);
+        }
+        run_for_ms(rest_ms);
+        since = shard->is_merging && !shard->room.is_behind ? since : kernel_now();
+        longest = kernel_now() - since > longest ? kernel_now() - since : longest;
+    }
+    return longest / SIM_MS;
+}
+
+SCENARIO(merges_take_their_time_while_little_is_written) {
+    found_cluster((struct cluster_options){.snapshot_log_bytes = 2 * MIB, .shard_cache = 32 * MIB});
+    struct talk *talk = talk_to(leader_of(0)->id);
+    uint64_t calm_ms = longest_merge_ms(talk, 10, 10);
+    (void)longest_merge_ms(talk, 50, 5); /* until it has noticed */
+    uint64_t busy_ms = longest_merge_ms(talk, 50, 5);
+    EXPECT(busy_ms > 0 && 2 * calm_ms > 3 * busy_ms);
+}
