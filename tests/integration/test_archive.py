@@ -23,6 +23,8 @@ from harness.s3 import S3Store
 from harness.wait import wait_for
 
 if TYPE_CHECKING:
+    from collections.abc import Sequence
+
     from harness.cluster import Cluster, Node
 
 
@@ -90,28 +92,20 @@ class Counter(threading.Thread):
 class Archiver:
     """What runs on each host."""
 
-    def __init__(self, test: Archives, cluster: Cluster, place: str, *options: str) -> None:
+    def __init__(
+        self, test: Archives, cluster: Cluster, place: str, *options: str, under: Sequence[str] = ()
+    ) -> None:
         servers = ",".join(f"127.0.0.1:{node.port}" for node in cluster.nodes)
         options = options or ("--server", servers)
         self.log = os.path.join(cluster.directory, f"archive-{time.monotonic_ns()}.log")
         with open(self.log, "w", encoding="utf-8") as log:
             self.process = subprocess.Popen(
-                [program(), *options, "archive", place],
+                [*under, program(), *options, "archive", place],
                 stdout=subprocess.DEVNULL,
                 stderr=log,
             )
         test.addCleanup(self.process.wait)
         test.addCleanup(self.process.kill)
-
-    def wait_children(self) -> str:
-        """The command line of the backup that it makes."""
-        words = ["ps", "-o", "args=", "--ppid", str(self.process.pid)]
-
-        def found() -> str:
-            lines = subprocess.run(words, stdout=subprocess.PIPE, text=True, check=False).stdout
-            return lines if " backup " in lines else ""
-
-        return wait_for(found, "the archiver to make a backup", 30, 0.01)
 
     def wait_says(self, words: str, times: int = 1) -> None:
         def says() -> bool:
@@ -260,10 +254,14 @@ class ArchiveTest(Archives):
     def test_an_archive_begins_and_is_given_up(self) -> None:
         cluster = self.start_cluster(1, shards=1)
         place = os.path.join(cluster.directory, "place")
-        archiver = Archiver(self, cluster, place)
-        # All users see these words, and a node's URL may hold a secret.
-        self.assertNotIn("--server", archiver.wait_children())
+        trace = os.path.join(cluster.directory, "trace")
+        strace = ("strace", "--daemonize", "--follow-forks", "--trace=execve", "--output", trace)
+        archiver = Archiver(self, cluster, place, under=strace)
         self.wait_backups(place, 1)
+        with open(trace, encoding="utf-8") as file:
+            (started,) = (line for line in file if '"backup"' in line)
+        # All users see these words, and a node's URL may hold a secret.
+        self.assertNotIn("--server", started)
         self.wait_archived(cluster)
         archiver.process.kill()
         settings = os.path.join(cluster.directory, "backup.conf")
