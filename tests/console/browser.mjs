@@ -59,7 +59,13 @@ export async function open(url, { theme = "light", size = WIDE, now_ms } = {}) {
     if (now_ms !== undefined) {
         await page.clock.setFixedTime(now_ms);
     }
-    await page.goto(url);
+    await page.goto(url).catch(async (error) => {
+        // Chromium takes up the user's authorities while it runs, and ends the handshakes under way.
+        if (!String(error).includes("ERR_CERT_VERIFIER_CHANGED")) {
+            throw error;
+        }
+        await page.goto(url);
+    });
     return page;
 }
 

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { afterEach, test } from "node:test";
 
 import { button, close, open, sees } from "./browser.mjs";
-import { ADMIN, ask, kill, nodes, restart, revive, set } from "./nodes.mjs";
+import { ADMIN, ask, kill, nodes, restart, revive, setAnywhere } from "./nodes.mjs";
 
 afterEach(revive);
 
@@ -24,7 +24,7 @@ test("who signs in sees the cluster, also once the node that served the page is 
     await page.getByRole("status").getByText("live").waitFor();
     kill(1);
     await sees(page, "Another one answers now");
-    await set("shop", "later", "1");
+    await setAnywhere("shop", "later", "1");
     await page.getByRole("treeitem", { name: "later" }).waitFor();
     await page.getByRole("link", { name: "Cluster" }).click();
     await sees(page, "2 of 3 nodes up");

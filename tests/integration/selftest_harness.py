@@ -18,6 +18,7 @@ from harness.case import alone, big, long
 from harness.cluster import ROOT, free_port
 from harness.conversations import Conversation
 from harness.load import Key, Load
+from harness.nodejs import failures_in
 from harness.resp import Client, ConnectionLost, ReplyError, encode, shard_of, slot_of
 from harness.segments import BLOCK, ENTRY, RECORD_HEADER, flip_bit, records
 from harness.server import REPORTS
@@ -27,6 +28,15 @@ from harness.parallel import Runner
 from harness.processors import Processors
 from harness.result import Result
 from run import in_order, tell_end
+
+
+class TapTest(unittest.TestCase):
+    def test_a_failure_is_told_with_its_error(self):
+        tap = (
+            "ok 1 - good\nnot ok 2 - slow\n  ---\n  error: |-\n    Timeout.\n    \n    Call log\n"
+            "  code: 'X'\n  ...\nnot ok 3 - short\n  ---\n  error: 'no'\n  ...\nnot ok 4 bare\n"
+        )
+        self.assertEqual(failures_in(tap), ["slow: Timeout. Call log", "short: 'no'", "bare"])
 
 
 class FakeServer:

@@ -11,7 +11,7 @@ from harness.case import long
 from harness.cli import program
 from harness.cluster import ROOT
 from harness.hosts import OtherHost
-from harness.nodejs import NodeTest, Package
+from harness.nodejs import NodeTest, Package, failures_in
 
 SOURCE = Package(os.path.join(ROOT, "console"), node_minimum=20)
 TESTS = Package(os.path.join(ROOT, "tests/console"), node_minimum=20)
@@ -43,7 +43,8 @@ class Pages(unittest.TestCase):
     def run_pages(self, *files, **options):
         prepare()
         result = TESTS.run_tool("node", "--test-reporter=tap", *files, timeout_s=600, **options)
-        self.assertEqual(result.returncode, 0, result.stdout + result.stderr)
+        failed = failures_in(result.stdout)
+        self.assertEqual(result.returncode, 0, f"{failed}\n{result.stdout}{result.stderr}")
 
     @long
     def test_made_up_clusters_in_a_browser(self):

@@ -31,6 +31,8 @@ class OtherHost:
         peer = ("peer", "name", "eth0", "netns", self.network)
         self._run(*ip, "link", "add", "eth0", "type", "veth", *peer)
         for tool, addresses in ((ip, own), (there, other)):
+            # A link's own address comes a second or two later, and Chromium ends its requests then.
+            self._run(*tool, "link", "set", "eth0", "addrgenmode", "none")
             for address in addresses:
                 without_wait = ["nodad"] if ":" in address else []
                 self._run(*tool, "address", "add", address, "dev", "eth0", *without_wait)

@@ -20,6 +20,15 @@ from harness.once_per_run import once_per_run
 SHOWN_MAX = 50
 
 
+def failures_in(tap: str) -> list[str]:
+    """Each with its error, in one line: the end of a run shows no more."""
+    failures = []
+    for name, details in re.findall(r"^not ok \d+ (?:- )?(.*)((?:\n .*)*)", tap, re.M):
+        error = re.search(r"^  error: (?:\|-)?(.*(?:\n   .*)*)", details, re.M)
+        failures.append(f"{name}: {' '.join(error[1].split())}" if error else name)
+    return failures
+
+
 class Package:
     """A folder with a package.json and a package-lock.json."""
 
@@ -120,7 +129,7 @@ class NodeTest(ClusterTest):
         self.tell_nodes()
         output = self.run_node(name, command or ("node", "--test-reporter=tap", name), environment)
         passed = re.findall(r"^ok \d+ (?:- )?(.*)", output, re.M)
-        failed = re.findall(r"^not ok \d+ (?:- )?(.*)", output, re.M)
+        failed = failures_in(output)
         for line in re.findall(r"^(?:ok \d+ |# (?:longest|said:) ).*", output, re.M):
             if len(passed) <= SHOWN_MAX or not line.startswith("ok"):
                 self.report(re.sub(r"^ok \d+ (?:-)?", "ok:", line).replace("#", "   "))

@@ -3,7 +3,7 @@
 import time
 import unittest
 
-REASON_MAX = 160
+REASON_MAX = 500
 
 
 def name_of(test):
