@@ -242,7 +242,7 @@ enum error_code machine_read_slots(const struct machine_options *options, struct
 /* Whether a batch is a SPLIT; and its list, which the caller frees, with the split as the last. */
 bool machine_entry_splits(struct slice payload);
 bool machine_read_split(struct slice payload, struct slot_map *told);
-/* Opens the parent's files ahead for its child, on a thread like a merge: rows_spares_free(). */
+/* Opens the parent's files ahead for its child, on a thread like a commit: rows_spares_free(). */
 struct rows_spares *machine_open_spares(struct machine *parent);
 /* Before the parent applies that entry, with all before it committed: makes the state of the child,
  * whose database is to be `path`, beside that. It is *born* then, durably, unless the entry has no

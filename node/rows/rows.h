@@ -89,7 +89,7 @@ enum error_code rows_remove_files(const char *path, struct error *error);
 enum error_code rows_move_files(const char *from, const char *to, struct error *error);
 /* The same, and they keep their own names too. */
 enum error_code rows_share_files(const char *from, const char *to, struct error *error);
-/* Opens all files once more, for other rows that will share them. On a thread like a merge. */
+/* Opens all files once more, for other rows that will share them. On a thread like a commit. */
 struct rows_spares *rows_open_spares(struct rows *rows);
 void rows_spares_free(struct rows_spares *spares);
 /* What was not committed is gone. No merge, snapshot or commit may be under way. */

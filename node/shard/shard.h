@@ -115,6 +115,7 @@ struct shard_split {
     struct shard_asked asked;
     struct job_entry entry; /* the next one to apply, which waits for its child; no payload: none */
     bool is_making;
+    bool is_opening;            /* the spares */
     struct rows_spares *spares; /* of the parent, until its child takes them; or NULL */
     uint64_t spares_until_ms;
     uint64_t retry_after_ms;

@@ -185,7 +185,7 @@ void shard_merge_due(struct shard *shard, uint64_t now_ms) {
 /* ---- both ---- */
 
 bool shard_uses_files(const struct shard *shard) {
-    return shard->is_committing || shard->is_merging;
+    return shard->is_committing || shard->is_merging || shard->split.is_opening;
 }
 
 /* What waited until files are at rest, or until a commit was over. */

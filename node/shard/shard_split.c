@@ -15,7 +15,7 @@ enum {
 
 static void spares_opened(struct job *job) {
     struct shard *shard = job->data;
-    shard->is_merging = false;
+    shard->split.is_opening = false;
     shard->split.spares = job->spares;
     shard->split.spares_until_ms = shard_now_of(shard) + SPARES_MS;
     job->spares = NULL;
@@ -24,9 +24,9 @@ static void spares_opened(struct job *job) {
 }
 
 void shard_open_spares(struct shard *shard) {
-    if (shard->split.spares == NULL && shard->state.applied_index > 0 && !shard->is_merging &&
+    if (shard->split.spares == NULL && shard->state.applied_index > 0 && !shard->split.is_opening &&
         !shard->stopped && !shard->receiving_job) {
-        shard->is_merging = true;
+        shard->split.is_opening = true;
         workers_submit(shard->options.workers,
                        job_new(JOB_OPEN_SPARES, shard->options.number, spares_opened, shard));
     }

@@ -373,11 +373,12 @@ struct machine_room workers_initial_room(const struct workers *workers, unsigned
     return machine != NULL ? machine_room(machine) : (struct machine_room){0};
 }
 
+/* A split waits for its spares as for its commit: not behind a merge, which takes seconds. */
 static struct lane *lane_of(struct workers *workers, const struct job *job) {
-    bool merges = job->kind == JOB_MERGE || job->kind == JOB_OPEN_SPARES;
-    return &workers->lanes[job->kind == JOB_WRITE_COMMIT ? LANE_COMMITS
-                           : merges                      ? LANE_MERGES
-                                                         : LANE_SNAPSHOTS];
+    bool is_short = job->kind == JOB_WRITE_COMMIT || job->kind == JOB_OPEN_SPARES;
+    return &workers->lanes[is_short                 ? LANE_COMMITS
+                           : job->kind == JOB_MERGE ? LANE_MERGES
+                                                    : LANE_SNAPSHOTS];
 }
 
 static void run_in_lane(uv_work_t *work) {

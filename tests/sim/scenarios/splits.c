@@ -501,3 +501,23 @@ SCENARIO_SEEDS(a_split_that_is_planned_needs_no_majority_of_shard_0, 3) {
     lose_messages(NULL);
     expect_done();
 }
+
+/* A step of a merge can outlast the time that a split waits, and the next can follow at once. */
+SCENARIO(files_are_opened_for_the_child_beside_a_merge) {
+    static const uint8_t value[1024];
+    found_parent((struct cluster_options){
+        .trailing_entries = LONG_LOG, .snapshot_log_bytes = 4 * MIB, .shard_cache = 32 * MIB});
+    const struct node *leader = leader_of(parent);
+    const struct shard *shard = &leader->server->shards[parent];
+    struct talk *talk = talk_in(leader, stays);
+    for (unsigned i = 0; !shard->is_merging || shard->room.file_bytes < 12 * MIB; i++) {
+        char command[32];
+        snprintf(command, sizeof command, "SET fill-%u", i * 7919 % 100000);
+        talk_send_value(talk, slice_make(value, sizeof value), command);
+        EXPECT_NEXT("OK", talk);
+    }
+    plan_split(leader);
+    UNTIL(shard->split.spares != NULL);
+    EXPECT(shard->is_merging);
+    expect_done();
+}
