@@ -110,6 +110,14 @@ struct shard_asked {
     uint64_t term;
 };
 
+/* The leader's last look for followers that are stuck for lack of room. */
+struct shard_help {
+    uint64_t looked_ms;
+    uint64_t index;  /* what was durable here, ... */
+    uint64_t bytes;  /* ... and its size */
+    unsigned offers; /* of a snapshot, in a row */
+};
+
 /* shard_split.c */
 struct shard_split {
     struct shard_asked asked;
@@ -160,7 +168,8 @@ struct shard {
     struct buffer durable_config;
     uint64_t bytes_since_cut;
     uint64_t entries_since_cut;
-    uint64_t pin_after_ms;   /* no snapshot could be made: not before this time again */
+    uint64_t pin_after_ms; /* no snapshot could be made: not before this time again */
+    struct shard_help help;
     unsigned pins;           /* snapshots being written or sent */
     uint64_t n_snapshots;    /* that were begun: each has names of its own */
     struct job *waiting_pin; /* of one that waits for a commit ... */

@@ -11,6 +11,7 @@ enum {
     INSTALL_MS = 1000,    /* that a follower may take to put one in place, and ... */
     INSTALL_TIMES = 4,    /* ... so many times what the way took */
     STUCK_MS = 1000,      /* after a commit: who does not have its entries is not merely slow */
+    DOUBLINGS = 4,        /* of that time, from one offer of a snapshot to the next */
     SMALL_BYTES = 4 << 20 /* a state that is sent rather than entries */
 };
 
@@ -147,20 +148,36 @@ void shard_send_snapshot(struct shard *shard, uint64_t to) {
     submit_pin(shard, (struct pin){.to = to, .match = match});
 }
 
-/* A follower without room takes no entries, not even the deletes behind those that it has no room
- * for. Once little is left, a snapshot brings it all of them at once. */
-void shard_help_full_followers(struct shard *shard, uint64_t now_ms) {
-    if (group_role(shard->group) != GROUP_LEADER || shard->room.data_bytes > SMALL_BYTES ||
-        now_ms < shard->commit_began_ms + STUCK_MS) {
-        return;
-    }
+/* One without room that lacks this entry; 0: none. */
+static uint64_t full_follower(const struct shard *shard, uint64_t index) {
     uint64_t voters[LIMIT_NODES];
     unsigned n = group_voters(shard->group, voters);
     for (unsigned i = 0; i < n; i++) {
         if (group_peer_space(shard->group, voters[i]) == GROUP_SPACE_LOW &&
-            group_match(shard->group, voters[i]) < shard->durable.applied_index) {
-            shard_send_snapshot(shard, voters[i]);
+            group_match(shard->group, voters[i]) < index) {
+            return voters[i];
         }
+    }
+    return 0;
+}
+
+/* A follower without room takes no entries, not even the deletes behind those that it has no room
+ * for. Once little is left, a snapshot brings it all of them at once. It may have no room for that
+ * either: offers become rare, unless the state has shrunk. */
+void shard_help_full_followers(struct shard *shard, uint64_t now_ms) {
+    struct shard_help *help = &shard->help;
+    uint64_t bytes = shard->room.data_bytes;
+    unsigned offers = 2 * bytes < help->bytes ? 0 : help->offers;
+    if (group_role(shard->group) != GROUP_LEADER || bytes > SMALL_BYTES ||
+        now_ms < help->looked_ms + ((uint64_t)STUCK_MS << offers)) {
+        return;
+    }
+    uint64_t to = full_follower(shard, help->index);
+    *help = (struct shard_help){
+        .looked_ms = now_ms, .index = shard->durable.applied_index, .bytes = bytes};
+    if (to != 0) {
+        help->offers = offers < DOUBLINGS ? offers + 1 : offers;
+        shard_send_snapshot(shard, to);
     }
 }
 

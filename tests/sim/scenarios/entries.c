@@ -283,6 +283,19 @@ SCENARIO_SEEDS(a_full_follower_gets_a_small_state_in_place_of_entries, 3) {
     UNTIL(group_last(group_of(follower, 0)) == group_last(group_of(leader, 0)));
 }
 
+SCENARIO(a_follower_without_room_for_a_small_state_is_seldom_offered_it) {
+    found_cluster(three);
+    struct node *leader = leader_of(0);
+    struct disk *disk = other_node(leader->id, 0)->host->disk;
+    const struct shard *shard = &leader->server->shards[0];
+    disk->capacity = disk->used / 2;
+    run_for_ms(3000);
+    write_entries(leader, 5, 100);
+    UNTIL(shard->stats.snapshots_failed > 0);
+    run_for_ms(60000);
+    EXPECT(shard->stats.snapshots_failed >= 4 && shard->stats.snapshots_failed <= 10);
+}
+
 /* What it lacks is neither in memory nor cut off. */
 SCENARIO(a_slow_follower_is_fed_from_files) {
     struct cluster_options options = three;
