@@ -59,13 +59,19 @@ class DamagedLogTest(ClusterTest):
         and the others serve on."""
         cluster, load = self._cluster_with_load()
         node = cluster.others(cluster.leader_of())[0]
+
+        def entry_in_the_middle():
+            """A follower whose sync is slow applies on, and then writes all that waits as one batch."""
+            path, found = disk.newest_records(node)
+            for record in found[len(found) // 2 :]:
+                if record.type == ENTRY and record.size > 100 and record.sequence + 1 < found[-1].sequence:
+                    return path, record
+            node.call("SET", "more", "x" * 200)
+            return None
+
+        path, victim = wait_for(entry_in_the_middle, "an entry with two batches behind it")
         node.kill()
-        path, found = disk.newest_records(node)
-        victim = next(
-            record
-            for record in found[len(found) // 2 :]
-            if record.type == ENTRY and record.size > 100
-        )
+        found = records(path)
         self.assertGreater(found[-1].sequence, victim.sequence + 1)
         for offset in (victim.payload_offset + 50, victim.offset + 30, victim.offset):
             with self.subTest(offset=offset - victim.offset):
@@ -108,6 +114,8 @@ class DamagedLogTest(ClusterTest):
         with Load(cluster.nodes, ["default"], writers_per_project=4, value_size=50000) as load:
             load.wait_for_writes(30)
         node = cluster.others(cluster.leader_of())[0]
+        # The writes were acknowledged by a majority, which need not include this node.
+        wait_for(lambda: sum(bool(records(path)) for path in node.segments()) > 2, "three segments")
         node.kill()
         segments = [path for path in node.segments() if records(path)]
         self.assertGreater(len(segments), 2)

@@ -40,8 +40,10 @@ class ExpiryTest(ClusterTest):
         """Nobody reads or writes: ticks alone let the keys go, in the counts of every node."""
         cluster = self.start_cluster(shards=1)
         with cluster[2].client() as client:
-            client.pipeline([("SET", f"k{i}", "v", "PX", 300 + i) for i in range(1000)])
+            # Counted before they have an expiry: one slow sync outlasts them all.
+            client.pipeline([("SET", f"k{i}", "v") for i in range(1000)])
             self.assertGreater(cluster.leader_of().shards()[0]["keys"], 0)
+            client.pipeline([("SET", f"k{i}", "v", "PX", 300 + i) for i in range(1000)])
         wait_for(
             lambda: all(node.shards()[0]["keys"] == 0 for node in cluster.nodes),
             "1000 keys to expire on all nodes",

@@ -334,7 +334,8 @@ class FeedTest(ClusterTest):
         with leader.client() as client:
             for i in range(40):
                 client.pipeline([("SET", f"{i}:{k}:" + "x" * 1000, "v") for k in range(10)])
-        wait_for(lambda: one.call("DBSIZE") == 400, "the writes")
+        # The history is that of its own replica, while DBSIZE is the leader's to answer.
+        wait_for(lambda: one.shards()[0]["keys"] == 400, "the writes")
         oldest = self._gone(one, start)
         self.assertLess(oldest, one.shards()[0]["applied"])
         with one.client() as client:

@@ -32,7 +32,8 @@ class HealthTest(ClusterTest):
     @quick
     @asan
     def test_link_between_two_of_three_is_cut(self):
-        cluster = self.start_cluster(shards=2)
+        # A shard that is handed back to a restarted node has no leader for a moment, which is "down".
+        cluster = self.start_cluster(shards=2, rebalance="no")
         self.assertEqual(self.wait(cluster[2]), (HEALTHY, "healthy\n"))
         # Nodes 1 and 3 look for each other where nobody is.
         for node, other in ((cluster[1], cluster[3]), (cluster[3], cluster[1])):
@@ -81,6 +82,12 @@ class HealthTest(ClusterTest):
     def test_through_a_tunnel_to_one_node(self):
         cluster = self.start_behind_tunnel(shards=3)
         self.assertEqual(self.wait(cluster[1]), (HEALTHY, "healthy\n"))
+
+        def leaders():
+            return [shard["leader"] for shard in json.loads(self.status(cluster[1], "--json")[1])["shards"]]
+
+        # Health does not ask who leads, and the first elections may go to any node.
+        wait_for(lambda: leaders() == [1, 2, 3], "every shard to be led by its preferred node")
         wait_for(lambda: self.status(cluster[1], "--quiet")[0] == HEALTHY, "all to be well")
         code, out = self.status(cluster[1], "--quiet")
         self.assertIn("3 nodes, 3 shards; all is well\n", out)

@@ -284,7 +284,14 @@ class LimitsTest(ClusterTest):
         before = node.rss_mib()
         big = b"*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$8388608\r\n" + b"x" * (8 * MIB) + b"\r\n"
         flood = Flood(node.port, "rude", 8, big)
-        self.check_others(flood.running)
+
+        @contextlib.contextmanager
+        def flooding():
+            with flood.running():
+                yield
+                wait_for(flood.replies, "a reply", 60)  # the first comes after up to 64 MiB
+
+        self.check_others(flooding)
         self.assertGreater(flood.replies(), 0)
         self.assert_grew(node.rss_mib() - before, 150)
         self.assert_told("request_size")

@@ -12,6 +12,16 @@ from harness.resp import Client
 from harness.wait import wait_for
 
 
+def has_ended(pid):
+    """With all its threads: one that is in a sync outlives SIGKILL, and the directory stays locked."""
+    try:
+        with open(f"/proc/{pid}/status", encoding="ascii") as file:
+            status = file.read()
+    except FileNotFoundError:
+        return True
+    return "State:\tZ" in status and "Threads:\t1\n" in status
+
+
 class LocalClusterTest(ClusterTest):
     def setUp(self):
         self.root = tempfile.mkdtemp(prefix="ikv-test-")
@@ -75,6 +85,7 @@ class LocalClusterTest(ClusterTest):
         self.assertEqual({n: self._pid(n) for n in self.ports}, pids)
 
         os.kill(pids[2], signal.SIGKILL)
+        wait_for(lambda: has_ended(pids[2]), "node 2 to end")
         out = self._up()
         self.assertEqual(out.count("already running"), 2)
         self.assertNotEqual(self._pid(2), pids[2])

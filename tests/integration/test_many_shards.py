@@ -90,8 +90,14 @@ class ManyShardsTest(Placed):
 
     def check_summed_up(self, cluster: Cluster, n_keys: int) -> None:
         n, node = cluster.n_shards, cluster[1]
-        text = self.succeeds(cluster, "cluster", "status")
-        self.assertRegex(text, rf"\n{n} shards with {n_keys:,} keys, .* 0 to look at")
+
+        def summed_up() -> str:
+            text = self.succeeds(cluster, "cluster", "status")
+            self.assertRegex(text, rf"\n{n} shards with {n_keys:,} keys, .* 0 to look at")
+            return text
+
+        # Leaderships are still being spread, and a shard that is handed over has no leader.
+        text = wait_for(summed_up, "all shards to be counted", 60, 0.5)
         self.assertLess(len(text.splitlines()), 15 + len(cluster.nodes))
         self.assertEqual(len(self.ask(cluster, "status")["shards"]), n)
         plan = self.succeeds(cluster, "cluster", "plan")

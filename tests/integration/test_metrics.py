@@ -9,7 +9,7 @@ import ssl
 import subprocess
 
 from harness.case import ClusterTest, asan, quick, sanitizer
-from harness.cluster import ROOT, Options
+from harness.cluster import ROOT, Options, Stopwatch
 from harness.resp import ReplyError, project_in_shard
 from harness.wait import wait_for
 
@@ -226,10 +226,11 @@ class PagesTest(ClusterTest):
         self.assertGreater(syncs(page), syncs(before))
 
         def largest():
-            found = {}
-            for _, labels, value in figures(node).samples["invokekv_project_used_bytes"]:
+            page, found = figures(node), {}
+            for _, labels, value in page.samples["invokekv_project_used_bytes"]:
                 found[labels["project"]] = value
-            return found if len(found) == 3 and max(found.values()) > 5000 else None
+            # Each shard counts its projects at times of its own.
+            return found if page.value("invokekv_projects") >= 6 else None
 
         found = wait_for(largest, "the projects that use most", 30)
         names = {f'odd \\"{number}\\" \\\\ é': 1000 * number + 1001 for number in (2, 3, 4)}
@@ -282,6 +283,7 @@ class ChangesTest(ClusterTest):
             new.call("SET", f"k{number}", "v")
 
         def told():
+            new = cluster.leader_of()  # a stall is enough for another election
             page = figures(new)
             return (
                 page.value("invokekv_raft_role", role="leader") == 1
@@ -301,7 +303,7 @@ class ChangesTest(ClusterTest):
         cluster.wait_ready()
 
         def caught_up():
-            page = figures(new)
+            page = figures(cluster.leader_of())
             back = figures(leader)
             return (
                 page.value("invokekv_raft_follower_lag_entries") == 0
@@ -385,11 +387,13 @@ class ChangesTest(ClusterTest):
 
     def test_one_line_for_many_slow_operations(self):
         node = self.start_cluster(1, shards=1, slow_ms=1)[1]
+        watch = Stopwatch()
         with node.client() as client:
             replies = client.pipeline([("SET", f"k{number}", "x" * 100000) for number in range(200)])
         self.assertEqual(set(replies), {"OK"})
         wait_for(lambda: figures(node).value("invokekv_slow_requests_total") > 20, "slow operations")
-        self.assertLessEqual(node.log().count('event="slow operation"'), 5)
+        # A line a second, for as long as the disk takes.
+        self.assertLessEqual(node.log().count('event="slow operation"'), max(5, watch.seconds() + 1))
 
     def test_draining(self):
         """A node that stops says so while its last replies leave."""
@@ -398,6 +402,7 @@ class ChangesTest(ClusterTest):
         for other in cluster.others(node):
             other.pause()
         with node.client() as client:
+            client.call("PING")  # a node that leads nothing waits only for connections that it has taken
             client.send("SET", "k", "v")
             node.process.terminate()
             wait_for(lambda: "draining: this node stops" in get(node, "/readyz")[2], "the word", 10)

@@ -74,9 +74,15 @@ class OnceTest(ClusterTest):
     @quick
     def test_a_session_expires(self):
         cluster = self.start_cluster(shards=1)
+
+        def used_session():
+            """One slow sync outlasts it; NOSESSION has no effect."""
+            session = open_session(cluster.nodes, ttl_ms=1000)
+            self.assertEqual(cluster[1].call("ONCE", session, 1, "INCR", "n"), 1)
+            return session
+
+        left = wait_for(used_session, "a session to be used within its second")
         kept = open_session(cluster.nodes, ttl_ms=5000)
-        left = open_session(cluster.nodes, ttl_ms=1000)
-        self.assertEqual(cluster[1].call("ONCE", left, 1, "INCR", "n"), 1)
         for number in range(1, 31):
             node = cluster[number % 3 + 1]
             self.assertEqual(node.call("ONCE", kept, number, "INCR", "m"), number)
