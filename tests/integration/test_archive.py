@@ -28,12 +28,25 @@ if TYPE_CHECKING:
     from harness.cluster import Cluster, Node
 
 
-def metric(node: Node, name: str) -> float:
-    """Its largest sample."""
+def metrics(node: Node, *names: str) -> list[float]:
+    """The largest sample of each, from one page."""
     with urllib.request.urlopen(f"http://127.0.0.1:{node.http_port}/metrics", timeout=10) as answer:
         lines = answer.read().decode().splitlines()
-    samples = (float(line.split()[-1]) for line in lines if re.match(rf"{name}[ {{]", line))
-    return max(samples, key=abs)
+    return [
+        max((float(line.split()[-1]) for line in lines if re.match(rf"{name}[ {{]", line)), key=abs)
+        for name in names
+    ]
+
+
+def metric(node: Node, name: str) -> float:
+    return metrics(node, name)[0]
+
+
+def archived_until(node: Node) -> float:
+    """The moment that the node says, however old its figures are and however late they come."""
+    asked = time.time()
+    ages_s = metrics(node, "invokekv_snapshot_age_seconds", "invokekv_archive_age_seconds")
+    return asked - sum(ages_s)
 
 
 def clocks_apart(cluster: Cluster) -> float:
@@ -123,12 +136,12 @@ class Archives(CommandLineTest):
 
     def wait_archived(self, cluster: Cluster) -> None:
         """Until all that is committed by now is archived."""
-        since = time.monotonic()
+        until = time.time() + 0.1  # a file covers that much less than the age says
         node = cluster.running()[0]
 
         def has_all() -> bool:
-            age_s = metric(node, "invokekv_archive_age_seconds")
-            return age_s < time.monotonic() - since - 0.6  # the page is half a second old
+            has_heard = metric(node, "invokekv_archive_age_seconds") > 0  # of an archiver
+            return has_heard and archived_until(node) > until
 
         wait_for(has_all, "the archive to have everything", 60)
 
@@ -376,12 +389,10 @@ class ArchiveTest(Archives):
         time.sleep(0.3)
         moment = time.time()
         time.sleep(0.3)
-        goes_on = time.time()
         archiver.process.send_signal(signal.SIGCONT)
         archiver.wait_says("cannot write")
         time.sleep(0.6)  # the page is half a second old
-        age_s = metric(cluster[1], "invokekv_archive_age_seconds")
-        self.assertGreater(age_s, time.time() - goes_on)
+        self.assertLess(archived_until(cluster[1]), moment)
         target = self.make_cluster(1, shards=1, name=cluster.name)
         words = ("restore", place, "--config", target[1].config_path, "--until", text_of(moment))
         status, out, err = run_server(*words, timeout_s=60)

@@ -37,7 +37,8 @@ class BenchLoadTest(ClusterTest):
     @quick
     def test_a_rate_is_kept(self):
         self.node = self.start_cluster(1, shards=1)[1]
-        figures = self._load("--rate", 300, "--milliseconds", 1000)
+        # A connection for each request: none waits for an answer that a slow sync holds up.
+        figures = self._load("--rate", 300, "--milliseconds", 1000, "--connections", 300)
         self.assertLessEqual(figures["requests"], 301)
         self.assertGreaterEqual(figures["requests"], 100)
 

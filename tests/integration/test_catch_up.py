@@ -15,8 +15,9 @@ class CatchUpTest(ClusterTest):
 
     def begin(self, **settings):
         """A shard of 20 MB, whose log is cut behind each MiB."""
+        # Only a leader keeps entries for who is away: it must not hand over meanwhile.
         self.cluster = self.start_cluster(
-            3, shards=1, snapshot_log_bytes="1MiB", trailing_entries=1, **settings
+            3, shards=1, snapshot_log_bytes="1MiB", trailing_entries=1, rebalance="no", **settings
         )
         self.write(10000)
         self.cluster.wait_caught_up()
@@ -26,6 +27,7 @@ class CatchUpTest(ClusterTest):
             return figures(self.cluster.leader_of()).value("invokekv_checkpoints_total", shard="0")
 
         node.stop()
+        earlier = node.log().count("snapshot installed")  # it may have lagged under the writes
         for _ in range(2):  # the log is cut behind what the node has, unless it is kept
             before = commits()
             self.write(keys // 2)
@@ -33,7 +35,7 @@ class CatchUpTest(ClusterTest):
         node.start()
         self.cluster.wait_ready()
         self.cluster.wait_caught_up()
-        return node.log().count("snapshot installed")
+        return node.log().count("snapshot installed") - earlier
 
     def test_entries_while_they_are_less(self):
         self.begin()

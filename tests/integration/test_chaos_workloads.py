@@ -9,6 +9,7 @@ import time
 from harness.case import ClusterTest, quick, sanitizer
 from harness.cluster import Options
 from harness.server import REPORTS
+from harness.wait import wait_for
 
 WORKLOADS = (
     "register counter cas bank clear quota ttl session eventual watch large".split()
@@ -117,7 +118,14 @@ class ChaosWorkloadsTest(ClusterTest):
         process = self.start_workload(
             cluster, "--workload", "register,large", "--clients", "6", "--via", "resp"
         )
-        time.sleep(1.5)
+
+        def both_have_begun():
+            with open(self.history, encoding="utf-8") as file:
+                text = file.read()
+            return '"w":"register"' in text and '"w":"large"' in text
+
+        wait_for(both_have_begun, "operations in the history")
+        time.sleep(0.5)  # so that the signal finds lines that are not flushed
         process.terminate()
         self.finish(process)
         status, text = check(self.history)

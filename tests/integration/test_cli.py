@@ -411,10 +411,11 @@ class CommandsTest(CliTest):
         wait_for(lambda: "all is well" in self.run_cli("cluster", "status").text, "good words")
         cluster[2].kill()
         cluster.wait_ready()
-        status = self._status_when(lambda status: _up(status) == [True, False, True])
+        # Of two nodes one that is late takes the leader from a shard, for a moment.
+        status = self._status_when(lambda status: _up(status) == [True, False, True] and status["health"] != "down")
         self.assertEqual(status["health"], "degraded")
         self.assertRegex(status["problems"][0], "^node 2 is down: .")
-        text = self.run_cli("cluster", "status", expect=NO).text
+        text = wait_for(lambda: self.run_cli("cluster", "status", expect=NO).text, "the same in words")
         self.assertRegex(text, r"(?m)^2 +127\.0\.0\.1:\d+ +DOWN$")
         cluster[3].kill()
         wait_for(lambda: self.run_cli("cluster", "status", expect=None).code == UNREACHABLE, "no leader", 30)

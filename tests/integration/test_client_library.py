@@ -167,12 +167,18 @@ class ClientLibraryTest(ClusterTest):
         cluster = self.start_cluster()
         rounds = 1 if Options.sanitizer() else 2
         watching = Running(self, program("watching"), seeds(cluster))
+
+        def writes():
+            return int(cluster[1].call("GET", "watch:me", project="watching") or 0)
+
+        wait_for(writes, "the first write, which follows the watch's beginning")
         for _ in range(rounds):
             for node in cluster.nodes:
                 time.sleep(0.5)
                 node.kill()
                 node.start()
                 cluster.wait_ready()
+        wait_for(lambda: writes() > 20, "enough writes, also on a slow disk", 60)
         output = watching.wait()
         self.report(output.strip())
         counts = re.search(r"(\d+) writes, (\d+) changes, (\d+) times ready, (\d+) gaps", output)
@@ -202,7 +208,8 @@ class ClientLibraryTest(ClusterTest):
         done, no_leader = (0, 0), (14, 14)
         cluster = self.start_cluster()
         asking = Running(self, program("asking"), seeds(cluster), 1000)
-        self.assertEqual(self._ask(asking, "old")[:2], done)
+        # A slow sync takes longer than the second that a request has here.
+        wait_for(lambda: self._ask(asking, "old")[:2] == done, "a read and a write")
         for node in cluster.nodes[1:]:
             node.kill()
         # At first it may be an election, through which nodes keep what they are asked.

@@ -24,12 +24,13 @@ class Lasting:
     def __init__(self, cluster, projects):
         self.cluster = cluster
         self.projects = projects
+        self.sent, self.acknowledged = {}, {}
         for project in projects:
             with cluster[1].client(project) as client:
                 client.call("SET", "forever", "1")
-                self.sent = time.monotonic()
+                self.sent[project] = time.monotonic()
                 client.call("SET", "lasting", "1", "EX", LASTING_S)
-                self.acknowledged = time.monotonic()
+                self.acknowledged[project] = time.monotonic()
 
     def check(self, test):
         for node in self.cluster.running():
@@ -40,8 +41,8 @@ class Lasting:
                     asked = time.monotonic()
                     left_s = client.call("PTTL", "lasting") / 1000
                     # Each change of leader may let it live longer by a message's travel time.
-                    least = LASTING_S - (time.monotonic() - self.sent) - EARLY_S
-                    most = LASTING_S - (asked - self.acknowledged) + 10
+                    least = LASTING_S - (time.monotonic() - self.sent[project]) - EARLY_S
+                    most = LASTING_S - (asked - self.acknowledged[project]) + 10
                     test.assertTrue(least <= left_s <= most, f"{least} <= {left_s} <= {most}")
 
 
@@ -213,7 +214,7 @@ class ClockTest(ClusterTest):
         self.kill_all(cluster)
         self.step_all(walls, cluster.nodes, HOUR_S)
         self.check_gone_from_the_start(cluster)
-        left_s = cluster[1].call("TTL", "stays", project=self.projects[0])
+        left_s = cluster[1].call("TTL", "stays", project=self.projects[-1])  # set last
         passed_s = time.monotonic() - written
         self.assertAlmostEqual(left_s, 2 * HOUR_S - passed_s, delta=10)
 

@@ -4,6 +4,8 @@ tests/conversations."""
 import subprocess
 
 from harness.case import ClusterTest, asan, quick
+from harness.server import why_without_leader
+from harness.wait import wait_for
 
 
 class CommandTest(ClusterTest):
@@ -59,11 +61,17 @@ class CommandTest(ClusterTest):
     @quick
     def test_info(self):
         cluster = self.start_cluster()
+
+        def between_elections():
+            views = {node.id: node.shards() for node in cluster.nodes}
+            return why_without_leader(views, 8) is None and views
+
+        views = wait_for(between_elections, "the nodes to agree")
         for node in cluster.nodes:
             text = node.call("INFO").decode()
             for section in ("Server", "Cluster", "Shards", "Clients", "Memory", "Stats"):
                 self.assertIn(f"# {section}\r\n", text)
-            shards = node.shards()
+            shards = views[node.id]
             self.assertEqual(sorted(shards), list(range(8)))
             for shard in shards.values():
                 self.assertIn(shard["role"], ("leader", "follower"))
@@ -71,7 +79,7 @@ class CommandTest(ClusterTest):
                 self.assertGreaterEqual(shard["term"], 1)
                 self.assertGreaterEqual(shard["commit"], 1)
                 self.assertIn("applied", shard)
-        led = sum(len(node.led_shards()) for node in cluster.nodes)
+        led = sum(shard["role"] == "leader" for shards in views.values() for shard in shards.values())
         self.assertEqual(led, 8, "each shard has one leader")
 
     def test_redis_benchmark_runs_unchanged(self):

@@ -37,7 +37,8 @@ class ConsistencyTest(ClusterTest):
         """Both others stop: eventual reads go on until their bound, session reads wait and refuse,
         linearizable ones never answer; when the others are back everything answers again."""
         cluster, leader, (one, two) = self._start(request_timeout_ms=2000)
-        leader.call("SET", "k", "old")
+        # A slow sync takes longer than a request has here.
+        wait_for(lambda: leader.call("SET", "k", "old"), "the first write")
         cluster.wait_caught_up()
         with one.client() as eventual, one.client() as bounded, one.client() as session, one.client() as plain:
             eventual.call("READONLY")
@@ -47,7 +48,7 @@ class ConsistencyTest(ClusterTest):
             self.assertEqual(session.call("GET", "k"), b"old")
             one.pause()
             with leader.client() as writer:
-                writer.call("SET", "k", "new")
+                wait_for(lambda: writer.call("SET", "k", "new"), "the second write")
                 token = writer.call("TOKEN")
             leader.pause()
             two.pause()
@@ -61,8 +62,9 @@ class ConsistencyTest(ClusterTest):
             # What this session has seen is here; what the writer has seen may have come in time.
             self.assertIn(session.call("GET", "k"), (b"old", b"new"))
             session.call("CONSISTENCY", "SESSION", token)
-            if value == b"old":
-                self.assertEqual(self._refused(session, "GET", "k").code, "STALE")
+            if value == b"old":  # or it has come, and a slow sync ends while the read waits
+                [reply] = session.pipeline([("GET", "k")])
+                self.assertIn(reply.code if isinstance(reply, ReplyError) else reply, ("STALE", b"new"))
             self.assertEqual(self._refused(plain, "GET", "k").code, "NOLEADER")
             leader.resume()
             two.resume()

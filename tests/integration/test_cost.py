@@ -87,10 +87,15 @@ class CostTest(ClusterTest):
         """Of the leader alone: to start inside valgrind takes a node long."""
         cluster = self.make_cluster(**CALM)
         counter = Instructions(cluster[1], Options.binary)
-        leader = cluster.start(120).leader_of()
-        if leader is not cluster[1]:
-            leader.call("CLUSTER", "TRANSFER", "0", "1")
-            wait_for(lambda: cluster.leader_of() is cluster[1], "node 1 to lead")
+        cluster.start(120)
+
+        def leads():
+            leader = cluster.leader_of()
+            if leader is not cluster[1]:  # refused while node 1 is behind
+                leader.call("CLUSTER", "TRANSFER", "0", "1")
+            return leader is cluster[1]
+
+        wait_for(leads, "node 1 to lead")
         self._judge("instructions", cluster, counter)
 
     def test_idle_shards_add_nothing_to_a_request(self):
