@@ -96,11 +96,11 @@ static int watch_keys(struct watching *watching, const struct buffer *prefix, ui
                       int64_t limit_ms) {
     struct cli *cli = watching->cli;
     ikv_watch *watch = NULL;
+    cli_catch_signals(); /* before the watch's thread can say that it has begun */
     int error = ikv_watch_open(cli->project, key_bytes(prefix), from, on_event, watching, &watch);
     if (error != IKV_OK) {
         return cli_fail_reply(cli, error, NULL, "watch");
     }
-    cli_catch_signals();
     wait_for_end(watching, limit_ms);
     ikv_watch_close(watch);
     if (watching->ended) {
