@@ -627,12 +627,11 @@ class RolesTest(ClusterTest):
             except OSError:
                 return None, {}
 
-        def is_known():
+        def first_answer():
             status, answer = ask(ended)
-            self.assertIn((status, answer.get("role")), [(None, None), (503, None), (200, "none")])
-            return status == 200
+            return status not in (None, 503) and (status, answer.get("role"))
 
-        wait_for(is_known, "the third node to hear of it")
+        self.assertEqual(wait_for(first_answer, "the third node to hear of it"), (200, "none"))
         self.assertEqual(ask(lasting)[1]["role"], "admin")
 
     @asan
