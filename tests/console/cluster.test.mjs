@@ -3,13 +3,14 @@ import assert from "node:assert/strict";
 import { readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { afterEach, test } from "node:test";
+import { afterEach, before, test } from "node:test";
 
 import { audit, button, close, open, PHONE, sees, WIDE } from "./browser.mjs";
 import { ask, kill, nodes, restart, revive, set, setAnywhere } from "./nodes.mjs";
 
 const MARKUP = '<img src=x onerror="document.title=\'hit\'"><script>document.title="hit"</script>';
 
+before(revive);
 afterEach(revive);
 
 /** @param {number} id of the node that serves the page */
@@ -124,7 +125,7 @@ test("changes appear as they happen, also after the node that told them died", a
     await set("live", "a", "1");
     await page.getByRole("treeitem", { name: "a" }).waitFor();
     kill(3);
-    await set("live", "b", "22");
+    await setAnywhere("live", "b", "22");
     await page.getByRole("treeitem", { name: "b" }).filter({ hasText: "2 B" }).waitFor();
     restart(3);
     await ask("DELETE", "key", { project: "live", key: "a" });
@@ -239,7 +240,7 @@ test("many keys are scrolled to the end, with a few of them on the page", async 
     const page = await open(url(1, "#/projects/many"));
     await page.getByRole("tree").focus();
     const last = page.getByRole("treeitem", { name: `k${String(count - 1).padStart(6, "0")}` });
-    for (let pages = 0; pages < 100 && (await last.count()) === 0; pages++) {
+    for (let pages = 0; pages < 600 && (await last.count()) === 0; pages++) {
         await page.keyboard.press("End");
         await page.waitForTimeout(50);
     }

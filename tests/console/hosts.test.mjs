@@ -1,10 +1,11 @@
 // From another host: over TLS, with the certificates checked, and after a sign-in.
 import assert from "node:assert/strict";
-import { afterEach, test } from "node:test";
+import { afterEach, before, test } from "node:test";
 
 import { button, close, open, sees } from "./browser.mjs";
 import { ADMIN, ask, kill, nodes, restart, revive, setAnywhere } from "./nodes.mjs";
 
+before(revive);
 afterEach(revive);
 
 test("plain HTTP is refused, with what to do instead", async () => {

@@ -25,10 +25,12 @@ export function restart(id) {
 
 async function answers({ url }) {
     const response = await fetch(`${url}/readyz`).catch(() => null);
-    return response?.ok === true;
+    const session = /** @type {any} */ (await fetch(`${url}/api/v1/session`).then((answer) => answer.json()).catch(() => null));
+    return response?.ok === true && session?.nodes?.length === nodes().length;
 }
 
-/** Until all nodes are up: what a failed test killed must not fail the next one. */
+/** Until all nodes are up: what a failed test killed must not fail the next one. And until each has heard where
+ * the others serve the console: a page may go on only to those that its node knew when it served it. */
 export async function revive() {
     killed.forEach(restart);
     for (let tries = 0; tries < 300; tries++) {

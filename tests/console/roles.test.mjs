@@ -1,12 +1,13 @@
 // Who signs in sees what the commands allow that role, and no more.
 import assert from "node:assert/strict";
-import { afterEach, test } from "node:test";
+import { afterEach, before, test } from "node:test";
 
 import { button, close, open, sees } from "./browser.mjs";
 import { ADMIN, ask, kill, nodes, restart, revive, set } from "./nodes.mjs";
 
 const SERVICE = [...ADMIN].reverse().join("");
 
+before(revive);
 afterEach(revive);
 
 async function signIn(kind, secret, project = "") {
@@ -81,6 +82,7 @@ test("a session works on every node, survives a reload, and ends with the sign-o
     await sees(page, "2 of 3 nodes up");
     restart(1);
     await sees(page, "All is well");
+    await revive(); // the sign-out goes to all nodes, which node 1 has to allow the page that it serves now
     await page.reload();
     await sees(page, "All is well");
     await button(page, "Sign out").click();
