@@ -134,15 +134,16 @@ test('redlock: one holder at a time', async () => {
 });
 
 test('a limit holds while the leader dies', async () => {
-  const limiter = new RateLimiterRedis({ storeClient: redis, keyPrefix: prefix(), points: 600, duration: 6000 });
+  // The client's own node must outlive it, and may have come to lead since the start.
+  const killed = await leader();
+  const storeClient = open(nodes().find(({ id }) => id !== killed.id).port);
+  const limiter = new RateLimiterRedis({ storeClient, keyPrefix: prefix(), points: 600, duration: 6000 });
   let passed = 0;
   let asked = 0;
-  let killed = null;
   await Promise.all(Array.from({ length: CLIENTS }, async () => {
     for (let i = 0; i < 20; i += 1) {
       asked += 1;
       if (asked === 300) {
-        killed = await leader();
         kill(killed);
       }
       const passes = await consume(limiter, 'user');

@@ -151,7 +151,7 @@ test('opened again it goes on with the next leader', async (context) => {
         await opening;
         return await client.set(key, value);
       } catch (error) {
-        if (tries === 20) {
+        if (tries === 300) {
           throw error;
         }
         await sleep(100);

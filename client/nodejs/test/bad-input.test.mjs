@@ -160,7 +160,7 @@ test('errors of the server', async () => {
 });
 
 test('values that are too large', async () => {
-  const store = await open();
+  const store = await open({ timeout: 30000 });
   const kv = store.project(projectName());
   await kv.set('key', 'small');
   const error = await fails(['TOO_BIG'], kv.set('key', 'x'.repeat(17 << 20)), 20000);

@@ -19,7 +19,9 @@ async function useKeys(kv) {
 
 async function useExpiry(kv) {
   await kv.set('short', 1, 50);
-  await sleep(1500);
+  for (let tries = 0; tries < 600 && (await kv.has('short')); tries++) {
+    await sleep(50);
+  }
   assert.strictEqual(await kv.has('short'), false);
 }
 

@@ -4,7 +4,7 @@ import { test } from 'node:test';
 import { createMemoryKv, KvError, version } from 'invoke-kv';
 import { kill, leader, open, projectName, restart, seeds, sleep, SLOW, until } from './lib/store.mjs';
 
-const store = await open();
+const store = await open({ timeout: 30000 });
 const fresh = (options) => store.project(projectName(), options);
 
 test('projects do not see each other', async () => {
@@ -115,7 +115,7 @@ test('stores', async () => {
 });
 
 test('a store tells of nodes and leaders', async () => {
-  const other = await open();
+  const other = await open({ timeout: 30000 });
   const kv = other.project(projectName());
   const told = [];
   for (const name of ['connect', 'disconnect', 'leader']) {

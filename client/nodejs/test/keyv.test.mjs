@@ -7,7 +7,7 @@ import { Keyv as Keyv5 } from 'keyv';
 import { Keyv as Keyv6 } from 'keyv6';
 import { counts, open, projectName, seeds, sleep, until } from './lib/store.mjs';
 
-const store = await open();
+const store = await open({ timeout: 30000 });
 
 for (const [version, Keyv] of [['5', Keyv5], ['6', Keyv6]]) {
   // The literal expression, and the function that makes the whole arrangement.

@@ -206,6 +206,7 @@ test('every pattern while leaders are killed: no request fails, no session is lo
       await restart(chief);
     }
     await sleep(500);
+    await until(() => sessions.length > 20, 'some sessions');
     running = false;
   }
   await Promise.all([load, killLeaders()]);

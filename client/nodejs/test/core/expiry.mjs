@@ -2,6 +2,17 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 
+// What `steps` give when they are done well within a key's life of `ms`: one slow sync outlasts that.
+async function within(ms, steps) {
+  for (let tries = 1; ; tries++) {
+    const began = performance.now();
+    const result = await steps();
+    if (performance.now() - began < 0.8 * ms || tries === 20) {
+      return result;
+    }
+  }
+}
+
 export function expiry({ fresh, later }) {
   test('what lives for ever', async () => {
     const kv = await fresh();
@@ -19,8 +30,11 @@ export function expiry({ fresh, later }) {
   test('another life for a key', async () => {
     const kv = await fresh();
     assert.deepEqual([await kv.expire('nothing', 1000), await kv.persist('nothing')], [false, false]);
-    await kv.set('session', { user: 7 }, 300);
-    assert.equal(await kv.expire('session', 500000), true);
+    const isExtended = await within(300, async () => {
+      await kv.set('session', { user: 7 }, 300);
+      return kv.expire('session', 500000);
+    });
+    assert.equal(isExtended, true);
     await later(kv, 300);
     assert.deepEqual(await kv.get('session'), { user: 7 });
     const left = await kv.ttl('session');
@@ -39,9 +53,11 @@ export function expiry({ fresh, later }) {
 
   test('a key expires, for every method', async () => {
     const kv = await fresh();
-    await kv.set('key', 1, 300);
     await kv.set('other', 1, 3600000);
-    const left = await kv.ttl('key');
+    const left = await within(300, async () => {
+      await kv.set('key', 1, 300);
+      return kv.ttl('key');
+    });
     assert.ok(left > 0 && left <= 300, `${left}`);
     await later(kv, 300);
     assert.equal(await kv.get('key'), null);

@@ -12,7 +12,11 @@ export function overStore(store) {
       }
       return store.project(name, options);
     },
-    // The servers' clock and this one need not agree to the millisecond.
-    later: (kv, ms) => sleep(ms + 200),
+    async later(kv, ms) {
+      // The servers' clock and this one need not agree to the millisecond.
+      await sleep(ms + 200);
+      // A key is read until an entry with a later time is committed, however long the disks take. There is one shard.
+      await store.project('suite-clock').set('tick', 1);
+    },
   };
 }

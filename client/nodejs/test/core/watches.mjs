@@ -17,7 +17,7 @@ export function watches({ fresh, later }) {
     assert.equal((await watch.next()).value.type, 'ready');
     await kv.set('other', 1);
     await kv.set('w:ü', 1);
-    await kv.set('w:ü', 2, 200);
+    await kv.set('w:ü', 2, 100000);
     await kv.command(['PERSIST', 'w:ü']);
     await kv.command(['PEXPIRE', 'w:ü', 100]);
     await later(kv, 100);
@@ -117,10 +117,11 @@ export function watches({ fresh, later }) {
 
   test('a watch of some keys: expiry, clear, and what ends it', async () => {
     const kv = await fresh();
-    await kv.set('a', 1, 300);
+    await kv.set('a', 1);
     const controller = new AbortController();
     const watch = kv.watch(['a'], { signal: controller.signal });
     await take(watch, 1);
+    await kv.expire('a', 300); // only now: the watch must have seen it alive
     await later(kv, 300);
     await kv.has('a');
     assert.deepEqual(await take(watch, 1), [[{ key: 'a', value: null, version: 0 }]]);
