@@ -14,7 +14,7 @@ from harness.wait import wait_for
 from test_archive import Archiver, Archives, Counter, clocks_apart, text_of
 from test_backup_places import Places
 from test_projects import list_projects
-from test_splits import PROJECTS, Splits, shard_of, splits_of
+from test_splits import PROJECTS, Splits, ask_for_split, shard_of, splits_of
 
 
 class SplitBackups(Splits, Places):
@@ -133,7 +133,7 @@ class ArchiveTest(SplitBackups, Archives):
         moments = [time.time()]
         for words in (("SPLIT", 0), ("SPLIT", 1), ("ISOLATE", PROJECTS[0])):
             n = len(splits_of(node))
-            node.call("CLUSTER", *words)
+            ask_for_split(node, *words)
             wait_for(lambda n=n: len(node.shards()) > n + 1, "the split", 30, 0.002)
             moments.append(time.time())
             self.wait_done(n + 1)
@@ -198,6 +198,14 @@ class DataDirectoryTest(SplitBackups):
 
     def leave_a_split_in_the_log(self):
         """The node that has it there, and has not applied it. All are down."""
+        for _ in range(5):
+            if node := self.try_to_leave_a_split_in_the_log():
+                return node
+        self.fail("the others were never paused between the plan and the split")
+
+    def try_to_leave_a_split_in_the_log(self):
+        """None when the moment is missed: the split follows its plan within 0.1 s, and only while
+        the node leads."""
         self.begin(3, election_ms=1000 * Options.slowdown())
         node = self.cluster.leader_of()
         node.call("CLUSTER", "SPLIT", 0)
@@ -209,11 +217,15 @@ class DataDirectoryTest(SplitBackups):
             records = segments.records(node.segments()[-1])
             return any(r.type == segments.ENTRY and r.index > planned for r in records)
 
-        wait_for(is_in_log, "the entry of the split")
+        wait_for(
+            lambda: is_in_log() or node.shards()[0]["role"] != "leader", "the entry of the split"
+        )
         time.sleep(0.3)
+        shard = node.shards()[0]
+        is_left = is_in_log() and shard["commit"] == planned and len(node.shards()) == 1
         for each in self.cluster.nodes:
             each.kill()
-        return node
+        return node if is_left else None
 
     @asan
     def test_recover_in_the_middle_of_a_split(self):

@@ -26,6 +26,21 @@ def shard_of(node, project):
     return fields(node.call("PROJECT", "INFO", project))["shard"]
 
 
+def ask_for_split(node, *words):
+    """The child's number. Nodes see that a split is done before shard 0 has noted it, which refuses
+    the next one until then."""
+
+    def answer():
+        with node.client() as client:
+            replies = client.pipeline([("CLUSTER", *words)])
+        return getattr(replies[0], "code", None) != "BUSY" and replies
+
+    (child,) = wait_for(answer, "the split's turn")
+    if isinstance(child, ReplyError):
+        raise child
+    return child
+
+
 class Counter(threading.Thread):
     """Counts in pipelines, and reads between the writes: each answer is known beforehand."""
 
@@ -69,7 +84,7 @@ class Splits(ClusterTest):
     def split(self, *words):
         node = self.cluster.running()[0]
         n = len(splits_of(node)) + 1
-        child = node.call("CLUSTER", *words)
+        child = ask_for_split(node, *words)
         self.wait_done(n)
         return child
 
@@ -130,19 +145,26 @@ class SplitTest(Splits):
 
     def test_a_voter_of_a_child_does_not_become_a_reader(self):
         cluster = self.begin(5, replicas=3)
-        self.split("SPLIT", 0)
+        # A child that began with more voters would have some that are about to leave it.
+        wait_for(lambda: all(n.shards()[0]["voters"] == 3 for n in cluster.nodes), "three voters")
+        for _ in range(2):  # a single child is too light to be moved
+            self.split("SPLIT", 0)
 
-        def votes_in_child_only(node):
-            root, child = (node.shards()[k]["role"] in ("leader", "follower") for k in (0, 1))
-            return child and not root
+        def voter_of_a_child_only():
+            for node in cluster.nodes:
+                shards = node.shards()
+                votes = [k for k in shards if shards[k]["role"] in ("leader", "follower")]
+                if votes and 0 not in votes:
+                    return node, votes[0]
+            return None
 
-        node = wait_for(lambda: next(filter(votes_in_child_only, cluster.nodes), None), "moves", 90)
+        node, child = wait_for(voter_of_a_child_only, "moves", 90)
         node.stop()
         node.settings["role"] = "reader"
         node.write_config()
         node.start()
         self.assertNotEqual(node.wait_exit(), 0)
-        self.assertIn("role = reader, and this node votes in shard 1", node.log())
+        self.assertIn(f"role = reader, and this node votes in shard {child}", node.log())
 
     def test_what_a_project_has_goes_along(self):
         node = self.begin()[2]
@@ -169,7 +191,7 @@ class SplitTest(Splits):
             self.assertEqual(client.call("GET", "n"), b"2")
         self.assertEqual({shard_of(node, project) for project in PROJECTS}, {0})
         with self.assertRaisesRegex(ReplyError, "a single slot"):
-            node.call("CLUSTER", "ISOLATE", "shop")
+            ask_for_split(node, "ISOLATE", "shop")
         with self.assertRaisesRegex(ReplyError, "from 0 to 1"):
             node.call("CLUSTER", "SPLIT", 2)
 
@@ -186,11 +208,22 @@ class SplitTest(Splits):
         node = self.begin(1)[1]
         self.split("ISOLATE", "shop")
         with node.client("shop") as here, node.client(PROJECTS[0]) as there:
-            session = here.call("ONCE", "OPEN", "TTL", 2000)
-            for _ in range(2):
-                self.assertEqual(here.call("ONCE", session, 1, "INCR", "n"), 1)
-                self.assertEqual(there.call("ONCE", session, 2, "INCR", "n"), 1)
-            self.assertEqual(there.call("ONCE", "CLOSE", session), 1)
+
+            def use_session(ttl_ms):
+                session = here.call("ONCE", "OPEN", "TTL", ttl_ms)
+                for _ in range(2):
+                    self.assertEqual(here.call("ONCE", session, 1, "INCR", f"n-{ttl_ms}"), 1)
+                    self.assertEqual(there.call("ONCE", session, 2, "INCR", f"n-{ttl_ms}"), 1)
+                return session, there.call("ONCE", "CLOSE", session)
+
+            began = time.monotonic()
+            try:
+                session, closed = use_session(2000)
+            except ReplyError as error:
+                session, closed = None, error
+            if closed != 1 and time.monotonic() - began > 2:  # a slow disk took all its lifetime
+                session, closed = use_session(10000)
+            self.assertEqual(closed, 1)
             with self.assertRaisesRegex(ReplyError, "NOSESSION"):
                 there.call("ONCE", session, 2, "INCR", "n")
             wait_for(

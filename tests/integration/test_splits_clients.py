@@ -11,7 +11,7 @@ from harness.library_load import LibraryLoad
 from harness.resp import project_in_shard
 from harness.wait import wait_for
 from test_many_shards import page
-from test_splits import shard_of
+from test_splits import ask_for_split, shard_of
 from test_upgrade import release_before
 
 PUBLISHED_S = 0.6  # /metrics is no older
@@ -93,8 +93,14 @@ class CommandsTest(SplitsCli):
         looker.start()
         words = ("cluster", "status", "--watch", "--interval", "10ms", "--json")
         status = self.spawn(*words, stdout=self.output())
+
+        def shards_in_last_look():
+            with open(self.path("output"), encoding="utf-8") as file:
+                return len(json.loads(file.read().split("\n")[-2])["shards"])
+
         try:
-            for parent in (0, 1, 0, 2):
+            for n, parent in enumerate((0, 1, 0, 2), 1):
+                wait_for(lambda n=n: shards_in_last_look() == n, "status to look", 30, 0.01)
                 self.run_cli("cluster", "split", parent)
             wait_for(lambda: seen[-1][1] == 5, "the API to tell of all shards")
         finally:
@@ -178,7 +184,7 @@ class LibrariesTest(SplitsCli):
         loads = [self.start_load(server, "before")]
         self.run_cli("cluster", "split", 0)
         loads.append(self.start_load(server, "between"))
-        cluster[1].call("CLUSTER", "SPLIT", 1)
+        ask_for_split(cluster[1], "SPLIT", 1)
         victim = cluster[cluster[1].shards()[1]["leader"]]
         wait_for(lambda: len(victim.shards()) == 3, "the child", 30, 0.002)
         victim.kill()  # answers are lost, and the writes come again: some to the child
