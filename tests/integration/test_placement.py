@@ -90,6 +90,8 @@ class Placed(Archives):
             voters = voters_of(plan)
             running = {node.id for node in cluster.running()}
             assert plan["replicas"] == 3 and not plan["moves"], plan
+            # Moves that wait for a leader or a silent node are not listed.
+            assert not plan["waits"], plan
             assert all(len(nodes) == 3 and nodes <= running for nodes in voters.values()), plan
             for node in cluster.running():
                 roles = {number: shard["role"] for number, shard in node.shards().items()}
@@ -260,8 +262,13 @@ class PlacementTest(Placed):
         self.assertEqual(load.lost(left[0]), [])
         states = [node["state"] for node in self.ask(cluster, "plan")["nodes"]]
         self.assertEqual(states, ["lost", "lost", "up", "up", "up"])
-        problems = self.ask(cluster, "status")["problems"]
-        self.assertEqual([text[:14] for text in problems], ["node 1 is down", "node 2 is down"])
+
+        def tells_of_the_two_alone() -> bool:
+            problems = self.ask(cluster, "status")["problems"]
+            self.assertEqual([text[:14] for text in problems], ["node 1 is down", "node 2 is down"])
+            return True
+
+        wait_for(tells_of_the_two_alone, "what passes to be over")
         fill(left[0], "meanwhile")
 
         # One comes back as it was, the other without its disk.

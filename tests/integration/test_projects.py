@@ -173,16 +173,35 @@ class ProjectTest(ClusterTest):
             with self.subTest(end=end):
                 self._check_end(cluster, admins, end)
 
+    def _use_new_token(self, admin, end, use):
+        """A token of p, and what `use` makes with it. When a busy machine takes longer for that than the
+        token lives, one follows that lives longer."""
+
+        def attempt(lifetime_ms):
+            expires = ("EXPIRES", lifetime_ms) if end == "expire" else ()
+            token = admin.call("PROJECT", "TOKEN", "ADD", "p", "READWRITE", *expires)
+            return token, use(token)
+
+        watch = Stopwatch()
+        try:
+            return attempt(1500)
+        except (ReplyError, ConnectionLost):
+            if end != "expire" or watch.seconds() < 1.5:
+                raise
+        return attempt(10000)
+
     def _check_end(self, cluster, admins, end):
+        def write(token):
+            clients = [self.connect(node, "p", token) for node in cluster.nodes]
+            clients += [self.connect(node, "p", token) for node in cluster.nodes]
+            for client in clients[3:]:
+                client.call("CONSISTENCY", "SESSION")
+            for client in clients:
+                self.assertEqual(client.call("SET", "k", "v"), "OK")
+            return clients
+
         admins[0].call("PROJECT", "CREATE", "p")
-        expires = ("EXPIRES", 1500) if end == "expire" else ()
-        token = admins[0].call("PROJECT", "TOKEN", "ADD", "p", "READWRITE", *expires)
-        clients = [self.connect(node, "p", token) for node in cluster.nodes]
-        clients += [self.connect(node, "p", token) for node in cluster.nodes]
-        for client in clients[3:]:
-            client.call("CONSISTENCY", "SESSION")
-        for client in clients:
-            self.assertEqual(client.call("SET", "k", "v"), "OK")
+        token, clients = self._use_new_token(admins[0], end, write)
         if end == "revoke":
             self.assertEqual(admins[1].call("PROJECT", "TOKEN", "REVOKE", "p", token_id(token)), 1)
         elif end == "delete":
@@ -233,20 +252,23 @@ class ProjectTest(ClusterTest):
                 self._check_subscriptions(cluster, admins, end)
 
     def _check_subscriptions(self, cluster, admins, end):
-        admins[0].call("PROJECT", "CREATE", "p")
-        kept = admins[0].call("PROJECT", "TOKEN", "ADD", "p", "READONLY")
-        expires = ("EXPIRES", 1500) if end == "expire" else ()
-        token = admins[0].call("PROJECT", "TOKEN", "ADD", "p", "READWRITE", *expires)
-        admins[0].call("PROJECT", "USE", "p")
-        ending, staying = [], []
-        for node in cluster.nodes:
-            for secret, clients in ((token, ending), (kept, staying)):
+        def subscribe(secret):
+            clients = []
+            for node in cluster.nodes:
                 subscriber = self.connect(node, "p", secret)
                 self.assertEqual(subscriber.call("SUBSCRIBE", "__keyspace@0__:k")[2], 1)
                 watcher = self.connect(node, "p", secret)
                 self.assertEqual(watcher.call("WATCHKEYS", "k")[:2], [b"watchkeys", b"k"])
                 clients += [subscriber, watcher]
-        idle = self.connect(cluster[2], "p", token)
+            return clients
+
+        admins[0].call("PROJECT", "CREATE", "p")
+        kept = admins[0].call("PROJECT", "TOKEN", "ADD", "p", "READONLY")
+        admins[0].call("PROJECT", "USE", "p")
+        staying = subscribe(kept)
+        token, (ending, idle) = self._use_new_token(
+            admins[0], end, lambda token: (subscribe(token), self.connect(cluster[2], "p", token))
+        )
         if end == "revoke":
             admins[1].call("PROJECT", "TOKEN", "REVOKE", "p", token_id(token))
         elif end == "delete":

@@ -140,7 +140,10 @@ class ReadersTest(CommandLineTest):
         wait_for(
             lambda: {shard["role"] for shard in reader.shards().values()} <= voting, "votes", 60
         )
-        self.assertEqual({shard["voters"] for shard in cluster[1].shards().values()}, {4})
+        wait_for(
+            lambda: {shard["voters"] for shard in cluster[1].shards().values()} == {4},
+            "node 1 to hear of the fourth voter",
+        )
 
     @quick
     def test_it_is_no_cluster_of_its_own(self):
@@ -178,12 +181,14 @@ class ReadersTest(CommandLineTest):
             self.assertEqual(client.call("GET", "a"), b"1")
 
 
-def latencies_ms(client, n=300):
-    found = []
+def latencies_ms(clients, n=300):
+    """In turns, so that whatever else keeps the machine busy meets all of them alike."""
+    found = {client: [] for client in clients}
     for _ in range(n):
-        began = time.perf_counter()
-        client.call("GET", "a")
-        found.append((time.perf_counter() - began) * 1000)
+        for client in clients:
+            began = time.perf_counter()
+            client.call("GET", "a")
+            found[client].append((time.perf_counter() - began) * 1000)
     return found
 
 
@@ -222,11 +227,10 @@ class FarReaderTest(CommandLineTest):
         self.addCleanup(near.close)
         self.addCleanup(home.close)
         for consistency in (("EVENTUAL",), ("EVENTUAL", "MAXSTALE", "3000"), ("SESSION",)):
-            figures = {}
             for client in (home, near):
                 client.call("CONSISTENCY", *consistency)
                 client.call("GET", "a")
-                figures[client] = latencies_ms(client)
+            figures = latencies_ms((home, near))
             medians = [statistics.median(figures[client]) for client in (home, near)]
             most = sorted(figures[near])[-3]
             found = f"{medians[0]:.2f} ms at home, {medians[1]:.2f} far away, most {most:.1f}"
@@ -242,7 +246,7 @@ class FarReaderTest(CommandLineTest):
 
         # Cut off it knows how old it is.
         near.call("CONSISTENCY", "EVENTUAL", "MAXSTALE", "1500")
-        self.assertEqual(near.call("GET", "a"), b"2")
+        self.assertEqual(wait_for(lambda: near.call("GET", "a"), "it to be that fresh"), b"2")
         far.cut()
         cluster[1].call("SET", "a", "3")
         time.sleep(1.5)

@@ -80,4 +80,5 @@ class ReplicationTest(ClusterTest):
             self.assertEqual(client.call("PING"), "PONG")
         cluster[1].start()
         cluster.wait_ready()
-        self.assertIn(survivor.call("GET", "k"), (b"v", b"w"))
+        (value,) = wait_for(lambda: [survivor.call("GET", "k")], "a read within the second")
+        self.assertIn(value, (b"v", b"w"))

@@ -471,12 +471,14 @@ class ScriptTest(ClusterTest):
 
     @quick
     def test_a_script_is_killed(self):
-        cluster = self.start_cluster(n=2)
-        leader = cluster.leader_of("default")
-        other = cluster.others(leader)[0]
+        # SCRIPT KILL does not reach the EVAL_RO of another node that has handed its lead over.
+        cluster = self.start_cluster(n=2, rebalance="no")
         write = ("EVAL", "redis.call('set', 'k', 1) while true do end", 0)
         read = ("EVAL_RO", "while true do end", 0)
-        for node, command in ((other, write), (other, read), (leader, read)):
+        for at_leader, command in ((False, write), (False, read), (True, read)):
+            leader = cluster.leader_of("default")
+            other = cluster.others(leader)[0]
+            node = leader if at_leader else other
             replies = []
 
             def call(node=node, command=command, replies=replies):

@@ -47,7 +47,10 @@ class SnapshotTest(ClusterTest):
     def _cut_log_behind(self, cluster, follower, project, mib):
         """Kills the follower and writes enough that the others cut the log that it would need."""
         follower.kill()
+        oldest = {node: node.segments()[0] for node in cluster.running()}
         fill(cluster.leader_of(project), project, mib / 1024)
+        # The cut follows a commit, which writes do not wait for.
+        wait_for(lambda: all(path not in node.segments() for node, path in oldest.items()), "the log to be cut")
 
     @quick
     @sanitizer

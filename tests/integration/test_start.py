@@ -1,5 +1,6 @@
 """Starting a node: help, configuration and its errors, one node alone, memory at rest."""
 
+import contextlib
 import os
 import signal
 import stat
@@ -221,7 +222,12 @@ class PrivateFilesTest(ClusterTest):
     def _wide(folder):
         """What others may read or change, the folder itself aside."""
         paths = [os.path.join(root, name) for root, folders, files in os.walk(folder) for name in folders + files]
-        return [path for path in paths if stat.S_IMODE(os.stat(path).st_mode) & 0o077]
+        wide = []
+        for path in paths:
+            with contextlib.suppress(FileNotFoundError):  # a new segment gets its name meanwhile
+                if stat.S_IMODE(os.stat(path).st_mode) & 0o077:
+                    wide.append(path)
+        return wide
 
     @quick
     def test_umasks(self):

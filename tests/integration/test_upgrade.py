@@ -58,6 +58,9 @@ class UpgradeTest(ClusterTest):
     def level(self, node):
         return as_map(node.call("CLUSTER", "MEMBERS"))["level"]
 
+    def sees_all(self, node):
+        return all(as_map(each)["connected"] for each in as_map(node.call("CLUSTER", "MEMBERS"))["nodes"])
+
     def go_back(self, node):
         status, out, err = run_server("go-back", "--config", node.config_path, timeout_s=120)
         self.assertEqual(status, 0, out + err)
@@ -69,6 +72,8 @@ class UpgradeTest(ClusterTest):
         node.binary = binary
         node.start()
         cluster.wait_ready(60)
+        # To know the leaders it takes no links between those who follow; orders about levels need them.
+        wait_for(lambda: all(map(self.sees_all, cluster.running())), "all links to be up")
 
     def wait_for_level(self, cluster, level):
         wait_for(lambda: {self.level(node) for node in cluster.running()} == {level}, "the common level", 60)
@@ -80,7 +85,8 @@ class UpgradeTest(ClusterTest):
         """Whatever reaches logs, databases and other nodes in a form of its own."""
         client = node.client(name)
         client.call("MSET", "a", "1", "b", "2" * 70000)
-        client.call("SET", "short", "x", "PX", "60000")
+        # Digests would differ if it expired between the stops of two nodes.
+        client.call("SET", "short", "x", "PX", "3600000")
         client.call("INCRBYFLOAT", "a", "0.5")
         client.call("EVAL", "redis.call('SET', KEYS[1], ARGV[1]); return redis.call('GET', KEYS[1])", "1", "lua", name)
         session = client.call("ONCE", "OPEN")
