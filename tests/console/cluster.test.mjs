@@ -134,6 +134,42 @@ test("changes appear as they happen, also after the node that told them died", a
     await close(page);
 });
 
+test("what changes while the list is read is in it, with its size also after a read that failed", async () => {
+    await ask("POST", "projects", {}, { name: "racing" });
+    await set("racing", "old", "1");
+    const page = await open(url(1, "#/projects"));
+    /** @type {(value?: unknown) => void} */
+    let release = () => undefined;
+    const released = new Promise((resolve) => (release = resolve));
+    const held = new Promise((resolve) => {
+        let has_refused = false;
+        void page.route(/\/keys\?/, async (route) => {
+            const query = new URL(route.request().url()).searchParams;
+            if (query.get("prefix") === "new" && !has_refused) {
+                has_refused = true;
+                return route.fulfill({ status: 503, json: { error: { code: "NOLEADER", message: "later" } } });
+            }
+            const response = await route.fetch();
+            if ((await response.text()).includes('"old"')) {
+                resolve(undefined);
+                await released;
+            }
+            return route.fulfill({ response });
+        });
+    });
+    await page.goto(url(1, "#/projects/racing"));
+    await held;
+    await page.getByRole("status").getByText("live").waitFor();
+    await ask("DELETE", "key", { project: "racing", key: "old" });
+    await set("racing", "new", "22");
+    await page.getByRole("link", { name: "new", exact: true }).waitFor();
+    release();
+    await page.getByRole("treeitem", { name: "new" }).filter({ hasText: "2 B" }).waitFor();
+    assert.equal(await page.getByRole("treeitem").count(), 1);
+    await page.unrouteAll({ behavior: "ignoreErrors" });
+    await close(page);
+});
+
 test("no change is missed while every node in turn dies and comes back", async () => {
     await ask("POST", "projects", {}, { name: "turns" });
     const page = await open(url(1, "#/projects/turns"));

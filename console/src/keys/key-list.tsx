@@ -162,9 +162,7 @@ function useRefreshed(project: string, stale: Entry[], changed: () => void): voi
                     entry.size = found?.size ?? 0;
                     entry.expires_at_ms = typeof found?.ttl_ms === "number" ? Date.now() + found.ttl_ms : null;
                 })
-                .catch(() => {
-                    entry.size = 0;
-                })
+                .catch(() => new Promise((resolve) => setTimeout(resolve, AGAIN_MS)))
                 .finally(() => {
                     asked.current.delete(entry);
                     changed();

@@ -25,6 +25,8 @@ export interface Folder {
     is_finding: boolean;
     state: "unread" | "loading" | "idle" | "failed";
     reading: Promise<void> | null;
+    /** Changes that came while it was loading, by key: the page may be older than they are. */
+    told: Map<string, { name: Bytes; is_gone: boolean }>;
 }
 
 /** A key or a folder; or, with `entry` null, the place where the next page will stand. */
@@ -127,6 +129,7 @@ export class Tree {
             is_finding: false,
             state: "unread",
             reading: null,
+            told: new Map(),
         };
     }
 
@@ -191,11 +194,13 @@ export class Tree {
                 folder.next = page.next;
             }
             folder.state = "idle";
+            folder.told.forEach(({ name, is_gone }) => this.apply(name, is_gone));
             this.openOnly(folder);
         } catch (error) {
             this.error = error;
             folder.state = "failed";
         }
+        folder.told.clear();
         this.changed();
     }
 
@@ -302,6 +307,9 @@ export class Tree {
                 }
                 folder = inner;
                 continue;
+            }
+            if (folder.state === "loading") {
+                folder.told.set(toQuery(name), { name, is_gone });
             }
             if (found) {
                 this.update(folder, at, is_gone);
