@@ -78,12 +78,14 @@ class ReplaceTest(ClusterTest):
             node.wait_for_log("ready for the replaced node")
         lost.start()
         wait_for(lambda: voters(told) == [3, 3], "three voters again", 60)
-        heard = restarted.log().count("replacing a node")
+        words = "an operator's change of members"
+        heard = restarted.log().count(words)
+        self.assertGreater(heard, 0)
         restarted.kill()
         restarted.start()
         cluster.wait_ready()
         time.sleep(2.5)  # it is told every second
-        self.assertEqual(restarted.log().count("replacing a node"), heard)
+        self.assertEqual(restarted.log().count(words), heard)
         self.assertEqual(voters(told), [3, 3])
 
     def test_member_that_missed_a_replacement(self):
