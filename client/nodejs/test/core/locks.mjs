@@ -26,9 +26,9 @@ export function locks({ fresh }) {
 
   test('a lock is renewed while it is held, and guards writes', async () => {
     const kv = await fresh();
-    const lock = await kv.lock('lock', { ttl: 900 });
+    const lock = await kv.lock('lock', { ttl: 3000 });
     const message = 'somebody else holds the lock "lock"';
-    await assert.rejects(kv.lock('lock', { timeout: 1500 }), { name: 'KvError', code: 'LOCKED', retryable: true, message });
+    await assert.rejects(kv.lock('lock', { timeout: 3600 }), { name: 'KvError', code: 'LOCKED', retryable: true, message });
     assert.equal((await kv.atomic().check(lock).set('report', 'mine').commit()).ok, true);
     await kv.delete('lock');
     const next = await kv.lock('lock');
