@@ -276,6 +276,7 @@ static enum error_code apply_batch(struct machine *machine, const struct machine
             context.project = projects_find(&machine->projects, next.commands[i].project);
             code = apply_next(&context, next.origins[i], &next.commands[i], sink, error);
         }
+        machine_make_room(machine);
     }
     return code;
 }

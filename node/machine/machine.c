@@ -196,6 +196,12 @@ void machine_hold_to_limit(struct machine *machine) {
     }
 }
 
+void machine_make_room(struct machine *machine) {
+    if (!machine->is_busy) {
+        rows_make_room(machine->rows, machine->rows_limit);
+    }
+}
+
 void machine_share_filters(struct machine *machine) {
     struct rows_figures figures;
     rows_figures(machine->rows, &figures);

@@ -97,6 +97,9 @@ static inline void machine_note_work(struct machine *machine, uint64_t us, uint6
 
 /* Lets rows go that files have, as far as they take too much. */
 void machine_hold_to_limit(struct machine *machine);
+/* The same between commands, while the processor still has near what goes and what takes its room.
+ */
+void machine_make_room(struct machine *machine);
 /* After files have come and gone: notes what their filters take, and what the next ones may. */
 void machine_share_filters(struct machine *machine);
 

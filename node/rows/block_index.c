@@ -8,6 +8,7 @@
 #include <time.h>
 #include <unistd.h>
 
+#include "base/assert.h"
 #include "base/mem.h"
 #include "node/rows/kept_row.h"
 #include "node/rows/key_prefix.h"
@@ -205,50 +206,96 @@ uint64_t block_index_memory(const struct block_index *index) {
 
 /* ---- using it ---- */
 
-/* How many of n > 0 are smaller. Without branches, half of which the processor would foresee
- * wrongly. */
-static uint64_t count_below(const uint64_t *heads, uint64_t n, uint64_t head) {
-    uint64_t low = 0;
-    for (; n > 1; n -= n / 2) {
-        low += heads[low + n / 2 - 1] < head ? n / 2 : 0;
+/* Among n > 0 heads. */
+struct head_search {
+    const uint64_t *heads;
+    uint64_t n;
+    uint64_t head;
+    uint64_t below; /* found: so many are smaller */
+};
+
+/* Without branches, half of which the processor would foresee wrongly. */
+static void count_below(struct head_search *searches, unsigned n) {
+    uint64_t left[BLOCK_SEARCHES_MAX];
+    uint64_t most = 0;
+    for (unsigned i = 0; i < n; i++) {
+        left[i] = searches[i].n;
+        most = left[i] > most ? left[i] : most;
     }
-    return low + (heads[low] < head);
+    for (; most > 1; most -= most / 2) {
+        for (unsigned i = 0; i < n; i++) {
+            struct head_search *search = &searches[i];
+            uint64_t half = left[i] / 2;
+            search->below += half * (search->heads[search->below + half] < search->head);
+            left[i] -= half;
+        }
+    }
+    for (unsigned i = 0; i < n; i++) {
+        searches[i].below += searches[i].heads[searches[i].below] < searches[i].head;
+    }
 }
 
 /* Of those that begin at or before a key with this head there are so many. */
-static struct block_range count_heads(const uint64_t *heads, uint64_t n, uint64_t head) {
-    uint64_t low = count_below(heads, n, head);
-    if (low == n || heads[low] != head) {
-        return (struct block_range){.low = low, .high = low};
+static struct block_range range_of(const struct head_search *done) {
+    if (done->below == done->n || done->heads[done->below] != done->head) {
+        return (struct block_range){.low = done->below, .high = done->below};
     }
-    return (struct block_range){.low = low,
-                                .high = head < UINT64_MAX ? count_below(heads, n, head + 1) : n};
+    struct head_search next = {.heads = done->heads, .n = done->n, .head = done->head + 1};
+    count_below(&next, 1);
+    return (struct block_range){.low = done->below, .high = next.head > 0 ? next.below : done->n};
 }
 
-const struct block_group *block_index_group(const struct block_index *index, struct slice key) {
-    struct block_range n = count_heads(index->heads, index->n_groups, key_head(key, index->common));
+/* Where heads are the same, the whole keys tell. */
+static uint64_t group_of(const struct block_search *search, struct block_range n) {
+    const struct block_index *index = search->index;
     while (n.low < n.high) {
         uint64_t middle = n.low + (n.high - n.low) / 2;
         const struct block_group *group = &index->groups[middle];
-        if (slice_compare(slice_make(index->keys.data + group->key_at, group->key_size), key) <=
-            0) {
+        struct slice first = slice_make(index->keys.data + group->key_at, group->key_size);
+        if (slice_compare(first, search->key) <= 0) {
             n.low = middle + 1;
         } else {
             n.high = middle;
         }
     }
-    const struct block_group *group = &index->groups[n.low > 0 ? n.low - 1 : 0];
-    memory_fetch(group, sizeof *group);
-    return group;
+    return n.low > 0 ? n.low - 1 : 0;
 }
 
-struct block_range block_index_find(const struct block_index *index,
-                                    const struct block_group *group, struct slice key) {
-    uint64_t before = (uint64_t)(group - index->groups) * GROUP;
-    uint64_t n_blocks = index->n - before < GROUP ? index->n - before : GROUP;
-    struct block_range n = count_heads(group->heads, n_blocks, key_head(key, group->common));
-    return (struct block_range){.low = before + (n.low > 0 ? n.low : 1),
-                                .high = before + (n.high > 0 ? n.high : 1)};
+static void find_groups(const struct block_search *searches, unsigned n, uint64_t *groups) {
+    struct head_search heads[BLOCK_SEARCHES_MAX];
+    for (unsigned i = 0; i < n; i++) {
+        const struct block_index *index = searches[i].index;
+        heads[i] = (struct head_search){.heads = index->heads,
+                                        .n = index->n_groups,
+                                        .head = key_head(searches[i].key, index->common)};
+    }
+    count_below(heads, n);
+    for (unsigned i = 0; i < n; i++) {
+        groups[i] = group_of(&searches[i], range_of(&heads[i]));
+    }
+    for (unsigned i = 0; i < n; i++) {
+        memory_fetch(&searches[i].index->groups[groups[i]], sizeof(struct block_group));
+    }
+}
+
+void block_index_find(struct block_search *searches, unsigned n) {
+    struct head_search heads[BLOCK_SEARCHES_MAX];
+    uint64_t groups[BLOCK_SEARCHES_MAX];
+    ASSERT(n <= BLOCK_SEARCHES_MAX);
+    find_groups(searches, n, groups);
+    for (unsigned i = 0; i < n; i++) {
+        const struct block_group *group = &searches[i].index->groups[groups[i]];
+        uint64_t left = searches[i].index->n - groups[i] * GROUP;
+        heads[i] = (struct head_search){.heads = group->heads,
+                                        .n = left < GROUP ? left : GROUP,
+                                        .head = key_head(searches[i].key, group->common)};
+    }
+    count_below(heads, n);
+    for (unsigned i = 0; i < n; i++) {
+        struct block_range in = range_of(&heads[i]);
+        searches[i].found = (struct block_range){groups[i] * GROUP + (in.low > 0 ? in.low : 1),
+                                                 groups[i] * GROUP + (in.high > 0 ? in.high : 1)};
+    }
 }
 
 /* NULL: it is not mapped. */

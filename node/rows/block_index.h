@@ -44,11 +44,16 @@ struct block_range {
     uint64_t high;
 };
 
-/* The two steps of the search for a key from `first` to `last`. The first has the processor bring
- * near what the second looks at, while it goes on. */
-const struct block_group *block_index_group(const struct block_index *index, struct slice key);
-struct block_range block_index_find(const struct block_index *index,
-                                    const struct block_group *group, struct slice key);
+/* For a key from `first` to `last`. */
+struct block_search {
+    const struct block_index *index;
+    struct slice key;
+    struct block_range found;
+};
+
+enum { BLOCK_SEARCHES_MAX = 16 };
+/* They go step by step side by side, so that their waits for the memory overlap. */
+void block_index_find(struct block_search *searches, unsigned n);
 /* Has the head of a block brought near. */
 void block_index_fetch_page(const struct block_index *index, uint64_t number);
 /* Has the kernel begin to read so many pages, from that of a block on. By itself it reads no more

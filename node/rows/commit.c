@@ -80,8 +80,10 @@ static enum error_code write_rows(struct commit_writer *writer, struct error *er
     unsigned n;
     do {
         n = row_order_list(&writer->rows->cache.leaving, place, kept, BUNCH + 1);
+        for (unsigned i = 0; i < n; i++) {
+            kept_row_fetch(kept[i]);
+        }
         for (unsigned i = 0; i < n && i < BUNCH && code == ERROR_NONE; i++) {
-            kept_row_fetch(kept[i + 1 < n ? i + 1 : i]);
             code = write_row(writer, kept[i], &key, error);
         }
         place = n > BUNCH ? kept_row_place(kept[BUNCH]) : place;

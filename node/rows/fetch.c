@@ -1,7 +1,10 @@
 /* Several rows at once. The way to a row of a file leads through four places in memory that no
  * cache of the processor has: filter, index, the head of a block and the row. One after the other
  * each waits for the memory; side by side these waits overlap. So each step is begun for all rows,
- * before the first of them takes the next. */
+ * before the first of them takes the next. They overlap only where little else is done between
+ * them: what a step needs is found out in one loop, and asked for in another. */
+#include <assert.h>
+
 #include "node/rows/digest.h"
 #include "node/rows/files.h"
 #include "node/rows/rows_internal.h"
@@ -10,60 +13,63 @@ enum { KEY_MOST = 1024 }; /* the room for longer ones would stay taken */
 
 enum { DISK_US = 40 }; /* no disk is faster, and no memory slower */
 
+static_assert((int)ROW_CACHE_FETCH_MAX <= (int)BLOCK_SEARCHES_MAX, "one search for each row");
+
 struct wanted {
     struct row_place place;
     struct slice key; /* the same, encoded */
     uint64_t seed;
     uint64_t hash;
-    struct sorted_file *files[RUNS_MAX]; /* whose range has the key, the newest first */
-    unsigned n_files;
-    unsigned at;                     /* the first of them that may have it */
-    const struct block_group *group; /* NULL: it has no index */
-    uint64_t number;                 /* of its block there; 0: not known */
+    struct row_stretch stretch;
+    unsigned at;        /* the first of its files that may have the key */
+    uint64_t number;    /* of its block there; 0: not known */
     struct slice block; /* where the file is mapped; empty: it is not, or that might wait */
 };
 
-static void begin_filters(const struct row_list *list, struct wanted *wanted) {
-    wanted->hash = key_filter_hash(wanted->place);
-    wanted->n_files = 0;
-    wanted->at = 0;
-    for (unsigned run = 0; run < list->n_runs; run++) {
-        const struct row_part *part = row_list_find(list, run, wanted->key);
-        if (part != NULL) {
-            wanted->files[wanted->n_files++] = &part->file->rows;
-            key_filter_fetch(&part->file->rows.filter, wanted->hash);
-        }
+static void begin_filters(const struct wanted *wanted) {
+    for (unsigned i = 0; i < wanted->stretch.n_files; i++) {
+        key_filter_fetch(&wanted->stretch.files[i]->rows.filter, wanted->hash);
     }
+}
+
+static struct sorted_file *file_of(const struct wanted *wanted) {
+    return &wanted->stretch.files[wanted->at]->rows;
 }
 
 /* NULL: no further file has it. */
 static struct sorted_file *next_file(struct wanted *wanted) {
-    while (wanted->at < wanted->n_files &&
-           !key_filter_may_have(&wanted->files[wanted->at]->filter, wanted->hash)) {
+    const struct row_stretch *stretch = &wanted->stretch;
+    while (wanted->at < stretch->n_files &&
+           !row_file_may_have(stretch->files[wanted->at], wanted->key, wanted->hash)) {
         wanted->at++;
     }
-    return wanted->at < wanted->n_files ? wanted->files[wanted->at] : NULL;
+    return wanted->at < stretch->n_files ? file_of(wanted) : NULL;
 }
 
-static void begin_index(struct wanted *wanted) {
-    const struct sorted_file *file = next_file(wanted);
-    bool has_index = file != NULL && file->index.n > 0;
-    wanted->group = has_index ? block_index_group(&file->index, wanted->key) : NULL;
-}
-
-static void begin_block(struct wanted *wanted) {
-    wanted->number = 0;
-    if (wanted->group != NULL) {
-        const struct block_index *index = &wanted->files[wanted->at]->index;
-        wanted->number = block_index_find(index, wanted->group, wanted->key).high;
-        block_index_fetch_page(index, wanted->number);
+static void begin_blocks(struct wanted *wanted, unsigned n) {
+    struct block_search searches[ROW_CACHE_FETCH_MAX];
+    struct wanted *searching[ROW_CACHE_FETCH_MAX];
+    unsigned n_searches = 0;
+    for (unsigned i = 0; i < n; i++) {
+        const struct sorted_file *file = next_file(&wanted[i]);
+        wanted[i].number = 0;
+        if (file != NULL && file->index.n > 0) {
+            searching[n_searches] = &wanted[i];
+            searches[n_searches++] =
+                (struct block_search){.index = &file->index, .key = wanted[i].key};
+        }
+    }
+    block_index_find(searches, n_searches);
+    for (unsigned i = 0; i < n_searches; i++) {
+        searching[i]->number = searches[i].found.high;
+        block_index_fetch_page(searches[i].index, searches[i].found.high);
     }
 }
 
 static void begin_row(struct wanted *wanted, bool may_wait) {
     wanted->block = (struct slice){0};
-    if (wanted->number != 0 && block_index_mapped(&wanted->files[wanted->at]->index, wanted->number,
-                                                  may_wait, &wanted->block)) {
+    if (wanted->number != 0 &&
+        block_index_mapped(&file_of(wanted)->index, wanted->number, may_wait, &wanted->block)) {
         block_fetch_row(wanted->block, block_tag(wanted->hash));
     }
 }
@@ -75,7 +81,7 @@ static void begin_rows(struct rows *rows, struct wanted *wanted, unsigned n) {
     bool are_several = may_wait && n > 1;
     for (unsigned i = 0; i < n && are_several && rows->has_waited; i++) {
         if (wanted[i].number != 0) {
-            block_index_read_ahead(&wanted[i].files[wanted[i].at]->index, wanted[i].number, 1);
+            block_index_read_ahead(&file_of(&wanted[i])->index, wanted[i].number, 1);
         }
     }
     uint64_t began_us = are_several ? files_now_us() : 0;
@@ -88,7 +94,7 @@ static void begin_rows(struct rows *rows, struct wanted *wanted, unsigned n) {
 /* False where the row alone does not tell: it is not there, has no value beside it, or is
  * damaged. */
 static bool learn_by_tag(struct rows *rows, const struct wanted *wanted) {
-    struct sorted_file *file = wanted->files[wanted->at];
+    struct sorted_file *file = file_of(wanted);
     struct slice block = wanted->block;
     struct packed_row packed;
     uint8_t page[BLOCK_PAGE];
@@ -126,24 +132,22 @@ static void learn(struct rows *rows, struct wanted *wanted) {
     }
 }
 
-static void encode_keys(struct rows *rows, struct wanted *wanted, unsigned n) {
+static void find_stretches(struct rows *rows, struct wanted *wanted, unsigned n) {
     for (unsigned i = 0; i < n; i++) {
         place_encode(&rows->wanted_keys[i], wanted[i].place);
         wanted[i].key = buffer_slice(&rows->wanted_keys[i]);
+        wanted[i].hash = key_filter_hash(wanted[i].place);
+        wanted[i].stretch = row_list_stretch(rows->list, wanted[i].key);
+        wanted[i].at = 0;
     }
 }
 
 static void fetch_from_files(struct rows *rows, struct wanted *wanted, unsigned n) {
-    encode_keys(rows, wanted, n);
+    find_stretches(rows, wanted, n);
     for (unsigned i = 0; i < n; i++) {
-        begin_filters(rows->list, &wanted[i]);
+        begin_filters(&wanted[i]);
     }
-    for (unsigned i = 0; i < n; i++) {
-        begin_index(&wanted[i]);
-    }
-    for (unsigned i = 0; i < n; i++) {
-        begin_block(&wanted[i]);
-    }
+    begin_blocks(wanted, n);
     begin_rows(rows, wanted, n);
     for (unsigned i = 0; i < n; i++) {
         learn(rows, &wanted[i]);
@@ -156,7 +160,7 @@ void rows_fetch(struct rows *rows, const struct row_place *places, const uint64_
     bool is_known[ROW_CACHE_FETCH_MAX];
     unsigned n_wanted = 0;
     row_cache_fetch(&rows->cache, places, n, is_known);
-    if (rows->list->n_runs == 0 || rows->list->n_runs > RUNS_MAX) {
+    if (rows->list->n_runs == 0) {
         return;
     }
     for (unsigned i = 0; i < n; i++) {

@@ -6,6 +6,7 @@
 
 #include "base/bytes.h"
 #include "base/list.h"
+#include "node/rows/memory_fetch.h"
 
 /* What a row says besides its value. Zeroed: there is no such row. */
 struct row {
@@ -59,16 +60,7 @@ static inline struct slice kept_row_value(const struct kept_row *kept) {
                           .size = kept->has_value ? (size_t)kept->row.size : 0};
 }
 
-/* Has the processor bring bytes near while it goes on. They need not be there. */
-static inline void memory_fetch(const void *first, size_t size) {
-    enum { CACHE_LINE = 64 };
-    uintptr_t end = (uintptr_t)first + size;
-    for (uintptr_t at = (uintptr_t)first / CACHE_LINE * CACHE_LINE; at < end; at += CACHE_LINE) {
-        __builtin_prefetch((const void *)at); // NOLINT(performance-no-int-to-ptr)
-    }
-}
-
-/* The same for a row, with a key and value of common size. */
+/* Has the processor bring a row near, with a key and value of common size. */
 static inline void kept_row_fetch(const struct kept_row *kept) {
     enum { COMMON_SIZE = 224 };
     memory_fetch(kept, COMMON_SIZE);

@@ -50,6 +50,6 @@ bool key_filter_may_have(const struct key_filter *filter, uint64_t hash) {
 
 void key_filter_fetch(const struct key_filter *filter, uint64_t hash) {
     if (filter->n_words > 0) {
-        __builtin_prefetch(word_of(filter, hash));
+        memory_fetch_line(word_of(filter, hash));
     }
 }

@@ -24,12 +24,16 @@ static inline size_t key_common(struct slice a, struct slice b) {
 /* The bytes from `at` on, as a number of the same order. A key that ends early counts as if zeros
  * followed: the same head says nothing. */
 static inline uint64_t key_head(struct slice key, size_t at) {
-    uint8_t bytes[KEY_HEAD_SIZE] = {0};
     size_t left = key.size > at ? key.size - at : 0;
-    if (left > 0) {
-        memcpy(bytes, key.data + at, left < KEY_HEAD_SIZE ? left : KEY_HEAD_SIZE);
+    size_t missing = left < KEY_HEAD_SIZE ? KEY_HEAD_SIZE - left : 0;
+    uint64_t head = 0;
+    if (left == 0) {
+        return 0;
     }
-    uint64_t head;
-    memcpy(&head, bytes, sizeof head);
+    if (key.size >= KEY_HEAD_SIZE) { /* a copy of a fixed size is one instruction */
+        memcpy(&head, key.data + at - missing, sizeof head);
+        return __builtin_bswap64(head) << 8 * missing;
+    }
+    memcpy(&head, key.data + at, left);
     return __builtin_bswap64(head);
 }

@@ -6,6 +6,7 @@
 #include <sys/mman.h>
 
 #include "base/assert.h"
+#include "node/rows/memory_fetch.h"
 
 struct free_block {
     struct free_block *next;
@@ -50,6 +51,16 @@ static struct chunk *chunk_new(struct pool *pool) {
     return chunk;
 }
 
+/* It was given back a while ago, and says where the one after it is. */
+static void fetch_next(const struct pool *pool) {
+    enum { MOST = 256 };
+    const struct list_node *first = list_first(&pool->with_room);
+    const void *next = first != NULL ? LIST_ENTRY(first, struct chunk, link)->free : NULL;
+    if (next != NULL) {
+        memory_fetch(next, pool->size < MOST ? pool->size : MOST);
+    }
+}
+
 void *pool_take(struct pool *pool) {
     ASSERT(pool->size % 16 == 0 && pool->size <= POOL_BLOCK_MAX);
     if (pool->with_room.next == NULL) {
@@ -71,6 +82,7 @@ void *pool_take(struct pool *pool) {
     if (!has_room(pool, chunk)) {
         list_remove(&chunk->link);
     }
+    fetch_next(pool);
     return block;
 }
 

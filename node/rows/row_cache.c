@@ -97,7 +97,7 @@ static void split_bucket(struct row_cache *cache) {
         kept = next;
     }
     /* The next row that is added has the next bucket divided. */
-    __builtin_prefetch(cache->buckets[(cache->n_buckets - cache->round) & (cache->round - 1)]);
+    memory_fetch_line(cache->buckets[(cache->n_buckets - cache->round) & (cache->round - 1)]);
 }
 
 static uint64_t bytes_of(const struct kept_row *kept) {
@@ -149,21 +149,21 @@ static void mark_changed(struct row_cache *cache, struct kept_row *kept) {
 }
 
 /* For each row that comes an old one will go, which no cache of the processor has. Along a list
- * they can only be fetched one by one: so that begins with those that come. */
-static void scout_on(struct row_cache *cache) {
-    if (cache->scout != &cache->clean) {
-        __builtin_prefetch(
-            bucket_of(cache, LIST_ENTRY(cache->scout, struct kept_row, in.clean)->hash));
-    }
-    cache->scout = cache->scout->next;
-    if (cache->scout != &cache->clean) {
+ * they can only be fetched one by one, each when the one before is there: so that is done between
+ * other work. Rows are learnt in quick succession, and changed at longer intervals. */
+enum { SCOUTED_BY_LEARNING = ROW_CACHE_FETCH_MAX, SCOUTED_BY_CHANGES = 3 * ROW_CACHE_FETCH_MAX };
+
+static void scout_on(struct row_cache *cache, unsigned most) {
+    if (cache->scouted < most && cache->scout->next != &cache->clean) {
+        cache->scout = cache->scout->next;
+        cache->scouted++;
         kept_row_fetch(LIST_ENTRY(cache->scout, struct kept_row, in.clean));
     }
 }
 
 static void unlist(struct row_cache *cache, struct kept_row *kept) {
     if (cache->scout == &kept->in.clean) {
-        cache->scout = kept->in.clean.next;
+        cache->scout = kept->in.clean.prev;
     }
     list_remove(&kept->in.clean);
 }
@@ -231,7 +231,7 @@ void row_cache_fetch(const struct row_cache *cache, const struct row_place *plac
     ASSERT(n <= ROW_CACHE_FETCH_MAX);
     for (unsigned i = 0; i < n; i++) {
         hashes[i] = hash_of(cache, places[i]);
-        __builtin_prefetch(bucket_of(cache, hashes[i]));
+        memory_fetch_line(bucket_of(cache, hashes[i]));
     }
     for (unsigned i = 0; i < n; i++) {
         const struct kept_row *first = *bucket_of(cache, hashes[i]);
@@ -252,7 +252,7 @@ struct kept_row *row_cache_learn(struct row_cache *cache, struct row_place place
     kept->is_unchecked = row->exists && kept->has_value;
     link_row(cache, kept);
     mark_clean(cache, kept);
-    scout_on(cache);
+    scout_on(cache, SCOUTED_BY_LEARNING);
     return kept;
 }
 
@@ -307,6 +307,7 @@ struct kept_row *row_cache_change(struct row_cache *cache, struct row_place plac
             take_out(cache, kept);
         }
         kept = has_space ? kept : move_row(cache, kept, value.size);
+        scout_on(cache, SCOUTED_BY_CHANGES);
     }
     set_value(kept, row, value);
     if (stays) {
@@ -352,6 +353,7 @@ struct kept_row *row_cache_touch(struct row_cache *cache, struct kept_row *kept,
 void row_cache_leave(struct row_cache *cache) {
     ASSERT(cache->leaving.n_runs == 0);
     row_order_free(&cache->leaving);
+    row_order_tidy(&cache->changed);
     cache->leaving = cache->changed;
     cache->leaving_bytes = cache->changed_bytes;
     cache->changed = (struct row_order){0};
@@ -397,18 +399,43 @@ void row_cache_forget(struct row_cache *cache, struct kept_row *kept) {
     drop_row(cache, kept);
 }
 
-void row_cache_shrink(struct row_cache *cache, uint64_t most_bytes) {
-    while (cache->bytes > most_bytes && !list_empty(&cache->clean)) {
+/* Takes the next rows to go out of the list, as far as all would take too much. */
+static unsigned choose_leavers(struct row_cache *cache, uint64_t most_bytes,
+                               struct kept_row *rows[ROW_CACHE_FETCH_MAX]) {
+    uint64_t bytes = cache->bytes;
+    unsigned n = 0;
+    while (n < ROW_CACHE_FETCH_MAX && bytes > most_bytes && !list_empty(&cache->clean)) {
         struct kept_row *kept = LIST_ENTRY(list_first(&cache->clean), struct kept_row, in.clean);
+        unlist(cache, kept);
+        cache->scouted =
+            cache->scout != &cache->clean && cache->scouted > 0 ? cache->scouted - 1 : 0;
         if (kept->is_used) {
             kept->is_used = false;
-            unlist(cache, kept);
             list_push(&cache->clean, &kept->in.clean);
         } else {
-            row_cache_forget(cache, kept);
+            memory_fetch_line(bucket_of(cache, kept->hash));
+            bytes -= bytes_of(kept);
+            rows[n++] = kept;
         }
     }
-    cache->scout = &cache->clean;
+    return n;
+}
+
+void row_cache_shrink(struct row_cache *cache, uint64_t most_bytes) {
+    struct kept_row *rows[ROW_CACHE_FETCH_MAX];
+    unsigned n;
+    while ((n = choose_leavers(cache, most_bytes, rows)) > 0) {
+        for (unsigned i = 0; i < n; i++) {
+            memory_fetch_line(*bucket_of(cache, rows[i]->hash));
+        }
+        for (unsigned i = 0; i < n; i++) {
+            unlink_row(cache, rows[i]);
+            drop_row(cache, rows[i]);
+        }
+    }
+}
+
+void row_cache_age(struct row_cache *cache) {
     cache->age = (uint8_t)(cache->age % UINT8_MAX + 1);
 }
 

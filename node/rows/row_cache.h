@@ -50,11 +50,12 @@ struct row_cache {
     size_t count;
     struct list_node clean;   /* the first is the next to go */
     struct list_node *scout;  /* of these: see scout_on() */
+    unsigned scouted;         /* rows before it, about */
     struct row_order changed; /* in the order in which they are written */
     struct row_order leaving; /* changed before, and set aside */
     struct row_due due;       /* changed rows that expire, those that leave among them */
     uint32_t turn;            /* see row_is_leaving() */
-    uint8_t age;              /* counts row_cache_shrink(), from 1 to 255 and again */
+    uint8_t age;              /* counts row_cache_age(), from 1 to 255 and again */
     size_t n_changed;
     size_t n_changed_stored; /* files have a row of the same key */
     uint64_t bytes;          /* of all rows */
@@ -98,5 +99,7 @@ bool row_cache_settle(struct row_cache *cache, bool is_written);
 
 /* Lets clean rows go until all take `most_bytes`, or none are left. */
 void row_cache_shrink(struct row_cache *cache, uint64_t most_bytes);
+/* From now on a look at a row that was learnt so far says that it is wanted again. */
+void row_cache_age(struct row_cache *cache);
 /* Forgets a clean row. */
 void row_cache_forget(struct row_cache *cache, struct kept_row *kept);

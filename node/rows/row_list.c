@@ -63,6 +63,34 @@ static int compare_values(const void *a, const void *b) {
     return (x->values.first > y->values.first) - (x->values.first < y->values.first);
 }
 
+static int compare_stretches(const void *a, const void *b) {
+    const struct row_stretch *x = a;
+    const struct row_stretch *y = b;
+    return slice_compare(x->from, y->from);
+}
+
+static void make_stretches(struct row_list *list) {
+    size_t n = list->n_parts;
+    list->stretches = mem_realloc(list->stretches, n * sizeof *list->stretches);
+    list->stretch_files =
+        mem_realloc(list->stretch_files, n * list->n_runs * sizeof *list->stretch_files);
+    for (size_t i = 0; i < n; i++) {
+        list->stretches[i] = (struct row_stretch){.from = buffer_slice(&list->parts[i].from)};
+    }
+    qsort(list->stretches, n, sizeof *list->stretches, compare_stretches);
+    for (size_t i = 0; i < n; i++) {
+        struct row_stretch *stretch = &list->stretches[i];
+        struct row_file **files = &list->stretch_files[i * list->n_runs];
+        stretch->files = files;
+        for (unsigned run = 0; run < list->n_runs; run++) {
+            const struct row_part *part = row_list_find(list, run, stretch->from);
+            if (part != NULL) {
+                files[stretch->n_files++] = part->file;
+            }
+        }
+    }
+}
+
 void row_list_settle(struct row_list *list) {
     list->runs = mem_realloc(list->runs, (list->n_parts + 1) * sizeof *list->runs);
     list->n_runs = 0;
@@ -78,6 +106,9 @@ void row_list_settle(struct row_list *list) {
         }
     }
     list->runs[list->n_runs] = list->n_parts;
+    if (list->n_parts > 0) {
+        make_stretches(list);
+    }
 }
 
 static void share_part(struct row_list *list, struct row_file *file, uint64_t run,
@@ -161,6 +192,8 @@ void row_list_unref(struct row_list *list, struct row_file **gone) {
     mem_free(list->parts);
     mem_free(list->values);
     mem_free(list->runs);
+    mem_free(list->stretches);
+    mem_free(list->stretch_files);
     mem_free(list);
 }
 
@@ -181,6 +214,25 @@ bool row_list_alike(const uint64_t *weights, unsigned n, unsigned least, uint64_
         }
     }
     return false;
+}
+
+struct row_stretch row_list_stretch(const struct row_list *list, struct slice key) {
+    unsigned low = 0;
+    unsigned high = list->n_parts;
+    while (low < high) {
+        unsigned middle = low + (high - low) / 2;
+        if (slice_compare(list->stretches[middle].from, key) <= 0) {
+            low = middle + 1;
+        } else {
+            high = middle;
+        }
+    }
+    return low > 0 ? list->stretches[low - 1] : (struct row_stretch){0};
+}
+
+bool row_file_may_have(const struct row_file *file, struct slice key, uint64_t hash) {
+    return key_filter_may_have(&file->rows.filter, hash) &&
+           slice_compare(key, buffer_slice(&file->rows.about.last)) <= 0;
 }
 
 /* How many parts of the run begin at or before the key. */

@@ -40,14 +40,23 @@ struct row_part {
     struct buffer from;
 };
 
+/* The keys from where a part begins to where the next one does, of whichever run. */
+struct row_stretch {
+    struct slice from;
+    struct row_file *const *files; /* that may have such keys, the newest first; ... */
+    unsigned n_files;              /* ... but they may end amid the stretch */
+};
+
 struct row_list {
     unsigned refs;
     unsigned n_parts;
     unsigned n_values;
     unsigned n_runs;
-    struct row_part *parts;   /* the newest run first; in a run by key */
-    struct row_file **values; /* by numbers of their values */
-    unsigned *runs;           /* where each begins among the parts, and behind the last one */
+    struct row_part *parts;        /* the newest run first; in a run by key */
+    struct row_file **values;      /* by numbers of their values */
+    unsigned *runs;                /* where each begins among the parts, and behind the last one */
+    struct row_stretch *stretches; /* one for each part, by key */
+    struct row_file **stretch_files; /* what they point into */
 };
 
 /* What a commit or a merge makes of a list. Zeroed: nothing. */
@@ -97,6 +106,10 @@ void row_file_unref(struct row_file *file, struct row_file **gone);
 bool row_list_alike(const uint64_t *weights, unsigned n, unsigned least, uint64_t most,
                     unsigned *from, unsigned *to);
 
+/* One search for all runs. */
+struct row_stretch row_list_stretch(const struct row_list *list, struct slice key);
+/* Of a file in the key's stretch; `hash` is that of key_filter_hash(). */
+bool row_file_may_have(const struct row_file *file, struct slice key, uint64_t hash);
 /* The part of a run that may have the key; NULL when none does. */
 const struct row_part *row_list_find(const struct row_list *list, unsigned run, struct slice key);
 /* The first part of a run whose rows may be at or behind the key; the run's end when there is

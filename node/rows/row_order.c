@@ -6,10 +6,14 @@
 #include "base/mem.h"
 #include "node/rows/key_prefix.h"
 
-enum { RUN_ROWS = ROW_RUN_MAX, RUNS_MIN = 16, RUN_START = 32 };
+enum { RUN_ROWS = ROW_RUN_MAX, RUNS_MIN = 16, RUN_START = 32, LOOSE_MAX = 16 };
 
-/* Never empty. */
+/* Never empty, and has room for its loose rows. */
 struct row_run {
+    struct row_run *next_untidy;
+    bool is_listed; /* among the untidy ones */
+    unsigned n_loose;
+    struct kept_row *loose[LOOSE_MAX];
     struct row_run *previous;
     struct row_run *next;
     unsigned count;
@@ -32,6 +36,11 @@ static int compare(struct row_place place, const struct kept_row *row) {
     return order != 0 ? order : slice_compare(place.key, kept_row_key(row));
 }
 
+static void fetch_key(const struct kept_row *row) {
+    memory_fetch_line(&row->key_size);
+    memory_fetch_line(row->data);
+}
+
 /* --- heads ------------------------------------------------------------------------------------ */
 
 static bool is_same_epoch(const struct kept_row *row, uint64_t project, uint64_t epoch) {
@@ -52,6 +61,9 @@ static void update_heads(struct row_run *run) {
     }
     run->is_mixed = is_mixed;
     run->common = common;
+    for (unsigned i = 0; i < run->count; i++) {
+        fetch_key(run->rows[i]);
+    }
     for (unsigned i = 0; i < run->count; i++) {
         run->heads[i] = is_mixed ? 0 : key_head(kept_row_key(run->rows[i]), common);
     }
@@ -184,6 +196,8 @@ static void remove_run(struct row_order *order, size_t at) {
 static void split_run(struct row_order *order, size_t at) {
     struct row_run *run = order->runs[at].run;
     struct row_run *second = mem_alloc(sizeof *second);
+    second->is_listed = false;
+    second->n_loose = 0;
     unsigned stay = run->count / 2;
     second->count = run->count - stay;
     second->is_mixed = run->is_mixed;
@@ -199,6 +213,33 @@ static void split_run(struct row_order *order, size_t at) {
     update_heads(second);
 }
 
+static void insert_row(struct row_run *run, struct kept_row *row) {
+    struct row_place place = kept_row_place(row);
+    unsigned at = run->count > 0 ? find_in_run(run, place) : 0;
+    memmove(&run->rows[at + 1], &run->rows[at], (run->count - at) * sizeof(run->rows[0]));
+    memmove(&run->heads[at + 1], &run->heads[at], (run->count - at) * sizeof(run->heads[0]));
+    run->rows[at] = row;
+    run->heads[at] = run->is_mixed ? 0 : key_head(place.key, run->common);
+    run->count++;
+    if (at == 0 || at + 1 == run->count) {
+        update_heads(run);
+    }
+}
+
+static void tidy_run(struct row_order *order, struct row_run *run) {
+    memory_fetch(run, sizeof *run); /* most of it is looked at or moved */
+    for (unsigned i = 0; i < run->n_loose; i++) {
+        fetch_key(run->loose[i]);
+    }
+    for (unsigned i = 0; i < run->n_loose; i++) {
+        insert_row(run, run->loose[i]);
+    }
+    run->n_loose = 0;
+    if (run->count > RUN_ROWS - LOOSE_MAX) {
+        split_run(order, find_run(order, kept_row_place(run->rows[0])));
+    }
+}
+
 /* --- the order -------------------------------------------------------------------------------- */
 
 void row_order_free(struct row_order *order) {
@@ -209,30 +250,52 @@ void row_order_free(struct row_order *order) {
     *order = (struct row_order){0};
 }
 
+static void loosen_newest(struct row_order *order) {
+    if (order->newest == NULL) {
+        return;
+    }
+    struct row_run *run = order->newest->in.run;
+    run->loose[run->n_loose++] = order->newest;
+    order->newest = NULL;
+    if (!run->is_listed) {
+        run->is_listed = true;
+        run->next_untidy = order->untidy;
+        order->untidy = run;
+    }
+    if (run->n_loose == LOOSE_MAX) {
+        tidy_run(order, run);
+    }
+}
+
 void row_order_add(struct row_order *order, struct kept_row *row) {
-    struct row_place place = kept_row_place(row);
     if (order->n_runs == 0) {
-        insert_run(order, 0, mem_zalloc(1, sizeof(struct row_run)));
+        row->in.run = mem_zalloc(1, sizeof(struct row_run));
+        insert_run(order, 0, row->in.run);
+        insert_row(row->in.run, row);
+        return;
     }
-    size_t run_at = find_run(order, place);
-    struct row_run *run = order->runs[run_at].run;
-    memory_fetch(run, sizeof *run); /* most of it is looked at or moved */
-    unsigned at = run->count > 0 ? find_in_run(run, place) : 0;
-    memmove(&run->rows[at + 1], &run->rows[at], (run->count - at) * sizeof(run->rows[0]));
-    memmove(&run->heads[at + 1], &run->heads[at], (run->count - at) * sizeof(run->heads[0]));
-    run->rows[at] = row;
-    run->heads[at] = run->is_mixed ? 0 : key_head(place.key, run->common);
-    run->count++;
-    row->in.run = run;
-    if (at == 0 || at + 1 == run->count) {
-        update_heads(run);
-    }
-    if (run->count == RUN_ROWS) {
-        split_run(order, run_at);
+    loosen_newest(order);
+    row->in.run = order->runs[find_run(order, kept_row_place(row))].run;
+    order->newest = row;
+    memory_fetch(row->in.run, offsetof(struct row_run, previous));
+}
+
+static bool is_tidy(const struct row_order *order) {
+    return order->newest == NULL && order->untidy == NULL;
+}
+
+void row_order_tidy(struct row_order *order) {
+    loosen_newest(order);
+    while (order->untidy != NULL) {
+        struct row_run *run = order->untidy;
+        order->untidy = run->next_untidy;
+        run->is_listed = false;
+        tidy_run(order, run);
     }
 }
 
 void row_order_remove(struct row_order *order, struct kept_row *row) {
+    row_order_tidy(order);
     struct row_run *run = row->in.run;
     if (run->count == 1) {
         remove_run(order, find_run(order, kept_row_place(row)));
@@ -245,6 +308,7 @@ void row_order_remove(struct row_order *order, struct kept_row *row) {
 }
 
 unsigned row_order_take_run(struct row_order *order, struct kept_row *rows[ROW_RUN_MAX]) {
+    ASSERT(is_tidy(order));
     if (order->n_runs == 0) {
         return 0;
     }
@@ -257,6 +321,7 @@ unsigned row_order_take_run(struct row_order *order, struct kept_row *rows[ROW_R
 
 unsigned row_order_list(const struct row_order *order, struct row_place place,
                         struct kept_row **rows, unsigned most) {
+    ASSERT(is_tidy(order));
     if (order->n_runs == 0) {
         return 0;
     }
@@ -276,6 +341,7 @@ struct kept_row *row_order_from(const struct row_order *order, struct row_place 
 }
 
 struct kept_row *row_order_before(const struct row_order *order, struct row_place place) {
+    ASSERT(is_tidy(order));
     if (order->n_runs == 0) {
         return NULL;
     }

@@ -205,6 +205,8 @@ bool rows_load_filter(struct rows *rows);
 void rows_forget(struct rows *rows, struct kept_row *kept);
 /* Lets rows go that files have, until all take so much, or no such row is left. */
 void rows_shrink(struct rows *rows, uint64_t most_bytes);
+/* The same amid the work for which rows were read: to look at them again is no second use. */
+void rows_make_room(struct rows *rows, uint64_t most_bytes);
 
 /* ---- figures ---- */
 

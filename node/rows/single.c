@@ -11,18 +11,17 @@ struct kept_row *rows_known(const struct rows *rows, struct row_place place) {
 /* The newest run that knows the key tells; the cursor has its row. */
 static enum error_code find_in_files(struct rows *rows, struct row_place place, bool *found,
                                      struct error *error) {
-    const struct row_list *list = rows->list;
     enum error_code code = ERROR_NONE;
     *found = false;
     place_encode(&rows->key, place);
     struct slice key = buffer_slice(&rows->key);
     uint64_t hash = key_filter_hash(place);
-    for (unsigned run = 0; run < list->n_runs && !*found && code == ERROR_NONE; run++) {
-        const struct row_part *part = row_list_find(list, run, key);
-        if (part == NULL || !key_filter_may_have(&part->file->rows.filter, hash)) {
+    struct row_stretch stretch = row_list_stretch(rows->list, key);
+    for (unsigned i = 0; i < stretch.n_files && !*found && code == ERROR_NONE; i++) {
+        if (!row_file_may_have(stretch.files[i], key, hash)) {
             continue;
         }
-        sorted_cursor_turn(&rows->cursor, &part->file->rows);
+        sorted_cursor_turn(&rows->cursor, &stretch.files[i]->rows);
         code = sorted_find(&rows->cursor, key, error);
         *found = code == ERROR_NONE && rows->cursor.has_row;
     }
@@ -144,6 +143,11 @@ void rows_forget(struct rows *rows, struct kept_row *kept) {
     row_cache_forget(&rows->cache, kept);
 }
 
+void rows_make_room(struct rows *rows, uint64_t most_bytes) {
+    row_cache_shrink(&rows->cache, most_bytes);
+}
+
 void rows_shrink(struct rows *rows, uint64_t most_bytes) {
     row_cache_shrink(&rows->cache, most_bytes);
+    row_cache_age(&rows->cache);
 }

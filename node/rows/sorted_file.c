@@ -193,8 +193,9 @@ static enum error_code find_by_index(struct sorted_cursor *cursor, struct slice 
         *number = file->about.blocks;
         return ERROR_NONE;
     }
-    struct block_range range =
-        block_index_find(&file->index, block_index_group(&file->index, key), key);
+    struct block_search search = {.index = &file->index, .key = key};
+    block_index_find(&search, 1);
+    struct block_range range = search.found;
     while (range.low < range.high) {
         uint64_t middle = range.high - (range.high - range.low) / 2;
         enum error_code code = sorted_go(cursor, middle, 0, error);

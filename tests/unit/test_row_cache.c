@@ -241,6 +241,7 @@ static void random_step(void) {
 /* The changed rows, and no others, stand in their order, and the first to expire on top. */
 static void check_orders(void) {
     char key[16];
+    row_order_tidy(&cache.changed);
     const struct kept_row *kept = row_order_from(&cache.changed, (struct row_place){0});
     const struct kept_row *previous = NULL;
     const struct kept_row *due = NULL;
@@ -373,12 +374,35 @@ TEST(a_walk_begins_before_all_keys) {
         struct row_place place = {.project = 1, .key = slice_of(keys[i])};
         (void)row_cache_change(&cache, place, false, &row, (struct slice){0});
     }
+    row_order_tidy(&cache.changed);
     const struct kept_row *kept = row_order_from(&cache.changed, (struct row_place){.project = 1});
     for (unsigned i = 0; i < 3; i++) {
         assert_true(slice_equal(kept_row_key(kept), slice_of(keys[i])));
         kept = row_order_next(kept);
     }
     assert_null(kept);
+    row_cache_free(&cache);
+}
+
+/* Nobody looks in between: runs fill with loose rows, and divide. */
+TEST(rows_that_come_in_any_order_leave_in_theirs) {
+    enum { ROWS = 20000, STRIDE = 7919 };
+    static struct kept_row *found[ROWS + 1];
+    char key[16];
+    struct row row = {.exists = true};
+    struct row_place place = {.project = 1};
+    row_cache_init(&cache);
+    for (unsigned i = 0; i < ROWS; i++) {
+        place.key = slice_make(key, (size_t)snprintf(key, sizeof key, "%05u", i * STRIDE % ROWS));
+        (void)row_cache_change(&cache, place, false, &row, (struct slice){0});
+    }
+    row_cache_leave(&cache);
+    assert_int_equal(row_order_list(&cache.leaving, (struct row_place){0}, found, ROWS + 1), ROWS);
+    for (unsigned i = 0; i < ROWS; i++) {
+        snprintf(key, sizeof key, "%05u", i);
+        assert_true(slice_equal(kept_row_key(found[i]), slice_of(key)));
+        assert_ptr_equal(row_order_next(found[i]), found[i + 1]);
+    }
     row_cache_free(&cache);
 }
 
@@ -394,7 +418,7 @@ TEST(unused_rows_go_first) {
     for (unsigned at = 10; at < 20; at++) { /* by the command that had them read */
         assert_non_null(row_cache_find(&cache, place_of(at, key)));
     }
-    row_cache_shrink(&cache, cache.bytes);
+    row_cache_age(&cache);
     for (unsigned at = 0; at < 10; at++) {
         assert_non_null(row_cache_find(&cache, place_of(at, key)));
     }
