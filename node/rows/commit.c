@@ -122,7 +122,9 @@ static void abandon(struct commit_writer *writer) {
 
 enum error_code rows_commit_write(struct rows *rows, struct error *error) {
     struct commit_writer writer = {.rows = rows,
-                                   .run = {.rows = rows, .clears = rows->leaving_clears.number}};
+                                   .run = {.rows = rows,
+                                           .clears = rows->leaving_clears.number,
+                                           .expected_bytes = rows->cache.leaving_data_bytes}};
     rows_close_gone(rows);
     pthread_mutex_lock(&rows->lock);
     writer.keeps_marks = rows->list->n_parts > 0;

@@ -10,7 +10,7 @@
 
 /* A file gets shorter by no more than this at a time. Where the file system tells the disk of free
  * blocks, all others' syncs wait for that: for hundreds of milliseconds when it is a GiB. */
-enum { FILES_CUT_BYTES = 16 * 1024 * 1024 };
+enum { FILES_CUT_BYTES = 4 * 1024 * 1024 };
 
 /* path + suffix; mem_free() it. */
 char *files_join(const char *path, const char *suffix);

@@ -2,9 +2,11 @@
 
 #include <pthread.h>
 #include <sqlite3.h>
+#include <string.h>
 
 #include "base/assert.h"
 #include "base/bytes.h"
+#include "node/rows/files.h"
 
 enum { PIECE = 64 << 10 }; /* SQLite's own VFS takes less than twice that at once */
 
@@ -13,6 +15,7 @@ struct gathering {
     sqlite3_file base;
     struct buffer bytes; /* not yet written ... */
     sqlite3_int64 at;    /* ... to here */
+    sqlite3_int64 size;  /* up to the last byte that was written */
     int failed;          /* what a write said: the file has a hole */
 };
 
@@ -43,27 +46,44 @@ static int file_write(sqlite3_file *file, const void *data, int size, sqlite3_in
     }
     gathering->at = gathering->bytes.size == 0 ? at : gathering->at;
     buffer_append(&gathering->bytes, data, (size_t)size);
+    gathering->size = at + size > gathering->size ? at + size : gathering->size;
     return (at + size) % PIECE == 0 ? flush(file) : SQLITE_OK;
 }
 
 static int file_read(sqlite3_file *file, void *data, int size, sqlite3_int64 at) {
+    if (at >= ((struct gathering *)file)->size) {
+        memset(data, 0, (size_t)size);
+        return SQLITE_IOERR_SHORT_READ;
+    }
     int rc = flush(file);
     return rc == SQLITE_OK ? real(file)->pMethods->xRead(real(file), data, size, at) : rc;
 }
 
 static int file_truncate(sqlite3_file *file, sqlite3_int64 size) {
     int rc = flush(file);
+    ((struct gathering *)file)->size = size;
     return rc == SQLITE_OK ? real(file)->pMethods->xTruncate(real(file), size) : rc;
 }
 
+/* Piece by piece, for the reason that FILES_CUT_BYTES has. */
 static int file_sync(sqlite3_file *file, int flags) {
+    sqlite3_int64 wanted = ((struct gathering *)file)->size;
+    sqlite3_int64 size = 0;
     int rc = flush(file);
-    return rc == SQLITE_OK ? real(file)->pMethods->xSync(real(file), flags) : rc;
+    rc = rc == SQLITE_OK ? real(file)->pMethods->xFileSize(real(file), &size) : rc;
+    do {
+        if (rc == SQLITE_OK && size > wanted) {
+            size = size - wanted > FILES_CUT_BYTES ? size - FILES_CUT_BYTES : wanted;
+            rc = real(file)->pMethods->xTruncate(real(file), size);
+        }
+        rc = rc == SQLITE_OK ? real(file)->pMethods->xSync(real(file), flags) : rc;
+    } while (rc == SQLITE_OK && size > wanted);
+    return rc;
 }
 
 static int file_size(sqlite3_file *file, sqlite3_int64 *size) {
-    int rc = flush(file);
-    return rc == SQLITE_OK ? real(file)->pMethods->xFileSize(real(file), size) : rc;
+    *size = ((struct gathering *)file)->size;
+    return flush(file);
 }
 
 static int file_close(sqlite3_file *file) {

@@ -2,6 +2,8 @@
  * pages that follow each other: the kernel takes them with fewer calls, and keeps them in larger
  * pieces, which are faster to map and to read.
  *
+ * What the file had before counts for nothing: it is overwritten, and the sync cuts off the rest.
+ *
  * An error of a write shows with a later one, or with the sync. Close without that loses pages. */
 #pragma once
 

@@ -23,7 +23,7 @@ struct merge_step {
     struct merge_plan *plan;
     bool rewrites_all;   /* also where no newer run has rows */
     bool is_last;        /* of the plan's steps */
-    uint64_t most_bytes; /* to write */
+    unsigned most_files; /* to write */
     struct run_writer writer;
     struct list_change change;
 };
@@ -133,9 +133,12 @@ static bool plan_all(struct rows *rows, bool is_idle) {
     return true;
 }
 
+static uint64_t newer_may_weigh(const struct row_list *list) {
+    return list->n_runs > 0 ? weight_of(list, list->n_runs - 1) / 3 * 2 : 0;
+}
+
 static bool is_behind(const struct row_list *list, const struct rows *rows) {
-    uint64_t oldest = list->n_runs > 0 ? weight_of(list, list->n_runs - 1) : 0;
-    uint64_t most = oldest / 3 * 2 + rows->options.file_bytes;
+    uint64_t most = newer_may_weigh(list) + rows->options.file_bytes;
     return list->n_runs >= RUNS_BEHIND || weight_of_newer(list) > most;
 }
 
@@ -181,9 +184,14 @@ static void add_runs(struct merge_step *step, struct join *join) {
     uint64_t file_bytes = step->rows->options.file_bytes;
     /* Snapshots, splits and a stop wait for the end of a step. */
     uint64_t share = step->writer.rest_us > REST_LEAST_US ? 0 : bytes / STEP_SHARE;
-    step->most_bytes = share < file_bytes                ? file_bytes
-                       : share > STEP_FILES * file_bytes ? STEP_FILES * file_bytes
-                                                         : share;
+    uint64_t files = share / file_bytes;
+    step->most_files = files < 1 ? 1 : files > STEP_FILES ? STEP_FILES : (unsigned)files;
+    step->writer.expected_bytes = bytes;
+}
+
+/* Steps end with a full file: those of one size can take each other's place. */
+static bool has_written_enough(const struct merge_step *step) {
+    return step->change.n_files + 1 >= step->most_files && run_writer_is_full(&step->writer);
 }
 
 static enum error_code take_row(struct merge_step *step, const struct packed_row *row,
@@ -203,8 +211,7 @@ static enum error_code merge(struct merge_step *step, struct error *error) {
     struct join join = {.rows = step->rows, .dead = &step->change.dead};
     add_runs(step, &join);
     enum error_code code = join_begin(&join, buffer_slice(&step->change.since), false, error);
-    while (code == ERROR_NONE && join.row != NULL &&
-           run_writer_bytes(&step->writer) < step->most_bytes &&
+    while (code == ERROR_NONE && join.row != NULL && !has_written_enough(step) &&
            (step->rewrites_all || !join_is_through(&join))) {
         code = take_row(step, join.row, error);
         code = code == ERROR_NONE ? join_next(&join, error) : code;
@@ -268,9 +275,19 @@ static enum error_code merge_runs(struct rows *rows, struct merge_plan *plan, st
     return code;
 }
 
+/* Files that wait to be used again have the room that newer runs may take, and do not. */
+static uint64_t room_to_keep(struct rows *rows) {
+    pthread_mutex_lock(&rows->lock);
+    const struct row_list *list = rows->list;
+    uint64_t most = newer_may_weigh(list);
+    uint64_t newer = weight_of_newer(list);
+    pthread_mutex_unlock(&rows->lock);
+    return most > newer ? most - newer : 0;
+}
+
 enum error_code rows_merge(struct rows *rows, bool is_idle, bool *did, struct error *error) {
     rows_close_gone(rows);
-    *did = rows_remove_piece(rows);
+    *did = rows_remove_piece(rows, is_idle ? 0 : room_to_keep(rows));
     if (*did) {
         return ERROR_NONE;
     }

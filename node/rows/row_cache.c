@@ -356,6 +356,8 @@ void row_cache_leave(struct row_cache *cache) {
     row_order_tidy(&cache->changed);
     cache->leaving = cache->changed;
     cache->leaving_bytes = cache->changed_bytes;
+    cache->leaving_data_bytes =
+        cache->changed_bytes - cache->n_changed * (sizeof(struct kept_row) + ROW_OVERHEAD);
     cache->changed = (struct row_order){0};
     cache->changed_bytes = 0;
     cache->n_changed = 0;

@@ -61,6 +61,7 @@ struct row_cache {
     uint64_t bytes;          /* of all rows */
     uint64_t changed_bytes;
     uint64_t leaving_bytes;
+    uint64_t leaving_data_bytes; /* what their keys and values have of that */
 };
 
 void row_cache_init(struct row_cache *cache);

@@ -8,12 +8,6 @@
 
 static const char *const kind_names[] = {[FILE_ROWS] = "-rows-", [FILE_VALUES] = "-values-"};
 
-/* A file that gets shorter piece by piece, until it is gone. */
-struct removal {
-    struct removal *next;
-    char *path;
-};
-
 char *rows_file_path(const struct rows *rows, enum file_kind kind, uint64_t number) {
     return bundle_path(rows->path, kind, number);
 }
@@ -109,20 +103,13 @@ struct row_file *rows_value_file_new(uint64_t number, struct value_about about) 
 
 /* ---- removing ---- */
 
-static void remove_later(struct rows *rows, char *path) {
-    struct removal *removal = mem_zalloc(1, sizeof *removal);
-    removal->path = path;
-    pthread_mutex_lock(&rows->lock);
-    removal->next = rows->removal;
-    rows->removal = removal;
-    pthread_mutex_unlock(&rows->lock);
-}
-
 static void bury_one(struct rows *rows, struct row_file *file) {
     enum file_kind kind = file->values.last != 0 ? FILE_VALUES : FILE_ROWS;
     ASSERT(file->refs == 0);
     if (file->is_dropped) {
-        remove_later(rows, rows_file_path(rows, kind, file->number));
+        bool is_reusable = kind == FILE_ROWS && file->number != OLD_FORM;
+        rows_remove_later(rows, rows_file_path(rows, kind, file->number),
+                          is_reusable ? file->rows.about.bytes : 0);
     }
     pthread_mutex_lock(&rows->lock);
     rows->filter_bytes -= sorted_memory(&file->rows);
@@ -162,39 +149,6 @@ void rows_close_gone(struct rows *rows) {
     rows->gone = NULL;
     pthread_mutex_unlock(&rows->lock);
     rows_bury(rows, gone);
-}
-
-void rows_forget_removals(struct rows *rows) {
-    while (rows->removal != NULL) {
-        struct removal *next = rows->removal->next;
-        mem_free(rows->removal->path);
-        mem_free(rows->removal);
-        rows->removal = next;
-    }
-}
-
-bool rows_remove_piece(struct rows *rows) {
-    pthread_mutex_lock(&rows->lock);
-    struct removal *removal = rows->removal;
-    pthread_mutex_unlock(&rows->lock);
-    if (removal == NULL) {
-        return false;
-    }
-    if (files_cut(removal->path)) {
-        return true;
-    }
-    /* One that cannot be removed now is tried again at the next start. */
-    (void)files_remove(removal->path, "", NULL);
-    pthread_mutex_lock(&rows->lock);
-    struct removal **link = &rows->removal;
-    while (*link != removal) {
-        link = &(*link)->next;
-    }
-    *link = removal->next;
-    pthread_mutex_unlock(&rows->lock);
-    mem_free(removal->path);
-    mem_free(removal);
-    return true;
 }
 
 static bool is_listed(const struct row_list *list, enum file_kind kind, uint64_t number) {
@@ -238,7 +192,7 @@ static enum error_code check_name(void *data, const char *path, struct error *er
     if (number == OLD_FORM) {
         (void)files_remove(path, "", NULL); /* another one may take the name soon */
     } else {
-        remove_later(rows, mem_strdup(path));
+        rows_remove_later(rows, mem_strdup(path), 0);
     }
     return ERROR_NONE;
 }
@@ -269,7 +223,7 @@ enum error_code rows_remove_files(const char *path, struct error *error) {
     int rc = pthread_mutex_init(&rows.lock, NULL);
     ASSERT(rc == 0);
     enum error_code code = rows_remove_unlisted(&rows, error);
-    while (rows_remove_piece(&rows)) {
+    while (rows_remove_piece(&rows, 0)) {
     }
     (void)pthread_mutex_destroy(&rows.lock);
     mem_free(rows.path);

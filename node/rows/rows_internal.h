@@ -82,15 +82,23 @@ void rows_note_written(struct rows *rows, uint64_t bytes);
 struct row_file *rows_value_file_new(uint64_t number, struct value_about about);
 /* Closes files without references, and begins to remove those that are dropped. */
 void rows_bury(struct rows *rows, struct row_file *gone);
-/* Removes a piece of what is to go; false when there is nothing. */
-bool rows_remove_piece(struct rows *rows);
-void rows_forget_removals(struct rows *rows);
 /* Has files removed that the list does not name. */
 enum error_code rows_remove_unlisted(struct rows *rows, struct error *error);
 /* Drops files that were written in vain. */
 void rows_drop_change(struct rows *rows, struct list_change *change);
 /* Closes files that were replaced. */
 void rows_close_gone(struct rows *rows);
+
+/* ---- files that no list names any more: removals.c ---- */
+
+/* Takes the path. `reusable_bytes`: the file's size; 0: nothing else is to be written into it. */
+void rows_remove_later(struct rows *rows, char *path, uint64_t reusable_bytes);
+/* Removes a piece of what is to go; false when there is nothing but reusable files of up to
+ * `keep_bytes`. One thread at a time. */
+bool rows_remove_piece(struct rows *rows, uint64_t keep_bytes);
+/* Gives `path` to one of them, for a new file of about so many bytes; false: none fits. */
+bool rows_reuse_file(struct rows *rows, const char *path, uint64_t bytes);
+void rows_forget_removals(struct rows *rows);
 
 /* spares.c: true when the file at `path` is open by that. */
 bool rows_take_spare(const struct rows *rows, const char *path, uint64_t number,

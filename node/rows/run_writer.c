@@ -3,10 +3,21 @@
 #include "base/assert.h"
 #include "node/rows/files.h"
 
+static uint64_t next_bytes(const struct run_writer *writer) {
+    uint64_t most = writer->rows->options.file_bytes;
+    uint64_t left =
+        writer->expected_bytes > writer->bytes ? writer->expected_bytes - writer->bytes : 0;
+    return left < most ? left : most;
+}
+
 static enum error_code begin(struct run_writer *writer, struct error *error) {
     uint64_t number = rows_next_file(writer->rows);
     char *path = rows_file_path(writer->rows, FILE_ROWS, number);
-    enum error_code code = sorted_writer_begin(&writer->writer, path, error);
+    /* Somebody from outside may still be reading the old one. */
+    bool is_reused = rows_reuse_file(writer->rows, path, next_bytes(writer)) &&
+                     sorted_writer_begin(&writer->writer, path, NULL) == ERROR_NONE;
+    enum error_code code =
+        is_reused ? ERROR_NONE : sorted_writer_begin(&writer->writer, path, error);
     mem_free(path);
     writer->number = code == ERROR_NONE ? number : 0;
     writer->writer.rest_us = writer->rest_us;
@@ -37,8 +48,7 @@ static enum error_code end_file(struct run_writer *writer, struct list_change *c
 enum error_code run_writer_add(struct run_writer *writer, const struct packed_row *row,
                                struct list_change *change, struct error *error) {
     enum error_code code = ERROR_NONE;
-    if (writer->number != 0 &&
-        sorted_writer_bytes(&writer->writer) >= writer->rows->options.file_bytes) {
+    if (run_writer_is_full(writer)) {
         code = end_file(writer, change, error);
     }
     if (code == ERROR_NONE && writer->number == 0) {
@@ -47,8 +57,9 @@ enum error_code run_writer_add(struct run_writer *writer, const struct packed_ro
     return code == ERROR_NONE ? sorted_writer_add(&writer->writer, row, error) : code;
 }
 
-uint64_t run_writer_bytes(const struct run_writer *writer) {
-    return writer->bytes + (writer->number != 0 ? sorted_writer_bytes(&writer->writer) : 0);
+bool run_writer_is_full(const struct run_writer *writer) {
+    return writer->number != 0 &&
+           sorted_writer_bytes(&writer->writer) >= writer->rows->options.file_bytes;
 }
 
 enum error_code run_writer_end(struct run_writer *writer, struct list_change *change,

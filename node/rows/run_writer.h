@@ -6,9 +6,10 @@
 /* Zeroed but for `rows` it is valid. */
 struct run_writer {
     struct rows *rows;
-    uint64_t clears;  /* see struct row_file */
-    unsigned rest_us; /* see struct sorted_writer */
-    bool is_oldest;   /* of all runs */
+    uint64_t clears;         /* see struct row_file */
+    unsigned rest_us;        /* see struct sorted_writer */
+    bool is_oldest;          /* of all runs */
+    uint64_t expected_bytes; /* of the run, roughly */
     struct sorted_writer writer;
     uint64_t number; /* of the file that is being written; 0: none */
     uint64_t bytes;  /* of the files before */
@@ -17,7 +18,8 @@ struct run_writer {
 /* Adds files that are complete to the change. */
 enum error_code run_writer_add(struct run_writer *writer, const struct packed_row *row,
                                struct list_change *change, struct error *error);
-uint64_t run_writer_bytes(const struct run_writer *writer);
+/* The next row would begin another file. */
+bool run_writer_is_full(const struct run_writer *writer);
 /* Ends the last file, and syncs the names of all. */
 enum error_code run_writer_end(struct run_writer *writer, struct list_change *change,
                                struct error *error);

@@ -6,7 +6,8 @@
 
 #include "node/rows/database.h"
 
-/* Creates the file with its tables, and opens its only transaction. On error there is no file. */
+/* Creates the file with its tables, or overwrites it, and opens its only transaction. On error
+ * there is no file. */
 enum error_code sealed_create(struct database *file, const char *path, const char *schema,
                               struct error *error);
 /* To be called after each piece of SEALED_PIECE bytes: has the disk take it, so that the last sync

@@ -4,6 +4,7 @@
 #include <unistd.h>
 
 #include "base/limits.h"
+#include "node/rows/files.h"
 #include "node/server/disk.h"
 #include "node/server/state.h"
 #include "tests/unit/test.h"
@@ -19,12 +20,12 @@ TEST(the_name_goes_at_once_and_the_blocks_follow) {
     uv_loop_t loop;
     int fd = mkstemp(path);
     assert_true(fd >= 0);
-    assert_int_equal(ftruncate(fd, 40 * MIB), 0);
+    assert_int_equal(ftruncate(fd, 2 * FILES_CUT_BYTES + MIB), 0);
     assert_int_equal(uv_loop_init(&loop), 0);
     server_remove_file(&loop, path);
     assert_int_equal(access(path, F_OK), -1);
     assert_int_equal(uv_run(&loop, UV_RUN_DEFAULT), 0);
-    assert_int_equal(size_of(fd), 8 * MIB); /* the last piece goes with the last descriptor */
+    assert_int_equal(size_of(fd), MIB); /* the last piece goes with the last descriptor */
 
     server_remove_file(&loop, path); /* there is none any more */
     assert_int_equal(uv_run(&loop, UV_RUN_DEFAULT), 0);

@@ -154,6 +154,21 @@ TEST_WITH(what_is_gathered_counts_as_written, setup, teardown) {
     assert_int_equal(disk.synced_size, PAGE);
 }
 
+TEST_WITH(what_the_file_had_before_is_gone, setup, teardown) {
+    uint8_t byte = 1;
+    sqlite3_int64 size = 1;
+    memset(disk.bytes, 'x', sizeof disk.bytes);
+    disk.size = sizeof disk.bytes;
+    assert_int_equal(file->pMethods->xFileSize(file, &size), SQLITE_OK);
+    assert_int_equal(size, 0);
+    assert_int_equal(file->pMethods->xRead(file, &byte, 1, 0), SQLITE_IOERR_SHORT_READ);
+    assert_int_equal(byte, 0);
+    assert_int_equal(write_page(0, 'a'), SQLITE_OK);
+    assert_int_equal(sync_file(), SQLITE_OK);
+    assert_int_equal(disk.synced_size, PAGE);
+    expect_on_disk(0, 'a');
+}
+
 /* Whoever overlooks the error must not get a file with a hole for a whole one. */
 TEST_WITH(a_write_that_failed_fails_every_sync, setup, teardown) {
     disk.is_full = true;
