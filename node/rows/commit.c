@@ -243,6 +243,7 @@ static void settle(struct rows *rows) {
     rows->has_written = false;
     if (rows->is_committing) {
         clears_take(&rows->clears, &rows->leaving_clears);
+        rows->shrunk_bytes += rows->cache.leaving_shrunk_bytes;
         rows->is_committing = false;
         rows->is_settling = true;
     }

@@ -14,6 +14,7 @@ static const char schema[] =
     "CREATE TABLE IF NOT EXISTS row_values (first INTEGER PRIMARY KEY, last INTEGER NOT NULL,"
     " file INTEGER NOT NULL, salt INTEGER NOT NULL, bytes INTEGER NOT NULL);"
     "CREATE TABLE IF NOT EXISTS row_dead (value INTEGER PRIMARY KEY, bytes INTEGER NOT NULL);"
+    "CREATE TABLE IF NOT EXISTS row_shrunk (id INTEGER PRIMARY KEY, bytes INTEGER NOT NULL);"
     "CREATE TABLE IF NOT EXISTS row_clears (project INTEGER PRIMARY KEY, epoch INTEGER NOT NULL,"
     " number INTEGER NOT NULL, bytes INTEGER NOT NULL);";
 
@@ -36,6 +37,12 @@ static enum error_code take_numbers(struct rows *rows, sqlite3_stmt *row, struct
     rows->last_run = column(row, 1);
     rows->last_value = column(row, 2);
     rows->clears.number = column(row, 3);
+    return ERROR_NONE;
+}
+
+static enum error_code take_shrunk(struct rows *rows, sqlite3_stmt *row, struct error *error) {
+    (void)error;
+    rows->shrunk_bytes = sqlite3_column_int64(row, 0);
     return ERROR_NONE;
 }
 
@@ -116,6 +123,7 @@ enum error_code list_table_load(struct rows *rows, struct error *error) {
          take_part},
         {"SELECT first, last, file, salt, bytes FROM row_values ORDER BY first", take_values},
         {"SELECT value, bytes FROM row_dead", take_dead},
+        {"SELECT bytes FROM row_shrunk", take_shrunk},
         {"SELECT project, epoch, number, bytes FROM row_clears", take_clear},
     };
     enum error_code code = database_execute(&rows->shard, schema, error);
@@ -143,6 +151,21 @@ static enum error_code save_numbers(struct rows *rows, struct error *error) {
     bind(put, 4,
          rows->leaving_clears.number > rows->clears.number ? rows->leaving_clears.number
                                                            : rows->clears.number);
+    enum error_code code = sealed_run(&rows->shard, put, error);
+    sqlite3_finalize(put);
+    return code;
+}
+
+static enum error_code save_shrunk(struct rows *rows, struct error *error) {
+    sqlite3_stmt *put =
+        sealed_prepare(&rows->shard, "INSERT OR REPLACE INTO row_shrunk VALUES (1, ?1)", error);
+    if (put == NULL) {
+        return rows->shard.failed;
+    }
+    int64_t leaving = rows->is_committing ? rows->cache.leaving_shrunk_bytes : 0;
+    pthread_mutex_lock(&rows->lock);
+    (void)sqlite3_bind_int64(put, 1, rows->shrunk_bytes + leaving);
+    pthread_mutex_unlock(&rows->lock);
     enum error_code code = sealed_run(&rows->shard, put, error);
     sqlite3_finalize(put);
     return code;
@@ -229,6 +252,7 @@ enum error_code list_table_save(struct rows *rows, const struct row_list *list,
     enum error_code code =
         database_execute(&rows->shard, "DELETE FROM row_parts; DELETE FROM row_values", error);
     code = code == ERROR_NONE ? save_numbers(rows, error) : code;
+    code = code == ERROR_NONE ? save_shrunk(rows, error) : code;
     code = code == ERROR_NONE ? save_parts(rows, list, error) : code;
     code = code == ERROR_NONE ? save_values(rows, list, error) : code;
     code = code == ERROR_NONE && merged != NULL ? save_dead(rows, merged, error) : code;

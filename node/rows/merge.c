@@ -1,8 +1,8 @@
 /* Merges of runs: which are due, and their steps.
  *
  * Neighbouring runs of like weight are merged, six or more; and all of them into the oldest, once
- * they have half its weight. Both go on in steps, after each of which the list says how far they
- * are. */
+ * they have half its weight, with what they have deleted or made smaller. Both go on in steps,
+ * after each of which the list says how far they are. */
 #include "base/assert.h"
 #include "node/rows/join.h"
 #include "node/rows/run_writer.h"
@@ -104,32 +104,20 @@ uint64_t rows_clears_done(const struct row_list *list) {
     return done;
 }
 
-/* What deleted rows take in the oldest run, about: their marks say nothing of that. */
-static uint64_t weight_of_deleted(const struct row_list *list) {
-    unsigned oldest = list->n_runs - 1;
-    uint64_t marks = 0;
-    uint64_t n_rows = 1;
-    for (unsigned i = 0; i < list->n_parts; i++) {
-        const struct sorted_about *about = &list->parts[i].file->rows.about;
-        marks += about->marks;
-        n_rows += i >= list->runs[oldest] ? about->rows : 0;
-    }
-    return (uint64_t)((double)weight_of(list, oldest) * (double)marks / (double)n_rows);
-}
-
 static bool plan_all(struct rows *rows, bool is_idle) {
     const struct row_list *list = rows->list;
     if (list->n_runs == 0) {
         return false;
     }
     uint64_t newer = clears_bytes(&rows->clears, rows_clears_done(list)) + weight_of_newer(list) +
-                     weight_of_deleted(list);
+                     (rows->shrunk_bytes > 0 ? (uint64_t)rows->shrunk_bytes : 0);
     uint64_t oldest = weight_of(list, list->n_runs - 1);
     if (!has_old_form(list) &&
         (newer == 0 || newer * (is_idle ? IDLE_SHARE : BUSY_SHARE) < oldest)) {
         return false;
     }
     begin_plan(rows, PLAN_ALL, 0, list->n_runs - 1);
+    rows->plans[PLAN_ALL].shrunk_bytes = rows->shrunk_bytes;
     return true;
 }
 
@@ -236,6 +224,7 @@ static void end_step(struct merge_step *step, bool is_done) {
     pthread_mutex_lock(&rows->lock);
     if (is_done) {
         step->plan->newest = step->is_last ? 0 : step->plan->newest;
+        rows->shrunk_bytes -= step->is_last ? step->plan->shrunk_bytes : 0;
         step->plan->since.size = 0;
         buffer_append_slice(&step->plan->since, buffer_slice(&step->change.until));
         rows->merged = step->change;

@@ -289,11 +289,25 @@ static struct kept_row *replace_row(struct row_cache *cache, struct kept_row *ol
     return kept;
 }
 
+static int64_t stored_bytes(struct row_place place, const struct row *row) {
+    enum { STORED_OVERHEAD = 16 };
+    return row->exists ? (int64_t)(place.key.size + row->size + STORED_OVERHEAD) : 0;
+}
+
+static void note_shrinking(struct row_cache *cache, const struct kept_row *old,
+                           const struct row *row) {
+    if (old != NULL && (old->is_stored || (row_is_leaving(cache, old) && old->row.exists))) {
+        struct row_place place = kept_row_place(old);
+        cache->shrunk_bytes += stored_bytes(place, &old->row) - stored_bytes(place, row);
+    }
+}
+
 struct kept_row *row_cache_change(struct row_cache *cache, struct row_place place, bool is_stored,
                                   const struct row *row, struct slice value) {
     uint32_t hash = hash_of(cache, place);
     struct kept_row *kept = find(cache, hash, place);
     bool stays = false;
+    note_shrinking(cache, kept, row);
     if (kept == NULL) {
         kept = row_new(cache, hash, place, value.size);
         kept->is_stored = is_stored;
@@ -360,6 +374,8 @@ void row_cache_leave(struct row_cache *cache) {
         cache->changed_bytes - cache->n_changed * (sizeof(struct kept_row) + ROW_OVERHEAD);
     cache->changed = (struct row_order){0};
     cache->changed_bytes = 0;
+    cache->leaving_shrunk_bytes = cache->shrunk_bytes;
+    cache->shrunk_bytes = 0;
     cache->n_changed = 0;
     cache->n_changed_stored = 0;
     cache->turn++;
@@ -390,6 +406,8 @@ bool row_cache_settle(struct row_cache *cache, bool is_written) {
         settle_row(cache, rows[i], is_written);
     }
     bool has_more = cache->leaving.n_runs > 0;
+    cache->shrunk_bytes += is_written ? 0 : cache->leaving_shrunk_bytes;
+    cache->leaving_shrunk_bytes = 0;
     cache->leaving_bytes = has_more ? cache->leaving_bytes : 0;
     return has_more;
 }

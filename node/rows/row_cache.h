@@ -62,6 +62,9 @@ struct row_cache {
     uint64_t changed_bytes;
     uint64_t leaving_bytes;
     uint64_t leaving_data_bytes; /* what their keys and values have of that */
+    /* By so much changes have made rows smaller that files have, all in all. */
+    int64_t shrunk_bytes;
+    int64_t leaving_shrunk_bytes;
 };
 
 void row_cache_init(struct row_cache *cache);

@@ -25,8 +25,9 @@
  *     |                                       | removes them                              |
  *     | they are synced, then their directory | the same                                  |
  *     | the transaction with the list commits | the new state, whole                      |
- *     | files that no list names any more are | the new state, and perhaps shorter files  |
- *     | cut piece by piece, and removed       | that no list names                        |
+ *     | files that no list names any more are | the new state, and perhaps files that no  |
+ *     | renamed and overwritten, or cut piece | list names                                |
+ *     | by piece and removed (removals.c)     |                                           |
  *
  * The transaction has to be durable once it is committed (`synchronous` = FULL), since files that
  * the list before it named are removed then. Numbers of files are not used again while a file has
@@ -38,8 +39,8 @@
  * little room, and goes on after a restart where it was.
  *
  * THREADS. The shard's thread, the owner, calls what is not said to be for others.
- * rows_commit_write(), rows_merge() and rows_snapshot_*() may run on a thread each, beside it and
- * each other. */
+ * rows_commit_write(), rows_merge(), rows_open_spares() and rows_snapshot_*() may run on a thread
+ * each, beside it and each other. */
 #pragma once
 
 #include <sqlite3.h>
@@ -118,7 +119,8 @@ enum error_code rows_value(struct rows *rows, struct kept_row **kept, struct buf
                            struct error *error);
 
 /* Changes happen in memory, and files have them with the next commit. `is_stored`: there was a row
- * of this key; who did not look says so. row->size is set from the value. */
+ * of this key; who did not look says so, and merges do not learn what room there is to win.
+ * row->size is set from the value. */
 void rows_put(struct rows *rows, struct row_place place, bool is_stored, const struct row *row,
               struct slice value);
 void rows_remove(struct rows *rows, struct row_place place, bool is_stored);
@@ -177,7 +179,7 @@ bool rows_settle(struct rows *rows);
 /* Does one step of what there is to do, on a thread of its own: merges, or removes a piece of a
  * file that is not needed any more. *did is false when there is nothing, or the last step waits for
  * a commit. After an error, such as a full disk, all is as before: try again later. `is_idle`
- * merges more, so that little room is lost. */
+ * merges more, and keeps no file to use it again, so that little room is lost. */
 enum error_code rows_merge(struct rows *rows, bool is_idle, bool *did, struct error *error);
 /* On that thread: the next steps need not write faster, unless they are behind. 0: no such word. */
 void rows_pace_merges(struct rows *rows, uint64_t bytes_per_s);

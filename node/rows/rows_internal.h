@@ -14,7 +14,8 @@ enum { RUNS_MAX = 64 }; /* then commits wait for merges */
 struct merge_plan {
     uint64_t newest; /* 0: none */
     uint64_t oldest;
-    struct buffer since; /* the key where the next step begins */
+    struct buffer since;  /* the key where the next step begins */
+    int64_t shrunk_bytes; /* what it takes care of, of those of struct rows */
 };
 
 /* The row that expires first of those that files have as they are. */
@@ -49,7 +50,10 @@ struct rows {
     struct clears clears;         /* committed */
     struct clears leaving_clears; /* of the commit under way */
     bool clears_changed;          /* not yet in the table */
-    struct list_change written;   /* by the commit under way */
+    /* By so much commits have made rows smaller since all runs were merged. Newer runs hide that
+     * much more than they weigh. */
+    int64_t shrunk_bytes;
+    struct list_change written; /* by the commit under way */
     bool has_written;
     /* Files of a commit whose transaction failed. It may be there after a crash all the same, until
      * the next one has taken its place in the WAL. */

@@ -373,7 +373,7 @@ struct machine_room workers_initial_room(const struct workers *workers, unsigned
     return machine != NULL ? machine_room(machine) : (struct machine_room){0};
 }
 
-/* A split waits for its spares as for its commit: not behind a merge, which takes seconds. */
+/* Spares are of use only until their split begins: they must not wait for a merge's step. */
 static struct lane *lane_of(struct workers *workers, const struct job *job) {
     bool is_short = job->kind == JOB_WRITE_COMMIT || job->kind == JOB_OPEN_SPARES;
     return &workers->lanes[is_short                 ? LANE_COMMITS

@@ -229,6 +229,9 @@ BUGS: dict[str, tuple[str, ...]] = {
     "snapshot-cuts-rows": (
         "the end of a snapshot shortens files that the shard still has",
         "unit/snapshot_file", "node/rows/files.c", " && info.st_nlink == 1 && ", " && "),
+    "shared-file-reused": (
+        "new rows are written into a file that a snapshot or another shard still has",
+        "unit/rows_room", "node/rows/removals.c", " && info.st_nlink == 1;", ";"),
     "log-from-cache": (
         "after a failed sync a start believes the end of the log that is in memory only",
         "raft/log_recover.c",

@@ -134,6 +134,23 @@ static inline uint64_t model_random_expiry(struct model_test *test) {
                                            : 0;
 }
 
+/* Mostly a row is looked at before it changes; always where much room depends on it. */
+static inline void model_look(struct model_test *test, struct row_place place,
+                              const struct model_row *row) {
+    struct kept_row *kept;
+    if (row->size > 200 || prng_below(&test->prng, 4) > 0) {
+        CHECK(rows_find(test->rows, place, false, &kept, NULL) == ERROR_NONE);
+    }
+}
+
+static inline uint64_t model_bytes(const struct model *model, unsigned project) {
+    uint64_t bytes = 0;
+    for (unsigned i = 0; i < MODEL_KEYS; i++) {
+        bytes += model->rows[project][i].size;
+    }
+    return bytes;
+}
+
 static inline void model_change(struct model_test *test) {
     struct rows *rows = test->rows;
     char text[MODEL_KEY_SIZE];
@@ -143,8 +160,9 @@ static inline void model_change(struct model_test *test) {
     struct row_place place = model_place(&test->now, project, i, text);
     uint64_t pick = prng_below(&test->prng, 1000);
     uint64_t version = ++test->now.entry;
+    model_look(test, place, row);
     if (pick < 3) {
-        rows_clear(rows, place.project, place.epoch, 10000);
+        rows_clear(rows, place.project, place.epoch, 1 + model_bytes(&test->now, project));
         test->now.epochs[project]++;
         memset(test->now.rows[project], 0, sizeof test->now.rows[project]);
     } else if (pick < 200) {
@@ -281,6 +299,8 @@ static inline void model_expire(struct model_test *test) {
         if (ms > until_ms) {
             break;
         }
+        place = model_place(&test->now, first_project, first_key, text);
+        model_look(test, place, first);
         rows_remove(test->rows, place, true);
         test->now.rows[first_project][first_key] = (struct model_row){0};
     }
