@@ -26,6 +26,8 @@ struct block_group {
     uint64_t heads[GROUP];
     uint32_t pages[GROUP];
     uint8_t seen[GROUP]; /* when the kernel had each page, a few seconds as a number */
+    uint8_t read_at;     /* when one of them was read last */
+    uint8_t asked_at;    /* when the kernel was asked about all */
 };
 
 static uint32_t *page_of(const struct block_index *index, uint64_t number) {
@@ -359,6 +361,43 @@ static const uint8_t *ready_page(const struct block_index *index, uint64_t numbe
     return may_wait || *seen_of(index, number) == time_now() ? mapped_page(index, number) : NULL;
 }
 
+/* One call tells that of all pages of a group. It counts only if none is missing: where the kernel
+ * is short of memory, those that it has may be about to go. */
+static bool has_all_pages(const struct block_index *index, uint64_t group) {
+    unsigned char has[2 * GROUP];
+    const uint8_t *from = mapped_page(index, group * GROUP + 1);
+    const uint8_t *to = from;
+    for (uint64_t at = group * GROUP + 1; at <= (group + 1) * GROUP && at <= index->n; at++) {
+        const uint8_t *page = mapped_page(index, at);
+        if (page == NULL) {
+            return false;
+        }
+        from = page < from ? page : from;
+        to = page > to ? page : to;
+    }
+    size_t n = (size_t)(to - from) / BLOCK_PAGE + 1;
+    bool has_all = n <= sizeof has && sysconf(_SC_PAGESIZE) == BLOCK_PAGE &&
+                   mincore((void *)(uintptr_t)from, n * BLOCK_PAGE, has) == 0;
+    for (size_t i = 0; i < n && has_all; i++) {
+        has_all = (has[i] & 1) != 0;
+    }
+    return has_all;
+}
+
+/* The second read of a group within moments says that more will follow. */
+static void note_read(struct block_index *index, uint64_t number) {
+    struct block_group *group = &index->groups[(number - 1) / GROUP];
+    uint8_t now = time_now();
+    *seen_of(index, number) = now;
+    if (group->read_at == now && group->asked_at != now) {
+        group->asked_at = now;
+        if (has_all_pages(index, (number - 1) / GROUP)) {
+            memset(group->seen, now, sizeof group->seen);
+        }
+    }
+    group->read_at = now;
+}
+
 bool block_index_mapped(const struct block_index *index, uint64_t number, bool may_wait,
                         struct slice *block) {
     const uint8_t *page = ready_page(index, number, may_wait);
@@ -378,6 +417,6 @@ enum block_read block_index_read(struct block_index *index, uint64_t number, boo
     if (n != BLOCK_PAGE) {
         return may_wait ? BLOCK_ELSEWHERE : BLOCK_WOULD_WAIT;
     }
-    *seen_of(index, number) = time_now();
+    note_read(index, number);
     return find_cell(page, number, block) ? BLOCK_READ : BLOCK_ELSEWHERE;
 }

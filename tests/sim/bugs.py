@@ -374,7 +374,8 @@ BUGS: dict[str, tuple[str, ...]] = {
     "rows-go-meanwhile": (
         "rows leave the memory while only that can be read",
         "scenario/a_loop_goes_on", "node/machine/machine.c",
-        "    if (!machine->is_busy) {\n", "    if (machine != NULL) {\n"),
+        "    if (!machine->is_busy) {\n        (void)rows_settle",
+        "    if (machine != NULL) {\n        (void)rows_settle"),
     "snapshot-of-now": (
         "a snapshot is named after the newest term, not after its own",
         "scenario/a_snapshot_stays", "node/machine/snapshot.c",

@@ -1,6 +1,7 @@
 /* Rows that are fetched by their tags, past SQLite and the checksum of their block. */
 #include <fcntl.h>
 #include <stdlib.h>
+#include <sys/mman.h>
 #include <unistd.h>
 
 #include "tests/unit/test.h"
@@ -88,6 +89,43 @@ TEST(keys_that_begin_alike_are_found_by_the_index) {
     }
     assert_int_equal(sqlite3_stmt_status(file->find, SQLITE_STMTSTATUS_VM_STEP, 0), 0);
     assert_int_equal(sqlite3_stmt_status(file->get_block, SQLITE_STMTSTATUS_VM_STEP, 0), 0);
+    discard();
+}
+
+/* Whether a page that was not read may be looked at without asking, behind reads of its neighbours.
+ * Several pairs of them, since what is known of the kernel's cache ends every few seconds. */
+static bool is_ready_beside_neighbours(void) {
+    struct block_index *index = &test.rows->list->parts[0].file->rows.index;
+    uint8_t page[BLOCK_PAGE];
+    struct slice block;
+    bool is_ready = false;
+    for (uint64_t number = 1; number <= 4 && !is_ready; number++) {
+        assert_int_equal(block_index_read(index, number, false, page, &block), BLOCK_READ);
+        is_ready = block_index_mapped(index, 30, false, &block);
+    }
+    return is_ready;
+}
+
+TEST(one_question_tells_of_pages_that_the_kernel_has) {
+    store(4000);
+    if (sysconf(_SC_PAGESIZE) == BLOCK_PAGE) {
+        assert_true(is_ready_beside_neighbours());
+    }
+    discard();
+}
+
+TEST(a_page_that_the_kernel_lacks_is_not_taken_for_its_neighbours) {
+    static uint8_t first[12 * BLOCK_PAGE];
+    unsigned char has = 0;
+    store(4000);
+    const struct block_index *index = &test.rows->list->parts[0].file->rows.index;
+    assert_int_equal(posix_fadvise(index->fd, 0, 0, POSIX_FADV_RANDOM), 0);
+    assert_int_equal(posix_fadvise(index->fd, 0, 0, POSIX_FADV_DONTNEED), 0);
+    assert_int_equal(pread(index->fd, first, sizeof first, 0), sizeof first);
+    assert_int_equal(mincore((void *)(uintptr_t)(index->map + 24 * BLOCK_PAGE), 1, &has), 0);
+    if ((has & 1) == 0) { /* a file system in memory keeps all */
+        assert_false(is_ready_beside_neighbours());
+    }
     discard();
 }
 
