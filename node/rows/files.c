@@ -66,9 +66,12 @@ enum error_code files_read_at(int fd, const char *path, uint64_t offset, uint8_t
 /* The disk takes it at once, so that the last sync is short, and others' syncs wait for little. */
 static enum error_code write_piece(int fd, const char *path, uint64_t offset, const uint8_t *bytes,
                                    size_t size, struct error *error) {
-    errno = ENOSPC; /* when it takes but a part */
-    if (pwrite(fd, bytes, size, (off_t)offset) != (ssize_t)size) {
-        return error_set_errno(error, errno, "write %s", path);
+    for (size_t done = 0; done < size;) {
+        ssize_t n = pwrite(fd, bytes + done, size - done, (off_t)(offset + done));
+        if (n <= 0) {
+            return error_set_errno(error, n < 0 ? errno : ENOSPC, "write %s", path);
+        }
+        done += (size_t)n;
     }
     (void)sync_file_range(fd, (off_t)offset, (off_t)size, SYNC_FILE_RANGE_WRITE);
     return ERROR_NONE;

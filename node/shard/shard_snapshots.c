@@ -259,6 +259,18 @@ static void install_done(struct job *job) {
     group_install(shard->group);
 }
 
+/* `fault`: NULL when nothing is wrong with it. */
+static void say_discarded(const struct shard *shard, const char *fault) {
+    unsigned long long number = shard->received.index;
+    if (fault == NULL) {
+        say_info("received snapshot is not needed any more", "shard=%u number=%llu",
+                 shard->options.number, number);
+    } else {
+        say_info("received snapshot is not sound", "shard=%u number=%llu reason=%s",
+                 shard->options.number, number, fault);
+    }
+}
+
 static void verify_done(struct job *job) {
     struct shard *shard = job->data;
     struct shard_port *port = &shard->options.port;
@@ -268,16 +280,17 @@ static void verify_done(struct job *job) {
     /* A database that is being sent, by a leader that was deposed meanwhile, stays until that is
      * over; the leader offers its snapshot again. */
     bool wanted = good && shard->next <= shard->received.index && shard->pins == 0;
+    struct error error = job->error;
+    if (job->code == ERROR_NONE) {
+        (void)error_set(&error, ERROR_MISMATCH, "it ends with another entry than was announced");
+    }
     job_free(job);
     /* Jobs that apply entries may still be under way: the install job runs behind them, and nothing
      * new is submitted until it is done. */
     if (!wanted ||
         !group_offer_snapshot(shard->group, now_ms, shard->received_from, &shard->received)) {
         shard->stats.snapshots_failed += good ? 0 : 1;
-        say_info(good ? "received snapshot is not needed any more"
-                      : "received snapshot is not sound",
-                 "shard=%u number=%llu", shard->options.number,
-                 (unsigned long long)shard->received.index);
+        say_discarded(shard, good ? NULL : error.message);
         port->discard(port->data, shard->received_path);
         end_receiving(shard);
         shard_pump(shard);

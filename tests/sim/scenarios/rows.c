@@ -1,9 +1,11 @@
 /* Rows in sorted files on a disk that loses power at any write, sync and change of a name, and that
  * runs full: what a commit promised is there afterwards, and nothing of what it did not. */
+#include <fcntl.h>
 #include <pthread.h>
 #include <stdlib.h>
 #include <unistd.h>
 
+#include "node/rows/files.h"
 #include "tests/sim/posix.h"
 #include "tests/sim/scenario.h"
 
@@ -134,4 +136,25 @@ SCENARIO_SEEDS(rows_survive_any_crash, 3) {
     }
     if (getenv("COVER") != NULL)
         cover_print(stdout, "COVER ");
+}
+
+static void copy_often(void *data) {
+    enum { COPIES = 2000 };
+    static uint8_t bytes[4097];
+    struct error error = {0};
+    (void)data;
+    int fd = open("/from", O_WRONLY | O_CREAT, 0600);
+    EXPECT(pwrite(fd, bytes, 4096, 0) == 4096 && pwrite(fd, "x", 1, 4096) == 1 && close(fd) == 0);
+    for (unsigned i = 0; i < COPIES; i++) {
+        model_check_code(files_copy("/from", "/to", &error), &error);
+        fd = open("/to", O_RDONLY);
+        model_check_code(files_read_at(fd, "/to", 0, bytes, sizeof bytes, &error), &error);
+        EXPECT(bytes[4096] == 'x' && close(fd) == 0);
+    }
+}
+
+/* The disk takes only a part of some writes, and has room. */
+SCENARIO(a_short_write_is_no_full_disk) {
+    (void)lone_disk();
+    EXPECT(process_run(copy_often, NULL, 0, DIES_ALONE));
 }
