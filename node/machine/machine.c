@@ -196,8 +196,9 @@ void machine_hold_to_limit(struct machine *machine) {
     }
 }
 
+/* Not on the loop, which has made sure that the rows of all its commands are in memory. */
 void machine_make_room(struct machine *machine) {
-    if (!machine->is_busy) {
+    if (!machine->is_busy && !ownership_is_lent(machine->ownership)) {
         rows_make_room(machine->rows, machine->rows_limit);
     }
 }

@@ -67,3 +67,13 @@ void ownership_return(struct ownership *ownership) {
     pthread_cond_signal(&ownership->returned);
     pthread_mutex_unlock(&ownership->mutex);
 }
+
+bool ownership_is_lent(struct ownership *ownership) {
+    if (ownership == NULL) {
+        return false;
+    }
+    pthread_mutex_lock(&ownership->mutex);
+    bool is_lent = ownership->is_lent;
+    pthread_mutex_unlock(&ownership->mutex);
+    return is_lent;
+}

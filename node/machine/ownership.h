@@ -35,3 +35,6 @@ void ownership_join(struct ownership *ownership);
 /* By the loop, which tells whether the thread has a job for the machine. False: not now. */
 bool ownership_borrow(struct ownership *ownership, bool has_job);
 void ownership_return(struct ownership *ownership);
+
+/* By who uses the machine: whether that is the loop. Takes NULL, too. */
+bool ownership_is_lent(struct ownership *ownership);
