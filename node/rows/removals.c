@@ -10,6 +10,8 @@
 
 /* Of options.file_bytes: smaller files are not worth keeping. */
 enum { REUSED_SHARE = 8 };
+/* After so many commits that were too small for any of them, they go. */
+enum { UNUSED_COMMITS = 4 };
 
 struct removal {
     struct removal *next;
@@ -39,6 +41,7 @@ void rows_remove_later(struct rows *rows, char *path, uint64_t reusable_bytes) {
     pthread_mutex_lock(&rows->lock);
     removal->next = rows->removal;
     rows->removal = removal;
+    rows->reuse_run = is_large ? rows->last_run : rows->reuse_run;
     pthread_mutex_unlock(&rows->lock);
 }
 
@@ -60,7 +63,8 @@ static struct removal *next_to_go(const struct rows *rows, uint64_t keep_bytes) 
         smallest = at->reusable_bytes < smallest->reusable_bytes ? at : smallest;
         bytes += at->reusable_bytes;
     }
-    bool goes = smallest != NULL && (smallest->reusable_bytes == 0 || bytes > keep_bytes);
+    bool are_wanted = bytes <= keep_bytes && rows->last_run - rows->reuse_run <= UNUSED_COMMITS;
+    bool goes = smallest != NULL && (smallest->reusable_bytes == 0 || !are_wanted);
     return goes ? smallest : NULL;
 }
 
@@ -105,6 +109,7 @@ static struct removal *take_nearest(struct rows *rows, uint64_t bytes) {
     }
     if (nearest != NULL) {
         unlist(rows, nearest);
+        rows->reuse_run = rows->last_run;
     }
     pthread_mutex_unlock(&rows->lock);
     return nearest;

@@ -66,6 +66,7 @@ struct rows {
     uint64_t merge_bytes_per_s; /* see rows_pace_merges() */
     struct row_file *gone;      /* files to close, which is not for the owner to wait for */
     struct removal *removal;
+    uint64_t reuse_run; /* last_run when a reusable file came, or was taken */
     uint64_t last_file; /* numbers that were given */
     uint64_t last_run;
     uint64_t last_value;

@@ -176,6 +176,19 @@ TEST_WITH(files_are_used_again_while_rows_change_and_go_at_rest, setup, teardown
     assert_int_equal(room(), listed_bytes());
 }
 
+/* Such a shard never rests. */
+TEST_WITH(files_do_not_wait_for_ever_beside_a_trickle_of_writes, setup, teardown) {
+    while (room() < listed_bytes() + 200 * KIB) {
+        (void)overwrite(1);
+    }
+    for (unsigned i = 0; i < 5; i++) {
+        put(0, SIZE);
+        commit();
+        (void)merge(false);
+    }
+    assert_true(room() < listed_bytes() + 200 * KIB);
+}
+
 static uint64_t sum_of(const char *file) {
     static uint8_t bytes[1 << 20];
     int fd = open(file, O_RDONLY);
