@@ -6,6 +6,7 @@
 #include "node/rows/rows_internal.h"
 
 static const char schema[] =
+    "BEGIN;"
     "CREATE TABLE IF NOT EXISTS row_numbers (id INTEGER PRIMARY KEY, file INTEGER NOT NULL,"
     " run INTEGER NOT NULL, value INTEGER NOT NULL, clears INTEGER NOT NULL);"
     "CREATE TABLE IF NOT EXISTS row_parts (run INTEGER NOT NULL, start BLOB NOT NULL,"
@@ -16,7 +17,8 @@ static const char schema[] =
     "CREATE TABLE IF NOT EXISTS row_dead (value INTEGER PRIMARY KEY, bytes INTEGER NOT NULL);"
     "CREATE TABLE IF NOT EXISTS row_shrunk (id INTEGER PRIMARY KEY, bytes INTEGER NOT NULL);"
     "CREATE TABLE IF NOT EXISTS row_clears (project INTEGER PRIMARY KEY, epoch INTEGER NOT NULL,"
-    " number INTEGER NOT NULL, bytes INTEGER NOT NULL);";
+    " number INTEGER NOT NULL, bytes INTEGER NOT NULL);"
+    "COMMIT";
 
 static uint64_t column(sqlite3_stmt *statement, int at) {
     return (uint64_t)sqlite3_column_int64(statement, at);

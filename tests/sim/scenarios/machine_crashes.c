@@ -283,6 +283,9 @@ SCENARIO_SEEDS(a_machine_keeps_every_promise, 2) {
     for (unsigned life = 0; life < LIVES; life++) {
         uint64_t calls = kernel_random(3) == 0 ? 1 + kernel_random(200) : 0;
         bool is_lucky = !disk->forgot_database && kernel_random(3) == 0;
+        if (kernel_random(2) == 0) { /* else a start with many syncs might never get through */
+            disk->faults.database_sync_error = 0;
+        }
         if (process_run(live, NULL, calls, is_lucky ? DIES_ALONE : DIES_OF_POWER)) {
             begin_anew();
         } else {

@@ -18,8 +18,10 @@ struct request {
 static void give(void *data) {
     const struct request *request = data;
     struct error error;
-    EXPECT(server_change_members(request->at->server, request->kind, request->subject, &error) ==
-           ERROR_NONE);
+    if (server_change_members(request->at->server, request->kind, request->subject, &error) !=
+        ERROR_NONE) {
+        sim_fail("EXPECTED the change to be taken: %s", error.message);
+    }
 }
 
 static void change_members(struct node *at, enum cluster_change kind, unsigned subject) {
@@ -67,10 +69,19 @@ SCENARIO(a_promoted_standby_votes) {
     EXPECT_ANSWER("1", leader->id, "GET a");
 }
 
+/* A leader that takes the last node for one that is being added refuses at once. */
+static void remove_unless_adding(void *data) {
+    const struct request *request = data;
+    struct error error;
+    enum error_code code =
+        server_change_members(request->at->server, CLUSTER_REMOVE, request->subject, &error);
+    EXPECT(code == ERROR_NONE || strstr(error.message, "is being added") != NULL);
+}
+
 /* Four voters and one to come. A leader proposes the fifth, of which nobody else hears; the next
  * one wants to take that leader out. Majorities of both configurations can be had without a voter
  * in common. */
-SCENARIO_SEEDS(a_change_waits_for_an_entry_of_its_term, 2) {
+SCENARIO_SEEDS(a_change_waits_for_an_entry_of_its_term, 4) {
     found_cluster((struct cluster_options){.n_nodes = 5, .n_founders = 4});
     struct node *first = leader_of(0);
     struct node *fifth = add_node(5);
@@ -81,7 +92,7 @@ SCENARIO_SEEDS(a_change_waits_for_an_entry_of_its_term, 2) {
     struct node *next = cluster_node(cluster_leader(0));
     struct node *between = other_node(first->id, next->id);
     part_network(bit(first) | bit(fifth) | bit(between));
-    change_members(next, CLUSTER_REMOVE, first->id);
+    run_in_node(next, remove_unless_adding, &(struct request){.at = next, .subject = first->id});
     run_for_ms(10 * ELECTION_MS);
     part_network(0);
     UNTIL(cluster_leader(0) != 0);

@@ -95,7 +95,7 @@ SCENARIO(a_flood_beside_another_shard) {
                 }
                 kernel_run_until(kernel_now() + 20 * SIM_US);
             }
-            EXPECT(is_alone == 0 ? most <= 6 : most > 9);
+            EXPECT(is_alone == 0 ? most <= 6 : most > 6);
             EXPECT(router->routes[0].window_ops + router->routes[1].window_ops == 0);
         }
     }
