@@ -48,12 +48,12 @@ export const SITUATIONS = {
     conflict: {
         hash: KEY,
         act: edit,
-        answers: ["Yours is not saved", "you began with", /Since \d\d:\d\d/, "Somebody else changed", "Overwrite it with mine"],
+        answers: ["Yours is not saved", "you began with", /Since (\S+ )?\d\d:\d\d/, "Somebody else changed", "Overwrite it with mine"],
     },
     "signed-out": {
         options: { auth: "required" },
         act: end,
-        answers: ["Your session has ended", "Programs go on", /At \d\d:\d\d/, "after ten minutes", "Sign in"],
+        answers: ["Your session has ended", "Programs go on", /At (\S+ )?\d\d:\d\d/, "after ten minutes", "Sign in"],
     },
     phone: {
         options: { trouble: "majority" },

@@ -130,7 +130,7 @@ test("a moment of the past is chosen by the keyboard", async () => {
         const moment = page.getByRole("slider", { name: "Moment" });
         await moment.focus();
         await page.keyboard.press("Home");
-        assert.match((await moment.getAttribute("aria-valuetext")) ?? "", /^\d\d:\d\d/);
+        assert.match((await moment.getAttribute("aria-valuetext")) ?? "", /^(\S+ )?\d\d:\d\d/); // of yesterday: with its date
         await page.getByText("node 2 fell silent").waitFor({ state: "detached" });
         await page.getByRole("radio", { name: "week" }).check();
         await sees(page, /node 2 fell silent/);
