@@ -427,6 +427,7 @@ static void update_group(struct server *server, unsigned shard, uint64_t now_ms)
                                    .n_members = group_servers(group, servers),
                                    .wanted = wanted,
                                    .n_wanted = wanted_members(server, shard, now_ms, wanted),
+                                   .replicas = placement_wanted(&server->places.map),
                                    .self = server->config->node_id,
                                    .is_connected = is_connected,
                                    .is_caught_up = is_caught_up,

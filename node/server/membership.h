@@ -28,7 +28,8 @@ struct membership_view {
     unsigned n_members;
     const uint64_t *wanted; /* ids; empty: not known now, nobody is added or taken out */
     unsigned n_wanted;
-    uint64_t self; /* the leader */
+    unsigned replicas; /* voters that can wait do not become fewer */
+    uint64_t self;     /* the leader */
     bool (*is_connected)(void *data, uint64_t id);
     bool (*is_caught_up)(void *data, uint64_t id); /* holds (nearly) all of the leader's log */
     void *data;

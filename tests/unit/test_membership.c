@@ -48,6 +48,10 @@ static const struct situation situations[] = {
     {"123", "4", "+134", "234", "23", MEMBERSHIP_NONE, 0},
     {"123", "4", "+134", "234", "234", MEMBERSHIP_PROMOTE, 4},
     {"1234", "", "+134", "234", "234", MEMBERSHIP_REMOVE, 2},
+    /* Meanwhile 3 is taken out, and has no successor yet: 2 stays until it has. */
+    {"124", "", "+14", "24", "24", MEMBERSHIP_NONE, 0},
+    {"124", "", "+14/2", "24", "24", MEMBERSHIP_NONE, 0},
+    {"1245", "", "+145", "245", "245", MEMBERSHIP_REMOVE, 2},
     /* A spare keeps its copy, and gets no vote. */
     {"1234", "", "+134/2", "234", "234", MEMBERSHIP_DEMOTE, 2},
     {"1234", "", "+234/1", "234", "234", MEMBERSHIP_HAND_OVER, 1},
@@ -75,6 +79,7 @@ TEST(next_steps) {
         uint64_t wanted[5];
         struct membership_view view = {.members = members,
                                        .wanted = wanted,
+                                       .replicas = 3,
                                        .self = 1,
                                        .is_connected = is_connected,
                                        .is_caught_up = is_caught_up,
