@@ -74,8 +74,8 @@ enum {
     REPLAY_ENTRY_US = 2,
     REPLAY_LOOK_US = 1,
     REPLAY_BYTES_PER_US = 256,
-    REPLAY_STORED_US = 8,
-    REPLAY_NEW_US = 4
+    REPLAY_STORED_US = 4,
+    REPLAY_NEW_US = 3
 };
 
 /* A commit without merges; none is under way. */
@@ -158,7 +158,7 @@ enum error_code row_expire(struct machine *machine, struct project *project, str
 
 /* ahead.c: the next commands, and their rows near the processor. */
 
-enum { AHEAD_MAX = 16 };
+enum { AHEAD_MAX = 32 };
 struct ahead {
     unsigned n;
     struct command_origin origins[AHEAD_MAX];

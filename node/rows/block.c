@@ -22,11 +22,11 @@ static uint64_t get_big_endian(const uint8_t *at) {
 }
 
 void place_encode(struct buffer *bytes, struct row_place place) {
-    uint8_t prefix[PLACE_PREFIX];
-    put_big_endian(prefix, place.project);
-    put_big_endian(prefix + 8, place.epoch);
     bytes->size = 0;
-    buffer_append(bytes, prefix, sizeof prefix);
+    buffer_reserve(bytes, PLACE_PREFIX);
+    put_big_endian(bytes->data, place.project);
+    put_big_endian(bytes->data + 8, place.epoch);
+    bytes->size = PLACE_PREFIX;
     buffer_append_slice(bytes, place.key);
 }
 
@@ -63,12 +63,12 @@ static size_t varint_size(uint64_t value) {
     return value == 0 ? 1 : (size_t)(70 - __builtin_clzll(value)) / 7;
 }
 
-static uint64_t get_long_varint(struct reader *reader) {
+static inline uint64_t get_varint(struct reader *reader) {
     uint64_t value = 0;
-    for (unsigned shift = 0; shift < 64; shift += 7) {
-        uint8_t byte = reader_u8(reader);
-        value |= (uint64_t)(byte & 127) << shift;
-        if (byte < 128) {
+    for (size_t i = 0; i < VARINT_MAX && i < reader->rest.size; i++) {
+        value |= (uint64_t)(reader->rest.data[i] & 127) << 7 * i;
+        if (reader->rest.data[i] < 128) {
+            (void)reader_take(reader, i + 1);
             return value;
         }
     }
@@ -76,23 +76,21 @@ static uint64_t get_long_varint(struct reader *reader) {
     return 0;
 }
 
-static inline uint64_t get_varint(struct reader *reader) {
-    bool is_short = reader->rest.size > 0 && reader->rest.data[0] < 128;
-    return is_short ? reader_u8(reader) : get_long_varint(reader);
+static uint64_t mix_epoch(uint64_t salt, struct slice key) {
+    struct row_place place = place_decode(key);
+    return digest_mix(digest_mix(salt + place.project) + place.epoch);
 }
 
 /* Done twice it is undone. */
-static uint64_t mix_hash(uint64_t hash, const struct packed_row *packed, uint64_t salt) {
-    struct row_place place = place_decode(packed->key);
-    uint64_t mixed = digest_mix(digest_mix(salt + place.project) + place.epoch);
-    return hash ^ digest_mix(mixed + packed->row.version);
+static uint64_t mix_hash(uint64_t hash, uint64_t mixed_epoch, uint64_t version) {
+    return hash ^ digest_mix(mixed_epoch + version);
 }
 
 /* ---- writing ---- */
 
-static uint8_t *put_body(uint8_t *at, const struct packed_row *packed, uint64_t salt) {
+static uint8_t *put_body(uint8_t *at, const struct packed_row *packed, uint64_t mixed_epoch) {
     const struct row *row = &packed->row;
-    at = put_u64(put_varint(at, row->version), mix_hash(row->hash, packed, salt));
+    at = put_u64(put_varint(at, row->version), mix_hash(row->hash, mixed_epoch, row->version));
     if (row->expires_at_ms != 0) {
         at = put_u64(at, row->expires_at_ms);
     }
@@ -138,7 +136,10 @@ bool block_add(struct block_writer *block, const struct packed_row *packed, uint
     size_t key_at = start + 1;
     block->rows.data[start] = (uint8_t)kind;
     uint8_t *end = put_slice(block->rows.data + key_at, packed->key);
-    end = row->exists ? put_body(end, packed, block->salt) : end;
+    if (block->n == 0 || common < PLACE_PREFIX) {
+        block->mixed_epoch = mix_epoch(block->salt, packed->key);
+    }
+    end = row->exists ? put_body(end, packed, block->mixed_epoch) : end;
     block->rows.size = (size_t)(end - block->rows.data);
     size_t extra = sizeof tag + OFFSET_SIZE + varint_size(packed->key.size);
     size_t size = packed_size(block, common, block->n + 1) + extra;
@@ -219,12 +220,16 @@ bool block_read(struct block *block, uint64_t salt, uint64_t number, struct slic
     buffer_append_slice(&block->bytes, bytes);
     struct reader reader = reader_make(buffer_slice(&block->bytes));
     uint32_t sum = reader_u32(&reader);
-    return !reader.failed && sum == checksum(salt, number, reader.rest) &&
-           lay_out(block, salt, buffer_slice(&block->bytes));
+    if (reader.failed || sum != checksum(salt, number, reader.rest) ||
+        !lay_out(block, salt, buffer_slice(&block->bytes))) {
+        return false;
+    }
+    block->mixed_epoch = block->common.size >= PLACE_PREFIX ? mix_epoch(salt, block->common) : 0;
+    return true;
 }
 
 /* Empty where the offsets cannot be right. */
-static struct slice bytes_of_row(const struct block *block, unsigned at) {
+static inline struct slice bytes_of_row(const struct block *block, unsigned at) {
     ASSERT(at < block->n);
     const uint8_t *offset = block->offsets + (size_t)at * OFFSET_SIZE;
     size_t start = bytes_get_u16(offset);
@@ -241,15 +246,15 @@ static inline unsigned read_head(struct reader *reader, struct slice *rest) {
     return kind;
 }
 
-static bool read_body(struct reader *reader, unsigned kind, uint64_t salt,
-                      struct packed_row *packed) {
+static inline bool read_body(struct reader *reader, unsigned kind, uint64_t mixed_epoch,
+                             struct packed_row *packed) {
     struct row *row = &packed->row;
     if (kind == 0 || kind >= KINDS) {
         return kind == 0 && reader_done(reader);
     }
     row->exists = true;
     row->version = get_varint(reader);
-    row->hash = mix_hash(reader_u64(reader), packed, salt);
+    row->hash = mix_hash(reader_u64(reader), mixed_epoch, row->version);
     row->expires_at_ms = (kind & EXPIRES) != 0 ? reader_u64(reader) : 0;
     if ((kind & IS_APART) != 0) {
         row->size = get_varint(reader);
@@ -261,16 +266,27 @@ static bool read_body(struct reader *reader, unsigned kind, uint64_t salt,
     return !reader->failed;
 }
 
-bool block_row(const struct block *block, unsigned at, struct buffer *key,
-               struct packed_row *packed) {
+bool block_other_row(const struct block *block, unsigned at, struct buffer *key,
+                     struct packed_row *packed) {
     struct reader reader = reader_make(bytes_of_row(block, at));
     struct slice rest;
     unsigned kind = read_head(&reader, &rest);
-    key->size = 0;
-    buffer_append_slice(key, block->common);
+    key->size = block->common.size;
     buffer_append_slice(key, rest);
     *packed = (struct packed_row){.key = buffer_slice(key)};
-    return key->size >= PLACE_PREFIX && read_body(&reader, kind, block->salt, packed);
+    if (key->size < PLACE_PREFIX) {
+        return false;
+    }
+    uint64_t mixed =
+        block->mixed_epoch != 0 ? block->mixed_epoch : mix_epoch(block->salt, packed->key);
+    return read_body(&reader, kind, mixed, packed);
+}
+
+bool block_row(const struct block *block, unsigned at, struct buffer *key,
+               struct packed_row *packed) {
+    key->size = 0;
+    buffer_append_slice(key, block->common);
+    return block_other_row(block, at, key, packed);
 }
 
 unsigned block_find(const struct block *block, struct slice key, bool *is_equal) {
@@ -309,13 +325,10 @@ static unsigned find_tag(const struct block *block, unsigned from, uint8_t tag) 
     return found != NULL ? (unsigned)(found - block->tags) : block->n;
 }
 
-void block_fetch_row(struct slice bytes, uint8_t tag) {
+struct slice block_tagged(struct slice bytes, uint8_t tag) {
     struct block block;
     unsigned at = lay_out(&block, 0, bytes) ? find_tag(&block, 0, tag) : 0;
-    if (at < block.n) {
-        struct slice row = bytes_of_row(&block, at);
-        memory_fetch(row.data, row.size);
-    }
+    return at < block.n ? bytes_of_row(&block, at) : (struct slice){0};
 }
 
 bool block_peek(struct slice bytes, uint64_t salt, struct slice key, uint8_t tag,
@@ -333,7 +346,7 @@ bool block_peek(struct slice bytes, uint64_t salt, struct slice key, uint8_t tag
         if (slice_equal(rest, wanted)) {
             *packed = (struct packed_row){.key = key};
             return (kind & ~(unsigned)EXPIRES) == HAS_VALUE &&
-                   read_body(&reader, kind, salt, packed);
+                   read_body(&reader, kind, mix_epoch(salt, key), packed);
         }
     }
     return false;

@@ -52,6 +52,7 @@ static inline uint8_t block_tag(uint64_t key_hash) {
 /* A zeroed struct is a valid, empty block. */
 struct block_writer {
     uint64_t salt;
+    uint64_t mixed_epoch;            /* salt, project and epoch of the last row */
     struct buffer rows;              /* with whole keys: what they have in common is known last */
     uint32_t ends[BLOCK_ROWS_MAX];   /* of the rows there */
     uint32_t key_at[BLOCK_ROWS_MAX]; /* of the keys */
@@ -77,6 +78,7 @@ void block_writer_free(struct block_writer *block);
 struct block {
     struct buffer bytes; /* what the others point into, if it was copied */
     uint64_t salt;
+    uint64_t mixed_epoch; /* salt, project and epoch of all rows; 0: not known */
     unsigned n;
     const uint8_t *tags;
     const uint8_t *offsets;
@@ -88,13 +90,16 @@ struct block {
 bool block_read(struct block *block, uint64_t salt, uint64_t number, struct slice bytes);
 /* The row at `at`, whose key is put together in `key`. False when it is damaged. */
 bool block_row(const struct block *block, unsigned at, struct buffer *key, struct packed_row *row);
+/* The same where `key` has that of a row of this block. */
+bool block_other_row(const struct block *block, unsigned at, struct buffer *key,
+                     struct packed_row *row);
 /* How many rows stand before the key. *is_equal tells that the next one has it. */
 unsigned block_find(const struct block *block, struct slice key, bool *is_equal);
 
 /* ---- one row of a block that is neither copied nor checked ---- */
 
-/* Has the processor bring near the first row with this tag, while it goes on. */
-void block_fetch_row(struct slice bytes, uint8_t tag);
+/* The bytes of the first row with this tag; empty: there is none. */
+struct slice block_tagged(struct slice bytes, uint8_t tag);
 /* A row that has the key and its value, and points into the bytes. Nothing of it may be trusted
  * before its hash was checked; nor does false mean that there is none. */
 bool block_peek(struct slice bytes, uint64_t salt, struct slice key, uint8_t tag,

@@ -16,7 +16,7 @@
 enum { INTERIOR = 5, LEAF = 13, LEAF_CELLS = 8, INTERIOR_CELLS = 12, DEPTH_MAX = 8 };
 enum { SEEN_BITS = 3 }; /* what the kernel had this many seconds ago, as a power of two, it has */
 enum { GROUP = 32 };
-enum { HEAD_BYTES = 320 };            /* of a page: mostly with all of its block but the rows */
+enum { HEAD_BYTES = 256 };            /* of a page: mostly with all of its block but the rows */
 enum { LOCAL_MAX = BLOCK_PAGE - 35 }; /* a longer row goes on in other pages */
 
 struct block_group {
@@ -264,6 +264,7 @@ static uint64_t group_of(const struct block_search *search, struct block_range n
 }
 
 static void find_groups(const struct block_search *searches, unsigned n, uint64_t *groups) {
+    const void *found[BLOCK_SEARCHES_MAX];
     struct head_search heads[BLOCK_SEARCHES_MAX];
     for (unsigned i = 0; i < n; i++) {
         const struct block_index *index = searches[i].index;
@@ -274,10 +275,9 @@ static void find_groups(const struct block_search *searches, unsigned n, uint64_
     count_below(heads, n);
     for (unsigned i = 0; i < n; i++) {
         groups[i] = group_of(&searches[i], range_of(&heads[i]));
+        found[i] = &searches[i].index->groups[groups[i]];
     }
-    for (unsigned i = 0; i < n; i++) {
-        memory_fetch(&searches[i].index->groups[groups[i]], sizeof(struct block_group));
-    }
+    memory_touch_each(found, n, sizeof(struct block_group));
 }
 
 void block_index_find(struct block_search *searches, unsigned n) {
@@ -304,13 +304,6 @@ void block_index_find(struct block_search *searches, unsigned n) {
 static const uint8_t *mapped_page(const struct block_index *index, uint64_t number) {
     size_t at = (size_t)(*page_of(index, number) - 1) * BLOCK_PAGE;
     return index->map != NULL && at + BLOCK_PAGE <= index->map_size ? index->map + at : NULL;
-}
-
-void block_index_fetch_page(const struct block_index *index, uint64_t number) {
-    const uint8_t *page = mapped_page(index, number);
-    if (page != NULL) {
-        memory_fetch(page, HEAD_BYTES);
-    }
 }
 
 void block_index_read_ahead(const struct block_index *index, uint64_t number, unsigned n_pages) {
@@ -359,6 +352,16 @@ static uint8_t time_now(void) {
  * ago is read from the file's memory, as are all by who may wait. */
 static const uint8_t *ready_page(const struct block_index *index, uint64_t number, bool may_wait) {
     return may_wait || *seen_of(index, number) == time_now() ? mapped_page(index, number) : NULL;
+}
+
+void block_index_fetch_pages(const struct block_search *searches, unsigned n, bool may_wait) {
+    const void *pages[BLOCK_SEARCHES_MAX];
+    unsigned n_pages = 0;
+    for (unsigned i = 0; i < n; i++) {
+        pages[n_pages] = ready_page(searches[i].index, searches[i].found.high, may_wait);
+        n_pages += pages[n_pages] != NULL;
+    }
+    memory_touch_each(pages, n_pages, HEAD_BYTES);
 }
 
 /* One call tells that of all pages of a group. It counts only if none is missing: where the kernel

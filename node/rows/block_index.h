@@ -51,11 +51,11 @@ struct block_search {
     struct block_range found;
 };
 
-enum { BLOCK_SEARCHES_MAX = 16 };
+enum { BLOCK_SEARCHES_MAX = 32 };
 /* They go step by step side by side, so that their waits for the memory overlap. */
 void block_index_find(struct block_search *searches, unsigned n);
-/* Has the head of a block brought near. */
-void block_index_fetch_page(const struct block_index *index, uint64_t number);
+/* Has the heads of the blocks brought near that were found. */
+void block_index_fetch_pages(const struct block_search *searches, unsigned n, bool may_wait);
 /* Has the kernel begin to read so many pages, from that of a block on. By itself it reads no more
  * than is looked at. */
 void block_index_read_ahead(const struct block_index *index, uint64_t number, unsigned n_pages);

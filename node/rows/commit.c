@@ -21,6 +21,13 @@ void rows_commit_begin(struct rows *rows) {
 
 /* ---- writing: on any thread ---- */
 
+const struct row_order *rows_leaving(struct rows *rows) {
+    pthread_mutex_lock(&rows->sorting);
+    row_order_tidy(&rows->cache.leaving);
+    pthread_mutex_unlock(&rows->sorting);
+    return &rows->cache.leaving;
+}
+
 struct commit_writer {
     struct rows *rows;
     struct run_writer run;
@@ -72,22 +79,20 @@ static enum error_code write_row(struct commit_writer *writer, const struct kept
 }
 
 static enum error_code write_rows(struct commit_writer *writer, struct error *error) {
-    enum { BUNCH = 32 };
-    struct kept_row *kept[BUNCH + 1]; /* and where it goes on */
-    struct row_place place = {0};
+    struct row_cursor at = row_order_from(rows_leaving(writer->rows), (struct row_place){0});
     struct buffer key = {0};
     enum error_code code = ERROR_NONE;
-    unsigned n;
-    do {
-        n = row_order_list(&writer->rows->cache.leaving, place, kept, BUNCH + 1);
-        for (unsigned i = 0; i < n; i++) {
-            kept_row_fetch(kept[i]);
+    while (at.row != NULL && code == ERROR_NONE) {
+        struct kept_row *next[ROW_CACHE_FETCH_MAX];
+        unsigned n = 0;
+        for (; at.row != NULL && n < ROW_CACHE_FETCH_MAX; row_cursor_next(&at)) {
+            next[n++] = at.row;
         }
-        for (unsigned i = 0; i < n && i < BUNCH && code == ERROR_NONE; i++) {
-            code = write_row(writer, kept[i], &key, error);
+        kept_rows_fetch(next, n, ROW_WHOLE);
+        for (unsigned i = 0; i < n && code == ERROR_NONE; i++) {
+            code = write_row(writer, next[i], &key, error);
         }
-        place = n > BUNCH ? kept_row_place(kept[BUNCH]) : place;
-    } while (n > BUNCH && code == ERROR_NONE);
+    }
     buffer_free(&key);
     return code;
 }

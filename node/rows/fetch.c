@@ -26,10 +26,21 @@ struct wanted {
     struct slice block; /* where the file is mapped; empty: it is not, or that might wait */
 };
 
-static void begin_filters(const struct wanted *wanted) {
-    for (unsigned i = 0; i < wanted->stretch.n_files; i++) {
-        key_filter_fetch(&wanted->stretch.files[i]->rows.filter, wanted->hash);
+static void begin_filters(const struct wanted *wanted, unsigned n) {
+    enum { WORDS_MAX = 256 };
+    const void *words[WORDS_MAX];
+    unsigned n_words = 0;
+    for (unsigned i = 0; i < n; i++) {
+        for (unsigned k = 0; k < wanted[i].stretch.n_files; k++) {
+            words[n_words++] =
+                key_filter_word(&wanted[i].stretch.files[k]->rows.filter, wanted[i].hash);
+            if (n_words == WORDS_MAX) {
+                memory_touch_each(words, n_words, 1);
+                n_words = 0;
+            }
+        }
     }
+    memory_touch_each(words, n_words, 1);
 }
 
 static struct sorted_file *file_of(const struct wanted *wanted) {
@@ -46,7 +57,20 @@ static struct sorted_file *next_file(struct wanted *wanted) {
     return wanted->at < stretch->n_files ? file_of(wanted) : NULL;
 }
 
-static void begin_blocks(struct wanted *wanted, unsigned n) {
+/* A disk too reads several pages in the time of one. But to ask for a page costs more than to look
+ * at one that is there: so that is done only while rows are waited for. */
+static void begin_pages(struct rows *rows, const struct block_search *searches, unsigned n) {
+    bool may_wait = !rows->cursor.must_not_wait;
+    bool are_several = may_wait && n > 1;
+    for (unsigned i = 0; i < n && are_several && rows->has_waited; i++) {
+        block_index_read_ahead(searches[i].index, searches[i].found.high, 1);
+    }
+    uint64_t began_us = are_several ? files_now_us() : 0;
+    block_index_fetch_pages(searches, n, may_wait);
+    rows->has_waited = are_several ? files_now_us() - began_us > DISK_US + n : rows->has_waited;
+}
+
+static void begin_blocks(struct rows *rows, struct wanted *wanted, unsigned n) {
     struct block_search searches[ROW_CACHE_FETCH_MAX];
     struct wanted *searching[ROW_CACHE_FETCH_MAX];
     unsigned n_searches = 0;
@@ -62,33 +86,23 @@ static void begin_blocks(struct wanted *wanted, unsigned n) {
     block_index_find(searches, n_searches);
     for (unsigned i = 0; i < n_searches; i++) {
         searching[i]->number = searches[i].found.high;
-        block_index_fetch_page(searches[i].index, searches[i].found.high);
     }
+    begin_pages(rows, searches, n_searches);
 }
 
-static void begin_row(struct wanted *wanted, bool may_wait) {
-    wanted->block = (struct slice){0};
-    if (wanted->number != 0 &&
-        block_index_mapped(&file_of(wanted)->index, wanted->number, may_wait, &wanted->block)) {
-        block_fetch_row(wanted->block, block_tag(wanted->hash));
-    }
-}
-
-/* A disk too reads several pages in the time of one. But to ask for a page costs more than to look
- * at one that is there: so that is done only while rows are waited for. */
-static void begin_rows(struct rows *rows, struct wanted *wanted, unsigned n) {
-    bool may_wait = !rows->cursor.must_not_wait;
-    bool are_several = may_wait && n > 1;
-    for (unsigned i = 0; i < n && are_several && rows->has_waited; i++) {
-        if (wanted[i].number != 0) {
-            block_index_read_ahead(&file_of(&wanted[i])->index, wanted[i].number, 1);
+static void begin_rows(struct wanted *wanted, unsigned n, bool may_wait) {
+    struct slice tagged[ROW_CACHE_FETCH_MAX];
+    unsigned n_tagged = 0;
+    for (struct wanted *one = wanted; one < wanted + n; one++) {
+        one->block = (struct slice){0};
+        if (one->number != 0 &&
+            block_index_mapped(&file_of(one)->index, one->number, may_wait, &one->block)) {
+            tagged[n_tagged++] = block_tagged(one->block, block_tag(one->hash));
         }
     }
-    uint64_t began_us = are_several ? files_now_us() : 0;
-    for (unsigned i = 0; i < n; i++) {
-        begin_row(&wanted[i], may_wait);
+    for (unsigned i = 0; i < n_tagged; i++) {
+        memory_touch(tagged[i].data, tagged[i].size);
     }
-    rows->has_waited = are_several ? files_now_us() - began_us > DISK_US : rows->has_waited;
 }
 
 /* False where the row alone does not tell: it is not there, has no value beside it, or is
@@ -137,6 +151,8 @@ static void find_stretches(struct rows *rows, struct wanted *wanted, unsigned n)
         place_encode(&rows->wanted_keys[i], wanted[i].place);
         wanted[i].key = buffer_slice(&rows->wanted_keys[i]);
         wanted[i].hash = key_filter_hash(wanted[i].place);
+    }
+    for (unsigned i = 0; i < n; i++) { /* bytes that were just copied are slow to read */
         wanted[i].stretch = row_list_stretch(rows->list, wanted[i].key);
         wanted[i].at = 0;
     }
@@ -144,11 +160,9 @@ static void find_stretches(struct rows *rows, struct wanted *wanted, unsigned n)
 
 static void fetch_from_files(struct rows *rows, struct wanted *wanted, unsigned n) {
     find_stretches(rows, wanted, n);
-    for (unsigned i = 0; i < n; i++) {
-        begin_filters(&wanted[i]);
-    }
-    begin_blocks(wanted, n);
-    begin_rows(rows, wanted, n);
+    begin_filters(wanted, n);
+    begin_blocks(rows, wanted, n);
+    begin_rows(wanted, n, !rows->cursor.must_not_wait);
     for (unsigned i = 0; i < n; i++) {
         learn(rows, &wanted[i]);
     }
@@ -168,6 +182,9 @@ void rows_fetch(struct rows *rows, const struct row_place *places, const uint64_
             wanted[n_wanted].place = places[i];
             wanted[n_wanted++].seed = seeds[i];
         }
+    }
+    if (n_wanted == 0) {
+        return;
     }
     rows->cursor.must_not_wait = !may_wait;
     fetch_from_files(rows, wanted, n_wanted);

@@ -42,6 +42,32 @@ enum error_code files_sync(const char *path, struct error *error) {
     return sync_opened(path, O_RDONLY, error);
 }
 
+void files_sync_data(int fd, const char *path) {
+    if (fdatasync(fd) != 0) {
+        sync_failed(path);
+    }
+}
+
+/* Not a sync, which would have the file system's journal written too. What fails here shows when
+ * the file is synced, since that is done through another descriptor. */
+void files_write_back(const char *path, bool gives_way) {
+    enum { REST_MOST_US = 100000 };
+    uint64_t began_us = files_now_us();
+    int fd = open(path, O_RDONLY | O_CLOEXEC);
+    struct stat info;
+    if (fd >= 0 && fstat(fd, &info) == 0 && info.st_size > 0) {
+        (void)sync_file_range(fd, 0, info.st_size,
+                              SYNC_FILE_RANGE_WRITE | SYNC_FILE_RANGE_WAIT_AFTER);
+    }
+    if (fd >= 0) {
+        (void)close(fd);
+    }
+    uint64_t spent_us = files_now_us() - began_us;
+    if (gives_way) {
+        (void)usleep((useconds_t)(spent_us < REST_MOST_US ? spent_us : REST_MOST_US));
+    }
+}
+
 char *files_join(const char *path, const char *suffix) {
     size_t size = strlen(path) + strlen(suffix) + 1;
     char *joined = mem_alloc(size);
@@ -63,15 +89,23 @@ enum error_code files_read_at(int fd, const char *path, uint64_t offset, uint8_t
     return ERROR_NONE;
 }
 
-/* The disk takes it at once, so that the last sync is short, and others' syncs wait for little. */
-static enum error_code write_piece(int fd, const char *path, uint64_t offset, const uint8_t *bytes,
-                                   size_t size, struct error *error) {
+int files_write_at(int fd, uint64_t offset, const uint8_t *bytes, size_t size) {
     for (size_t done = 0; done < size;) {
         ssize_t n = pwrite(fd, bytes + done, size - done, (off_t)(offset + done));
         if (n <= 0) {
-            return error_set_errno(error, n < 0 ? errno : ENOSPC, "write %s", path);
+            return n < 0 ? errno : ENOSPC;
         }
         done += (size_t)n;
+    }
+    return 0;
+}
+
+/* The disk takes it at once, so that the last sync is short, and others' syncs wait for little. */
+static enum error_code write_piece(int fd, const char *path, uint64_t offset, const uint8_t *bytes,
+                                   size_t size, struct error *error) {
+    int failure = files_write_at(fd, offset, bytes, size);
+    if (failure != 0) {
+        return error_set_errno(error, failure, "write %s", path);
     }
     (void)sync_file_range(fd, (off_t)offset, (off_t)size, SYNC_FILE_RANGE_WRITE);
     return ERROR_NONE;

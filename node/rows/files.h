@@ -18,6 +18,11 @@ char *files_join(const char *path, const char *suffix);
 enum error_code files_sync_directory_of(const char *path, struct error *error);
 /* Makes the file's contents durable. A failed fsync does not return. */
 enum error_code files_sync(const char *path, struct error *error);
+/* The same of one that is open. */
+void files_sync_data(int fd, const char *path);
+/* Has the disk take what was written, so that the last sync is short, and others' syncs wait for no
+ * more than that. `gives_way`: and rests for as long as it took. */
+void files_write_back(const char *path, bool gives_way);
 /* A second name for a file that never changes, or where there is none a copy. `to` must not exist.
  */
 enum error_code files_share(const char *from, const char *to, struct error *error);
@@ -30,6 +35,8 @@ enum error_code files_move_range(int fd, const char *from, uint64_t offset, uint
 /* All of these bytes, or an error. */
 enum error_code files_read_at(int fd, const char *path, uint64_t offset, uint8_t *bytes,
                               size_t size, struct error *error);
+/* The same the other way; returns 0 or an errno. */
+int files_write_at(int fd, uint64_t offset, const uint8_t *bytes, size_t size);
 /* Takes a piece off the end of a file that is to go; false when the rest may go at once, or has
  * another name, under which it is still needed. */
 bool files_cut(const char *path);

@@ -1,24 +1,23 @@
 #include "node/rows/join.h"
 
 #include "base/assert.h"
+#include "node/rows/key_prefix.h"
 
 struct join_source {
     const struct row_order *order; /* of rows in memory; NULL: a run */
-    struct kept_row *kept;
-    struct buffer key;
+    struct row_cursor kept;
 
     const struct row_list *list;
     unsigned run;
     unsigned part;
     struct sorted_file own;
     bool has_own;
-    struct sorted_cursor cursor;
-
     bool begins_part;
 
+    struct sorted_cursor cursor; /* has the row of either */
+    unsigned age;                /* 0: the newest */
     bool has_row;
-    bool is_taken; /* goes on with the next call */
-    struct packed_row row;
+    bool is_hidden; /* the one before it in the queue has the same key */
 };
 
 void dead_add(struct buffer *dead, const struct row *row) {
@@ -31,6 +30,7 @@ void dead_add(struct buffer *dead, const struct row *row) {
 static struct join_source *add_source(struct join *join) {
     join->sources = mem_realloc(join->sources, (join->n + 1) * sizeof join->sources[0]);
     struct join_source *source = mem_zalloc(1, sizeof *source);
+    source->age = join->n;
     join->sources[join->n++] = source;
     return source;
 }
@@ -49,27 +49,26 @@ void join_add_run(struct join *join, const struct row_list *list, unsigned run) 
 
 /* ---- rows in memory ---- */
 
-static void take_kept(struct join_source *source, struct kept_row *kept) {
-    source->kept = kept;
+static void take_kept(struct join_source *source) {
+    const struct kept_row *kept = source->kept.row;
+    struct sorted_cursor *cursor = &source->cursor;
     source->has_row = kept != NULL;
     if (kept == NULL) {
         return;
     }
-    place_encode(&source->key, kept_row_place(kept));
-    source->row = (struct packed_row){
-        .key = buffer_slice(&source->key), .row = kept->row, .value = kept_row_value(kept)};
-    source->row.row.large = kept->has_value ? 0 : kept->row.large;
+    place_encode(&cursor->key, kept_row_place(kept));
+    cursor->row = (struct packed_row){
+        .key = buffer_slice(&cursor->key), .row = kept->row, .value = kept_row_value(kept)};
+    cursor->row.row.large = kept->has_value ? 0 : kept->row.large;
 }
 
 static void seek_order(const struct join *join, struct join_source *source, struct slice key) {
     static const struct row_place end = {.project = UINT64_MAX, .epoch = UINT64_MAX};
     const struct row_order *order = source->order;
     struct row_place place = key.size > 0 ? place_decode(key) : (struct row_place){0};
-    if (join->goes_back) {
-        take_kept(source, row_order_before(order, key.size > 0 ? place : end));
-    } else {
-        take_kept(source, row_order_from(order, place));
-    }
+    source->kept = join->goes_back ? row_order_before(order, key.size > 0 ? place : end)
+                                   : row_order_from(order, place);
+    take_kept(source);
 }
 
 /* ---- runs ---- */
@@ -105,7 +104,6 @@ static void take_cursor(struct join_source *source) {
     const struct row_part *part = &source->list->parts[source->part];
     source->has_row = source->cursor.has_row &&
                       slice_compare(source->cursor.row.key, buffer_slice(&part->from)) >= 0;
-    source->row = source->cursor.row;
 }
 
 /* The first row of the parts from this one on that is not before the key. */
@@ -172,8 +170,8 @@ static enum error_code seek_run(const struct join *join, struct join_source *sou
 static enum error_code advance(const struct join *join, struct join_source *source,
                                struct error *error) {
     if (source->order != NULL) {
-        take_kept(source, join->goes_back ? row_order_previous(source->kept)
-                                          : row_order_next(source->kept));
+        (join->goes_back ? row_cursor_previous : row_cursor_next)(&source->kept);
+        take_kept(source);
         return ERROR_NONE;
     }
     enum error_code code = join->goes_back ? sorted_previous(&source->cursor, error)
@@ -181,7 +179,10 @@ static enum error_code advance(const struct join *join, struct join_source *sour
     if (code != ERROR_NONE) {
         return code;
     }
-    take_cursor(source);
+    source->has_row = source->cursor.has_row;
+    if (join->goes_back) {
+        take_cursor(source);
+    }
     source->begins_part = false;
     if (source->has_row) {
         return ERROR_NONE;
@@ -190,83 +191,104 @@ static enum error_code advance(const struct join *join, struct join_source *sour
                            : go_on(join, source, source->part + 1, (struct slice){0}, error);
 }
 
-/* Chooses the next row: that of the newest source among those with the first key. */
-static void choose(struct join *join) {
-    struct join_source *best = NULL;
-    for (unsigned i = 0; i < join->n; i++) {
-        struct join_source *source = join->sources[i];
-        source->is_taken = false;
-        if (!source->has_row) {
-            continue;
+static int compare(const struct join *join, const struct join_source *a,
+                   const struct join_source *b) {
+    int order = key_compare(a->cursor.row.key, b->cursor.row.key);
+    return join->goes_back ? -order : order;
+}
+
+/* The source at `at` of the queue has gone on: it falls back to its new place, or out. One run
+ * mostly has more rows than all others, and stays in front at the price of one comparison. */
+static void fall_back(struct join *join, unsigned at) {
+    struct join_source **queue = join->queue;
+    struct join_source *source = queue[at];
+    source->is_hidden = false;
+    for (; at + 1 < join->n_queued; at++) {
+        struct join_source *next = queue[at + 1];
+        int order = source->has_row ? compare(join, source, next) : 1;
+        if (order < 0 || (order == 0 && source->age < next->age)) {
+            next->is_hidden = order == 0;
+            break;
         }
-        int order = best != NULL ? slice_compare(source->row.key, best->row.key) : -1;
-        order = join->goes_back && best != NULL ? -order : order;
-        source->is_taken = order <= 0;
-        if (order >= 0) {
-            continue;
-        }
-        for (unsigned k = 0; k < i; k++) {
-            join->sources[k]->is_taken = false;
-        }
-        best = source;
+        source->is_hidden = order == 0;
+        queue[at] = next;
     }
-    join->row = best != NULL ? &best->row : NULL;
+    queue[at] = source;
+    join->n_queued -= source->has_row ? 0 : 1;
+}
+
+/* How many sources have the first key. */
+static unsigned count_first(const struct join *join) {
+    unsigned n = join->n_queued > 0 ? 1 : 0;
+    while (n < join->n_queued && join->queue[n]->is_hidden) {
+        n++;
+    }
+    return n;
 }
 
 /* Values of rows that the chosen one hides have no row any more. */
-static void note_dead(struct join *join) {
-    for (unsigned i = 0; join->row != NULL && i < join->n; i++) {
-        struct join_source *source = join->sources[i];
-        if (source->is_taken && source->row.row.large != join->row->row.large) {
-            dead_add(join->dead, &source->row.row);
+static void choose(struct join *join) {
+    join->row = join->n_queued > 0 ? &join->queue[0]->cursor.row : NULL;
+    for (unsigned i = count_first(join); i > 1; i--) {
+        const struct row *hidden = &join->queue[i - 1]->cursor.row.row;
+        if (hidden->large != join->queue[0]->cursor.row.row.large) {
+            dead_add(join->dead, hidden);
         }
     }
+}
+
+static enum error_code give_up(struct join *join, enum error_code code) {
+    join->n_queued = 0;
+    join->row = NULL;
+    return code;
 }
 
 enum error_code join_begin(struct join *join, struct slice key, bool goes_back,
                            struct error *error) {
-    enum error_code code = ERROR_NONE;
     join->goes_back = goes_back;
-    for (unsigned i = 0; i < join->n && code == ERROR_NONE; i++) {
-        struct join_source *source = join->sources[i];
+    join->queue = mem_dup(join->sources, join->n * sizeof join->queue[0]);
+    join->n_queued = join->n;
+    for (unsigned i = join->n; i > 0; i--) {
+        struct join_source *source = join->sources[i - 1];
+        enum error_code code = ERROR_NONE;
         if (source->order != NULL) {
             seek_order(join, source, key);
         } else {
             code = seek_run(join, source, key, error);
         }
+        if (code != ERROR_NONE) {
+            return give_up(join, code);
+        }
+        fall_back(join, i - 1);
     }
     choose(join);
-    note_dead(join);
-    return code;
+    return ERROR_NONE;
 }
 
 enum error_code join_next(struct join *join, struct error *error) {
-    enum error_code code = ERROR_NONE;
-    for (unsigned i = 0; i < join->n && code == ERROR_NONE; i++) {
-        if (join->sources[i]->is_taken) {
-            code = advance(join, join->sources[i], error);
+    for (unsigned i = count_first(join); i > 0; i--) {
+        enum error_code code = advance(join, join->queue[i - 1], error);
+        if (code != ERROR_NONE) {
+            return give_up(join, code);
         }
+        fall_back(join, i - 1);
     }
     choose(join);
-    note_dead(join);
-    return code;
+    return ERROR_NONE;
 }
 
 bool join_is_through(const struct join *join) {
-    unsigned n = 0;
-    for (unsigned i = 0; i + 1 < join->n; i++) {
-        n += join->sources[i]->has_row;
-    }
-    return n == 0 && join->n > 1 && join->sources[join->n - 1]->begins_part;
+    return join->n_queued == 1 && join->n > 1 && join->queue[0]->age == join->n - 1 &&
+           join->queue[0]->begins_part;
 }
 
 void join_free(struct join *join) {
     for (unsigned i = 0; i < join->n; i++) {
         struct join_source *source = join->sources[i];
         close_part(source);
-        buffer_free(&source->key);
         mem_free(source);
     }
     mem_free(join->sources);
+    mem_free(join->queue);
     *join = (struct join){0};
 }

@@ -12,6 +12,8 @@ struct join {
     bool goes_back;
     struct join_source **sources; /* the newest first */
     unsigned n;
+    struct join_source **queue; /* those that have a row: by its key, then the newest first */
+    unsigned n_queued;
     struct buffer
         *dead; /* gets a struct dead_value for each value that a newer row hides; may be NULL */
     const struct packed_row *row; /* NULL at the end */

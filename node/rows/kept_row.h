@@ -5,7 +5,6 @@
 #include <stdint.h>
 
 #include "base/bytes.h"
-#include "base/list.h"
 #include "node/rows/memory_fetch.h"
 
 /* What a row says besides its value. Zeroed: there is no such row. */
@@ -28,16 +27,13 @@ struct row_place {
  */
 struct kept_row {
     struct kept_row *next_in_bucket;
-    uint32_t hash; /* of its place */
+    uint32_t hash;     /* of its place */
+    uint32_t bag_at;   /* see row_bag.h */
+    uint32_t capacity; /* of data */
     uint32_t key_size;
     uint64_t project;
     uint64_t epoch;
-    union {
-        struct list_node clean; /* while files have it so */
-        struct row_run *run;    /* while they do not: see row_order.h */
-    } in;
     uint32_t due_at;   /* place in the heap of row_cache.h counted from 1; 0: not in it */
-    uint32_t capacity; /* of data */
     uint32_t turn;     /* while it is changed: that of the table when it changed first */
     struct row row;    /* row.exists is false: it is known that there is none */
     bool is_changed;   /* no file has it so */
@@ -60,11 +56,24 @@ static inline struct slice kept_row_value(const struct kept_row *kept) {
                           .size = kept->has_value ? (size_t)kept->row.size : 0};
 }
 
-/* Has the processor bring a row near, with a key and value of common size. */
-static inline void kept_row_fetch(const struct kept_row *kept) {
-    enum { COMMON_SIZE = 224 };
-    memory_fetch(kept, COMMON_SIZE);
+/* These have the processor bring rows near: their beginnings, ... */
+static inline void kept_rows_touch(struct kept_row *const *rows, size_t n) {
+    for (size_t i = 0; i < n; i++) {
+        memory_touch(&rows[i]->hash, 1);
+    }
 }
+
+/* ... or all of each with up to so much of its data. They read only what stays while it leaves. */
+static inline void kept_rows_fetch(struct kept_row *const *rows, size_t n, size_t data_size) {
+    kept_rows_touch(rows, n);
+    for (size_t i = 0; i < n; i++) {
+        memory_touch(&rows[i]->row.size, 1);
+        memory_touch(rows[i]->data, rows[i]->capacity < data_size ? rows[i]->capacity : data_size);
+    }
+}
+
+/* Bytes of data: none but the flags before them, a key of common size, and such a value too. */
+enum { ROW_HEAD = 1, ROW_WITH_KEY = 16, ROW_WHOLE = 128 };
 
 static inline struct row_place kept_row_place(const struct kept_row *kept) {
     return (struct row_place){

@@ -3,7 +3,7 @@
 #include "base/mem.h"
 #include "node/rows/digest.h"
 
-enum { BITS_OF_KEY = 4, WORD_BITS_LOG = 6 };
+enum { WORD_BITS_LOG = 6 };
 
 /* The same in each process, so that a simulation can be repeated. Clients who choose keys with the
  * same bits gain nothing: these are looked for in the database. */
@@ -16,11 +16,9 @@ static uint64_t *word_of(const struct key_filter *filter, uint64_t hash) {
 }
 
 static uint64_t bits_of(uint64_t hash) {
-    uint64_t bits = 0;
-    for (unsigned i = 0; i < BITS_OF_KEY; i++) {
-        bits |= UINT64_C(1) << (hash >> (i * WORD_BITS_LOG) & 63);
-    }
-    return bits;
+    const uint64_t one = 1;
+    return one << (hash & 63) | one << (hash >> 6 & 63) | one << (hash >> 12 & 63) |
+           one << (hash >> 18 & 63);
 }
 
 void key_filter_make(struct key_filter *filter, const uint64_t *hashes, size_t n,
@@ -48,8 +46,6 @@ bool key_filter_may_have(const struct key_filter *filter, uint64_t hash) {
     return filter->n_words == 0 || (*word_of(filter, hash) & bits) == bits;
 }
 
-void key_filter_fetch(const struct key_filter *filter, uint64_t hash) {
-    if (filter->n_words > 0) {
-        memory_fetch_line(word_of(filter, hash));
-    }
+const void *key_filter_word(const struct key_filter *filter, uint64_t hash) {
+    return filter->n_words > 0 ? (const void *)word_of(filter, hash) : filter;
 }

@@ -23,5 +23,5 @@ void key_filter_copy(struct key_filter *filter, struct slice bytes);
 void key_filter_free(struct key_filter *filter);
 
 bool key_filter_may_have(const struct key_filter *filter, uint64_t hash);
-/* Has the processor bring near what that looks at, while it goes on. */
-void key_filter_fetch(const struct key_filter *filter, uint64_t hash);
+/* What that looks at. */
+const void *key_filter_word(const struct key_filter *filter, uint64_t hash);

@@ -11,14 +11,24 @@ enum { KEY_HEAD_SIZE = 8 };
 /* How many bytes both begin with. */
 static inline size_t key_common(struct slice a, struct slice b) {
     size_t most = a.size < b.size ? a.size : b.size;
-    if (most == 0 || memcmp(a.data, b.data, most) == 0) {
-        return most;
-    }
     size_t common = 0;
+    for (; common + KEY_HEAD_SIZE <= most; common += KEY_HEAD_SIZE) {
+        uint64_t differing = bytes_get_u64(a.data + common) ^ bytes_get_u64(b.data + common);
+        if (differing != 0) {
+            return common + (size_t)__builtin_ctzll(differing) / 8;
+        }
+    }
     while (common < most && a.data[common] == b.data[common]) {
         common++;
     }
     return common;
+}
+
+/* slice_compare() without a call, which takes longer than a key of common size. */
+static inline int key_compare(struct slice a, struct slice b) {
+    size_t common = key_common(a, b);
+    return common < a.size && common < b.size ? a.data[common] - b.data[common]
+                                              : (a.size > b.size) - (a.size < b.size);
 }
 
 /* The bytes from `at` on, as a number of the same order. A key that ends early counts as if zeros

@@ -1,6 +1,6 @@
 /* Merges of runs: which are due, and their steps.
  *
- * Neighbouring runs of like weight are merged, six or more; and all of them into the oldest, once
+ * Neighbouring runs of like weight are merged, eight or more; and all of them into the oldest, once
  * they have half its weight, with what they have deleted or made smaller. Both go on in steps,
  * after each of which the list says how far they are. */
 #include "base/assert.h"
@@ -9,12 +9,12 @@
 
 enum { PLAN_SOME, PLAN_ALL };
 enum { RUNS_MANY = 16, RUNS_BEHIND = 24 };
-enum { FAN = 6, IDLE_SHARE = 8, BUSY_SHARE = 2 };
+enum { FAN = 8, IDLE_SHARE = 8, BUSY_SHARE = 2 };
 /* A step writes so much of what it merges, and at most so many files: the room that a merge
  * needs. */
 enum { STEP_SHARE = 8, STEP_FILES = 4 };
 /* A merge that is not behind rests between its turns, some times as long as these take. */
-enum { REST_LEAST_US = 500, REST_MOST_US = 4000 };
+enum { REST_LEAST_US = 1000, REST_MOST_US = 16000 };
 
 struct merge_step {
     struct rows *rows;
@@ -139,17 +139,17 @@ bool rows_are_behind(struct rows *rows) {
 
 /* What gives back most room comes first, unless reads would have to look at too many runs. */
 static struct merge_plan *choose(struct rows *rows, bool is_idle) {
-    if (rows->plans[PLAN_ALL].newest != 0 && rows->plans[PLAN_SOME].newest == 0 &&
-        rows->list->n_runs < RUNS_MANY) {
-        return &rows->plans[PLAN_ALL];
+    if (rows->plans[PLAN_SOME].newest != 0) {
+        return &rows->plans[PLAN_SOME];
     }
-    if (rows->plans[PLAN_SOME].newest != 0 || plan_some(rows)) {
+    bool has_many = rows->list->n_runs >= RUNS_MANY;
+    if (has_many && plan_some(rows)) {
         return &rows->plans[PLAN_SOME];
     }
     if (rows->plans[PLAN_ALL].newest != 0 || plan_all(rows, is_idle)) {
         return &rows->plans[PLAN_ALL];
     }
-    return NULL;
+    return plan_some(rows) ? &rows->plans[PLAN_SOME] : NULL;
 }
 
 /* ---- a step ---- */
@@ -227,6 +227,7 @@ static void end_step(struct merge_step *step, bool is_done) {
         rows->shrunk_bytes -= step->is_last ? step->plan->shrunk_bytes : 0;
         step->plan->since.size = 0;
         buffer_append_slice(&step->plan->since, buffer_slice(&step->change.until));
+        rows->step_bytes = step->writer.bytes + rows->options.file_bytes;
         rows->merged = step->change;
         rows->has_merged = true;
     }
@@ -264,14 +265,17 @@ static enum error_code merge_runs(struct rows *rows, struct merge_plan *plan, st
     return code;
 }
 
-/* Files that wait to be used again have the room that newer runs may take, and do not. */
+/* Files that wait to be used again have the room that newer runs may take, and do not; or what the
+ * next step of a merge will take anyway. */
 static uint64_t room_to_keep(struct rows *rows) {
     pthread_mutex_lock(&rows->lock);
     const struct row_list *list = rows->list;
     uint64_t most = newer_may_weigh(list);
     uint64_t newer = weight_of_newer(list);
+    bool goes_on = rows->plans[PLAN_SOME].newest != 0 || rows->plans[PLAN_ALL].newest != 0;
+    uint64_t step = goes_on ? rows->step_bytes : 0;
     pthread_mutex_unlock(&rows->lock);
-    return most > newer ? most - newer : 0;
+    return most > newer + step ? most - newer : step;
 }
 
 enum error_code rows_merge(struct rows *rows, bool is_idle, bool *did, struct error *error) {

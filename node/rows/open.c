@@ -34,6 +34,7 @@ enum error_code rows_open(struct rows **opened, const struct rows_options *optio
                           struct error *error) {
     struct rows *rows = mem_zalloc(1, sizeof *rows);
     int rc = pthread_mutex_init(&rows->lock, NULL);
+    rc |= pthread_mutex_init(&rows->sorting, NULL);
     ASSERT(rc == 0);
     rows->path = mem_strdup(options->path != NULL ? options->path : "");
     rows->options = *options;
@@ -79,6 +80,7 @@ void rows_close(struct rows *rows) {
     buffer_free(&rows->due_key);
     buffer_free(&rows->stored_due.key);
     (void)pthread_mutex_destroy(&rows->lock);
+    (void)pthread_mutex_destroy(&rows->sorting);
     mem_free(rows->shard.path);
     mem_free(rows->path);
     mem_free(rows);

@@ -121,16 +121,17 @@ static bool is_ours_alone(const char *path) {
     return stat(path, &info) == 0 && info.st_nlink == 1;
 }
 
-bool rows_reuse_file(struct rows *rows, const char *path, uint64_t bytes) {
+uint64_t rows_reuse_file(struct rows *rows, const char *path, uint64_t bytes) {
     struct removal *removal = take_nearest(rows, bytes);
     if (removal == NULL) {
-        return false;
+        return 0;
     }
+    uint64_t old_bytes = removal->reusable_bytes;
     bool is_reused =
         is_ours_alone(removal->path) && files_rename(removal->path, path, NULL) == ERROR_NONE;
     if (!is_reused) {
         rows_remove_later(rows, mem_strdup(removal->path), 0);
     }
     removal_free(removal);
-    return is_reused;
+    return is_reused ? old_bytes : 0;
 }

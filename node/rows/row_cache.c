@@ -3,7 +3,6 @@
 #include "base/assert.h"
 #include "base/mem.h"
 #include "node/rows/digest.h"
-#include "node/rows/row_memory.h"
 
 enum {
     BUCKETS_MIN = 64,
@@ -14,8 +13,6 @@ enum {
 void row_cache_init(struct row_cache *cache) {
     *cache = (struct row_cache){.n_buckets = BUCKETS_MIN, .round = BUCKETS_MIN, .age = 1};
     cache->buckets = mem_zalloc(BUCKETS_MIN, sizeof cache->buckets[0]);
-    list_init(&cache->clean);
-    cache->scout = &cache->clean;
 }
 
 static void free_row(struct kept_row *kept) {
@@ -46,6 +43,8 @@ void row_cache_free(struct row_cache *cache) {
         }
     }
     mem_free(cache->buckets);
+    row_bag_free(&cache->clean);
+    row_stock_empty(&cache->stock);
     row_order_free(&cache->changed);
     row_due_free(&cache->due);
     *cache = (struct row_cache){0};
@@ -62,7 +61,7 @@ static uint32_t hash_of(const struct row_cache *cache, struct row_place place) {
 
 static struct kept_row **bucket_of(const struct row_cache *cache, uint32_t hash) {
     size_t at = hash & (2 * cache->round - 1);
-    return &cache->buckets[at < cache->n_buckets ? at : at & (cache->round - 1)];
+    return &cache->buckets[at - (at >= cache->n_buckets) * cache->round]; /* without a branch */
 }
 
 static bool is_at(const struct kept_row *kept, uint32_t hash, struct row_place place) {
@@ -127,7 +126,7 @@ static void unlink_row(struct row_cache *cache, struct kept_row *kept) {
 static void drop_row(struct row_cache *cache, struct kept_row *kept) {
     ASSERT(cache->bytes >= bytes_of(kept));
     cache->bytes -= bytes_of(kept);
-    free_row(kept);
+    row_stock_give(&cache->stock, kept, sizeof *kept + kept->capacity);
 }
 
 /* --- clean and changed ------------------------------------------------------------------------ */
@@ -135,7 +134,7 @@ static void drop_row(struct row_cache *cache, struct kept_row *kept) {
 static void mark_clean(struct row_cache *cache, struct kept_row *kept) {
     kept->is_changed = false;
     kept->is_stored = kept->row.exists;
-    list_push(&cache->clean, &kept->in.clean);
+    row_bag_add(&cache->clean, kept);
 }
 
 static void mark_changed(struct row_cache *cache, struct kept_row *kept) {
@@ -148,30 +147,10 @@ static void mark_changed(struct row_cache *cache, struct kept_row *kept) {
     cache->changed_bytes += bytes_of(kept);
 }
 
-/* For each row that comes an old one will go, which no cache of the processor has. Along a list
- * they can only be fetched one by one, each when the one before is there: so that is done between
- * other work. Rows are learnt in quick succession, and changed at longer intervals. */
-enum { SCOUTED_BY_LEARNING = ROW_CACHE_FETCH_MAX, SCOUTED_BY_CHANGES = 3 * ROW_CACHE_FETCH_MAX };
-
-static void scout_on(struct row_cache *cache, unsigned most) {
-    if (cache->scouted < most && cache->scout->next != &cache->clean) {
-        cache->scout = cache->scout->next;
-        cache->scouted++;
-        kept_row_fetch(LIST_ENTRY(cache->scout, struct kept_row, in.clean));
-    }
-}
-
-static void unlist(struct row_cache *cache, struct kept_row *kept) {
-    if (cache->scout == &kept->in.clean) {
-        cache->scout = kept->in.clean.prev;
-    }
-    list_remove(&kept->in.clean);
-}
-
 /* Takes the row out of the order that it stands in. It must not be leaving. */
 static void take_out(struct row_cache *cache, struct kept_row *kept) {
     if (!kept->is_changed) {
-        unlist(cache, kept);
+        row_bag_remove(&cache->clean, kept);
         return;
     }
     ASSERT(kept->turn == cache->turn);
@@ -186,7 +165,7 @@ static void take_out(struct row_cache *cache, struct kept_row *kept) {
 static struct kept_row *row_new(struct row_cache *cache, uint32_t hash, struct row_place place,
                                 size_t value_size) {
     size_t size = row_memory_size(sizeof(struct kept_row) + place.key.size + value_size);
-    struct kept_row *kept = row_memory_take(size);
+    struct kept_row *kept = row_stock_take(&cache->stock, size);
     *kept = (struct kept_row){.project = place.project,
                               .epoch = place.epoch,
                               .hash = hash,
@@ -225,20 +204,51 @@ struct kept_row *row_cache_find(const struct row_cache *cache, struct row_place 
     return kept;
 }
 
+/* Has the processor bring near the buckets, and the rows in them up to the one with each hash. */
+static void fetch_chains(const struct row_cache *cache, const uint32_t *hashes, unsigned n) {
+    const void *buckets[ROW_CACHE_FETCH_MAX];
+    struct kept_row *rows[ROW_CACHE_FETCH_MAX];
+    uint32_t wanted[ROW_CACHE_FETCH_MAX];
+    struct kept_row *found[ROW_CACHE_FETCH_MAX];
+    unsigned n_rows = 0;
+    unsigned n_found = 0;
+    for (unsigned i = 0; i < n; i++) {
+        buckets[i] = bucket_of(cache, hashes[i]);
+    }
+    memory_touch_each(buckets, n, 1);
+    for (unsigned i = 0; i < n; i++) {
+        rows[n_rows] = *(struct kept_row *const *)buckets[i];
+        wanted[n_rows] = hashes[i];
+        n_rows += rows[n_rows] != NULL;
+    }
+    while (n_rows > 0) {
+        unsigned n_next = 0;
+        kept_rows_touch(rows, n_rows);
+        for (unsigned i = 0; i < n_rows; i++) {
+            if (rows[i]->hash == wanted[i]) {
+                found[n_found++] = rows[i];
+                continue;
+            }
+            rows[n_next] = rows[i]->next_in_bucket;
+            wanted[n_next] = wanted[i];
+            n_next += rows[n_next] != NULL;
+        }
+        n_rows = n_next;
+    }
+    kept_rows_fetch(found, n_found, ROW_WHOLE);
+}
+
 void row_cache_fetch(const struct row_cache *cache, const struct row_place *places, unsigned n,
                      bool *is_known) {
     uint32_t hashes[ROW_CACHE_FETCH_MAX];
     ASSERT(n <= ROW_CACHE_FETCH_MAX);
+    if (n == 0) {
+        return;
+    }
     for (unsigned i = 0; i < n; i++) {
         hashes[i] = hash_of(cache, places[i]);
-        memory_fetch_line(bucket_of(cache, hashes[i]));
     }
-    for (unsigned i = 0; i < n; i++) {
-        const struct kept_row *first = *bucket_of(cache, hashes[i]);
-        if (first != NULL) {
-            kept_row_fetch(first);
-        }
-    }
+    fetch_chains(cache, hashes, n);
     for (unsigned i = 0; i < n; i++) {
         is_known[i] = find(cache, hashes[i], places[i]) != NULL;
     }
@@ -252,7 +262,6 @@ struct kept_row *row_cache_learn(struct row_cache *cache, struct row_place place
     kept->is_unchecked = row->exists && kept->has_value;
     link_row(cache, kept);
     mark_clean(cache, kept);
-    scout_on(cache, SCOUTED_BY_LEARNING);
     return kept;
 }
 
@@ -321,7 +330,6 @@ struct kept_row *row_cache_change(struct row_cache *cache, struct row_place plac
             take_out(cache, kept);
         }
         kept = has_space ? kept : move_row(cache, kept, value.size);
-        scout_on(cache, SCOUTED_BY_CHANGES);
     }
     set_value(kept, row, value);
     if (stays) {
@@ -365,9 +373,8 @@ struct kept_row *row_cache_touch(struct row_cache *cache, struct kept_row *kept,
 /* --- rows that leave -------------------------------------------------------------------------- */
 
 void row_cache_leave(struct row_cache *cache) {
-    ASSERT(cache->leaving.n_runs == 0);
+    ASSERT(cache->leaving.count == 0);
     row_order_free(&cache->leaving);
-    row_order_tidy(&cache->changed);
     cache->leaving = cache->changed;
     cache->leaving_bytes = cache->changed_bytes;
     cache->leaving_data_bytes =
@@ -399,13 +406,11 @@ static void settle_row(struct row_cache *cache, struct kept_row *kept, bool is_w
 bool row_cache_settle(struct row_cache *cache, bool is_written) {
     struct kept_row *rows[ROW_RUN_MAX];
     unsigned n = row_order_take_run(&cache->leaving, rows);
-    for (unsigned i = 0; i < n; i++) {
-        kept_row_fetch(rows[i]);
-    }
+    kept_rows_fetch(rows, n, ROW_HEAD);
     for (unsigned i = 0; i < n; i++) {
         settle_row(cache, rows[i], is_written);
     }
-    bool has_more = cache->leaving.n_runs > 0;
+    bool has_more = cache->leaving.count > 0;
     cache->shrunk_bytes += is_written ? 0 : cache->leaving_shrunk_bytes;
     cache->leaving_shrunk_bytes = 0;
     cache->leaving_bytes = has_more ? cache->leaving_bytes : 0;
@@ -419,21 +424,30 @@ void row_cache_forget(struct row_cache *cache, struct kept_row *kept) {
     drop_row(cache, kept);
 }
 
-/* Takes the next rows to go out of the list, as far as all would take too much. */
+/* Rows that will go soon, and those that take their places, are asked for meanwhile. */
+static struct kept_row *move_hand(struct row_cache *cache) {
+    enum { AHEAD = ROW_CACHE_FETCH_MAX };
+    const struct row_bag *clean = &cache->clean;
+    cache->hand = cache->hand < clean->count ? cache->hand : 0;
+    if (cache->hand % AHEAD == 0 && cache->hand + AHEAD <= clean->count) {
+        kept_rows_fetch(&clean->rows[cache->hand], AHEAD, ROW_WHOLE);
+        kept_rows_touch(&clean->rows[clean->count - AHEAD], AHEAD);
+    }
+    return clean->rows[cache->hand++];
+}
+
+/* Takes the next rows to go out of the bag, as far as all would take too much. So the newest ones
+ * come to stand behind the hand. */
 static unsigned choose_leavers(struct row_cache *cache, uint64_t most_bytes,
                                struct kept_row *rows[ROW_CACHE_FETCH_MAX]) {
     uint64_t bytes = cache->bytes;
     unsigned n = 0;
-    while (n < ROW_CACHE_FETCH_MAX && bytes > most_bytes && !list_empty(&cache->clean)) {
-        struct kept_row *kept = LIST_ENTRY(list_first(&cache->clean), struct kept_row, in.clean);
-        unlist(cache, kept);
-        cache->scouted =
-            cache->scout != &cache->clean && cache->scouted > 0 ? cache->scouted - 1 : 0;
+    while (n < ROW_CACHE_FETCH_MAX && bytes > most_bytes && cache->clean.count > 0) {
+        struct kept_row *kept = move_hand(cache);
         if (kept->is_used) {
             kept->is_used = false;
-            list_push(&cache->clean, &kept->in.clean);
         } else {
-            memory_fetch_line(bucket_of(cache, kept->hash));
+            row_bag_remove(&cache->clean, kept);
             bytes -= bytes_of(kept);
             rows[n++] = kept;
         }
@@ -445,9 +459,11 @@ void row_cache_shrink(struct row_cache *cache, uint64_t most_bytes) {
     struct kept_row *rows[ROW_CACHE_FETCH_MAX];
     unsigned n;
     while ((n = choose_leavers(cache, most_bytes, rows)) > 0) {
+        uint32_t hashes[ROW_CACHE_FETCH_MAX];
         for (unsigned i = 0; i < n; i++) {
-            memory_fetch_line(*bucket_of(cache, rows[i]->hash));
+            hashes[i] = rows[i]->hash;
         }
+        fetch_chains(cache, hashes, n);
         for (unsigned i = 0; i < n; i++) {
             unlink_row(cache, rows[i]);
             drop_row(cache, rows[i]);

@@ -1,11 +1,11 @@
 /* Rows of a shard in memory, in front of its files: what was read or written lately.
  *
  * A row is clean when files have it so; or changed. Where no file has a row of a key, that may be
- * known as well. Clean rows go when room is wanted, those not used for longest first.
+ * known as well. Clean rows go when room is wanted, first those that were not used lately.
  *
  * A commit writes all rows that are changed when it begins: row_cache_leave() sets them aside as
  * they are, at once, however many they are. While they leave they are still found, and another
- * thread may read them. Who changes one makes another row, which takes its place.
+ * thread may sort and read them. Who changes one makes another row, which takes its place.
  *
  * Pure: knows rows, not files. */
 #pragma once
@@ -13,6 +13,7 @@
 #include <stddef.h>
 
 #include "node/rows/kept_row.h"
+#include "node/rows/row_memory.h"
 #include "node/rows/row_order.h"
 
 /* Changed rows that expire, the first to expire on top: a binary heap in the order of expiry,
@@ -37,7 +38,7 @@ struct kept_row *row_due_first(const struct row_due *due);
 void row_due_update(struct row_due *due, struct kept_row *row);
 void row_due_remove(struct row_due *due, struct kept_row *row);
 
-enum { ROW_CACHE_FETCH_MAX = 16 };
+enum { ROW_CACHE_FETCH_MAX = 32 };
 
 /* Larger values are not kept once files have them. */
 enum { ROW_KEPT_MAX = 64 << 10 };
@@ -48,9 +49,9 @@ struct row_cache {
     size_t n_buckets;
     size_t round; /* buckets when the round of splitting began, a power of two */
     size_t count;
-    struct list_node clean;   /* the first is the next to go */
-    struct list_node *scout;  /* of these: see scout_on() */
-    unsigned scouted;         /* rows before it, about */
+    struct row_bag clean;
+    size_t hand; /* among these: the next to go, unless it was used (Corbató's clock) */
+    struct row_stock stock;
     struct row_order changed; /* in the order in which they are written */
     struct row_order leaving; /* changed before, and set aside */
     struct row_due due;       /* changed rows that expire, those that leave among them */

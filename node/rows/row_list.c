@@ -4,6 +4,7 @@
 
 #include "base/assert.h"
 #include "base/mem.h"
+#include "node/rows/key_prefix.h"
 
 /* ---- changes ---- */
 
@@ -221,7 +222,7 @@ struct row_stretch row_list_stretch(const struct row_list *list, struct slice ke
     unsigned high = list->n_parts;
     while (low < high) {
         unsigned middle = low + (high - low) / 2;
-        if (slice_compare(list->stretches[middle].from, key) <= 0) {
+        if (key_compare(list->stretches[middle].from, key) <= 0) {
             low = middle + 1;
         } else {
             high = middle;
@@ -232,7 +233,7 @@ struct row_stretch row_list_stretch(const struct row_list *list, struct slice ke
 
 bool row_file_may_have(const struct row_file *file, struct slice key, uint64_t hash) {
     return key_filter_may_have(&file->rows.filter, hash) &&
-           slice_compare(key, buffer_slice(&file->rows.about.last)) <= 0;
+           key_compare(key, buffer_slice(&file->rows.about.last)) <= 0;
 }
 
 /* How many parts of the run begin at or before the key. */

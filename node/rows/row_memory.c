@@ -61,3 +61,25 @@ void row_memory_give(void *block, size_t size) {
     pool_give(pool_for(size), block);
     pthread_mutex_unlock(&lock);
 }
+
+void *row_stock_take(struct row_stock *stock, size_t size) {
+    return stock->n > 0 && stock->size == size ? stock->blocks[--stock->n] : row_memory_take(size);
+}
+
+void row_stock_give(struct row_stock *stock, void *block, size_t size) {
+    if (stock->size != size || stock->n == ROW_STOCK_MAX) {
+        row_stock_empty(stock);
+    }
+    if (size > SLOT_MAX / 8) {
+        row_memory_give(block, size);
+        return;
+    }
+    stock->size = size;
+    stock->blocks[stock->n++] = block;
+}
+
+void row_stock_empty(struct row_stock *stock) {
+    while (stock->n > 0) {
+        row_memory_give(stock->blocks[--stock->n], stock->size);
+    }
+}

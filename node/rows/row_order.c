@@ -5,19 +5,18 @@
 #include "base/assert.h"
 #include "base/mem.h"
 #include "node/rows/key_prefix.h"
+#include "node/rows/row_sort.h"
 
-enum { RUN_ROWS = ROW_RUN_MAX, RUNS_MIN = 16, RUN_START = 32, LOOSE_MAX = 16 };
+enum { RUN_ROWS = ROW_RUN_MAX, RUNS_MIN = 16, RUN_START = 32 };
+/* When more than this share of all rows are loose, the runs are made anew. */
+enum { LOOSE_SHARE = 4 };
 
-/* Never empty, and has room for its loose rows. */
+/* Never empty, and never full. */
 struct row_run {
-    struct row_run *next_untidy;
-    bool is_listed; /* among the untidy ones */
-    unsigned n_loose;
-    struct kept_row *loose[LOOSE_MAX];
     struct row_run *previous;
     struct row_run *next;
     unsigned count;
-    bool is_mixed;    /* of several epochs: no heads */
+    bool is_mixed;    /* no heads: of several epochs, or nobody has looked */
     uint64_t project; /* else of all rows, ... */
     uint64_t epoch;
     size_t common;            /* ... whose keys begin with the same so many bytes, ... */
@@ -25,21 +24,6 @@ struct row_run {
     uint64_t heads[RUN_ROWS]; /* the next bytes of each key, as a number of the same order */
     struct kept_row *rows[RUN_ROWS];
 };
-
-static int compare_numbers(uint64_t a, uint64_t b) {
-    return (a > b) - (a < b);
-}
-
-static int compare(struct row_place place, const struct kept_row *row) {
-    int order = compare_numbers(place.project, row->project);
-    order = order != 0 ? order : compare_numbers(place.epoch, row->epoch);
-    return order != 0 ? order : slice_compare(place.key, kept_row_key(row));
-}
-
-static void fetch_key(const struct kept_row *row) {
-    memory_fetch_line(&row->key_size);
-    memory_fetch_line(row->data);
-}
 
 /* --- heads ------------------------------------------------------------------------------------ */
 
@@ -61,9 +45,7 @@ static void update_heads(struct row_run *run) {
     }
     run->is_mixed = is_mixed;
     run->common = common;
-    for (unsigned i = 0; i < run->count; i++) {
-        fetch_key(run->rows[i]);
-    }
+    kept_rows_fetch(run->rows, run->count, ROW_WITH_KEY);
     for (unsigned i = 0; i < run->count; i++) {
         run->heads[i] = is_mixed ? 0 : key_head(kept_row_key(run->rows[i]), common);
     }
@@ -88,7 +70,7 @@ static bool is_before_run(const uint64_t start[ROW_RUN_START], struct row_place 
             return start[i] < run->start[i];
         }
     }
-    return compare(place, run->run->rows[0]) < 0;
+    return row_compare(place, run->run->rows[0]) < 0;
 }
 
 /* The last run that begins at or before the place, or the first one. */
@@ -119,40 +101,21 @@ static bool shares_common(const struct row_run *run, struct row_place place) {
 /* How many rows of the run stand before the place. */
 static unsigned find_in_run(const struct row_run *run, struct row_place place) {
     if (!run->is_mixed && !shares_common(run, place)) {
-        return compare(place, run->rows[0]) < 0 ? 0 : run->count;
+        return row_compare(place, run->rows[0]) < 0 ? 0 : run->count;
     }
     uint64_t head = run->is_mixed ? 0 : key_head(place.key, run->common);
     unsigned low = 0;
     unsigned high = run->count;
     while (low < high) {
         unsigned middle = low + (high - low) / 2;
-        int ordered = compare_numbers(head, run->heads[middle]);
-        ordered = ordered != 0 ? ordered : compare(place, run->rows[middle]);
-        if (ordered > 0) {
+        if (head != run->heads[middle] ? head > run->heads[middle]
+                                       : row_compare(place, run->rows[middle]) > 0) {
             low = middle + 1;
         } else {
             high = middle;
         }
     }
     return low;
-}
-
-static unsigned place_in_run(const struct kept_row *row) {
-    const struct row_run *run = row->in.run;
-    unsigned at = 0;
-    while (run->rows[at] != row) {
-        at++;
-        ASSERT(at < run->count);
-    }
-    return at;
-}
-
-static struct kept_row *first_of(const struct row_run *run) {
-    return run != NULL ? run->rows[0] : NULL;
-}
-
-static struct kept_row *last_of(const struct row_run *run) {
-    return run != NULL ? run->rows[run->count - 1] : NULL;
 }
 
 /* --- runs ------------------------------------------------------------------------------------- */
@@ -165,9 +128,7 @@ static void insert_run(struct row_order *order, size_t at, struct row_run *run) 
     }
     memmove(&order->runs[at + 1], &order->runs[at], (order->n_runs - at) * sizeof(order->runs[0]));
     order->runs[at] = (struct row_run_place){.run = run};
-    if (run->count > 0) {
-        set_start(order->runs[at].start, kept_row_place(run->rows[0]));
-    }
+    set_start(order->runs[at].start, kept_row_place(run->rows[0]));
     order->n_runs++;
     run->previous = at > 0 ? order->runs[at - 1].run : NULL;
     run->next = at + 1 < order->n_runs ? order->runs[at + 1].run : NULL;
@@ -196,48 +157,62 @@ static void remove_run(struct row_order *order, size_t at) {
 static void split_run(struct row_order *order, size_t at) {
     struct row_run *run = order->runs[at].run;
     struct row_run *second = mem_alloc(sizeof *second);
-    second->is_listed = false;
-    second->n_loose = 0;
     unsigned stay = run->count / 2;
     second->count = run->count - stay;
     second->is_mixed = run->is_mixed;
     second->common = run->common;
     memcpy(second->rows, &run->rows[stay], second->count * sizeof(run->rows[0]));
     memcpy(second->heads, &run->heads[stay], second->count * sizeof(run->heads[0]));
-    for (unsigned i = 0; i < second->count; i++) {
-        second->rows[i]->in.run = second;
-    }
     run->count = stay;
     insert_run(order, at + 1, second);
     update_heads(run);
     update_heads(second);
 }
 
-static void insert_row(struct row_run *run, struct kept_row *row) {
+static void insert_row(struct row_order *order, struct kept_row *row) {
     struct row_place place = kept_row_place(row);
-    unsigned at = run->count > 0 ? find_in_run(run, place) : 0;
+    size_t run_at = find_run(order, place);
+    struct row_run *run = order->runs[run_at].run;
+    unsigned at = find_in_run(run, place);
     memmove(&run->rows[at + 1], &run->rows[at], (run->count - at) * sizeof(run->rows[0]));
     memmove(&run->heads[at + 1], &run->heads[at], (run->count - at) * sizeof(run->heads[0]));
     run->rows[at] = row;
     run->heads[at] = run->is_mixed ? 0 : key_head(place.key, run->common);
     run->count++;
-    if (at == 0 || at + 1 == run->count) {
+    if (run->is_mixed || at == 0 || at + 1 == run->count) {
         update_heads(run);
+    }
+    if (run->count == RUN_ROWS) {
+        split_run(order, run_at);
     }
 }
 
-static void tidy_run(struct row_order *order, struct row_run *run) {
-    memory_fetch(run, sizeof *run); /* most of it is looked at or moved */
-    for (unsigned i = 0; i < run->n_loose; i++) {
-        fetch_key(run->loose[i]);
+static unsigned take_last_run(struct row_order *order, struct kept_row **rows) {
+    const struct row_run *run = order->runs[order->n_runs - 1].run;
+    unsigned n = run->count;
+    memcpy(rows, run->rows, n * sizeof rows[0]);
+    remove_run(order, order->n_runs - 1);
+    return n;
+}
+
+/* Of all rows. They get their heads with the first one that is inserted, which is mostly never. */
+static void make_runs(struct row_order *order) {
+    enum { FILLED = RUN_ROWS / 8 * 7 };
+    struct kept_row **rows = mem_realloc(order->loose.rows, order->count * sizeof rows[0]);
+    size_t n = order->loose.count;
+    order->loose = (struct row_bag){0};
+    while (order->n_runs > 0) {
+        n += take_last_run(order, rows + n);
     }
-    for (unsigned i = 0; i < run->n_loose; i++) {
-        insert_row(run, run->loose[i]);
+    row_sort(rows, n);
+    for (size_t at = 0; at < n; at += FILLED) {
+        struct row_run *run = mem_zalloc(1, sizeof *run);
+        run->is_mixed = true;
+        run->count = n - at < FILLED ? (unsigned)(n - at) : FILLED;
+        memcpy(run->rows, rows + at, run->count * sizeof rows[0]);
+        insert_run(order, order->n_runs, run);
     }
-    run->n_loose = 0;
-    if (run->count > RUN_ROWS - LOOSE_MAX) {
-        split_run(order, find_run(order, kept_row_place(run->rows[0])));
-    }
+    mem_free(rows);
 }
 
 /* --- the order -------------------------------------------------------------------------------- */
@@ -247,117 +222,96 @@ void row_order_free(struct row_order *order) {
         mem_free(order->runs[i].run);
     }
     mem_free(order->runs);
+    row_bag_free(&order->loose);
     *order = (struct row_order){0};
 }
 
-static void loosen_newest(struct row_order *order) {
-    if (order->newest == NULL) {
-        return;
-    }
-    struct row_run *run = order->newest->in.run;
-    run->loose[run->n_loose++] = order->newest;
-    order->newest = NULL;
-    if (!run->is_listed) {
-        run->is_listed = true;
-        run->next_untidy = order->untidy;
-        order->untidy = run;
-    }
-    if (run->n_loose == LOOSE_MAX) {
-        tidy_run(order, run);
-    }
-}
-
 void row_order_add(struct row_order *order, struct kept_row *row) {
-    if (order->n_runs == 0) {
-        row->in.run = mem_zalloc(1, sizeof(struct row_run));
-        insert_run(order, 0, row->in.run);
-        insert_row(row->in.run, row);
+    row_bag_add(&order->loose, row);
+    order->count++;
+}
+
+void row_order_remove(struct row_order *order, const struct kept_row *row) {
+    order->count--;
+    if (row_bag_has(&order->loose, row)) {
+        row_bag_remove(&order->loose, row);
         return;
     }
-    loosen_newest(order);
-    row->in.run = order->runs[find_run(order, kept_row_place(row))].run;
-    order->newest = row;
-    memory_fetch(row->in.run, offsetof(struct row_run, previous));
-}
-
-static bool is_tidy(const struct row_order *order) {
-    return order->newest == NULL && order->untidy == NULL;
-}
-
-void row_order_tidy(struct row_order *order) {
-    loosen_newest(order);
-    while (order->untidy != NULL) {
-        struct row_run *run = order->untidy;
-        order->untidy = run->next_untidy;
-        run->is_listed = false;
-        tidy_run(order, run);
+    size_t run_at = find_run(order, kept_row_place(row));
+    struct row_run *run = order->runs[run_at].run;
+    unsigned at = 0;
+    while (run->rows[at] != row) {
+        at++;
+        ASSERT(at < run->count);
     }
-}
-
-void row_order_remove(struct row_order *order, struct kept_row *row) {
-    row_order_tidy(order);
-    struct row_run *run = row->in.run;
-    if (run->count == 1) {
-        remove_run(order, find_run(order, kept_row_place(row)));
-        return;
-    }
-    unsigned at = place_in_run(row);
     run->count--;
     memmove(&run->rows[at], &run->rows[at + 1], (run->count - at) * sizeof(run->rows[0]));
     memmove(&run->heads[at], &run->heads[at + 1], (run->count - at) * sizeof(run->heads[0]));
+    if (run->count == 0) {
+        remove_run(order, run_at);
+    }
 }
 
 unsigned row_order_take_run(struct row_order *order, struct kept_row *rows[ROW_RUN_MAX]) {
-    ASSERT(is_tidy(order));
-    if (order->n_runs == 0) {
-        return 0;
+    unsigned n = order->n_runs > 0 ? take_last_run(order, rows) : 0;
+    while (n < ROW_RUN_MAX && order->loose.count > 0) {
+        rows[n++] = order->loose.rows[--order->loose.count];
     }
-    const struct row_run *run = order->runs[order->n_runs - 1].run;
-    unsigned n = run->count;
-    memcpy(rows, run->rows, n * sizeof rows[0]);
-    remove_run(order, order->n_runs - 1);
+    order->count -= n;
     return n;
 }
 
-unsigned row_order_list(const struct row_order *order, struct row_place place,
-                        struct kept_row **rows, unsigned most) {
-    ASSERT(is_tidy(order));
-    if (order->n_runs == 0) {
-        return 0;
-    }
-    const struct row_run *run = order->runs[find_run(order, place)].run;
-    unsigned n = 0;
-    for (unsigned at = find_in_run(run, place); run != NULL && n < most; run = run->next, at = 0) {
-        while (at < run->count && n < most) {
-            rows[n++] = run->rows[at++];
+void row_order_tidy(struct row_order *order) {
+    struct row_bag *loose = &order->loose;
+    if (loose->count > order->count / LOOSE_SHARE) {
+        make_runs(order);
+    } else if (loose->count > 0) {
+        row_sort(loose->rows, loose->count);
+        for (size_t i = 0; i < loose->count; i++) {
+            insert_row(order, loose->rows[i]);
         }
+        row_bag_free(loose);
     }
-    return n;
 }
 
-struct kept_row *row_order_from(const struct row_order *order, struct row_place place) {
-    struct kept_row *row;
-    return row_order_list(order, place, &row, 1) > 0 ? row : NULL;
+/* --- cursors ---------------------------------------------------------------------------------- */
+
+/* It has no row yet, and may stand at the end of its run. */
+static struct row_cursor seek(const struct row_order *order, struct row_place place) {
+    ASSERT(order->loose.count == 0);
+    const struct row_run *run = order->n_runs > 0 ? order->runs[find_run(order, place)].run : NULL;
+    return (struct row_cursor){.run = run, .at = run != NULL ? find_in_run(run, place) : 0};
 }
 
-struct kept_row *row_order_before(const struct row_order *order, struct row_place place) {
-    ASSERT(is_tidy(order));
-    if (order->n_runs == 0) {
-        return NULL;
+static void take_row(struct row_cursor *cursor) {
+    if (cursor->run != NULL && cursor->at == cursor->run->count) {
+        cursor->run = cursor->run->next;
+        cursor->at = 0;
     }
-    const struct row_run *run = order->runs[find_run(order, place)].run;
-    unsigned at = find_in_run(run, place);
-    return at > 0 ? run->rows[at - 1] : last_of(run->previous);
+    cursor->row = cursor->run != NULL ? cursor->run->rows[cursor->at] : NULL;
 }
 
-struct kept_row *row_order_next(const struct kept_row *row) {
-    const struct row_run *run = row->in.run;
-    unsigned at = place_in_run(row) + 1;
-    return at < run->count ? run->rows[at] : first_of(run->next);
+void row_cursor_next(struct row_cursor *cursor) {
+    cursor->at++;
+    take_row(cursor);
 }
 
-struct kept_row *row_order_previous(const struct kept_row *row) {
-    const struct row_run *run = row->in.run;
-    unsigned at = place_in_run(row);
-    return at > 0 ? run->rows[at - 1] : last_of(run->previous);
+void row_cursor_previous(struct row_cursor *cursor) {
+    if (cursor->run != NULL && cursor->at == 0) {
+        cursor->run = cursor->run->previous;
+        cursor->at = cursor->run != NULL ? cursor->run->count : 0;
+    }
+    cursor->row = cursor->run != NULL ? cursor->run->rows[--cursor->at] : NULL;
+}
+
+struct row_cursor row_order_from(const struct row_order *order, struct row_place place) {
+    struct row_cursor cursor = seek(order, place);
+    take_row(&cursor);
+    return cursor;
+}
+
+struct row_cursor row_order_before(const struct row_order *order, struct row_place place) {
+    struct row_cursor cursor = seek(order, place);
+    row_cursor_previous(&cursor);
+    return cursor;
 }

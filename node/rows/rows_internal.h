@@ -32,6 +32,7 @@ struct rows {
 
     /* The owner's; but who writes a commit reads the rows that leave. */
     struct row_cache cache;
+    pthread_mutex_t sorting; /* see rows_leaving() */
     bool is_committing;
     bool is_settling;                /* rows that a commit wrote are still set aside */
     struct clears cleared;           /* since the last commit began */
@@ -63,6 +64,7 @@ struct rows {
     bool has_merged;
     bool takes_merged;          /* the open transaction has it */
     struct merge_plan plans[2]; /* for some runs, and for all: see merge.c */
+    uint64_t step_bytes;        /* about what the next step writes */
     uint64_t merge_bytes_per_s; /* see rows_pace_merges() */
     struct row_file *gone;      /* files to close, which is not for the owner to wait for */
     struct removal *removal;
@@ -101,8 +103,9 @@ void rows_remove_later(struct rows *rows, char *path, uint64_t reusable_bytes);
 /* Removes a piece of what is to go; false when there is nothing but reusable files of up to
  * `keep_bytes`. One thread at a time. */
 bool rows_remove_piece(struct rows *rows, uint64_t keep_bytes);
-/* Gives `path` to one of them, for a new file of about so many bytes; false: none fits. */
-bool rows_reuse_file(struct rows *rows, const char *path, uint64_t bytes);
+/* Gives `path` to one of them, for a new file of about so many bytes. Returns its size; 0: none
+ * fits. */
+uint64_t rows_reuse_file(struct rows *rows, const char *path, uint64_t bytes);
 void rows_forget_removals(struct rows *rows);
 
 /* spares.c: true when the file at `path` is open by that. */
@@ -125,6 +128,8 @@ enum error_code value_merge(struct rows *rows, bool is_idle, bool *did, struct e
 
 /* ---- rows ---- */
 
+/* Those of the commit under way, sorted by who asks first: its writer, or the owner. */
+const struct row_order *rows_leaving(struct rows *rows);
 /* A row wherever it stands, without keeping it in memory. */
 enum error_code rows_look(struct rows *rows, struct row_place place, struct row *row,
                           struct error *error);

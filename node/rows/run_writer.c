@@ -10,17 +10,28 @@ static uint64_t next_bytes(const struct run_writer *writer) {
     return left < most ? left : most;
 }
 
+/* An old file keeps its size, unless it is small or little would be left for the next one. Were it
+ * made longer by each merge, each commit would cut it again. */
+static uint64_t most_bytes(const struct run_writer *writer, uint64_t old_bytes) {
+    uint64_t most = writer->rows->options.file_bytes;
+    bool keeps_size = old_bytes >= most / 2 && old_bytes < most && next_bytes(writer) == most;
+    return keeps_size ? old_bytes : most;
+}
+
 static enum error_code begin(struct run_writer *writer, struct error *error) {
     uint64_t number = rows_next_file(writer->rows);
     char *path = rows_file_path(writer->rows, FILE_ROWS, number);
+    uint64_t old_bytes = rows_reuse_file(writer->rows, path, next_bytes(writer));
     /* Somebody from outside may still be reading the old one. */
-    bool is_reused = rows_reuse_file(writer->rows, path, next_bytes(writer)) &&
-                     sorted_writer_begin(&writer->writer, path, NULL) == ERROR_NONE;
+    bool is_reused =
+        old_bytes > 0 && sorted_writer_begin(&writer->writer, path, NULL) == ERROR_NONE;
     enum error_code code =
         is_reused ? ERROR_NONE : sorted_writer_begin(&writer->writer, path, error);
     mem_free(path);
     writer->number = code == ERROR_NONE ? number : 0;
+    writer->most_bytes = most_bytes(writer, is_reused ? old_bytes : 0);
     writer->writer.rest_us = writer->rest_us;
+    writer->writer.file.pages.gives_way = writer->rest_us > 0;
     writer->writer.is_oldest = writer->is_oldest;
     return code;
 }
@@ -58,8 +69,7 @@ enum error_code run_writer_add(struct run_writer *writer, const struct packed_ro
 }
 
 bool run_writer_is_full(const struct run_writer *writer) {
-    return writer->number != 0 &&
-           sorted_writer_bytes(&writer->writer) >= writer->rows->options.file_bytes;
+    return writer->number != 0 && writer->writer.about.bytes >= writer->most_bytes;
 }
 
 enum error_code run_writer_end(struct run_writer *writer, struct list_change *change,

@@ -11,8 +11,9 @@ struct run_writer {
     bool is_oldest;          /* of all runs */
     uint64_t expected_bytes; /* of the run, roughly */
     struct sorted_writer writer;
-    uint64_t number; /* of the file that is being written; 0: none */
-    uint64_t bytes;  /* of the files before */
+    uint64_t number;     /* of the file that is being written; 0: none */
+    uint64_t bytes;      /* of the files before */
+    uint64_t most_bytes; /* of the file that is being written */
 };
 
 /* Adds files that are complete to the change. */

@@ -1,14 +1,8 @@
 #include "node/rows/sealed.h"
 
-#include <fcntl.h>
-#include <string.h>
-#include <sys/stat.h>
-#include <unistd.h>
-
 #include "base/assert.h"
 #include "base/mem.h"
 #include "node/rows/files.h"
-#include "node/rows/gathered_writes.h"
 
 #define CHECKED(call, file, error)                                                                 \
     do {                                                                                           \
@@ -21,9 +15,8 @@
 static enum error_code open_file(struct database *file, const char *path, int flags,
                                  const char *sql, struct error *error) {
     *file = (struct database){.path = mem_strdup(path)};
-    const char *vfs = (flags & SQLITE_OPEN_CREATE) != 0 ? gathered_writes_vfs() : NULL;
     int rc = sqlite3_open_v2(path, &file->handle,
-                             flags | SQLITE_OPEN_NOMUTEX | SQLITE_OPEN_EXRESCODE, vfs);
+                             flags | SQLITE_OPEN_NOMUTEX | SQLITE_OPEN_EXRESCODE, NULL);
     if (rc == SQLITE_OK) {
         /* There are many such connections, each with one table or two. */
         (void)sqlite3_db_config(file->handle, SQLITE_DBCONFIG_LOOKASIDE, NULL, 0, 0);
@@ -43,8 +36,7 @@ enum error_code sealed_create(struct database *file, const char *path, const cha
         code = database_execute(file, schema, error);
     }
     if (code == ERROR_NONE) {
-        /* "IKVR", rows of invoke-kv */
-        code = database_execute(file, "PRAGMA application_id = 0x494b5652; BEGIN", error);
+        code = database_execute(file, "BEGIN", error);
     }
     if (code != ERROR_NONE) {
         sealed_abandon(file);
@@ -57,26 +49,6 @@ static sqlite3_file *file_of(const struct database *file) {
     int rc = sqlite3_file_control(file->handle, "main", SQLITE_FCNTL_FILE_POINTER, &opened);
     ASSERT(rc == SQLITE_OK && opened != NULL);
     return opened;
-}
-
-/* Not a sync, which would have the file system's journal written too. What fails here shows when
- * the file is synced. */
-void sealed_write_back(const struct database *file, bool gives_way) {
-    enum { REST_MOST_US = 100000 };
-    uint64_t began_us = files_now_us();
-    int fd = open(file->path, O_RDONLY | O_CLOEXEC);
-    struct stat info;
-    if (fd >= 0 && fstat(fd, &info) == 0 && info.st_size > 0) {
-        (void)sync_file_range(fd, 0, info.st_size,
-                              SYNC_FILE_RANGE_WRITE | SYNC_FILE_RANGE_WAIT_AFTER);
-    }
-    if (fd >= 0) {
-        (void)close(fd);
-    }
-    uint64_t spent_us = files_now_us() - began_us;
-    if (gives_way) {
-        (void)usleep((useconds_t)(spent_us < REST_MOST_US ? spent_us : REST_MOST_US));
-    }
 }
 
 static enum error_code finish(struct database *file, uint64_t *bytes, struct error *error) {
@@ -150,6 +122,11 @@ enum error_code sealed_put(struct database *file, sqlite3_stmt *statement, uint6
 enum error_code sealed_get(struct database *file, sqlite3_stmt *statement, uint64_t number,
                            struct slice *bytes, struct error *error) {
     (void)sqlite3_bind_int64(statement, 1, (int64_t)number);
+    return sealed_next(file, statement, number, bytes, error);
+}
+
+enum error_code sealed_next(struct database *file, sqlite3_stmt *statement, uint64_t number,
+                            struct slice *bytes, struct error *error) {
     int rc = sqlite3_step(statement);
     if (rc == SQLITE_ROW) {
         const void *data = sqlite3_column_blob(statement, 0);

@@ -6,16 +6,10 @@
 
 #include "node/rows/database.h"
 
-/* Creates the file with its tables, or overwrites it, and opens its only transaction. On error
- * there is no file. */
+/* For tables with indexes; table_writer.h is for others. Creates the file, which must not be there,
+ * and opens its only transaction. On error there is no file. */
 enum error_code sealed_create(struct database *file, const char *path, const char *schema,
                               struct error *error);
-/* To be called after each piece of SEALED_PIECE bytes: has the disk take it, so that the last sync
- * is short and others' syncs wait for no more than that. `gives_way`: and rests for as long as it
- * took.
- */
-#define SEALED_PIECE (1 << 20)
-void sealed_write_back(const struct database *file, bool gives_way);
 /* Ends the transaction and syncs the file; its name still wants files_sync_directory_of(). Closes
  * it in any case, and removes it on error. */
 enum error_code sealed_finish(struct database *file, uint64_t *bytes, struct error *error);
@@ -34,5 +28,8 @@ enum error_code sealed_put(struct database *file, sqlite3_stmt *statement, uint6
  * it answers none. */
 enum error_code sealed_get(struct database *file, sqlite3_stmt *statement, uint64_t number,
                            struct slice *bytes, struct error *error);
+/* The same of its next row, which is to have that number. */
+enum error_code sealed_next(struct database *file, sqlite3_stmt *statement, uint64_t number,
+                            struct slice *bytes, struct error *error);
 enum error_code sealed_damaged(const struct database *file, const char *what, uint64_t number,
                                struct error *error);

@@ -89,9 +89,9 @@ static enum error_code export_result(struct exporter *exporter, struct slice key
 
 static void write_back(struct exporter *exporter, uint64_t bytes) {
     exporter->written += bytes;
-    if (exporter->written >= SEALED_PIECE) {
+    if (exporter->written >= PAGE_PIECE_BYTES) {
         exporter->written = 0;
-        sealed_write_back(&exporter->to, true);
+        files_write_back(exporter->to.path, true);
     }
 }
 

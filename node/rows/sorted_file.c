@@ -51,7 +51,8 @@ static enum error_code prepare(struct sorted_file *file, uint64_t salt, struct e
     sqlite3_stmt *get = sealed_prepare(&file->file, "SELECT data FROM about WHERE id = ?1", error);
     file->find = sealed_prepare(
         &file->file, "SELECT block FROM firsts WHERE key <= ?1 ORDER BY key DESC LIMIT 1", error);
-    file->get_block = sealed_prepare(&file->file, "SELECT data FROM blocks WHERE id = ?1", error);
+    file->get_block =
+        sealed_prepare(&file->file, "SELECT data FROM blocks WHERE id >= ?1 ORDER BY id", error);
     file->get_due = sealed_prepare(&file->file, "SELECT data FROM due WHERE id = ?1", error);
     if (get == NULL || file->find == NULL || file->get_block == NULL || file->get_due == NULL) {
         return file->file.failed;
@@ -143,6 +144,19 @@ static enum error_code would_wait(struct error *error) {
     return error_set(error, ERROR_BUSY, "the disk has to be read");
 }
 
+/* The statement stays where it is: merges read block after block. That it has answered the right
+ * one is told by the checksum. */
+static enum error_code select_block(struct sorted_file *file, uint64_t number, struct slice *data,
+                                    struct error *error) {
+    if (file->next_block == 0 || number != file->next_block) {
+        (void)sqlite3_reset(file->get_block);
+        (void)sqlite3_bind_int64(file->get_block, 1, (int64_t)number);
+    }
+    enum error_code code = sealed_next(&file->file, file->get_block, number, data, error);
+    file->next_block = code == ERROR_NONE ? number + 1 : 0;
+    return code;
+}
+
 static enum error_code read_block(struct sorted_cursor *cursor, uint64_t number,
                                   struct error *error) {
     struct sorted_file *file = cursor->file;
@@ -162,13 +176,11 @@ static enum error_code read_block(struct sorted_cursor *cursor, uint64_t number,
     if (cursor->must_not_wait) {
         return would_wait(error);
     }
-    enum error_code code = sealed_get(&file->file, file->get_block, number, &data, error);
+    enum error_code code = select_block(file, number, &data, error);
     if (code != ERROR_NONE) {
         return code;
     }
-    bool is_whole = block_read(&cursor->block, file->about.salt, number, data);
-    (void)sqlite3_reset(file->get_block);
-    if (!is_whole) {
+    if (!block_read(&cursor->block, file->about.salt, number, data)) {
         return damaged_block(cursor, number, error);
     }
     cursor->number = number;
@@ -299,8 +311,8 @@ enum error_code sorted_next(struct sorted_cursor *cursor, struct error *error) {
         return old_table_next(cursor, error);
     }
     if (cursor->at + 1 < cursor->block.n) {
-        cursor->at++;
-        return take_row(cursor, error);
+        cursor->has_row = block_other_row(&cursor->block, ++cursor->at, &cursor->key, &cursor->row);
+        return cursor->has_row ? ERROR_NONE : damaged_block(cursor, cursor->number, error);
     }
     cursor->has_row = false;
     if (cursor->number == cursor->file->about.blocks) {

@@ -16,6 +16,7 @@
 #include "node/rows/block_index.h"
 #include "node/rows/key_filter.h"
 #include "node/rows/sealed.h"
+#include "node/rows/table_writer.h"
 
 struct sorted_about {
     uint64_t salt;
@@ -32,20 +33,18 @@ void sorted_about_free(struct sorted_about *about);
 
 /* ---- writing ---- */
 
-enum { SORTED_TURN_BYTES = 64 << 10 };
+enum { SORTED_TURN_BYTES = 256 << 10 };
 
 struct sorted_writer {
-    struct database file;
-    sqlite3_stmt *put_block;
+    struct table_writer file;
     struct block_writer block;
     struct buffer packed;
     struct buffer firsts; /* size and bytes of each */
     struct buffer due;
-    struct buffer hashes; /* of all keys, for the filter */
-    struct sorted_about about;
-    uint64_t written; /* since the last write-back */
+    struct buffer hashes;      /* of all keys, for the filter */
+    struct sorted_about about; /* its bytes are nearly those that it would end with now */
     /* Set after the beginning: */
-    unsigned rest_us; /* after each SORTED_TURN_BYTES; not 0: it gives way on the disk too */
+    unsigned rest_us; /* after each SORTED_TURN_BYTES */
     bool is_oldest; /* it is asked last, and mostly has what is looked for: a smaller filter does */
 };
 
@@ -55,7 +54,6 @@ enum error_code sorted_writer_begin(struct sorted_writer *writer, const char *pa
 /* Rows come in their order. */
 enum error_code sorted_writer_add(struct sorted_writer *writer, const struct packed_row *row,
                                   struct error *error);
-uint64_t sorted_writer_bytes(const struct sorted_writer *writer);
 /* The file is synced, its name is not. Fills in `about`. On error there is no file. */
 enum error_code sorted_writer_end(struct sorted_writer *writer, struct sorted_about *about,
                                   struct error *error);
@@ -67,6 +65,7 @@ struct sorted_file {
     struct database file;
     sqlite3_stmt *find;
     sqlite3_stmt *get_block;
+    uint64_t next_block; /* that it answers with its next step; 0: it is reset */
     sqlite3_stmt *get_due;
     sqlite3_stmt *next_epoch; /* of an old table */
     bool is_old_table;        /* see old_table.c */

@@ -13,12 +13,7 @@ enum { FILTER_BITS = 16, OLDEST_FILTER_BITS = 10 };
  * threads on each node, and would wait for a whole turn of the scheduler at each of them. */
 enum { TURN_BLOCKS = SORTED_TURN_BYTES / BLOCK_PAGE };
 
-static const char schema[] =
-    "CREATE TABLE about (id INTEGER PRIMARY KEY, data BLOB NOT NULL);"
-    "CREATE TABLE blocks (id INTEGER PRIMARY KEY, data BLOB NOT NULL);"
-    "CREATE TABLE firsts (key BLOB PRIMARY KEY, block INTEGER NOT NULL) WITHOUT ROWID;"
-    "CREATE TABLE due (id INTEGER PRIMARY KEY, data BLOB NOT NULL);"
-    "CREATE TABLE filter (id INTEGER PRIMARY KEY, data BLOB NOT NULL);";
+static const char numbered[] = "(id INTEGER PRIMARY KEY, data BLOB NOT NULL)";
 
 void sorted_about_free(struct sorted_about *about) {
     buffer_free(&about->first);
@@ -28,44 +23,39 @@ void sorted_about_free(struct sorted_about *about) {
 enum error_code sorted_writer_begin(struct sorted_writer *writer, const char *path,
                                     struct error *error) {
     *writer = (struct sorted_writer){0};
-    enum error_code code = sealed_create(&writer->file, path, schema, error);
-    if (code != ERROR_NONE) {
-        return code;
-    }
-    writer->put_block =
-        sealed_prepare(&writer->file, "INSERT INTO blocks (id, data) VALUES (?1, ?2)", error);
-    if (writer->put_block == NULL) {
-        code = writer->file.failed;
-        sorted_writer_abandon(writer);
-        return code;
-    }
     sqlite3_randomness(sizeof writer->about.salt, &writer->about.salt);
     writer->block.salt = writer->about.salt;
-    return ERROR_NONE;
+    return table_writer_begin(&writer->file, path, error);
 }
 
-static enum error_code end_block(struct sorted_writer *writer, struct error *error) {
-    if (writer->block.n == 0) {
-        return ERROR_NONE;
-    }
+static void put_numbered(struct sorted_writer *writer, uint64_t id, struct slice data) {
+    const struct column columns[] = {{.kind = COLUMN_NULL}, {.kind = COLUMN_BLOB, .bytes = data}};
+    table_writer_add(&writer->file, id, columns, 2);
+}
+
+static unsigned filter_bits(const struct sorted_writer *writer) {
+    return writer->is_oldest ? OLDEST_FILTER_BITS : FILTER_BITS;
+}
+
+static uint64_t expected_bytes(const struct sorted_writer *writer) {
+    enum { FIRST_EXTRA = 16 }; /* what the trees take for a block */
+    return (uint64_t)page_writer_count(&writer->file.pages) * PAGE_BYTES + writer->firsts.size +
+           writer->about.blocks * FIRST_EXTRA + writer->about.rows * filter_bits(writer) / 8 +
+           writer->due.size / (2 * sizeof(uint64_t)) * DUE_ENTRY;
+}
+
+static void end_block(struct sorted_writer *writer) {
     uint64_t number = ++writer->about.blocks;
     buffer_put_bytes(&writer->firsts, block_first(&writer->block));
     writer->about.last.size = 0;
     buffer_append_slice(&writer->about.last, block_last(&writer->block));
     writer->packed.size = 0;
     block_finish(&writer->block, number, &writer->packed);
-    writer->about.bytes += writer->packed.size;
-    writer->written += writer->packed.size;
-    enum error_code code =
-        sealed_put(&writer->file, writer->put_block, number, buffer_slice(&writer->packed), error);
+    put_numbered(writer, number, buffer_slice(&writer->packed));
+    writer->about.bytes = expected_bytes(writer);
     if (number % TURN_BLOCKS == 0) {
         (void)(writer->rest_us > 0 ? usleep(writer->rest_us) : sched_yield());
     }
-    if (writer->written >= SEALED_PIECE) {
-        writer->written = 0;
-        sealed_write_back(&writer->file, writer->rest_us > 0);
-    }
-    return code;
 }
 
 static void note_due(struct sorted_writer *writer, const struct row *row) {
@@ -81,7 +71,8 @@ enum error_code sorted_writer_add(struct sorted_writer *writer, const struct pac
     uint64_t hash = key_filter_hash(place_decode(row->key));
     buffer_append(&writer->hashes, &hash, sizeof hash);
     if (!block_add(&writer->block, row, block_tag(hash))) {
-        code = end_block(writer, error);
+        end_block(writer);
+        code = page_writer_check(&writer->file.pages, error);
         bool is_first = block_add(&writer->block, row, block_tag(hash));
         ASSERT(is_first);
     }
@@ -95,19 +86,15 @@ enum error_code sorted_writer_add(struct sorted_writer *writer, const struct pac
     return code;
 }
 
-uint64_t sorted_writer_bytes(const struct sorted_writer *writer) {
-    return writer->about.bytes + writer->firsts.size;
-}
-
-static enum error_code put_firsts(struct sorted_writer *writer, struct error *error) {
-    sqlite3_stmt *put =
-        sealed_prepare(&writer->file, "INSERT INTO firsts (block, key) VALUES (?1, ?2)", error);
+static void put_firsts(struct sorted_writer *writer) {
     struct reader firsts = reader_make(buffer_slice(&writer->firsts));
-    enum error_code code = put != NULL ? ERROR_NONE : writer->file.failed;
-    for (uint64_t number = 1; code == ERROR_NONE && !reader_done(&firsts); number++) {
-        code = sealed_put(&writer->file, put, number, reader_bytes(&firsts), error);
+    for (uint32_t number = 1; !reader_done(&firsts); number++) {
+        const struct column columns[] = {{.kind = COLUMN_BLOB, .bytes = reader_bytes(&firsts)},
+                                         {.kind = COLUMN_INTEGER, .integer = number}};
+        table_writer_add_keyed(&writer->file, columns, 2);
     }
-    return code;
+    table_writer_end_table(&writer->file, "firsts",
+                           "(key BLOB PRIMARY KEY, block INTEGER NOT NULL) WITHOUT ROWID");
 }
 
 static int compare_due(const void *a, const void *b) {
@@ -132,13 +119,10 @@ static uint64_t sort_due(struct buffer *due) {
     return kept;
 }
 
-static enum error_code put_due(struct sorted_writer *writer, struct error *error) {
-    sqlite3_stmt *put =
-        sealed_prepare(&writer->file, "INSERT INTO due (id, data) VALUES (?1, ?2)", error);
-    enum error_code code = put != NULL ? ERROR_NONE : writer->file.failed;
+static void put_due(struct sorted_writer *writer) {
     uint64_t n = sort_due(&writer->due);
     const uint64_t *entry = (const uint64_t *)(const void *)writer->due.data;
-    for (uint64_t i = 0; code == ERROR_NONE && i < n;) {
+    for (uint64_t i = 0; i < n;) {
         uint64_t piece = i / DUE_PIECE;
         writer->packed.size = 0;
         buffer_put_u32(&writer->packed, 0);
@@ -148,14 +132,13 @@ static enum error_code put_due(struct sorted_writer *writer, struct error *error
         } while (++i < n && i % DUE_PIECE != 0);
         bytes_put_u32(writer->packed.data,
                       sorted_sum(writer->about.salt, piece, buffer_slice(&writer->packed)));
-        code = sealed_put(&writer->file, put, piece, buffer_slice(&writer->packed), error);
+        put_numbered(writer, piece, buffer_slice(&writer->packed));
     }
     writer->about.n_due = n;
-    return code;
+    table_writer_end_table(&writer->file, "due", numbered);
 }
 
-static enum error_code put_about(struct sorted_writer *writer, struct slice filter,
-                                 struct error *error) {
+static void put_about(struct sorted_writer *writer, struct slice filter) {
     const struct sorted_about *about = &writer->about;
     struct buffer *out = &writer->packed;
     out->size = 0;
@@ -171,24 +154,19 @@ static enum error_code put_about(struct sorted_writer *writer, struct slice filt
     buffer_put_bytes(out, buffer_slice(&about->first));
     buffer_put_bytes(out, buffer_slice(&about->last));
     bytes_put_u32(out->data, sorted_sum(about->salt, 0, buffer_slice(out)));
-    sqlite3_stmt *put =
-        sealed_prepare(&writer->file, "INSERT INTO about (id, data) VALUES (?1, ?2)", error);
-    return put != NULL ? sealed_put(&writer->file, put, 0, buffer_slice(out), error)
-                       : writer->file.failed;
+    put_numbered(writer, 0, buffer_slice(out));
+    table_writer_end_table(&writer->file, "about", numbered);
 }
 
-static enum error_code put_filter_and_about(struct sorted_writer *writer, struct error *error) {
+static void put_filter_and_about(struct sorted_writer *writer) {
     struct key_filter filter;
     key_filter_make(&filter, (const uint64_t *)(const void *)writer->hashes.data,
-                    writer->about.rows, writer->is_oldest ? OLDEST_FILTER_BITS : FILTER_BITS);
+                    writer->about.rows, filter_bits(writer));
     struct slice bytes = slice_make(filter.words, filter.n_words * sizeof filter.words[0]);
-    sqlite3_stmt *put =
-        sealed_prepare(&writer->file, "INSERT INTO filter (id, data) VALUES (?1, ?2)", error);
-    enum error_code code =
-        put != NULL ? sealed_put(&writer->file, put, 0, bytes, error) : writer->file.failed;
-    code = code == ERROR_NONE ? put_about(writer, bytes, error) : code;
+    put_numbered(writer, 0, bytes);
+    table_writer_end_table(&writer->file, "filter", numbered);
+    put_about(writer, bytes);
     key_filter_free(&filter);
-    return code;
 }
 
 /* All but the file and what is known about it. */
@@ -203,15 +181,12 @@ static void free_writer(struct sorted_writer *writer) {
 enum error_code sorted_writer_end(struct sorted_writer *writer, struct sorted_about *about,
                                   struct error *error) {
     ASSERT(writer->about.rows > 0);
-    enum error_code code = end_block(writer, error);
-    code = code == ERROR_NONE ? put_firsts(writer, error) : code;
-    code = code == ERROR_NONE ? put_due(writer, error) : code;
-    code = code == ERROR_NONE ? put_filter_and_about(writer, error) : code;
-    if (code == ERROR_NONE) {
-        code = sealed_finish(&writer->file, &writer->about.bytes, error);
-    } else {
-        sealed_abandon(&writer->file);
-    }
+    end_block(writer);
+    table_writer_end_table(&writer->file, "blocks", numbered);
+    put_firsts(writer);
+    put_due(writer);
+    put_filter_and_about(writer);
+    enum error_code code = table_writer_end(&writer->file, &writer->about.bytes, error);
     free_writer(writer);
     if (code == ERROR_NONE) {
         *about = writer->about;
@@ -222,7 +197,7 @@ enum error_code sorted_writer_end(struct sorted_writer *writer, struct sorted_ab
 }
 
 void sorted_writer_abandon(struct sorted_writer *writer) {
-    sealed_abandon(&writer->file);
+    table_writer_abandon(&writer->file);
     free_writer(writer);
     sorted_about_free(&writer->about);
 }

@@ -14,24 +14,10 @@ static uint32_t checksum(uint64_t salt, uint64_t number, struct slice value) {
 enum error_code value_writer_begin(struct value_writer *writer, const char *path,
                                    struct error *error) {
     *writer = (struct value_writer){0};
-    enum error_code code = sealed_create(
-        &writer->file, path,
-        "CREATE TABLE large (id INTEGER PRIMARY KEY, value BLOB NOT NULL, sum INTEGER NOT NULL)",
-        error);
-    if (code != ERROR_NONE) {
-        return code;
-    }
-    writer->put = sealed_prepare(&writer->file,
-                                 "INSERT INTO large (id, value, sum) VALUES (?1, ?2, ?3)", error);
-    if (writer->put == NULL) {
-        code = writer->file.failed;
-        value_writer_abandon(writer);
-        return code;
-    }
     do {
         sqlite3_randomness(sizeof writer->about.salt, &writer->about.salt);
     } while (writer->about.salt == 0);
-    return ERROR_NONE;
+    return table_writer_begin(&writer->file, path, error);
 }
 
 enum error_code value_writer_add(struct value_writer *writer, uint64_t number, struct slice value,
@@ -41,25 +27,25 @@ enum error_code value_writer_add(struct value_writer *writer, uint64_t number, s
     about->first = about->first == 0 ? number : about->first;
     about->last = number;
     about->value_bytes += value.size;
-    writer->written += value.size;
-    (void)sqlite3_bind_int64(writer->put, 3, checksum(about->salt, number, value));
-    enum error_code code = sealed_put(&writer->file, writer->put, number, value, error);
-    if (writer->written >= SEALED_PIECE) {
-        writer->written = 0;
-        sealed_write_back(&writer->file, writer->gives_way);
-    }
-    return code;
+    const struct column columns[] = {
+        {.kind = COLUMN_NULL},
+        {.kind = COLUMN_BLOB, .bytes = value},
+        {.kind = COLUMN_INTEGER, .integer = checksum(about->salt, number, value)}};
+    table_writer_add(&writer->file, number, columns, 3);
+    return page_writer_check(&writer->file.pages, error);
 }
 
 enum error_code value_writer_end(struct value_writer *writer, struct value_about *about,
                                  struct error *error) {
     uint64_t bytes;
     *about = writer->about;
-    return sealed_finish(&writer->file, &bytes, error);
+    table_writer_end_table(&writer->file, "large",
+                           "(id INTEGER PRIMARY KEY, value BLOB NOT NULL, sum INTEGER NOT NULL)");
+    return table_writer_end(&writer->file, &bytes, error);
 }
 
 void value_writer_abandon(struct value_writer *writer) {
-    sealed_abandon(&writer->file);
+    table_writer_abandon(&writer->file);
 }
 
 enum error_code value_open(struct value_file *file, const char *path, uint64_t salt,

@@ -7,6 +7,7 @@
 
 #include "base/bytes.h"
 #include "node/rows/sealed.h"
+#include "node/rows/table_writer.h"
 
 struct value_about {
     uint64_t salt;
@@ -16,11 +17,8 @@ struct value_about {
 };
 
 struct value_writer {
-    struct database file;
-    sqlite3_stmt *put;
+    struct table_writer file;
     struct value_about about;
-    uint64_t written; /* since the last write-back */
-    bool gives_way;   /* see sealed_write_back(); set after the beginning */
 };
 
 /* On error there is no file. */

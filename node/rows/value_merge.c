@@ -121,7 +121,7 @@ static enum error_code copy_files(struct value_job *job, struct error *error) {
     if (code != ERROR_NONE) {
         return code;
     }
-    writer.gives_way = true;
+    writer.file.pages.gives_way = true;
     if (job->dead.size > 0) {
         qsort(job->dead.data, job->dead.size / sizeof(uint64_t), sizeof(uint64_t), compare);
     }

@@ -15,7 +15,7 @@ struct rows_walk *rows_walk_begin(struct rows *rows, struct row_place from) {
     row_order_tidy(&rows->cache.changed);
     join_add_order(&walk->join, &rows->cache.changed);
     if (rows->is_committing) {
-        join_add_order(&walk->join, &rows->cache.leaving);
+        join_add_order(&walk->join, rows_leaving(rows));
     }
     for (unsigned run = 0; run < rows->list->n_runs; run++) {
         join_add_run(&walk->join, rows->list, run);

@@ -7,6 +7,7 @@
 #include "base/limits.h"
 #include "base/mem.h"
 #include "node/rows/files.h"
+#include "node/rows/memory_fetch.h"
 #include "node/rows/rows.h"
 
 struct job *job_new(enum job_kind kind, unsigned shard, void (*done)(struct job *job), void *data) {
@@ -101,11 +102,14 @@ static void note_projects(struct job *job, struct command_batch *batch) {
 
 /* Looks through the batches before they are applied. */
 static void note_batches(struct job *job) {
+    enum { TOUCHED_MOST = 64 << 10 }; /* more is mostly one value */
     for (unsigned i = 0; i < job->n_entries; i++) {
+        struct slice bytes = payload_slice(job->entries[i].payload);
         struct command_batch batch;
+        /* Each command tells where the next one begins, which would be waited for in turn. */
+        memory_touch(bytes.data, bytes.size < TOUCHED_MOST ? bytes.size : TOUCHED_MOST);
         if (job->entries[i].kind != MACHINE_COMMANDS ||
-            command_batch_decode(payload_slice(job->entries[i].payload), &batch, NULL) !=
-                ERROR_NONE) {
+            command_batch_decode(bytes, &batch, NULL) != ERROR_NONE) {
             continue;
         }
         job->batch_time_ms =

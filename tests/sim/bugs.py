@@ -168,10 +168,8 @@ BUGS: dict[str, tuple[str, ...]] = {
         "    const struct machine_state *durable = &shard->state;\n"),
     "listed-before-sync": (
         "a commit lists files that are not on disk yet",
-        "scenario/rows_survive", "node/rows/sealed.c",
-        "    CHECKED(file_of(file)->pMethods->xSync(file_of(file), SQLITE_SYNC_NORMAL), "
-        "file, error);\n",
-        ""),
+        "scenario/rows_survive", "node/rows/page_writer.c",
+        "        files_sync_data(writer->fd, writer->path);\n", ""),
     "marks-dropped-early": (
         "a merge drops the mark of a deleted row that an older run still has",
         "scenario/rows_survive", "node/rows/merge.c",

@@ -20,13 +20,14 @@
 #include "base/mem.h"
 #include "tests/sim/disk.h"
 #include "tests/sim/posix.h"
+#include "tests/sim/vfs.h"
 
 enum { FD_FIRST = 1000, FD_MAX = 4096 };
 
 struct open_file {
     struct process *process; /* NULL: free */
     struct inode *inode;
-    char dir[DISK_PATH]; /* of a directory */
+    char path[DISK_PATH]; /* by which it was opened */
     uint64_t at;
 };
 
@@ -103,7 +104,7 @@ int __wrap_open(const char *path, int flags, ...) {
     for (int i = 0; i < FD_MAX; i++) {
         if (files[i].process == NULL) {
             files[i] = (struct open_file){.process = process_current(), .inode = inode};
-            disk_plain_path(path, files[i].dir);
+            disk_plain_path(path, files[i].path);
             inode_ref(inode);
             return FD_FIRST + i;
         }
@@ -129,6 +130,10 @@ ssize_t __wrap_read(int fd, void *data, size_t size) {
 }
 
 ssize_t __wrap_pwrite(int fd, const void *data, size_t size, off_t offset) {
+    const char *path = file_of(fd)->path;
+    if (strstr(path, ".db-rows-") != NULL || strstr(path, ".db-values-") != NULL) {
+        vfs_before_write(true);
+    }
     ssize_t n = disk_write(disk_here(), file_of(fd)->inode, data, size, (uint64_t)offset);
     return n < 0 ? result_of((int)n) : n;
 }
@@ -160,7 +165,7 @@ ssize_t __wrap_pwritev(int fd, const struct iovec *pieces, int n, off_t offset) 
 
 int __wrap_fsync(int fd) {
     struct open_file *file = file_of(fd);
-    return result_of(file->inode->is_dir ? disk_sync_dir(disk_here(), file->dir)
+    return result_of(file->inode->is_dir ? disk_sync_dir(disk_here(), file->path)
                                          : disk_sync(disk_here(), file->inode));
 }
 

@@ -123,13 +123,17 @@ static int sim_read(sqlite3_file *file, void *data, int size, sqlite3_int64 offs
     return SQLITE_OK;
 }
 
+void vfs_before_write(bool is_database) {
+    if (is_database && process_current()->node != NULL) {
+        nemesis_on_database_write(process_current()->node);
+    }
+    disk_wait_while_held(disk_here());
+}
+
 static int sim_write(sqlite3_file *file, const void *data, int size, sqlite3_int64 offset) {
     struct vfs_file *f = own(file);
     const char *from = data;
-    if (f->shared != NULL && process_current()->node != NULL) {
-        nemesis_on_database_write(process_current()->node);
-    }
-    disk_wait_while_held(f->disk);
+    vfs_before_write(f->shared != NULL);
     while (size > 0) {
         ssize_t n = disk_write(f->disk, f->inode, from, (size_t)size, (uint64_t)offset);
         if (n < 0) {

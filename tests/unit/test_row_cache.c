@@ -147,16 +147,16 @@ static void leave(void) {
 /* What leaves stays as it was, for the thread that writes it. */
 static void write_leaving(void) {
     static uint64_t last_large;
-    struct kept_row *found[PLACES];
-    unsigned n = row_order_list(&cache.leaving, (struct row_place){0}, found, PLACES);
-    unsigned next = 0;
+    row_order_tidy(&cache.leaving);
+    struct row_cursor next = row_order_from(&cache.leaving, (struct row_place){0});
     for (unsigned at = 0; at < PLACES; at++) {
         struct version *leaving = &rows[at].leaving;
         if (!rows[at].leaves) {
             continue;
         }
-        assert_true(next < n);
-        const struct kept_row *kept = found[next++];
+        const struct kept_row *kept = next.row;
+        assert_non_null(kept);
+        row_cursor_next(&next);
         const struct version written = {kept->row, leaving->fill};
         assert_int_equal(number_of(kept), at);
         assert_true(is_same(&written, leaving));
@@ -168,7 +168,7 @@ static void write_leaving(void) {
             assert_int_equal(kept->row.large, leaving->row.large);
         }
     }
-    assert_int_equal(next, n);
+    assert_null(next.row);
 }
 
 /* What did not change since has its value where the commit put it. */
@@ -242,7 +242,8 @@ static void random_step(void) {
 static void check_orders(void) {
     char key[16];
     row_order_tidy(&cache.changed);
-    const struct kept_row *kept = row_order_from(&cache.changed, (struct row_place){0});
+    row_order_tidy(&cache.leaving);
+    struct row_cursor next = row_order_from(&cache.changed, (struct row_place){0});
     const struct kept_row *previous = NULL;
     const struct kept_row *due = NULL;
     uint64_t changed_bytes = 0;
@@ -250,8 +251,8 @@ static void check_orders(void) {
     for (unsigned at = 0; at < PLACES; at++) {
         struct row_place place = place_of(at, key);
         const struct kept_row *found = row_cache_find(&cache, place);
-        assert_ptr_equal(row_order_before(&cache.changed, place), previous);
-        assert_ptr_equal(row_order_from(&cache.changed, place), kept);
+        assert_ptr_equal(row_order_before(&cache.changed, place).row, previous);
+        assert_ptr_equal(row_order_from(&cache.changed, place).row, next.row);
         if (found == NULL || !found->is_changed) {
             continue;
         }
@@ -261,17 +262,16 @@ static void check_orders(void) {
             due = found;
         }
         if (row_is_leaving(&cache, found)) {
-            assert_ptr_equal(row_order_from(&cache.leaving, place), found);
+            assert_ptr_equal(row_order_from(&cache.leaving, place).row, found);
             continue;
         }
-        assert_ptr_equal(found, kept);
-        assert_ptr_equal(row_order_previous(kept), previous);
-        changed_bytes += sizeof *kept + kept->capacity;
-        previous = kept;
-        kept = row_order_next(kept);
+        assert_ptr_equal(found, next.row);
+        changed_bytes += sizeof *found + found->capacity;
+        previous = found;
+        row_cursor_next(&next);
         n++;
     }
-    assert_null(kept);
+    assert_null(next.row);
     assert_int_equal(n, cache.n_changed);
     assert_true(cache.changed_bytes >= changed_bytes && cache.bytes >= cache.changed_bytes);
     const struct kept_row *first = row_due_first(&cache.due);
@@ -375,34 +375,12 @@ TEST(a_walk_begins_before_all_keys) {
         (void)row_cache_change(&cache, place, false, &row, (struct slice){0});
     }
     row_order_tidy(&cache.changed);
-    const struct kept_row *kept = row_order_from(&cache.changed, (struct row_place){.project = 1});
+    struct row_cursor at = row_order_from(&cache.changed, (struct row_place){.project = 1});
     for (unsigned i = 0; i < 3; i++) {
-        assert_true(slice_equal(kept_row_key(kept), slice_of(keys[i])));
-        kept = row_order_next(kept);
+        assert_true(slice_equal(kept_row_key(at.row), slice_of(keys[i])));
+        row_cursor_next(&at);
     }
-    assert_null(kept);
-    row_cache_free(&cache);
-}
-
-/* Nobody looks in between: runs fill with loose rows, and divide. */
-TEST(rows_that_come_in_any_order_leave_in_theirs) {
-    enum { ROWS = 20000, STRIDE = 7919 };
-    static struct kept_row *found[ROWS + 1];
-    char key[16];
-    struct row row = {.exists = true};
-    struct row_place place = {.project = 1};
-    row_cache_init(&cache);
-    for (unsigned i = 0; i < ROWS; i++) {
-        place.key = slice_make(key, (size_t)snprintf(key, sizeof key, "%05u", i * STRIDE % ROWS));
-        (void)row_cache_change(&cache, place, false, &row, (struct slice){0});
-    }
-    row_cache_leave(&cache);
-    assert_int_equal(row_order_list(&cache.leaving, (struct row_place){0}, found, ROWS + 1), ROWS);
-    for (unsigned i = 0; i < ROWS; i++) {
-        snprintf(key, sizeof key, "%05u", i);
-        assert_true(slice_equal(kept_row_key(found[i]), slice_of(key)));
-        assert_ptr_equal(row_order_next(found[i]), found[i + 1]);
-    }
+    assert_null(at.row);
     row_cache_free(&cache);
 }
 
@@ -422,7 +400,7 @@ TEST(unused_rows_go_first) {
     for (unsigned at = 0; at < 10; at++) {
         assert_non_null(row_cache_find(&cache, place_of(at, key)));
     }
-    row_cache_shrink(&cache, cache.bytes / 2);
+    row_cache_shrink(&cache, cache.bytes / 3 * 2);
     for (unsigned at = 0; at < 20; at++) {
         assert_int_equal(row_cache_find(&cache, place_of(at, key)) != NULL, at < 10);
     }

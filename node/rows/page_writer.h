@@ -1,0 +1,37 @@
+/* The pages of an SQLite file that is written once, in their order; only the first comes last.
+ *
+ * They go to the kernel in pieces as large as a huge page. It keeps each piece as one, where the
+ * file system can: a map of the file then needs a page fault, and a place among the addresses that
+ * the processor remembers, for each 2 MiB.
+ *
+ * What the file had before counts for nothing: it is overwritten, and the rest cut off. */
+#pragma once
+
+#include "base/bytes.h"
+#include "base/error.h"
+
+enum { PAGE_BYTES = 4096, PAGE_PIECE_BYTES = 2 << 20 };
+
+struct page_writer {
+    char *path;
+    int fd;
+    struct buffer piece; /* not yet written ... */
+    uint64_t at;         /* ... to here */
+    size_t most_bytes;   /* of one write */
+    int failure;         /* errno of a write: the file has a hole */
+    bool gives_way;      /* rests for as long as the disk took; set after the beginning */
+};
+
+/* ERROR_LOCKED when somebody reads the file with SQLite. On error there is no file. */
+enum error_code page_writer_begin(struct page_writer *writer, const char *path,
+                                  struct error *error);
+/* The next page, to be filled wholly before any other call. They count from 1. */
+uint8_t *page_writer_add(struct page_writer *writer, uint32_t *number);
+uint32_t page_writer_next_number(const struct page_writer *writer);
+uint32_t page_writer_count(const struct page_writer *writer);
+/* Whether all writes so far have worked. */
+enum error_code page_writer_check(const struct page_writer *writer, struct error *error);
+/* The file is synced, its name is not. On error there is no file. */
+enum error_code page_writer_end(struct page_writer *writer, const uint8_t first[PAGE_BYTES],
+                                struct error *error);
+void page_writer_abandon(struct page_writer *writer);
