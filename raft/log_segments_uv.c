@@ -115,12 +115,13 @@ static void job_remove_excess(struct job *job) {
     }
 }
 
-/* Goes on with the next spare, unless there is one. */
+/* Begins a spare when there is none. It is finished although another comes meanwhile: where each
+ * segment is recycled a moment late, a file would else be made and removed for each. */
 static void job_fill(struct job *job) {
     struct log *log = job->log;
     struct log_filling *filling = &job->filling;
     uint64_t size = log->files.segment_size;
-    if (job->have_spares + job->n_spares > 0) {
+    if (job->have_spares + job->n_spares >= (filling->spare.file >= 0 ? job->max_spares : 1)) {
         if (filling->spare.file >= 0) {
             log_file_abandon(log->storage, log->dir, &filling->spare);
         }
@@ -185,7 +186,8 @@ static void job_after(uv_work_t *work, int status) {
     log->filling = job->filling;
     log->prepare_failed = job->failed && job->have_spares + job->n_spares == 0;
     log->job_running = false;
-    bool rests = log->filling.spare.file >= 0 && log->room >= log->files.segment_size / 2;
+    bool has_time = log->n_spares > 0 || log->room >= log->files.segment_size / 2;
+    bool rests = log->filling.spare.file >= 0 && has_time;
     if ((job->failed || rests) && !log->closing) {
         uv_timer_start(&log->retry, retry_fired, job->failed ? RETRY_MS : REST_MS, 0);
     }
@@ -207,8 +209,9 @@ static void job_take_excess(struct job *job) {
 
 static void job_maybe_start(struct log *log) {
     unsigned max_spares = log->is_short_of_room ? 1 : LOG_SPARES_MAX;
+    bool has_enough = log->n_spares > 0 && log->filling.spare.file < 0;
     if (log->job_running || uv_is_active((uv_handle_t *)&log->retry) ||
-        (log->retired.first == NULL && log->n_spares > 0 && log->n_spares <= max_spares)) {
+        (log->retired.first == NULL && has_enough && log->n_spares <= max_spares)) {
         return;
     }
     struct job *job = mem_zalloc(1, sizeof *job);

@@ -507,6 +507,24 @@ TEST_WITH(gives_back_what_is_for_later, setup, teardown) {
     assert_readable(f, 0, 2991, 3000, 4, 1000);
 }
 
+/* The next segment then need not wait for one that is recycled, nor have another file begun. */
+TEST_WITH(finishes_a_spare_beside_a_recycled_one, setup, teardown) {
+    struct fixture *f = *state;
+    struct log_options options = options_of(f);
+    options.segment_size = 16 * MIB;
+    assert_int_equal(log_open(&f->log, &f->loop, &options, &(struct error){0}), ERROR_NONE);
+    RUN_UNTIL(f, has_spare(f));
+    uint64_t last = 0;
+    while (log_stats(f->log).segments < 2) {
+        last++;
+        append_range(f, 0, last, last, 1, MIB);
+    }
+    RUN_UNTIL(f, count_files(f, "spare-") > 0);
+    log_cut(f->log, 0, last);
+    RUN_UNTIL(f, count_files(f, ".seg") == 1 && has_spare(f));
+    assert_int_equal(count_files(f, "spare-"), 2);
+}
+
 TEST_WITH(read_of_cut_range_is_invalid, setup, teardown) {
     struct fixture *f = *state;
     open_log(f);
