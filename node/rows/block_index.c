@@ -15,7 +15,7 @@
 
 enum { INTERIOR = 5, LEAF = 13, LEAF_CELLS = 8, INTERIOR_CELLS = 12, DEPTH_MAX = 8 };
 enum { SEEN_BITS = 3 }; /* what the kernel had this many seconds ago, as a power of two, it has */
-enum { GROUP = 32 };
+enum { GROUP = 32, SPAN = 16 };       /* blocks of a group, groups of a span */
 enum { HEAD_BYTES = 256 };            /* of a page: mostly with all of its block but the rows */
 enum { LOCAL_MAX = BLOCK_PAGE - 35 }; /* a longer row goes on in other pages */
 
@@ -26,8 +26,8 @@ struct block_group {
     uint64_t heads[GROUP];
     uint32_t pages[GROUP];
     uint8_t seen[GROUP]; /* when the kernel had each page, a few seconds as a number */
-    uint8_t read_at;     /* when one of them was read last */
-    uint8_t asked_at;    /* when the kernel was asked about all */
+    uint8_t read_at;     /* in the first of a span: when a page of that was read last, ... */
+    uint8_t asked_at;    /* ... and when the kernel was asked about all */
 };
 
 static uint32_t *page_of(const struct block_index *index, uint64_t number) {
@@ -364,41 +364,59 @@ void block_index_fetch_pages(const struct block_search *searches, unsigned n, bo
     memory_touch_each(pages, n_pages, HEAD_BYTES);
 }
 
-/* One call tells that of all pages of a group. It counts only if none is missing: where the kernel
- * is short of memory, those that it has may be about to go. */
-static bool has_all_pages(const struct block_index *index, uint64_t group) {
-    unsigned char has[2 * GROUP];
-    const uint8_t *from = mapped_page(index, group * GROUP + 1);
-    const uint8_t *to = from;
-    for (uint64_t at = group * GROUP + 1; at <= (group + 1) * GROUP && at <= index->n; at++) {
-        const uint8_t *page = mapped_page(index, at);
-        if (page == NULL) {
-            return false;
-        }
-        from = page < from ? page : from;
-        to = page > to ? page : to;
-    }
-    size_t n = (size_t)(to - from) / BLOCK_PAGE + 1;
-    bool has_all = n <= sizeof has && sysconf(_SC_PAGESIZE) == BLOCK_PAGE &&
-                   mincore((void *)(uintptr_t)from, n * BLOCK_PAGE, has) == 0;
-    for (size_t i = 0; i < n && has_all; i++) {
-        has_all = (has[i] & 1) != 0;
+/* What the kernel has of the pages of a span. */
+struct cached_pages {
+    uint32_t first;
+    size_t n;
+    unsigned char has[2 * SPAN * GROUP];
+};
+
+/* It counts only if none is missing: where the kernel is short of memory, those that it has may be
+ * about to go. */
+static bool has_all_pages(const struct block_index *index, uint64_t group,
+                          const struct cached_pages *cached) {
+    bool has_all = true;
+    for (uint64_t at = group * GROUP; at < (group + 1) * GROUP && at < index->n && has_all; at++) {
+        uint32_t page = *page_of(index, at + 1) - cached->first;
+        has_all = page < cached->n && (cached->has[page] & 1) != 0;
     }
     return has_all;
 }
 
-/* The second read of a group within moments says that more will follow. */
-static void note_read(struct block_index *index, uint64_t number) {
-    struct block_group *group = &index->groups[(number - 1) / GROUP];
-    uint8_t now = time_now();
-    *seen_of(index, number) = now;
-    if (group->read_at == now && group->asked_at != now) {
-        group->asked_at = now;
-        if (has_all_pages(index, (number - 1) / GROUP)) {
-            memset(group->seen, now, sizeof group->seen);
+/* One call tells that of all pages of a span. */
+static void ask_kernel(struct block_index *index, uint64_t first_group, uint8_t now) {
+    uint64_t first = first_group * GROUP + 1;
+    uint64_t last = first - 1 + (uint64_t)SPAN * GROUP;
+    last = last < index->n ? last : index->n;
+    const uint8_t *from = mapped_page(index, first);
+    const uint8_t *to = mapped_page(index, last);
+    if (from == NULL || to == NULL || to < from || sysconf(_SC_PAGESIZE) != BLOCK_PAGE) {
+        return;
+    }
+    struct cached_pages cached = {.first = *page_of(index, first),
+                                  .n = (size_t)(to - from) / BLOCK_PAGE + 1};
+    cached.n = cached.n < sizeof cached.has ? cached.n : sizeof cached.has;
+    if (mincore((void *)(uintptr_t)from, cached.n * BLOCK_PAGE, cached.has) != 0) {
+        return;
+    }
+    for (uint64_t group = first_group; group * GROUP < last; group++) {
+        if (has_all_pages(index, group, &cached)) {
+            memset(index->groups[group].seen, now, GROUP);
         }
     }
-    group->read_at = now;
+}
+
+/* The second read of a span within moments says that more will follow. */
+static void note_read(struct block_index *index, uint64_t number) {
+    uint64_t first_group = (number - 1) / GROUP / SPAN * SPAN;
+    struct block_group *span = &index->groups[first_group];
+    uint8_t now = time_now();
+    *seen_of(index, number) = now;
+    if (span->read_at == now && span->asked_at != now) {
+        span->asked_at = now;
+        ask_kernel(index, first_group, now);
+    }
+    span->read_at = now;
 }
 
 bool block_index_mapped(const struct block_index *index, uint64_t number, bool may_wait,
