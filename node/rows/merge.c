@@ -1,15 +1,18 @@
 /* Merges of runs: which are due, and their steps.
  *
  * Neighbouring runs of like weight are merged, eight or more; and all of them into the oldest, once
- * they have half its weight, with what they have deleted or made smaller. Both go on in steps,
+ * they have over half its weight, with what they have deleted or made smaller. Both go on in steps,
  * after each of which the list says how far they are. */
 #include "base/assert.h"
 #include "node/rows/join.h"
 #include "node/rows/run_writer.h"
 
 enum { PLAN_SOME, PLAN_ALL };
-enum { RUNS_MANY = 16, RUNS_BEHIND = 24 };
-enum { FAN = 8, IDLE_SHARE = 8, BUSY_SHARE = 2 };
+enum { RUNS_MANY = 16, RUNS_CROWDED = 20, RUNS_BEHIND = 24 };
+enum { FAN = 8 };
+/* All runs are merged when the newer ones weigh so many hundredths of the oldest. Shortly before,
+ * it is not worth merging these among themselves. */
+enum { IDLE_PERCENT = 12, BUSY_PERCENT = 56, SOON_PERCENT = 40 };
 /* A step writes so much of what it merges, and at most so many files: the room that a merge
  * needs. */
 enum { STEP_SHARE = 8, STEP_FILES = 4 };
@@ -80,7 +83,9 @@ static bool plan_some(struct rows *rows) {
         weights[n] = weight_of(list, n);
         n++;
     }
-    if (!row_list_alike(weights, n, FAN, UINT64_MAX, &from, &to)) {
+    /* Nearly so many of each of several sizes would be behind, with nothing to merge. */
+    unsigned fan = list->n_runs < RUNS_CROWDED ? FAN : FAN / 2;
+    if (!row_list_alike(weights, n, fan, UINT64_MAX, &from, &to)) {
         return false;
     }
     begin_plan(rows, PLAN_SOME, from, to - 1);
@@ -113,12 +118,17 @@ static bool plan_all(struct rows *rows, bool is_idle) {
                      (rows->shrunk_bytes > 0 ? (uint64_t)rows->shrunk_bytes : 0);
     uint64_t oldest = weight_of(list, list->n_runs - 1);
     if (!has_old_form(list) &&
-        (newer == 0 || newer * (is_idle ? IDLE_SHARE : BUSY_SHARE) < oldest)) {
+        (newer == 0 || newer * 100 < oldest * (is_idle ? IDLE_PERCENT : BUSY_PERCENT))) {
         return false;
     }
     begin_plan(rows, PLAN_ALL, 0, list->n_runs - 1);
     rows->plans[PLAN_ALL].shrunk_bytes = rows->shrunk_bytes;
     return true;
+}
+
+static bool is_all_due_soon(const struct row_list *list) {
+    return list->n_runs > 0 &&
+           weight_of_newer(list) * 100 > weight_of(list, list->n_runs - 1) * SOON_PERCENT;
 }
 
 static uint64_t newer_may_weigh(const struct row_list *list) {
@@ -149,7 +159,7 @@ static struct merge_plan *choose(struct rows *rows, bool is_idle) {
     if (rows->plans[PLAN_ALL].newest != 0 || plan_all(rows, is_idle)) {
         return &rows->plans[PLAN_ALL];
     }
-    return plan_some(rows) ? &rows->plans[PLAN_SOME] : NULL;
+    return !is_all_due_soon(rows->list) && plan_some(rows) ? &rows->plans[PLAN_SOME] : NULL;
 }
 
 /* ---- a step ---- */
