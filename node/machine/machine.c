@@ -57,6 +57,7 @@ enum error_code machine_open_rows(struct machine *machine, const struct machine_
                                       .filter_bytes = row_share_limit(&machine->filters),
                                       .defers_filters = options->defers_filters,
                                       .spares = options->spares,
+                                      .leisure = options->leisure,
                                       .file_bytes = FILE_BYTES};
     enum error_code code = rows_open(&machine->rows, &rows, error);
     if (code == ERROR_NONE) {

@@ -63,6 +63,7 @@ struct machine_options {
     struct row_budget *rows_budget;
     struct row_budget *filters_budget; /* the same for filters */
     struct ownership *ownership; /* NULL, or where others ask whether they may use the machine */
+    struct leisure *leisure;     /* of machine_write_commit(); may be NULL */
 };
 
 struct machine_state {

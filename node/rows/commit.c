@@ -9,6 +9,7 @@ void rows_commit_begin(struct rows *rows) {
     while (rows_settle(rows)) {
     }
     row_cache_leave(&rows->cache);
+    rows->is_sorted = false;
     rows->is_committing = true;
     pthread_mutex_lock(&rows->lock);
     rows->cleared.number = rows->clears.number + (rows->cleared.n > 0);
@@ -21,11 +22,19 @@ void rows_commit_begin(struct rows *rows) {
 
 /* ---- writing: on any thread ---- */
 
-const struct row_order *rows_leaving(struct rows *rows) {
+static const struct row_order *sort_leaving(struct rows *rows, const struct leisure *leisure) {
     pthread_mutex_lock(&rows->sorting);
-    row_order_tidy(&rows->cache.leaving);
+    row_order_tidy(&rows->cache.leaving, leisure);
+    rows->is_sorted = true;
     pthread_mutex_unlock(&rows->sorting);
     return &rows->cache.leaving;
+}
+
+const struct row_order *rows_leaving(struct rows *rows) {
+    if (!rows->is_sorted) {
+        leisure_limit(rows->options.leisure, 0);
+    }
+    return sort_leaving(rows, NULL);
 }
 
 struct commit_writer {
@@ -79,7 +88,9 @@ static enum error_code write_row(struct commit_writer *writer, const struct kept
 }
 
 static enum error_code write_rows(struct commit_writer *writer, struct error *error) {
-    struct row_cursor at = row_order_from(rows_leaving(writer->rows), (struct row_place){0});
+    const struct leisure *leisure = writer->rows->options.leisure;
+    struct row_cursor at =
+        row_order_from(sort_leaving(writer->rows, leisure), (struct row_place){0});
     struct buffer key = {0};
     enum error_code code = ERROR_NONE;
     while (at.row != NULL && code == ERROR_NONE) {
@@ -87,6 +98,9 @@ static enum error_code write_rows(struct commit_writer *writer, struct error *er
         unsigned n = 0;
         for (; at.row != NULL && n < ROW_CACHE_FETCH_MAX; row_cursor_next(&at)) {
             next[n++] = at.row;
+        }
+        if (at.row != NULL) {
+            leisure_rest(leisure);
         }
         kept_rows_fetch(next, n, ROW_WHOLE);
         for (unsigned i = 0; i < n && code == ERROR_NONE; i++) {

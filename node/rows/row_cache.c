@@ -7,7 +7,7 @@
 enum {
     BUCKETS_MIN = 64,
     ROOM_UNUSED = 64, /* a row may have so much more than twice what it needs */
-    ROW_OVERHEAD = 40 /* what memory, table and order take for a row */
+    ROW_OVERHEAD = 56 /* what memory, table and order take for a row */
 };
 
 void row_cache_init(struct row_cache *cache) {
@@ -424,7 +424,7 @@ void row_cache_forget(struct row_cache *cache, struct kept_row *kept) {
     drop_row(cache, kept);
 }
 
-/* Rows that will go soon, and those that take their places, are asked for meanwhile. */
+/* Rows that will go soon, and those that take their places, are fetched several at once. */
 static struct kept_row *move_hand(struct row_cache *cache) {
     enum { AHEAD = ROW_CACHE_FETCH_MAX };
     const struct row_bag *clean = &cache->clean;

@@ -196,7 +196,7 @@ static unsigned take_last_run(struct row_order *order, struct kept_row **rows) {
 }
 
 /* Of all rows. They get their heads with the first one that is inserted, which is mostly never. */
-static void make_runs(struct row_order *order) {
+static void make_runs(struct row_order *order, const struct leisure *leisure) {
     enum { FILLED = RUN_ROWS / 8 * 7 };
     struct kept_row **rows = mem_realloc(order->loose.rows, order->count * sizeof rows[0]);
     size_t n = order->loose.count;
@@ -204,7 +204,7 @@ static void make_runs(struct row_order *order) {
     while (order->n_runs > 0) {
         n += take_last_run(order, rows + n);
     }
-    row_sort(rows, n);
+    row_sort(rows, n, leisure);
     for (size_t at = 0; at < n; at += FILLED) {
         struct row_run *run = mem_zalloc(1, sizeof *run);
         run->is_mixed = true;
@@ -261,12 +261,12 @@ unsigned row_order_take_run(struct row_order *order, struct kept_row *rows[ROW_R
     return n;
 }
 
-void row_order_tidy(struct row_order *order) {
+void row_order_tidy(struct row_order *order, const struct leisure *leisure) {
     struct row_bag *loose = &order->loose;
     if (loose->count > order->count / LOOSE_SHARE) {
-        make_runs(order);
+        make_runs(order, leisure);
     } else if (loose->count > 0) {
-        row_sort(loose->rows, loose->count);
+        row_sort(loose->rows, loose->count, leisure);
         for (size_t i = 0; i < loose->count; i++) {
             insert_row(order, loose->rows[i]);
         }

@@ -11,6 +11,7 @@
 
 #include <stddef.h>
 
+#include "node/rows/leisure.h"
 #include "node/rows/row_bag.h"
 
 enum { ROW_RUN_START = 5, ROW_RUN_MAX = 128 };
@@ -40,7 +41,7 @@ void row_order_remove(struct row_order *order, const struct kept_row *row);
 unsigned row_order_take_run(struct row_order *order, struct kept_row *rows[ROW_RUN_MAX]);
 /* Puts loose rows in their places, and only reads them. All that follows wants that done since the
  * last row was added. */
-void row_order_tidy(struct row_order *order);
+void row_order_tidy(struct row_order *order, const struct leisure *leisure);
 
 /* Valid until the order changes. */
 struct row_cursor {

@@ -16,6 +16,11 @@ struct item {
     struct kept_row *row;
 };
 
+struct sorting {
+    struct item *spare; /* room for all */
+    const struct leisure *leisure;
+};
+
 static int compare_numbers(uint64_t a, uint64_t b) {
     return (a > b) - (a < b);
 }
@@ -54,10 +59,11 @@ static void fetch_first(const struct item *items, size_t n) {
 
 /* Takes heads at *at, which falls to where the rows differ. Returns how many were taken before it
  * fell last: few, unless the rows came in order. */
-static size_t take_heads(struct item *items, size_t n, size_t *at) {
+static size_t take_heads(const struct sorting *sorting, struct item *items, size_t n, size_t *at) {
     size_t n_early = 0;
     for (size_t i = 0; i < n; i++) {
         if (i % FETCHED == 0) {
+            leisure_rest(sorting->leisure);
             fetch_first(items + i, n - i);
         }
         size_t differs_at = difference(items[0].row, items[i].row);
@@ -106,7 +112,7 @@ static size_t count_alike(const struct item *items, size_t n, unsigned shift) {
 }
 
 /* The highest digit first, so that the parts soon fit into the processor's cache. */
-static void sort_by_heads(struct item *items, struct item *spare, size_t n) {
+static void sort_by_heads(const struct sorting *sorting, struct item *items, size_t n) {
     uint64_t differing = 0;
     for (size_t i = 0; i < n && n >= FEW; i++) {
         differing |= items[i].head ^ items[0].head;
@@ -116,39 +122,41 @@ static void sort_by_heads(struct item *items, struct item *spare, size_t n) {
         return;
     }
     unsigned shift = (63U - (unsigned)__builtin_clzll(differing)) / 8 * 8;
-    sort_by_digit(items, spare, n, shift);
-    memcpy(items, spare, n * sizeof items[0]);
+    leisure_rest(sorting->leisure);
+    sort_by_digit(items, sorting->spare, n, shift);
+    memcpy(items, sorting->spare, n * sizeof items[0]);
     for (size_t at = 0, alike; at < n; at += alike) {
         alike = count_alike(items + at, n - at, shift);
-        sort_by_heads(items + at, spare, alike);
+        sort_by_heads(sorting, items + at, alike);
     }
 }
 
-static void sort_items(struct item *items, struct item *spare, size_t n, unsigned round) {
+static void sort_items(const struct sorting *sorting, struct item *items, size_t n,
+                       unsigned round) {
     size_t differs_at = SIZE_MAX;
     if (n < FEW || round == ROUNDS_MAX) {
         fetch_first(items, n);
         qsort(items, n, sizeof items[0], compare_items);
         return;
     }
-    size_t n_early = take_heads(items, n, &differs_at);
-    (void)take_heads(items, n_early, &differs_at);
-    sort_by_heads(items, spare, n);
+    size_t n_early = take_heads(sorting, items, n, &differs_at);
+    (void)take_heads(sorting, items, n_early, &differs_at);
+    sort_by_heads(sorting, items, n);
     for (size_t at = 0, alike; at < n; at += alike) {
         alike = count_alike(items + at, n - at, 0);
         if (alike > 1) {
-            sort_items(items + at, spare, alike, round + 1);
+            sort_items(sorting, items + at, alike, round + 1);
         }
     }
 }
 
-void row_sort(struct kept_row **rows, size_t n) {
+void row_sort(struct kept_row **rows, size_t n, const struct leisure *leisure) {
     ASSERT(n <= UINT32_MAX);
     struct item *items = mem_alloc(2 * n * sizeof *items);
     for (size_t i = 0; i < n; i++) {
         items[i] = (struct item){.row = rows[i]};
     }
-    sort_items(items, items + n, n, 0);
+    sort_items(&(struct sorting){.spare = items + n, .leisure = leisure}, items, n, 0);
     for (size_t i = 0; i < n; i++) {
         rows[i] = items[i].row;
     }

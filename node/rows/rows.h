@@ -34,9 +34,9 @@
  * one, and a random number in each file and in the list tells a file that took another's name.
  *
  * MERGES (merge.c) take neighbouring runs of a size together, and all of them into the oldest run
- * once they have half its weight. A merge goes step by step through the keys: after each step the
- * list says from which key on the old files still count, and files that are passed go. So it needs
- * little room, and goes on after a restart where it was.
+ * once they have over half its weight. A merge goes step by step through the keys: after each step
+ * the list says from which key on the old files still count, and files that are passed go. So it
+ * needs little room, and goes on after a restart where it was.
  *
  * THREADS. The shard's thread, the owner, calls what is not said to be for others.
  * rows_commit_write(), rows_merge(), rows_open_spares() and rows_snapshot_*() may run on a thread
@@ -51,6 +51,7 @@
 #include "base/error.h"
 #include "node/rows/bundle.h"
 #include "node/rows/kept_row.h"
+#include "node/rows/leisure.h"
 
 /* Longer values stand apart from their rows. */
 enum { ROW_PACKED_MAX = 4096 };
@@ -69,6 +70,7 @@ struct rows_options {
     bool only_reads;       /* nothing on disk changes */
     /* NULL, or opening takes from these what it can; only with `defers_filters`. */
     struct rows_spares *spares;
+    struct leisure *leisure; /* of rows_commit_write(); may be NULL */
 };
 
 /* Opens the files that the list names, and removes others. No transaction may be open. On error

@@ -33,6 +33,7 @@ struct rows {
     /* The owner's; but who writes a commit reads the rows that leave. */
     struct row_cache cache;
     pthread_mutex_t sorting; /* see rows_leaving() */
+    atomic_bool is_sorted;
     bool is_committing;
     bool is_settling;                /* rows that a commit wrote are still set aside */
     struct clears cleared;           /* since the last commit began */
@@ -128,7 +129,7 @@ enum error_code value_merge(struct rows *rows, bool is_idle, bool *did, struct e
 
 /* ---- rows ---- */
 
-/* Those of the commit under way, sorted by who asks first: its writer, or the owner. */
+/* For the owner: those of the commit under way, which it sorts unless the writer has begun to. */
 const struct row_order *rows_leaving(struct rows *rows);
 /* A row wherever it stands, without keeping it in memory. */
 enum error_code rows_look(struct rows *rows, struct row_place place, struct row *row,

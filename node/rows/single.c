@@ -148,6 +148,9 @@ void rows_make_room(struct rows *rows, uint64_t most_bytes) {
 }
 
 void rows_shrink(struct rows *rows, uint64_t most_bytes) {
+    if (rows->cache.bytes <= most_bytes) { /* a few blocks may keep as many chunks from going */
+        row_stock_empty(&rows->cache.stock);
+    }
     row_cache_shrink(&rows->cache, most_bytes);
     row_cache_age(&rows->cache);
 }

@@ -12,7 +12,7 @@ struct rows_walk *rows_walk_begin(struct rows *rows, struct row_place from) {
     struct rows_walk *walk = mem_zalloc(1, sizeof *walk);
     walk->join = (struct join){.rows = rows, .is_owner = true};
     place_encode(&walk->from, from);
-    row_order_tidy(&rows->cache.changed);
+    row_order_tidy(&rows->cache.changed, NULL);
     join_add_order(&walk->join, &rows->cache.changed);
     if (rows->is_committing) {
         join_add_order(&walk->join, rows_leaving(rows));

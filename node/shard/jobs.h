@@ -117,6 +117,9 @@ struct job {
     /* JOB_END_COMMIT in: how writing it ended. */
     bool is_written;
 
+    /* JOB_WRITE_COMMIT in: for so long it may go slowly. */
+    uint64_t leisure_ms;
+
     /* JOB_MERGE in: there is time for more, and its pace; out: there was something to do. */
     bool is_idle;
     uint64_t bytes_per_s;

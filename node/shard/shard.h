@@ -153,10 +153,12 @@ struct shard {
 
     /* Commits and merges. */
     bool is_committing;
+    bool is_writing; /* the commit has set its rows aside, and writes them */
     bool is_merging;
     bool has_merged_all; /* as of the last step, ... */
     bool merged_idle;    /* ... which had time for more */
     uint64_t commit_began_ms;
+    uint64_t leisure_ms;      /* of the commit under way */
     uint64_t commit_after_ms; /* what was applied is to be committed then; 0: nothing is */
     uint64_t retry_after_ms;  /* there was no room; 0: there was */
     uint64_t quiet_until_ms;  /* that was logged */
@@ -270,7 +272,7 @@ bool shard_has_proposed_split(const struct shard *shard);
  * with it. False: not now. */
 bool shard_take_birth(struct shard *shard, struct shard *parent);
 
-/* Commits what was applied, unless that is under way. */
+/* Commits what was applied, or hurries the commit that is under way. */
 void shard_commit(struct shard *shard);
 
 /* Tells whether this node's disk is nearly full: what the shard holds and does not need is given

@@ -55,6 +55,7 @@ static void commit_ended(struct job *job) {
 static void commit_written(struct job *job) {
     struct shard *shard = job->data;
     struct job *end = job_new(JOB_END_COMMIT, shard->options.number, commit_ended, shard);
+    shard->is_writing = false;
     end->is_written = has_worked(shard, job, "write changed rows");
     job_free(job);
     workers_submit(shard->options.workers, end);
@@ -65,8 +66,11 @@ static void commit_begun(struct job *job) {
     shard_take_state(shard, job);
     bool has_begun = has_worked(shard, job, "begin a commit");
     job_free(job);
+    shard->is_writing = has_begun;
     if (has_begun) {
-        submit(shard, JOB_WRITE_COMMIT, commit_written);
+        struct job *write = job_new(JOB_WRITE_COMMIT, shard->options.number, commit_written, shard);
+        write->leisure_ms = shard->stopped ? 0 : shard->leisure_ms;
+        workers_submit(shard->options.workers, write);
     } else {
         shard->is_committing = false;
     }
@@ -76,15 +80,36 @@ static bool is_committed(const struct shard *shard) {
     return shard->state.committed_index == shard->state.applied_index;
 }
 
-void shard_commit(struct shard *shard) {
+static void begin_commit(struct shard *shard, uint64_t leisure_ms) {
     if (shard->is_committing || shard->stopped || shard->receiving_job || is_committed(shard) ||
         shard_now_of(shard) < shard->retry_after_ms) {
         return;
     }
     shard->is_committing = true;
+    shard->leisure_ms = leisure_ms;
     shard->commit_began_ms = shard_now_of(shard);
     shard->commit_after_ms = 0;
     submit(shard, JOB_BEGIN_COMMIT, commit_begun);
+}
+
+void shard_commit(struct shard *shard) {
+    if (shard->is_committing && shard->leisure_ms > 0) {
+        shard->leisure_ms = 0;
+        workers_hurry(shard->options.workers);
+    }
+    begin_commit(shard, 0);
+}
+
+/* It may take a share of the time in which its rows came, unless the next ones come faster. */
+void shard_commit_at_leisure(struct shard *shard) {
+    enum { SHARE = 3, MOST_MS = 5000 };
+    uint64_t ms = (shard_now_of(shard) - shard->commit_began_ms) / SHARE;
+    bool is_pressed = shard->is_writing && shard->state.has_many_rows;
+    if (is_pressed || shard->state.is_full || shard->is_short_of_room) {
+        shard_commit(shard);
+    } else {
+        begin_commit(shard, ms < MOST_MS ? ms : MOST_MS);
+    }
 }
 
 /* Among shards that go on together, those commit that have their share of the whole or more. */
@@ -108,7 +133,7 @@ void shard_note_applied(struct shard *shard) {
     shard->last_applied_ms = now_ms;
     shard->paced_until_ms = shard->room.is_behind ? now_ms + PACE_MS : 0;
     if (shard->state.has_many_rows || replays_much(shard)) {
-        shard_commit(shard);
+        shard_commit_at_leisure(shard);
     }
 }
 
@@ -118,7 +143,7 @@ void shard_commit_due(struct shard *shard, uint64_t now_ms) {
     bool is_due = shard->commit_after_ms > 0 &&
                   (now_ms >= shard->commit_after_ms || now_ms >= shard->last_applied_ms + idle_ms);
     if (is_due || replays_much(shard) || shard->state.has_many_rows) {
-        shard_commit(shard);
+        shard_commit_at_leisure(shard);
     } else if (shard_cut_is_due(shard, now_ms)) {
         shard_want_cut(shard);
     } else {

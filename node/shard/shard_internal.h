@@ -34,6 +34,8 @@ void shard_commit_due(struct shard *shard, uint64_t now_ms);
 void shard_merge_due(struct shard *shard, uint64_t now_ms);
 /* Commits and merges under way have to end before files are replaced. */
 bool shard_uses_files(const struct shard *shard);
+/* shard_commit() for which nobody waits. */
+void shard_commit_at_leisure(struct shard *shard);
 /* Does what waited for them. */
 void shard_go_on(struct shard *shard);
 

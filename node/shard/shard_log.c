@@ -171,7 +171,7 @@ void shard_want_cut(struct shard *shard) {
     if (shard->state.committed_index == shard->state.applied_index && !shard->is_committing) {
         cut(shard);
     } else {
-        shard_commit(shard);
+        shard_commit_at_leisure(shard);
     }
 }
 

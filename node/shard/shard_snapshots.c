@@ -125,10 +125,10 @@ static void submit_pin(struct shard *shard, struct pin pin) {
 
 void shard_submit_waiting_pin(struct shard *shard) {
     struct job *job = shard->waiting_pin;
-    if (job == NULL || shard->is_committing) {
+    if (job == NULL) {
         return;
     }
-    if (shard->state.committed_index < shard->pin_index) {
+    if (shard->is_committing || shard->state.committed_index < shard->pin_index) {
         shard_commit(shard);
         return;
     }

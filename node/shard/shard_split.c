@@ -80,7 +80,7 @@ void shard_go_on_splitting(struct shard *shard) {
     struct shard_split *split = &shard->split;
     const struct shard_port *port = &shard->options.port;
     if (split->entry.payload == NULL || split->is_making || shard->stopped ||
-        shard->applies_out > 0 || shard->is_committing || shard->receiving_job ||
+        shard->applies_out > 0 || shard->receiving_job ||
         shard_now_of(shard) < split->retry_after_ms) {
         return;
     }
@@ -88,7 +88,7 @@ void shard_go_on_splitting(struct shard *shard) {
         shard_end_waiting(shard);
         return;
     }
-    if (shard->state.committed_index != shard->state.applied_index) {
+    if (shard->is_committing || shard->state.committed_index != shard->state.applied_index) {
         shard_commit(shard);
         return;
     }

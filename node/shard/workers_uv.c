@@ -9,6 +9,7 @@
 #include "base/mem.h"
 #include "node/machine/ownership.h"
 #include "node/rows/files.h"
+#include "node/rows/leisure.h"
 #include "raft/waker.h"
 
 /* Jobs, and results in them, that are handed out in one turn of the loop, which has others to
@@ -64,6 +65,7 @@ struct workers {
     uv_loop_t *loop;
     struct waker *waker;
     struct lane lanes[LANES];
+    struct leisure leisure; /* of LANE_COMMITS */
     pthread_mutex_t done_mutex;
     struct list_node done; /* under done_mutex */
     uint64_t outstanding;  /* loop thread */
@@ -300,6 +302,7 @@ enum error_code workers_add(struct workers *workers, const struct machine_option
     ASSERT(shard < LIMIT_SHARDS);
     workers->options[shard] = *options;
     workers->options[shard].ownership = &workers->ownerships[shard];
+    workers->options[shard].leisure = &workers->leisure;
     ownership_init(&workers->ownerships[shard], on_part, workers);
     list_init(&workers->jobs[shard].waiting);
     list_init(&workers->threads[shard % workers->n_threads].queues[shard]);
@@ -414,6 +417,10 @@ static void lane_finished(uv_work_t *work, int status) {
     waker_wake(workers->waker); /* a close may wait for this */
 }
 
+void workers_hurry(struct workers *workers) {
+    leisure_limit(&workers->leisure, 0);
+}
+
 void workers_tidy(struct workers *workers) {
     for (unsigned i = 0; i < workers->n_threads; i++) {
         note_untidy(&workers->threads[i]);
@@ -425,6 +432,10 @@ void workers_submit(struct workers *workers, struct job *job) {
     workers->outstanding++;
     if (job_runs_beside(job->kind)) {
         struct lane *lane = lane_of(workers, job);
+        if (lane == &workers->lanes[LANE_COMMITS]) {
+            (lane->running == NULL ? leisure_grant : leisure_limit)(&workers->leisure,
+                                                                    job->leisure_ms);
+        }
         list_push(&lane->waiting, &job->link);
         begin_next(workers, lane);
         return;
@@ -589,5 +600,6 @@ void workers_close(struct workers *workers, void (*closed)(void *data), void *da
     workers->closed = closed;
     workers->closed_data = data;
     workers->closing = true;
+    workers_hurry(workers);
     waker_wake(workers->waker);
 }

@@ -147,7 +147,7 @@ static void leave(void) {
 /* What leaves stays as it was, for the thread that writes it. */
 static void write_leaving(void) {
     static uint64_t last_large;
-    row_order_tidy(&cache.leaving);
+    row_order_tidy(&cache.leaving, NULL);
     struct row_cursor next = row_order_from(&cache.leaving, (struct row_place){0});
     for (unsigned at = 0; at < PLACES; at++) {
         struct version *leaving = &rows[at].leaving;
@@ -241,8 +241,8 @@ static void random_step(void) {
 /* The changed rows, and no others, stand in their order, and the first to expire on top. */
 static void check_orders(void) {
     char key[16];
-    row_order_tidy(&cache.changed);
-    row_order_tidy(&cache.leaving);
+    row_order_tidy(&cache.changed, NULL);
+    row_order_tidy(&cache.leaving, NULL);
     struct row_cursor next = row_order_from(&cache.changed, (struct row_place){0});
     const struct kept_row *previous = NULL;
     const struct kept_row *due = NULL;
@@ -374,7 +374,7 @@ TEST(a_walk_begins_before_all_keys) {
         struct row_place place = {.project = 1, .key = slice_of(keys[i])};
         (void)row_cache_change(&cache, place, false, &row, (struct slice){0});
     }
-    row_order_tidy(&cache.changed);
+    row_order_tidy(&cache.changed, NULL);
     struct row_cursor at = row_order_from(&cache.changed, (struct row_place){.project = 1});
     for (unsigned i = 0; i < 3; i++) {
         assert_true(slice_equal(kept_row_key(at.row), slice_of(keys[i])));

@@ -36,7 +36,7 @@ static void expect_order(struct row_cache *cache) {
     struct buffer keys[2] = {{0}};
     const struct kept_row *before = NULL;
     size_t n = 0;
-    row_order_tidy(&cache->changed);
+    row_order_tidy(&cache->changed, NULL);
     struct row_cursor at = row_order_from(&cache->changed, (struct row_place){0});
     for (; at.row != NULL; row_cursor_next(&at), n++) {
         struct row_place place = kept_row_place(at.row);
@@ -63,7 +63,7 @@ static void come_and_go(size_t (*make_key)(uint8_t *), unsigned projects, unsign
         place.key = slice_make(key, make_key(key));
         (void)row_cache_change(&cache, place, false, &row, (struct slice){0});
         if (i % tidy_every == 0) {
-            row_order_tidy(&cache.changed);
+            row_order_tidy(&cache.changed, NULL);
         }
     }
     expect_order(&cache);

@@ -4,7 +4,7 @@
 #include "node/shard/workers_uv.h"
 #include "tests/sim/scenarios/machine_process.h"
 
-enum { ROWS_BYTES = 960 << 10, VALUE_SIZE = 600, LONG_SIZE = 1200, GETS_MAX = 300 };
+enum { ROWS_BYTES = 980 << 10, VALUE_SIZE = 600, LONG_SIZE = 1200, GETS_MAX = 300 };
 
 static struct workers *workers;
 static uv_loop_t loop;
