@@ -231,6 +231,7 @@ static void install(void) {
     f.machine = own;
     if (last <= ENTRIES && last > applied_index()) {
         machine_close(own);
+        had.applied = last; /* the peer may have come so far in an earlier life */
         must_work(machine_replace(&f.options, "/staged", &f.error));
         had.committed = last;
         fixture_open(&f);
