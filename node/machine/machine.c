@@ -154,7 +154,7 @@ struct machine_state machine_state(const struct machine *machine) {
     uint64_t limit = machine->rows_limit > ROWS_LEAST ? machine->rows_limit : ROWS_LEAST;
     state.unwritten = memory.n_changed;
     /* What leaves and what changes meanwhile need their room side by side. */
-    state.has_many_rows = memory.changed_bytes > limit / 8 * 3;
+    state.has_many_rows = memory.changed_bytes > limit / 2;
     state.is_full = memory.changed_bytes + memory.leaving_bytes > limit + limit / 4;
     state.committed_index = machine->committed.applied_index;
     state.replay_us = machine->replay_us;

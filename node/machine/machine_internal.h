@@ -74,8 +74,8 @@ enum {
     REPLAY_ENTRY_US = 2,
     REPLAY_LOOK_US = 1,
     REPLAY_BYTES_PER_US = 256,
-    REPLAY_STORED_US = 4,
-    REPLAY_NEW_US = 3
+    REPLAY_STORED_US = 2,
+    REPLAY_NEW_US = 2
 };
 
 /* A commit without merges; none is under way. */

@@ -12,7 +12,7 @@ enum { RUNS_MANY = 16, RUNS_CROWDED = 20, RUNS_BEHIND = 24 };
 enum { FAN = 8 };
 /* All runs are merged when the newer ones weigh so many hundredths of the oldest. Shortly before,
  * it is not worth merging these among themselves. */
-enum { IDLE_PERCENT = 12, BUSY_PERCENT = 56, SOON_PERCENT = 40 };
+enum { IDLE_PERCENT = 12, BUSY_PERCENT = 56, SOON_PERCENT = 30 };
 /* A step writes so much of what it merges, and at most so many files: the room that a merge
  * needs. */
 enum { STEP_SHARE = 8, STEP_FILES = 4 };

@@ -176,6 +176,33 @@ TEST_WITH(files_are_used_again_while_rows_change_and_go_at_rest, setup, teardown
     assert_int_equal(room(), listed_bytes());
 }
 
+/* Commits so many hundredths of the rows at a time, until a merge. Returns the runs that it
+ * leaves. */
+static unsigned runs_after_first_merge(unsigned percent, unsigned *commits) {
+    struct rows_figures figures = {.runs = 1};
+    for (*commits = 0; figures.runs == *commits + 1; ++*commits) {
+        for (unsigned k = 0; k < ROWS * percent / 100; k++) {
+            put(k * 100 / percent, SIZE);
+        }
+        commit();
+        (void)merge(false);
+        rows_figures(test.rows, &figures);
+    }
+    return figures.runs;
+}
+
+TEST_WITH(eight_small_runs_become_one, setup, teardown) {
+    unsigned commits;
+    assert_int_equal(runs_after_first_merge(1, &commits), 2);
+    assert_int_equal(commits, 8);
+}
+
+TEST_WITH(runs_wait_for_the_merge_of_all_when_that_is_near, setup, teardown) {
+    unsigned commits;
+    assert_int_equal(runs_after_first_merge(5, &commits), 1);
+    assert_in_range(commits, 9, 14);
+}
+
 /* Such a shard never rests. */
 TEST_WITH(files_do_not_wait_for_ever_beside_a_trickle_of_writes, setup, teardown) {
     while (room() < listed_bytes() + 200 * KIB) {
