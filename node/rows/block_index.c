@@ -208,43 +208,8 @@ uint64_t block_index_memory(const struct block_index *index) {
 
 /* ---- using it ---- */
 
-/* Among n > 0 heads. */
-struct head_search {
-    const uint64_t *heads;
-    uint64_t n;
-    uint64_t head;
-    uint64_t below; /* found: so many are smaller */
-};
-
-/* Without branches, half of which the processor would foresee wrongly. */
-static void count_below(struct head_search *searches, unsigned n) {
-    uint64_t left[BLOCK_SEARCHES_MAX];
-    uint64_t most = 0;
-    for (unsigned i = 0; i < n; i++) {
-        left[i] = searches[i].n;
-        most = left[i] > most ? left[i] : most;
-    }
-    for (; most > 1; most -= most / 2) {
-        for (unsigned i = 0; i < n; i++) {
-            struct head_search *search = &searches[i];
-            uint64_t half = left[i] / 2;
-            search->below += half * (search->heads[search->below + half] < search->head);
-            left[i] -= half;
-        }
-    }
-    for (unsigned i = 0; i < n; i++) {
-        searches[i].below += searches[i].heads[searches[i].below] < searches[i].head;
-    }
-}
-
-/* Of those that begin at or before a key with this head there are so many. */
 static struct block_range range_of(const struct head_search *done) {
-    if (done->below == done->n || done->heads[done->below] != done->head) {
-        return (struct block_range){.low = done->below, .high = done->below};
-    }
-    struct head_search next = {.heads = done->heads, .n = done->n, .head = done->head + 1};
-    count_below(&next, 1);
-    return (struct block_range){.low = done->below, .high = next.head > 0 ? next.below : done->n};
+    return (struct block_range){.low = done->below, .high = done->up_to};
 }
 
 /* Where heads are the same, the whole keys tell. */
@@ -272,7 +237,7 @@ static void find_groups(const struct block_search *searches, unsigned n, uint64_
                                         .n = index->n_groups,
                                         .head = key_head(searches[i].key, index->common)};
     }
-    count_below(heads, n);
+    head_search_all(heads, n);
     for (unsigned i = 0; i < n; i++) {
         groups[i] = group_of(&searches[i], range_of(&heads[i]));
         found[i] = &searches[i].index->groups[groups[i]];
@@ -292,7 +257,7 @@ void block_index_find(struct block_search *searches, unsigned n) {
                                         .n = left < GROUP ? left : GROUP,
                                         .head = key_head(searches[i].key, group->common)};
     }
-    count_below(heads, n);
+    head_search_all(heads, n);
     for (unsigned i = 0; i < n; i++) {
         struct block_range in = range_of(&heads[i]);
         searches[i].found = (struct block_range){groups[i] * GROUP + (in.low > 0 ? in.low : 1),

@@ -12,6 +12,7 @@
 #include <stdint.h>
 
 #include "node/rows/database.h"
+#include "node/rows/head_search.h"
 
 enum { BLOCK_INDEX_BYTES = 15 }; /* of memory for a block, with keys of common size */
 
@@ -51,7 +52,7 @@ struct block_search {
     struct block_range found;
 };
 
-enum { BLOCK_SEARCHES_MAX = 32 };
+enum { BLOCK_SEARCHES_MAX = HEAD_SEARCHES_MAX };
 /* They go step by step side by side, so that their waits for the memory overlap. */
 void block_index_find(struct block_search *searches, unsigned n);
 /* Has the heads of the blocks brought near that were found. */

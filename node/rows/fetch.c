@@ -49,12 +49,8 @@ static struct sorted_file *file_of(const struct wanted *wanted) {
 
 /* NULL: no further file has it. */
 static struct sorted_file *next_file(struct wanted *wanted) {
-    const struct row_stretch *stretch = &wanted->stretch;
-    while (wanted->at < stretch->n_files &&
-           !row_file_may_have(stretch->files[wanted->at], wanted->key, wanted->hash)) {
-        wanted->at++;
-    }
-    return wanted->at < stretch->n_files ? file_of(wanted) : NULL;
+    wanted->at = row_stretch_next(wanted->stretch, wanted->at, wanted->key, wanted->hash);
+    return wanted->at < wanted->stretch.n_files ? file_of(wanted) : NULL;
 }
 
 /* A disk too reads several pages in the time of one. But to ask for a page costs more than to look
@@ -139,10 +135,15 @@ static void learn_by_key(struct rows *rows, struct wanted *wanted) {
     (void)rows_learn(rows, wanted->place, found);
 }
 
-static void learn(struct rows *rows, struct wanted *wanted) {
-    bool is_wanted_twice = rows_known(rows, wanted->place) != NULL;
-    if (!is_wanted_twice && (wanted->number == 0 || !learn_by_tag(rows, wanted))) {
-        learn_by_key(rows, wanted);
+/* A row may be wanted twice. Its tag mostly tells that it is not. */
+static void learn(struct rows *rows, struct wanted *wanted, unsigned n) {
+    bool has_tag[UINT8_MAX + 1] = {false};
+    for (struct wanted *one = wanted; one < wanted + n; one++) {
+        bool is_known = has_tag[block_tag(one->hash)] && rows_known(rows, one->place) != NULL;
+        has_tag[block_tag(one->hash)] = true;
+        if (!is_known && (one->number == 0 || !learn_by_tag(rows, one))) {
+            learn_by_key(rows, one);
+        }
     }
 }
 
@@ -163,9 +164,7 @@ static void fetch_from_files(struct rows *rows, struct wanted *wanted, unsigned 
     begin_filters(wanted, n);
     begin_blocks(rows, wanted, n);
     begin_rows(wanted, n, !rows->cursor.must_not_wait);
-    for (unsigned i = 0; i < n; i++) {
-        learn(rows, &wanted[i]);
-    }
+    learn(rows, wanted, n);
 }
 
 void rows_fetch(struct rows *rows, const struct row_place *places, const uint64_t *seeds,

@@ -15,6 +15,7 @@ struct join_source {
     bool begins_part;
 
     struct sorted_cursor cursor; /* has the row of either */
+    uint64_t head;               /* of its key, behind what all in the queue have in common */
     unsigned age;                /* 0: the newest */
     bool has_row;
     bool is_hidden; /* the one before it in the queue has the same key */
@@ -193,8 +194,22 @@ static enum error_code advance(const struct join *join, struct join_source *sour
 
 static int compare(const struct join *join, const struct join_source *a,
                    const struct join_source *b) {
-    int order = key_compare(a->cursor.row.key, b->cursor.row.key);
+    int order = a->head != b->head ? (a->head > b->head) - (a->head < b->head)
+                                   : key_compare(a->cursor.row.key, b->cursor.row.key);
     return join->goes_back ? -order : order;
+}
+
+/* Of the source at `at`, and of those behind it if they have less in common by it. Those before it
+ * are about to go on. */
+static void take_head(struct join *join, unsigned at) {
+    struct join_source **queue = join->queue;
+    size_t common =
+        key_common(queue[at]->cursor.row.key, queue[join->n_queued - 1]->cursor.row.key);
+    unsigned end = common < join->common ? join->n_queued : at + 1;
+    join->common = common < join->common ? common : join->common;
+    for (; at < end; at++) {
+        queue[at]->head = key_head(queue[at]->cursor.row.key, join->common);
+    }
 }
 
 /* The source at `at` of the queue has gone on: it falls back to its new place, or out. One run
@@ -203,6 +218,9 @@ static void fall_back(struct join *join, unsigned at) {
     struct join_source **queue = join->queue;
     struct join_source *source = queue[at];
     source->is_hidden = false;
+    if (source->has_row) {
+        take_head(join, at);
+    }
     for (; at + 1 < join->n_queued; at++) {
         struct join_source *next = queue[at + 1];
         int order = source->has_row ? compare(join, source, next) : 1;
@@ -248,6 +266,7 @@ enum error_code join_begin(struct join *join, struct slice key, bool goes_back,
     join->goes_back = goes_back;
     join->queue = mem_dup(join->sources, join->n * sizeof join->queue[0]);
     join->n_queued = join->n;
+    join->common = SIZE_MAX;
     for (unsigned i = join->n; i > 0; i--) {
         struct join_source *source = join->sources[i - 1];
         enum error_code code = ERROR_NONE;

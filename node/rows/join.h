@@ -14,6 +14,7 @@ struct join {
     unsigned n;
     struct join_source **queue; /* those that have a row: by its key, then the newest first */
     unsigned n_queued;
+    size_t common; /* their keys begin with at least so many same bytes */
     struct buffer
         *dead; /* gets a struct dead_value for each value that a newer row hides; may be NULL */
     const struct packed_row *row; /* NULL at the end */

@@ -12,11 +12,13 @@ enum { KEY_HEAD_SIZE = 8 };
 static inline size_t key_common(struct slice a, struct slice b) {
     size_t most = a.size < b.size ? a.size : b.size;
     size_t common = 0;
-    for (; common + KEY_HEAD_SIZE <= most; common += KEY_HEAD_SIZE) {
-        uint64_t differing = bytes_get_u64(a.data + common) ^ bytes_get_u64(b.data + common);
+    while (common < most && most >= KEY_HEAD_SIZE) {
+        size_t at = common + KEY_HEAD_SIZE <= most ? common : most - KEY_HEAD_SIZE;
+        uint64_t differing = bytes_get_u64(a.data + at) ^ bytes_get_u64(b.data + at);
         if (differing != 0) {
-            return common + (size_t)__builtin_ctzll(differing) / 8;
+            return at + (size_t)__builtin_ctzll(differing) / 8;
         }
+        common = at + KEY_HEAD_SIZE;
     }
     while (common < most && a.data[common] == b.data[common]) {
         common++;

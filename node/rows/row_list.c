@@ -92,6 +92,16 @@ static void make_stretches(struct row_list *list) {
     }
 }
 
+static void make_heads(struct row_list *list) {
+    size_t n = list->n_parts;
+    list->common = list->stretches[0].from;
+    list->common.size = key_common(list->common, list->stretches[n - 1].from);
+    list->heads = mem_realloc(list->heads, n * sizeof *list->heads);
+    for (size_t i = 0; i < n; i++) {
+        list->heads[i] = key_head(list->stretches[i].from, list->common.size);
+    }
+}
+
 void row_list_settle(struct row_list *list) {
     list->runs = mem_realloc(list->runs, (list->n_parts + 1) * sizeof *list->runs);
     list->n_runs = 0;
@@ -109,6 +119,7 @@ void row_list_settle(struct row_list *list) {
     list->runs[list->n_runs] = list->n_parts;
     if (list->n_parts > 0) {
         make_stretches(list);
+        make_heads(list);
     }
 }
 
@@ -195,6 +206,7 @@ void row_list_unref(struct row_list *list, struct row_file **gone) {
     mem_free(list->runs);
     mem_free(list->stretches);
     mem_free(list->stretch_files);
+    mem_free(list->heads);
     mem_free(list);
 }
 
@@ -218,10 +230,17 @@ bool row_list_alike(const uint64_t *weights, unsigned n, unsigned least, uint64_
 }
 
 struct row_stretch row_list_stretch(const struct row_list *list, struct slice key) {
-    unsigned low = 0;
-    unsigned high = list->n_parts;
+    struct head_search search = {.heads = list->heads,
+                                 .n = list->n_parts,
+                                 .head = key_head(key, list->common.size),
+                                 .up_to = list->n_parts};
+    if (search.n > 0 && key_common(list->common, key) == list->common.size) {
+        head_search_all(&search, 1);
+    }
+    uint64_t low = search.below;
+    uint64_t high = search.up_to;
     while (low < high) {
-        unsigned middle = low + (high - low) / 2;
+        uint64_t middle = low + (high - low) / 2;
         if (key_compare(list->stretches[middle].from, key) <= 0) {
             low = middle + 1;
         } else {
@@ -231,9 +250,16 @@ struct row_stretch row_list_stretch(const struct row_list *list, struct slice ke
     return low > 0 ? list->stretches[low - 1] : (struct row_stretch){0};
 }
 
-bool row_file_may_have(const struct row_file *file, struct slice key, uint64_t hash) {
-    return key_filter_may_have(&file->rows.filter, hash) &&
-           key_compare(key, buffer_slice(&file->rows.about.last)) <= 0;
+unsigned row_stretch_next(struct row_stretch stretch, unsigned at, struct slice key,
+                          uint64_t hash) {
+    for (; at < stretch.n_files; at++) {
+        const struct sorted_file *file = &stretch.files[at]->rows;
+        if (key_filter_may_have(&file->filter, hash) &&
+            key_compare(key, buffer_slice(&file->about.last)) <= 0) {
+            break;
+        }
+    }
+    return at;
 }
 
 /* How many parts of the run begin at or before the key. */

@@ -57,6 +57,8 @@ struct row_list {
     unsigned *runs;                /* where each begins among the parts, and behind the last one */
     struct row_stretch *stretches; /* one for each part, by key */
     struct row_file **stretch_files; /* what they point into */
+    struct slice common;             /* what the first keys of all stretches begin with, ... */
+    uint64_t *heads;                 /* ... and how they go on */
 };
 
 /* What a commit or a merge makes of a list. Zeroed: nothing. */
@@ -108,8 +110,9 @@ bool row_list_alike(const uint64_t *weights, unsigned n, unsigned least, uint64_
 
 /* One search for all runs. */
 struct row_stretch row_list_stretch(const struct row_list *list, struct slice key);
-/* Of a file in the key's stretch; `hash` is that of key_filter_hash(). */
-bool row_file_may_have(const struct row_file *file, struct slice key, uint64_t hash);
+/* The first of its files from `at` on that may have the key, or their number; `hash` is that of
+ * key_filter_hash(). */
+unsigned row_stretch_next(struct row_stretch stretch, unsigned at, struct slice key, uint64_t hash);
 /* The part of a run that may have the key; NULL when none does. */
 const struct row_part *row_list_find(const struct row_list *list, unsigned run, struct slice key);
 /* The first part of a run whose rows may be at or behind the key; the run's end when there is

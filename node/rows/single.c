@@ -17,9 +17,10 @@ static enum error_code find_in_files(struct rows *rows, struct row_place place, 
     struct slice key = buffer_slice(&rows->key);
     uint64_t hash = key_filter_hash(place);
     struct row_stretch stretch = row_list_stretch(rows->list, key);
-    for (unsigned i = 0; i < stretch.n_files && !*found && code == ERROR_NONE; i++) {
-        if (!row_file_may_have(stretch.files[i], key, hash)) {
-            continue;
+    for (unsigned i = 0; !*found && code == ERROR_NONE; i++) {
+        i = row_stretch_next(stretch, i, key, hash);
+        if (i == stretch.n_files) {
+            break;
         }
         sorted_cursor_turn(&rows->cursor, &stretch.files[i]->rows);
         code = sorted_find(&rows->cursor, key, error);

@@ -92,6 +92,21 @@ TEST(keys_that_begin_alike_are_found_by_the_index) {
     discard();
 }
 
+TEST(a_row_that_is_wanted_twice_is_kept_once) {
+    enum { N = ROW_CACHE_FETCH_MAX, DIFFERENT = 20 };
+    char texts[N][KEY_SIZE];
+    struct row_place places[N];
+    uint64_t seeds[N];
+    store(100);
+    for (unsigned i = 0; i < N; i++) {
+        places[i] = place_of(i % DIFFERENT, texts[i]);
+        seeds[i] = 7;
+    }
+    rows_fetch(test.rows, places, seeds, N, true);
+    assert_int_equal(test.rows->cache.count, DIFFERENT);
+    discard();
+}
+
 /* Whether a page that was not read may be looked at without asking, behind reads of its neighbours.
  * Several pairs of them, since what is known of the kernel's cache ends every few seconds. */
 static bool is_ready_beside_neighbours(void) {
