@@ -326,6 +326,7 @@ void shard_on_snapshot_received(struct shard *shard, uint64_t from,
     /* Commits and merges work on the files that would be replaced. */
     if (shard_uses_files(shard)) {
         shard->verify_is_waiting = true;
+        shard_commit(shard); /* begins none now, but one under way rests no more */
     } else {
         shard_verify_received(shard);
     }
