@@ -3,6 +3,7 @@
 import argparse
 import contextlib
 import glob
+import mmap
 import os
 import random
 import statistics
@@ -21,6 +22,7 @@ ROW_BYTES = 120  # a key of bench-load, its value, and their lengths
 LONGEST_REST_S = 300
 REST_BYTES = 1 << 16  # a second of them on all nodes is rest
 READ_ROUNDS = 3  # for each of --rounds: they are short, and differ much
+MADV_POPULATE_READ = 22  # Linux 5.14
 HUGE_KEYS = 100000000  # from here on the second of two goals counts
 
 Goals = tuple[float, float]
@@ -75,6 +77,17 @@ def room(cluster: Cluster) -> int:
         return total
 
     return max(of_node(node.data) for node in cluster.nodes)
+
+
+def read_file(path: str) -> None:
+    """What the kernel's cache has lost comes back in huge pages, as the node had written it."""
+    with open(path, "rb", buffering=0) as file:
+        with contextlib.suppress(OSError, ValueError):  # no huge pages, or an empty file
+            with mmap.mmap(file.fileno(), 0, prot=mmap.PROT_READ) as mapped:
+                mapped.madvise(mmap.MADV_HUGEPAGE)
+                mapped.madvise(MADV_POPULATE_READ)
+        while file.read(1 << 20):
+            pass
 
 
 class Trial:
@@ -144,9 +157,8 @@ class Trial:
         """Into the kernel's cache, of which some hosts take what was not used for a minute."""
         for node in self.cluster.nodes:
             for path in glob.glob(f"{node.data}/shard-*"):
-                with contextlib.suppress(FileNotFoundError), open(path, "rb", buffering=0) as file:
-                    while file.read(1 << 20):
-                        pass
+                with contextlib.suppress(FileNotFoundError):  # merged meanwhile
+                    read_file(path)
 
     def _rest(self) -> None:
         """Until commits and merges of what was written are done."""
@@ -231,7 +243,9 @@ def report(keys: int, few: Found, many: Found) -> bool:
     if many.calm is not None:
         what = "longest SET in ten minutes at half the rate"
         met.append(tell(what, many.calm["max_ms"], "ms", most=LONGEST_GOALS_MS[column]))
+        tell("... which was due after", many.calm["max_at_s"], "s")
         tell("... the disk's longest sync meanwhile", many.calm["longest_sync_ms"], "ms")
+        tell("... which began after", many.calm["longest_sync_at_s"], "s")
         if "longest_stop_ms" in many.calm:
             tell("... the machine's longest stop", many.calm["longest_stop_ms"], "ms")
     return all(met)

@@ -9,7 +9,6 @@
 
 #include "base/mem.h"
 #include "base/prng.h"
-#include "bench/load/machine.h"
 
 enum { EVENTS = 256, READ_SIZE = 64 * 1024 };
 
@@ -175,6 +174,7 @@ static enum error_code receive(struct load *load, struct connection *connection,
     if (answers > 0 && connection->n_due == 0) {
         load->heard_ns = now_ns();
         histogram_add(&load->figures->batch_ns, load->heard_ns - connection->started_ns);
+        longest_note(&load->figures->longest, connection->started_ns, load->heard_ns);
         load->idle[load->n_idle++] = connection;
     }
     return send_all(connection, error);

@@ -3,6 +3,7 @@
 #pragma once
 
 #include "bench/load/dialect.h"
+#include "bench/load/machine.h"
 #include "client/cli/histogram.h"
 
 enum keys {
@@ -35,6 +36,7 @@ struct load_figures {
     uint64_t requests;
     uint64_t elapsed_ns;       /* from the first request to the last answer */
     struct histogram batch_ns; /* from request to last answer */
+    struct longest longest;    /* of these */
 };
 
 enum error_code load_run(const struct load_options *options, struct load_figures *figures,

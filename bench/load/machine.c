@@ -52,8 +52,7 @@ static void *watch_syncs(void *data) {
     while (!atomic_load(&syncs->is_over)) {
         uint64_t before_ns = now_ns();
         if (pwrite(syncs->fd, "x", 1, 0) == 1 && fdatasync(syncs->fd) == 0) {
-            uint64_t took_ns = now_ns() - before_ns;
-            syncs->longest_ns = took_ns > syncs->longest_ns ? took_ns : syncs->longest_ns;
+            longest_note(&syncs->longest, before_ns, now_ns());
         }
         (void)nanosleep(&nap, NULL);
     }

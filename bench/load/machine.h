@@ -15,6 +15,18 @@ static inline uint64_t now_ns(void) {
     return (uint64_t)now.tv_sec * 1000000000 + (uint64_t)now.tv_nsec;
 }
 
+/* Of many waits. */
+struct longest {
+    uint64_t began_ns;
+    uint64_t ns;
+};
+
+static inline void longest_note(struct longest *longest, uint64_t began_ns, uint64_t ended_ns) {
+    if (ended_ns - began_ns > longest->ns) {
+        *longest = (struct longest){.began_ns = began_ns, .ns = ended_ns - began_ns};
+    }
+}
+
 /* Moments in which the whole machine stands still, as when a host stops its guest for having had
  * its share of the processors. No server can answer then.
  *
@@ -37,7 +49,7 @@ struct syncs {
     pthread_t thread;
     atomic_bool is_over;
     int fd;
-    uint64_t longest_ns;
+    struct longest longest;
 };
 
 /* Writes to a file without a name in `directory`. */

@@ -134,6 +134,18 @@ static double ms(const struct histogram *histogram, double share) {
     return (double)histogram_percentile(histogram, share) / 1e6;
 }
 
+static double began_s(struct longest longest, uint64_t since_ns) {
+    return longest.ns > 0 ? (double)(longest.began_ns - since_ns) / 1e9 : 0;
+}
+
+/* The moments tell whether the longest request waited for the disk. */
+static void print_syncs(const struct syncs *syncs, const struct load_figures *figures,
+                        uint64_t began_ns) {
+    printf(", \"longest_sync_ms\": %.4f, \"longest_sync_at_s\": %.2f, \"max_at_s\": %.2f",
+           (double)syncs->longest.ns / 1e6, began_s(syncs->longest, began_ns),
+           began_s(figures->longest, began_ns));
+}
+
 int main(int argc, char **argv) {
     static struct load_figures figures;
     static struct stops stops;
@@ -157,6 +169,7 @@ int main(int argc, char **argv) {
         complain("there are no random numbers for", "keys");
     }
     options.behind = buffer_slice(&behind);
+    uint64_t began_ns = now_ns();
     if (disk != NULL && syncs_begin(&syncs, disk, &error) != ERROR_NONE) {
         complain("cannot watch the disk:", error.message);
     }
@@ -181,7 +194,7 @@ int main(int argc, char **argv) {
                (double)stops.longest_ns / 1e6);
     }
     if (disk != NULL) {
-        printf(", \"longest_sync_ms\": %.4f", (double)syncs.longest_ns / 1e6);
+        print_syncs(&syncs, &figures, began_ns);
     }
     printf("}\n");
     buffer_free(&behind);
