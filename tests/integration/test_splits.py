@@ -11,6 +11,7 @@ from harness.resp import ReplyError
 from harness.wait import wait_for
 
 PROJECTS = [f"project-{i}" for i in range(12)]
+VOTING = ("leader", "follower", "candidate")
 PAUSE_S = 10  # a busy machine's; bench/run splits measures it
 
 
@@ -153,7 +154,7 @@ class SplitTest(Splits):
         def voter_of_a_child_only():
             for node in cluster.nodes:
                 shards = node.shards()
-                votes = [k for k in shards if shards[k]["role"] in ("leader", "follower")]
+                votes = [k for k in shards if shards[k]["role"] in VOTING]
                 if votes and 0 not in votes:
                     return node, votes[0]
             return None
