@@ -2,6 +2,7 @@
 
 import argparse
 import contextlib
+import functools
 import glob
 import mmap
 import os
@@ -9,7 +10,7 @@ import random
 import statistics
 import threading
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
 
 from common import Cluster, give_up, lift_quota, say, serving, verdict, written_bytes
@@ -41,7 +42,8 @@ class Work:
 
 
 SET_50 = Work("SET, 50 connections", "", 0.5, None)
-SET_PIPELINED = Work("SET, pipelines of 16", PIPELINED, 16, (0.6, 0.4))
+# A round is long enough to meet a merge of all runs of 10,000,000 keys.
+SET_PIPELINED = Work("SET, pipelines of 16", PIPELINED, 48, (0.6, 0.4))
 SET_NEW = Work("SET of new keys, pipelined", f"{PIPELINED} --new", 4, (0.6, 0.4))
 GETS = (
     Work("GET, 1 connection", "--get --connections 1", 0.125, (0.8, 0.6)),
@@ -58,7 +60,7 @@ class Found:
     rates: dict[Work, float] = field(default_factory=dict)
     fill_rate: float = 0
     fill_written: float = 0  # for a key
-    set_written: float = 0  # for a SET of SET_PIPELINED
+    set_written: list[float] = field(default_factory=list)  # for a SET, in each pipelined round
     most_room: int = 0
     resting_room: int = 0
     resident_mib: float = 0
@@ -109,30 +111,37 @@ class Trial:
             warm_up(InvokeKv(OWN, self.cluster))
             self._rest()
 
-    def write(self) -> None:
-        """New keys come last: they change what the others would find."""
+    def overwrite(self) -> float:
+        """One round of SET_PIPELINED and the rest behind it. Returns its rate."""
         found = self.found
-        self._measure(SET_50)
-        self._rest()
+        self.read_files()
+        if self.keys == KEYS:  # its log may have left the kernel's cache in the other's turn
+            self._load(PIPELINED, "--requests", str(self._requests(SET_PIPELINED) // 3))
         before = written_bytes(self.cluster)
         with self._watching_room():
-            requests = self._measure(SET_PIPELINED)
+            rate = self.rate_in_round(SET_PIPELINED)
             found.resident_mib = max(node.rss_mib() for node in self.cluster.nodes)
-            found.set_written = self._written_at_rest(before) / requests
-        found.resting_room = room(self.cluster)
+            found.set_written.append(self._written_at_rest(before) / self._requests(SET_PIPELINED))
+        found.resting_room = max(found.resting_room, room(self.cluster))
+        return rate
+
+    def write(self) -> None:
+        """New keys come last: they change what the others would find."""
+        self._measure(SET_50)
+        self._rest()
         if self.options.long and self.keys > KEYS:
             self._go_calmly()
         self._measure(SET_NEW)
         self._kill_and_start()
         self._rest()
+        self._uncache_logs()
 
     def _load(self, options: str, *more: str) -> Sample:
         words = [*options.split(), "--keys", str(self.keys), *more]
         return load(InvokeKv(OWN, self.cluster), *words)
 
-    def _measure(self, work: Work) -> int:
-        """Rounds follow each other without a rest: a rate is what can be kept up beside merges.
-        Returns how many requests they were."""
+    def _measure(self, work: Work) -> None:
+        """Rounds follow each other without a rest: a rate is what can be kept up beside merges."""
         rates = []
         self.read_files()
         for _ in range(self.options.rounds):
@@ -141,7 +150,6 @@ class Trial:
                 self.cluster[1].call("FLUSHDB")  # few keys stay few
                 self._load(f"--fill {PIPELINED}")
         self.note(work, rates)
-        return self._requests(work) * len(rates)
 
     def _requests(self, work: Work) -> int:
         return max(1, round(float(self.options.requests) * work.length))
@@ -159,6 +167,13 @@ class Trial:
             for path in glob.glob(f"{node.data}/shard-*"):
                 with contextlib.suppress(FileNotFoundError):  # merged meanwhile
                     read_file(path)
+
+    def _uncache_logs(self) -> None:
+        """Such a host would take a gigabyte of them amid a later work, and hold up the disk."""
+        for node in self.cluster.nodes:
+            for path in glob.glob(f"{node.data}/log/*"):
+                with contextlib.suppress(FileNotFoundError), open(path, "rb") as file:
+                    os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
 
     def _rest(self) -> None:
         """Until commits and merges of what was written are done."""
@@ -193,6 +208,7 @@ class Trial:
             watcher.join()
 
     def _go_calmly(self) -> None:
+        self._uncache_logs()
         await_calm_disk(self.cluster.directory)
         self.read_files()
         rate = max(1, round(self.found.rates[SET_50] / 2))
@@ -226,6 +242,7 @@ def tell(what: str, value: float, unit: str, least: float = 0, most: float = 0) 
 def report(keys: int, few: Found, many: Found) -> bool:
     column = int(keys >= HUGE_KEYS)
     rows = keys * ROW_BYTES
+    set_written = statistics.mean(many.set_written)
     say(f"\n{keys:,} keys; rates to those with {KEYS:,}")
     met = []
     for work in WORKS:
@@ -234,7 +251,7 @@ def report(keys: int, few: Found, many: Found) -> bool:
     met += [
         tell("all keys written for the first time", many.fill_rate, "/s"),
         tell("... to disk for each", many.fill_written, "bytes", most=WRITTEN_GOALS[column]),
-        tell("to disk for a pipelined SET", many.set_written, "bytes", most=WRITTEN_GOALS[column]),
+        tell("to disk for a pipelined SET", set_written, "bytes", most=WRITTEN_GOALS[column]),
         tell("room to that of the rows, meanwhile", many.most_room / rows, "", most=ROOM_GOAL),
         tell("... at rest", many.resting_room / rows, "", most=RESTING_ROOM_GOAL),
         tell("resident memory", many.resident_mib, "MiB"),
@@ -251,17 +268,21 @@ def report(keys: int, few: Found, many: Found) -> bool:
     return all(met)
 
 
+def take_turns(trials: list[Trial], work: Work, rounds: int, run: Callable[[Trial], float]) -> None:
+    """A machine's speed drifts by more than the two differ: so both meet it in the same minutes."""
+    rates: dict[Trial, list[float]] = {trial: [] for trial in trials}
+    for _ in range(rounds):
+        for trial in random.sample(trials, len(trials)):
+            rates[trial].append(run(trial))
+    for trial in trials:
+        trial.note(work, rates[trial])
+
+
 def read_in_turns(trials: list[Trial], rounds: int) -> None:
-    """Reads leave no work behind, so both can meet the machine as it is in the same minute."""
     for work in GETS:
-        rates: dict[Trial, list[float]] = {trial: [] for trial in trials}
         for trial in trials:
             trial.read_files()
-        for _ in range(rounds):
-            for trial in random.sample(trials, len(trials)):
-                rates[trial].append(trial.rate_in_round(work))
-        for trial in trials:
-            trial.note(work, rates[trial])
+        take_turns(trials, work, rounds, functools.partial(Trial.rate_in_round, work=work))
 
 
 def measure_rates(directory: str, options: argparse.Namespace) -> bool:
@@ -276,6 +297,7 @@ def measure_rates(directory: str, options: argparse.Namespace) -> bool:
             for trial in trials:
                 trial.fill()
             read_in_turns(trials, READ_ROUNDS * options.rounds)
+            take_turns(trials, SET_PIPELINED, options.rounds, Trial.overwrite)
             for trial in trials:
                 trial.write()
         except Failed as error:
