@@ -424,30 +424,27 @@ void row_cache_forget(struct row_cache *cache, struct kept_row *kept) {
     drop_row(cache, kept);
 }
 
-/* Rows that will go soon, and those that take their places, are fetched several at once. */
-static struct kept_row *move_hand(struct row_cache *cache) {
+/* Rows that will go soon are fetched several at once, and whole: new ones take their memory. */
+static struct kept_row *take_oldest(struct row_bag *clean) {
     enum { AHEAD = ROW_CACHE_FETCH_MAX };
-    const struct row_bag *clean = &cache->clean;
-    cache->hand = cache->hand < clean->count ? cache->hand : 0;
-    if (cache->hand % AHEAD == 0 && cache->hand + AHEAD <= clean->count) {
-        kept_rows_fetch(&clean->rows[cache->hand], AHEAD, ROW_WHOLE);
-        kept_rows_touch(&clean->rows[clean->count - AHEAD], AHEAD);
+    if (clean->first_at % AHEAD == 0 && clean->count >= AHEAD) {
+        kept_rows_fetch(clean->rows, AHEAD, ROW_WHOLE);
     }
-    return clean->rows[cache->hand++];
+    return row_bag_take_first(clean);
 }
 
-/* Takes the next rows to go out of the bag, as far as all would take too much. So the newest ones
- * come to stand behind the hand. */
+/* Takes the oldest rows out of the bag, as far as all would take too much. One that was used gets
+ * another round. */
 static unsigned choose_leavers(struct row_cache *cache, uint64_t most_bytes,
                                struct kept_row *rows[ROW_CACHE_FETCH_MAX]) {
     uint64_t bytes = cache->bytes;
     unsigned n = 0;
     while (n < ROW_CACHE_FETCH_MAX && bytes > most_bytes && cache->clean.count > 0) {
-        struct kept_row *kept = move_hand(cache);
+        struct kept_row *kept = take_oldest(&cache->clean);
         if (kept->is_used) {
             kept->is_used = false;
+            row_bag_add(&cache->clean, kept);
         } else {
-            row_bag_remove(&cache->clean, kept);
             bytes -= bytes_of(kept);
             rows[n++] = kept;
         }

@@ -49,8 +49,7 @@ struct row_cache {
     size_t n_buckets;
     size_t round; /* buckets when the round of splitting began, a power of two */
     size_t count;
-    struct row_bag clean;
-    size_t hand; /* among these: the next to go, unless it was used (Corbató's clock) */
+    struct row_bag clean; /* the first goes next, unless it was used (Corbató's clock) */
     struct row_stock stock;
     struct row_order changed; /* in the order in which they are written */
     struct row_order leaving; /* changed before, and set aside */

@@ -198,7 +198,8 @@ static unsigned take_last_run(struct row_order *order, struct kept_row **rows) {
 /* Of all rows. They get their heads with the first one that is inserted, which is mostly never. */
 static void make_runs(struct row_order *order, const struct leisure *leisure) {
     enum { FILLED = RUN_ROWS / 8 * 7 };
-    struct kept_row **rows = mem_realloc(order->loose.rows, order->count * sizeof rows[0]);
+    ASSERT(order->loose.rows == order->loose.memory);
+    struct kept_row **rows = mem_realloc(order->loose.memory, order->count * sizeof rows[0]);
     size_t n = order->loose.count;
     order->loose = (struct row_bag){0};
     while (order->n_runs > 0) {
