@@ -147,6 +147,7 @@ enum error_code rows_commit_write(struct rows *rows, struct error *error) {
     rows_close_gone(rows);
     pthread_mutex_lock(&rows->lock);
     writer.keeps_marks = rows->list->n_parts > 0;
+    writer.run.file_bytes = run_file_bytes(rows);
     unsigned n_runs = rows->list->n_runs;
     bool has_doubt = rows->has_doubt;
     writer.change.run = ++rows->last_run;

@@ -33,14 +33,13 @@ struct merge_step {
 
 /* ---- what is due ---- */
 
-/* With the values that its rows have apart: each may be the only one that hides an old one. */
+/* With the values that its rows have apart: each may be the only one that hides an old one. A file
+ * that is merged in part counts whole: it takes all its room until the last row is. */
 static uint64_t weight_of(const struct row_list *list, unsigned run) {
     uint64_t weight = 0;
     for (unsigned i = list->runs[run]; i < list->runs[run + 1]; i++) {
         const struct sorted_about *about = &list->parts[i].file->rows.about;
-        bool is_begun =
-            slice_compare(buffer_slice(&list->parts[i].from), buffer_slice(&about->first)) > 0;
-        weight += (about->bytes + about->apart_bytes) / (is_begun ? 2 : 1);
+        weight += about->bytes + about->apart_bytes;
     }
     return weight;
 }
@@ -179,10 +178,9 @@ static void add_runs(struct merge_step *step, struct join *join) {
         }
     }
     step->rewrites_all = step->clears.n > 0 || (step->writer.is_oldest && has_old_form(list));
-    uint64_t file_bytes = step->rows->options.file_bytes;
     /* Snapshots, splits and a stop wait for the end of a step. */
     uint64_t share = step->writer.rest_us > REST_LEAST_US ? 0 : bytes / STEP_SHARE;
-    uint64_t files = share / file_bytes;
+    uint64_t files = share / step->writer.file_bytes;
     step->most_files = files < 1 ? 1 : files > STEP_FILES ? STEP_FILES : (unsigned)files;
     step->writer.expected_bytes = bytes;
 }
@@ -237,7 +235,7 @@ static void end_step(struct merge_step *step, bool is_done) {
         rows->shrunk_bytes -= step->is_last ? step->plan->shrunk_bytes : 0;
         step->plan->since.size = 0;
         buffer_append_slice(&step->plan->since, buffer_slice(&step->change.until));
-        rows->step_bytes = step->writer.bytes + rows->options.file_bytes;
+        rows->step_bytes = step->writer.bytes + step->writer.file_bytes;
         rows->merged = step->change;
         rows->has_merged = true;
     }
@@ -264,8 +262,10 @@ static enum error_code merge_runs(struct rows *rows, struct merge_plan *plan, st
     struct merge_step step = {.rows = rows, .list = rows->list, .plan = plan};
     step.list->refs++;
     step.clears = clears_copy(&rows->clears);
-    step.writer =
-        (struct run_writer){.rows = rows, .clears = step.clears.number, .rest_us = rest_us(rows)};
+    step.writer = (struct run_writer){.rows = rows,
+                                      .file_bytes = run_file_bytes(rows),
+                                      .clears = step.clears.number,
+                                      .rest_us = rest_us(rows)};
     step.change = (struct list_change){
         .has_merged = true, .newest = plan->newest, .oldest = plan->oldest, .run = plan->oldest};
     buffer_append_slice(&step.change.since, buffer_slice(&plan->since));

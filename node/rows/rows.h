@@ -65,7 +65,7 @@ struct rows_options {
     const char *path;
     sqlite3 *shard;        /* has the list; stays open as long as the rows, synchronous = FULL */
     uint64_t filter_bytes; /* memory for filters and indexes of files */
-    uint64_t file_bytes;   /* size at which a run goes on in the next file */
+    uint64_t file_bytes;   /* at which a run goes on in the next file; half of it among few */
     bool defers_filters;   /* see rows_load_filter() */
     bool only_reads;       /* nothing on disk changes */
     /* NULL, or opening takes from these what it can; only with `defers_filters`. */

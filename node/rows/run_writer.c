@@ -3,8 +3,15 @@
 #include "base/assert.h"
 #include "node/rows/files.h"
 
+/* A file takes its room until all of it is merged, which counts while there are few. Among many it
+ * is their descriptors that do. */
+uint64_t run_file_bytes(const struct rows *rows) {
+    enum { FEW_FILES = 128 };
+    return rows->options.file_bytes / (rows->list->n_parts < FEW_FILES ? 2 : 1);
+}
+
 static uint64_t next_bytes(const struct run_writer *writer) {
-    uint64_t most = writer->rows->options.file_bytes;
+    uint64_t most = writer->file_bytes;
     uint64_t left =
         writer->expected_bytes > writer->bytes ? writer->expected_bytes - writer->bytes : 0;
     return left < most ? left : most;
@@ -13,7 +20,7 @@ static uint64_t next_bytes(const struct run_writer *writer) {
 /* An old file keeps its size, unless it is small or little would be left for the next one. Were it
  * made longer by each merge, each commit would cut it again. */
 static uint64_t most_bytes(const struct run_writer *writer, uint64_t old_bytes) {
-    uint64_t most = writer->rows->options.file_bytes;
+    uint64_t most = writer->file_bytes;
     bool keeps_size = old_bytes >= most / 2 && old_bytes < most && next_bytes(writer) == most;
     return keeps_size ? old_bytes : most;
 }

@@ -1,11 +1,12 @@
-/* Writes a run: as many files as it takes, each of about the size that the options say. */
+/* Writes a run: as many files as it takes, each of about `file_bytes`. */
 #pragma once
 
 #include "node/rows/rows_internal.h"
 
-/* Zeroed but for `rows` it is valid. */
+/* Zeroed but for `rows` and `file_bytes` it is valid. */
 struct run_writer {
     struct rows *rows;
+    uint64_t file_bytes;     /* from run_file_bytes() */
     uint64_t clears;         /* see struct row_file */
     unsigned rest_us;        /* see struct sorted_writer */
     bool is_oldest;          /* of all runs */
@@ -15,6 +16,9 @@ struct run_writer {
     uint64_t bytes;      /* of the files before */
     uint64_t most_bytes; /* of the file that is being written */
 };
+
+/* The size of the next files. Under the lock. */
+uint64_t run_file_bytes(const struct rows *rows);
 
 /* Adds files that are complete to the change. */
 enum error_code run_writer_add(struct run_writer *writer, const struct packed_row *row,

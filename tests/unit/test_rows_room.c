@@ -176,6 +176,24 @@ TEST_WITH(files_are_used_again_while_rows_change_and_go_at_rest, setup, teardown
     assert_int_equal(room(), listed_bytes());
 }
 
+TEST_WITH(writes_that_heed_only_the_brake_leave_less_than_twice_the_room, setup, teardown) {
+    uint64_t at_rest = room();
+    uint64_t most = 0;
+    for (unsigned i = 0; i < 100; i++) {
+        for (unsigned k = 0; k < ROWS_OF_COMMIT; k++) {
+            put((unsigned)prng_below(&test.prng, ROWS), SIZE);
+        }
+        commit();
+        most = listed_bytes() > most ? listed_bytes() : most;
+        while (rows_are_behind(test.rows)) {
+            bool did;
+            CHECK(rows_merge(test.rows, false, &did, NULL) == ERROR_NONE && did);
+            CHECK(!rows_wants_list(test.rows) || model_end_commit(&test, 0));
+        }
+    }
+    assert_in_range(most * 100 / at_rest, 150, 199);
+}
+
 /* Commits so many hundredths of the rows at a time, until a merge. Returns the runs that it
  * leaves. */
 static unsigned runs_after_first_merge(unsigned percent, unsigned *commits) {
