@@ -153,9 +153,11 @@ struct machine_state machine_state(const struct machine *machine) {
     struct rows_memory memory = rows_memory(machine->rows);
     uint64_t limit = machine->rows_limit > ROWS_LEAST ? machine->rows_limit : ROWS_LEAST;
     state.unwritten = memory.n_changed;
-    /* What leaves and what changes meanwhile need their room side by side. */
-    state.has_many_rows = memory.changed_bytes > limit / 2;
-    state.is_full = memory.changed_bytes + memory.leaving_bytes > limit + limit / 4;
+    /* What leaves and what changes meanwhile need their room side by side. A commit at leisure
+     * takes a third of the time in which its rows came, and is hurried before memory is full. */
+    uint64_t both = memory.changed_bytes + memory.leaving_bytes;
+    state.has_many_rows = memory.changed_bytes > limit - limit / 4 || both > limit;
+    state.is_full = both > limit + limit / 4;
     state.committed_index = machine->committed.applied_index;
     state.replay_us = machine->replay_us;
     state.change_us = machine_change_us(machine);

@@ -74,7 +74,7 @@ enum {
     REPLAY_ENTRY_US = 2,
     REPLAY_LOOK_US = 1,
     REPLAY_BYTES_PER_US = 256,
-    REPLAY_STORED_US = 2,
+    REPLAY_STORED_US = 1,
     REPLAY_NEW_US = 2
 };
 

@@ -218,16 +218,19 @@ TEST_WITH(changed_rows_ask_for_a_commit, setup, teardown) {
         set_sized(name, 'v', SIZE);
         apply_only();
     }
-    assert_in_range(n * SIZE, LIMIT / 4, LIMIT / 2);
+    assert_in_range(n * SIZE, LIMIT / 2, LIMIT / 4 * 3);
     machine_begin_commit(f.machine);
     assert_false(machine_state(f.machine).has_many_rows);
+    unsigned n_hurrying = 0;
     while (!machine_state(f.machine).is_full) {
+        n_hurrying += machine_state(f.machine).has_many_rows;
         at(1);
         snprintf(name, sizeof name, "%u", n++);
         set_sized(name, 'v', SIZE);
         apply_only();
     }
     assert_in_range(n * SIZE, LIMIT / 2, 2 * LIMIT);
+    assert_in_range(n_hurrying * SIZE, LIMIT / 8, LIMIT / 4);
     assert_int_equal(machine_write_commit(f.machine, &f.error), ERROR_NONE);
     assert_int_equal(machine_end_commit(f.machine, true, &f.error), ERROR_NONE);
     assert_int_equal(machine_commit(f.machine, &f.error), ERROR_NONE);
