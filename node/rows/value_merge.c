@@ -1,5 +1,6 @@
 /* Files of values: many small ones become one, and dead values go. */
 #include <stdlib.h>
+#include <sys/statvfs.h>
 
 #include "base/assert.h"
 #include "base/limits.h"
@@ -20,8 +21,21 @@ struct value_job {
     struct list_change change;
 };
 
+/* To join files gives no room back. Where their copy does not fit, each attempt would fill the
+ * disk, and have writes refused that it has room for. */
+static uint64_t most_to_join(const struct rows *rows) {
+    enum { FREE_SHARE = 4 };
+    struct statvfs disk;
+    if (statvfs(rows->path, &disk) != 0) {
+        return JOINED_MAX;
+    }
+    uint64_t share = (uint64_t)disk.f_bavail * disk.f_frsize / FREE_SHARE;
+    return share < JOINED_MAX ? share : JOINED_MAX;
+}
+
 /* A file with many dead values, or neighbours that are small alike. */
-static bool choose(const struct row_list *list, bool is_idle, struct value_job *job) {
+static bool choose(const struct row_list *list, bool is_idle, uint64_t most_joined,
+                   struct value_job *job) {
     uint64_t *weights = mem_zalloc(list->n_values + 1, sizeof *weights);
     unsigned from;
     unsigned to;
@@ -33,7 +47,7 @@ static bool choose(const struct row_list *list, bool is_idle, struct value_job *
         found = file->dead_bytes * (is_idle ? IDLE_SHARE : BUSY_SHARE) > bytes;
         job->from = job->to = i;
     }
-    if (!found && row_list_alike(weights, list->n_values, JOINED, JOINED_MAX, &from, &to)) {
+    if (!found && row_list_alike(weights, list->n_values, JOINED, most_joined, &from, &to)) {
         job->from = list->n_values - to;
         job->to = list->n_values - 1 - from;
         found = true;
@@ -139,8 +153,9 @@ static enum error_code copy_files(struct value_job *job, struct error *error) {
 enum error_code value_merge(struct rows *rows, bool is_idle, bool *did, struct error *error) {
     struct row_file *gone = NULL;
     struct value_job job = {.rows = rows};
+    uint64_t most_joined = most_to_join(rows);
     pthread_mutex_lock(&rows->lock);
-    *did = choose(rows->list, is_idle, &job);
+    *did = choose(rows->list, is_idle, most_joined, &job);
     if (*did) {
         job.list = rows->list;
         job.list->refs++;

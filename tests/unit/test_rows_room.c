@@ -3,6 +3,7 @@
 #include <glob.h>
 #include <stdlib.h>
 #include <sys/stat.h>
+#include <sys/statvfs.h>
 #include <unistd.h>
 
 #include "node/rows/files.h"
@@ -23,6 +24,13 @@ static struct {
     ino_t inodes[HELD_MAX];
     unsigned n;
 } held;
+
+static uint64_t free_bytes;
+
+int statvfs(const char *file, struct statvfs *disk) {
+    *disk = (struct statvfs){.f_frsize = KIB, .f_bavail = free_bytes / KIB};
+    return access(file, F_OK);
+}
 
 static void put(unsigned at, uint32_t size) {
     char text[MODEL_KEY_SIZE];
@@ -113,6 +121,7 @@ static int setup(void **state) {
     snprintf(path, sizeof path, "%s/shard.db", dir);
     memset(&test.now, 0, sizeof test.now);
     prng_seed(&test.prng, 1);
+    free_bytes = GIB;
     model_open(&test, path);
     for (unsigned at = 0; at < ROWS; at++) {
         put(at, SIZE);
@@ -149,6 +158,18 @@ TEST_WITH(a_few_large_values_that_become_small_give_their_room_back, setup, tear
     model_open(&test, path);
     (void)merge(false);
     assert_true(room() < small / 10 * 13);
+}
+
+TEST_WITH(files_of_values_are_joined_only_where_the_disk_has_room, setup, teardown) {
+    for (unsigned at = 0; at < 8; at++) {
+        put(at, MIB);
+        commit();
+    }
+    uint64_t before = room();
+    free_bytes = 10 * MIB;
+    assert_true(merge(true) < before + 2 * MIB);
+    free_bytes = 40 * MIB;
+    assert_true(merge(true) > before + 7 * MIB);
 }
 
 TEST_WITH(a_value_that_shrinks_and_grows_has_nothing_merged, setup, teardown) {
