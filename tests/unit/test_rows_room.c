@@ -212,6 +212,7 @@ TEST_WITH(writes_that_heed_only_the_brake_leave_less_than_twice_the_room, setup,
             CHECK(!rows_wants_list(test.rows) || model_end_commit(&test, 0));
         }
     }
+    print_message("%u %% of the room at rest\n", (unsigned)(most * 100 / at_rest));
     assert_in_range(most * 100 / at_rest, 150, 199);
 }
 
