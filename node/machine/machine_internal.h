@@ -68,8 +68,7 @@ enum error_code machine_finish_replacement(const struct machine_options *options
                                            struct error *error);
 
 /* replay_us grows by this with each entry and each row that it looks at, with so many bytes of
- * values, and with each row that was as in files and changes: where files have it, it has to be
- * read there. */
+ * values, and with each row that was as in files and changes, be it stored there or new. */
 enum {
     REPLAY_ENTRY_US = 2,
     REPLAY_LOOK_US = 1,

@@ -7,6 +7,7 @@
 #include <stdio.h>
 #include <string.h>
 #include <sys/stat.h>
+#include <sys/statvfs.h>
 #include <unistd.h>
 
 #include "base/assert.h"
@@ -240,4 +241,9 @@ bool files_exists(const char *path, const char *suffix) {
     bool exists = access(name, F_OK) == 0;
     mem_free(name);
     return exists;
+}
+
+uint64_t files_free_bytes(const char *path) {
+    struct statvfs disk;
+    return statvfs(path, &disk) == 0 ? (uint64_t)disk.f_bavail * disk.f_frsize : UINT64_MAX;
 }

@@ -51,6 +51,8 @@ enum error_code files_remove_all(const char *path, const char *suffix, struct er
 enum error_code files_remove(const char *path, const char *suffix, struct error *error);
 enum error_code files_rename(const char *from, const char *to, struct error *error);
 bool files_exists(const char *path, const char *suffix);
+/* Of the disk that holds `path`; UINT64_MAX where it does not tell. */
+uint64_t files_free_bytes(const char *path);
 
 /* A clock to tell how long the disk has taken. */
 static inline uint64_t files_now_us(void) {

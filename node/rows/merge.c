@@ -4,6 +4,7 @@
  * they have over half its weight, with what they have deleted or made smaller. Both go on in steps,
  * after each of which the list says how far they are. */
 #include "base/assert.h"
+#include "node/rows/files.h"
 #include "node/rows/join.h"
 #include "node/rows/run_writer.h"
 
@@ -163,6 +164,15 @@ static struct merge_plan *choose(struct rows *rows, bool is_idle) {
 
 /* ---- a step ---- */
 
+/* Snapshots, splits and a stop wait for the end of a step, so a slow one is short. And only its end
+ * gives room back. */
+static unsigned files_of_step(const struct merge_step *step, uint64_t merged_bytes) {
+    uint64_t share = step->writer.rest_us > REST_LEAST_US ? 0 : merged_bytes / STEP_SHARE;
+    uint64_t room = files_free_bytes(step->rows->path) / 2;
+    uint64_t files = (share < room ? share : room) / step->writer.file_bytes;
+    return files < 1 ? 1 : files > STEP_FILES ? STEP_FILES : (unsigned)files;
+}
+
 static void add_runs(struct merge_step *step, struct join *join) {
     const struct row_list *list = step->list;
     uint64_t bytes = 1;
@@ -178,10 +188,7 @@ static void add_runs(struct merge_step *step, struct join *join) {
         }
     }
     step->rewrites_all = step->clears.n > 0 || (step->writer.is_oldest && has_old_form(list));
-    /* Snapshots, splits and a stop wait for the end of a step. */
-    uint64_t share = step->writer.rest_us > REST_LEAST_US ? 0 : bytes / STEP_SHARE;
-    uint64_t files = share / step->writer.file_bytes;
-    step->most_files = files < 1 ? 1 : files > STEP_FILES ? STEP_FILES : (unsigned)files;
+    step->most_files = files_of_step(step, bytes);
     step->writer.expected_bytes = bytes;
 }
 

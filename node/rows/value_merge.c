@@ -1,6 +1,5 @@
 /* Files of values: many small ones become one, and dead values go. */
 #include <stdlib.h>
-#include <sys/statvfs.h>
 
 #include "base/assert.h"
 #include "base/limits.h"
@@ -21,20 +20,22 @@ struct value_job {
     struct list_change change;
 };
 
-/* To join files gives no room back. Where their copy does not fit, each attempt would fill the
- * disk, and have writes refused that it has room for. */
-static uint64_t most_to_join(const struct rows *rows) {
+/* To join files gives no room back, so it takes only a share of what is free. */
+static uint64_t most_to_join(uint64_t free_bytes) {
     enum { FREE_SHARE = 4 };
-    struct statvfs disk;
-    if (statvfs(rows->path, &disk) != 0) {
-        return JOINED_MAX;
-    }
-    uint64_t share = (uint64_t)disk.f_bavail * disk.f_frsize / FREE_SHARE;
-    return share < JOINED_MAX ? share : JOINED_MAX;
+    return free_bytes / FREE_SHARE < JOINED_MAX ? free_bytes / FREE_SHARE : JOINED_MAX;
 }
 
-/* A file with many dead values, or neighbours that are small alike. */
-static bool choose(const struct row_list *list, bool is_idle, uint64_t most_joined,
+static bool copy_fits(const struct row_file *file, uint64_t free_bytes) {
+    enum { PAGES_SHARE = 8 }; /* what a file takes besides its values */
+    uint64_t bytes = file->values.value_bytes;
+    uint64_t live = bytes > file->dead_bytes ? bytes - file->dead_bytes : 0;
+    return live + live / PAGES_SHARE <= free_bytes;
+}
+
+/* A file with many dead values, or neighbours that are small alike. A copy that does not fit would
+ * fill the disk with each attempt, and keep others from their turn that give room back. */
+static bool choose(const struct row_list *list, bool is_idle, uint64_t free_bytes,
                    struct value_job *job) {
     uint64_t *weights = mem_zalloc(list->n_values + 1, sizeof *weights);
     unsigned from;
@@ -44,10 +45,12 @@ static bool choose(const struct row_list *list, bool is_idle, uint64_t most_join
         const struct row_file *file = list->values[i];
         uint64_t bytes = file->values.value_bytes;
         weights[list->n_values - 1 - i] = bytes;
-        found = file->dead_bytes * (is_idle ? IDLE_SHARE : BUSY_SHARE) > bytes;
+        found = file->dead_bytes * (is_idle ? IDLE_SHARE : BUSY_SHARE) > bytes &&
+                copy_fits(file, free_bytes);
         job->from = job->to = i;
     }
-    if (!found && row_list_alike(weights, list->n_values, JOINED, most_joined, &from, &to)) {
+    if (!found &&
+        row_list_alike(weights, list->n_values, JOINED, most_to_join(free_bytes), &from, &to)) {
         job->from = list->n_values - to;
         job->to = list->n_values - 1 - from;
         found = true;
@@ -153,9 +156,9 @@ static enum error_code copy_files(struct value_job *job, struct error *error) {
 enum error_code value_merge(struct rows *rows, bool is_idle, bool *did, struct error *error) {
     struct row_file *gone = NULL;
     struct value_job job = {.rows = rows};
-    uint64_t most_joined = most_to_join(rows);
+    uint64_t free_bytes = files_free_bytes(rows->path);
     pthread_mutex_lock(&rows->lock);
-    *did = choose(rows->list, is_idle, most_joined, &job);
+    *did = choose(rows->list, is_idle, free_bytes, &job);
     if (*did) {
         job.list = rows->list;
         job.list->refs++;

@@ -172,6 +172,37 @@ TEST_WITH(files_of_values_are_joined_only_where_the_disk_has_room, setup, teardo
     assert_true(merge(true) > before + 7 * MIB);
 }
 
+TEST_WITH(values_whose_copy_does_not_fit_let_others_give_room_back, setup, teardown) {
+    for (unsigned at = 0; at < 10; at++) {
+        put(at, MIB);
+        if (at == 7 || at == 9) {
+            commit();
+        }
+    }
+    for (unsigned at = 5; at < 10; at++) {
+        put(at, 10);
+    }
+    commit();
+    uint64_t before = room();
+    free_bytes = 3 * MIB;
+    assert_in_range(merge(true), before, before + free_bytes);
+    assert_in_range(before - room(), MIB, 3 * MIB);
+    free_bytes = 6 * MIB;
+    (void)merge(true);
+    assert_in_range(before - room(), 4 * MIB, 6 * MIB);
+}
+
+TEST_WITH(the_steps_of_a_merge_are_as_short_as_a_full_disk_needs_them, setup, teardown) {
+    for (unsigned at = 0; at < ROWS; at++) {
+        put(at, SIZE);
+    }
+    commit();
+    uint64_t before = room();
+    free_bytes = 112 * KIB;
+    assert_in_range(merge(true), before, before + free_bytes);
+    assert_true(room() < before / 10 * 6);
+}
+
 TEST_WITH(a_value_that_shrinks_and_grows_has_nothing_merged, setup, teardown) {
     uint64_t before = room();
     for (unsigned i = 0; i < 10000; i++) {
