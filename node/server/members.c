@@ -402,7 +402,8 @@ static struct member describe(const struct server *server, unsigned shard,
                            .voter = member->voter,
                            .reads_only = reads_only(server->groups[shard], id),
                            .is_spare = may_be_spare && !server_is_mapped(server, shard, id),
-                           .can_wait = is_placed && is_of_use};
+                           .can_wait = is_placed && is_of_use,
+                           .is_leaving = server_is_leaving(server, id)};
 }
 
 static void update_group(struct server *server, unsigned shard, uint64_t now_ms) {

@@ -64,12 +64,12 @@ static bool all_have_votes(const struct membership_view *view) {
 }
 
 /* The map names too few while it has no successor for a node that is being replaced. */
-static bool has_successor(const struct membership_view *view) {
+static bool is_relieved(const struct membership_view *view, const struct member *member) {
     unsigned voters = 0;
     for (unsigned i = 0; i < view->n_members; i++) {
         voters += view->members[i].voter && view->members[i].can_wait ? 1 : 0;
     }
-    return voters > view->replicas && all_have_votes(view);
+    return (voters > view->replicas || member->is_leaving) && all_have_votes(view);
 }
 
 /* Of those that are to go, or to lose their vote, the one that is missed least; NULL when there is
@@ -80,7 +80,7 @@ static const struct member *unwanted(const struct membership_view *view) {
     for (unsigned i = 0; i < view->n_members && view->n_wanted > 0; i++) {
         const struct member *member = &view->members[i];
         bool goes = member->voter ? !is_to_vote(view, member) : !is_wanted(view, member->id);
-        if (!goes || (member->voter && member->can_wait && !has_successor(view))) {
+        if (!goes || (member->voter && member->can_wait && !is_relieved(view, member))) {
             continue;
         }
         unsigned worth = !member->voter                ? 0

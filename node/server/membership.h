@@ -21,6 +21,7 @@ struct member {
     bool reads_only; /* a reader: it stays a standby */
     bool is_spare;   /* is to keep its copy without a vote */
     bool can_wait;   /* if it is to lose its vote, then when all others have theirs */
+    bool is_leaving; /* the cluster: it may leave fewer voters than `replicas` */
 };
 
 struct membership_view {

@@ -331,6 +331,10 @@ static enum error_code check_change(const struct server *server, enum cluster_ch
     if (kind == CLUSTER_DRAIN) {
         return server_check_drain(server, node, error);
     }
+    if (kind == CLUSTER_REMOVE && placement_others_are_drained(&server->places.map, node)) {
+        return error_set(error, ERROR_INVALID,
+                         "all other nodes are drained: take one back with invoke-kv cluster add");
+    }
     if (kind == CLUSTER_REPLACE && !server_is_reader(server, node) &&
         config_count_nodes(config, CONFIG_ROLE_VOTER) < 3) {
         return error_set(error, ERROR_INVALID,
@@ -435,6 +439,15 @@ static void receive_out(struct server *server, uint64_t node, uint64_t incarnati
     }
 }
 
+/* The node that is sent away, or called back, may be who leads shard 0. */
+static bool concerns_itself(const struct server *server, enum cluster_change kind) {
+    const struct server_change *change = &server->members.change;
+    uint64_t self = server->config->node_id;
+    bool is_sent_away = server_is_drained(server, self) || server_is_leaving(server, self) ||
+                        (change->kind != CLUSTER_CHANGE_NONE && change->node == self);
+    return kind == CLUSTER_REMOVE || kind == CLUSTER_DRAIN || (kind == CLUSTER_ADD && is_sent_away);
+}
+
 void server_receive_change(struct server *server, uint64_t from,
                            const struct peer_message *message) {
     struct server_change *change = &server->members.change;
@@ -461,13 +474,8 @@ void server_receive_change(struct server *server, uint64_t from,
         begin(server, (enum cluster_change)kind, node, 0);
         return;
     }
-    /* The node itself may be who leads shard 0. */
-    bool is_draining =
-        server_is_drained(server, node) || (change->kind == CLUSTER_DRAIN && change->node == node);
-    bool is_for_itself =
-        kind == CLUSTER_REMOVE || kind == CLUSTER_DRAIN || (kind == CLUSTER_ADD && is_draining);
     if (number == change->number || node == from || node == 0 ||
-        (node == server->config->node_id && !is_for_itself)) {
+        (node == server->config->node_id && !concerns_itself(server, (enum cluster_change)kind))) {
         return;
     }
     change->number = number;

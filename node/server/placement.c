@@ -69,6 +69,15 @@ unsigned placement_wanted(const struct placement *placement) {
     return members < most ? members : most;
 }
 
+bool placement_others_are_drained(const struct placement *placement, uint64_t id) {
+    unsigned drained = 0;
+    for (unsigned i = 0; i < placement->n_nodes; i++) {
+        drained += placement->nodes[i].id != id && placement->nodes[i].fate == PLACEMENT_DRAINED;
+    }
+    return drained > 0 && drained + 1 == placement->n_nodes &&
+           placement_find(placement, id) != NULL;
+}
+
 unsigned placement_at_once(unsigned n_shards) {
     return (n_shards + LIMIT_FEW_SHARDS - 1) / LIMIT_FEW_SHARDS;
 }
@@ -333,14 +342,48 @@ static enum placement_reason reason_to_go(const struct plan *plan, unsigned i) {
                                             : PLACEMENT_ROOM;
 }
 
-/* One that leaves goes without a successor when there are no more nodes than replicas. */
+/* Now, or once a node is back or has room. A drained one takes nothing however long one waits. */
+static bool may_find_taker(const struct plan *plan, unsigned shard) {
+    for (unsigned i = 0; i < plan->is->n_nodes; i++) {
+        if (plan->is->nodes[i].fate == PLACEMENT_STAYS && !holds(plan, i, shard)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* One that leaves goes without a successor when none is wanted, or there can be none. */
 static unsigned find_dispensable(const struct plan *plan, unsigned shard, struct count count) {
-    for (unsigned i = 0; i < plan->is->n_nodes && count.kept + count.going > plan->wanted; i++) {
+    bool may_go =
+        count.kept + count.going > plan->wanted || (count.kept > 0 && !may_find_taker(plan, shard));
+    for (unsigned i = 0; i < plan->is->n_nodes && may_go; i++) {
         if (holds(plan, i, shard) && plan->is->nodes[i].fate == PLACEMENT_LEAVES) {
             return i;
         }
     }
     return NOBODY;
+}
+
+/* A drained node that still votes keeps a shard that has become short since it began to move. */
+static unsigned find_keeper(const struct plan *plan, unsigned shard, struct count count) {
+    for (unsigned i = 0; i < plan->is->n_nodes && count.kept + count.going < plan->wanted; i++) {
+        const struct placement_node *node = &plan->is->nodes[i];
+        if (node->fate == PLACEMENT_DRAINED && node->health == PLACEMENT_UP &&
+            shard_set_has(&node->votes, shard) && !holds(plan, i, shard)) {
+            return i;
+        }
+    }
+    return NOBODY;
+}
+
+static bool do_without_taker(const struct plan *plan, unsigned shard, struct count count,
+                             struct placement_move *move) {
+    unsigned from = find_dispensable(plan, shard, count);
+    if (from != NOBODY) {
+        return choose(plan, move, from, NOBODY, PLACEMENT_DRAIN);
+    }
+    unsigned to = find_keeper(plan, shard, count);
+    return to != NOBODY && choose(plan, move, NOBODY, to, PLACEMENT_SHORT);
 }
 
 static bool mend_count(const struct plan *plan, unsigned shard, struct placement_move *move) {
@@ -359,8 +402,7 @@ static bool mend_count(const struct plan *plan, unsigned shard, struct placement
     from = count.kept + count.going >= plan->wanted ? from : NOBODY;
     unsigned to = best_taker(plan, shard, from);
     if (to == NOBODY) {
-        from = find_dispensable(plan, shard, count);
-        return from != NOBODY && choose(plan, move, from, NOBODY, PLACEMENT_DRAIN);
+        return do_without_taker(plan, shard, count, move);
     }
     enum placement_reason reason = reason_to_go(plan, from);
     bool can_wait = reason == PLACEMENT_DRAIN && is_of_use(plan, from) &&

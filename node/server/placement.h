@@ -75,6 +75,8 @@ void placement_apply(struct placement *placement, const struct placement_move *m
 const struct placement_node *placement_find(const struct placement *placement, uint64_t id);
 /* Replicas that each shard should have. */
 unsigned placement_wanted(const struct placement *placement);
+/* True when nobody could take this node's shards for that reason. */
+bool placement_others_are_drained(const struct placement *placement, uint64_t id);
 /* Small shards, or leaderships, that may go at the same time. Each takes a while however small it
  * is: so a node with many is drained as soon as one with few. */
 unsigned placement_at_once(unsigned n_shards);

@@ -349,3 +349,14 @@ class PlacementTest(Placed):
         self.succeeds(cluster, "cluster", "drain", 4)
         code, _, err = invoke_kv(cluster.nodes, "cluster", "drain", 3)
         self.assertEqual(code, REFUSED, err)
+
+        # A removal does with fewer, until the drain is taken back.
+        self.succeeds(cluster, "cluster", "remove", 3)
+        self.assertEqual(list(voters_of(self.ask(cluster, "plan")).values()), [{1, 2}] * SHARDS)
+        self.succeeds(cluster, "cluster", "add", 4)
+        wait_for(
+            lambda: list(voters_of(self.ask(cluster, "plan")).values()) == [{1, 2, 4}] * SHARDS,
+            "three replicas",
+            PATIENCE_S,
+        )
+        self.assert_filled(cluster[4], "before")

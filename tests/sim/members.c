@@ -134,6 +134,9 @@ static void begin(void) {
     } else if (cluster_count_members() > 1) {
         unsigned leader = cluster_leader((unsigned)kernel_random(cluster_shards()));
         subject = leader != 0 && kernel_random(2) == 0 ? leader : inside;
+        if (!places_let_go(cluster_node(subject))) {
+            return;
+        }
         change = CHANGE_REMOVING;
         places_on_sent_away(cluster_node(subject));
         sim_log("n%u is to be removed", subject);

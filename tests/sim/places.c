@@ -155,6 +155,11 @@ bool places_are_done(void) {
     return true;
 }
 
+bool places_let_go(const struct node *node) {
+    const struct placement *map = map_of_root();
+    return map == NULL || !placement_others_are_drained(map, node->id);
+}
+
 void places_on_sent_away(const struct node *node) {
     sent_away |= (uint64_t)1 << node->id;
 }

@@ -25,6 +25,8 @@ bool places_are_done(void);
  * files get another `replicas`. */
 void places_strike(void);
 
+/* False: its removal would be refused, as all others are drained. */
+bool places_let_go(const struct node *node);
 /* An operator removes or replaces it. */
 void places_on_sent_away(const struct node *node);
 /* A change of the shard's members that leaves these voters (node n is bit n) is committed. */

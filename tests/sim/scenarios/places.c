@@ -13,6 +13,8 @@
 /* The shard that these are about: 0 is on every node. */
 enum { SHARD = 1 };
 
+static unsigned starved; /* the node whose messages are lost */
+
 static void found_placed(struct cluster_options options) {
     options.replicas = 3;
     options.n_shards = options.n_shards == 0 ? 2 : options.n_shards;
@@ -167,9 +169,88 @@ SCENARIO_SEEDS(a_lost_zone_is_made_up_for_and_welcome_back, 2) {
     EXPECT_OF("1", talk, "GET a");
 }
 
-/* --- replicas that were given up -------------------------------------------------------------- */
+/* --- removals beside drains ------------------------------------------------------------------- */
 
-static unsigned starved;
+static unsigned count_voters(void) {
+    uint64_t ids[LIMIT_NODES];
+    return group_voters(group_of(leader_of(SHARD), SHARD), ids);
+}
+
+static void remove_by(const struct node *teller, struct node *node) {
+    places_on_sent_away(node);
+    UNTIL(strcmp(ask(teller->id, "CLUSTER REMOVE %u", node->id), "OK") == 0);
+    node->member = false;
+}
+
+static struct node *found_four_with_one_drained(void) {
+    found_placed((struct cluster_options){.n_nodes = 4});
+    struct node *drained = follower();
+    EXPECT_OF("OK", talk_in(drained, SHARD), "SET a 1");
+    order("DRAIN", drained);
+    UNTIL(!votes(drained) && places_are_done());
+    return drained;
+}
+
+SCENARIO_SEEDS(a_removal_does_not_wait_for_a_drained_node_to_take_its_shards, 2) {
+    struct node *drained = found_four_with_one_drained();
+    remove_by(drained, leader_of(0));
+    UNTIL(places_are_done());
+    EXPECT(count_voters() == 2 && !votes(drained));
+    UNTIL(strcmp(ask(leader_of(0)->id, "CLUSTER ADD %u", drained->id), "OK") == 0);
+    UNTIL(count_voters() == 3 && places_are_done());
+    struct talk *talk = talk_in(drained, SHARD);
+    EXPECT_OF("1", talk, "GET a");
+}
+
+SCENARIO(the_removal_of_the_last_node_that_is_not_drained_is_refused) {
+    struct node *drained = found_four_with_one_drained();
+    for (unsigned i = 0; i < 2; i++) {
+        remove_by(drained, follower());
+        UNTIL(places_are_done());
+    }
+    UNTIL(begins(ask(drained->id, "CLUSTER REMOVE %u", leader_of(0)->id),
+                 "ERR all other nodes are drained"));
+}
+
+static bool is_for_the_taker(unsigned from, unsigned to, const struct peer_message *message) {
+    (void)from;
+    return to == starved && message->group == SHARD;
+}
+
+SCENARIO(a_removal_in_the_middle_of_a_drain_leaves_the_drained_node_its_vote) {
+    found_placed((struct cluster_options){.n_nodes = 4});
+    struct node *drained = follower();
+    struct node *dead = find_node(true, leader_of(SHARD)->id, drained->id);
+    starved = far_node()->id;
+    lose_messages(is_for_the_taker);
+    order("DRAIN", drained);
+    UNTIL(server_is_mapped(drained->server, SHARD, starved));
+    node_kill(dead, false);
+    remove_by(drained, dead);
+    UNTIL(!server_is_mapped(drained->server, SHARD, dead->id));
+    lose_messages(NULL);
+    UNTIL(places_are_done());
+    EXPECT(count_voters() == 3 && votes(drained));
+}
+
+SCENARIO(a_removal_that_waits_is_taken_back_while_its_node_leads_shard_0) {
+    struct node *away = found_four_with_one_drained();
+    node_kill(away, false);
+    run_for_ms(10000);
+    struct node *leaving = leader_of(0);
+    struct node *teller = other_node(leaving->id, away->id);
+    EXPECT_ANSWER("OK", teller->id, "CLUSTER ADD %u", away->id);
+    UNTIL(strcmp(ask(teller->id, "CLUSTER REMOVE %u", leaving->id), "OK") == 0);
+    run_for_ms(10000);
+    EXPECT(server_is_leaving(teller->server, leaving->id) && leader_of(0) == leaving);
+    EXPECT(count_voters() == 3);
+    EXPECT_ANSWER("OK", teller->id, "CLUSTER ADD %u", leaving->id);
+    UNTIL(!server_is_leaving(teller->server, leaving->id));
+    node_start(away);
+    UNTIL(places_are_done());
+}
+
+/* --- replicas that were given up -------------------------------------------------------------- */
 
 /* All but the beginning of the shard's log. */
 static bool is_later_entries(unsigned from, unsigned to, const struct peer_message *message) {
