@@ -275,11 +275,12 @@ static unsigned needlessness(const struct plan *plan, unsigned i, unsigned shard
     return (is_there ? 0 : LIMIT_NODES) + neighbours(plan, shard, i, NOBODY);
 }
 
-static unsigned most_needless(const struct plan *plan, unsigned shard) {
+/* Of the replicas that are kept, or of the others. */
+static unsigned most_needless(const struct plan *plan, unsigned shard, bool is_kept) {
     unsigned worst = NOBODY;
     unsigned worst_rank = 0;
     for (unsigned i = 0; i < plan->is->n_nodes; i++) {
-        if (!keeps(plan, i, shard)) {
+        if (!holds(plan, i, shard) || keeps(plan, i, shard) != is_kept) {
             continue;
         }
         unsigned rank = needlessness(plan, i, shard);
@@ -352,16 +353,17 @@ static bool may_find_taker(const struct plan *plan, unsigned shard) {
     return false;
 }
 
-/* One that leaves goes without a successor when none is wanted, or there can be none. */
+/* A replica goes without a successor when none is wanted; that of a node that leaves goes first,
+ * and also when there can be none. */
 static unsigned find_dispensable(const struct plan *plan, unsigned shard, struct count count) {
-    bool may_go =
-        count.kept + count.going > plan->wanted || (count.kept > 0 && !may_find_taker(plan, shard));
+    bool has_surplus = count.kept + count.going > plan->wanted;
+    bool may_go = has_surplus || (count.kept > 0 && !may_find_taker(plan, shard));
     for (unsigned i = 0; i < plan->is->n_nodes && may_go; i++) {
         if (holds(plan, i, shard) && plan->is->nodes[i].fate == PLACEMENT_LEAVES) {
             return i;
         }
     }
-    return NOBODY;
+    return has_surplus ? most_needless(plan, shard, false) : NOBODY;
 }
 
 /* A drained node that still votes keeps a shard that has become short since it began to move. */
@@ -380,7 +382,7 @@ static bool do_without_taker(const struct plan *plan, unsigned shard, struct cou
                              struct placement_move *move) {
     unsigned from = find_dispensable(plan, shard, count);
     if (from != NOBODY) {
-        return choose(plan, move, from, NOBODY, PLACEMENT_DRAIN);
+        return choose(plan, move, from, NOBODY, reason_to_go(plan, from));
     }
     unsigned to = find_keeper(plan, shard, count);
     return to != NOBODY && choose(plan, move, NOBODY, to, PLACEMENT_SHORT);
@@ -394,7 +396,7 @@ static bool mend_count(const struct plan *plan, unsigned shard, struct placement
         return choose(plan, move, from, NOBODY, reason_to_go(plan, from));
     }
     if (count.kept > plan->wanted) {
-        return choose(plan, move, most_needless(plan, shard), NOBODY, PLACEMENT_SURPLUS);
+        return choose(plan, move, most_needless(plan, shard, true), NOBODY, PLACEMENT_SURPLUS);
     }
     if (count.kept == plan->wanted) {
         return false;
@@ -432,7 +434,7 @@ static bool is_calm(const struct plan *plan) {
 }
 
 static bool mend_zones(const struct plan *plan, unsigned shard, struct placement_move *move) {
-    unsigned from = most_needless(plan, shard);
+    unsigned from = most_needless(plan, shard, true);
     unsigned near = from != NOBODY ? neighbours(plan, shard, from, NOBODY) : 0;
     unsigned to = near > 0 ? best_taker(plan, shard, from) : NOBODY;
     return to != NOBODY && neighbours(plan, shard, to, from) < near &&

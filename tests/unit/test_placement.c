@@ -235,6 +235,47 @@ TEST(without_a_successor_only_a_node_that_leaves_gives_its_shards_up) {
     assert_true(shard_set_is_empty(&map.nodes[2].shards));
 }
 
+enum { NODE_STATES = 4 * 3 * 2 * 2 };
+
+/* One shard on four nodes: each has any fate and health, is in the map or not, and votes or not. */
+static void begin_in_state(unsigned state) {
+    begin(4, 1, 0);
+    for (unsigned i = 0; i < map.n_nodes; i++, state /= NODE_STATES) {
+        map.nodes[i].fate = (enum placement_fate)(state % 4);
+        map.nodes[i].health = (enum placement_health)(state / 4 % 3);
+        map.nodes[i].shards = shard_set_all(state / 12 % 2);
+        map.nodes[i].votes = shard_set_all(state / 24 % 2);
+    }
+}
+
+static void assert_at_rest(void) {
+    unsigned nodes[PLACEMENT_VOID + 1] = {0};
+    unsigned holders[PLACEMENT_VOID + 1] = {0};
+    for (unsigned i = 0; i < map.n_nodes; i++) {
+        nodes[map.nodes[i].fate]++;
+        holders[map.nodes[i].fate] += shard_set_has(&map.nodes[i].shards, 0);
+    }
+    unsigned wanted = placement_wanted(&map);
+    unsigned staying = nodes[PLACEMENT_STAYS];
+    assert_int_equal(holders[PLACEMENT_STAYS], staying < wanted ? staying : wanted);
+    assert_true(holders[PLACEMENT_STAYS] + holders[PLACEMENT_DRAINED] <= wanted);
+    assert_true(holders[PLACEMENT_LEAVES] == 0 || staying == 0);
+    assert_int_equal(holders[PLACEMENT_VOID], 0);
+}
+
+TEST(any_mix_of_drains_and_removals_comes_to_rest_once_all_nodes_are_up) {
+    for (unsigned mix = 0; mix < NODE_STATES * NODE_STATES * NODE_STATES * NODE_STATES;
+         mix += 53) { /* a sample of the five million, by a prime */
+        begin_in_state(mix);
+        (void)begin_moves();
+        for (unsigned i = 0; i < map.n_nodes; i++) {
+            map.nodes[i].health = PLACEMENT_UP;
+        }
+        (void)settle();
+        assert_at_rest();
+    }
+}
+
 TEST(a_node_without_room_gets_nothing_and_loses_what_was_on_its_way) {
     begin(3, 5, 0);
     add_node(0, false);
