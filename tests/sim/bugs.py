@@ -427,7 +427,7 @@ BUGS: dict[str, tuple[str, ...]] = {
     "old-voter-goes-first": (
         "a shard that moves loses its old voter before the new one has its vote",
         "scenario/a_drained_leader", "node/server/members.c",
-        ".can_wait = is_placed && is_of_use};", ".can_wait = !is_placed && is_of_use};"),
+        ".can_wait = is_placed && is_of_use,", ".can_wait = !is_placed && is_of_use,"),
     "forgotten-is-not-done": (
         "a far node sends a write again of which the replicas remember nothing",
         "scenario/no_replica_remembers", "node/shard/router_recall.c",
