@@ -177,10 +177,15 @@ test('a worker that is told to stop answers first', async () => {
 });
 
 test('projects that are not there, and more than there are threads for', async () => {
-  const few = await start({ threads: 2, project: (name) => (name === 'none' ? null : {}) });
+  const asked = new Set();
+  const project = (name) => {
+    asked.add(name);
+    return name === 'none' ? null : {};
+  };
+  const few = await start({ threads: 2, project });
   assert.deepEqual(await few('none/thread'), [404, { error: 'there is no such project' }]);
   const busy = [few('a/slow'), few('b/slow')];
-  await sleep(300 * SLOW);
-  assert.equal((await few('c/thread'))[0], 503);
+  await until(() => asked.has('a') && asked.has('b'), 'both calls to arrive', 10000 * SLOW);
+  assert.equal((await few('c/thread'))[0], 503, lines.slice(-2).join('\n'));
   busy.forEach((answer) => answer.catch(() => {})); // ends with the host
 });
