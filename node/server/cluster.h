@@ -11,7 +11,9 @@ const char *server_address_of(const struct group *group, uint64_t id);
 /* For questions about members: the shard's, or where it is far shard 0's, which lets a node go
  * last. */
 const struct group *server_group_to_go_by(const struct server *server, unsigned shard);
-/* What this node holds of shard 0 is committed, and no older than an election or two. */
+/* What this node holds of shard 0 is no older than an election or two ... */
+bool server_hears_root(const struct server *server, uint64_t now_ms);
+/* ... and its configuration is committed. */
 bool server_root_is_fresh(const struct server *server, uint64_t now_ms);
 /* When the node became a member of this group: larger each time that it comes back; 0: it founded
  * the cluster, or is no member. */

@@ -29,13 +29,16 @@ bool server_is_mapped(const struct server *server, unsigned shard, uint64_t id) 
     return node != NULL && shard_set_has(&node->shards, shard);
 }
 
-bool server_map_knows(const struct server *server, unsigned shard) {
-    const struct placement *map = &server->places.map;
+static bool map_knows(const struct server *server, const struct placement *map, unsigned shard) {
     bool knows = !server->places.is_placed || shard < server->config->shards;
     for (unsigned i = 0; i < map->n_nodes && !knows; i++) {
         knows = shard_set_has(&map->nodes[i].shards, shard);
     }
     return knows;
+}
+
+bool server_map_knows(const struct server *server, unsigned shard) {
+    return map_knows(server, &server->places.map, shard);
 }
 
 static bool is_linked(const struct server *server, uint64_t id) {
@@ -89,8 +92,7 @@ static void read_node(const struct server *server, const struct group_server *me
     memcpy(node->zone, has_told ? wish->zone : marks->zone, sizeof node->zone);
 }
 
-static void read_shards(struct server *server) {
-    struct placement *map = &server->places.map;
+static void read_shards(const struct server *server, struct placement *map) {
     map->n_shards = server->n_shards;
     map->shards[0].leader = group_leader(server->groups[0]);
     for (unsigned k = 1; k < map->n_shards; k++) {
@@ -104,16 +106,29 @@ static void read_shards(struct server *server) {
 }
 
 /* A shard that came from a split is to be where it is, until the marks have it. */
-static void place_children(struct server *server) {
-    struct placement *map = &server->places.map;
+static void place_children(const struct server *server, struct placement *map) {
     for (unsigned k = server->config->shards; k < server->n_shards; k++) {
-        bool is_known = server_map_knows(server, k);
+        bool is_known = map_knows(server, map, k);
         for (unsigned i = 0; i < map->n_nodes && !is_known; i++) {
             if (shard_set_has(&map->nodes[i].votes, k)) {
                 shard_set_add(&map->nodes[i].shards, k);
             }
         }
     }
+}
+
+static void read_places(const struct server *server, uint64_t now_ms, struct placement *map) {
+    struct group_server servers[LIMIT_NODES];
+    unsigned n = group_servers(server->groups[0], servers);
+    map->n_nodes = 0;
+    for (unsigned i = 0; i < n; i++) {
+        const struct marks marks = marks_read(servers[i].address);
+        if (!marks.is_reader) {
+            read_node(server, &servers[i], &marks, now_ms, &map->nodes[map->n_nodes++]);
+        }
+    }
+    read_shards(server, map);
+    place_children(server, map);
 }
 
 void server_read_map(struct server *server, uint64_t now_ms) {
@@ -128,18 +143,17 @@ void server_read_map(struct server *server, uint64_t now_ms) {
         places->is_placed = marks.is_placed;
         places->map.replicas = marks.replicas;
     }
-    if (!places->is_placed && server->config->replicas == 0) {
-        return;
+    if (places->is_placed || server->config->replicas > 0) {
+        read_places(server, now_ms, &places->map);
     }
-    for (unsigned i = 0; i < n; i++) {
-        const struct marks marks = marks_read(servers[i].address);
-        if (!marks.is_reader) {
-            read_node(server, &servers[i], &marks, now_ms,
-                      &places->map.nodes[places->map.n_nodes++]);
-        }
+}
+
+struct placement *server_current_map(const struct server *server) {
+    struct placement *map = mem_dup(&server->places.map, sizeof *map);
+    if (server->places.is_placed) {
+        read_places(server, server_now(NULL), map);
     }
-    read_shards(server);
-    place_children(server);
+    return map;
 }
 
 /* --- changing --------------------------------------------------------------------------------- */
@@ -180,10 +194,8 @@ const struct placement *server_next_map(struct server *server, uint64_t now_ms) 
     return next;
 }
 
-enum error_code server_check_drain(const struct server *server, uint64_t id, struct error *error) {
-    const struct placement *map = &server->places.map;
-    unsigned others = 0;
-    if (!server->places.is_placed || map->replicas == 0) {
+static enum error_code check_drain(const struct placement *map, uint64_t id, struct error *error) {
+    if (map->replicas == 0) {
         return error_set(error, ERROR_INVALID,
                          "every node has every shard: set `replicas` first, or take the node out "
                          "with invoke-kv cluster remove");
@@ -192,15 +204,26 @@ enum error_code server_check_drain(const struct server *server, uint64_t id, str
         return error_set(error, ERROR_INVALID, "node %llu is a reader, or no member",
                          (unsigned long long)id);
     }
-    for (unsigned i = 0; i < map->n_nodes; i++) {
-        const struct placement_node *node = &map->nodes[i];
-        others += node->id != id && node->fate == PLACEMENT_STAYS && node->health != PLACEMENT_LOST;
-    }
+    unsigned others = placement_takers(map, id);
     return others >= map->replicas
                ? ERROR_NONE
                : error_set(error, ERROR_INVALID,
                            "%u nodes would be left for %u replicas: add one first", others,
                            map->replicas);
+}
+
+enum error_code server_check_places(const struct server *server, enum cluster_change kind,
+                                    uint64_t id, struct error *error) {
+    struct placement *map = server_current_map(server);
+    enum error_code code = ERROR_NONE;
+    if (kind == CLUSTER_DRAIN) {
+        code = check_drain(map, id, error);
+    } else if (kind == CLUSTER_REMOVE && placement_others_are_drained(map, id)) {
+        code = error_set(error, ERROR_INVALID,
+                         "all other nodes are drained: take one back with invoke-kv cluster add");
+    }
+    mem_free(map);
+    return code;
 }
 
 /* --- a cluster that begins with a map --------------------------------------------------------- */

@@ -204,11 +204,14 @@ static unsigned member_ids(const struct group *group, uint64_t ids[LIMIT_NODES])
     return n;
 }
 
-bool server_root_is_fresh(const struct server *server, uint64_t now_ms) {
-    const struct group *root = server->groups[0];
+bool server_hears_root(const struct server *server, uint64_t now_ms) {
     struct group_contact contact;
-    return !group_is_changing(root) && group_contact(root, &contact) &&
+    return group_contact(server->groups[0], &contact) &&
            now_ms <= contact.at_ms + 2 * server->config->election_ms;
+}
+
+bool server_root_is_fresh(const struct server *server, uint64_t now_ms) {
+    return !group_is_changing(server->groups[0]) && server_hears_root(server, now_ms);
 }
 
 static void drop_id(uint64_t ids[LIMIT_NODES], unsigned *n, uint64_t id) {

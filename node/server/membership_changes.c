@@ -328,12 +328,9 @@ static enum error_code check_change(const struct server *server, enum cluster_ch
     if (kind == CLUSTER_ADD) {
         return check_add(server, node, error);
     }
-    if (kind == CLUSTER_DRAIN) {
-        return server_check_drain(server, node, error);
-    }
-    if (kind == CLUSTER_REMOVE && placement_others_are_drained(&server->places.map, node)) {
-        return error_set(error, ERROR_INVALID,
-                         "all other nodes are drained: take one back with invoke-kv cluster add");
+    enum error_code code = server_check_places(server, kind, node, error);
+    if (code != ERROR_NONE || kind == CLUSTER_DRAIN) {
+        return code;
     }
     if (kind == CLUSTER_REPLACE && !server_is_reader(server, node) &&
         config_count_nodes(config, CONFIG_ROLE_VOTER) < 3) {

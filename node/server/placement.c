@@ -69,6 +69,14 @@ unsigned placement_wanted(const struct placement *placement) {
     return members < most ? members : most;
 }
 
+unsigned placement_takers(const struct placement *placement, uint64_t without) {
+    unsigned n = 0;
+    for (unsigned i = 0; i < placement->n_nodes; i++) {
+        n += placement->nodes[i].id != without && stays(&placement->nodes[i]);
+    }
+    return n;
+}
+
 bool placement_others_are_drained(const struct placement *placement, uint64_t id) {
     unsigned drained = 0;
     for (unsigned i = 0; i < placement->n_nodes; i++) {

@@ -75,6 +75,8 @@ void placement_apply(struct placement *placement, const struct placement_move *m
 const struct placement_node *placement_find(const struct placement *placement, uint64_t id);
 /* Replicas that each shard should have. */
 unsigned placement_wanted(const struct placement *placement);
+/* Nodes that are neither lost, drained nor leaving, but for the one with this id (0: none). */
+unsigned placement_takers(const struct placement *placement, uint64_t without);
 /* True when nobody could take this node's shards for that reason. */
 bool placement_others_are_drained(const struct placement *placement, uint64_t id);
 /* Small shards, or leaderships, that may go at the same time. Each takes a while however small it

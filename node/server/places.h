@@ -19,6 +19,9 @@ static inline bool server_is_far(const struct server *server, unsigned shard) {
 /* map.c */
 /* Fills places.map from shard 0's configuration and from what was heard. */
 void server_read_map(struct server *server, uint64_t now_ms);
+/* A copy with what has happened since, for mem_free(): an operator's next command may come sooner
+ * than the next reading. */
+struct placement *server_current_map(const struct server *server);
 /* For shard 0's leader: the map with all that may begin now. NULL: there is to be none. */
 const struct placement *server_next_map(struct server *server, uint64_t now_ms);
 /* Voters of each shard by the map; 0: there is none. */
@@ -29,7 +32,9 @@ bool server_map_knows(const struct server *server, unsigned shard);
 bool server_is_mapped(const struct server *server, unsigned shard, uint64_t id);
 /* It leaves the cluster, and what it has cannot be counted on until then. */
 bool server_is_void(const struct server *server, uint64_t id);
-enum error_code server_check_drain(const struct server *server, uint64_t id, struct error *error);
+/* Refuses a change that would leave too few nodes for the shards. */
+enum error_code server_check_places(const struct server *server, enum cluster_change kind,
+                                    uint64_t id, struct error *error);
 /* The shard's first configuration in a cluster that is restored, or founded with many shards;
  * *is_held: this node is in it. */
 struct payload *server_restored_config(const struct config *config, unsigned shard, bool *is_held);

@@ -46,6 +46,11 @@ static void find_obstacle(const struct placement *map, char why[WHY_SIZE]) {
                      (unsigned long long)map->nodes[i].id);
         }
     }
+    if (why[0] == '\0' && placement_takers(map, 0) < placement_wanted(map)) {
+        snprintf(why, WHY_SIZE,
+                 "too few nodes for %u replicas: start or add one, or take a drain back",
+                 placement_wanted(map));
+    }
 }
 
 static void write_shards(struct buffer *out, const char *name, const struct shard_set *shards) {
@@ -148,11 +153,15 @@ static void write_split(struct buffer *out, const struct slot_map *slots, int ve
 
 void server_write_plan(void *data, struct buffer *out, int version) {
     struct server *server = data;
-    const struct placement *map = &server->places.map;
+    struct placement *map = server_current_map(server);
     bool is_placed = server->places.is_placed;
     struct moves moves = {.version = version};
     char why[WHY_SIZE] = "";
-    if (!server_wish_waits(server, why, sizeof why) && is_placed) {
+    if (is_placed && !server_hears_root(server, server_now(server))) {
+        snprintf(why, sizeof why,
+                 "node %u hears no leader of shard 0, so this plan may be old: ask another node",
+                 (unsigned)server->config->node_id);
+    } else if (!server_wish_waits(server, why, sizeof why) && is_placed) {
         find_obstacle(map, why);
     }
     for (unsigned k = 0; k < map->n_shards && is_placed; k++) {
@@ -180,4 +189,5 @@ void server_write_plan(void *data, struct buffer *out, int version) {
     if (is_splitting) {
         write_split(out, &server->slots, version);
     }
+    mem_free(map);
 }

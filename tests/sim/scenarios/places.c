@@ -212,6 +212,37 @@ SCENARIO(the_removal_of_the_last_node_that_is_not_drained_is_refused) {
                  "ERR all other nodes are drained"));
 }
 
+static bool plan_says(const struct node *node, const char *words) {
+    return strstr(ask(node->id, "CLUSTER PLAN"), words) != NULL;
+}
+
+SCENARIO_SEEDS(the_plan_is_without_a_node_as_soon_as_that_is_out, 3) {
+    struct node *drained = found_four_with_one_drained();
+    struct node *removed = follower();
+    remove_by(drained, removed);
+    UNTIL(plan_says(drained, "leaving"));
+    UNTIL(server_presence_of(group_of(drained, 0), removed->id) == ABSENT);
+    EXPECT(!plan_says(drained, "leaving"));
+}
+
+SCENARIO(the_plan_tells_why_replicas_lack_and_when_it_may_be_old) {
+    struct node *drained = found_four_with_one_drained();
+    EXPECT(plan_says(drained, "waits, , "));
+    remove_by(drained, follower());
+    UNTIL(places_are_done());
+    EXPECT(plan_says(drained, "too few nodes for 3 replicas"));
+    part_network(bit(drained));
+    UNTIL(plan_says(drained, "hears no leader of shard 0"));
+}
+
+SCENARIO_SEEDS(a_drain_counts_the_one_just_before_it, 3) {
+    found_placed((struct cluster_options){.n_nodes = 4});
+    const struct node *teller = cluster_node(1);
+    EXPECT_ANSWER("OK", teller->id, "CLUSTER DRAIN 2");
+    UNTIL(server_is_drained(teller->server, 2) && !group_is_changing(group_of(teller, 0)));
+    EXPECT(begins(ask(teller->id, "CLUSTER DRAIN 3"), "ERR 2 nodes would be left"));
+}
+
 static bool is_for_the_taker(unsigned from, unsigned to, const struct peer_message *message) {
     (void)from;
     return to == starved && message->group == SHARD;
