@@ -22,6 +22,10 @@ static bool is_unknown(const ikv_reply *reply) {
     return reply != NULL && strstr(ikv_reply_message(reply), "unknown subcommand") != NULL;
 }
 
+static bool is_reached_member(const struct cluster_info *cluster, const struct node_info *node) {
+    return node->is_reached && !cluster_is_outsider(cluster, node);
+}
+
 /* Gives the command to the first node that knows it: in the middle of an upgrade not all do. */
 static int ask(struct cli *cli, size_t argc, const ikv_bytes *argv, ikv_reply **reply) {
     struct cluster_info cluster;
@@ -30,7 +34,7 @@ static int ask(struct cli *cli, size_t argc, const ikv_bytes *argv, ikv_reply **
     *reply = NULL;
     for (unsigned i = 0; i < cluster.n_nodes && code == EXIT_OK && error != IKV_OK; i++) {
         const struct node_info *node = &cluster.nodes[i];
-        if (node->is_reached && (*reply == NULL || is_unknown(*reply))) {
+        if (is_reached_member(&cluster, node) && (*reply == NULL || is_unknown(*reply))) {
             ikv_reply_free(*reply);
             error = ikv_node_command(cli->client, node->address, argc, argv, 0, reply);
         }
@@ -151,13 +155,14 @@ static int set_after(struct cli *cli, const char *text) {
     return code;
 }
 
-/* Every node that answers uses it. */
+/* Every member that answers uses it. */
 static int is_used(struct cli *cli, uint64_t level, bool *used) {
     struct cluster_info cluster;
     int code = cluster_gather(cli, &cluster);
     *used = code == EXIT_OK;
     for (unsigned i = 0; i < cluster.n_nodes; i++) {
-        *used = *used && (!cluster.nodes[i].is_reached || cluster.nodes[i].level >= level);
+        const struct node_info *node = &cluster.nodes[i];
+        *used = *used && (!is_reached_member(&cluster, node) || node->level >= level);
     }
     cluster_free(&cluster);
     return code;

@@ -59,8 +59,7 @@ static bool is_passing(int error, const ikv_reply *reply) {
 static const char *choose_other(const struct cluster_info *cluster, uint64_t id) {
     for (unsigned i = 0; i < cluster->n_nodes; i++) {
         const struct node_info *node = &cluster->nodes[i];
-        bool takes_part = node->is_reached && node_info_shard(node, 0)->leader != 0;
-        if (takes_part && node->id != id) {
+        if (cluster_takes_part(cluster, node) && node->id != id) {
             return node->address;
         }
     }
@@ -217,6 +216,20 @@ static int look(struct cli *cli, const struct cluster_info *cluster, struct foll
     return EXIT_OK;
 }
 
+static int fail_late(struct cli *cli, const struct following *change) {
+    if (change->given_ms == 0) {
+        return cli_fail(cli, EXIT_NO,
+                        "%s %" PRIu64 ": no node has confirmed it; see invoke-kv cluster status, "
+                        "and give the command again",
+                        change->wanted->change, change->id);
+    }
+    return cli_fail(cli, EXIT_NO,
+                    "%s %" PRIu64 ": %u of %u shards so far; it goes on without this command: "
+                    "invoke-kv cluster %s",
+                    change->wanted->change, change->id, change->n_done, change->n_shards,
+                    change->is_placed ? "plan" : "status");
+}
+
 /* Looks at the nodes until the goal is reached. */
 static int follow(struct cli *cli, struct following *change) {
     unsigned said = UINT32_MAX;
@@ -237,11 +250,7 @@ static int follow(struct cli *cli, struct following *change) {
             said = change->n_done;
         }
         if (now_ms() >= change->deadline_ms || cli_interrupted) {
-            return cli_fail(cli, EXIT_NO,
-                            "%s %" PRIu64 ": %u of %u shards so far; it goes on without this "
-                            "command: invoke-kv cluster %s",
-                            change->wanted->change, change->id, change->n_done, change->n_shards,
-                            change->is_placed ? "plan" : "status");
+            return fail_late(cli, change);
         }
         pause_ms(LOOK_MS);
     }

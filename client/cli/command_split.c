@@ -26,17 +26,14 @@ static int64_t now_ms(void) {
 
 /* --- what the nodes know ---------------------------------------------------------------------- */
 
-/* One that is cut off learns nothing, and is not waited for. */
-static bool takes_part(const struct node_info *node) {
-    return node->is_reached && node_info_shard(node, 0)->leader != 0;
-}
-
 /* The one that knows of most shards; NULL: none takes part. */
 static const struct node_info *choose_node(const struct cluster_info *cluster) {
     const struct node_info *best = NULL;
     for (unsigned i = 0; i < cluster->n_nodes; i++) {
         const struct node_info *node = &cluster->nodes[i];
-        best = takes_part(node) && (best == NULL || node->splits > best->splits) ? node : best;
+        if (cluster_takes_part(cluster, node) && (best == NULL || node->splits > best->splits)) {
+            best = node;
+        }
     }
     return best;
 }
@@ -45,7 +42,8 @@ static const struct node_info *choose_node(const struct cluster_info *cluster) {
 static bool is_done_for_all(const struct cluster_info *cluster, unsigned child) {
     for (unsigned i = 0; i < cluster->n_nodes; i++) {
         const struct node_info *node = &cluster->nodes[i];
-        if (takes_part(node) && (node->n_shards <= child || node->split_child == child)) {
+        if (cluster_takes_part(cluster, node) &&
+            (node->n_shards <= child || node->split_child == child)) {
             return false;
         }
     }

@@ -254,6 +254,19 @@ int cluster_gather(struct cli *cli, struct cluster_info *cluster) {
     return code;
 }
 
+bool cluster_is_outsider(const struct cluster_info *cluster, const struct node_info *node) {
+    const struct node_info *leader = cluster_leader(cluster, 0);
+    return leader != NULL && node_info_shard(leader, 0)->n_members > 0 &&
+           cluster_member(cluster, 0, node->id) == NULL;
+}
+
+/* Its own word is not enough: a removed node goes on naming the leader that it heard last. */
+bool cluster_takes_part(const struct cluster_info *cluster, const struct node_info *node) {
+    bool is_led = cluster_leader(cluster, 0) != NULL || cluster_has_unseen_leader(cluster, 0);
+    return node->is_reached && node_info_shard(node, 0)->leader != 0 && is_led &&
+           !cluster_is_outsider(cluster, node);
+}
+
 static enum membership membership_of(const struct cluster_info *cluster,
                                      const struct shard_info *shard,
                                      const struct member_info *member) {

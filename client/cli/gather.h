@@ -8,6 +8,11 @@
  * the others lately. 0, or an exit code with the reason printed; cluster_free() in any case. */
 int cluster_gather(struct cli *cli, struct cluster_info *cluster);
 
+/* Shard 0's leader does not have it: it was removed and still runs, or is not added yet. */
+bool cluster_is_outsider(const struct cluster_info *cluster, const struct node_info *node);
+/* It can be given a command, and will learn what comes of it. */
+bool cluster_takes_part(const struct cluster_info *cluster, const struct node_info *node);
+
 /* What a shard's configuration says about a node. */
 enum membership {
     MEMBERSHIP_NONE,

@@ -7,7 +7,7 @@ import signal
 import time
 
 from harness.case import ClusterTest, asan, quick, sanitizer
-from harness.cli import CommandLineTest, invoke_kv
+from harness.cli import CliTest, CommandLineTest, invoke_kv
 from harness.cluster import Node, Options
 from harness.load import Load
 from harness.resp import ReplyError
@@ -332,3 +332,17 @@ class MembersByCommandLineTest(CommandLineTest):
             got, _, err = invoke_kv(cluster.nodes, "cluster", *arguments)
             self.assertEqual(got, code, f"{arguments}: {err}")
             self.assertIn(text, err)
+
+
+class InterruptedChangeTest(CliTest):
+    @quick
+    def test_what_no_node_took_is_not_said_to_go_on(self):
+        cluster = self.start_cluster(1, shards=1)
+        self.use(cluster)
+        cluster.add_node()  # and never started
+        cluster.reload()
+        adding = self.spawn("cluster", "add", 2)
+        self.assertEqual(adding.stderr.readline(), b"node 2: 0 of 1 shards\n")
+        adding.send_signal(signal.SIGINT)
+        self.assertEqual(adding.wait(30), 1)
+        self.assertIn(b"no node has confirmed it", adding.stderr.read())

@@ -350,13 +350,27 @@ class PlacementTest(Placed):
         code, _, err = invoke_kv(cluster.nodes, "cluster", "drain", 3)
         self.assertEqual(code, REFUSED, err)
 
-        # A removal does with fewer, until the drain is taken back.
-        self.succeeds(cluster, "cluster", "remove", 3)
-        self.assertEqual(list(voters_of(self.ask(cluster, "plan")).values()), [{1, 2}] * SHARDS)
-        self.succeeds(cluster, "cluster", "add", 4)
-        wait_for(
-            lambda: list(voters_of(self.ask(cluster, "plan")).values()) == [{1, 2, 4}] * SHARDS,
-            "three replicas",
-            PATIENCE_S,
-        )
+    @long
+    def test_changes_go_on_while_a_removed_node_runs(self) -> None:
+        cluster = self.make_placed("abcd").start()
+        self.settle(cluster)
+        fill(cluster[1], "before")
+
+        def plan_at(node: int) -> Any:
+            return json.loads(invoke_kv([cluster[node]], "cluster", "plan", "--json")[1])
+
+        def all_shards_are_on(*nodes: int) -> bool:
+            return list(voters_of(plan_at(2)).values()) == [set(nodes)] * SHARDS
+
+        # A removal does with fewer replicas, until the drain is taken back.
+        self.succeeds(cluster, "cluster", "drain", 4)
+        self.succeeds(cluster, "cluster", "remove", 1)
+        # Of two voters each has what is committed.
+        self.assertEqual([node["id"] for node in plan_at(2)["nodes"]], [2, 3, 4])
+        wait_for(lambda: all_shards_are_on(2, 3), "two replicas")
+        wait_for(lambda: "too few nodes" in plan_at(2)["waits"], "the plan to say why")
+        wait_for(lambda: "hears no leader" in plan_at(1)["waits"], "node 1 to doubt its plan")
+        self.succeeds(cluster, "cluster", "add", 4, "--within", f"{PATIENCE_S}s")
+        wait_for(lambda: all_shards_are_on(2, 3, 4), "three replicas", PATIENCE_S)
+        self.succeeds(cluster, "cluster", "split", 1)
         self.assert_filled(cluster[4], "before")

@@ -284,6 +284,16 @@ class UpgradeTest(ClusterTest):
         code, out, _ = invoke_kv([first], "cluster", "level")
         self.assertEqual((code, out), (0, "feature level 4 is used, the newest that the nodes know\n"))
 
+    def test_a_removed_node_that_still_runs_holds_no_level_back(self):
+        cluster = self.start_cluster(shards=1)
+        self.wait_for_level(cluster, 3)
+        for node in cluster.nodes[1:]:
+            self.restart(cluster, node, next_release())
+        for words in (("transfer", 0, "--to", 2), ("remove", 1), ("level", 4)):
+            code, _, err = invoke_kv(cluster.nodes, "cluster", *words)
+            self.assertEqual(code, 0, f"{words}: {err}")
+        self.assertEqual([self.level(node) for node in cluster.nodes], [3, 4, 4])
+
     @quick
     def test_a_restored_cluster_waits_for_nobody(self):
         """It has no release before to go back to."""
