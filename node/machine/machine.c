@@ -58,6 +58,7 @@ enum error_code machine_open_rows(struct machine *machine, const struct machine_
                                       .defers_filters = options->defers_filters,
                                       .spares = options->spares,
                                       .leisure = options->leisure,
+                                      .files = options->files,
                                       .file_bytes = FILE_BYTES};
     enum error_code code = rows_open(&machine->rows, &rows, error);
     if (code == ERROR_NONE) {

@@ -37,6 +37,7 @@
 #include "node/machine/events.h"
 #include "node/machine/row_budget.h"
 
+struct file_cache;
 struct rows_spares;
 
 enum {
@@ -68,6 +69,7 @@ struct machine_options {
     /* NULL, or rows may take what other machines leave of this. */
     struct row_budget *rows_budget;
     struct row_budget *filters_budget; /* the same for filters */
+    struct file_cache *files;          /* shared by the shards of a node; may be NULL */
     struct ownership *ownership; /* NULL, or where others ask whether they may use the machine */
     struct leisure *leisure;     /* of machine_write_commit(); may be NULL */
 };
@@ -253,7 +255,7 @@ enum error_code machine_read_slots(const struct machine_options *options, struct
 /* Whether a batch is a SPLIT; and its list, which the caller frees, with the split as the last. */
 bool machine_entry_splits(struct slice payload);
 bool machine_read_split(struct slice payload, struct slot_map *told);
-/* Opens the parent's files ahead for its child, on a thread like a commit: rows_spares_free(). */
+/* Copies the metadata of the parent's SSTables for its child. Thread-safe; rows_spares_free(). */
 struct rows_spares *machine_open_spares(struct machine *parent);
 /* Before the parent applies that entry, with all before it committed: makes the state of the child,
  * whose database is to be `path`, beside that. It is *born* then, durably, unless the entry has no

@@ -182,6 +182,7 @@ static enum error_code load_to_read(struct machine *machine, const struct machin
     const struct rows_options rows = {.path = options->path,
                                       .shard = machine->tables.database.handle,
                                       .filter_bytes = options->filter_bytes,
+                                      .files = options->files,
                                       .only_reads = true};
     code = rows_open(&machine->rows, &rows, error);
     return code == ERROR_NONE ? machine_load(machine, error) : code;

@@ -4,6 +4,7 @@
 #include <fcntl.h>
 #include <string.h>
 #include <sys/mman.h>
+#include <sys/stat.h>
 #include <sys/uio.h>
 #include <time.h>
 #include <unistd.h>
@@ -154,6 +155,48 @@ static enum error_code read_heads(struct block_index *index, const struct databa
     return is_whole ? ERROR_NONE : database_error(file, rc, error);
 }
 
+static void map_file(struct block_index *index) {
+    void *map = mmap(NULL, index->map_size, PROT_READ, MAP_SHARED, index->fd, 0);
+    index->map = map != MAP_FAILED ? map : NULL;
+    if (index->map != NULL) { /* Read-ahead would fetch a hundred pages for one row. */
+        (void)madvise(map, index->map_size, MADV_RANDOM);
+    }
+}
+
+static void close_file(struct cached_file *entry) {
+    struct block_index *index = LIST_ENTRY(entry, struct block_index, cached);
+    if (index->fd >= 0) {
+        (void)close(index->fd);
+    }
+    if (index->map != NULL) {
+        (void)munmap((void *)(uintptr_t)index->map, index->map_size);
+    }
+    index->fd = -1;
+    index->map = NULL;
+}
+
+static bool reopen_file(struct block_index *index, const char *path) {
+    struct stat info;
+    cached_file_admit(&index->cached);
+    index->fd = open(path, O_RDONLY | O_CLOEXEC);
+    /* Reading the mapping of a truncated file would raise SIGBUS. */
+    if (index->fd < 0 || fstat(index->fd, &info) != 0 || (size_t)info.st_size < index->map_size) {
+        cached_file_close(&index->cached);
+        return false;
+    }
+    map_file(index);
+    return true;
+}
+
+void block_index_use_cache(struct block_index *index, struct file_cache *cache) {
+    file_cache_add(cache, &index->cached, close_file, true);
+}
+
+bool block_index_pin(struct block_index *index, const char *path, bool may_wait) {
+    return index->n > 0 &&
+           (cached_file_try_pin(&index->cached) || (may_wait && reopen_file(index, path)));
+}
+
 enum error_code block_index_open(struct block_index *index, const struct database *file,
                                  uint64_t n_blocks, struct slice first, struct slice last,
                                  struct error *error) {
@@ -173,11 +216,7 @@ enum error_code block_index_open(struct block_index *index, const struct databas
     index->groups = mem_zalloc(index->n_groups, sizeof index->groups[0]);
     index->heads = mem_alloc(index->n_groups * sizeof index->heads[0]);
     index->map_size = (size_t)database_file_bytes(file);
-    void *map = mmap(NULL, index->map_size, PROT_READ, MAP_SHARED, index->fd, 0);
-    index->map = map != MAP_FAILED ? map : NULL;
-    if (index->map != NULL) { /* else a row that is not in the cache costs a hundred pages */
-        (void)madvise(map, index->map_size, MADV_RANDOM);
-    }
+    map_file(index);
     code = read_heads(index, file, last, error);
     if (code == ERROR_NONE && !walk(index, (uint32_t)root, n_blocks, 1, &tree)) {
         code = database_error(file, SQLITE_CORRUPT, error);
@@ -189,11 +228,9 @@ enum error_code block_index_open(struct block_index *index, const struct databas
 }
 
 void block_index_close(struct block_index *index) {
+    cached_file_close(&index->cached);
     if (index->n > 0) {
-        (void)close(index->fd);
-    }
-    if (index->map != NULL) {
-        (void)munmap((void *)(uintptr_t)index->map, index->map_size);
+        close_file(&index->cached);
     }
     buffer_free(&index->keys);
     mem_free(index->heads);

@@ -12,6 +12,7 @@
 #include <stdint.h>
 
 #include "node/rows/database.h"
+#include "node/rows/file_cache.h"
 #include "node/rows/head_search.h"
 
 enum { BLOCK_INDEX_BYTES = 15 }; /* of memory for a block, with keys of common size */
@@ -29,6 +30,7 @@ struct block_index {
     uint64_t *heads;    /* ... and these go on so */
     const uint8_t *map; /* of the file; NULL: it could not be mapped */
     size_t map_size;
+    struct cached_file cached; /* covers `fd` and `map` */
 };
 
 /* `first` and `last` are keys of the file, which nobody changes: closing another descriptor of it
@@ -37,6 +39,11 @@ enum error_code block_index_open(struct block_index *index, const struct databas
                                  uint64_t n_blocks, struct slice first, struct slice last,
                                  struct error *error);
 void block_index_close(struct block_index *index);
+/* Lets the cache close and unmap the file. The index must not move afterwards. */
+void block_index_use_cache(struct block_index *index, struct file_cache *cache);
+/* Pins index->cached, which all functions that access pages require. Returns false if there is no
+ * index, or if the file is closed and either `may_wait` is false or it cannot be reopened. */
+bool block_index_pin(struct block_index *index, const char *path, bool may_wait);
 uint64_t block_index_memory(const struct block_index *index);
 
 /* The last block that begins at or before a key is one of these; mostly they are the same. */

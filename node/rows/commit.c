@@ -125,10 +125,7 @@ static enum error_code end_values(struct commit_writer *writer, struct error *er
     struct row_file *file = rows_value_file_new(number, about);
     rows_note_written(writer->rows, about.value_bytes);
     list_change_add_values(&writer->change, file);
-    char *path = rows_file_path(writer->rows, FILE_VALUES, number);
-    code = value_open(&file->value_file, path, about.salt, error);
-    mem_free(path);
-    return code;
+    return rows_open_values(writer->rows, file, error);
 }
 
 static void abandon(struct commit_writer *writer) {

@@ -59,33 +59,45 @@ static char *immutable_uri(const char *path) {
     return (char *)uri.data;
 }
 
-enum error_code database_open_as_it_is(struct database *database, const char *path, const char *vfs,
-                                       struct error *error) {
-    *database = (struct database){0};
+enum error_code database_connect_as_it_is(struct database *database, const char *vfs,
+                                          const char *pragmas, struct error *error) {
+    const char *path = database->path;
     if (!files_exists(path, "")) {
         return error_set(error, ERROR_CORRUPT, "%s is missing; rebuild this shard from its peers",
                          path);
     }
     char *uri = immutable_uri(path);
-    *database = (struct database){.path = mem_strdup(path)};
     int rc = sqlite3_open_v2(
         uri, &database->handle,
         SQLITE_OPEN_READONLY | SQLITE_OPEN_URI | SQLITE_OPEN_NOMUTEX | SQLITE_OPEN_EXRESCODE, vfs);
     mem_free(uri);
     if (rc == SQLITE_OK) {
-        rc = sqlite3_exec(database->handle,
-                          "PRAGMA cache_size = -1024; PRAGMA mmap_size = 1099511627776;"
-                          "PRAGMA trusted_schema = OFF; PRAGMA cell_size_check = ON",
-                          NULL, NULL, NULL);
+        /* A node has many such connections, and each runs only a few statements. */
+        (void)sqlite3_db_config(database->handle, SQLITE_DBCONFIG_LOOKASIDE, NULL, 0, 0);
+        rc = sqlite3_exec(database->handle, pragmas, NULL, NULL, NULL);
     }
     enum error_code code = rc == SQLITE_OK ? ERROR_NONE : database_error(database, rc, error);
+    if (code != ERROR_NONE) {
+        database_disconnect(database);
+    }
+    return code;
+}
+
+enum error_code database_open_as_it_is(struct database *database, const char *path, const char *vfs,
+                                       struct error *error) {
+    *database = (struct database){.path = mem_strdup(path)};
+    enum error_code code =
+        database_connect_as_it_is(database, vfs,
+                                  "PRAGMA cache_size = -1024; PRAGMA mmap_size = 1099511627776;"
+                                  "PRAGMA trusted_schema = OFF; PRAGMA cell_size_check = ON",
+                                  error);
     if (code != ERROR_NONE) {
         database_close(database);
     }
     return code;
 }
 
-void database_close(struct database *database) {
+void database_disconnect(struct database *database) {
     sqlite3_stmt *statement;
     while (database->handle != NULL &&
            (statement = sqlite3_next_stmt(database->handle, NULL)) != NULL) {
@@ -93,6 +105,11 @@ void database_close(struct database *database) {
     }
     int rc = sqlite3_close(database->handle);
     ASSERT(rc == SQLITE_OK);
+    database->handle = NULL;
+}
+
+void database_close(struct database *database) {
+    database_disconnect(database);
     mem_free(database->path);
     *database = (struct database){0};
 }

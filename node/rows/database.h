@@ -17,6 +17,12 @@ struct database {
 /* For the file as it is, which nobody changes: without a WAL, a journal and locks. */
 enum error_code database_open_as_it_is(struct database *database, const char *path, const char *vfs,
                                        struct error *error);
+/* Connects again after database_disconnect(), with the same assumption. On error the database stays
+ * disconnected. */
+enum error_code database_connect_as_it_is(struct database *database, const char *vfs,
+                                          const char *pragmas, struct error *error);
+/* Like database_close(), but keeps the path. */
+void database_disconnect(struct database *database);
 /* Finalizes all statements first. Harmless on a zeroed struct. */
 void database_close(struct database *database);
 

@@ -22,7 +22,7 @@ struct wanted {
     uint64_t hash;
     struct row_stretch stretch;
     unsigned at;        /* the first of its files that may have the key */
-    uint64_t number;    /* of its block there; 0: not known */
+    uint64_t number;    /* of its block there, which pins the file; 0: not known */
     struct slice block; /* where the file is mapped; empty: it is not, or that might wait */
 };
 
@@ -71,9 +71,9 @@ static void begin_blocks(struct rows *rows, struct wanted *wanted, unsigned n) {
     struct wanted *searching[ROW_CACHE_FETCH_MAX];
     unsigned n_searches = 0;
     for (unsigned i = 0; i < n; i++) {
-        const struct sorted_file *file = next_file(&wanted[i]);
+        struct sorted_file *file = next_file(&wanted[i]);
         wanted[i].number = 0;
-        if (file != NULL && file->index.n > 0) {
+        if (file != NULL && file->index.n > 0 && cached_file_try_pin(&file->index.cached)) {
             searching[n_searches] = &wanted[i];
             searches[n_searches++] =
                 (struct block_search){.index = &file->index, .key = wanted[i].key};
@@ -141,7 +141,11 @@ static void learn(struct rows *rows, struct wanted *wanted, unsigned n) {
     for (struct wanted *one = wanted; one < wanted + n; one++) {
         bool is_known = has_tag[block_tag(one->hash)] && rows_known(rows, one->place) != NULL;
         has_tag[block_tag(one->hash)] = true;
-        if (!is_known && (one->number == 0 || !learn_by_tag(rows, one))) {
+        if (one->number != 0) {
+            is_known = is_known || learn_by_tag(rows, one);
+            cached_file_unpin(&file_of(one)->index.cached);
+        }
+        if (!is_known) {
             learn_by_key(rows, one);
         }
     }

@@ -67,13 +67,8 @@ static enum error_code take_values(struct rows *rows, sqlite3_stmt *row, struct 
                                 .salt = column(row, 3),
                                 .value_bytes = column(row, 4)};
     struct row_file *file = rows_value_file_new(column(row, 2), about);
-    char *path = rows_file_path(rows, FILE_VALUES, file->number);
-    enum error_code code = rows_take_spare_values(rows, path, file->number, &file->value_file)
-                               ? ERROR_NONE
-                               : value_open(&file->value_file, path, about.salt, error);
-    mem_free(path);
     row_list_add_values(rows->list, file);
-    return code;
+    return rows_open_values(rows, file, error);
 }
 
 static enum error_code take_dead(struct rows *rows, sqlite3_stmt *row, struct error *error) {

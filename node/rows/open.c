@@ -2,6 +2,8 @@
 #include "base/assert.h"
 #include "node/rows/rows_internal.h"
 
+enum { PRIVATE_CACHE_FILES = 256 };
+
 /* A transaction that a loss of power undoes would leave a list of files that are gone. */
 static enum error_code check_shard(struct rows *rows, struct error *error) {
     enum { FULL = 2 };
@@ -38,6 +40,9 @@ enum error_code rows_open(struct rows **opened, const struct rows_options *optio
     ASSERT(rc == 0);
     rows->path = mem_strdup(options->path != NULL ? options->path : "");
     rows->options = *options;
+    if (options->files == NULL) {
+        rows->options.files = rows->own_files = file_cache_new(PRIVATE_CACHE_FILES);
+    }
     rows->shard.handle = options->shard;
     rows->shard.path = mem_strdup(rows->path);
     row_cache_init(&rows->cache);
@@ -66,6 +71,7 @@ void rows_close(struct rows *rows) {
     row_list_unref(rows->list, &gone);
     rows_bury(rows, gone);
     rows_close_gone(rows);
+    file_cache_free(rows->own_files);
     rows_forget_removals(rows);
     row_cache_free(&rows->cache);
     buffer_free(&rows->plans[0].since);

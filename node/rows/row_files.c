@@ -66,7 +66,7 @@ enum error_code rows_open_file(struct rows *rows, uint64_t number, uint64_t salt
     enum error_code code = ERROR_NONE;
     if (number == OLD_FORM) {
         code = open_legacy(rows, path, salt, &opened->rows, error);
-    } else if (!rows_take_spare(rows, path, number, &opened->rows)) {
+    } else if (!rows_take_spare(rows, path, salt, &opened->rows)) {
         code = sorted_open(&opened->rows, path, salt, room, error);
     }
     mem_free(path);
@@ -74,6 +74,9 @@ enum error_code rows_open_file(struct rows *rows, uint64_t number, uint64_t salt
     if (code != ERROR_NONE) {
         mem_free(opened);
         return code;
+    }
+    if (number != OLD_FORM) {
+        sorted_use_cache(&opened->rows, rows->options.files);
     }
     pthread_mutex_lock(&rows->lock);
     rows->filter_bytes += sorted_memory(&opened->rows);
@@ -113,6 +116,19 @@ struct row_file *rows_value_file_new(uint64_t number, struct value_about about) 
     file->refs = 1;
     file->values = about;
     return file;
+}
+
+enum error_code rows_open_values(struct rows *rows, struct row_file *file, struct error *error) {
+    char *path = rows_file_path(rows, FILE_VALUES, file->number);
+    enum error_code code = ERROR_NONE;
+    if (rows->options.defers_filters && file->number != OLD_FORM) {
+        value_open_lazily(&file->value_file, path, file->values.salt, rows->options.files);
+    } else if ((code = value_open(&file->value_file, path, file->values.salt, error)) ==
+               ERROR_NONE) {
+        value_use_cache(&file->value_file, rows->options.files);
+    }
+    mem_free(path);
+    return code;
 }
 
 /* ---- removing ---- */

@@ -56,6 +56,7 @@
 /* Longer values stand apart from their rows. */
 enum { ROW_PACKED_MAX = 4096 };
 
+struct file_cache;
 struct rows;
 struct rows_spares;
 
@@ -70,7 +71,8 @@ struct rows_options {
     bool only_reads;       /* nothing on disk changes */
     /* NULL, or opening takes from these what it can; only with `defers_filters`. */
     struct rows_spares *spares;
-    struct leisure *leisure; /* of rows_commit_write(); may be NULL */
+    struct leisure *leisure;  /* of rows_commit_write(); may be NULL */
+    struct file_cache *files; /* NULL selects a small private cache */
 };
 
 /* Opens the files that the list names, and removes others. No transaction may be open. On error
@@ -92,7 +94,7 @@ enum error_code rows_remove_files(const char *path, struct error *error);
 enum error_code rows_move_files(const char *from, const char *to, struct error *error);
 /* The same, and they keep their own names too. */
 enum error_code rows_share_files(const char *from, const char *to, struct error *error);
-/* Opens all files once more, for other rows that will share them. On a thread like a commit. */
+/* Copies the metadata of all SSTables for a shard that will share them. Thread-safe. */
 struct rows_spares *rows_open_spares(struct rows *rows);
 void rows_spares_free(struct rows_spares *spares);
 /* What was not committed is gone. No merge, snapshot or commit may be under way. */

@@ -29,6 +29,7 @@ struct rows {
     char *path;
     struct database shard; /* the handle is the owner's */
     struct rows_options options;
+    struct file_cache *own_files; /* used as options.files if the caller has no cache */
 
     /* The owner's; but who writes a commit reads the rows that leave. */
     struct row_cache cache;
@@ -88,6 +89,8 @@ enum error_code rows_open_file(struct rows *rows, uint64_t number, uint64_t salt
                                struct row_file **file, struct error *error);
 void rows_note_written(struct rows *rows, uint64_t bytes);
 struct row_file *rows_value_file_new(uint64_t number, struct value_about about);
+/* Opens file->value_file through the file cache. */
+enum error_code rows_open_values(struct rows *rows, struct row_file *file, struct error *error);
 /* Closes files without references, and begins to remove those that are dropped. */
 void rows_bury(struct rows *rows, struct row_file *gone);
 /* Has files removed that the list does not name. */
@@ -109,11 +112,9 @@ bool rows_remove_piece(struct rows *rows, uint64_t keep_bytes);
 uint64_t rows_reuse_file(struct rows *rows, const char *path, uint64_t bytes);
 void rows_forget_removals(struct rows *rows);
 
-/* spares.c: true when the file at `path` is open by that. */
-bool rows_take_spare(const struct rows *rows, const char *path, uint64_t number,
+/* spares.c: fills in `file` without I/O if options.spares has the metadata of this SSTable. */
+bool rows_take_spare(const struct rows *rows, const char *path, uint64_t salt,
                      struct sorted_file *file);
-bool rows_take_spare_values(const struct rows *rows, const char *path, uint64_t number,
-                            struct value_file *file);
 
 /* ---- the list on disk: list_table.c ---- */
 

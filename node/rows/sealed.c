@@ -80,19 +80,11 @@ void sealed_abandon(struct database *file) {
     mem_free(path);
 }
 
-enum error_code sealed_open(struct database *file, const char *path, struct error *error) {
-    if (!files_exists(path, "")) {
-        return error_set(error, ERROR_CORRUPT, "%s is missing; rebuild this shard from its peers",
-                         path);
-    }
-    enum error_code code = open_file(file, path, SQLITE_OPEN_READONLY,
-                                     "PRAGMA locking_mode = EXCLUSIVE; PRAGMA cache_size = -256;"
-                                     "PRAGMA mmap_size = 1099511627776;",
-                                     error);
-    if (code != ERROR_NONE) {
-        database_close(file);
-    }
-    return code;
+/* The connection takes no locks. While any connection holds a lock on a file, SQLite keeps the
+ * descriptors of closed connections to that file open, and the file cache could not count them. */
+enum error_code sealed_connect(struct database *file, struct error *error) {
+    return database_connect_as_it_is(
+        file, NULL, "PRAGMA cache_size = -256; PRAGMA mmap_size = 1099511627776", error);
 }
 
 sqlite3_stmt *sealed_prepare(struct database *file, const char *sql, struct error *error) {

@@ -15,7 +15,8 @@ enum error_code sealed_create(struct database *file, const char *path, const cha
 enum error_code sealed_finish(struct database *file, uint64_t *bytes, struct error *error);
 void sealed_abandon(struct database *file);
 
-enum error_code sealed_open(struct database *file, const char *path, struct error *error);
+/* Opens file->path for reading. On error the file stays disconnected. */
+enum error_code sealed_connect(struct database *file, struct error *error);
 
 /* NULL on error, which file->failed tells. */
 sqlite3_stmt *sealed_prepare(struct database *file, const char *sql, struct error *error);

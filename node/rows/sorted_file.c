@@ -47,14 +47,65 @@ static enum error_code read_filter(struct sorted_file *file, uint64_t bytes, uin
     return ERROR_NONE;
 }
 
-static enum error_code prepare(struct sorted_file *file, uint64_t salt, struct error *error) {
-    sqlite3_stmt *get = sealed_prepare(&file->file, "SELECT data FROM about WHERE id = ?1", error);
+static enum error_code connect_file(struct sorted_file *file, struct error *error) {
+    enum error_code code = sealed_connect(&file->file, error);
+    if (code != ERROR_NONE) {
+        return code;
+    }
+    file->next_block = 0;
     file->find = sealed_prepare(
         &file->file, "SELECT block FROM firsts WHERE key <= ?1 ORDER BY key DESC LIMIT 1", error);
     file->get_block =
         sealed_prepare(&file->file, "SELECT data FROM blocks WHERE id >= ?1 ORDER BY id", error);
     file->get_due = sealed_prepare(&file->file, "SELECT data FROM due WHERE id = ?1", error);
-    if (get == NULL || file->find == NULL || file->get_block == NULL || file->get_due == NULL) {
+    bool is_prepared = file->find != NULL && file->get_block != NULL && file->get_due != NULL;
+    return is_prepared ? ERROR_NONE : file->file.failed;
+}
+
+static void disconnect_file(struct cached_file *entry) {
+    database_disconnect(&LIST_ENTRY(entry, struct sorted_file, cached)->file);
+}
+
+/* Pins file->cached on success. Every checksum includes the salt, so a different file under the
+ * same name is detected by the read that follows. */
+static enum error_code pin_connection(struct sorted_file *file, struct error *error) {
+    if (cached_file_try_pin(&file->cached)) {
+        return ERROR_NONE;
+    }
+    cached_file_admit(&file->cached);
+    enum error_code code = connect_file(file, error);
+    if (code != ERROR_NONE) {
+        cached_file_close(&file->cached);
+    }
+    return code;
+}
+
+/* Most reads of an indexed file bypass SQLite, so its connection would only occupy the cache. */
+static void cache_index(struct sorted_file *file) {
+    if (file->cached.cache != NULL && file->index.n > 0) {
+        cached_file_close(&file->cached);
+        block_index_use_cache(&file->index, file->cached.cache);
+    }
+}
+
+void sorted_use_cache(struct sorted_file *file, struct file_cache *cache) {
+    ASSERT(!file->is_old_table);
+    file_cache_add(cache, &file->cached, disconnect_file, file->file.handle != NULL);
+    cache_index(file);
+}
+
+struct sorted_file sorted_copy_metadata(const struct sorted_file *from) {
+    struct sorted_file file = {
+        .about = from->about, .filter_size = from->filter_size, .filter_sum = from->filter_sum};
+    file.about.first = file.about.last = (struct buffer){0};
+    buffer_append_slice(&file.about.first, buffer_slice(&from->about.first));
+    buffer_append_slice(&file.about.last, buffer_slice(&from->about.last));
+    return file;
+}
+
+static enum error_code load_metadata(struct sorted_file *file, uint64_t salt, struct error *error) {
+    sqlite3_stmt *get = sealed_prepare(&file->file, "SELECT data FROM about WHERE id = ?1", error);
+    if (get == NULL) {
         return file->file.failed;
     }
     struct slice data = {0};
@@ -70,7 +121,10 @@ static enum error_code prepare(struct sorted_file *file, uint64_t salt, struct e
 
 enum error_code sorted_load_filter(struct sorted_file *file, struct sorted_room room,
                                    struct error *error) {
-    enum error_code code = ERROR_NONE;
+    enum error_code code = pin_connection(file, error);
+    if (code != ERROR_NONE) {
+        return code;
+    }
     uint64_t index_bytes = file->about.blocks * BLOCK_INDEX_BYTES;
     if (file->filter_size + index_bytes <= room.all_bytes) {
         code = read_filter(file, file->filter_size, file->filter_sum, error);
@@ -83,19 +137,19 @@ enum error_code sorted_load_filter(struct sorted_file *file, struct sorted_room 
     if (block_index_memory(&file->index) > room.index_bytes) { /* its keys are long */
         block_index_close(&file->index);
     }
+    cached_file_unpin(&file->cached);
+    cache_index(file);
     return code;
 }
 
 enum error_code sorted_open(struct sorted_file *file, const char *path, uint64_t salt,
                             struct sorted_room room, struct error *error) {
-    *file = (struct sorted_file){0};
-    enum error_code code = sealed_open(&file->file, path, error);
-    if (code == ERROR_NONE) {
-        code = prepare(file, salt, error);
-        code = code == ERROR_NONE ? sorted_load_filter(file, room, error) : code;
-        if (code != ERROR_NONE) {
-            sorted_close(file);
-        }
+    *file = (struct sorted_file){.file.path = mem_strdup(path)};
+    enum error_code code = connect_file(file, error);
+    code = code == ERROR_NONE ? load_metadata(file, salt, error) : code;
+    code = code == ERROR_NONE ? sorted_load_filter(file, room, error) : code;
+    if (code != ERROR_NONE) {
+        sorted_close(file);
     }
     return code;
 }
@@ -106,6 +160,7 @@ uint64_t sorted_memory(const struct sorted_file *file) {
 
 void sorted_close(struct sorted_file *file) {
     block_index_close(&file->index);
+    cached_file_close(&file->cached);
     database_close(&file->file);
     key_filter_free(&file->filter);
     sorted_about_free(&file->about);
@@ -118,8 +173,13 @@ enum error_code sorted_due(struct sorted_file *file, uint64_t at, uint64_t *expi
     uint64_t piece = at / DUE_PIECE;
     size_t offset = 4 + (size_t)(at % DUE_PIECE) * DUE_ENTRY;
     ASSERT(at < file->about.n_due);
-    enum error_code code = sealed_get(&file->file, file->get_due, piece, &data, error);
+    enum error_code code = pin_connection(file, error);
     if (code != ERROR_NONE) {
+        return code;
+    }
+    code = sealed_get(&file->file, file->get_due, piece, &data, error);
+    if (code != ERROR_NONE) {
+        cached_file_unpin(&file->cached);
         return code;
     }
     if (data.size < offset + DUE_ENTRY ||
@@ -130,6 +190,7 @@ enum error_code sorted_due(struct sorted_file *file, uint64_t at, uint64_t *expi
         *block = bytes_get_u32(data.data + offset + 8);
     }
     (void)sqlite3_reset(file->get_due);
+    cached_file_unpin(&file->cached);
     return code;
 }
 
@@ -157,6 +218,13 @@ static enum error_code select_block(struct sorted_file *file, uint64_t number, s
     return code;
 }
 
+static enum error_code copy_block(struct sorted_cursor *cursor, uint64_t number, struct slice data,
+                                  struct error *error) {
+    cursor->number =
+        block_read(&cursor->block, cursor->file->about.salt, number, data) ? number : 0;
+    return cursor->number != 0 ? ERROR_NONE : damaged_block(cursor, number, error);
+}
+
 static enum error_code read_block(struct sorted_cursor *cursor, uint64_t number,
                                   struct error *error) {
     struct sorted_file *file = cursor->file;
@@ -166,25 +234,23 @@ static enum error_code read_block(struct sorted_cursor *cursor, uint64_t number,
         return ERROR_NONE;
     }
     cursor->number = 0;
-    enum block_read read = file->index.n > 0 ? block_index_read(&file->index, number,
-                                                                !cursor->must_not_wait, page, &data)
-                                             : BLOCK_ELSEWHERE;
-    if (read == BLOCK_READ) {
-        cursor->number = block_read(&cursor->block, file->about.salt, number, data) ? number : 0;
-        return cursor->number != 0 ? ERROR_NONE : damaged_block(cursor, number, error);
+    bool may_wait = !cursor->must_not_wait;
+    if (block_index_pin(&file->index, file->file.path, may_wait)) {
+        bool is_read = block_index_read(&file->index, number, may_wait, page, &data) == BLOCK_READ;
+        enum error_code copied = is_read ? copy_block(cursor, number, data, error) : ERROR_NONE;
+        cached_file_unpin(&file->index.cached);
+        if (is_read) {
+            return copied;
+        }
     }
-    if (cursor->must_not_wait) {
-        return would_wait(error);
-    }
-    enum error_code code = select_block(file, number, &data, error);
+    enum error_code code = may_wait ? pin_connection(file, error) : would_wait(error);
     if (code != ERROR_NONE) {
         return code;
     }
-    if (!block_read(&cursor->block, file->about.salt, number, data)) {
-        return damaged_block(cursor, number, error);
-    }
-    cursor->number = number;
-    return ERROR_NONE;
+    code = select_block(file, number, &data, error);
+    code = code == ERROR_NONE ? copy_block(cursor, number, data, error) : code;
+    cached_file_unpin(&file->cached);
+    return code;
 }
 
 /* Reads the row at the cursor's place. */
@@ -231,15 +297,17 @@ static enum error_code find_block(struct sorted_cursor *cursor, struct slice key
     if (file->index.n > 0) {
         return find_by_index(cursor, key, number, error);
     }
-    if (cursor->must_not_wait) {
-        return would_wait(error);
+    enum error_code code = cursor->must_not_wait ? would_wait(error) : pin_connection(file, error);
+    if (code != ERROR_NONE) {
+        return code;
     }
     (void)sqlite3_bind_blob64(file->find, 1, key.data, key.size, SQLITE_STATIC);
     int rc = sqlite3_step(file->find);
     *number = rc == SQLITE_ROW ? (uint64_t)sqlite3_column_int64(file->find, 0) : 0;
-    enum error_code code =
+    code =
         rc == SQLITE_ROW || rc == SQLITE_DONE ? ERROR_NONE : database_error(&file->file, rc, error);
     (void)sqlite3_reset(file->find);
+    cached_file_unpin(&file->cached);
     return code;
 }
 
@@ -319,8 +387,10 @@ enum error_code sorted_next(struct sorted_cursor *cursor, struct error *error) {
         cursor->at++;
         return ERROR_NONE;
     }
-    if (cursor->number % READ_AHEAD == 0) {
-        block_index_read_ahead(&cursor->file->index, cursor->number + 1, 2 * READ_AHEAD);
+    struct block_index *index = &cursor->file->index;
+    if (cursor->number % READ_AHEAD == 0 && cached_file_try_pin(&index->cached)) {
+        block_index_read_ahead(index, cursor->number + 1, 2 * READ_AHEAD);
+        cached_file_unpin(&index->cached);
     }
     return sorted_go(cursor, cursor->number + 1, 0, error);
 }

@@ -74,6 +74,7 @@ struct sorted_file {
     uint64_t filter_size;     /* as the file has it */
     uint32_t filter_sum;
     struct block_index index;
+    struct cached_file cached; /* covers the connection and its statements */
 };
 
 /* Bytes of memory that a file may take once it has its index, and with its filter too. It does
@@ -86,6 +87,10 @@ struct sorted_room {
 /* ERROR_CORRUPT unless it has that salt. */
 enum error_code sorted_open(struct sorted_file *file, const char *path, uint64_t salt,
                             struct sorted_room room, struct error *error);
+/* Copies the metadata of `from`, without I/O. The copy needs a path and a cache to be read. */
+struct sorted_file sorted_copy_metadata(const struct sorted_file *from);
+/* Lets the cache close the file between reads. The struct must not move afterwards. */
+void sorted_use_cache(struct sorted_file *file, struct file_cache *cache);
 /* Index and filter of a file that was opened without room for them. */
 enum error_code sorted_load_filter(struct sorted_file *file, struct sorted_room room,
                                    struct error *error);

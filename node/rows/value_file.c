@@ -48,35 +48,67 @@ void value_writer_abandon(struct value_writer *writer) {
     table_writer_abandon(&writer->file);
 }
 
-enum error_code value_open(struct value_file *file, const char *path, uint64_t salt,
-                           struct error *error) {
-    *file = (struct value_file){.salt = salt};
-    enum error_code code = salt != 0 ? sealed_open(&file->file, path, error)
-                                     : database_open_as_it_is(&file->file, path, NULL, error);
-    if (code != ERROR_NONE) {
-        return code;
-    }
+static enum error_code prepare(struct value_file *file, struct error *error) {
     file->get = sealed_prepare(&file->file,
-                               salt != 0 ? "SELECT value, sum FROM large WHERE id = ?1"
-                                         : "SELECT value, 0 FROM large WHERE id = ?1",
+                               file->salt != 0 ? "SELECT value, sum FROM large WHERE id = ?1"
+                                               : "SELECT value, 0 FROM large WHERE id = ?1",
                                error);
     file->next = sealed_prepare(&file->file,
                                 "SELECT id FROM large WHERE id >= ?1 ORDER BY id LIMIT 1", error);
-    if (file->get == NULL || file->next == NULL) {
-        code = file->file.failed;
+    return file->get != NULL && file->next != NULL ? ERROR_NONE : file->file.failed;
+}
+
+enum error_code value_open(struct value_file *file, const char *path, uint64_t salt,
+                           struct error *error) {
+    *file = (struct value_file){.file.path = salt != 0 ? mem_strdup(path) : NULL, .salt = salt};
+    enum error_code code = salt != 0 ? sealed_connect(&file->file, error)
+                                     : database_open_as_it_is(&file->file, path, NULL, error);
+    code = code == ERROR_NONE ? prepare(file, error) : code;
+    if (code != ERROR_NONE) {
         value_close(file);
-        return code;
     }
-    return ERROR_NONE;
+    return code;
+}
+
+static void disconnect_file(struct cached_file *entry) {
+    database_disconnect(&LIST_ENTRY(entry, struct value_file, cached)->file);
+}
+
+void value_use_cache(struct value_file *file, struct file_cache *cache) {
+    if (file->salt != 0) {
+        file_cache_add(cache, &file->cached, disconnect_file, file->file.handle != NULL);
+    }
+}
+
+void value_open_lazily(struct value_file *file, const char *path, uint64_t salt,
+                       struct file_cache *cache) {
+    ASSERT(salt != 0);
+    *file = (struct value_file){.file.path = mem_strdup(path), .salt = salt};
+    value_use_cache(file, cache);
+}
+
+/* Pins file->cached on success. */
+static enum error_code pin_connection(struct value_file *file, struct error *error) {
+    if (cached_file_try_pin(&file->cached)) {
+        return ERROR_NONE;
+    }
+    cached_file_admit(&file->cached);
+    enum error_code code = sealed_connect(&file->file, error);
+    code = code == ERROR_NONE ? prepare(file, error) : code;
+    if (code != ERROR_NONE) {
+        cached_file_close(&file->cached);
+    }
+    return code;
 }
 
 void value_close(struct value_file *file) {
+    cached_file_close(&file->cached);
     database_close(&file->file);
     *file = (struct value_file){0};
 }
 
-enum error_code value_read(struct value_file *file, uint64_t number, struct buffer *value,
-                           struct error *error) {
+static enum error_code read_pinned(struct value_file *file, uint64_t number, struct buffer *value,
+                                   struct error *error) {
     struct slice data;
     enum error_code code = sealed_get(&file->file, file->get, number, &data, error);
     if (code != ERROR_NONE) {
@@ -92,13 +124,28 @@ enum error_code value_read(struct value_file *file, uint64_t number, struct buff
     return code;
 }
 
+enum error_code value_read(struct value_file *file, uint64_t number, struct buffer *value,
+                           struct error *error) {
+    enum error_code code = pin_connection(file, error);
+    if (code == ERROR_NONE) {
+        code = read_pinned(file, number, value, error);
+        cached_file_unpin(&file->cached);
+    }
+    return code;
+}
+
 enum error_code value_next(struct value_file *file, uint64_t *number, struct error *error) {
+    enum error_code code = pin_connection(file, error);
+    if (code != ERROR_NONE) {
+        return code;
+    }
     (void)sqlite3_bind_int64(file->next, 1, (int64_t)*number);
     int rc = sqlite3_step(file->next);
     *number = rc == SQLITE_ROW ? (uint64_t)sqlite3_column_int64(file->next, 0) : 0;
-    enum error_code code =
+    code =
         rc == SQLITE_ROW || rc == SQLITE_DONE ? ERROR_NONE : database_error(&file->file, rc, error);
     (void)sqlite3_reset(file->next);
+    cached_file_unpin(&file->cached);
     return code;
 }
 

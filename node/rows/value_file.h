@@ -6,6 +6,7 @@
 #pragma once
 
 #include "base/bytes.h"
+#include "node/rows/file_cache.h"
 #include "node/rows/sealed.h"
 #include "node/rows/table_writer.h"
 
@@ -38,10 +39,17 @@ struct value_file {
     sqlite3_stmt *get;
     sqlite3_stmt *next;
     uint64_t salt; /* 0: a database of the old form, which has no checksums */
+    struct cached_file cached;
 };
 
 enum error_code value_open(struct value_file *file, const char *path, uint64_t salt,
                            struct error *error);
+/* Lets the cache close the file between reads. The struct must not move afterwards. A legacy file
+ * stays open. */
+void value_use_cache(struct value_file *file, struct file_cache *cache);
+/* Like value_open() and value_use_cache(), but the first read opens the file. `salt` is not 0. */
+void value_open_lazily(struct value_file *file, const char *path, uint64_t salt,
+                       struct file_cache *cache);
 void value_close(struct value_file *file);
 /* Appends the value. ERROR_CORRUPT when it is damaged or missing. */
 enum error_code value_read(struct value_file *file, uint64_t number, struct buffer *value,

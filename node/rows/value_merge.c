@@ -124,7 +124,7 @@ static enum error_code end_file(struct value_job *job, struct value_writer *writ
     struct row_file *file = rows_value_file_new(number, about);
     list_change_add_values(&job->change, file);
     char *path = rows_file_path(job->rows, FILE_VALUES, number);
-    code = value_open(&file->value_file, path, about.salt, error);
+    code = rows_open_values(job->rows, file, error);
     code = code == ERROR_NONE ? files_sync_directory_of(path, error) : code;
     mem_free(path);
     return code;

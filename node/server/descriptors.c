@@ -17,12 +17,34 @@ enum {
     CONNECTIONS_MIN = 16
 };
 
+enum {
+    OF_REPLICA =
+        5, /* outside the file cache: the metadata database, and a snapshot or legacy file */
+    OF_BACKGROUND = 64, /* one compaction and one export, which each open a file per sorted run */
+    FILE_CACHE_MIN = 32,
+    FILE_CACHE_MAX = 16384 /* a quarter of the mappings that Linux allows by default */
+};
+
+/* The descriptors that all shards may use together. Like the limit, this is per process. */
+static uint64_t available_to_shards = UINT64_MAX;
+
+static uint64_t reserve_of_shards(const struct config *config) {
+    uint64_t few = config->shards < LIMIT_FEW_SHARDS ? config->shards : LIMIT_FEW_SHARDS;
+    return OF_SHARD * few + OF_FURTHER_SHARD * (config->shards - few);
+}
+
 /* Connections that are refused or closed keep theirs until the end of a turn. */
 uint64_t descriptors_reserve(const struct config *config) {
-    uint64_t few = config->shards < LIMIT_FEW_SHARDS ? config->shards : LIMIT_FEW_SHARDS;
-    return OF_PROCESS + OF_HTTP + OF_SEGMENTS + OF_SHARD * few +
-           OF_FURTHER_SHARD * (config->shards - few) + (uint64_t)OF_NODE * config->n_nodes +
-           ACCEPTOR_PER_ITERATION + 64;
+    return OF_PROCESS + OF_HTTP + OF_SEGMENTS + reserve_of_shards(config) +
+           (uint64_t)OF_NODE * config->n_nodes + ACCEPTOR_PER_ITERATION + 64;
+}
+
+unsigned descriptors_for_file_cache(unsigned n_replicas) {
+    uint64_t taken = OF_BACKGROUND + (uint64_t)OF_REPLICA * n_replicas;
+    uint64_t left =
+        available_to_shards > taken + FILE_CACHE_MIN ? available_to_shards - taken : FILE_CACHE_MIN;
+    uint64_t most = FILE_CACHE_MAX;
+    return (unsigned)(left < most ? left : most);
 }
 
 /* All that the process may have, since shards open more files the more rows they hold; where that
@@ -49,6 +71,7 @@ enum error_code descriptors_provide(struct config *config, struct error *error) 
     uint64_t reserve = descriptors_reserve(config);
     uint64_t needed = config->max_connections + reserve;
     uint64_t given = raise_limit(needed);
+    available_to_shards = reserve_of_shards(config) + (given > needed ? given - needed : 0);
     if (given >= needed) {
         return ERROR_NONE;
     }

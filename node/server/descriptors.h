@@ -17,5 +17,9 @@ uint64_t descriptors_reserve(const struct config *config);
  * and the message tells what to do; its default is lowered to what fits, with a line in the log. */
 enum error_code descriptors_provide(struct config *config, struct error *error);
 
+/* The limit of the file cache on a node with this many replicas: what descriptors_provide() has not
+ * set aside for anything else. */
+unsigned descriptors_for_file_cache(unsigned n_replicas);
+
 /* For tools, which may have all shards open: as many as the process may have. */
 void descriptors_raise(void);

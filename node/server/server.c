@@ -17,8 +17,10 @@
 #include "node/process/logging.h"
 #include "node/process/memory_size.h"
 #include "node/process/release.h"
+#include "node/rows/file_cache.h"
 #include "node/server/backups.h"
 #include "node/server/cluster.h"
+#include "node/server/descriptors.h"
 #include "node/server/disk.h"
 #include "node/server/parts.h"
 #include "node/server/places.h"
@@ -202,12 +204,14 @@ static struct machine_options name_machine(struct server *server, unsigned shard
         .rows_bytes = own,
         .filters_budget = &server->filters_budget,
         .rows_budget = &server->rows_budget,
+        .files = server->file_cache,
     };
 }
 
 static enum error_code open_machines(struct server *server, struct error *error) {
     struct machine_options *options = mem_alloc(server->config->shards * sizeof *options);
     share_memory(server, server->config->shards);
+    server->file_cache = file_cache_new(descriptors_for_file_cache(server->config->shards));
     for (unsigned i = 0; i < server->config->shards; i++) {
         options[i] = name_machine(server, i);
     }
@@ -548,6 +552,7 @@ static void free_server(struct server *server) {
     }
     buffer_free(&server->archive.piece.bytes);
     slot_map_free(&server->slots);
+    file_cache_free(server->file_cache);
     mem_free(server->shards);
     mem_free(server->digests);
     mem_free(server->far_feeds);

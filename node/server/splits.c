@@ -6,8 +6,10 @@
 #include "base/assert.h"
 #include "base/mem.h"
 #include "node/process/logging.h"
+#include "node/rows/file_cache.h"
 #include "node/server/backups.h"
 #include "node/server/cluster.h"
+#include "node/server/descriptors.h"
 #include "node/server/marks.h"
 #include "node/server/parts.h"
 #include "node/server/places.h"
@@ -322,6 +324,7 @@ void server_update_splits(struct server *server, uint64_t now_ms) {
     const struct split *open = slot_map_open_split(&server->slots);
     server->rows_budget.n_machines = server->replay.shards;
     server->filters_budget.n_machines = server->replay.shards;
+    file_cache_set_limit(server->file_cache, descriptors_for_file_cache(server->replay.shards));
     server_note_births(server);
     if (open != NULL && open->index == 0) {
         prepare_parent(server, &server->shards[open->parent], now_ms);

@@ -354,6 +354,7 @@ struct server {
     char *db_paths[LIMIT_SHARDS];
     struct row_budget rows_budget;
     struct row_budget filters_budget;
+    struct file_cache *file_cache;
     struct peers *peers;
     struct snapshot_streams *streams;
     struct router *router;

@@ -28,7 +28,7 @@ enum job_kind {
     JOB_INSTALL,     /* replaces the state by it */
     JOB_VACATE,      /* ... or by an empty one, ... */
     JOB_BIRTH,       /* ... or by the one that a split has made */
-    JOB_OPEN_SPARES, /* opens its files ahead, beside other jobs */
+    JOB_OPEN_SPARES, /* copies file metadata for it, beside other jobs */
     JOB_MAKE_CHILD   /* makes it: see machine_make_child() */
 };
 

@@ -8,6 +8,7 @@
 #include "base/limits.h"
 #include "base/prng.h"
 #include "node/rows/digest.h"
+#include "node/rows/file_cache.h"
 #include "node/rows/rows.h"
 
 enum { MODEL_PROJECTS = 3, MODEL_KEYS = 400, MODEL_KEY_SIZE = 24 };
@@ -31,6 +32,7 @@ struct model {
 struct model_test {
     sqlite3 *shard;
     struct rows *rows;
+    struct file_cache *files; /* may be NULL */
     struct prng prng;
     uint32_t most_value;
     struct model now;
@@ -54,8 +56,11 @@ static inline void model_open(struct model_test *test, const char *path) {
     CHECK(sqlite3_open(path, &test->shard) == SQLITE_OK);
     model_sql(test, "PRAGMA journal_mode = WAL; PRAGMA synchronous = FULL;"
                     "CREATE TABLE IF NOT EXISTS applied (id INTEGER PRIMARY KEY, entry INTEGER)");
-    struct rows_options options = {
-        .path = path, .shard = test->shard, .filter_bytes = 100 * KIB, .file_bytes = 64 * KIB};
+    struct rows_options options = {.path = path,
+                                   .shard = test->shard,
+                                   .filter_bytes = 100 * KIB,
+                                   .file_bytes = 64 * KIB,
+                                   .files = test->files};
     model_check_code(rows_open(&test->rows, &options, &error), &error);
 }
 
@@ -83,6 +88,24 @@ static inline bool model_end_commit(struct model_test *test, uint64_t entry) {
     }
     rows_commit_end(test->rows, is_committed);
     return is_committed;
+}
+
+/* Flushes the memtable and empties the row cache. */
+static inline void model_flush(struct model_test *test) {
+    rows_commit_begin(test->rows);
+    CHECK(rows_commit_write(test->rows, NULL) == ERROR_NONE);
+    CHECK(model_end_commit(test, test->now.entry));
+    while (rows_settle(test->rows)) {
+    }
+    rows_shrink(test->rows, 0);
+}
+
+/* Runs all compactions that are due. */
+static inline void model_compact(struct model_test *test, bool is_idle) {
+    for (bool did = true; did;) {
+        CHECK(rows_merge(test->rows, is_idle, &did, NULL) == ERROR_NONE);
+        CHECK(!rows_wants_list(test->rows) || model_end_commit(test, 0));
+    }
 }
 
 static inline struct slice model_key(unsigned i, char text[MODEL_KEY_SIZE]) {

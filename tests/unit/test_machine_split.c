@@ -172,7 +172,7 @@ static unsigned open_child_with(struct rows_spares *spares) {
     return opened;
 }
 
-TEST_WITH(the_child_takes_files_that_were_opened_ahead, setup_parent, teardown_both) {
+TEST_WITH(the_child_opens_no_files_whose_metadata_was_copied, setup_parent, teardown_both) {
     static char apart[2 * ROW_PACKED_MAX];
     memset(apart, 'a', sizeof apart - 1);
     set(&f, goes, "apart", apart);
@@ -181,13 +181,13 @@ TEST_WITH(the_child_takes_files_that_were_opened_ahead, setup_parent, teardown_b
     fixture_expect(&child, goes, "apart", apart);
 }
 
-TEST_WITH(the_child_leaves_files_that_were_replaced_since, setup_parent, teardown_both) {
+TEST_WITH(the_child_reads_files_that_were_replaced_by_copies, setup_parent, teardown_both) {
     assert_int_equal(machine_commit_all(f.machine, &f.error), ERROR_NONE);
     struct rows_spares *spares = machine_open_spares(f.machine);
     assert_int_equal(files_visit(f.path, "-rows-", make_a_copy, NULL, NULL), ERROR_NONE);
     fixture_crash(&f);
     make_child();
-    assert_int_not_equal(open_child_with(spares), 0);
+    assert_int_equal(open_child_with(spares), 0);
 }
 
 TEST_WITH(after_a_crash_the_child_is_made_again, setup_parent, teardown_both) {

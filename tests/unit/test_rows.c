@@ -203,6 +203,7 @@ static void begin(uint64_t seed) {
     memset(&committed, 0, sizeof committed);
     prng_seed(&test.prng, seed);
     make_dir();
+    test.files = file_cache_new(seed % 3 == 1 ? 1000 : 2 + (unsigned)(seed % 8));
     model_open(&test, path);
     test.most_value = 100000;
 }
@@ -211,6 +212,7 @@ static void end(void) {
     check_room();
     model_check_all(&test);
     model_close(&test);
+    file_cache_free(test.files);
     remove_dir();
 }
 

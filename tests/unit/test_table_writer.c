@@ -92,7 +92,7 @@ static void write_and_check(struct table table) {
     assert_int_equal(table_writer_begin(&writer, path, NULL), ERROR_NONE);
     add(table);
     assert_int_equal(table_writer_end(&writer, &bytes, NULL), ERROR_NONE);
-    assert_int_equal(sealed_open(&file, path, NULL), ERROR_NONE);
+    assert_int_equal(database_open_as_it_is(&file, path, NULL, NULL), ERROR_NONE);
     assert_int_equal(database_file_bytes(&file), bytes);
     if (database_check_pages(&file, &error) != ERROR_NONE) {
         fail_msg("%u rows: %s", table.n, error.message);
@@ -127,7 +127,7 @@ TEST_WITH(the_page_of_locks_is_left_out, setup, teardown) {
     writer.pages.at = GIB - PAGE_PIECE_BYTES;
     add(table);
     assert_int_equal(table_writer_end(&writer, &bytes, NULL), ERROR_NONE);
-    assert_int_equal(sealed_open(&file, path, NULL), ERROR_NONE);
+    assert_int_equal(database_open_as_it_is(&file, path, NULL, NULL), ERROR_NONE);
     assert_int_equal(database_execute(&file, "PRAGMA mmap_size = 0", NULL), ERROR_NONE);
     expect_rows(&file, table);
     database_close(&file);
@@ -137,7 +137,7 @@ TEST_WITH(a_file_that_is_being_read_is_not_overwritten, setup, teardown) {
     const struct table table = {.n = 100, .size = 1000};
     struct database file;
     write_and_check(table);
-    assert_int_equal(sealed_open(&file, path, NULL), ERROR_NONE);
+    assert_int_equal(database_open_as_it_is(&file, path, NULL, NULL), ERROR_NONE);
     expect_rows(&file, table);
     assert_int_equal(table_writer_begin(&writer, path, NULL), ERROR_LOCKED);
     write_and_check((struct table){.n = 200, .size = 700});
