@@ -87,8 +87,7 @@ TEST(keys_that_begin_alike_are_found_by_the_index) {
     for (unsigned at = 0; at < PROJECTS * n_keys; at++) {
         assert_true(fetch(at));
     }
-    assert_int_equal(sqlite3_stmt_status(file->find, SQLITE_STMTSTATUS_VM_STEP, 0), 0);
-    assert_int_equal(sqlite3_stmt_status(file->get_block, SQLITE_STMTSTATUS_VM_STEP, 0), 0);
+    assert_null(file->file.handle);
     discard();
 }
 
