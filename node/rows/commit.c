@@ -9,6 +9,7 @@ void rows_commit_begin(struct rows *rows) {
     while (rows_settle(rows)) {
     }
     row_cache_leave(&rows->cache);
+    rows->is_sorting = false;
     rows->is_sorted = false;
     rows->is_committing = true;
     pthread_mutex_lock(&rows->lock);
@@ -23,18 +24,12 @@ void rows_commit_begin(struct rows *rows) {
 /* ---- writing: on any thread ---- */
 
 static const struct row_order *sort_leaving(struct rows *rows, const struct leisure *leisure) {
+    rows->is_sorting = true;
     pthread_mutex_lock(&rows->sorting);
     row_order_tidy(&rows->cache.leaving, leisure);
     rows->is_sorted = true;
     pthread_mutex_unlock(&rows->sorting);
     return &rows->cache.leaving;
-}
-
-const struct row_order *rows_leaving(struct rows *rows) {
-    if (!rows->is_sorted) {
-        leisure_limit(rows->options.leisure, 0);
-    }
-    return sort_leaving(rows, NULL);
 }
 
 struct commit_writer {
@@ -249,6 +244,9 @@ static void settle(struct rows *rows) {
     struct row_list *old = rows->list;
     rows->list = rows->next;
     drop_files(old, rows->list);
+    if (old->tombstones > 0 && rows->list->tombstones == 0) {
+        gaps_clear(&rows->gaps); /* Every write would still have to search them. */
+    }
     row_list_unref(old, &rows->gone);
     if (rows->takes_merged) {
         note_dead(rows->list, &rows->merged);
@@ -263,6 +261,7 @@ static void settle(struct rows *rows) {
         rows->shrunk_bytes += rows->cache.leaving_shrunk_bytes;
         rows->is_committing = false;
         rows->is_settling = true;
+        rows->settled_for = rows->cache.n_changed;
     }
     if (!rows->is_settling) {
         forget_clears(rows);
@@ -283,8 +282,18 @@ static void take_back(struct rows *rows) {
     pthread_mutex_unlock(&rows->lock);
 }
 
+/* Settling outpaces new changes, so that the next flush does not find a backlog when it begins. */
+static bool settle_some(struct rows *rows) {
+    bool has_more = row_cache_settle(&rows->cache, true);
+    for (; has_more && rows->settled_for + ROW_RUN_MAX < rows->cache.n_changed;
+         rows->settled_for += ROW_RUN_MAX / 2) {
+        has_more = row_cache_settle(&rows->cache, true);
+    }
+    return has_more;
+}
+
 bool rows_settle(struct rows *rows) {
-    if (rows->is_settling && !row_cache_settle(&rows->cache, true)) {
+    if (rows->is_settling && !settle_some(rows)) {
         rows->is_settling = false;
         pthread_mutex_lock(&rows->lock);
         forget_clears(rows);

@@ -159,9 +159,9 @@ static enum error_code seek_run(const struct join *join, struct join_source *sou
         return go_on(join, source, row_list_seek(list, source->run, key), key, error);
     }
     unsigned end = list->runs[source->run + 1];
-    while (key.size > 0 && end > list->runs[source->run] &&
-           slice_compare(buffer_slice(&list->parts[end - 1].from), key) >= 0) {
-        end--;
+    unsigned at = key.size > 0 ? row_list_seek(list, source->run, key) : end;
+    if (at < end) {
+        end = slice_compare(buffer_slice(&list->parts[at].from), key) < 0 ? at + 1 : at;
     }
     return go_back(join, source, end, key, error);
 }
@@ -264,6 +264,7 @@ static enum error_code give_up(struct join *join, enum error_code code) {
 enum error_code join_begin(struct join *join, struct slice key, bool goes_back,
                            struct error *error) {
     join->goes_back = goes_back;
+    mem_free(join->queue);
     join->queue = mem_dup(join->sources, join->n * sizeof join->queue[0]);
     join->n_queued = join->n;
     join->common = SIZE_MAX;

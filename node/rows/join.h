@@ -25,7 +25,7 @@ void join_add_order(struct join *join, const struct row_order *order);
 /* The list must stay. */
 void join_add_run(struct join *join, const struct row_list *list, unsigned run);
 /* To the first row at or behind the key, or to the last one before it, from where the join goes
- * back. An empty key going back: the last row of all. */
+ * back. An empty key going back: the last row of all. Call it again to seek. */
 enum error_code join_begin(struct join *join, struct slice key, bool goes_back,
                            struct error *error);
 enum error_code join_next(struct join *join, struct error *error);

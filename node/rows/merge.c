@@ -21,6 +21,10 @@ enum { STEP_SHARE = 8, STEP_FILES = 4 };
 /* A merge that is not behind rests between its turns, some times as long as these take. */
 enum { REST_LEAST_US = 1000, REST_MOST_US = 16000 };
 
+/* Tombstones slow down walks however little they weigh. Each one justifies rewriting this many
+ * bytes of SSTables, which also bounds the write amplification of a delete. */
+enum { IDLE_TOMBSTONE_BYTES = 1024, BUSY_TOMBSTONE_BYTES = 64, DENSE_TOMBSTONES_MIN = 4096 };
+
 struct merge_step {
     struct rows *rows;
     struct row_list *list; /* with a reference */
@@ -63,7 +67,8 @@ static void begin_plan(struct rows *rows, unsigned which, unsigned newest, unsig
     struct slice since = {0};
     plan->newest = number_of(list, newest);
     plan->oldest = number_of(list, oldest);
-    for (unsigned run = newest; run < oldest && rows->clears.n == 0; run++) {
+    for (unsigned run = newest; run < oldest && rows->clears.n == 0 && !plan->rewrites_oldest;
+         run++) {
         struct slice from = buffer_slice(&list->parts[list->runs[run]].from);
         since = run == newest || slice_compare(from, since) < 0 ? from : since;
     }
@@ -110,6 +115,47 @@ uint64_t rows_clears_done(const struct row_list *list) {
     return done;
 }
 
+static bool is_dense(uint64_t tombstones, uint64_t bytes, bool is_idle) {
+    return tombstones >= DENSE_TOMBSTONES_MIN &&
+           tombstones * (is_idle ? IDLE_TOMBSTONE_BYTES : BUSY_TOMBSTONE_BYTES) >= bytes;
+}
+
+/* Compares the tombstones of the newer runs with the SSTables that a compaction would read. Blob
+ * files do not count, because it does not touch them. */
+static bool are_newer_runs_dense(const struct rows *rows, bool is_idle) {
+    const struct row_list *list = rows->list;
+    unsigned n_newer = list->runs[list->n_runs - 1];
+    struct slice low = {0};
+    struct slice high = {0};
+    uint64_t tombstones = 0;
+    uint64_t bytes = 0;
+    for (unsigned i = 0; i < list->n_parts; i++) {
+        const struct sorted_about *about = &list->parts[i].file->rows.about;
+        struct slice from = buffer_slice(&list->parts[i].from);
+        struct slice last = buffer_slice(&about->last);
+        if (i < n_newer) {
+            low = i == 0 || slice_compare(from, low) < 0 ? from : low;
+            high = slice_compare(last, high) > 0 ? last : high;
+            tombstones += about->marks;
+        }
+        bool overlaps = slice_compare(last, low) >= 0 && slice_compare(from, high) <= 0;
+        bytes += overlaps || rows->clears.n > 0 ? about->bytes : 0;
+    }
+    return is_dense(tombstones, bytes, is_idle);
+}
+
+/* A run with tombstones becomes the oldest when compaction leaves nothing of the runs before it. */
+static bool is_oldest_run_dense(const struct row_list *list, bool is_idle) {
+    uint64_t tombstones = 0;
+    uint64_t bytes = 0;
+    for (unsigned i = 0; i < list->n_parts; i++) {
+        const struct sorted_about *about = &list->parts[i].file->rows.about;
+        tombstones += i >= list->runs[list->n_runs - 1] ? about->marks : 0;
+        bytes += about->bytes;
+    }
+    return is_dense(tombstones, bytes, is_idle);
+}
+
 static bool plan_all(struct rows *rows, bool is_idle) {
     const struct row_list *list = rows->list;
     if (list->n_runs == 0) {
@@ -118,10 +164,12 @@ static bool plan_all(struct rows *rows, bool is_idle) {
     uint64_t newer = clears_bytes(&rows->clears, rows_clears_done(list)) + weight_of_newer(list) +
                      (rows->shrunk_bytes > 0 ? (uint64_t)rows->shrunk_bytes : 0);
     uint64_t oldest = weight_of(list, list->n_runs - 1);
-    if (!has_old_form(list) &&
+    bool rewrites_oldest = is_oldest_run_dense(list, is_idle);
+    if (!has_old_form(list) && !rewrites_oldest && !are_newer_runs_dense(rows, is_idle) &&
         (newer == 0 || newer * 100 < oldest * (is_idle ? IDLE_PERCENT : BUSY_PERCENT))) {
         return false;
     }
+    rows->plans[PLAN_ALL].rewrites_oldest = rewrites_oldest;
     begin_plan(rows, PLAN_ALL, 0, list->n_runs - 1);
     rows->plans[PLAN_ALL].shrunk_bytes = rows->shrunk_bytes;
     return true;
@@ -188,7 +236,8 @@ static void add_runs(struct merge_step *step, struct join *join) {
             bytes += list->parts[i].file->rows.about.bytes;
         }
     }
-    step->rewrites_all = step->clears.n > 0 || (step->writer.is_oldest && has_old_form(list));
+    step->rewrites_all = step->clears.n > 0 || step->plan->rewrites_oldest ||
+                         (step->writer.is_oldest && has_old_form(list));
     step->most_files = files_of_step(step, bytes);
     step->writer.expected_bytes = bytes;
 }

@@ -73,6 +73,7 @@ void rows_close(struct rows *rows) {
     rows_close_gone(rows);
     file_cache_free(rows->own_files);
     rows_forget_removals(rows);
+    gaps_clear(&rows->gaps);
     row_cache_free(&rows->cache);
     buffer_free(&rows->plans[0].since);
     buffer_free(&rows->plans[1].since);

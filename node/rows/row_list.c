@@ -105,6 +105,7 @@ static void make_heads(struct row_list *list) {
 void row_list_settle(struct row_list *list) {
     list->runs = mem_realloc(list->runs, (list->n_parts + 1) * sizeof *list->runs);
     list->n_runs = 0;
+    list->tombstones = 0;
     if (list->n_parts > 0) {
         qsort(list->parts, list->n_parts, sizeof *list->parts, compare_parts);
     }
@@ -112,6 +113,7 @@ void row_list_settle(struct row_list *list) {
         qsort(list->values, list->n_values, sizeof *list->values, compare_values);
     }
     for (unsigned i = 0; i < list->n_parts; i++) {
+        list->tombstones += list->parts[i].file->rows.about.marks;
         if (i == 0 || list->parts[i].run != list->parts[i - 1].run) {
             list->runs[list->n_runs++] = i;
         }

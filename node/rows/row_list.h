@@ -52,6 +52,7 @@ struct row_list {
     unsigned n_parts;
     unsigned n_values;
     unsigned n_runs;
+    uint64_t tombstones;           /* in all files */
     struct row_part *parts;        /* the newest run first; in a run by key */
     struct row_file **values;      /* by numbers of their values */
     unsigned *runs;                /* where each begins among the parts, and behind the last one */

@@ -195,6 +195,14 @@ static unsigned take_last_run(struct row_order *order, struct kept_row **rows) {
     return n;
 }
 
+static void append_run(struct row_order *order, struct kept_row *const *rows, unsigned n) {
+    struct row_run *run = mem_zalloc(1, sizeof *run);
+    run->is_mixed = true;
+    run->count = n;
+    memcpy(run->rows, rows, n * sizeof rows[0]);
+    insert_run(order, order->n_runs, run);
+}
+
 /* Of all rows. They get their heads with the first one that is inserted, which is mostly never. */
 static void make_runs(struct row_order *order, const struct leisure *leisure) {
     enum { FILLED = RUN_ROWS / 8 * 7 };
@@ -207,11 +215,7 @@ static void make_runs(struct row_order *order, const struct leisure *leisure) {
     }
     row_sort(rows, n, leisure);
     for (size_t at = 0; at < n; at += FILLED) {
-        struct row_run *run = mem_zalloc(1, sizeof *run);
-        run->is_mixed = true;
-        run->count = n - at < FILLED ? (unsigned)(n - at) : FILLED;
-        memcpy(run->rows, rows + at, run->count * sizeof rows[0]);
-        insert_run(order, order->n_runs, run);
+        append_run(order, rows + at, n - at < FILLED ? (unsigned)(n - at) : FILLED);
     }
     mem_free(rows);
 }
@@ -230,6 +234,8 @@ void row_order_free(struct row_order *order) {
 void row_order_add(struct row_order *order, struct kept_row *row) {
     row_bag_add(&order->loose, row);
     order->count++;
+    order->projects |= row_order_bit(row->project);
+    order->loose_projects |= row_order_bit(row->project);
 }
 
 void row_order_remove(struct row_order *order, const struct kept_row *row) {
@@ -262,16 +268,36 @@ unsigned row_order_take_run(struct row_order *order, struct kept_row *rows[ROW_R
     return n;
 }
 
+/* Inserts the last `n` loose rows. */
+static void insert_loose(struct row_order *order, size_t n, const struct leisure *leisure) {
+    order->loose.count -= n;
+    struct kept_row **rows = order->loose.rows + order->loose.count;
+    row_sort(rows, n, leisure);
+    for (size_t i = 0; i < n; i++) {
+        if (order->n_runs == 0) {
+            append_run(order, &rows[i], 1);
+        } else {
+            insert_row(order, rows[i]);
+        }
+    }
+}
+
 void row_order_tidy(struct row_order *order, const struct leisure *leisure) {
     struct row_bag *loose = &order->loose;
     if (loose->count > order->count / LOOSE_SHARE) {
         make_runs(order, leisure);
     } else if (loose->count > 0) {
-        row_sort(loose->rows, loose->count, leisure);
-        for (size_t i = 0; i < loose->count; i++) {
-            insert_row(order, loose->rows[i]);
-        }
+        insert_loose(order, loose->count, leisure);
         row_bag_free(loose);
+    }
+    order->loose_projects = 0;
+}
+
+void row_order_tidy_some(struct row_order *order, size_t most) {
+    if (order->loose.count <= most) {
+        row_order_tidy(order, NULL);
+    } else {
+        insert_loose(order, most, NULL);
     }
 }
 
@@ -279,7 +305,6 @@ void row_order_tidy(struct row_order *order, const struct leisure *leisure) {
 
 /* It has no row yet, and may stand at the end of its run. */
 static struct row_cursor seek(const struct row_order *order, struct row_place place) {
-    ASSERT(order->loose.count == 0);
     const struct row_run *run = order->n_runs > 0 ? order->runs[find_run(order, place)].run : NULL;
     return (struct row_cursor){.run = run, .at = run != NULL ? find_in_run(run, place) : 0};
 }

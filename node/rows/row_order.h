@@ -29,7 +29,14 @@ struct row_order {
     size_t capacity;
     struct row_bag loose;
     size_t count; /* of all rows */
+    /* Sets of row_order_bit(), which spare a project from sorting the rows of others. */
+    uint64_t projects;
+    uint64_t loose_projects;
 };
+
+static inline uint64_t row_order_bit(uint64_t project) {
+    return UINT64_C(1) << project % 64;
+}
 
 /* Forgets all rows. */
 void row_order_free(struct row_order *order);
@@ -39,9 +46,10 @@ void row_order_add(struct row_order *order, struct kept_row *row);
 void row_order_remove(struct row_order *order, const struct kept_row *row);
 /* Takes out up to ROW_RUN_MAX rows, and tells how many those are. */
 unsigned row_order_take_run(struct row_order *order, struct kept_row *rows[ROW_RUN_MAX]);
-/* Puts loose rows in their places, and only reads them. All that follows wants that done since the
- * last row was added. */
+/* Sorts the loose rows into the runs, without modifying the rows. Cursors do not see loose rows. */
 void row_order_tidy(struct row_order *order, const struct leisure *leisure);
+/* The same for at most `most` rows, which must be at least 1. */
+void row_order_tidy_some(struct row_order *order, size_t most);
 
 /* Valid until the order changes. */
 struct row_cursor {

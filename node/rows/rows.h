@@ -147,6 +147,13 @@ bool rows_is_next_due(const struct rows *rows, const struct kept_row *kept);
  * during it. */
 struct rows_walk;
 struct rows_walk *rows_walk_begin(struct rows *rows, struct row_place from);
+/* A walk within one project that reads nothing beyond `limit`. The lower of the two places is
+ * inclusive, and the higher one is exclusive. */
+struct rows_walk *rows_walk_range(struct rows *rows, struct row_place from, struct row_place limit);
+/* While pauses are allowed, walks share a budget of about a millisecond of work, which each call
+ * renews. A walk that exceeds it fails with ERROR_BUSY, and gets further when it is repeated. This
+ * depends on the replica's files, so pauses must not be allowed while entries are applied. */
+void rows_allow_pauses(struct rows *rows, bool is_allowed);
 /* The next row at or behind `from`, or the one before the place where the walk stands; *found is
  * false at the end. A walk goes one way only. Place and row live until the next call. */
 enum error_code rows_walk_next(struct rows_walk *walk, bool *found, struct row_place *place,

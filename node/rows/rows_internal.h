@@ -4,6 +4,7 @@
 #include <pthread.h>
 
 #include "node/rows/clears.h"
+#include "node/rows/gaps.h"
 #include "node/rows/row_cache.h"
 #include "node/rows/row_list.h"
 #include "node/rows/rows.h"
@@ -16,6 +17,7 @@ struct merge_plan {
     uint64_t oldest;
     struct buffer since;  /* the key where the next step begins */
     int64_t shrunk_bytes; /* what it takes care of, of those of struct rows */
+    bool rewrites_oldest; /* also where no newer run overlaps it */
 };
 
 /* The row that expires first of those that files have as they are. */
@@ -23,6 +25,16 @@ struct stored_due {
     bool is_known;
     uint64_t expires_at_ms; /* UINT64_MAX: none does */
     struct buffer key;
+};
+
+/* See walk.c. A step lasts from one call of rows_allow_pauses() to the next. */
+struct walk_budget {
+    bool may_pause;
+    bool has_budget; /* The current step has received its budget. */
+    uint64_t left;
+    unsigned pauses; /* in close succession, the last of them in `paused_step` */
+    uint64_t paused_step;
+    uint64_t visited; /* rows and tombstones that walks have read or sorted */
 };
 
 struct rows {
@@ -33,7 +45,8 @@ struct rows {
 
     /* The owner's; but who writes a commit reads the rows that leave. */
     struct row_cache cache;
-    pthread_mutex_t sorting; /* see rows_leaving() */
+    pthread_mutex_t sorting; /* held while cache.leaving is sorted */
+    atomic_bool is_sorting;  /* The flush has begun to sort it. */
     atomic_bool is_sorted;
     bool is_committing;
     bool is_settling;                /* rows that a commit wrote are still set aside */
@@ -42,6 +55,9 @@ struct rows {
     struct sorted_cursor due_cursor; /* of the next to expire */
     struct stored_due stored_due;
     struct buffer due_key; /* of the row that was told last */
+    struct gaps gaps;
+    struct walk_budget walks;
+    size_t settled_for; /* cache.n_changed at the last rows_settle() */
     struct buffer key;
     struct buffer wanted_keys[ROW_CACHE_FETCH_MAX];
     bool has_waited;       /* the last rows_fetch() did for the disk, as it seems */
@@ -130,8 +146,6 @@ enum error_code value_merge(struct rows *rows, bool is_idle, bool *did, struct e
 
 /* ---- rows ---- */
 
-/* For the owner: those of the commit under way, which it sorts unless the writer has begun to. */
-const struct row_order *rows_leaving(struct rows *rows);
 /* A row wherever it stands, without keeping it in memory. */
 enum error_code rows_look(struct rows *rows, struct row_place place, struct row *row,
                           struct error *error);

@@ -106,6 +106,10 @@ void rows_put(struct rows *rows, struct row_place place, bool is_stored, const s
     changed.exists = true;
     changed.size = value.size;
     changed.large = 0;
+    if (rows->gaps.n > 0) {
+        place_encode(&rows->key, place);
+        gaps_split(&rows->gaps, buffer_slice(&rows->key));
+    }
     (void)row_cache_change(&rows->cache, place, is_stored, &changed, value);
 }
 

@@ -263,8 +263,10 @@ static inline void model_check_walk(struct model_test *test) {
     unsigned project = (unsigned)prng_below(&test->prng, MODEL_PROJECTS);
     int i = (int)prng_below(&test->prng, MODEL_KEYS);
     bool goes_back = prng_below(&test->prng, 2) == 0;
+    struct row_place from = model_place(&test->now, project, (unsigned)i, text);
+    struct row_place limit = {.project = from.project, .epoch = from.epoch + !goes_back};
     struct rows_walk *walk =
-        rows_walk_begin(test->rows, model_place(&test->now, project, (unsigned)i, text));
+        i % 4 == 0 ? rows_walk_begin(test->rows, from) : rows_walk_range(test->rows, from, limit);
     i -= goes_back;
     for (uint64_t n = prng_below(&test->prng, 30); n > 0; n--) {
         bool found;
