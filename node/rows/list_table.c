@@ -2,6 +2,8 @@
  *
  * Numbers are those of files, runs, values and clears that were given last: none is given twice
  * while something on disk may mean the old one. */
+#include <stdlib.h>
+
 #include "base/assert.h"
 #include "node/rows/rows_internal.h"
 
@@ -168,6 +170,31 @@ static enum error_code save_shrunk(struct rows *rows, struct error *error) {
     return code;
 }
 
+/* Whether `list` has the same row. Opening a legacy file may have computed its checksum. */
+static bool has_part(const struct row_list *list, const struct row_part *part) {
+    const struct row_part *found = list->n_parts > 0 ? bsearch(part, list->parts, list->n_parts,
+                                                               sizeof *part, row_part_compare)
+                                                     : NULL;
+    return found != NULL && found->file == part->file && part->file->number != OLD_FORM;
+}
+
+/* The table holds rows->list, and only the difference to `list` is written. */
+static enum error_code delete_parts(struct rows *rows, const struct row_list *list,
+                                    struct error *error) {
+    const struct row_list *old = rows->list;
+    sqlite3_stmt *part =
+        sealed_prepare(&rows->shard, "DELETE FROM row_parts WHERE run = ?1 AND start = ?2", error);
+    enum error_code code = part != NULL ? ERROR_NONE : rows->shard.failed;
+    for (unsigned i = 0; i < old->n_parts && code == ERROR_NONE; i++) {
+        if (!has_part(list, &old->parts[i])) {
+            code = sealed_put(&rows->shard, part, old->parts[i].run,
+                              buffer_slice(&old->parts[i].from), error);
+        }
+    }
+    sqlite3_finalize(part);
+    return code;
+}
+
 static enum error_code save_parts(struct rows *rows, const struct row_list *list,
                                   struct error *error) {
     sqlite3_stmt *put =
@@ -175,6 +202,9 @@ static enum error_code save_parts(struct rows *rows, const struct row_list *list
     enum error_code code = put != NULL ? ERROR_NONE : rows->shard.failed;
     for (unsigned i = 0; i < list->n_parts && code == ERROR_NONE; i++) {
         const struct row_part *part = &list->parts[i];
+        if (has_part(rows->list, part)) {
+            continue;
+        }
         bind(put, 3, part->file->number);
         bind(put, 4, part->file->rows.about.salt);
         bind(put, 5, part->file->clears);
@@ -246,10 +276,10 @@ static enum error_code save_clears(struct rows *rows, const struct clears *clear
 
 enum error_code list_table_save(struct rows *rows, const struct row_list *list,
                                 const struct list_change *merged, struct error *error) {
-    enum error_code code =
-        database_execute(&rows->shard, "DELETE FROM row_parts; DELETE FROM row_values", error);
+    enum error_code code = database_execute(&rows->shard, "DELETE FROM row_values", error);
     code = code == ERROR_NONE ? save_numbers(rows, error) : code;
     code = code == ERROR_NONE ? save_shrunk(rows, error) : code;
+    code = code == ERROR_NONE ? delete_parts(rows, list, error) : code;
     code = code == ERROR_NONE ? save_parts(rows, list, error) : code;
     code = code == ERROR_NONE ? save_values(rows, list, error) : code;
     code = code == ERROR_NONE && merged != NULL ? save_dead(rows, merged, error) : code;

@@ -50,6 +50,7 @@ enum error_code rows_open(struct rows **opened, const struct rows_options *optio
     rows->list->refs = 1;
     row_list_settle(rows->list);
     enum error_code code = options->path != NULL ? open_files(rows, error) : ERROR_NONE;
+    rows->may_lack_filters = options->defers_filters;
     rows->options.defers_filters = false; /* not those of new files */
     rows->options.spares = NULL;
     if (code != ERROR_NONE) {

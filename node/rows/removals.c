@@ -59,12 +59,14 @@ static struct removal *next_to_go(const struct rows *rows, uint64_t keep_bytes) 
     struct removal *smallest = rows->removal;
     uint64_t bytes = 0;
     for (struct removal *at = rows->removal; at != NULL; at = at->next) {
+        if (at->reusable_bytes == 0) {
+            return at;
+        }
         smallest = at->reusable_bytes < smallest->reusable_bytes ? at : smallest;
         bytes += at->reusable_bytes;
     }
     bool are_wanted = bytes <= keep_bytes && rows->last_run - rows->reuse_run <= UNUSED_COMMITS;
-    bool goes = smallest != NULL && (smallest->reusable_bytes == 0 || !are_wanted);
-    return goes ? smallest : NULL;
+    return are_wanted ? NULL : smallest;
 }
 
 bool rows_remove_piece(struct rows *rows, uint64_t keep_bytes) {

@@ -88,11 +88,12 @@ enum error_code rows_open_file(struct rows *rows, uint64_t number, uint64_t salt
 /* Damage is left to be found by who reads there. */
 bool rows_load_filter(struct rows *rows) {
     const struct row_list *list = rows->list;
-    unsigned i = 0;
+    unsigned i = rows->may_lack_filters ? 0 : list->n_parts;
     while (i < list->n_parts && !list->parts[i].file->lacks_filter) {
         i++;
     }
     if (i == list->n_parts) {
+        rows->may_lack_filters = false;
         return false;
     }
     struct row_file *file = list->parts[i].file;
@@ -182,18 +183,26 @@ void rows_close_gone(struct rows *rows) {
     rows_bury(rows, gone);
 }
 
-static bool is_listed(const struct row_list *list, enum file_kind kind, uint64_t number) {
-    for (unsigned i = 0; kind == FILE_ROWS && i < list->n_parts; i++) {
-        if (list->parts[i].file->number == number) {
-            return true;
-        }
-    }
-    for (unsigned i = 0; kind == FILE_VALUES && i < list->n_values; i++) {
-        if (list->values[i]->number == number) {
-            return true;
-        }
-    }
-    return false;
+/* The files of the manifest, for binary search. */
+struct listed_files {
+    struct rows *rows;
+    uint64_t *ids;
+    size_t n;
+};
+
+static uint64_t id_of(enum file_kind kind, uint64_t number) {
+    return number << 1 | (kind == FILE_VALUES);
+}
+
+static int compare_ids(const void *a, const void *b) {
+    const uint64_t *x = a;
+    const uint64_t *y = b;
+    return (*x > *y) - (*x < *y);
+}
+
+static bool is_listed(const struct listed_files *listed, enum file_kind kind, uint64_t number) {
+    uint64_t id = id_of(kind, number);
+    return bsearch(&id, listed->ids, listed->n, sizeof id, compare_ids) != NULL;
 }
 
 /* False: no file with rows or values has such a name. */
@@ -209,7 +218,8 @@ static bool parse_name(const char *suffix, enum file_kind *kind, uint64_t *numbe
 }
 
 static enum error_code check_name(void *data, const char *path, struct error *error) {
-    struct rows *rows = data;
+    const struct listed_files *listed = data;
+    struct rows *rows = listed->rows;
     enum file_kind kind;
     uint64_t number;
     (void)error;
@@ -217,7 +227,7 @@ static enum error_code check_name(void *data, const char *path, struct error *er
         return ERROR_NONE;
     }
     rows->last_file = number > rows->last_file ? number : rows->last_file;
-    if (is_listed(rows->list, kind, number)) {
+    if (is_listed(listed, kind, number)) {
         return ERROR_NONE;
     }
     if (number == OLD_FORM) {
@@ -245,7 +255,19 @@ void rows_figures(struct rows *rows, struct rows_figures *figures) {
 }
 
 enum error_code rows_remove_unlisted(struct rows *rows, struct error *error) {
-    return files_visit(rows->path, "-", check_name, rows, error);
+    const struct row_list *list = rows->list;
+    struct listed_files listed = {.rows = rows};
+    listed.ids = mem_zalloc(list->n_parts + list->n_values + 1, sizeof *listed.ids);
+    for (unsigned i = 0; i < list->n_parts; i++) {
+        listed.ids[listed.n++] = id_of(FILE_ROWS, list->parts[i].file->number);
+    }
+    for (unsigned i = 0; i < list->n_values; i++) {
+        listed.ids[listed.n++] = id_of(FILE_VALUES, list->values[i]->number);
+    }
+    qsort(listed.ids, listed.n, sizeof *listed.ids, compare_ids);
+    enum error_code code = files_visit(rows->path, "-", check_name, &listed, error);
+    mem_free(listed.ids);
+    return code;
 }
 
 enum error_code rows_remove_files(const char *path, struct error *error) {

@@ -51,7 +51,7 @@ void row_list_add_values(struct row_list *list, struct row_file *file) {
     add_pointer(&list->values, &list->n_values, file);
 }
 
-static int compare_parts(const void *a, const void *b) {
+int row_part_compare(const void *a, const void *b) {
     const struct row_part *x = a;
     const struct row_part *y = b;
     return x->run != y->run ? (x->run < y->run) - (x->run > y->run)
@@ -107,7 +107,7 @@ void row_list_settle(struct row_list *list) {
     list->n_runs = 0;
     list->tombstones = 0;
     if (list->n_parts > 0) {
-        qsort(list->parts, list->n_parts, sizeof *list->parts, compare_parts);
+        qsort(list->parts, list->n_parts, sizeof *list->parts, row_part_compare);
     }
     if (list->n_values > 0) {
         qsort(list->values, list->n_values, sizeof *list->values, compare_values);

@@ -98,6 +98,8 @@ struct row_list *row_list_change(const struct row_list *list, const struct list_
 void row_list_add_part(struct row_list *list, struct row_file *file, uint64_t run,
                        struct slice from);
 void row_list_add_values(struct row_list *list, struct row_file *file);
+/* The order of list->parts, for qsort() and bsearch(). */
+int row_part_compare(const void *a, const void *b);
 /* Ends adding. */
 void row_list_settle(struct row_list *list);
 /* Drops a reference. Files without any are put before *gone. */

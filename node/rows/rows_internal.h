@@ -48,6 +48,7 @@ struct rows {
     pthread_mutex_t sorting; /* held while cache.leaving is sorted */
     atomic_bool is_sorting;  /* The flush has begun to sort it. */
     atomic_bool is_sorted;
+    bool may_lack_filters; /* see rows_load_filter() */
     bool is_committing;
     bool is_settling;                /* rows that a commit wrote are still set aside */
     struct clears cleared;           /* since the last commit began */

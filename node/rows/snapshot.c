@@ -173,7 +173,6 @@ enum error_code rows_snapshot_export(struct rows_snapshot *snapshot, sqlite3 *to
 
 /* ---- as the files that they are ---- */
 
-/* A file may have several parts in a list. */
 static bool has_part(const struct bundle_parts *parts, uint64_t number) {
     for (unsigned i = 0; i < parts->n; i++) {
         if (parts->items[i].number == number) {
@@ -187,11 +186,9 @@ static bool has_part(const struct bundle_parts *parts, uint64_t number) {
 static void list_files(const struct row_list *list, struct bundle_parts *parts) {
     for (unsigned i = 0; i < list->n_parts; i++) {
         const struct row_file *file = list->parts[i].file;
-        if (!has_part(parts, file->number)) {
-            bundle_parts_add(parts, (struct bundle_part){.kind = FILE_ROWS,
-                                                         .number = file->number,
-                                                         .salt = file->rows.about.salt});
-        }
+        bundle_parts_add(parts, (struct bundle_part){.kind = FILE_ROWS,
+                                                     .number = file->number,
+                                                     .salt = file->rows.about.salt});
     }
     for (unsigned i = 0; i < list->n_values; i++) {
         const struct row_file *file = list->values[i];

@@ -25,7 +25,7 @@ enum job_kind {
     JOB_TOP,         /* the projects that use most: a step of the walk, see machine_top_step() */
     JOB_REBASE,      /* completes a restore: see machine_rebase() */
     JOB_VERIFY,      /* unpacks and checks a received one before Raft hears of it, likewise */
-    JOB_INSTALL,     /* replaces the state by it */
+    JOB_INSTALL,     /* replaces the state by it, in order but in libuv's pool */
     JOB_VACATE,      /* ... or by an empty one, ... */
     JOB_BIRTH,       /* ... or by the one that a split has made */
     JOB_OPEN_SPARES, /* copies file metadata for it, beside other jobs */

@@ -38,7 +38,10 @@ struct worker {
 struct shard_jobs {
     struct list_node waiting; /* since the last workers_flush() */
     unsigned n_out;           /* with the thread */
-    bool has_heavy; /* some are not for the loop, although the thread waits for the disk */
+    bool has_heavy;   /* some are not for the loop, although the thread waits for the disk */
+    bool has_install; /* A JOB_INSTALL is outstanding, so later jobs wait in `held`. */
+    struct list_node held;
+    atomic_bool is_installing; /* The thread has handed the machine over to that job. */
 };
 
 /* Jobs that run beside those of the threads, in libuv's pool. Of each kind one at a time: others
@@ -83,7 +86,7 @@ static void hand_back(struct workers *workers, struct job *job) {
 
 /* Gives back some memory that others want; true when more is to do. */
 static bool tidy_shard(const struct workers *workers, unsigned shard) {
-    struct machine *machine = workers->machines[shard];
+    struct machine *machine = workers->jobs[shard].is_installing ? NULL : workers->machines[shard];
     if (machine == NULL) {
         return false;
     }
@@ -160,6 +163,10 @@ static void run_on_thread(struct workers *workers, struct job *job) {
     if (*machine == NULL && job->kind != JOB_BIRTH &&
         machine_open(machine, options, &error) != ERROR_NONE) {
         assert_fatal("shard %u: cannot begin a replica: %s", job->shard, error.message);
+    }
+    if (job->kind == JOB_INSTALL) { /* see begin_install() */
+        workers->jobs[job->shard].is_installing = true;
+        return;
     }
     job_run(job, machine, options);
     if (job->kind == JOB_VACATE && job->code == ERROR_NONE &&
@@ -254,6 +261,17 @@ static void end_job(struct workers *workers, struct job *job) {
     job->done(job);
 }
 
+static void begin_next(struct workers *workers, struct lane *lane);
+
+/* Installing a snapshot removes, opens and checks files in proportion to the size of the shard,
+ * which would stall the other shards of its thread. The job passes through that thread only to wait
+ * for earlier jobs. It then runs between two compaction steps, which are shorter than an export. */
+static void begin_install(struct workers *workers, struct job *job) {
+    struct lane *lane = &workers->lanes[LANE_MERGES];
+    list_insert_before(lane->waiting.next, &job->link);
+    begin_next(workers, lane);
+}
+
 static void on_woken(void *data) {
     struct workers *workers = data;
     struct job *job;
@@ -264,7 +282,7 @@ static void on_woken(void *data) {
         results += job->n_results + job->n_done;
         workers->jobs[job->shard].n_out--;
         workers->jobs[job->shard].has_heavy = false;
-        end_job(workers, job);
+        (job->kind == JOB_INSTALL ? begin_install : end_job)(workers, job);
     }
     if (has_done(workers)) {
         waker_wake(workers->waker);
@@ -305,6 +323,7 @@ enum error_code workers_add(struct workers *workers, const struct machine_option
     workers->options[shard].leisure = &workers->leisure;
     ownership_init(&workers->ownerships[shard], on_part, workers);
     list_init(&workers->jobs[shard].waiting);
+    list_init(&workers->jobs[shard].held);
     list_init(&workers->threads[shard % workers->n_threads].queues[shard]);
     enum error_code code =
         opens ? machine_open(&workers->machines[shard], &workers->options[shard], error)
@@ -388,8 +407,9 @@ static void run_in_lane(uv_work_t *work) {
     struct workers *workers = work->data;
     struct job *job = LIST_ENTRY(work, struct lane, work)->running;
     /* A snapshot is verified without the machine, which its thread may be opening. */
-    struct machine *machine = job->kind == JOB_VERIFY ? NULL : workers->machines[job->shard];
-    job_run(job, &machine, &workers->options[job->shard]);
+    struct machine *none = NULL;
+    job_run(job, job->kind == JOB_VERIFY ? &none : &workers->machines[job->shard],
+            &workers->options[job->shard]);
 }
 
 static void lane_finished(uv_work_t *work, int status);
@@ -406,6 +426,31 @@ static void begin_next(struct workers *workers, struct lane *lane) {
     ASSERT(rv == 0);
 }
 
+static void enqueue(struct workers *workers, struct job *job) {
+    struct shard_jobs *jobs = &workers->jobs[job->shard];
+    if (jobs->has_install) {
+        list_push(&jobs->held, &job->link);
+        return;
+    }
+    jobs->has_install = job->kind == JOB_INSTALL;
+    list_push(&jobs->waiting, &job->link);
+    workers->n_waiting++;
+    shard_set_add(&workers->with_jobs, job->shard);
+}
+
+static void end_install(struct workers *workers, struct shard_jobs *jobs) {
+    struct list_node *node;
+    jobs->is_installing = false;
+    jobs->has_install = false;
+    while (!jobs->has_install && (node = list_first(&jobs->held)) != NULL) {
+        list_remove(node);
+        enqueue(workers, LIST_ENTRY(node, struct job, link));
+    }
+    if (workers->closing) {
+        workers_flush(workers, false);
+    }
+}
+
 static void lane_finished(uv_work_t *work, int status) {
     struct workers *workers = work->data;
     struct lane *lane = LIST_ENTRY(work, struct lane, work);
@@ -413,6 +458,9 @@ static void lane_finished(uv_work_t *work, int status) {
     (void)status;
     lane->running = NULL;
     begin_next(workers, lane);
+    if (job->kind == JOB_INSTALL) {
+        end_install(workers, &workers->jobs[job->shard]);
+    }
     end_job(workers, job);
     waker_wake(workers->waker); /* a close may wait for this */
 }
@@ -440,9 +488,7 @@ void workers_submit(struct workers *workers, struct job *job) {
         begin_next(workers, lane);
         return;
     }
-    list_push(&workers->jobs[job->shard].waiting, &job->link);
-    workers->n_waiting++;
-    shard_set_add(&workers->with_jobs, job->shard);
+    enqueue(workers, job);
 }
 
 /* --- jobs that the loop runs ------------------------------------------------------------------ */

@@ -180,3 +180,9 @@ TEST_WITH(a_file_that_was_damaged_while_closed_is_reported_as_corrupt, setup, te
     }
     assert_int_equal(read_key(4 * KEYS_PER_FLUSH + 1), ERROR_NONE);
 }
+
+TEST_WITH(a_flush_does_not_rewrite_the_manifest_rows_of_other_files, setup, teardown) {
+    int before = sqlite3_total_changes(shards[0].shard);
+    model_flush(&shards[0]);
+    assert_in_range(sqlite3_total_changes(shards[0].shard) - before, 1, 3 * FLUSHES);
+}
