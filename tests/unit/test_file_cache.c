@@ -2,12 +2,14 @@
 #include <dirent.h>
 #include <pthread.h>
 #include <stdlib.h>
+#include <sys/resource.h>
 #include <unistd.h>
 
 #include "tests/unit/test.h"
 
 #define CHECK(condition) assert_true(condition)
 #include "node/rows/rows_internal.h"
+#include "os/files.h"
 #include "tests/unit/rows_model.h"
 
 enum { LIMIT = 6, SHARDS = 3, FLUSHES = 12, KEYS_PER_FLUSH = 20, KEYS = FLUSHES * KEYS_PER_FLUSH };
@@ -185,4 +187,54 @@ TEST_WITH(a_flush_does_not_rewrite_the_manifest_rows_of_other_files, setup, tear
     int before = sqlite3_total_changes(shards[0].shard);
     model_flush(&shards[0]);
     assert_in_range(sqlite3_total_changes(shards[0].shard) - before, 1, 3 * FLUSHES);
+}
+
+static struct row_place numbered_place(unsigned i, char text[MODEL_KEY_SIZE]) {
+    snprintf(text, MODEL_KEY_SIZE, "%08u", i);
+    return (struct row_place){.project = 9, .key = slice_of(text)};
+}
+
+/* The shards are hard links of one, as after splits. 512 files per shard correspond to 2 TiB. */
+TEST_WITH(many_shards_have_more_files_than_the_process_has_descriptors, setup, teardown) {
+    enum { MANY = 64, DESCRIPTORS = 2048, CACHED = 640, ROWS_PER_FILE = 2 };
+    static struct model_test many[MANY];
+    static const uint8_t value[3000];
+    const char *wanted = getenv("FILES_PER_SHARD");
+    unsigned n_files = wanted != NULL ? (unsigned)strtoul(wanted, NULL, 10) : 20;
+    char text[MODEL_KEY_SIZE];
+    char path[96];
+    struct rlimit limit;
+    assert_int_equal(getrlimit(RLIMIT_NOFILE, &limit), 0);
+    limit.rlim_cur = limit.rlim_max < DESCRIPTORS ? limit.rlim_max : DESCRIPTORS;
+    assert_int_equal(setrlimit(RLIMIT_NOFILE, &limit), 0);
+    file_cache_set_limit(cache, CACHED);
+    struct rows *origin = shards[0].rows;
+    origin->options.file_bytes = 2;
+    for (unsigned i = 0; i < n_files * ROWS_PER_FILE; i++) {
+        rows_put(origin, numbered_place(i, text), false, &(struct row){.version = i},
+                 slice_make(value, sizeof value));
+    }
+    model_flush(&shards[0]);
+    assert_int_equal(origin->list->n_parts, FLUSHES + n_files);
+    model_sql(&shards[0], "PRAGMA wal_checkpoint(TRUNCATE)");
+    for (unsigned i = 0; i < MANY; i++) {
+        snprintf(path, sizeof path, "%s/copy-%u.db", directory, i);
+        assert_int_equal(files_copy(origin->path, path, NULL), ERROR_NONE);
+        assert_int_equal(rows_share_files(origin->path, path, NULL), ERROR_NONE);
+        many[i].files = cache;
+        model_open(&many[i], path);
+    }
+    for (unsigned i = 0; i < n_files * MANY; i++) {
+        unsigned key = i / MANY * ROWS_PER_FILE;
+        struct kept_row *kept;
+        assert_int_equal(
+            rows_find(many[i % MANY].rows, numbered_place(key, text), false, &kept, NULL),
+            ERROR_NONE);
+        assert_int_equal(kept->row.version, key);
+    }
+    assert_int_equal(count_descriptors(), CACHED);
+    assert_in_range(count_mappings(), 1, CACHED);
+    for (unsigned i = 0; i < MANY; i++) {
+        model_close(&many[i]);
+    }
 }

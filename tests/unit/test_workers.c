@@ -162,3 +162,53 @@ TEST_WITH(entries_do_not_wait_for_a_commit, setup, teardown) {
     }
     assert_true(came_first);
 }
+
+static void occupy_pool(uv_work_t *work) {
+    uv_sem_wait(work->data);
+}
+
+static void other_shard_done(struct job *job) {
+    ((struct reading *)job->data)->is_done = true;
+    job_free(job);
+}
+
+TEST_WITH(an_install_holds_back_only_its_own_shard, setup, teardown) {
+    enum { POOL_THREADS = 4 };
+    static uv_work_t blockers[POOL_THREADS];
+    static uv_sem_t gate;
+    struct reading *reading = *state;
+    struct fixture source;
+    char staged[FIXTURE_PATH_SIZE + 16];
+    snprintf(staged, sizeof staged, "%s.incoming", reading->machine.path);
+    fixture_make(&source);
+    batch_begin(&source.batch, 1, FIXTURE_QUOTA);
+    fixture_apply(&source);
+    assert_int_equal(machine_export(source.machine, staged, NULL), ERROR_NONE);
+    uint64_t index = machine_state(source.machine).applied_index;
+    fixture_destroy(&source);
+    const struct machine_options other = {
+        .path = ":memory:", .cluster = "test", .shard = 1, .is_in_memory = true};
+    assert_int_equal(workers_add(reading->workers, &other, true, NULL), ERROR_NONE);
+    assert_int_equal(uv_sem_init(&gate, 0), 0);
+    for (unsigned i = 0; i < POOL_THREADS; i++) {
+        blockers[i].data = &gate;
+        assert_int_equal(uv_queue_work(&reading->loop, &blockers[i], occupy_pool, NULL), 0);
+    }
+    struct job *install = job_new(JOB_INSTALL, 0, apply_done, reading);
+    install->path = mem_strdup(staged);
+    workers_submit(reading->workers, install);
+    submit_entry(reading, index + 1, 1);
+    workers_submit(reading->workers, job_new(JOB_READ, 1, other_shard_done, reading));
+    workers_flush(reading->workers, false);
+    while (!reading->is_done) {
+        turn(reading);
+    }
+    uint64_t applied_meanwhile = reading->applied;
+    for (unsigned i = 0; i < POOL_THREADS; i++) {
+        uv_sem_post(&gate);
+    }
+    while (reading->applied <= index) {
+        turn(reading);
+    }
+    assert_int_equal(applied_meanwhile, 0);
+}
