@@ -196,9 +196,9 @@ static struct row_place numbered_place(unsigned i, char text[MODEL_KEY_SIZE]) {
 
 /* The shards are hard links of one, as after splits. 512 files per shard correspond to 2 TiB. */
 TEST_WITH(many_shards_have_more_files_than_the_process_has_descriptors, setup, teardown) {
-    enum { MANY = 64, DESCRIPTORS = 2048, CACHED = 640, ROWS_PER_FILE = 2 };
+    enum { MANY = 64, DESCRIPTORS = 2048, CACHED = 640, ROWS_PER_FILE = 3 };
     static struct model_test many[MANY];
-    static const uint8_t value[3000];
+    static const uint8_t value[1950];
     const char *wanted = getenv("FILES_PER_SHARD");
     unsigned n_files = wanted != NULL ? (unsigned)strtoul(wanted, NULL, 10) : 20;
     char text[MODEL_KEY_SIZE];
@@ -209,7 +209,7 @@ TEST_WITH(many_shards_have_more_files_than_the_process_has_descriptors, setup, t
     assert_int_equal(setrlimit(RLIMIT_NOFILE, &limit), 0);
     file_cache_set_limit(cache, CACHED);
     struct rows *origin = shards[0].rows;
-    origin->options.file_bytes = 2;
+    origin->options.file_bytes = KIB;
     for (unsigned i = 0; i < n_files * ROWS_PER_FILE; i++) {
         rows_put(origin, numbered_place(i, text), false, &(struct row){.version = i},
                  slice_make(value, sizeof value));
