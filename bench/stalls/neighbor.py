@@ -6,7 +6,7 @@ import time
 from dataclasses import dataclass
 from multiprocessing.connection import Connection
 
-from common import Cluster
+from common import Cluster, resp
 
 PROJECT = "quiet"
 INTERVAL_S = 0.005
@@ -19,11 +19,11 @@ class Latency:
     errors: int
 
 
-def _probe(cluster: Cluster, scans: bool, pipe: Connection) -> None:
+def _probe(port: int, scans: bool, pipe: Connection) -> None:
     commands = [("SET", "a", "1"), ("GET", "b"), *([("SCAN", "0")] if scans else [])]
     times_s: list[float] = []
     errors = 0
-    with cluster.leader_of(PROJECT).client(PROJECT, timeout_s=120) as client:
+    with resp.Client(port, PROJECT, timeout_s=120) as client:
         client.call("MSET", "a", "1", "b", "2", "c", "3")
         pipe.send(None)
         for command in itertools.cycle(commands):
@@ -44,7 +44,7 @@ class Neighbor:
     def __init__(self, cluster: Cluster, scans: bool) -> None:
         self.pipe, other_end = multiprocessing.Pipe()
         self.process = multiprocessing.get_context("fork").Process(
-            target=_probe, args=(cluster, scans, other_end), daemon=True
+            target=_probe, args=(cluster.leader_of(PROJECT).port, scans, other_end), daemon=True
         )
         self.process.start()
         other_end.close()
