@@ -12,6 +12,7 @@ from stalls.trial import PROJECT, Command, Trial, key, numbers_in_batches
 HOUR_MS = 3_600_000
 CALIBRATION_S = 1
 WINDOW_S = 3  # The neighbor is measured for at least this long.
+LEAD_S = 1  # The measurement begins this long before a scheduled event.
 QUEUES = 100
 
 
@@ -22,13 +23,16 @@ class Cost:
     latency: neighbor.Latency
 
 
-def observe(trial: Trial, operations: int, work: Callable[[], object], scans: bool = False) -> Cost:
+def observe(
+    trial: Trial, operations: int, work: Callable[[], object], scans: bool = False, at_s: float = 0
+) -> Cost:
     """The CPU time that the nodes would have used for the neighbor alone is subtracted."""
     quiet = neighbor.Neighbor(trial.cluster, scans=False)
     before_s = trial.cpu_s()
     time.sleep(CALIBRATION_S)
     idle_share = (trial.cpu_s() - before_s) / CALIBRATION_S
     quiet.stop()
+    time.sleep(max(0, at_s - LEAD_S - time.time()))
     quiet = neighbor.Neighbor(trial.cluster, scans)
     began, before_s = time.monotonic(), trial.cpu_s()
     work()
@@ -78,15 +82,14 @@ def delete_after_renewals(trial: Trial) -> Cost:
 
 
 def mass_expiry(trial: Trial) -> Cost:
-    lead_s = CALIBRATION_S + 0.5
+    def await_purge() -> None:
+        if time.time() > at_s:
+            give_up("the keys expired before the measurement began; is the machine busy?")
+        wait_until(lambda: trial.call("DBSIZE") == 0, "the purge", 600)
+
     at_s = time.time() + 10 + trial.keys / 20_000
     trial.fill("PXAT", int(at_s * 1000))
-    if time.time() > at_s - lead_s:
-        give_up("the keys expired before all of them were written; is the machine busy?")
-    time.sleep(max(0, at_s - lead_s - time.time()))
-    return observe(
-        trial, trial.keys, lambda: wait_until(lambda: trial.call("DBSIZE") == 0, "the purge", 600)
-    )
+    return observe(trial, trial.keys, await_purge, at_s=at_s)
 
 
 def walk_after_deletes(command: Command, trial: Trial) -> Cost:

@@ -47,6 +47,7 @@ def overwrite(trial: Trial) -> Usage:
     count, size = trial.keys // 10, 6000
     choose = random.Random(1)
     put(trial, range(count), size)
+    trial.flush()
     peak = 0
     for some in numbers_in_batches(5 * count, 500):
         put(trial, choose.choices(range(count), k=len(some)), size)
