@@ -1,5 +1,6 @@
 /* Commits: from rows in memory to a list that has them. */
 #include "base/assert.h"
+#include "node/rows/blob_writer.h"
 #include "node/rows/run_writer.h"
 
 /* ---- beginning ---- */
@@ -35,35 +36,33 @@ static const struct row_order *sort_leaving(struct rows *rows, const struct leis
 struct commit_writer {
     struct rows *rows;
     struct run_writer run;
-    struct value_writer values;
-    uint64_t values_number; /* of the file that is being written; 0: none */
+    struct blob_writer values;
     bool keeps_marks;
     struct list_change change;
 };
 
-static enum error_code put_apart(struct commit_writer *writer, struct packed_row *row,
-                                 struct error *error) {
+/* A cached row must learn the number of its value, or a change of its expiry would write the value
+ * again. Only the owner may change the row, and only after the flush has succeeded. */
+struct flushed_value {
+    struct kept_row *kept;
+    uint64_t number;
+};
+
+static enum error_code put_apart(struct commit_writer *writer, struct kept_row *kept,
+                                 struct packed_row *row, struct error *error) {
     struct rows *rows = writer->rows;
-    enum error_code code = ERROR_NONE;
-    if (writer->values_number == 0) {
-        uint64_t number = rows_next_file(rows);
-        char *path = rows_file_path(rows, FILE_VALUES, number);
-        code = value_writer_begin(&writer->values, path, error);
-        mem_free(path);
-        writer->values_number = code == ERROR_NONE ? number : 0;
-    }
-    if (code != ERROR_NONE) {
-        return code;
-    }
     pthread_mutex_lock(&rows->lock);
     row->row.large = ++rows->last_value;
     pthread_mutex_unlock(&rows->lock);
-    code = value_writer_add(&writer->values, row->row.large, row->value, error);
+    const struct flushed_value flushed = {.kept = kept, .number = row->row.large};
+    buffer_append(&rows->flushed_values, &flushed, sizeof flushed);
+    enum error_code code =
+        blob_writer_add(&writer->values, row->row.large, row->value, &writer->change, error);
     row->value = (struct slice){0};
     return code;
 }
 
-static enum error_code write_row(struct commit_writer *writer, const struct kept_row *kept,
+static enum error_code write_row(struct commit_writer *writer, struct kept_row *kept,
                                  struct buffer *key, struct error *error) {
     struct rows *rows = writer->rows;
     enum error_code code = ERROR_NONE;
@@ -75,9 +74,10 @@ static enum error_code write_row(struct commit_writer *writer, const struct kept
     place_encode(key, kept_row_place(kept));
     struct packed_row row = {
         .key = buffer_slice(key), .row = kept->row, .value = kept_row_value(kept)};
-    row.row.large = kept->has_value ? 0 : kept->row.large;
-    if (row.value.size > ROW_PACKED_MAX) {
-        code = put_apart(writer, &row, error);
+    if (row.row.large != 0) {
+        row.value = (struct slice){0};
+    } else if (row.value.size > ROW_PACKED_MAX) {
+        code = put_apart(writer, kept, &row, error);
     }
     return code == ERROR_NONE ? run_writer_add(&writer->run, &row, &writer->change, error) : code;
 }
@@ -106,33 +106,15 @@ static enum error_code write_rows(struct commit_writer *writer, struct error *er
     return code;
 }
 
-static enum error_code end_values(struct commit_writer *writer, struct error *error) {
-    struct value_about about;
-    if (writer->values_number == 0) {
-        return ERROR_NONE;
-    }
-    uint64_t number = writer->values_number;
-    writer->values_number = 0;
-    enum error_code code = value_writer_end(&writer->values, &about, error);
-    if (code != ERROR_NONE) {
-        return code;
-    }
-    struct row_file *file = rows_value_file_new(number, about);
-    rows_note_written(writer->rows, about.value_bytes);
-    list_change_add_values(&writer->change, file);
-    return rows_open_values(writer->rows, file, error);
-}
-
 static void abandon(struct commit_writer *writer) {
     run_writer_abandon(&writer->run);
-    if (writer->values_number != 0) {
-        value_writer_abandon(&writer->values);
-    }
+    blob_writer_abandon(&writer->values);
     rows_drop_change(writer->rows, &writer->change);
 }
 
 enum error_code rows_commit_write(struct rows *rows, struct error *error) {
     struct commit_writer writer = {.rows = rows,
+                                   .values = {.rows = rows},
                                    .run = {.rows = rows,
                                            .clears = rows->leaving_clears.number,
                                            .expected_bytes = rows->cache.leaving_data_bytes}};
@@ -140,6 +122,7 @@ enum error_code rows_commit_write(struct rows *rows, struct error *error) {
     pthread_mutex_lock(&rows->lock);
     writer.keeps_marks = rows->list->n_parts > 0;
     writer.run.file_bytes = run_file_bytes(rows);
+    writer.values.file_bytes = blob_file_bytes(rows);
     unsigned n_runs = rows->list->n_runs;
     bool has_doubt = rows->has_doubt;
     writer.change.run = ++rows->last_run;
@@ -151,7 +134,7 @@ enum error_code rows_commit_write(struct rows *rows, struct error *error) {
         return error_set(error, ERROR_BUSY, "%s: merges are behind", rows->path);
     }
     enum error_code code = write_rows(&writer, error);
-    code = code == ERROR_NONE ? end_values(&writer, error) : code;
+    code = code == ERROR_NONE ? blob_writer_end(&writer.values, &writer.change, error) : code;
     code = code == ERROR_NONE ? run_writer_end(&writer.run, &writer.change, error) : code;
     if (code != ERROR_NONE) {
         abandon(&writer);
@@ -184,14 +167,9 @@ enum error_code rows_commit_list(struct rows *rows, struct error *error) {
 }
 
 /* Values that a merge found dead count for their files. */
-static void note_dead(struct row_list *list, const struct list_change *change) {
-    const struct dead_value *dead = (const struct dead_value *)(const void *)change->dead.data;
-    for (size_t i = 0; i < change->dead.size / sizeof *dead; i++) {
-        struct row_file *file = row_list_value_file(list, dead[i].number);
-        if (file != NULL) {
-            buffer_append(&file->dead, &dead[i].number, sizeof dead[i].number);
-            file->dead_bytes += dead[i].bytes;
-        }
+static void note_dead(const struct row_list *list, const struct list_change *change) {
+    for (size_t i = 0; i < dead_count(&change->dead); i++) {
+        row_list_add_dead(list, dead_values(&change->dead)[i]);
     }
 }
 
@@ -244,6 +222,7 @@ static void settle(struct rows *rows) {
     struct row_list *old = rows->list;
     rows->list = rows->next;
     drop_files(old, rows->list);
+    value_merge_note_manifest(rows, old);
     if (old->tombstones > 0 && rows->list->tombstones == 0) {
         gaps_clear(&rows->gaps); /* Every write would still have to search them. */
     }
@@ -274,6 +253,7 @@ static void settle(struct rows *rows) {
 
 /* Rows that the commit did not write are changed as before, but for those that changed since. */
 static void take_back(struct rows *rows) {
+    buffer_free(&rows->flushed_values);
     while (row_cache_settle(&rows->cache, false)) {
     }
     rows->is_committing = false;
@@ -282,12 +262,29 @@ static void take_back(struct rows *rows) {
     pthread_mutex_unlock(&rows->lock);
 }
 
+/* Returns true once all rows have their numbers. Until then, no row may be settled and freed. */
+static bool number_flushed_rows(struct rows *rows) {
+    struct buffer *values = &rows->flushed_values;
+    for (unsigned n = 0; n < ROW_RUN_MAX && values->size > 0; n++) {
+        struct flushed_value flushed;
+        values->size -= sizeof flushed;
+        memcpy(&flushed, values->data + values->size, sizeof flushed);
+        row_cache_set_value_number(&rows->cache, flushed.kept, flushed.number);
+    }
+    return values->size == 0;
+}
+
+/* Returns whether rows remain. */
+static bool settle_batch(struct rows *rows) {
+    return !number_flushed_rows(rows) || row_cache_settle(&rows->cache, true);
+}
+
 /* Settling outpaces new changes, so that the next flush does not find a backlog when it begins. */
 static bool settle_some(struct rows *rows) {
-    bool has_more = row_cache_settle(&rows->cache, true);
+    bool has_more = settle_batch(rows);
     for (; has_more && rows->settled_for + ROW_RUN_MAX < rows->cache.n_changed;
          rows->settled_for += ROW_RUN_MAX / 2) {
-        has_more = row_cache_settle(&rows->cache, true);
+        has_more = settle_batch(rows);
     }
     return has_more;
 }

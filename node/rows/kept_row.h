@@ -41,6 +41,7 @@ struct kept_row {
     bool is_stored;    /* files have a row of this key, or will */
     bool has_value;    /* in memory; if not, it stands apart in a file */
     bool is_unchecked; /* its value came from a file, and nobody has compared it with row.hash */
+    bool shares_value; /* It replaced a row that was being flushed, and has the same value. */
     bool is_used;      /* since it was last looked at for eviction */
     uint8_t age;       /* that of the table when it was read from a file */
     uint8_t data[];    /* the key, then the value if it is in memory */

@@ -74,13 +74,9 @@ static enum error_code take_values(struct rows *rows, sqlite3_stmt *row, struct 
 }
 
 static enum error_code take_dead(struct rows *rows, sqlite3_stmt *row, struct error *error) {
-    struct row_file *file = row_list_value_file(rows->list, column(row, 0));
-    uint64_t number = column(row, 0);
     (void)error;
-    if (file != NULL) {
-        buffer_append(&file->dead, &number, sizeof number);
-        file->dead_bytes += column(row, 1);
-    }
+    row_list_add_dead(rows->list,
+                      (struct dead_value){.number = column(row, 0), .bytes = column(row, 1)});
     return ERROR_NONE;
 }
 
@@ -214,13 +210,13 @@ static enum error_code save_parts(struct rows *rows, const struct row_list *list
     return code;
 }
 
-static enum error_code save_values(struct rows *rows, const struct row_list *list,
-                                   struct error *error) {
+static enum error_code insert_values(struct rows *rows, const struct list_change *change,
+                                     struct error *error) {
     sqlite3_stmt *put =
         sealed_prepare(&rows->shard, "INSERT INTO row_values VALUES (?1, ?2, ?3, ?4, ?5)", error);
     enum error_code code = put != NULL ? ERROR_NONE : rows->shard.failed;
-    for (unsigned i = 0; i < list->n_values && code == ERROR_NONE; i++) {
-        const struct row_file *file = list->values[i];
+    for (unsigned i = 0; i < change->n_values && code == ERROR_NONE; i++) {
+        const struct row_file *file = change->values[i];
         bind(put, 1, file->values.first);
         bind(put, 2, file->values.last);
         bind(put, 3, file->number);
@@ -232,27 +228,51 @@ static enum error_code save_values(struct rows *rows, const struct row_list *lis
     return code;
 }
 
-static enum error_code save_dead(struct rows *rows, const struct list_change *merged,
-                                 struct error *error) {
+static enum error_code delete_replaced(struct rows *rows, const struct list_change *change,
+                                       const char *sql, struct error *error) {
+    sqlite3_stmt *drop = sealed_prepare(&rows->shard, sql, error);
+    enum error_code code = drop != NULL ? ERROR_NONE : rows->shard.failed;
+    for (unsigned i = 0; i < change->n_replaced && code == ERROR_NONE; i++) {
+        bind(drop, 1, change->replaced[i].first);
+        bind(drop, 2, change->replaced[i].last);
+        code = sealed_run(&rows->shard, drop, error);
+    }
+    sqlite3_finalize(drop);
+    return code;
+}
+
+/* A value is reported once for each row that referred to it. This function sets the number of a
+ * repeated report to 0, which belongs to no file, so that the value counts as garbage only once. */
+static enum error_code insert_dead(struct rows *rows, const struct row_list *list,
+                                   struct dead_value *dead, size_t n, struct error *error) {
     sqlite3_stmt *put =
-        sealed_prepare(&rows->shard, "INSERT OR REPLACE INTO row_dead VALUES (?1, ?2)", error);
-    sqlite3_stmt *drop =
-        sealed_prepare(&rows->shard, "DELETE FROM row_dead WHERE value = ?1", error);
-    enum error_code code = put != NULL && drop != NULL ? ERROR_NONE : rows->shard.failed;
-    const struct dead_value *dead = (const struct dead_value *)(const void *)merged->dead.data;
-    for (size_t i = 0; i < merged->dead.size / sizeof *dead && code == ERROR_NONE; i++) {
+        sealed_prepare(&rows->shard, "INSERT OR IGNORE INTO row_dead VALUES (?1, ?2)", error);
+    enum error_code code = put != NULL ? ERROR_NONE : rows->shard.failed;
+    for (size_t i = 0; i < n && code == ERROR_NONE; i++) {
+        if (row_list_value_file(list, dead[i].number) == NULL) {
+            continue;
+        }
         bind(put, 1, dead[i].number);
         bind(put, 2, dead[i].bytes);
         code = sealed_run(&rows->shard, put, error);
-    }
-    const uint64_t *buried = (const uint64_t *)(const void *)merged->buried.data;
-    for (size_t i = 0; i < merged->buried.size / sizeof *buried && code == ERROR_NONE; i++) {
-        bind(drop, 1, buried[i]);
-        code = sealed_run(&rows->shard, drop, error);
+        if (code == ERROR_NONE && sqlite3_changes(rows->shard.handle) == 0) {
+            dead[i].number = 0;
+        }
     }
     sqlite3_finalize(put);
-    sqlite3_finalize(drop);
     return code;
+}
+
+static enum error_code save_merged_values(struct rows *rows, const struct row_list *list,
+                                          struct list_change *merged, struct error *error) {
+    static const char files[] = "DELETE FROM row_values WHERE first BETWEEN ?1 AND ?2";
+    static const char garbage[] = "DELETE FROM row_dead WHERE value BETWEEN ?1 AND ?2";
+    enum error_code code = delete_replaced(rows, merged, files, error);
+    code = code == ERROR_NONE ? delete_replaced(rows, merged, garbage, error) : code;
+    code = code == ERROR_NONE ? insert_values(rows, merged, error) : code;
+    return code == ERROR_NONE ? insert_dead(rows, list, dead_values(&merged->dead),
+                                            dead_count(&merged->dead), error)
+                              : code;
 }
 
 static enum error_code save_clears(struct rows *rows, const struct clears *clears,
@@ -275,14 +295,14 @@ static enum error_code save_clears(struct rows *rows, const struct clears *clear
 }
 
 enum error_code list_table_save(struct rows *rows, const struct row_list *list,
-                                const struct list_change *merged, struct error *error) {
-    enum error_code code = database_execute(&rows->shard, "DELETE FROM row_values", error);
-    code = code == ERROR_NONE ? save_numbers(rows, error) : code;
+                                struct list_change *merged, struct error *error) {
+    enum error_code code = save_numbers(rows, error);
     code = code == ERROR_NONE ? save_shrunk(rows, error) : code;
     code = code == ERROR_NONE ? delete_parts(rows, list, error) : code;
     code = code == ERROR_NONE ? save_parts(rows, list, error) : code;
-    code = code == ERROR_NONE ? save_values(rows, list, error) : code;
-    code = code == ERROR_NONE && merged != NULL ? save_dead(rows, merged, error) : code;
+    code = code == ERROR_NONE ? insert_values(rows, &rows->written, error) : code;
+    code =
+        code == ERROR_NONE && merged != NULL ? save_merged_values(rows, list, merged, error) : code;
     if (code == ERROR_NONE && rows->clears_changed) {
         code = database_execute(&rows->shard, "DELETE FROM row_clears", error);
         code = code == ERROR_NONE ? save_clears(rows, &rows->clears, error) : code;

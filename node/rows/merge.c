@@ -15,6 +15,9 @@ enum { FAN = 8 };
 /* All runs are merged when the newer ones weigh so many hundredths of the oldest. Shortly before,
  * it is not worth merging these among themselves. */
 enum { IDLE_PERCENT = 12, BUSY_PERCENT = 56, SOON_PERCENT = 30 };
+/* Only a compaction of rows finds dead values, and it moves no value. The values of the oldest run
+ * therefore raise its threshold only a little. */
+enum { BLOB_PERCENT = 10, BLOB_BEHIND_PERCENT = 20 };
 /* A step writes so much of what it merges, and at most so many files: the room that a merge
  * needs. */
 enum { STEP_SHARE = 8, STEP_FILES = 4 };
@@ -39,24 +42,33 @@ struct merge_step {
 
 /* ---- what is due ---- */
 
-/* With the values that its rows have apart: each may be the only one that hides an old one. A file
- * that is merged in part counts whole: it takes all its room until the last row is. */
+/* A partly compacted file counts in full, because it takes all its space until it is dropped. */
 static uint64_t weight_of(const struct row_list *list, unsigned run) {
     uint64_t weight = 0;
     for (unsigned i = list->runs[run]; i < list->runs[run + 1]; i++) {
-        const struct sorted_about *about = &list->parts[i].file->rows.about;
-        weight += about->bytes + about->apart_bytes;
+        weight += list->parts[i].file->rows.about.bytes;
     }
     return weight;
 }
 
-static uint64_t number_of(const struct row_list *list, unsigned run) {
-    return list->parts[list->runs[run]].run;
+/* Returns the size of the values in blob files that the run refers to. */
+static uint64_t blob_bytes_of(const struct row_list *list, unsigned run) {
+    uint64_t bytes = 0;
+    for (unsigned i = list->runs[run]; i < list->runs[run + 1]; i++) {
+        bytes += list->parts[i].file->rows.about.apart_bytes;
+    }
+    return bytes;
 }
 
-/* Nothing of it can stay as it is. */
-static bool has_old_form(const struct row_list *list) {
-    return list->n_parts > 0 && list->parts[list->n_parts - 1].file->number == OLD_FORM;
+static uint64_t share_of_oldest(const struct row_list *list, unsigned row_percent,
+                                unsigned blob_percent) {
+    unsigned oldest = list->n_runs - 1;
+    return (weight_of(list, oldest) * row_percent + blob_bytes_of(list, oldest) * blob_percent) /
+           100;
+}
+
+static uint64_t number_of(const struct row_list *list, unsigned run) {
+    return list->parts[list->runs[run]].run;
 }
 
 /* The merge begins where the newer runs do: what the oldest has before stays as it is, unless rows
@@ -98,12 +110,37 @@ static bool plan_some(struct rows *rows) {
     return true;
 }
 
-static uint64_t weight_of_newer(const struct row_list *list) {
+/* A partly compacted file may not refer to its values any more. */
+static uint64_t doubtful_blob_bytes(const struct row_list *list) {
+    uint64_t bytes = 0;
+    for (unsigned i = list->runs[list->n_runs - 1]; i < list->n_parts; i++) {
+        const struct sorted_about *about = &list->parts[i].file->rows.about;
+        if (!slice_equal(buffer_slice(&list->parts[i].from), buffer_slice(&about->first))) {
+            bytes += about->apart_bytes;
+        }
+    }
+    return bytes;
+}
+
+/* Includes new values, since each may hide an old one. A row with a changed expiry refers to an
+ * old value instead, so only those values count that the oldest run does not account for. */
+static uint64_t weight_of_newer(const struct rows *rows) {
+    const struct row_list *list = rows->list;
     uint64_t weight = 0;
+    uint64_t referenced = 0;
     for (unsigned run = 0; run + 1 < list->n_runs; run++) {
         weight += weight_of(list, run);
+        referenced += blob_bytes_of(list, run);
     }
-    return weight;
+    if (referenced == 0) {
+        return weight;
+    }
+    uint64_t stored = row_list_blob_totals(list).live_bytes;
+    uint64_t old = blob_bytes_of(list, list->n_runs - 1);
+    /* Doubt may start a compaction, but must not cause backpressure while one is running. */
+    old -= rows->plans[PLAN_ALL].newest == 0 ? doubtful_blob_bytes(list) : 0;
+    uint64_t added = stored > old ? stored - old : 0;
+    return weight + (added < referenced ? added : referenced);
 }
 
 uint64_t rows_clears_done(const struct row_list *list) {
@@ -161,12 +198,12 @@ static bool plan_all(struct rows *rows, bool is_idle) {
     if (list->n_runs == 0) {
         return false;
     }
-    uint64_t newer = clears_bytes(&rows->clears, rows_clears_done(list)) + weight_of_newer(list) +
+    uint64_t newer = clears_bytes(&rows->clears, rows_clears_done(list)) + weight_of_newer(rows) +
                      (rows->shrunk_bytes > 0 ? (uint64_t)rows->shrunk_bytes : 0);
-    uint64_t oldest = weight_of(list, list->n_runs - 1);
+    uint64_t threshold = share_of_oldest(list, is_idle ? IDLE_PERCENT : BUSY_PERCENT, BLOB_PERCENT);
     bool rewrites_oldest = is_oldest_run_dense(list, is_idle);
-    if (!has_old_form(list) && !rewrites_oldest && !are_newer_runs_dense(rows, is_idle) &&
-        (newer == 0 || newer * 100 < oldest * (is_idle ? IDLE_PERCENT : BUSY_PERCENT))) {
+    if (!row_list_has_legacy_rows(list) && !rewrites_oldest &&
+        !are_newer_runs_dense(rows, is_idle) && newer <= threshold) {
         return false;
     }
     rows->plans[PLAN_ALL].rewrites_oldest = rewrites_oldest;
@@ -175,9 +212,10 @@ static bool plan_all(struct rows *rows, bool is_idle) {
     return true;
 }
 
-static bool is_all_due_soon(const struct row_list *list) {
+static bool is_all_due_soon(const struct rows *rows) {
+    const struct row_list *list = rows->list;
     return list->n_runs > 0 &&
-           weight_of_newer(list) * 100 > weight_of(list, list->n_runs - 1) * SOON_PERCENT;
+           weight_of_newer(rows) > share_of_oldest(list, SOON_PERCENT, BLOB_PERCENT / 2);
 }
 
 static uint64_t newer_may_weigh(const struct row_list *list) {
@@ -186,12 +224,13 @@ static uint64_t newer_may_weigh(const struct row_list *list) {
 
 static bool is_behind(const struct row_list *list, const struct rows *rows) {
     uint64_t most = newer_may_weigh(list) + rows->options.file_bytes;
-    return list->n_runs >= RUNS_BEHIND || weight_of_newer(list) > most;
+    most += list->n_runs > 0 ? share_of_oldest(list, 0, BLOB_BEHIND_PERCENT) : 0;
+    return list->n_runs >= RUNS_BEHIND || weight_of_newer(rows) > most;
 }
 
 bool rows_are_behind(struct rows *rows) {
     pthread_mutex_lock(&rows->lock);
-    bool behind = is_behind(rows->list, rows);
+    bool behind = is_behind(rows->list, rows) || value_merge_is_behind(rows);
     pthread_mutex_unlock(&rows->lock);
     return behind;
 }
@@ -208,7 +247,7 @@ static struct merge_plan *choose(struct rows *rows, bool is_idle) {
     if (rows->plans[PLAN_ALL].newest != 0 || plan_all(rows, is_idle)) {
         return &rows->plans[PLAN_ALL];
     }
-    return !is_all_due_soon(rows->list) && plan_some(rows) ? &rows->plans[PLAN_SOME] : NULL;
+    return !is_all_due_soon(rows) && plan_some(rows) ? &rows->plans[PLAN_SOME] : NULL;
 }
 
 /* ---- a step ---- */
@@ -237,7 +276,7 @@ static void add_runs(struct merge_step *step, struct join *join) {
         }
     }
     step->rewrites_all = step->clears.n > 0 || step->plan->rewrites_oldest ||
-                         (step->writer.is_oldest && has_old_form(list));
+                         (step->writer.is_oldest && row_list_has_legacy_rows(list));
     step->most_files = files_of_step(step, bytes);
     step->writer.expected_bytes = bytes;
 }
@@ -265,6 +304,7 @@ static enum error_code merge(struct merge_step *step, struct error *error) {
     add_runs(step, &join);
     enum error_code code = join_begin(&join, buffer_slice(&step->change.since), false, error);
     while (code == ERROR_NONE && join.row != NULL && !has_written_enough(step) &&
+           dead_count(&step->change.dead) < STEP_DEAD_VALUES &&
            (step->rewrites_all || !join_is_through(&join))) {
         code = take_row(step, join.row, error);
         code = code == ERROR_NONE ? join_next(&join, error) : code;
@@ -287,6 +327,9 @@ static void end_step(struct merge_step *step, bool is_done) {
         rows_drop_change(rows, &step->change);
     }
     pthread_mutex_lock(&rows->lock);
+    /* After a mass deletion, collecting now would copy values that the next steps find dead. */
+    rows->is_blob_turn =
+        dead_count(&step->change.dead) < STEP_DEAD_VALUES || value_merge_is_behind(rows);
     if (is_done) {
         step->plan->newest = step->is_last ? 0 : step->plan->newest;
         rows->shrunk_bytes -= step->is_last ? step->plan->shrunk_bytes : 0;
@@ -338,29 +381,40 @@ static uint64_t room_to_keep(struct rows *rows) {
     pthread_mutex_lock(&rows->lock);
     const struct row_list *list = rows->list;
     uint64_t most = newer_may_weigh(list);
-    uint64_t newer = weight_of_newer(list);
+    uint64_t newer = weight_of_newer(rows);
     bool goes_on = rows->plans[PLAN_SOME].newest != 0 || rows->plans[PLAN_ALL].newest != 0;
     uint64_t step = goes_on ? rows->step_bytes : 0;
     pthread_mutex_unlock(&rows->lock);
     return most > newer + step ? most - newer : step;
 }
 
-enum error_code rows_merge(struct rows *rows, bool is_idle, bool *did, struct error *error) {
-    rows_close_gone(rows);
-    *did = rows_remove_piece(rows, is_idle ? 0 : room_to_keep(rows));
-    if (*did) {
-        return ERROR_NONE;
-    }
+static enum error_code merge_rows(struct rows *rows, bool is_idle, bool *did, struct error *error) {
     pthread_mutex_lock(&rows->lock);
-    if (rows->has_merged) {
-        pthread_mutex_unlock(&rows->lock);
-        return ERROR_NONE;
-    }
     struct merge_plan *plan = choose(rows, is_idle);
+    *did = plan != NULL;
     if (plan != NULL) {
-        *did = true;
         return merge_runs(rows, plan, error);
     }
     pthread_mutex_unlock(&rows->lock);
-    return value_merge(rows, is_idle, did, error);
+    return ERROR_NONE;
+}
+
+/* SSTables and blob files take turns, so that neither starves while the other has much to do or
+ * keeps failing for lack of space. */
+enum error_code rows_merge(struct rows *rows, bool is_idle, bool *did, struct error *error) {
+    rows_close_gone(rows);
+    *did = rows_remove_piece(rows, is_idle ? 0 : room_to_keep(rows));
+    pthread_mutex_lock(&rows->lock);
+    bool has_merged = rows->has_merged;
+    pthread_mutex_unlock(&rows->lock);
+    if (*did || has_merged) {
+        return ERROR_NONE;
+    }
+    bool blobs_first = rows->is_blob_turn;
+    enum error_code code = blobs_first ? value_merge(rows, is_idle, did, error) : ERROR_NONE;
+    rows->is_blob_turn = false;
+    if (!*did) {
+        code = merge_rows(rows, is_idle, did, error);
+    }
+    return *did || blobs_first ? code : value_merge(rows, is_idle, did, error);
 }

@@ -1,5 +1,6 @@
 /* Opening and closing. */
 #include "base/assert.h"
+#include "node/rows/blob_copy.h"
 #include "node/rows/rows_internal.h"
 
 enum { PRIVATE_CACHE_FILES = 256 };
@@ -64,6 +65,7 @@ enum error_code rows_open(struct rows **opened, const struct rows_options *optio
 void rows_close(struct rows *rows) {
     struct row_file *gone = NULL;
     ASSERT(rows->next == NULL && rows->list->refs == 1);
+    blob_copy_free(rows->conversion);
     rows_drop_change(rows, &rows->merged);
     rows_drop_change(rows, &rows->written);
     sorted_cursor_free(&rows->cursor);
@@ -76,6 +78,7 @@ void rows_close(struct rows *rows) {
     rows_forget_removals(rows);
     gaps_clear(&rows->gaps);
     row_cache_free(&rows->cache);
+    buffer_free(&rows->flushed_values);
     buffer_free(&rows->plans[0].since);
     buffer_free(&rows->plans[1].since);
     clears_free(&rows->cleared);

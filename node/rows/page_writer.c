@@ -10,7 +10,7 @@
 #include "os/fs.h"
 
 /* SQLite's locks are on these bytes, and it leaves their page unused. */
-enum { LOCKS_AT = 1 << 30, LOCKS_SIZE = 512, LOCKS_PAGE = LOCKS_AT / PAGE_BYTES + 1 };
+enum { LOCKS_AT = 1 << 30, LOCKS_SIZE = 512 };
 enum { PART_BYTES = 128 << 10 };
 
 static void release(struct page_writer *writer) {
@@ -68,9 +68,9 @@ static uint8_t *append(struct page_writer *writer) {
             begin_piece(writer);
         }
     }
-    buffer_reserve(&writer->piece, PAGE_BYTES);
-    writer->piece.size += PAGE_BYTES;
-    return writer->piece.data + writer->piece.size - PAGE_BYTES;
+    buffer_reserve(&writer->piece, writer->page_bytes);
+    writer->piece.size += writer->page_bytes;
+    return writer->piece.data + writer->piece.size - writer->page_bytes;
 }
 
 static bool is_being_read(int fd) {
@@ -80,11 +80,11 @@ static bool is_being_read(int fd) {
 
 enum error_code page_writer_begin(struct page_writer *writer, const char *path,
                                   struct error *error) {
-    *writer = (struct page_writer){.path = mem_strdup(path)};
+    *writer = (struct page_writer){.path = mem_strdup(path), .page_bytes = PAGE_BYTES};
     writer->fd = fs_open_to_overwrite(path, 0644);
     if (writer->fd >= 0 && !is_being_read(writer->fd)) {
         begin_piece(writer);
-        memset(append(writer), 0, PAGE_BYTES);
+        memset(append(writer), 0, writer->page_bytes);
         return ERROR_NONE;
     }
     enum error_code code = writer->fd < 0 ? error_set_errno(error, errno, "make %s", path)
@@ -93,19 +93,25 @@ enum error_code page_writer_begin(struct page_writer *writer, const char *path,
     return code;
 }
 
+void page_writer_use_small_pages(struct page_writer *writer) {
+    ASSERT(page_writer_count(writer) == 1);
+    writer->page_bytes = SMALL_PAGE_BYTES;
+    writer->piece.size = SMALL_PAGE_BYTES;
+}
+
 uint32_t page_writer_count(const struct page_writer *writer) {
-    return (uint32_t)((writer->at + writer->piece.size) / PAGE_BYTES);
+    return (uint32_t)((writer->at + writer->piece.size) / writer->page_bytes);
 }
 
 uint32_t page_writer_next_number(const struct page_writer *writer) {
     uint32_t next = page_writer_count(writer) + 1;
-    return next == LOCKS_PAGE ? next + 1 : next;
+    return writer->at + writer->piece.size == LOCKS_AT ? next + 1 : next;
 }
 
 uint8_t *page_writer_add(struct page_writer *writer, uint32_t *number) {
     *number = page_writer_next_number(writer);
-    if (*number == LOCKS_PAGE + 1) {
-        memset(append(writer), 0, PAGE_BYTES);
+    if (writer->at + writer->piece.size == LOCKS_AT) {
+        memset(append(writer), 0, writer->page_bytes);
     }
     return append(writer);
 }
@@ -136,7 +142,7 @@ static int cut_and_sync(const struct page_writer *writer) {
 enum error_code page_writer_end(struct page_writer *writer, const uint8_t first[PAGE_BYTES],
                                 struct error *error) {
     write_piece(writer);
-    write_at(writer, 0, slice_make(first, PAGE_BYTES));
+    write_at(writer, 0, slice_make(first, writer->page_bytes));
     writer->failure = writer->failure == 0 ? cut_and_sync(writer) : writer->failure;
     enum error_code code = page_writer_check(writer, error);
     if (code != ERROR_NONE) {

@@ -10,11 +10,12 @@
 #include "base/bytes.h"
 #include "base/error.h"
 
-enum { PAGE_BYTES = 4096, PAGE_PIECE_BYTES = 2 << 20 };
+enum { PAGE_BYTES = 4096, SMALL_PAGE_BYTES = 1024, PAGE_PIECE_BYTES = 2 << 20 };
 
 struct page_writer {
     char *path;
     int fd;
+    unsigned page_bytes;
     struct buffer piece; /* not yet written ... */
     uint64_t at;         /* ... to here */
     size_t most_bytes;   /* of one write */
@@ -25,6 +26,8 @@ struct page_writer {
 /* ERROR_LOCKED when somebody reads the file with SQLite. On error there is no file. */
 enum error_code page_writer_begin(struct page_writer *writer, const char *path,
                                   struct error *error);
+/* Must be called before the first page is added. */
+void page_writer_use_small_pages(struct page_writer *writer);
 /* The next page, to be filled wholly before any other call. They count from 1. */
 uint8_t *page_writer_add(struct page_writer *writer, uint32_t *number);
 uint32_t page_writer_next_number(const struct page_writer *writer);

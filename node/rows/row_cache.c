@@ -184,6 +184,7 @@ static void set_value(struct kept_row *kept, const struct row *row, struct slice
     kept->row = *row;
     kept->has_value = value.size == row->size;
     kept->is_unchecked = false;
+    kept->shares_value = false;
     if (value.size > 0) {
         memcpy(kept->data + kept->key_size, value.data, value.size);
     }
@@ -354,6 +355,7 @@ struct kept_row *row_cache_touch(struct row_cache *cache, struct kept_row *kept,
         kept = replace_row(cache, old, value.size);
         set_value(kept, &touched, value);
         kept->has_value = old->has_value;
+        kept->shares_value = true;
         mark_changed(cache, kept);
         return kept;
     }
@@ -386,6 +388,17 @@ void row_cache_leave(struct row_cache *cache) {
     cache->n_changed = 0;
     cache->n_changed_stored = 0;
     cache->turn++;
+}
+
+void row_cache_set_value_number(const struct row_cache *cache, struct kept_row *kept,
+                                uint64_t number) {
+    ASSERT(row_is_leaving(cache, kept));
+    struct kept_row *newer =
+        kept->is_replaced ? find(cache, kept->hash, kept_row_place(kept)) : NULL;
+    kept->row.large = number;
+    if (newer != NULL && newer->shares_value) {
+        newer->row.large = number;
+    }
 }
 
 static void settle_row(struct row_cache *cache, struct kept_row *kept, bool is_written) {

@@ -97,7 +97,10 @@ static inline bool row_is_leaving(const struct row_cache *cache, const struct ke
 }
 /* Sets all changed rows aside. None may be leaving. */
 void row_cache_leave(struct row_cache *cache);
-/* Ends that, a few rows at a time: they are clean now, or changed as before unless they were
+/* Records the number under which a flush has stored the value of a leaving row. */
+void row_cache_set_value_number(const struct row_cache *cache, struct kept_row *kept,
+                                uint64_t number);
+/* Ends the leaving, a few rows at a time: they are clean now, or changed as before unless they were
  * written. False when none leaves any more. */
 bool row_cache_settle(struct row_cache *cache, bool is_written);
 

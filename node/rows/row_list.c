@@ -21,6 +21,21 @@ void list_change_add_values(struct list_change *change, struct row_file *file) {
     add_pointer(&change->values, &change->n_values, file);
 }
 
+void list_change_replace_values(struct list_change *change, struct value_range range) {
+    change->replaced = mem_realloc(change->replaced, (change->n_replaced + 1) * sizeof range);
+    change->replaced[change->n_replaced++] = range;
+}
+
+bool list_change_replaces(const struct list_change *change, const struct row_file *file) {
+    for (unsigned i = 0; i < change->n_replaced; i++) {
+        const struct value_range *range = &change->replaced[i];
+        if (file->values.first >= range->first && file->values.first <= range->last) {
+            return true;
+        }
+    }
+    return false;
+}
+
 void list_change_free(struct list_change *change, struct row_file **gone) {
     for (unsigned i = 0; i < change->n_files; i++) {
         row_file_unref(change->files[i], gone);
@@ -31,7 +46,7 @@ void list_change_free(struct list_change *change, struct row_file **gone) {
     buffer_free(&change->until);
     buffer_free(&change->since);
     buffer_free(&change->dead);
-    buffer_free(&change->buried);
+    mem_free(change->replaced);
     mem_free(change->files);
     mem_free(change->values);
     *change = (struct list_change){0};
@@ -171,8 +186,7 @@ struct row_list *row_list_change(const struct row_list *list, const struct list_
     }
     for (unsigned i = 0; i < list->n_values; i++) {
         struct row_file *file = list->values[i];
-        if (!change->has_values || file->values.first < change->first_value ||
-            file->values.first > change->last_value) {
+        if (!list_change_replaces(change, file)) {
             share_values(next, file);
         }
     }
@@ -295,7 +309,7 @@ unsigned row_list_seek(const struct row_list *list, unsigned run, struct slice k
     return is_within ? at - 1 : at;
 }
 
-struct row_file *row_list_value_file(const struct row_list *list, uint64_t number) {
+unsigned row_list_value_index(const struct row_list *list, uint64_t number) {
     unsigned low = 0;
     unsigned high = list->n_values;
     while (low < high) {
@@ -306,6 +320,38 @@ struct row_file *row_list_value_file(const struct row_list *list, uint64_t numbe
             high = middle;
         }
     }
-    struct row_file *file = low > 0 ? list->values[low - 1] : NULL;
-    return file != NULL && number <= file->values.last ? file : NULL;
+    return low > 0 && number <= list->values[low - 1]->values.last ? low - 1 : list->n_values;
+}
+
+struct row_file *row_list_value_file(const struct row_list *list, uint64_t number) {
+    unsigned at = row_list_value_index(list, number);
+    return at < list->n_values ? list->values[at] : NULL;
+}
+
+bool row_list_has_legacy_rows(const struct row_list *list) {
+    return list->n_parts > 0 && list->parts[list->n_parts - 1].file->number == OLD_FORM;
+}
+
+/* ---- garbage in blob files ---- */
+
+void row_list_add_dead(const struct row_list *list, struct dead_value value) {
+    struct row_file *file = row_list_value_file(list, value.number);
+    if (file != NULL) {
+        buffer_append(&file->dead, &value, sizeof value);
+        file->dead_bytes += value.bytes;
+    }
+}
+
+uint64_t blob_live_bytes(const struct row_file *file) {
+    uint64_t bytes = file->values.value_bytes;
+    return bytes > file->dead_bytes ? bytes - file->dead_bytes : 0;
+}
+
+struct blob_totals row_list_blob_totals(const struct row_list *list) {
+    struct blob_totals totals = {0};
+    for (unsigned i = 0; i < list->n_values; i++) {
+        totals.bytes += list->values[i]->values.value_bytes;
+        totals.live_bytes += blob_live_bytes(list->values[i]);
+    }
+    return totals;
 }

@@ -29,7 +29,7 @@ struct row_file {
 
     struct value_about values;    /* never changes */
     struct value_file value_file; /* open for the owner, once it wants a value */
-    struct buffer dead;           /* numbers of values that no row wants; under the lock */
+    struct buffer dead;           /* struct dead_value; changed under the lock */
     uint64_t dead_bytes;
 };
 
@@ -62,6 +62,12 @@ struct row_list {
     uint64_t *heads;                 /* ... and how they go on */
 };
 
+/* Value numbers, inclusive. */
+struct value_range {
+    uint64_t first;
+    uint64_t last;
+};
+
 /* What a commit or a merge makes of a list. Zeroed: nothing. */
 struct list_change {
     bool has_merged; /* these runs ... */
@@ -73,13 +79,11 @@ struct list_change {
     uint64_t run;        /* of the new files */
     struct row_file **files;
     unsigned n_files;
-    bool has_values; /* files of values between these numbers are replaced */
-    uint64_t first_value;
-    uint64_t last_value;
+    struct value_range *replaced; /* The blob files in these ranges are dropped. */
+    unsigned n_replaced;
     struct row_file **values;
     unsigned n_values;
-    struct buffer dead;   /* struct dead_value of each that lost its row */
-    struct buffer buried; /* numbers of dead values that are gone */
+    struct buffer dead; /* struct dead_value of each that lost its row */
 };
 
 struct dead_value {
@@ -87,6 +91,16 @@ struct dead_value {
     uint64_t bytes;
 };
 
+static inline struct dead_value *dead_values(const struct buffer *dead) {
+    return (struct dead_value *)(void *)dead->data;
+}
+
+static inline size_t dead_count(const struct buffer *dead) {
+    return dead->size / sizeof(struct dead_value);
+}
+
+void list_change_replace_values(struct list_change *change, struct value_range range);
+bool list_change_replaces(const struct list_change *change, const struct row_file *file);
 void list_change_add_file(struct list_change *change, struct row_file *file);
 void list_change_add_values(struct list_change *change, struct row_file *file);
 /* The change has a reference to each of its files, which goes here; as with row_list_unref(). */
@@ -123,3 +137,17 @@ const struct row_part *row_list_find(const struct row_list *list, unsigned run, 
 unsigned row_list_seek(const struct row_list *list, unsigned run, struct slice key);
 /* The file that a value belongs to; NULL: none. */
 struct row_file *row_list_value_file(const struct row_list *list, uint64_t number);
+/* Returns the position of that file in list->values, or list->n_values. */
+unsigned row_list_value_index(const struct row_list *list, uint64_t number);
+bool row_list_has_legacy_rows(const struct row_list *list);
+
+/* Counts a value as garbage in its blob file, if there is one. */
+void row_list_add_dead(const struct row_list *list, struct dead_value value);
+/* Returns the size of the file's values that are not known to be dead. */
+uint64_t blob_live_bytes(const struct row_file *file);
+
+struct blob_totals {
+    uint64_t bytes;
+    uint64_t live_bytes;
+};
+struct blob_totals row_list_blob_totals(const struct row_list *list);

@@ -10,6 +10,11 @@
 #include "node/rows/rows.h"
 
 enum { RUNS_MAX = 64 }; /* then commits wait for merges */
+/* A shard that would have more full blob files than this writes larger ones. */
+enum { BLOB_FILES_TARGET = 4096 };
+/* A compaction step ends after this many dead values, because the shard's thread has to insert or
+ * delete a row of the manifest for each. */
+enum { STEP_DEAD_VALUES = 16384 };
 
 /* Runs that several merges take up, one step after the other. */
 struct merge_plan {
@@ -51,6 +56,7 @@ struct rows {
     bool may_lack_filters; /* see rows_load_filter() */
     bool is_committing;
     bool is_settling;                /* rows that a commit wrote are still set aside */
+    struct buffer flushed_values;    /* struct flushed_value, until rows_settle() has seen them */
     struct clears cleared;           /* since the last commit began */
     struct sorted_cursor cursor;     /* of single rows */
     struct sorted_cursor due_cursor; /* of the next to expire */
@@ -63,6 +69,11 @@ struct rows {
     struct buffer wanted_keys[ROW_CACHE_FETCH_MAX];
     bool has_waited;       /* the last rows_fetch() did for the disk, as it seems */
     struct row_list *next; /* what the open transaction has; NULL: none */
+
+    /* Used only by the compaction thread. */
+    bool is_blob_turn;
+    struct blob_copy *conversion;     /* in progress, or NULL; see value_merge.c */
+    uint64_t conversion_margin_bytes; /* extra free space that the next attempt needs */
 
     pthread_mutex_t
         lock; /* for all below, but that the owner reads `list` without: it alone sets it */
@@ -87,8 +98,9 @@ struct rows {
     uint64_t merge_bytes_per_s; /* see rows_pace_merges() */
     struct row_file *gone;      /* files to close, which is not for the owner to wait for */
     struct removal *removal;
-    uint64_t reuse_run; /* last_run when a reusable file came, or was taken */
-    uint64_t last_file; /* numbers that were given */
+    uint64_t blob_debt_bytes; /* growth of blob files since they exceeded their garbage budget */
+    uint64_t reuse_run;       /* last_run when a reusable file came, or was taken */
+    uint64_t last_file;       /* numbers that were given */
     uint64_t last_run;
     uint64_t last_value;
     uint64_t filter_bytes; /* of open files */
@@ -138,12 +150,19 @@ bool rows_take_spare(const struct rows *rows, const char *path, uint64_t salt,
 enum error_code list_table_load(struct rows *rows, struct error *error);
 /* Within the open transaction. */
 enum error_code list_table_save(struct rows *rows, const struct row_list *list,
-                                const struct list_change *merged, struct error *error);
+                                struct list_change *merged, struct error *error);
 
-/* A step of what there is to do for files of values: value_merge.c. */
 /* Merges have dropped what was cleared up to this number. */
 uint64_t rows_clears_done(const struct row_list *list);
+
+/* ---- compaction of blob files: value_merge.c ---- */
+
+/* Runs one step. No result of an earlier step may be waiting for the manifest. */
 enum error_code value_merge(struct rows *rows, bool is_idle, bool *did, struct error *error);
+/* Called under the lock when rows->list has replaced `previous`. */
+void value_merge_note_manifest(struct rows *rows, const struct row_list *previous);
+/* Returns whether writes outpace garbage collection. The caller holds the lock. */
+bool value_merge_is_behind(const struct rows *rows);
 
 /* ---- rows ---- */
 

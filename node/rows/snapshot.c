@@ -25,8 +25,7 @@ struct rows_snapshot {
     struct rows *rows;
     struct row_list *list;
     struct clears clears;
-    struct value_file values;         /* the file that was read last */
-    const struct row_file *values_of; /* NULL: none was */
+    struct value_file *values; /* one for each blob file of the list, opened on first use */
 };
 
 struct rows_snapshot *rows_snapshot_take(struct rows *rows) {
@@ -43,31 +42,40 @@ struct rows_snapshot *rows_snapshot_take(struct rows *rows) {
 void rows_snapshot_release(struct rows_snapshot *snapshot) {
     struct rows *rows = snapshot->rows;
     struct row_file *gone = NULL;
+    for (unsigned i = 0; snapshot->values != NULL && i < snapshot->list->n_values; i++) {
+        value_close(&snapshot->values[i]);
+    }
     pthread_mutex_lock(&rows->lock);
     row_list_unref(snapshot->list, &gone);
     pthread_mutex_unlock(&rows->lock);
     rows_bury(rows, gone);
-    value_close(&snapshot->values);
+    mem_free(snapshot->values);
     clears_free(&snapshot->clears);
     mem_free(snapshot);
 }
 
 static enum error_code read_value(struct rows_snapshot *snapshot, uint64_t number,
                                   struct buffer *value, struct error *error) {
-    const struct row_file *file = row_list_value_file(snapshot->list, number);
-    enum error_code code = ERROR_NONE;
-    if (file == NULL) {
+    const struct row_list *list = snapshot->list;
+    unsigned at = row_list_value_index(list, number);
+    if (at == list->n_values) {
         return error_set(error, ERROR_CORRUPT, "%s: no file has value %llu", snapshot->rows->path,
                          (unsigned long long)number);
     }
-    if (snapshot->values_of != file) {
-        char *path = rows_file_path(snapshot->rows, FILE_VALUES, file->number);
-        value_close(&snapshot->values);
-        code = value_open(&snapshot->values, path, file->values.salt, error);
-        snapshot->values_of = code == ERROR_NONE ? file : NULL;
-        mem_free(path);
+    if (snapshot->values == NULL) {
+        snapshot->values = mem_zalloc(list->n_values, sizeof *snapshot->values);
     }
-    return code == ERROR_NONE ? value_read(&snapshot->values, number, value, error) : code;
+    struct value_file *file = &snapshot->values[at];
+    if (file->file.path == NULL) {
+        char *path = rows_file_path(snapshot->rows, FILE_VALUES, list->values[at]->number);
+        enum error_code code = value_open(file, path, list->values[at]->values.salt, error);
+        mem_free(path);
+        if (code != ERROR_NONE) {
+            return code;
+        }
+        value_use_cache(file, snapshot->rows->options.files);
+    }
+    return value_read(file, number, value, error);
 }
 
 /* ---- the old form ---- */

@@ -5,13 +5,6 @@
 /* The kind of a page. One that is no leaf lacks that bit. */
 enum { KEYED = 2, WITH_IDS = 5, LEAF = 8 };
 enum { FILE_HEAD = 100, LEAF_HEAD = 8, POINTER = 4, VARINT_MAX = 8, COLUMNS_MAX = 5 };
-/* So much of a record stands in its cell; the rest goes on in pages of its own. */
-enum {
-    LOCAL_MAX = PAGE_BYTES - 35,
-    LOCAL_KEYED_MAX = (PAGE_BYTES - 12) * 64 / 255 - 23,
-    LOCAL_MIN = (PAGE_BYTES - 12) * 32 / 255 - 23,
-    OVERFLOW_BYTES = PAGE_BYTES - POINTER
-};
 
 /* ---- numbers: the highest byte first ---- */
 
@@ -87,31 +80,35 @@ static void record_take(struct record *record, uint8_t *to, size_t size) {
     }
 }
 
-static size_t local_size(size_t size, size_t most) {
+/* Returns how much of a record is stored in its cell. The rest goes to overflow pages. */
+static size_t local_size(size_t size, size_t page_bytes, bool has_id) {
+    size_t most = has_id ? page_bytes - 35 : (page_bytes - 12) * 64 / 255 - 23;
     if (size <= most) {
         return size;
     }
-    size_t beside_full_pages = LOCAL_MIN + (size - LOCAL_MIN) % OVERFLOW_BYTES;
-    return beside_full_pages <= most ? beside_full_pages : LOCAL_MIN;
+    size_t least = (page_bytes - 12) * 32 / 255 - 23;
+    size_t beside_full_pages = least + (size - least) % (page_bytes - POINTER);
+    return beside_full_pages <= most ? beside_full_pages : least;
 }
 
 static void write_overflow(struct page_writer *pages, struct record *record) {
+    const size_t capacity = pages->page_bytes - POINTER;
     while (record->size > 0) {
         uint32_t number;
         uint8_t *page = page_writer_add(pages, &number);
-        size_t some = record->size < OVERFLOW_BYTES ? record->size : OVERFLOW_BYTES;
+        size_t some = record->size < capacity ? record->size : capacity;
         record_take(record, page + POINTER, some);
-        memset(page + POINTER + some, 0, OVERFLOW_BYTES - some);
+        memset(page + POINTER + some, 0, capacity - some);
         put_number(page, POINTER, record->size > 0 ? page_writer_next_number(pages) : 0);
     }
 }
 
 /* ---- pages: a head and the places of their cells, then room, then the cells ---- */
 
-static void page_begin(struct tree_page *page, unsigned kind) {
+static void page_begin(const struct table_writer *writer, struct tree_page *page, unsigned kind) {
     page->kind = (uint8_t)kind;
     page->n_cells = 0;
-    page->cells_at = PAGE_BYTES;
+    page->cells_at = writer->pages.page_bytes;
 }
 
 static unsigned room_at(const struct tree_page *page) {
@@ -153,8 +150,8 @@ static void page_end(struct tree_page *page) {
 static uint32_t write_page(struct table_writer *writer) {
     uint32_t number;
     page_end(&writer->page);
-    memcpy(page_writer_add(&writer->pages, &number), writer->page.bytes, PAGE_BYTES);
-    page_begin(&writer->page, writer->page.kind);
+    memcpy(page_writer_add(&writer->pages, &number), writer->page.bytes, writer->pages.page_bytes);
+    page_begin(writer, &writer->page, writer->page.kind);
     return number;
 }
 
@@ -194,7 +191,7 @@ static void add_row(struct table_writer *writer, struct tree_page *leaf, uint64_
     record_make(&record, columns, n);
     size_t head_size = put_varint(head, record.size);
     head_size += has_id ? put_varint(head + head_size, id) : 0;
-    size_t local = local_size(record.size, has_id ? LOCAL_MAX : LOCAL_KEYED_MAX);
+    size_t local = local_size(record.size, writer->pages.page_bytes, has_id);
     uint8_t *cell = add_cell(writer, leaf, head_size + local + (local < record.size ? POINTER : 0));
     memcpy(cell, head, head_size);
     record_take(&record, cell + head_size, local);
@@ -209,7 +206,7 @@ static uint32_t write_level(struct table_writer *writer, uint32_t last) {
     struct buffer dividers = writer->dividers;
     struct reader cells = reader_make(buffer_slice(&dividers));
     writer->dividers = (struct buffer){0};
-    page_begin(&writer->page, writer->page.kind & ~(unsigned)LEAF);
+    page_begin(writer, &writer->page, writer->page.kind & ~(unsigned)LEAF);
     for (struct slice cell; (cell = reader_bytes(&cells)).size > 0;) {
         memcpy(add_cell(writer, &writer->page, cell.size), cell.data, cell.size);
     }
@@ -223,9 +220,29 @@ static uint32_t write_level(struct table_writer *writer, uint32_t last) {
 enum error_code table_writer_begin(struct table_writer *writer, const char *path,
                                    struct error *error) {
     *writer = (struct table_writer){.schema.head_at = FILE_HEAD};
-    page_begin(&writer->schema, WITH_IDS | LEAF);
-    page_begin(&writer->page, WITH_IDS | LEAF);
-    return page_writer_begin(&writer->pages, path, error);
+    enum error_code code = page_writer_begin(&writer->pages, path, error);
+    page_begin(writer, &writer->schema, WITH_IDS | LEAF);
+    page_begin(writer, &writer->page, WITH_IDS | LEAF);
+    return code;
+}
+
+void table_writer_use_small_pages(struct table_writer *writer) {
+    ASSERT(writer->page.n_cells == 0);
+    page_writer_use_small_pages(&writer->pages);
+    page_begin(writer, &writer->schema, WITH_IDS | LEAF);
+    page_begin(writer, &writer->page, WITH_IDS | LEAF);
+}
+
+size_t table_row_space(uint64_t id, const struct column *columns, unsigned n) {
+    enum { CAPACITY = PAGE_BYTES - POINTER };
+    struct record record;
+    uint8_t varint[VARINT_MAX];
+    record_make(&record, columns, n);
+    size_t local = local_size(record.size, PAGE_BYTES, true);
+    size_t cell = 2 + put_varint(varint, record.size) + local + POINTER;
+    cell += put_varint(varint, id);
+    size_t overflow_pages = (record.size - local + CAPACITY - 1) / CAPACITY;
+    return overflow_pages * PAGE_BYTES + PAGE_BYTES / ((PAGE_BYTES - LEAF_HEAD) / cell);
 }
 
 void table_writer_add(struct table_writer *writer, uint64_t id, const struct column *columns,
@@ -254,17 +271,17 @@ void table_writer_end_table(struct table_writer *writer, const char *name, const
                                                 {.kind = COLUMN_TEXT, .bytes = buffer_slice(&sql)}};
     add_row(writer, &writer->schema, writer->schema.n_cells + 1, columns, COLUMNS_MAX);
     buffer_free(&sql);
-    page_begin(&writer->page, WITH_IDS | LEAF);
+    page_begin(writer, &writer->page, WITH_IDS | LEAF);
 }
 
-static void put_file_head(uint8_t *head, uint32_t n_pages) {
+static void put_file_head(uint8_t *head, unsigned page_bytes, uint32_t n_pages) {
     static const char name[] = "SQLite format 3";
     uint32_t changes; /* tells who has the file open that it was overwritten */
     sqlite3_randomness(sizeof changes, &changes);
     memcpy(head, name, sizeof name);
-    put_number(head + 16, 2, PAGE_BYTES);
+    put_number(head + 16, 2, page_bytes);
     put_number(head + 18, 2, 0x0101);   /* no WAL */
-    put_number(head + 21, 3, 0x402020); /* the shares in LOCAL_KEYED_MAX and LOCAL_MIN */
+    put_number(head + 21, 3, 0x402020); /* the shares in local_size() */
     put_number(head + 24, 4, changes);
     put_number(head + 28, 4, n_pages);
     put_number(head + 40, 4, changes);    /* of the schema */
@@ -279,8 +296,8 @@ enum error_code table_writer_end(struct table_writer *writer, uint64_t *bytes,
                                  struct error *error) {
     uint32_t n_pages = page_writer_count(&writer->pages);
     ASSERT(writer->page.n_cells == 0 && writer->dividers.data == NULL);
-    *bytes = (uint64_t)n_pages * PAGE_BYTES;
-    put_file_head(writer->schema.bytes, n_pages);
+    *bytes = (uint64_t)n_pages * writer->pages.page_bytes;
+    put_file_head(writer->schema.bytes, writer->pages.page_bytes, n_pages);
     page_end(&writer->schema);
     return page_writer_end(&writer->pages, writer->schema.bytes, error);
 }

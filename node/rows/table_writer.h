@@ -36,6 +36,10 @@ struct table_writer {
 /* Creates the file, or overwrites it. On error there is no file. */
 enum error_code table_writer_begin(struct table_writer *writer, const char *path,
                                    struct error *error);
+/* Switches to SMALL_PAGE_BYTES. Must be called before the first row is added. */
+void table_writer_use_small_pages(struct table_writer *writer);
+/* Returns the space per row of a table with ids and regular pages whose rows are like this one. */
+size_t table_row_space(uint64_t id, const struct column *columns, unsigned n);
 /* Ids ascend, and have less than 56 bits. Errors show in page_writer_check(), and at the end. */
 void table_writer_add(struct table_writer *writer, uint64_t id, const struct column *columns,
                       unsigned n);

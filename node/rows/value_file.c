@@ -31,6 +31,12 @@ enum error_code value_writer_add(struct value_writer *writer, uint64_t number, s
         {.kind = COLUMN_NULL},
         {.kind = COLUMN_BLOB, .bytes = value},
         {.kind = COLUMN_INTEGER, .integer = checksum(about->salt, number, value)}};
+    /* A 6 KiB value would take two whole pages. Small pages waste less but are slower to read, so
+     * a file uses them only if its first value needs them. */
+    if (number == about->first &&
+        table_row_space(number, columns, 3) > value.size + value.size / VALUE_OVERHEAD_SHARE) {
+        table_writer_use_small_pages(&writer->file);
+    }
     table_writer_add(&writer->file, number, columns, 3);
     return page_writer_check(&writer->file.pages, error);
 }

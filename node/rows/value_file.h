@@ -10,6 +10,9 @@
 #include "node/rows/sealed.h"
 #include "node/rows/table_writer.h"
 
+/* A file of values of similar size is larger than these by up to this fraction. */
+enum { VALUE_OVERHEAD_SHARE = 7 };
+
 struct value_about {
     uint64_t salt;
     uint64_t first; /* numbers that belong to the file, whether it has them or not */

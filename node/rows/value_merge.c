@@ -1,189 +1,305 @@
-/* Files of values: many small ones become one, and dead values go. */
-#include <stdlib.h>
+/* Decides which blob files to compact. In order of priority, a step
+ *
+ * 1. collects the files with the largest share of garbage,
+ * 2. joins small adjacent files, or
+ * 3. continues to convert a legacy or oversized file into regular ones.
+ *
+ * A value becomes garbage when SSTable compaction drops its row (merge.c). The garbage of a file
+ * changes only as the result of a compaction step, so a step reads it without the lock. */
+#include <sys/stat.h>
 
-#include "base/assert.h"
-#include "base/limits.h"
-#include "node/rows/rows_internal.h"
-#include "os/files.h"
+#include "node/rows/blob_copy.h"
 #include "os/fs.h"
 
-/* Longer files are not joined: so a value is written twice or three times. */
-#define JOINED_MAX (1 * GIB)
+/* An idle shard collects every file with more than IDLE_PERCENT of garbage. A busy shard waits
+ * until all files together have BUSY_PERCENT, because the longer it waits, the less it copies. */
+enum { IDLE_PERCENT = 10, BUSY_PERCENT = 20, ALWAYS_PERCENT = 75 };
+/* A step stops collecting once it has handled this many files, or copied this many full files or
+ * this fraction of all values. Its copies need extra space until the step ends. */
+enum { STEP_SOURCES = 16, STEP_FILES = 4, STEP_SHARE = 8 };
+enum { JOINED_FILES = 8 };
+/* Joining frees no space, so it uses only this fraction of the free space. */
+enum { JOIN_SPACE_SHARE = 4 };
+/* Space is scarce if the disk has room for fewer files than this. */
+enum { SCARCE_FILES = 32 };
+/* A conversion that frees no space leaves room for this many files. */
+enum { SPARE_FILES = 4 };
+/* Writes are slowed down once they are ahead of collection by this fraction of all values. */
+enum { DEBT_SHARE = 16 };
 
-enum { JOINED = 8, IDLE_SHARE = 10, BUSY_SHARE = 4 };
-
-struct value_job {
+struct blob_step {
     struct rows *rows;
-    struct row_list *list; /* with a reference */
-    unsigned from;         /* files from this one ... */
-    unsigned to;           /* ... to this one */
-    struct buffer dead;    /* sorted numbers */
-    struct list_change change;
+    struct row_list *list;
+    bool is_idle;
+    uint64_t file_bytes;
+    uint64_t free_bytes;
+    struct list_change result;
 };
 
-/* To join files gives no room back, so it takes only a share of what is free. */
-static uint64_t most_to_join(uint64_t free_bytes) {
-    enum { FREE_SHARE = 4 };
-    return free_bytes / FREE_SHARE < JOINED_MAX ? free_bytes / FREE_SHARE : JOINED_MAX;
+static uint64_t smaller(uint64_t a, uint64_t b) {
+    return a < b ? a : b;
 }
 
-static bool copy_fits(const struct row_file *file, uint64_t free_bytes) {
-    enum { PAGES_SHARE = 8 }; /* what a file takes besides its values */
-    uint64_t bytes = file->values.value_bytes;
-    uint64_t live = bytes > file->dead_bytes ? bytes - file->dead_bytes : 0;
-    return live + live / PAGES_SHARE <= free_bytes;
+static uint64_t with_page_overhead(uint64_t value_bytes) {
+    return value_bytes + value_bytes / VALUE_OVERHEAD_SHARE;
 }
 
-/* A file with many dead values, or neighbours that are small alike. A copy that does not fit would
- * fill the disk with each attempt, and keep others from their turn that give room back. */
-static bool choose(const struct row_list *list, bool is_idle, uint64_t free_bytes,
-                   struct value_job *job) {
-    uint64_t *weights = mem_zalloc(list->n_values + 1, sizeof *weights);
-    unsigned from;
-    unsigned to;
-    bool found = false;
-    for (unsigned i = 0; i < list->n_values && !found; i++) {
-        const struct row_file *file = list->values[i];
-        uint64_t bytes = file->values.value_bytes;
-        weights[list->n_values - 1 - i] = bytes;
-        found = file->dead_bytes * (is_idle ? IDLE_SHARE : BUSY_SHARE) > bytes &&
-                copy_fits(file, free_bytes);
-        job->from = job->to = i;
+static bool has_garbage(const struct row_file *file, unsigned percent) {
+    return file->dead_bytes * 100 > file->values.value_bytes * percent;
+}
+
+/* A legacy file prevents incremental backups. An oversized file, as earlier releases wrote them,
+ * could not be collected on a nearly full disk. */
+static bool needs_conversion(const struct row_file *file, uint64_t file_bytes) {
+    return file->number == OLD_FORM ||
+           (file->values.value_bytes > 2 * file_bytes && file->values.first != file->values.last);
+}
+
+/* The size limit can grow during a conversion, whose source must still be left alone. */
+static bool is_regular(const struct blob_step *step, const struct row_file *file) {
+    const struct blob_copy *conversion = step->rows->conversion;
+    return !needs_conversion(file, step->file_bytes) &&
+           (conversion == NULL || conversion->range.first != file->values.first);
+}
+
+static struct blob_totals regular_totals(const struct row_list *list, uint64_t file_bytes) {
+    struct blob_totals totals = {0};
+    for (unsigned i = 0; i < list->n_values; i++) {
+        if (!needs_conversion(list->values[i], file_bytes)) {
+            totals.bytes += list->values[i]->values.value_bytes;
+            totals.live_bytes += blob_live_bytes(list->values[i]);
+        }
     }
-    if (!found &&
-        row_list_alike(weights, list->n_values, JOINED, most_to_join(free_bytes), &from, &to)) {
-        job->from = list->n_values - to;
-        job->to = list->n_values - 1 - from;
-        found = true;
+    return totals;
+}
+
+static bool exceeds_garbage_budget(struct blob_totals totals) {
+    return totals.live_bytes * 100 < totals.bytes * (100 - BUSY_PERCENT);
+}
+
+static enum error_code copy_files(struct blob_step *step, unsigned from, unsigned to,
+                                  struct error *error) {
+    bool is_done;
+    struct blob_copy *copy = blob_copy_begin(step->rows, step->list, from, to);
+    enum error_code code =
+        blob_copy_step(copy, step->list, UINT64_MAX, &step->result, &is_done, error);
+    blob_copy_free(copy);
+    return code;
+}
+
+/* ---- backpressure ---- */
+
+/* Garbage alone is no reason for backpressure: a mass deletion must not slow down other clients. */
+void value_merge_note_manifest(struct rows *rows, const struct row_list *previous) {
+    uint64_t debt = rows->blob_debt_bytes + row_list_blob_totals(rows->list).bytes;
+    debt -= smaller(debt, row_list_blob_totals(previous).bytes);
+    rows->blob_debt_bytes =
+        exceeds_garbage_budget(regular_totals(rows->list, blob_file_bytes(rows))) ? debt : 0;
+}
+
+bool value_merge_is_behind(const struct rows *rows) {
+    return rows->blob_debt_bytes > rows->options.file_bytes &&
+           rows->blob_debt_bytes > row_list_blob_totals(rows->list).bytes / DEBT_SHARE;
+}
+
+/* ---- collecting garbage ---- */
+
+static bool is_shared(const struct rows *rows, const struct row_file *file) {
+    struct stat info;
+    char *path = rows_file_path(rows, FILE_VALUES, file->number);
+    bool has_other_name = stat(path, &info) == 0 && info.st_nlink > 1;
+    mem_free(path);
+    return has_other_name;
+}
+
+/* Returns 0 if the copy does not fit, since every attempt would fill the disk.
+ *
+ * After a split, a file is freed only when both shards have copied their parts of it. If space is
+ * scarce, both parts must therefore fit, and both shards take shared files last and oldest first.
+ */
+static uint64_t collection_priority(const struct blob_step *step, const struct row_file *file) {
+    enum { LOWEST = 1, SCALE = 1000 };
+    if (with_page_overhead(blob_live_bytes(file)) > step->free_bytes) {
+        return 0;
     }
-    mem_free(weights);
+    if (step->free_bytes / SCARCE_FILES < step->file_bytes && blob_live_bytes(file) > 0 &&
+        is_shared(step->rows, file)) {
+        return with_page_overhead(file->values.value_bytes) <= step->free_bytes ? LOWEST : 0;
+    }
+    return LOWEST + file->dead_bytes * SCALE / (file->values.value_bytes + 1);
+}
+
+static bool choose_to_collect(const struct blob_step *step, struct blob_totals totals,
+                              unsigned *chosen) {
+    unsigned percent = step->is_idle                    ? IDLE_PERCENT
+                       : exceeds_garbage_budget(totals) ? BUSY_PERCENT
+                                                        : ALWAYS_PERCENT;
+    uint64_t highest = 0;
+    for (unsigned i = 0; i < step->list->n_values; i++) {
+        const struct row_file *file = step->list->values[i];
+        bool is_due = is_regular(step, file) && has_garbage(file, percent) &&
+                      !list_change_replaces(&step->result, file);
+        uint64_t priority = is_due ? collection_priority(step, file) : 0;
+        if (priority > highest) {
+            highest = priority;
+            *chosen = i;
+        }
+    }
+    return highest > 0;
+}
+
+/* The manifest cannot change during a flush, so under heavy writes there may be only one step per
+ * flush. A step therefore collects several files, unless space is scarce. */
+static enum error_code collect(struct blob_step *step, bool *did, struct error *error) {
+    struct blob_totals totals = regular_totals(step->list, step->file_bytes);
+    uint64_t most_bytes = smaller(smaller(totals.bytes, step->free_bytes) / STEP_SHARE,
+                                  STEP_FILES * step->file_bytes);
+    uint64_t copied_bytes = 0;
+    size_t n_dead = 0;
+    unsigned at = 0;
+    enum error_code code = ERROR_NONE;
+    for (unsigned n = 0; code == ERROR_NONE && n < STEP_SOURCES && copied_bytes <= most_bytes &&
+                         n_dead < STEP_DEAD_VALUES && choose_to_collect(step, totals, &at);
+         n++) {
+        struct row_file *file = step->list->values[at];
+        uint64_t assumed_bytes = file->dead_bytes;
+        *did = true;
+        code = blob_recount_garbage(step->rows, file, error);
+        if (code != ERROR_NONE || file->dead_bytes != assumed_bytes) {
+            totals.live_bytes += assumed_bytes - file->dead_bytes;
+            continue;
+        }
+        code = copy_files(step, at, at, error);
+        step->free_bytes -= with_page_overhead(blob_live_bytes(file));
+        totals.bytes -= file->values.value_bytes - blob_live_bytes(file);
+        copied_bytes += blob_live_bytes(file);
+        n_dead += dead_count(&file->dead);
+    }
+    return code;
+}
+
+/* ---- joining ---- */
+
+static bool choose_to_join(const struct blob_step *step, unsigned *from, unsigned *to) {
+    unsigned n = step->list->n_values;
+    uint64_t most = smaller(step->file_bytes, step->free_bytes / JOIN_SPACE_SHARE);
+    uint64_t *newest_first = mem_zalloc(n + 1, sizeof *newest_first);
+    unsigned begin = 0;
+    unsigned end = 0;
+    for (unsigned i = 0; i < n; i++) {
+        const struct row_file *file = step->list->values[i];
+        newest_first[n - 1 - i] = is_regular(step, file) ? file->values.value_bytes : most + 1;
+    }
+    bool found = row_list_alike(newest_first, n, n > BLOB_FILES_TARGET ? 2 : JOINED_FILES, most,
+                                &begin, &end);
+    mem_free(newest_first);
+    *from = n - end;
+    *to = n - 1 - begin;
     return found;
 }
 
-static int compare(const void *a, const void *b) {
-    const uint64_t *x = a;
-    const uint64_t *y = b;
-    return (*x > *y) - (*x < *y);
-}
+/* ---- converting ---- */
 
-static void take_dead(struct value_job *job) {
-    for (unsigned i = job->from; i <= job->to; i++) {
-        buffer_append_slice(&job->dead, buffer_slice(&job->list->values[i]->dead));
+/* The recorded size of a legacy file includes its rows. The SSTables provide another bound. */
+static uint64_t conversion_bytes(const struct row_list *list, const struct row_file *file) {
+    uint64_t referenced = 0;
+    for (unsigned i = 0; i < list->n_parts; i++) {
+        referenced += list->parts[i].file->rows.about.apart_bytes;
     }
+    return with_page_overhead(smaller(blob_live_bytes(file), referenced));
 }
 
-static bool is_dead(const struct value_job *job, uint64_t number) {
-    return job->dead.size > 0 && bsearch(&number, job->dead.data, job->dead.size / sizeof number,
-                                         sizeof number, compare) != NULL;
+static bool frees_space(const struct blob_step *step, const struct row_file *file) {
+    return has_garbage(file, step->is_idle ? IDLE_PERCENT : BUSY_PERCENT);
 }
 
-static enum error_code copy_file(const struct value_job *job, const struct row_file *from,
-                                 struct value_writer *writer, struct error *error) {
-    struct value_file file;
-    struct buffer value = {0};
-    uint64_t number = 1;
-    char *path = rows_file_path(job->rows, FILE_VALUES, from->number);
-    enum error_code code = value_open(&file, path, from->values.salt, error);
-    mem_free(path);
-    if (code != ERROR_NONE) {
-        return code;
+/* Returns the free space that the conversion must leave to clients. */
+static uint64_t spare_bytes(const struct blob_step *step, const struct row_file *file) {
+    return frees_space(step, file)
+               ? 0
+               : SPARE_FILES * smaller(step->file_bytes, file->values.value_bytes);
+}
+
+static bool should_convert(const struct blob_step *step, const struct row_file *file) {
+    if (!needs_conversion(file, step->file_bytes) ||
+        !(step->is_idle || file->number == OLD_FORM || frees_space(step, file))) {
+        return false;
     }
-    while ((code = value_next(&file, &number, error)) == ERROR_NONE && number != 0) {
-        value.size = 0;
-        if (!is_dead(job, number)) {
-            code = value_read(&file, number, &value, error);
-            code = code == ERROR_NONE
-                       ? value_writer_add(writer, number, buffer_slice(&value), error)
-                       : code;
+    uint64_t needed = conversion_bytes(step->list, file) + spare_bytes(step, file);
+    return needed + smaller(needed, step->rows->conversion_margin_bytes) <= step->free_bytes;
+}
+
+/* The garbage in a legacy file is known only after its rows have been compacted. */
+static struct blob_copy *begin_conversion(const struct blob_step *step) {
+    for (unsigned i = 0; i < step->list->n_values && !row_list_has_legacy_rows(step->list); i++) {
+        if (should_convert(step, step->list->values[i])) {
+            return blob_copy_begin(step->rows, step->list, i, i);
         }
-        if (code != ERROR_NONE) {
-            break;
-        }
-        number++;
     }
-    buffer_free(&value);
-    value_close(&file);
+    return NULL;
+}
+
+/* Clients or other shards may use up the space meanwhile. The conversion then releases its output,
+ * and the next attempt needs more free space, so that shards do not keep displacing each other. */
+static enum error_code convert(struct blob_step *step, struct error *error) {
+    struct rows *rows = step->rows;
+    struct blob_copy *copy = rows->conversion;
+    const struct row_file *source = row_list_value_file(step->list, copy->range.first);
+    bool has_space = step->free_bytes >= spare_bytes(step, source);
+    bool is_done = false;
+    enum error_code code = has_space ? blob_copy_step(copy, step->list, step->file_bytes,
+                                                      &step->result, &is_done, error)
+                                     : ERROR_NONE;
+    bool has_failed = !has_space || code != ERROR_NONE;
+    if (is_done || has_failed) {
+        rows->conversion_margin_bytes =
+            has_failed ? rows->conversion_margin_bytes + copy->copied_bytes : 0;
+        blob_copy_free(copy);
+        rows->conversion = NULL;
+    }
     return code;
 }
 
-/* The new file, which may be empty: then there is none. */
-static enum error_code end_file(struct value_job *job, struct value_writer *writer, uint64_t number,
-                                struct error *error) {
-    struct value_about about;
-    if (writer->about.last == 0) {
-        value_writer_abandon(writer);
-        return ERROR_NONE;
-    }
-    enum error_code code = value_writer_end(writer, &about, error);
-    if (code != ERROR_NONE) {
-        return code;
-    }
-    rows_note_written(job->rows, about.value_bytes);
-    about.first = job->change.first_value;
-    about.last = job->change.last_value;
-    struct row_file *file = rows_value_file_new(number, about);
-    list_change_add_values(&job->change, file);
-    char *path = rows_file_path(job->rows, FILE_VALUES, number);
-    code = rows_open_values(job->rows, file, error);
-    code = code == ERROR_NONE ? files_sync_directory_of(path, error) : code;
-    mem_free(path);
-    return code;
-}
+/* ---- a step ---- */
 
-static enum error_code copy_files(struct value_job *job, struct error *error) {
-    struct value_writer writer;
-    uint64_t number = rows_next_file(job->rows);
-    char *path = rows_file_path(job->rows, FILE_VALUES, number);
-    enum error_code code = value_writer_begin(&writer, path, error);
-    mem_free(path);
-    if (code != ERROR_NONE) {
+static enum error_code run_step(struct blob_step *step, bool *did, struct error *error) {
+    struct rows *rows = step->rows;
+    unsigned from = 0;
+    unsigned to = 0;
+    *did = false;
+    enum error_code code = collect(step, did, error);
+    if (*did) {
         return code;
     }
-    writer.file.pages.gives_way = true;
-    if (job->dead.size > 0) {
-        qsort(job->dead.data, job->dead.size / sizeof(uint64_t), sizeof(uint64_t), compare);
+    *did = choose_to_join(step, &from, &to);
+    if (*did) {
+        return copy_files(step, from, to, error);
     }
-    buffer_append_slice(&job->change.buried, buffer_slice(&job->dead));
-    for (unsigned i = job->from; i <= job->to && code == ERROR_NONE; i++) {
-        code = copy_file(job, job->list->values[i], &writer, error);
-    }
-    if (code != ERROR_NONE) {
-        value_writer_abandon(&writer);
-        return code;
-    }
-    return end_file(job, &writer, number, error);
+    rows->conversion = rows->conversion != NULL ? rows->conversion : begin_conversion(step);
+    *did = rows->conversion != NULL;
+    return *did ? convert(step, error) : ERROR_NONE;
 }
 
 enum error_code value_merge(struct rows *rows, bool is_idle, bool *did, struct error *error) {
     struct row_file *gone = NULL;
-    struct value_job job = {.rows = rows};
-    uint64_t free_bytes = fs_free_bytes(rows->path);
+    struct blob_step step = {
+        .rows = rows, .is_idle = is_idle, .free_bytes = fs_free_bytes(rows->path)};
     pthread_mutex_lock(&rows->lock);
-    *did = choose(rows->list, is_idle, free_bytes, &job);
-    if (*did) {
-        job.list = rows->list;
-        job.list->refs++;
-        job.change = (struct list_change){.has_values = true,
-                                          .first_value = job.list->values[job.from]->values.first,
-                                          .last_value = job.list->values[job.to]->values.last};
-        take_dead(&job);
-    }
+    step.list = rows->list;
+    step.list->refs++;
+    step.file_bytes = blob_file_bytes(rows);
     pthread_mutex_unlock(&rows->lock);
-    if (!*did) {
-        return ERROR_NONE;
-    }
-    enum error_code code = copy_files(&job, error);
+    enum error_code code = run_step(&step, did, error);
     if (code != ERROR_NONE) {
-        rows_drop_change(rows, &job.change);
+        rows_drop_change(rows, &step.result);
     }
     pthread_mutex_lock(&rows->lock);
-    if (code == ERROR_NONE) {
-        rows->merged = job.change;
+    if (step.result.n_replaced > 0) {
+        rows->merged = step.result;
         rows->has_merged = true;
     }
-    row_list_unref(job.list, &gone);
+    row_list_unref(step.list, &gone);
     pthread_mutex_unlock(&rows->lock);
     rows_bury(rows, gone);
-    buffer_free(&job.dead);
     return code;
 }

@@ -155,8 +155,9 @@ struct shard {
     bool is_committing;
     bool is_writing; /* the commit has set its rows aside, and writes them */
     bool is_merging;
-    bool has_merged_all; /* as of the last step, ... */
-    bool merged_idle;    /* ... which had time for more */
+    bool has_merged_all;     /* as of the last step, ... */
+    bool merged_idle;        /* ... which had time for more */
+    uint64_t merge_again_ms; /* when has_merged_all expires */
     uint64_t commit_began_ms;
     uint64_t leisure_ms;      /* of the commit under way */
     uint64_t commit_after_ms; /* what was applied is to be committed then; 0: nothing is */

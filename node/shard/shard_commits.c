@@ -165,10 +165,14 @@ static void merged_listed(struct job *job) {
 }
 
 static void merged(struct job *job) {
+    enum { RECHECK_SOON_MS = 1000, RECHECK_MS = 60000 };
     struct shard *shard = job->data;
     bool did = has_worked(shard, job, "merge files") && job->did;
     shard->has_merged_all = job->code == ERROR_NONE && !job->did;
     shard->merged_idle = shard->has_merged_all && job->is_idle;
+    /* A compaction may be waiting for space that another shard or program frees without notice. */
+    shard->merge_again_ms =
+        shard_now_of(shard) + (shard->is_short_of_room ? RECHECK_SOON_MS : RECHECK_MS);
     job_free(job);
     if (did) {
         submit(shard, JOB_LIST_MERGED, merged_listed);
@@ -194,7 +198,8 @@ static uint64_t merge_pace(struct shard_replay *replay, uint64_t now_ms) {
 void shard_merge_due(struct shard *shard, uint64_t now_ms) {
     const struct shard_port *port = &shard->options.port;
     bool is_idle = shard->is_short_of_room || now_ms >= shard->last_applied_ms + IDLE_MERGE_MS;
-    bool is_done = shard->has_merged_all && (shard->merged_idle || !is_idle);
+    bool is_done =
+        shard->has_merged_all && (shard->merged_idle || !is_idle) && now_ms < shard->merge_again_ms;
     if (shard->is_merging || is_done || shard->stopped || shard->receiving_job ||
         now_ms < shard->retry_after_ms ||
         (!shard->room.is_behind && port->splits_soon(port->data))) {

@@ -84,6 +84,21 @@ class PartsTest(Places):
         refused = self.run_cli("backup", "--verify", copy, expect=LOCAL)
         self.assertIn("shard-0.db-rows-", refused.err)
 
+    def test_backups_are_incremental_after_a_restore(self):
+        self.begin()
+        manual = os.path.join(self.folder, "manual")
+        self.run_cli("backup", manual)
+        self.node.stop()
+        shutil.rmtree(self.node.data)
+        status, out, err = run_server("restore", manual, "--config", self.node.config_path)
+        self.assertEqual(status, 0, out + err)
+        self.cluster.start()
+        self.assertEqual(self.call("GET", "large"), LARGE)
+        wait_for(lambda: not glob.glob(f"{self.node.data}/*.db-*-0"), "the legacy file to go")
+        place = os.path.join(self.folder, "all")
+        os.mkdir(place)
+        self.check_second_is_small(self.configure(target=place))
+
     def test_in_an_s3_store_with_a_key(self):
         self.begin()
         key = self.path("key", "0123456789abcdef" * 4 + "\n")

@@ -4,7 +4,8 @@ add_library(unit_test STATIC test.c)
 target_link_libraries(unit_test PUBLIC base PkgConfig::CMOCKA)
 
 # Those of the longer ones that start no thread, so that ThreadSanitizer has nothing to look at.
-set(ONE_THREAD bit_flips check_histories machine machine_model machine_read once_bounds rows rows_file wire)
+set(ONE_THREAD bit_flips check_histories machine machine_model machine_read once_bounds rows rows_blobs
+               rows_file wire)
 
 # The program of the test NAME. Further sources take the place of a library's.
 function(add_unit_program program name)

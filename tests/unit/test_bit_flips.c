@@ -271,6 +271,11 @@ TEST_WITH(in_a_legacy_file_before_compaction, setup_shard, teardown) {
 TEST_WITH(in_a_legacy_file_that_only_holds_values, setup_shard, teardown) {
     make_old_form(&f);
     fixture_open(&f);
-    fixture_merge_all(&f);
+    while (files_exists(f.path, "-rows-0")) {
+        bool did;
+        assert_int_equal(machine_merge(f.machine, true, &did, NULL), ERROR_NONE);
+        assert_true(did);
+        assert_int_equal(machine_list_merged(f.machine, NULL), ERROR_NONE);
+    }
     flip_in_files("-values-0");
 }

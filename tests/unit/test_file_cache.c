@@ -49,6 +49,7 @@ static unsigned count_mappings(void) {
 
 /* Each flush writes one SSTable and one blob file, which has the values of the odd keys. */
 static void fill(struct model_test *shard) {
+    shard->rows->options.file_bytes = MIB;
     for (unsigned i = 0; i < KEYS; i++) {
         char text[MODEL_KEY_SIZE];
         struct row_place place = model_place(&shard->now, 0, i, text);

@@ -6,6 +6,7 @@
 #include <sys/statvfs.h>
 #include <unistd.h>
 
+#include "node/rows/rows_internal.h"
 #include "os/files.h"
 #include "tests/unit/test.h"
 
@@ -161,6 +162,7 @@ TEST_WITH(a_few_large_values_that_become_small_give_their_room_back, setup, tear
 }
 
 TEST_WITH(files_of_values_are_joined_only_where_the_disk_has_room, setup, teardown) {
+    test.rows->options.file_bytes = 16 * MIB;
     for (unsigned at = 0; at < 8; at++) {
         put(at, MIB);
         commit();
@@ -173,6 +175,7 @@ TEST_WITH(files_of_values_are_joined_only_where_the_disk_has_room, setup, teardo
 }
 
 TEST_WITH(values_whose_copy_does_not_fit_let_others_give_room_back, setup, teardown) {
+    test.rows->options.file_bytes = 16 * MIB;
     for (unsigned at = 0; at < 10; at++) {
         put(at, MIB);
         if (at == 7 || at == 9) {

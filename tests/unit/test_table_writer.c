@@ -35,6 +35,7 @@ static int teardown(void **state) {
 /* Row i has `size` + i * `growth` bytes, at least 4, and these ascend. */
 struct table {
     bool is_keyed;
+    bool has_small_pages;
     uint32_t n;
     size_t size;
     size_t growth;
@@ -50,6 +51,9 @@ static uint64_t id_of(uint64_t i) {
 }
 
 static void add(struct table table) {
+    if (table.has_small_pages) {
+        table_writer_use_small_pages(&writer);
+    }
     for (uint32_t i = 0; i < table.n; i++) {
         const struct column columns[] = {{.kind = COLUMN_NULL},
                                          {.kind = COLUMN_BLOB, .bytes = bytes_of(table, i)},
@@ -104,6 +108,7 @@ static void write_and_check(struct table table) {
 TEST_WITH(rows_of_each_size_are_found, setup, teardown) {
     write_and_check((struct table){.n = 8300, .size = 4, .growth = 1});
     write_and_check((struct table){.n = 5300, .size = 4, .growth = 1, .is_keyed = true});
+    write_and_check((struct table){.n = 3100, .size = 4, .growth = 1, .has_small_pages = true});
     write_and_check((struct table){.n = 3, .size = sizeof noise});
 }
 
@@ -135,9 +140,10 @@ TEST_WITH(the_page_of_locks_is_left_out, setup, teardown) {
 
 TEST_WITH(a_file_that_is_being_read_is_not_overwritten, setup, teardown) {
     const struct table table = {.n = 100, .size = 1000};
-    struct database file;
+    struct database file = {.path = mem_strdup(path)};
     write_and_check(table);
-    assert_int_equal(database_open_as_it_is(&file, path, NULL, NULL), ERROR_NONE);
+    assert_int_equal(sqlite3_open_v2(path, &file.handle, SQLITE_OPEN_READONLY, NULL), SQLITE_OK);
+    assert_int_equal(database_execute(&file, "BEGIN", NULL), ERROR_NONE);
     expect_rows(&file, table);
     assert_int_equal(table_writer_begin(&writer, path, NULL), ERROR_LOCKED);
     write_and_check((struct table){.n = 200, .size = 700});

@@ -382,3 +382,29 @@ SCENARIO(merges_take_their_time_while_little_is_written) {
     uint64_t busy_ms = longest_merge_ms(talk, 50, 5);
     EXPECT(busy_ms > 0 && 2 * calm_ms > 3 * busy_ms);
 }
+
+/* No write follows the deletes, so only a timer can make the shard try again. */
+SCENARIO(garbage_is_collected_once_its_copy_fits) {
+    static const uint8_t value[100 * KIB];
+    found_cluster(
+        (struct cluster_options){.snapshot_log_bytes = 16 * MIB, .shard_cache = 32 * MIB});
+    const struct node *node = leader_of(0);
+    const struct machine_room *room = &node->server->shards[0].room;
+    struct disk *disk = node->host->disk;
+    struct talk *talk = talk_to(node->id);
+    for (unsigned i = 0; i < 20; i++) {
+        char command[32];
+        snprintf(command, sizeof command, "SET %u", i);
+        talk_send_value(talk, slice_make(value, sizeof value), command);
+        EXPECT_NEXT("OK", talk);
+    }
+    UNTIL(room->file_bytes >= 20 * sizeof value);
+    EXPECT_OF("10", talk, "DEL 0 2 4 6 8 10 12 14 16 18");
+    for (unsigned ms = 0; ms < 20000; ms += 10) {
+        disk->capacity = disk->used + 5 * sizeof value;
+        run_for_ms(10);
+    }
+    EXPECT(room->file_bytes >= 20 * sizeof value);
+    disk->capacity = disk->used + 20 * sizeof value;
+    UNTIL(room->file_bytes < 13 * sizeof value);
+}
