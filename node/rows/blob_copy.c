@@ -30,7 +30,7 @@ struct blob_copy *blob_copy_begin(struct rows *rows, const struct row_list *list
     copy->writer.rows = rows;
     pthread_mutex_lock(&rows->lock);
     copy->writer.file_bytes = blob_file_bytes(rows);
-    copy->writer.is_throttled = !value_merge_is_behind(rows);
+    copy->writer.is_throttled = rows->blob_debt_bytes == 0;
     pthread_mutex_unlock(&rows->lock);
     copy->range = (struct value_range){.first = list->values[from]->values.first,
                                        .last = list->values[to]->values.last};

@@ -222,7 +222,7 @@ static void settle(struct rows *rows) {
     struct row_list *old = rows->list;
     rows->list = rows->next;
     drop_files(old, rows->list);
-    value_merge_note_manifest(rows, old);
+    uint64_t old_blob_bytes = row_list_blob_totals(old).bytes;
     if (old->tombstones > 0 && rows->list->tombstones == 0) {
         gaps_clear(&rows->gaps); /* Every write would still have to search them. */
     }
@@ -232,6 +232,7 @@ static void settle(struct rows *rows) {
         list_change_free(&rows->merged, &rows->gone);
         rows->has_merged = false;
     }
+    value_merge_note_manifest(rows, old_blob_bytes);
     list_change_free(&rows->written, &rows->gone);
     drop_doubtful(rows);
     rows->has_written = false;

@@ -98,7 +98,7 @@ struct rows {
     uint64_t merge_bytes_per_s; /* see rows_pace_merges() */
     struct row_file *gone;      /* files to close, which is not for the owner to wait for */
     struct removal *removal;
-    uint64_t blob_debt_bytes; /* growth of blob files since they exceeded their garbage budget */
+    uint64_t blob_debt_bytes; /* growth of blob files since they exceeded their allowance */
     uint64_t reuse_run;       /* last_run when a reusable file came, or was taken */
     uint64_t last_file;       /* numbers that were given */
     uint64_t last_run;
@@ -159,8 +159,8 @@ uint64_t rows_clears_done(const struct row_list *list);
 
 /* Runs one step. No result of an earlier step may be waiting for the manifest. */
 enum error_code value_merge(struct rows *rows, bool is_idle, bool *did, struct error *error);
-/* Called under the lock when rows->list has replaced `previous`. */
-void value_merge_note_manifest(struct rows *rows, const struct row_list *previous);
+/* Called under the lock after a change of the manifest, with the former size of all values. */
+void value_merge_note_manifest(struct rows *rows, uint64_t previous_bytes);
 /* Returns whether writes outpace garbage collection. The caller holds the lock. */
 bool value_merge_is_behind(const struct rows *rows);
 

@@ -24,8 +24,9 @@ enum { JOIN_SPACE_SHARE = 4 };
 enum { SCARCE_FILES = 32 };
 /* A conversion that frees no space leaves room for this many files. */
 enum { SPARE_FILES = 4 };
-/* Writes are slowed down once they are ahead of collection by this fraction of all values. */
-enum { DEBT_SHARE = 16 };
+/* Writes are slowed down once blob files exceed ALLOWED_PERCENT of the values of the oldest run and
+ * have then grown by another 1/DEBT_SHARE. */
+enum { ALLOWED_PERCENT = 145, DEBT_SHARE = 16 };
 
 struct blob_step {
     struct rows *rows;
@@ -73,6 +74,16 @@ static struct blob_totals regular_totals(const struct row_list *list, uint64_t f
     return totals;
 }
 
+/* Returns an upper bound for the live values. Unlike the sizes in the manifest, it does not include
+ * the rows of a legacy file. */
+static uint64_t referenced_bytes(const struct row_list *list) {
+    uint64_t bytes = 0;
+    for (unsigned i = 0; i < list->n_parts; i++) {
+        bytes += list->parts[i].file->rows.about.apart_bytes;
+    }
+    return bytes;
+}
+
 static bool exceeds_garbage_budget(struct blob_totals totals) {
     return totals.live_bytes * 100 < totals.bytes * (100 - BUSY_PERCENT);
 }
@@ -89,16 +100,32 @@ static enum error_code copy_files(struct blob_step *step, unsigned from, unsigne
 
 /* ---- backpressure ---- */
 
-/* Garbage alone is no reason for backpressure: a mass deletion must not slow down other clients. */
-void value_merge_note_manifest(struct rows *rows, const struct row_list *previous) {
+/* Known garbage and new values, which may hide more, share one allowance. It exceeds the sum of the
+ * thresholds for collection and for SSTable compaction, so one of these is due when it is used up.
+ */
+static bool exceeds_allowance(const struct rows *rows) {
+    const struct row_list *list = rows->list;
+    struct blob_totals regular = regular_totals(list, blob_file_bytes(rows));
+    uint64_t dead = regular.bytes - regular.live_bytes;
+    if (dead == 0 || list->n_runs == 0) {
+        return false;
+    }
+    uint64_t allowed = 0;
+    for (unsigned i = list->runs[list->n_runs - 1]; i < list->n_parts; i++) {
+        const struct sorted_about *about = &list->parts[i].file->rows.about;
+        allowed += about->bytes + about->apart_bytes * ALLOWED_PERCENT / 100;
+    }
+    return dead + smaller(row_list_blob_totals(list).live_bytes, referenced_bytes(list)) > allowed;
+}
+
+/* Only growth counts, because a mass deletion must not slow down other clients. */
+void value_merge_note_manifest(struct rows *rows, uint64_t previous_bytes) {
     uint64_t debt = rows->blob_debt_bytes + row_list_blob_totals(rows->list).bytes;
-    debt -= smaller(debt, row_list_blob_totals(previous).bytes);
-    rows->blob_debt_bytes =
-        exceeds_garbage_budget(regular_totals(rows->list, blob_file_bytes(rows))) ? debt : 0;
+    rows->blob_debt_bytes = exceeds_allowance(rows) ? debt - smaller(debt, previous_bytes) : 0;
 }
 
 bool value_merge_is_behind(const struct rows *rows) {
-    return rows->blob_debt_bytes > rows->options.file_bytes &&
+    return rows->blob_debt_bytes > rows->options.file_bytes / 2 &&
            rows->blob_debt_bytes > row_list_blob_totals(rows->list).bytes / DEBT_SHARE;
 }
 
@@ -200,15 +227,6 @@ static bool choose_to_join(const struct blob_step *step, unsigned *from, unsigne
 
 /* ---- converting ---- */
 
-/* The recorded size of a legacy file includes its rows. The SSTables provide another bound. */
-static uint64_t conversion_bytes(const struct row_list *list, const struct row_file *file) {
-    uint64_t referenced = 0;
-    for (unsigned i = 0; i < list->n_parts; i++) {
-        referenced += list->parts[i].file->rows.about.apart_bytes;
-    }
-    return with_page_overhead(smaller(blob_live_bytes(file), referenced));
-}
-
 static bool frees_space(const struct blob_step *step, const struct row_file *file) {
     return has_garbage(file, step->is_idle ? IDLE_PERCENT : BUSY_PERCENT);
 }
@@ -225,7 +243,8 @@ static bool should_convert(const struct blob_step *step, const struct row_file *
         !(step->is_idle || file->number == OLD_FORM || frees_space(step, file))) {
         return false;
     }
-    uint64_t needed = conversion_bytes(step->list, file) + spare_bytes(step, file);
+    uint64_t live = smaller(blob_live_bytes(file), referenced_bytes(step->list));
+    uint64_t needed = with_page_overhead(live) + spare_bytes(step, file);
     return needed + smaller(needed, step->rows->conversion_margin_bytes) <= step->free_bytes;
 }
 
