@@ -17,7 +17,7 @@
  * READ(OPERATION, number, traits, flags, arguments, function)
  *
  *     number     stands in the log and in messages between nodes, and so belongs to it for ever;
- *                the next free ones are 33 for a write and 94 for a read
+ *                the next free ones are 35 for a write and 94 for a read
  *     traits     enum operation_trait in node/machine/command.c. SINCE_LEVEL(n): cluster members of
  *                an older release do not know it, so it is refused below that feature level
  *     flags      enum command_flags that it may have
@@ -538,6 +538,10 @@ WRITE(SPLIT, 32, PROJECTLESS | ALONE | SINCE_LEVEL(3), 0, "v", apply_split)
 /* enum split_weight : integers: the slot at which the shard's halves are most alike, the
  * weight of the lighter one (0: one slot has it all), that of both */
 READ(SPLIT_POINT, 93, PROJECTLESS | ADMINISTERS | ALONE | SINCE_LEVEL(3), 0, "n", read_split_point)
+/* key ... : OK; removes those that have expired, see node/machine/expiry.h */
+WRITE(PURGE, 33, REPEATS | ALONE | SINCE_LEVEL(4), 0, "k", apply_purge)
+/* the watermark that holds at the end of this entry; the first command of a purge entry : OK */
+WRITE(PURGED_UNTIL, 34, PROJECTLESS | ALONE | SINCE_LEVEL(4), 0, "n", apply_purged_until)
 /* what a script did, see node/machine/command.h : its reply, or RESULT_LOST */
 WRITE(SCRIPT, 28, NESTS | ALONE, 0, "", apply_script)
 /* array of integers: keys, used bytes, quota */

@@ -288,6 +288,7 @@ static void check_unit(struct history *history, const struct unit_kind *kind, co
                                     .late_from = options->late_from_ns,
                                     .early_ns = ns_of(options->early_ms),
                                     .late_ns = ns_of(options->late_ms),
+                                    .steady_late_ns = ns_of(options->steady_late_ms),
                                     .drift = options->drift,
                                     .doubts = options->doubts,
                                     .n_doubts = options->n_doubts};

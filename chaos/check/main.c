@@ -27,6 +27,9 @@ static const char usage[] =
     "                     lived then are allowed both; up to 4096 times\n"
     "  --walls-count FROM:TO  times in which wall clocks may have counted: keys that were written\n"
     "                     before are allowed to go early\n"
+    "  --steady-late MS   how much too late a key may go while the leader stays the same\n"
+    "  --new-leader FROM:TO   times in which a leader may have changed; for keys that lived then,\n"
+    "                     only --expiry-late applies\n"
     "  --clock-drift PPM  by how much clocks may run wrong (1000)\n"
     "  --stale-slack MS   what an eventual read may be older than its bound (1000)\n"
     "\n"
@@ -52,7 +55,7 @@ static int64_t parse_number(const char *name, const char *text, int64_t least) {
     return number;
 }
 
-static void add_doubt(struct run *run, const char *name, const char *text) {
+static void add_doubt(struct run *run, enum doubt_kind kind, const char *name, const char *text) {
     const char *colon = strchr(text, ':');
     int64_t from;
     int64_t to;
@@ -63,8 +66,8 @@ static void add_doubt(struct run *run, const char *name, const char *text) {
                 text);
         exit(2);
     }
-    run->doubts[run->options.n_doubts++] = (struct doubt){
-        .from = (uint64_t)from, .to = (uint64_t)to, .early_only = strcmp(name, "walls-count") == 0};
+    run->doubts[run->options.n_doubts++] =
+        (struct doubt){.from = (uint64_t)from, .to = (uint64_t)to, .kind = kind};
     run->options.doubts = run->doubts;
 }
 
@@ -89,8 +92,14 @@ static void set_option(struct run *run, const char *name, const char *value) {
     } else if (strcmp(name, "expiry-late") == 0) {
         int64_t ms = parse_number(name, value, -1);
         run->options.late_ms = ms < 0 ? UINT64_MAX : (uint64_t)ms;
-    } else if (strcmp(name, "clock-doubt") == 0 || strcmp(name, "walls-count") == 0) {
-        add_doubt(run, name, value);
+    } else if (strcmp(name, "clock-doubt") == 0) {
+        add_doubt(run, DOUBT_WRONG_CLOCKS, name, value);
+    } else if (strcmp(name, "walls-count") == 0) {
+        add_doubt(run, DOUBT_WALLS_COUNT, name, value);
+    } else if (strcmp(name, "new-leader") == 0) {
+        add_doubt(run, DOUBT_NEW_LEADER, name, value);
+    } else if (strcmp(name, "steady-late") == 0) {
+        run->options.steady_late_ms = (uint64_t)parse_number(name, value, 0);
     } else if (strcmp(name, "clock-drift") == 0) {
         run->options.drift = (double)parse_number(name, value, 0) / 1e6;
     } else if (strcmp(name, "stale-slack") == 0) {
@@ -108,6 +117,8 @@ static void parse_options(struct run *run, int argc, char **argv) {
                                             {"expiry-late", required_argument, NULL, 0},
                                             {"clock-doubt", required_argument, NULL, 0},
                                             {"walls-count", required_argument, NULL, 0},
+                                            {"new-leader", required_argument, NULL, 0},
+                                            {"steady-late", required_argument, NULL, 0},
                                             {"clock-drift", required_argument, NULL, 0},
                                             {"stale-slack", required_argument, NULL, 0},
                                             {"help", no_argument, NULL, 'h'},

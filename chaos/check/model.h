@@ -10,13 +10,17 @@
 
 enum { MODEL_TEXT = 240 };
 
-/* A time, ns, in which wall clocks were wrong: were so many nodes down that walls counted
- * (docs/replication.md), then keys that lived in it may have gone at any time, or not. Or one in
- * which they may have counted, right or wrong: then keys of before may have gone early. */
+/* Why expiry may be imprecise during a period: see docs/replication.md. */
+enum doubt_kind {
+    DOUBT_WRONG_CLOCKS, /* keys that lived then may expire at any time, or never */
+    DOUBT_WALLS_COUNT,  /* wall clocks may have set the time: earlier keys may expire early */
+    DOUBT_NEW_LEADER    /* or a feature level below 4: `late_ns` applies, not `steady_late_ns` */
+};
+
 struct doubt {
-    uint64_t from;
+    uint64_t from; /* ns */
     uint64_t to;
-    bool early_only;
+    enum doubt_kind kind;
 };
 
 /* What the models know beside the operations. */
@@ -26,6 +30,7 @@ struct model_context {
     uint64_t early_ns;       /* how much too early a key may go, */
     uint64_t late_ns;        /* ... and how much too late; TIME_NEVER for any */
     uint64_t late_from;      /* ns: nothing needs to be gone before this time */
+    uint64_t steady_late_ns; /* how late a key may go under one leader, even before `late_from` */
     double drift;            /* share of a time to live that clocks may be off */
     const struct doubt *doubts;
     size_t n_doubts;

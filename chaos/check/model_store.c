@@ -16,7 +16,8 @@ struct store {
     /* Where a single key is looked at: its version if a read has told it, else one that it must be
      * above. */
     uint64_t version;
-    uint64_t is_told;
+    uint32_t is_told;
+    uint32_t had_ttl; /* some key since the last clear: the count may include expired keys */
 };
 
 static_assert(sizeof(struct store) <= sizeof(struct model_state), "a state of the search");
@@ -42,10 +43,10 @@ static uint64_t add_time(uint64_t time, uint64_t more) {
 }
 
 static bool is_in_doubt(const struct model_context *context, uint64_t from, uint64_t to,
-                        bool early_only) {
+                        enum doubt_kind kind) {
     for (size_t i = 0; i < context->n_doubts; i++) {
         const struct doubt *doubt = &context->doubts[i];
-        if (doubt->early_only == early_only && from <= doubt->to && to >= doubt->from) {
+        if (doubt->kind == kind && from <= doubt->to && to >= doubt->from) {
             return true;
         }
     }
@@ -62,14 +63,24 @@ static struct life life_of(const struct model_context *context, uint32_t ttl_by)
     if (!is_unknown(op)) {
         life.must_go = add_time(add_time(op->end, most), context->late_ns);
     }
-    if (is_in_doubt(context, op->start, life.may_go, true)) {
+    if (is_in_doubt(context, op->start, life.may_go, DOUBT_WALLS_COUNT)) {
         life.may_go = op->start;
     }
-    if (is_in_doubt(context, op->start, life.must_go, false)) {
+    if (is_in_doubt(context, op->start, life.must_go, DOUBT_WRONG_CLOCKS)) {
         life = (struct life){.may_go = op->start, .must_go = TIME_NEVER};
     }
     life.must_go = life.must_go > context->late_from ? life.must_go : context->late_from;
     return life;
+}
+
+/* If one leader has served both operations, only its own monotonic clock has measured the TTL. */
+static bool is_late_under_one_leader(const struct model_context *context, uint32_t ttl_by,
+                                     const struct op *op) {
+    const struct op *set = &context->history->ops[ttl_by - 1];
+    uint64_t ttl_ns = (uint64_t)((double)set->arg * 1e6 * (1 + context->drift));
+    return op->start > add_time(add_time(set->end, ttl_ns), context->steady_late_ns) &&
+           !is_in_doubt(context, set->start, op->end, DOUBT_NEW_LEADER) &&
+           !is_in_doubt(context, set->start, op->end, DOUBT_WRONG_CLOCKS);
 }
 
 /* Whether a key is there that must be gone before the operation began. */
@@ -77,7 +88,8 @@ static bool has_overdue(const struct model_context *context, const struct store 
                         const struct op *op) {
     for (unsigned i = 0; i < MODEL_KEYS; i++) {
         uint32_t ttl_by = store->cells[i].ttl_by;
-        if (ttl_by != 0 && op->start > life_of(context, ttl_by).must_go) {
+        if (ttl_by != 0 && (op->start > life_of(context, ttl_by).must_go ||
+                            is_late_under_one_leader(context, ttl_by, op))) {
             return true;
         }
     }
@@ -308,7 +320,9 @@ static bool carry_out(const struct model_context *context, struct store *store,
     case OP_COPY:
         return move(context, store, op);
     case OP_COUNT:
-        return counts(op, count_keys(store));
+        return counts(op, count_keys(store)) ||
+               (store->had_ttl && op->out.integer > count_keys(store) &&
+                op->out.integer <= MODEL_KEYS);
     case OP_CLEAR:
         memset(store, 0, sizeof *store);
         return true;
@@ -330,6 +344,9 @@ static enum step store_step(const struct model_context *context, const struct op
     memcpy(&store, next, sizeof store);
     if ((!is_unknown(op) && has_overdue(context, &store, op)) || !carry_out(context, &store, op)) {
         return STEP_NO;
+    }
+    for (unsigned i = 0; i < MODEL_KEYS && context->is_project; i++) {
+        store.had_ttl |= store.cells[i].ttl_by != 0;
     }
     bool is_same = memcmp(&store, next, sizeof store) == 0;
     if (is_same && is_unknown(op)) {

@@ -9,6 +9,7 @@ struct check_options check_options_default(void) {
         .limits = {.steps = UINT64_C(200000000), .states = UINT64_C(8000000)},
         .early_ms = 10,
         .late_ms = 10000,
+        .steady_late_ms = UINT64_MAX,
         .drift = 0.001,
         .stale_ms = 1000,
     };

@@ -10,6 +10,7 @@ struct check_options {
     uint64_t early_ms;           /* ttl: how much too early a key may go; UINT64_MAX: any */
     uint64_t late_ms;            /* ttl; UINT64_MAX: any */
     uint64_t late_from_ns;       /* ttl: nothing needs to be gone before this time */
+    uint64_t steady_late_ms;     /* ttl: how late under one leader; UINT64_MAX: as `late_ms` */
     double drift;
     const struct doubt *doubts; /* the caller's */
     size_t n_doubts;

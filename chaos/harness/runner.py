@@ -479,6 +479,7 @@ class Run:
             os.path.join(self.directory, "check.log"),
             figures.clock_doubts(self.faults.entries),
             self._walls_count(),
+            self.watch.unsteady_periods() if self.watch else None,
         )
         self.checks = verdict.read_verdicts(json_path)
 

@@ -181,7 +181,7 @@ def wait_quiet(run, cluster, timeout_s):
 # --- histories ------------------------------------------------------------------------------------
 
 
-def check_histories(program, histories, json_path, log_path, clock_doubts=(), walls_count=()):
+def check_histories(program, histories, json_path, log_path, clock_doubts=(), walls_count=(), unsteady=None):
     """(status, {workload: verdict text}, output); status as of chaos-check: 0 fine, 1 violation, 2
     undecided."""
     command = [program, "--json", json_path, *histories]
@@ -189,6 +189,10 @@ def check_histories(program, histories, json_path, log_path, clock_doubts=(), wa
         command += ["--clock-doubt", f"{begin}:{end}"]
     for begin, end in walls_count:
         command += ["--walls-count", f"{begin}:{end}"]
+    if unsteady is not None:
+        command += ["--steady-late", "2"]
+        for begin, end in unsteady:
+            command += ["--new-leader", f"{begin}:{end}"]
     try:
         result = subprocess.run(
             command, capture_output=True, text=True, timeout=CHECK_TIMEOUT_S, check=False, errors="replace"

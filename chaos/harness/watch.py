@@ -12,6 +12,8 @@ POLL_S = 0.2
 PROBE_S = 0.03
 PROBE_TIMEOUT_S = 0.5
 NS = 1_000_000_000
+EXACT_EXPIRY_LEVEL = 4
+STALE_LEADER_NS = 2 * NS  # for which a deposed leader may still report that it leads
 
 
 class LeaderWatch(threading.Thread):
@@ -32,6 +34,8 @@ class LeaderWatch(threading.Thread):
                 if len(shards) > self.watch.n_mapped:
                     self.watch.note_splits(splits.splits_of(client))
                 self.watch.note(self.node.id, shards)
+                if self.watch.exact_from_ns is None:
+                    self.watch.note_level(int(resp.info_of(client, "cluster").get("feature_level", 1)))
             except (OSError, resp.ReplyError, ValueError):
                 if client:
                     client.close()
@@ -49,6 +53,9 @@ class Watch:
         self.leaders = {}  # shard: (term, node)
         self.views = {}  # node: what it told last
         self.changes = []  # (time in ns, shard, term, node)
+        self.confirmed_ns = {}  # shard: when its leader last reported that it leads
+        self.elections = []  # (from ns, to ns), within which a new term's leader took over
+        self.exact_from_ns = None  # when the cluster was first seen at EXACT_EXPIRY_LEVEL
         self.n_mapped = cluster.n_founded  # shards in ...
         self.owners = splits.owners_of(cluster.n_founded, [])  # ... the shard of each slot
         self.threads = [LeaderWatch(self, node) for node in cluster.nodes]
@@ -77,10 +84,35 @@ class Watch:
                 if shard["role"] != "leader":
                     continue
                 term, known = self.leaders.get(number, (0, 0))
+                if shard["term"] >= term:
+                    self._confirm(number, is_new=shard["term"] > term)
                 if shard["term"] > term:
                     self.leaders[number] = (shard["term"], node)
                     if known != node:
                         self.changes.append((time.monotonic_ns(), number, shard["term"], node))
+
+    def _confirm(self, shard: int, is_new: bool) -> None:
+        now_ns = time.monotonic_ns()
+        if is_new:
+            # The child of a split has no earlier leader of its own.
+            since_ns = self.confirmed_ns.get(shard, min(self.confirmed_ns.values(), default=now_ns))
+            since_ns -= STALE_LEADER_NS
+            while self.elections and self.elections[-1][1] >= since_ns:
+                since_ns = min(since_ns, self.elections.pop()[0])
+            self.elections.append((since_ns, now_ns))
+        self.confirmed_ns[shard] = now_ns
+
+    def note_level(self, level: int) -> None:
+        if level >= EXACT_EXPIRY_LEVEL:
+            self.exact_from_ns = time.monotonic_ns()
+
+    def unsteady_periods(self) -> list[tuple[int, int]]:
+        """Returns the periods, in ns, in which keys may expire late: around elections, below the
+        feature level of exact expiry, and after the last observation."""
+        never_ns = 1 << 62
+        with self.lock:
+            last_ns = min(self.confirmed_ns.values(), default=STALE_LEADER_NS) - STALE_LEADER_NS
+            return [(0, self.exact_from_ns or never_ns), *self.elections, (last_ns, never_ns)]
 
     def note_splits(self, known: list[splits.Split]) -> None:
         made = [split for split in known if split.index != 0]

@@ -2,11 +2,13 @@
  * is set, perhaps kept longer or for ever, and watched by all until it is gone. */
 #include <inttypes.h>
 #include <stdio.h>
+#include <unistd.h>
 
 #include "base/mem.h"
 #include "chaos/workload/load.h"
 
 enum { WATCHED = 4 /* keys of a client at a time */ };
+enum { PROBED_TTL_MS = 50, PROBE_DELAY_MS = 3 };
 
 struct story {
     uint32_t unit;
@@ -57,7 +59,7 @@ static void read_key(struct client *client, uint32_t unit) {
 }
 
 static void set_key(struct client *client, struct story *story) {
-    static const int64_t ttls[] = {50, 200, 500, 1000, 2000, 4000, 8000};
+    static const int64_t ttls[] = {5, 20, 50, 200, 500, 1000, 2000, 4000, 8000};
     char project[64];
     char key[32];
     char value[64];
@@ -72,6 +74,11 @@ static void set_key(struct client *client, struct story *story) {
     carry_out(client, project, &words, true);
     op_done(client);
     story->set_at = clock_now();
+    /* Random reads would rarely fall into the first milliseconds after the expiry. */
+    if (story->ttl_ms <= PROBED_TTL_MS) {
+        (void)usleep((useconds_t)(story->ttl_ms + PROBE_DELAY_MS) * 1000);
+        read_key(client, story->unit);
+    }
 }
 
 /* PEXPIRE, PERSIST or DEL. */

@@ -1,7 +1,7 @@
 #include "node/machine/access.h"
 
+#include "node/machine/machine_internal.h"
 #include "node/machine/project_name.h"
-#include "node/machine/projects.h"
 #include "node/machine/tokens.h"
 
 static bool refuse_missing(const struct command *command, struct result *result) {
@@ -10,10 +10,10 @@ static bool refuse_missing(const struct command *command, struct result *result)
     return false;
 }
 
-static bool check_token(const struct project *project, const struct command *command,
-                        struct result *result) {
+static bool check_token(struct machine *machine, const struct project *project,
+                        const struct command *command, struct result *result) {
     const struct token *token = token_find(project, command->token);
-    if (token == NULL) {
+    if (token == NULL || expiry_has_passed(machine, token->expires_at_ms)) {
         result_set_error(result, ERROR_NOAUTH,
                          "the token was revoked or has expired, or its project was deleted");
         return false;
@@ -32,15 +32,15 @@ static bool check_token(const struct project *project, const struct command *com
     return true;
 }
 
-bool access_is_allowed(const struct projects *projects, const struct command *command,
+bool access_is_allowed(struct machine *machine, const struct command *command,
                        struct result *result) {
     if (command->project.size == 0 || command->token == COMMAND_TOKEN_OPEN) {
         return true;
     }
-    const struct project *project = projects_find(projects, command->project);
+    const struct project *project = projects_find(&machine->projects, command->project);
     if (command->token == COMMAND_TOKEN_SERVICE) {
         return project != NULL || command_is_administrative(command->kind) ||
                refuse_missing(command, result);
     }
-    return check_token(project, command, result);
+    return check_token(machine, project, command, result);
 }

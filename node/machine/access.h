@@ -7,8 +7,8 @@
 
 #include "node/machine/command.h"
 
-struct projects;
+struct machine;
 
 /* False, with an error in the result, when the command's token does not allow it. */
-bool access_is_allowed(const struct projects *projects, const struct command *command,
+bool access_is_allowed(struct machine *machine, const struct command *command,
                        struct result *result);

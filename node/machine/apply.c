@@ -74,19 +74,27 @@ static uint64_t first_quota(const struct batch_context *batch, const struct comm
     return project_is_of_scripts(command->project) ? LIMIT_SCRIPT_TEXTS : batch->default_quota;
 }
 
-bool apply_fits_quota(const struct batch_context *batch, const struct command *command,
-                      uint64_t added, uint64_t removed, struct result *result) {
+enum error_code apply_check_quota(const struct batch_context *batch, const struct command *command,
+                                  uint64_t added, uint64_t removed, struct result *result,
+                                  struct error *error) {
     const struct project *project = apply_existing_project(batch, command);
     uint64_t used = project != NULL ? project->used_bytes : 0;
     uint64_t quota = project != NULL ? project->quota : first_quota(batch, command);
     ASSERT(removed <= used);
     uint64_t wanted = used - removed + added;
     if (added <= removed || wanted <= quota) {
-        return true;
+        return ERROR_NONE;
     }
-    result_set_error(result, ERROR_QUOTA, "project %s: %" PRIu64 " of %" PRIu64 " bytes",
-                     project_label(command->project).text, wanted, quota);
-    return false;
+    enum error_code code = ERROR_NONE;
+    if (project != NULL) {
+        code = expiry_reclaim(batch->machine, project, wanted - quota, error);
+        wanted -= used - project->used_bytes;
+    }
+    if (wanted > quota) {
+        result_set_error(result, ERROR_QUOTA, "project %s: %" PRIu64 " of %" PRIu64 " bytes",
+                         project_label(command->project).text, wanted, quota);
+    }
+    return code;
 }
 
 bool apply_fits_limit(uint64_t size, uint64_t limit, struct result *result) {
@@ -124,8 +132,10 @@ enum error_code apply_store(const struct batch_context *batch, const struct comm
                             struct result *result, struct error *error) {
     const struct row *old = &target->row;
     uint64_t removed = old->exists ? target->key.size + old->size : 0;
-    if (!apply_fits_quota(batch, command, target->key.size + value.size, removed, result)) {
-        return ERROR_NONE;
+    enum error_code code =
+        apply_check_quota(batch, command, target->key.size + value.size, removed, result, error);
+    if (code != ERROR_NONE || result->kind == RESULT_ERROR) {
+        return code;
     }
     struct project *project = apply_project(batch, command, result);
     if (project == NULL) {
@@ -214,11 +224,11 @@ enum error_code apply_command(const struct batch_context *batch, const struct co
         return read_command(batch->machine, command, result, error);
     }
     if (splits_refuse(batch->machine, command, result) ||
-        !access_is_allowed(&batch->machine->projects, command, result)) {
+        !access_is_allowed(batch->machine, command, result)) {
         return ERROR_NONE;
     }
     struct project *project = apply_existing_project(batch, command);
-    if (project != NULL) {
+    if (project != NULL && command->kind != COMMAND_PURGE) {
         request_rate_add(&project->rate, batch->machine->state.clock_ms);
     }
     return handlers[kind](batch, command, result, error);

@@ -47,9 +47,11 @@ bool apply_expiry(const struct batch_context *batch, const struct command *comma
 bool apply_is_past(const struct batch_context *batch, const struct command *command,
                    uint64_t expires_at_ms);
 
-/* Whether the project may take `added` bytes for `removed` ones; otherwise fills the result. */
-bool apply_fits_quota(const struct batch_context *batch, const struct command *command,
-                      uint64_t added, uint64_t removed, struct result *result);
+/* Makes the result an error unless the project may take `added` bytes for `removed` ones. Purges
+ * expired keys as far as that is needed to stay within the quota. */
+enum error_code apply_check_quota(const struct batch_context *batch, const struct command *command,
+                                  uint64_t added, uint64_t removed, struct result *result,
+                                  struct error *error);
 /* Whether a value of this size is within the command's limit; otherwise fills the result. */
 bool apply_fits_limit(uint64_t size, uint64_t limit, struct result *result);
 /* The command's project, created when it does not exist; NULL with the result filled when no more

@@ -284,12 +284,15 @@ static enum error_code check_parts(struct atomic *atomic, bool *hold, struct err
 
 /* Counts what the part changed. The quota has to allow what all of them leave; the part that is
  * named otherwise is the one that went beyond it for good. */
-static void check_quota(struct atomic *atomic, const struct part *part, uint64_t bytes_before,
-                        struct result *refusal) {
+static enum error_code check_quota(struct atomic *atomic, const struct part *part,
+                                   uint64_t bytes_before, struct result *refusal,
+                                   struct error *error) {
     atomic->added += bytes_of(part->planned);
     atomic->added -= bytes_before;
     struct result now = {0};
-    if (apply_fits_quota(atomic->batch, atomic->command, atomic->added, atomic->removed, &now)) {
+    enum error_code code = apply_check_quota(atomic->batch, atomic->command, atomic->added,
+                                             atomic->removed, &now, error);
+    if (now.kind != RESULT_ERROR) {
         result_free(refusal);
     } else if (refusal->kind != RESULT_ERROR) {
         name_part(&now, part->number);
@@ -297,6 +300,7 @@ static void check_quota(struct atomic *atomic, const struct part *part, uint64_t
         now = (struct result){0};
     }
     result_free(&now);
+    return code;
 }
 
 static enum error_code plan_parts(struct atomic *atomic, struct error *error) {
@@ -315,7 +319,7 @@ static enum error_code plan_parts(struct atomic *atomic, struct error *error) {
             result_free(&refusal);
             return code;
         }
-        check_quota(atomic, part, bytes_before, &refusal);
+        code = code == ERROR_NONE ? check_quota(atomic, part, bytes_before, &refusal, error) : code;
     }
     if (refusal.kind == RESULT_ERROR) {
         *atomic->result = refusal;

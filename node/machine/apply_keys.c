@@ -135,10 +135,12 @@ static enum error_code move_row(const struct batch_context *batch, const struct 
                                 const struct target *from, const struct target *to,
                                 struct result *result, struct error *error) {
     uint64_t added = to->key.size + from->row.size;
-    if (!apply_fits_quota(batch, command, added, bytes_of(from) + bytes_of(to), result)) {
-        return ERROR_NONE;
+    enum error_code code =
+        apply_check_quota(batch, command, added, bytes_of(from) + bytes_of(to), result, error);
+    if (code != ERROR_NONE || result->kind == RESULT_ERROR) {
+        return code;
     }
-    enum error_code code = copy_row(batch, command, from, to, error);
+    code = copy_row(batch, command, from, to, error);
     return code == ERROR_NONE ? apply_remove(batch, from, error) : code;
 }
 
@@ -173,8 +175,10 @@ enum error_code apply_copy(const struct batch_context *batch, const struct comma
     if (to.row.exists && !(command->flags & COMMAND_FLAG_REPLACE)) {
         return ERROR_NONE;
     }
-    if (!apply_fits_quota(batch, command, to.key.size + from.row.size, bytes_of(&to), result)) {
-        return ERROR_NONE;
+    code = apply_check_quota(batch, command, to.key.size + from.row.size, bytes_of(&to), result,
+                             error);
+    if (code != ERROR_NONE || result->kind == RESULT_ERROR) {
+        return code;
     }
     result->integer = 1;
     return copy_row(batch, command, &from, &to, error);

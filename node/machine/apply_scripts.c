@@ -54,8 +54,9 @@ static enum error_code check_quota(const struct batch_context *batch, const stru
         result_set_error(result, ERROR_INVALID, "a script's effects name a key twice");
         return ERROR_NONE;
     }
-    *fits = apply_fits_quota(batch, command, added, removed, result);
-    return ERROR_NONE;
+    enum error_code code = apply_check_quota(batch, command, added, removed, result, error);
+    *fits = result->kind != RESULT_ERROR;
+    return code;
 }
 
 /* The quota was checked for all writes together: on the way they may exceed it. */

@@ -283,8 +283,10 @@ enum error_code apply_set_many(const struct batch_context *batch, const struct c
     bool blocked = only_new && some_exist;
     result->kind = only_new ? RESULT_INTEGER : RESULT_OK;
     result->integer = only_new && !blocked;
-    if (code == ERROR_NONE && !blocked &&
-        apply_fits_quota(batch, command, added, removed, result)) {
+    if (code == ERROR_NONE && !blocked) {
+        code = apply_check_quota(batch, command, added, removed, result, error);
+    }
+    if (code == ERROR_NONE && !blocked && result->kind != RESULT_ERROR) {
         code = store_pairs(batch, command, pairs, count, result, error);
     }
     mem_free(pairs);

@@ -45,6 +45,7 @@ static void leave_tables(struct machine *machine) {
         save_project(machine, project);
     }
     once_save(machine);
+    expiry_save(machine);
     save_meta(machine);
     tables_leave(&machine->tables);
 }

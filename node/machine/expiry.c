@@ -1,53 +1,46 @@
-/* Expiry as a replicated event. Which rows one batch removes must be the same on every replica, so
- * only live rows count and the order is total: by expiry, then project, then key. */
-#include "node/machine/machine_internal.h"
+/* What applying entries does about expiry. See expiry.h. */
+#include "node/machine/apply.h"
 #include "node/machine/tokens.h"
+#include "node/rows/due.h"
 
-static enum error_code damaged_list(const struct machine *machine, struct error *error) {
+enum error_code expiry_index_is_corrupt(const struct machine *machine, struct error *error) {
     return error_set(error, ERROR_CORRUPT,
                      "%s: the list of what expires does not match the rows; rebuild it from its "
                      "peers",
                      machine->tables.database.path);
 }
 
-static enum error_code remove_due(struct machine *machine, struct row_place place, uint64_t at_ms,
-                                  uint64_t *removed_bytes, struct error *error) {
-    struct project *project = projects_by_id(&machine->projects, place.project);
-    struct row row;
-    enum error_code code = row_find(machine, project, place.key, &row, error);
-    if (code != ERROR_NONE) {
-        return code;
+/* Removes a row that the expiry index has returned. */
+static enum error_code remove_indexed(struct machine *machine, const struct expired_row *row,
+                                      struct error *error) {
+    struct project *project = projects_by_id(&machine->projects, row->place.project);
+    if (project == NULL || project->epoch != row->place.epoch) {
+        return expiry_index_is_corrupt(machine, error);
     }
-    if (!row.exists || project->epoch != place.epoch || row.expires_at_ms != at_ms) {
-        return damaged_list(machine, error);
-    }
-    *removed_bytes += place.key.size + row.size;
-    return row_expire(machine, project, place.key, &row, error);
+    uint64_t keys = project->keys;
+    enum error_code code = row_purge(machine, project, row->place.key, row->expires_at_ms, error);
+    return code == ERROR_NONE && project->keys == keys ? expiry_index_is_corrupt(machine, error)
+                                                       : code;
 }
 
-/* Removes expired rows up to the bounds of a step. *left_ms is the expiry of the first row that has
- * expired and stays, 0 when none does. */
-static enum error_code purge(struct machine *machine, uint64_t now_ms, uint64_t *left_ms,
-                             struct error *error) {
+/* ---- the clock ---- */
+
+/* Below feature level 4, every batch starts with this step. *left_ms is the expiry of the first
+ * expired row that remains, or 0. */
+static enum error_code purge_in_order(struct machine *machine, uint64_t now_ms, uint64_t *left_ms,
+                                      struct error *error) {
+    const struct due_range range = {.purged_ms = machine->expiry.purged_ms, .until_ms = now_ms};
+    uint64_t used_bytes = machine->state.used_bytes;
     enum error_code code = ERROR_NONE;
-    unsigned rows = 0;
-    uint64_t bytes = 0;
-    *left_ms = 0;
-    while (code == ERROR_NONE) {
-        struct row_place place;
-        uint64_t at_ms;
-        bool found;
-        code =
-            rows_first_due(machine->rows, machine->state.clock_ms, &found, &at_ms, &place, error);
-        if (code != ERROR_NONE || !found || at_ms > now_ms) {
+    for (unsigned n = 0; code == ERROR_NONE; n++) {
+        struct expired_row first;
+        code = rows_first_due(machine->rows, range, &first, error);
+        *left_ms = first.expires_at_ms;
+        if (*left_ms == 0 || n == MACHINE_PURGE_STEP ||
+            used_bytes - machine->state.used_bytes >= MACHINE_PURGE_BYTES) {
             break;
         }
-        if (rows == MACHINE_PURGE_STEP || bytes >= MACHINE_PURGE_BYTES) {
-            *left_ms = at_ms;
-            break;
-        }
-        code = remove_due(machine, place, at_ms, &bytes, error);
-        rows++;
+        code = remove_indexed(machine, &first, error);
     }
     return code;
 }
@@ -56,30 +49,127 @@ enum error_code expiry_advance(struct machine *machine, uint64_t now_ms, struct 
     uint64_t left_ms = 0;
     uint64_t session_left_ms = 0;
     uint64_t token_left_ms = 0;
-    enum error_code code = purge(machine, now_ms, &left_ms, error);
+    bool is_exact = expiry_is_exact(&machine->state);
+    enum error_code code = is_exact ? ERROR_NONE : purge_in_order(machine, now_ms, &left_ms, error);
     if (code != ERROR_NONE) {
         return code;
     }
     once_purge(machine, now_ms, &session_left_ms);
     tokens_purge(machine, now_ms, &token_left_ms);
+    if (is_exact) {
+        machine->state.clock_ms = now_ms;
+        return ERROR_NONE;
+    }
     left_ms = expiry_earlier(left_ms, expiry_earlier(session_left_ms, token_left_ms));
     uint64_t clock_ms = left_ms != 0 ? left_ms - 1 : now_ms;
     /* What was alive before expires after the old clock, so the clock cannot move back. */
     if (clock_ms < machine->state.clock_ms) {
-        return damaged_list(machine, error);
+        return expiry_index_is_corrupt(machine, error);
     }
     machine->state.clock_ms = clock_ms;
+    machine->expiry.purged_ms = clock_ms;
     return ERROR_NONE;
 }
 
 enum error_code expiry_settle(struct machine *machine, struct error *error) {
-    struct row_place place;
-    uint64_t at_ms = 0;
-    bool found = false;
-    enum error_code code =
-        rows_first_due(machine->rows, machine->state.clock_ms, &found, &at_ms, &place, error);
-    machine->state.next_expiry_ms =
-        expiry_earlier(found ? at_ms : 0, expiry_earlier(once_next_expiry(&machine->once),
-                                                         tokens_next_expiry(machine)));
+    struct expiry *expiry = &machine->expiry;
+    uint64_t row_ms = 0;
+    enum error_code code = rows_next_expiry(machine->rows, expiry->purged_ms, &row_ms, error);
+    uint64_t other_ms =
+        expiry_earlier(once_next_expiry(&machine->once), tokens_next_expiry(machine));
+    machine->state.next_expiry_ms = expiry_earlier(row_ms, other_ms);
+    expiry->batch_purges_at_ms =
+        expiry_is_exact(&machine->state) ? other_ms : machine->state.next_expiry_ms;
     return code;
+}
+
+/* ---- quotas ---- */
+
+enum error_code expiry_reclaim(struct machine *machine, const struct project *project,
+                               uint64_t bytes, struct error *error) {
+    const struct due_range range = {.purged_ms = machine->expiry.purged_ms,
+                                    .until_ms = machine->state.clock_ms,
+                                    .project = project->id,
+                                    .epoch = project->epoch};
+    uint64_t used_bytes = project->used_bytes;
+    enum error_code code = ERROR_NONE;
+    while (code == ERROR_NONE && range.purged_ms < range.until_ms &&
+           used_bytes - project->used_bytes < bytes) {
+        struct expired_row first;
+        code = rows_first_due(machine->rows, range, &first, error);
+        if (first.expires_at_ms == 0) {
+            break;
+        }
+        code = remove_indexed(machine, &first, error);
+    }
+    return code;
+}
+
+/* ---- the leader's purge entries ---- */
+
+/* A key may have been renewed, deleted or moved to another shard since the leader listed it. */
+enum error_code apply_purge(const struct batch_context *batch, const struct command *command,
+                            struct result *result, struct error *error) {
+    (void)result;
+    struct machine *machine = batch->machine;
+    struct project *project = apply_existing_project(batch, command);
+    struct reader args = reader_make(command->args);
+    enum error_code code = ERROR_NONE;
+    while (project != NULL && args.rest.size > 0 && code == ERROR_NONE) {
+        struct row_place places[AHEAD_MAX];
+        uint64_t seeds[AHEAD_MAX];
+        unsigned n = 0;
+        for (; n < AHEAD_MAX && args.rest.size > 0; n++) {
+            places[n] = (struct row_place){project->id, project->epoch, command_next_arg(&args)};
+            seeds[n] = project->seed;
+        }
+        rows_fetch(machine->rows, places, seeds, n, true);
+        for (unsigned i = 0; i < n && code == ERROR_NONE; i++) {
+            code = row_purge(machine, project, places[i].key, machine->state.clock_ms, error);
+        }
+    }
+    return code;
+}
+
+enum error_code apply_purged_until(const struct batch_context *batch, const struct command *command,
+                                   struct result *result, struct error *error) {
+    (void)result;
+    (void)error;
+    struct machine *machine = batch->machine;
+    struct reader args = reader_make(command->args);
+    uint64_t purged_ms = apply_next_number(&args);
+    if (purged_ms > machine->expiry.purged_ms && purged_ms <= machine->state.clock_ms) {
+        machine->expiry.purged_ms = purged_ms;
+    }
+    return ERROR_NONE;
+}
+
+/* ---- the watermark on disk ---- */
+
+/* An export or a resharded restore has no table, and needs none: it has no stale index entries. */
+enum error_code expiry_load(struct machine *machine, struct error *error) {
+    struct tables *tables = &machine->tables;
+    struct expiry *expiry = &machine->expiry;
+    bool found = false;
+    enum error_code code = database_has_table(&tables->database, "purged", &found, error);
+    if (code == ERROR_NONE && found) {
+        code = tables_step(tables, STATEMENT_PURGED_GET, &found, error);
+    }
+    if (code == ERROR_NONE && found) {
+        expiry->saved_ms = tables_u64(tables, STATEMENT_PURGED_GET, 0);
+        tables_reset(tables, STATEMENT_PURGED_GET);
+    }
+    expiry->purged_ms =
+        expiry_is_exact(&machine->state) ? expiry->saved_ms : machine->state.clock_ms;
+    return code == ERROR_NONE ? expiry_settle(machine, error) : code;
+}
+
+void expiry_save(struct machine *machine) {
+    struct expiry *expiry = &machine->expiry;
+    if (expiry_is_exact(&machine->state) && expiry->purged_ms != expiry->saved_ms) {
+        tables_note(&machine->tables, STATEMENT_PURGED_MAKE);
+        tables_u64_is(&machine->tables, expiry->purged_ms);
+        tables_note(&machine->tables, STATEMENT_PURGED_PUT);
+        expiry->saved_ms = expiry->purged_ms;
+    }
 }

@@ -57,11 +57,11 @@ bool machine_reads_memory_only(const struct machine *machine, const struct slice
     return hold;
 }
 
-static bool changes_row_in_memory(const struct machine *machine, const struct project *project,
-                                  struct slice key) {
-    const struct kept_row *kept;
-    return row_is_in_memory(machine, project, key, &kept) &&
-           (kept == NULL || !rows_is_next_due(machine->rows, kept));
+/* A write that exceeds the quota searches the files for expired keys. The margin is what the event
+ * loop applies in one go at most. */
+static bool may_reach_quota(const struct project *project) {
+    enum { MARGIN_BYTES = 256 << 10 };
+    return project->used_bytes + MARGIN_BYTES > project->quota;
 }
 
 static bool command_changes_memory_only(const struct machine *machine,
@@ -96,7 +96,7 @@ static bool command_changes_memory_only(const struct machine *machine,
     if (command->kind == COMMAND_FENCE) {
         return true;
     }
-    if (project == NULL) {
+    if (project == NULL || may_reach_quota(project)) {
         return false;
     }
     if (command->kind == COMMAND_SCRIPT) {
@@ -106,7 +106,8 @@ static bool command_changes_memory_only(const struct machine *machine,
     uint32_t n_keys = rule->repeats ? command->n_args : 1;
     bool hold = rule->in_memory;
     for (uint32_t i = 0; i < n_keys && hold; i++) {
-        hold = changes_row_in_memory(machine, project, command_next_arg(&args));
+        const struct kept_row *kept;
+        hold = row_is_in_memory(machine, project, command_next_arg(&args), &kept);
     }
     return hold &&
            (command->kind != COMMAND_SET || command_next_arg(&args).size <= VALUE_BYTES_MAX);
@@ -131,7 +132,7 @@ static bool once_changes_memory_only(const struct machine *machine, const struct
 bool machine_changes_memory_only(const struct machine *machine, struct slice batch_bytes) {
     struct command_batch batch;
     if (command_batch_decode(batch_bytes, &batch, NULL) != ERROR_NONE ||
-        (machine->state.next_expiry_ms != 0 && machine->state.next_expiry_ms <= batch.time_ms)) {
+        expiry_is_due(machine->expiry.batch_purges_at_ms, batch.time_ms)) {
         return false;
     }
     while (batch.count > 0) {

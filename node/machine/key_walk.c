@@ -25,6 +25,7 @@ enum error_code key_walk_next(struct key_walk *walk, struct slice *key, bool *fo
     *found = *found && is_within(walk->project, place);
     if (*found) {
         *key = place.key;
+        walk->expires_at_ms = row.expires_at_ms;
     }
     return code;
 }
@@ -34,7 +35,8 @@ void key_walk_end(struct key_walk *walk) {
 }
 
 enum error_code key_walk_last(struct machine *machine, const struct project *project,
-                              struct slice end, struct buffer *out, struct error *error) {
+                              struct slice end, struct buffer *out, uint64_t *expires_at_ms,
+                              struct error *error) {
     struct row_place place = place_of(project, end);
     struct row row;
     bool found = false;
@@ -44,6 +46,7 @@ enum error_code key_walk_last(struct machine *machine, const struct project *pro
     out->size = 0;
     if (found && is_within(project, place)) {
         buffer_append_slice(out, place.key);
+        *expires_at_ms = row.expires_at_ms;
     }
     rows_walk_end(walk);
     return code;

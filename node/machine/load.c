@@ -172,10 +172,10 @@ enum error_code machine_load(struct machine *machine, struct error *error) {
         code = check_totals(machine, error);
     }
     if (code == ERROR_NONE) {
-        code = expiry_settle(machine, error);
+        code = expiry_load(machine, error);
     }
-    if (code == ERROR_NONE && machine->state.next_expiry_ms != 0 &&
-        machine->state.next_expiry_ms <= machine->state.clock_ms) {
+    if (code == ERROR_NONE && !expiry_is_exact(&machine->state) &&
+        expiry_is_due(machine->state.next_expiry_ms, machine->state.clock_ms)) {
         code = damaged(machine, error, "it holds rows that have expired");
     }
     machine->committed = machine->state;

@@ -6,11 +6,8 @@
  * (node/rows/rows.h), everything else into a small SQLite database that also has the list of these
  * files (tables.h). What was not committed when the process ends, the log replays.
  *
- * Time: a batch carries the leader's cluster time. Applying it first removes rows whose expiry lies
- * at or before that time, oldest first, until MACHINE_PURGE_STEP rows or MACHINE_PURGE_BYTES are
- * gone; the shard's clock then is the batch's time, or, when rows are left over, one millisecond
- * before the expiry of the first row left. It never moves back. Thus a row that exists is alive:
- * reads, counts, quotas and delete's result agree by construction.
+ * Time: a batch carries the leader's cluster time, which advances the shard's clock. The clock
+ * never moves back, and it alone decides which keys have expired (expiry.h).
  *
  * Feature level: which rules entries are applied by. It is part of the state and rises by an entry
  * of its own (COMMAND_RAISE_LEVEL), which is written once all members know the level; so a rule
@@ -20,7 +17,7 @@
  *   1  the rules of the first release
  *   2  see the uses of MACHINE_LEVEL_2
  *   3  there are ATOMIC, see node/machine/command.h, and splits
- *   4  the database has a checksum, see node/machine/checksum.h
+ *   4  the database has a checksum (checksum.h), and keys expire before they are purged (expiry.h)
  *
  * Threads: one thread at a time per machine, but for what is said to be for any; different machines
  * are independent. */
@@ -82,8 +79,8 @@ struct machine_state {
     unsigned level;             /* feature level */
     unsigned split_steps;       /* slot_map_steps() of machine_slots() */
     uint64_t digest;            /* order-independent digest of all live rows and projects */
-    uint64_t next_expiry_ms;    /* earliest expiry of a live row, 0 when nothing expires */
-    uint64_t keys;              /* live rows of all projects */
+    uint64_t next_expiry_ms;    /* this replica's lower bound; 0 when nothing expires */
+    uint64_t keys;              /* of all projects, until they are purged */
     uint64_t used_bytes;        /* key bytes + value bytes of those */
     uint64_t projects;          /* with those that hold scripts */
     uint64_t sessions;          /* of exactly-once writes */
@@ -188,6 +185,11 @@ void machine_set_wall_offset(struct machine *machine, int64_t offset_ms);
  */
 enum error_code machine_read(struct machine *machine, const struct command *commands, unsigned n,
                              struct result *results, unsigned *n_done, struct error *error);
+
+/* machine_read() also stops after a command that used a key or token whose expiry lies after the
+ * shard's clock, but not after the read time. This returns the earliest such expiry, or else 0.
+ * Always 0 below feature level 4. */
+uint64_t machine_read_overdue_ms(const struct machine *machine);
 
 /* Whether machine_read() can answer these encoded commands, and machine_apply() apply this batch of
  * them, without a look at files, which may have to wait for the disk. May say no where they

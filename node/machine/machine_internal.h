@@ -6,6 +6,7 @@
 
 #include "base/bytes.h"
 #include "base/error.h"
+#include "node/machine/expiry.h"
 #include "node/machine/machine.h"
 #include "node/machine/once_table.h"
 #include "node/machine/ownership.h"
@@ -22,6 +23,18 @@ struct commit {
     uint64_t bytes;
 };
 
+/* See expiry.h. Replicas may differ in all of this. */
+struct expiry {
+    uint64_t purged_ms;          /* the watermark */
+    uint64_t saved_ms;           /* the watermark that the database has or is about to get */
+    uint64_t batch_purges_at_ms; /* any batch from this time on has to purge something; 0: never */
+    uint64_t overdue_ms;         /* see machine_read_overdue_ms() */
+    /* For machine_plan_purge(). */
+    uint64_t n_written;     /* expiring keys, since the previous search */
+    uint64_t unlogged_work; /* of searches since the previous purge entry */
+    bool has_backlog;
+};
+
 struct machine {
     unsigned shard;
     struct slot_map slots; /* without splits it tells nothing */
@@ -33,6 +46,7 @@ struct machine {
     uint64_t rows_limit;    /* ... and where they are held to it: see machine_hold_to_limit() */
     struct once once;
     struct tokens tokens;
+    struct expiry expiry;
     struct machine_state state; /* as of the last applied entry */
     bool is_applying;
     struct row_share filters;
@@ -136,7 +150,8 @@ bool splits_is_due(const struct machine *machine, const struct slot_map *told);
 
 /* rows.c: one key of a project. */
 
-/* Looks the key up. A NULL project has no keys. */
+/* Looks the key up. A NULL project has no keys. An expired key is missing, and while an entry is
+ * being applied, the lookup purges it. */
 enum error_code row_find(struct machine *machine, const struct project *project, struct slice key,
                          struct row *row, struct error *error);
 /* The same, and puts the value, checked against its hash, into the empty buffer `value`. */
@@ -151,11 +166,12 @@ enum error_code row_put(struct machine *machine, struct project *project, struct
 enum error_code row_touch(struct machine *machine, struct project *project, struct slice key,
                           const struct row *old, uint64_t expires_at_ms, uint64_t version,
                           struct error *error);
-/* Removes the key whose row_find() returned `old`; row_expire() because its time has come. */
+/* Removes the key whose row_find() returned `old`. */
 enum error_code row_remove(struct machine *machine, struct project *project, struct slice key,
                            const struct row *old, struct error *error);
-enum error_code row_expire(struct machine *machine, struct project *project, struct slice key,
-                           const struct row *old, struct error *error);
+/* Purges the key if it exists and expires at or before `until_ms`. */
+enum error_code row_purge(struct machine *machine, struct project *project, struct slice key,
+                          uint64_t until_ms, struct error *error);
 
 /* ahead.c: the next commands, and their rows near the processor. */
 
@@ -179,19 +195,22 @@ struct key_walk {
     struct machine *machine;
     const struct project *project;
     struct rows_walk *walk;
+    uint64_t expires_at_ms; /* of the current key */
 };
 
 /* Begins at the first key that is not before `from`. No row may be changed before key_walk_end().
  */
 void key_walk_begin(struct key_walk *walk, struct machine *machine, const struct project *project,
                     struct slice from);
-/* The key lives until the next call. */
+/* The key lives until the next call. Expired keys are returned too, so that callers can count them
+ * toward their limits: see expiry_has_passed(). */
 enum error_code key_walk_next(struct key_walk *walk, struct slice *key, bool *found,
                               struct error *error);
 void key_walk_end(struct key_walk *walk);
 /* The last key before `end`, or of all when that is empty. `out` stays empty when there is none. */
 enum error_code key_walk_last(struct machine *machine, const struct project *project,
-                              struct slice end, struct buffer *out, struct error *error);
+                              struct slice end, struct buffer *out, uint64_t *expires_at_ms,
+                              struct error *error);
 
 /* read.c */
 
@@ -219,10 +238,34 @@ static inline uint64_t expiry_earlier(uint64_t a_ms, uint64_t b_ms) {
     return a_ms == 0 || (b_ms != 0 && b_ms < a_ms) ? b_ms : a_ms;
 }
 
-/* Removes what has expired at `now_ms`, within the bounds of one step, and moves the clock. */
+static inline bool expiry_is_due(uint64_t expires_at_ms, uint64_t now_ms) {
+    return expires_at_ms != 0 && expires_at_ms <= now_ms;
+}
+
+/* Whether a key or token has expired by the shard's clock. Records it if it is merely overdue: see
+ * machine_read_overdue_ms(). */
+static inline bool expiry_has_passed(struct machine *machine, uint64_t expires_at_ms) {
+    if (expires_at_ms <= machine->state.clock_ms) {
+        return expires_at_ms != 0;
+    }
+    if (expires_at_ms <= machine->read_time_ms && expiry_is_exact(&machine->state)) {
+        machine->expiry.overdue_ms = expiry_earlier(machine->expiry.overdue_ms, expires_at_ms);
+    }
+    return false;
+}
+
+/* Starts a batch: advances the clock, and purges what every batch has to. */
 enum error_code expiry_advance(struct machine *machine, uint64_t now_ms, struct error *error);
-/* Makes state.next_expiry_ms exact. */
+/* Updates state.next_expiry_ms. */
 enum error_code expiry_settle(struct machine *machine, struct error *error);
+/* Purges the project's expired keys until `bytes` of its quota are freed or none is left. */
+enum error_code expiry_reclaim(struct machine *machine, const struct project *project,
+                               uint64_t bytes, struct error *error);
+/* Loads the watermark, after sessions and tokens; and has the next flush store it. */
+enum error_code expiry_load(struct machine *machine, struct error *error);
+void expiry_save(struct machine *machine);
+/* Returns ERROR_CORRUPT. */
+enum error_code expiry_index_is_corrupt(const struct machine *machine, struct error *error);
 
 /* once.c: sessions of exactly-once writes. */
 

@@ -1,5 +1,4 @@
-/* Reads. What has expired by the shard's clock has been removed, so a row that is there is alive.
- */
+/* Commands that only read. */
 #include "base/limits.h"
 #include "base/number.h"
 #include "node/machine/access.h"
@@ -296,8 +295,7 @@ enum error_code read_command(struct machine *machine, const struct command *comm
         result_set_error(result, ERROR_INVALID, "command %zu does not only read", kind);
         return ERROR_NONE;
     }
-    if (splits_refuse(machine, command, result) ||
-        !access_is_allowed(&machine->projects, command, result)) {
+    if (splits_refuse(machine, command, result) || !access_is_allowed(machine, command, result)) {
         return ERROR_NONE;
     }
     count_request(machine, project, command->kind);
@@ -309,7 +307,9 @@ static enum error_code read_all(struct machine *machine, const struct command *c
     uint64_t bytes = 0;
     enum error_code code = ERROR_NONE;
     *n_done = 0;
-    while (*n_done < n && code == ERROR_NONE && bytes < MACHINE_READ_BYTES) {
+    machine->expiry.overdue_ms = 0;
+    while (*n_done < n && code == ERROR_NONE && bytes < MACHINE_READ_BYTES &&
+           machine->expiry.overdue_ms == 0) {
         if (*n_done % AHEAD_MAX == 0) {
             unsigned left = n - *n_done;
             ahead_fetch(machine, &commands[*n_done], left < AHEAD_MAX ? left : AHEAD_MAX, true);
@@ -324,6 +324,10 @@ static enum error_code read_all(struct machine *machine, const struct command *c
 
 void machine_set_read_time(struct machine *machine, uint64_t now_ms) {
     machine->read_time_ms = now_ms;
+}
+
+uint64_t machine_read_overdue_ms(const struct machine *machine) {
+    return machine->expiry.overdue_ms;
 }
 
 enum error_code machine_read(struct machine *machine, const struct command *commands, unsigned n,

@@ -100,14 +100,15 @@ static enum error_code walk(struct browsing *browsing, struct error *error) {
             break;
         }
         browsing->bytes += key.size;
-        if (find_folder(browsing, key, &folder)) {
+        bool is_live = !expiry_has_passed(browsing->machine, walk.expires_at_ms);
+        if (is_live && find_folder(browsing, key, &folder)) {
             browsing->steps += FOLDER_STEPS;
             add(browsing, folder, true);
             pass_folder(browsing, folder);
             break;
         }
         browsing->steps++;
-        if (glob_match(browsing->pattern, key, false)) {
+        if (is_live && glob_match(browsing->pattern, key, false)) {
             add(browsing, key, false);
         }
     }
@@ -119,10 +120,12 @@ static enum error_code walk(struct browsing *browsing, struct error *error) {
 /* The same backwards: the last key before the place, again and again. */
 static enum error_code walk_back(struct browsing *browsing, struct error *error) {
     struct buffer last = {0};
+    uint64_t expires_at_ms = 0;
     struct slice key, folder;
     enum error_code code;
     while ((code = key_walk_last(browsing->machine, browsing->project,
-                                 buffer_slice(&browsing->place), &last, error)) == ERROR_NONE) {
+                                 buffer_slice(&browsing->place), &last, &expires_at_ms, error)) ==
+           ERROR_NONE) {
         key = buffer_slice(&last);
         browsing->is_done = key.size == 0 || slice_compare(key, browsing->from) < 0;
         if (browsing->is_done || !has_room(browsing)) {
@@ -130,10 +133,11 @@ static enum error_code walk_back(struct browsing *browsing, struct error *error)
         }
         browsing->steps += FOLDER_STEPS;
         browsing->bytes += key.size;
-        if (find_folder(browsing, key, &folder)) {
+        bool is_live = !expiry_has_passed(browsing->machine, expires_at_ms);
+        if (is_live && find_folder(browsing, key, &folder)) {
             add(browsing, folder, true);
             key = folder;
-        } else if (glob_match(browsing->pattern, key, false)) {
+        } else if (is_live && glob_match(browsing->pattern, key, false)) {
             add(browsing, key, false);
         }
         set_place(browsing, key);

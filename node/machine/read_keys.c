@@ -109,19 +109,22 @@ static enum error_code fill_page(struct machine *machine, const struct project *
     struct slice key;
     key_walk_begin(&walk, machine, project, buffer_slice(&page->place));
     uint64_t examined = 0;
+    uint64_t live = 0;
     uint64_t bytes = 0;
     enum error_code code;
     bool found;
     while ((code = key_walk_next(&walk, &key, &found, error)) == ERROR_NONE && found) {
-        if (examined == most_keys || bytes >= LIMIT_SCAN_BYTES) {
+        if (live == most_keys || examined == LIMIT_SCAN_KEYS || bytes >= LIMIT_SCAN_BYTES) {
             end_page(machine, project, buffer_slice(&last), key, page);
             break;
         }
+        bool is_live = !expiry_has_passed(machine, walk.expires_at_ms);
+        live += is_live;
         examined++;
         bytes += key.size;
         last.size = 0;
         buffer_append_slice(&last, key);
-        if (glob_match(pattern, key, false)) {
+        if (is_live && glob_match(pattern, key, false)) {
             result_add_bulk(&page->elements, key);
             page->count++;
         }
@@ -213,7 +216,7 @@ struct walked {
 };
 
 /* Takes one key; false when that is one too many, with the result filled. */
-static bool take_key(struct slice key, struct slice pattern, struct walked *walked,
+static bool take_key(struct slice key, bool is_live, struct slice pattern, struct walked *walked,
                      struct result *result) {
     walked->bytes += key.size;
     if (++walked->keys > LIMIT_KEYS_EXAMINED || walked->bytes > LIMIT_KEYS_BYTES) {
@@ -223,7 +226,7 @@ static bool take_key(struct slice key, struct slice pattern, struct walked *walk
                          LIMIT_KEYS_EXAMINED, LIMIT_KEYS_BYTES);
         return false;
     }
-    if (!glob_match(pattern, key, false)) {
+    if (!is_live || !glob_match(pattern, key, false)) {
         return true;
     }
     if (walked->matching == LIMIT_KEYS_ANSWERED ||
@@ -249,7 +252,8 @@ static enum error_code take_keys(struct key_walk *walk, struct slice pattern, st
         if (!goes_on) {
             break;
         }
-        if (!take_key(key, pattern, &walked, result)) {
+        bool is_live = !expiry_has_passed(walk->machine, walk->expires_at_ms);
+        if (!take_key(key, is_live, pattern, &walked, result)) {
             return ERROR_NONE;
         }
     }
@@ -311,7 +315,9 @@ static enum error_code fetch_last(struct machine *machine, const struct project 
     if (end.size > 0) {
         end.data[end.size - 1]++;
     }
-    enum error_code code = key_walk_last(machine, project, buffer_slice(&end), out, error);
+    uint64_t expires_at_ms;
+    enum error_code code =
+        key_walk_last(machine, project, buffer_slice(&end), out, &expires_at_ms, error);
     buffer_free(&end);
     return code;
 }
@@ -331,6 +337,27 @@ static bool choose_branch(struct buffer *first, struct slice last, struct prng *
     first->size = fork;
     buffer_put_u8(first, (uint8_t)(low + prng_below(prng, span)));
     return true;
+}
+
+/* Answers with the first key from `from` on that has not expired, unless that is too far away. */
+static enum error_code answer_live_key(struct machine *machine, const struct project *project,
+                                       struct slice from, struct result *result,
+                                       struct error *error) {
+    struct key_walk walk;
+    struct slice key;
+    enum error_code code = ERROR_NONE;
+    bool found = true;
+    key_walk_begin(&walk, machine, project, from);
+    for (unsigned i = 0; i < LIMIT_SCAN_KEYS && code == ERROR_NONE && found; i++) {
+        code = key_walk_next(&walk, &key, &found, error);
+        if (code == ERROR_NONE && found && !expiry_has_passed(machine, walk.expires_at_ms)) {
+            result->kind = RESULT_BULK;
+            buffer_append_slice(&result->data, key);
+            break;
+        }
+    }
+    key_walk_end(&walk);
+    return code;
 }
 
 enum error_code read_random_key(struct machine *machine, const struct project *project,
@@ -360,9 +387,10 @@ enum error_code read_random_key(struct machine *machine, const struct project *p
         buffer_free(&prefix);
     }
     if (code == ERROR_NONE) {
-        result->kind = RESULT_BULK;
-        result->data = key;
-        key = (struct buffer){0};
+        code = answer_live_key(machine, project, buffer_slice(&key), result, error);
+    }
+    if (code == ERROR_NONE && result->kind == RESULT_NIL) {
+        code = answer_live_key(machine, project, (struct slice){0}, result, error);
     }
     buffer_free(&key);
     buffer_free(&last);

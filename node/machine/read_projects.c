@@ -64,7 +64,6 @@ enum error_code read_project_info(struct machine *machine, const struct project 
 enum error_code read_token_list(struct machine *machine, const struct project *project,
                                 const struct command *command, struct result *result,
                                 struct error *error) {
-    (void)machine;
     (void)command;
     (void)error;
     result->kind = RESULT_NIL;
@@ -74,6 +73,9 @@ enum error_code read_token_list(struct machine *machine, const struct project *p
     result->kind = RESULT_INTEGERS;
     for (unsigned i = 0; i < project->n_tokens; i++) {
         const struct token *token = &project->tokens[i];
+        if (expiry_has_passed(machine, token->expires_at_ms)) {
+            continue;
+        }
         buffer_put_u64(&result->data, token->id);
         buffer_put_u64(&result->data, token->access);
         buffer_put_u64(&result->data, token->created_ms);
@@ -86,7 +88,6 @@ enum error_code read_token_list(struct machine *machine, const struct project *p
 enum error_code read_authenticate(struct machine *machine, const struct project *project,
                                   const struct command *command, struct result *result,
                                   struct error *error) {
-    (void)machine;
     (void)error;
     static const struct token nobody;
     struct reader args = reader_make(command->args);
@@ -95,7 +96,7 @@ enum error_code read_authenticate(struct machine *machine, const struct project 
     uint8_t hash[COMMAND_HASH_SIZE];
     token_hash(token->salt, command_next_arg(&args), hash);
     bool matches = CRYPTO_memcmp(hash, token->hash, sizeof hash) == 0;
-    if (!matches || known == NULL) {
+    if (!matches || known == NULL || expiry_has_passed(machine, known->expires_at_ms)) {
         result_set_error(result, ERROR_WRONGPASS, "%s", error_describe(ERROR_WRONGPASS));
         return ERROR_NONE;
     }

@@ -5,6 +5,7 @@
 #include "node/machine/machine_internal.h"
 #include "node/machine/tokens.h"
 #include "node/rows/digest.h"
+#include "node/rows/due.h"
 
 /* Sums over the live rows of a project. */
 struct sums {
@@ -30,9 +31,9 @@ static enum error_code differs(const struct recount *recount, struct error *erro
 
 static enum error_code count_expiry(struct recount *recount, const struct row *row,
                                     struct error *error) {
-    uint64_t clock_ms = recount->machine->state.clock_ms;
-    if (row->expires_at_ms != 0 && row->expires_at_ms <= clock_ms) {
-        return differs(recount, error, "a row outlived its expiry", row->expires_at_ms, clock_ms);
+    uint64_t purged_ms = recount->machine->expiry.purged_ms;
+    if (expiry_is_due(row->expires_at_ms, purged_ms)) {
+        return differs(recount, error, "a row outlived its expiry", row->expires_at_ms, purged_ms);
     }
     recount->next_expiry_ms = expiry_earlier(recount->next_expiry_ms, row->expires_at_ms);
     return ERROR_NONE;
@@ -134,7 +135,10 @@ static enum error_code compare_expiry(const struct recount *recount, struct erro
     enum error_code code = tokens_recount(machine, &token_expiry_ms, error);
     uint64_t next_ms = expiry_earlier(
         recount->next_expiry_ms, expiry_earlier(once_next_expiry(&machine->once), token_expiry_ms));
-    return code != ERROR_NONE || next_ms == machine->state.next_expiry_ms
+    rows_rewind_sweep(machine->rows);
+    code = code == ERROR_NONE ? expiry_settle(machine, error) : code;
+    return code != ERROR_NONE || next_ms == 0 ||
+                   expiry_is_due(machine->state.next_expiry_ms, next_ms)
                ? code
                : differs(recount, error, "next expiry", next_ms, machine->state.next_expiry_ms);
 }

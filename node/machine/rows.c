@@ -23,8 +23,9 @@ static bool is_sound(const struct project *project, struct slice key, const stru
 }
 
 /* While entries are applied, what is looked for in vain is mostly written next. */
-static enum error_code find(struct machine *machine, const struct project *project,
-                            struct slice key, struct kept_row **kept, struct error *error) {
+static inline enum error_code find_stored(struct machine *machine, const struct project *project,
+                                          struct slice key, struct kept_row **kept,
+                                          struct error *error) {
     *kept = NULL;
     if (project == NULL) {
         return ERROR_NONE;
@@ -41,6 +42,20 @@ static enum error_code find(struct machine *machine, const struct project *proje
     }
     (*kept)->is_unchecked = false;
     return code;
+}
+
+static enum error_code find(struct machine *machine, const struct project *project,
+                            struct slice key, struct kept_row **kept, struct error *error) {
+    enum error_code code = find_stored(machine, project, key, kept, error);
+    if (code != ERROR_NONE || *kept == NULL ||
+        !expiry_has_passed(machine, (*kept)->row.expires_at_ms)) {
+        return code;
+    }
+    *kept = NULL;
+    return machine->is_applying
+               ? row_purge(machine, projects_by_id(&machine->projects, project->id), key,
+                           machine->state.clock_ms, error)
+               : ERROR_NONE;
 }
 
 enum error_code row_find(struct machine *machine, const struct project *project, struct slice key,
@@ -99,6 +114,7 @@ enum error_code row_put(struct machine *machine, struct project *project, struct
     };
     (void)error;
     machine_note_work(machine, 0, value.size);
+    machine->expiry.n_written += expires_at_ms != 0;
     rows_put(machine->rows, place_of(project, key), old->exists, &row, value);
     if (old->exists) {
         count_row(machine, project, key, old, -1);
@@ -122,6 +138,7 @@ enum error_code row_touch(struct machine *machine, struct project *project, stru
     row.expires_at_ms = expires_at_ms;
     row.version = version;
     row.hash = digest_row_moved(old->hash, old->expires_at_ms, expires_at_ms);
+    machine->expiry.n_written += expires_at_ms != 0;
     rows_touch(machine->rows, kept, &row);
     count_row(machine, project, key, old, -1);
     count_row(machine, project, key, &row, 1);
@@ -157,9 +174,13 @@ enum error_code row_remove(struct machine *machine, struct project *project, str
     return ERROR_NONE;
 }
 
-enum error_code row_expire(struct machine *machine, struct project *project, struct slice key,
-                           const struct row *old, struct error *error) {
-    (void)error;
-    drop_row(machine, project, key, old, MACHINE_EVENT_EXPIRED);
-    return ERROR_NONE;
+enum error_code row_purge(struct machine *machine, struct project *project, struct slice key,
+                          uint64_t until_ms, struct error *error) {
+    struct kept_row *kept;
+    enum error_code code = find_stored(machine, project, key, &kept, error);
+    if (code == ERROR_NONE && kept != NULL && expiry_is_due(kept->row.expires_at_ms, until_ms)) {
+        const struct row old = kept->row;
+        drop_row(machine, project, key, &old, MACHINE_EVENT_EXPIRED);
+    }
+    return code;
 }

@@ -25,6 +25,10 @@
       "CREATE TABLE IF NOT EXISTS splits (id INTEGER PRIMARY KEY, list BLOB NOT NULL)")            \
     X(STATEMENT_SPLITS_GET, "SELECT list FROM splits")                                             \
     X(STATEMENT_SPLITS_PUT, "INSERT OR REPLACE INTO splits VALUES (1, ?1)")                        \
+    X(STATEMENT_PURGED_MAKE,                                                                       \
+      "CREATE TABLE IF NOT EXISTS purged (id INTEGER PRIMARY KEY, until INTEGER NOT NULL)")        \
+    X(STATEMENT_PURGED_GET, "SELECT until FROM purged")                                            \
+    X(STATEMENT_PURGED_PUT, "INSERT OR REPLACE INTO purged VALUES (1, ?1)")                        \
     X(STATEMENT_BIRTH_GET, "SELECT log_index, term, entry FROM birth")                             \
     X(STATEMENT_BIRTH_CLEAR, "DELETE FROM birth")                                                  \
     X(STATEMENT_BIRTH_DROP, "DROP TABLE birth")                                                    \

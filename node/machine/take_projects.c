@@ -6,7 +6,8 @@
 #include "node/rows/digest.h"
 
 /* Versions are indices of entries, and none may be given again: so the
- * latest index. By the earliest clock every row is still alive. */
+ * latest index. The earliest clock expires no key early. It could revive keys and tokens that
+ * have expired but are not purged yet, so those are left out. */
 static void take_state(struct machine *machine, const struct machine_state *other) {
     struct machine_state *state = &machine->state;
     if (state->applied_index == 0 || other->clock_ms < state->clock_ms) {
@@ -39,7 +40,7 @@ static enum error_code take_row(struct machine *machine, struct project *project
 
 static enum error_code take_rows(struct machine *machine, struct project *project,
                                  struct machine *from, const struct project *original,
-                                 struct error *error) {
+                                 uint64_t *expired_digest, struct error *error) {
     struct rows_walk *walk = rows_walk_begin(
         from->rows, (struct row_place){.project = original->id, .epoch = original->epoch});
     struct buffer value = {0};
@@ -51,6 +52,10 @@ static enum error_code take_rows(struct machine *machine, struct project *projec
         code = rows_walk_next(walk, &found, &place, &row, error);
         if (code != ERROR_NONE || !found || place.project != original->id) {
             break;
+        }
+        if (expiry_has_passed(from, row.expires_at_ms)) {
+            *expired_digest += row.hash;
+            continue;
         }
         value.size = 0;
         code = rows_walk_value(walk, &value, error);
@@ -75,10 +80,13 @@ static enum error_code take_project(struct machine *machine, struct machine *fro
     projects_mark_dirty(&machine->projects, project);
     machine->state.digest += digest_project(project->seed, project->quota);
     for (unsigned i = 0; i < original->n_tokens; i++) {
-        token_add(machine, project, &original->tokens[i]);
+        if (!expiry_has_passed(from, original->tokens[i].expires_at_ms)) {
+            token_add(machine, project, &original->tokens[i]);
+        }
     }
-    enum error_code code = take_rows(machine, project, from, original, error);
-    if (code == ERROR_NONE && project->digest != original->digest) {
+    uint64_t expired_digest = 0;
+    enum error_code code = take_rows(machine, project, from, original, &expired_digest, error);
+    if (code == ERROR_NONE && project->digest + expired_digest != original->digest) {
         return error_set(error, ERROR_CORRUPT,
                          "%s is damaged: project %s has other rows than it says",
                          from->tables.database.path, project_label(name).text);

@@ -262,7 +262,8 @@ static bool count_row(struct machine *machine, struct project *project, const st
         (count->next_expiry_ms == 0 || token->expires_at_ms < count->next_expiry_ms)) {
         count->next_expiry_ms = token->expires_at_ms;
     }
-    bool outlived = token->expires_at_ms != 0 && token->expires_at_ms <= machine->state.clock_ms;
+    bool outlived = !expiry_is_exact(&machine->state) &&
+                    expiry_is_due(token->expires_at_ms, machine->state.clock_ms);
     return token_find(project, token->id) != NULL && !outlived;
 }
 

@@ -4,7 +4,7 @@
  * All are in memory with their project, at most LIMIT_PROJECT_TOKENS each, and written through to
  * the table `tokens`. Expiry is a replicated event like that of keys: a token that has expired by
  * the shard's clock is removed by the next batch, and the leader's tick comes when one falls due.
- * So a token that is there is valid. */
+ * If many expire at once, some stay for a few more batches, so users must check the expiry. */
 #pragma once
 
 #include "base/error.h"

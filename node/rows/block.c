@@ -282,6 +282,22 @@ bool block_other_row(const struct block *block, unsigned at, struct buffer *key,
     return read_body(&reader, kind, mixed, packed);
 }
 
+unsigned block_find_expiring(const struct block *block, unsigned at, uint64_t expires_at_ms) {
+    for (; at < block->n; at++) {
+        struct reader reader = reader_make(bytes_of_row(block, at));
+        struct slice rest;
+        if ((read_head(&reader, &rest) & EXPIRES) == 0) {
+            continue;
+        }
+        (void)get_varint(&reader); /* the version */
+        (void)reader_u64(&reader); /* the hash */
+        if (reader_u64(&reader) == expires_at_ms || reader.failed) {
+            break;
+        }
+    }
+    return at;
+}
+
 bool block_row(const struct block *block, unsigned at, struct buffer *key,
                struct packed_row *packed) {
     key->size = 0;

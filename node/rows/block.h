@@ -95,6 +95,8 @@ bool block_other_row(const struct block *block, unsigned at, struct buffer *key,
                      struct packed_row *row);
 /* How many rows stand before the key. *is_equal tells that the next one has it. */
 unsigned block_find(const struct block *block, struct slice key, bool *is_equal);
+/* Returns the first row from `at` on that has this expiry or is corrupt, or else block->n. */
+unsigned block_find_expiring(const struct block *block, unsigned at, uint64_t expires_at_ms);
 
 /* ---- one row of a block that is neither copied nor checked ---- */
 

@@ -246,9 +246,10 @@ static void settle(struct rows *rows) {
     if (!rows->is_settling) {
         forget_clears(rows);
     }
-    rows->stored_due.is_known = false;
+    rows->due.stored_ms = 0;
     rows->cursor.file = NULL; /* it may go */
-    rows->due_cursor.file = NULL;
+    rows->due.reader.cursor.file = NULL;
+    rows->due.reader.piece_file = NULL;
     pthread_mutex_unlock(&rows->lock);
 }
 

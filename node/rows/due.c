@@ -1,202 +1,233 @@
-/* What expires next.
- *
- * Rows in memory stand in heaps. Each file has a list of its own, sorted when it was written, and a
- * place in that list before which all rows are gone or were changed since: what was passed once is
- * not looked at again. */
-#include "base/assert.h"
+#include "node/rows/due.h"
+
+#include "base/mem.h"
 #include "node/rows/rows_internal.h"
 
-struct due {
-    uint64_t expires_at_ms;
-    struct buffer *key; /* encoded place */
+/* A sweep stops taking keys from the memtable at this size, and from SSTables at twice this. */
+enum { SWEEP_KEY_BYTES = 256 << 10 };
+
+static uint64_t earlier(uint64_t a_ms, uint64_t b_ms) {
+    return a_ms < b_ms ? a_ms : b_ms;
+}
+
+uint64_t rows_expiry_work(const struct rows *rows) {
+    return rows->due.reader.work;
+}
+
+/* ---- the next expiry ---- */
+
+static enum error_code update_stored_ms(struct rows *rows, uint64_t purged_ms,
+                                        struct error *error) {
+    const struct due_range empty = {.purged_ms = purged_ms, .until_ms = purged_ms};
+    uint64_t first_ms = UINT64_MAX;
+    enum error_code code = ERROR_NONE;
+    for (unsigned i = 0; i < rows->list->n_parts && code == ERROR_NONE; i++) {
+        struct row_file *file = rows->list->parts[i].file;
+        struct due_position *position = due_position_of(file, &empty);
+        if (position != NULL && position->ms == 0) {
+            code = due_position_load(&rows->due.reader, file, position, &empty, 0, error);
+        }
+        first_ms = position != NULL ? earlier(first_ms, position->ms) : first_ms;
+    }
+    rows->due.stored_ms = code == ERROR_NONE ? first_ms : 0;
+    return code;
+}
+
+enum error_code rows_next_expiry(struct rows *rows, uint64_t purged_ms, uint64_t *next_ms,
+                                 struct error *error) {
+    const struct kept_row *kept = row_due_first(&rows->cache.due);
+    enum error_code code =
+        rows->due.stored_ms == 0 ? update_stored_ms(rows, purged_ms, error) : ERROR_NONE;
+    uint64_t ms = rows->due.stored_ms > purged_ms ? rows->due.stored_ms : purged_ms + 1;
+    ms = kept != NULL ? earlier(ms, kept->row.expires_at_ms) : ms;
+    *next_ms = ms != UINT64_MAX ? ms : 0;
+    return code;
+}
+
+/* ---- stale entries ---- */
+
+/* Uses only Bloom filters, so it may return false for the newest version too. */
+static bool is_newest_version(const struct rows *rows, const struct row_file *file,
+                              struct slice key) {
+    struct row_stretch stretch = row_list_stretch(rows->list, key);
+    unsigned first = row_stretch_next(stretch, 0, key, key_filter_hash(place_decode(key)));
+    return first < stretch.n_files && stretch.files[first] == file;
+}
+
+/* Checks whether the key at the position still exists with that expiry. */
+static enum error_code check_entry(struct rows *rows, const struct row_file *file,
+                                   const struct due_position *position, bool *is_current,
+                                   struct error *error) {
+    struct slice key = buffer_slice(&position->key);
+    struct row_place place = place_decode(key);
+    struct row row;
+    rows->due.reader.work++;
+    *is_current = !rows_is_cleared(rows, place.project, place.epoch);
+    if (!*is_current || (rows_known(rows, place) == NULL && is_newest_version(rows, file, key))) {
+        return ERROR_NONE;
+    }
+    enum error_code code = rows_look(rows, place, &row, error);
+    *is_current = code == ERROR_NONE && row.exists && row.expires_at_ms == position->ms;
+    return code;
+}
+
+/* ---- the first row ---- */
+
+struct candidate {
+    uint64_t ms;
+    struct slice key;
+    const struct row_file *file;
+    struct due_position *position; /* NULL: the candidate is not from an SSTable */
 };
 
-static void offer(struct due *due, uint64_t expires_at_ms, struct slice key) {
-    if (expires_at_ms < due->expires_at_ms ||
-        (expires_at_ms == due->expires_at_ms && slice_compare(key, buffer_slice(due->key)) < 0)) {
-        due->expires_at_ms = expires_at_ms;
-        due->key->size = 0;
-        buffer_append_slice(due->key, key);
+/* Replaces the candidate by an earlier entry of an SSTable, which may be stale. */
+static enum error_code find_earlier(struct rows *rows, struct due_range range,
+                                    struct candidate *best, struct error *error) {
+    enum error_code code = ERROR_NONE;
+    for (unsigned i = 0; i < rows->list->n_parts && code == ERROR_NONE; i++) {
+        struct row_file *file = rows->list->parts[i].file;
+        struct due_position *position = due_position_of(file, &range);
+        range.until_ms = earlier(range.until_ms, best->ms);
+        if (position == NULL || position->ms > range.until_ms) {
+            continue;
+        }
+        code = due_position_load(&rows->due.reader, file, position, &range, UINT64_MAX, error);
+        struct slice key = buffer_slice(&position->key);
+        if (code == ERROR_NONE && position->ms <= range.until_ms &&
+            (position->ms < best->ms || slice_compare(key, best->key) < 0)) {
+            *best = (struct candidate){position->ms, key, file, position};
+        }
+    }
+    return code;
+}
+
+/* The same, but skips stale entries. */
+static enum error_code find_current(struct rows *rows, struct due_range range,
+                                    struct candidate *best, struct error *error) {
+    const struct candidate given = *best;
+    for (;; *best = given) {
+        bool is_current = true;
+        enum error_code code = find_earlier(rows, range, best, error);
+        if (code != ERROR_NONE || best->position == NULL) {
+            return code;
+        }
+        code = check_entry(rows, best->file, best->position, &is_current, error);
+        if (code != ERROR_NONE || is_current) {
+            return code;
+        }
+        due_position_skip(best->position);
     }
 }
 
-/* The first entry behind the clock. */
-static enum error_code skip_to(struct row_file *file, uint64_t clock_ms, struct error *error) {
-    uint64_t low = 0;
-    uint64_t high = file->rows.about.n_due;
-    while (low < high) {
-        uint64_t middle = low + (high - low) / 2;
-        uint64_t ms;
-        uint64_t block;
-        enum error_code code = sorted_due(&file->rows, middle, &ms, &block, error);
+enum error_code rows_first_due(struct rows *rows, struct due_range range, struct expired_row *first,
+                               struct error *error) {
+    const struct row_due *heap = &rows->cache.due;
+    const struct kept_row *kept = range.project == 0
+                                      ? row_due_first(heap)
+                                      : row_due_first_of(heap, range.project, range.epoch);
+    struct candidate best = {.ms = UINT64_MAX};
+    enum error_code code = ERROR_NONE;
+    if (kept != NULL && kept->row.expires_at_ms <= range.until_ms) {
+        place_encode(&rows->due.key, kept_row_place(kept));
+        best.ms = kept->row.expires_at_ms;
+        best.key = buffer_slice(&rows->due.key);
+    }
+    if (range.project != 0) {
+        code = find_current(rows, range, &best, error);
+    } else if (rows->due.stored_ms <= earlier(range.until_ms, best.ms)) {
+        rows->due.stored_ms = 0;
+        code = find_current(rows, range, &best, error);
+    }
+    *first = code == ERROR_NONE && best.ms != UINT64_MAX
+                 ? (struct expired_row){best.ms, place_decode(best.key)}
+                 : (struct expired_row){0};
+    return code;
+}
+
+/* ---- sweeps ---- */
+
+/* The buffer may still move, so rows_sweep() points the rows at their keys in the end. */
+static void report(struct due_sweep *sweep, uint64_t expires_at_ms, struct row_place place) {
+    sweep->rows[sweep->n_rows++] = (struct expired_row){expires_at_ms, place};
+    buffer_append_slice(&sweep->keys, place.key);
+}
+
+static void sweep_memtable(const struct rows *rows, struct due_sweep *sweep) {
+    struct kept_row **found = mem_alloc(sweep->max_rows * sizeof found[0]);
+    size_t n = row_due_collect(&rows->cache.due, sweep->until_ms, found, sweep->max_rows);
+    kept_rows_fetch(found, n, ROW_WITH_KEY);
+    for (size_t i = 0; i < n && sweep->keys.size < SWEEP_KEY_BYTES; i++) {
+        report(sweep, found[i]->row.expires_at_ms, kept_row_place(found[i]));
+    }
+    if (n == sweep->max_rows || sweep->n_rows < n) {
+        sweep->complete_ms = row_due_first(&rows->cache.due)->row.expires_at_ms - 1;
+    }
+    mem_free(found);
+}
+
+static bool may_continue(const struct rows *rows, const struct due_sweep *sweep,
+                         uint64_t work_limit) {
+    return rows->due.reader.work < work_limit && sweep->keys.size / 2 < SWEEP_KEY_BYTES;
+}
+
+static enum error_code sweep_file(struct rows *rows, struct row_file *file, struct due_sweep *sweep,
+                                  uint64_t work_limit, struct error *error) {
+    const struct due_range range = {.purged_ms = sweep->purged_ms, .until_ms = sweep->until_ms};
+    struct due_position *position = due_position_of(file, &range);
+    while (position != NULL && may_continue(rows, sweep, work_limit)) {
+        bool is_current;
+        enum error_code code =
+            due_position_load(&rows->due.reader, file, position, &range, work_limit, error);
+        if (code != ERROR_NONE || !position->has_key || position->ms > range.until_ms) {
+            return code;
+        }
+        code = check_entry(rows, file, position, &is_current, error);
         if (code != ERROR_NONE) {
             return code;
         }
-        if (ms <= clock_ms) {
-            low = middle + 1;
-        } else {
-            high = middle;
+        if (is_current) {
+            report(sweep, position->ms, place_decode(buffer_slice(&position->key)));
         }
+        due_position_skip(position);
     }
-    file->due_at = low;
     return ERROR_NONE;
 }
 
-static enum error_code is_current(struct rows *rows, const struct row_part *part,
-                                  const struct packed_row *packed, bool *current,
-                                  struct error *error) {
-    struct row_place place = place_decode(packed->key);
-    struct row row = {0};
+/* The files take turns, so that a backlog in one of them does not delay the others. */
+static enum error_code sweep_files(struct rows *rows, struct due_sweep *sweep,
+                                   struct error *error) {
+    const struct row_list *list = rows->list;
+    uint64_t work_limit = rows->due.reader.work + sweep->max_rows;
     enum error_code code = ERROR_NONE;
-    *current = packed->row.expires_at_ms == part->file->due_ms &&
-               slice_compare(packed->key, buffer_slice(&part->from)) >= 0 &&
-               !rows_is_cleared(rows, place.project, place.epoch);
-    if (*current) {
-        code = rows_look(rows, place, &row, error);
-        *current = row.exists && row.expires_at_ms == packed->row.expires_at_ms;
+    for (unsigned i = 0;
+         i < list->n_parts && code == ERROR_NONE && may_continue(rows, sweep, work_limit); i++) {
+        rows->due.last_part = (rows->due.last_part + 1) % list->n_parts;
+        code = sweep_file(rows, list->parts[rows->due.last_part].file, sweep, work_limit, error);
+    }
+    return code == ERROR_NONE ? update_stored_ms(rows, sweep->purged_ms, error) : code;
+}
+
+enum error_code rows_sweep(struct rows *rows, struct due_sweep *sweep, struct error *error) {
+    sweep->rows = mem_alloc(2 * sizeof sweep->rows[0] * sweep->max_rows);
+    sweep->complete_ms = sweep->until_ms;
+    sweep_memtable(rows, sweep);
+    enum error_code code = sweep_files(rows, sweep, error);
+    sweep->complete_ms = earlier(sweep->complete_ms, rows->due.stored_ms - 1);
+    struct reader keys = reader_make(buffer_slice(&sweep->keys));
+    for (unsigned i = 0; i < sweep->n_rows; i++) {
+        sweep->rows[i].place.key = reader_take(&keys, sweep->rows[i].place.key.size);
     }
     return code;
 }
 
-/* Looks through the block of the file's entry; the cursor stays at the row that is found. */
-static enum error_code look_in_block(struct rows *rows, const struct row_part *part, uint64_t block,
-                                     bool *found, struct error *error) {
-    struct sorted_cursor *cursor = &rows->due_cursor;
-    struct row_file *file = part->file;
-    *found = false;
-    sorted_cursor_turn(cursor, &file->rows);
-    for (;; file->due_row++) {
-        enum error_code code = sorted_go(cursor, block, file->due_row, error);
-        if (code != ERROR_NONE || !cursor->has_row) {
-            return code;
-        }
-        code = is_current(rows, part, &cursor->row, found, error);
-        if (code != ERROR_NONE || *found) {
-            return code;
-        }
+void rows_rewind_sweep(struct rows *rows) {
+    for (unsigned i = 0; i < rows->list->n_parts; i++) {
+        rows->list->parts[i].file->due.all.ms = 0;
     }
+    rows->due.stored_ms = 0;
 }
 
-/* The same where the table has an index. */
-static enum error_code look_in_old_table(struct rows *rows, const struct row_part *part,
-                                         uint64_t clock_ms, struct due *due, struct error *error) {
-    struct row_file *file = part->file;
-    struct row row = {0};
-    enum error_code code = ERROR_NONE;
-    if (file->due_ms == 0) {
-        file->due_ms = clock_ms;
-        place_encode(&file->due_key,
-                     (struct row_place){.project = UINT64_MAX, .epoch = UINT64_MAX});
-    }
-    while (code == ERROR_NONE && file->due_ms <= due->expires_at_ms && file->due_ms != UINT64_MAX) {
-        struct row_place place = place_decode(buffer_slice(&file->due_key));
-        code = rows_look(rows, place, &row, error);
-        if (code == ERROR_NONE && row.exists && row.expires_at_ms == file->due_ms &&
-            !rows_is_cleared(rows, place.project, place.epoch)) {
-            offer(due, file->due_ms, buffer_slice(&file->due_key));
-            return code;
-        }
-        code = code == ERROR_NONE ? old_table_due(&file->rows, &file->due_ms, &file->due_key, error)
-                                  : code;
-    }
-    return code;
-}
-
-static enum error_code look_in_file(struct rows *rows, const struct row_part *part,
-                                    uint64_t clock_ms, struct due *due, struct error *error) {
-    struct row_file *file = part->file;
-    if (file->number == OLD_FORM) {
-        return look_in_old_table(rows, part, clock_ms, due, error);
-    }
-    enum error_code code = file->due_ms == 0 ? skip_to(file, clock_ms, error) : ERROR_NONE;
-    while (code == ERROR_NONE && file->due_at < file->rows.about.n_due) {
-        uint64_t block;
-        bool found = false;
-        code = sorted_due(&file->rows, file->due_at, &file->due_ms, &block, error);
-        if (code != ERROR_NONE || file->due_ms > due->expires_at_ms) {
-            return code;
-        }
-        code = look_in_block(rows, part, block, &found, error);
-        if (code == ERROR_NONE && found) {
-            offer(due, file->due_ms, rows->due_cursor.row.key);
-            return code;
-        }
-        file->due_at += code == ERROR_NONE;
-        file->due_row = code == ERROR_NONE ? 0 : file->due_row;
-    }
-    file->due_ms = code == ERROR_NONE ? UINT64_MAX : file->due_ms;
-    return code;
-}
-
-/* A row of files is known to be the first until it is changed or cleared, or the list is. */
-static bool is_stored_due_known(const struct rows *rows) {
-    const struct stored_due *stored = &rows->stored_due;
-    if (!stored->is_known || stored->expires_at_ms == UINT64_MAX) {
-        return stored->is_known;
-    }
-    struct row_place place = place_decode(buffer_slice(&stored->key));
-    const struct kept_row *kept = rows_known(rows, place);
-    return !rows_is_cleared(rows, place.project, place.epoch) &&
-           (kept == NULL || kept->row.expires_at_ms == stored->expires_at_ms);
-}
-
-static enum error_code find_stored_due(struct rows *rows, uint64_t clock_ms, struct error *error) {
-    struct stored_due *stored = &rows->stored_due;
-    struct due due = {.expires_at_ms = UINT64_MAX, .key = &stored->key};
-    enum error_code code = ERROR_NONE;
-    stored->key.size = 0;
-    for (unsigned i = 0; i < rows->list->n_parts && code == ERROR_NONE; i++) {
-        const struct row_part *part = &rows->list->parts[i];
-        if (part->file->due_ms <= due.expires_at_ms && part->file->due_ms != UINT64_MAX) {
-            code = look_in_file(rows, part, clock_ms, &due, error);
-        }
-    }
-    stored->expires_at_ms = due.expires_at_ms;
-    stored->is_known = code == ERROR_NONE;
-    return code;
-}
-
-/* The first in memory that is not cleared; NULL: none. */
-static const struct kept_row *first_in_memory(struct rows *rows) {
-    struct kept_row *kept;
-    while ((kept = row_due_first(&rows->cache.due)) != NULL &&
-           rows_is_cleared(rows, kept->project, kept->epoch)) {
-        row_due_remove(&rows->cache.due, kept);
-    }
-    return kept;
-}
-
-enum error_code rows_first_due(struct rows *rows, uint64_t clock_ms, bool *found,
-                               uint64_t *expires_at_ms, struct row_place *place,
-                               struct error *error) {
-    struct due due = {.expires_at_ms = UINT64_MAX, .key = &rows->due_key};
-    const struct kept_row *kept = first_in_memory(rows);
-    enum error_code code = ERROR_NONE;
-    rows->due_key.size = 0;
-    if (kept != NULL) {
-        place_encode(&rows->due_key, kept_row_place(kept));
-        due.expires_at_ms = kept->row.expires_at_ms;
-    }
-    if (rows->stored_due.expires_at_ms <= due.expires_at_ms || !rows->stored_due.is_known) {
-        code = is_stored_due_known(rows) ? ERROR_NONE : find_stored_due(rows, clock_ms, error);
-        if (rows->stored_due.expires_at_ms != UINT64_MAX) {
-            offer(&due, rows->stored_due.expires_at_ms, buffer_slice(&rows->stored_due.key));
-        }
-    }
-    *found = code == ERROR_NONE && due.expires_at_ms != UINT64_MAX;
-    if (*found) {
-        *expires_at_ms = due.expires_at_ms;
-        *place = place_decode(buffer_slice(&rows->due_key));
-    }
-    return code;
-}
-
-/* What files have is looked for again only once memory has nothing that expires earlier: the last
- * such row must not go in passing either. */
-bool rows_is_next_due(const struct rows *rows, const struct kept_row *kept) {
-    uint64_t at_ms = kept->row.expires_at_ms;
-    uint64_t stored_ms = rows->stored_due.expires_at_ms;
-    return !rows->stored_due.is_known ||
-           (at_ms != 0 &&
-            (at_ms == stored_ms || (at_ms < stored_ms && !is_stored_due_known(rows))));
+void due_sweep_free(struct due_sweep *sweep) {
+    mem_free(sweep->rows);
+    buffer_free(&sweep->keys);
 }

@@ -33,7 +33,7 @@ struct kept_row {
     uint32_t key_size;
     uint64_t project;
     uint64_t epoch;
-    uint32_t due_at;   /* place in the heap of row_cache.h counted from 1; 0: not in it */
+    uint32_t due_at;   /* place in the heap of due_heap.h counted from 1; 0: not in it */
     uint32_t turn;     /* while it is changed: that of the table when it changed first */
     struct row row;    /* row.exists is false: it is known that there is none */
     bool is_changed;   /* no file has it so */

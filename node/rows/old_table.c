@@ -164,14 +164,20 @@ static enum error_code look_in_epoch(struct sorted_file *file, struct row_place 
                                                  : database_error(&file->file, rc, error);
 }
 
-enum error_code old_table_due(struct sorted_file *file, uint64_t *expires_at_ms, struct buffer *key,
+enum error_code old_table_due(struct sorted_file *file, struct row_place only,
+                              uint64_t *expires_at_ms, struct buffer *key, uint64_t *lookups,
                               struct error *error) {
     struct due_place after = {.ms = *expires_at_ms, .key = *key};
     struct due_place first = {.ms = UINT64_MAX};
     struct row_place epoch = {0};
     enum error_code code = ERROR_NONE;
-    int rc = SQLITE_ROW;
+    int rc = only.project == 0 ? SQLITE_ROW : SQLITE_DONE;
+    if (only.project != 0) {
+        ++*lookups;
+        code = look_in_epoch(file, only, &after, &first, error);
+    }
     while (code == ERROR_NONE && rc == SQLITE_ROW) {
+        ++*lookups;
         bind_place(file->next_epoch, epoch);
         rc = sqlite3_step(file->next_epoch);
         epoch = (struct row_place){.project = column(file->next_epoch, 0),

@@ -69,7 +69,7 @@ void rows_close(struct rows *rows) {
     rows_drop_change(rows, &rows->merged);
     rows_drop_change(rows, &rows->written);
     sorted_cursor_free(&rows->cursor);
-    sorted_cursor_free(&rows->due_cursor);
+    sorted_cursor_free(&rows->due.reader.cursor);
     list_change_free(&rows->doubtful, &gone); /* the next start removes them */
     row_list_unref(rows->list, &gone);
     rows_bury(rows, gone);
@@ -88,8 +88,7 @@ void rows_close(struct rows *rows) {
     for (unsigned i = 0; i < ROW_CACHE_FETCH_MAX; i++) {
         buffer_free(&rows->wanted_keys[i]);
     }
-    buffer_free(&rows->due_key);
-    buffer_free(&rows->stored_due.key);
+    buffer_free(&rows->due.key);
     (void)pthread_mutex_destroy(&rows->lock);
     (void)pthread_mutex_destroy(&rows->sorting);
     mem_free(rows->shard.path);

@@ -149,7 +149,7 @@ static void bury_one(struct rows *rows, struct row_file *file) {
         rows_remove_later(rows, rows_file_path(rows, kind, file->number), reusable_bytes);
     }
     buffer_free(&file->dead);
-    buffer_free(&file->due_key);
+    due_positions_free(&file->due);
     mem_free(file);
 }
 

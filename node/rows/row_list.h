@@ -4,6 +4,7 @@
  * References are counted under the lock of struct rows. Pure: knows no disk. */
 #pragma once
 
+#include "node/rows/due_position.h"
 #include "node/rows/sorted_file.h"
 #include "node/rows/value_file.h"
 
@@ -20,12 +21,7 @@ struct row_file {
     bool lacks_filter;       /* see rows_load_filter(); the owner's */
     uint64_t clears;         /* clears up to this number have no rows in it */
 
-    /* The first row that may be the next to expire: an entry of the file's list and a row of its
-     * block. The owner's. */
-    uint64_t due_at;
-    unsigned due_row;
-    uint64_t due_ms;       /* 0: not looked up yet; UINT64_MAX: there is none */
-    struct buffer due_key; /* in a table of the old form */
+    struct due_positions due;
 
     struct value_about values;    /* never changes */
     struct value_file value_file; /* open for the owner, once it wants a value */

@@ -134,15 +134,6 @@ void rows_touch(struct rows *rows, struct kept_row *kept, const struct row *row)
  * drop them. `bytes` is what they take, about. */
 void rows_clear(struct rows *rows, uint64_t project, uint64_t epoch, uint64_t bytes);
 
-/* The row that expires first, by time, project and key; *found is false when none does. All that
- * expire up to `clock_ms` have been removed. The place lives until the next call. */
-enum error_code rows_first_due(struct rows *rows, uint64_t clock_ms, bool *found,
-                               uint64_t *expires_at_ms, struct row_place *place,
-                               struct error *error);
-
-/* What expires next would have to be looked for in files if this row changed. */
-bool rows_is_next_due(const struct rows *rows, const struct kept_row *kept);
-
 /* A walk over the rows of all projects in the order of project, epoch and key. Rows must not change
  * during it. */
 struct rows_walk;

@@ -25,10 +25,11 @@ struct merge_plan {
     bool rewrites_oldest; /* also where no newer run overlaps it */
 };
 
-/* The row that expires first of those that files have as they are. */
-struct stored_due {
-    bool is_known;
-    uint64_t expires_at_ms; /* UINT64_MAX: none does */
+/* The state of the expiry index: see due.h. */
+struct rows_due {
+    struct due_reader reader;
+    uint64_t stored_ms; /* the earliest position in any SSTable; 0: not known */
+    unsigned last_part; /* where the previous sweep stopped */
     struct buffer key;
 };
 
@@ -55,13 +56,11 @@ struct rows {
     atomic_bool is_sorted;
     bool may_lack_filters; /* see rows_load_filter() */
     bool is_committing;
-    bool is_settling;                /* rows that a commit wrote are still set aside */
-    struct buffer flushed_values;    /* struct flushed_value, until rows_settle() has seen them */
-    struct clears cleared;           /* since the last commit began */
-    struct sorted_cursor cursor;     /* of single rows */
-    struct sorted_cursor due_cursor; /* of the next to expire */
-    struct stored_due stored_due;
-    struct buffer due_key; /* of the row that was told last */
+    bool is_settling;             /* rows that a commit wrote are still set aside */
+    struct buffer flushed_values; /* struct flushed_value, until rows_settle() has seen them */
+    struct clears cleared;        /* since the last commit began */
+    struct sorted_cursor cursor;  /* of single rows */
+    struct rows_due due;
     struct gaps gaps;
     struct walk_budget walks;
     size_t settled_for; /* cache.n_changed at the last rows_settle() */

@@ -125,6 +125,7 @@ void rows_touch(struct rows *rows, struct kept_row *kept, const struct row *row)
 
 void rows_clear(struct rows *rows, uint64_t project, uint64_t epoch, uint64_t bytes) {
     clears_add(&rows->cleared, (struct clear){.project = project, .epoch = epoch, .bytes = bytes});
+    row_due_clear(&rows->cache.due, project, epoch);
 }
 
 bool rows_is_cleared(const struct rows *rows, uint64_t project, uint64_t epoch) {

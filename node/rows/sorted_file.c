@@ -167,27 +167,30 @@ void sorted_close(struct sorted_file *file) {
     *file = (struct sorted_file){0};
 }
 
-enum error_code sorted_due(struct sorted_file *file, uint64_t at, uint64_t *expires_at_ms,
-                           uint64_t *block, struct error *error) {
+enum error_code sorted_due(struct sorted_file *file, uint64_t number, struct due_piece *piece,
+                           struct error *error) {
     struct slice data = {0};
-    uint64_t piece = at / DUE_PIECE;
-    size_t offset = 4 + (size_t)(at % DUE_PIECE) * DUE_ENTRY;
-    ASSERT(at < file->about.n_due);
+    ASSERT(number * DUE_PIECE < file->about.n_due);
+    uint64_t left = file->about.n_due - number * DUE_PIECE;
+    size_t n = left < DUE_PIECE ? (size_t)left : DUE_PIECE;
     enum error_code code = pin_connection(file, error);
     if (code != ERROR_NONE) {
         return code;
     }
-    code = sealed_get(&file->file, file->get_due, piece, &data, error);
+    code = sealed_get(&file->file, file->get_due, number, &data, error);
     if (code != ERROR_NONE) {
         cached_file_unpin(&file->cached);
         return code;
     }
-    if (data.size < offset + DUE_ENTRY ||
-        bytes_get_u32(data.data) != sorted_sum(file->about.salt, piece, data)) {
-        code = sealed_damaged(&file->file, "piece of the list of expiries", piece, error);
-    } else {
-        *expires_at_ms = bytes_get_u64(data.data + offset);
-        *block = bytes_get_u32(data.data + offset + 8);
+    if (data.size < 4 + n * DUE_ENTRY ||
+        bytes_get_u32(data.data) != sorted_sum(file->about.salt, number, data)) {
+        code = sealed_damaged(&file->file, "piece of the list of expiries", number, error);
+        n = 0;
+    }
+    piece->number = number;
+    for (size_t i = 0; i < n; i++) {
+        piece->expires_at_ms[i] = bytes_get_u64(data.data + 4 + i * DUE_ENTRY);
+        piece->blocks[i] = bytes_get_u32(data.data + 4 + i * DUE_ENTRY + 8);
     }
     (void)sqlite3_reset(file->get_due);
     cached_file_unpin(&file->cached);
@@ -373,6 +376,16 @@ enum error_code sorted_go(struct sorted_cursor *cursor, uint64_t block, unsigned
     return code == ERROR_NONE && at < cursor->block.n ? take_row(cursor, error) : code;
 }
 
+enum error_code sorted_go_expiring(struct sorted_cursor *cursor, uint64_t block, unsigned at,
+                                   uint64_t expires_at_ms, struct error *error) {
+    cursor->has_row = false;
+    enum error_code code = read_block(cursor, block, error);
+    return code == ERROR_NONE
+               ? sorted_go(cursor, block, block_find_expiring(&cursor->block, at, expires_at_ms),
+                           error)
+               : code;
+}
+
 enum error_code sorted_next(struct sorted_cursor *cursor, struct error *error) {
     ASSERT(cursor->has_row);
     if (cursor->file->is_old_table) {
@@ -452,9 +465,8 @@ enum error_code sorted_check(const char *path, uint64_t salt, struct error *erro
     code = database_check_pages(&file.file, error);
     code = code == ERROR_NONE ? check_blocks(&cursor, error) : code;
     for (uint64_t at = 0; at < file.about.n_due && code == ERROR_NONE; at += DUE_PIECE) {
-        uint64_t expires_at_ms;
-        uint64_t block;
-        code = sorted_due(&file, at, &expires_at_ms, &block, error);
+        struct due_piece piece;
+        code = sorted_due(&file, at / DUE_PIECE, &piece, error);
     }
     sorted_cursor_free(&cursor);
     sorted_close(&file);

@@ -100,9 +100,16 @@ enum error_code sorted_check(const char *path, uint64_t salt, struct error *erro
 /* Memory of filter and index. */
 uint64_t sorted_memory(const struct sorted_file *file);
 
-/* The entry at `at` of those that expire, in the order of time and key. */
-enum error_code sorted_due(struct sorted_file *file, uint64_t at, uint64_t *expires_at_ms,
-                           uint64_t *block, struct error *error);
+/* One page of the expiry list, which is sorted by time and block. The last may have fewer entries.
+ */
+enum { DUE_PIECE = 337 };
+struct due_piece {
+    uint64_t number;
+    uint64_t expires_at_ms[DUE_PIECE];
+    uint32_t blocks[DUE_PIECE];
+};
+enum error_code sorted_due(struct sorted_file *file, uint64_t number, struct due_piece *piece,
+                           struct error *error);
 
 /* A place in the file: a row, or none before the first and behind the last. Zeroed it is valid once
  * `file` is set. */
@@ -129,6 +136,9 @@ enum error_code sorted_previous(struct sorted_cursor *cursor, struct error *erro
 /* To a row of a block that sorted_due() named; the place is none when it has fewer. */
 enum error_code sorted_go(struct sorted_cursor *cursor, uint64_t block, unsigned at,
                           struct error *error);
+/* Goes to the block's first row from `at` on that has this expiry, or to none. */
+enum error_code sorted_go_expiring(struct sorted_cursor *cursor, uint64_t block, unsigned at,
+                                   uint64_t expires_at_ms, struct error *error);
 void sorted_cursor_free(struct sorted_cursor *cursor);
 
 /* ---- old_table.c: the table `kv` of a database of the old form, as if it were such a file ---- */
@@ -146,6 +156,8 @@ enum error_code old_table_next(struct sorted_cursor *cursor, struct error *error
 enum error_code old_table_previous(struct sorted_cursor *cursor, struct error *error);
 
 /* The first row, by time and key, that expires behind this place in that order; *key has where it
- * was, and gets where it is. *expires_at_ms is UINT64_MAX when there is none. */
-enum error_code old_table_due(struct sorted_file *file, uint64_t *expires_at_ms, struct buffer *key,
+ * was, and gets where it is. *expires_at_ms is UINT64_MAX when there is none. Unless
+ * only.project is 0, just that project and epoch are searched. Adds its work to *lookups. */
+enum error_code old_table_due(struct sorted_file *file, struct row_place only,
+                              uint64_t *expires_at_ms, struct buffer *key, uint64_t *lookups,
                               struct error *error);

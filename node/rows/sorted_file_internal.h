@@ -4,7 +4,7 @@
 #include "base/crc32c.h"
 #include "node/rows/sorted_file.h"
 
-enum { DUE_PIECE = 337, DUE_ENTRY = 12 }; /* entries that fill a page */
+enum { DUE_ENTRY = 12 }; /* bytes */
 
 /* Of bytes that begin with room for it. */
 static inline uint32_t sorted_sum(uint64_t salt, uint64_t number, struct slice bytes) {

@@ -182,8 +182,9 @@ void batch_read(struct line *line) {
 
 /* ---- the batch for a sandbox ---- */
 
-/* What scripts take for the present. Other reads see a key until an entry removes it, also when its
- * time has come: so do those that may not write. The others' effects come behind that entry. */
+/* What scripts take for the present. Other reads see a key until an entry has advanced the
+ * shard's clock past its expiry, and so do read-only scripts. The effects of other scripts are
+ * such an entry. */
 static uint64_t time_of(const struct line *line) {
     uint64_t time_ms = router_time_ms(line->scripts->options.router, line->shard);
     uint32_t n = line->is_reads && line->rows_read.kind == RESULT_ARRAY ? line->n_keys : 0;

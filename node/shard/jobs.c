@@ -6,6 +6,7 @@
 #include "base/assert.h"
 #include "base/limits.h"
 #include "base/mem.h"
+#include "node/machine/expiry.h"
 #include "node/rows/memory_fetch.h"
 #include "node/rows/rows.h"
 #include "os/files.h"
@@ -39,6 +40,7 @@ void job_free(struct job *job) {
     snapshot_file_close(job->snapshot_file);
     machine_export_end(job->export);
     rows_spares_free(job->spares);
+    buffer_free(&job->purge);
     buffer_free(&job->config);
     buffer_free(&job->splits);
     machine_events_free(&job->events);
@@ -114,7 +116,9 @@ static void note_batches(struct job *job) {
         }
         job->batch_time_ms =
             batch.time_ms > job->batch_time_ms ? batch.time_ms : job->batch_time_ms;
-        note_projects(job, &batch);
+        if (!machine_entry_purges(bytes)) {
+            note_projects(job, &batch);
+        }
     }
 }
 
@@ -173,6 +177,7 @@ static uint64_t read_some(struct job *job, struct machine *machine) {
         reads[i].result = results[i];
         bytes += results[i].data.size;
     }
+    reads[n_done - 1].overdue_ms = machine_read_overdue_ms(machine);
     job->n_done += n_done;
     return bytes;
 }
@@ -342,6 +347,10 @@ static void run(struct job *job, struct machine **machine, const struct machine_
         break;
     case JOB_READ:
         run_read(job, *machine);
+        break;
+    case JOB_PLAN_PURGE:
+        job->code =
+            machine_plan_purge(*machine, job->time_ms, job->restarts, &job->purge, &job->error);
         break;
     case JOB_BEGIN_COMMIT:
         job->code = machine_list_merged(*machine, &job->error);

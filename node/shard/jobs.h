@@ -15,6 +15,7 @@
 enum job_kind {
     JOB_APPLY,        /* committed entries to the state machine */
     JOB_READ,         /* read commands */
+    JOB_PLAN_PURGE,   /* see machine_plan_purge() */
     JOB_BEGIN_COMMIT, /* the three parts of a commit, see machine_begin_commit(); ... */
     JOB_WRITE_COMMIT, /* ... this one beside other jobs */
     JOB_END_COMMIT,
@@ -67,7 +68,8 @@ struct job_read {
     struct slice command; /* encoded; must stay valid until `done`, or see job_read_abandon() */
     void *data;           /* the submitter's; NULL once abandoned */
     struct result result;
-    struct buffer kept; /* command of an abandoned read */
+    uint64_t overdue_ms; /* see machine_read_overdue_ms() */
+    struct buffer kept;  /* command of an abandoned read */
 };
 
 /* The shard's digest right after the entry `index`; taken at the same indexes on every replica. */
@@ -106,7 +108,7 @@ struct job {
     struct job_digest digest;     /* index 0: none */
     struct machine_events events; /* in: its limit, 0: not wanted */
 
-    /* JOB_READ in and out: */
+    /* JOB_READ in and out; a leader also sets `answer_term`: */
     struct job_read *reads;
     unsigned n_reads;
     unsigned reads_capacity;
@@ -114,6 +116,10 @@ struct job {
     uint64_t read_index; /* in: the least that must be applied; ... */
     unsigned n_done;     /* out: so many of the reads were carried out */
     bool behind;         /* out: ... it was not, for lack of space: nothing was read */
+
+    /* JOB_PLAN_PURGE in, with `time_ms`, and out. */
+    bool restarts;
+    struct buffer purge;
 
     /* JOB_END_COMMIT in: how writing it ended. */
     bool is_written;

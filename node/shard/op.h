@@ -85,6 +85,7 @@ struct op {
     uint64_t age_ms;      /* READ_EVENTUAL: of the state that it saw */
     unsigned tries;       /* of a read at other nodes' replicas: those that came to nothing */
     uint64_t round;       /* OP_READING: leadership check to wait for */
+    uint64_t read_at_ms;  /* OP_READING: cluster time of its first execution, or 0 */
     struct result result; /* once it is finished */
     struct job_read *job; /* OP_READING: its place in the job that reads, or NULL */
     bool is_remote;       /* a read forwarded by another node */

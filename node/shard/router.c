@@ -351,8 +351,9 @@ static void tick_route(struct route *route, uint64_t now_ms) {
 static bool is_at_rest(const struct route *route) {
     return turns_is_empty(&route->turns) && list_empty(&route->parked) &&
            list_empty(&route->inflight) && list_empty(&route->reading) &&
-           list_empty(&route->executing) && list_empty(&route->local) &&
-           list_empty(&route->far_reads.sent) && route->far_reads.skip == 0;
+           list_empty(&route->deferred.reads) && list_empty(&route->executing) &&
+           list_empty(&route->local) && list_empty(&route->far_reads.sent) &&
+           route->far_reads.skip == 0;
 }
 
 void router_tick(struct router *router, uint64_t now_ms) {
@@ -399,6 +400,7 @@ static void init_route(struct router *router, unsigned shard, bool is_scripts) {
     list_init(&route->parked);
     list_init(&route->inflight);
     list_init(&route->reading);
+    list_init(&route->deferred.reads);
     list_init(&route->executing);
     list_init(&route->local);
     list_init(&route->far_reads.sent);

@@ -65,6 +65,15 @@ struct route_far_reads {
     uint64_t send_after_ms;
 };
 
+/* Linearizable reads that wait for the shard's clock: router_deferred.c. */
+enum { ROUTER_STREAM_WORDS = 16 };
+struct route_deferred {
+    struct list_node reads;
+    uint64_t until_ms;
+    uint64_t
+        streams[ROUTER_STREAM_WORDS]; /* one bit, chosen by hash, for the stream of each read */
+};
+
 /* One shard, as the router sees it. */
 struct route {
     struct router *router;
@@ -110,7 +119,8 @@ struct route {
     struct list_node reading;   /* OP_READING: wait for their round and index */
     struct list_node executing; /* in a read job */
     unsigned read_jobs;         /* of those that wait in `reading` */
-    uint64_t led;               /* see router_led() */
+    struct route_deferred deferred;
+    uint64_t led; /* see router_led() */
 
     /* Reads that this node's replica answers, whoever leads. */
     struct list_node local; /* wait for their index or for the job before */
@@ -292,6 +302,8 @@ bool lead_flush(struct route *route);
 /* This node does not lead (or is not ready): nothing gathered can be proposed, no read be run. */
 void lead_abandon(struct route *route);
 void lead_run_reads(struct route *route);
+/* Gives up a read that was accepted in an earlier leadership, so that its gateway resends it. */
+void lead_return_read(struct route *route, struct op *op);
 void lead_on_applied(struct route *route, const struct job *job, uint64_t index);
 /* Reads that the state machine has not answered by `now_ms` are answered with an error. */
 void lead_expire_executing(struct route *route, uint64_t now_ms);
@@ -333,3 +345,13 @@ void local_note_fresh(struct route *route);
 void local_expire(struct route *route, uint64_t now_ms);
 /* What waits is answered: this node stops. */
 void local_close(struct route *route);
+
+/* router_deferred.c */
+
+/* Takes a linearizable read that has been executed, if its result must not be used. */
+bool deferred_take(struct route *route, struct op *op, const struct job *job, uint64_t overdue_ms);
+/* Returns the reads to route->reading once the clock has advanced. While the result is false, no
+ * read may start. */
+bool deferred_resume(struct route *route);
+/* Returns them at once. */
+void deferred_release(struct route *route);

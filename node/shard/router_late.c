@@ -63,6 +63,7 @@ void router_expire(struct route *route, uint64_t now_ms) {
     expire_list(route, &route->parked, now_ms);
     expire_list(route, &route->inflight, now_ms);
     expire_list(route, &route->reading, now_ms);
+    expire_list(route, &route->deferred.reads, now_ms);
     local_expire(route, now_ms);
     lead_expire_executing(route, now_ms);
     uint64_t at_ms = now_ms + route->router->options.request_timeout_ms;
@@ -70,6 +71,7 @@ void router_expire(struct route *route, uint64_t now_ms) {
     at_ms = earliest_deadline(&route->parked, at_ms);
     at_ms = earliest_deadline(&route->inflight, at_ms);
     at_ms = earliest_deadline(&route->reading, at_ms);
+    at_ms = earliest_deadline(&route->deferred.reads, at_ms);
     at_ms = earliest_deadline(&route->local, at_ms);
     at_ms = earliest_deadline(&route->far_reads.sent, at_ms);
     route->expire_at_ms = earliest_deadline(&route->executing, at_ms);

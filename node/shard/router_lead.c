@@ -4,6 +4,7 @@
 
 #include "base/assert.h"
 #include "base/mem.h"
+#include "node/machine/expiry.h"
 #include "node/shard/router_internal.h"
 
 /* --- replies to other nodes ------------------------------------------------------------------- */
@@ -279,6 +280,7 @@ static bool note_read_index(struct route *route, struct op *op) {
 static void begin_read(struct route *route, struct op *op) {
     route->led++;
     op->state = OP_READING;
+    op->read_at_ms = 0;
     op->round = group_read(route->shard->group);
     list_remove(&op->link);
     list_push(&route->reading, &op->link);
@@ -506,15 +508,19 @@ void lead_receive(struct route *route, uint64_t from, const struct forward *forw
     add_to_batch(route, origin, forward->command, forward->holder);
 }
 
+void lead_return_read(struct route *route, struct op *op) {
+    if (op->is_remote) {
+        refuse_remote_read(op);
+    } else {
+        router_park(route, op);
+    }
+}
+
 void lead_abandon(struct route *route) {
     take_back(route);
+    deferred_release(route);
     while (!list_empty(&route->reading)) {
-        struct op *op = LIST_ENTRY(list_first(&route->reading), struct op, link);
-        if (op->is_remote) {
-            refuse_remote_read(op);
-        } else {
-            router_park(route, op);
-        }
+        lead_return_read(route, LIST_ENTRY(list_first(&route->reading), struct op, link));
     }
     route->uncommitted_bytes = 0;
 }
@@ -522,8 +528,10 @@ void lead_abandon(struct route *route) {
 void lead_on_applied(struct route *route, const struct job *job, uint64_t index) {
     for (unsigned i = 0; i < job->n_entries && job->entries[i].index <= index; i++) {
         uint64_t size = job->entries[i].payload->size;
-        /* Ticks, barriers and configurations were not counted when they were proposed. */
-        bool counted = job->entries[i].kind == MACHINE_COMMANDS && size > COMMAND_BATCH_HEADER_SIZE;
+        /* Ticks, purges, barriers and configurations were not counted when proposed. */
+        bool counted = job->entries[i].kind == MACHINE_COMMANDS &&
+                       size > COMMAND_BATCH_HEADER_SIZE &&
+                       !machine_entry_purges(payload_slice(job->entries[i].payload));
         if (counted && job->entries[i].term == route->shard->lead_term) {
             route->uncommitted_bytes -=
                 size < route->uncommitted_bytes ? size : route->uncommitted_bytes;
@@ -540,10 +548,8 @@ static void read_again(struct route *route, struct op *op) {
     if (shard_is_ready(route->shard)) {
         list_remove(&op->link);
         list_insert_before(route->reading.next, &op->link);
-    } else if (op->is_remote) {
-        refuse_remote_read(op);
     } else {
-        router_park(route, op);
+        lead_return_read(route, op);
     }
 }
 
@@ -559,8 +565,13 @@ static void reads_done(struct job *job) {
     }
     for (unsigned i = 0; i < job->n_done; i++) {
         struct op *op = job->reads[i].data;
-        if (op != NULL) {
-            op->job = NULL;
+        uint64_t overdue_ms = job->reads[i].overdue_ms;
+        if (op == NULL) {
+            continue;
+        }
+        op->job = NULL;
+        bool may_defer = overdue_ms != 0 || !list_empty(&route->deferred.reads);
+        if (!may_defer || !deferred_take(route, op, job, overdue_ms)) {
             op->seen_index = job->state.applied_index;
             router_finish(router, op, &job->reads[i].result);
         }
@@ -616,7 +627,8 @@ static void submit_reads(struct route *route, struct job *job) {
 void lead_run_reads(struct route *route) {
     const struct router_port *port = &route->router->options.port;
     bool full = port->replies_are_full(port->data);
-    if (!shard_is_ready(route->shard) || (full && route->read_jobs > 0)) {
+    if (!shard_is_ready(route->shard) || (full && route->read_jobs > 0) ||
+        (!list_empty(&route->deferred.reads) && !deferred_resume(route))) {
         return;
     }
     uint64_t client = 0;
@@ -634,6 +646,7 @@ void lead_run_reads(struct route *route) {
         if (job == NULL) {
             job = job_new(JOB_READ, route->number, reads_done, route);
             job->time_ms = shard_time_ms(route->shard);
+            job->answer_term = route->shard->lead_term;
         }
         job_add_read(job, buffer_slice(&op->command), op->index, op);
         list_remove(&op->link);

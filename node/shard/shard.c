@@ -75,7 +75,6 @@ void shard_free(struct shard *shard) {
 
 static void try_open(struct shard *shard, uint64_t now_ms);
 static void end_opening(struct shard *shard);
-static void tick_again(struct shard *shard, uint64_t now_ms);
 
 static enum machine_entry_kind machine_kind(enum log_entry_kind kind) {
     switch (kind) {
@@ -128,7 +127,7 @@ static void apply_done(struct job *job) {
     }
     try_open(shard, shard_now_of(shard));
     end_opening(shard);
-    tick_again(shard, shard_now_of(shard));
+    shard_expire(shard, shard_now_of(shard));
     shard_pump(shard);
 }
 
@@ -306,14 +305,13 @@ uint64_t shard_enqueued(const struct shard *shard) {
 
 /* --- leading ---------------------------------------------------------------------------------- */
 
-/* Leads, and its clock is open: it may put times into batches. */
-static bool has_opened(const struct shard *shard) {
+bool shard_has_opened(const struct shard *shard) {
     return !shard->stopped && shard->lead_term != 0 && group_role(shard->group) == GROUP_LEADER &&
            shard->lead_term == group_term(shard->group) && shard->opening_index > 0;
 }
 
 bool shard_is_ready(const struct shard *shard) {
-    return has_opened(shard) && shard->opening_clock_ms == 0;
+    return shard_has_opened(shard) && shard->opening_clock_ms == 0;
 }
 
 uint64_t shard_time_ms(const struct shard *shard) {
@@ -331,15 +329,11 @@ void shard_clock(const struct shard *shard, struct group_clock *clock) {
     clock->anchored = shard_knows_time(shard);
 }
 
-/* Something is to be removed from the state machine because its time has come. */
-static bool is_due(const struct shard *shard) {
-    return shard->state.next_expiry_ms > 0 && shard->state.next_expiry_ms <= shard_time_ms(shard);
-}
-
-static bool propose_batch(struct shard *shard, struct buffer *batch, uint64_t now_ms,
-                          uint64_t *index) {
+bool shard_propose_batch(struct shard *shard, struct buffer *batch, uint64_t now_ms,
+                         uint64_t *index) {
     struct payload *payload = payload_copy(buffer_slice(batch));
     buffer_free(batch);
+    command_batch_set_time(payload, shard_time_ms(shard));
     bool proposed = group_propose(shard->group, now_ms, &payload, 1, index);
     payload_unref(payload);
     return proposed;
@@ -360,7 +354,7 @@ bool shard_ask(struct shard *shard, enum command_kind kind, struct slice arg,
     command_batch_add(&batch, (struct command_origin){0}, buffer_slice(&command));
     buffer_free(&command);
     *asked = (struct shard_asked){.term = group_term(shard->group)};
-    return propose_batch(shard, &batch, shard_now_of(shard), &asked->index);
+    return shard_propose_batch(shard, &batch, shard_now_of(shard), &asked->index);
 }
 
 unsigned shard_level_asked(const struct shard *shard) {
@@ -385,33 +379,6 @@ void shard_raise_level(struct shard *shard, unsigned level) {
     }
 }
 
-/* An empty batch: moves the clock. */
-static bool propose_tick(struct shard *shard, uint64_t now_ms, uint64_t *index) {
-    struct buffer batch = {0};
-    uint64_t time_ms = shard_time_ms(shard);
-    command_batch_begin(&batch, time_ms, LIMIT_QUOTA_DEFAULT);
-    bool proposed = propose_batch(shard, &batch, now_ms, index);
-    if (proposed) {
-        shard->last_tick_ms = now_ms;
-        shard->tick_index = *index;
-        shard->tick_time_ms = time_ms;
-    }
-    return proposed;
-}
-
-/* A tick removes so much and no more. When that was not all, the next one follows as soon as it is
- * applied, so that others' entries and reads have their turn between. */
-static void tick_again(struct shard *shard, uint64_t now_ms) {
-    uint64_t index;
-    bool is_opening = shard->opening_clock_ms > 0;
-    if (has_opened(shard) && shard->tick_index > 0 &&
-        shard->state.applied_index >= shard->tick_index &&
-        shard->state.clock_ms < shard->tick_time_ms &&
-        (is_opening || log_has_space(shard->options.log))) {
-        (void)propose_tick(shard, now_ms, &index);
-    }
-}
-
 /* Tries to make a new leader ready. First it applies all that it found in its log (libraft proposes
  * a barrier when some of that is not committed): by then it has seen every time that was ever
  * committed, so that its own cannot fall behind one. Then it opens its clock and tells the others
@@ -427,20 +394,19 @@ static void try_open(struct shard *shard, uint64_t now_ms) {
     if (!cluster_time_settle(&shard->clock, group_voters(shard->group, voters), now_ms)) {
         return;
     }
-    uint64_t index = 0;
-    if (!propose_tick(shard, now_ms, &index)) {
+    if (!shard_propose_tick(shard, now_ms)) {
         return;
     }
-    shard->opening_index = index;
-    if (is_due(shard)) {
-        shard->opening_clock_ms = shard->tick_time_ms;
+    shard->opening_index = shard->expiry.index;
+    if (shard_has_expired(shard, shard->expiry.time_ms)) {
+        shard->opening_clock_ms = shard->expiry.time_ms;
     } else {
         note_role(shard);
     }
 }
 
-/* While nobody led, perhaps for hours, no tick removed what expired. Nothing is answered before
- * the first ones of this leadership have. */
+/* While nobody led, perhaps for hours, the shard's clock stood still. Nothing is answered before
+ * it has caught up. */
 static void end_opening(struct shard *shard) {
     if (shard->opening_clock_ms > 0 && shard->state.clock_ms >= shard->opening_clock_ms) {
         shard->opening_clock_ms = 0;
@@ -451,7 +417,6 @@ static void end_opening(struct shard *shard) {
 static void forget_opening(struct shard *shard) {
     shard->opening_index = 0;
     shard->opening_clock_ms = 0;
-    shard->tick_index = 0;
 }
 
 static void begin_leading(struct shard *shard) {
@@ -480,6 +445,7 @@ static void ask_again(struct shard *shard) {
 static void end_leading(struct shard *shard) {
     shard->lead_term = 0;
     forget_opening(shard);
+    shard_abandon_expiry(shard);
     cluster_time_abandon(&shard->clock);
     shard->lead_was_lost = true;
 }
@@ -535,15 +501,6 @@ void shard_on_group(struct shard *shard, const struct group_event *event) {
     }
 }
 
-static void expire(struct shard *shard, uint64_t now_ms) {
-    uint64_t index;
-    if (!shard_is_ready(shard) || !is_due(shard) || !log_has_space(shard->options.log) ||
-        now_ms < shard->last_tick_ms + shard->options.tick_ms) {
-        return;
-    }
-    (void)propose_tick(shard, now_ms, &index);
-}
-
 bool shard_take(struct shard *shard, struct shard_event *event) {
     struct list_node *first = list_first(&shard->applied);
     *event = (struct shard_event){0};
@@ -576,8 +533,7 @@ bool shard_take(struct shard *shard, struct shard_event *event) {
 void shard_tick(struct shard *shard, uint64_t now_ms) {
     try_open(shard, now_ms);
     ask_again(shard);
-    tick_again(shard, now_ms);
-    expire(shard, now_ms);
+    shard_expire(shard, now_ms);
     shard_commit_due(shard, now_ms);
     if (shard->state.applied_index > 0) { /* else there may be no machine */
         shard_merge_due(shard, now_ms);

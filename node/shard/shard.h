@@ -132,6 +132,16 @@ struct shard_split {
     struct buffer news; /* machine_slots(), encoded, when they have changed; the owner empties it */
 };
 
+/* shard_expiry.c */
+struct shard_expiry {
+    uint64_t search_term; /* in which the running search began; 0: none is running */
+    uint64_t index;       /* of the latest step's entry; 0: none in this leadership */
+    uint64_t began_ms;    /* when the latest step began, on the monotonic clock ... */
+    uint64_t time_ms;     /* ... and in cluster time */
+    uint64_t awaited_ms;  /* see shard_await_clock() */
+    bool must_restart;    /* see machine_plan_purge() */
+};
+
 struct shard {
     struct shard_options options;
     struct group *group;
@@ -209,11 +219,9 @@ struct shard {
     uint64_t opening_index; /* of the batch that opened the clock, 0: not open yet */
     /* Not ready before the state machine's clock has come so far; 0: does not wait for that. */
     uint64_t opening_clock_ms;
-    uint64_t last_tick_ms;
     unsigned level_asked; /* feature level that this node proposed last, 0: none */
     struct shard_asked level_entry;
-    uint64_t tick_index; /* the newest tick, and its time; 0: none in this leadership */
-    uint64_t tick_time_ms;
+    struct shard_expiry expiry;
 
     struct shard_split split;
     bool is_being_born; /* see shard_take_birth(); `receiving_job` is set as well */
@@ -246,10 +254,13 @@ bool shard_take(struct shard *shard, struct shard_event *event);
 void shard_tick(struct shard *shard, uint64_t now_ms);
 
 /* True when this node leads the shard, has applied everything that earlier leaders committed and
- * may put times into batches, and what expired before it led has been removed. */
+ * may put times into batches, and its clock has passed what expired before it led. */
 bool shard_is_ready(const struct shard *shard);
 /* Cluster time for the next batch. Only while shard_is_ready(). */
 uint64_t shard_time_ms(const struct shard *shard);
+/* Makes the leader advance state.clock_ms to `time_ms`, which must not be in the future, even if no
+ * client writes. SHARD_READS_MOVED follows. */
+void shard_await_clock(struct shard *shard, uint64_t time_ms);
 /* False just after a start: that time is what the database remembers. */
 bool shard_knows_time(const struct shard *shard);
 /* This replica's estimate, for probes. */

@@ -15,6 +15,23 @@ bool shard_ask(struct shard *shard, enum command_kind kind, struct slice arg,
 /* It may still be applied. */
 bool shard_is_asked(const struct shard *shard, const struct shard_asked *asked);
 
+/* Whether this node leads and may put times into batches. */
+bool shard_has_opened(const struct shard *shard);
+/* Proposes the batch with the current cluster time, and frees it. Sets *index only on success. */
+bool shard_propose_batch(struct shard *shard, struct buffer *batch, uint64_t now_ms,
+                         uint64_t *index);
+
+/* shard_expiry.c */
+
+/* Whether something may have to be purged at this cluster time. */
+bool shard_has_expired(const struct shard *shard, uint64_t time_ms);
+/* Proposes an empty batch, which counts as the step in flight. */
+bool shard_propose_tick(struct shard *shard, uint64_t now_ms);
+/* Starts the next step if one is due. */
+void shard_expire(struct shard *shard, uint64_t now_ms);
+/* This node no longer leads. */
+void shard_abandon_expiry(struct shard *shard);
+
 /* shard_split.c */
 /* The next entry is a SPLIT. False: it waits until the child is made, and no other may pass. */
 bool shard_may_pass(struct shard *shard, const struct log_entry *entry);

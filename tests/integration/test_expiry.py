@@ -36,6 +36,27 @@ class ExpiryTest(ClusterTest):
                 self.assertEqual(client.call("GET", "lasting"), b"1")
                 client.close()
 
+    @quick
+    def test_no_command_sees_a_key_after_its_ttl(self):
+        """The TTL starts before SET is acknowledged, so a slow machine cannot make this fail."""
+        node = self.start_cluster(1, shards=1)[1]
+        script = "return redis.call('GET', KEYS[1])"
+        cases = [
+            ([("GET", "k")], None),
+            ([("SCAN", 0)], [b"0", []]),
+            ([("PEXPIRE", "k", 60000)], 0),
+            ([("SETNX", "k", "mine")], 1),
+            ([("EVAL", script, 1, "k")], None),
+            ([("EVAL_RO", script, 1, "k")], None),
+            ([("MULTI",), ("GET", "k"), ("EXEC",)], [None]),
+            ([("WATCH", "k"), ("MULTI",), ("INCR", "k"), ("EXEC",)], [1]),
+        ]
+        with node.client() as client:
+            for commands, expected in cases * 4:
+                client.call("SET", "k", "v", "PX", 10)
+                time.sleep(0.011)
+                self.assertEqual(client.pipeline(commands)[-1], expected, commands)
+
     def test_idle_cluster_removes_expired_keys(self):
         """Nobody reads or writes: ticks alone let the keys go, in the counts of every node."""
         cluster = self.start_cluster(shards=1)

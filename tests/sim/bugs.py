@@ -67,6 +67,10 @@ BUGS: dict[str, tuple[str, ...]] = {
         "    struct timespec now;\n    clock_gettime(CLOCK_REALTIME, &now);\n"
         "    context.now_ms = (uint64_t)now.tv_sec * 1000 + (uint64_t)now.tv_nsec / 1000000;\n"
         "    if (context.now_ms < machine->state.clock_ms) {\n"),
+    "late-expiry": (
+        "a linearizable read returns a key until an entry has advanced the clock",
+        "node/shard/router_deferred.c",
+        "overdue_ms != 0 && overdue_ms <= op->read_at_ms;", "overdue_ms == UINT64_MAX;"),
     "vote-twice": (
         "a vote is not on disk: after a crash the node votes again in that term", "raft/group.c",
         "    log_set_vote(group->options.log, group->options.number, term, voted_for,"

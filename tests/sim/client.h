@@ -50,6 +50,9 @@ struct client_expiry {
     double drift;
 };
 struct client_expiry clients_expiry(void);
+/* A shard has a new leader, or is below feature level 4: keys that live now may expire late. All
+ * others must be gone a millisecond after their time, whatever the faults. */
+void clients_allow_late_expiry(void);
 /* Operations that were answered, of the client that has the fewest since the last call. */
 uint64_t clients_progress(void);
 uint64_t clients_operations(void);

@@ -16,6 +16,11 @@ static struct project projects[PROJECTS_MAX];
 static uint64_t strict_from = UINT64_MAX;
 static uint64_t early_until;
 
+/* The first period is that of `early_until`. The others are changes of leader, in their order. */
+enum { DOUBTS_MAX = 256 };
+static struct doubt doubts[DOUBTS_MAX] = {{.kind = DOUBT_WALLS_COUNT}, {.kind = DOUBT_NEW_LEADER}};
+static size_t n_doubts = 2;
+
 /* ---- projects and their histories ---- */
 
 static struct generation *generation_new(struct project *project) {
@@ -29,14 +34,15 @@ static struct generation *generation_new(struct project *project) {
 
 static void generation_check(struct generation *generation) {
     struct history *history = &generation->history;
-    const struct doubt early = {.to = early_until - 1, .early_only = true};
+    doubts[0].to = early_until > 0 ? early_until - 1 : 0;
     const struct check_options options = {.limits = {.steps = STEPS_MAX, .states = PAIRS_MAX},
                                           .early_ms = 5,
                                           .late_ms = 5000,
                                           .late_from_ns = strict_from,
                                           .drift = clients_options()->drift,
-                                          .doubts = &early,
-                                          .n_doubts = early_until > 0 ? 1 : 0};
+                                          .steady_late_ms = 1,
+                                          .doubts = doubts,
+                                          .n_doubts = n_doubts};
     struct report report;
     struct error error = {0};
     if (check_workload(history, generation->multi_key ? WORKLOAD_STORE : WORKLOAD_KEY, &options,
@@ -318,4 +324,11 @@ struct client_expiry clients_expiry(void) {
 
 void clients_allow_early_expiry(void) {
     early_until = kernel_now();
+}
+
+void clients_allow_late_expiry(void) {
+    if (n_doubts < DOUBTS_MAX && kernel_now() > doubts[n_doubts - 1].to + 200 * SIM_MS) {
+        doubts[n_doubts++] = (struct doubt){.from = kernel_now(), .kind = DOUBT_NEW_LEADER};
+    }
+    doubts[n_doubts - 1].to = kernel_now();
 }

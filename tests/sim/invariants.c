@@ -6,6 +6,7 @@
 #include "base/crc32c.h"
 #include "node/server/state.h"
 #include "raft/group_internal.h"
+#include "tests/sim/client.h"
 #include "tests/sim/cluster.h"
 #include "tests/sim/members.h"
 #include "tests/sim/places.h"
@@ -569,6 +570,10 @@ static void check_shard(const struct node *node, unsigned k) {
     }
     bool leads = group_role(group) == GROUP_LEADER;
     check_changing(own, node, k, commit);
+    if (leads &&
+        (own->led_term != term || !shard_is_ready(shard) || shard->state.level < MACHINE_LEVEL_4)) {
+        clients_allow_late_expiry();
+    }
     if (leads) {
         check_leading(facts, node, k, commit);
     }

@@ -183,6 +183,9 @@ static inline void fixture_collect(void *data, uint64_t index, struct command_or
                                    struct result *result) {
     (void)index;
     struct fixture *fixture = data;
+    if (origin.node == 0) {
+        return; /* a command of a purge entry */
+    }
     assert_int_equal(origin.node, 1);
     assert_int_equal(origin.boot, 2);
     if (fixture->n_results == fixture->results_capacity) {

@@ -8,6 +8,7 @@
 #include "base/limits.h"
 #include "base/prng.h"
 #include "node/rows/digest.h"
+#include "node/rows/due.h"
 #include "node/rows/file_cache.h"
 #include "node/rows/rows.h"
 
@@ -308,23 +309,21 @@ static inline void model_expire(struct model_test *test) {
                 first_key = i % MODEL_KEYS;
             }
         }
-        bool found;
-        uint64_t ms;
-        struct row_place place;
+        const struct due_range range = {.purged_ms = test->now.clock_ms, .until_ms = until_ms};
+        struct expired_row due;
+        uint64_t next_ms;
         char text[MODEL_KEY_SIZE];
-        CHECK(rows_first_due(test->rows, test->now.clock_ms, &found, &ms, &place, NULL) ==
-              ERROR_NONE);
-        CHECK(found == (first != NULL));
-        if (!found) {
+        CHECK(rows_first_due(test->rows, range, &due, NULL) == ERROR_NONE);
+        CHECK(rows_next_expiry(test->rows, range.purged_ms, &next_ms, NULL) == ERROR_NONE);
+        CHECK(first == NULL || (next_ms != 0 && next_ms <= first->expires_at_ms));
+        if (first == NULL || first->expires_at_ms > until_ms) {
+            CHECK(due.expires_at_ms == 0 && (next_ms == 0 || next_ms > until_ms));
             break;
         }
-        CHECK(ms == first->expires_at_ms);
-        CHECK(place.project == first_project + 1);
-        CHECK(slice_equal(place.key, model_key(first_key, text)));
-        if (ms > until_ms) {
-            break;
-        }
-        place = model_place(&test->now, first_project, first_key, text);
+        CHECK(due.expires_at_ms == first->expires_at_ms);
+        CHECK(due.place.project == first_project + 1);
+        CHECK(slice_equal(due.place.key, model_key(first_key, text)));
+        struct row_place place = model_place(&test->now, first_project, first_key, text);
         model_look(test, place, first);
         rows_remove(test->rows, place, true);
         test->now.rows[first_project][first_key] = (struct model_row){0};

@@ -3,8 +3,10 @@
  *
  *     == title
  *     WORKLOAD VERDICT [steps=N] [late=MS] [stale=MS] [from=MS] [wrong=MS-MS] [walls=MS-MS]
- * ['words'] CLIENT START-END OPERATION FIELD=VALUE ... [-> FIELD=VALUE ...] CLIENT START- OPERATION
- * ...               its outcome is unknown CLIENT START-END OPERATION ... ! err=WHY  it failed
+ *                      [steady=MS] [elect=MS-MS] ['words']
+ *     CLIENT START-END OPERATION FIELD=VALUE ... [-> FIELD=VALUE ...]
+ *     CLIENT START- OPERATION ...               its outcome is unknown
+ *     CLIENT START-END OPERATION ... ! err=WHY  it failed
  *     CLIENT AT EVENT ...                       told by a watch
  *     *N+MS CLIENT ...                          N times, each so much later
  *     {"t":...                                  a line as it stands in a file
@@ -131,10 +133,17 @@ static void read_options(struct judged *judged, const char *text) {
     if ((at = strstr(text, "from=")) != NULL) {
         options->late_from_ns = strtoull(at + 5, NULL, 10) * 1000000;
     }
-    at = strstr(text, "wrong=");
-    judged->doubt.early_only = at == NULL;
-    at = at == NULL ? strstr(text, "walls=") : at;
-    if (at != NULL && sscanf(at + 6, "%u-%u", &from, &to) == 2) {
+    if ((at = strstr(text, "steady=")) != NULL) {
+        options->steady_late_ms = strtoull(at + 7, NULL, 10);
+    }
+    static const char *const doubts[] = {[DOUBT_WRONG_CLOCKS] = "wrong=",
+                                         [DOUBT_WALLS_COUNT] = "walls=",
+                                         [DOUBT_NEW_LEADER] = "elect="};
+    for (unsigned kind = 0; kind < sizeof doubts / sizeof doubts[0]; kind++) {
+        if ((at = strstr(text, doubts[kind])) == NULL || sscanf(at + 6, "%u-%u", &from, &to) != 2) {
+            continue;
+        }
+        judged->doubt.kind = (enum doubt_kind)kind;
         judged->doubt.from = from * UINT64_C(1000000);
         judged->doubt.to = to * UINT64_C(1000000);
         options->doubts = &judged->doubt;

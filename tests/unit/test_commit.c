@@ -112,7 +112,7 @@ TEST_WITH(rows_expire_during_a_commit, setup, teardown) {
             write_part();
         }
         end_part(is_written);
-        assert_int_equal(machine_state(f.machine).next_expiry_ms, now_ms + 200);
+        assert_in_range(machine_state(f.machine).next_expiry_ms, now_ms + 100, now_ms + 200);
         fixture_expect(&f, "p", "first", NULL);
         if (round == 2) {
             fixture_reopen(&f);

@@ -187,7 +187,9 @@ static void compare_state(struct fixture *fixture, uint64_t index) {
     assert_int_equal(state.clock_ms, model.clock_ms);
     assert_int_equal(state.keys, keys);
     assert_int_equal(state.used_bytes, used_bytes);
-    assert_int_equal(state.next_expiry_ms, model_next_expiry());
+    if (model_next_expiry() != 0) {
+        assert_in_range(state.next_expiry_ms, model.clock_ms + 1, model_next_expiry());
+    }
 }
 
 static void compare_tokens(struct fixture *fixture, unsigned p) {

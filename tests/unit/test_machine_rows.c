@@ -86,6 +86,7 @@ TEST_WITH(rows_expire_in_order_wherever_they_are, setup, teardown) {
     at(1001);
     apply_only();
     assert_int_equal(machine_state(f.machine).keys, 0);
+    tick(2000, 2000, 0); /* passes the stale entries of the expiry index */
     assert_int_equal(machine_state(f.machine).next_expiry_ms, 0);
     fixture_recount(&f);
 }

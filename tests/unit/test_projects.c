@@ -322,7 +322,6 @@ TEST_WITH(projects_are_cleared_and_deleted_during_a_commit, setup, teardown) {
         }
         bool is_written = round < 3;
         assert_int_equal(machine_end_commit(f.machine, is_written, &f.error), ERROR_NONE);
-        assert_int_equal(machine_state(f.machine).next_expiry_ms, 0);
         assert_int_equal(machine_committed(f.machine).keys, is_written ? 2 * KEYS : 2);
         for (unsigned i = 0; i < 3; i++) {
             snprintf(key, sizeof key, "%u", i);
@@ -343,6 +342,8 @@ TEST_WITH(expiring_keys_of_deleted_projects_are_forgotten, setup, teardown) {
     fixture_apply(&f);
     assert_int_equal(machine_state(f.machine).next_expiry_ms, 2000);
     assert_int_equal(remove_project("p"), 1);
+    batch_begin(&f.batch, 2000, FIXTURE_QUOTA);
+    fixture_apply(&f);
     assert_int_equal(machine_state(f.machine).next_expiry_ms, 3000);
     batch_begin(&f.batch, 5000, FIXTURE_QUOTA);
     fixture_apply(&f);

@@ -140,8 +140,9 @@ TEST(expiries_stand_in_their_order) {
     uint64_t salt = write_file(7);
     assert_int_equal(sorted_open(&file, path, salt, (struct sorted_room){0}, NULL), ERROR_NONE);
     for (uint64_t i = 0; i < file.about.n_due; i++) {
-        uint64_t entry[2];
-        assert_int_equal(sorted_due(&file, i, &entry[0], &entry[1], NULL), ERROR_NONE);
+        struct due_piece piece;
+        assert_int_equal(sorted_due(&file, i / DUE_PIECE, &piece, NULL), ERROR_NONE);
+        const uint64_t entry[2] = {piece.expires_at_ms[i % DUE_PIECE], piece.blocks[i % DUE_PIECE]};
         assert_true(entry[0] > last[0] || (entry[0] == last[0] && entry[1] > last[1]));
         memcpy(last, entry, sizeof last);
         for (unsigned at = 0; sorted_go(&cursor, entry[1], at, NULL), cursor.has_row; at++) {

@@ -12,18 +12,10 @@ const nodes = JSON.parse(fs.readFileSync(process.env.IKV_CLUSTER, 'utf8'));
 const store = await connect({ nodes: nodes.map(({ port }) => `127.0.0.1:${port}`) });
 afterAll(() => store.close());
 
-// One test gives keys 50 ms to go once they are due. The leader removes them by an entry of the log, which
-// takes longer now and then on a busy machine: keys that stay fail each of the attempts.
-const HURRIED = /doesn't yield expired values/;
-const patient = {
-  ...vitest,
-  it: (name, test) => vitest.it(name, { retry: HURRIED.test(name) ? 5 : 0 }, test),
-};
-
 for (const namespaces of ['prefixes', 'projects']) {
   describe(namespaces, () => {
     const adapter = () => new KeyvInvoke({ store, namespaces, project: 'keyv-suite' });
     keyvTestSuite(vitest, Keyv, adapter);
-    keyvIteratorTests(patient, Keyv, adapter);
+    keyvIteratorTests(vitest, Keyv, adapter);
   });
 }

@@ -206,7 +206,7 @@ static void set_herd(const struct node *node, uint64_t due_ms) {
     }
 }
 
-/* One tick does not remove that many, but no answer comes before the last one has. */
+/* One step does not purge that many, but no read sees any of them. */
 SCENARIO(a_herd_is_gone_after_all_were_down) {
     char last[16];
     found_cluster(three);
@@ -218,10 +218,10 @@ SCENARIO(a_herd_is_gone_after_all_were_down) {
     start_all();
     snprintf(last, sizeof last, "herd-%d", HERD - 1);
     expect_gone(last);
-    EXPECT(shard_of(leader_of(0))->state.keys == 0);
+    UNTIL(shard_of(leader_of(0))->state.keys == 0);
 }
 
-/* Tick follows tick as fast as they are applied. */
+/* Steps follow each other as fast as they are applied. One for each heartbeat would take 1.2 s. */
 SCENARIO(a_herd_expires_at_once) {
     found_cluster(three);
     struct node *leader = leader_of(0);
@@ -229,7 +229,7 @@ SCENARIO(a_herd_expires_at_once) {
     set_herd(leader, due_ms);
     EXPECT(shard_of(leader)->state.keys == HERD);
     UNTIL(time_ms_of(leader) >= due_ms);
-    run_for_ms(150);
+    run_for_ms(400);
     EXPECT(shard_of(leader)->state.keys == 0);
     settle_cluster();
 }

@@ -17,7 +17,6 @@ static void assert_same(struct machine_state a, struct machine_state b) {
     assert_int_equal(a.level, b.level);
     assert_int_equal(a.keys, b.keys);
     assert_int_equal(a.used_bytes, b.used_bytes);
-    assert_int_equal(a.next_expiry_ms, b.next_expiry_ms);
     assert_true(a.digest == b.digest);
 }
 

@@ -1,0 +1,109 @@
+/* Builds the leader's purge entries. See expiry.h. */
+#include <stdlib.h>
+
+#include "base/mem.h"
+#include "node/machine/machine_internal.h"
+#include "node/rows/due.h"
+
+enum {
+    STEP_ROWS_MIN = 512,
+    STEP_ROWS_MAX = 8192,
+    /* After this much work on stale index entries, the watermark alone is worth an entry. */
+    WATERMARK_WORK = 1024
+};
+
+/* Small steps keep the latency of other projects low. While there is a backlog, a step grows with
+ * the expiring keys that were written since the previous one, so that writers cannot outrun it. */
+static unsigned step_rows(const struct expiry *expiry) {
+    uint64_t rows = STEP_ROWS_MIN + (expiry->has_backlog ? 2 * expiry->n_written : 0);
+    return rows < STEP_ROWS_MAX ? (unsigned)rows : STEP_ROWS_MAX;
+}
+
+static int compare_rows(const void *a, const void *b) {
+    const struct expired_row *x = a;
+    const struct expired_row *y = b;
+    if (x->place.project != y->place.project) {
+        return x->place.project < y->place.project ? -1 : 1;
+    }
+    if (x->expires_at_ms != y->expires_at_ms) {
+        return x->expires_at_ms < y->expires_at_ms ? -1 : 1;
+    }
+    return slice_compare(x->place.key, y->place.key);
+}
+
+static void add_command(struct buffer *batch, const struct command *command,
+                        const struct slice *args, uint32_t n_args) {
+    struct buffer encoded = {0};
+    command_encode(&encoded, command, args, n_args);
+    command_batch_add(batch, (struct command_origin){0}, buffer_slice(&encoded));
+    buffer_free(&encoded);
+}
+
+/* The entries that precede this one in the log may still write keys that expire just after the
+ * present clock. The watermark therefore must not pass it. */
+static void add_watermark(const struct machine *machine, uint64_t complete_ms,
+                          struct buffer *batch) {
+    uint64_t clock_ms = machine->state.clock_ms;
+    uint8_t number[sizeof clock_ms];
+    bytes_put_u64(number, complete_ms < clock_ms ? complete_ms : clock_ms);
+    const struct slice arg = slice_make(number, sizeof number);
+    add_command(batch, &(struct command){.kind = COMMAND_PURGED_UNTIL}, &arg, 1);
+}
+
+/* Adds one PURGE for each project. */
+static enum error_code add_keys(const struct machine *machine, struct due_sweep *sweep,
+                                struct buffer *batch, struct error *error) {
+    struct slice *keys = mem_zalloc(sweep->n_rows, sizeof *keys);
+    enum error_code code = ERROR_NONE;
+    qsort(sweep->rows, sweep->n_rows, sizeof sweep->rows[0], compare_rows);
+    for (unsigned i = 0; i < sweep->n_rows;) {
+        const struct project *project =
+            projects_by_id(&machine->projects, sweep->rows[i].place.project);
+        if (project == NULL) {
+            code = expiry_index_is_corrupt(machine, error);
+            break;
+        }
+        uint32_t n = 0;
+        while (i < sweep->n_rows && sweep->rows[i].place.project == project->id) {
+            keys[n++] = sweep->rows[i++].place.key;
+        }
+        const struct command purge = {.kind = COMMAND_PURGE, .project = project_name(project)};
+        add_command(batch, &purge, keys, n);
+    }
+    mem_free(keys);
+    return code;
+}
+
+static bool is_worth_an_entry(const struct machine *machine, const struct due_sweep *sweep) {
+    const struct expiry *expiry = &machine->expiry;
+    return sweep->n_rows > 0 || expiry_is_due(expiry->batch_purges_at_ms, sweep->until_ms) ||
+           (expiry->unlogged_work >= WATERMARK_WORK && sweep->complete_ms > expiry->purged_ms);
+}
+
+enum error_code machine_plan_purge(struct machine *machine, uint64_t now_ms, bool restarts,
+                                   struct buffer *batch, struct error *error) {
+    struct expiry *expiry = &machine->expiry;
+    struct due_sweep sweep = {
+        .purged_ms = expiry->purged_ms, .until_ms = now_ms, .max_rows = step_rows(expiry)};
+    uint64_t work = rows_expiry_work(machine->rows);
+    if (restarts) {
+        rows_rewind_sweep(machine->rows);
+    }
+    enum error_code code = rows_sweep(machine->rows, &sweep, error);
+    expiry->unlogged_work += rows_expiry_work(machine->rows) - work;
+    expiry->has_backlog = sweep.complete_ms < now_ms;
+    expiry->n_written = 0;
+    if (code == ERROR_NONE && is_worth_an_entry(machine, &sweep)) {
+        expiry->unlogged_work = 0;
+        command_batch_begin(batch, now_ms, LIMIT_QUOTA_DEFAULT);
+        add_watermark(machine, sweep.complete_ms, batch);
+        code = add_keys(machine, &sweep, batch, error);
+    }
+    due_sweep_free(&sweep);
+    return code == ERROR_NONE ? expiry_settle(machine, error) : code;
+}
+
+bool machine_entry_purges(struct slice payload) {
+    const size_t at = COMMAND_BATCH_HEADER_SIZE + COMMAND_FRAME_SIZE;
+    return payload.size > at && payload.data[at] == COMMAND_PURGED_UNTIL;
+}

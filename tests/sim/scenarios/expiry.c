@@ -1,0 +1,105 @@
+/* Reads of keys that have just expired, and the leader's purge steps. */
+#include "node/server/state.h"
+#include "tests/sim/held.h"
+#include "tests/sim/scenario.h"
+
+static struct shard *shard_of(const struct node *node) {
+    return &node->server->shards[0];
+}
+
+static struct node *start(void) {
+    found_cluster((struct cluster_options){.n_nodes = 3});
+    settle_levels();
+    return leader_of(0);
+}
+
+/* Heartbeats and probes pass, so the leader can confirm reads but commits nothing. */
+static bool carries_entries(unsigned from, unsigned to, const struct peer_message *message) {
+    struct raft_wire wire;
+    (void)from;
+    (void)to;
+    return message->type == PEER_MESSAGE_APPEND &&
+           raft_wire_decode(message->type, message->header, &wire) && wire.append.n > 0;
+}
+
+static void flush(void *shard) {
+    shard_commit(shard);
+}
+
+SCENARIO(expiry_is_exact_for_every_kind_of_read) {
+    static const char *const reads[][2] = {
+        {"GET k", "nil"}, {"EXISTS k", "0"},     {"PTTL k", "-2"},     {"MGET k k", "[nil, nil]"},
+        {"KEYS *", "[]"}, {"SCAN 0", "[0, []]"}, {"RANDOMKEY", "nil"}, {"GETVER k", "nil"}};
+    (void)start();
+    for (unsigned id = 1; id <= 3; id++) {
+        struct talk *talk = talk_to(id);
+        for (size_t i = 0; i < sizeof reads / sizeof reads[0]; i++) {
+            EXPECT_OF("OK", talk, "SET k v PX 20");
+            run_for_ms(20);
+            EXPECT_OF(reads[i][1], talk, "%s", reads[i][0]);
+        }
+    }
+}
+
+/* Replying nil at once would let the key come back when the renewal commits. */
+SCENARIO(expiry_waits_for_a_renewal_in_flight) {
+    struct node *leader = start();
+    struct talk *writer = talk_to(leader->id);
+    struct talk *reader = talk_to(leader->id);
+    EXPECT_OF("OK", writer, "SET other old");
+    EXPECT_OF("OK", writer, "SET k old PX 100");
+    lose_messages(carries_entries);
+    talk_send(writer, "PERSIST k");
+    talk_send(writer, "MSET k new other new");
+    run_for_ms(110);
+    talk_send(reader, "GET k");
+    talk_send(reader, "GET other");
+    run_for_ms(20);
+    EXPECT_ANSWER("old", leader->id, "GET other"); /* other connections do not wait */
+    EXPECT(talk_answers(reader) == 0);
+    lose_messages(NULL);
+    EXPECT_NEXT("1", writer);
+    EXPECT_NEXT("new", reader);
+    EXPECT_NEXT("new", reader); /* the pipeline does not go back in time */
+}
+
+SCENARIO(expiry_has_one_step_in_flight) {
+    struct node *leader = start();
+    EXPECT_ANSWER("OK", leader->id, "SET k v PX 100");
+    uint64_t last = group_last(group_of(leader, 0));
+    hold_entries(leader, true);
+    run_for_ms(1000);
+    EXPECT(group_last(group_of(leader, 0)) == last + 1);
+    hold_entries(leader, false);
+    UNTIL(shard_of(leader)->state.keys == 0);
+}
+
+/* The first leader's search has passed the key, but its purge entry is replaced. */
+SCENARIO_SEEDS(expiry_resumes_after_a_purge_entry_is_lost, 3) {
+    struct node *leader = start();
+    struct talk *reader = talk_to(leader->id);
+    EXPECT_ANSWER("OK", leader->id, "SET k v PX 1000");
+    run_in_node(leader, flush, shard_of(leader));
+    run_for_ms(900);
+    EXPECT(shard_of(leader)->state.committed_index == shard_of(leader)->state.applied_index);
+    uint64_t last = group_last(group_of(leader, 0));
+    lose_messages(carries_entries);
+    UNTIL(group_last(group_of(leader, 0)) > last);
+    talk_send(reader, "GET k");
+    run_for_ms(20);
+    EXPECT(talk_answers(reader) == 0);
+    for (unsigned id = 1; id <= 3; id++) {
+        hold_jobs(cluster_node(id), id != leader->id); /* so that the next leader purges nothing */
+    }
+    part_network(bit(leader));
+    UNTIL(group_role(group_of(leader, 0)) != GROUP_LEADER);
+    lose_messages(NULL);
+    const struct group *other = group_of(other_node(leader->id, 0), 0);
+    UNTIL(group_commit(other) > last);
+    part_network(0);
+    UNTIL(shard_of(leader)->state.applied_index > last);
+    EXPECT(shard_of(leader)->state.keys == 1);
+    EXPECT_ANSWER("OK", (unsigned)group_leader(other), "CLUSTER TRANSFER 0 %u", leader->id);
+    UNTIL(shard_of(leader)->state.keys == 0);
+    EXPECT_NEXT("nil", reader);
+}
