@@ -57,7 +57,7 @@ static bool match_one(struct slice pattern, size_t *at, uint8_t c, bool ignore_c
     }
 }
 
-bool glob_match(struct slice pattern, struct slice text, bool ignore_case) {
+static bool match(struct slice pattern, struct slice text, bool ignore_case, uint64_t *steps) {
     size_t at = 0, i = 0;
     /* Where to go on when a match fails: behind the last star, which then takes one byte more. Only
      * the last star needs to be retried. */
@@ -78,6 +78,7 @@ bool glob_match(struct slice pattern, struct slice text, bool ignore_case) {
         if (!has_star) {
             return false;
         }
+        *steps += 1 + at - star_at;
         at = star_at;
         i = ++star_i;
     }
@@ -85,4 +86,14 @@ bool glob_match(struct slice pattern, struct slice text, bool ignore_case) {
         at++;
     }
     return at == pattern.size;
+}
+
+bool glob_match(struct slice pattern, struct slice text, bool ignore_case) {
+    uint64_t steps = 0;
+    return match(pattern, text, ignore_case, &steps);
+}
+
+bool glob_match_counted(struct slice pattern, struct slice text, uint64_t *steps) {
+    *steps += pattern.size; /* match() counts only what it reads again */
+    return match(pattern, text, false, steps);
 }

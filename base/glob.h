@@ -7,3 +7,6 @@
 #include "base/bytes.h"
 
 bool glob_match(struct slice pattern, struct slice text, bool ignore_case);
+/* A case-sensitive match that adds its cost to *steps: about one for each pattern byte that it
+ * reads. */
+bool glob_match_counted(struct slice pattern, struct slice text, uint64_t *steps);

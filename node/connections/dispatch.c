@@ -202,6 +202,8 @@ static void session_run(struct session *session) {
 
 void session_host_begin_turn(struct session_host *host) {
     host->turn_commands = 0;
+    host->turn_feed_work = 0;
+    host->turn++;
 }
 
 const char *session_peer(const struct session *session) {

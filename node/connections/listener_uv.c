@@ -8,6 +8,7 @@
 #include "base/mem.h"
 #include "node/connections/listener_uv_internal.h"
 #include "node/process/logging.h"
+#include "node/process/slow_steps.h"
 #include "node/sessions/limits.h"
 
 enum {
@@ -25,6 +26,9 @@ void listener_on_idle(uv_idle_t *handle) {
 /* Right after the poll phase: commands that were held back go on. */
 static void listener_on_check(uv_check_t *handle) {
     struct listener *listener = handle->data;
+    if (list_empty(&listener->marked)) {
+        return;
+    }
     struct list_node *node = listener->marked.next;
     while (node != &listener->marked) {
         struct connection *connection = LIST_ENTRY(node, struct connection, mark);
@@ -38,6 +42,7 @@ static void listener_on_check(uv_check_t *handle) {
             connection_update_reading(connection);
         }
     }
+    slow_steps_end_phase(handle->loop, "resuming pipelines and subscriptions");
 }
 
 static void connection_say_dropped(const struct connection *connection) {
@@ -81,6 +86,7 @@ static void listener_on_prepare(uv_prepare_t *handle) {
         uv_idle_stop(&listener->idle);
     }
     session_host_begin_turn(listener->sessions);
+    slow_steps_end_phase(handle->loop, "sending replies and TLS handshakes");
 }
 
 static void listener_close_all(struct listener *listener) {

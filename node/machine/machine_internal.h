@@ -214,6 +214,10 @@ enum error_code key_walk_last(struct machine *machine, const struct project *pro
 
 /* read.c */
 
+/* Matching a pattern can cost its size times the key's. A page ends after this many steps of
+ * glob_match_counted(). */
+enum { READ_MATCH_STEPS = 4 << 20 };
+
 /* Carries out a read; see below. */
 enum error_code read_command(struct machine *machine, const struct command *command,
                              struct result *result, struct error *error);

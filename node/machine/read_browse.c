@@ -26,6 +26,7 @@ struct browsing {
     uint64_t n_found;
     uint64_t steps;
     uint64_t bytes;
+    uint64_t match_steps;
     bool is_done;
 };
 
@@ -77,7 +78,7 @@ static void add(struct browsing *browsing, struct slice name, bool is_folder) {
 
 static bool has_room(const struct browsing *browsing) {
     return browsing->n_found < browsing->most && browsing->steps < LIMIT_SCAN_KEYS &&
-           browsing->bytes < LIMIT_SCAN_BYTES;
+           browsing->bytes < LIMIT_SCAN_BYTES && browsing->match_steps < READ_MATCH_STEPS;
 }
 
 /* Takes keys up to the next folder, the end of the page or that of the prefix. */
@@ -108,7 +109,7 @@ static enum error_code walk(struct browsing *browsing, struct error *error) {
             break;
         }
         browsing->steps++;
-        if (is_live && glob_match(browsing->pattern, key, false)) {
+        if (is_live && glob_match_counted(browsing->pattern, key, &browsing->match_steps)) {
             add(browsing, key, false);
         }
     }
@@ -137,7 +138,7 @@ static enum error_code walk_back(struct browsing *browsing, struct error *error)
         if (is_live && find_folder(browsing, key, &folder)) {
             add(browsing, folder, true);
             key = folder;
-        } else if (is_live && glob_match(browsing->pattern, key, false)) {
+        } else if (is_live && glob_match_counted(browsing->pattern, key, &browsing->match_steps)) {
             add(browsing, key, false);
         }
         set_place(browsing, key);

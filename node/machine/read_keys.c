@@ -110,11 +110,13 @@ static enum error_code fill_page(struct machine *machine, const struct project *
     key_walk_begin(&walk, machine, project, buffer_slice(&page->place));
     uint64_t examined = 0;
     uint64_t live = 0;
+    uint64_t match_steps = 0;
     uint64_t bytes = 0;
     enum error_code code;
     bool found;
     while ((code = key_walk_next(&walk, &key, &found, error)) == ERROR_NONE && found) {
-        if (live == most_keys || examined == LIMIT_SCAN_KEYS || bytes >= LIMIT_SCAN_BYTES) {
+        if (live == most_keys || examined == LIMIT_SCAN_KEYS || bytes >= LIMIT_SCAN_BYTES ||
+            match_steps >= READ_MATCH_STEPS) {
             end_page(machine, project, buffer_slice(&last), key, page);
             break;
         }
@@ -124,7 +126,7 @@ static enum error_code fill_page(struct machine *machine, const struct project *
         bytes += key.size;
         last.size = 0;
         buffer_append_slice(&last, key);
-        if (is_live && glob_match(pattern, key, false)) {
+        if (is_live && glob_match_counted(pattern, key, &match_steps)) {
             result_add_bulk(&page->elements, key);
             page->count++;
         }
@@ -209,9 +211,13 @@ static bool refuse_project(const struct project *project, struct slice pattern,
     return true;
 }
 
+/* KEYS cannot end a page, so it rejects a pattern that costs far more than reading the keys. */
+enum { KEYS_STEPS_PER_BYTE = 32 };
+
 struct walked {
     uint64_t keys;
     uint64_t bytes;
+    uint64_t match_steps;
     uint32_t matching;
 };
 
@@ -226,7 +232,13 @@ static bool take_key(struct slice key, bool is_live, struct slice pattern, struc
                          LIMIT_KEYS_EXAMINED, LIMIT_KEYS_BYTES);
         return false;
     }
-    if (!is_live || !glob_match(pattern, key, false)) {
+    if (walked->match_steps >
+        READ_MATCH_STEPS + KEYS_STEPS_PER_BYTE * walked->bytes + pattern.size * walked->keys) {
+        result_set_error(result, ERROR_TOOBIG,
+                         "this pattern needs too much backtracking for KEYS; use SCAN");
+        return false;
+    }
+    if (!is_live || !glob_match_counted(pattern, key, &walked->match_steps)) {
         return true;
     }
     if (walked->matching == LIMIT_KEYS_ANSWERED ||

@@ -65,11 +65,11 @@ static void note_expiry(struct machine *machine, const struct project *project,
 }
 
 /* Tokens that were revoked leave their place in the heap behind: it is made anew before those are
- * most of it. */
+ * most of it. That visits every project, so at least as many revocations must lie in between. */
 static void limit_heap(struct machine *machine) {
     enum { SPARE = 64 };
     struct tokens *tokens = &machine->tokens;
-    if (tokens->heap_count <= 2 * tokens->n_expiring + SPARE) {
+    if (tokens->heap_count <= 2 * tokens->n_expiring + machine->projects.count + SPARE) {
         return;
     }
     tokens->heap_count = 0;

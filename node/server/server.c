@@ -17,6 +17,7 @@
 #include "node/process/logging.h"
 #include "node/process/memory_size.h"
 #include "node/process/release.h"
+#include "node/process/slow_steps.h"
 #include "node/rows/file_cache.h"
 #include "node/server/backups.h"
 #include "node/server/cluster.h"
@@ -499,11 +500,13 @@ static void on_check(uv_check_t *check) {
         polled_ms = polled_ms > election_ms ? polled_ms - election_ms : 0;
     }
     server->heard_ms = polled_ms > server->heard_ms ? polled_ms : server->heard_ms;
+    slow_steps_end_phase(server->loop, "handling client commands, peer messages and finished jobs");
 }
 
 static void on_tick(uv_timer_t *timer) {
     struct server *server = timer->data;
     server_on_tick(server);
+    slow_steps_end_phase(server->loop, "running periodic tasks");
     uv_timer_start(timer, on_tick, server_next_tick(server), 0);
 }
 

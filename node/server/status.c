@@ -4,6 +4,7 @@
 #include <time.h>
 
 #include "node/process/release.h"
+#include "node/process/slow_steps.h"
 #include "node/server/backups.h"
 #include "node/server/cluster.h"
 #include "node/server/parts.h"
@@ -233,6 +234,8 @@ static void gather_resources(const struct server *server, struct status *to) {
     (void)getrusage(RUSAGE_SELF, &usage);
     to->memory = server->memory;
     to->resident_peak_bytes = (uint64_t)usage.ru_maxrss * 1024;
+    to->slow_loop_steps = slow_steps_count(SLOW_STEP_LOOP);
+    to->slow_worker_steps = slow_steps_count(SLOW_STEP_WORKER);
     to->feed_bytes = feed_bytes(server->feed);
     to->log = log_stats(server->log);
     to->log_has_space = log_has_space(server->log);

@@ -239,7 +239,9 @@ struct session_host {
     unsigned n_operations; /* operations of live and of dead sessions that are not completed */
     struct reply_place *spare_places; /* see call.c */
     unsigned n_spare_places;
-    unsigned turn_commands; /* begun in this turn of the loop */
+    unsigned turn_commands;  /* begun in this turn of the loop */
+    uint64_t turn;           /* counts those turns */
+    uint64_t turn_feed_work; /* see subscriptions_may_work() */
     uint64_t last_id;
     uint64_t input_bytes; /* held by the parsers */
     uint64_t reply_bytes; /* replies not sent yet, of all sessions */

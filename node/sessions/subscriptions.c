@@ -129,6 +129,29 @@ bool subscriptions_have_room(const struct session *session) {
     return session->unsent + session->queued < limit;
 }
 
+/* Delivery costs the product of events, subscribers and patterns. Once all sessions together have
+ * used TURN_WORK, each gets only SESSION_WORK. The unit is that of glob_match_counted(). */
+enum { COMPARISON_WORK = 32, TURN_WORK = 4 << 20, SESSION_WORK = 1024 };
+
+static void count_work(struct session *session, uint64_t work) {
+    session->subscriptions->work += work;
+    session->host->turn_feed_work += work;
+}
+
+bool subscriptions_may_work(struct session *session) {
+    struct subscriptions *subscriptions = session->subscriptions;
+    if (subscriptions->turn != session->host->turn) {
+        subscriptions->turn = session->host->turn;
+        subscriptions->work = 0;
+    }
+    if (session->host->turn_feed_work >= TURN_WORK && subscriptions->work >= SESSION_WORK) {
+        session_notify(session);
+        return false;
+    }
+    count_work(session, COMPARISON_WORK);
+    return true;
+}
+
 const char *subscriptions_kind(enum machine_event_kind kind) {
     switch (kind) {
     case MACHINE_EVENT_SET:
@@ -224,7 +247,7 @@ static bool tell_message(struct subscriber *subscriber, const struct message *me
     buffer_append_slice(name, message->rest);
     struct slice channel = buffer_slice(name);
     for (; subscriber->told_names <= patterns->count; subscriber->told_names++) {
-        if (!subscriptions_have_room(session)) {
+        if (!subscriptions_have_room(session) || !subscriptions_may_work(session)) {
             return false;
         }
         if (subscriber->told_names == 0) {
@@ -234,9 +257,11 @@ static bool tell_message(struct subscriber *subscriber, const struct message *me
             continue;
         }
         const struct slice *pattern = &patterns->list[subscriber->told_names - 1];
-        if (glob_match(*pattern, channel, false)) {
+        uint64_t steps = 0;
+        if (glob_match_counted(*pattern, channel, &steps)) {
             push_message(session, pattern, channel, message->text);
         }
+        count_work(session, steps);
     }
     subscriber->told_names = 0;
     return true;

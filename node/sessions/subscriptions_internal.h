@@ -24,6 +24,8 @@ struct subscriptions {
     size_t bytes; /* of all names */
     struct watch *watch;
     struct buffer channel; /* of the event being told */
+    uint64_t turn;         /* of the host, in which ... */
+    uint64_t work;         /* ... this much was done */
 };
 
 /* subscriptions.c */
@@ -32,6 +34,9 @@ struct subscriptions {
 struct subscriptions *subscriptions_of(struct session *session);
 /* Whether a push may be added to the session's output. */
 bool subscriptions_have_room(const struct session *session);
+/* Whether the session may compare an event with one more subscription in this turn of the loop.
+ * If not, its events wait in the feed's history, and the session is resumed. */
+bool subscriptions_may_work(struct session *session);
 /* What clients call it. */
 const char *subscriptions_kind(enum machine_event_kind kind);
 /* A token is gone: ends the session if a subscription was made under it. */

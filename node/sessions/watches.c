@@ -41,7 +41,13 @@ static bool watch_on_event(void *data, const struct machine_event *event) {
         subscriptions_revoke(watch->session, watch->token, event);
         return true;
     }
-    if (watch->session->closing || event->index <= watch->start || !is_watched(watch, event)) {
+    if (watch->session->closing || event->index <= watch->start) {
+        return true;
+    }
+    if (!subscriptions_may_work(watch->session)) {
+        return false;
+    }
+    if (!is_watched(watch, event)) {
         return true;
     }
     if (!subscriptions_have_room(watch->session)) {

@@ -182,3 +182,6 @@ bool job_runs_beside(enum job_kind kind);
 /* Runs a job against the shard's machine: what a state machine thread does, and what a test without
  * threads may do as well. *machine is replaced by JOB_INSTALL. */
 void job_run(struct job *job, struct machine **machine, const struct machine_options *options);
+
+/* Describes what a job has done, after job_run(). */
+void job_describe(const struct job *job, char *text, size_t size);

@@ -8,6 +8,7 @@
 #include "base/assert.h"
 #include "base/mem.h"
 #include "node/machine/ownership.h"
+#include "node/process/slow_steps.h"
 #include "node/rows/leisure.h"
 #include "os/files.h"
 #include "raft/waker.h"
@@ -175,16 +176,30 @@ static void run_on_thread(struct workers *workers, struct job *job) {
     }
 }
 
+static void report_if_slow(const struct job *job, uint64_t began_ms) {
+    uint64_t duration_ms = slow_steps_now_ms() - began_ms;
+    if (duration_ms > SLOW_STEP_MS) {
+        char doing[512] = "evicting rows and loading Bloom filters";
+        if (job != NULL) {
+            job_describe(job, doing, sizeof doing);
+        }
+        slow_steps_report(SLOW_STEP_WORKER, duration_ms, doing);
+    }
+}
+
 static void *worker_main(void *data) {
     struct worker *worker = data;
     struct workers *workers = worker->workers;
     struct job *job;
     while (take_job(worker, &job)) {
+        uint64_t began_ms = slow_steps_now_ms();
         bool untidy;
         if (job == NULL) {
             untidy = tidy(worker);
+            report_if_slow(NULL, began_ms);
         } else {
             run_on_thread(workers, job);
+            report_if_slow(job, began_ms);
             /* The one leaves rows that may go, the other filters to load. */
             untidy = job->kind == JOB_END_COMMIT || job->kind == JOB_BIRTH;
             hand_back(workers, job);

@@ -154,6 +154,9 @@ TEST_WITH(reads, setup, teardown) {
     run(f, job);
     assert_false(job->behind);
     assert_null(job->reads[0].data);
+    char doing[128];
+    job_describe(job, doing, sizeof doing);
+    assert_string_equal(doing, "shard 0: reading, 40 commands including GET in project 'p'");
     for (unsigned i = 0; i < READS; i++) {
         assert_int_equal(job->reads[i].result.kind, i % 2 == 0 ? RESULT_BULK : RESULT_NIL);
         buffer_free(&commands[i]);

@@ -282,3 +282,30 @@ TEST_WITH(filters_take_memory_that_others_leave, setup, teardown) {
     f.options.filters_budget = NULL;
     fixture_reopen(&f);
 }
+
+TEST_WITH(a_costly_pattern_ends_a_scan_page_early, setup, teardown) {
+    char key[2000];
+    char pattern[1000];
+    uint8_t numbers[2][8] = {{0}, {100}};
+    memset(key, 'a', sizeof key);
+    memset(pattern, 'a', sizeof pattern);
+    pattern[0] = '*';
+    pattern[sizeof pattern - 1] = 'b';
+    at(1);
+    for (unsigned i = 0; i < 20; i++) {
+        batch_set(&f.batch, "p", slice_make(key, sizeof key - i), slice_of("v"), 0,
+                  COMMAND_EXPIRY_NONE, 0);
+    }
+    apply_only();
+    const struct slice args[] = {slice_make(numbers[0], 8), slice_make(numbers[1], 8),
+                                 slice_make(pattern, sizeof pattern)};
+    struct result result = fixture_read(&f, COMMAND_SCAN, 0, "p", args, 3);
+    struct reader page = reader_make(buffer_slice(&result.data));
+    assert_int_equal(reader_u32(&page), 2);
+    assert_int_equal(reader_u8(&page), RESULT_TAG_BULK);
+    assert_false(slice_equal(reader_bytes(&page), slice_of("0")));
+    result_free(&result);
+    result = fixture_read(&f, COMMAND_KEYS, 0, "p", &args[2], 1);
+    assert_int_equal(result.code, ERROR_TOOBIG);
+    result_free(&result);
+}

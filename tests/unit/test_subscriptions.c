@@ -684,3 +684,29 @@ TEST_WITH(off, setup, teardown) {
     assert_reply("SUBSCRIBE c\r\n", "*3 $9 subscribe $1 c :1 ");
     assert_reply("UNSUBSCRIBE\r\n", "*3 $11 unsubscribe $1 c :0 ");
 }
+
+/* Patterns that do not match produce no output, so the output limit does not bound their cost. */
+TEST_WITH(many_patterns_are_matched_over_several_turns, setup, teardown) {
+    char command[64];
+    for (unsigned i = 0; i < 500; i++) {
+        snprintf(command, sizeof command, "PSUBSCRIBE *:%u\r\n", i);
+        session_host_begin_turn(&t.host);
+        feed_text(command);
+        sent();
+    }
+    t.wakes = 0;
+    t.events.index = ++t.index;
+    for (unsigned i = 0; i < 500; i++) {
+        record("default", MACHINE_EVENT_SET, "other");
+    }
+    record("default", MACHINE_EVENT_SET, "7");
+    hand_over();
+    assert_true(t.wakes > 0);
+    unsigned turns = 0;
+    for (; session_needs_resume(t.session) && turns < 100; turns++) {
+        session_host_begin_turn(&t.host);
+        session_resume(t.session);
+    }
+    assert_in_range(turns, 4, 20);
+    assert_string_equal(sent(), "*4 $8 pmessage $3 *:7 $16 __keyspace@0__:7 $3 set ");
+}

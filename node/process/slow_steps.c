@@ -1,0 +1,35 @@
+#include "node/process/slow_steps.h"
+
+#include <inttypes.h>
+#include <stdatomic.h>
+#include <time.h>
+#include <uv.h>
+
+#include "node/process/logging.h"
+
+static atomic_uint_fast64_t counts[SLOW_STEP_THREADS];
+
+uint64_t slow_steps_now_ms(void) {
+    struct timespec now;
+    (void)clock_gettime(CLOCK_MONOTONIC_COARSE, &now);
+    return (uint64_t)now.tv_sec * 1000 + (uint64_t)now.tv_nsec / 1000000;
+}
+
+void slow_steps_report(enum slow_step_thread thread, uint64_t duration_ms, const char *doing) {
+    counts[thread]++;
+    say_warn("slow step", "thread=%s duration_ms=%" PRIu64 " doing=%s",
+             thread == SLOW_STEP_LOOP ? "loop" : "worker", duration_ms, doing);
+}
+
+uint64_t slow_steps_count(enum slow_step_thread thread) {
+    return counts[thread];
+}
+
+void slow_steps_end_phase(uv_loop_t *loop, const char *doing) {
+    uint64_t began_ms = uv_now(loop);
+    uint64_t now_ms = slow_steps_now_ms();
+    if (now_ms > began_ms + SLOW_STEP_MS) {
+        slow_steps_report(SLOW_STEP_LOOP, now_ms - began_ms, doing);
+        uv_update_time(loop);
+    }
+}

@@ -1,0 +1,24 @@
+/* Logs and counts steps that hold up the event loop or a state machine thread.
+ *
+ * Durations are wall time, because that is what other requests wait for. A step can therefore also
+ * be slow because of the disk or a busy CPU. The threshold itself limits the rate of log lines. */
+#pragma once
+
+#include <stdint.h>
+
+struct uv_loop_s;
+
+enum { SLOW_STEP_MS = 50 };
+
+enum slow_step_thread { SLOW_STEP_LOOP, SLOW_STEP_WORKER, SLOW_STEP_THREADS };
+
+/* Monotonic time that is very cheap to read, and may lag by a few milliseconds. */
+uint64_t slow_steps_now_ms(void);
+
+/* These two are thread-safe. */
+void slow_steps_report(enum slow_step_thread thread, uint64_t duration_ms, const char *doing);
+uint64_t slow_steps_count(enum slow_step_thread thread);
+
+/* Ends a phase of the event loop. The step began when the loop last updated its time, which it does
+ * after polling, so idle time does not count. */
+void slow_steps_end_phase(struct uv_loop_s *loop, const char *doing);

@@ -1,0 +1,35 @@
+/* Steps that hold up a thread are counted, and idle time is not. */
+#include "node/process/slow_steps.h"
+
+#include <unistd.h>
+
+#include "node/server/state.h"
+#include "tests/sim/scenario.h"
+#include "tests/sim/uv.h"
+
+static void block(void *data) {
+    (void)data;
+    (void)usleep(2 * SLOW_STEP_MS * 1000);
+}
+
+static void flush(void *shard) {
+    shard_commit(shard);
+}
+
+SCENARIO(slow_steps_are_counted) {
+    found_cluster((struct cluster_options){0});
+    struct node *node = leader_of(0);
+    run_for_ms(2000);
+    uint64_t on_loop = slow_steps_count(SLOW_STEP_LOOP);
+    uint64_t on_worker = slow_steps_count(SLOW_STEP_WORKER);
+    EXPECT_ANSWER("OK", 1, "SET k v");
+    uv_loop_signal(node->process, block, NULL);
+    run_for_ms(2000);
+    EXPECT(slow_steps_count(SLOW_STEP_LOOP) == on_loop + 1);
+    EXPECT(node->server->status.slow_loop_steps == on_loop + 1);
+    EXPECT(slow_steps_count(SLOW_STEP_WORKER) == on_worker);
+
+    node->host->disk->faults.sync_ns = SIM_S;
+    run_in_node(node, flush, &node->server->shards[0]);
+    UNTIL(node->server->status.slow_worker_steps > on_worker);
+}
