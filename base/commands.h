@@ -538,7 +538,7 @@ WRITE(SPLIT, 32, PROJECTLESS | ALONE | SINCE_LEVEL(3), 0, "v", apply_split)
 /* enum split_weight : integers: the slot at which the shard's halves are most alike, the
  * weight of the lighter one (0: one slot has it all), that of both */
 READ(SPLIT_POINT, 93, PROJECTLESS | ADMINISTERS | ALONE | SINCE_LEVEL(3), 0, "n", read_split_point)
-/* key ... : OK; removes those that have expired, see node/machine/expiry.h */
+/* key ... : OK; removes those that have expired, see node/machine/expiry.c */
 WRITE(PURGE, 33, REPEATS | ALONE | SINCE_LEVEL(4), 0, "k", apply_purge)
 /* the watermark that holds at the end of this entry; the first command of a purge entry : OK */
 WRITE(PURGED_UNTIL, 34, PROJECTLESS | ALONE | SINCE_LEVEL(4), 0, "n", apply_purged_until)

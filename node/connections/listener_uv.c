@@ -7,8 +7,8 @@
 #include "base/assert.h"
 #include "base/mem.h"
 #include "node/connections/listener_uv_internal.h"
+#include "node/connections/loop_phase_uv.h"
 #include "node/process/logging.h"
-#include "node/process/slow_steps.h"
 #include "node/sessions/limits.h"
 
 enum {
@@ -42,7 +42,7 @@ static void listener_on_check(uv_check_t *handle) {
             connection_update_reading(connection);
         }
     }
-    slow_steps_end_phase(handle->loop, "resuming pipelines and subscriptions");
+    loop_phase_end(handle->loop, "resuming pipelines and subscriptions");
 }
 
 static void connection_say_dropped(const struct connection *connection) {
@@ -86,7 +86,7 @@ static void listener_on_prepare(uv_prepare_t *handle) {
         uv_idle_stop(&listener->idle);
     }
     session_host_begin_turn(listener->sessions);
-    slow_steps_end_phase(handle->loop, "sending replies and TLS handshakes");
+    loop_phase_end(handle->loop, "sending replies and TLS handshakes");
 }
 
 static void listener_close_all(struct listener *listener) {

@@ -7,7 +7,7 @@
  * files (tables.h). What was not committed when the process ends, the log replays.
  *
  * Time: a batch carries the leader's cluster time, which advances the shard's clock. The clock
- * never moves back, and it alone decides which keys have expired (expiry.h).
+ * never moves back, and it alone decides which keys have expired (expiry.c).
  *
  * Feature level: which rules entries are applied by. It is part of the state and rises by an entry
  * of its own (COMMAND_RAISE_LEVEL), which is written once all members know the level; so a rule
@@ -17,7 +17,7 @@
  *   1  the rules of the first release
  *   2  see the uses of MACHINE_LEVEL_2
  *   3  there are ATOMIC, see node/machine/command.h, and splits
- *   4  the database has a checksum (checksum.h), and keys expire before they are purged (expiry.h)
+ *   4  the database has a checksum (checksum.h), and keys expire before they are purged (expiry.c)
  *
  * Threads: one thread at a time per machine, but for what is said to be for any; different machines
  * are independent. */
@@ -140,6 +140,19 @@ enum error_code machine_apply(struct machine *machine, const struct machine_entr
                               unsigned n, machine_result_cb on_result, void *data,
                               struct error *error);
 
+static inline bool expiry_is_exact(const struct machine_state *state) {
+    return state->level >= MACHINE_LEVEL_4;
+}
+
+/* Searches for keys that expire up to `now_ms`, with bounded work, and puts a purge entry into the
+ * empty buffer. The buffer stays empty if there is nothing to log. Changes no replicated state.
+ *
+ * The entry must be proposed with a time of at least `now_ms`. The next search continues after its
+ * keys, so it must set `restarts` unless the entry has been applied. */
+enum error_code machine_plan_purge(struct machine *machine, uint64_t now_ms, bool restarts,
+                                   struct buffer *batch, struct error *error);
+bool machine_entry_purges(struct slice payload);
+
 /* A commit: holds the state as it is when it begins, while entries are applied. Its second part is
  * for any thread, beside all other calls. After an error (ERROR_NOSPACE) nothing is lost, and the
  * next commit has all of it. */
@@ -187,8 +200,7 @@ enum error_code machine_read(struct machine *machine, const struct command *comm
                              struct result *results, unsigned *n_done, struct error *error);
 
 /* machine_read() also stops after a command that used a key or token whose expiry lies after the
- * shard's clock, but not after the read time. This returns the earliest such expiry, or else 0.
- * Always 0 below feature level 4. */
+ * shard's clock, but not after the read time. This returns the earliest such expiry, or else 0. */
 uint64_t machine_read_overdue_ms(const struct machine *machine);
 
 /* Whether machine_read() can answer these encoded commands, and machine_apply() apply this batch of

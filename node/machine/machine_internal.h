@@ -6,7 +6,6 @@
 
 #include "base/bytes.h"
 #include "base/error.h"
-#include "node/machine/expiry.h"
 #include "node/machine/machine.h"
 #include "node/machine/once_table.h"
 #include "node/machine/ownership.h"
@@ -23,7 +22,7 @@ struct commit {
     uint64_t bytes;
 };
 
-/* See expiry.h. Replicas may differ in all of this. */
+/* See expiry.c. Replicas may differ in all of this. */
 struct expiry {
     uint64_t purged_ms;          /* the watermark */
     uint64_t saved_ms;           /* the watermark that the database has or is about to get */
@@ -252,7 +251,7 @@ static inline bool expiry_has_passed(struct machine *machine, uint64_t expires_a
     if (expires_at_ms <= machine->state.clock_ms) {
         return expires_at_ms != 0;
     }
-    if (expires_at_ms <= machine->read_time_ms && expiry_is_exact(&machine->state)) {
+    if (expires_at_ms <= machine->read_time_ms) {
         machine->expiry.overdue_ms = expiry_earlier(machine->expiry.overdue_ms, expires_at_ms);
     }
     return false;

@@ -1,4 +1,4 @@
-/* Builds the leader's purge entries. See expiry.h. */
+/* Builds the leader's purge entries. See expiry.c. */
 #include <stdlib.h>
 
 #include "base/mem.h"

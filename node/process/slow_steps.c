@@ -3,7 +3,6 @@
 #include <inttypes.h>
 #include <stdatomic.h>
 #include <time.h>
-#include <uv.h>
 
 #include "node/process/logging.h"
 
@@ -23,13 +22,4 @@ void slow_steps_report(enum slow_step_thread thread, uint64_t duration_ms, const
 
 uint64_t slow_steps_count(enum slow_step_thread thread) {
     return counts[thread];
-}
-
-void slow_steps_end_phase(uv_loop_t *loop, const char *doing) {
-    uint64_t began_ms = uv_now(loop);
-    uint64_t now_ms = slow_steps_now_ms();
-    if (now_ms > began_ms + SLOW_STEP_MS) {
-        slow_steps_report(SLOW_STEP_LOOP, now_ms - began_ms, doing);
-        uv_update_time(loop);
-    }
 }

@@ -6,8 +6,6 @@
 
 #include <stdint.h>
 
-struct uv_loop_s;
-
 enum { SLOW_STEP_MS = 50 };
 
 enum slow_step_thread { SLOW_STEP_LOOP, SLOW_STEP_WORKER, SLOW_STEP_THREADS };
@@ -18,7 +16,3 @@ uint64_t slow_steps_now_ms(void);
 /* These two are thread-safe. */
 void slow_steps_report(enum slow_step_thread thread, uint64_t duration_ms, const char *doing);
 uint64_t slow_steps_count(enum slow_step_thread thread);
-
-/* Ends a phase of the event loop. The step began when the loop last updated its time, which it does
- * after polling, so idle time does not count. */
-void slow_steps_end_phase(struct uv_loop_s *loop, const char *doing);

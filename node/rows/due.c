@@ -23,9 +23,9 @@ static enum error_code update_stored_ms(struct rows *rows, uint64_t purged_ms,
     enum error_code code = ERROR_NONE;
     for (unsigned i = 0; i < rows->list->n_parts && code == ERROR_NONE; i++) {
         struct row_file *file = rows->list->parts[i].file;
-        struct due_position *position = due_position_of(file, &empty);
+        struct due_position *position = due_position_of(&file->due, &file->rows, &empty);
         if (position != NULL && position->ms == 0) {
-            code = due_position_load(&rows->due.reader, file, position, &empty, 0, error);
+            code = due_position_load(&rows->due.reader, &file->rows, position, &empty, 0, error);
         }
         first_ms = position != NULL ? earlier(first_ms, position->ms) : first_ms;
     }
@@ -86,12 +86,13 @@ static enum error_code find_earlier(struct rows *rows, struct due_range range,
     enum error_code code = ERROR_NONE;
     for (unsigned i = 0; i < rows->list->n_parts && code == ERROR_NONE; i++) {
         struct row_file *file = rows->list->parts[i].file;
-        struct due_position *position = due_position_of(file, &range);
+        struct due_position *position = due_position_of(&file->due, &file->rows, &range);
         range.until_ms = earlier(range.until_ms, best->ms);
         if (position == NULL || position->ms > range.until_ms) {
             continue;
         }
-        code = due_position_load(&rows->due.reader, file, position, &range, UINT64_MAX, error);
+        code =
+            due_position_load(&rows->due.reader, &file->rows, position, &range, UINT64_MAX, error);
         struct slice key = buffer_slice(&position->key);
         if (code == ERROR_NONE && position->ms <= range.until_ms &&
             (position->ms < best->ms || slice_compare(key, best->key) < 0)) {
@@ -173,11 +174,11 @@ static bool may_continue(const struct rows *rows, const struct due_sweep *sweep,
 static enum error_code sweep_file(struct rows *rows, struct row_file *file, struct due_sweep *sweep,
                                   uint64_t work_limit, struct error *error) {
     const struct due_range range = {.purged_ms = sweep->purged_ms, .until_ms = sweep->until_ms};
-    struct due_position *position = due_position_of(file, &range);
+    struct due_position *position = due_position_of(&file->due, &file->rows, &range);
     while (position != NULL && may_continue(rows, sweep, work_limit)) {
         bool is_current;
         enum error_code code =
-            due_position_load(&rows->due.reader, file, position, &range, work_limit, error);
+            due_position_load(&rows->due.reader, &file->rows, position, &range, work_limit, error);
         if (code != ERROR_NONE || !position->has_key || position->ms > range.until_ms) {
             return code;
         }

@@ -9,19 +9,13 @@
  * time. Earlier entries are skipped without being checked. Only the owner's thread may call. */
 #pragma once
 
+#include "node/rows/due_position.h"
 #include "node/rows/rows.h"
 
 /* No row expires before *next_ms, except those that a sweep has reported. The result is 0 if none
  * expires at all. Reads files only in the first call after a change of the manifest or a rewind. */
 enum error_code rows_next_expiry(struct rows *rows, uint64_t purged_ms, uint64_t *next_ms,
                                  struct error *error);
-
-struct due_range {
-    uint64_t purged_ms;
-    uint64_t until_ms; /* inclusive */
-    uint64_t project;  /* 0: all projects */
-    uint64_t epoch;
-};
 
 struct expired_row {
     uint64_t expires_at_ms;

@@ -3,8 +3,12 @@
 
 #include "node/rows/sorted_file.h"
 
-struct due_range;
-struct row_file;
+struct due_range {
+    uint64_t purged_ms;
+    uint64_t until_ms; /* inclusive */
+    uint64_t project;  /* 0: all projects */
+    uint64_t epoch;
+};
 
 /* The entries before a position need no further attention. */
 struct due_position {
@@ -30,7 +34,7 @@ struct due_positions {
 /* What all positions of a shard share. */
 struct due_reader {
     struct sorted_cursor cursor;
-    const struct row_file *piece_file; /* NULL: `piece` is empty */
+    const struct sorted_file *piece_file; /* NULL: `piece` is empty */
     struct due_piece piece;
     uint64_t work; /* see rows_expiry_work() */
 };
@@ -39,11 +43,12 @@ void due_positions_free(struct due_positions *positions);
 
 /* Returns the position for the range's project, or NULL if the file cannot have a matching row. The
  * pointer is valid until the next call for this file. */
-struct due_position *due_position_of(struct row_file *file, const struct due_range *range);
+struct due_position *due_position_of(struct due_positions *positions,
+                                     const struct sorted_file *file, const struct due_range *range);
 
 /* Moves forward until the position has a key, lies after the range, or reader->work has reached
  * `work_limit`. In any case, the position ends up after range->purged_ms. */
-enum error_code due_position_load(struct due_reader *reader, struct row_file *file,
+enum error_code due_position_load(struct due_reader *reader, struct sorted_file *file,
                                   struct due_position *position, const struct due_range *range,
                                   uint64_t work_limit, struct error *error);
 

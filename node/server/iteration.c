@@ -1,8 +1,8 @@
 /* The end of a loop iteration. What its events brought about is carried out here, in one order, and
  * then leaves in one batch each: commands as one proposal per shard, log records as one write,
  * messages as one write per peer. Only shards are visited that have work. */
+#include "node/connections/loop_phase_uv.h"
 #include "node/process/logging.h"
-#include "node/process/slow_steps.h"
 #include "node/server/cluster.h"
 #include "node/server/parts.h"
 #include "node/server/places.h"
@@ -212,7 +212,7 @@ static void on_wake(uv_timer_t *timer) {
 }
 
 void server_end_iteration(struct server *server) {
-    slow_steps_end_phase(server->loop, "running timers");
+    loop_phase_end(server->loop, "running timers");
     uv_update_time(server->loop);
     uint64_t now_ms = server_now(server);
     log_collect(server->log);
@@ -227,6 +227,5 @@ void server_end_iteration(struct server *server) {
     }
     log_kick(server->log);
     uv_timer_start(&server->wake, on_wake, next_ms > now_ms ? next_ms - now_ms : 0, 0);
-    slow_steps_end_phase(server->loop,
-                         "replicating, applying entries and delivering results and events");
+    loop_phase_end(server->loop, "replicating, applying entries and delivering results and events");
 }

@@ -12,12 +12,12 @@
 #include "base/assert.h"
 #include "base/mem.h"
 #include "base/prng.h"
+#include "node/connections/loop_phase_uv.h"
 #include "node/history/busy_keys.h"
 #include "node/history/slow_log.h"
 #include "node/process/logging.h"
 #include "node/process/memory_size.h"
 #include "node/process/release.h"
-#include "node/process/slow_steps.h"
 #include "node/rows/file_cache.h"
 #include "node/server/backups.h"
 #include "node/server/cluster.h"
@@ -500,13 +500,13 @@ static void on_check(uv_check_t *check) {
         polled_ms = polled_ms > election_ms ? polled_ms - election_ms : 0;
     }
     server->heard_ms = polled_ms > server->heard_ms ? polled_ms : server->heard_ms;
-    slow_steps_end_phase(server->loop, "handling client commands, peer messages and finished jobs");
+    loop_phase_end(server->loop, "handling client commands, peer messages and finished jobs");
 }
 
 static void on_tick(uv_timer_t *timer) {
     struct server *server = timer->data;
     server_on_tick(server);
-    slow_steps_end_phase(server->loop, "running periodic tasks");
+    loop_phase_end(server->loop, "running periodic tasks");
     uv_timer_start(timer, on_tick, server_next_tick(server), 0);
 }
 

@@ -6,7 +6,6 @@
 #include "base/assert.h"
 #include "base/limits.h"
 #include "base/mem.h"
-#include "node/machine/expiry.h"
 #include "node/rows/memory_fetch.h"
 #include "node/rows/rows.h"
 #include "os/files.h"

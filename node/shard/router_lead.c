@@ -4,7 +4,6 @@
 
 #include "base/assert.h"
 #include "base/mem.h"
-#include "node/machine/expiry.h"
 #include "node/shard/router_internal.h"
 
 /* --- replies to other nodes ------------------------------------------------------------------- */

@@ -1,10 +1,9 @@
 /* The leader's expiry steps, which advance the shard's clock and purge expired keys.
  *
  * From feature level 4 on, a step searches for expired keys on the state machine's thread, and then
- * proposes an entry that lists them (node/machine/expiry.h). Below that level, a step is an empty
+ * proposes an entry that lists them (node/machine/expiry.c). Below that level, a step is an empty
  * batch. Only one step is in flight, so clients' entries and reads run between any two of them. */
 #include "base/assert.h"
-#include "node/machine/expiry.h"
 #include "node/shard/shard_internal.h"
 
 bool shard_has_expired(const struct shard *shard, uint64_t time_ms) {

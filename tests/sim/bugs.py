@@ -281,8 +281,8 @@ BUGS: dict[str, tuple[str, ...]] = {
         "    (void)fence;\n    return op->state == OP_FORWARDED;\n"),
     "revoked-token-reads": (
         "whether a token is still valid is looked at for writes only", "node/machine/access.c",
-        "    if (token == NULL) {\n",
-        "    if (token == NULL && command_is_write(command->kind)) {\n"),
+        "    if (token == NULL || expiry",
+        "    if (token == NULL ? command_is_write(command->kind) : expiry"),
     "reader-writes": (
         "a transaction may write with a token that only reads", "node/machine/access.c",
         "    if (writes && token->access != COMMAND_ACCESS_READWRITE) {\n",
