@@ -196,7 +196,7 @@ class ClockTest(ClusterTest):
         self.report(f"all answered {time.monotonic() - started:.1f} s after the start")
         for node in cluster.nodes:
             for project in self.projects:
-                self.assertEqual(node.call("DBSIZE", project=project), 1)
+                wait_for(lambda n=node, p=project: n.call("DBSIZE", project=p) == 1, "the purge")
                 self.assertEqual(node.call("GET", "stays", project=project), b"v")
 
     def test_all_down_for_longer_than_a_ttl(self):
