@@ -1,19 +1,62 @@
 /* The keys of a project in their order. */
 #include "node/machine/machine_internal.h"
 
+/* The unit of work is one key. */
+enum { PIPELINE_STEP_WORK = 8192, SEEK_WORK = 128 };
+
 static struct row_place place_of(const struct project *project, struct slice key) {
     return (struct row_place){.project = project->id, .epoch = project->epoch, .key = key};
 }
 
-static bool is_within(const struct project *project, struct row_place place) {
-    return place.project == project->id && place.epoch == project->epoch;
+static struct row_place end_of(const struct project *project, struct slice end) {
+    struct row_place place = place_of(project, end);
+    place.epoch += end.size == 0;
+    return place;
+}
+
+void key_prefix_end(struct slice prefix, struct buffer *end) {
+    end->size = 0;
+    buffer_append_slice(end, prefix);
+    while (end->size > 0 && end->data[end->size - 1] == UINT8_MAX) {
+        end->size--;
+    }
+    if (end->size > 0) {
+        end->data[end->size - 1]++;
+    }
+}
+
+void machine_allow_pauses(struct machine *machine, bool is_allowed) {
+    machine->walks = (struct walk_step){.may_pause = is_allowed};
+    rows_allow_pauses(machine->rows, is_allowed);
+}
+
+bool machine_read_has_paused(const struct machine *machine) {
+    return machine->walks.has_paused;
+}
+
+/* Each command limits its own keys, but a step can have a thousand commands. Once the step has done
+ * enough, only the first command of each project may still begin. */
+static enum error_code admit(struct machine *machine, const struct project *project, unsigned work,
+                             struct error *error) {
+    struct walk_step *step = &machine->walks;
+    uint64_t bit = UINT64_C(1) << project->id % 64;
+    if (step->may_pause && !step->is_admitted && (step->projects & bit) != 0 &&
+        step->work >= PIPELINE_STEP_WORK) {
+        return error_set(error, ERROR_BUSY, "the walk has paused");
+    }
+    step->is_admitted = true;
+    step->projects |= bit;
+    step->work += work;
+    return ERROR_NONE;
 }
 
 void key_walk_begin(struct key_walk *walk, struct machine *machine, const struct project *project,
-                    struct slice from) {
-    *walk = (struct key_walk){.machine = machine,
-                              .project = project,
-                              .walk = rows_walk_begin(machine->rows, place_of(project, from))};
+                    struct slice from, struct slice end) {
+    machine->walks.work += SEEK_WORK;
+    *walk = (struct key_walk){
+        .machine = machine,
+        .project = project,
+        .walk = rows_walk_range(machine->rows, place_of(project, from), end_of(project, end))};
 }
 
 enum error_code key_walk_next(struct key_walk *walk, struct slice *key, bool *found,
@@ -21,8 +64,9 @@ enum error_code key_walk_next(struct key_walk *walk, struct slice *key, bool *fo
     struct row_place place;
     struct row row;
     machine_note_work(walk->machine, REPLAY_LOOK_US, 0);
-    enum error_code code = rows_walk_next(walk->walk, found, &place, &row, error);
-    *found = *found && is_within(walk->project, place);
+    *found = false;
+    enum error_code code = admit(walk->machine, walk->project, 1, error);
+    code = code == ERROR_NONE ? rows_walk_next(walk->walk, found, &place, &row, error) : code;
     if (*found) {
         *key = place.key;
         walk->expires_at_ms = row.expires_at_ms;
@@ -35,16 +79,17 @@ void key_walk_end(struct key_walk *walk) {
 }
 
 enum error_code key_walk_last(struct machine *machine, const struct project *project,
-                              struct slice end, struct buffer *out, uint64_t *expires_at_ms,
-                              struct error *error) {
-    struct row_place place = place_of(project, end);
+                              struct slice from, struct slice end, struct buffer *out,
+                              uint64_t *expires_at_ms, struct error *error) {
+    struct row_place place;
     struct row row;
     bool found = false;
-    place.epoch += end.size == 0; /* behind all keys of the project's epoch */
-    struct rows_walk *walk = rows_walk_begin(machine->rows, place);
-    enum error_code code = rows_walk_previous(walk, &found, &place, &row, error);
+    struct rows_walk *walk =
+        rows_walk_range(machine->rows, end_of(project, end), place_of(project, from));
+    enum error_code code = admit(machine, project, SEEK_WORK, error);
+    code = code == ERROR_NONE ? rows_walk_previous(walk, &found, &place, &row, error) : code;
     out->size = 0;
-    if (found && is_within(project, place)) {
+    if (found) {
         buffer_append_slice(out, place.key);
         *expires_at_ms = row.expires_at_ms;
     }

@@ -34,6 +34,15 @@ struct expiry {
     bool has_backlog;
 };
 
+/* See machine_allow_pauses(). */
+struct walk_step {
+    bool may_pause;
+    bool has_paused;
+    bool is_admitted; /* The current command has begun to walk. */
+    uint64_t work;
+    uint64_t projects; /* one bit, chosen by ID, for each project that has walked */
+};
+
 struct machine {
     unsigned shard;
     struct slot_map slots; /* without splits it tells nothing */
@@ -64,6 +73,7 @@ struct machine {
     uint64_t read_time_ms; /* see machine_set_read_time() */
 
     struct scan_cursors cursors;
+    struct walk_step walks;
     struct machine_events *events; /* NULL: nobody wants to know */
 };
 
@@ -197,19 +207,21 @@ struct key_walk {
     uint64_t expires_at_ms; /* of the current key */
 };
 
-/* Begins at the first key that is not before `from`. No row may be changed before key_walk_end().
- */
+/* Walks the keys in [from, end); an empty `end` means no limit. No row may be changed before
+ * key_walk_end(). ERROR_BUSY from a walk means that the command has paused. */
 void key_walk_begin(struct key_walk *walk, struct machine *machine, const struct project *project,
-                    struct slice from);
+                    struct slice from, struct slice end);
 /* The key lives until the next call. Expired keys are returned too, so that callers can count them
  * toward their limits: see expiry_has_passed(). */
 enum error_code key_walk_next(struct key_walk *walk, struct slice *key, bool *found,
                               struct error *error);
 void key_walk_end(struct key_walk *walk);
-/* The last key before `end`, or of all when that is empty. `out` stays empty when there is none. */
+/* Sets `end` to the first string after all keys with the prefix, or empties it if there is none. */
+void key_prefix_end(struct slice prefix, struct buffer *end);
+/* Finds the last key in [from, end). `out` stays empty if there is none. */
 enum error_code key_walk_last(struct machine *machine, const struct project *project,
-                              struct slice end, struct buffer *out, uint64_t *expires_at_ms,
-                              struct error *error);
+                              struct slice from, struct slice end, struct buffer *out,
+                              uint64_t *expires_at_ms, struct error *error);
 
 /* read.c */
 

@@ -298,8 +298,11 @@ enum error_code read_command(struct machine *machine, const struct command *comm
     if (splits_refuse(machine, command, result) || !access_is_allowed(machine, command, result)) {
         return ERROR_NONE;
     }
-    count_request(machine, project, command->kind);
-    return handlers[kind](machine, project, command, result, error);
+    enum error_code code = handlers[kind](machine, project, command, result, error);
+    if (code != ERROR_BUSY) { /* A paused read runs again. */
+        count_request(machine, project, command->kind);
+    }
+    return code;
 }
 
 static enum error_code read_all(struct machine *machine, const struct command *commands, unsigned n,
@@ -314,6 +317,7 @@ static enum error_code read_all(struct machine *machine, const struct command *c
             unsigned left = n - *n_done;
             ahead_fetch(machine, &commands[*n_done], left < AHEAD_MAX ? left : AHEAD_MAX, true);
         }
+        machine->walks.is_admitted = false;
         code = read_command(machine, &commands[*n_done], &results[*n_done], error);
         bytes += results[*n_done].data.size;
         (*n_done)++;
@@ -335,7 +339,8 @@ enum error_code machine_read(struct machine *machine, const struct command *comm
     memset(results, 0, n * sizeof(results[0]));
     struct error reason = {0};
     enum error_code code = read_all(machine, commands, n, results, n_done, &reason);
-    if (code == ERROR_NONE) {
+    machine->walks.has_paused = code == ERROR_BUSY && machine->walks.may_pause;
+    if (code == ERROR_NONE || machine->walks.has_paused) {
         return ERROR_NONE;
     }
     *n_done = n;

@@ -17,6 +17,7 @@ struct browsing {
     struct slice pattern;   /* of whole keys */
     struct slice from;      /* the first key is not before it */
     struct slice to;        /* the last key is; empty: there is no end */
+    struct buffer end;      /* the lower of `to` and the end of the prefix */
     bool is_reverse;
     bool has_values;
     uint64_t most;       /* entries */
@@ -29,10 +30,6 @@ struct browsing {
     uint64_t match_steps;
     bool is_done;
 };
-
-static bool is_below(struct slice key, struct slice prefix) {
-    return key.size >= prefix.size && slice_equal(slice_make(key.data, prefix.size), prefix);
-}
 
 /* The folder below the prefix that the key is in; false when it is in none. */
 static bool find_folder(const struct browsing *browsing, struct slice key, struct slice *folder) {
@@ -53,20 +50,8 @@ static void set_place(struct browsing *browsing, struct slice place) {
     buffer_append_slice(&browsing->place, place);
 }
 
-/* The place behind all keys that begin so; empty where none is behind them. */
-static void set_place_behind(struct browsing *browsing, struct slice folder) {
-    set_place(browsing, folder);
-    struct buffer *place = &browsing->place;
-    while (place->size > 0 && place->data[place->size - 1] == UINT8_MAX) {
-        place->size--;
-    }
-    if (place->size > 0) {
-        place->data[place->size - 1]++;
-    }
-}
-
 static void pass_folder(struct browsing *browsing, struct slice folder) {
-    set_place_behind(browsing, folder);
+    key_prefix_end(folder, &browsing->place);
     browsing->is_done = browsing->place.size == 0;
 }
 
@@ -89,10 +74,10 @@ static enum error_code walk(struct browsing *browsing, struct error *error) {
     enum error_code code;
     bool found;
     browsing->place = (struct buffer){0};
-    key_walk_begin(&walk, browsing->machine, browsing->project, buffer_slice(&from));
+    key_walk_begin(&walk, browsing->machine, browsing->project, buffer_slice(&from),
+                   buffer_slice(&browsing->end));
     while ((code = key_walk_next(&walk, &key, &found, error)) == ERROR_NONE) {
-        browsing->is_done = !found || !is_below(key, browsing->prefix) ||
-                            (browsing->to.size > 0 && slice_compare(key, browsing->to) >= 0);
+        browsing->is_done = !found;
         if (browsing->is_done) {
             break;
         }
@@ -124,11 +109,11 @@ static enum error_code walk_back(struct browsing *browsing, struct error *error)
     uint64_t expires_at_ms = 0;
     struct slice key, folder;
     enum error_code code;
-    while ((code = key_walk_last(browsing->machine, browsing->project,
+    while ((code = key_walk_last(browsing->machine, browsing->project, browsing->from,
                                  buffer_slice(&browsing->place), &last, &expires_at_ms, error)) ==
            ERROR_NONE) {
         key = buffer_slice(&last);
-        browsing->is_done = key.size == 0 || slice_compare(key, browsing->from) < 0;
+        browsing->is_done = key.size == 0;
         if (browsing->is_done || !has_room(browsing)) {
             break;
         }
@@ -240,15 +225,14 @@ static struct browsing begin(struct machine *machine, const struct project *proj
 
 /* Where the first page begins. */
 static void set_first_place(struct browsing *browsing) {
-    if (!browsing->is_reverse) {
-        set_place(browsing, browsing->from);
-        return;
+    struct buffer *end = &browsing->end;
+    key_prefix_end(browsing->prefix, end);
+    if (browsing->to.size > 0 &&
+        (end->size == 0 || slice_compare(browsing->to, buffer_slice(end)) < 0)) {
+        end->size = 0;
+        buffer_append_slice(end, browsing->to);
     }
-    set_place_behind(browsing, browsing->prefix);
-    struct slice end = buffer_slice(&browsing->place);
-    if (browsing->to.size > 0 && (end.size == 0 || slice_compare(browsing->to, end) < 0)) {
-        set_place(browsing, browsing->to);
-    }
+    set_place(browsing, browsing->is_reverse ? buffer_slice(end) : browsing->from);
 }
 
 enum error_code read_browse(struct machine *machine, const struct project *project,
@@ -267,6 +251,7 @@ enum error_code read_browse(struct machine *machine, const struct project *proje
         code = answer(&browsing, result, error);
     }
     buffer_free(&browsing.place);
+    buffer_free(&browsing.end);
     buffer_free(&browsing.found);
     return code;
 }

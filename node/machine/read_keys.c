@@ -56,7 +56,7 @@ static enum error_code search_cursor(struct machine *machine, const struct proje
     struct key_walk walk;
     struct slice key;
     page->place = (struct buffer){0};
-    key_walk_begin(&walk, machine, project, buffer_slice(&from));
+    key_walk_begin(&walk, machine, project, buffer_slice(&from), (struct slice){0});
     uint64_t keys = 0;
     uint64_t bytes = 0;
     enum error_code code;
@@ -107,7 +107,7 @@ static enum error_code fill_page(struct machine *machine, const struct project *
     struct buffer last = {0};
     struct key_walk walk;
     struct slice key;
-    key_walk_begin(&walk, machine, project, buffer_slice(&page->place));
+    key_walk_begin(&walk, machine, project, buffer_slice(&page->place), (struct slice){0});
     uint64_t examined = 0;
     uint64_t live = 0;
     uint64_t match_steps = 0;
@@ -179,10 +179,6 @@ static struct slice literal_prefix(struct slice pattern) {
         size++;
     }
     return slice_make(pattern.data, size);
-}
-
-static bool starts_with(struct slice key, struct slice prefix) {
-    return key.size >= prefix.size && slice_equal(slice_make(key.data, prefix.size), prefix);
 }
 
 /* Puts the number of elements where result_begin_array() left room for it. */
@@ -260,7 +256,7 @@ static enum error_code take_keys(struct key_walk *walk, struct slice pattern, st
     bool found;
     while ((code = key_walk_next(walk, &key, &found, error)) == ERROR_NONE && found) {
         /* A pattern without special characters is one key. */
-        bool goes_on = starts_with(key, prefix) && (prefix.size < pattern.size || walked.keys == 0);
+        bool goes_on = prefix.size < pattern.size || walked.keys == 0;
         if (!goes_on) {
             break;
         }
@@ -286,7 +282,10 @@ enum error_code read_keys(struct machine *machine, const struct project *project
         return ERROR_NONE;
     }
     struct key_walk walk;
-    key_walk_begin(&walk, machine, project, prefix);
+    struct buffer end = {0};
+    key_prefix_end(prefix, &end);
+    key_walk_begin(&walk, machine, project, prefix, buffer_slice(&end));
+    buffer_free(&end);
     enum error_code code = take_keys(&walk, pattern, prefix, result, error);
     key_walk_end(&walk);
     return code;
@@ -306,7 +305,7 @@ static enum error_code fetch_first(struct machine *machine, const struct project
     struct key_walk walk;
     struct slice key;
     bool found = false;
-    key_walk_begin(&walk, machine, project, from);
+    key_walk_begin(&walk, machine, project, from, (struct slice){0});
     enum error_code code = key_walk_next(&walk, &key, &found, error);
     out->size = 0;
     if (code == ERROR_NONE && found) {
@@ -320,16 +319,10 @@ static enum error_code fetch_first(struct machine *machine, const struct project
 static enum error_code fetch_last(struct machine *machine, const struct project *project,
                                   struct slice prefix, struct buffer *out, struct error *error) {
     struct buffer end = {0};
-    buffer_append_slice(&end, prefix);
-    while (end.size > 0 && end.data[end.size - 1] == UINT8_MAX) {
-        end.size--;
-    }
-    if (end.size > 0) {
-        end.data[end.size - 1]++;
-    }
+    key_prefix_end(prefix, &end);
     uint64_t expires_at_ms;
-    enum error_code code =
-        key_walk_last(machine, project, buffer_slice(&end), out, &expires_at_ms, error);
+    enum error_code code = key_walk_last(machine, project, (struct slice){0}, buffer_slice(&end),
+                                         out, &expires_at_ms, error);
     buffer_free(&end);
     return code;
 }
@@ -359,7 +352,7 @@ static enum error_code answer_live_key(struct machine *machine, const struct pro
     struct slice key;
     enum error_code code = ERROR_NONE;
     bool found = true;
-    key_walk_begin(&walk, machine, project, from);
+    key_walk_begin(&walk, machine, project, from, (struct slice){0});
     for (unsigned i = 0; i < LIMIT_SCAN_KEYS && code == ERROR_NONE && found; i++) {
         code = key_walk_next(&walk, &key, &found, error);
         if (code == ERROR_NONE && found && !expiry_has_passed(machine, walk.expires_at_ms)) {

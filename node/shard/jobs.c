@@ -177,6 +177,7 @@ static uint64_t read_some(struct job *job, struct machine *machine) {
         bytes += results[i].data.size;
     }
     reads[n_done - 1].overdue_ms = machine_read_overdue_ms(machine);
+    reads[n_done - 1].has_paused = machine_read_has_paused(machine);
     job->n_done += n_done;
     return bytes;
 }
@@ -188,9 +189,11 @@ static void run_read(struct job *job, struct machine *machine) {
         return;
     }
     machine_set_read_time(machine, job->time_ms);
+    machine_allow_pauses(machine, true);
     while (job->n_done < job->n_reads && bytes < MACHINE_READ_BYTES) {
         bytes += read_some(job, machine);
     }
+    machine_allow_pauses(machine, false);
     machine_set_read_time(machine, 0); /* entries know no other time than theirs */
 }
 

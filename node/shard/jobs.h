@@ -69,6 +69,7 @@ struct job_read {
     void *data;           /* the submitter's; NULL once abandoned */
     struct result result;
     uint64_t overdue_ms; /* see machine_read_overdue_ms() */
+    bool has_paused;     /* see machine_allow_pauses() */
     struct buffer kept;  /* command of an abandoned read */
 };
 

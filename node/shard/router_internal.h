@@ -69,7 +69,7 @@ struct route_far_reads {
 enum { ROUTER_STREAM_WORDS = 16 };
 struct route_deferred {
     struct list_node reads;
-    uint64_t until_ms;
+    uint64_t until_ms; /* 0 if the reads have only paused */
     uint64_t
         streams[ROUTER_STREAM_WORDS]; /* one bit, chosen by hash, for the stream of each read */
 };
@@ -349,7 +349,11 @@ void local_close(struct route *route);
 /* router_deferred.c */
 
 /* Takes a linearizable read that has been executed, if its result must not be used. */
-bool deferred_take(struct route *route, struct op *op, const struct job *job, uint64_t overdue_ms);
+bool deferred_take(struct route *route, struct op *op, const struct job *job,
+                   const struct job_read *read);
+/* Returns the bit, below 64 * ROUTER_STREAM_WORDS, of the reads that must stay in order with `op`.
+ */
+unsigned deferred_stream_of(const struct op *op);
 /* Returns the reads to route->reading once the clock has advanced. While the result is false, no
  * read may start. */
 bool deferred_resume(struct route *route);

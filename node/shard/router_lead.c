@@ -564,13 +564,14 @@ static void reads_done(struct job *job) {
     }
     for (unsigned i = 0; i < job->n_done; i++) {
         struct op *op = job->reads[i].data;
-        uint64_t overdue_ms = job->reads[i].overdue_ms;
+        const struct job_read *read = &job->reads[i];
         if (op == NULL) {
             continue;
         }
         op->job = NULL;
-        bool may_defer = overdue_ms != 0 || !list_empty(&route->deferred.reads);
-        if (!may_defer || !deferred_take(route, op, job, overdue_ms)) {
+        bool may_defer =
+            read->overdue_ms != 0 || read->has_paused || !list_empty(&route->deferred.reads);
+        if (!may_defer || !deferred_take(route, op, job, read)) {
             op->seen_index = job->state.applied_index;
             router_finish(router, op, &job->reads[i].result);
         }

@@ -183,6 +183,24 @@ static void finish_read(struct route *route, struct op *op, struct job *job, uns
     }
 }
 
+/* Later reads of a paused read's stream run again too, so that they do not see an older state.
+ * Returns the index of the first read that has to run again. */
+static unsigned spread_pauses(struct job *job) {
+    unsigned first = 0;
+    while (first < job->n_done && !job->reads[first].has_paused) {
+        first++;
+    }
+    uint64_t streams[ROUTER_STREAM_WORDS] = {0};
+    for (struct job_read *read = job->reads + first; read < job->reads + job->n_done; read++) {
+        if (read->data != NULL) {
+            unsigned stream = deferred_stream_of(read->data);
+            streams[stream / 64] |= (uint64_t)read->has_paused << stream % 64;
+            read->has_paused = (streams[stream / 64] >> stream % 64 & 1) != 0;
+        }
+    }
+    return first;
+}
+
 static void local_done(struct job *job) {
     struct route *route = job->data;
     ASSERT(route->local_job);
@@ -191,9 +209,11 @@ static void local_done(struct job *job) {
     if (route->place.is_far && job->state.applied_index > route->floor) {
         route->floor = job->state.applied_index;
     }
-    for (unsigned i = job->n_reads; i-- > job->n_done;) {
+    unsigned first = spread_pauses(job);
+    for (unsigned i = job->n_reads; i-- > first;) {
         struct op *op = job->reads[i].data;
-        if (op != NULL) {
+        if (op != NULL && (i >= job->n_done || job->reads[i].has_paused)) {
+            job->reads[i].data = NULL;
             op->job = NULL;
             list_remove(&op->link);
             list_insert_before(route->local.next, &op->link);

@@ -70,7 +70,7 @@ BUGS: dict[str, tuple[str, ...]] = {
     "late-expiry": (
         "a linearizable read returns a key until an entry has advanced the clock",
         "node/shard/router_deferred.c",
-        "overdue_ms != 0 && overdue_ms <= op->read_at_ms;", "overdue_ms == UINT64_MAX;"),
+        "overdue_ms != 0 && read->overdue_ms <= op->read_at_ms;", "overdue_ms == UINT64_MAX;"),
     "vote-twice": (
         "a vote is not on disk: after a crash the node votes again in that term", "raft/group.c",
         "    log_set_vote(group->options.log, group->options.number, term, voted_for,"

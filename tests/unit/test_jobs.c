@@ -336,3 +336,58 @@ TEST_WITH(verify_rejects_damage, setup, teardown) {
     unlink(staged);
     apply_one(f, 1, "key", "value"); /* the shard's own machine is as it was */
 }
+
+enum { MANY_KEYS = 20000 };
+
+static void change_many_keys(struct fixture *f, bool deletes) {
+    for (unsigned i = 0; i < MANY_KEYS; i += 1000) {
+        batch_begin(&f->batch, START_MS, FIXTURE_QUOTA);
+        for (unsigned k = i; k < i + 1000; k++) {
+            char text[16];
+            snprintf(text, sizeof text, "k%05u", k);
+            const struct slice key = slice_of(text);
+            if (deletes) {
+                batch_delete(&f->batch, "p", &key, 1);
+            } else {
+                batch_set(&f->batch, "p", key, key, 0, COMMAND_EXPIRY_NONE, 0);
+            }
+        }
+        batch_set(&f->batch, "neighbor", slice_of("a"), slice_of("v"), 0, COMMAND_EXPIRY_NONE, 0);
+        fixture_apply_only(f);
+    }
+    fixture_reopen(f);
+}
+
+/* Runs KEYS twice in "p" and then in "neighbor", and returns one bit for each read that paused. */
+static unsigned run_walks(struct fixture *f, const char *pattern) {
+    struct job *job = job_new(JOB_READ, 0, never_done, NULL);
+    struct buffer commands[3] = {{0}};
+    const struct slice argument = slice_of(pattern);
+    unsigned paused = 0;
+    for (unsigned i = 0; i < 3; i++) {
+        struct command command = {.kind = COMMAND_KEYS,
+                                  .project = slice_of(i < 2 ? "p" : "neighbor")};
+        command_encode(&commands[i], &command, &argument, 1);
+        job_add_read(job, buffer_slice(&commands[i]), 0, f);
+    }
+    run(f, job);
+    assert_int_equal(job->code, ERROR_NONE);
+    assert_int_equal(job->n_done, 3);
+    for (unsigned i = 0; i < 3; i++) {
+        paused |= (unsigned)job->reads[i].has_paused << i;
+        buffer_free(&commands[i]);
+    }
+    job_free(job);
+    return paused;
+}
+
+TEST_WITH(long_walks_pause_without_holding_up_a_neighbor, setup, teardown) {
+    struct fixture *f = *state;
+    change_many_keys(f, false);
+    assert_int_equal(run_walks(f, "*"), 2);
+    change_many_keys(f, true);
+    assert_int_equal(run_walks(f, "a*"), 0);
+    assert_int_equal(run_walks(f, "*"), 3);
+    assert_int_equal(run_walks(f, "*"), 3);
+    assert_int_equal(run_walks(f, "*"), 0);
+}
