@@ -203,8 +203,9 @@ enum error_code machine_read(struct machine *machine, const struct command *comm
  * shard's clock, but not after the read time. This returns the earliest such expiry, or else 0. */
 uint64_t machine_read_overdue_ms(const struct machine *machine);
 
-/* Begins or ends a step in which reads that walk keys do bounded work. machine_read() returns after
- * a command that had to pause. Its result is void, and it must be run again in a later step. */
+/* Begins or ends a step in which walks and multi-key reads do bounded work. machine_read() returns
+ * after a command that had to pause. Its result is void, and it must be run again in a later step.
+ */
 void machine_allow_pauses(struct machine *machine, bool is_allowed);
 bool machine_read_has_paused(const struct machine *machine);
 

@@ -37,6 +37,7 @@ struct expiry {
 /* See machine_allow_pauses(). */
 struct walk_step {
     bool may_pause;
+    uint64_t key_bytes; /* of the multi-key reads in this step */
     bool has_paused;
     bool is_admitted; /* The current command has begun to walk. */
     uint64_t work;

@@ -305,6 +305,18 @@ enum error_code read_command(struct machine *machine, const struct command *comm
     return code;
 }
 
+/* A pipeline of MGET or EXISTS can name millions of keys and return almost nothing, so the limit on
+ * results does not bound it. */
+static bool fits_step(struct machine *machine, const struct command *command) {
+    enum { SMALL_BYTES = 256, STEP_BYTES = 256 << 10 };
+    if (command->args.size <= SMALL_BYTES || !machine->walks.may_pause) {
+        return true;
+    }
+    bool fits = machine->walks.key_bytes < STEP_BYTES;
+    machine->walks.key_bytes += command->args.size;
+    return fits;
+}
+
 static enum error_code read_all(struct machine *machine, const struct command *commands, unsigned n,
                                 struct result *results, unsigned *n_done, struct error *error) {
     uint64_t bytes = 0;
@@ -318,7 +330,9 @@ static enum error_code read_all(struct machine *machine, const struct command *c
             ahead_fetch(machine, &commands[*n_done], left < AHEAD_MAX ? left : AHEAD_MAX, true);
         }
         machine->walks.is_admitted = false;
-        code = read_command(machine, &commands[*n_done], &results[*n_done], error);
+        code = fits_step(machine, &commands[*n_done])
+                   ? read_command(machine, &commands[*n_done], &results[*n_done], error)
+                   : ERROR_BUSY;
         bytes += results[*n_done].data.size;
         (*n_done)++;
     }

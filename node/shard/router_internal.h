@@ -69,9 +69,8 @@ struct route_far_reads {
 enum { ROUTER_STREAM_WORDS = 16 };
 struct route_deferred {
     struct list_node reads;
-    uint64_t until_ms; /* 0 if the reads have only paused */
-    uint64_t
-        streams[ROUTER_STREAM_WORDS]; /* one bit, chosen by hash, for the stream of each read */
+    uint64_t until_ms;                     /* 0 if the reads have only paused */
+    uint64_t streams[ROUTER_STREAM_WORDS]; /* see deferred_stream_of() */
 };
 
 /* One shard, as the router sees it. */

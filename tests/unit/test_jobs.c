@@ -164,6 +164,33 @@ TEST_WITH(reads, setup, teardown) {
     job_free(job);
 }
 
+TEST_WITH(a_pipeline_of_multi_key_reads_takes_several_steps, setup, teardown) {
+    enum { KEYS = 1000, READS = 100 };
+    struct fixture *f = *state;
+    struct slice keys[KEYS];
+    struct buffer many = {0};
+    struct buffer single = get_command("key");
+    apply_one(f, 1, "key", "value");
+    for (unsigned i = 0; i < KEYS; i++) {
+        keys[i] = slice_of("key");
+    }
+    command_encode(&many, &(struct command){.kind = COMMAND_EXISTS, .project = slice_of("p")}, keys,
+                   KEYS);
+    for (unsigned step = 0; step < 2; step++) {
+        struct job *job = job_new(JOB_READ, 0, never_done, NULL);
+        for (unsigned i = 0; i <= READS; i++) {
+            job_add_read(job, buffer_slice(i < READS ? &many : &single), 1, f);
+        }
+        run(f, job);
+        assert_int_equal(job->reads[0].result.integer, KEYS);
+        assert_true(job->reads[READS / 2].has_paused);
+        result_assert_bulk(&job->reads[READS].result, slice_of("value"));
+        job_free(job);
+    }
+    buffer_free(&many);
+    buffer_free(&single);
+}
+
 /* A machine that is behind what a read must see reads nothing. */
 TEST_WITH(reads_ahead_of_the_machine, setup, teardown) {
     struct fixture *f = *state;
