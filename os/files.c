@@ -12,6 +12,7 @@
 #include "base/assert.h"
 #include "base/bytes.h"
 #include "base/mem.h"
+#include "base/threshold.h"
 #include "os/fs.h"
 
 static _Noreturn void sync_failed(const char *path) {
@@ -102,15 +103,16 @@ static enum error_code write_piece(int fd, const char *path, uint64_t offset, co
 
 static enum error_code copy_range(int fd, const char *from, uint64_t offset, uint64_t size,
                                   bool moves, const char *to, struct error *error) {
-    enum { PIECE = 128 << 10 };
+    enum { COPY_PIECE_BYTES = 128 << 10 };
+    const size_t step = THRESHOLD(COPY_PIECE_BYTES);
     int out = fs_create(to, 0600);
     if (out < 0) {
         return error_set_errno(error, errno, "make %s", to);
     }
-    uint8_t *piece = mem_alloc(PIECE);
+    uint8_t *piece = mem_alloc(step);
     enum error_code code = ERROR_NONE;
-    for (uint64_t at = 0; at < size && code == ERROR_NONE; at += PIECE) {
-        size_t some = size - at < PIECE ? (size_t)(size - at) : PIECE;
+    for (uint64_t at = 0; at < size && code == ERROR_NONE; at += step) {
+        size_t some = size - at < step ? (size_t)(size - at) : step;
         code = files_read_at(fd, from, offset + at, piece, some, error);
         if (code == ERROR_NONE && moves) {
             (void)fs_punch_hole(fd, offset + at, some);

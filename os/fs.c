@@ -9,6 +9,8 @@
 #include <sys/statvfs.h>
 #include <unistd.h>
 
+#include "base/threshold.h"
+
 static int fail(int reason) {
     errno = reason;
     return -1;
@@ -96,9 +98,9 @@ int fs_recycle(const char *from, const char *to) {
 
 bool fs_truncate_step(int fd) {
     struct stat info;
-    return fstat(fd, &info) == 0 && info.st_size > FS_TRUNCATE_STEP_BYTES &&
-           fs_truncate(fd, (uint64_t)info.st_size - FS_TRUNCATE_STEP_BYTES) == 0 &&
-           fdatasync(fd) == 0;
+    const uint64_t step = THRESHOLD(FS_TRUNCATE_STEP_BYTES);
+    return fstat(fd, &info) == 0 && (uint64_t)info.st_size > step &&
+           fs_truncate(fd, (uint64_t)info.st_size - step) == 0 && fdatasync(fd) == 0;
 }
 
 /* ---- names ---- */

@@ -5,6 +5,7 @@
 
 #include "base/assert.h"
 #include "base/mem.h"
+#include "base/threshold.h"
 #include "raft/group_internal.h"
 
 static struct group_peer *find_peer(struct group *group, uint64_t id) {
@@ -385,7 +386,7 @@ void group_init(struct group *group, const struct group_options *options) {
     raft_set_heartbeat_timeout(&group->raft, options->heartbeat_ms);
     raft_set_election_timeout(&group->raft, options->election_ms);
     raft_set_pre_vote(&group->raft, true);
-    raft_set_max_inflight_entries(&group->raft, GROUP_INFLIGHT_ENTRIES);
+    raft_set_max_inflight_entries(&group->raft, (unsigned)THRESHOLD(GROUP_INFLIGHT_ENTRIES));
     /* Snapshots travel beside libraft; this only says how soon it asks for one again, when its
      * first request came at a bad moment. */
     raft_set_install_snapshot_timeout(&group->raft, 2 * options->election_ms);

@@ -4,6 +4,7 @@
 
 #include "base/assert.h"
 #include "base/mem.h"
+#include "base/threshold.h"
 #include "raft/group_internal.h"
 
 static uint8_t sender_flags(const struct group *group) {
@@ -118,7 +119,7 @@ static bool frame_takes(const struct frame *frame, const struct log_entry *entry
         return true;
     }
     return n < RAFT_APPEND_ENTRIES_MAX && entry->kind != LOG_ENTRY_CHANGE &&
-           frame->bytes + entry->payload->size <= GROUP_FRAME_BYTES;
+           frame->bytes + entry->payload->size <= THRESHOLD(GROUP_FRAME_BYTES);
 }
 
 static void frame_add(struct frame *frame, const struct log_entry *entry) {
@@ -139,7 +140,7 @@ static enum peer_priority lane_for(struct group *group, uint64_t to, uint64_t by
     struct group_port *port = &group->options.port;
     /* Behind something large of the same group, stay behind it: out of order it would be rejected.
      */
-    if (bytes > GROUP_NORMAL_BYTES ||
+    if (bytes > THRESHOLD(GROUP_NORMAL_BYTES) ||
         port->bulk_queued(port->data, to, (uint16_t)group->options.number) > 0) {
         return PEER_PRIORITY_BULK;
     }
@@ -263,14 +264,14 @@ static void read_entries(struct group_peer *peer) {
     peer->reading = true;
     peer->read_term = raft_current_term(&group->raft);
     log_read(group->options.log, group->options.number, queue->prev + 1, (unsigned)n,
-             GROUP_FRAME_BYTES, entries_read, peer);
+             THRESHOLD(GROUP_FRAME_BYTES), entries_read, peer);
 }
 
 static void pump_peer(struct group_peer *peer) {
     struct group *group = peer->group;
     struct group_port *port = &group->options.port;
     while (!peer->reading && !append_queue_is_empty(&peer->queue)) {
-        if (port->queued_bytes(port->data, peer->id) > GROUP_QUEUE_BYTES) {
+        if (port->queued_bytes(port->data, peer->id) > THRESHOLD(GROUP_QUEUE_BYTES)) {
             return;
         }
         uint64_t term;
@@ -334,7 +335,7 @@ void group_feed_idle(struct group *group, uint64_t first, uint64_t n) {
         uint64_t match = group_match(group, peer->id);
         bool heard =
             peer->heard_ms > 0 && group->now_ms < peer->heard_ms + group->options.election_ms;
-        bool fits = first - 1 + n - match <= GROUP_INFLIGHT_ENTRIES;
+        bool fits = first - 1 + n - match <= THRESHOLD(GROUP_INFLIGHT_ENTRIES);
         if (match > 0 && heard && fits && peer->handed_to < first &&
             (match == first - 1 || peer->handed_to == first - 1)) {
             hand_over(peer, first - 1, n);

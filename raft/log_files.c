@@ -7,6 +7,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/threshold.h"
 #include "raft/log_format.h"
 #include "raft/log_newest.h"
 
@@ -43,7 +44,7 @@ static int begin_file(const struct storage *storage, const char *dir, const char
  */
 static int fill_step(const struct storage *storage, int file, uint64_t size, uint64_t *filled) {
     uint64_t left = size - *filled;
-    uint64_t step = left < LOG_FILL_STEP ? left : LOG_FILL_STEP;
+    uint64_t step = left < THRESHOLD(LOG_FILL_STEP) ? left : THRESHOLD(LOG_FILL_STEP);
     int result = storage_zero(storage, file, *filled, step);
     if (result == 0) {
         result = storage->sync(storage->context, file);

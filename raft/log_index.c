@@ -3,6 +3,7 @@
 #include "base/assert.h"
 #include "base/limits.h"
 #include "base/mem.h"
+#include "base/threshold.h"
 #include "raft/log_format.h"
 
 enum { CHUNK_ENTRIES = 1024 };
@@ -317,7 +318,7 @@ void log_index_expect(struct log_index *index, unsigned group, uint64_t i) {
 
 static bool is_expected(const struct log_index *index, const struct cached *cached) {
     return cached->i >= group_of(index, cached->group)->expected &&
-           index->cache_bytes <= index->cache_size + LOG_AHEAD_SIZE;
+           index->cache_bytes <= index->cache_size + THRESHOLD(LOG_AHEAD_SIZE);
 }
 
 void log_index_evict(struct log_index *index) {

@@ -7,6 +7,7 @@
 #include "base/bytes.h"
 #include "base/crc32c.h"
 #include "base/mem.h"
+#include "base/threshold.h"
 #include "raft/log_internal.h"
 
 /* --- in the pool ------------------------------------------------------------------------------ */
@@ -66,8 +67,8 @@ static unsigned span_length(const struct log_read_batch *batch, unsigned from) {
     for (; k < batch->n; k++) {
         const struct log_read_item *item = &batch->items[k];
         if (item->entry.payload != NULL || item->location.segment != start->location.segment ||
-            item_offset(item) < end || item_offset(item) - end > GAP_MAX ||
-            item_end(item) - item_offset(start) > SPAN_MAX) {
+            item_offset(item) < end || item_offset(item) - end > THRESHOLD(GAP_MAX) ||
+            item_end(item) - item_offset(start) > THRESHOLD(SPAN_MAX)) {
             break;
         }
         end = item_end(item);
@@ -316,12 +317,13 @@ bool log_relocation_is_due(const struct log *log) {
     /* What is moved must not need the file that a full disk has no room for. */
     bool is_early = log->is_short_of_room && log->n_spares > 0;
     if (log->relocating || log->relocations > 0 || log->closing ||
-        log->segments.n <= (is_early ? 1 : RELOCATE_SEGMENTS)) {
+        log->segments.n <= (is_early ? 1 : THRESHOLD(RELOCATE_SEGMENTS))) {
         return false;
     }
     uint64_t live = log_index_oldest_live_total(log->index);
-    uint64_t most = log->segments.n > RELOCATE_SEGMENTS_LATE ? log->files.segment_size / 2
-                                                             : log->files.segment_size / 8;
+    uint64_t most = log->segments.n > THRESHOLD(RELOCATE_SEGMENTS_LATE)
+                        ? log->files.segment_size / 2
+                        : log->files.segment_size / 8;
     return live > 0 && log_index_oldest_live_bytes(log->index) <= most;
 }
 
@@ -365,7 +367,7 @@ static void relocate_collect(struct log *log, struct read *read, unsigned group,
         if (entry->pending || entry->location.segment != oldest) {
             continue;
         }
-        if (read->batch.n == RELOCATE_ENTRIES || *bytes >= RELOCATE_BYTES) {
+        if (read->batch.n == RELOCATE_ENTRIES || *bytes >= THRESHOLD(RELOCATE_BYTES)) {
             return;
         }
         *bytes += entry->size;

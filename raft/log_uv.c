@@ -12,6 +12,7 @@
 #include "base/assert.h"
 #include "base/list.h"
 #include "base/mem.h"
+#include "base/threshold.h"
 #include "raft/log_internal.h"
 
 enum {
@@ -471,7 +472,8 @@ static enum error_code log_check_options(const struct log_options *options, stru
         return error_set(error, ERROR_INVALID, "a log has 1 to %d groups, not %u", LIMIT_SHARDS,
                          options->n_groups);
     }
-    if (options->segment_size < LIMIT_SEGMENT_SIZE_MIN || options->segment_size > 16 * GIB) {
+    if (options->segment_size < THRESHOLD(LIMIT_SEGMENT_SIZE_MIN) ||
+        options->segment_size > 16 * GIB) {
         return error_set(error, ERROR_INVALID,
                          "a log segment has 1 MiB to 16 GiB, not %" PRIu64 " bytes",
                          options->segment_size);

@@ -11,6 +11,7 @@
 #include "base/bytes.h"
 #include "base/crc32c.h"
 #include "base/mem.h"
+#include "base/threshold.h"
 #include "raft/log_format.h"
 
 /* A batch takes no more records once it is this large. */
@@ -160,7 +161,7 @@ static void batch_put_zeros(struct log_writer *writer, uint64_t size) {
 }
 
 static void batch_put_payload(struct log_writer *writer, struct slice payload) {
-    if (payload.size <= COPY_MAX) {
+    if (payload.size <= THRESHOLD(COPY_MAX)) {
         if (payload.size > 0) {
             batch_put(writer, payload.data, payload.size);
         }
@@ -171,7 +172,7 @@ static void batch_put_payload(struct log_writer *writer, struct slice payload) {
 }
 
 static void batch_start(struct log_writer *writer) {
-    if (writer->buffer.capacity > BUFFER_KEEP) {
+    if (writer->buffer.capacity > THRESHOLD(BUFFER_KEEP)) {
         buffer_free(&writer->buffer);
     }
     writer->buffer.size = 0;
@@ -343,7 +344,8 @@ static bool batch_add_entries(struct log_writer *writer, struct log_op *op) {
     bool append = op->type == LOG_OP_APPEND;
     while (op->n_written < op->n) {
         struct log_op_entry *entry = &op->entries[op->n_written];
-        if (writer->batch_size >= BATCH_SIZE_MAX || !batch_fits(writer, entry->payload->size)) {
+        if (writer->batch_size >= THRESHOLD(BATCH_SIZE_MAX) ||
+            !batch_fits(writer, entry->payload->size)) {
             return false;
         }
         uint64_t index = op->index + op->n_written;

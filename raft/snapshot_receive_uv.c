@@ -8,6 +8,7 @@
 #include "base/assert.h"
 #include "base/crc32c.h"
 #include "base/mem.h"
+#include "base/threshold.h"
 #include "os/fs.h"
 #include "raft/snapshot_internal.h"
 
@@ -134,7 +135,7 @@ static enum error_code write_chunk(struct receiver *receiver) {
     /* The disk takes it now, at the pace of the stream, and not in a burst with the next sync. */
     (void)fs_write_back(receiver->fd, receiver->written_bytes, bytes.size, SYNC_FILE_RANGE_WRITE);
     receiver->unsynced_bytes += bytes.size;
-    if (code == ERROR_NONE && receiver->unsynced_bytes >= SYNC_EVERY) {
+    if (code == ERROR_NONE && receiver->unsynced_bytes >= THRESHOLD(SYNC_EVERY)) {
         code = sync_staged(receiver);
     }
     return code;

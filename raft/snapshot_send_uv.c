@@ -5,6 +5,7 @@
 #include "base/assert.h"
 #include "base/crc32c.h"
 #include "base/mem.h"
+#include "base/threshold.h"
 #include "raft/snapshot_internal.h"
 
 enum sender_state {
@@ -98,7 +99,7 @@ static void on_read(uv_work_t *work, int status) {
 
 static uint64_t next_chunk_size(const struct sender *sender) {
     uint64_t left = sender->info.size - sender->read_bytes;
-    return left < SNAPSHOT_CHUNK ? left : SNAPSHOT_CHUNK;
+    return left < THRESHOLD(SNAPSHOT_CHUNK) ? left : THRESHOLD(SNAPSHOT_CHUNK);
 }
 
 /* Time that was not used counts for a tick, no longer: there is no burst behind a pause. */
@@ -158,7 +159,8 @@ static void pump_chunks(struct sender *sender) {
         return;
     }
     uint64_t unacked = sender->read_bytes - sender->acked_bytes;
-    if (unacked + next_chunk_size(sender) <= (uint64_t)SNAPSHOT_WINDOW * SNAPSHOT_CHUNK &&
+    if (unacked + next_chunk_size(sender) <=
+            (uint64_t)SNAPSHOT_WINDOW * THRESHOLD(SNAPSHOT_CHUNK) &&
         keeps_pace(sender)) {
         start_read(sender);
     }

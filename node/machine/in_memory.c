@@ -1,4 +1,5 @@
 /* What can be done without a look at files. */
+#include "base/threshold.h"
 #include "node/machine/machine_internal.h"
 
 /* Of values: to copy more would hold up whoever may not wait for the disk. */
@@ -40,7 +41,7 @@ static bool command_reads_memory_only(const struct machine *machine, const struc
 bool machine_reads_memory_only(const struct machine *machine, const struct slice *commands,
                                unsigned n) {
     struct command next[AHEAD_MAX];
-    uint64_t room = READ_BYTES_MAX;
+    uint64_t room = THRESHOLD(READ_BYTES_MAX);
     bool hold = true;
     for (unsigned from = 0; from < n && hold; from += AHEAD_MAX) {
         unsigned n_next = n - from < AHEAD_MAX ? n - from : AHEAD_MAX;
@@ -109,8 +110,8 @@ static bool command_changes_memory_only(const struct machine *machine,
         const struct kept_row *kept;
         hold = row_is_in_memory(machine, project, command_next_arg(&args), &kept);
     }
-    return hold &&
-           (command->kind != COMMAND_SET || command_next_arg(&args).size <= VALUE_BYTES_MAX);
+    return hold && (command->kind != COMMAND_SET ||
+                    command_next_arg(&args).size <= THRESHOLD(VALUE_BYTES_MAX));
 }
 
 static bool once_changes_memory_only(const struct machine *machine, const struct command *command) {

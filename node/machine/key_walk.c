@@ -1,4 +1,5 @@
 /* The keys of a project in their order. */
+#include "base/threshold.h"
 #include "node/machine/machine_internal.h"
 
 /* The unit of work is one key. */
@@ -41,7 +42,7 @@ static enum error_code admit(struct machine *machine, const struct project *proj
     struct walk_step *step = &machine->walks;
     uint64_t bit = UINT64_C(1) << project->id % 64;
     if (step->may_pause && !step->is_admitted && (step->projects & bit) != 0 &&
-        step->work >= PIPELINE_STEP_WORK) {
+        step->work >= THRESHOLD(PIPELINE_STEP_WORK)) {
         return error_set(error, ERROR_BUSY, "the walk has paused");
     }
     step->is_admitted = true;

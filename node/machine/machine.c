@@ -4,6 +4,7 @@
 #include "base/assert.h"
 #include "base/limits.h"
 #include "base/mem.h"
+#include "base/threshold.h"
 #include "node/machine/machine_internal.h"
 #include "os/files.h"
 
@@ -59,7 +60,7 @@ enum error_code machine_open_rows(struct machine *machine, const struct machine_
                                       .spares = options->spares,
                                       .leisure = options->leisure,
                                       .files = options->files,
-                                      .file_bytes = FILE_BYTES};
+                                      .file_bytes = THRESHOLD(FILE_BYTES)};
     enum error_code code = rows_open(&machine->rows, &rows, error);
     if (code == ERROR_NONE) {
         machine_share_filters(machine);
@@ -162,7 +163,8 @@ uint64_t machine_change_us(const struct machine *machine) {
 struct machine_state machine_state(const struct machine *machine) {
     struct machine_state state = machine->state;
     struct rows_memory memory = rows_memory(machine->rows);
-    uint64_t limit = machine->rows_limit > ROWS_LEAST ? machine->rows_limit : ROWS_LEAST;
+    uint64_t limit =
+        machine->rows_limit > THRESHOLD(ROWS_LEAST) ? machine->rows_limit : THRESHOLD(ROWS_LEAST);
     state.unwritten = memory.n_changed;
     /* What leaves and what changes meanwhile need their room side by side. A commit at leisure
      * takes a third of the time in which its rows came, and is hurried before memory is full. */

@@ -2,6 +2,7 @@
 #include <stdlib.h>
 
 #include "base/mem.h"
+#include "base/threshold.h"
 #include "node/machine/machine_internal.h"
 #include "node/rows/due.h"
 
@@ -15,8 +16,8 @@ enum {
 /* Small steps keep the latency of other projects low. While there is a backlog, a step grows with
  * the expiring keys that were written since the previous one, so that writers cannot outrun it. */
 static unsigned step_rows(const struct expiry *expiry) {
-    uint64_t rows = STEP_ROWS_MIN + (expiry->has_backlog ? 2 * expiry->n_written : 0);
-    return rows < STEP_ROWS_MAX ? (unsigned)rows : STEP_ROWS_MAX;
+    uint64_t rows = THRESHOLD(STEP_ROWS_MIN) + (expiry->has_backlog ? 2 * expiry->n_written : 0);
+    return rows < THRESHOLD(STEP_ROWS_MAX) ? (unsigned)rows : (unsigned)THRESHOLD(STEP_ROWS_MAX);
 }
 
 static int compare_rows(const void *a, const void *b) {
@@ -77,7 +78,8 @@ static enum error_code add_keys(const struct machine *machine, struct due_sweep 
 static bool is_worth_an_entry(const struct machine *machine, const struct due_sweep *sweep) {
     const struct expiry *expiry = &machine->expiry;
     return sweep->n_rows > 0 || expiry_is_due(expiry->batch_purges_at_ms, sweep->until_ms) ||
-           (expiry->unlogged_work >= WATERMARK_WORK && sweep->complete_ms > expiry->purged_ms);
+           (expiry->unlogged_work >= THRESHOLD(WATERMARK_WORK) &&
+            sweep->complete_ms > expiry->purged_ms);
 }
 
 enum error_code machine_plan_purge(struct machine *machine, uint64_t now_ms, bool restarts,

@@ -1,6 +1,7 @@
 /* Commands that only read. */
 #include "base/limits.h"
 #include "base/number.h"
+#include "base/threshold.h"
 #include "node/machine/access.h"
 #include "node/machine/machine_internal.h"
 
@@ -312,7 +313,7 @@ static bool fits_step(struct machine *machine, const struct command *command) {
     if (command->args.size <= SMALL_BYTES || !machine->walks.may_pause) {
         return true;
     }
-    bool fits = machine->walks.key_bytes < STEP_BYTES;
+    bool fits = machine->walks.key_bytes < THRESHOLD(STEP_BYTES);
     machine->walks.key_bytes += command->args.size;
     return fits;
 }
@@ -323,7 +324,7 @@ static enum error_code read_all(struct machine *machine, const struct command *c
     enum error_code code = ERROR_NONE;
     *n_done = 0;
     machine->expiry.overdue_ms = 0;
-    while (*n_done < n && code == ERROR_NONE && bytes < MACHINE_READ_BYTES &&
+    while (*n_done < n && code == ERROR_NONE && bytes < THRESHOLD(MACHINE_READ_BYTES) &&
            machine->expiry.overdue_ms == 0) {
         if (*n_done % AHEAD_MAX == 0) {
             unsigned left = n - *n_done;

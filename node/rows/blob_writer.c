@@ -1,11 +1,12 @@
 #include "node/rows/blob_writer.h"
+#include "base/threshold.h"
 
 /* Garbage collection copies the live values of a file before it frees any space, so only small
  * files can be collected on a nearly full disk. A very large shard has larger files instead of
  * more, because the manifest and a backup's list of files must stay short. */
 uint64_t blob_file_bytes(const struct rows *rows) {
     uint64_t least = rows->options.file_bytes / 2;
-    uint64_t share = row_list_blob_totals(rows->list).bytes / BLOB_FILES_TARGET;
+    uint64_t share = row_list_blob_totals(rows->list).bytes / THRESHOLD(BLOB_FILES_TARGET);
     return share > least ? share : least;
 }
 

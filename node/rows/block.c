@@ -2,6 +2,7 @@
 
 #include "base/assert.h"
 #include "base/crc32c.h"
+#include "base/threshold.h"
 #include "node/rows/digest.h"
 #include "node/rows/key_prefix.h"
 
@@ -117,7 +118,7 @@ static size_t packed_size(const struct block_writer *block, size_t common, unsig
 /* A block may be longer than a page where it would leave much of that empty: what is beyond goes to
  * pages of its own, which are full. */
 static bool is_full(const struct block_writer *block, size_t size, size_t size_before) {
-    return block->n == BLOCK_ROWS_MAX || size > UINT16_MAX ||
+    return block->n == THRESHOLD(BLOCK_ROWS_MAX) || size > UINT16_MAX ||
            (size > BLOCK_SIZE && size_before > BLOCK_SIZE / 4 * 3);
 }
 

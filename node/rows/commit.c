@@ -1,5 +1,6 @@
 /* Commits: from rows in memory to a list that has them. */
 #include "base/assert.h"
+#include "base/threshold.h"
 #include "node/rows/blob_writer.h"
 #include "node/rows/run_writer.h"
 
@@ -76,7 +77,7 @@ static enum error_code write_row(struct commit_writer *writer, struct kept_row *
         .key = buffer_slice(key), .row = kept->row, .value = kept_row_value(kept)};
     if (row.row.large != 0) {
         row.value = (struct slice){0};
-    } else if (row.value.size > ROW_PACKED_MAX) {
+    } else if (row.value.size > THRESHOLD(ROW_PACKED_MAX)) {
         code = put_apart(writer, kept, &row, error);
     }
     return code == ERROR_NONE ? run_writer_add(&writer->run, &row, &writer->change, error) : code;

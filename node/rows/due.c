@@ -1,6 +1,7 @@
 #include "node/rows/due.h"
 
 #include "base/mem.h"
+#include "base/threshold.h"
 #include "node/rows/rows_internal.h"
 
 /* A sweep stops taking keys from the memtable at this size, and from SSTables at twice this. */
@@ -157,7 +158,7 @@ static void sweep_memtable(const struct rows *rows, struct due_sweep *sweep) {
     struct kept_row **found = mem_alloc(sweep->max_rows * sizeof found[0]);
     size_t n = row_due_collect(&rows->cache.due, sweep->until_ms, found, sweep->max_rows);
     kept_rows_fetch(found, n, ROW_WITH_KEY);
-    for (size_t i = 0; i < n && sweep->keys.size < SWEEP_KEY_BYTES; i++) {
+    for (size_t i = 0; i < n && sweep->keys.size < THRESHOLD(SWEEP_KEY_BYTES); i++) {
         report(sweep, found[i]->row.expires_at_ms, kept_row_place(found[i]));
     }
     if (n == sweep->max_rows || sweep->n_rows < n) {
@@ -168,7 +169,7 @@ static void sweep_memtable(const struct rows *rows, struct due_sweep *sweep) {
 
 static bool may_continue(const struct rows *rows, const struct due_sweep *sweep,
                          uint64_t work_limit) {
-    return rows->due.reader.work < work_limit && sweep->keys.size / 2 < SWEEP_KEY_BYTES;
+    return rows->due.reader.work < work_limit && sweep->keys.size / 2 < THRESHOLD(SWEEP_KEY_BYTES);
 }
 
 static enum error_code sweep_file(struct rows *rows, struct row_file *file, struct due_sweep *sweep,

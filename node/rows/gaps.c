@@ -2,6 +2,7 @@
 
 #include "base/limits.h"
 #include "base/mem.h"
+#include "base/threshold.h"
 #include "node/rows/key_prefix.h"
 
 /* Enough for two gaps between keys of the maximum size. */
@@ -46,7 +47,7 @@ static struct gap take(struct gaps *gaps, unsigned at) {
 
 /* Takes ownership of the gap, and drops it if it is not worth a seek. */
 static void insert(struct gaps *gaps, unsigned at, struct gap *gap) {
-    if (gap->tombstones < GAP_TOMBSTONES_MIN ||
+    if (gap->tombstones < THRESHOLD(GAP_TOMBSTONES_MIN) ||
         slice_equal(buffer_slice(&gap->low), buffer_slice(&gap->high))) {
         gap_free(gap);
         return;
@@ -70,7 +71,7 @@ static bool is_less_useful(const struct gaps *gaps, const struct gap *a, const s
 /* Returns the number of tombstones in the recently used gaps that it evicted. */
 static uint64_t enforce_limits(struct gaps *gaps) {
     uint64_t lost = 0;
-    while (gaps->n > GAPS_MAX || gaps->key_bytes > KEY_BYTES_MAX) {
+    while (gaps->n > THRESHOLD(GAPS_MAX) || gaps->key_bytes > KEY_BYTES_MAX) {
         unsigned victim = 0;
         for (unsigned i = 1; i < gaps->n; i++) {
             victim = is_less_useful(gaps, &gaps->items[i], &gaps->items[victim]) ? i : victim;

@@ -4,6 +4,7 @@
  * they have over half its weight, with what they have deleted or made smaller. Both go on in steps,
  * after each of which the list says how far they are. */
 #include "base/assert.h"
+#include "base/threshold.h"
 #include "node/rows/join.h"
 #include "node/rows/run_writer.h"
 #include "os/files.h"
@@ -102,7 +103,7 @@ static bool plan_some(struct rows *rows) {
         n++;
     }
     /* Nearly so many of each of several sizes would be behind, with nothing to merge. */
-    unsigned fan = list->n_runs < RUNS_CROWDED ? FAN : FAN / 2;
+    unsigned fan = (unsigned)THRESHOLD(FAN) / (list->n_runs < THRESHOLD(RUNS_CROWDED) ? 1 : 2);
     if (!row_list_alike(weights, n, fan, UINT64_MAX, &from, &to)) {
         return false;
     }
@@ -153,7 +154,7 @@ uint64_t rows_clears_done(const struct row_list *list) {
 }
 
 static bool is_dense(uint64_t tombstones, uint64_t bytes, bool is_idle) {
-    return tombstones >= DENSE_TOMBSTONES_MIN &&
+    return tombstones >= THRESHOLD(DENSE_TOMBSTONES_MIN) &&
            tombstones * (is_idle ? IDLE_TOMBSTONE_BYTES : BUSY_TOMBSTONE_BYTES) >= bytes;
 }
 
@@ -240,7 +241,7 @@ static struct merge_plan *choose(struct rows *rows, bool is_idle) {
     if (rows->plans[PLAN_SOME].newest != 0) {
         return &rows->plans[PLAN_SOME];
     }
-    bool has_many = rows->list->n_runs >= RUNS_MANY;
+    bool has_many = rows->list->n_runs >= THRESHOLD(RUNS_MANY);
     if (has_many && plan_some(rows)) {
         return &rows->plans[PLAN_SOME];
     }
@@ -304,7 +305,7 @@ static enum error_code merge(struct merge_step *step, struct error *error) {
     add_runs(step, &join);
     enum error_code code = join_begin(&join, buffer_slice(&step->change.since), false, error);
     while (code == ERROR_NONE && join.row != NULL && !has_written_enough(step) &&
-           dead_count(&step->change.dead) < STEP_DEAD_VALUES &&
+           dead_count(&step->change.dead) < THRESHOLD(STEP_DEAD_VALUES) &&
            (step->rewrites_all || !join_is_through(&join))) {
         code = take_row(step, join.row, error);
         code = code == ERROR_NONE ? join_next(&join, error) : code;
@@ -329,7 +330,7 @@ static void end_step(struct merge_step *step, bool is_done) {
     pthread_mutex_lock(&rows->lock);
     /* After a mass deletion, collecting now would copy values that the next steps find dead. */
     rows->is_blob_turn =
-        dead_count(&step->change.dead) < STEP_DEAD_VALUES || value_merge_is_behind(rows);
+        dead_count(&step->change.dead) < THRESHOLD(STEP_DEAD_VALUES) || value_merge_is_behind(rows);
     if (is_done) {
         step->plan->newest = step->is_last ? 0 : step->plan->newest;
         rows->shrunk_bytes -= step->is_last ? step->plan->shrunk_bytes : 0;

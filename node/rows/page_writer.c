@@ -6,6 +6,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "base/threshold.h"
 #include "os/files.h"
 #include "os/fs.h"
 
@@ -54,7 +55,8 @@ static bool is_cached(int fd, uint64_t at) {
 /* Where the kernel has the old piece, parts of it do, which stay in the processor's cache. Single
  * pages of it would keep the new one from being whole. */
 static void begin_piece(struct page_writer *writer) {
-    writer->most_bytes = is_cached(writer->fd, writer->at) ? PART_BYTES : PAGE_PIECE_BYTES;
+    writer->most_bytes =
+        is_cached(writer->fd, writer->at) ? PART_BYTES : THRESHOLD(PAGE_PIECE_BYTES);
     if (writer->most_bytes == PAGE_PIECE_BYTES) {
         (void)posix_fadvise(writer->fd, (off_t)writer->at, PAGE_PIECE_BYTES, POSIX_FADV_DONTNEED);
     }
@@ -63,7 +65,7 @@ static void begin_piece(struct page_writer *writer) {
 static uint8_t *append(struct page_writer *writer) {
     if (writer->piece.size == writer->most_bytes) {
         write_piece(writer);
-        if (writer->at % PAGE_PIECE_BYTES == 0) {
+        if (writer->at % THRESHOLD(PAGE_PIECE_BYTES) == 0) {
             files_write_back(writer->path, writer->gives_way);
             begin_piece(writer);
         }
@@ -128,9 +130,10 @@ static int cut_and_sync(const struct page_writer *writer) {
     if (fstat(writer->fd, &info) != 0) {
         return errno;
     }
+    const off_t step = (off_t)THRESHOLD(FS_TRUNCATE_STEP_BYTES);
     off_t size = info.st_size;
     do {
-        size = size - wanted > FS_TRUNCATE_STEP_BYTES ? size - FS_TRUNCATE_STEP_BYTES : wanted;
+        size = size - wanted > step ? size - step : wanted;
         if (size < info.st_size && fs_truncate(writer->fd, (uint64_t)size) != 0) {
             return errno;
         }

@@ -2,6 +2,7 @@
 
 #include "base/assert.h"
 #include "base/mem.h"
+#include "base/threshold.h"
 #include "node/rows/digest.h"
 
 enum {
@@ -406,7 +407,7 @@ static void settle_row(struct row_cache *cache, struct kept_row *kept, bool is_w
         drop_row(cache, kept);
     } else if (!is_written) {
         mark_changed(cache, kept);
-    } else if (kept->has_value && kept->row.size > ROW_KEPT_MAX) {
+    } else if (kept->has_value && kept->row.size > THRESHOLD(ROW_KEPT_MAX)) {
         row_due_remove(&cache->due, kept);
         unlink_row(cache, kept);
         drop_row(cache, kept);

@@ -1,13 +1,14 @@
 #include "node/rows/run_writer.h"
 
 #include "base/assert.h"
+#include "base/threshold.h"
 #include "os/files.h"
 
 /* A file takes its room until all of it is merged, which counts while there are few. Among many it
  * is their descriptors that do. */
 uint64_t run_file_bytes(const struct rows *rows) {
     enum { FEW_FILES = 128 };
-    return rows->options.file_bytes / (rows->list->n_parts < FEW_FILES ? 2 : 1);
+    return rows->options.file_bytes / (rows->list->n_parts < THRESHOLD(FEW_FILES) ? 2 : 1);
 }
 
 static uint64_t next_bytes(const struct run_writer *writer) {

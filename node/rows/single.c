@@ -1,5 +1,6 @@
 /* Single rows. */
 #include "base/assert.h"
+#include "base/threshold.h"
 #include "node/rows/rows_internal.h"
 
 /* ---- looking ---- */
@@ -90,7 +91,8 @@ enum error_code rows_value(struct rows *rows, struct kept_row **kept, struct buf
     }
     size_t before = value->size;
     enum error_code code = rows_read_apart(rows, (*kept)->row.large, value, error);
-    if (code == ERROR_NONE && !(*kept)->is_changed && value->size - before <= ROW_KEPT_MAX &&
+    if (code == ERROR_NONE && !(*kept)->is_changed &&
+        value->size - before <= THRESHOLD(ROW_KEPT_MAX) &&
         value->size - before == (*kept)->row.size) {
         *kept = row_cache_learn_value(&rows->cache, *kept,
                                       slice_make(value->data + before, value->size - before));

@@ -3,6 +3,7 @@
 #include <unistd.h>
 
 #include "base/assert.h"
+#include "base/threshold.h"
 #include "node/rows/join.h"
 #include "os/files.h"
 #include "os/fs.h"
@@ -98,7 +99,7 @@ static enum error_code export_result(struct exporter *exporter, struct slice key
 
 static void write_back(struct exporter *exporter, uint64_t bytes) {
     exporter->written += bytes;
-    if (exporter->written >= PAGE_PIECE_BYTES) {
+    if (exporter->written >= THRESHOLD(PAGE_PIECE_BYTES)) {
         exporter->written = 0;
         files_write_back(exporter->to.path, true);
     }

@@ -6,6 +6,7 @@
 #include "base/assert.h"
 #include "base/crc32c.h"
 #include "base/limits.h"
+#include "base/threshold.h"
 #include "node/rows/sorted_file_internal.h"
 
 enum { FILTER_BITS = 16, OLDEST_FILTER_BITS = 10 };
@@ -53,7 +54,7 @@ static void end_block(struct sorted_writer *writer) {
     block_finish(&writer->block, number, &writer->packed);
     put_numbered(writer, number, buffer_slice(&writer->packed));
     writer->about.bytes = expected_bytes(writer);
-    if (number % TURN_BLOCKS == 0) {
+    if (number % THRESHOLD(TURN_BLOCKS) == 0) {
         (void)(writer->rest_us > 0 ? usleep(writer->rest_us) : sched_yield());
     }
 }

@@ -8,6 +8,7 @@
  * changes only as the result of a compaction step, so a step reads it without the lock. */
 #include <sys/stat.h>
 
+#include "base/threshold.h"
 #include "node/rows/blob_copy.h"
 #include "os/fs.h"
 
@@ -185,8 +186,9 @@ static enum error_code collect(struct blob_step *step, bool *did, struct error *
     size_t n_dead = 0;
     unsigned at = 0;
     enum error_code code = ERROR_NONE;
-    for (unsigned n = 0; code == ERROR_NONE && n < STEP_SOURCES && copied_bytes <= most_bytes &&
-                         n_dead < STEP_DEAD_VALUES && choose_to_collect(step, totals, &at);
+    for (unsigned n = 0;
+         code == ERROR_NONE && n < THRESHOLD(STEP_SOURCES) && copied_bytes <= most_bytes &&
+         n_dead < THRESHOLD(STEP_DEAD_VALUES) && choose_to_collect(step, totals, &at);
          n++) {
         struct row_file *file = step->list->values[at];
         uint64_t assumed_bytes = file->dead_bytes;
@@ -217,8 +219,9 @@ static bool choose_to_join(const struct blob_step *step, unsigned *from, unsigne
         const struct row_file *file = step->list->values[i];
         newest_first[n - 1 - i] = is_regular(step, file) ? file->values.value_bytes : most + 1;
     }
-    bool found = row_list_alike(newest_first, n, n > BLOB_FILES_TARGET ? 2 : JOINED_FILES, most,
-                                &begin, &end);
+    bool found = row_list_alike(
+        newest_first, n, n > THRESHOLD(BLOB_FILES_TARGET) ? 2 : (unsigned)THRESHOLD(JOINED_FILES),
+        most, &begin, &end);
     mem_free(newest_first);
     *from = n - end;
     *to = n - 1 - begin;

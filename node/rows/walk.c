@@ -4,6 +4,7 @@
  * and skipping tombstones. Both leave their progress behind (row_order.h, gaps.h), so a walk that
  * has used up its budget can pause, and simply start again after other work has run. */
 #include "base/assert.h"
+#include "base/threshold.h"
 #include "node/rows/join.h"
 #include "node/rows/key_prefix.h"
 
@@ -43,7 +44,7 @@ static void grant_budget(struct rows *rows) {
         walks->pauses = 0;
     }
     unsigned doublings = walks->pauses / PAUSES_PER_DOUBLING;
-    walks->left = (uint64_t)WALK_STEP_WORK
+    walks->left = (uint64_t)THRESHOLD(WALK_STEP_WORK)
                   << (doublings < DOUBLINGS_MAX ? doublings : DOUBLINGS_MAX);
     walks->has_budget = true;
 }
@@ -53,7 +54,7 @@ static void spend(struct rows *rows, uint64_t work) {
 }
 
 static uint64_t slice_work(void) {
-    return WALK_STEP_WORK / STEP_SLICES + GAP_TOMBSTONES_MIN;
+    return THRESHOLD(WALK_STEP_WORK) / STEP_SLICES + THRESHOLD(GAP_TOMBSTONES_MIN);
 }
 
 static enum error_code pause_walk(struct rows *rows, struct error *error) {
@@ -82,7 +83,8 @@ static bool sort_flushing(struct rows *rows) {
         return true;
     }
     leisure_limit(rows->options.leisure, 0);
-    if (rows->is_sorting && rows->walks.may_pause && rows->cache.leaving.count > WALK_STEP_WORK) {
+    if (rows->is_sorting && rows->walks.may_pause &&
+        rows->cache.leaving.count > THRESHOLD(WALK_STEP_WORK)) {
         return false;
     }
     pthread_mutex_lock(&rows->sorting);
@@ -134,7 +136,7 @@ static void widen_gap(struct rows_walk *walk, struct slice key) {
 static enum error_code record_gap(struct rows_walk *walk, struct error *error) {
     struct rows *rows = walk->join.rows;
     struct gap *gap = &walk->gap;
-    bool is_long = gap->tombstones >= GAP_TOMBSTONES_MIN;
+    bool is_long = gap->tombstones >= THRESHOLD(GAP_TOMBSTONES_MIN);
     if (!is_long && !walk->extends_gap) {
         return ERROR_NONE;
     }

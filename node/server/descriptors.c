@@ -3,6 +3,7 @@
 #include <inttypes.h>
 #include <sys/resource.h>
 
+#include "base/threshold.h"
 #include "node/connections/acceptor_uv.h"
 #include "node/http/http.h"
 #include "node/process/logging.h"
@@ -43,7 +44,7 @@ unsigned descriptors_for_file_cache(unsigned n_replicas) {
     uint64_t taken = OF_BACKGROUND + (uint64_t)OF_REPLICA * n_replicas;
     uint64_t left =
         available_to_shards > taken + FILE_CACHE_MIN ? available_to_shards - taken : FILE_CACHE_MIN;
-    uint64_t most = FILE_CACHE_MAX;
+    uint64_t most = THRESHOLD(FILE_CACHE_MAX);
     return (unsigned)(left < most ? left : most);
 }
 

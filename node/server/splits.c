@@ -5,6 +5,7 @@
 
 #include "base/assert.h"
 #include "base/mem.h"
+#include "base/threshold.h"
 #include "node/process/logging.h"
 #include "node/rows/file_cache.h"
 #include "node/server/backups.h"
@@ -263,8 +264,9 @@ static void prepare_parent(struct server *server, struct shard *parent, uint64_t
         splits->planned = slot_map_newest(&server->slots);
         splits->planned_ms = now_ms;
     }
-    bool has_much = parent->state.uncommitted_bytes >= AHEAD_BYTES;
-    bool is_slow = has_much || parent->is_committing || parent->room.file_bytes >= MANY_FILES_BYTES;
+    bool has_much = parent->state.uncommitted_bytes >= THRESHOLD(AHEAD_BYTES);
+    bool is_slow =
+        has_much || parent->is_committing || parent->room.file_bytes >= THRESHOLD(MANY_FILES_BYTES);
     uint64_t wait_ms = is_slow ? AHEAD_MOST_MS : AHEAD_LEAST_MS;
     shard_open_spares(parent);
     if (now_ms >= splits->planned_ms + wait_ms && shard_is_ready(parent) &&

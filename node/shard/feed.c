@@ -3,6 +3,7 @@
 #include "base/assert.h"
 #include "base/limits.h"
 #include "base/mem.h"
+#include "base/threshold.h"
 #include "node/machine/project_name.h"
 #include "node/shard/feed_history.h"
 
@@ -207,7 +208,7 @@ static bool run_block(struct feed_reader *reader, size_t *budget) {
 }
 
 void feed_reader_run(struct feed_reader *reader) {
-    size_t budget = FEED_RUN_BYTES;
+    size_t budget = THRESHOLD(FEED_RUN_BYTES);
     if (reader->block == NULL) {
         return;
     }

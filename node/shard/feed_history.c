@@ -4,6 +4,7 @@
 
 #include "base/assert.h"
 #include "base/mem.h"
+#include "base/threshold.h"
 #include "node/rows/digest.h"
 
 enum {
@@ -216,7 +217,8 @@ static struct feed_block *add_block(struct feed_history *history, struct feed_pr
 static bool is_full(const struct feed_block *block) {
     size_t size = block->project->bytes / BLOCKS_PER_PROJECT;
     size = size > BLOCK_BYTES_MIN ? size : BLOCK_BYTES_MIN;
-    return block->bytes.size >= (size < FEED_BLOCK_BYTES ? size : FEED_BLOCK_BYTES);
+    return block->bytes.size >=
+           (size < THRESHOLD(FEED_BLOCK_BYTES) ? size : THRESHOLD(FEED_BLOCK_BYTES));
 }
 
 /* The block that the project's next event belongs to. */

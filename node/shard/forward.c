@@ -2,13 +2,15 @@
 
 #include <string.h>
 
+#include "base/threshold.h"
+
 enum { KIND_WITH_INDEX = 0x80, KIND_WITH_AGE = 0x40 };
 enum { FOR_REPLICA = FORWARD_SESSION | FORWARD_EVENTUAL };
 
 static void finish(uint8_t type, uint16_t shard, struct slice body, struct payload *holder,
                    struct buffer *header, struct payload **attachment,
                    struct peer_message *message) {
-    bool large = body.size > FORWARD_INLINE_MAX;
+    bool large = body.size > THRESHOLD(FORWARD_INLINE_MAX);
     *attachment = NULL;
     if (large) {
         *attachment = payload_is(holder, body) ? payload_ref(holder) : payload_copy(body);
@@ -91,7 +93,7 @@ enum peer_priority forward_reply_encode(const struct forward_reply *reply, uint1
                                         struct peer_message *message) {
     struct buffer encoded = {0};
     bool large = reply->kind == FORWARD_REPLY_RESULT && reply->result.kind == RESULT_BULK &&
-                 reply->result.data.size > FORWARD_INLINE_MAX;
+                 reply->result.data.size > THRESHOLD(FORWARD_INLINE_MAX);
     struct slice body = {0};
     if (large) {
         body = buffer_slice(&reply->result.data);

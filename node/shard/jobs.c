@@ -6,6 +6,7 @@
 #include "base/assert.h"
 #include "base/limits.h"
 #include "base/mem.h"
+#include "base/threshold.h"
 #include "node/rows/memory_fetch.h"
 #include "node/rows/rows.h"
 #include "os/files.h"
@@ -190,7 +191,7 @@ static void run_read(struct job *job, struct machine *machine) {
     }
     machine_set_read_time(machine, job->time_ms);
     machine_allow_pauses(machine, true);
-    while (job->n_done < job->n_reads && bytes < MACHINE_READ_BYTES) {
+    while (job->n_done < job->n_reads && bytes < THRESHOLD(MACHINE_READ_BYTES)) {
         bytes += read_some(job, machine);
     }
     machine_allow_pauses(machine, false);

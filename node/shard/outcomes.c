@@ -3,6 +3,7 @@
 #include <string.h>
 
 #include "base/mem.h"
+#include "base/threshold.h"
 
 /* The records of one job. */
 struct block {
@@ -67,8 +68,8 @@ void outcomes_free(struct outcomes *outcomes) {
 
 void outcomes_tick(struct outcomes *outcomes, uint64_t now_ms) {
     struct block *block;
-    while ((block = oldest_of(outcomes)) != NULL &&
-           (outcomes->bytes > OUTCOMES_BYTES || now_ms >= block->at_ms + outcomes->keep_ms)) {
+    while ((block = oldest_of(outcomes)) != NULL && (outcomes->bytes > THRESHOLD(OUTCOMES_BYTES) ||
+                                                     now_ms >= block->at_ms + outcomes->keep_ms)) {
         drop(outcomes, block);
     }
 }
@@ -93,7 +94,7 @@ static void take_voters(struct shard_outcomes *shard, const struct job_voters *v
 
 static void put_record(struct buffer *out, const struct job_result *kept) {
     struct result instead = {0};
-    bool is_long = kept->result.data.size > OUTCOMES_RESULT_BYTES;
+    bool is_long = kept->result.data.size > THRESHOLD(OUTCOMES_RESULT_BYTES);
     if (is_long) {
         result_set_error(&instead, ERROR_UNCERTAIN,
                          "the write was carried out, and its answer was lost with the leader");

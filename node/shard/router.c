@@ -2,6 +2,7 @@
 
 #include "base/assert.h"
 #include "base/mem.h"
+#include "base/threshold.h"
 #include "node/shard/router_internal.h"
 
 uint64_t router_now(const struct router *router) {
@@ -124,7 +125,7 @@ void router_park(struct route *route, struct op *op) {
 }
 
 static bool is_large(const struct op *op) {
-    return op->command.size > FORWARD_NORMAL_MAX;
+    return op->command.size > THRESHOLD(FORWARD_NORMAL_MAX);
 }
 
 /* Priorities of a link overtake each other, so all that is in flight goes over one. Small

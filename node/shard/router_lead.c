@@ -4,6 +4,7 @@
 
 #include "base/assert.h"
 #include "base/mem.h"
+#include "base/threshold.h"
 #include "node/shard/router_internal.h"
 
 /* --- replies to other nodes ------------------------------------------------------------------- */
@@ -125,13 +126,13 @@ static void add_to_batch(struct route *route, struct command_origin origin, stru
     size_t added = COMMAND_FRAME_SIZE + command.size;
     route->led++;
     shard_set_add(&route->router->gathering, route->number);
-    if (command.size > ROUTER_ALONE) {
+    if (command.size > THRESHOLD(ROUTER_ALONE)) {
         close_batch(route);
         add_closed(&route->gathered, command_batch_of_one(quota, origin, command, holder));
         return;
     }
-    if (route->batch_commands > 0 && (route->batch.size + added > LIMIT_BATCH_SIZE ||
-                                      route->batch_commands >= LIMIT_BATCH_COMMANDS)) {
+    if (route->batch_commands > 0 && (route->batch.size + added > THRESHOLD(LIMIT_BATCH_SIZE) ||
+                                      route->batch_commands >= THRESHOLD(LIMIT_BATCH_COMMANDS))) {
         close_batch(route);
     }
     if (route->batch_commands == 0) {
@@ -153,7 +154,7 @@ static bool has_slots(const struct route *route) {
 static bool has_room(const struct route *route) {
     return has_slots(route) &&
            route->uncommitted_bytes + route->gathered.bytes + route->batch.size <
-               ROUTER_UNCOMMITTED_BYTES;
+               THRESHOLD(ROUTER_UNCOMMITTED_BYTES);
 }
 
 /* Takes over what `gathered` owns but for its array of remotes. */
@@ -220,8 +221,9 @@ bool lead_gathers(const struct route *route) {
         return false;
     }
     return now_ms < route->hold_until_ms ||
-           (route->batch.size < ROUTER_ALONE && route->batch.size < route->uncommitted_bytes &&
-            now_ms < route->gather_until_ms && group_commit(group) < group_last(group));
+           (route->batch.size < THRESHOLD(ROUTER_ALONE) &&
+            route->batch.size < route->uncommitted_bytes && now_ms < route->gather_until_ms &&
+            group_commit(group) < group_last(group));
 }
 
 bool lead_flush(struct route *route) {
@@ -449,7 +451,7 @@ static void fail_for_memory(struct route *route, uint64_t from, const struct for
 struct op *lead_take_read(struct route *route, uint64_t from, const struct forward *forward) {
     const struct router_port *port = &route->router->options.port;
     if (route->router->remote_reads >= ROUTER_REMOTE_READS || lacks_memory(route, forward) ||
-        port->queued_bytes(port->data, from) > ROUTER_REPLY_QUEUE) {
+        port->queued_bytes(port->data, from) > THRESHOLD(ROUTER_REPLY_QUEUE)) {
         fail_for_memory(route, from, forward, "the nearest replica");
         return NULL;
     }
@@ -607,7 +609,7 @@ static bool is_runnable(const struct route *route, const struct op *op) {
     const struct router_port *port = &route->router->options.port;
     if (op->is_remote) {
         const struct remote_read *read = op->data;
-        if (port->queued_bytes(port->data, read->node) > ROUTER_REPLY_QUEUE) {
+        if (port->queued_bytes(port->data, read->node) > THRESHOLD(ROUTER_REPLY_QUEUE)) {
             return false; /* its reply would be dropped */
         }
     }
@@ -651,7 +653,7 @@ void lead_run_reads(struct route *route) {
         job_add_read(job, buffer_slice(&op->command), op->index, op);
         list_remove(&op->link);
         list_push(&route->executing, &op->link);
-        if (job->n_reads == ROUTER_READ_JOB) {
+        if (job->n_reads == THRESHOLD(ROUTER_READ_JOB)) {
             submit_reads(route, job);
             job = NULL;
         }

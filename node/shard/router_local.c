@@ -7,6 +7,7 @@
 #include <stdio.h>
 
 #include "base/assert.h"
+#include "base/threshold.h"
 #include "node/shard/router_internal.h"
 
 /* --- how fresh the replica is ----------------------------------------------------------------- */
@@ -248,7 +249,7 @@ void local_run(struct route *route) {
     uint64_t client = 0;
     struct job *job = NULL;
     struct list_node *at = route->local.next;
-    while (at != &route->local && (job == NULL || job->n_reads < ROUTER_READ_JOB)) {
+    while (at != &route->local && (job == NULL || job->n_reads < THRESHOLD(ROUTER_READ_JOB))) {
         struct op *op = LIST_ENTRY(at, struct op, link);
         at = at->next;
         if (!is_runnable(route, op) || (full && !router_is_modest(op, &client))) {

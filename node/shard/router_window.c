@@ -1,6 +1,7 @@
 /* How much of a shard's writes this node has under way, so that no flood makes the others of the
  * shard, or of other shards, wait for all of it. */
 #include "base/assert.h"
+#include "base/threshold.h"
 #include "node/rows/digest.h"
 #include "node/shard/router_internal.h"
 
@@ -35,7 +36,7 @@ void router_note_project(struct route *route, uint64_t project, uint64_t now_ms)
 static bool fits_alone(const struct route *route, const struct op *op) {
     uint64_t bytes = route->window_bytes - (uint64_t)route->window_ops * TURNS_OP_BYTES;
     return route->window_ops < ROUTER_WINDOW_ALONE_OPS &&
-           bytes + op->bytes <= ROUTER_WINDOW_ALONE_BYTES;
+           bytes + op->bytes <= THRESHOLD(ROUTER_WINDOW_ALONE_BYTES);
 }
 
 /* Shards share the log, the links, the workers and the processors; the projects of a shard its

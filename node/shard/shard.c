@@ -4,6 +4,7 @@
 
 #include "base/assert.h"
 #include "base/mem.h"
+#include "base/threshold.h"
 #include "node/process/logging.h"
 #include "node/rows/rows.h"
 #include "node/shard/shard_internal.h"
@@ -245,7 +246,8 @@ static void fetch_entries(struct shard *shard, uint64_t last) {
     fetch->epoch = shard->fetch_epoch;
     shard->fetching = true;
     log_read(shard->options.log, shard->options.number, shard->next,
-             n < APPLY_ENTRIES ? (unsigned)n : APPLY_ENTRIES, APPLY_BYTES, fetched, fetch);
+             n < APPLY_ENTRIES ? (unsigned)n : APPLY_ENTRIES, THRESHOLD(APPLY_BYTES), fetched,
+             fetch);
 }
 
 static bool can_apply(const struct shard *shard, uint64_t commit) {
@@ -253,7 +255,7 @@ static bool can_apply(const struct shard *shard, uint64_t commit) {
            shard->split.entry.payload == NULL && !shard->state.is_full &&
            (shard->paced_until_ms == 0 || shard->applies_out == 0) &&
            shard_now_of(shard) >= shard->paced_until_ms && !group_is_installing(shard->group) &&
-           shard->bytes_out < APPLY_BYTES_OUT;
+           shard->bytes_out < THRESHOLD(APPLY_BYTES_OUT);
 }
 
 /* What is not applied here, or not held by a follower that keeps up, stays in memory. */
@@ -271,7 +273,7 @@ static void apply_cached(struct shard *shard, struct log_entry entry, uint64_t c
     bool is_alone = splits(&entry);
     add_entry(shard, job, &entry);
     while (!is_alone && shard->next <= commit && job->n_entries < APPLY_ENTRIES &&
-           bytes < APPLY_BYTES &&
+           bytes < THRESHOLD(APPLY_BYTES) &&
            log_cached(shard->options.log, shard->options.number, shard->next, &entry)) {
         if (splits(&entry)) {
             payload_unref(entry.payload);

@@ -1,6 +1,7 @@
 /* When the log is cut: behind what the state machine has committed, but for what others still want.
  */
 #include "base/assert.h"
+#include "base/threshold.h"
 #include "node/shard/shard_internal.h"
 
 enum {
@@ -86,7 +87,7 @@ static uint64_t missed(struct shard *shard, uint64_t durable_index) {
     uint64_t held = held_by_all(shard, log_state(options->log, options->number).first);
     uint64_t others = options->replay->missed_bytes - shard->missed_bytes;
     uint64_t bytes = held < durable_index ? shard_log_cost(shard, held) : 0;
-    bool keeps = bytes > 0 && shard->room.file_bytes >= LARGE_BYTES &&
+    bool keeps = bytes > 0 && shard->room.file_bytes >= THRESHOLD(LARGE_BYTES) &&
                  bytes <= shard->room.file_bytes && others + bytes <= options->catch_up_log &&
                  !shard->is_short_of_room &&
                  others + bytes <= options->port.room_bytes(options->port.data) / 4;
@@ -185,7 +186,7 @@ bool shard_cut_is_due(const struct shard *shard, uint64_t now_ms) {
     return shard->bytes_since_cut >= log_limit(shard) ||
            shard->entries_since_cut >= 16 * (uint64_t)shard->options.trailing_entries ||
            offset_is_due(shard, now_ms) ||
-           (shard->is_short_of_room && shard->bytes_since_cut >= SHORT_BYTES);
+           (shard->is_short_of_room && shard->bytes_since_cut >= THRESHOLD(SHORT_BYTES));
 }
 
 void shard_set_short_of_room(struct shard *shard, bool is_short) {

@@ -2,6 +2,7 @@
  * one. */
 #include "base/assert.h"
 #include "base/mem.h"
+#include "base/threshold.h"
 #include "node/process/logging.h"
 #include "node/shard/shard_internal.h"
 
@@ -169,7 +170,7 @@ void shard_help_full_followers(struct shard *shard, uint64_t now_ms) {
     struct shard_help *help = &shard->help;
     uint64_t bytes = shard->room.data_bytes;
     unsigned offers = 2 * bytes < help->bytes ? 0 : help->offers;
-    if (group_role(shard->group) != GROUP_LEADER || bytes > SMALL_BYTES ||
+    if (group_role(shard->group) != GROUP_LEADER || bytes > THRESHOLD(SMALL_BYTES) ||
         now_ms < help->looked_ms + ((uint64_t)STUCK_MS << offers)) {
         return;
     }

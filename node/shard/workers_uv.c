@@ -7,6 +7,7 @@
 
 #include "base/assert.h"
 #include "base/mem.h"
+#include "base/threshold.h"
 #include "node/machine/ownership.h"
 #include "node/process/slow_steps.h"
 #include "node/rows/leisure.h"
@@ -577,7 +578,7 @@ static void take_back(struct workers *workers, struct worker *worker, unsigned s
 static bool is_for_loop(struct workers *workers, struct worker *worker, unsigned shard) {
     struct shard_jobs *jobs = &workers->jobs[shard];
     if (jobs->n_out == 0) {
-        return all_are_light(workers, shard, HERE_BYTES);
+        return all_are_light(workers, shard, THRESHOLD(HERE_BYTES));
     }
     take_back(workers, worker, shard);
     if (jobs->n_out > 1) {

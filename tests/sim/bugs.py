@@ -24,6 +24,8 @@ import sys
 
 LIMIT_S = int(os.environ.get("LIMIT_S", "240"))
 HANGS_S = 300  # a test that does not end has found something, too
+# Only one seed in fifteen has both moves and splits, which is too few for the time limit.
+SWARM_OPTIONS = {"move-truncates-shared-file": ["--placed", "--splits"]}
 
 # name: (what it is, perhaps the test that finds it instead of the simulator, file, text, what comes
 # in its place, and perhaps more such pairs, or another file and its pairs)
@@ -234,7 +236,17 @@ BUGS: dict[str, tuple[str, ...]] = {
         "check_unshared(fd, 1) == 0 ? ftruncate", "fd >= 0 ? ftruncate"),
     "move-truncates-shared-file": (
         "dropping a replica truncates files that the other shard of a split still uses",
-        "unit/remove_file", "os/fs.c", "check_unshared(fd, 0)", "check_unshared(fd, 1)"),
+        "os/fs.c", "check_unshared(fd, 0)", "check_unshared(fd, 1)"),
+    "shard-db-unchecked": (
+        "corruption in shard-N.db goes unnoticed", "node/machine/checksum.c",
+        "code == ERROR_NONE && computed != stored", "false"),
+    "restore-reuses-versions": (
+        "a restored cluster continues from the log indexes of its backup", "node/server/restore.c",
+        "job->base_index = server->restore.saved.chosen;",
+        "job->base_index = server->shards[i].state.applied_index;"),
+    "recover-reuses-versions": (
+        "a forced recovery continues from the log indexes of the surviving node",
+        "node/offline/offline.c", "restore_base(floor, wall_ms);", "floor.index + 1;"),
     "shared-file-reused": (
         "new rows are written into a file that a snapshot or another shard still has",
         "unit/rows_room", "os/fs.c", "info.st_nlink == 1 ?", "info.st_nlink >= 1 ?",
@@ -552,7 +564,7 @@ def command_of(name: str, root: str, build: str) -> list[str]:
     if kind == "scenario":
         return [program, "--scenarios", word]
     limits = ["--swarm", "--cpu", "--minutes", str(LIMIT_S / 60), "--no-shrink"]
-    return [program, *limits] if kind == "sim" else [program]
+    return [program, *limits, *SWARM_OPTIONS.get(name, [])] if kind == "sim" else [program]
 
 
 # What found it, in the output of the simulator, of a unit test, of integration tests.

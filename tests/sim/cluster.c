@@ -6,6 +6,7 @@
 #include <uv.h>
 
 #include "base/assert.h"
+#include "base/threshold.h"
 #include "node/server/places.h"
 #include "node/server/server.h"
 #include "node/sessions/logins.h"
@@ -105,6 +106,14 @@ static void make_config(const struct node *node, struct config *config) {
     if (config_finish(config, &error) != ERROR_NONE) {
         sim_fail("CONFIG %s", error.message);
     }
+    /* These can be lower than a configuration file allows. */
+    config->segment_size = THRESHOLD(LIMIT_SEGMENT_SIZE_MIN);
+    config->catch_up_log = threshold_value("catch_up_log", config->catch_up_log);
+    config->max_output = threshold_value("max_output", config->max_output);
+}
+
+void node_configure(struct node *node) {
+    make_config(node, &node->config);
 }
 
 bool node_may_end(const struct node *node) {
@@ -154,7 +163,7 @@ void node_start(struct node *node) {
     node->clean_stop = false;
     node->host->powered = true;
     upgrades_on_start(node);
-    make_config(node, &node->config);
+    node_configure(node);
     if (options.auth) {
         provide_secret(node->host->disk, SERVICE_FILE, CLUSTER_SERVICE_SECRET);
         provide_secret(node->host->disk, ADMIN_FILE, CLUSTER_ADMIN_SECRET);
@@ -243,6 +252,9 @@ void node_set_ready(struct node *node, bool ready) {
 }
 
 static void on_iteration(struct process *process) {
+    if (process->node == NULL) {
+        return;
+    }
     if (process->node->server != NULL) {
         invariants_check(process->node);
         splits_check(process->node);
@@ -440,7 +452,7 @@ static void verify_main(void *data) {
             .path = path, .cluster = "sim", .shard = k, .filter_bytes = 1 << 20};
         struct machine *machine = NULL;
         if (machine_open(&machine, &machine_options, &error) != ERROR_NONE ||
-            machine_recount(machine, &error) != ERROR_NONE) {
+            machine_check(machine, &error) != ERROR_NONE) {
             sim_fail("RECOUNT node %u: %s", node->id, error.message);
         }
         machine_close(machine);

@@ -66,6 +66,8 @@ const struct cluster_options *cluster_options(void);
 struct node *cluster_node(unsigned id); /* 1 to n_nodes */
 /* With those that came from splits, whether a node knows of them or not. */
 unsigned cluster_shards(void);
+/* Fills in node->config, as node_start() does. */
+void node_configure(struct node *node);
 void node_start(struct node *node);
 /* kill -9, or a power loss of its host. */
 void node_kill(struct node *node, bool by_power);

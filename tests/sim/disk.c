@@ -149,6 +149,9 @@ int disk_rename(struct disk *disk, const char *from, const char *to) {
     if (change.inode == NULL) {
         return -ENOENT;
     }
+    if (change.inode == disk_find(disk, to)) {
+        return 0; /* POSIX keeps both names if they are links to one file. */
+    }
     snprintf(change.path, sizeof change.path, "%s", from);
     snprintf(change.to, sizeof change.to, "%s", to);
     note_change(disk, change);
@@ -160,6 +163,10 @@ int disk_link(struct disk *disk, const char *from, const char *to) {
     struct pending_name change = {.change = NAME_SET, .inode = disk_find(disk, from)};
     if (change.inode == NULL || disk_find(disk, to) != NULL) {
         return change.inode == NULL ? -ENOENT : -EEXIST;
+    }
+    if (disk->lacks_links) {
+        cover("hard links refused");
+        return -EPERM;
     }
     snprintf(change.path, sizeof change.path, "%s", to);
     note_change(disk, change);
@@ -210,6 +217,47 @@ struct disk *disk_new(struct host *host) {
         (struct disk_faults){.write_ns = 10 * SIM_US, .sync_ns = 300 * SIM_US, .survives = -1};
     make_root(disk);
     return disk;
+}
+
+static void *duplicate(const void *data, size_t size) {
+    return size > 0 ? memcpy(sim_realloc(NULL, size), data, size) : NULL;
+}
+
+static struct inode *clone_inode(struct disk *to, struct inode *inode) {
+    if (inode->cloned_to != to) {
+        struct inode *clone = sim_alloc(sizeof *clone);
+        *clone = *inode;
+        clone->refs = 0;
+        clone->locked_by = NULL;
+        clone->data = duplicate(inode->data, inode->capacity);
+        clone->durable = duplicate(inode->durable, inode->durable_capacity);
+        clone->dirty = duplicate(inode->dirty, inode->n_sectors * sizeof *inode->dirty);
+        to->used += inode->size;
+        inode->clone = clone;
+        inode->cloned_to = to;
+    }
+    return inode->clone;
+}
+
+static void clone_names(struct disk *to, struct disk_names *names, const struct disk_names *from) {
+    for (size_t i = 0; i < from->n; i++) {
+        names_set(to, names, from->items[i].path, clone_inode(to, from->items[i].inode));
+    }
+}
+
+struct disk *disk_clone(const struct disk *disk, struct host *host) {
+    struct disk *clone = disk_new(host);
+    clone->generation = disk->generation;
+    clone->has_holes = disk->has_holes;
+    clone->lacks_links = disk->lacks_links;
+    clone_names(clone, &clone->names, &disk->names);
+    clone_names(clone, &clone->durable, &disk->durable);
+    for (size_t i = 0; i < disk->n_pending; i++) {
+        struct pending_name change = disk->pending[i];
+        change.inode = clone_inode(clone, change.inode);
+        note_change(clone, change);
+    }
+    return clone;
 }
 
 /* ---- bytes ---- */
@@ -326,6 +374,21 @@ int disk_resize(struct disk *disk, struct inode *inode, uint64_t size) {
     grow(&inode->data, &inode->capacity, size);
     disk->used = disk->used + size - inode->size;
     inode->size = size;
+    return 0;
+}
+
+int disk_punch_hole(struct disk *disk, struct inode *inode, uint64_t offset, uint64_t size) {
+    if (!disk->has_holes) {
+        return -EOPNOTSUPP;
+    }
+    disk_wait(disk, 0);
+    uint64_t end = offset + size < inode->size ? offset + size : inode->size;
+    if (offset < end) {
+        cover("holes punched");
+        keep_promised(inode, offset, end);
+        memset(inode->data + offset, 0, end - offset);
+        mark_dirty(disk, inode, offset, end);
+    }
     return 0;
 }
 

@@ -35,6 +35,8 @@ struct inode {
     uint64_t dirty_from; /* bounds of the dirty sectors */
     uint64_t dirty_to;
     struct process *locked_by;
+    struct inode *clone; /* its copy on the disk `cloned_to` */
+    const struct disk *cloned_to;
 };
 
 struct disk_name {
@@ -82,6 +84,8 @@ struct disk {
     uint32_t generation;
     bool forgot;          /* a sync failed, and the power has not since */
     bool forgot_database; /* that of a database or its WAL */
+    bool has_holes;       /* the file system can punch holes */
+    bool lacks_links;     /* the file system has no hard links */
     struct disk_faults faults;
     uint64_t fails_after; /* so many calls one fails, of any kind; 0: none does */
     uint64_t full_after;  /* so many writes one finds no room ... */
@@ -89,6 +93,8 @@ struct disk {
 };
 
 struct disk *disk_new(struct host *host);
+/* Copies the files with their hard links and unsynced changes, but none of the faults. */
+struct disk *disk_clone(const struct disk *disk, struct host *host);
 /* Without slashes at its end. */
 void disk_plain_path(const char *path, char plain[DISK_PATH]);
 struct inode *disk_find(struct disk *disk, const char *path);
@@ -104,6 +110,8 @@ ssize_t disk_read(struct disk *disk, struct inode *inode, void *data, size_t siz
 ssize_t disk_write(struct disk *disk, struct inode *inode, const void *data, size_t size,
                    uint64_t offset);
 int disk_resize(struct disk *disk, struct inode *inode, uint64_t size);
+/* Zeroes a range. The range still counts as used space. */
+int disk_punch_hole(struct disk *disk, struct inode *inode, uint64_t offset, uint64_t size);
 int disk_sync(struct disk *disk, struct inode *inode);
 /* Also true when there is no such file. */
 bool disk_is_synced(struct disk *disk, const char *path);

@@ -1,5 +1,7 @@
 #include "tests/sim/held.h"
 
+#include <string.h>
+
 #include "node/server/state.h"
 #include "tests/sim/scenario.h"
 #include "tests/sim/uv.h"
@@ -13,9 +15,12 @@ static struct held {
     bool holds_commit;
     struct job *commit;            /* is written, ... */
     void (*done)(struct job *job); /* ... and would call this */
+    uint64_t compacts_after_ns;
+    unsigned flushes[SIM_SHARDS]; /* since the delay began */
 } all[SIM_NODES + 1];
 
 static lose_fn is_lost;
+static uint64_t compaction_delay_ns;
 
 void lose_messages(lose_fn wanted) {
     is_lost = wanted;
@@ -69,6 +74,24 @@ static bool is_held(const struct held *held, const struct job *job) {
     return held->is_held || (held->holds_entries && job->kind == JOB_APPLY);
 }
 
+void delay_compactions_after_splits(uint64_t ns) {
+    compaction_delay_ns = ns;
+}
+
+/* The delay ends early for a shard that would otherwise reach its limit of sorted runs. */
+static bool is_delayed_compaction(struct held *held, const struct job *job) {
+    enum { FLUSHES_MAX = 32 };
+    if (job->kind == JOB_MAKE_CHILD && kernel_now() >= held->compacts_after_ns) {
+        held->compacts_after_ns = kernel_now() + compaction_delay_ns;
+        memset(held->flushes, 0, sizeof held->flushes);
+    }
+    if (kernel_now() >= held->compacts_after_ns) {
+        return false;
+    }
+    held->flushes[job->shard] += job->kind == JOB_WRITE_COMMIT;
+    return job->kind == JOB_MERGE && held->flushes[job->shard] < FLUSHES_MAX;
+}
+
 /* The linker calls this instead of workers_submit(). */
 void __wrap_workers_submit(struct workers *workers, struct job *job) {
     struct process *process = process_current();
@@ -89,6 +112,8 @@ void __wrap_workers_submit(struct workers *workers, struct job *job) {
         job->code = error_set(&job->error, ERROR_NOSPACE, "as the scenario wants");
         job->state = process->node->server->shards[job->shard].state;
         uv_loop_signal(process, end_job, job);
+    } else if (is_delayed_compaction(held, job)) {
+        uv_loop_signal(process, end_job, job); /* It reports that there is nothing to compact. */
     } else if (is_held(held, job)) {
         list_push(&held->jobs, &job->link);
     } else {

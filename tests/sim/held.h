@@ -22,3 +22,6 @@ bool message_is_lost(unsigned from, unsigned to, const struct peer_message *mess
 
 /* All disks are so full that nobody takes what grows, or have room again. */
 void fill_disks(bool full);
+/* Large shards share files for a long time after a split, whereas small ones would compact them at
+ * once. This makes small shards behave like large ones. */
+void delay_compactions_after_splits(uint64_t ns);

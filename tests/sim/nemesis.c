@@ -586,7 +586,11 @@ static void strike(enum fault fault) {
     case FAULT_PLACES:
         places_strike();
         break;
-    case FAULT_SPLITS: /* they have their own times */
+    case FAULT_SPLITS:
+    case FAULT_THRESHOLDS:
+    case FAULT_FILE_SYSTEM:
+    case FAULT_SHARD_FLIP:
+    case FAULT_DISASTER:
     case FAULTS:
         break;
     }
@@ -667,7 +671,7 @@ static void watch(void *data) {
 }
 
 void nemesis_start(uint64_t wanted, uint64_t mean) {
-    kinds = wanted & ~((uint64_t)1 << FAULT_SPLITS);
+    kinds = wanted & NEMESIS_FAULTS;
     mean_ns = mean;
     kernel_at(kernel_now(), NULL, watch, NULL);
     kernel_at(kernel_now() + kernel_delay(mean_ns), NULL, next_fault, NULL);

@@ -31,7 +31,11 @@ struct node;
     X(FAULT_MEMBERS, "members")                                                                    \
     X(FAULT_UPGRADE, "upgrade")                                                                    \
     X(FAULT_PLACES, "places")                                                                      \
-    X(FAULT_SPLITS, "splits")
+    X(FAULT_SPLITS, "splits")                                                                      \
+    X(FAULT_THRESHOLDS, "thresholds")                                                              \
+    X(FAULT_FILE_SYSTEM, "file-system")                                                            \
+    X(FAULT_SHARD_FLIP, "shard-flip")                                                              \
+    X(FAULT_DISASTER, "disaster")
 
 enum fault {
 #define FAULT_ENUM(symbol, name) symbol,
@@ -39,6 +43,9 @@ enum fault {
 #undef FAULT_ENUM
         FAULTS
 };
+
+/* The nemesis injects the faults before FAULT_SPLITS. run.c schedules the others. */
+#define NEMESIS_FAULTS (((uint64_t)1 << FAULT_SPLITS) - 1)
 
 const char *fault_name(enum fault fault);
 

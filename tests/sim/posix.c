@@ -80,7 +80,12 @@ void posix_process_ended(struct process *process) {
 
 /* ---- files ---- */
 
+int __real_open(const char *path, int flags, ...);
+
 int __wrap_open(const char *path, int flags, ...) {
+    if (process_current() == NULL) {
+        return __real_open(path, flags, 0644); /* A coverage build saves its counters at exit. */
+    }
     struct disk *disk = disk_here();
     if (disk_call(disk) != 0) {
         return result_of(-EIO);
@@ -88,6 +93,9 @@ int __wrap_open(const char *path, int flags, ...) {
     struct inode *inode = disk_find(disk, path);
     if (inode == NULL && (flags & O_CREAT) == 0) {
         return result_of(-ENOENT);
+    }
+    if (inode != NULL && (flags & O_EXCL) != 0) {
+        return result_of(-EEXIST);
     }
     if (inode == NULL) {
         int result = disk_create(disk, path, false, &inode);
@@ -180,16 +188,32 @@ int __wrap_sync_file_range(int fd, off_t offset, off_t size, unsigned flags) {
     return 0;
 }
 
+/* Freeing blocks through one name must not destroy the data of another. Caches and compaction would
+ * often hide such damage until the end of a run. */
+static void check_unshared(const struct open_file *file) {
+    unsigned own_names = disk_find(disk_here(), file->path) == file->inode ? 1 : 0;
+    if (disk_count_names(disk_here(), file->inode) > own_names) {
+        sim_fail("SHARED host %u truncates %s, which has another name", file->process->host->number,
+                 file->path);
+    }
+}
+
 int __wrap_ftruncate(int fd, off_t size) {
     disk_wait(disk_here(), 0);
+    if ((uint64_t)size < file_of(fd)->inode->size) {
+        cover("files truncated");
+        check_unshared(file_of(fd));
+    }
     return result_of(disk_resize(disk_here(), file_of(fd)->inode, (uint64_t)size));
 }
 
 int __wrap_fallocate(int fd, int mode, off_t offset, off_t size) {
-    if (mode != 0) {
-        return result_of(-EOPNOTSUPP); /* a file system without holes */
-    }
     struct inode *inode = file_of(fd)->inode;
+    if (mode != 0) {
+        ASSERT(mode == (FALLOC_FL_PUNCH_HOLE | FALLOC_FL_KEEP_SIZE));
+        check_unshared(file_of(fd));
+        return result_of(disk_punch_hole(disk_here(), inode, (uint64_t)offset, (uint64_t)size));
+    }
     if (disk_call(disk_here()) != 0) {
         return result_of(-EIO);
     }

@@ -6,10 +6,15 @@
 #include "chaos/check/history.h"
 #include "tests/sim/client.h"
 #include "tests/sim/cluster.h"
+#include "tests/sim/disaster.h"
+#include "tests/sim/disk.h"
+#include "tests/sim/held.h"
 #include "tests/sim/nemesis.h"
 #include "tests/sim/network.h"
 #include "tests/sim/places.h"
+#include "tests/sim/shard_flips.h"
 #include "tests/sim/splits.h"
+#include "tests/sim/thresholds.h"
 #include "tests/sim/upgrades.h"
 #include "tests/sim/vfs.h"
 #include "tests/sim/workloads.h"
@@ -132,6 +137,30 @@ static void plan_splits(uint64_t seed, struct plan *plan, const struct run_limit
     }
 }
 
+static bool has_fault(const struct plan *plan, enum fault fault) {
+    return (plan->faults >> fault & 1) != 0;
+}
+
+static void plan_storage(uint64_t seed, struct plan *plan, const struct run_limits *limits) {
+    struct prng prng;
+    prng_seed(&prng, seed ^ 0x73746f72);
+    plan->faults |= PICK(&prng, 0, 1, 1, 1) << FAULT_THRESHOLDS;
+    plan->faults |= (uint64_t)1 << FAULT_FILE_SYSTEM | (uint64_t)1 << FAULT_SHARD_FLIP |
+                    (uint64_t)1 << FAULT_DISASTER;
+    plan->faults &= ~limits->faults_off;
+    /* Without trailing entries every entry is flushed alone, and no flush reaches a threshold. */
+    if (has_fault(plan, FAULT_THRESHOLDS) && plan->cluster.trailing_entries == 0) {
+        plan->cluster.trailing_entries = 2;
+    }
+}
+
+static void vary_file_systems(void) {
+    for (unsigned i = 1; i <= cluster_options()->n_nodes; i++) {
+        host_get(i)->disk->has_holes = kernel_random(4) != 0;
+        host_get(i)->disk->lacks_links = kernel_random(8) == 0;
+    }
+}
+
 /* With no rows in memory, with so few that they come and go all the time, and with enough. */
 static uint64_t pick_cache(uint64_t seed) {
     struct prng prng;
@@ -189,7 +218,7 @@ static struct plan make_plan(uint64_t seed, const struct run_limits *limits) {
     if (prng_below(&prng, 8) == 0) {
         plan.faults |= prng_next(&prng);
     }
-    plan.faults &= (((uint64_t)1 << FAULTS) - 1) & ~limits->faults_off;
+    plan.faults &= NEMESIS_FAULTS & ~limits->faults_off;
     plan.fault_mean_ns = PICK(&prng, 100 * SIM_MS, 300 * SIM_MS, SIM_S, 2 * SIM_S);
     plan.chaos_ns =
         PICK(&prng, 3, 6, 6, 10, 10, 20, 40) * SIM_S / (plan.cluster.n_nodes > 3 ? 2 : 1);
@@ -215,6 +244,7 @@ static struct plan make_plan(uint64_t seed, const struct run_limits *limits) {
     plan_members(seed, &plan, limits);
     plan_upgrades(seed, &plan, limits);
     plan_splits(seed, &plan, limits);
+    plan_storage(seed, &plan, limits);
     plan.workloads = plan_workloads(seed, &plan.clients);
     plan.cluster.auth = plan.workloads.tokens;
     if (limits->seconds > 0) {
@@ -343,7 +373,14 @@ struct run_result run_seed(uint64_t seed, const struct run_limits *limits) {
         host_get(i)->drift = plan.drift * ((double)kernel_random(2001) - 1000) / 1000;
         host_get(i)->wall_offset_ms = kernel_random(1000);
     }
+    if (has_fault(&plan, FAULT_THRESHOLDS)) {
+        thresholds_randomize(seed);
+        delay_compactions_after_splits(kernel_random(4) * 10 * SIM_S);
+    }
     cluster_start(&plan.cluster);
+    if (has_fault(&plan, FAULT_FILE_SYSTEM)) {
+        vary_file_systems();
+    }
     if (!run_until(is_healthy, 60 * SIM_S)) {
         sim_fail("LIVENESS the cluster does not start: %s", reason);
     }
@@ -353,6 +390,9 @@ struct run_result run_seed(uint64_t seed, const struct run_limits *limits) {
     nemesis_start(plan.faults, plan.fault_mean_ns);
     if (plan.n_splits > 0) {
         splitter_start(plan.n_splits, plan.chaos_ns / (2 * plan.n_splits + 4));
+    }
+    if (has_fault(&plan, FAULT_DISASTER)) {
+        disaster_prepare(plan.chaos_ns);
     }
     run_for(plan.chaos_ns);
     splitter_stop();
@@ -377,7 +417,14 @@ struct run_result run_seed(uint64_t seed, const struct run_limits *limits) {
         sim_fail("LIVENESS replicas do not catch up");
     }
     nemesis_end();
+    disaster_note_versions();
     stop_and_verify();
+    if (has_fault(&plan, FAULT_SHARD_FLIP)) {
+        shard_flips_check(cluster_node(cluster_some_member()));
+    }
+    if (disaster_rebuild()) {
+        stop_and_verify();
+    }
     return (struct run_result){.simulated_ns = kernel_now(),
                                .events = kernel_events(),
                                .operations = clients_operations() + workloads_operations(),

@@ -4,6 +4,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/resource.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
@@ -41,7 +42,8 @@ static void run_here(const struct scenario *scenario, uint64_t seed) {
     char command[200];
     snprintf(command, sizeof command, "--scenarios %s", scenario->name);
     sim_tell_failures(command, true);
-    alarm(LIMIT_S);
+    /* A limit on real time would fail correct scenarios on a busy machine. */
+    (void)setrlimit(RLIMIT_CPU, &(struct rlimit){.rlim_cur = LIMIT_S, .rlim_max = LIMIT_S});
     present_seed = (unsigned)seed;
     memory_install();
     kernel_start(seed);
@@ -57,8 +59,7 @@ static bool run_alone(const struct scenario *scenario, uint64_t seed) {
     pid_t pid = fork();
     if (pid == 0) {
         run_here(scenario, seed);
-        fflush(stdout);
-        _Exit(0);
+        exit(0);
     }
     if (pid < 0 || waitpid(pid, &status, 0) != pid) {
         perror("sim: cannot run a process");

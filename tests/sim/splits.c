@@ -29,6 +29,12 @@ struct side {
 static struct split list[SIM_SHARDS];
 static struct slot_map known = {.splits = list}; /* not on the heap, which is the processes' */
 static struct side sides[SIM_SHARDS][2];         /* by child: its parent, itself */
+static bool is_checking = true;
+
+void splits_forget(void) {
+    is_checking = false;
+    known.n_splits = 0;
+}
 
 void splits_start(void) {
     known.n_founded = cluster_options()->n_shards;
@@ -185,6 +191,9 @@ enum error_code __wrap_apply_split(const struct batch_context *batch, const stru
     const struct machine *machine = batch->machine;
     const struct contents before = contents_of(machine);
     enum error_code code = __real_apply_split(batch, command, result, error);
+    if (!is_checking) {
+        return code;
+    }
     const struct split *split = slot_map_open_split(&machine->slots);
     if (code == ERROR_NONE && split != NULL && split->index == batch->index &&
         (machine->shard == split->parent || machine->shard == slot_map_newest(&machine->slots))) {
@@ -207,8 +216,8 @@ void __wrap_job_run(struct job *job, struct machine **machine,
     if (job->kind == JOB_INSTALL && job->shard >= known.n_founded) {
         cover("snapshots of shards that came from a split");
     }
-    if (node != NULL && job->code == ERROR_NONE && (is_whole || job->kind == JOB_APPLY) &&
-        (*machine)->slots.n_splits > 0) {
+    if (is_checking && node != NULL && job->code == ERROR_NONE &&
+        (is_whole || job->kind == JOB_APPLY) && (*machine)->slots.n_splits > 0) {
         check_list(&(*machine)->slots, node->id, false);
         check_projects(*machine, projects_place_after(&(*machine)->projects, last_id));
     }

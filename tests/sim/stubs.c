@@ -26,7 +26,8 @@ void assert_fatal(const char *format, ...) {
     vsnprintf(text, sizeof text, format, arguments);
     va_end(arguments);
     struct process *process = process_current();
-    if (process != NULL && (process->io_failed || node_may_end(process->node))) {
+    if (process != NULL &&
+        (process->io_failed || (process->node != NULL && node_may_end(process->node)))) {
         cover("process ended itself after a failed disk");
         process_kill(process, text);
     }

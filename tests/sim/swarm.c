@@ -12,7 +12,7 @@
 #include "tests/sim/kernel.h"
 #include "tests/sim/nemesis.h"
 
-enum { JOBS_MAX = 64, COVER_MAX = 256, NAME = 96, KIND = 32, WALL_LIMIT_S = 600 };
+enum { JOBS_MAX = 64, COVER_MAX = 256, NAME = 96, KIND = 32, LIMIT_S = 600 };
 
 /* What every swarm of some minutes has to exercise. */
 static const char *const required[] = {"leaders elected",
@@ -85,6 +85,13 @@ static const char *const required[] = {"leaders elected",
                                        "power lost while a child is made or taken up",
                                        "snapshots of shards that came from a split",
                                        "sessions taken to another shard",
+                                       "runs with lowered thresholds",
+                                       "files truncated",
+                                       "holes punched",
+                                       "hard links refused",
+                                       "bit flips in shard files reported",
+                                       "forced recoveries",
+                                       "restores",
                                        "keepalive found a dead link"};
 
 struct totals {
@@ -173,8 +180,8 @@ static struct job job_start(uint64_t seed, const struct run_limits *limits) {
     if (job.pid == 0) {
         (void)dup2(fileno(job.output), STDOUT_FILENO);
         (void)dup2(fileno(job.output), STDERR_FILENO);
-        alarm(WALL_LIMIT_S);
-        _Exit(main_run_one(seed, limits, true));
+        (void)setrlimit(RLIMIT_CPU, &(struct rlimit){.rlim_cur = LIMIT_S, .rlim_max = LIMIT_S});
+        exit(main_run_one(seed, limits, true));
     }
     return job;
 }

@@ -188,3 +188,26 @@ TEST_WITH(what_is_written_again_after_a_failed_sync_is_kept, set_up, tear_down) 
     sync_file();
     expect_after_power_loss("first");
 }
+
+TEST_WITH(a_rename_between_links_to_one_file_keeps_both, set_up, tear_down) {
+    assert_int_equal(disk_link(disk, "/file", "/link"), 0);
+    assert_int_equal(disk_rename(disk, "/link", "/file"), 0);
+    assert_int_equal(disk_count_names(disk, file), 2);
+}
+
+TEST_WITH(truncation_affects_every_link, set_up, tear_down) {
+    write_at(0, "first");
+    assert_int_equal(disk_link(disk, "/file", "/link"), 0);
+    assert_int_equal(disk_resize(disk, disk_find(disk, "/link"), 3), 0);
+    sync_file();
+    expect_after_power_loss("fir");
+}
+
+TEST_WITH(a_hole_is_not_durable_before_a_sync, set_up, tear_down) {
+    disk->has_holes = true;
+    write_at(0, "first");
+    sync_file();
+    assert_int_equal(disk_punch_hole(disk, file, 3, 100), 0);
+    assert_memory_equal(file->data, "fir\0", 5);
+    expect_after_power_loss("first");
+}

@@ -372,6 +372,68 @@ static bool has_name(const char *part) {
     return false;
 }
 
+SCENARIO(log_repair_after_each_failing_call_of_its_creation) {
+    struct outcome outcome = {.code = ERROR_IO};
+    while (outcome.code != ERROR_NONE) {
+        disk_wipe(lone_disk());
+        outcome.fails_after++;
+        EXPECT(process_run(open_with_failure, &outcome, 0, DIES_ALONE));
+        run_to_death(write_batches, &(bool){false});
+        EXPECT(start().states[0].last == 16);
+    }
+    EXPECT(outcome.fails_after > 10);
+}
+
+static void write_first_batch(void *data) {
+    (void)data;
+    open_sound_log();
+    append_batch(0, 20, 400);
+    die();
+}
+
+/* The replacement must contain the state record with which every segment begins. */
+SCENARIO(log_repair_replaces_a_torn_first_batch) {
+    run_to_death(write_first_batch, NULL);
+    memset(segment_byte(1, LOG_BLOCK), 0, DISK_SECTOR);
+    run_to_death(write_batches, &(bool){false});
+    struct outcome outcome = start();
+    EXPECT(outcome.code == ERROR_NONE && outcome.states[0].last == 16);
+}
+
+SCENARIO(log_repair_refuses_misplaced_and_truncated_segments) {
+    char name[LOG_SEGMENT_NAME];
+    run_to_death(write_segments, NULL);
+    memcpy(segment_byte(3, 0), segment_byte(2, 0), LIMIT_SEGMENT_SIZE_MIN);
+    expect_corrupt("the file was renamed");
+    log_segment_name(2, name);
+    EXPECT(disk_resize(lone_disk(), file_called(name), LIMIT_SEGMENT_SIZE_MIN / 2) == 0);
+    expect_corrupt("its header says");
+}
+
+static void add_spare(const char *path, uint64_t size) {
+    struct inode *inode;
+    EXPECT(disk_create(lone_disk(), path, false, &inode) == 0);
+    EXPECT(disk_resize(lone_disk(), inode, size) == 0);
+}
+
+static void run_short_of_room(void *data) {
+    (void)data;
+    open_sound_log();
+    EXPECT(!has_name("spare-00000070") && has_name("spare-00000072"));
+    log_set_short_of_room(opened, true);
+    RUN_LOOP_UNTIL(!has_name("spare-00000072"));
+    die();
+}
+
+SCENARIO(log_repair_removes_unusable_and_excess_spares) {
+    run_to_death(write_first_batch, NULL);
+    add_spare(LOG_DIR "/spare-00000070", LOG_BLOCK);
+    add_spare(LOG_DIR "/spare-00000071", LIMIT_SEGMENT_SIZE_MIN);
+    add_spare(LOG_DIR "/spare-00000072", LIMIT_SEGMENT_SIZE_MIN);
+    run_to_death(run_short_of_room, NULL);
+    EXPECT(start().states[0].last == 20);
+}
+
 /* Given up or failed, a spare leaves nothing, and the next attempt begins anew. */
 static void fill_spares(void *data) {
     const struct storage *storage = storage_posix();

@@ -8,6 +8,7 @@
 #include "node/rows/bundle.h"
 #include "os/files.h"
 #include "tests/sim/scenarios/machine_process.h"
+#include "tests/sim/thresholds.h"
 
 enum { ENTRIES = 3000, LIVES = 300, GROUP_MAX = 6 };
 
@@ -437,6 +438,38 @@ static void work_on_full_disk(void *data) {
 SCENARIO(a_full_disk_loses_nothing) {
     begin_with_digests();
     run_whole(work_on_full_disk, NULL);
+}
+
+static void write_small_files_on_full_disk(void *data) {
+    unsigned refused_merges = 0;
+    (void)data;
+    open_machine();
+    for (uint64_t writes = 0; writes < 40; writes++) {
+        apply_up_to(applied_index() + 2);
+        fill_after(writes, true);
+        enum error_code code = machine_commit(f.machine, &f.error);
+        EXPECT(code == ERROR_NONE || code == ERROR_NOSPACE);
+        make_room();
+        must_work(machine_commit(f.machine, &f.error));
+        fill_after(writes / 2, true);
+        code = try_merge();
+        EXPECT(code == ERROR_NONE || code == ERROR_NOSPACE);
+        refused_merges += code == ERROR_NOSPACE;
+        make_room();
+    }
+    EXPECT(refused_merges > 0);
+    uint64_t digest = machine_state(f.machine).digest;
+    must_work(try_merge());
+    fixture_reopen(&f);
+    must_work(machine_check(f.machine, &f.error));
+    EXPECT(machine_state(f.machine).digest == digest);
+    fixture_end(&f);
+}
+
+/* With production thresholds, only a file of several MiB is written before it is complete. */
+SCENARIO(a_disk_fills_in_the_middle_of_an_sstable_or_blob_file) {
+    thresholds_minimize();
+    run_whole(write_small_files_on_full_disk, NULL);
 }
 
 static unsigned open_on_full_disk(void) {

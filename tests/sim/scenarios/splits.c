@@ -6,6 +6,7 @@
 
 #include "node/server/cluster.h"
 #include "node/server/places.h"
+#include "tests/sim/disaster.h"
 #include "tests/sim/held.h"
 #include "tests/sim/places.h"
 #include "tests/sim/scenario.h"
@@ -284,6 +285,17 @@ SCENARIO_SEEDS(a_lone_node_loses_power_at_each_call_of_a_split, SPLIT_CALLS) {
     EXPECT(!has_struck || scenario_seed() < SPLIT_CALLS);
     restart(cluster_node(1));
     expect_done();
+}
+
+SCENARIO_SEEDS(a_forced_recovery_completes_an_interrupted_split, SPLIT_CALLS / 40) {
+    found_parent((struct cluster_options){0});
+    plan_split(cluster_node(1));
+    disaster_note_versions();
+    (void)lose_power_at(cluster_node(1), 40 * scenario_seed() - 20);
+    disaster_prepare(1);
+    run_for_ms(1);
+    EXPECT(disaster_rebuild());
+    expect_keys(cluster_node(1));
 }
 
 SCENARIO_SEEDS(all_nodes_lose_power_at_some_call_of_a_split, SPLIT_CALLS / 20) {

@@ -1,0 +1,103 @@
+#!/usr/bin/env python3
+"""Lists the code that deletes, truncates, overwrites or recovers and that no fault test reaches.
+
+    coverage.py            builds build-coverage/ with gcc, runs the fault tests, and reports
+    coverage.py --report   reports on everything that has run from that build since then
+
+A line counts if its file implements recovery, or if the name of the function that it belongs to or
+calls suggests such an operation. Processes that are killed save no counters, so chaos runs and
+integration tests are left out.
+"""
+
+from __future__ import annotations
+
+import json
+import os
+import re
+import subprocess
+import sys
+from collections import Counter, defaultdict
+from pathlib import Path
+
+ROOT = Path(__file__).resolve().parents[2]
+BUILD = ROOT / "build-coverage"
+SWARM = ["--swarm", "--seeds", "6", "--seconds", "3", "--minutes", "60", "--no-shrink"]
+# The unit tests that inject faults or work on damaged or shared files.
+UNIT_TESTS = ("bit_flips checksum file_layer identity log machine_file machine_split remove_file "
+              "reserve rows_file rows_room snapshot_file snapshot_stream").split()
+
+SOURCES = re.compile(r"(os|raft|node/(rows|machine|shard|server|offline))/.*\.c")
+RECOVERY_FILES = re.compile(r"recover|rescue|remov|vacate|rewrite|rebase|survivor|server/restore")
+VERBS = ("remove|delete|unlink|detach|discard|drop|purge|abandon|vacate|truncate|cut|punch|rename|"
+         "replace|overwrite|recycle|reuse|install|roll_back|recover|repair|restore|log_reset")
+DESTRUCTIVE = re.compile(rf"\b(?!list_|shard_set_|sqlite3_)(\w+_)?({VERBS})(_\w+)?\(")
+
+
+def run(*command: str | Path) -> None:
+    result = subprocess.run(command, cwd=ROOT, capture_output=True, check=False)
+    if result.returncode != 0:
+        sys.stderr.buffer.write(result.stdout + result.stderr)
+        sys.exit(f"coverage.py: {command[0]} failed")
+
+
+def build() -> None:
+    run("cmake", "-B", BUILD, "-G", "Ninja", "-DCMAKE_BUILD_TYPE=None", "-DCMAKE_C_COMPILER=gcc",
+        "-DCMAKE_C_FLAGS=--coverage -Og")
+    run("cmake", "--build", BUILD, "--parallel", str(os.cpu_count() or 1), "--target", "sim",
+        *(f"test_{name}" for name in UNIT_TESTS))
+
+
+def run_tests() -> None:
+    for counters in BUILD.rglob("*.gcda"):
+        counters.unlink()
+    for name in UNIT_TESTS:
+        run(BUILD / f"tests/unit/test_{name}")
+    run(BUILD / "tests/sim/sim", "--scenarios")
+    run(BUILD / "tests/sim/sim", *SWARM)
+
+
+def count_lines() -> Counter[tuple[str, str, int]]:
+    """Returns how often each relevant line ran, by file, function and line number."""
+    notes = [path for part in ("os", "raft", "node") for path in (BUILD / part).rglob("*.gcno")]
+    if not notes:
+        sys.exit("coverage.py: there is no coverage build; run without --report first")
+    output = subprocess.run(["gcov", "--json-format", "--stdout", *map(str, notes)],
+                            capture_output=True, check=True).stdout
+    counts: Counter[tuple[str, str, int]] = Counter()
+    for file in (file for unit in output.splitlines() for file in json.loads(unit)["files"]):
+        path = os.path.relpath(BUILD / file["file"], ROOT)
+        if not SOURCES.fullmatch(path):
+            continue
+        text = (ROOT / path).read_text(encoding="utf-8").split("\n")
+        for line in file["lines"]:
+            function, number = line.get("function_name", ""), line["line_number"]
+            if RECOVERY_FILES.search(path) or DESTRUCTIVE.search(f"{function}( {text[number - 1]}"):
+                counts[path, function, number] += line["count"]
+    return counts
+
+
+def report() -> None:
+    counts = count_lines()
+    missed: dict[str, list[int]] = defaultdict(list)
+    for (path, function, number), count in sorted(counts.items()):
+        if count == 0:
+            missed[f"{path}: {function}:"].append(number)
+    for place, numbers in missed.items():
+        print(place, *numbers)
+    reached = sum(count > 0 for count in counts.values())
+    print(f"The fault tests reach {reached} of {len(counts)} lines ({reached / len(counts):.1%}).")
+
+
+def main(arguments: list[str]) -> int:
+    if arguments not in ([], ["--report"]):
+        print(__doc__)
+        return 64
+    if not arguments:
+        build()
+        run_tests()
+    report()
+    return 0
+
+
+if __name__ == "__main__":
+    sys.exit(main(sys.argv[1:]))

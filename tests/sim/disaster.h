@@ -1,0 +1,15 @@
+/* The last phase of a run: the cluster is lost, and is rebuilt from an earlier image of one disk.
+ * The image is either recovered by force, or turned into a backup and restored on all members, with
+ * crashes in both cases. The new cluster must keep the image's data and reuse no version. */
+#pragma once
+
+#include <stdbool.h>
+#include <stdint.h>
+
+/* Takes the image at a random time within this period, as a power loss would leave the disk. */
+void disaster_prepare(uint64_t within_ns);
+/* Records the highest version of the old cluster, just before that cluster stops. */
+void disaster_note_versions(void);
+/* All nodes must be down. Returns true if a new cluster is running, and false if there is no image
+ * or the image lacks a shard. */
+bool disaster_rebuild(void);

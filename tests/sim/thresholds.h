@@ -1,0 +1,10 @@
+/* The simulator's side of base/threshold.h. */
+#pragma once
+
+#include <stdint.h>
+
+/* Lowers a random subset of the thresholds for all nodes. Call it before any node starts. Without
+ * this call, every threshold has its production value. */
+void thresholds_randomize(uint64_t seed);
+/* Lowers every threshold to its minimum. */
+void thresholds_minimize(void);
