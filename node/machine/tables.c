@@ -433,9 +433,7 @@ uint64_t tables_u64(const struct tables *tables, enum statement statement, int c
 }
 
 struct slice tables_bytes(const struct tables *tables, enum statement statement, int column) {
-    sqlite3_stmt *reading = tables->statements[statement];
-    const void *data = sqlite3_column_blob(reading, column);
-    return slice_make(data, data != NULL ? (size_t)sqlite3_column_bytes(reading, column) : 0);
+    return database_column(tables->statements[statement], column);
 }
 
 uint64_t tables_wal_bytes(const struct tables *tables) {

@@ -117,6 +117,11 @@ enum error_code blob_copy_step(struct blob_copy *copy, const struct row_list *li
         }
     }
     *is_done = code == ERROR_NONE && copy->next > copy->range.last;
+    if (*is_done && row_list_value_file(list, copy->range.first)->number == OLD_FORM) {
+        char *path = rows_file_path(copy->writer.rows, FILE_VALUES, OLD_FORM);
+        code = legacy_check_step(&copy->legacy, path, most_bytes, is_done, error);
+        mem_free(path);
+    }
     return *is_done ? finish(copy, list, result, error) : code;
 }
 
@@ -124,6 +129,7 @@ void blob_copy_free(struct blob_copy *copy) {
     if (copy != NULL) {
         blob_writer_abandon(&copy->writer);
         rows_drop_change(copy->writer.rows, &copy->output);
+        legacy_check_close(&copy->legacy);
         buffer_free(&copy->dead);
         mem_free(copy);
     }

@@ -8,6 +8,7 @@
 #pragma once
 
 #include "node/rows/blob_writer.h"
+#include "node/rows/legacy_check.h"
 
 struct blob_copy {
     struct blob_writer writer;
@@ -16,6 +17,7 @@ struct blob_copy {
     struct buffer dead; /* struct dead_value, sorted, as of the beginning of the copy */
     uint64_t next;      /* the number of the next value to consider */
     uint64_t copied_bytes;
+    struct legacy_check legacy;
 };
 
 /* Begins to copy list->values[from] to list->values[to], inclusive. */

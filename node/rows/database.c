@@ -190,3 +190,8 @@ enum error_code database_check_pages(const struct database *database, struct err
     sqlite3_finalize(statement);
     return code;
 }
+
+struct slice database_column(sqlite3_stmt *statement, int column) {
+    const void *data = sqlite3_column_blob(statement, column);
+    return slice_make(data, data != NULL ? (size_t)sqlite3_column_bytes(statement, column) : 0);
+}

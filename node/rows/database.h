@@ -46,3 +46,6 @@ enum error_code database_check_header(const struct database *database, struct er
 /* Walks every page: ERROR_CORRUPT when the file's structure is damaged, or an index does not have
  * what its table has. */
 enum error_code database_check_pages(const struct database *database, struct error *error);
+
+/* The bytes stay valid until the statement is stepped or reset. NULL reads as empty. */
+struct slice database_column(sqlite3_stmt *statement, int column);

@@ -26,11 +26,6 @@ static uint64_t column(sqlite3_stmt *statement, int at) {
     return (uint64_t)sqlite3_column_int64(statement, at);
 }
 
-static struct slice column_bytes(sqlite3_stmt *statement, int at) {
-    const void *data = sqlite3_column_blob(statement, at);
-    return slice_make(data, data != NULL ? (size_t)sqlite3_column_bytes(statement, at) : 0);
-}
-
 /* Packs the rows that the statement answers, as far as they fit into a block, and resets it. */
 static enum error_code read_rows(struct sorted_cursor *cursor, sqlite3_stmt *statement,
                                  struct error *error) {
@@ -43,7 +38,7 @@ static enum error_code read_rows(struct sorted_cursor *cursor, sqlite3_stmt *sta
     while (fits && is_sound && (rc = sqlite3_step(statement)) == SQLITE_ROW) {
         place_encode(&key, (struct row_place){.project = column(statement, 0),
                                               .epoch = column(statement, 1),
-                                              .key = column_bytes(statement, 2)});
+                                              .key = database_column(statement, 2)});
         struct packed_row row = {.key = buffer_slice(&key),
                                  .row = {.exists = true,
                                          .version = column(statement, 3),
@@ -51,7 +46,7 @@ static enum error_code read_rows(struct sorted_cursor *cursor, sqlite3_stmt *sta
                                          .hash = column(statement, 5),
                                          .size = column(statement, 6),
                                          .large = column(statement, 7)}};
-        row.value = row.row.large == 0 ? column_bytes(statement, 8) : row.value;
+        row.value = row.row.large == 0 ? database_column(statement, 8) : row.value;
         is_sound = row.row.large != 0 || row.row.size == row.value.size;
         fits = is_sound && block_add(&writer, &row, 0);
     }
@@ -148,7 +143,7 @@ static enum error_code look_in_epoch(struct sorted_file *file, struct row_place 
     int rc = sqlite3_step(file->get_due);
     if (rc == SQLITE_ROW) {
         uint64_t ms = column(file->get_due, 0);
-        epoch.key = column_bytes(file->get_due, 1);
+        epoch.key = database_column(file->get_due, 1);
         place_encode(&key, epoch);
         if (ms < first->ms ||
             (ms == first->ms && slice_compare(buffer_slice(&key), buffer_slice(&first->key)) < 0)) {

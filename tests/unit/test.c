@@ -25,6 +25,10 @@ uint64_t tests_seed(void) {
     return seed;
 }
 
+unsigned tests_rounds(unsigned gate, unsigned soak) {
+    return getenv("IKV_TEST_SEED") != NULL ? soak : gate;
+}
+
 __attribute__((weak)) int main(void) {
     return tests_run(NULL, NULL);
 }

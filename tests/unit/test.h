@@ -27,3 +27,6 @@ int tests_run(CMFixtureFunction setup, CMFixtureFunction teardown);
 
 /* Prints and returns the seed of a randomized test: IKV_TEST_SEED, or 1 if that is not set. */
 uint64_t tests_seed(void);
+
+/* Returns `soak` if IKV_TEST_SEED is set, as it is in scripts/soak, and otherwise `gate`. */
+unsigned tests_rounds(unsigned gate, unsigned soak);

@@ -8,8 +8,6 @@
 #define CHECK(condition) assert_true(condition)
 #include "tests/unit/rows_model.h"
 
-enum { OPERATIONS = 20000 };
-
 static char dir[64];
 static char path[80];
 static struct model_test test;
@@ -92,6 +90,7 @@ static sqlite3 *open_old_form(const char *name) {
         " size INTEGER NOT NULL, large INTEGER NOT NULL, value BLOB,"
         " PRIMARY KEY (project, epoch, key)) WITHOUT ROWID;"
         "CREATE INDEX kv_expiry ON kv (project, epoch, expires_at, key) WHERE expires_at > 0;"
+        "CREATE TABLE projects (id, name, epoch);"
         "CREATE TABLE large (id INTEGER PRIMARY KEY, value BLOB NOT NULL)",
         NULL, NULL, NULL);
     assert_int_equal(rc, SQLITE_OK);
@@ -198,12 +197,17 @@ static void operate(unsigned n) {
     }
 }
 
+/* Reopening files all the time makes operations five times slower. */
+static bool has_tiny_cache(uint64_t seed) {
+    return seed % 3 == 2;
+}
+
 static void begin(uint64_t seed) {
     memset(&test.now, 0, sizeof test.now);
     memset(&committed, 0, sizeof committed);
     prng_seed(&test.prng, seed);
     make_dir();
-    test.files = file_cache_new(seed % 3 == 1 ? 1000 : 2 + (unsigned)(seed % 8));
+    test.files = file_cache_new(has_tiny_cache(seed) ? 2 + (unsigned)(seed % 8) : 1000);
     model_open(&test, path);
     test.most_value = 100000;
 }
@@ -216,21 +220,12 @@ static void end(void) {
     remove_dir();
 }
 
-static void run(uint64_t seed) {
-    begin(seed);
-    operate(OPERATIONS);
-    end();
-}
-
 TEST(rows_are_what_a_map_says) {
-    const char *seed = getenv("SEED");
-    if (seed != NULL) {
-        run(strtoull(seed, NULL, 10));
-        return;
-    }
-    for (uint64_t i = 1; i <= 5; i++) {
-        print_message("seed %llu\n", (unsigned long long)i);
-        run(i);
+    uint64_t first = tests_seed();
+    for (uint64_t seed = first; seed < first + tests_rounds(2, 5); seed++) {
+        begin(seed);
+        operate(has_tiny_cache(seed) ? 4000 : 20000);
+        end();
     }
 }
 
@@ -255,7 +250,8 @@ static void go_through_old_form(void) {
 }
 
 TEST(rows_of_the_old_form_are_the_oldest) {
-    for (uint64_t seed = 1; seed <= 3; seed++) {
+    uint64_t first = tests_seed();
+    for (uint64_t seed = first; seed < first + tests_rounds(1, 3); seed++) {
         begin(seed);
         operate(3000);
         go_through_old_form();

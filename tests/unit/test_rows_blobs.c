@@ -374,7 +374,8 @@ static void export_to(const char *file) {
     CHECK(sqlite3_exec(legacy, "BEGIN", NULL, NULL, NULL) == SQLITE_OK);
     CHECK(sqlite3_exec(legacy, rows_old_form_schema, NULL, NULL, NULL) == SQLITE_OK);
     CHECK(rows_snapshot_export(snapshot, legacy, NULL) == ERROR_NONE);
-    CHECK(sqlite3_exec(legacy, "COMMIT", NULL, NULL, NULL) == SQLITE_OK);
+    CHECK(sqlite3_exec(legacy, "CREATE TABLE projects (id, name, epoch); COMMIT", NULL, NULL,
+                       NULL) == SQLITE_OK);
     CHECK(sqlite3_close(legacy) == SQLITE_OK);
     rows_snapshot_release(snapshot);
 }

@@ -160,14 +160,19 @@ TEST_WITH(the_receiver_verifies_every_file, setup, teardown) {
     assert_int_equal(rows_remove_files(staged(), &f.error), ERROR_NONE);
 }
 
-TEST_WITH(a_corrupt_value_of_a_legacy_file_is_not_exported, setup, teardown) {
+TEST_WITH(a_corrupt_value_of_a_legacy_file_is_not_converted_or_exported, setup, teardown) {
     fill_files();
     make_old_form(&f);
     fixture_open(&f);
-    fixture_merge_all(&f);
     char *path = bundle_path(f.path, FILE_VALUES, 0);
     damage_table(path, "large");
     mem_free(path);
+    enum error_code code = ERROR_NONE;
+    for (bool did = true; did && code == ERROR_NONE;) {
+        code = machine_merge(f.machine, true, &did, &f.error);
+        assert_int_equal(machine_list_merged(f.machine, &f.error), ERROR_NONE);
+    }
+    assert_int_equal(code, ERROR_CORRUPT);
     assert_int_equal(machine_export(f.machine, staged(), &f.error), ERROR_CORRUPT);
     assert_int_equal(access(staged(), F_OK), -1);
 }
