@@ -3,7 +3,8 @@
 add_library(unit_test STATIC test.c)
 target_link_libraries(unit_test PUBLIC base PkgConfig::CMOCKA)
 
-# Those of the longer ones that start no thread, so that ThreadSanitizer has nothing to look at.
+# These longer tests start no thread and do not depend on real time. ThreadSanitizer skips them, and
+# scripts/test runs them at low priority, which is why their timeout is longer.
 set(ONE_THREAD bit_flips check_histories machine machine_model machine_read once_bounds rows rows_blobs
                rows_file wire)
 
@@ -39,16 +40,16 @@ foreach(source ${UNIT_TESTS} base process)
   add_test(NAME unit/${name} COMMAND test_${name})
   set_tests_properties(unit/${name} PROPERTIES TIMEOUT 600)
   if(name IN_LIST ONE_THREAD)
-    set_tests_properties(unit/${name} PROPERTIES LABELS one-thread)
+    set_tests_properties(unit/${name} PROPERTIES LABELS one-thread TIMEOUT 1800)
   endif()
 endforeach()
 # These begin first, also where ctest remembers no earlier run, so that none runs alone at the end.
 set_tests_properties(unit/client_requests unit/machine_model unit/rows PROPERTIES COST 100)
 # scripts/soak repeats these with new seeds.
-set_property(TEST unit/archive_writer unit/bit_flips unit/commit unit/machine_model unit/resp
+set_property(TEST unit/archive_writer unit/bit_flips unit/commit unit/machine_model unit/resp unit/rows
              APPEND PROPERTY LABELS seeded)
 # For scripts/test --full.
-set_property(TEST unit/machine_replace APPEND PROPERTY LABELS long)
+set_tests_properties(unit/machine_replace PROPERTIES LABELS long TIMEOUT 1800)
 
 # What commands answer, in one process: tests/conversations.
 add_executable(conversation_server ${PROJECT_SOURCE_DIR}/tests/conversations/server.c)

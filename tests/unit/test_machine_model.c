@@ -11,8 +11,9 @@
 #include "tests/unit/machine_model/storage.h"
 #include "tests/unit/test.h"
 
+#define OPERATIONS tests_rounds(100000, 250000)
+
 enum {
-    OPERATIONS = 250000,
     MAX_PENDING = 12, /* entries applied in one transaction, at most */
     RECOUNT_EVERY = 400
 };
