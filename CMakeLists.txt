@@ -28,7 +28,7 @@ pkg_check_modules(UV REQUIRED IMPORTED_TARGET libuv>=1.44)
 pkg_check_modules(SQLITE REQUIRED IMPORTED_TARGET sqlite3>=3.40)
 # Older libraft is unsafe (docs/replication.md): Debian 12 has 0.22 in bookworm-backports.
 pkg_check_modules(RAFT REQUIRED IMPORTED_TARGET raft>=0.22)
-# raft/libraft.c writes private fields, whose meaning can change in any version.
+# raft/core/libraft.c writes private fields, whose meaning can change in any version.
 set(IKV_TESTED_RAFT 0.22.1)
 if(NOT RAFT_VERSION IN_LIST IKV_TESTED_RAFT)
   message(FATAL_ERROR "libraft ${RAFT_VERSION} is not tested with invoke-kv; install ${IKV_TESTED_RAFT}")
@@ -122,7 +122,8 @@ target_link_libraries(ikv_version PRIVATE ikv_flags)
 
 add_subdirectory(base)
 add_subdirectory(os)
-add_subdirectory(store)
+add_subdirectory(protocol)
+add_subdirectory(backup)
 add_subdirectory(formats)
 add_subdirectory(raft)
 add_subdirectory(node)

@@ -1,5 +1,5 @@
-# libinvokekv, shared and static. The parts of base/ that it uses are compiled into it: nothing but
-# ikv_* is visible in either library.
+# libinvokekv, shared and static. The parts of base/ and protocol/ that it uses are compiled into it:
+# nothing but ikv_* is visible in either library.
 #
 # This folder is built by the project, by itself (cmake -S client), or as a part of somebody else's
 # project (add_subdirectory, FetchContent): the last two need hiredis and OpenSSL alone.
@@ -16,8 +16,9 @@ include(GNUInstallDirs)
 get_filename_component(CLIENT_ROOT ${CMAKE_CURRENT_SOURCE_DIR} DIRECTORY)
 
 file(GLOB CLIENT_SOURCES CONFIGURE_DEPENDS src/*.c)
-set(CLIENT_BASE_SOURCES assert bytes mem number prng slot slot_map)
-list(TRANSFORM CLIENT_BASE_SOURCES PREPEND ${CLIENT_ROOT}/base/)
+set(CLIENT_BASE_SOURCES base/assert base/bytes base/mem base/number base/prng protocol/slot
+                        protocol/slot_map)
+list(TRANSFORM CLIENT_BASE_SOURCES PREPEND ${CLIENT_ROOT}/)
 list(TRANSFORM CLIENT_BASE_SOURCES APPEND .c)
 
 # The unit tests link these, with all symbols.

@@ -15,8 +15,8 @@
 #include "base/bytes.h"
 #include "base/mem.h"
 #include "os/fs.h"
-#include "raft/storage.h"
-#include "raft/whole_file.h"
+#include "os/storage.h"
+#include "os/whole_file.h"
 
 enum { PEERS_MAX = LIMIT_NODES * 4 };
 

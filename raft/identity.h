@@ -25,7 +25,7 @@
 
 #include "base/error.h"
 #include "base/shard_set.h"
-#include "raft/log.h"
+#include "raft/log/log.h"
 
 enum { IDENTITY_CLUSTER_MAX = 128 };
 

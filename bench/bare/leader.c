@@ -9,9 +9,9 @@
 #include "base/limits.h"
 #include "base/list.h"
 #include "base/mem.h"
-#include "base/resp.h"
 #include "bench/bare/bare.h"
 #include "bench/load/dialect.h"
+#include "protocol/resp.h"
 
 enum kind { WRITE, READ, KINDS };
 enum { EVENTS = 256, VALUE_SIZE = 100 };

@@ -2,8 +2,8 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "base/resp.h"
 #include "bench/load/dialect.h"
+#include "protocol/resp.h"
 
 static void greet(struct buffer *out) {
     (void)out;

@@ -7,9 +7,9 @@
 #include <sys/random.h>
 
 #include "base/number.h"
-#include "base/resp.h"
 #include "bench/load/load.h"
 #include "bench/load/machine.h"
+#include "protocol/resp.h"
 
 static const char usage[] =
     "Usage: bench-load --port N [OPTION]...\n"

@@ -1,3 +1,3 @@
 # bench-rows: build/bench/rows/bench-rows.
 add_executable(bench-rows rows.c)
-target_link_libraries(bench-rows PRIVATE rows)
+target_link_libraries(bench-rows PRIVATE lsm)

@@ -13,8 +13,8 @@
 
 #include "base/limits.h"
 #include "base/prng.h"
-#include "node/rows/digest.h"
-#include "node/rows/rows.h"
+#include "node/lsm/lsm.h"
+#include "node/lsm/row/digest.h"
 
 enum { GETS = 200000, SCANS = 20000, SCAN_ROWS = 100, KEY_SIZE = 16 };
 

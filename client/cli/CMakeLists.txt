@@ -1,13 +1,13 @@
 # invoke-kv, the command line. Everything but main() is an object library, for the tests.
 include(GNUInstallDirs)
 
-file(GLOB CLI_SOURCES CONFIGURE_DEPENDS *.c)
+file(GLOB_RECURSE CLI_SOURCES CONFIGURE_DEPENDS *.c)
 list(FILTER CLI_SOURCES EXCLUDE REGEX "/main\\.c$")
 add_library(ikv_cli OBJECT ${CLI_SOURCES})
 target_link_libraries(ikv_cli PUBLIC ikv_flags)
 
 add_executable(invoke-kv main.c $<TARGET_OBJECTS:ikv_version>)
-target_link_libraries(invoke-kv PRIVATE ikv_cli formats store base invokekv_static)
+target_link_libraries(invoke-kv PRIVATE ikv_cli formats backup base invokekv_static)
 
 # The manual page and the completions come from the program's own table.
 set(CLI_PAGES "")

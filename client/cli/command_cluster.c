@@ -4,12 +4,12 @@
 #include <string.h>
 #include <time.h>
 
-#include "base/cluster_health.h"
 #include "base/json.h"
 #include "base/shard_set.h"
 #include "client/cli/commands.h"
 #include "client/cli/gather.h"
 #include "client/cli/units.h"
+#include "protocol/cluster_health.h"
 
 enum {
     LOOK_MS = 500, /* between two looks at a cluster that is not healthy yet */

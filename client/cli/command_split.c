@@ -2,10 +2,10 @@
 #include <time.h>
 
 #include "base/json.h"
-#include "base/slot_map.h"
 #include "client/cli/commands.h"
 #include "client/cli/gather.h"
 #include "client/cli/units.h"
+#include "protocol/slot_map.h"
 
 enum { LOOK_MS = 100 /* between two looks at the nodes */ };
 

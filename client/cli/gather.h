@@ -1,8 +1,8 @@
 /* Asks a cluster how it is. */
 #pragma once
 
-#include "base/node_info.h"
 #include "client/cli/cli.h"
+#include "protocol/node_info.h"
 
 /* Fills *cluster: what each node says itself where it can be reached from here, else what it told
  * the others lately. 0, or an exit code with the reason printed; cluster_free() in any case. */

@@ -14,8 +14,8 @@
 #include <openssl/err.h>
 #include <openssl/x509v3.h>
 
-#include "base/resp.h"
 #include "client/cli/cli.h"
+#include "protocol/resp.h"
 
 enum { CONNECT_S = 10, PIECE = 64 * 1024 };
 

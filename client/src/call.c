@@ -5,10 +5,10 @@
 #include <string.h>
 
 #include "base/bytes.h"
-#include "base/verb.h"
 #include "client/src/errors.h"
 #include "client/src/loop.h"
 #include "client/src/project.h"
+#include "protocol/verb.h"
 
 ikv_reply *reply_new_error(int error, const char *text) {
     ikv_reply *reply = calloc(1, sizeof *reply);
@@ -28,7 +28,7 @@ static const struct known_command {
 } known_commands[] = {
 #define AT(first, last, step) ((first) > 0)
 #define COMMAND(name, arity, flags, keys, ...) {name, flags, keys},
-#include "base/commands.h"
+#include "protocol/commands.h"
 };
 
 static const struct known_command *find_command(struct slice name) {

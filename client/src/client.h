@@ -20,10 +20,10 @@
 #include "base/limits.h"
 #include "base/list.h"
 #include "base/prng.h"
-#include "base/slot_map.h"
 #include "client/include/invoke_kv.h"
 #include "client/src/options.h"
 #include "client/src/wheel.h"
+#include "protocol/slot_map.h"
 
 enum {
     CLIENT_SHARDS = LIMIT_SHARDS,

@@ -3,9 +3,9 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "base/slot.h"
 #include "client/src/errors.h"
 #include "client/src/url.h"
+#include "protocol/slot.h"
 
 static uint64_t hash_text(uint64_t hash, const char *text) {
     for (; *text != '\0'; text++) {

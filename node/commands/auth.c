@@ -1,11 +1,11 @@
 #include <openssl/crypto.h>
 
 #include "base/mem.h"
-#include "base/resp.h"
 #include "node/commands/commands.h"
 #include "node/sessions/call.h"
 #include "node/sessions/limits.h"
 #include "node/sessions/logins.h"
+#include "protocol/resp.h"
 
 static_assert(SESSION_CLIENT_NAME <= sizeof((struct hello_rest *)0)->name, "a name fits");
 

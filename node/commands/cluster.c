@@ -3,11 +3,11 @@
 #include <stdio.h>
 
 #include "base/number.h"
-#include "base/resp.h"
 #include "node/commands/commands.h"
 #include "node/commands/topology.h"
 #include "node/history/history.h"
 #include "node/sessions/call.h"
+#include "protocol/resp.h"
 
 static void write_bulk_and_free(struct call *call, struct buffer *text) {
     resp_write_bulk(call_reply(call), buffer_slice(text));

@@ -4,9 +4,9 @@
 
 #include "base/assert.h"
 #include "base/glob.h"
-#include "base/resp.h"
 #include "node/commands/commands.h"
 #include "node/sessions/call.h"
+#include "protocol/resp.h"
 
 /* ---- COMMAND ---- */
 

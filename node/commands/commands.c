@@ -25,7 +25,7 @@ static const struct verb verbs[] = {
      keys,                                                                                         \
      group,                                                                                        \
      binding},
-#include "base/commands.h"
+#include "protocol/commands.h"
 };
 
 enum { VERBS = sizeof verbs / sizeof verbs[0] };

@@ -1,5 +1,5 @@
-/* The commands that clients may send: the table of base/commands.h, whom each is for, and what only
- * handlers use. What they answer with stands in node/sessions/call.h. */
+/* The commands that clients may send: the table of protocol/commands.h, whom each is for, and what
+ * only handlers use. What they answer with stands in node/sessions/call.h. */
 #pragma once
 
 #include <stdbool.h>
@@ -38,7 +38,7 @@ const struct verb *verb_resolve(struct call *call, const struct verb *verb);
 #define SUBMITS(kind, flags)
 #define NEEDS_SUBCOMMAND
 #define COMMAND(name, arity, flags, keys, group, syntax, summary, binding) binding
-#include "base/commands.h"
+#include "protocol/commands.h"
 #undef RUNS
 #undef SUBMITS
 #undef NEEDS_SUBCOMMAND

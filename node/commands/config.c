@@ -5,11 +5,11 @@
 #include <string.h>
 
 #include "base/glob.h"
-#include "base/resp.h"
 #include "node/commands/commands.h"
+#include "node/feed/feed.h"
 #include "node/history/slow_log.h"
 #include "node/sessions/call.h"
-#include "node/shard/feed.h"
+#include "protocol/resp.h"
 
 #define EVENTS "notify-keyspace-events"
 #define SLOWER_THAN "slowlog-log-slower-than"

@@ -2,11 +2,11 @@
 #include <stdio.h>
 
 #include "base/number.h"
-#include "base/resp.h"
 #include "node/commands/commands.h"
 #include "node/sessions/call.h"
 #include "node/sessions/limits.h"
 #include "node/sessions/subscriptions.h"
+#include "protocol/resp.h"
 
 /* The release of Redis whose behaviour clients find here. */
 #define REDIS_VERSION "7.0.15"

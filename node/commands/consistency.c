@@ -2,11 +2,11 @@
 #include <stdio.h>
 
 #include "base/number.h"
-#include "base/resp.h"
 #include "node/commands/commands.h"
 #include "node/machine/project_name.h"
 #include "node/sessions/call.h"
 #include "node/sessions/position.h"
+#include "protocol/resp.h"
 
 static void set_level(struct call *call, enum read_level level, uint64_t max_stale_ms) {
     call->session->consistency = level;

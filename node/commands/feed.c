@@ -4,12 +4,12 @@
 #include "base/limits.h"
 #include "base/mem.h"
 #include "base/number.h"
-#include "base/resp.h"
 #include "node/commands/commands.h"
+#include "node/router/router.h"
 #include "node/sessions/call.h"
 #include "node/sessions/limits.h"
 #include "node/sessions/subscriptions.h"
-#include "node/shard/router.h"
+#include "protocol/resp.h"
 
 static unsigned count_all(const struct session *session) {
     return subscriptions_count(session, false) + subscriptions_count(session, true);

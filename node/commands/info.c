@@ -3,12 +3,12 @@
 #include <unistd.h>
 
 #include "base/mem.h"
-#include "base/resp.h"
 #include "node/commands/commands.h"
 #include "node/process/release.h"
 #include "node/sessions/call.h"
 #include "node/sessions/metrics.h"
 #include "node/sessions/status.h"
+#include "protocol/resp.h"
 
 static void write_server(struct buffer *out, const struct status *status) {
     buffer_printf(out, "redis_version:7.0.15\r\ninvoke_kv_version:%s\r\n", release_name());

@@ -7,14 +7,14 @@
 #include "base/assert.h"
 #include "base/mem.h"
 #include "base/number.h"
-#include "base/resp.h"
-#include "base/slot.h"
 #include "node/commands/commands.h"
 #include "node/machine/project_name.h"
 #include "node/machine/token_table.h"
 #include "node/sessions/call.h"
 #include "node/sessions/limits.h"
 #include "node/sessions/status.h"
+#include "protocol/resp.h"
+#include "protocol/slot.h"
 
 /* ---- what they share ---- */
 

@@ -5,13 +5,13 @@
 #include "base/limits.h"
 #include "base/mem.h"
 #include "base/number.h"
-#include "base/resp.h"
 #include "node/commands/commands.h"
 #include "node/machine/machine.h"
 #include "node/machine/project_name.h"
 #include "node/scripts/messages.h"
 #include "node/sessions/call.h"
 #include "node/sessions/status.h"
+#include "protocol/resp.h"
 
 /* ---- calls ---- */
 

@@ -6,11 +6,11 @@
 #include <stdio.h>
 
 #include "base/mem.h"
-#include "base/resp.h"
 #include "node/commands/commands.h"
 #include "node/history/busy_keys.h"
 #include "node/history/slow_log.h"
 #include "node/sessions/call.h"
+#include "protocol/resp.h"
 
 enum { SLOW_ALL = SLOW_PROJECTS * SLOW_KEPT, SLOW_SHOWN = 10, BUSY_SHOWN = 20 };
 

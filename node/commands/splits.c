@@ -3,11 +3,11 @@
 
 #include "base/mem.h"
 #include "base/number.h"
-#include "base/resp.h"
 #include "node/commands/commands.h"
 #include "node/machine/project_name.h"
 #include "node/sessions/call.h"
 #include "node/sessions/status.h"
+#include "protocol/resp.h"
 
 enum { PLAN_NUMBERS = 5 };
 

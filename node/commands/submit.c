@@ -161,7 +161,7 @@ static bool take_option(struct call *call, char letter, struct slice *arg,
     }
 }
 
-/* Makes an argument of a word; the letters are those of base/commands.h. */
+/* Makes an argument of a word; the letters are those of protocol/commands.h. */
 static inline bool take_word(struct call *call, char letter, struct slice *arg,
                              struct number_arg *number) {
     return letter == 'k'   ? check_key(call, *arg)

@@ -6,8 +6,8 @@
 
 #include "base/assert.h"
 #include "base/prng.h"
-#include "base/resp.h"
-#include "base/slot.h"
+#include "protocol/resp.h"
+#include "protocol/slot.h"
 
 unsigned topology_key_slot(struct slice key) {
     const uint8_t *open = key.size > 0 ? memchr(key.data, '{', key.size) : NULL;

@@ -9,8 +9,8 @@
 #pragma once
 
 #include "base/bytes.h"
-#include "base/slot_map.h"
 #include "node/sessions/status.h"
+#include "protocol/slot_map.h"
 
 enum { TOPOLOGY_NODE_ID_SIZE = 40 }; /* hexadecimal digits */
 /* Of the field `nodes` in CLUSTER TOPOLOGY: released client libraries refuse a reply with more. */

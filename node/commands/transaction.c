@@ -4,10 +4,10 @@
 #include "base/assert.h"
 #include "base/mem.h"
 #include "base/number.h"
-#include "base/resp.h"
 #include "node/commands/commands.h"
 #include "node/sessions/call.h"
 #include "node/sessions/limits.h"
+#include "protocol/resp.h"
 
 static_assert(LIMIT_VALUE_SIZE_MAX + SESSION_REQUEST_SLACK + 2 * TRANSACTION_OVERHEAD <=
                   LIMIT_ENTRY_SIZE,

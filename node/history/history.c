@@ -6,8 +6,8 @@
 #include <stdio.h>
 
 #include "base/crc32c.h"
-#include "base/resp.h"
 #include "node/history/marks.h"
+#include "protocol/resp.h"
 
 enum {
     UNHEARD_MS = 5000, /* nodes tell each other every second */

@@ -2,7 +2,7 @@
  * what it told before. Pure. */
 #pragma once
 
-#include "base/node_info.h"
+#include "protocol/node_info.h"
 
 /* The numbers stand in files. */
 enum mark_kind {

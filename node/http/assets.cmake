@@ -26,7 +26,7 @@ foreach(name ${names})
   math(EXPR number "${number} + 1")
 endforeach()
 file(CONFIGURE OUTPUT ${folder}/assets_table.c @ONLY CONTENT
-"#include \"node/http/assets.h\"
+"#include \"node/http/server/assets.h\"
 
 @declarations@
 const struct asset_entry asset_table[] = {

@@ -1,3 +1,3 @@
 file(GLOB MACHINE_SOURCES CONFIGURE_DEPENDS *.c)
 add_library(machine STATIC ${MACHINE_SOURCES})
-target_link_libraries(machine PUBLIC rows base PkgConfig::SQLITE PkgConfig::CRYPTO)
+target_link_libraries(machine PUBLIC lsm protocol PkgConfig::SQLITE PkgConfig::CRYPTO)

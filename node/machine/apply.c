@@ -5,9 +5,9 @@
 
 #include "base/assert.h"
 #include "base/limits.h"
+#include "node/lsm/row/digest.h"
 #include "node/machine/access.h"
 #include "node/machine/project_name.h"
-#include "node/rows/digest.h"
 
 /* What the commands share. */
 
@@ -214,7 +214,7 @@ enum error_code apply_raise_level(const struct batch_context *batch, const struc
 
 static const apply_handler handlers[] = {
 #define WRITE(name, number, traits, flags, args, function) [number] = function,
-#include "base/commands.h"
+#include "protocol/commands.h"
 };
 
 enum error_code apply_command(const struct batch_context *batch, const struct command *command,

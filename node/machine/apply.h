@@ -91,4 +91,4 @@ enum error_code apply_check_watches(struct machine *machine, const struct comman
 #define WRITE(name, number, traits, flags, args, function)                                         \
     enum error_code function(const struct batch_context *batch, const struct command *command,     \
                              struct result *result, struct error *error);
-#include "base/commands.h"
+#include "protocol/commands.h"

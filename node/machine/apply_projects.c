@@ -1,10 +1,10 @@
 /* Commands that administer projects and their tokens. */
 #include "base/assert.h"
 #include "base/limits.h"
+#include "node/lsm/row/digest.h"
 #include "node/machine/apply.h"
 #include "node/machine/project_name.h"
 #include "node/machine/tokens.h"
-#include "node/rows/digest.h"
 
 static void refuse_missing(const struct command *command, struct result *result) {
     result_set_error(result, ERROR_NOPROJECT, "there is no project '%s'",

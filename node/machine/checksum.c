@@ -5,7 +5,7 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "node/rows/digest.h"
+#include "node/lsm/row/digest.h"
 
 /* ---- hashing ---- */
 

@@ -15,7 +15,7 @@
 
 #include <stdbool.h>
 
-#include "node/rows/database.h"
+#include "node/lsm/file/database.h"
 
 /* The first feature level at which a database has a checksum. */
 enum { CHECKSUM_LEVEL = 4 };

@@ -46,7 +46,7 @@ const struct command_rule command_rules[UINT8_MAX + 1] = {
     RULE(name, number, traits, flags, args, true)
 #define READ(name, number, traits, flags, args, function)                                          \
     RULE(name, number, traits, flags, args, false)
-#include "base/commands.h"
+#include "protocol/commands.h"
 };
 
 bool command_answers_value(const struct command *command) {

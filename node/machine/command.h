@@ -35,11 +35,11 @@
 #include "base/error.h"
 #include "base/payload.h"
 
-/* COMMAND_SET, COMMAND_GET and so on: the operations of base/commands.h. */
+/* COMMAND_SET, COMMAND_GET and so on: the operations of protocol/commands.h. */
 enum command_kind {
 #define WRITE(name, number, ...) COMMAND_##name = (number),
 #define READ(name, number, ...) COMMAND_##name = (number),
-#include "base/commands.h"
+#include "protocol/commands.h"
 };
 
 /* Arguments of TRANSACTION and READ_TRANSACTION:
@@ -140,7 +140,7 @@ struct command_origin {
 
 enum { COMMAND_SESSION_SIZE = 16 };
 
-/* What base/commands.h says of an operation. */
+/* What protocol/commands.h says of an operation. */
 struct command_rule {
     enum command_kind kind;
     unsigned traits; /* command.c */

@@ -1,5 +1,5 @@
 /* What applied entries did to keys, in log order: the machine records it on the way, the job hands
- * it over, the change feed (node/shard/feed.h) passes it on to subscribers. Every replica records
+ * it over, the change feed (node/feed/feed.h) passes it on to subscribers. Every replica records
  * the same events for the same entry in the same order. Recorded where rows change, so that
  * whatever a command was, what happened is what is told: a rename is a set and a delete.
  *

@@ -9,8 +9,8 @@
  *   - A write would exceed the quota, and purges its project's keys by expiry and name until
  *     the write fits.
  *   - The leader lists the key in a purge entry. The leader has to choose, because the cost of
- *     finding expired keys depends on each replica's files (node/rows/due.h): a step that is
- *     bounded by work would end at a different key on each replica.
+ *     finding expired keys depends on each replica's files (node/lsm/expiry_index.h): a step that
+ * is bounded by work would end at a different key on each replica.
  *
  * A purge entry also carries a *watermark*, the time up to which all keys have been purged. It only
  * lets searches skip old index entries. A lower watermark gives the same results.
@@ -18,9 +18,9 @@
  * Below level 4, each batch first purges keys by expiry, project and name, up to MACHINE_PURGE_STEP
  * keys or MACHINE_PURGE_BYTES. The clock stops one millisecond before the first one that remains.
  * Expired tokens and idempotency sessions are purged in such steps at every level. */
+#include "node/lsm/expiry_index.h"
 #include "node/machine/apply.h"
 #include "node/machine/tokens.h"
-#include "node/rows/due.h"
 
 enum error_code expiry_index_is_corrupt(const struct machine *machine, struct error *error) {
     return error_set(error, ERROR_CORRUPT,

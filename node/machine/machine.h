@@ -3,7 +3,7 @@
  * and draws no random numbers, so that the same entries give the same state on every replica.
  *
  * All changes happen in memory. A commit brings them to disk: rows into files that never change
- * (node/rows/rows.h), everything else into a small SQLite database that also has the list of these
+ * (node/lsm/lsm.h), everything else into a small SQLite database that also has the list of these
  * files (tables.h). What was not committed when the process ends, the log replays.
  *
  * Time: a batch carries the leader's cluster time, which advances the shard's clock. The clock
@@ -29,10 +29,10 @@
 #include "base/bytes.h"
 #include "base/error.h"
 #include "base/limits.h"
-#include "base/slot_map.h"
 #include "node/machine/command.h"
 #include "node/machine/events.h"
 #include "node/machine/row_budget.h"
+#include "protocol/slot_map.h"
 
 struct file_cache;
 struct rows_spares;

@@ -6,6 +6,7 @@
 
 #include "base/bytes.h"
 #include "base/error.h"
+#include "node/lsm/lsm.h"
 #include "node/machine/machine.h"
 #include "node/machine/once_table.h"
 #include "node/machine/ownership.h"
@@ -13,7 +14,6 @@
 #include "node/machine/scan_cursors.h"
 #include "node/machine/tables.h"
 #include "node/machine/token_table.h"
-#include "node/rows/rows.h"
 
 /* What a commit holds: the state as of the entry that was the newest when it began. */
 struct commit {
@@ -245,7 +245,7 @@ int64_t read_time_left(const struct machine *machine, const struct row *row);
     enum error_code function(struct machine *machine, const struct project *project,               \
                              const struct command *command, struct result *result,                 \
                              struct error *error);
-#include "base/commands.h"
+#include "protocol/commands.h"
 
 /* expiry.c */
 

@@ -6,7 +6,7 @@
 #include "base/assert.h"
 #include "base/limits.h"
 #include "base/mem.h"
-#include "node/rows/digest.h"
+#include "node/lsm/row/digest.h"
 
 enum { BUCKETS = 16384 };
 

@@ -9,7 +9,7 @@
 #include <string.h>
 
 #include "base/assert.h"
-#include "node/rows/pool.h"
+#include "node/lsm/memtable/pool.h"
 
 /* A block has room for a database's page with what SQLite's cache notes of it; smaller and larger
  * blocks come from malloc(). */

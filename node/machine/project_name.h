@@ -6,7 +6,7 @@
 #include "base/bytes.h"
 #include "base/error.h"
 #include "base/limits.h"
-#include "base/slot.h"
+#include "protocol/slot.h"
 
 /* The texts of a project's scripts are rows of another project, whose name is the same behind this
  * byte: no client can name it, and nobody is told of it. */

@@ -3,8 +3,8 @@
 #include "base/assert.h"
 #include "base/limits.h"
 #include "base/mem.h"
+#include "node/lsm/row/digest.h"
 #include "node/machine/project_name.h"
-#include "node/rows/digest.h"
 
 enum { BUCKETS_MIN = 16 };
 

@@ -3,8 +3,8 @@
 
 #include "base/mem.h"
 #include "base/threshold.h"
+#include "node/lsm/expiry_index.h"
 #include "node/machine/machine_internal.h"
-#include "node/rows/due.h"
 
 enum {
     STEP_ROWS_MIN = 512,

@@ -277,7 +277,7 @@ typedef enum error_code (*read_handler)(struct machine *machine, const struct pr
 
 static const read_handler handlers[] = {
 #define READ(name, number, traits, flags, args, function) [number] = function,
-#include "base/commands.h"
+#include "protocol/commands.h"
 };
 
 /* Those who look at a project do not count as its use. */

@@ -6,8 +6,8 @@
 #include "base/glob.h"
 #include "base/limits.h"
 #include "base/prng.h"
+#include "node/lsm/row/digest.h"
 #include "node/machine/machine_internal.h"
-#include "node/rows/digest.h"
 
 static uint64_t next_number(struct reader *args) {
     return bytes_get_u64(command_next_arg(args).data);

@@ -2,10 +2,10 @@
 #include <inttypes.h>
 
 #include "base/mem.h"
+#include "node/lsm/expiry_index.h"
+#include "node/lsm/row/digest.h"
 #include "node/machine/machine_internal.h"
 #include "node/machine/tokens.h"
-#include "node/rows/digest.h"
-#include "node/rows/due.h"
 
 /* Sums over the live rows of a project. */
 struct sums {

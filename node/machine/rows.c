@@ -1,8 +1,8 @@
 /* One row: key, value and what stands beside them. */
 #include "base/assert.h"
+#include "node/lsm/row/digest.h"
 #include "node/machine/machine_internal.h"
 #include "node/machine/project_name.h"
-#include "node/rows/digest.h"
 
 static struct row_place place_of(const struct project *project, struct slice key) {
     return (struct row_place){.project = project->id, .epoch = project->epoch, .key = key};

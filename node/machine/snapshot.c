@@ -4,8 +4,8 @@
 
 #include "base/assert.h"
 #include "base/mem.h"
+#include "node/lsm/file/immutable_db.h"
 #include "node/machine/machine_internal.h"
-#include "node/rows/sealed.h"
 #include "os/files.h"
 
 /* ---- writing ---- */

@@ -1,5 +1,5 @@
 /* The small tables of a shard: all that it holds besides rows, and the list of their files
- * (node/rows/list_table.c).
+ * (node/lsm/manifest/manifest.c).
  *
  * What entries change stands in memory. They note what is to be written, and a commit carries that
  * out: so applying an entry never waits for this file, and after a COMMIT that failed the next one
@@ -9,8 +9,8 @@
  * table `kv` beside them: see old_form.c. */
 #pragma once
 
+#include "node/lsm/file/database.h"
 #include "node/machine/checksum.h"
-#include "node/rows/database.h"
 
 /* X(symbol, SQL). */
 #define STATEMENT_LIST(X)                                                                          \

@@ -1,9 +1,9 @@
 /* Projects go from one machine to another, as they are. */
-#include "base/slot.h"
+#include "node/lsm/row/digest.h"
 #include "node/machine/machine_internal.h"
 #include "node/machine/project_name.h"
 #include "node/machine/tokens.h"
-#include "node/rows/digest.h"
+#include "protocol/slot.h"
 
 /* Versions are indices of entries, and none may be given again: so the
  * latest index. The earliest clock expires no key early. It could revive keys and tokens that

@@ -6,8 +6,8 @@
 
 #include "base/assert.h"
 #include "base/mem.h"
+#include "node/lsm/row/digest.h"
 #include "node/machine/projects.h"
-#include "node/rows/digest.h"
 
 static_assert(COMMAND_HASH_SIZE == SHA256_DIGEST_LENGTH, "hashes are SHA-256");
 

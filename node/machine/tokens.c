@@ -5,8 +5,8 @@
 #include "base/assert.h"
 #include "base/limits.h"
 #include "base/mem.h"
+#include "node/lsm/row/digest.h"
 #include "node/machine/machine_internal.h"
-#include "node/rows/digest.h"
 
 enum {
     COLUMN_PROJECT,

@@ -2,8 +2,8 @@
  * the manifest may have known nothing of those. */
 #pragma once
 
-#include "base/backup.h"
-#include "base/slot.h"
+#include "backup/format/backup.h"
+#include "protocol/slot.h"
 
 struct layout {
     bool knows_splits; /* some database does: it is of no use to a cluster that is founded anew */

@@ -8,10 +8,11 @@
 #include <sys/random.h>
 #include <unistd.h>
 
+#include "backup/format/backup.h"
 #include "base/assert.h"
-#include "base/backup.h"
 #include "base/mem.h"
 #include "base/prng.h"
+#include "node/lsm/lsm.h"
 #include "node/machine/machine.h"
 #include "node/offline/log_tool.h"
 #include "node/offline/replay.h"
@@ -20,12 +21,11 @@
 #include "node/offline/survivor.h"
 #include "node/offline/until.h"
 #include "node/process/release.h"
-#include "node/rows/rows.h"
 #include "node/server/cluster.h"
 #include "node/server/parts.h"
 #include "node/server/places.h"
 #include "os/files.h"
-#include "raft/rescue.h"
+#include "raft/core/rescue.h"
 
 enum { PATH_SIZE = CONFIG_PATH_SIZE + 128, DONE = 0, NOT_DONE = 1, DAMAGED = 2, CACHE = 16 << 20 };
 

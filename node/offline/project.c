@@ -10,13 +10,13 @@
 #include "base/json.h"
 #include "base/mem.h"
 #include "base/number.h"
-#include "base/slot.h"
 #include "node/machine/machine.h"
 #include "node/offline/offline.h"
 #include "node/offline/replay.h"
 #include "node/offline/source.h"
 #include "node/offline/until.h"
 #include "node/process/release.h"
+#include "protocol/slot.h"
 
 enum { SCAN_KEYS = 200 };
 

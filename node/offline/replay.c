@@ -6,11 +6,11 @@
 #include <stdlib.h>
 #include <time.h>
 
+#include "backup/archived.h"
 #include "base/mem.h"
 #include "node/machine/machine.h"
 #include "node/offline/until.h"
 #include "node/process/release.h"
-#include "store/archived.h"
 
 enum {
     BATCH = 256,

@@ -5,8 +5,8 @@
 #include <stdint.h>
 #include <stdio.h>
 
-#include "base/backup.h"
-#include "store/store.h"
+#include "backup/format/backup.h"
+#include "backup/store/store.h"
 
 /* One slot, and the shard that has it: after a split that may be another one. */
 struct replay_only {

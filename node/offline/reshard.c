@@ -6,9 +6,9 @@
 #include <sys/stat.h>
 
 #include "base/mem.h"
-#include "base/slot.h"
 #include "node/machine/machine.h"
 #include "node/process/release.h"
+#include "protocol/slot.h"
 
 enum { FILTER_BYTES = 16 << 20, ROWS_BYTES = 64 << 20 };
 

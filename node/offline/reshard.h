@@ -2,7 +2,7 @@
  */
 #pragma once
 
-#include "base/backup.h"
+#include "backup/format/backup.h"
 #include "base/shard_set.h"
 #include "node/offline/layout.h"
 

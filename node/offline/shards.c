@@ -6,12 +6,12 @@
 
 #include "base/mem.h"
 #include "base/number.h"
+#include "node/lsm/lsm.h"
 #include "node/machine/machine.h"
 #include "node/offline/log_tool.h"
 #include "node/offline/offline.h"
 #include "node/process/release.h"
-#include "node/rows/rows.h"
-#include "node/shard/snapshot_file.h"
+#include "node/worker/snapshot_file.h"
 #include "os/files.h"
 #include "raft/identity.h"
 

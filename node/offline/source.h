@@ -1,12 +1,12 @@
 /* Where a restore gets its backup: a directory that is one, or the place where backups and archived
- * entries of clusters are (store/store.h). */
+ * entries of clusters are (backup/store/store.h). */
 #pragma once
 
 #include <stdbool.h>
 #include <stdint.h>
 
+#include "backup/backups.h"
 #include "node/offline/replay.h"
-#include "store/backups.h"
 
 struct source {
     struct store *store;

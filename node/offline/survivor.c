@@ -7,7 +7,7 @@
 #include "node/machine/machine.h"
 #include "node/offline/owner.h"
 #include "node/process/release.h"
-#include "raft/rescue.h"
+#include "raft/core/rescue.h"
 
 enum { PATH_SIZE = CONFIG_PATH_SIZE + 64, CACHE = 16 << 20 };
 

@@ -17,7 +17,7 @@
 #include "node/server/restore_file.h"
 #include "os/files.h"
 #include "raft/identity.h"
-#include "raft/log_recover.h"
+#include "raft/log/log_recover.h"
 
 /* The worst finding is the exit status. */
 enum { SOUND = 0, UNKNOWN = 1, DAMAGED = 2 };

@@ -9,7 +9,7 @@
  *     say_info("role changed", "shard=%u role=%s", shard, role);
  *     say_info("stopped", NULL);
  *
- * Functions are called say_* since log_* belongs to the replicated log (raft/log.h).
+ * Functions are called say_* since log_* belongs to the replicated log (raft/log/log.h).
  *
  * Threads: any. A line leaves in a single write(2), so lines of several threads do not mix. */
 #pragma once

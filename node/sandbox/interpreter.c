@@ -1,9 +1,9 @@
 #include <stdlib.h>
 
 #include "base/mem.h"
-#include "base/resp.h"
 #include "node/sandbox/interpreter_internal.h"
 #include "node/scripts/shebang.h"
+#include "protocol/resp.h"
 
 enum {
     FUNCTIONS_MAX = 1000,

@@ -4,12 +4,12 @@
 
 #include "base/limits.h"
 #include "base/mem.h"
-#include "base/resp.h"
 #include "node/commands/commands.h"
 #include "node/connections/dispatch.h"
 #include "node/machine/machine.h"
 #include "node/sandbox/keys.h"
 #include "node/sessions/call.h"
+#include "protocol/resp.h"
 
 enum {
     FORGET_KEYS = 16384,     /* a machine that has seen as many keys gives way to a new one ... */

@@ -4,8 +4,8 @@
 #include <stdlib.h>
 
 #include "base/limits.h"
-#include "base/resp.h"
 #include "node/sandbox/interpreter_internal.h"
+#include "protocol/resp.h"
 
 enum { NUMBER_TEXT = 32, STACK_STEP = 8 };
 

@@ -4,7 +4,7 @@
  *   CALL     u8 flags, 40 bytes SHA-1 of the text in hexadecimal, u32+ text (for flag TEXT, else
  * the shard has it), u32 number of keys, u32+ each, u32 number of arguments, u32+ each
  *
- * It is the argument of an EVAL command, see base/commands.h. Between the node and the process
+ * It is the argument of an EVAL command, see protocol/commands.h. Between the node and the process
  * that runs scripts there are frames, each after its size (u32):
  *
  *   BATCH    u64 cluster time, u64 max_value, u32+ project, u32 number of rows, each u32+ key and a

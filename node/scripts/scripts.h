@@ -16,8 +16,8 @@
  * Nobody is called back: scripts_run() looks at what has happened. Threads: loop thread only. */
 #pragma once
 
+#include "node/router/router.h"
 #include "node/scripts/sandboxes_uv.h"
-#include "node/shard/router.h"
 
 struct scripts;
 

@@ -7,14 +7,14 @@
 #include <string.h>
 #include <unistd.h>
 
-#include "base/archive.h"
+#include "backup/format/archive.h"
 #include "base/mem.h"
-#include "base/resp.h"
 #include "node/process/logging.h"
 #include "node/server/backups.h"
 #include "node/server/log_ranges.h"
 #include "node/server/places.h"
 #include "os/fs.h"
+#include "protocol/resp.h"
 
 enum {
     PIECE = 1 << 20, /* bytes of an answer, unless a single entry is larger */

@@ -11,11 +11,11 @@
 
 #include "base/crc32c.h"
 #include "base/mem.h"
-#include "base/resp.h"
 #include "node/process/logging.h"
 #include "node/server/backups.h"
 #include "node/server/disk.h"
 #include "node/server/places.h"
+#include "protocol/resp.h"
 
 enum { PIECE = 1 << 20, IDLE_MS = 30000 };
 

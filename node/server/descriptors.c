@@ -5,7 +5,7 @@
 
 #include "base/threshold.h"
 #include "node/connections/acceptor_uv.h"
-#include "node/http/http.h"
+#include "node/http/server/http.h"
 #include "node/process/logging.h"
 
 enum {

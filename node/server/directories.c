@@ -12,7 +12,7 @@
 #include "node/server/cluster.h"
 #include "node/server/marks.h"
 #include "node/server/state.h"
-#include "raft/messages.h"
+#include "raft/core/messages.h"
 
 uint64_t server_directory_of(const struct group *group, uint64_t id) {
     return marks_directory(server_address_of(group, id));

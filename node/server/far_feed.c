@@ -6,9 +6,9 @@
  *   FOLLOW  u64 question, u64 after
  *   EVENTS  the same, u64 since, u64 index (see feed_import()), u16 the newest shard and u64 the
  * index of the split that made it (0: none did), then the events, attached when they are large */
+#include "node/router/forward.h"
 #include "node/server/places.h"
 #include "node/server/splits.h"
-#include "node/shard/forward.h"
 
 enum {
     ANSWER_MS = 500,        /* without events, a question is answered after this */

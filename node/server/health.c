@@ -6,15 +6,15 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "base/resp.h"
 #include "node/commands/commands.h"
 #include "node/process/recent.h"
+#include "node/router/forward.h"
 #include "node/server/backups.h"
 #include "node/server/cluster.h"
 #include "node/server/parts.h"
 #include "node/server/state.h"
 #include "node/sessions/readiness.h"
-#include "node/shard/forward.h"
+#include "protocol/resp.h"
 
 enum {
     TELL_MS = 1000,

@@ -6,13 +6,13 @@
 #include <string.h>
 
 #include "base/assert.h"
-#include "base/node_info.h"
 #include "base/prng.h"
 #include "node/process/logging.h"
 #include "node/server/cluster.h"
 #include "node/server/parts.h"
 #include "node/server/places.h"
 #include "node/server/splits.h"
+#include "protocol/node_info.h"
 
 enum { SAY_AGAIN_MS = 10000 /* between two lines about a peer that is refused again and again */ };
 

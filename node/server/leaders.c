@@ -7,9 +7,9 @@
  *            u8 members, and of each: u32 id, u8 votes */
 #include <string.h>
 
+#include "node/router/forward.h"
 #include "node/server/cluster.h"
 #include "node/server/places.h"
-#include "node/shard/forward.h"
 
 enum { RECENT_MS = 2000 /* and two election timeouts */, LOAD_MS = 300000 };
 

@@ -2,11 +2,11 @@
  * for a minute at the node that took it, whose reports carry it to shard 0's leader. */
 #include <inttypes.h>
 
-#include "base/resp.h"
 #include "node/process/logging.h"
 #include "node/process/release.h"
 #include "node/server/cluster.h"
 #include "node/server/state.h"
+#include "protocol/resp.h"
 
 enum { ORDER_LASTS_MS = 60000 };
 

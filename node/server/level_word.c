@@ -4,7 +4,7 @@
 #include <string.h>
 
 #include "base/number.h"
-#include "raft/whole_file.h"
+#include "os/whole_file.h"
 
 static const char name[] = "level";
 static const char magic[] = "IKVLEVEL";

@@ -6,10 +6,10 @@
 #include "node/history/busy_keys.h"
 #include "node/history/slow_log.h"
 #include "node/machine/machine.h"
+#include "node/router/forward.h"
 #include "node/server/cluster.h"
 #include "node/server/parts.h"
 #include "node/server/state.h"
-#include "node/shard/forward.h"
 
 enum { BUSY_MS = 5000 };
 

@@ -3,8 +3,8 @@
 #include <inttypes.h>
 #include <stdlib.h>
 
-#include "base/node_info.h"
 #include "base/number.h"
+#include "protocol/node_info.h"
 
 static const char target_field[] = "archive_target";
 static const char range_field[] = "archive_range";

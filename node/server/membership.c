@@ -3,7 +3,7 @@
 #include <limits.h>
 #include <stddef.h>
 
-#include "raft/quorum.h"
+#include "raft/core/quorum.h"
 
 static const struct member *find(const struct membership_view *view, uint64_t id) {
     for (unsigned i = 0; i < view->n_members; i++) {

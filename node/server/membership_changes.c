@@ -6,9 +6,9 @@
 #include <string.h>
 
 #include "node/process/logging.h"
+#include "node/router/forward.h"
 #include "node/server/cluster.h"
 #include "node/server/places.h"
-#include "node/shard/forward.h"
 
 enum {
     CHANGE_LASTS_MS = 60000, /* then what was not done by it is given up */

@@ -1,6 +1,7 @@
 /* What a node does every few milliseconds, and twice a second. */
 #include "base/mem.h"
 #include "node/process/logging.h"
+#include "node/router/forward.h"
 #include "node/server/backups.h"
 #include "node/server/cluster.h"
 #include "node/server/disk.h"
@@ -8,7 +9,6 @@
 #include "node/server/places.h"
 #include "node/server/splits.h"
 #include "node/sessions/subscriptions.h"
-#include "node/shard/forward.h"
 
 enum {
     IDLE_TICK_MAX_MS = 100,

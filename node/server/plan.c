@@ -3,10 +3,10 @@
 #include <stdio.h>
 
 #include "base/mem.h"
-#include "base/resp.h"
 #include "node/server/backups.h"
 #include "node/server/cluster.h"
 #include "node/server/places.h"
+#include "protocol/resp.h"
 
 enum { PLAN_MOVES = 512, WHY_SIZE = 200 };
 

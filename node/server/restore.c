@@ -8,9 +8,9 @@
 
 #include "base/assert.h"
 #include "node/process/logging.h"
+#include "node/router/forward.h"
 #include "node/server/cluster.h"
 #include "node/server/parts.h"
-#include "node/shard/forward.h"
 
 enum { ID_HALF_BITS = 32 };
 

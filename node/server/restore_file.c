@@ -1,6 +1,6 @@
 #include "node/server/restore_file.h"
 
-#include "raft/whole_file.h"
+#include "os/whole_file.h"
 
 static const char name[] = "restore";
 static const char magic[] = "IKVRESTO";

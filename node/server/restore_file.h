@@ -1,6 +1,6 @@
 /* The file `restore` in a data directory. `invoke-kvd restore` creates it, and the node records its
  * vote in it. The file stays afterwards, so that the node can give the result to a node that is
- * restored later. Its body, in the frame of raft/whole_file.h:
+ * restored later. Its body, in the frame of os/whole_file.h:
  *
  *     provisional id u64, floor index u64, floor wall clock u64, vote 4 x u64, voter ids u32 each
  */

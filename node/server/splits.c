@@ -6,15 +6,15 @@
 #include "base/assert.h"
 #include "base/mem.h"
 #include "base/threshold.h"
+#include "node/lsm/file/file_cache.h"
 #include "node/process/logging.h"
-#include "node/rows/file_cache.h"
+#include "node/router/forward.h"
 #include "node/server/backups.h"
 #include "node/server/cluster.h"
 #include "node/server/descriptors.h"
 #include "node/server/marks.h"
 #include "node/server/parts.h"
 #include "node/server/places.h"
-#include "node/shard/forward.h"
 
 enum {
     BLANK_MS = 1000,       /* a child waits so long for its parent's replica before it votes */

@@ -4,15 +4,15 @@
 #include <unistd.h>
 
 #include "node/process/logging.h"
+#include "node/router/forward.h"
 #include "node/server/backups.h"
 #include "node/server/cluster.h"
 #include "node/server/disk.h"
 #include "node/server/parts.h"
 #include "node/server/places.h"
 #include "node/server/splits.h"
-#include "node/shard/forward.h"
 #include "os/fs.h"
-#include "raft/messages.h"
+#include "raft/core/messages.h"
 
 /* --- groups ----------------------------------------------------------------------------------- */
 

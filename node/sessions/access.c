@@ -4,9 +4,9 @@
 
 #include "base/assert.h"
 #include "base/mem.h"
-#include "base/slot.h"
-#include "node/rows/digest.h"
+#include "node/lsm/row/digest.h"
 #include "node/sessions/verb.h"
+#include "protocol/slot.h"
 
 /* The flags that a role lacks. */
 static const unsigned forbidden[] = {

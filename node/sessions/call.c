@@ -5,14 +5,14 @@
 
 #include "base/assert.h"
 #include "base/mem.h"
-#include "base/resp.h"
-#include "base/slot.h"
 #include "node/history/slow_log.h"
 #include "node/machine/project_name.h"
+#include "node/router/op.h"
 #include "node/sessions/project_limits.h"
 #include "node/sessions/requests.h"
 #include "node/sessions/status.h"
-#include "node/shard/op.h"
+#include "protocol/resp.h"
+#include "protocol/slot.h"
 
 /* The place of a reply that cannot be sent yet: that of an operation, or of local replies behind
  * one. Outlives its session when the operation does. */

@@ -3,8 +3,8 @@
 
 #include "base/assert.h"
 #include "base/payload.h"
-#include "base/resp.h"
 #include "node/sessions/call.h"
+#include "protocol/resp.h"
 
 /* Within a COMMAND_ONCE. */
 static void encode_numbered(struct buffer *out, const struct once_prefix *prefix,

@@ -9,9 +9,9 @@
 #include "base/error.h"
 #include "base/limits.h"
 #include "base/list.h"
-#include "base/slot_map.h"
 #include "node/process/memory_ceiling.h"
 #include "node/sessions/bounds.h"
+#include "protocol/slot_map.h"
 
 struct busy_keys;
 struct credentials;

@@ -6,7 +6,7 @@
 
 #include "base/assert.h"
 #include "base/mem.h"
-#include "node/rows/digest.h"
+#include "node/lsm/row/digest.h"
 
 enum { SETS = 1024, WAYS = 4, KIND = 0, ADDRESS = 1, NETWORK_SIZE = 64 };
 static_assert((SETS & (SETS - 1)) == 0, "a set is chosen by the low bits of a hash");

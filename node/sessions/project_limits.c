@@ -6,7 +6,7 @@
 #include "base/assert.h"
 #include "base/fair_share.h"
 #include "base/mem.h"
-#include "node/rows/digest.h"
+#include "node/lsm/row/digest.h"
 
 enum { CAPACITY_MIN = 64, NS_PER_US = 1000 };
 #define NS_PER_SECOND UINT64_C(1000000000)

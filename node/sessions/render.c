@@ -1,6 +1,6 @@
 #include "base/assert.h"
-#include "base/resp.h"
 #include "node/sessions/call.h"
+#include "protocol/resp.h"
 
 static void write_integers(struct buffer *out, struct slice numbers) {
     struct reader reader = reader_make(numbers);

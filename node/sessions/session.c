@@ -3,9 +3,9 @@
 #include <string.h>
 
 #include "base/mem.h"
-#include "base/slot.h"
 #include "node/sessions/credentials.h"
 #include "node/sessions/status.h"
+#include "protocol/slot.h"
 
 uint64_t session_host_now_ms(const struct session_host *host) {
     return host->port.now_ms(host->port.data);

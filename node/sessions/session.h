@@ -1,12 +1,12 @@
 /* The state of a client's connection: for dispatch and the handlers of commands. */
 #pragma once
 
-#include "base/resp.h"
+#include "node/router/op.h"
 #include "node/sessions/access.h"
 #include "node/sessions/host.h"
 #include "node/sessions/output.h"
 #include "node/sessions/transaction.h"
-#include "node/shard/op.h"
+#include "protocol/resp.h"
 
 struct reply_place;
 struct subscriptions;

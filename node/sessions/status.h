@@ -14,13 +14,13 @@
 #include "base/limits.h"
 #include "node/config/config.h"
 #include "node/machine/top.h"
+#include "node/replica/shard.h"
+#include "node/router/router.h"
 #include "node/sessions/host.h"
 #include "node/sessions/logins.h"
 #include "node/sessions/requests.h"
-#include "node/shard/router.h"
-#include "node/shard/shard.h"
-#include "raft/log.h"
-#include "raft/snapshot_stream.h"
+#include "raft/log/log.h"
+#include "raft/snapshot/snapshot_stream.h"
 
 enum {
     STATUS_REFUSAL_SIZE = 256,

@@ -2,8 +2,8 @@
  * (WATCHKEYS) only. */
 #pragma once
 
+#include "node/feed/feed.h"
 #include "node/sessions/subscriptions.h"
-#include "node/shard/feed.h"
 
 struct watch {
     struct list_node link; /* in host->watches */

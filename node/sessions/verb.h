@@ -3,8 +3,8 @@
 #pragma once
 
 #include "base/bytes.h"
-#include "base/verb.h"
 #include "node/machine/command.h"
+#include "protocol/verb.h"
 
 struct once_prefix;
 struct queueing;
@@ -23,7 +23,7 @@ struct call {
     struct queueing *queueing;      /* between MULTI and EXEC, else NULL; handlers need not care */
 };
 
-/* A row of base/commands.h. */
+/* A row of protocol/commands.h. */
 struct verb {
     const char *name; /* lower case; of a subcommand "container|name" */
     int arity;

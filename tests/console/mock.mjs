@@ -31,7 +31,7 @@ const AGO_MS = 95_000;
 
 const NO_TROUBLE = { down: [], full: [], kind: "", problems: [] };
 
-/** Texts and cures are those of base/cluster_health.c.
+/** Texts and cures are those of protocol/cluster_health.c.
  * @type {Record<string, {down: number[], full: number[], kind: string, problems: any[]}>} */
 const TROUBLES = {
     none: NO_TROUBLE,

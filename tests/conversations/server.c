@@ -12,8 +12,8 @@
 #include <sys/socket.h>
 
 #include "node/sessions/credentials.h"
-#include "tests/unit/machine_fixture.h"
-#include "tests/unit/session_fixture.h"
+#include "tests/unit/node/machine/machine_fixture.h"
+#include "tests/unit/node/sessions/session_fixture.h"
 
 enum { CONNECTIONS = 16 };
 #define MAX_VALUE (16 * MIB) /* as it is by default */

@@ -2,7 +2,7 @@
  * message or with entries that lie within the file; and what is read writes the same file. */
 #include <stdlib.h>
 
-#include "base/archive.h"
+#include "backup/format/archive.h"
 #include "base/mem.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);

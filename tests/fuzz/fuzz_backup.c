@@ -3,7 +3,7 @@
  */
 #include <stdlib.h>
 
-#include "base/backup.h"
+#include "backup/format/backup.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 

@@ -1,9 +1,9 @@
 /* Whatever a configuration file of the command line says, it is read or a message names a line. */
 #include <stdlib.h>
 
-#include "base/node_info.h"
 #include "client/cli/settings.h"
 #include "client/cli/units.h"
+#include "protocol/node_info.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 

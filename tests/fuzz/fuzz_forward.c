@@ -7,8 +7,8 @@
 
 #include "base/assert.h"
 #include "node/machine/events.h"
-#include "node/shard/forward.h"
-#include "node/shard/outcomes.h"
+#include "node/router/forward.h"
+#include "node/router/outcomes.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 

@@ -4,7 +4,7 @@
 
 #include "base/mem.h"
 #include "node/commands/commands.h"
-#include "node/http/page.h"
+#include "node/http/server/page.h"
 #include "node/sessions/metrics.h"
 #include "node/sessions/readiness.h"
 

@@ -12,10 +12,10 @@
 #include "base/bytes.h"
 #include "base/crc32c.h"
 #include "base/mem.h"
-#include "raft/log_format.h"
-#include "raft/log_index.h"
-#include "raft/log_newest.h"
-#include "raft/log_recover.h"
+#include "raft/log/log_format.h"
+#include "raft/log/log_index.h"
+#include "raft/log/log_newest.h"
+#include "raft/log/log_recover.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 

@@ -4,9 +4,9 @@
 #include <stdint.h>
 
 #include "base/assert.h"
-#include "raft/group.h"
-#include "raft/log.h"
-#include "raft/messages.h"
+#include "raft/core/group.h"
+#include "raft/core/messages.h"
+#include "raft/log/log.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 

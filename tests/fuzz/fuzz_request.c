@@ -3,10 +3,10 @@
 #include <stdlib.h>
 
 #include "base/mem.h"
-#include "node/http/doors.h"
-#include "node/http/pass.h"
-#include "node/http/reply.h"
-#include "node/http/tags.h"
+#include "node/http/api/tags.h"
+#include "node/http/server/doors.h"
+#include "node/http/server/pass.h"
+#include "node/http/server/reply.h"
 
 static void expect(bool holds) {
     if (!holds) {

@@ -8,7 +8,7 @@
 #include "base/crc32c.h"
 #include "base/limits.h"
 #include "base/mem.h"
-#include "base/resp.h"
+#include "protocol/resp.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 

@@ -2,7 +2,7 @@
  * error. */
 #include <stdlib.h>
 
-#include "store/s3_answer.h"
+#include "backup/store/s3_answer.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 

@@ -2,7 +2,7 @@
  * the size of the pieces. */
 #include "base/tls_keys.h"
 #include "base/tls_stream.h"
-#include "tests/unit/tls_fixture.h"
+#include "tests/unit/base/tls_fixture.h"
 
 static struct tls_keys *make_keys(void) {
     struct tls_authority authority;

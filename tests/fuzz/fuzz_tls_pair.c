@@ -6,7 +6,7 @@
 
 #include "base/tls_keys.h"
 #include "base/tls_stream.h"
-#include "tests/unit/tls_fixture.h"
+#include "tests/unit/base/tls_fixture.h"
 
 enum { CLIENT, SERVER };
 

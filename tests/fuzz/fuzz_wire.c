@@ -9,8 +9,8 @@
 #include "base/crc32c.h"
 #include "base/limits.h"
 #include "base/mem.h"
-#include "raft/snapshot_message.h"
-#include "raft/wire.h"
+#include "raft/snapshot/snapshot_message.h"
+#include "raft/transport/wire.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 

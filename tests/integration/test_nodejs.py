@@ -104,7 +104,7 @@ class NodePackage(ClusterTest):
     def test_sources_compile_with_another_c_library(self):
         """Those of the addon and of the C library, against musl."""
         names = []
-        for folder in ("client/src", "base", "client/nodejs/src"):
+        for folder in ("client/src", "base", "protocol", "client/nodejs/src"):
             names += glob.glob(os.path.join(ROOT, folder, "*.c"))
         with tempfile.TemporaryDirectory(prefix="ikv-musl-") as headers:
             for folder in ("openssl", "hiredis"):

@@ -28,12 +28,12 @@ target_include_directories(sim_objects PUBLIC ${UV_INCLUDE_DIRS})
 function(add_simulator name)
   add_executable(${name} ${ARGN} $<TARGET_OBJECTS:sim_objects>
                  $<TARGET_OBJECTS:ikv_chaos_check>)
-  add_dependencies(${name} node rows machine consensus store os base)
+  add_dependencies(${name} node lsm machine consensus backup protocol os base)
   target_link_options(${name} PRIVATE ${SIM_LINK_OPTIONS})
   target_link_libraries(${name} PRIVATE
-    ikv_flags $<TARGET_FILE:node> $<TARGET_FILE:machine> $<TARGET_FILE:rows> $<TARGET_FILE:consensus>
-    $<TARGET_FILE:store> $<TARGET_FILE:os> $<TARGET_FILE:base> PkgConfig::RAFT PkgConfig::SQLITE
-    PkgConfig::OPENSSL Threads::Threads ${CMAKE_DL_LIBS} m)
+    ikv_flags $<TARGET_FILE:node> $<TARGET_FILE:machine> $<TARGET_FILE:lsm> $<TARGET_FILE:consensus>
+    $<TARGET_FILE:backup> $<TARGET_FILE:protocol> $<TARGET_FILE:os> $<TARGET_FILE:base>
+    PkgConfig::RAFT PkgConfig::SQLITE PkgConfig::OPENSSL Threads::Threads ${CMAKE_DL_LIBS} m)
 endfunction()
 
 # Deliberate bugs that it finds: `ninja bug_NAME` is the simulator of a server with that bug. Its objects take

@@ -31,11 +31,11 @@ SWARM_OPTIONS = {"move-truncates-shared-file": ["--placed", "--splits"]}
 # in its place, and perhaps more such pairs, or another file and its pairs)
 BUGS: dict[str, tuple[str, ...]] = {
     "ack-before-fsync": (
-        "entries are acknowledged without having been synced", "raft/log_writer.c",
+        "entries are acknowledged without having been synced", "raft/log/log_writer.c",
         "    result = writer->files.storage->sync(writer->files.storage->context, tail->file);\n",
         "    result = 0;\n"),
     "read-any-term": (
-        "read index: answers of another term confirm a leader", "raft/group_receive.c",
+        "read index: answers of another term confirm a leader", "raft/core/group_receive.c",
         "    if (libraft_state(&group->raft) != RAFT_LEADER ||\n"
         "        wire->term != raft_current_term(&group->raft)) {\n"
         "        return;\n    }\n    unsigned n = group_voters(group, voters);\n",
@@ -51,7 +51,7 @@ BUGS: dict[str, tuple[str, ...]] = {
         "    if (code != ERROR_NONE || *batch->script_lost) {\n"),
     "script-after-fence": (
         "a leader proposes what a script did although its origin sends it again",
-        "scenario/before_a_fence", "node/shard/router_scripts.c",
+        "scenario/before_a_fence", "node/router/router_scripts.c",
         "    bool wanted = script->ticket >= route->valid_from;\n",
         "    bool wanted = true;\n",
         "        wanted = wanted && (route->fenced[i].node != script->origin.node ||\n"
@@ -71,16 +71,16 @@ BUGS: dict[str, tuple[str, ...]] = {
         "    if (context.now_ms < machine->state.clock_ms) {\n"),
     "late-expiry": (
         "a linearizable read returns a key until an entry has advanced the clock",
-        "node/shard/router_deferred.c",
+        "node/router/router_deferred.c",
         "overdue_ms != 0 && read->overdue_ms <= op->read_at_ms;", "overdue_ms == UINT64_MAX;"),
     "vote-twice": (
-        "a vote is not on disk: after a crash the node votes again in that term", "raft/group.c",
+        "a vote is not on disk: after a crash the node votes again in that term", "raft/core/group.c",
         "    log_set_vote(group->options.log, group->options.number, term, voted_for,"
         " &write->request);\n",
         "    (void)voted_for;\n"
         "    log_set_vote(group->options.log, group->options.number, term, 0, &write->request);\n"),
     "vote-before-disk": (
-        "messages do not wait until term and vote are on disk", "raft/group.c",
+        "messages do not wait until term and vote are on disk", "raft/core/group.c",
         "        if (group->votes_pending == 0) {\n"
         "            group_send_message(group, &update->messages.batch[i]);\n"
         "            continue;\n        }\n",
@@ -89,14 +89,14 @@ BUGS: dict[str, tuple[str, ...]] = {
         "            continue;\n        }\n"),
     "torn-tail": (
         "recovery believes records whose payload is not intact",
-        "scenario/torn_payload", "raft/log_format.c",
+        "scenario/torn_payload", "raft/log/log_format.c",
         "        if (!log_record_decode(segment, offset, seed, &record) ||"
         " record.sequence != sequence ||\n"
         "            !log_record_intact(segment, offset, &record)) {\n",
         "        if (!log_record_decode(segment, offset, seed, &record) ||"
         " record.sequence != sequence) {\n"),
     "removed-node-counts": (
-        "nodes that were removed, or have no vote yet, confirm reads like voters", "raft/group.c",
+        "nodes that were removed, or have no vote yet, confirm reads like voters", "raft/core/group.c",
         "    for (unsigned i = 0; i < n; i++) {\n"
         "        if (voters[i] != group->options.self &&\n"
         "            (group->reads_asked_all ||\n"
@@ -105,7 +105,7 @@ BUGS: dict[str, tuple[str, ...]] = {
         "            group_send_wire(group, voters[i], &wire);\n        }\n    }\n",
         "    for (unsigned i = 0; i < group->n_peers; i++) {\n"
         "        group_send_wire(group, group->peers[i].id, &wire);\n    }\n",
-        "raft/read_index.c",
+        "raft/core/read_index.c",
         "    unsigned answered = 0;\n    for (unsigned i = 0; i < n_voters; i++) {\n"
         "        if (voters[i] == self || acked_round(reads, voters[i]) >= reads->started) {\n",
         "    unsigned answered = 1;\n    for (unsigned i = 0; i < reads->n_acks; i++) {\n"
@@ -113,7 +113,7 @@ BUGS: dict[str, tuple[str, ...]] = {
         "        if (acked_round(reads, reads->acks[i].node) >= reads->started) {\n"),
     "members-too-early": (
         "a leader changes the members before anything of its term is committed",
-        "scenario/commits_before_it", "raft/group.c",
+        "scenario/commits_before_it", "raft/core/group.c",
         "           !group_is_transferring(group) && !group_is_changing(group) &&\n"
         "           term_of_commit(group) == raft_current_term(&group->raft);\n",
         "           !group_is_transferring(group) && !group_is_changing(group);\n"),
@@ -128,7 +128,7 @@ BUGS: dict[str, tuple[str, ...]] = {
         "    if (identity->named) {\n", "    if (false && identity->named) {\n"),
     "members-behind-snapshot": (
         "the entry behind an installed snapshot is not looked at for a configuration",
-        "raft/group.c",
+        "raft/core/group.c",
         "    group->commit_seen = group->install.index;\n",
         "    group->commit_seen = group->install.index + 1;\n"),
     "leader-without-vote": (
@@ -136,22 +136,22 @@ BUGS: dict[str, tuple[str, ...]] = {
         "scenario/change", "node/server/membership.c",
         "    return leaving->id == view->self ? MEMBERSHIP_HAND_OVER : MEMBERSHIP_REMOVE;\n",
         "    return MEMBERSHIP_REMOVE;\n",
-        "raft/group.c",
+        "raft/core/group.c",
         "    if (!may_change(group) || !group_self_votes(group, payload_slice(config), false)) {\n",
         "    if (!may_change(group) || !group_config_is_valid(payload_slice(config))) {\n",
-        "raft/read_index.c",
+        "raft/core/read_index.c",
         "    unsigned answered = 0;\n    for (unsigned i = 0; i < n_voters; i++) {\n"
         "        if (voters[i] == self || acked_round(reads, voters[i]) >= reads->started) {\n",
         "    unsigned answered = 1;\n    for (unsigned i = 0; i < n_voters; i++) {\n"
         "        if (voters[i] != self && acked_round(reads, voters[i]) >= reads->started) {\n"),
     "quorum-of-one-less": (
         "a read is confirmed by half of the voters",
-        "scenario/answers_no_read", "raft/read_index.c",
+        "scenario/answers_no_read", "raft/core/read_index.c",
         "    if (!quorum_is_reached(answered, n_voters)) {\n",
         "    if (!quorum_is_reached(answered + 1, n_voters)) {\n"),
     "reads-unconfirmed": (
         "a leader answers reads without asking whether it still leads",
-        "scenario/answers_no_read", "raft/read_index.c",
+        "scenario/answers_no_read", "raft/core/read_index.c",
         "    if (!quorum_is_reached(answered, n_voters)) {\n",
         "    if (answered == 0 && n_voters > 0) {\n"),
     "wiped-node-votes": (
@@ -164,26 +164,26 @@ BUGS: dict[str, tuple[str, ...]] = {
         "        .clock_ms = tables_u64(tables, get, META_CLOCK),\n", ""),
     "commit-without-sync": (
         "the log is cut behind a commit that is not on disk",
-        "scenario/a_machine_keeps", "node/rows/open.c",
+        "scenario/a_machine_keeps", "node/lsm/open.c",
         '"UPDATE row_numbers SET id = id"',
         '"UPDATE row_numbers SET id = id; PRAGMA synchronous = OFF"'),
     "cut-before-commit": (
         "the log is cut behind what is applied and not committed",
-        "scenario/the_log_waits", "node/shard/shard_log.c",
+        "scenario/the_log_waits", "node/replica/shard_log.c",
         "    const struct machine_state *durable = &shard->durable;\n",
         "    const struct machine_state *durable = &shard->state;\n"),
     "listed-before-sync": (
         "a commit lists files that are not on disk yet",
-        "scenario/rows_survive", "node/rows/page_writer.c",
+        "scenario/rows_survive", "node/lsm/file/page_writer.c",
         "        files_sync_data(writer->fd, writer->path);\n", ""),
     "marks-dropped-early": (
         "a merge drops the mark of a deleted row that an older run still has",
-        "scenario/rows_survive", "node/rows/merge.c",
+        "scenario/rows_survive", "node/lsm/compaction/compaction.c",
         "    return row->row.exists || !step->writer.is_oldest\n",
         "    return row->row.exists\n"),
     "changed-meanwhile": (
         "rows that change while a commit writes them count as written",
-        "scenario/rows_survive", "node/rows/row_cache.c",
+        "scenario/rows_survive", "node/lsm/memtable/memtable.c",
         "    if (kept->is_replaced) {\n        drop_row(cache, kept);\n"
         "    } else if (!is_written) {\n",
         "    if (kept->is_replaced) {\n        struct kept_row *newer = row_cache_find(cache, "
@@ -193,7 +193,7 @@ BUGS: dict[str, tuple[str, ...]] = {
         "        drop_row(cache, kept);\n    } else if (!is_written) {\n"),
     "failed-commit-forgotten": (
         "rows that a commit had no room for are not in the next one",
-        "scenario/a_full_disk", "node/rows/commit.c",
+        "scenario/a_full_disk", "node/lsm/flush/flush.c",
         "    while (row_cache_settle(&rows->cache, false)) {\n",
         "    while (row_cache_settle(&rows->cache, true)) {\n"),
     "failed-tables-forgotten": (
@@ -215,7 +215,7 @@ BUGS: dict[str, tuple[str, ...]] = {
         "    code = code == ERROR_NONE ? rows_commit_list(machine->rows, error) : code;\n"),
     "merged-file-goes": (
         "a file that was merged goes although a snapshot reads it",
-        "scenario/a_snapshot_stays", "node/rows/commit.c",
+        "scenario/a_snapshot_stays", "node/lsm/flush/flush.c",
         '#include "base/assert.h"\n', '#include "base/assert.h"\n#include "os/files.h"\n',
         "    for (unsigned i = 0; i < next->n_values; i++) {\n"
         "        next->values[i]->is_dropped = false;\n    }\n",
@@ -253,7 +253,7 @@ BUGS: dict[str, tuple[str, ...]] = {
         "fd < 0 || check_unshared(fd, 1) == 0", "fd < 0 || check_unshared(fd, 9) == 0"),
     "log-from-cache": (
         "after a failed sync a start believes the end of the log that is in memory only",
-        "raft/log_recover.c",
+        "raft/log/log_recover.c",
         "    int result = write_last_batch(recover, newest->file);\n",
         "    int result = remains.same ? write_last_batch(recover, newest->file) : 0;\n"),
     "wal-from-cache": (
@@ -270,12 +270,12 @@ BUGS: dict[str, tuple[str, ...]] = {
         "        code = load_rows(&loading, STATEMENT_RESULTS_ALL, load_chunk, error);\n"),
     "session-goes-back": (
         "session reads do not wait for what the session has seen",
-        "scenario/a_session", "node/shard/router_local.c",
+        "scenario/a_session", "node/router/router_local.c",
         "    op->index = op->level == READ_SESSION ? op->min_index : route->shard->settled;\n",
         "    op->index = route->shard->settled;\n"),
     "maxstale-ignored": (
         "a bounded read is answered however old the replica is",
-        "scenario/how_old", "node/shard/router_local.c",
+        "scenario/how_old", "node/router/router_local.c",
         "           (route->fresh_ms == 0 || now_ms > route->fresh_ms + op->max_stale_ms);\n",
         "           now_ms == 0 && route->fresh_ms == 0;\n"),
     "level-too-soon": (
@@ -288,7 +288,7 @@ BUGS: dict[str, tuple[str, ...]] = {
         "    return level < newest;\n", "    return level <= newest;\n"),
     "retry-too-soon": (
         "a write is sent again before the outcome of its first attempt is known",
-        "scenario/link_breaks", "node/shard/router_settle.c",
+        "scenario/link_breaks", "node/router/router_settle.c",
         "    return op->state == OP_FORWARDED && op->fence < fence;\n",
         "    (void)fence;\n    return op->state == OP_FORWARDED;\n"),
     "revoked-token-reads": (
@@ -301,23 +301,23 @@ BUGS: dict[str, tuple[str, ...]] = {
         "    if (writes && command->kind != COMMAND_TRANSACTION &&\n"
         "        token->access != COMMAND_ACCESS_READWRITE) {\n"),
     "corrupt-frames": (
-        "peers believe frames without looking at their checksum", "raft/wire.c",
+        "peers believe frames without looking at their checksum", "raft/transport/wire.c",
         "    return decoder->crc == bytes_get_u32(decoder->header + 8) ? NULL : "
         "\"checksum mismatch\";\n",
         "    return NULL;\n"),
     "suffix-acknowledged": (
         "entries count as written although others have come to their places",
-        "scenario/conflicting_suffix", "raft/group.c",
+        "scenario/conflicting_suffix", "raft/core/group.c",
         "    clip_persists(group, first);\n",
         ""),
     "busy-node-elects": (
         "a node that was busy takes the others for silent",
-        "scenario/busy_nodes", "raft/group.c",
+        "scenario/busy_nodes", "raft/core/group.c",
         "group->heard_until_ms >= due_ms)",
         "group->heard_until_ms > 0)"),
     "lost-entries-unseen": (
         "a leader waits for ever for a follower that lost what it had acknowledged",
-        "scenario/lost_what_it_acknowledged", "raft/group_receive.c",
+        "scenario/lost_what_it_acknowledged", "raft/core/group_receive.c",
         "    return quorum_is_reached(n, n_voters);\n"
         "}\n"
         "\n"
@@ -328,67 +328,67 @@ BUGS: dict[str, tuple[str, ...]] = {
         "/* It was told"),
     "rejection-sends-back": (
         "a late rejection sends the leader back behind what the follower holds",
-        "scenario/late_rejections", "raft/group_receive.c",
+        "scenario/late_rejections", "raft/core/group_receive.c",
         "        rejected = rejected <= match_before ? 0 : rejected;\n"
         "        last_index = last_index < match_before ? match_before : last_index;\n",
         ""),
     "late-word-is-fresh": (
         "what was long on its way counts as heard now",
-        "scenario/late_words", "raft/group_receive.c",
+        "scenario/late_words", "raft/core/group_receive.c",
         "    return is_own ? heard_ms : 0;\n",
         "    return is_own ? group->now_ms : 0;\n"),
     "standby-deposes": (
         "a standby helps to depose a leader that it hears",
-        "scenario/standby_keeps", "raft/group_receive.c",
+        "scenario/standby_keeps", "raft/core/group_receive.c",
         "    if (group->now_ms >= group->contact_ms + group->options.election_ms) {\n",
         "    if (group->now_ms > 0) {\n"),
     "reader-votes": (
         "a reader gives its vote to whoever takes it for a voter",
-        "scenario/reader_never_votes", "raft/group_receive.c",
+        "scenario/reader_never_votes", "raft/core/group_receive.c",
         "    if (group->options.reads_only && is_for_voters(wire->kind)) {\n",
         "    if (group->options.reads_only && is_for_voters(0)) {\n"),
     "reader-fresh-by-arrival": (
         "a reader takes what it hears for as new as its arrival",
-        "scenario/reader_knows", "raft/group_receive.c",
+        "scenario/reader_knows", "raft/core/group_receive.c",
         "    return is_own ? heard_ms : 0;\n",
         "    return is_own ? group->now_ms : 0;\n"),
     "deposed-leader-vouches": (
         "a leader that hears of no majority tells its followers that they are up to date",
-        "scenario/reader_knows", "raft/group_send.c",
+        "scenario/reader_knows", "raft/core/group_send.c",
         "    uint64_t silent_ms = peer->heard_ms > followed_ms ? "
         "peer->heard_ms - followed_ms : 0;\n",
         "    uint64_t silent_ms = 0;\n"),
     "torn-batch-stays": (
         "what is left of a torn batch can complete a later one",
-        "scenario/torn_batch", "raft/log_recover.c",
+        "scenario/torn_batch", "raft/log/log_recover.c",
         "    if (remains.same) {\n"
         "        replace_torn_batch(recover, newest->number);\n"
         "    }\n",
         "    (void)replace_torn_batch;\n"),
     "segment-gone-early": (
         "a segment goes although the loop has not heard of entries in it",
-        "scenario/not_yet_told", "raft/log_segments_uv.c",
+        "scenario/not_yet_told", "raft/log/log_segments_uv.c",
         "    while (log_index_segment_oldest(log->index) < log->settled_segment &&",
         "    while (log_index_segment_oldest(log->index) <\n"
         "               log_index_segment_newest(log->index) &&"),
     "recycled-too-soon": (
         "a segment is written over before its old name is gone for good",
-        "scenario/log_keeps", "raft/log_files.c",
+        "scenario/log_keeps", "raft/log/log_files.c",
         "        /* The old name must be gone for good before the header under it changes. */\n"
         "        result = storage->sync_dir(storage->context, files->dir);\n",
         "        result = 0;\n"),
     "newest-segment-unseen": (
         "nobody misses the newest segment of a log",
-        "scenario/missing_segments", "raft/log_recover.c",
+        "scenario/missing_segments", "raft/log/log_recover.c",
         ">= recover->recorded) {",
         ">= 0 * recover->recorded) {"),
     "loop-overtakes-job": (
         "the loop runs a job although one before it has ended and is not handed out yet",
-        "scenario/a_loop_goes_on", "node/shard/workers_uv.c",
+        "scenario/a_loop_goes_on", "node/worker/workers_uv.c",
         "    if (jobs->n_out > 1) {\n", "    if (workers == NULL) {\n"),
     "taken-back-behind": (
         "jobs that the loop takes back from a thread come behind later ones",
-        "scenario/a_loop_goes_on", "node/shard/workers_uv.c",
+        "scenario/a_loop_goes_on", "node/worker/workers_uv.c",
         "    list_take(&taken, &jobs->waiting);\n", ""),
     "rows-go-meanwhile": (
         "rows leave the memory while only that can be read",
@@ -405,44 +405,44 @@ BUGS: dict[str, tuple[str, ...]] = {
         "router_fresh_time_ms(server->router, shard)", "shard_time_ms(&server->shards[shard])"),
     "covers-what-is-to-come": (
         "a file of the archive covers a moment although entries from before it are in the next one",
-        "integration/ends_early", "client/cli/command_archive.c",
+        "integration/ends_early", "client/cli/backup/command_archive.c",
         "    if (part->last >= there->commit && there->commit > 0 &&",
         "    if (there->commit > 0 &&"),
     "archived-too-soon": (
         "nodes hear that all is archived although entries are missing",
-        "integration/ends_early", "client/cli/command_archive.c",
+        "integration/ends_early", "client/cli/backup/command_archive.c",
         "bool has_all = there->commit > 0 && archiver->file.parts[i].last >= there->commit;",
         "bool has_all = there->commit > 0;"),
     "unsent-snapshot-stays": (
         "a snapshot that is not sent after all is held for ever, and no other one is made",
-        "scenario/a_snapshot_that", "node/shard/shard_snapshots.c",
+        "scenario/a_snapshot_that", "node/replica/shard_snapshots.c",
         "    } else {\n        release(shard);\n    }\n", "    }\n"),
     "refused-stream-goes-on": (
         "a leader that refused a write takes those that were sent behind it",
-        "scenario/the_order", "node/shard/router_lead.c",
+        "scenario/the_order", "node/router/router_lead.c",
         "                    !is_refused(route, from, forward);", "                    true;"),
     "late-refusal-counts": (
         "a late refusal of an earlier attempt is taken for the answer to the present one",
-        "scenario/a_late_refusal", "node/shard/router_settle.c",
+        "scenario/a_late_refusal", "node/router/router_settle.c",
         "(op->state != OP_FORWARDED || op->term != reply->term || op->stream != reply->stream)",
         "op->state != OP_FORWARDED"),
     "gathering-is-refused": (
         "a write whose time is over is called not carried out, and then proposed",
-        "scenario/a_gathering_write", "node/shard/router_late.c",
+        "scenario/a_gathering_write", "node/router/router_late.c",
         "op->deadline_ms <= now_ms && op->state != OP_BATCHED", "op->deadline_ms <= now_ms"),
     "one-project-floods": (
         "a project's flood goes on its way at once although others use the shard",
-        "scenario/a_flood_beside_another_project", "node/shard/router_window.c",
+        "scenario/a_flood_beside_another_project", "node/router/router_window.c",
         "           is_alone(&route->projects, op->project, now_ms) && fits_alone(route, op);",
         "           fits_alone(route, op);"),
     "floor-ignored": (
         "a replica that was given up votes for a candidate that lacks what it had",
-        "scenario/an_emptied_replica", "raft/group_receive.c",
+        "scenario/an_emptied_replica", "raft/core/group_receive.c",
         "    if (log_position_is_before(last, group->options.floor)) {\n",
         "    if (log_position_is_before(last, last)) {\n"),
     "emptied-replica-stands": (
         "a replica that was given up stands for election by a configuration of the past",
-        "scenario/an_emptied_replica", "raft/group_start.c",
+        "scenario/an_emptied_replica", "raft/core/group_start.c",
         "    group->refilling = !group_has_floor(group, applied_index);\n",
         "    group->refilling = false;\n"),
     "old-voter-goes-first": (
@@ -451,25 +451,25 @@ BUGS: dict[str, tuple[str, ...]] = {
         ".can_wait = is_placed && is_of_use,", ".can_wait = !is_placed && is_of_use,"),
     "forgotten-is-not-done": (
         "a far node sends a write again of which the replicas remember nothing",
-        "scenario/no_replica_remembers", "node/shard/router_recall.c",
+        "scenario/no_replica_remembers", "node/router/router_recall.c",
         "op->outcome_lost = op->index < recall->since;", "op->outcome_lost = false;"),
     "followers-keep-no-outcomes": (
         "only the leader remembers what became of far nodes' writes",
-        "scenario/died_with_its_leader", "node/shard/jobs.c",
+        "scenario/died_with_its_leader", "node/worker/jobs.c",
         "    bool is_kept = remote && job->keeps_outcomes",
         "    bool is_kept = is_awaited && remote && job->keeps_outcomes"),
     "far-read-overtakes": (
         "a far node answers a session's read while the one before it may be sent again",
-        "scenario/not_overtaken", "node/shard/router_far.c",
+        "scenario/not_overtaken", "node/router/router_far.c",
         "        if (op->state != OP_ANSWERED) {\n            return;\n",
         "        if (op->state != OP_ANSWERED) {\n            continue;\n"),
     "far-way-is-no-age": (
         "the way from another node's replica does not count for MAXSTALE",
-        "scenario/counts_as_age", "node/shard/router_far.c",
+        "scenario/counts_as_age", "node/router/router_far.c",
         "reply->age_ms + (router_now(route->router) - op->sent_ms);", "reply->age_ms;"),
     "far-events-twice": (
         "a node that gets a shard tells events again that it had from another one",
-        "unit/feed", "node/shard/feed.c",
+        "unit/feed", "node/feed/feed.c",
         "        if (event.index <= had) {\n", "        if (event.index <= had && had == 0) {\n"),
     "reserve-stays-lent": (
         "blocks that were lent to a snapshot are not held again when that is lost",
@@ -491,16 +491,16 @@ BUGS: dict[str, tuple[str, ...]] = {
         "    return is_named;\n", "    return is_named || config.size > 0;\n"),
     "gate-opens-early": (
         "writes go to a child while older ones are still with its parent",
-        "scenario/pipelined_writes_of_far", "node/shard/router_moves.c",
+        "scenario/pipelined_writes_of_far", "node/router/router_moves.c",
         "        if (owner != op->shard) {\n",
         "        if (owner != op->shard && !op->is_write) {\n"),
     "full-follower-left": (
         "a follower without room is left behind, although the shard has become small",
-        "scenario/a_full_follower_gets", "node/shard/shard.c",
+        "scenario/a_full_follower_gets", "node/replica/shard.c",
         "    shard_help_full_followers(shard, now_ms);\n", ""),
     "merges-hurry": (
         "merges run at full speed beside a few writes",
-        "scenario/merges_take_their_time", "node/shard/jobs.c",
+        "scenario/merges_take_their_time", "node/worker/jobs.c",
         "        machine_pace_merges(machine, job->bytes_per_s);\n", ""),
     "parent-keeps-writing": (
         "a parent carries out writes for projects that it has given away",

@@ -26,7 +26,8 @@ SWARM = ["--swarm", "--seeds", "6", "--seconds", "3", "--minutes", "60", "--no-s
 UNIT_TESTS = ("bit_flips checksum file_layer identity log machine_file machine_split remove_file "
               "reserve rows_file rows_room snapshot_file snapshot_stream").split()
 
-SOURCES = re.compile(r"(os|raft|node/(rows|machine|shard|server|offline))/.*\.c")
+SOURCES = re.compile(
+    r"(os|raft|node/(lsm|machine|worker|replica|router|feed|server|offline))/.*\.c")
 RECOVERY_FILES = re.compile(r"recover|rescue|remov|vacate|rewrite|rebase|survivor|server/restore")
 VERBS = ("remove|delete|unlink|detach|discard|drop|purge|abandon|vacate|truncate|cut|punch|rename|"
          "replace|overwrite|recycle|reuse|install|roll_back|recover|repair|restore|log_reset")

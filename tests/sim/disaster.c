@@ -5,7 +5,7 @@
 #include <string.h>
 #include <sys/stat.h>
 
-#include "base/backup.h"
+#include "backup/format/backup.h"
 #include "node/offline/offline.h"
 #include "node/server/state.h"
 #include "os/fs.h"

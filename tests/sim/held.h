@@ -1,8 +1,8 @@
 /* What a scenario takes from a node: its state machines' jobs, and messages to other nodes. */
 #pragma once
 
-#include "node/shard/jobs.h"
-#include "raft/peers.h"
+#include "node/worker/jobs.h"
+#include "raft/transport/peers.h"
 #include "tests/sim/cluster.h"
 
 /* From now on its state machines do not get on, or do again. */

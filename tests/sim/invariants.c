@@ -5,7 +5,7 @@
 #include "base/assert.h"
 #include "base/crc32c.h"
 #include "node/server/state.h"
-#include "raft/group_internal.h"
+#include "raft/core/group_internal.h"
 #include "tests/sim/client.h"
 #include "tests/sim/cluster.h"
 #include "tests/sim/members.h"

@@ -2,10 +2,10 @@
 
 #include <stdio.h>
 
+#include "node/router/forward.h"
 #include "node/server/state.h"
-#include "node/shard/forward.h"
-#include "raft/log_internal.h"
-#include "raft/messages.h"
+#include "raft/core/messages.h"
+#include "raft/log/log_internal.h"
 #include "tests/sim/cluster.h"
 #include "tests/sim/disk.h"
 #include "tests/sim/held.h"

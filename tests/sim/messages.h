@@ -2,9 +2,9 @@
  * crash. And logs that begin anew, which rely on a database. */
 #pragma once
 
-#include "raft/group.h"
-#include "raft/messages.h"
-#include "raft/peers.h"
+#include "raft/core/group.h"
+#include "raft/core/messages.h"
+#include "raft/transport/peers.h"
 
 struct node;
 

@@ -9,7 +9,7 @@ enum { WINDOW = 256 * 1024, SEGMENT_MAX = 32 * 1024, LISTENERS = 64, PEER_PORT_M
 #define RETRY_FIRST (200 * SIM_MS)
 #define RETRY_MAX (3 * SIM_S)
 #define GIVE_UP (10 * SIM_S)
-/* What raft/peers_internal.h asks of the kernel for links between nodes. */
+/* What raft/transport/peers_internal.h asks of the kernel for links between nodes. */
 #define PEER_GIVE_UP (5 * SIM_S)
 #define KEEPALIVE_IDLE (2 * SIM_S)
 #define KEEPALIVE_INTERVAL SIM_S

@@ -14,8 +14,8 @@
  * disk.h and network.h do to nodes, disks and links is there, too. */
 #pragma once
 
-#include "raft/group.h"
-#include "raft/messages.h"
+#include "raft/core/group.h"
+#include "raft/core/messages.h"
 #include "tests/sim/cluster.h"
 #include "tests/sim/disk.h"
 #include "tests/sim/network.h"

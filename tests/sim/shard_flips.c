@@ -4,9 +4,9 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "node/lsm/file/page_writer.h"
 #include "node/machine/checksum.h"
 #include "node/machine/machine.h"
-#include "node/rows/page_writer.h"
 #include "tests/sim/scenario.h"
 
 enum { FLIPS = 128 };

@@ -1,7 +1,7 @@
 /* Shards that split: the operator who asks for it, and what must hold of it. */
 #pragma once
 
-#include "base/slot_map.h"
+#include "protocol/slot_map.h"
 #include "tests/sim/kernel.h"
 
 struct node;

@@ -5,7 +5,7 @@
 #include <string.h>
 
 #include "base/assert.h"
-#include "node/http/http.h"
+#include "node/http/server/http.h"
 #include "node/process/logging.h"
 #include "node/sessions/readiness.h"
 #include "tests/sim/cluster.h"

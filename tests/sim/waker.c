@@ -1,5 +1,5 @@
-/* raft/waker.h without file descriptors: on the simulated uv_async_t, which costs nothing. */
-#include "raft/waker.h"
+/* os/waker.h without file descriptors: on the simulated uv_async_t, which costs nothing. */
+#include "os/waker.h"
 
 #include <stdbool.h>
 #include <uv.h>

@@ -1,7 +1,8 @@
-# Each test_NAME.c is a cmocka program of its own, run by ctest as unit/NAME. One that needs more than a
-# file has the rest in the folder NAME.
+# The folders mirror the source tree. Each test_NAME.c is a cmocka program, which ctest runs as unit/NAME.
+# Any other C file belongs to the program that is named after its folder.
+file(GLOB_RECURSE UNIT_SOURCES CONFIGURE_DEPENDS *.c)
 add_library(unit_test STATIC test.c)
-target_link_libraries(unit_test PUBLIC base PkgConfig::CMOCKA)
+target_link_libraries(unit_test PUBLIC protocol PkgConfig::CMOCKA)
 
 # These longer tests start no thread and do not depend on real time. ThreadSanitizer skips them, and
 # scripts/test runs them at low priority, which is why their timeout is longer.
@@ -10,18 +11,22 @@ set(ONE_THREAD bit_flips check_histories machine machine_model machine_read once
 
 # The program of the test NAME. Further sources take the place of a library's.
 function(add_unit_program program name)
-  file(GLOB parts CONFIGURE_DEPENDS test_${name}.c ${name}/*.c)
-  add_executable(${program} ${parts} ${ARGN})
+  set(parts ${UNIT_SOURCES})
+  list(FILTER parts INCLUDE REGEX "/${name}/[^/]*$")
+  list(FILTER parts EXCLUDE REGEX "/test_[^/]*$")
+  set(main ${UNIT_SOURCES})
+  list(FILTER main INCLUDE REGEX "/test_${name}\\.c$")
+  add_executable(${program} ${main} ${parts} ${ARGN})
   target_link_libraries(${program} PRIVATE unit_test)
   if(name MATCHES "^client_")
     target_link_libraries(${program} PRIVATE ikv_client PkgConfig::UV)
     target_include_directories(${program} PRIVATE ${PROJECT_SOURCE_DIR}/client/include)
   elseif(name MATCHES "^cli_")
-    target_link_libraries(${program} PRIVATE ikv_cli ikv_client formats store)
+    target_link_libraries(${program} PRIVATE ikv_cli ikv_client formats backup)
   elseif(name MATCHES "^check_")
     target_link_libraries(${program} PRIVATE ikv_chaos_check)
   elseif(name MATCHES "^rows")
-    target_link_libraries(${program} PRIVATE rows)
+    target_link_libraries(${program} PRIVATE lsm)
   else()
     target_link_libraries(${program} PRIVATE node)
   endif()
@@ -32,8 +37,8 @@ function(add_unit_program program name)
   target_compile_definitions(${program} PRIVATE SOURCE_DIR="${PROJECT_SOURCE_DIR}")
 endfunction()
 
-file(GLOB UNIT_TESTS CONFIGURE_DEPENDS test_*.c)
-foreach(source ${UNIT_TESTS} base process)
+file(GLOB_RECURSE UNIT_TESTS CONFIGURE_DEPENDS test_*.c)
+foreach(source ${UNIT_TESTS} base process protocol)
   get_filename_component(name ${source} NAME_WE)
   string(REPLACE "test_" "" name ${name})
   add_unit_program(test_${name} ${name})

@@ -1,4 +1,4 @@
-// The servers' commands, out of base/commands.h: the words that each takes, with its name (negative: at least),
+// The servers' commands, out of protocol/commands.h: the words that each takes, with its name (negative: at least),
 // and whether it is about the connection, which programs share.
 //
 //   UPDATE_DOCS=1 build/tests/unit/test_command_table      writes the list anew

@@ -1,4 +1,4 @@
-"""What nodes say to each other, as far as tests forge it; raft/wire.h draws it."""
+"""What nodes say to each other, as far as tests forge it; raft/transport/wire.h draws it."""
 
 import struct
 

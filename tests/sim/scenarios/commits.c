@@ -1,7 +1,7 @@
 /* What the loop does with a shard's jobs while its thread waits for the disk. */
 #include <uv.h>
 
-#include "node/shard/workers_uv.h"
+#include "node/worker/workers_uv.h"
 #include "tests/sim/scenarios/machine_process.h"
 
 enum { ROWS_BYTES = 980 << 10, VALUE_SIZE = 600, LONG_SIZE = 1200, GETS_MAX = 300 };

@@ -6,8 +6,8 @@
 
 #include "base/assert.h"
 #include "base/crc32c.h"
-#include "raft/log_files.h"
-#include "raft/log_newest.h"
+#include "raft/log/log_files.h"
+#include "raft/log/log_newest.h"
 #include "tests/sim/scenarios/log_process.h"
 
 enum { BATCHES_MAX = 64 };

@@ -7,8 +7,8 @@
 
 #include "base/mem.h"
 #include "base/prng.h"
-#include "raft/log.h"
-#include "raft/log_format.h"
+#include "raft/log/log.h"
+#include "raft/log/log_format.h"
 #include "tests/sim/scenario.h"
 
 enum { GROUPS = 3, IDENTITY = 4711 };

@@ -5,7 +5,7 @@
  * Entry number i is the same in every process, so that the digest of a machine that was never
  * disturbed tells what every other one must hold at the same index. */
 #include "base/assert.h"
-#include "node/rows/bundle.h"
+#include "node/lsm/file/bundle.h"
 #include "os/files.h"
 #include "tests/sim/scenarios/machine_process.h"
 #include "tests/sim/thresholds.h"

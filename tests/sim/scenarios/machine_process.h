@@ -10,7 +10,7 @@
 #define assert_int_equal(a, b) EXPECT((int64_t)(a) == (int64_t)(b))
 #define fail_msg(...) sim_fail("EXPECTED no " __VA_ARGS__)
 
-#include "tests/unit/once_fixture.h"
+#include "tests/unit/node/machine/once_fixture.h"
 
 /* What the process before has left in memory means nothing to this one. */
 static inline void begin_machine(void) {

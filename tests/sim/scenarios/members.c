@@ -4,7 +4,7 @@
 
 #include "node/server/cluster.h"
 #include "node/server/state.h"
-#include "raft/group_internal.h"
+#include "raft/core/group_internal.h"
 #include "tests/sim/scenario.h"
 
 enum { HEARTBEAT_MS = 50, ELECTION_MS = 500 };

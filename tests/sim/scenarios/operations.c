@@ -5,9 +5,9 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "node/router/router_internal.h"
 #include "node/server/state.h"
-#include "node/shard/router_internal.h"
-#include "raft/messages.h"
+#include "raft/core/messages.h"
 #include "tests/sim/held.h"
 #include "tests/sim/scenario.h"
 

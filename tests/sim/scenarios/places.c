@@ -2,10 +2,10 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "base/slot.h"
+#include "node/router/forward.h"
 #include "node/server/cluster.h"
 #include "node/server/places.h"
-#include "node/shard/forward.h"
+#include "protocol/slot.h"
 #include "tests/sim/held.h"
 #include "tests/sim/places.h"
 #include "tests/sim/scenario.h"

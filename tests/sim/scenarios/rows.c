@@ -10,7 +10,7 @@
 #include "tests/sim/scenario.h"
 
 #define CHECK(condition) EXPECT(condition)
-#include "tests/unit/rows_model.h"
+#include "tests/unit/node/lsm/rows_model.h"
 
 enum { CRASHES = 100 };
 

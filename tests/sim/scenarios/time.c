@@ -4,7 +4,7 @@
 #include <stdlib.h>
 
 #include "node/server/state.h"
-#include "raft/messages.h"
+#include "raft/core/messages.h"
 #include "tests/sim/held.h"
 #include "tests/sim/scenario.h"
 

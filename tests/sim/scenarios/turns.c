@@ -2,8 +2,8 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "node/router/router_internal.h"
 #include "node/server/state.h"
-#include "node/shard/router_internal.h"
 #include "tests/sim/held.h"
 #include "tests/sim/scenario.h"
 #include "tests/sim/uv.h"

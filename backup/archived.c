@@ -1,0 +1,142 @@
+#include "backup/archived.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "base/mem.h"
+
+/* Two archivers at once may end up a few files apart, and a joined file lies before what is left of
+ * those that it holds: so many are looked at before the place that a search by halves finds. */
+enum { OVERLAP = 16 };
+static_assert((int)OVERLAP > (int)ARCHIVE_JOINED,
+              "a joined file is found, and not removed too early");
+
+void archived_dir(char dir[ARCHIVED_DIR_SIZE], const char *cluster, uint64_t cluster_id) {
+    snprintf(dir, ARCHIVED_DIR_SIZE, "archive/%s-%016" PRIx64 "/", cluster, cluster_id);
+}
+
+void archived_free(struct archived *archived) {
+    buffer_free(&archived->bytes);
+}
+
+static bool is_archived(const char *name) {
+    const char *base = strrchr(name, '/');
+    uint64_t number;
+    uint32_t writer;
+    return archive_parse_name(base != NULL ? base + 1 : name, &number, &writer);
+}
+
+enum error_code archived_list(struct store *store, const char *dir, struct store_list *list,
+                              struct error *error) {
+    enum error_code code = store_list(store, dir, list, error);
+    size_t n = 0;
+    for (size_t i = 0; i < list->n; i++) {
+        if (is_archived(list->entries[i].name)) {
+            struct store_entry entry = list->entries[i];
+            list->entries[i] = list->entries[n];
+            list->entries[n++] = entry;
+        }
+    }
+    while (list->n > n) {
+        mem_free(list->entries[--list->n].name);
+    }
+    return code;
+}
+
+enum error_code archived_get(struct store *store, const char *name, uint64_t cluster_id,
+                             struct archived *archived, struct error *error) {
+    archived->bytes.size = 0;
+    enum error_code code = store_get(store, name, ARCHIVED_SIZE_MAX, &archived->bytes, error);
+    code = code == ERROR_NONE ? archive_read(buffer_slice(&archived->bytes), &archived->file, error)
+                              : code;
+    if (code == ERROR_NONE && archived->file.cluster_id != cluster_id) {
+        code = error_set(error, ERROR_MISMATCH, "it is of cluster %016" PRIx64,
+                         archived->file.cluster_id);
+    }
+    return code == ERROR_NONE ? code : error_wrap(error, "%s", name);
+}
+
+/* --- what a backup needs ---------------------------------------------------------------------- */
+
+static uint64_t id_of(const struct backup_manifest *backup) {
+    return strtoull(backup->cluster_id, NULL, 16);
+}
+
+/* The backup has all that is archived in this file and before it. A shard that it lacks has no
+ * entries before a split that it lacks too. */
+static bool is_past(const struct archive_file *file, const struct backup_manifest *backup) {
+    for (unsigned i = 0; i < file->n_shards && i < backup->n_shards; i++) {
+        if (file->parts[i].last > backup->shards[i].index) {
+            return false;
+        }
+    }
+    return true;
+}
+
+enum error_code archived_get_head(struct store *store, const char *name, struct archive_file *file,
+                                  struct error *error) {
+    struct buffer head = {0};
+    enum error_code code = store_get_first(store, name, ARCHIVE_HEAD_MAX, &head, error);
+    if (code == ERROR_NONE) {
+        code = archive_read_head(buffer_slice(&head), file, error);
+        code = code == ERROR_NONE ? code : error_wrap(error, "%s", name);
+    }
+    buffer_free(&head);
+    return code;
+}
+
+static enum error_code look(struct store *store, const struct store_list *list, size_t at,
+                            const struct backup_manifest *backup, bool *past, struct error *error) {
+    struct archive_file *file = mem_alloc(sizeof *file);
+    enum error_code code = archived_get_head(store, list->entries[at].name, file, error);
+    *past = code == ERROR_NONE && is_past(file, backup);
+    mem_free(file);
+    return code == ERROR_CORRUPT ? ERROR_NONE : code; /* to begin too early does no harm */
+}
+
+enum error_code archived_find(struct store *store, const struct store_list *list,
+                              const struct backup_manifest *backup, size_t *first,
+                              struct error *error) {
+    size_t low = 0;
+    size_t high = list->n;
+    enum error_code code = ERROR_NONE;
+    while (low < high && code == ERROR_NONE) {
+        size_t middle = low + (high - low) / 2;
+        bool past;
+        code = look(store, list, middle, backup, &past, error);
+        if (past) {
+            low = middle + 1;
+        } else {
+            high = middle;
+        }
+    }
+    *first = low > OVERLAP ? low - OVERLAP : 0;
+    return code;
+}
+
+static enum error_code forget(struct store *store, const char *dir,
+                              const struct backup_manifest *oldest, struct error *error) {
+    struct store_list list = {0};
+    size_t first = 0;
+    enum error_code code = archived_list(store, dir, &list, error);
+    code = code == ERROR_NONE ? archived_find(store, &list, oldest, &first, error) : code;
+    /* The newest file tells the archivers where to go on. */
+    const struct store_list old = {.entries = list.entries,
+                                   .n = first < list.n ? first : list.n - (list.n > 0)};
+    code = code == ERROR_NONE ? store_remove_all(store, &old, error) : code;
+    store_list_free(&list);
+    return code;
+}
+
+enum error_code archived_forget(struct store *store, const struct backup_manifest *oldest,
+                                struct error *error) {
+    enum { LOOKS = 5 }; /* an archiver may join files that were listed */
+    char dir[ARCHIVED_DIR_SIZE];
+    archived_dir(dir, oldest->cluster, id_of(oldest));
+    enum error_code code = forget(store, dir, oldest, error);
+    for (unsigned i = 1; i < LOOKS && code == ERROR_MISSING; i++) {
+        code = forget(store, dir, oldest, error);
+    }
+    return code;
+}

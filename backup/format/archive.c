@@ -1,0 +1,166 @@
+#include "backup/format/archive.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+
+#include "base/crc32c.h"
+
+enum { MAGIC_SIZE = 8, CHECKED = ARCHIVE_ENTRY_HEAD - 4, NUMBER_DIGITS = 16, WRITER_DIGITS = 8 };
+
+static const char magic[] = "IKVARCH1";
+
+/* --- names ------------------------------------------------------------------------------------ */
+
+void archive_name(char name[ARCHIVE_NAME_SIZE], uint64_t number, uint32_t writer) {
+    snprintf(name, ARCHIVE_NAME_SIZE, "%016" PRIx64 "-%08" PRIx32, number, writer);
+}
+
+static bool parse_digits(const char *text, unsigned n, uint64_t *number) {
+    *number = 0;
+    for (unsigned i = 0; i < n; i++) {
+        const char digit = text[i];
+        bool is_decimal = digit >= '0' && digit <= '9';
+        if (!is_decimal && (digit < 'a' || digit > 'f')) {
+            return false;
+        }
+        *number = *number << 4 | (uint64_t)(is_decimal ? digit - '0' : digit - 'a' + 10);
+    }
+    return true;
+}
+
+bool archive_parse_name(const char *name, uint64_t *number, uint32_t *writer) {
+    uint64_t wide;
+    if (strlen(name) != NUMBER_DIGITS + 1 + WRITER_DIGITS || name[NUMBER_DIGITS] != '-' ||
+        !parse_digits(name, NUMBER_DIGITS, number) ||
+        !parse_digits(name + NUMBER_DIGITS + 1, WRITER_DIGITS, &wide)) {
+        return false;
+    }
+    *writer = (uint32_t)wide;
+    return true;
+}
+
+/* --- entries ---------------------------------------------------------------------------------- */
+
+void archive_put_entry(struct buffer *out, const struct archive_entry *entry) {
+    ASSERT(entry->payload.size <= UINT32_MAX);
+    buffer_reserve(out, ARCHIVE_ENTRY_HEAD + entry->payload.size);
+    size_t start = out->size;
+    buffer_put_u64(out, entry->index);
+    buffer_put_u64(out, entry->term);
+    buffer_put_u32(out, (uint32_t)entry->payload.size);
+    buffer_put_u32(out, (uint32_t)entry->kind);
+    uint32_t crc = crc32c(0, out->data + start, CHECKED);
+    buffer_put_u32(out, crc32c(crc, entry->payload.data, entry->payload.size));
+    buffer_append_slice(out, entry->payload);
+}
+
+enum error_code archive_next_entry(struct reader *entries, struct archive_entry *entry,
+                                   struct error *error) {
+    struct slice checked = {.data = entries->rest.data, .size = CHECKED};
+    entry->index = reader_u64(entries);
+    entry->term = reader_u64(entries);
+    uint32_t size = reader_u32(entries);
+    uint32_t kind = reader_u32(entries);
+    uint32_t crc = reader_u32(entries);
+    entry->payload = reader_take(entries, size);
+    if (entries->failed) {
+        return error_set(error, ERROR_CORRUPT, "an archived entry is cut off");
+    }
+    if (crc32c(crc32c(0, checked.data, checked.size), entry->payload.data, size) != crc) {
+        return error_set(error, ERROR_CORRUPT, "an archived entry is damaged");
+    }
+    if (kind < ARCHIVE_COMMANDS || kind > ARCHIVE_CONFIG) {
+        return error_set(error, ERROR_VERSION, "an archived entry is of unknown kind %u", kind);
+    }
+    entry->kind = (enum archive_kind)kind;
+    return ERROR_NONE;
+}
+
+/* --- files ------------------------------------------------------------------------------------ */
+
+void archive_write(const struct archive_file *file, struct buffer *out) {
+    size_t start = out->size;
+    ASSERT(file->n_shards > 0 && file->n_shards <= LIMIT_SHARDS);
+    buffer_append(out, magic, MAGIC_SIZE);
+    buffer_put_u64(out, file->cluster_id);
+    buffer_put_u64(out, file->number);
+    buffer_put_u32(out, file->n_shards);
+    for (unsigned i = 0; i < file->n_shards; i++) {
+        buffer_put_u64(out, file->parts[i].since);
+        buffer_put_u64(out, file->parts[i].first);
+        buffer_put_u64(out, file->parts[i].last);
+        buffer_put_u64(out, file->parts[i].covered_ms);
+        buffer_put_u64(out, file->parts[i].entries.size);
+    }
+    buffer_put_u32(out, crc32c(0, out->data + start, out->size - start));
+    for (unsigned i = 0; i < file->n_shards; i++) {
+        buffer_append_slice(out, file->parts[i].entries);
+    }
+}
+
+/* An entry takes so much at least, so no count in the head can be out of proportion. */
+static bool part_is_sound(const struct archive_part *part) {
+    if (part->since == 0 || part->since > part->first || part->last == UINT64_MAX ||
+        part->first > part->last + 1) {
+        return false;
+    }
+    uint64_t n = part->last + 1 - part->first;
+    return n == 0 ? part->size == 0 : part->size / ARCHIVE_ENTRY_HEAD >= n;
+}
+
+static enum error_code damaged(struct error *error, const char *what) {
+    return error_set(error, ERROR_CORRUPT, "the file is damaged: %s", what);
+}
+
+/* Leaves `reader` behind the head. */
+static enum error_code read_head(struct reader *reader, struct archive_file *file,
+                                 struct error *error) {
+    struct slice all = reader->rest;
+    struct slice begin = reader_take(reader, MAGIC_SIZE);
+    memset(file, 0, sizeof *file);
+    if (reader->failed || memcmp(begin.data, magic, MAGIC_SIZE - 1) != 0) {
+        return damaged(error, "it does not begin as archived entries do");
+    }
+    if (memcmp(begin.data, magic, MAGIC_SIZE) != 0) {
+        return error_set(error, ERROR_VERSION, "a newer release wrote this file: use that one");
+    }
+    file->cluster_id = reader_u64(reader);
+    file->number = reader_u64(reader);
+    file->n_shards = reader_u32(reader);
+    if (reader->failed || file->n_shards == 0 || file->n_shards > LIMIT_SHARDS) {
+        return damaged(error, "it has no good number of shards");
+    }
+    bool is_sound = true;
+    for (unsigned i = 0; i < file->n_shards; i++) {
+        struct archive_part *part = &file->parts[i];
+        part->since = reader_u64(reader);
+        part->first = reader_u64(reader);
+        part->last = reader_u64(reader);
+        part->covered_ms = reader_u64(reader);
+        part->size = reader_u64(reader);
+        is_sound = is_sound && part_is_sound(part);
+    }
+    size_t size = all.size - reader->rest.size;
+    uint32_t crc = reader_u32(reader);
+    if (reader->failed || crc != crc32c(0, all.data, size) || !is_sound) {
+        return damaged(error, "its head is wrong");
+    }
+    return ERROR_NONE;
+}
+
+enum error_code archive_read_head(struct slice bytes, struct archive_file *file,
+                                  struct error *error) {
+    struct reader reader = reader_make(bytes);
+    return read_head(&reader, file, error);
+}
+
+enum error_code archive_read(struct slice bytes, struct archive_file *file, struct error *error) {
+    struct reader reader = reader_make(bytes);
+    enum error_code code = read_head(&reader, file, error);
+    for (unsigned i = 0; i < file->n_shards && code == ERROR_NONE; i++) {
+        struct archive_part *part = &file->parts[i];
+        part->entries = reader_take(&reader, part->size);
+    }
+    return code == ERROR_NONE && !reader_done(&reader) ? damaged(error, "it has another size")
+                                                       : code;
+}

@@ -1,0 +1,108 @@
+/* What a backup is: a directory with one SQLite file per shard and `backup.json`, which is written
+ * last and says what has to be there. Made by `invoke-kv backup`, taken by `invoke-kvd restore`.
+ *
+ * In format 2 a shard's file may be its small database, beside the files with its rows as a node
+ * has them, its *parts*. `shard-N.db.parts` has a line for each: name, bytes, salt and SHA-256. */
+#pragma once
+
+#include <stdbool.h>
+#include <stdint.h>
+
+#include "base/bytes.h"
+#include "base/error.h"
+#include "base/limits.h"
+
+enum { BACKUP_FORMAT = 2, BACKUP_NAME_SIZE = 129, BACKUP_HASH_SIZE = 65, BACKUP_FILE_SIZE = 64 };
+enum { BACKUP_PARTS_MAX = 1 << 16, BACKUP_PARTS_TEXT_MAX = BACKUP_PARTS_MAX * 192 };
+
+#define BACKUP_MANIFEST "backup.json"
+
+struct backup_shard {
+    char file[BACKUP_FILE_SIZE]; /* within the directory */
+    uint64_t index;              /* of the last entry that is in it */
+    uint64_t term;               /* of that entry */
+    uint64_t clock_ms;           /* the shard's cluster time */
+    uint64_t keys;
+    uint64_t used_bytes;
+    uint64_t size;                       /* bytes of the file */
+    char digest[17];                     /* of the state, hexadecimal */
+    char sha256[BACKUP_HASH_SIZE];       /* of the file, hexadecimal */
+    uint64_t parts_size;                 /* bytes of all parts */
+    char parts_sha256[BACKUP_HASH_SIZE]; /* of their list; empty: there are none */
+    unsigned level; /* feature level; 0 if an older release wrote or served the backup */
+};
+
+struct backup_part {
+    char file[BACKUP_FILE_SIZE];
+    uint64_t size;
+    char salt[17]; /* hexadecimal: two parts with the same are the same file */
+    char sha256[BACKUP_HASH_SIZE];
+};
+
+/* A zeroed struct is valid. */
+struct backup_parts {
+    struct backup_part *items;
+    size_t n;
+};
+
+struct backup_manifest {
+    char id[17];                    /* random, hexadecimal */
+    char cluster[BACKUP_NAME_SIZE]; /* name */
+    char cluster_id[17];            /* hexadecimal */
+    char created[32];               /* as in 2026-01-31T12:00:00Z */
+    char release[32];               /* of the program that wrote it */
+    unsigned n_shards;
+    struct backup_shard shards[LIMIT_SHARDS];
+};
+
+/* What is known of a backup that was restored and recounted. */
+struct backup_proof {
+    uint64_t proved_s;    /* Unix time */
+    uint64_t duration_ms; /* from its begin until then */
+    uint64_t size;        /* bytes of the databases */
+};
+
+/* "shard-N.db". */
+void backup_file_name(unsigned shard, char name[BACKUP_FILE_SIZE]);
+
+/* Appends the manifest as JSON. */
+void backup_write_manifest(const struct backup_manifest *manifest, struct buffer *out);
+/* ERROR_CORRUPT, or ERROR_VERSION when a newer release wrote it. */
+enum error_code backup_parse_manifest(struct slice text, struct backup_manifest *manifest,
+                                      struct error *error);
+/* The same from dir/backup.json. */
+enum error_code backup_read_manifest(const char *dir, struct backup_manifest *manifest,
+                                     struct error *error);
+
+/* Of all files of all shards. */
+uint64_t backup_bytes(const struct backup_manifest *manifest);
+
+void backup_write_proof(const struct backup_proof *proof, struct buffer *out);
+bool backup_parse_proof(struct slice text, struct backup_proof *proof);
+
+/* SHA-256 and size of a file; blocks. */
+enum error_code backup_hash_file(const char *path, char sha256[BACKUP_HASH_SIZE], uint64_t *size,
+                                 struct error *error);
+/* Compares a shard's files with the manifest; blocks. ERROR_CORRUPT names what differs. */
+enum error_code backup_check_file(const char *dir, const struct backup_shard *shard,
+                                  struct error *error);
+
+/* --- backup_parts.c --- */
+
+bool backup_has_parts(const struct backup_shard *shard);
+/* Of the list. */
+void backup_parts_name(const struct backup_shard *shard, char name[BACKUP_FILE_SIZE]);
+/* Adds one that is called like the shard's file with this behind it, and has nothing else yet.
+ * NULL: no part is called so, or they are too many. */
+struct backup_part *backup_parts_add(struct backup_parts *parts, const struct backup_shard *shard,
+                                     struct slice suffix);
+void backup_parts_free(struct backup_parts *parts);
+/* Appends the list, of one part at least, and has `shard` describe it. */
+void backup_write_parts(const struct backup_parts *parts, struct backup_shard *shard,
+                        struct buffer *out);
+/* ERROR_CORRUPT unless it is the list that `shard` describes. On error there are no parts. */
+enum error_code backup_parse_parts(struct slice text, const struct backup_shard *shard,
+                                   struct backup_parts *parts, struct error *error);
+/* The same from the directory; none where the shard has none. */
+enum error_code backup_read_parts(const char *dir, const struct backup_shard *shard,
+                                  struct backup_parts *parts, struct error *error);

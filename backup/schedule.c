@@ -1,0 +1,149 @@
+#include "backup/schedule.h"
+
+#include <time.h>
+
+enum {
+    HOUR = 3600,
+    DAY = 24 * HOUR,
+    SKEW = HOUR,       /* clocks of hosts may differ by this */
+    MAKING = 6 * HOUR, /* whoever has not finished in this time never will */
+    PROVING = HOUR,    /* who makes a backup proves it soon */
+    PATIENCE = 2 * DAY,
+    QUARANTINE = 7 * DAY /* how long a corrupt backup is kept and reported */
+};
+
+int64_t schedule_due(int64_t now_s, unsigned at_minute) {
+    time_t now = (time_t)now_s;
+    struct tm parts;
+    if (localtime_r(&now, &parts) == NULL) {
+        return now_s - DAY;
+    }
+    parts.tm_hour = (int)at_minute / 60;
+    parts.tm_min = (int)at_minute % 60;
+    parts.tm_sec = 0;
+    parts.tm_isdst = -1;
+    struct tm today = parts;
+    int64_t due_s = (int64_t)mktime(&today);
+    if (due_s > now_s) {
+        parts.tm_mday--;
+        due_s = (int64_t)mktime(&parts);
+    }
+    return due_s;
+}
+
+static bool is_future(const struct backups_entry *backup, int64_t now_s) {
+    return backup->begun_s > now_s + SKEW;
+}
+
+const struct backups_entry *schedule_newest(const struct backups *backups, int64_t now_s) {
+    for (size_t i = backups->n; i-- > 0;) {
+        if (backups->entries[i].proved && !is_future(&backups->entries[i], now_s)) {
+            return &backups->entries[i];
+        }
+    }
+    return NULL;
+}
+
+const struct backups_entry *schedule_newest_whole(const struct backups *backups, int64_t now_s) {
+    for (size_t i = backups->n; i-- > 0;) {
+        if (backups_is_usable(&backups->entries[i]) && !is_future(&backups->entries[i], now_s)) {
+            return &backups->entries[i];
+        }
+    }
+    return NULL;
+}
+
+enum schedule_step schedule_next(const struct backups *backups, int64_t now_s, int64_t due_s,
+                                 size_t *at) {
+    enum schedule_step step = SCHEDULE_MAKE;
+    for (size_t i = backups->n; i-- > 0;) {
+        const struct backups_entry *backup = &backups->entries[i];
+        if (is_future(backup, now_s) || backup->corrupt_s != 0) {
+            continue;
+        }
+        if (backup->proved) { /* what is older does not matter */
+            return backup->begun_s >= due_s ? SCHEDULE_REST : step;
+        }
+        int64_t age_s = now_s - backup->begun_s;
+        /* An old one is not waited for: perhaps it cannot be proved, say after a new key. */
+        if (backup->whole && backup->begun_s >= due_s) {
+            *at = i;
+            return age_s < PROVING ? SCHEDULE_REST : SCHEDULE_PROVE;
+        }
+        if (!backup->whole && age_s < MAKING) {
+            step = SCHEDULE_REST;
+        }
+    }
+    return step;
+}
+
+/* --- what stays ------------------------------------------------------------------------------- */
+
+static int64_t day_of(int64_t time_s) {
+    return time_s / DAY;
+}
+
+/* They begin on Mondays; the first day of 1970 was a Thursday. */
+static int64_t week_of(int64_t time_s) {
+    return (day_of(time_s) + 3) / 7;
+}
+
+static int64_t month_of(int64_t time_s) {
+    time_t when = (time_t)time_s;
+    struct tm parts = {0};
+    (void)gmtime_r(&when, &parts);
+    return (int64_t)parts.tm_year * 12 + parts.tm_mon;
+}
+
+/* Keeps the newest backup of each of the newest periods that have one. */
+static void keep_periods(const struct backups *backups, unsigned periods,
+                         int64_t (*period_of)(int64_t time_s), int64_t now_s, bool *keeps) {
+    int64_t seen = INT64_MAX;
+    for (size_t i = backups->n; i-- > 0 && periods > 0;) {
+        const struct backups_entry *backup = &backups->entries[i];
+        if (backup->proved && !is_future(backup, now_s) && period_of(backup->begun_s) != seen) {
+            seen = period_of(backup->begun_s);
+            keeps[i] = true;
+            periods--;
+        }
+    }
+}
+
+void schedule_retain(const struct backups *backups, const struct schedule_keep *keep, int64_t now_s,
+                     bool *keeps) {
+    const struct backups_entry *newest = schedule_newest(backups, now_s);
+    unsigned n_waiting = 0;
+    for (size_t i = backups->n; i-- > 0;) {
+        const struct backups_entry *backup = &backups->entries[i];
+        bool is_superseded = newest != NULL && newest->begun_s >= backup->begun_s;
+        if (backup->corrupt_s != 0) {
+            keeps[i] = !is_superseded || backup->corrupt_s > now_s - QUARANTINE;
+            continue;
+        }
+        bool is_recent = !backup->proved && backup->begun_s > now_s - PATIENCE;
+        bool is_waiting = backup->whole && !backup->proved && !is_superseded;
+        keeps[i] = backup == newest || is_future(backup, now_s) || is_recent ||
+                   (is_waiting && n_waiting <= keep->daily);
+        n_waiting += is_waiting;
+    }
+    keep_periods(backups, keep->daily, day_of, now_s, keeps);
+    keep_periods(backups, keep->weekly, week_of, now_s, keeps);
+    keep_periods(backups, keep->monthly, month_of, now_s, keeps);
+}
+
+int64_t schedule_likely_now(const struct backups *backups, int64_t now_s) {
+    const struct backups_entry *newest = schedule_newest(backups, now_s);
+    for (size_t i = backups->n; i-- > 0;) {
+        const struct backups_entry *backup = &backups->entries[i];
+        if (backup->proved && backup != newest && !is_future(backup, now_s)) {
+            return backup->begun_s + DAY < now_s ? backup->begun_s + DAY : now_s;
+        }
+    }
+    return now_s;
+}
+
+const struct backups_entry *schedule_earlier(const struct backups *backups, int64_t now_s) {
+    const struct backups_entry *newest = schedule_newest(backups, now_s);
+    return newest != NULL && !newest->suspect && week_of(newest->begun_s) == week_of(now_s) ? newest
+                                                                                            : NULL;
+}

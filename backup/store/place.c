@@ -1,0 +1,207 @@
+#include <ctype.h>
+
+#include "backup/store/store.h"
+#include "backup/store/store_internal.h"
+#include "base/bytes.h"
+#include "base/mem.h"
+#include "base/nearest.h"
+#include "base/number.h"
+
+static const char s3_scheme[] = "s3://";
+static const char file_scheme[] = "file://";
+
+static bool begins(const char *text, const char *with) {
+    return strncmp(text, with, strlen(with)) == 0;
+}
+
+bool store_is_url(const char *place) {
+    return begins(place, s3_scheme) || begins(place, file_scheme);
+}
+
+void place_free(struct place *place) {
+    char *texts[] = {place->path,    place->bucket,   place->endpoint,   place->region,
+                     place->ca_file, place->key_file, place->credentials};
+    for (unsigned i = 0; i < sizeof texts / sizeof texts[0]; i++) {
+        mem_free(texts[i]);
+    }
+    *place = (struct place){0};
+}
+
+/* --- parts of a URL --------------------------------------------------------------------------- */
+
+/* What a part of a URL says, %XX decoded; NULL: it cannot be. */
+static char *decode(const char *text, size_t size) {
+    char *out = mem_alloc(size + 1);
+    size_t length = 0;
+    for (size_t i = 0; i < size; i++) {
+        char c = text[i];
+        if (c == '%') {
+            int high = size - i > 2 ? number_hex_digit((uint8_t)text[i + 1]) : -1;
+            int low = high >= 0 ? number_hex_digit((uint8_t)text[i + 2]) : -1;
+            c = (char)(high * 16 + low);
+            i += 2;
+            if (high < 0 || low < 0 || c == '\0') {
+                mem_free(out);
+                return NULL;
+            }
+        }
+        out[length++] = c;
+    }
+    out[length] = '\0';
+    return out;
+}
+
+static bool has_only(const char *text, const char *others) {
+    for (; *text != '\0'; text++) {
+        if (!isalnum((unsigned char)*text) && strchr(others, *text) == NULL) {
+            return false;
+        }
+    }
+    return true;
+}
+
+/* Where the parameter of this name goes; NULL: there is none, and *nearest may say which was meant.
+ */
+static char **parameter(struct place *place, struct slice name, struct nearest *nearest) {
+    struct {
+        const char *name;
+        char **value;
+        bool of_s3;
+    } const known[] = {{"endpoint", &place->endpoint, true},
+                       {"region", &place->region, true},
+                       {"ca_file", &place->ca_file, true},
+                       {"credentials", &place->credentials, true},
+                       {"key_file", &place->key_file, false}};
+    *nearest = (struct nearest){.word = name};
+    for (unsigned i = 0; i < sizeof known / sizeof known[0]; i++) {
+        if (!place->is_s3 && known[i].of_s3) {
+            continue;
+        }
+        if (slice_equal(name, slice_of(known[i].name))) {
+            return known[i].value;
+        }
+        nearest_try(nearest, slice_of(known[i].name));
+    }
+    return NULL;
+}
+
+/* `text` follows the question mark. */
+static enum error_code parse_parameters(const char *text, struct place *place,
+                                        struct error *error) {
+    while (*text != '\0') {
+        size_t size = strcspn(text, "&");
+        size_t name = strcspn(text, "=&");
+        struct nearest nearest;
+        char **value = parameter(place, slice_make(text, name), &nearest);
+        if (value == NULL || *value != NULL || name == size) {
+            return error_set(
+                error, ERROR_INVALID, "'%.*s' in the URL: expected NAME=VALUE, each once, of %s%s",
+                (int)size, text,
+                place->is_s3 ? "endpoint, region, credentials, key_file, ca_file" : "key_file",
+                value == NULL ? nearest_hint(&nearest) : "");
+        }
+        *value = decode(text + name + 1, size - name - 1);
+        if (*value == NULL || **value == '\0') {
+            return error_set(error, ERROR_INVALID, "'%.*s' in the URL says nothing usable",
+                             (int)size, text);
+        }
+        text += size;
+        text += *text == '&';
+    }
+    return ERROR_NONE;
+}
+
+/* --- S3 --------------------------------------------------------------------------------------- */
+
+static enum error_code check_endpoint(struct place *place, struct error *error) {
+    if (place->endpoint == NULL) {
+        return error_set(error, ERROR_INVALID,
+                         "an s3:// URL must tell where the store is: s3://%s?endpoint=https://HOST",
+                         place->bucket);
+    }
+    const char *host = strstr(place->endpoint, "://");
+    bool known = begins(place->endpoint, "https://") || begins(place->endpoint, "http://");
+    if (!known || host[3] == '\0' || !has_only(place->endpoint, ":/.-_[]")) {
+        return error_set(error, ERROR_INVALID, "endpoint=%s: expected https://HOST or http://HOST",
+                         place->endpoint);
+    }
+    size_t size = strlen(place->endpoint);
+    while (place->endpoint[size - 1] == '/') {
+        place->endpoint[--size] = '\0';
+    }
+    return ERROR_NONE;
+}
+
+static enum error_code check_s3(struct place *place, struct error *error) {
+    if (strlen(place->bucket) < 3 || !has_only(place->bucket, ".-_")) {
+        return error_set(error, ERROR_INVALID,
+                         "'%s' is no name of a bucket: expected s3://BUCKET/PREFIX?endpoint=...",
+                         place->bucket);
+    }
+    if (place->region == NULL) {
+        place->region = mem_strdup("us-east-1");
+    }
+    if (!has_only(place->region, "-_")) {
+        return error_set(error, ERROR_INVALID, "region=%s: not the name of one", place->region);
+    }
+    return check_endpoint(place, error);
+}
+
+/* Without a / at the beginning, and with one at the end unless it is empty. */
+static char *tidy_prefix(const char *text) {
+    struct buffer out = {0};
+    text += strspn(text, "/");
+    buffer_append(&out, text, strlen(text));
+    while (out.size > 0 && out.data[out.size - 1] == '/') {
+        out.size--;
+    }
+    buffer_append(&out, "/", out.size > 0 ? 2 : 0); /* with its NUL */
+    char *prefix = mem_strdup(out.size > 0 ? (const char *)out.data : "");
+    buffer_free(&out);
+    return prefix;
+}
+
+static enum error_code parse_s3(const char *rest, size_t size, struct place *place,
+                                struct error *error) {
+    size_t bucket = strcspn(rest, "/?");
+    char *path = decode(rest + bucket, size - bucket);
+    place->bucket = decode(rest, bucket);
+    place->path = path != NULL ? tidy_prefix(path) : NULL;
+    mem_free(path);
+    return place->bucket != NULL && place->path != NULL
+               ? check_s3(place, error)
+               : error_set(error, ERROR_INVALID, "a %% in the URL must begin %%XX");
+}
+
+/* --- all -------------------------------------------------------------------------------------- */
+
+static enum error_code parse_url(const char *text, struct place *place, struct error *error) {
+    place->is_s3 = begins(text, s3_scheme);
+    const char *rest = text + strlen(place->is_s3 ? s3_scheme : file_scheme);
+    size_t size = strcspn(rest, "?");
+    enum error_code code = parse_parameters(rest + size + (rest[size] == '?'), place, error);
+    if (code != ERROR_NONE) {
+        return code;
+    }
+    if (place->is_s3) {
+        return parse_s3(rest, size, place, error);
+    }
+    place->path = decode(rest, size);
+    return place->path != NULL && place->path[0] == '/'
+               ? ERROR_NONE
+               : error_set(error, ERROR_INVALID, "expected file:///PATH, an absolute one");
+}
+
+enum error_code place_parse(const char *text, struct place *place, struct error *error) {
+    *place = (struct place){0};
+    if (store_is_url(text)) {
+        return parse_url(text, place, error);
+    }
+    if (text[0] == '\0' || strstr(text, "://") != NULL) {
+        return error_set(error, ERROR_INVALID,
+                         "'%s' is no place for backups: expected a directory, s3:// or file://",
+                         text);
+    }
+    place->path = mem_strdup(text);
+    return ERROR_NONE;
+}

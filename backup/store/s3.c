@@ -1,0 +1,82 @@
+/* An S3-compatible store. A file of up to 16 MiB is one request. */
+#include "backup/store/s3_internal.h"
+#include "base/mem.h"
+
+enum { WHOLE_MAX = 16 << 20 /* larger files go in parts */ };
+
+static enum error_code put(struct store *store, const char *name, struct source *source,
+                           struct error *error) {
+    if (source->size > WHOLE_MAX) {
+        return s3_put_large(store, name, source, error);
+    }
+    uint8_t *data = mem_alloc((size_t)source->size + 1);
+    struct s3_call call = {.method = "PUT", .name = name, .query = ""};
+    enum error_code code = source->read(source, data, (size_t)source->size, error);
+    call.body = slice_make(data, (size_t)source->size);
+    code = code == ERROR_NONE ? s3_tell(store, &call, error) : code;
+    mem_free(data);
+    return code;
+}
+
+static enum error_code copy(struct store *store, const char *from, const char *to,
+                            struct error *error) {
+    struct buffer source = {0};
+    buffer_printf(&source, "/%s/", store->place.bucket);
+    s3_encode(store->place.path, true, &source);
+    s3_encode(from, true, &source);
+    buffer_append(&source, "", 1);
+    /* It may fail behind its status 200. */
+    struct s3_call call = {.method = "PUT",
+                           .name = to,
+                           .query = "",
+                           .copy_source = (const char *)source.data,
+                           .end = "</CopyObjectResult>"};
+    enum error_code code = s3_tell(store, &call, error);
+    buffer_free(&source);
+    return code;
+}
+
+/* --- the rest --------------------------------------------------------------------------------- */
+
+static enum error_code get(struct store *store, const char *name, struct sink *sink,
+                           struct error *error) {
+    struct s3_call call = {.method = "GET", .name = name, .query = "", .to = sink};
+    return s3_tell(store, &call, error);
+}
+
+static enum error_code tidy(struct store *store, const char *prefix, struct error *error) {
+    enum error_code code = s3_drop_uploads(store, prefix, error);
+    return code == ERROR_NONE ? s3_drop_versions(store, prefix, error) : code;
+}
+
+static const char *kept(const struct store *store) {
+    const struct s3 *s3 = store->data;
+    return s3->kept[0] != '\0' ? s3->kept : NULL;
+}
+
+static void close_s3(struct store *store) {
+    struct s3 *s3 = store->data;
+    store_http_close(s3->http);
+    s3_keys_free(&s3->keys);
+    mem_free(s3);
+}
+
+static const struct store_kind kind = {.put = put,
+                                       .copy = copy,
+                                       .get = get,
+                                       .list = s3_list_objects,
+                                       .remove = s3_remove,
+                                       .tidy = tidy,
+                                       .kept = kept,
+                                       .close = close_s3};
+
+enum error_code store_s3_open(struct store *store, struct error *error) {
+    struct s3 *s3 = mem_zalloc(1, sizeof *s3);
+    s3->host = strstr(store->place.endpoint, "://") + 3;
+    s3->host_size = strcspn(s3->host, "/");
+    enum error_code code = s3_keys_read(store->place.credentials, &s3->keys, error);
+    code = code == ERROR_NONE ? store_http_open(&s3->http, store->place.ca_file, error) : code;
+    store->kind = &kind;
+    store->data = s3;
+    return code;
+}

@@ -1,0 +1,202 @@
+/* Removing. A bucket that keeps versions only hides what is removed, behind a marker: the versions
+ * go as well, and then the markers, or the store says why they stay. */
+#include <stdio.h>
+
+#include "backup/store/s3_answer.h"
+#include "backup/store/s3_internal.h"
+#include "base/mem.h"
+
+enum { AT_ONCE = 1000 /* that one request may remove */ };
+
+/* --- versions --------------------------------------------------------------------------------- */
+
+/* What the next request removes. */
+struct doomed {
+    struct buffer xml;
+    unsigned n;
+};
+
+static void put_escaped(struct buffer *out, const char *text) {
+    for (; *text != '\0'; text++) {
+        if (*text == '&' || *text == '<' || *text == '>') {
+            buffer_printf(out, "&#%d;", *text);
+        } else {
+            buffer_append(out, text, 1);
+        }
+    }
+}
+
+static void doom(struct doomed *doomed, const char *name, const char *id) {
+    buffer_printf(&doomed->xml, "<Object><Key>");
+    put_escaped(&doomed->xml, name);
+    buffer_printf(&doomed->xml, "</Key><VersionId>");
+    put_escaped(&doomed->xml, id);
+    buffer_printf(&doomed->xml, "</VersionId></Object>");
+    doomed->n++;
+}
+
+/* The store answers well, and then tells what it refused. */
+static enum error_code check_removed(const struct http_answer *answer, struct error *error) {
+    struct buffer refused = {0};
+    struct buffer reason = {0};
+    bool good = !s3_answer_text(buffer_slice(&answer->answer), "Error", &refused);
+    if (!good) {
+        (void)s3_answer_text(buffer_slice(&answer->answer), "Code", &reason);
+        (void)error_set(error, ERROR_NOPERM, "%.*s", (int)reason.size, (const char *)reason.data);
+    }
+    buffer_free(&refused);
+    buffer_free(&reason);
+    return good ? ERROR_NONE : ERROR_NOPERM;
+}
+
+static enum error_code remove_doomed(const struct store *store, struct doomed *doomed,
+                                     struct error *error) {
+    struct buffer body = {0};
+    struct http_answer answer;
+    if (doomed->n == 0) {
+        return ERROR_NONE;
+    }
+    buffer_printf(&body, "<Delete><Quiet>true</Quiet>");
+    buffer_append_slice(&body, buffer_slice(&doomed->xml));
+    buffer_printf(&body, "</Delete>");
+    struct s3_call call = {.method = "POST", .query = "delete=", .body = buffer_slice(&body)};
+    enum error_code code = s3_ask(store, &call, &answer, error);
+    if (code == ERROR_NONE) {
+        code = check_removed(&answer, error);
+        buffer_free(&answer.answer);
+    }
+    doomed->n = 0;
+    doomed->xml.size = 0;
+    buffer_free(&body);
+    return code;
+}
+
+static enum error_code remove_ids(const struct store *store, struct s3_ids *ids,
+                                  struct error *error) {
+    struct doomed doomed = {.n = 0};
+    const char *key;
+    const char *id;
+    enum error_code code = ERROR_NONE;
+    while (code == ERROR_NONE && s3_ids_next(ids, &key, &id)) {
+        doom(&doomed, key, id);
+        code = doomed.n == AT_ONCE ? remove_doomed(store, &doomed, error) : code;
+    }
+    code = code == ERROR_NONE ? remove_doomed(store, &doomed, error) : code;
+    buffer_free(&doomed.xml);
+    return code;
+}
+
+struct obsolete {
+    struct s3_ids versions;
+    struct s3_ids delete_markers;
+};
+
+static size_t collect_obsolete(void *data, struct slice xml) {
+    struct obsolete *obsolete = data;
+    struct buffer key = {0};
+    struct buffer id = {0};
+    struct slice rest = xml;
+    bool is_latest;
+    size_t n = 0;
+    while (s3_answer_version(&rest, "Version", &key, &id, &is_latest)) {
+        if (!is_latest) {
+            s3_ids_add(&obsolete->versions, &key, &id);
+            n++;
+        }
+    }
+    while (s3_answer_version(&xml, "DeleteMarker", &key, &id, &is_latest)) {
+        s3_ids_add(&obsolete->delete_markers, &key, &id);
+        n++;
+    }
+    buffer_free(&key);
+    buffer_free(&id);
+    return n;
+}
+
+/* Delete markers are removed last, and only after a complete listing: without its marker, a
+ * remaining version would become the current object again. */
+static enum error_code remove_obsolete(const struct store *store, const char *prefix,
+                                       struct error *error) {
+    struct obsolete obsolete = {.versions = {.offset = 0}};
+    enum error_code code =
+        s3_list_pages(store, S3_VERSIONS, prefix, collect_obsolete, &obsolete, error);
+    code = code == ERROR_NONE ? remove_ids(store, &obsolete.versions, error) : code;
+    code = code == ERROR_NONE ? remove_ids(store, &obsolete.delete_markers, error) : code;
+    buffer_free(&obsolete.versions.text);
+    buffer_free(&obsolete.delete_markers.text);
+    return code;
+}
+
+/* --- why they stay ---------------------------------------------------------------------------- */
+
+/* A rule of the bucket that removes them later. Not everybody may read the rules. */
+static bool has_rule(const struct store *store) {
+    struct s3_call call = {.method = "GET", .query = "lifecycle="};
+    struct http_answer answer;
+    struct buffer rule = {0};
+    if (s3_ask(store, &call, &answer, NULL) != ERROR_NONE) {
+        return false;
+    }
+    bool found = s3_answer_text(buffer_slice(&answer.answer), "NoncurrentVersionExpiration", &rule);
+    buffer_free(&rule);
+    buffer_free(&answer.answer);
+    return found;
+}
+
+static void explain(const struct store *store, const struct error *error) {
+    struct s3 *s3 = store->data;
+    if (!has_rule(store)) {
+        snprintf(s3->kept, sizeof s3->kept,
+                 "bucket %s keeps versions of what is removed, and they stay: allow "
+                 "s3:ListBucketVersions and s3:DeleteObjectVersion, or give the bucket a lifecycle "
+                 "rule with NoncurrentVersionExpiration (%.*s)",
+                 store->place.bucket, 200, error->message);
+    }
+    s3->versions_stay = true;
+}
+
+enum error_code s3_drop_versions(struct store *store, const char *prefix, struct error *error) {
+    const struct s3 *s3 = store->data;
+    struct error why = {0};
+    if (!s3->keeps_versions || s3->versions_stay) {
+        return ERROR_NONE;
+    }
+    enum error_code code = remove_obsolete(store, prefix, &why);
+    if (code == ERROR_NONE || code == ERROR_IO) {
+        return code == ERROR_NONE ? code : error_set(error, code, "%s", why.message);
+    }
+    explain(store, &why);
+    return ERROR_NONE;
+}
+
+/* --- files ------------------------------------------------------------------------------------ */
+
+/* What the names begin with, all of them. */
+static char *common_prefix(const struct store_list *files) {
+    char *prefix = mem_strdup(files->entries[0].name);
+    for (size_t i = 1; i < files->n; i++) {
+        size_t same = 0;
+        while (prefix[same] != '\0' && prefix[same] == files->entries[i].name[same]) {
+            same++;
+        }
+        prefix[same] = '\0';
+    }
+    return prefix;
+}
+
+enum error_code s3_remove(struct store *store, const struct store_list *files,
+                          struct error *error) {
+    enum error_code code = ERROR_NONE;
+    for (size_t i = 0; i < files->n && code == ERROR_NONE; i++) {
+        struct s3_call call = {
+            .method = "DELETE", .name = files->entries[i].name, .query = "", .tidies = true};
+        code = s3_tell(store, &call, error);
+        code = code == ERROR_MISSING ? ERROR_NONE : code;
+    }
+    if (code == ERROR_NONE) {
+        char *prefix = common_prefix(files);
+        code = s3_drop_versions(store, prefix, error);
+        mem_free(prefix);
+    }
+    return code;
+}

@@ -1,0 +1,326 @@
+#include <time.h>
+
+#include <openssl/evp.h>
+
+#include "backup/store/s3_answer.h"
+#include "backup/store/s3_internal.h"
+#include "base/json.h"
+#include "base/mem.h"
+
+enum {
+    PAUSE_MS = 250,       /* before the second attempt; twice as long before each further one ... */
+    PAUSE_MAX_MS = 10000, /* ... up to this */
+    FIRST_PATIENCE_MS = 8000, /* a store that never answered may be another's, or none */
+    HEADERS = 12
+};
+
+/* --- one request ------------------------------------------------------------------------------ */
+
+static void put_path(const struct store *store, const struct s3_call *call, struct buffer *out) {
+    const struct s3 *s3 = store->data;
+    buffer_printf(out, "%s/%s", s3->host + s3->host_size, store->place.bucket);
+    if (call->name != NULL) {
+        buffer_append(out, "/", 1);
+        s3_encode(store->place.path, true, out);
+        s3_encode(call->name, true, out);
+    }
+    buffer_append(out, "", 1);
+}
+
+static void tell_time(char text[S3_TIME_SIZE]) {
+    time_t now = time(NULL);
+    struct tm parts;
+    ASSERT(gmtime_r(&now, &parts) != NULL);
+    strftime(text, S3_TIME_SIZE, "%Y%m%dT%H%M%SZ", &parts);
+}
+
+/* Stores that lock objects demand it (Object Lock), and with it a body that was changed on its way
+ * is refused. Nothing where the system forbids MD5: all else works without. */
+static void put_md5(struct slice body, struct buffer *out) {
+    uint8_t hash[EVP_MAX_MD_SIZE];
+    unsigned size = 0;
+    if (EVP_Digest(body.data, body.size, hash, &size, EVP_md5(), NULL) == 1) {
+        base64_encode(slice_make(hash, size), out);
+        buffer_append(out, "", 1);
+    }
+}
+
+/* Texts of headers, one after the other in a buffer. */
+struct headers {
+    struct buffer text;
+    size_t starts[HEADERS];
+    unsigned n;
+};
+
+static void add_header(struct headers *headers, const char *name, const char *value) {
+    ASSERT(headers->n < HEADERS);
+    headers->starts[headers->n++] = headers->text.size;
+    buffer_printf(&headers->text, "%s:%s%s", name, value[0] != '\0' ? " " : "", value);
+    buffer_append(&headers->text, "", 1);
+}
+
+static enum error_code send(const struct store *store, const struct s3_request *signed_request,
+                            const struct s3_call *call, struct http_answer *answer,
+                            struct error *error) {
+    const struct s3 *s3 = store->data;
+    struct headers headers = {0};
+    struct buffer signature = {0};
+    struct buffer url = {0};
+    struct buffer md5 = {0};
+    struct pace pace = store->pace;
+    const char *texts[HEADERS];
+    s3_sign(signed_request, &s3->keys, &signature);
+    buffer_append(&signature, "", 1);
+    add_header(&headers, "Host", signed_request->host);
+    add_header(&headers, "Authorization", (const char *)signature.data);
+    add_header(&headers, "x-amz-content-sha256", signed_request->body_hash);
+    add_header(&headers, "x-amz-date", signed_request->time);
+    add_header(&headers, "Content-Type", "application/octet-stream");
+    add_header(&headers, "Expect", ""); /* no pause before a body */
+    if (s3->keys.session != NULL) {
+        add_header(&headers, "x-amz-security-token", s3->keys.session);
+    }
+    if (signed_request->range != NULL) {
+        add_header(&headers, "Range", signed_request->range);
+    }
+    if (signed_request->mark != NULL) {
+        add_header(&headers, HTTP_MARK, signed_request->mark);
+    }
+    if (signed_request->copy_source != NULL) {
+        add_header(&headers, "x-amz-copy-source", signed_request->copy_source);
+    }
+    if (call->etag != NULL) {
+        add_header(&headers, "If-Match", call->etag);
+    }
+    if (strcmp(call->method, "PUT") == 0 || strcmp(call->method, "POST") == 0) {
+        put_md5(call->body, &md5);
+    }
+    if (md5.size > 0) {
+        add_header(&headers, "Content-MD5", (const char *)md5.data);
+    }
+    for (unsigned i = 0; i < headers.n; i++) {
+        texts[i] = (const char *)headers.text.data + headers.starts[i];
+    }
+    buffer_printf(&url, "%.*s%s%s%s",
+                  (int)(s3->host - store->place.endpoint + (ptrdiff_t)s3->host_size),
+                  store->place.endpoint, signed_request->path, call->query[0] != '\0' ? "?" : "",
+                  call->query);
+    buffer_append(&url, "", 1);
+    pace.stops = call->tidies ? NULL : pace.stops;
+    struct http_request request = {.method = call->method,
+                                   .url = (const char *)url.data,
+                                   .headers = texts,
+                                   .n_headers = headers.n,
+                                   .body = call->body,
+                                   .pace = pace,
+                                   .silence_s = call->silence_s,
+                                   .to = call->to};
+    enum error_code code = http_ask(s3->http, &request, answer, error);
+    buffer_free(&url);
+    buffer_free(&md5);
+    buffer_free(&signature);
+    buffer_free(&headers.text);
+    return code;
+}
+
+static enum error_code attempt(const struct store *store, const struct s3_call *call,
+                               struct http_answer *answer, struct error *error) {
+    const struct s3 *s3 = store->data;
+    struct s3_request request = {.method = call->method,
+                                 .query = call->query,
+                                 .region = store->place.region,
+                                 .mark = call->mark,
+                                 .copy_source = call->copy_source};
+    struct buffer path = {0};
+    char now[S3_TIME_SIZE];
+    char range[40];
+    char host[256];
+    put_path(store, call, &path);
+    tell_time(now);
+    snprintf(host, sizeof host, "%.*s", (int)s3->host_size, s3->host);
+    snprintf(range, sizeof range, "bytes=%llu-", (unsigned long long)call->from);
+    request.path = (const char *)path.data;
+    request.host = host;
+    request.time = now;
+    request.range = call->from > 0 ? range : NULL;
+    s3_hash(call->body, request.body_hash);
+    enum error_code code = send(store, &request, call, answer, error);
+    buffer_free(&path);
+    return code;
+}
+
+/* --- what a refusal means --------------------------------------------------------------------- */
+
+static bool is_cut(const struct s3_call *call, const struct http_answer *answer) {
+    const struct buffer *text = &answer->answer;
+    return call->end != NULL && (text->size == 0 || memmem(text->data, text->size, call->end,
+                                                           strlen(call->end)) == NULL);
+}
+
+enum error_code s3_refuse(const struct store *store, const struct s3_call *call,
+                          const struct http_answer *answer, struct error *error) {
+    struct buffer reason = {0};
+    struct buffer text = {0};
+    struct slice xml = buffer_slice(&answer->answer);
+    if (answer->status == 412) { /* see struct s3_call */
+        return error_set(error, ERROR_IO, "%s was replaced while it was read", call->name);
+    }
+    if (answer->status / 100 == 2 && is_cut(call, answer)) {
+        return error_set(error, ERROR_IO, "%s: the answer is cut off, or not that of an S3 store",
+                         store->place.endpoint);
+    }
+    (void)s3_answer_text(xml, "Code", &reason);
+    (void)s3_answer_text(xml, "Message", &text);
+    bool no_bucket = slice_equal(buffer_slice(&reason), slice_of("NoSuchBucket"));
+    bool is_expired = s3_answer_judge(answer->status, xml) == S3_EXPIRED;
+    enum error_code code = ERROR_IO;
+    if (answer->status == 404 && !no_bucket) {
+        code = ERROR_MISSING;
+    } else if (answer->status == 401 || answer->status == 403 || is_expired) {
+        code = ERROR_NOPERM;
+    } else if (answer->status / 100 == 3 || answer->status / 100 == 4 || answer->status == 501) {
+        code = ERROR_INVALID;
+    }
+    (void)error_set(error, code, "%s%s%s in bucket %s at %s: status %ld%s%.*s%s%.*s%s",
+                    call->method, call->name != NULL ? " " : "",
+                    call->name != NULL ? call->name : "", store->place.bucket,
+                    store->place.endpoint, answer->status, reason.size > 0 ? ", " : "",
+                    (int)reason.size, (const char *)reason.data, text.size > 0 ? ": " : "",
+                    (int)text.size, (const char *)text.data,
+                    is_expired && store->place.credentials == NULL
+                        ? "; keys that are replaced belong in a file (credentials)"
+                        : "");
+    buffer_free(&reason);
+    buffer_free(&text);
+    return code;
+}
+
+/* --- trying again ----------------------------------------------------------------------------- */
+
+static uint64_t now_ms(void) {
+    struct timespec now;
+    clock_gettime(CLOCK_MONOTONIC, &now);
+    return (uint64_t)now.tv_sec * 1000 + (uint64_t)now.tv_nsec / 1000000;
+}
+
+struct trying {
+    uint64_t since_ms; /* the first failure, or the newest after which bytes had come */
+    uint64_t pause_ms;
+};
+
+/* Whether the file with the keys has others now. One that is being replaced may be none. */
+static bool renew_keys(const struct store *store) {
+    struct s3 *s3 = store->data;
+    struct s3_keys keys = {0};
+    bool is_new = store->place.credentials != NULL &&
+                  s3_keys_read(store->place.credentials, &keys, NULL) == ERROR_NONE &&
+                  !s3_keys_equal(&keys, &s3->keys);
+    if (is_new) {
+        s3_keys_free(&s3->keys);
+        s3->keys = keys;
+    } else {
+        s3_keys_free(&keys);
+    }
+    return is_new;
+}
+
+/* Pauses before another attempt, if there is to be one. */
+static bool goes_on(const struct store *store, const struct s3_call *call, enum s3_verdict verdict,
+                    struct trying *trying) {
+    const struct s3 *s3 = store->data;
+    uint64_t patience_ms = store->patience_ms;
+    if (!s3->has_answered && patience_ms > FIRST_PATIENCE_MS) {
+        patience_ms = FIRST_PATIENCE_MS;
+    }
+    bool is_over = (!call->tidies && pace_is_over(&store->pace)) ||
+                   now_ms() + trying->pause_ms > trying->since_ms + patience_ms;
+    if (is_over || verdict == S3_GOOD || verdict == S3_FINAL) {
+        return false;
+    }
+    if (verdict != S3_PASSING && renew_keys(store)) {
+        return true;
+    }
+    /* Keys that were good until now may be replaced in a moment. */
+    if (verdict == S3_DENIED ||
+        (verdict == S3_EXPIRED && (!s3->has_answered || store->place.credentials == NULL))) {
+        return false;
+    }
+    struct timespec pause = {.tv_sec = (time_t)(trying->pause_ms / 1000),
+                             .tv_nsec = (long)(trying->pause_ms % 1000 * 1000000)};
+    nanosleep(&pause, NULL);
+    trying->pause_ms =
+        2 * trying->pause_ms < PAUSE_MAX_MS ? 2 * trying->pause_ms : (uint64_t)PAUSE_MAX_MS;
+    return call->tidies || !pace_is_over(&store->pace);
+}
+
+/* Counts what has come, for an attempt that goes on from there. */
+struct counting_sink {
+    struct sink sink;
+    struct sink *to;
+    uint64_t size;
+};
+
+static enum error_code write_counted(struct sink *sink, struct slice data, struct error *error) {
+    struct counting_sink *counting = (struct counting_sink *)sink;
+    counting->size += data.size;
+    return counting->to->write(counting->to, data, error);
+}
+
+static enum s3_verdict judge(const struct s3_call *call, enum error_code code,
+                             const struct http_answer *answer) {
+    if (code != ERROR_NONE) {
+        return answer->sink_code == ERROR_NONE ? S3_PASSING : S3_FINAL;
+    }
+    enum s3_verdict verdict = s3_answer_judge(answer->status, buffer_slice(&answer->answer));
+    return verdict == S3_GOOD && is_cut(call, answer) ? S3_PASSING : verdict;
+}
+
+enum error_code s3_ask(const struct store *store, const struct s3_call *wanted,
+                       struct http_answer *answer, struct error *error) {
+    struct s3 *s3 = store->data;
+    struct counting_sink counting = {.sink = {.write = write_counted}, .to = wanted->to};
+    struct s3_call call = *wanted;
+    char etag[HTTP_HEADER_SIZE] = "";
+    call.to = wanted->to != NULL ? &counting.sink : NULL;
+    enum error_code code = attempt(store, &call, answer, error);
+    enum s3_verdict verdict = judge(&call, code, answer);
+    struct trying trying = {.since_ms = now_ms(), .pause_ms = PAUSE_MS};
+    while (goes_on(store, &call, verdict, &trying)) {
+        buffer_free(&answer->answer);
+        call.from = wanted->from + counting.size;
+        if (counting.size > 0 && etag[0] == '\0') {
+            memcpy(etag, answer->etag, sizeof etag); /* the rest must be of the same version */
+            call.etag = etag[0] != '\0' ? etag : NULL;
+        }
+        code = attempt(store, &call, answer, error);
+        verdict = judge(&call, code, answer);
+        if (wanted->from + counting.size > call.from) {
+            trying = (struct trying){.since_ms = now_ms(), .pause_ms = PAUSE_MS};
+        }
+        if (code == ERROR_NONE && call.from > 0 && answer->status == 200) {
+            code = error_set(error, ERROR_IO, "the store cannot go on in the middle of a file");
+            break;
+        }
+    }
+    if (code == ERROR_NONE && verdict != S3_GOOD) {
+        code = s3_refuse(store, &call, answer, error);
+    } else if (code != ERROR_NONE && answer->sink_code == ERROR_NONE) {
+        error_wrap(error, "%s", store->place.endpoint);
+    }
+    s3->has_answered = s3->has_answered || code == ERROR_NONE;
+    s3->keeps_versions = s3->keeps_versions || answer->has_version;
+    if (code != ERROR_NONE) {
+        buffer_free(&answer->answer);
+    }
+    return code;
+}
+
+enum error_code s3_tell(const struct store *store, const struct s3_call *call,
+                        struct error *error) {
+    struct http_answer answer;
+    enum error_code code = s3_ask(store, call, &answer, error);
+    if (code == ERROR_NONE) {
+        buffer_free(&answer.answer);
+    }
+    return code;
+}

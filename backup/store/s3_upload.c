@@ -1,0 +1,222 @@
+/* A file that goes in parts, each of which can be sent again. */
+#include <openssl/rand.h>
+#include <stdio.h>
+#include <time.h>
+
+#include "backup/store/s3_answer.h"
+#include "backup/store/s3_internal.h"
+#include "base/mem.h"
+
+enum {
+    PART = 16 << 20,
+    PARTS_MAX = 9000, /* of 10,000 that a store allows */
+    MARK_SIZE = 33,
+    JOINING_S = 900, /* a store may say nothing, or a blank now and then, while it joins parts */
+    LOOKS = 12,      /* for a file that is joined although that was not told ... */
+    LOOK_S = 5       /* ... so far apart */
+};
+
+/* A file that goes in parts. */
+struct upload {
+    const struct store *store;
+    const char *name;
+    uint64_t size;
+    char mark[MARK_SIZE];
+    struct buffer id;   /* encoded */
+    struct buffer list; /* of the parts, as XML */
+};
+
+static enum error_code begin_upload(struct upload *upload, struct error *error) {
+    struct s3_call call = {
+        .method = "POST", .name = upload->name, .query = "uploads=", .mark = upload->mark};
+    struct http_answer answer;
+    struct buffer id = {0};
+    uint8_t random[MARK_SIZE / 2];
+    if (RAND_bytes(random, sizeof random) != 1) {
+        return error_set(error, ERROR_IO, "the system gives no random bytes");
+    }
+    for (size_t i = 0; i < sizeof random; i++) {
+        snprintf(upload->mark + 2 * i, 3, "%02x", random[i]);
+    }
+    enum error_code code = s3_ask(upload->store, &call, &answer, error);
+    if (code != ERROR_NONE) {
+        return code;
+    }
+    bool good = s3_answer_text(buffer_slice(&answer.answer), "UploadId", &id) && id.size > 0;
+    buffer_append(&id, "", 1);
+    s3_encode((const char *)id.data, false, &upload->id);
+    buffer_append(&upload->id, "", 1);
+    buffer_free(&id);
+    buffer_free(&answer.answer);
+    return good ? code
+                : error_set(error, ERROR_IO, "the store begins no upload of %s", upload->name);
+}
+
+static enum error_code put_part(struct upload *upload, unsigned number, struct slice part,
+                                struct error *error) {
+    struct buffer query = {0};
+    struct http_answer answer;
+    buffer_printf(&query, "partNumber=%u&uploadId=%s", number, (const char *)upload->id.data);
+    buffer_append(&query, "", 1);
+    struct s3_call call = {
+        .method = "PUT", .name = upload->name, .query = (const char *)query.data, .body = part};
+    enum error_code code = s3_ask(upload->store, &call, &answer, error);
+    if (code == ERROR_NONE) {
+        buffer_printf(&upload->list, "<Part><PartNumber>%u</PartNumber><ETag>%s</ETag></Part>",
+                      number, answer.etag);
+        buffer_free(&answer.answer);
+    }
+    buffer_free(&query);
+    return code;
+}
+
+static void query_of(const struct upload *upload, struct buffer *query) {
+    buffer_printf(query, "uploadId=%s", (const char *)upload->id.data);
+    buffer_append(query, "", 1);
+}
+
+static enum error_code drop(const struct upload *upload, struct error *error) {
+    struct buffer query = {0};
+    query_of(upload, &query);
+    struct s3_call call = {.method = "DELETE",
+                           .name = upload->name,
+                           .query = (const char *)query.data,
+                           .tidies = true};
+    enum error_code code = s3_tell(upload->store, &call, error);
+    buffer_free(&query);
+    return code;
+}
+
+/* Makes a file of the parts. */
+static enum error_code join(const struct upload *upload, struct error *error) {
+    struct buffer query = {0};
+    struct buffer body = {0};
+    struct http_answer answer;
+    query_of(upload, &query);
+    buffer_printf(&body, "<CompleteMultipartUpload>%.*s</CompleteMultipartUpload>",
+                  (int)upload->list.size, (const char *)upload->list.data);
+    struct s3_call call = {.method = "POST",
+                           .name = upload->name,
+                           .query = (const char *)query.data,
+                           .body = buffer_slice(&body),
+                           .silence_s = JOINING_S};
+    enum error_code code = s3_ask(upload->store, &call, &answer, error);
+    if (code == ERROR_NONE) {
+        struct buffer etag = {0};
+        bool is_told = s3_answer_text(buffer_slice(&answer.answer), "ETag", &etag);
+        code = is_told ? code
+                       : error_set(error, ERROR_IO, "the store does not tell whether it has %s",
+                                   upload->name);
+        buffer_free(&etag);
+        buffer_free(&answer.answer);
+    }
+    buffer_free(&query);
+    buffer_free(&body);
+    return code;
+}
+
+static enum error_code put_parts(struct upload *upload, struct source *source,
+                                 struct error *error) {
+    uint64_t part = source->size / PARTS_MAX + 1;
+    part = part > PART ? part : PART;
+    uint8_t *data = mem_alloc((size_t)part);
+    enum error_code code = ERROR_NONE;
+    uint64_t left = source->size;
+    for (unsigned number = 1; left > 0 && code == ERROR_NONE; number++) {
+        size_t size = (size_t)(left < part ? left : part);
+        code = source->read(source, data, size, error);
+        code = code == ERROR_NONE ? put_part(upload, number, slice_make(data, size), error) : code;
+        left -= size;
+    }
+    mem_free(data);
+    return code;
+}
+
+/* Whether the file is there that the parts make: its mark is this upload's, and behind its last
+ * byte there is nothing. A store that has joined them knows the upload no more, and says so when
+ * the request is repeated because its answer was lost. */
+static bool is_joined(const struct upload *upload) {
+    struct s3_call call = {
+        .method = "GET", .name = upload->name, .query = "", .from = upload->size - 1};
+    struct http_answer answer;
+    if (s3_ask(upload->store, &call, &answer, NULL) != ERROR_NONE) {
+        return false;
+    }
+    bool joined = answer.answer.size == 1 && strcmp(answer.mark, upload->mark) == 0;
+    buffer_free(&answer.answer);
+    return joined;
+}
+
+/* The store may still be at it when the connection is lost, and knows the upload no more then. */
+static bool becomes_joined(const struct upload *upload, enum error_code failure) {
+    const struct timespec pause = {.tv_sec = LOOK_S};
+    bool may_come = failure == ERROR_IO || failure == ERROR_MISSING;
+    bool joined = is_joined(upload);
+    for (unsigned i = 1; i < LOOKS && may_come && !joined && !pace_is_over(&upload->store->pace);
+         i++) {
+        nanosleep(&pause, NULL);
+        joined = is_joined(upload);
+    }
+    return joined;
+}
+
+enum error_code s3_put_large(const struct store *store, const char *name, struct source *source,
+                             struct error *error) {
+    struct upload upload = {.store = store, .name = name, .size = source->size};
+    enum error_code code = begin_upload(&upload, error);
+    if (code == ERROR_NONE) {
+        code = put_parts(&upload, source, error);
+        bool all_there = code == ERROR_NONE;
+        code = all_there ? join(&upload, error) : code;
+        if (code != ERROR_NONE && all_there && becomes_joined(&upload, code)) {
+            code = ERROR_NONE;
+        } else if (code != ERROR_NONE) {
+            (void)drop(&upload, NULL);
+        }
+    }
+    buffer_free(&upload.id);
+    buffer_free(&upload.list);
+    return code;
+}
+
+struct abandoned {
+    char before[32];    /* uploads that began before this time are abandoned */
+    size_t prefix_size; /* length of the target's own prefix, which is stripped from keys */
+    struct s3_ids uploads;
+};
+
+static size_t collect_abandoned(void *data, struct slice xml) {
+    struct abandoned *abandoned = data;
+    struct buffer name = {0};
+    struct buffer id = {0};
+    size_t n = 0;
+    while (s3_answer_upload(&xml, abandoned->prefix_size, abandoned->before, &name, &id)) {
+        s3_ids_add(&abandoned->uploads, &name, &id);
+        n++;
+    }
+    buffer_free(&name);
+    buffer_free(&id);
+    return n;
+}
+
+enum error_code s3_drop_uploads(struct store *store, const char *prefix, struct error *error) {
+    struct abandoned abandoned = {.prefix_size = strlen(store->place.path)};
+    time_t when = time(NULL) - STORE_ABANDONED_S;
+    struct tm parts;
+    const char *name;
+    const char *id;
+    ASSERT(gmtime_r(&when, &parts) != NULL);
+    strftime(abandoned.before, sizeof abandoned.before, "%Y-%m-%dT%H:%M:%S", &parts);
+    enum error_code code =
+        s3_list_pages(store, S3_UPLOADS, prefix, collect_abandoned, &abandoned, error);
+    while (code == ERROR_NONE && s3_ids_next(&abandoned.uploads, &name, &id)) {
+        struct upload upload = {.store = store, .name = name};
+        s3_encode(id, false, &upload.id);
+        buffer_append(&upload.id, "", 1);
+        code = drop(&upload, error);
+        code = code == ERROR_MISSING ? ERROR_NONE : code;
+        buffer_free(&upload.id);
+    }
+    buffer_free(&abandoned.uploads.text);
+    return code;
+}

@@ -1,0 +1,199 @@
+#include "backup/store/seal.h"
+
+#include <openssl/crypto.h>
+#include <openssl/hmac.h>
+#include <openssl/rand.h>
+
+static const uint8_t magic[8] = {'I', 'K', 'V', 'S', 'E', 'A', 'L', '1'};
+
+enum { KEY = 32, NONCE = 12 };
+
+bool seal_is_sealed(struct slice beginning) {
+    return beginning.size >= sizeof magic && memcmp(beginning.data, magic, sizeof magic) == 0;
+}
+
+static const char *last_part(const char *name) {
+    const char *slash = strrchr(name, '/');
+    return slash != NULL ? slash + 1 : name;
+}
+
+static void derive(struct slice secret, const char *purpose, const uint8_t salt[SEAL_SALT],
+                   const char *name, uint8_t out[KEY]) {
+    struct buffer message = {0};
+    buffer_append(&message, purpose, strlen(purpose));
+    buffer_append(&message, salt, SEAL_SALT);
+    buffer_append(&message, name, strlen(name));
+    ASSERT(HMAC(EVP_sha256(), secret.data, (int)secret.size, message.data, message.size, out,
+                NULL) != NULL);
+    buffer_free(&message);
+}
+
+static EVP_CIPHER_CTX *make_cipher(struct slice secret, const uint8_t salt[SEAL_SALT],
+                                   const char *name, bool encrypts) {
+    uint8_t key[KEY];
+    EVP_CIPHER_CTX *cipher = EVP_CIPHER_CTX_new();
+    derive(secret, "invoke-kv file", salt, last_part(name), key);
+    ASSERT(cipher != NULL &&
+           EVP_CipherInit_ex(cipher, EVP_aes_256_gcm(), NULL, key, NULL, encrypts) == 1);
+    OPENSSL_cleanse(key, sizeof key);
+    return cipher;
+}
+
+static void start_chunk(EVP_CIPHER_CTX *cipher, uint64_t number, bool is_last) {
+    uint8_t nonce[NONCE] = {0};
+    bytes_put_u64(nonce, number);
+    nonce[8] = is_last;
+    ASSERT(EVP_CipherInit_ex(cipher, NULL, NULL, NULL, nonce, -1) == 1);
+}
+
+/* --- encrypting ------------------------------------------------------------------------------- */
+
+/* The next chunk, in the place of the one that was taken. */
+static enum error_code seal_chunk(struct seal_source *seal, struct error *error) {
+    uint8_t plain[SEAL_CHUNK];
+    size_t size = seal->plain_left < SEAL_CHUNK ? (size_t)seal->plain_left : SEAL_CHUNK;
+    int written = 0;
+    int rest = 0;
+    enum error_code code = seal->plain->read(seal->plain, plain, size, error);
+    if (code != ERROR_NONE) {
+        return code;
+    }
+    seal->plain_left -= size;
+    seal->ready.size = 0;
+    seal->taken = 0;
+    buffer_reserve(&seal->ready, SEAL_CHUNK + SEAL_TAG);
+    start_chunk(seal->cipher, seal->number++, seal->plain_left == 0);
+    bool good =
+        EVP_EncryptUpdate(seal->cipher, seal->ready.data, &written, plain, (int)size) == 1 &&
+        EVP_EncryptFinal_ex(seal->cipher, seal->ready.data + written, &rest) == 1 &&
+        EVP_CIPHER_CTX_ctrl(seal->cipher, EVP_CTRL_GCM_GET_TAG, SEAL_TAG,
+                            seal->ready.data + size) == 1;
+    ASSERT(good && (size_t)written == size);
+    seal->ready.size = size + SEAL_TAG;
+    return ERROR_NONE;
+}
+
+static enum error_code read_sealed(struct source *source, uint8_t *data, size_t size,
+                                   struct error *error) {
+    struct seal_source *seal = (struct seal_source *)source;
+    while (size > 0) {
+        size_t left = seal->ready.size - seal->taken;
+        size_t some = left < size ? left : size;
+        if (some > 0) {
+            memcpy(data, seal->ready.data + seal->taken, some);
+        }
+        seal->taken += some;
+        data += some;
+        size -= some;
+        enum error_code code = size > 0 ? seal_chunk(seal, error) : ERROR_NONE;
+        if (code != ERROR_NONE) {
+            return code;
+        }
+    }
+    return ERROR_NONE;
+}
+
+enum error_code seal_source_init(struct seal_source *seal, struct source *plain,
+                                 struct slice secret, const char *name, struct error *error) {
+    uint8_t salt[SEAL_SALT];
+    uint8_t check[KEY];
+    uint64_t chunks = plain->size == 0 ? 1 : (plain->size + SEAL_CHUNK - 1) / SEAL_CHUNK;
+    *seal = (struct seal_source){
+        .source = {.size = SEAL_HEADER + plain->size + chunks * SEAL_TAG, .read = read_sealed},
+        .plain = plain,
+        .plain_left = plain->size};
+    if (RAND_bytes(salt, sizeof salt) != 1) {
+        return error_set(error, ERROR_IO, "the system gives no random bytes");
+    }
+    derive(secret, "invoke-kv check", salt, "", check);
+    seal->cipher = make_cipher(secret, salt, name, true);
+    buffer_append(&seal->ready, magic, sizeof magic);
+    buffer_append(&seal->ready, salt, sizeof salt);
+    buffer_append(&seal->ready, check, SEAL_CHECK);
+    return ERROR_NONE;
+}
+
+void seal_source_free(struct seal_source *seal) {
+    EVP_CIPHER_CTX_free(seal->cipher);
+    seal->cipher = NULL;
+    buffer_free(&seal->ready);
+}
+
+/* --- decrypting ------------------------------------------------------------------------------- */
+
+static enum error_code take_header(struct seal_sink *seal, struct error *error) {
+    uint8_t check[KEY];
+    const uint8_t *salt = seal->waiting.data + sizeof magic;
+    if (!seal_is_sealed(buffer_slice(&seal->waiting))) {
+        return error_set(error, ERROR_MISMATCH, "it is not encrypted, and a key is given for it");
+    }
+    derive(seal->secret, "invoke-kv check", salt, "", check);
+    if (CRYPTO_memcmp(check, salt + SEAL_SALT, SEAL_CHECK) != 0) {
+        return error_set(error, ERROR_MISMATCH,
+                         "it is encrypted with another key; a new key needs a new target");
+    }
+    seal->cipher = make_cipher(seal->secret, salt, seal->name, false);
+    buffer_consume(&seal->waiting, SEAL_HEADER);
+    return ERROR_NONE;
+}
+
+static enum error_code open_chunk(struct seal_sink *seal, size_t size, bool is_last,
+                                  struct error *error) {
+    uint8_t plain[SEAL_CHUNK];
+    uint8_t *sealed = seal->waiting.data;
+    int written = 0;
+    int rest = 0;
+    ASSERT(size <= SEAL_CHUNK && size + SEAL_TAG <= seal->waiting.size);
+    start_chunk(seal->cipher, seal->number++, is_last);
+    bool good =
+        EVP_DecryptUpdate(seal->cipher, plain, &written, sealed, (int)size) == 1 &&
+        EVP_CIPHER_CTX_ctrl(seal->cipher, EVP_CTRL_GCM_SET_TAG, SEAL_TAG, sealed + size) == 1 &&
+        EVP_DecryptFinal_ex(seal->cipher, plain + written, &rest) == 1;
+    if (!good) {
+        return error_set(error, ERROR_CORRUPT,
+                         "it was altered or cut, or is another file under this name");
+    }
+    buffer_consume(&seal->waiting, size + SEAL_TAG);
+    return seal->plain->write(seal->plain, slice_make(plain, size), error);
+}
+
+/* A chunk is opened when something follows it: the last one has another nonce. */
+static enum error_code write_sealed(struct sink *sink, struct slice data, struct error *error) {
+    struct seal_sink *seal = (struct seal_sink *)sink;
+    enum error_code code = ERROR_NONE;
+    while (data.size > 0 && code == ERROR_NONE) {
+        size_t some = data.size < SEAL_CHUNK ? data.size : SEAL_CHUNK;
+        buffer_append(&seal->waiting, data.data, some);
+        data = slice_make(data.data + some, data.size - some);
+        if (seal->cipher == NULL && seal->waiting.size >= SEAL_HEADER) {
+            code = take_header(seal, error);
+        }
+        while (code == ERROR_NONE && seal->cipher != NULL &&
+               seal->waiting.size > SEAL_CHUNK + SEAL_TAG) {
+            code = open_chunk(seal, SEAL_CHUNK, false, error);
+        }
+    }
+    return code;
+}
+
+void seal_sink_init(struct seal_sink *seal, struct sink *plain, struct slice secret,
+                    const char *name) {
+    *seal = (struct seal_sink){
+        .sink = {.write = write_sealed}, .plain = plain, .secret = secret, .name = name};
+}
+
+enum error_code seal_sink_finish(struct seal_sink *seal, struct error *error) {
+    if (seal->cipher == NULL && !seal_is_sealed(buffer_slice(&seal->waiting))) {
+        return error_set(error, ERROR_MISMATCH, "it is not encrypted, and a key is given for it");
+    }
+    if (seal->cipher == NULL || seal->waiting.size < SEAL_TAG) {
+        return error_set(error, ERROR_CORRUPT, "it was cut");
+    }
+    return open_chunk(seal, seal->waiting.size - SEAL_TAG, true, error);
+}
+
+void seal_sink_free(struct seal_sink *seal) {
+    EVP_CIPHER_CTX_free(seal->cipher);
+    seal->cipher = NULL;
+    buffer_free(&seal->waiting);
+}

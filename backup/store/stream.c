@@ -1,0 +1,193 @@
+#include "backup/store/stream.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <sys/stat.h>
+#include <time.h>
+#include <unistd.h>
+
+#include "base/mem.h"
+#include "os/fs.h"
+
+enum { PIECE = 256 * 1024 };
+
+enum error_code stream_error(struct error *error, int errnum, const char *what, const char *path) {
+    enum error_code code = error_set_errno(error, errnum, "cannot %s %s", what, path);
+    if (errnum == ENOENT || errnum == ENOTDIR || errnum == ESTALE) { /* another host removed it */
+        code = ERROR_MISSING;
+    } else if (errnum == EACCES || errnum == EPERM || errnum == EROFS) {
+        code = ERROR_NOPERM;
+    }
+    if (error != NULL) {
+        error->code = code;
+    }
+    return code;
+}
+
+/* --- memory ----------------------------------------------------------------------------------- */
+
+static enum error_code read_memory(struct source *source, uint8_t *data, size_t size,
+                                   struct error *error) {
+    struct memory_source *memory = (struct memory_source *)source;
+    (void)error;
+    ASSERT(size <= memory->rest.size);
+    if (size > 0) {
+        memcpy(data, memory->rest.data, size);
+        memory->rest = slice_make(memory->rest.data + size, memory->rest.size - size);
+    }
+    return ERROR_NONE;
+}
+
+void memory_source_init(struct memory_source *memory, struct slice data) {
+    *memory =
+        (struct memory_source){.source = {.size = data.size, .read = read_memory}, .rest = data};
+}
+
+static enum error_code write_memory(struct sink *sink, struct slice data, struct error *error) {
+    struct memory_sink *memory = (struct memory_sink *)sink;
+    if (data.size > memory->left) {
+        return error_set(error, ERROR_TOOBIG, "the file is larger than expected");
+    }
+    memory->left -= data.size;
+    buffer_append_slice(memory->to, data);
+    return ERROR_NONE;
+}
+
+void memory_sink_init(struct memory_sink *memory, struct buffer *to, size_t size_max) {
+    *memory = (struct memory_sink){.sink = {.write = write_memory}, .to = to, .left = size_max};
+}
+
+/* --- files ------------------------------------------------------------------------------------ */
+
+static enum error_code read_file(struct source *source, uint8_t *data, size_t size,
+                                 struct error *error) {
+    struct file_source *from = (struct file_source *)source;
+    for (size_t done = 0; done < size;) {
+        ssize_t n = read(from->file, data + done, size - done);
+        if (n == 0) {
+            return error_set(error, ERROR_IO, "%s became shorter while it was read", from->path);
+        }
+        if (n < 0 && errno != EINTR) {
+            return stream_error(error, errno, "read", from->path);
+        }
+        done += n > 0 ? (size_t)n : 0;
+    }
+    return ERROR_NONE;
+}
+
+enum error_code file_source_open(struct file_source *source, const char *path,
+                                 struct error *error) {
+    struct stat status;
+    *source = (struct file_source){.source = {.read = read_file}, .path = path};
+    source->file = open(path, O_RDONLY | O_CLOEXEC);
+    if (source->file < 0) {
+        return stream_error(error, errno, "open", path);
+    }
+    if (fstat(source->file, &status) != 0 || !S_ISREG(status.st_mode)) {
+        file_source_close(source);
+        return error_set(error, ERROR_INVALID, "%s is not a regular file", path);
+    }
+    source->source.size = (uint64_t)status.st_size;
+    return ERROR_NONE;
+}
+
+void file_source_close(struct file_source *source) {
+    close(source->file);
+    source->file = -1;
+}
+
+/* Some file systems cannot do this, which is no failure. */
+static bool write_range(int file, uint64_t from, uint64_t to, unsigned flags) {
+    return fs_write_back(file, from, to - from, flags) == 0 || errno == EINVAL || errno == ENOSYS ||
+           errno == ESPIPE;
+}
+
+/* The disk writes one piece while the next one comes. The kernel tells a failure once: an fsync()
+ * after this would know nothing of it. */
+static enum error_code write_behind(struct file_sink *to, struct error *error) {
+    enum { BEHIND = 1 << 20 };
+    if (to->size - to->begun < BEHIND) {
+        return ERROR_NONE;
+    }
+    uint64_t before = to->begun > BEHIND ? to->begun - BEHIND : 0;
+    bool good = write_range(to->file, before, to->begun,
+                            SYNC_FILE_RANGE_WAIT_BEFORE | SYNC_FILE_RANGE_WRITE |
+                                SYNC_FILE_RANGE_WAIT_AFTER) &&
+                write_range(to->file, to->begun, to->size, SYNC_FILE_RANGE_WRITE);
+    to->begun = to->size;
+    return good ? ERROR_NONE : stream_error(error, errno, "write", to->path);
+}
+
+static enum error_code write_file(struct sink *sink, struct slice data, struct error *error) {
+    struct file_sink *to = (struct file_sink *)sink;
+    for (size_t done = 0; done < data.size;) {
+        ssize_t n = write(to->file, data.data + done, data.size - done);
+        if (n < 0 && errno != EINTR) {
+            return stream_error(error, errno, "write", to->path);
+        }
+        done += n > 0 ? (size_t)n : 0;
+    }
+    to->size += data.size;
+    return write_behind(to, error);
+}
+
+void file_sink_init(struct file_sink *sink, const char *path, int file) {
+    *sink = (struct file_sink){.sink = {.write = write_file}, .path = path, .file = file};
+}
+
+static uint64_t now_ms(void) {
+    struct timespec now;
+    clock_gettime(CLOCK_MONOTONIC, &now);
+    return (uint64_t)now.tv_sec * 1000 + (uint64_t)now.tv_nsec / 1000000;
+}
+
+/* Waits until so much may have passed. */
+static void keep_rate(uint64_t rate, uint64_t since_ms, uint64_t size) {
+    uint64_t spent_ms = rate > 0 ? now_ms() - since_ms : 0;
+    uint64_t due_ms = rate > 0 ? (uint64_t)((double)size * 1000 / (double)rate) : 0;
+    if (due_ms > spent_ms) {
+        uint64_t left_ms = due_ms - spent_ms;
+        struct timespec pause = {.tv_sec = (time_t)(left_ms / 1000),
+                                 .tv_nsec = (long)(left_ms % 1000 * 1000000)};
+        nanosleep(&pause, NULL);
+    }
+}
+
+bool pace_is_over(const struct pace *pace) {
+    return pace->stops != NULL && *pace->stops != 0;
+}
+
+enum error_code stream_copy(struct source *source, struct sink *sink, const struct pace *pace,
+                            struct error *error) {
+    uint8_t *piece = mem_alloc(PIECE);
+    enum error_code code = ERROR_NONE;
+    uint64_t since_ms = now_ms();
+    for (uint64_t left = source->size; left > 0 && code == ERROR_NONE;) {
+        size_t size = left < PIECE ? (size_t)left : PIECE;
+        code = source->read(source, piece, size, error);
+        code = code == ERROR_NONE ? sink->write(sink, slice_make(piece, size), error) : code;
+        left -= size;
+        keep_rate(pace->rate, since_ms, source->size - left);
+        if (code == ERROR_NONE && left > 0 && pace_is_over(pace)) {
+            code = error_set(error, ERROR_IO, "interrupted");
+        }
+    }
+    mem_free(piece);
+    return code;
+}
+
+enum error_code stream_read_file(const char *path, size_t size_max, struct buffer *out,
+                                 struct error *error) {
+    struct file_source from;
+    struct memory_sink to;
+    enum error_code code = file_source_open(&from, path, error);
+    if (code != ERROR_NONE) {
+        return code;
+    }
+    memory_sink_init(&to, out, size_max);
+    code = stream_copy(&from.source, &to.sink, &(struct pace){.rate = 0}, error);
+    file_source_close(&from);
+    return code == ERROR_TOOBIG
+               ? error_set(error, code, "%s is larger than %zu bytes", path, size_max)
+               : code;
+}

@@ -1,0 +1,304 @@
+#include "client/cli/backup/backup_place.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <time.h>
+
+#include "backup/schedule.h"
+#include "base/crc32c.h"
+#include "base/json.h"
+#include "base/mem.h"
+#include "client/cli/backup/archive_source.h"
+#include "client/cli/units.h"
+
+bool place_is_one(const char *word) {
+    struct stat status;
+    return store_is_url(word) || (stat(word, &status) == 0 && S_ISREG(status.st_mode));
+}
+
+static int fail(const struct cli *cli, const struct error *error) {
+    int code = error->code == ERROR_INVALID ? EXIT_USAGE : EXIT_LOCAL;
+    return cli_fail(cli, cli_interrupted ? EXIT_INTERRUPTED : code, "%s", error->message);
+}
+
+int place_open(const struct cli *cli, const char *place, struct store **store) {
+    struct error error;
+    if (store_open(place, store, &error) != ERROR_NONE) {
+        return fail(cli, &error);
+    }
+    store_stop_on(*store, &cli_interrupted);
+    return EXIT_OK;
+}
+
+int place_connect(struct cli *cli, const struct backup_settings *settings) {
+    return settings->client != NULL ? cli_reconnect(cli, settings->client) : EXIT_OK;
+}
+
+int place_find_cluster(struct cli *cli, const struct backup_settings *settings,
+                       char cluster[BACKUPS_CLUSTER_SIZE]) {
+    struct backup_manifest *manifest = mem_zalloc(1, sizeof *manifest);
+    int code = place_connect(cli, settings);
+    code = code == EXIT_OK ? fetch_description(cli, manifest) : code;
+    backups_cluster(manifest, cluster);
+    mem_free(manifest);
+    return code;
+}
+
+/* --- is it mounted? --------------------------------------------------------------------------- */
+
+uint64_t place_number(const struct store *store) {
+    const char *path = store_path(store);
+    size_t size = path != NULL ? strlen(path) : 0;
+    while (size > 1 && path[size - 1] == '/') {
+        size--;
+    }
+    return path != NULL ? (uint64_t)crc32c(0, path, size) + 1 : 0;
+}
+
+enum error_code place_check(struct store *store, uint64_t number, struct error *error) {
+    struct store_list list;
+    if (number == 0 || number != place_number(store)) {
+        return ERROR_NONE;
+    }
+    enum error_code code = store_list(store, "archive/", &list, error);
+    if (code == ERROR_NONE && list.n == 0) {
+        code = error_set(error, ERROR_IO,
+                         "the archive was in %s, which has none: is its disk mounted? If it was "
+                         "emptied for good, give the command: invoke-kv backup --forget SETTINGS",
+                         store_path(store));
+    }
+    store_list_free(&list);
+    return code;
+}
+
+int place_check_mounted(struct cli *cli, struct store *store) {
+    struct source *source = mem_zalloc(1, sizeof *source);
+    struct source_state *state = mem_zalloc(1, sizeof *state);
+    struct error error;
+    source->cli = cli;
+    /* Nodes of an earlier release know of no archive. */
+    bool knows = place_number(store) != 0 && source_find_nodes(source) && source_ask(source, state);
+    bool good = !knows || place_check(store, state->place, &error) == ERROR_NONE;
+    mem_free(source);
+    mem_free(state);
+    return good ? EXIT_OK : fail(cli, &error);
+}
+
+/* --- making ----------------------------------------------------------------------------------- */
+
+/* Without one the backup is a full one. */
+static void find_earlier(struct earlier_backup *earlier, const char *cluster) {
+    struct backups backups;
+    bool is_listed = backups_list(earlier->store, cluster, &backups, NULL) == ERROR_NONE;
+    const struct backups_entry *entry = is_listed ? schedule_earlier(&backups, time(NULL)) : NULL;
+    if (entry != NULL && backups_read_manifest(earlier->store, entry->path, &earlier->manifest,
+                                               NULL) == ERROR_NONE) {
+        memcpy(earlier->path, entry->path, sizeof earlier->path);
+    }
+    backups_free(&backups);
+}
+
+static int fetch_what_lacks(struct cli *cli, struct store *store, const char *dir,
+                            struct fetch_options options, struct backup_manifest *manifest,
+                            struct placed_backup *placed) {
+    char cluster[BACKUPS_CLUSTER_SIZE];
+    struct earlier_backup *earlier = mem_zalloc(1, sizeof *earlier);
+    earlier->store = store;
+    earlier->new_path = placed->path;
+    options.earlier = earlier;
+    backups_cluster(manifest, cluster);
+    if (!placed->is_full) {
+        find_earlier(earlier, cluster);
+    }
+    int code = fetch_backup(cli, dir, &options, manifest);
+    placed->taken_bytes = earlier->taken_bytes;
+    mem_free(earlier);
+    return code;
+}
+
+int place_put(struct cli *cli, struct store *store, const struct scratch *scratch,
+              const struct fetch_options *options, struct backup_manifest *manifest,
+              struct placed_backup *placed) {
+    char *path = placed->path;
+    char dir[PATH_MAX];
+    char cluster[BACKUPS_CLUSTER_SIZE];
+    struct error error;
+    int code = place_check_mounted(cli, store);
+    code = code == EXIT_OK ? fetch_description(cli, manifest) : code;
+    if (code != EXIT_OK) {
+        return code;
+    }
+    backups_cluster(manifest, cluster);
+    snprintf(dir, sizeof dir, "%s/backup", scratch->path);
+    struct timespec now;
+    clock_gettime(CLOCK_REALTIME, &now);
+    int64_t now_ms = (int64_t)now.tv_sec * 1000 + now.tv_nsec / 1000000;
+    /* Others see from now on that somebody is at work. */
+    if (backups_new_path(cluster, now_ms, path, &error) != ERROR_NONE ||
+        backups_begin(store, path, &error) != ERROR_NONE) {
+        return fail(cli, &error);
+    }
+    code = fetch_what_lacks(cli, store, dir, *options, manifest, placed);
+    if (code == EXIT_OK && backups_put(store, path, dir, manifest, &error) != ERROR_NONE) {
+        code = fail(cli, &error);
+    }
+    scratch_remove(dir);
+    if (code != EXIT_OK) {
+        store_stop_on(store, NULL);
+        (void)backups_remove(store, path, NULL);
+    }
+    return code;
+}
+
+/* --- listing ---------------------------------------------------------------------------------- */
+
+static const char *state_of(const struct backups_entry *backup) {
+    if (backup->corrupt_s != 0) {
+        return "corrupt";
+    }
+    return backup->proved && !backup->suspect ? "proved" : backup->whole ? "whole" : "unfinished";
+}
+
+static void tell(struct cli *cli, const struct backups_entry *backup) {
+    char begun[32] = "";
+    char size[UNITS_TEXT_SIZE];
+    time_t when = (time_t)backup->begun_s;
+    struct tm parts;
+    if (gmtime_r(&when, &parts) != NULL) {
+        strftime(begun, sizeof begun, "%Y-%m-%dT%H:%M:%SZ", &parts);
+    }
+    if (cli->json) {
+        json_open(&cli->out, NULL, '{');
+        json_put_text(&cli->out, "backup", backup->path);
+        json_put_text(&cli->out, "begun", begun);
+        json_put_text(&cli->out, "state", state_of(backup));
+        json_put_unsigned(&cli->out, "bytes", backup->size);
+        cli_json_close(cli);
+    } else {
+        cli_print(cli, "%s  %-10s  %10s  %s\n", begun, state_of(backup),
+                  units_format_size(backup->size, size), backup->path);
+    }
+}
+
+/* Whether the newest one can be read: with a wrong key none can. */
+static enum error_code try_newest(struct store *store, const struct backups *backups,
+                                  struct error *error) {
+    enum error_code code = ERROR_NONE;
+    for (size_t i = backups->n; i-- > 0 && code == ERROR_NONE;) {
+        if (backups_is_usable(&backups->entries[i])) {
+            struct backup_manifest *manifest = mem_zalloc(1, sizeof *manifest);
+            code = backups_read_manifest(store, backups->entries[i].path, manifest, error);
+            mem_free(manifest);
+            break;
+        }
+    }
+    return code;
+}
+
+int place_check_key(const struct cli *cli, struct store *store, const char *cluster) {
+    struct backups backups;
+    struct error error;
+    enum error_code code = backups_list(store, cluster, &backups, &error);
+    code = code == ERROR_NONE ? try_newest(store, &backups, &error) : code;
+    backups_free(&backups);
+    return code == ERROR_MISMATCH
+               ? cli_fail(cli, EXIT_LOCAL, "%s; a new key needs a new target", error.message)
+               : EXIT_OK;
+}
+
+int place_list(struct cli *cli, const char *place) {
+    struct store *store;
+    struct backups backups = {0};
+    struct error error;
+    int code = place_open(cli, place, &store);
+    if (code == EXIT_OK && (backups_list(store, NULL, &backups, &error) != ERROR_NONE ||
+                            try_newest(store, &backups, &error) != ERROR_NONE)) {
+        code = fail(cli, &error);
+    }
+    for (size_t i = 0; i < backups.n && code == EXIT_OK; i++) {
+        tell(cli, &backups.entries[i]);
+    }
+    if (code == EXIT_OK && backups.n == 0) {
+        cli_note(cli, "invoke-kv: there are no backups");
+    }
+    backups_free(&backups);
+    store_close(store);
+    return code;
+}
+
+/* --- checking --------------------------------------------------------------------------------- */
+
+static bool has_proof(struct store *store) {
+    struct buffer text = {0};
+    bool found = store_get_first(store, BACKUPS_PROOF, 1, &text, NULL) == ERROR_NONE;
+    buffer_free(&text);
+    return found;
+}
+
+void place_suspect(const struct cli *cli, struct store *store, const char *path) {
+    struct error error;
+    enum error_code code = ERROR_NONE;
+    if (path[0] != '\0') {
+        code = backups_suspect_related(store, path, &error);
+    } else if (has_proof(store)) {
+        code = backups_set_suspect(store, path, true, &error);
+    }
+    if (code != ERROR_NONE) {
+        cli_note(cli, "invoke-kv: cannot mark backups for another verification: %s", error.message);
+    }
+}
+
+/* The newest whole one, "" when the place itself is one. */
+static int choose(const struct cli *cli, struct store *store, char path[BACKUPS_PATH_SIZE],
+                  struct backup_manifest *manifest) {
+    struct backups backups;
+    struct error error;
+    path[0] = '\0';
+    enum error_code code = backups_read_manifest(store, path, manifest, &error);
+    if (code != ERROR_MISSING) {
+        return code == ERROR_NONE ? EXIT_OK : fail(cli, &error);
+    }
+    code = backups_list(store, NULL, &backups, &error);
+    for (size_t i = 0; i < backups.n && code == ERROR_NONE; i++) {
+        if (backups.entries[i].whole) {
+            memcpy(path, backups.entries[i].path, BACKUPS_PATH_SIZE);
+        }
+    }
+    backups_free(&backups);
+    if (code == ERROR_NONE && path[0] == '\0') {
+        return cli_fail(cli, EXIT_NO, "there are no backups");
+    }
+    code = code == ERROR_NONE ? backups_read_manifest(store, path, manifest, &error) : code;
+    return code == ERROR_NONE ? EXIT_OK : fail(cli, &error);
+}
+
+static int fetch(const struct cli *cli, struct store *store, const char *path) {
+    struct scratch scratch = {0};
+    struct error error;
+    char dir[PATH_MAX];
+    int code = scratch_open(cli, NULL, &scratch);
+    if (code != EXIT_OK) {
+        return code;
+    }
+    snprintf(dir, sizeof dir, "%s/fetched", scratch.path);
+    if (backups_fetch(store, path, dir, &error) != ERROR_NONE) {
+        code = fail(cli, &error);
+        if (backups_is_corruption(error.code)) {
+            place_suspect(cli, store, path);
+        }
+    }
+    scratch_close(&scratch);
+    return code;
+}
+
+int place_verify(struct cli *cli, const char *place, struct backup_manifest *manifest) {
+    struct store *store;
+    char path[BACKUPS_PATH_SIZE];
+    int code = place_open(cli, place, &store);
+    code = code == EXIT_OK ? choose(cli, store, path, manifest) : code;
+    code = code == EXIT_OK ? fetch(cli, store, path) : code;
+    store_close(store);
+    return code;
+}

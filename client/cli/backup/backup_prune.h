@@ -1,0 +1,15 @@
+/* Deletes the backups and archive files that backup/retention.h does not keep. */
+#pragma once
+
+#include "backup/backups.h"
+#include "backup/settings.h"
+#include "client/cli/cli.h"
+
+/* Deletes nothing while a backup is suspect or unreadable, because the decision could depend on
+ * that backup. Marks a backup as suspect if its metadata is corrupt. */
+enum error_code backup_prune(struct cli *cli, struct store *store, const char *cluster,
+                             const struct backup_settings *settings, struct error *error);
+
+/* Deletes the backups that are marked as corrupt. */
+enum error_code backup_prune_corrupt(struct cli *cli, struct store *store, const char *cluster,
+                                     struct error *error);

@@ -1,0 +1,439 @@
+#include "client/cli/backup/backup_timer.h"
+
+#include <inttypes.h>
+#include <limits.h>
+#include <stdio.h>
+#include <string.h>
+#include <time.h>
+#include <unistd.h>
+
+#include "backup/format/backup.h"
+#include "backup/schedule.h"
+#include "backup/settings.h"
+#include "base/mem.h"
+#include "client/cli/backup/archive_source.h"
+#include "client/cli/backup/backup_place.h"
+#include "client/cli/backup/backup_prune.h"
+#include "client/cli/backup/backup_verify.h"
+#include "client/cli/gather.h"
+#include "protocol/node_info.h"
+
+enum { PROOF_MAX = 4096, NODE_MS = 2000 };
+
+struct job {
+    struct cli *cli;
+    const struct timer_options *options;
+    struct backup_settings settings;
+    struct store *store;
+    char cluster[BACKUPS_CLUSTER_SIZE];
+    unsigned n_corrupt; /* existing backups that this run found to be corrupt */
+};
+
+static int fail(const struct job *job, const struct error *error) {
+    return cli_fail(job->cli, EXIT_LOCAL, "%s", error->message);
+}
+
+/* --- one backup ------------------------------------------------------------------------------- */
+
+static char *proof_of(const char *path) {
+    struct buffer name = {0};
+    buffer_printf(&name, "%s/" BACKUPS_PROOF, path);
+    buffer_append(&name, "", 1);
+    return (char *)name.data;
+}
+
+static int put_proof(const struct job *job, const char *path, int64_t begun_s, uint64_t size) {
+    struct error error;
+    struct buffer text = {0};
+    int64_t now_s = (int64_t)time(NULL);
+    struct backup_proof proof = {.proved_s = (uint64_t)now_s, .size = size};
+    proof.duration_ms = now_s > begun_s ? (uint64_t)(now_s - begun_s) * 1000 : 0;
+    backup_write_proof(&proof, &text);
+    char *name = proof_of(path);
+    enum error_code code = store_put(job->store, name, buffer_slice(&text), &error);
+    mem_free(name);
+    buffer_free(&text);
+    return code == ERROR_NONE ? EXIT_OK : fail(job, &error);
+}
+
+/* One that turns out not to be good goes, so that the next look makes another. */
+static int prove(const struct job *job, const struct scratch *scratch, const char *path) {
+    struct slice cluster;
+    int64_t begun_s = 0;
+    uint64_t size;
+    ASSERT(backups_parse_path(path, &cluster, &begun_s));
+    const struct verifier verifier = {job->cli, job->store, scratch, job->options->program};
+    int code = backup_verify(&verifier, path, &size);
+    if (code == EXIT_NO) {
+        cli_note(job->cli, "invoke-kv: %s is no good and is removed", path);
+        (void)backups_remove(job->store, path, NULL);
+        struct error error;
+        if (backups_suspect_related(job->store, path, &error) != ERROR_NONE) {
+            return fail(job, &error);
+        }
+    }
+    code = code == EXIT_OK ? put_proof(job, path, begun_s, size) : code;
+    if (code == EXIT_OK) {
+        cli_print(job->cli, "proved: %s, %" PRIu64 " bytes\n", path, size);
+    }
+    return code;
+}
+
+static int make_one(const struct job *job, const struct scratch *scratch,
+                    struct placed_backup *placed) {
+    struct backup_manifest *manifest = mem_zalloc(1, sizeof *manifest);
+    const struct fetch_options options = {
+        .progress = "never", .rate = job->settings.rate, .reserve = SCRATCH_RESERVE};
+    int code = place_put(job->cli, job->store, scratch, &options, manifest, placed);
+    mem_free(manifest);
+    if (code == EXIT_OK && placed->taken_bytes > 0) {
+        cli_print(job->cli, "unchanged since the backup before: %" PRIu64 " bytes\n",
+                  placed->taken_bytes);
+    }
+    return code == EXIT_OK ? prove(job, scratch, placed->path) : code;
+}
+
+static bool is_level_rising_at(const struct cli *cli, const struct node_info *node) {
+    const ikv_bytes words[] = {ikv_text("CLUSTER"), ikv_text("LEVEL")};
+    ikv_reply *reply = NULL;
+    int64_t rises_ms = -1;
+    if (!node->is_reached || node->level >= node->level_newest) {
+        return false;
+    }
+    if (ikv_node_command(cli->client, node->address, 2, words, NODE_MS, &reply) == IKV_OK) {
+        const ikv_value *field = cli_field(ikv_reply_value(reply), "rises_in_ms");
+        if (field != NULL) {
+            (void)cli_number(field, &rises_ms);
+        }
+    }
+    ikv_reply_free(reply);
+    return rises_ms == 0 || node->level + 1 < node->level_newest;
+}
+
+/* A new cluster passes through all feature levels in its first seconds. A backup from that time
+ * would be kept forever as the last one of its level, so this waits for up to five seconds. */
+static void wait_for_level(struct cli *cli) {
+    const struct timespec pause = {.tv_nsec = 200000000};
+    uint64_t deadline_ns = cli_now_ns() + UINT64_C(5000000000);
+    for (;;) {
+        struct cluster_info cluster;
+        bool is_rising = false;
+        int code = cluster_gather(cli, &cluster);
+        for (unsigned i = 0; code == EXIT_OK && i < cluster.n_nodes && !is_rising; i++) {
+            is_rising = is_level_rising_at(cli, &cluster.nodes[i]);
+        }
+        cluster_free(&cluster);
+        if (!is_rising || cli_now_ns() > deadline_ns) {
+            return;
+        }
+        nanosleep(&pause, NULL);
+    }
+}
+
+/* What it took over may have been damaged in the place, and would be taken over again. */
+static int make(const struct job *job, const struct scratch *scratch) {
+    struct placed_backup placed = {.is_full = false};
+    wait_for_level(job->cli);
+    int code = make_one(job, scratch, &placed);
+    if (code != EXIT_NO || placed.taken_bytes == 0) {
+        return code;
+    }
+    cli_note(job->cli, "invoke-kv: the backup before may be damaged too; making a full one");
+    placed = (struct placed_backup){.is_full = true};
+    return make_one(job, scratch, &placed);
+}
+
+static int work(const struct job *job, bool is_forced) {
+    struct backups backups;
+    struct scratch scratch = {0};
+    struct error error;
+    int64_t now_s = (int64_t)time(NULL);
+    size_t at = 0;
+    if (backups_list(job->store, job->cluster, &backups, &error) != ERROR_NONE) {
+        backups_free(&backups);
+        return fail(job, &error);
+    }
+    enum schedule_step step =
+        schedule_next(&backups, now_s, schedule_due(now_s, job->settings.at_minute), &at);
+    step = is_forced ? SCHEDULE_MAKE : step;
+    int code =
+        step != SCHEDULE_REST ? scratch_open(job->cli, job->settings.scratch, &scratch) : EXIT_OK;
+    if (step != SCHEDULE_REST && code == EXIT_OK) {
+        code = step == SCHEDULE_MAKE ? make(job, &scratch)
+                                     : prove(job, &scratch, backups.entries[at].path);
+        scratch_close(&scratch);
+    }
+    backups_free(&backups);
+    return code;
+}
+
+/* --- existing backups ------------------------------------------------------------------------- */
+
+static int verify_suspects(struct job *job) {
+    struct backups backups;
+    struct scratch scratch = {0};
+    struct error error;
+    const struct verifier verifier = {job->cli, job->store, &scratch, job->options->program};
+    int code = EXIT_OK;
+    if (backups_list(job->store, job->cluster, &backups, &error) != ERROR_NONE) {
+        code = fail(job, &error);
+    } else if (backups_have_suspect(&backups)) {
+        code = scratch_open(job->cli, job->settings.scratch, &scratch);
+        if (code == EXIT_OK) {
+            code = backup_verify_suspects(&verifier, &backups, &job->n_corrupt);
+            scratch_close(&scratch);
+        }
+    }
+    backups_free(&backups);
+    return code;
+}
+
+static int prune(const struct job *job) {
+    struct error error;
+    return backup_prune(job->cli, job->store, job->cluster, &job->settings, &error) == ERROR_NONE
+               ? EXIT_OK
+               : fail(job, &error);
+}
+
+/* What hosts left that died while they made a backup, and old versions. Some stores cannot tell. */
+static void tidy(const struct job *job) {
+    static const char *const folders[] = {"backups", "archive"};
+    struct error error = {0};
+    for (unsigned i = 0; i < 2; i++) {
+        char prefix[BACKUPS_PATH_SIZE];
+        snprintf(prefix, sizeof prefix, "%s/%s/", folders[i], job->cluster);
+        if (store_tidy(job->store, prefix, &error) != ERROR_NONE) {
+            cli_note(job->cli, "invoke-kv: cannot look for unfinished files: %s", error.message);
+            return;
+        }
+    }
+    if (store_kept(job->store) != NULL) {
+        cli_note(job->cli, "invoke-kv: %s", store_kept(job->store));
+    }
+}
+
+/* --- telling the nodes ------------------------------------------------------------------------ */
+
+static void send_trouble(struct cli *cli, const char *task, const char *host, const char *reason) {
+    struct source *source = mem_zalloc(1, sizeof *source);
+    source->cli = cli;
+    const ikv_bytes words[] = {ikv_text("CLUSTER"), ikv_text("BACKUP"),
+                               ikv_text("TROUBLE"), ikv_text(task),
+                               ikv_text(host),      ikv_text(reason != NULL ? reason : "")};
+    if (cli->client != NULL && source_find_nodes(source)) {
+        for (unsigned i = 0; i < source->n_nodes; i++) {
+            ikv_reply *reply = NULL;
+            (void)ikv_node_command(cli->client, source->nodes[i], 6, words, NODE_MS, &reply);
+            ikv_reply_free(reply);
+        }
+    }
+    mem_free(source);
+}
+
+/* Every run repeats this report, because nodes forget it when they restart or hear of a newer
+ * verified backup. */
+static void report_corruption(const struct job *job, const struct backups *backups) {
+    char reason[CLI_FAILURE_SIZE] = "";
+    unsigned n = 0;
+    for (size_t i = 0; i < backups->n; i++) {
+        if (backups->entries[i].corrupt_s != 0) {
+            n++;
+            snprintf(reason, sizeof reason, "%u corrupt backup%s in the backup target (newest: %s)",
+                     n, n > 1 ? "s" : "", strrchr(backups->entries[i].path, '/') + 1);
+        }
+    }
+    send_trouble(job->cli, "backup", BACKUP_TARGET_HOST, reason);
+}
+
+static void read_proof(const struct job *job, const struct backups_entry *newest,
+                       struct backup_proof *proof) {
+    struct buffer text = {0};
+    char *name = proof_of(newest->path);
+    if (store_get(job->store, name, PROOF_MAX, &text, NULL) != ERROR_NONE ||
+        !backup_parse_proof(buffer_slice(&text), proof)) {
+        *proof = (struct backup_proof){.size = newest->size};
+    }
+    mem_free(name);
+    buffer_free(&text);
+}
+
+static int tell(const struct job *job, const struct backups *backups) {
+    const struct backups_entry *newest = schedule_newest(backups, (int64_t)time(NULL));
+    struct backup_proof proof = {0};
+    char numbers[3][24];
+    if (newest != NULL) {
+        read_proof(job, newest, &proof);
+    }
+    snprintf(numbers[0], sizeof numbers[0], "%" PRId64, newest != NULL ? newest->begun_s : 0);
+    snprintf(numbers[1], sizeof numbers[1], "%" PRIu64, proof.size);
+    snprintf(numbers[2], sizeof numbers[2], "%" PRIu64, proof.duration_ms);
+    const ikv_bytes words[] = {ikv_text("CLUSTER"),  ikv_text("BACKUP"),   ikv_text("PROVED"),
+                               ikv_text(numbers[0]), ikv_text(numbers[1]), ikv_text(numbers[2])};
+    return backup_tell(job->cli, 6, words);
+}
+
+/* Nodes of older releases refuse it, which does no harm. */
+static int tell_plan(const struct job *job, const struct backups *backups) {
+    enum { DAY = 24 * 3600 };
+    int64_t now_s = (int64_t)time(NULL);
+    const struct backups_entry *newest = schedule_newest_whole(backups, now_s);
+    const struct backups_entry *proved = schedule_newest(backups, now_s);
+    int64_t due_s = schedule_due(now_s, job->settings.at_minute);
+    bool is_done = proved != NULL && proved->begun_s >= due_s;
+    int64_t next_s = is_done ? schedule_due(now_s + DAY, job->settings.at_minute) : due_s;
+    char numbers[2][24];
+    snprintf(numbers[0], sizeof numbers[0], "%" PRId64, newest != NULL ? newest->begun_s : 0);
+    snprintf(numbers[1], sizeof numbers[1], "%" PRId64, next_s);
+    const ikv_bytes words[] = {ikv_text("CLUSTER"), ikv_text("BACKUP"), ikv_text("PLAN"),
+                               ikv_text(numbers[0]), ikv_text(numbers[1])};
+    return backup_tell(job->cli, 5, words);
+}
+
+/* --- all -------------------------------------------------------------------------------------- */
+
+/* Whether a proved backup is there that was begun when it was due. */
+static bool is_done(const struct job *job, const struct backups *backups) {
+    int64_t now_s = (int64_t)time(NULL);
+    const struct backups_entry *newest = schedule_newest(backups, now_s);
+    return newest != NULL && newest->begun_s >= schedule_due(now_s, job->settings.at_minute);
+}
+
+static int report(const struct job *job, bool *done) {
+    struct backups backups;
+    struct error error;
+    int code;
+    if (backups_list(job->store, job->cluster, &backups, &error) == ERROR_NONE) {
+        code = tell(job, &backups);
+        code = code == EXIT_OK ? tell_plan(job, &backups) : code;
+        report_corruption(job, &backups);
+        *done = is_done(job, &backups);
+    } else {
+        code = fail(job, &error);
+    }
+    backups_free(&backups);
+    return code;
+}
+
+/* Returns the first failure of a run. While there is none, this discards the message of any error
+ * that a step recovered from, so that the nodes are told the reason that matters. */
+static int first_failure(const struct job *job, int code, int next) {
+    if (code == EXIT_OK && next == EXIT_OK) {
+        job->cli->failure[0] = '\0';
+    }
+    return code != EXIT_OK ? code : next;
+}
+
+/* A new backup is more urgent than checking old ones. The later steps run even if it fails. */
+static int run_steps(struct job *job, bool *done) {
+    int code = first_failure(job, EXIT_OK, work(job, job->options->is_due));
+    code = first_failure(job, code, prune(job));
+    code = first_failure(job, code, verify_suspects(job));
+    if (code == EXIT_OK && job->n_corrupt > 0) { /* today's backup may be one of them */
+        code = work(job, false);
+    }
+    code = first_failure(job, code, report(job, done));
+    tidy(job);
+    return code;
+}
+
+/* *done: there is nothing left to do until the next backup is due. */
+static int run(struct job *job, bool *done) {
+    struct cli *cli = job->cli;
+    int code = place_find_cluster(cli, &job->settings, job->cluster);
+    code = code == EXIT_OK ? place_open(cli, job->options->settings, &job->store) : code;
+    code = code == EXIT_OK ? place_check_mounted(cli, job->store) : code;
+    if (code == EXIT_OK) {
+        store_set_rate(job->store, job->settings.rate);
+        code = run_steps(job, done);
+    }
+    store_close(job->store);
+    return code;
+}
+
+int backup_timer(struct cli *cli, const struct timer_options *options) {
+    struct job job = {.cli = cli, .options = options};
+    struct error error;
+    char failure[CLI_FAILURE_SIZE] = "";
+    bool done = false;
+    int code = EXIT_OK;
+    cli->failure = failure;
+    if (backup_settings_read(options->settings, &job.settings, &error) != ERROR_NONE) {
+        code = cli_fail(cli, EXIT_USAGE, "%s", error.message);
+        (void)place_connect(cli, &job.settings); /* for those who are told */
+    } else if (job.settings.target == NULL) {
+        cli_note(cli, "invoke-kv: %s names no target: no backups are made", options->settings);
+    } else {
+        code = run(&job, &done);
+    }
+    cli->failure = NULL;
+    /* Neither while another host is at work: it may come to the same end. */
+    if ((code != EXIT_OK || done) && !cli_interrupted) {
+        backup_tell_trouble(cli, "backup", code != EXIT_OK ? failure : NULL);
+    }
+    if (code == EXIT_OK && job.n_corrupt > 0) {
+        code = cli_fail(cli, EXIT_NO,
+                        "found %u corrupt backup%s; check the storage of the backup target, then "
+                        "run: invoke-kv backup --remove-corrupt %s",
+                        job.n_corrupt, job.n_corrupt > 1 ? "s" : "", options->settings);
+    }
+    backup_settings_free(&job.settings);
+    return code;
+}
+
+int backup_remove_corrupt(struct cli *cli, const char *settings) {
+    struct job job = {.cli = cli};
+    struct error error;
+    int code = EXIT_OK;
+    if (backup_settings_read(settings, &job.settings, &error) != ERROR_NONE) {
+        code = cli_fail(cli, EXIT_USAGE, "%s", error.message);
+    }
+    code = code == EXIT_OK ? place_find_cluster(cli, &job.settings, job.cluster) : code;
+    code = code == EXIT_OK ? place_open(cli, settings, &job.store) : code;
+    code = code == EXIT_OK ? place_check_mounted(cli, job.store) : code;
+    if (code == EXIT_OK &&
+        backup_prune_corrupt(cli, job.store, job.cluster, &error) != ERROR_NONE) {
+        code = fail(&job, &error);
+    }
+    if (code == EXIT_OK) {
+        send_trouble(cli, "backup", BACKUP_TARGET_HOST, NULL);
+    }
+    store_close(job.store);
+    backup_settings_free(&job.settings);
+    return code;
+}
+
+int backup_timer_forget(struct cli *cli, const char *settings) {
+    const ikv_bytes words[] = {ikv_text("CLUSTER"), ikv_text("BACKUP"), ikv_text("FORGET")};
+    struct job job = {.cli = cli};
+    struct error error;
+    int code = EXIT_OK;
+    if (backup_settings_read(settings, &job.settings, &error) != ERROR_NONE) {
+        code = cli_fail(cli, EXIT_USAGE, "%s", error.message);
+    }
+    code = code == EXIT_OK ? place_connect(cli, &job.settings) : code;
+    code = code == EXIT_OK ? backup_tell(cli, 3, words) : code;
+    backup_settings_free(&job.settings);
+    return code;
+}
+
+/* --- what nodes hear -------------------------------------------------------------------------- */
+
+int backup_tell(struct cli *cli, size_t argc, const ikv_bytes *argv) {
+    struct cluster_info cluster;
+    int code = cluster_gather(cli, &cluster);
+    for (unsigned i = 0; i < cluster.n_nodes && code == EXIT_OK; i++) {
+        ikv_reply *reply = NULL;
+        if (cluster.nodes[i].is_reached) {
+            (void)ikv_node_command(cli->client, cluster.nodes[i].address, argc, argv, 0, &reply);
+            ikv_reply_free(reply);
+        }
+    }
+    cluster_free(&cluster);
+    return code;
+}
+
+void backup_tell_trouble(struct cli *cli, const char *task, const char *reason) {
+    char host[HOST_NAME_MAX + 1] = "";
+    (void)gethostname(host, sizeof host - 1);
+    send_trouble(cli, task, host[0] != '\0' ? host : "?", reason);
+}

@@ -1,0 +1,560 @@
+/* archive: carries committed entries from the nodes to the place of the backups, every few seconds
+ * and as long as it runs. It runs on several hosts, and one of them writes: nodes tell since when
+ * nobody has reported, and then the next one takes over. Two at once do no harm. */
+#include <errno.h>
+#include <inttypes.h>
+#include <stdio.h>
+#include <string.h>
+#include <sys/random.h>
+#include <sys/stat.h>
+#include <time.h>
+
+#include "backup/archive_writer.h"
+#include "backup/settings.h"
+#include "base/mem.h"
+#include "client/cli/backup/archive_base.h"
+#include "client/cli/backup/archive_source.h"
+#include "client/cli/backup/backup_place.h"
+#include "client/cli/backup/backup_timer.h"
+#include "client/cli/commands.h"
+
+enum {
+    TURN_MS = 2000,       /* between two looks for new entries */
+    TAKEOVER_MS = 5000,   /* after the newest report of another archiver */
+    SPREAD_MS = 1000,     /* ... and up to this, so that not all take over at once */
+    SETTLED_S = 2,        /* a settings file that changed just now may be written still */
+    IDLE_MS = 30000,      /* without new entries, a file tells so often that there were none */
+    SAY_MS = 60000,       /* the same trouble is told again */
+    GAP_DELAY_MS = 60000, /* for a node that is down and may have the missing entries */
+    PATIENCE_MS = 8000    /* another host may reach a store that this one does not */
+};
+/* When the files changed that say where the archive and the cluster are. */
+struct changes {
+    struct timespec settings;
+    struct timespec client;
+};
+
+struct archiver {
+    struct cli *cli;
+    const char *place;
+    bool is_told; /* the place is a settings file, which names it */
+    struct changes changes;
+    char *client;        /* the file that says how to reach the cluster; NULL */
+    struct store *store; /* NULL: no target is named */
+    uint64_t look_ms;    /* when the settings are read again although they did not change; 0: not */
+    struct source source;
+    struct archive_base base;
+    char cluster[ARCHIVED_DIR_SIZE]; /* name and id */
+    char dir[ARCHIVED_DIR_SIZE];
+    uint32_t writer;
+    bool writes; /* this archiver, not one on another host */
+    uint64_t gaps;
+    uint64_t missing_ms; /* since when no reachable node has some next entry; 0: none is missing */
+    uint64_t whole_ms;   /* what was committed by then is archived */
+    uint64_t told_ms;    /* the newest report */
+    uint64_t said_ms;    /* the newest line about trouble ... */
+    uint64_t troubles;   /* ... which lasts; 0: none */
+
+    struct archive_writer files;
+    uint64_t joining_said_ms; /* the newest line about joining them */
+    bool kept_was_said;
+
+    /* What is not written yet. */
+    struct archive_file file;
+    struct buffer entries[LIMIT_SHARDS];
+    uint64_t bytes;  /* of these */
+    uint64_t put_ms; /* the newest file; 0: never */
+    bool put_was_new;
+};
+
+static uint64_t now_ms(void) {
+    return cli_now_ns() / 1000000;
+}
+
+static void say_trouble(struct archiver *archiver, const char *what, const char *why) {
+    uint64_t now = now_ms();
+    if (cli_interrupted) {
+        return;
+    }
+    if (archiver->troubles++ == 0 || now >= archiver->said_ms + SAY_MS) {
+        archiver->said_ms = now;
+        cli_note(archiver->cli, "invoke-kv: %s: %s", what, why);
+        backup_tell_trouble(archiver->cli, "archive", why);
+    }
+}
+
+static void end_trouble(struct archiver *archiver) {
+    if (archiver->troubles > 0) {
+        cli_note(archiver->cli, "invoke-kv: archiving goes on");
+        archiver->troubles = 0;
+    }
+}
+
+/* --- files ------------------------------------------------------------------------------------ */
+
+static void next_file(struct archiver *archiver) {
+    archiver->file.number++;
+    archiver->bytes = 0;
+    for (unsigned i = 0; i < archiver->file.n_shards; i++) {
+        archiver->file.parts[i].first = archiver->file.parts[i].last + 1;
+        buffer_free(&archiver->entries[i]);
+    }
+}
+
+static void stop_writing(struct archiver *archiver) {
+    next_file(archiver);
+    archive_writer_close(&archiver->files);
+    archiver->writes = false;
+}
+
+static bool put_file(struct archiver *archiver) {
+    struct error error = {0};
+    uint64_t now = now_ms();
+    bool is_new = archiver->bytes > 0 || archiver->put_ms == 0;
+    /* What was new may be younger than the time that its file covers: the next one covers it. */
+    if (!is_new && !archiver->put_was_new && now < archiver->put_ms + IDLE_MS) {
+        return true;
+    }
+    for (unsigned i = 0; i < archiver->file.n_shards; i++) {
+        archiver->file.parts[i].entries = buffer_slice(&archiver->entries[i]);
+    }
+    if (archive_writer_put(&archiver->files, &archiver->file, &error) != ERROR_NONE) {
+        say_trouble(archiver, "cannot write to the archive", error.message);
+        stop_writing(archiver); /* another host may reach it, or it is not there any more */
+        return false;
+    }
+    archiver->put_ms = now;
+    archiver->put_was_new = is_new;
+    next_file(archiver);
+    return true;
+}
+
+/* Nothing is lost when that fails, but there are more and more files. */
+static void join_files(struct archiver *archiver) {
+    struct error error = {0};
+    uint64_t now = now_ms();
+    enum error_code code = archive_writer_join(&archiver->files, &error);
+    const char *kept = store_kept(archiver->store);
+    if (code != ERROR_NONE && !cli_interrupted &&
+        (archiver->joining_said_ms == 0 || now >= archiver->joining_said_ms + SAY_MS)) {
+        archiver->joining_said_ms = now;
+        cli_note(archiver->cli, "invoke-kv: cannot join files of the archive: %s", error.message);
+    }
+    if (kept != NULL && !archiver->kept_was_said) {
+        archiver->kept_was_said = true;
+        cli_note(archiver->cli, "invoke-kv: %s", kept);
+    }
+}
+
+/* --- who writes ------------------------------------------------------------------------------- */
+
+/* With the oldest entries that the nodes have which are read from. */
+static void begin_anew(struct archive_file *file, uint64_t number,
+                       const struct source_state *state) {
+    *file = (struct archive_file){
+        .cluster_id = state->cluster_id, .number = number, .n_shards = state->n_shards};
+    for (unsigned i = 0; i < state->n_shards; i++) {
+        const struct source_shard *there = &state->shards[i];
+        uint64_t first = there->first > there->split ? there->first : there->split + 1;
+        file->parts[i] = (struct archive_part){.since = first, .last = first - 1};
+    }
+}
+
+/* Goes on behind the newest file. If that is damaged, what the logs still have of it is archived
+ * again. */
+static enum error_code find_place(struct archiver *archiver, const struct source_state *state,
+                                  struct error *error) {
+    struct store_list list = {0};
+    char dir[ARCHIVED_DIR_SIZE];
+    archived_dir(dir, state->cluster, state->cluster_id);
+    snprintf(archiver->cluster, sizeof archiver->cluster, "%s-%016" PRIx64, state->cluster,
+             state->cluster_id);
+    enum error_code code = archived_list(archiver->store, dir, &list, error);
+    if (code == ERROR_NONE && list.n == 0) {
+        code = place_check(archiver->store, state->place, error);
+    }
+    if (code == ERROR_NONE) {
+        code = archive_writer_open(&archiver->files, archiver->store, dir, &list, state->cluster_id,
+                                   &archiver->file, error);
+        if (code == ERROR_MISSING || code == ERROR_CORRUPT) {
+            begin_anew(&archiver->file, archiver->file.number, state);
+            code = ERROR_NONE;
+        }
+    }
+    store_list_free(&list);
+    return code;
+}
+
+static bool begin_writing(struct archiver *archiver, const struct source_state *state) {
+    struct error error = {0};
+    /* `state` must stay the first node's answer. That node is not asked again in this turn, and it
+     * may be the only one that has the next entries. */
+    struct source_state *current = mem_dup(state, sizeof *state);
+    (void)source_complete(&archiver->source, NULL, archiver->source.at, current);
+    enum error_code code = find_place(archiver, current, &error);
+    mem_free(current);
+    if (code != ERROR_NONE) {
+        say_trouble(archiver, "cannot read the archive", error.message);
+        archive_writer_close(&archiver->files);
+        return false;
+    }
+    next_file(archiver);
+    archiver->put_ms = 0;
+    archiver->whole_ms = 0;
+    archiver->missing_ms = 0;
+    archiver->base.is_there = false;
+    archiver->writes = true;
+    cli_note(archiver->cli, "invoke-kv: archiving cluster %s", state->cluster);
+    return true;
+}
+
+/* Whether this archiver is the one that writes, from now on. */
+static bool has_turn(struct archiver *archiver, const struct source_state *state) {
+    bool others_write =
+        state->writer != 0 && state->writer != archiver->writer && state->silence_ms < TAKEOVER_MS;
+    if (archiver->writes && archiver->file.cluster_id != state->cluster_id) {
+        stop_writing(archiver); /* restored meanwhile: it is another history */
+    }
+    if (archiver->writes && others_write &&
+        (state->writer > archiver->writer || now_ms() > archiver->told_ms + TAKEOVER_MS)) {
+        cli_note(archiver->cli, "invoke-kv: another host archives");
+        stop_writing(archiver);
+    }
+    if (archiver->writes) {
+        return true;
+    }
+    uint64_t spread_ms = archiver->writer % SPREAD_MS;
+    return state->silence_ms >= TAKEOVER_MS + spread_ms && begin_writing(archiver, state);
+}
+
+/* --- collecting ------------------------------------------------------------------------------- */
+
+/* A child's entries begin behind its split. The node that was asked may know fewer shards than the
+ * archive has: others are asked for those. */
+static void follow_splits(struct archive_file *file, struct source_state *state) {
+    for (; file->n_shards < state->n_shards; file->n_shards++) {
+        uint64_t split = state->shards[file->n_shards].split;
+        file->parts[file->n_shards] =
+            (struct archive_part){.since = split + 1, .first = split + 1, .last = split};
+    }
+    for (; state->n_shards < file->n_shards; state->n_shards++) {
+        state->shards[state->n_shards] = (struct source_shard){.commit = 0};
+    }
+}
+
+/* For each shard a node that has it, and its next entries. Returns as source_complete(). */
+static bool find_sources(struct archiver *archiver, unsigned without, struct source_state *state) {
+    uint64_t next[LIMIT_SHARDS];
+    for (unsigned i = 0; i < state->n_shards; i++) {
+        next[i] = archiver->file.parts[i].last + 1;
+    }
+    return source_complete(&archiver->source, next, without, state);
+}
+
+/* No node has them: from here on the archive is of use to newer backups only. */
+static bool leave_gap(struct archiver *archiver, unsigned shard, uint64_t first) {
+    struct archive_part *part = &archiver->file.parts[shard];
+    if (archiver->bytes > 0 && !put_file(archiver)) {
+        return false;
+    }
+    archiver->gaps++;
+    archiver->base.is_there = false;
+    archiver->base.look_after_ms = 0;
+    cli_note(archiver->cli,
+             "invoke-kv: a gap: entries %" PRIu64 " to %" PRIu64
+             " of shard %u were never archived; moments after that need a new backup",
+             part->last + 1, first - 1, shard);
+    *part = (struct archive_part){.since = first, .first = first, .last = first - 1};
+    return true;
+}
+
+static bool has_gap(const struct archiver *archiver, const struct source_state *state,
+                    unsigned shard) {
+    const struct source_shard *there = &state->shards[shard];
+    return there->commit > 0 && there->first > archiver->file.parts[shard].last + 1;
+}
+
+/* A gap is permanent, and the only node that has the entries may just be restarting. While a node
+ * does not answer, the affected shards are skipped for a limited time. */
+static void postpone_gaps(struct archiver *archiver, struct source_state *state,
+                          bool all_answered) {
+    uint64_t since_ms = archiver->missing_ms != 0 ? archiver->missing_ms : now_ms();
+    bool may_wait = !all_answered && now_ms() < since_ms + GAP_DELAY_MS;
+    bool is_logged = archiver->missing_ms != 0;
+    archiver->missing_ms = 0;
+    for (unsigned i = 0; i < state->n_shards && may_wait; i++) {
+        if (has_gap(archiver, state, i)) {
+            state->shards[i].commit = 0;
+            archiver->missing_ms = since_ms;
+        }
+    }
+    if (archiver->missing_ms != 0 && !is_logged) {
+        cli_note(archiver->cli,
+                 "invoke-kv: waiting for an unreachable node that may have unarchived entries");
+    }
+}
+
+static bool leave_gaps(struct archiver *archiver, const struct source_state *state) {
+    for (unsigned i = 0; i < state->n_shards; i++) {
+        if (has_gap(archiver, state, i) && !leave_gap(archiver, i, state->shards[i].first)) {
+            return false;
+        }
+    }
+    return true;
+}
+
+/* Reads on until this shard has all that is committed, or the file is full. */
+static bool collect_shard(struct archiver *archiver, unsigned shard,
+                          const struct source_shard *there) {
+    struct archive_part *part = &archiver->file.parts[shard];
+    if (archiver->file.parts[there->parent].last < there->split) {
+        return true; /* a restore needs the entry that makes the child before those of the child */
+    }
+    while (part->last < there->commit && archiver->bytes < ARCHIVED_SIZE && !cli_interrupted) {
+        uint64_t before = archiver->entries[shard].size;
+        if (!source_read(&archiver->source, there->node, shard, part->last + 1,
+                         &archiver->entries[shard], &part->last)) {
+            return false;
+        }
+        archiver->bytes += archiver->entries[shard].size - before;
+    }
+    if (part->last >= there->commit && there->commit > 0 && there->covered_ms > part->covered_ms) {
+        part->covered_ms = there->covered_ms;
+    }
+    return true;
+}
+
+/* The shard may have moved away since the node told of it, or the node has died. */
+static bool collect_elsewhere(struct archiver *archiver, unsigned shard,
+                              struct source_state *state) {
+    struct source_shard *there = &state->shards[shard];
+    unsigned failed = there->node;
+    for (unsigned i = shard; i < state->n_shards; i++) {
+        state->shards[i].commit = state->shards[i].node != failed ? state->shards[i].commit : 0;
+    }
+    (void)find_sources(archiver, failed, state);
+    return there->commit > 0 && collect_shard(archiver, shard, there);
+}
+
+/* *age_ms: everything that was committed so long before `state` was told is here then; UINT64_MAX:
+ * not known. */
+static bool collect(struct archiver *archiver, struct source_state *state, uint64_t *age_ms) {
+    *age_ms = 0;
+    for (unsigned i = 0; i < state->n_shards; i++) {
+        const struct source_shard *there = &state->shards[i];
+        if (!collect_shard(archiver, i, there) && !collect_elsewhere(archiver, i, state)) {
+            say_trouble(archiver, "cannot read entries", archiver->source.failure);
+            return false;
+        }
+        bool has_all = there->commit > 0 && archiver->file.parts[i].last >= there->commit;
+        uint64_t own_ms = has_all ? there->age_ms : UINT64_MAX;
+        *age_ms = own_ms > *age_ms ? own_ms : *age_ms;
+    }
+    /* Every node has shard 0: who serves that best is asked first from now on. */
+    archiver->source.at = state->shards[0].node;
+    return true;
+}
+
+static void report(struct archiver *archiver) {
+    uint64_t now = now_ms();
+    struct source_report report = {.writer = archiver->writer,
+                                   .age_ms = now - archiver->whole_ms,
+                                   .gaps = archiver->gaps,
+                                   .place = place_number(archiver->store),
+                                   .n_shards = archiver->file.n_shards};
+    for (unsigned i = 0; i < report.n_shards; i++) {
+        report.archived[i] = archiver->file.parts[i].last;
+    }
+    source_tell(&archiver->source, &report);
+    archiver->told_ms = now;
+}
+
+/* --- turns ------------------------------------------------------------------------------------ */
+
+/* *more: there is more to archive at once. */
+static void take_turn(struct archiver *archiver, struct source_state *state, bool *more) {
+    uint64_t age_ms;
+    uint64_t asked_ms = now_ms();
+    *more = false;
+    if (!source_find_nodes(&archiver->source) || !source_ask(&archiver->source, state)) {
+        say_trouble(archiver, "no node answers", archiver->source.failure);
+        return;
+    }
+    if (!has_turn(archiver, state)) {
+        return;
+    }
+    follow_splits(&archiver->file, state);
+    bool all_answered = find_sources(archiver, archiver->source.at, state);
+    postpone_gaps(archiver, state, all_answered);
+    if (!leave_gaps(archiver, state) || !collect(archiver, state, &age_ms)) {
+        return;
+    }
+    bool is_full = archiver->bytes >= ARCHIVED_SIZE;
+    if (!put_file(archiver)) {
+        return;
+    }
+    if (age_ms < asked_ms && asked_ms - age_ms > archiver->whole_ms) {
+        archiver->whole_ms = asked_ms - age_ms;
+    }
+    *more = is_full;
+    report(archiver);
+    end_trouble(archiver);
+    archive_base_look(&archiver->base, archiver->cli, archiver->store, archiver->place,
+                      archiver->cluster, &archiver->file, state, now_ms());
+    join_files(archiver);
+}
+
+/* --- settings --------------------------------------------------------------------------------- */
+
+/* 0: it is no file. */
+static struct timespec changed_at(const char *path) {
+    struct stat there;
+    bool is_file =
+        path != NULL && !store_is_url(path) && stat(path, &there) == 0 && S_ISREG(there.st_mode);
+    return is_file ? there.st_mtim : (struct timespec){.tv_sec = 0};
+}
+
+static bool is_same(struct timespec a, struct timespec b) {
+    return a.tv_sec == b.tv_sec && a.tv_nsec == b.tv_nsec;
+}
+
+static bool is_settled(struct timespec changed) {
+    time_t now = time(NULL);
+    return changed.tv_sec > now || now - changed.tv_sec >= SETTLED_S;
+}
+
+static void leave_store(struct archiver *archiver) {
+    if (archiver->writes) {
+        stop_writing(archiver);
+    }
+    store_close(archiver->store);
+    archiver->store = NULL;
+}
+
+static int open_place(struct archiver *archiver, struct store **store) {
+    struct error error = {0};
+    if (store_open(archiver->place, store, &error) != ERROR_NONE) {
+        return cli_fail(archiver->cli, EXIT_LOCAL, "%s", error.message);
+    }
+    store_stop_on(*store, &cli_interrupted);
+    store_set_patience(*store, PATIENCE_MS);
+    return EXIT_OK;
+}
+
+/* What the settings file says now, which also tells how to reach the cluster. After a failure all
+ * is as before. */
+static int read_settings(struct archiver *archiver) {
+    struct backup_settings settings = {.target = NULL};
+    struct store *store = NULL;
+    struct error error = {0};
+    int code = EXIT_OK;
+    if (archiver->is_told &&
+        backup_settings_read(archiver->place, &settings, &error) != ERROR_NONE) {
+        code = cli_fail(archiver->cli, EXIT_USAGE, "%s", error.message);
+        if (archiver->client == NULL) { /* the nodes are to hear of it */
+            (void)place_connect(archiver->cli, &settings);
+        }
+    }
+    bool is_idle = archiver->is_told && settings.target == NULL;
+    code = code == EXIT_OK && !is_idle ? open_place(archiver, &store) : code;
+    if (code == EXIT_OK && !is_idle && settings.client != NULL) {
+        code = cli_reconnect(archiver->cli, settings.client);
+    }
+    if (code == EXIT_OK) {
+        leave_store(archiver);
+        archiver->store = store;
+        mem_free(archiver->client);
+        archiver->client = settings.client;
+        settings.client = NULL;
+        archiver->changes.client = changed_at(archiver->client);
+    } else {
+        store_close(store);
+    }
+    if (code == EXIT_OK && is_idle) {
+        cli_note(archiver->cli, "invoke-kv: %s names no target yet: waiting for one",
+                 archiver->place);
+    }
+    backup_settings_free(&settings);
+    return code;
+}
+
+/* Nodes hear why it cannot be done as the settings say. */
+static int take_settings(struct archiver *archiver) {
+    char failure[CLI_FAILURE_SIZE] = "";
+    archiver->cli->failure = failure;
+    int code = read_settings(archiver);
+    archiver->cli->failure = NULL;
+    if (code != EXIT_OK) {
+        backup_tell_trouble(archiver->cli, "archive", failure);
+    }
+    return code;
+}
+
+/* A file that is wrong for a moment, or is not there while it is replaced, ends nothing. */
+static void follow_settings(struct archiver *archiver) {
+    const struct changes now = {.settings = changed_at(archiver->place),
+                                .client = changed_at(archiver->client)};
+    bool is_changed = !is_same(now.settings, archiver->changes.settings) ||
+                      !is_same(now.client, archiver->changes.client);
+    bool is_due = archiver->look_ms != 0 && now_ms() >= archiver->look_ms;
+    if (!archiver->is_told || (!is_changed && !is_due) || !is_settled(now.settings) ||
+        !is_settled(now.client)) {
+        return;
+    }
+    archiver->changes = now;
+    archiver->look_ms = 0;
+    if (take_settings(archiver) != EXIT_OK) {
+        archiver->look_ms = now_ms() + SAY_MS;
+        cli_note(archiver->cli, "invoke-kv: archiving goes on as %s said before", archiver->place);
+    }
+}
+
+/* --- all -------------------------------------------------------------------------------------- */
+
+/* Until a signal comes. */
+static void run_turns(struct archiver *archiver) {
+    struct source_state *state = mem_alloc(sizeof *state);
+    while (!cli_interrupted) {
+        bool more = false;
+        uint64_t begun_ms = now_ms();
+        follow_settings(archiver);
+        if (archiver->store != NULL) {
+            take_turn(archiver, state, &more);
+        }
+        uint64_t took_ms = now_ms() - begun_ms;
+        if (!more && took_ms < TURN_MS) {
+            uint64_t left_ms = TURN_MS - took_ms;
+            struct timespec pause = {.tv_sec = (time_t)(left_ms / 1000),
+                                     .tv_nsec = (long)(left_ms % 1000 * 1000000)};
+            nanosleep(&pause, NULL);
+        }
+    }
+    mem_free(state);
+}
+
+int run_archive(struct cli *cli, const struct arguments *arguments) {
+    struct archiver *archiver = mem_zalloc(1, sizeof *archiver);
+    int code = EXIT_OK;
+    archiver->cli = cli;
+    archiver->place = arguments->words[0];
+    archiver->source.cli = cli;
+    archiver->changes.settings = changed_at(archiver->place);
+    archiver->is_told = archiver->changes.settings.tv_sec != 0;
+    cli_catch_signals();
+    if (getrandom(&archiver->writer, sizeof archiver->writer, 0) !=
+        (ssize_t)sizeof archiver->writer) {
+        code = cli_fail(cli, EXIT_LOCAL, "cannot get random bytes: %s", strerror(errno));
+    }
+    archiver->writer |= 1;
+    code = code == EXIT_OK ? take_settings(archiver) : code;
+    if (code == EXIT_OK) {
+        run_turns(archiver);
+    }
+    leave_store(archiver);
+    for (unsigned i = 0; i < LIMIT_SHARDS; i++) {
+        buffer_free(&archiver->entries[i]);
+    }
+    mem_free(archiver->client);
+    mem_free(archiver);
+    return code;
+}

@@ -1,0 +1,251 @@
+/* backup: into a directory, or to a place that has all backups of a cluster. */
+#include <inttypes.h>
+#include <stdio.h>
+#include <string.h>
+#include <sys/random.h>
+
+#include "backup/settings.h"
+#include "base/json.h"
+#include "base/mem.h"
+#include "client/cli/backup/backup_place.h"
+#include "client/cli/backup/backup_timer.h"
+#include "client/cli/commands.h"
+#include "client/cli/units.h"
+
+/* --- --check ---------------------------------------------------------------------------------- */
+
+/* Whether backups can be made as a settings file says, tried in a moment: for whoever has just
+ * written one. */
+
+enum { TRIAL_MAX = 4096 };
+
+/* What to do about it, where the place's own words do not say so. */
+static const char *cure(enum error_code code) {
+    switch (code) {
+    case ERROR_NOPERM:
+        return "; check the access keys (credentials), and what they, or this user, may do there";
+    case ERROR_INVALID:
+        return "; check target";
+    default:
+        return "";
+    }
+}
+
+static int fail(const struct cli *cli, const char *what, const struct error *error) {
+    return cli_fail(cli, EXIT_LOCAL, "%s: %s%s", what, error->message, cure(error->code));
+}
+
+/* A file beside the backups, where they may be written. No reader of theirs looks at its name. */
+static int try_place(const struct cli *cli, struct store *store, const char *cluster) {
+    char name[BACKUPS_PATH_SIZE];
+    char words[64];
+    uint64_t random = 0;
+    struct buffer read = {0};
+    struct error error;
+    if (getrandom(&random, sizeof random, 0) != (ssize_t)sizeof random) {
+        return cli_fail(cli, EXIT_LOCAL, "cannot get random bytes from the system");
+    }
+    snprintf(name, sizeof name, "backups/%s/check-%016" PRIx64, cluster, random);
+    snprintf(words, sizeof words, "May backups go here? %016" PRIx64 "\n", ~random);
+    if (store_put(store, name, slice_of(words), &error) != ERROR_NONE) {
+        return fail(cli, "cannot write to the target", &error);
+    }
+    int code = EXIT_OK;
+    if (store_get(store, name, TRIAL_MAX, &read, &error) != ERROR_NONE) {
+        code = fail(cli, "cannot read from the target what was just written there", &error);
+    } else if (!slice_equal(buffer_slice(&read), slice_of(words))) {
+        code = cli_fail(cli, EXIT_LOCAL, "the target gives back something else than was written");
+    }
+    if (store_remove(store, name, &error) != ERROR_NONE && code == EXIT_OK) {
+        code = fail(cli, "cannot remove from the target, as old backups will have to be", &error);
+    }
+    if (store_kept(store) != NULL) {
+        cli_note(cli, "invoke-kv: %s", store_kept(store));
+    }
+    buffer_free(&read);
+    return code;
+}
+
+/* Where backups are made and proved. */
+static int try_scratch(const struct cli *cli, const char *base) {
+    struct scratch scratch = {0};
+    int code = scratch_open(cli, base, &scratch);
+    if (code == EXIT_OK) {
+        scratch_close(&scratch);
+    }
+    return code;
+}
+
+static void report_check(struct cli *cli, const struct backup_settings *settings,
+                         const char *cluster) {
+    char at[sizeof "00:00"];
+    unsigned minute = settings->at_minute % (24 * 60);
+    snprintf(at, sizeof at, "%02u:%02u", minute / 60, minute % 60);
+    if (cli->json) {
+        json_open(&cli->out, NULL, '{');
+        json_put_text(&cli->out, "target", settings->target);
+        json_put_text(&cli->out, "cluster", cluster);
+        json_put_text(&cli->out, "at", at);
+        cli_json_close(cli);
+    } else {
+        cli_print(cli, "good: backups of %s can go to %s, each day from %s on\n", cluster,
+                  settings->target, at);
+    }
+}
+
+static int check(struct cli *cli, const char *path, const struct backup_settings *settings) {
+    char cluster[BACKUPS_CLUSTER_SIZE];
+    struct store *store = NULL;
+    int code = place_find_cluster(cli, settings, cluster);
+    code = code == EXIT_OK ? place_open(cli, path, &store) : code;
+    code = code == EXIT_OK ? place_check_mounted(cli, store) : code;
+    code = code == EXIT_OK ? try_place(cli, store, cluster) : code;
+    code = code == EXIT_OK ? place_check_key(cli, store, cluster) : code;
+    code = code == EXIT_OK ? try_scratch(cli, settings->scratch) : code;
+    if (code == EXIT_OK) {
+        report_check(cli, settings, cluster);
+    }
+    store_close(store);
+    return code;
+}
+
+/* 0 with a line that says where backups go and when, else an exit code with the reason printed. */
+static int backup_check(struct cli *cli, const char *path) {
+    struct backup_settings settings;
+    struct error error;
+    char failure[CLI_FAILURE_SIZE] = "";
+    int code = EXIT_OK;
+    if (store_is_url(path)) {
+        return cli_fail(cli, EXIT_USAGE, "--check takes a settings file that names the target");
+    }
+    cli->failure = failure;
+    if (backup_settings_read(path, &settings, &error) != ERROR_NONE) {
+        code = cli_fail(cli, EXIT_USAGE, "%s", error.message);
+        (void)place_connect(cli, &settings);
+    } else if (settings.target == NULL) {
+        cli_print(cli, "%s names no target: no backups are made\n", path);
+    } else {
+        code = check(cli, path, &settings);
+    }
+    cli->failure = NULL;
+    if (code != EXIT_OK ||
+        settings.target != NULL) { /* from now on nodes know that backups are wanted */
+        backup_tell_trouble(cli, "backup", code != EXIT_OK ? failure : NULL);
+    }
+    backup_settings_free(&settings);
+    return code;
+}
+
+/* --- the command ------------------------------------------------------------------------------ */
+
+static void report(struct cli *cli, const struct backup_manifest *manifest, const char *what) {
+    uint64_t keys = 0;
+    uint64_t bytes = backup_bytes(manifest);
+    for (unsigned i = 0; i < manifest->n_shards; i++) {
+        keys += manifest->shards[i].keys;
+    }
+    if (cli->json) {
+        json_open(&cli->out, NULL, '{');
+        json_put_text(&cli->out, "backup", what);
+        json_put_text(&cli->out, "cluster", manifest->cluster);
+        json_put_text(&cli->out, "created", manifest->created);
+        json_put_unsigned(&cli->out, "shards", manifest->n_shards);
+        json_put_unsigned(&cli->out, "keys", keys);
+        json_put_unsigned(&cli->out, "bytes", bytes);
+        cli_json_close(cli);
+    } else {
+        cli_print(cli, "%s: cluster %s at %s, %u shards, %" PRIu64 " keys, %" PRIu64 " bytes\n",
+                  what, manifest->cluster, manifest->created, manifest->n_shards, keys, bytes);
+    }
+}
+
+static int verify_directory(const struct cli *cli, const char *dir,
+                            struct backup_manifest *manifest) {
+    struct error error = {0};
+    enum error_code code = backup_read_manifest(dir, manifest, &error);
+    for (unsigned i = 0; i < manifest->n_shards && code == ERROR_NONE; i++) {
+        code = backup_check_file(dir, &manifest->shards[i], &error);
+    }
+    struct store *store;
+    if (code != ERROR_NONE && manifest->n_shards > 0 &&
+        store_open(dir, &store, NULL) == ERROR_NONE) {
+        place_suspect(cli, store, "");
+        store_close(store);
+    }
+    return code == ERROR_NONE ? EXIT_OK : cli_fail(cli, EXIT_LOCAL, "%s", error.message);
+}
+
+static int put_into(struct cli *cli, struct store *store, const char *base,
+                    const struct fetch_options *options, struct backup_manifest *manifest) {
+    struct scratch scratch = {0};
+    struct placed_backup placed = {.is_full = false};
+    int code = scratch_open(cli, base, &scratch);
+    if (code == EXIT_OK) {
+        store_set_rate(store, options->rate);
+        code = place_put(cli, store, &scratch, options, manifest, &placed);
+        scratch_close(&scratch);
+    }
+    return code;
+}
+
+/* A settings file also tells how fast, and where there is room. */
+static int to_place(struct cli *cli, const char *place, struct fetch_options *options,
+                    struct backup_manifest *manifest) {
+    struct backup_settings settings = {.rate = 0};
+    struct store *store;
+    int code = place_open(cli, place, &store);
+    if (code == EXIT_OK && !store_is_url(place)) {
+        (void)backup_settings_read(place, &settings, NULL); /* it was just read */
+    }
+    options->rate = options->rate != 0 ? options->rate : settings.rate;
+    options->reserve = SCRATCH_RESERVE;
+    code = code == EXIT_OK ? put_into(cli, store, settings.scratch, options, manifest) : code;
+    store_close(store);
+    backup_settings_free(&settings);
+    return code;
+}
+
+static int run(struct cli *cli, const struct arguments *arguments,
+               struct backup_manifest *manifest) {
+    const char *to = arguments->words[0];
+    const char *rate = argument_option(arguments, "rate");
+    struct fetch_options options = {.progress = argument_option(arguments, "progress")};
+    if (rate != NULL && (!units_parse_size(rate, &options.rate) || options.rate == 0)) {
+        return cli_fail(cli, EXIT_USAGE, "--rate %s: expected bytes a second such as 20MiB", rate);
+    }
+    if (argument_option(arguments, "verify") != NULL) {
+        return place_is_one(to) ? place_verify(cli, to, manifest)
+                                : verify_directory(cli, to, manifest);
+    }
+    return place_is_one(to) ? to_place(cli, to, &options, manifest)
+                            : fetch_backup(cli, to, &options, manifest);
+}
+
+int run_backup(struct cli *cli, const struct arguments *arguments) {
+    const char *where = arguments->words[0];
+    if (argument_option(arguments, "forget") != NULL) {
+        return backup_timer_forget(cli, where);
+    }
+    if (argument_option(arguments, "remove-corrupt") != NULL) {
+        return backup_remove_corrupt(cli, where);
+    }
+    if (argument_option(arguments, "check") != NULL) {
+        return backup_check(cli, where);
+    }
+    if (argument_option(arguments, "list") != NULL) {
+        return place_list(cli, where);
+    }
+    if (argument_option(arguments, "scheduled") != NULL) {
+        const struct timer_options options = {.settings = where,
+                                              .program = argument_option(arguments, "program"),
+                                              .is_due = argument_option(arguments, "now") != NULL};
+        return backup_timer(cli, &options);
+    }
+    struct backup_manifest *manifest = mem_zalloc(1, sizeof *manifest);
+    int code = run(cli, arguments, manifest);
+    if (code == EXIT_OK) {
+        report(cli, manifest, argument_option(arguments, "verify") != NULL ? "good" : "complete");
+    }
+    mem_free(manifest);
+    return code;
+}

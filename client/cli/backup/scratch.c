@@ -1,0 +1,109 @@
+#include "client/cli/backup/scratch.h"
+
+#include <dirent.h>
+#include <errno.h>
+#include <fcntl.h>
+#include <ftw.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/file.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "os/fs.h"
+
+static const char prefix[] = "invoke-kv-scratch.";
+
+static int remove_entry(const char *path, const struct stat *status, int kind, struct FTW *walk) {
+    (void)status;
+    (void)walk;
+    (void)(kind == FTW_DP || kind == FTW_DNR ? fs_remove_directory(path) : fs_unlink(path));
+    return 0;
+}
+
+void scratch_remove(const char *path) {
+    enum { FILES = 16 };
+    (void)nftw(path, remove_entry, FILES, FTW_DEPTH | FTW_PHYS | FTW_MOUNT);
+}
+
+/* The lock of a directory ends with the process that works in it. */
+static int lock(const char *path) {
+    int file = open(path, O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC);
+    if (file >= 0 && flock(file, LOCK_EX | LOCK_NB) != 0) {
+        close(file);
+        file = -1;
+    }
+    return file;
+}
+
+static void remove_abandoned(const char *base) {
+    DIR *directory = opendir(base);
+    const struct dirent *entry;
+    while (directory != NULL && (entry = readdir(directory)) != NULL) {
+        char path[PATH_MAX];
+        int size = snprintf(path, sizeof path, "%s/%s", base, entry->d_name);
+        bool is_ours = strncmp(entry->d_name, prefix, sizeof prefix - 1) == 0 && size > 0 &&
+                       (size_t)size < sizeof path;
+        int file = is_ours ? lock(path) : -1;
+        if (file >= 0) {
+            scratch_remove(path);
+            close(file);
+        }
+    }
+    if (directory != NULL) {
+        closedir(directory);
+    }
+}
+
+static const char *default_base(void) {
+    static const char *const names[] = {"CACHE_DIRECTORY", "TMPDIR"};
+    for (unsigned i = 0; i < 2; i++) {
+        const char *value = getenv(names[i]);
+        if (value != NULL && value[0] == '/') {
+            return value;
+        }
+    }
+    return "/var/tmp";
+}
+
+static bool make(const char *base, struct scratch *scratch) {
+    int size = snprintf(scratch->path, sizeof scratch->path, "%s/%sXXXXXX", base, prefix);
+    errno = ENAMETOOLONG;
+    return size > 0 && (size_t)size < sizeof scratch->path && mkdtemp(scratch->path) != NULL;
+}
+
+/* Until it was locked, another process could take it for abandoned. */
+static bool is_kept(const struct scratch *scratch) {
+    struct stat status;
+    return scratch->lock >= 0 && fstat(scratch->lock, &status) == 0 && status.st_nlink > 0;
+}
+
+int scratch_open(const struct cli *cli, const char *base, struct scratch *scratch) {
+    enum { ATTEMPTS = 20 }; /* some file systems have no locks */
+    base = base != NULL ? base : default_base();
+    remove_abandoned(base);
+    for (unsigned i = 0; i < ATTEMPTS; i++) {
+        if (!make(base, scratch)) {
+            return cli_fail(cli, EXIT_LOCAL, "cannot make a directory in %s: %s", base,
+                            strerror(errno));
+        }
+        scratch->lock = lock(scratch->path);
+        if (is_kept(scratch) || i + 1 == ATTEMPTS) {
+            break;
+        }
+        scratch_close(scratch);
+    }
+    return EXIT_OK;
+}
+
+void scratch_close(struct scratch *scratch) {
+    scratch_remove(scratch->path);
+    if (scratch->lock >= 0) {
+        close(scratch->lock);
+    }
+}
+
+bool scratch_has_room(const struct scratch *scratch, uint64_t bytes) {
+    return fs_free_bytes(scratch->path) >= bytes + SCRATCH_RESERVE;
+}

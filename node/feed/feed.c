@@ -1,0 +1,471 @@
+#include "node/feed/feed.h"
+
+#include "base/assert.h"
+#include "base/limits.h"
+#include "base/mem.h"
+#include "base/threshold.h"
+#include "node/feed/feed_history.h"
+#include "node/machine/project_name.h"
+
+/* Those who read a project. */
+struct feed_audience {
+    struct feed_project *project;
+    struct list_node link; /* in shard->audiences */
+    unsigned n_readers;
+    struct list_node live;   /* readers at the end of the stream */
+    struct list_node behind; /* readers */
+    struct list_node
+        touched; /* while a portion is handed out: in the list of those that got some */
+};
+
+struct feed_shard {
+    struct feed_history history;
+    uint64_t applied; /* what happened up to this index is in the history, or was */
+    struct list_node audiences;
+};
+
+struct feed {
+    size_t history_bytes;
+    unsigned n_shards;
+    struct feed_shard shards[];
+};
+
+struct feed *feed_new(unsigned n_shards, size_t history_bytes) {
+    ASSERT(n_shards <= LIMIT_SHARDS);
+    struct feed *feed = mem_zalloc(1, sizeof *feed + LIMIT_SHARDS * sizeof feed->shards[0]);
+    feed->history_bytes = history_bytes;
+    while (feed->n_shards < n_shards) {
+        feed_add_shard(feed, history_bytes);
+    }
+    return feed;
+}
+
+void feed_add_shard(struct feed *feed, size_t history_bytes) {
+    ASSERT(feed->n_shards < LIMIT_SHARDS);
+    struct feed_shard *shard = &feed->shards[feed->n_shards++];
+    feed_history_init(&shard->history, history_bytes);
+    list_init(&shard->audiences);
+    for (unsigned i = 0; i < feed->n_shards && history_bytes < feed->history_bytes; i++) {
+        feed_history_bound(&feed->shards[i].history, history_bytes);
+    }
+    feed->history_bytes = history_bytes;
+}
+
+void feed_free(struct feed *feed) {
+    if (feed == NULL) {
+        return;
+    }
+    for (unsigned i = 0; i < feed->n_shards; i++) {
+        ASSERT(list_empty(&feed->shards[i].audiences));
+        feed_history_free(&feed->shards[i].history);
+    }
+    mem_free(feed);
+}
+
+bool feed_is_on(const struct feed *feed) {
+    return feed != NULL && feed->history_bytes > 0;
+}
+
+/* --- readers ---------------------------------------------------------------------------------- */
+
+static struct feed_reader *reader_of(struct list_node *node) {
+    return LIST_ENTRY(node, struct feed_reader, link);
+}
+
+static struct feed_shard *shard_of(const struct feed_reader *reader) {
+    return &reader->feed->shards[reader->shard];
+}
+
+static struct feed_audience *hold_audience(struct feed_shard *shard, struct slice name) {
+    struct feed_project *project = feed_history_project(&shard->history, name);
+    if (project->audience == NULL) {
+        struct feed_audience *audience = mem_zalloc(1, sizeof *audience);
+        audience->project = project;
+        list_push(&shard->audiences, &audience->link);
+        list_init(&audience->live);
+        list_init(&audience->behind);
+        list_init(&audience->touched);
+        project->audience = audience;
+    }
+    project->audience->n_readers++;
+    return project->audience;
+}
+
+static void release_audience(struct feed_shard *shard, struct feed_audience *audience) {
+    if (--audience->n_readers > 0) {
+        return;
+    }
+    struct feed_project *project = audience->project;
+    list_remove(&audience->link);
+    list_remove(&audience->touched);
+    mem_free(audience);
+    project->audience = NULL;
+    feed_history_settle(&shard->history, project);
+}
+
+static void set_live(struct feed_reader *reader) {
+    list_remove(&reader->link);
+    list_push(&reader->audience->live, &reader->link);
+    reader->block = NULL;
+}
+
+static void set_behind(struct feed_reader *reader, struct feed_block *block,
+                       const struct machine_event_cursor *at) {
+    list_remove(&reader->link);
+    list_push(&reader->audience->behind, &reader->link);
+    reader->block = block;
+    reader->at = *at;
+}
+
+static void open_reader(struct feed *feed, struct feed_reader *reader, unsigned shard,
+                        struct slice project, uint64_t after) {
+    ASSERT(feed_is_on(feed) && reader->feed == NULL && shard < feed->n_shards);
+    reader->feed = feed;
+    reader->shard = shard;
+    reader->audience = hold_audience(&feed->shards[shard], project);
+    reader->after = after;
+    list_init(&reader->link);
+    set_live(reader);
+}
+
+uint64_t feed_reader_open(struct feed *feed, struct feed_reader *reader, unsigned shard,
+                          struct slice project) {
+    uint64_t index = feed_index(feed, shard);
+    open_reader(feed, reader, shard, project, index);
+    return index;
+}
+
+bool feed_reader_open_from(struct feed *feed, struct feed_reader *reader, unsigned shard,
+                           struct slice project, uint64_t index) {
+    if (index < feed_oldest(feed, shard, project)) {
+        return false;
+    }
+    open_reader(feed, reader, shard, project, index);
+    struct feed_block *block = feed_block_behind(reader->audience->project, index);
+    if (block != NULL) {
+        set_behind(reader, block, &(struct machine_event_cursor){0});
+    }
+    return true;
+}
+
+void feed_reader_close(struct feed_reader *reader) {
+    if (reader->feed == NULL) {
+        return;
+    }
+    list_remove(&reader->link);
+    release_audience(shard_of(reader), reader->audience);
+    reader->feed = NULL;
+    reader->audience = NULL;
+    reader->block = NULL;
+}
+
+bool feed_reader_is_open(const struct feed_reader *reader) {
+    return reader->feed != NULL;
+}
+
+bool feed_reader_is_behind(const struct feed_reader *reader) {
+    return reader->block != NULL;
+}
+
+struct slice feed_reader_project(const struct feed_reader *reader) {
+    ASSERT(reader->feed != NULL);
+    const struct feed_project *project = reader->audience->project;
+    return slice_make(project->name, project->name_size);
+}
+
+static void lose(struct feed_reader *reader, enum feed_loss loss, uint64_t index) {
+    const struct feed_listener *listener = reader->listener;
+    void *data = reader->data;
+    if (reader->may_skip && loss == FEED_UNKNOWN) {
+        reader->after = index;
+        set_live(reader);
+    } else {
+        feed_reader_close(reader);
+    }
+    listener->on_lost(data, loss, index);
+}
+
+/* --- behind ----------------------------------------------------------------------------------- */
+
+/* Delivers what the reader's block still has for it, within `budget`; false when it has to stop. */
+static bool run_block(struct feed_reader *reader, size_t *budget) {
+    struct slice bytes = buffer_slice(&reader->block->bytes);
+    struct machine_event_cursor next = reader->at;
+    struct machine_event event;
+    while (machine_event_next(bytes, &next, &event)) {
+        size_t size = next.offset - reader->at.offset;
+        event.project = feed_reader_project(reader);
+        if (event.index > reader->after && !reader->listener->on_event(reader->data, &event)) {
+            return false;
+        }
+        reader->at = next;
+        *budget = size < *budget ? *budget - size : 0;
+        if (*budget == 0) {
+            return false;
+        }
+    }
+    return true;
+}
+
+void feed_reader_run(struct feed_reader *reader) {
+    size_t budget = THRESHOLD(FEED_RUN_BYTES);
+    if (reader->block == NULL) {
+        return;
+    }
+    while (run_block(reader, &budget)) {
+        struct feed_block *next = feed_block_next(reader->block);
+        if (next == NULL) {
+            set_live(reader);
+            reader->listener->on_settled(reader->data, shard_of(reader)->applied);
+            return;
+        }
+        reader->block = next;
+        reader->at = (struct machine_event_cursor){0};
+    }
+}
+
+/* --- what comes ------------------------------------------------------------------------------- */
+
+/* To the readers that were at the end. The event stands in `block` at `at`. */
+static void hand_out(struct feed_audience *audience, const struct machine_event *event,
+                     struct feed_block *block, const struct machine_event_cursor *at) {
+    struct list_node *node = audience->live.next;
+    while (node != &audience->live) {
+        struct feed_reader *reader = reader_of(node);
+        node = node->next;
+        if (event->index > reader->after && !reader->listener->on_event(reader->data, event)) {
+            set_behind(reader, block, at);
+        }
+    }
+}
+
+/* Those who got events and are at the end know everything. */
+static void settle(struct list_node *touched, uint64_t index) {
+    struct list_node *first;
+    while ((first = list_first(touched)) != NULL) {
+        list_remove(first);
+        struct feed_audience *audience = LIST_ENTRY(first, struct feed_audience, touched);
+        for (struct list_node *node = audience->live.next; node != &audience->live;
+             node = node->next) {
+            struct feed_reader *reader = reader_of(node);
+            reader->listener->on_settled(reader->data, index);
+        }
+    }
+}
+
+/* Those that still need the block. */
+static void lose_slow(struct feed_shard *shard, struct feed_audience *audience,
+                      const struct feed_block *block) {
+    audience->n_readers++; /* stays until this is done */
+    struct list_node *node = audience->behind.next;
+    while (node != &audience->behind) {
+        struct feed_reader *reader = reader_of(node);
+        node = node->next;
+        if (reader->block == block) {
+            lose(reader, FEED_TOO_SLOW, block->last_index);
+        }
+    }
+    release_audience(shard, audience);
+}
+
+/* Keeps the history within its bound. */
+static void trim(struct feed_shard *shard, uint64_t now_ms) {
+    struct feed_block *block;
+    while ((block = feed_history_excess(&shard->history, now_ms)) != NULL) {
+        if (block->project->audience != NULL) {
+            lose_slow(shard, block->project->audience, block);
+        }
+        feed_history_drop(&shard->history, block);
+    }
+}
+
+/* What happened up to `index` is unknown. A reader that came from ahead of that has missed nothing.
+ * The caller holds the audience. */
+static void lose_all(struct feed_audience *audience, uint64_t index) {
+    while (!list_empty(&audience->behind)) {
+        lose(reader_of(list_first(&audience->behind)), FEED_UNKNOWN, index);
+    }
+    struct list_node *node = audience->live.next;
+    while (node != &audience->live) {
+        struct feed_reader *reader = reader_of(node);
+        node = node->next;
+        if (reader->after < index) {
+            lose(reader, FEED_UNKNOWN, index);
+        }
+    }
+}
+
+/* The event stays in the history, and with it the project's entry: else other nodes would have to
+ * be told that anybody's events may be missing. No reader is before it. */
+static void lose_project(struct feed_shard *shard, const struct machine_event *event,
+                         uint64_t now_ms) {
+    struct feed_audience *audience = hold_audience(shard, event->project);
+    struct machine_event_cursor at;
+    lose_all(audience, event->index);
+    feed_history_lose(&shard->history, audience->project, event->index);
+    (void)feed_history_add(&shard->history, audience->project, event, now_ms, &at);
+    release_audience(shard, audience);
+}
+
+/* Takes a portion of events in, and hands it out on the way. */
+static void take_in(struct feed_shard *shard, struct slice portion, uint64_t index,
+                    uint64_t now_ms) {
+    uint64_t had = shard->applied;
+    struct machine_event_cursor next = {0};
+    struct machine_event event;
+    struct feed_project *project = NULL;
+    size_t project_at = 0;
+    struct list_node touched;
+    list_init(&touched);
+    shard->applied = index;
+    shard->history.taking = index;
+    while (machine_event_next(portion, &next, &event)) {
+        if (event.index <= had) {
+            continue;
+        }
+        if (project == NULL || next.project_at != project_at) {
+            trim(shard, now_ms);
+            project_at = next.project_at;
+            project = feed_history_project(&shard->history, event.project);
+            if (project->audience != NULL && list_empty(&project->audience->touched)) {
+                list_push(&touched, &project->audience->touched);
+            }
+        }
+        if (event.kind == MACHINE_EVENT_UNKNOWN) {
+            lose_project(shard, &event, now_ms);
+            project = NULL; /* may be gone */
+            continue;
+        }
+        struct machine_event_cursor at;
+        struct feed_block *block = feed_history_add(&shard->history, project, &event, now_ms, &at);
+        if (project->audience != NULL) {
+            hand_out(project->audience, &event, block, &at);
+        }
+    }
+    settle(&touched, shard->applied);
+    trim(shard, now_ms);
+}
+
+void feed_applied(struct feed *feed, unsigned number, const struct machine_events *events,
+                  uint64_t index, uint64_t now_ms) {
+    if (!feed_is_on(feed)) {
+        return;
+    }
+    struct feed_shard *shard = &feed->shards[number];
+    ASSERT(index >= shard->applied);
+    if (events->lost) {
+        feed_restart(feed, number, index);
+        return;
+    }
+    take_in(shard, buffer_slice(&events->bytes), index, now_ms);
+}
+
+struct hand_over {
+    const struct slot_map *slots;
+    unsigned child;
+};
+
+/* Also to a child of the child: that split is handed over next. */
+static bool goes(const void *data, struct slice project) {
+    const struct hand_over *hand = data;
+    unsigned owner = slot_map_owner(hand->slots, project_slot(project));
+    while (owner > hand->child && owner >= hand->slots->n_founded) {
+        owner = slot_map_split(hand->slots, owner)->parent;
+    }
+    return owner == hand->child;
+}
+
+static void turn_readers(struct list_node *readers, unsigned shard) {
+    for (struct list_node *node = readers->next; node != readers; node = node->next) {
+        reader_of(node)->shard = shard;
+    }
+}
+
+void feed_hand_over(struct feed *feed, const struct slot_map *slots, unsigned child) {
+    const struct split *split = slot_map_split(slots, child);
+    const struct hand_over hand = {.slots = slots, .child = child};
+    struct feed_shard *from = &feed->shards[split->parent];
+    struct feed_shard *to = &feed->shards[child];
+    uint64_t found = to->applied; /* a child from before the node's start has gone on from there */
+    if (!feed_is_on(feed)) {
+        return;
+    }
+    to->applied = from->applied < split->index ? from->applied : split->index;
+    feed_history_move(&from->history, &to->history, to->applied, goes, &hand);
+    for (struct list_node *node = from->audiences.next; node != &from->audiences;) {
+        struct feed_audience *audience = LIST_ENTRY(node, struct feed_audience, link);
+        node = node->next;
+        if (goes(&hand, slice_make(audience->project->name, audience->project->name_size))) {
+            list_remove(&audience->link);
+            list_push(&to->audiences, &audience->link);
+            turn_readers(&audience->live, child);
+            turn_readers(&audience->behind, child);
+        }
+    }
+    feed_restart(feed, child, found);
+}
+
+uint64_t feed_export(const struct feed *feed, unsigned shard, uint64_t after, struct buffer *out) {
+    return feed_history_export(&feed->shards[shard].history, after, out);
+}
+
+void feed_import(struct feed *feed, unsigned shard, uint64_t since, struct slice events,
+                 uint64_t index, uint64_t now_ms) {
+    ASSERT(feed_is_on(feed));
+    if (index > feed_index(feed, shard)) {
+        feed_restart(feed, shard, since < index ? since : index);
+        take_in(&feed->shards[shard], events, index, now_ms);
+    }
+}
+
+bool feed_has_readers(const struct feed *feed, unsigned shard) {
+    return !list_empty(&feed->shards[shard].audiences);
+}
+
+void feed_forget(struct feed *feed, unsigned number) {
+    struct feed_shard *shard = &feed->shards[number];
+    ASSERT(!feed_has_readers(feed, number));
+    feed_history_free(&shard->history);
+    feed_history_init(&shard->history, feed->history_bytes);
+    shard->applied = 0;
+}
+
+void feed_restart(struct feed *feed, unsigned number, uint64_t index) {
+    if (!feed_is_on(feed)) {
+        return;
+    }
+    struct feed_shard *shard = &feed->shards[number];
+    if (index <= shard->applied) {
+        return; /* a state that fell back for lack of space got a snapshot: nothing is unknown */
+    }
+    shard->applied = index;
+    struct list_node *node = shard->audiences.next;
+    while (node != &shard->audiences) {
+        struct feed_audience *audience = LIST_ENTRY(node, struct feed_audience, link);
+        node = node->next;
+        audience->n_readers++; /* stays until this is done */
+        lose_all(audience, index);
+        release_audience(shard, audience);
+    }
+    feed_history_restart(&shard->history, index);
+}
+
+uint64_t feed_index(const struct feed *feed, unsigned shard) {
+    return feed->shards[shard].applied;
+}
+
+uint64_t feed_oldest(const struct feed *feed, unsigned shard, struct slice project) {
+    return feed_history_oldest(&feed->shards[shard].history, project);
+}
+
+uint64_t feed_oldest_of_all(const struct feed *feed, unsigned shard) {
+    return feed->shards[shard].history.dropped;
+}
+
+uint64_t feed_bytes(const struct feed *feed) {
+    uint64_t bytes = 0;
+    for (unsigned i = 0; i < feed->n_shards; i++) {
+        bytes += feed->shards[i].history.bytes;
+    }
+    return bytes;
+}

@@ -1,0 +1,436 @@
+#include "node/feed/feed_history.h"
+
+#include <string.h>
+
+#include "base/assert.h"
+#include "base/mem.h"
+#include "base/threshold.h"
+#include "node/lsm/row/digest.h"
+
+enum {
+    BUCKETS_MIN = 64,
+    BLOCK_BYTES_MIN = 512,
+    BLOCKS_PER_PROJECT = 8, /* at least, once that is more than BLOCK_BYTES_MIN for each */
+    FORGOTTEN_PART = 256,   /* bytes of history for each place of a forgotten project */
+    ALLOCATION = 16         /* what the allocator adds, or so */
+};
+
+static struct feed_block *block_of(struct list_node *node) {
+    return LIST_ENTRY(node, struct feed_block, link);
+}
+
+void feed_history_init(struct feed_history *history, size_t bytes) {
+    *history = (struct feed_history){0};
+    list_init(&history->aged);
+    for (unsigned i = 0; i < FEED_SIZES; i++) {
+        list_init(&history->by_size[i]);
+    }
+    if (bytes == 0) {
+        return;
+    }
+    history->n_buckets = BUCKETS_MIN;
+    history->buckets = mem_zalloc(history->n_buckets, sizeof *history->buckets);
+    history->n_forgotten = 1;
+    while (history->n_forgotten * 2 <= bytes / FORGOTTEN_PART) {
+        history->n_forgotten *= 2;
+    }
+    size_t size = 2 * history->n_forgotten * sizeof *history->forgotten;
+    history->forgotten = mem_zalloc(1, size);
+    ASSERT(size < bytes);
+    history->limit = bytes - size;
+}
+
+void feed_history_bound(struct feed_history *history, size_t bytes) {
+    history->limit = bytes < history->limit ? bytes : history->limit;
+}
+
+void feed_history_free(struct feed_history *history) {
+    feed_history_restart(history, history->begins);
+    ASSERT(history->n_projects == 0 && history->bytes == 0);
+    mem_free(history->buckets);
+    mem_free(history->forgotten);
+}
+
+/* --- projects --------------------------------------------------------------------------------- */
+
+static struct slice name_of(const struct feed_project *project) {
+    return slice_make(project->name, project->name_size);
+}
+
+static struct feed_project **place_of(const struct feed_history *history, uint64_t hash,
+                                      struct slice name) {
+    struct feed_project **place = &history->buckets[hash & (history->n_buckets - 1)];
+    while (*place != NULL && !((*place)->hash == hash && slice_equal(name_of(*place), name))) {
+        place = &(*place)->next_in_bucket;
+    }
+    return place;
+}
+
+static void grow_buckets(struct feed_history *history) {
+    struct feed_project **old = history->buckets;
+    size_t n_old = history->n_buckets;
+    history->n_buckets *= 2;
+    history->buckets = mem_zalloc(history->n_buckets, sizeof *history->buckets);
+    for (size_t i = 0; i < n_old; i++) {
+        struct feed_project *next;
+        for (struct feed_project *project = old[i]; project != NULL; project = next) {
+            next = project->next_in_bucket;
+            struct feed_project **place =
+                &history->buckets[project->hash & (history->n_buckets - 1)];
+            project->next_in_bucket = *place;
+            *place = project;
+        }
+    }
+    mem_free(old);
+}
+
+/* Two places by independent parts of the hash. */
+static uint64_t *forgotten_at(const struct feed_history *history, uint64_t hash, unsigned which) {
+    size_t at = (size_t)(hash >> (32 * which)) & (history->n_forgotten - 1);
+    return &history->forgotten[which * history->n_forgotten + at];
+}
+
+static void forget(struct feed_history *history, const struct feed_project *project) {
+    if (project->dropped > history->forgotten_until) {
+        history->forgotten_until = project->dropped;
+    }
+    for (unsigned i = 0; i < 2; i++) {
+        uint64_t *index = forgotten_at(history, project->hash, i);
+        *index = project->dropped > *index ? project->dropped : *index;
+    }
+}
+
+static uint64_t recall(const struct feed_history *history, uint64_t hash) {
+    uint64_t one = *forgotten_at(history, hash, 0);
+    uint64_t other = *forgotten_at(history, hash, 1);
+    return one < other ? one : other;
+}
+
+struct feed_project *feed_history_project(struct feed_history *history, struct slice name) {
+    uint64_t hash = digest_seed(name);
+    struct feed_project *project = *place_of(history, hash, name);
+    if (project != NULL) {
+        return project;
+    }
+    if (history->n_projects == history->n_buckets) {
+        grow_buckets(history);
+    }
+    project = mem_zalloc(1, sizeof *project + name.size);
+    list_init(&project->link);
+    list_init(&project->blocks);
+    project->hash = hash;
+    project->dropped = recall(history, hash);
+    project->name_size = name.size;
+    if (name.size > 0) {
+        memcpy(project->name, name.data, name.size);
+    }
+    *place_of(history, hash, name) = project;
+    history->n_projects++;
+    return project;
+}
+
+void feed_history_settle(struct feed_history *history, struct feed_project *project) {
+    if (project->audience != NULL || !list_empty(&project->blocks)) {
+        return;
+    }
+    forget(history, project);
+    *place_of(history, project->hash, name_of(project)) = project->next_in_bucket;
+    history->n_projects--;
+    mem_free(project);
+}
+
+uint64_t feed_history_oldest(const struct feed_history *history, struct slice name) {
+    uint64_t hash = digest_seed(name);
+    const struct feed_project *project = *place_of(history, hash, name);
+    uint64_t dropped = project != NULL ? project->dropped : recall(history, hash);
+    return dropped > history->begins ? dropped : history->begins;
+}
+
+/* --- sizes ------------------------------------------------------------------------------------ */
+
+/* Its power of two and the two bits behind the first. */
+static unsigned size_class(size_t bytes) {
+    ASSERT(bytes >= 4);
+    unsigned power = 63 - (unsigned)__builtin_clzll(bytes);
+    unsigned size = 4 * power + (unsigned)(bytes >> (power - 2) & 3);
+    ASSERT(size < FEED_SIZES);
+    return size;
+}
+
+/* The project holds `bytes` from now on. */
+static void weigh(struct feed_history *history, struct feed_project *project, size_t bytes) {
+    size_t before = project->bytes;
+    history->bytes += bytes - before;
+    project->bytes = bytes;
+    if (bytes == 0) {
+        list_remove(&project->link);
+        return;
+    }
+    unsigned size = size_class(bytes);
+    if (before == 0 || size_class(before) != size) {
+        list_remove(&project->link);
+        list_push(&history->by_size[size], &project->link);
+        history->largest = size > history->largest ? size : history->largest;
+    }
+}
+
+/* The largest one, or one that is less than a quarter smaller. */
+static struct feed_project *heaviest(struct feed_history *history) {
+    while (list_empty(&history->by_size[history->largest])) {
+        ASSERT(history->largest > 0);
+        history->largest--;
+    }
+    struct list_node *first = list_first(&history->by_size[history->largest]);
+    return LIST_ENTRY(first, struct feed_project, link);
+}
+
+/* --- blocks ----------------------------------------------------------------------------------- */
+
+static size_t block_cost(const struct feed_block *block) {
+    return sizeof *block + block->bytes.capacity + 2 * ALLOCATION;
+}
+
+/* Beside its blocks, with its place in a bucket. */
+static size_t entry_cost(const struct feed_project *project) {
+    return sizeof *project + project->name_size + ALLOCATION + 2 * sizeof(void *);
+}
+
+/* Gives back the room that the buffer has grown in advance. */
+static void close_block(struct feed_history *history, struct feed_block *block) {
+    size_t before = block_cost(block);
+    block->bytes.data = mem_realloc(block->bytes.data, block->bytes.size);
+    block->bytes.capacity = block->bytes.size;
+    weigh(history, block->project, block->project->bytes - before + block_cost(block));
+}
+
+static struct feed_block *add_block(struct feed_history *history, struct feed_project *project) {
+    struct feed_block *block = mem_zalloc(1, sizeof *block);
+    block->project = project;
+    list_push(&project->blocks, &block->link);
+    list_init(&block->aged);
+    size_t bytes = project->bytes > 0 ? project->bytes : entry_cost(project);
+    weigh(history, project, bytes + block_cost(block));
+    return block;
+}
+
+/* A block goes as a whole: it should be a small part of what the project has. */
+static bool is_full(const struct feed_block *block) {
+    size_t size = block->project->bytes / BLOCKS_PER_PROJECT;
+    size = size > BLOCK_BYTES_MIN ? size : BLOCK_BYTES_MIN;
+    return block->bytes.size >=
+           (size < THRESHOLD(FEED_BLOCK_BYTES) ? size : THRESHOLD(FEED_BLOCK_BYTES));
+}
+
+/* The block that the project's next event belongs to. */
+static struct feed_block *open_block(struct feed_history *history, struct feed_project *project) {
+    if (list_empty(&project->blocks)) {
+        return add_block(history, project);
+    }
+    struct feed_block *last = block_of(project->blocks.prev);
+    if (!is_full(last)) {
+        return last;
+    }
+    close_block(history, last);
+    return add_block(history, project);
+}
+
+struct feed_block *feed_history_add(struct feed_history *history, struct feed_project *project,
+                                    const struct machine_event *event, uint64_t now_ms,
+                                    struct machine_event_cursor *at) {
+    struct feed_block *block = open_block(history, project);
+    size_t before = block_cost(block);
+    ASSERT(event->index >= block->last_index);
+    *at = (struct machine_event_cursor){.offset = block->bytes.size, .index = block->last_index};
+    machine_event_copy(&block->bytes, event, event->index != block->last_index);
+    block->last_index = event->index;
+    block->last_ms = now_ms;
+    block->taken = history->taking;
+    list_remove(&block->aged);
+    list_push(&history->aged, &block->aged);
+    weigh(history, project, project->bytes - before + block_cost(block));
+    return block;
+}
+
+struct feed_block *feed_history_excess(struct feed_history *history, uint64_t now_ms) {
+    if (history->bytes <= history->limit) {
+        return NULL;
+    }
+    struct feed_block *oldest = LIST_ENTRY(list_first(&history->aged), struct feed_block, aged);
+    struct feed_project *project = heaviest(history);
+    bool has_one = project->blocks.next == project->blocks.prev;
+    /* Where nobody has more than a few events, one's newest are not worth less than another's. */
+    return has_one || now_ms >= oldest->last_ms + FEED_KEPT_MS
+               ? oldest
+               : block_of(list_first(&project->blocks));
+}
+
+static void note_dropped(struct feed_history *history, struct feed_project *project,
+                         uint64_t index) {
+    project->dropped = index > project->dropped ? index : project->dropped;
+    history->dropped = index > history->dropped ? index : history->dropped;
+}
+
+static void drop_block(struct feed_history *history, struct feed_block *block) {
+    struct feed_project *project = block->project;
+    ASSERT(project->blocks.next == &block->link);
+    note_dropped(history, project, block->last_index);
+    list_remove(&block->link);
+    list_remove(&block->aged);
+    weigh(history, project, list_empty(&project->blocks) ? 0 : project->bytes - block_cost(block));
+    buffer_free(&block->bytes);
+    mem_free(block);
+}
+
+void feed_history_drop(struct feed_history *history, struct feed_block *block) {
+    struct feed_project *project = block->project;
+    drop_block(history, block);
+    if (project->bytes > 0) { /* others of its size come first next time */
+        list_remove(&project->link);
+        list_push(&history->by_size[size_class(project->bytes)], &project->link);
+    }
+    feed_history_settle(history, project);
+}
+
+void feed_history_lose(struct feed_history *history, struct feed_project *project, uint64_t index) {
+    while (!list_empty(&project->blocks)) {
+        drop_block(history, block_of(list_first(&project->blocks)));
+    }
+    note_dropped(history, project, index);
+    feed_history_settle(history, project);
+}
+
+void feed_history_restart(struct feed_history *history, uint64_t index) {
+    ASSERT(index >= history->begins);
+    struct list_node *first;
+    while ((first = list_first(&history->aged)) != NULL) {
+        feed_history_drop(history, LIST_ENTRY(first, struct feed_block, aged));
+    }
+    history->begins = index;
+    history->dropped = index > history->dropped ? index : history->dropped;
+}
+
+/* --- splits ----------------------------------------------------------------------------------- */
+
+static uint64_t at_most(uint64_t index, uint64_t most) {
+    return index < most ? index : most;
+}
+
+/* The other may have fewer places: each stands for those whose numbers end alike. */
+static void copy_forgotten(const struct feed_history *from, struct feed_history *to,
+                           uint64_t index) {
+    size_t n = from->n_forgotten > to->n_forgotten ? from->n_forgotten : to->n_forgotten;
+    for (size_t i = 0; i < 2 * n && from->forgotten_until > 0; i++) {
+        unsigned which = i >= n;
+        uint64_t hash = (uint64_t)(i - which * n) << (32 * which);
+        uint64_t dropped = at_most(*forgotten_at(from, hash, which), index);
+        uint64_t *place = forgotten_at(to, hash, which);
+        *place = dropped > *place ? dropped : *place;
+    }
+    to->forgotten_until = at_most(from->forgotten_until, index);
+}
+
+static void move_project(struct feed_history *from, struct feed_history *to,
+                         struct feed_project *project) {
+    size_t bytes = project->bytes;
+    weigh(from, project, 0);
+    from->n_projects--;
+    if (to->n_projects++ == to->n_buckets) {
+        grow_buckets(to);
+    }
+    project->next_in_bucket = NULL;
+    *place_of(to, project->hash, name_of(project)) = project;
+    weigh(to, project, bytes);
+}
+
+void feed_history_move(struct feed_history *from, struct feed_history *to, uint64_t index,
+                       bool (*goes)(const void *data, struct slice project), const void *data) {
+    ASSERT(to->n_projects == 0);
+    to->begins = at_most(from->begins, index);
+    to->dropped = at_most(from->dropped, index);
+    copy_forgotten(from, to, index);
+    for (size_t i = 0; i < from->n_buckets; i++) {
+        struct feed_project **place = &from->buckets[i];
+        while (*place != NULL) {
+            struct feed_project *project = *place;
+            if (goes(data, name_of(project))) {
+                *place = project->next_in_bucket;
+                move_project(from, to, project);
+            } else {
+                place = &project->next_in_bucket;
+            }
+        }
+    }
+    for (struct list_node *node = from->aged.next; node != &from->aged;) {
+        struct feed_block *block = LIST_ENTRY(node, struct feed_block, aged);
+        node = node->next;
+        if (goes(data, name_of(block->project))) {
+            list_remove(&block->aged);
+            list_push(&to->aged, &block->aged);
+        }
+    }
+}
+
+/* --- for other nodes -------------------------------------------------------------------------- */
+
+static void export_gaps(const struct feed_history *history, uint64_t after, struct buffer *out) {
+    for (size_t i = 0; i < history->n_buckets; i++) {
+        for (const struct feed_project *project = history->buckets[i]; project != NULL;
+             project = project->next_in_bucket) {
+            if (project->dropped > after) {
+                const struct machine_event gap = {.index = project->dropped,
+                                                  .kind = MACHINE_EVENT_UNKNOWN};
+                machine_event_put_project(out, name_of(project));
+                machine_event_copy(out, &gap, true);
+            }
+        }
+    }
+}
+
+static void export_block(const struct feed_block *block, uint64_t after, struct buffer *out) {
+    struct machine_event_cursor cursor = {0};
+    struct machine_event event;
+    uint64_t told = 0;
+    after = block->project->dropped > after ? block->project->dropped : after;
+    while (machine_event_next(buffer_slice(&block->bytes), &cursor, &event)) {
+        if (event.index <= after) {
+            continue;
+        }
+        if (told == 0) {
+            machine_event_put_project(out, name_of(block->project));
+        }
+        machine_event_copy(out, &event, event.index != told);
+        told = event.index;
+    }
+}
+
+uint64_t feed_history_export(const struct feed_history *history, uint64_t after,
+                             struct buffer *out) {
+    const struct list_node *at = &history->aged;
+    after = history->begins > after ? history->begins : after;
+    after = history->forgotten_until > after ? history->forgotten_until : after;
+    if (history->dropped > after) {
+        export_gaps(history, after, out);
+    }
+    while (at->prev != &history->aged &&
+           LIST_ENTRY(at->prev, const struct feed_block, aged)->taken > after) {
+        at = at->prev;
+    }
+    for (; at != &history->aged; at = at->next) {
+        export_block(LIST_ENTRY(at, const struct feed_block, aged), after, out);
+    }
+    return after;
+}
+
+/* --- reading ---------------------------------------------------------------------------------- */
+
+struct feed_block *feed_block_next(const struct feed_block *block) {
+    return block->link.next == &block->project->blocks ? NULL : block_of(block->link.next);
+}
+
+struct feed_block *feed_block_behind(const struct feed_project *project, uint64_t index) {
+    struct list_node *node = project->blocks.next;
+    while (node != &project->blocks && block_of(node)->last_index <= index) {
+        node = node->next;
+    }
+    return node == &project->blocks ? NULL : block_of(node);
+}

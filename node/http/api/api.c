@@ -1,0 +1,470 @@
+#include "node/http/api/api.h"
+
+#include <inttypes.h>
+#include <stdarg.h>
+#include <stdio.h>
+
+#include <openssl/crypto.h>
+
+#include "base/json.h"
+#include "node/http/server/http_internal.h"
+
+/* --- errors ----------------------------------------------------------------------------------- */
+
+/* An EventSource gives up for good at any status but 200. What holds for a moment only ends its
+ * stream before the first event instead, and it asks again, for the same place. */
+static bool put_off(struct exchange *exchange, unsigned status) {
+    if (exchange->request->last_event_id.size == 0 || (status != 429 && status != 503)) {
+        return false;
+    }
+    exchange->reply.status = 200;
+    exchange->reply.type = "text/event-stream";
+    exchange->reply.body.size = 0;
+    buffer_append_slice(&exchange->reply.body, slice_of("retry: 1000\n\n"));
+    return true;
+}
+
+static void put_error(struct buffer *out, const char *code, struct slice words) {
+    json_open(out, "error", '{');
+    json_put_text(out, "code", code);
+    json_put_words(out, "message", words);
+    json_close(out, '}');
+}
+
+void api_refuse(struct exchange *exchange, unsigned status, const char *code, const char *words) {
+    struct buffer *out = &exchange->reply.body;
+    if (put_off(exchange, status)) {
+        return;
+    }
+    exchange->reply.status = status;
+    exchange->reply.type = "application/json";
+    out->size = 0;
+    json_open(out, NULL, '{');
+    put_error(out, code, slice_of(words));
+    json_end_line(out);
+    if (status == 429) {
+        buffer_append_slice(&exchange->reply.headers, slice_of("Retry-After: 1\r\n"));
+    }
+}
+
+bool api_fail(struct exchange *exchange, unsigned status, const char *code, const char *format,
+              ...) {
+    char words[1024] = "";
+    size_t used = 0;
+    va_list arguments;
+    if (exchange->element > 0) {
+        used = (size_t)snprintf(words, sizeof words, "element %u: ", exchange->element);
+    }
+    va_start(arguments, format);
+    vsnprintf(words + used, sizeof words - used, format, arguments);
+    va_end(arguments);
+    api_refuse(exchange, status, code, words);
+    return false;
+}
+
+static unsigned status_of(const char *code) {
+    static const struct {
+        const char *code;
+        unsigned status;
+    } statuses[] = {{"NOAUTH", 401},    {"WRONGPASS", 401}, {"NOPERM", 403}, {"NOPROJECT", 404},
+                    {"TOOBIG", 413},    {"BUSY", 429},      {"GONE", 410},   {"NOLEADER", 503},
+                    {"UNCERTAIN", 503}, {"STALE", 503},     {"QUOTA", 507},  {"NOSPACE", 507}};
+    for (size_t i = 0; i < sizeof statuses / sizeof statuses[0]; i++) {
+        if (strcmp(statuses[i].code, code) == 0) {
+            return statuses[i].status;
+        }
+    }
+    return 400;
+}
+
+/* The first word, and what follows it. */
+static struct slice split_error(struct slice text, char code[32]) {
+    const uint8_t *blank = text.size > 0 ? memchr(text.data, ' ', text.size) : NULL;
+    size_t size = blank != NULL ? (size_t)(blank - text.data) : text.size;
+    snprintf(code, 32, "%.*s", (int)size, size > 0 ? (const char *)text.data : "");
+    size += blank != NULL;
+    return slice_make(text.data + size, text.size - size);
+}
+
+void api_put_error(struct buffer *out, struct slice text) {
+    char code[32];
+    struct slice words = split_error(text, code);
+    put_error(out, code, words);
+}
+
+bool api_fail_reply(struct exchange *exchange, struct slice text) {
+    char code[32];
+    struct slice words = split_error(text, code);
+    /* What has no word of its own in RESP. */
+    static const char exists[] = "exists already";
+    if (memmem(text.data, text.size, exists, sizeof exists - 1) != NULL) {
+        return api_fail(exchange, 409, "EXISTS", "there is a project of this name already");
+    }
+    return api_fail(exchange, status_of(code), code, "%.*s", (int)words.size,
+                    words.size > 0 ? (const char *)words.data : "");
+}
+
+/* --- who asks --------------------------------------------------------------------------------- */
+
+void api_pass_key(struct http *http, uint8_t key[PASS_KEY_SIZE]) {
+    pthread_mutex_lock(&http->key_mutex);
+    if (!http->has_key) {
+        pass_make_key(&http->credentials, http->cluster, http->key);
+        http->has_key = true;
+    }
+    memcpy(key, http->key, PASS_KEY_SIZE);
+    pthread_mutex_unlock(&http->key_mutex);
+}
+
+/* *may_learn: what this node does not know yet, others may tell it. */
+static enum sign_outs_say ask_sign_outs(struct http *http, const struct pass *pass,
+                                        bool *may_learn) {
+    pthread_mutex_lock(&http->mutex);
+    enum sign_outs_say answer = sign_outs_ask(&http->sign_outs, pass);
+    *may_learn = !http->sign_outs.has_heard && http->doors.n_nodes != 1;
+    pthread_mutex_unlock(&http->mutex);
+    return answer;
+}
+
+bool api_is_over(const struct exchange *exchange) {
+    const struct pass *pass = &exchange->pass;
+    bool may_learn;
+    return pass->until_s > 0 && (figures_wall_ms() / 1000 >= pass->until_s ||
+                                 ask_sign_outs(exchange->http, pass, &may_learn) != SESSION_LASTS);
+}
+
+/* What follows the name of a scheme, such as "Bearer ". */
+static bool take_scheme(struct slice text, const char *scheme, struct slice *rest) {
+    size_t size = strlen(scheme);
+    if (text.size <= size || text.data[size] != ' ' ||
+        !slice_equal_nocase(slice_make(text.data, size), scheme)) {
+        return false;
+    }
+    *rest = slice_make(text.data + size + 1, text.size - size - 1);
+    return true;
+}
+
+static bool take_basic(struct exchange *exchange, struct slice text) {
+    struct buffer *login = &exchange->login;
+    const uint8_t *colon = base64_decode(text, login) && login->size > 0
+                               ? memchr(login->data, ':', login->size)
+                               : NULL;
+    if (colon == NULL) {
+        return api_fail(exchange, 401, "NOAUTH", "Authorization: Basic takes a user and a secret");
+    }
+    exchange->user_size = (size_t)(colon - login->data);
+    return true;
+}
+
+static bool take_pass(struct exchange *exchange, struct slice text) {
+    struct http *http = exchange->http;
+    struct pass *pass = &exchange->pass;
+    bool may_learn = false;
+    enum sign_outs_say say = SESSION_HAS_ENDED;
+    uint8_t key[PASS_KEY_SIZE];
+    api_pass_key(http, key);
+    if (pass_read(key, text, figures_wall_ms() / 1000, pass)) {
+        say = ask_sign_outs(http, pass, &may_learn);
+    }
+    if (say == SESSION_LASTS) {
+        return true;
+    }
+    *pass = (struct pass){.who = {.role = ROLE_NONE}};
+    if (say == SESSION_IS_UNKNOWN && may_learn) {
+        return api_fail(exchange, 503, "STALE",
+                        "this node has begun after the session, and has not heard from another one "
+                        "yet whether it has ended");
+    }
+    return api_fail(exchange, 401, "NOAUTH", "the session is over: sign in");
+}
+
+static bool know(struct exchange *exchange) {
+    struct http *http = exchange->http;
+    struct slice authorization = exchange->request->authorization;
+    struct slice text;
+    exchange->pass.who.role = http->doors.has_auth ? ROLE_NONE : ROLE_OPEN;
+    if (!http->doors.has_auth || authorization.size == 0) {
+        return true;
+    }
+    if (take_scheme(authorization, "Basic", &text)) {
+        return take_basic(exchange, text);
+    }
+    return take_pass(exchange, take_scheme(authorization, "Bearer", &text) ? text : slice_of(""));
+}
+
+/* --- commands --------------------------------------------------------------------------------- */
+
+bool api_take(struct exchange *exchange, struct slice *reply) {
+    if (!link_receive(&exchange->link, LINK_WAIT_MS, reply)) {
+        return api_fail(exchange, 503, "BUSY",
+                        "this node serves no more connections now, or stops; whether a change was "
+                        "carried out is not known");
+    }
+    if (reply->data[0] == '-') {
+        struct reply error = reply_next(reply);
+        return api_fail_reply(exchange, error.text);
+    }
+    return true;
+}
+
+bool api_ask(struct exchange *exchange, unsigned argc, const struct slice *argv,
+             struct slice *reply) {
+    link_send(&exchange->link, argc, argv);
+    return api_take(exchange, reply);
+}
+
+bool api_exec(struct exchange *exchange, unsigned n, struct slice *reply) {
+    bool is_good = true;
+    link_say(&exchange->link, "EXEC");
+    for (unsigned i = 0; i < n + 2 && is_good; i++) { /* MULTI and EXEC answer as well */
+        is_good = api_take(exchange, reply);
+    }
+    return is_good;
+}
+
+/* Out of what CLIENT INFO says after a good AUTH. */
+static void learn_role(struct exchange *exchange, struct slice line, struct slice user,
+                       struct slice secret) {
+    static const char field[] = " access=";
+    struct identity *who = &exchange->pass.who;
+    const uint8_t *at = memmem(line.data, line.size, field, sizeof field - 1);
+    at = at != NULL ? at + sizeof field - 1 : line.data;
+    struct slice access = slice_make(at, line.size - (size_t)(at - line.data));
+    const uint8_t *blank = access.size > 0 ? memchr(at, ' ', access.size) : NULL;
+    access.size = blank != NULL ? (size_t)(blank - at) : access.size;
+    *who = (struct identity){.role = ROLE_TOKEN};
+    if (slice_equal(access, slice_of("admin")) || slice_equal(access, slice_of("service"))) {
+        who->role = access.data[0] == 'a' ? ROLE_ADMIN : ROLE_SERVICE;
+        return;
+    }
+    who->may_write = slice_equal(access, slice_of("writer"));
+    who->token = token_text_id(secret);
+    who->project_size = (uint16_t)user.size;
+    if (user.size > 0) { /* names are shorter than the field, or AUTH had refused it */
+        memcpy(who->project, user.data, user.size);
+    }
+}
+
+/* AUTH, and who that makes of the session. */
+static bool authenticate(struct exchange *exchange) {
+    struct slice login = buffer_slice(&exchange->login);
+    struct slice user = slice_make(login.data, exchange->user_size);
+    struct slice secret = slice_make(login.data + user.size + 1, login.size - user.size - 1);
+    const struct slice argv[] = {slice_of("AUTH"), user, secret};
+    struct slice reply;
+    if (!api_ask(exchange, 3, argv, &reply)) {
+        return false;
+    }
+    link_say(&exchange->link, "CLIENT", "INFO");
+    if (!api_take(exchange, &reply)) {
+        return false;
+    }
+    learn_role(exchange, reply_next(&reply).text, user, secret);
+    return true;
+}
+
+bool api_connect(struct exchange *exchange) {
+    const struct identity *who = &exchange->pass.who;
+    exchange->link.fd = bridge_connect(exchange->http->bridge, who, exchange->connection->peer);
+    return exchange->login.size == 0 || authenticate(exchange);
+}
+
+bool api_enter(struct exchange *exchange) {
+    const struct slice argv[] = {slice_of("PROJECT"), slice_of("USE"),
+                                 api_asked(exchange, "project")->text};
+    struct slice reply;
+    if (!api_connect(exchange)) {
+        return false;
+    }
+    if (argv[2].size > 0) {
+        return api_ask(exchange, 3, argv, &reply);
+    }
+    return exchange->pass.who.role == ROLE_TOKEN ||
+           api_fail(exchange, 400, "ERR", "the parameter project is missing");
+}
+
+/* --- JSON ------------------------------------------------------------------------------------- */
+
+/* Of an answer that is no error. */
+static void begin_answer(struct exchange *exchange) {
+    unsigned status = exchange->route->status;
+    exchange->reply.status = status > 0 ? status : 200;
+}
+
+void api_put_time_left(struct buffer *out, int64_t left_ms) {
+    if (left_ms >= 0) {
+        json_put_integer(out, "ttl_ms", left_ms);
+    } else {
+        json_put_null(out, "ttl_ms");
+    }
+}
+
+/* Places are bytes; in a query they stand as digits. */
+void api_put_next(struct buffer *out, const struct reply *place) {
+    if (place->kind == REPLY_NIL) {
+        json_put_null(out, "next");
+        return;
+    }
+    json_put_name(out, "next");
+    buffer_put_u8(out, '"');
+    for (size_t i = 0; i < place->text.size; i++) {
+        buffer_printf(out, "%02x", place->text.data[i]);
+    }
+    buffer_put_u8(out, '"');
+}
+
+struct buffer *api_json(struct exchange *exchange) {
+    begin_answer(exchange);
+    exchange->reply.type = "application/json";
+    exchange->reply.body.size = 0;
+    return &exchange->reply.body;
+}
+
+/* --- routes ----------------------------------------------------------------------------------- */
+
+static const struct api_theme *const themes[] = {
+    &api_sessions, &api_description, &api_cluster, &api_projects, &api_keys,
+    &api_key,      &api_atomic,      &api_changes, &api_files,    &api_history};
+
+const struct api_route *api_route_at(size_t i) {
+    for (size_t k = 0; k < sizeof themes / sizeof themes[0]; k++) {
+        if (i < themes[k]->n) {
+            return &themes[k]->routes[i];
+        }
+        i -= themes[k]->n;
+    }
+    return NULL;
+}
+
+const char *api_role_name(enum api_role role) {
+    static const char *const names[] = {"anybody", "reader", "writer", "service", "admin"};
+    return names[role];
+}
+
+static bool is_at(const struct http_request *request, const char *path) {
+    static const char base[] = "/api/v1";
+    size_t size = sizeof base - 1;
+    return request->path.size > size && memcmp(request->path.data, base, size) == 0 &&
+           slice_equal(slice_make(request->path.data + size, request->path.size - size),
+                       slice_of(path));
+}
+
+static void put_methods(struct exchange *exchange) {
+    struct buffer *out = &exchange->reply.headers;
+    const char *between = "Allow: ";
+    const struct api_route *route;
+    for (size_t i = 0; (route = api_route_at(i)) != NULL; i++) {
+        if (is_at(exchange->request, route->path)) {
+            buffer_printf(out, "%s%s", between, route->method);
+            between = ", ";
+        }
+    }
+    buffer_append(out, "\r\n", 2);
+}
+
+/* HEAD is GET without the body. */
+static const struct api_route *find_route(struct exchange *exchange) {
+    const struct http_request *request = exchange->request;
+    struct slice method = http_request_is(request, "HEAD") ? slice_of("GET") : request->method;
+    const struct api_route *route;
+    bool is_there = false;
+    for (size_t i = 0; (route = api_route_at(i)) != NULL; i++) {
+        if (is_at(request, route->path)) {
+            is_there = true;
+            if (slice_equal(method, slice_of(route->method))) {
+                return route;
+            }
+        }
+    }
+    if (is_there) {
+        put_methods(exchange);
+        (void)api_fail(exchange, 405, "METHOD", "this path knows other methods");
+    } else {
+        (void)api_fail(exchange, 404, "NOTFOUND", "there is nothing at this path of the API");
+    }
+    return NULL;
+}
+
+/* Other nodes' pages may ask: browsers want to be told. */
+static void allow_origin(struct exchange *exchange) {
+    struct slice origin = exchange->request->origin;
+    struct buffer *out = &exchange->reply.headers;
+    buffer_append_slice(out, slice_of("Vary: Origin\r\nAccess-Control-Allow-Origin: "));
+    buffer_append_slice(out, origin);
+    buffer_append_slice(out, slice_of("\r\nAccess-Control-Expose-Headers: ETag, X-Version, "
+                                      "Retry-After, Content-Disposition\r\n"));
+}
+
+static void answer_preflight(struct exchange *exchange) {
+    exchange->reply.status = 204;
+    buffer_append_slice(
+        &exchange->reply.headers,
+        slice_of("Access-Control-Allow-Methods: GET, POST, PUT, PATCH, DELETE\r\n"
+                 "Access-Control-Allow-Headers: Authorization, Content-Type, X-Invoke-KV, "
+                 "If-Match, If-None-Match\r\n"
+                 "Access-Control-Max-Age: 600\r\n"));
+}
+
+struct slice api_number(struct api_word *word, uint64_t number) {
+    int size = snprintf(word->text, sizeof word->text, "%" PRIu64, number);
+    return slice_make(word->text, (size_t)size);
+}
+
+static void forget(struct exchange *exchange) {
+    link_close(&exchange->link);
+    if (exchange->login.size > 0) {
+        OPENSSL_cleanse(exchange->login.data, exchange->login.size);
+    }
+    buffer_free(&exchange->login);
+}
+
+/* Nobody sends a large body, and has it held here, with a wrong secret. Whoever has shown the right
+ * one is known from then on. */
+static bool prove(struct exchange *exchange) {
+    if (exchange->login.size == 0 || exchange->request->length <= API_SMALL_BODY) {
+        return true;
+    }
+    bool is_good = api_connect(exchange);
+    forget(exchange);
+    return is_good;
+}
+
+bool api_is_service(struct exchange *exchange) {
+    const struct slice argv[] = {slice_of("PROJECT"), slice_of("LIST"), slice_of("COUNT"),
+                                 slice_of("1")};
+    struct slice reply;
+    bool is_service =
+        know(exchange) &&
+        (exchange->pass.who.role != ROLE_NONE || exchange->login.size > 0 ||
+         api_fail(exchange, 401, "NOAUTH", "figures need the credential of service or admin")) &&
+        api_connect(exchange) && api_ask(exchange, 4, argv, &reply);
+    forget(exchange);
+    return is_service;
+}
+
+void api_answer(struct exchange *exchange) {
+    buffer_append_slice(&exchange->reply.headers,
+                        slice_of("Cache-Control: no-store\r\nX-Content-Type-Options: nosniff\r\n"));
+    if (doors_is_foreign(exchange->request)) {
+        allow_origin(exchange);
+    }
+    if (http_request_is(exchange->request, "OPTIONS")) {
+        answer_preflight(exchange);
+        return;
+    }
+    const struct api_route *route = find_route(exchange);
+    bool is_open = route != NULL && route->role == API_ANYBODY;
+    if (route != NULL && (know(exchange) || (is_open && exchange->reply.status == 401))) {
+        struct api_value values[2 * API_FIELDS];
+        exchange->route = route;
+        exchange->asked = values;
+        bool may = is_open || exchange->pass.who.role != ROLE_NONE || exchange->login.size > 0 ||
+                   api_fail(exchange, 401, "NOAUTH", "sign in first");
+        if (may && prove(exchange) && api_take_asked(exchange)) {
+            begin_answer(exchange);
+            (void)route->handle(exchange);
+        }
+        api_forget_asked(exchange);
+    }
+    forget(exchange);
+}

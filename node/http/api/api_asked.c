@@ -1,0 +1,523 @@
+/* What a request says in its query and in the object of its body, checked by the route's fields. */
+#include <inttypes.h>
+#include <openssl/crypto.h>
+#include <stdio.h>
+
+#include "base/assert.h"
+#include "base/json.h"
+#include "base/nearest.h"
+#include "base/number.h"
+#include "node/http/api/api.h"
+
+/* Of the body. */
+static bool lists_texts(const struct api_field *field) {
+    return field->type == API_LIST && field->members == NULL;
+}
+
+#define refuse(exchange, ...) api_fail((exchange), 400, "ERR", __VA_ARGS__)
+
+/* --- names ------------------------------------------------------------------------------------ */
+
+/* Cuts the next of the words off that have blanks between them; size 0 at the end. */
+static struct slice next_word(const char **words) {
+    struct slice word = slice_make(*words, strcspn(*words, " "));
+    *words += word.size;
+    *words += **words == ' ';
+    return word;
+}
+
+/* All names that the fields may have, with blanks between them: those of members also for bytes. */
+struct names {
+    char text[512];
+};
+
+static struct names names_of(const struct api_field *fields, bool are_members) {
+    struct names names = {.text = ""};
+    size_t used = 0;
+    for (; fields->name != NULL && used < sizeof names.text; fields++) {
+        bool may_be_bytes = are_members && (fields->type == API_TEXT ||
+                                            fields->type == API_CHOICE || lists_texts(fields));
+        used += (size_t)snprintf(names.text + used, sizeof names.text - used, "%s%s%s%s%s",
+                                 used > 0 ? " " : "", fields->name, may_be_bytes ? " " : "",
+                                 may_be_bytes ? fields->name : "", may_be_bytes ? "_base64" : "");
+    }
+    ASSERT(used < sizeof names.text);
+    return names;
+}
+
+static bool is_among(struct slice name, const struct names *names) {
+    const char *rest = names->text;
+    struct slice known;
+    while ((known = next_word(&rest)).size > 0) {
+        if (slice_equal(name, known)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* A parameter or member that the route does not know there: perhaps it belongs to the other place.
+ */
+static bool check_name(struct exchange *exchange, bool is_member, struct slice name,
+                       const struct names *names, const struct names *others) {
+    const char *what = is_member ? "member" : "parameter";
+    if (is_among(name, names)) {
+        return true;
+    }
+    if (is_among(name, others)) {
+        return refuse(exchange, "'%.*s' stands in the %s of this request, not in the %s",
+                      (int)name.size, (const char *)name.data, is_member ? "query" : "body",
+                      is_member ? "body" : "query");
+    }
+    struct nearest nearest = {.word = name};
+    const char *rest = names->text;
+    struct slice known;
+    int size = name.size < API_NAME_SHOWN ? (int)name.size : API_NAME_SHOWN;
+    while ((known = next_word(&rest)).size > 0) {
+        nearest_try(&nearest, known);
+    }
+    const char *hint = nearest_hint(&nearest);
+    if (hint[0] != '\0' || names->text[0] == '\0') {
+        return refuse(exchange, "unknown %s '%.*s'%s", what, size, (const char *)name.data,
+                      hint[0] != '\0' ? hint : "; there are none here");
+    }
+    return refuse(exchange, "unknown %s '%.*s'; there are: %s", what, size, (const char *)name.data,
+                  names->text);
+}
+
+static bool check_parameters(struct exchange *exchange) {
+    const struct names query = names_of(exchange->route->query, false);
+    const struct names members = names_of(exchange->route->members, true);
+    struct slice rest = exchange->request->query;
+    struct slice name, value;
+    bool is_good = true;
+    while (is_good && http_query_next(&rest, &name, &value)) {
+        bool is_against_caches = slice_equal(name, slice_of("_"));
+        is_good = is_against_caches || check_name(exchange, false, name, &query, &members);
+    }
+    return is_good;
+}
+
+/* The next member of an object that is known to be one; *name is decoded. */
+static bool next_member(struct json_cursor *cursor, struct buffer *name, struct slice *value) {
+    struct slice raw;
+    name->size = 0;
+    return json_expect(cursor, cursor->at == 0 ? '{' : ',') == JSON_OK &&
+           json_skip_string(cursor, &raw) == JSON_OK && json_expect(cursor, ':') == JSON_OK &&
+           json_skip_value(cursor, value) == JSON_OK && (json_decode_string(raw, name), true);
+}
+
+/* The next element of an array that is known to be one. */
+static bool next_element(struct json_cursor *cursor, struct slice *element) {
+    bool is_first = cursor->at == 0;
+    if (is_first) {
+        (void)json_expect(cursor, '[');
+        json_skip_space(cursor);
+    }
+    return (is_first ? json_peek(cursor) != ']' : json_expect(cursor, ',') == JSON_OK) &&
+           json_skip_value(cursor, element) == JSON_OK;
+}
+
+static bool check_members(struct exchange *exchange, struct slice object,
+                          const struct api_field *fields) {
+    const struct names members = names_of(fields, true);
+    const struct names query = names_of(exchange->route->query, false);
+    struct json_cursor cursor = json_cursor_make(object, true);
+    struct buffer name = {0};
+    struct slice value;
+    bool is_good = true;
+    while (is_good && next_member(&cursor, &name, &value)) {
+        is_good = check_name(exchange, true, buffer_slice(&name), &members, &query);
+    }
+    buffer_free(&name);
+    return is_good;
+}
+
+/* --- values ----------------------------------------------------------------------------------- */
+
+/* Of a member: then capitals make no difference. */
+static bool take_choice(struct exchange *exchange, struct api_value *value, bool is_member) {
+    const char *quote = is_member ? "\"" : "";
+    const char *rest = value->field->choices;
+    char list[256];
+    size_t used = 0;
+    struct slice word;
+    for (uint64_t place = 0; (word = next_word(&rest)).size > 0; place++) {
+        char known[32];
+        snprintf(known, sizeof known, "%.*s", (int)word.size, (const char *)word.data);
+        if (is_member ? slice_equal_nocase(value->text, known) : slice_equal(value->text, word)) {
+            value->number = place;
+            return true;
+        }
+        const char *between = place == 0 ? "" : *rest != '\0' ? ", " : " or ";
+        used += (size_t)snprintf(list + used, sizeof list - used, "%s%s%s%s", between, quote, known,
+                                 quote);
+        ASSERT(used < sizeof list);
+    }
+    return refuse(exchange, "%s is %s", value->field->name, list);
+}
+
+static bool is_no(struct slice text) {
+    return slice_equal_nocase(text, "0") || slice_equal_nocase(text, "false") ||
+           slice_equal_nocase(text, "no");
+}
+
+static int digit_of(uint8_t c) {
+    return c >= '0' && c <= '9' ? c - '0' : c >= 'a' && c <= 'f' ? c - 'a' + 10 : -1;
+}
+
+static bool take_place(struct exchange *exchange, struct api_value *value) {
+    uint8_t *bytes = value->bytes.data;
+    bool is_good = value->text.size % 2 == 0;
+    for (size_t i = 0; i + 1 < value->text.size && is_good; i += 2) {
+        int high = digit_of(bytes[i]);
+        int low = digit_of(bytes[i + 1]);
+        is_good = high >= 0 && low >= 0;
+        bytes[i / 2] = (uint8_t)(high * 16 + low); /* of no meaning in a bad one */
+    }
+    value->text.size /= 2;
+    return is_good || refuse(exchange, "the parameter %s takes what `next` of the page before said",
+                             value->field->name);
+}
+
+static bool take_number(const struct api_field *field, bool is_number, int64_t number,
+                        uint64_t *to) {
+    *to = (uint64_t)number;
+    return is_number &&
+           (field->may_be_negative || (number >= 0 && (uint64_t)number <= field->most));
+}
+
+static bool take_parameter(struct exchange *exchange, struct api_value *value) {
+    const struct api_field *field = value->field;
+    struct slice query = exchange->request->query;
+    int64_t number = -1;
+    value->is_given = http_query_has(query, field->name);
+    bool is_sound = !value->is_given || http_query_get(query, field->name, &value->bytes);
+    value->text = buffer_slice(&value->bytes);
+    if (field->type == API_NUMBER && value->is_given) {
+        bool is_number = is_sound && number_parse_integer(value->text, &number);
+        return take_number(field, is_number, number, &value->number) ||
+               refuse(exchange, "the parameter %s is no whole number from 0 to %" PRIu64,
+                      field->name, field->most);
+    }
+    if (!is_sound) {
+        return refuse(exchange, "the parameter %s has a percent without two digits", field->name);
+    }
+    if (field->is_needed && value->text.size == 0) {
+        return refuse(exchange, "the parameter %s is missing or empty", field->name);
+    }
+    value->number =
+        field->type == API_FLAG ? value->is_given && !is_no(value->text) : value->number;
+    return (field->type != API_PLACE || take_place(exchange, value)) &&
+           (field->type != API_CHOICE || value->text.size == 0 ||
+            take_choice(exchange, value, false));
+}
+
+/* The member's value as it stands in the object, the last one as for other readers. */
+static bool find_member(struct slice object, const char *name, struct slice *raw) {
+    struct json_cursor cursor = json_cursor_make(object, true);
+    struct buffer key = {0};
+    struct slice value;
+    bool found = false;
+    while (next_member(&cursor, &key, &value)) {
+        if (slice_equal(buffer_slice(&key), slice_of(name))) {
+            *raw = value;
+            found = true;
+        }
+    }
+    buffer_free(&key);
+    return found;
+}
+
+/* NAME with text, or NAME_base64 with bytes. */
+static bool take_text(struct exchange *exchange, struct slice object, struct api_value *value) {
+    const char *name = value->field->name;
+    struct buffer text = {0};
+    struct slice raw;
+    char other[64];
+    value->is_given = true;
+    if (find_member(object, name, &raw)) {
+        return (raw.data[0] == '"' && json_decode_string(raw, &value->bytes)) ||
+               refuse(exchange, "%s is no string", name);
+    }
+    snprintf(other, sizeof other, "%s_base64", name);
+    value->is_given = find_member(object, other, &raw);
+    if (!value->is_given) {
+        return true;
+    }
+    bool is_good = raw.data[0] == '"' && json_decode_string(raw, &text) &&
+                   base64_decode(buffer_slice(&text), &value->bytes);
+    buffer_free(&text);
+    return is_good || refuse(exchange, "%s is no base64", other);
+}
+
+static bool take_members(struct exchange *exchange, struct slice object,
+                         const struct api_field *fields);
+
+static bool take_raw(struct exchange *exchange, struct slice raw, struct api_value *value) {
+    const struct api_field *field = value->field;
+    int64_t number = -1;
+    value->is_null = field->may_be_null && slice_equal(raw, slice_of("null"));
+    if (value->is_null) {
+        return true;
+    }
+    if (field->type == API_OBJECT) {
+        return raw.data[0] == '{' ? check_members(exchange, raw, field->members) &&
+                                        take_members(exchange, raw, field->members)
+                                  : refuse(exchange, "%s is no object", field->name);
+    }
+    bool is_number = json_decode_integer(raw, &number);
+    if (!take_number(field, is_number, number, &value->number)) {
+        return field->may_be_negative
+                   ? refuse(exchange, "%s is no whole number of 64 bits", field->name)
+                   : refuse(exchange, "%s is no whole number from 0 to %" PRIu64, field->name,
+                            field->most);
+    }
+    return value->number >= field->least ||
+           refuse(exchange, "%s is at least %" PRIu64, field->name, field->least);
+}
+
+/* Its elements are looked at one by one: api_list_next(). */
+static bool take_list(struct exchange *exchange, struct slice object, struct api_value *value) {
+    const struct api_field *field = value->field;
+    char other[64];
+    struct slice element;
+    uint64_t n = 0;
+    value->is_given = find_member(object, field->name, &value->text);
+    if (!value->is_given && lists_texts(field)) {
+        snprintf(other, sizeof other, "%s_base64", field->name);
+        value->is_base64 = value->is_given = find_member(object, other, &value->text);
+    }
+    if (!value->is_given) {
+        return !field->is_needed || refuse(exchange, "%s is missing", field->name);
+    }
+    if (value->text.data[0] != '[') {
+        return refuse(exchange, "%s is no list", field->name);
+    }
+    struct json_cursor cursor = json_cursor_make(value->text, true);
+    while (next_element(&cursor, &element)) {
+        n++;
+    }
+    return (n >= field->least && n <= field->most) ||
+           refuse(exchange, "%s has %" PRIu64 " to %" PRIu64 " elements, not %" PRIu64, field->name,
+                  field->least, field->most, n);
+}
+
+static bool take_member(struct exchange *exchange, struct slice object, struct api_value *value) {
+    const struct api_field *field = value->field;
+    bool is_text = field->type == API_TEXT || field->type == API_CHOICE;
+    struct slice raw;
+    if (field->type == API_LIST) {
+        return take_list(exchange, object, value);
+    }
+    if (is_text) {
+        if (!take_text(exchange, object, value)) {
+            return false;
+        }
+        value->text = buffer_slice(&value->bytes);
+    } else {
+        value->is_given = find_member(object, field->name, &raw);
+        if (value->is_given && !take_raw(exchange, raw, value)) {
+            return false;
+        }
+    }
+    if (field->type == API_CHOICE && (value->is_given || field->is_needed)) {
+        return take_choice(exchange, value, true);
+    }
+    bool is_there = value->is_given && (!is_text || value->text.size >= field->least);
+    return !field->is_needed || is_there ||
+           (field->missing != NULL ? refuse(exchange, "%s", field->missing)
+                                   : refuse(exchange, "%s is missing", field->name));
+}
+
+/* --- all -------------------------------------------------------------------------------------- */
+
+static struct api_value *find_value(const struct exchange *exchange, const char *name) {
+    for (unsigned i = 0; i < exchange->n_asked; i++) {
+        if (strcmp(exchange->asked[i].field->name, name) == 0) {
+            return &exchange->asked[i];
+        }
+    }
+    return NULL;
+}
+
+const struct api_value *api_asked(const struct exchange *exchange, const char *name) {
+    const struct api_value *value = find_value(exchange, name);
+    ASSERT(value != NULL);
+    return value;
+}
+
+static void add_values(struct exchange *exchange, const struct api_field *fields) {
+    for (; fields->name != NULL; fields++) {
+        ASSERT(exchange->n_asked < 2 * API_FIELDS);
+        exchange->asked[exchange->n_asked++] =
+            (struct api_value){.field = fields, .number = fields->initial};
+        if (fields->type == API_OBJECT) {
+            add_values(exchange, fields->members);
+        }
+    }
+}
+
+static bool take_members(struct exchange *exchange, struct slice object,
+                         const struct api_field *fields) {
+    bool is_good = true;
+    for (; fields->name != NULL && is_good; fields++) {
+        is_good = take_member(exchange, object, find_value(exchange, fields->name));
+    }
+    return is_good;
+}
+
+static bool take_query(struct exchange *exchange, const struct api_field *fields) {
+    bool is_good = true;
+    for (; fields->name != NULL && is_good; fields++) {
+        is_good = take_parameter(exchange, find_value(exchange, fields->name));
+    }
+    return is_good;
+}
+
+/* --- lists ------------------------------------------------------------------------------------ */
+
+void api_list_begin(struct api_list *list, struct exchange *exchange, const char *name) {
+    *list = (struct api_list){.exchange = exchange, .list = api_asked(exchange, name)};
+    list->cursor = json_cursor_make(list->list->text, true);
+}
+
+static void forget_element(struct api_list *list) {
+    for (unsigned i = 0; i < API_FIELDS; i++) {
+        list->values[i].bytes.size = 0;
+        list->values[i] = (struct api_value){.bytes = list->values[i].bytes};
+    }
+}
+
+static bool take_text_element(struct api_list *list, struct slice raw) {
+    struct api_value *value = &list->values[0];
+    struct buffer text = {0};
+    bool is_good = raw.data[0] == '"' && json_decode_string(raw, &text);
+    if (is_good && list->list->is_base64) {
+        is_good = base64_decode(buffer_slice(&text), &value->bytes);
+    } else {
+        buffer_append_slice(&value->bytes, buffer_slice(&text));
+    }
+    buffer_free(&text);
+    value->text = buffer_slice(&value->bytes);
+    return is_good ||
+           refuse(list->exchange, "this is no %s", list->list->is_base64 ? "base64" : "string");
+}
+
+static bool take_object_element(struct api_list *list, struct slice raw) {
+    const struct api_field *fields = list->list->field->members;
+    bool is_good = raw.data[0] == '{' ? check_members(list->exchange, raw, fields)
+                                      : refuse(list->exchange, "this is no object");
+    for (unsigned i = 0; is_good && fields[i].name != NULL; i++) {
+        list->values[i].field = &fields[i];
+        list->values[i].number = fields[i].initial;
+        is_good = take_member(list->exchange, raw, &list->values[i]);
+    }
+    return is_good;
+}
+
+bool api_list_next(struct api_list *list) {
+    struct slice raw;
+    if (!list->list->is_given || !next_element(&list->cursor, &raw)) {
+        return false;
+    }
+    list->exchange->element++;
+    forget_element(list);
+    list->is_bad = list->list->field->members != NULL ? !take_object_element(list, raw)
+                                                      : !take_text_element(list, raw);
+    return !list->is_bad;
+}
+
+const struct api_value *api_list_value(const struct api_list *list, const char *name) {
+    const struct api_value *value = list->values;
+    while (name != NULL && strcmp(value->field->name, name) != 0) {
+        value++;
+        ASSERT(value < list->values + API_FIELDS && value->field != NULL);
+    }
+    return value;
+}
+
+void api_list_end(struct api_list *list) {
+    list->exchange->element = 0;
+    for (unsigned i = 0; i < API_FIELDS; i++) {
+        buffer_free(&list->values[i].bytes);
+    }
+}
+
+/* Clients send {} where nothing is asked for; whoever names something there counts on it. */
+static bool take_idle_body(struct exchange *exchange) {
+    return exchange->request->length == 0 ||
+           (http_take_body(exchange, API_SMALL_BODY) &&
+            (!json_is_value(exchange->body) ||
+             check_members(exchange, exchange->body, exchange->route->members)));
+}
+
+static bool take_object(struct exchange *exchange) {
+    const struct api_route *route = exchange->route;
+    if (!http_take_body(exchange, route->body_max > 0 ? route->body_max : API_SMALL_BODY)) {
+        return false;
+    }
+    struct json_cursor cursor = json_cursor_make(exchange->body, true);
+    json_skip_space(&cursor);
+    return ((json_peek(&cursor) == '{' && json_is_value(exchange->body)) ||
+            refuse(exchange, "the body is no JSON object")) &&
+           check_members(exchange, exchange->body, route->members) &&
+           take_members(exchange, exchange->body, route->members);
+}
+
+/* curl -F and forms of pages put files into an envelope, which nobody means to store. */
+static bool is_form(struct slice type) {
+    static const char form[] = "multipart/";
+    return type.size >= sizeof form - 1 &&
+           slice_equal_nocase(slice_make(type.data, sizeof form - 1), form);
+}
+
+/* Who counts on them must not change anything else. */
+static bool has_condition(const struct http_request *request) {
+    bool is_read = http_request_is(request, "GET") || http_request_is(request, "HEAD");
+    return !is_read && (request->if_match.size > 0 || request->if_none_match.size > 0);
+}
+
+bool api_take_asked(struct exchange *exchange) {
+    const struct api_route *route = exchange->route;
+    add_values(exchange, route->query);
+    add_values(exchange, route->members);
+    if (has_condition(exchange->request) && !route->knows_tags) {
+        return refuse(exchange,
+                      "If-Match and If-None-Match are not known here, but for changes of one key");
+    }
+    if (is_form(exchange->request->content_type)) {
+        return refuse(exchange,
+                      "the body is a form, as curl -F makes it; send what it holds alone, as "
+                      "with curl --data-binary @FILE");
+    }
+    if (!check_parameters(exchange)) {
+        return false;
+    }
+    bool is_idle = !route->takes_bytes && route->members[0].name == NULL;
+    bool has_object = !route->takes_bytes && !is_idle &&
+                      (!route->takes_secrets || exchange->http->doors.has_auth);
+    return (!is_idle || take_idle_body(exchange)) && take_query(exchange, route->query) &&
+           (!has_object || take_object(exchange));
+}
+
+static void wipe(struct slice bytes) {
+    if (bytes.size > 0) {
+        OPENSSL_cleanse((void *)(uintptr_t)bytes.data, bytes.size);
+    }
+}
+
+void api_forget_asked(struct exchange *exchange) {
+    bool has_secrets = exchange->route != NULL && exchange->route->takes_secrets;
+    if (has_secrets && exchange->has_body) {
+        wipe(exchange->body);
+    }
+    for (unsigned i = 0; i < exchange->n_asked; i++) {
+        struct buffer *bytes = &exchange->asked[i].bytes;
+        if (has_secrets) {
+            wipe(buffer_slice(bytes));
+        }
+        buffer_free(bytes);
+    }
+    exchange->n_asked = 0;
+}

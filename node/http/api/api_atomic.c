@@ -1,0 +1,227 @@
+/* /atomic: checks and writes of several keys, all of them or none. */
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "base/assert.h"
+#include "base/mem.h"
+#include "node/http/api/keys.h"
+
+/* The words of ATOMIC, as u32+ each. */
+struct atomic_words {
+    struct buffer bytes;
+    unsigned n;
+    unsigned n_checks; /* which are the first parts */
+};
+
+static void add(struct atomic_words *words, struct slice word) {
+    buffer_put_bytes(&words->bytes, word);
+    words->n++;
+}
+
+static void add_number(struct atomic_words *words, int64_t number) {
+    char text[24];
+    int size = snprintf(text, sizeof text, "%lld", (long long)number);
+    add(words, slice_make(text, (size_t)size));
+}
+
+static bool add_check(struct exchange *exchange, const struct api_list *list,
+                      struct atomic_words *words) {
+    const struct api_value *version = api_list_value(list, "version");
+    const struct api_value *value = api_list_value(list, "value");
+    if (version->is_given == value->is_given) {
+        return api_fail(exchange, 400, "ERR", "a check takes either a version or a value");
+    }
+    add(words, slice_of(version->is_given ? "CHECK" : "EQUAL"));
+    add(words, api_list_value(list, "key")->text);
+    if (version->is_given) {
+        add_number(words, (int64_t)version->number);
+    } else {
+        add(words, value->text);
+    }
+    words->n_checks++;
+    return true;
+}
+
+/* --- writes ----------------------------------------------------------------------------------- */
+
+/* In the order of their choices. */
+enum write_type { WRITE_SET, WRITE_SUM, WRITE_DELETE, WRITE_EXPIRE };
+#define WRITE_TYPES "set sum delete expire"
+
+/* What belongs to the type is there, and nothing else: who sends it counts on its effect. */
+static bool check_write(struct exchange *exchange, const struct api_list *list,
+                        enum write_type type) {
+    static const struct {
+        const char *name;
+        unsigned needed_by; /* bits of enum write_type */
+        unsigned taken_by;
+    } members[] = {{"value", 1 << WRITE_SET, 1 << WRITE_SET},
+                   {"number", 1 << WRITE_SUM, 1 << WRITE_SUM},
+                   {"ttl_ms", 1 << WRITE_EXPIRE, 1 << WRITE_SET | 1 << WRITE_EXPIRE}};
+    for (size_t i = 0; i < sizeof members / sizeof members[0]; i++) {
+        bool is_given = api_list_value(list, members[i].name)->is_given;
+        if (!is_given && (members[i].needed_by >> type & 1) != 0) {
+            return api_fail(exchange, 400, "ERR", "%s is missing", members[i].name);
+        }
+        if (is_given && (members[i].taken_by >> type & 1) == 0) {
+            return api_fail(exchange, 400, "ERR", "this type of write takes no %s",
+                            members[i].name);
+        }
+    }
+    return true;
+}
+
+static void add_expiry(struct atomic_words *words, const struct api_value *ttl) {
+    if (ttl->is_given && !ttl->is_null) {
+        add(words, slice_of("PX"));
+        add_number(words, (int64_t)ttl->number);
+    } else if (!ttl->is_given) {
+        add(words, slice_of("KEEPTTL"));
+    }
+}
+
+static bool add_write(struct exchange *exchange, const struct api_list *list,
+                      struct atomic_words *words) {
+    enum write_type type = (enum write_type)api_list_value(list, "type")->number;
+    const struct api_value *ttl = api_list_value(list, "ttl_ms");
+    if (!check_write(exchange, list, type)) {
+        return false;
+    }
+    add(words, slice_of(type == WRITE_SET      ? "SET"
+                        : type == WRITE_SUM    ? "SUM"
+                        : type == WRITE_DELETE ? "DEL"
+                        : ttl->is_null         ? "PERSIST"
+                                               : "EXPIRE"));
+    add(words, api_list_value(list, "key")->text);
+    if (type == WRITE_SUM) {
+        add_number(words, (int64_t)api_list_value(list, "number")->number);
+    } else if (type == WRITE_SET) {
+        add(words, api_list_value(list, "value")->text);
+    }
+    if (type == WRITE_SET || type == WRITE_EXPIRE) {
+        add_expiry(words, ttl);
+    }
+    return true;
+}
+
+/* --- all -------------------------------------------------------------------------------------- */
+
+typedef bool (*add_element)(struct exchange *exchange, const struct api_list *list,
+                            struct atomic_words *words);
+
+static bool add_list(struct exchange *exchange, const char *name, add_element add_one,
+                     struct atomic_words *words) {
+    struct api_list list;
+    bool is_good = true;
+    api_list_begin(&list, exchange, name);
+    while (is_good && api_list_next(&list)) {
+        is_good = add_one(exchange, &list, words);
+    }
+    api_list_end(&list);
+    return is_good && !list.is_bad;
+}
+
+/* "QUOTA part 3: ..." becomes "QUOTA write 1: ..." behind two checks. */
+static bool refuse(struct exchange *exchange, struct slice error, unsigned n_checks) {
+    static const char name[] = " part ";
+    const uint8_t *blank = memchr(error.data, ' ', error.size);
+    size_t code_size = blank != NULL ? (size_t)(blank - error.data) : error.size;
+    size_t at = code_size + sizeof name - 1;
+    if (blank == NULL || at >= error.size || memcmp(blank, name, sizeof name - 1) != 0) {
+        return api_fail_reply(exchange, error);
+    }
+    struct buffer text = {0};
+    unsigned part = 0;
+    for (; at < error.size && error.data[at] >= '0' && error.data[at] <= '9'; at++) {
+        part = part * 10 + (unsigned)(error.data[at] - '0');
+    }
+    bool is_check = part <= n_checks;
+    buffer_append(&text, error.data, code_size);
+    buffer_printf(&text, " %s %u", is_check ? "check" : "write", is_check ? part : part - n_checks);
+    buffer_append(&text, error.data + at, error.size - at);
+    (void)api_fail_reply(exchange, buffer_slice(&text));
+    buffer_free(&text);
+    return false;
+}
+
+static bool answer(struct exchange *exchange, struct slice reply) {
+    struct reply first = reply_next(&reply);
+    if (first.kind != REPLY_ARRAY) {
+        return api_fail(exchange, 409, "CHANGED",
+                        "check %lld does not hold: read its key again; nothing was written",
+                        (long long)first.integer);
+    }
+    struct buffer *out = api_json(exchange);
+    json_open(out, NULL, '{');
+    json_open(out, "versions", '[');
+    for (int64_t i = 0; i < first.integer; i++) {
+        json_put_integer(out, NULL, reply_next(&reply).integer);
+    }
+    json_close(out, ']');
+    json_end_line(out);
+    return true;
+}
+
+static bool carry_out(struct exchange *exchange, const struct atomic_words *words) {
+    struct slice *argv = mem_zalloc(words->n, sizeof *argv);
+    struct reader rest = reader_make(buffer_slice(&words->bytes));
+    struct slice reply;
+    for (unsigned i = 0; i < words->n; i++) {
+        argv[i] = reader_bytes(&rest);
+    }
+    link_send(&exchange->link, words->n, argv);
+    mem_free(argv);
+    if (!link_receive(&exchange->link, LINK_WAIT_MS, &reply)) {
+        return api_fail(exchange, 503, "UNCERTAIN",
+                        "this node stops, or serves no more connections; whether all of it was "
+                        "written, or nothing, is not known");
+    }
+    if (reply.data[0] == '-') {
+        return refuse(exchange, reply_next(&reply).text, words->n_checks);
+    }
+    return answer(exchange, reply);
+}
+
+static bool write_atomic(struct exchange *exchange) {
+    struct atomic_words words = {.n = 0};
+    add(&words, slice_of("ATOMIC"));
+    bool is_good = add_list(exchange, "checks", add_check, &words) &&
+                   add_list(exchange, "writes", add_write, &words) && api_enter(exchange) &&
+                   carry_out(exchange, &words);
+    buffer_free(&words.bytes);
+    return is_good;
+}
+
+/* --- routes ----------------------------------------------------------------------------------- */
+
+static const struct api_field check[] = {
+    API_FIELD("key", TEXT, "the key", .is_needed = true),
+    API_FIELD("version", NUMBER, "that it has; 0: there is no such key", .most = INT64_MAX),
+    API_FIELD("value", TEXT, "or the value that it has"),
+    {.name = NULL}};
+static const struct api_field write_entry[] = {
+    API_FIELD("key", TEXT, "the key", .is_needed = true),
+    API_FIELD("type", CHOICE, "what to do with it", .choices = WRITE_TYPES),
+    API_FIELD("value", TEXT, "of set: the new value"),
+    API_FIELD("number", NUMBER, "of sum: what is added, also below 0", .may_be_negative = true),
+    KEYS_TTL("of set and expire: time to live; null: for ever; left out: a key that is set keeps "
+             "its own",
+             .least = 1, .may_be_null = true),
+    {.name = NULL}};
+static const struct api_field atomic_answer[] = {
+    API_FIELD("versions", NUMBERS, "of the keys, one for each write; 0: there is no such key now",
+              .is_needed = true),
+    {.name = NULL}};
+
+static const struct api_route routes[] = {
+    {"POST", "/atomic", write_atomic, API_WRITER,
+     .help = "Checks and writes of several keys: all of them, or none", .answer = atomic_answer,
+     .query = {API_PROJECT},
+     .members = {API_FIELD("checks", LIST, "what has to hold", .members = check,
+                           .most = LIMIT_ATOMIC_PARTS),
+                 API_FIELD("writes", LIST, "what happens then", .members = write_entry,
+                           .is_needed = true, .least = 1, .most = LIMIT_ATOMIC_PARTS)},
+     .body_max = KEYS_OBJECT_MAX},
+};
+
+const struct api_theme api_atomic = API_THEME(routes);

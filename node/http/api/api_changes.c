@@ -1,0 +1,140 @@
+/* /changes: what happens to the keys of a project, as a stream of events (text/event-stream) that
+ * WATCHKEYS tells. docs/guarantees.md explains indexes, and how to go on elsewhere. */
+#include <inttypes.h>
+#include <stdio.h>
+
+#include "base/json.h"
+#include "base/number.h"
+#include "node/http/api/api.h"
+
+enum { SILENCE_MS = 15000 /* a watch tells its progress every few seconds */ };
+
+/* Where an EventSource was when its connection broke. That index may have been cut off, so all of
+ * it comes again. */
+static bool take_last(struct exchange *exchange, uint64_t *index) {
+    int64_t last = 0;
+    if (!number_parse_integer(exchange->request->last_event_id, &last) || last < 0) {
+        return api_fail(exchange, 400, "ERR", "Last-Event-ID is no id of an event");
+    }
+    *index = (uint64_t)(last - (last > 0));
+    return true;
+}
+
+/* An EventSource that is refused gives up for good: where the history does not reach back to the
+ * place it was at, it hears so (*is_gone) and goes on from here. */
+static bool begin(struct exchange *exchange, struct slice *reply, bool *is_gone) {
+    char from[24];
+    uint64_t index = api_asked(exchange, "from")->number;
+    bool goes_on = exchange->request->last_event_id.size > 0;
+    bool has_from = goes_on || api_asked(exchange, "from")->is_given;
+    if ((goes_on && !take_last(exchange, &index)) || !api_enter(exchange)) {
+        return false;
+    }
+    int size = snprintf(from, sizeof from, "%" PRIu64, index);
+    const struct slice argv[] = {slice_of("WATCHKEYS"), api_asked(exchange, "prefix")->text,
+                                 slice_of("FROM"), slice_make(from, (size_t)size)};
+    if (api_ask(exchange, has_from ? 4 : 2, argv, reply)) {
+        return true;
+    }
+    *is_gone = goes_on && exchange->reply.status == 410;
+    return *is_gone && api_ask(exchange, 2, argv, reply);
+}
+
+static void put_event(struct buffer *out, int64_t index, struct slice kind, struct slice key) {
+    buffer_printf(out, "id: %" PRId64 "\nevent: %.*s\ndata: ", index, (int)kind.size,
+                  (const char *)kind.data);
+    json_open(out, NULL, '{');
+    if (key.size > 0) {
+        json_put_bytes(out, "key", key);
+    }
+    json_end_line(out);
+    buffer_put_u8(out, '\n');
+}
+
+/* The watch has ended: the words say why. */
+static void put_end(struct buffer *out, struct slice text) {
+    bool is_gone = text.size > 4 && memcmp(text.data, "GONE", 4) == 0;
+    buffer_printf(out, "event: %s\ndata: ", is_gone ? "gone" : "end");
+    json_open(out, NULL, '{');
+    json_put_words(out, "message", text);
+    json_end_line(out);
+    buffer_put_u8(out, '\n');
+}
+
+/* False at the end. */
+static bool tell(struct exchange *exchange, struct slice reply, struct buffer *out) {
+    struct reply first = reply_next(&reply);
+    out->size = 0;
+    if (first.kind == REPLY_ERROR) {
+        put_end(out, first.text);
+    } else if (first.integer == 4) {
+        (void)reply_next(&reply); /* "event" */
+        int64_t index = reply_next(&reply).integer;
+        struct slice kind = reply_next(&reply).text;
+        put_event(out, index, kind, reply_next(&reply).text);
+    }
+    return http_stream(exchange, buffer_slice(out)) && first.kind != REPLY_ERROR;
+}
+
+/* That of a token needs no name. */
+static bool become_stream(struct exchange *exchange) {
+    const struct identity *who = &exchange->pass.who;
+    struct slice name = api_asked(exchange, "project")->text;
+    name = name.size > 0 ? name : slice_make(who->project, who->project_size);
+    return http_become_stream(exchange->connection, name) ||
+           api_fail(exchange, 429, "BUSY",
+                    "as many streams as may be follow this project on this node; try "
+                    "again later, or another node");
+}
+
+/* The next event. A client that sends no more may still listen: what it is sent then tells. */
+static bool receive(struct exchange *exchange, struct slice *reply) {
+    struct link *link = &exchange->link;
+    if (link_receive(link, SILENCE_MS, reply)) {
+        return true;
+    }
+    bool may_listen = link->client_events != 0;
+    link->client_events = 0;
+    return may_listen && http_stream(exchange, slice_of(":\n\n")) &&
+           link_receive(link, SILENCE_MS, reply);
+}
+
+static bool follow_changes(struct exchange *exchange) {
+    struct buffer out = {0};
+    struct slice reply;
+    bool is_gone = false;
+    if (!begin(exchange, &reply, &is_gone) || !become_stream(exchange)) {
+        return false;
+    }
+    (void)reply_next(&reply);
+    (void)reply_next(&reply);
+    (void)reply_next(&reply);
+    put_event(&out, reply_next(&reply).integer, slice_of("progress"), slice_of(""));
+    if (is_gone) {
+        put_end(&out, slice_of("GONE some changes were missed: read the keys anew"));
+    }
+    exchange->reply.status = 200;
+    exchange->reply.type = "text/event-stream";
+    http_begin_stream(exchange);
+    exchange->link.client_fd = exchange->connection->wire.fd;
+    exchange->link.client_events = POLLRDHUP;
+    bool goes_on = http_stream(exchange, buffer_slice(&out));
+    while (goes_on) {
+        goes_on =
+            receive(exchange, &reply) && !api_is_over(exchange) && tell(exchange, reply, &out);
+    }
+    buffer_free(&out);
+    return true;
+}
+
+static const struct api_route routes[] = {
+    {"GET", "/changes", follow_changes, API_READER,
+     .help = "Follows the changes of keys: an event stream", .answer_type = "text/event-stream",
+     .query = {API_PROJECT, API_FIELD("prefix", TEXT, "how the keys begin"),
+               API_FIELD("from", NUMBER,
+                         "index from which on changes are told; left out: from now on",
+                         .most = INT64_MAX),
+               API_FIELD("lastEventId", TEXT, "in the place of the header Last-Event-ID")}},
+};
+
+const struct api_theme api_changes = API_THEME(routes);

@@ -1,0 +1,456 @@
+/* /cluster: all nodes, shards and events, out of what CLUSTER HEALTH answers. */
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "base/json.h"
+#include "base/mem.h"
+#include "base/number.h"
+#include "node/http/api/api.h"
+#include "node/http/server/http_internal.h"
+#include "protocol/cluster_health.h"
+
+enum {
+    REPORT_OLD_MS = 3000, /* nodes tell each other every second */
+    EVENTS_SHOWN = 64
+};
+
+struct member {
+    int64_t heard_ms; /* -1: never */
+    struct slice report;
+};
+
+struct view {
+    bool has_figures; /* all of them are wanted */
+    struct cluster_info cluster;
+    struct member members[INFO_NODES];
+};
+
+static void put_number(struct buffer *out, const char *name, bool is_known, uint64_t number) {
+    if (is_known) {
+        json_put_unsigned(out, name, number);
+    } else {
+        json_put_null(out, name);
+    }
+}
+
+/* --- what CLUSTER HEALTH answers -------------------------------------------------------------- */
+
+static void take_node(struct view *view, struct slice *reply) {
+    struct member *member = &view->members[view->cluster.n_nodes];
+    struct node_info *node = &view->cluster.nodes[view->cluster.n_nodes++];
+    uint64_t id = 0;
+    int64_t fields = reply_next(reply).integer / 2;
+    for (; fields > 0; fields--) {
+        struct slice name = reply_next(reply).text;
+        struct reply value = reply_next(reply);
+        if (slice_equal(name, slice_of("id"))) {
+            id = (uint64_t)value.integer;
+        } else if (slice_equal(name, slice_of("age_ms"))) {
+            member->heard_ms = value.integer;
+        } else if (slice_equal(name, slice_of("report"))) {
+            member->report = value.text;
+        }
+    }
+    node_info_parse(node, member->report);
+    node->id = id;
+    node->is_up = member->heard_ms >= 0 && member->heard_ms <= REPORT_OLD_MS;
+    node->is_reached = node->is_up;
+    snprintf(node->reason, sizeof node->reason, "it tells the others nothing");
+}
+
+static void take_health(struct view *view, struct slice reply) {
+    int64_t fields = reply_next(&reply).integer / 2;
+    for (; fields > 0; fields--) {
+        struct slice name = reply_next(&reply).text;
+        if (!slice_equal(name, slice_of("nodes"))) {
+            reply_skip(&reply);
+            continue;
+        }
+        int64_t n = reply_next(&reply).integer;
+        n = n < INFO_NODES ? n : INFO_NODES;
+        view->cluster.nodes = mem_zalloc((size_t)n, sizeof view->cluster.nodes[0]);
+        for (int64_t i = 0; i < n; i++) {
+            take_node(view, &reply);
+        }
+    }
+    unsigned n_founded = 0;
+    for (unsigned i = 0; i < view->cluster.n_nodes; i++) {
+        const struct node_info *node = &view->cluster.nodes[i];
+        if (node->n_shards > node->splits && node->n_shards <= INFO_SHARDS) {
+            n_founded = (unsigned)(node->n_shards - node->splits);
+        }
+    }
+    cluster_count_shards(&view->cluster, n_founded);
+}
+
+/* --- problems --------------------------------------------------------------------------------- */
+
+static void put_problem(void *data, const struct health_problem *problem) {
+    json_open(data, NULL, '{');
+    json_put_text(data, "severity", problem->is_critical ? "critical" : "warning");
+    json_put_words(data, "text", slice_of(problem->text));
+    json_put_text(data, "cure", problem->cure);
+    json_open(data, "down", '[');
+    for (unsigned i = 0; i < problem->n_down; i++) {
+        json_put_unsigned(data, NULL, problem->down[i]);
+    }
+    json_close(data, ']');
+    json_close(data, '}');
+}
+
+static void put_problems(struct buffer *out, const struct cluster_info *cluster) {
+    json_open(out, "problems", '[');
+    enum health health = cluster_health(cluster, &health_now, put_problem, out);
+    json_close(out, ']');
+    json_put_text(out, "state", health_name(health));
+}
+
+/* --- backups ---------------------------------------------------------------------------------- */
+
+static void put_backups(struct buffer *out, const struct cluster_info *cluster) {
+    struct backup_summary backups = cluster_backups(cluster);
+    uint64_t archive_age_s = cluster_archive_age(cluster);
+    json_open(out, "backups", '{');
+    json_put_bool(out, "wanted", backups.is_wanted);
+    put_number(out, "newest_ms", backups.newest_s > 0, backups.newest_s * 1000);
+    put_number(out, "proved_ms", backups.proved_s > 0, backups.proved_s * 1000);
+    put_number(out, "next_ms", backups.next_s > 0, backups.next_s * 1000);
+    put_number(out, "archive_behind_ms", archive_age_s > 0, archive_age_s * 1000);
+    json_close(out, '}');
+}
+
+/* --- nodes ------------------------------------------------------------------------------------ */
+
+static void put_reasons(struct buffer *out, struct slice report) {
+    struct slice name, value;
+    json_open(out, "reasons", '[');
+    while (node_info_line(&report, &name, &value)) {
+        if (slice_equal(name, slice_of("unready"))) {
+            json_put_words(out, NULL, value);
+        }
+    }
+    json_close(out, ']');
+}
+
+static void put_certificate(struct buffer *out, const char *use, uint64_t until_s) {
+    if (until_s > 0) {
+        json_open(out, NULL, '{');
+        json_put_text(out, "use", use);
+        json_put_unsigned(out, "expires_at_ms", until_s * 1000);
+        json_close(out, '}');
+    }
+}
+
+static void put_leads(struct buffer *out, const struct cluster_info *cluster,
+                      const struct node_info *node) {
+    json_open(out, "leads", '[');
+    for (unsigned i = 0; i < cluster->n_shards; i++) {
+        if (cluster_leader(cluster, i) == node) {
+            json_put_unsigned(out, NULL, i);
+        }
+    }
+    json_close(out, ']');
+}
+
+/* The addresses are those of this node's configuration. */
+static void put_addresses(struct buffer *out, struct http *http, uint64_t id) {
+    struct config_address client = {.port = 0};
+    char console[STATUS_CONSOLE_SIZE] = "";
+    char text[CONFIG_HOST_SIZE + 8];
+    pthread_mutex_lock(&http->mutex);
+    for (unsigned i = 0; i < http->published.n_nodes; i++) {
+        if (http->published.nodes[i].id == id) {
+            client = http->published.nodes[i].client;
+            memcpy(console, http->published.nodes[i].console, sizeof console);
+        }
+    }
+    pthread_mutex_unlock(&http->mutex);
+    config_format_address(&client, text, sizeof text);
+    json_put_words(out, "address", slice_of(text));
+    if (console[0] != '\0') {
+        json_put_words(out, "url", slice_of(console));
+    } else {
+        json_put_null(out, "url");
+    }
+}
+
+static void put_rate(struct buffer *out, const char *name, const struct node_info *node,
+                     uint64_t per_1000s) {
+    if (node->n_shards > 0) {
+        json_put_name(out, name);
+        json_append_double(out, (double)per_1000s / 1000);
+    } else {
+        json_put_null(out, name);
+    }
+}
+
+static void put_node(struct buffer *out, struct http *http, const struct view *view, unsigned i) {
+    const struct node_info *node = &view->cluster.nodes[i];
+    const struct member *member = &view->members[i];
+    json_open(out, NULL, '{');
+    json_put_unsigned(out, "id", node->id);
+    json_put_text(out, "role", cluster_is_reader(&view->cluster, node->id) ? "reader" : "voter");
+    if (node->zone[0] != '\0') {
+        json_put_text(out, "zone", node->zone);
+    }
+    put_addresses(out, http, node->id);
+    json_put_bool(out, "up", node->is_up);
+    put_number(out, "heard_ms", member->heard_ms >= 0, (uint64_t)member->heard_ms);
+    json_put_bool(out, "ready", node->is_up && node->is_ready);
+    put_reasons(out, member->report);
+    json_put_text(out, "version", node->version);
+    put_rate(out, "requests_per_second", node, node->requests_per_1000s);
+    put_rate(out, "errors_per_second", node, node->errors_per_1000s);
+    put_rate(out, "unserved_per_second", node, node->unserved_per_1000s);
+    node_info_put_figures(node, out);
+    json_open(out, "certificates", '[');
+    put_certificate(out, "clients", node->clients_certificate_s);
+    put_certificate(out, "nodes", node->peers_certificate_s);
+    json_close(out, ']');
+    put_leads(out, &view->cluster, node);
+    if (view->has_figures) {
+        node_info_put_all_figures(node, out);
+    }
+    json_close(out, '}');
+}
+
+/* --- shards ----------------------------------------------------------------------------------- */
+
+static void put_replica(struct buffer *out, const struct cluster_info *cluster, unsigned shard,
+                        const struct node_info *node) {
+    const struct member_info *member = cluster_member(cluster, shard, node->id);
+    const char *role = node->is_up ? cluster_role(node, shard) : "";
+    uint64_t lag = 0;
+    bool knows_lag = cluster_lag(cluster, node, shard, &lag);
+    json_open(out, NULL, '{');
+    json_put_unsigned(out, "node", node->id);
+    json_put_text(out, "role", role[0] != '\0' ? role : "unknown");
+    json_put_bool(out, "votes", member != NULL && member->votes);
+    if (member != NULL && member->is_copy) {
+        json_put_bool(out, "copy", true);
+    }
+    put_number(out, "lag", knows_lag, lag);
+    json_close(out, '}');
+}
+
+static void put_shard(struct buffer *out, const struct cluster_info *cluster, unsigned shard) {
+    const struct node_info *leader = cluster_leader(cluster, shard);
+    const struct shard_info none = {.leader = 0};
+    const struct shard_info *info = leader != NULL ? node_info_shard(leader, shard) : &none;
+    json_open(out, NULL, '{');
+    json_put_unsigned(out, "id", shard);
+    json_put_unsigned(out, "leader", leader != NULL ? leader->id : 0);
+    json_put_unsigned(out, "term", info->term);
+    json_put_unsigned(out, "keys", info->keys);
+    json_put_unsigned(out, "used_bytes", info->bytes);
+    json_open(out, "replicas", '[');
+    for (unsigned i = 0; i < cluster->n_nodes; i++) {
+        if (cluster_holds(cluster, &cluster->nodes[i], shard)) {
+            put_replica(out, cluster, shard, &cluster->nodes[i]);
+        }
+    }
+    json_close(out, ']');
+    json_close(out, '}');
+}
+
+/* --- events ----------------------------------------------------------------------------------- */
+
+struct event {
+    uint64_t at_ms;
+    uint64_t node;
+    unsigned number;   /* of one node: in the order in which they happened */
+    struct slice text; /* level=info event="leads no more" shard=3 ... */
+};
+
+static int compare_events(const void *a, const void *b) {
+    const struct event *first = a;
+    const struct event *second = b;
+    if (first->at_ms == second->at_ms) {
+        return first->number < second->number ? 1 : -1;
+    }
+    return first->at_ms < second->at_ms ? 1 : -1;
+}
+
+/* Passes "NAME=", and what it says, without quotes. */
+static struct slice take_field(struct slice *text, const char *name) {
+    size_t size = strlen(name) + 1;
+    if (text->size <= size) {
+        return slice_make(text->data, 0);
+    }
+    bool is_quoted = text->data[size] == '"';
+    const uint8_t *begin = text->data + size + is_quoted;
+    size_t left = text->size - size - is_quoted;
+    const uint8_t *end = left > 0 ? memchr(begin, is_quoted ? '"' : ' ', left) : NULL;
+    struct slice value = slice_make(begin, end != NULL ? (size_t)(end - begin) : left);
+    size_t passed = size + value.size + 2 * (size_t)is_quoted + 1;
+    passed = passed < text->size ? passed : text->size;
+    *text = slice_make(text->data + passed, text->size - passed);
+    return value;
+}
+
+static void put_event(struct buffer *out, const struct event *event) {
+    struct slice text = event->text;
+    json_open(out, NULL, '{');
+    json_put_unsigned(out, "at_ms", event->at_ms);
+    json_put_unsigned(out, "node", event->node);
+    json_put_words(out, "level", take_field(&text, "level"));
+    json_put_words(out, "event", take_field(&text, "event"));
+    json_put_words(out, "text", text);
+    json_close(out, '}');
+}
+
+static void put_events(struct buffer *out, const struct view *view) {
+    enum { EVENTS = EVENTS_SHOWN * INFO_NODES };
+    struct event *events = mem_zalloc(EVENTS, sizeof *events);
+    unsigned n = 0;
+    for (unsigned i = 0; i < view->cluster.n_nodes; i++) {
+        struct slice report = view->members[i].report;
+        struct slice name, value;
+        while (n < EVENTS && node_info_line(&report, &name, &value)) {
+            const uint8_t *blank = memchr(value.data, ' ', value.size);
+            int64_t at_ms;
+            if (slice_equal(name, slice_of("event")) && blank != NULL &&
+                number_parse_integer(slice_make(value.data, (size_t)(blank - value.data)),
+                                     &at_ms)) {
+                size_t rest = value.size - (size_t)(blank + 1 - value.data);
+                events[n] = (struct event){.at_ms = (uint64_t)at_ms,
+                                           .number = n,
+                                           .node = view->cluster.nodes[i].id,
+                                           .text = slice_make(blank + 1, rest)};
+                n++;
+            }
+        }
+    }
+    qsort(events, n, sizeof events[0], compare_events);
+    json_open(out, "events", '[');
+    for (unsigned i = 0; i < n && i < EVENTS_SHOWN; i++) {
+        put_event(out, &events[i]);
+    }
+    json_close(out, ']');
+    mem_free(events);
+}
+
+/* --- all -------------------------------------------------------------------------------------- */
+
+static void put_view(struct buffer *out, struct http *http, const struct view *view) {
+    json_open(out, NULL, '{');
+    json_put_text(out, "name", http->cluster);
+    json_put_unsigned(out, "node", http->node_id);
+    json_put_unsigned(out, "time_ms", figures_wall_ms());
+    if (cluster_replicas(&view->cluster) > 0) {
+        json_put_unsigned(out, "replicas", cluster_replicas(&view->cluster));
+    }
+    put_problems(out, &view->cluster);
+    put_backups(out, &view->cluster);
+    json_open(out, "nodes", '[');
+    for (unsigned i = 0; i < view->cluster.n_nodes; i++) {
+        put_node(out, http, view, i);
+    }
+    json_close(out, ']');
+    json_open(out, "shards", '[');
+    for (unsigned i = 0; i < view->cluster.n_shards; i++) {
+        put_shard(out, &view->cluster, i);
+    }
+    json_close(out, ']');
+    put_events(out, view);
+    json_end_line(out);
+}
+
+static bool get_cluster(struct exchange *exchange) {
+    const struct slice argv[] = {slice_of("CLUSTER"), slice_of("HEALTH")};
+    struct view view = {.cluster = {.now_s = figures_wall_ms() / 1000},
+                        .has_figures = api_asked(exchange, "figures")->number != 0};
+    struct slice reply;
+    if (!api_connect(exchange) || !api_ask(exchange, 2, argv, &reply)) {
+        return false;
+    }
+    take_health(&view, reply);
+    put_view(api_json(exchange), exchange->http, &view);
+    cluster_free(&view.cluster);
+    return true;
+}
+
+/* --- routes ----------------------------------------------------------------------------------- */
+
+static const struct api_field of_problem[] = {
+    API_FIELD("severity", CHOICE, NULL, .choices = "critical warning", .is_needed = true),
+    API_ALWAYS("text", API_TEXT),
+    API_ALWAYS("cure", API_TEXT),
+    {.name = NULL}};
+static const struct api_field of_certificate[] = {
+    API_FIELD("use", CHOICE, NULL, .choices = "clients nodes", .is_needed = true),
+    API_ALWAYS("expires_at_ms", API_NUMBER),
+    {.name = NULL}};
+static const struct api_field of_figures[] = {API_FIELD("", NUMBER, NULL, .may_be_negative = true),
+                                              {.name = NULL}};
+static const struct api_field of_node[] = {
+    API_ALWAYS("id", API_NUMBER),
+    API_FIELD("role", CHOICE, NULL, .choices = "voter reader", .is_needed = true),
+    API_FIELD("zone", TEXT, "if it names one", .is_needed = false),
+    API_ALWAYS("address", API_TEXT),
+    API_OR_NULL("url", API_TEXT),
+    API_ALWAYS("up", API_FLAG),
+    API_OR_NULL("heard_ms", API_NUMBER),
+    API_ALWAYS("ready", API_FLAG),
+    API_FIELD("reasons", LIST, "why it is not ready", .is_needed = true),
+    API_ALWAYS("version", API_TEXT),
+    API_OR_NULL("requests_per_second", API_DECIMAL),
+    API_FIELD("errors_per_second", DECIMAL, "of these, answered with an error", .is_needed = true,
+              .may_be_null = true),
+    API_FIELD("unserved_per_second", DECIMAL, "of these, the cluster's fault", .is_needed = true,
+              .may_be_null = true),
+    API_FIELD("certificates", LIST, NULL, .members = of_certificate, .is_needed = true),
+    API_FIELD("leads", NUMBERS, "shards", .is_needed = true),
+    API_FIELD("figures", OBJECT, "when asked for", .members = of_figures),
+    API_FIELD("", NUMBER, "figures; null: not known", .may_be_null = true),
+    {.name = NULL}};
+static const struct api_field of_replica[] = {
+    API_ALWAYS("node", API_NUMBER),
+    API_ALWAYS("role", API_TEXT),
+    API_ALWAYS("votes", API_FLAG),
+    API_FIELD("copy", FLAG, "of shard 0, and stays without a vote", .is_needed = false),
+    API_OR_NULL("lag", API_NUMBER),
+    {.name = NULL}};
+static const struct api_field of_shard[] = {
+    API_ALWAYS("id", API_NUMBER),
+    API_FIELD("leader", NUMBER, "0: none", .is_needed = true),
+    API_ALWAYS("term", API_NUMBER),
+    API_ALWAYS("keys", API_NUMBER),
+    API_ALWAYS("used_bytes", API_NUMBER),
+    API_FIELD("replicas", LIST, "the nodes that have it", .members = of_replica, .is_needed = true),
+    {.name = NULL}};
+static const struct api_field of_event[] = {
+    API_ALWAYS("at_ms", API_NUMBER), API_ALWAYS("node", API_NUMBER), API_ALWAYS("level", API_TEXT),
+    API_ALWAYS("event", API_TEXT),   API_ALWAYS("text", API_TEXT),   {.name = NULL}};
+static const struct api_field of_backups[] = {
+    API_FIELD("wanted", FLAG, "a schedule makes them, or tries to", .is_needed = true),
+    API_FIELD("newest_ms", NUMBER, "when the newest was begun, proved or not", .is_needed = true,
+              .may_be_null = true),
+    API_FIELD("proved_ms", NUMBER, "when the newest proved one was begun", .is_needed = true,
+              .may_be_null = true),
+    API_FIELD("next_ms", NUMBER, "when one is due", .is_needed = true, .may_be_null = true),
+    API_FIELD("archive_behind_ms", NUMBER, "null: there is no archive", .is_needed = true,
+              .may_be_null = true),
+    {.name = NULL}};
+static const struct api_field answer[] = {
+    API_ALWAYS("name", API_TEXT),
+    API_ALWAYS("node", API_NUMBER),
+    API_ALWAYS("time_ms", API_NUMBER),
+    API_FIELD("replicas", NUMBER, "voters of each shard, if shards are placed", .is_needed = false),
+    API_FIELD("problems", LIST, NULL, .members = of_problem, .is_needed = true),
+    API_FIELD("state", CHOICE, NULL, .choices = "good degraded down", .is_needed = true),
+    API_FIELD("backups", OBJECT, NULL, .members = of_backups, .is_needed = true),
+    API_FIELD("nodes", LIST, NULL, .members = of_node, .is_needed = true),
+    API_FIELD("shards", LIST, NULL, .members = of_shard, .is_needed = true),
+    API_FIELD("events", LIST, NULL, .members = of_event, .is_needed = true),
+    {.name = NULL}};
+
+static const struct api_route routes[] = {
+    {"GET", "/cluster", get_cluster, API_SERVICE,
+     .help = "Nodes, shards, newest events, and problems, each with its cure",
+     .query = {API_FIELD("figures", FLAG, "also each node's figures, as INFO names them")},
+     .answer = answer},
+};
+
+const struct api_theme api_cluster = API_THEME(routes);

@@ -1,0 +1,377 @@
+/* /openapi.json: the table of routes as OpenAPI 3.1 has it, for programs that make clients. */
+#include <ctype.h>
+#include <stdio.h>
+
+#include "base/json.h"
+#include "node/http/api/api.h"
+#include "node/process/release.h"
+
+/* --- values ----------------------------------------------------------------------------------- */
+
+static void put_type(struct buffer *out, const struct api_field *field) {
+    static const char *const types[] = {
+        [API_TEXT] = "string",    [API_NUMBER] = "integer", [API_CHOICE] = "string",
+        [API_FLAG] = "boolean",   [API_PLACE] = "string",   [API_OBJECT] = "object",
+        [API_DECIMAL] = "number", [API_LIST] = "array",     [API_NUMBERS] = "array",
+        [API_POINTS] = "array"};
+    if (!field->may_be_null) {
+        json_put_text(out, "type", types[field->type]);
+        return;
+    }
+    json_open(out, "type", '[');
+    json_put_text(out, NULL, types[field->type]);
+    json_put_text(out, NULL, "null");
+    json_close(out, ']');
+}
+
+static void put_choices(struct buffer *out, const char *choices) {
+    json_open(out, "enum", '[');
+    while (*choices != '\0') {
+        size_t size = strcspn(choices, " ");
+        json_put_bytes(out, NULL, slice_make(choices, size));
+        choices += size + (choices[size] == ' ');
+    }
+    json_close(out, ']');
+}
+
+static void put_members(struct buffer *out, const struct api_field *fields);
+
+static void put_schema(struct buffer *out, const char *name, const struct api_field *field) {
+    json_open(out, name, '{');
+    put_type(out, field);
+    if (field->type == API_NUMBER && !field->may_be_negative) {
+        json_put_unsigned(out, "minimum", field->least);
+    }
+    bool is_list = field->type == API_LIST || field->type == API_NUMBERS;
+    if (is_list && field->least > 0) {
+        json_put_unsigned(out, "minItems", field->least);
+    }
+    if (field->most > 0) {
+        json_put_unsigned(out, is_list ? "maxItems" : "maximum", field->most);
+    }
+    if (field->initial > 0) {
+        json_put_unsigned(out, "default", field->initial);
+    }
+    if (field->choices != NULL) {
+        put_choices(out, field->choices);
+    }
+    if (field->type == API_PLACE) {
+        json_put_text(out, "pattern", "^([0-9a-f]{2})*$");
+    }
+    if (field->help != NULL) {
+        json_put_text(out, "description", field->help);
+    }
+    if (field->type == API_POINTS) {
+        json_open(out, "items", '{');
+        json_open(out, "type", '[');
+        json_put_text(out, NULL, "number");
+        json_put_text(out, NULL, "null");
+        json_close(out, ']');
+        json_close(out, '}');
+    }
+    if (is_list) {
+        json_open(out, "items", '{');
+        json_put_text(out, "type",
+                      field->type == API_NUMBERS ? "integer"
+                      : field->members != NULL   ? "object"
+                                                 : "string");
+    }
+    if (field->members != NULL) {
+        put_members(out, field->members);
+    }
+    if (is_list) {
+        json_close(out, '}');
+    }
+    json_close(out, '}');
+}
+
+static void put_base64(struct buffer *out, const char *name) {
+    json_open(out, name, '{');
+    json_put_text(out, "type", "string");
+    json_put_text(out, "contentEncoding", "base64");
+    json_close(out, '}');
+}
+
+/* What may stand as NAME_base64: texts, and lists of them in a body. */
+static bool may_be_bytes(const struct api_field *field) {
+    return field->type == API_TEXT ||
+           (field->type == API_LIST && field->members == NULL && field->most > 0);
+}
+
+static void put_bytes_schema(struct buffer *out, const char *name, const struct api_field *field) {
+    if (field->type == API_TEXT) {
+        put_base64(out, name);
+        return;
+    }
+    json_open(out, name, '{');
+    json_put_text(out, "type", "array");
+    json_put_unsigned(out, "maxItems", field->most);
+    put_base64(out, "items");
+    json_close(out, '}');
+}
+
+static void put_required(struct buffer *out, const char *name) {
+    json_open(out, NULL, '{');
+    json_open(out, "required", '[');
+    json_put_text(out, NULL, name);
+    json_close(out, ']');
+    json_close(out, '}');
+}
+
+/* Of an object. Texts that are no UTF-8 stand as NAME_base64. */
+static void put_members(struct buffer *out, const struct api_field *fields) {
+    const struct api_field *others = NULL;
+    char other[64];
+    json_open(out, "properties", '{');
+    for (const struct api_field *field = fields; field->name != NULL; field++) {
+        if (field->name[0] == '\0') {
+            others = field;
+            continue;
+        }
+        put_schema(out, field->name, field);
+        if (may_be_bytes(field)) {
+            snprintf(other, sizeof other, "%s_base64", field->name);
+            put_bytes_schema(out, other, field);
+        }
+    }
+    json_close(out, '}');
+    if (others != NULL) {
+        put_schema(out, "additionalProperties", others);
+    }
+    json_open(out, "allOf", '[');
+    json_append_text(out, "true");
+    for (const struct api_field *field = fields; field->name != NULL; field++) {
+        if (field->is_needed) {
+            json_open(out, NULL, '{');
+            json_open(out, "anyOf", '[');
+            put_required(out, field->name);
+            if (may_be_bytes(field)) {
+                snprintf(other, sizeof other, "%s_base64", field->name);
+                put_required(out, other);
+            }
+            json_close(out, ']');
+            json_close(out, '}');
+        }
+    }
+    json_close(out, ']');
+}
+
+/* Opens what holds `type`; the schema follows. */
+static void open_content(struct buffer *out, const char *type) {
+    json_open(out, "content", '{');
+    json_open(out, type, '{');
+    json_open(out, "schema", '{');
+}
+
+static void close_content(struct buffer *out) {
+    json_close(out, '}');
+    json_close(out, '}');
+    json_close(out, '}');
+}
+
+static void put_json_content(struct buffer *out, const struct api_field *fields, bool is_closed) {
+    open_content(out, "application/json");
+    json_put_text(out, "type", "object");
+    put_members(out, fields);
+    if (is_closed) {
+        json_put_bool(out, "additionalProperties", false);
+    }
+    close_content(out);
+}
+
+static void put_reference(struct buffer *out, const char *name, const char *place) {
+    json_open(out, name, '{');
+    json_put_text(out, "$ref", place);
+    json_close(out, '}');
+}
+
+/* --- routes ----------------------------------------------------------------------------------- */
+
+/* Such as "get_session": a method in small letters, and the path. */
+static void put_id(struct buffer *out, const struct api_route *route) {
+    char id[64];
+    snprintf(id, sizeof id, "%s%s", route->method, route->path);
+    for (char *c = id; *c != '\0'; c++) {
+        *c = isalnum((unsigned char)*c) ? (char)tolower((unsigned char)*c) : '_';
+    }
+    json_put_text(out, "operationId", id);
+}
+
+static void put_parameter(struct buffer *out, const struct api_field *field, const char *place) {
+    json_open(out, NULL, '{');
+    json_put_text(out, "name", field->name);
+    json_put_text(out, "in", place);
+    json_put_bool(out, "required", field->is_needed);
+    put_schema(out, "schema", field);
+    json_close(out, '}');
+}
+
+static void put_parameters(struct buffer *out, const struct api_route *route) {
+    static const struct api_field mark = API_FIELD(
+        "X-Invoke-KV", TEXT, "any value: pages of other sites cannot send it", .is_needed = true);
+    json_open(out, "parameters", '[');
+    static const struct api_field match = API_FIELD(
+        "If-Match", TEXT, "only while the key has a version that this names, or * any; else 412");
+    static const struct api_field none_match = API_FIELD(
+        "If-None-Match", TEXT, "to read: 304 while the key has this version; to write: * alone");
+    bool is_read = strcmp(route->method, "GET") == 0;
+    for (const struct api_field *field = route->query; field->name != NULL; field++) {
+        put_parameter(out, field, "query");
+    }
+    if (route->knows_tags) {
+        put_parameter(out, &none_match, "header");
+    }
+    if (route->knows_tags && !is_read) {
+        put_parameter(out, &match, "header");
+    }
+    if (!is_read) {
+        put_parameter(out, &mark, "header");
+    }
+    json_close(out, ']');
+}
+
+static void put_body(struct buffer *out, const struct api_route *route) {
+    if (!route->takes_bytes && route->members[0].name == NULL) {
+        return;
+    }
+    json_open(out, "requestBody", '{');
+    json_put_bool(out, "required", true);
+    if (route->takes_bytes) {
+        open_content(out, "application/octet-stream");
+        close_content(out);
+    } else {
+        put_json_content(out, route->members, true);
+    }
+    json_close(out, '}');
+}
+
+static void put_answers(struct buffer *out, const struct api_route *route) {
+    char status[16];
+    snprintf(status, sizeof status, "%u", route->status > 0 ? route->status : 200);
+    json_open(out, "responses", '{');
+    json_open(out, status, '{');
+    json_put_text(out, "description", route->help);
+    if (route->answer != NULL) {
+        put_json_content(out, route->answer, false);
+    } else if (route->answer_type != NULL) {
+        open_content(out, route->answer_type);
+        close_content(out);
+    }
+    json_close(out, '}');
+    if (route->knows_tags && strcmp(route->method, "GET") == 0) {
+        json_open(out, "304", '{');
+        json_put_text(out, "description", "The key has the version that If-None-Match names");
+        json_close(out, '}');
+    }
+    put_reference(out, "default", "#/components/responses/Error");
+    json_close(out, '}');
+}
+
+static void put_route(struct buffer *out, const struct api_route *route) {
+    char method[8];
+    size_t size = 0;
+    for (; route->method[size] != '\0'; size++) {
+        method[size] = (char)tolower((unsigned char)route->method[size]);
+    }
+    method[size] = '\0';
+    json_open(out, method, '{');
+    put_id(out, route);
+    json_put_text(out, "summary", route->help);
+    json_put_text(out, "x-role", api_role_name(route->role));
+    if (route->role == API_ANYBODY) {
+        json_open(out, "security", '[');
+        json_close(out, ']');
+    }
+    put_parameters(out, route);
+    put_body(out, route);
+    put_answers(out, route);
+    json_close(out, '}');
+}
+
+/* Routes of one path stand behind each other. */
+static void put_paths(struct buffer *out) {
+    const struct api_route *route;
+    const char *path = "";
+    json_open(out, "paths", '{');
+    for (size_t i = 0; (route = api_route_at(i)) != NULL; i++) {
+        if (strcmp(route->path, path) != 0) {
+            if (i > 0) {
+                json_close(out, '}');
+            }
+            path = route->path;
+            json_open(out, path, '{');
+        }
+        put_route(out, route);
+    }
+    json_close(out, '}');
+    json_close(out, '}');
+}
+
+/* --- all -------------------------------------------------------------------------------------- */
+
+static void put_scheme(struct buffer *out, const char *name, const char *help) {
+    json_open(out, name, '{');
+    json_put_text(out, "type", "http");
+    json_put_text(out, "scheme", name);
+    json_put_text(out, "description", help);
+    json_close(out, '}');
+}
+
+static void put_components(struct buffer *out) {
+    static const struct api_field of_error[] = {API_FIELD("code", TEXT, NULL, .is_needed = true),
+                                                API_FIELD("message", TEXT, NULL, .is_needed = true),
+                                                {.name = NULL}};
+    static const struct api_field error[] = {
+        API_FIELD("error", OBJECT, NULL, .is_needed = true, .members = of_error), {.name = NULL}};
+    json_open(out, "components", '{');
+    json_open(out, "securitySchemes", '{');
+    put_scheme(out, "basic", "admin, service or a project, and its secret or token");
+    put_scheme(out, "bearer", "a session, as POST /session answers it");
+    json_close(out, '}');
+    json_open(out, "responses", '{');
+    json_open(out, "Error", '{');
+    json_put_text(out, "description", "What is wrong; docs/api.md lists the codes");
+    put_json_content(out, error, false);
+    json_close(out, '}');
+    json_close(out, '}');
+    json_close(out, '}');
+}
+
+static void put_security(struct buffer *out) {
+    json_open(out, "security", '[');
+    for (unsigned i = 0; i < 2; i++) {
+        json_open(out, NULL, '{');
+        json_open(out, i == 0 ? "basic" : "bearer", '[');
+        json_close(out, ']');
+        json_close(out, '}');
+    }
+    json_close(out, ']');
+}
+
+static bool describe(struct exchange *exchange) {
+    struct buffer *out = api_json(exchange);
+    json_open(out, NULL, '{');
+    json_put_text(out, "openapi", "3.1.0");
+    json_open(out, "info", '{');
+    json_put_text(out, "title", "invoke-kv");
+    json_put_text(out, "version", release_name());
+    json_close(out, '}');
+    json_open(out, "servers", '[');
+    json_open(out, NULL, '{');
+    json_put_text(out, "url", "/api/v1");
+    json_close(out, '}');
+    json_close(out, ']');
+    put_security(out);
+    put_paths(out);
+    put_components(out);
+    json_end_line(out);
+    return true;
+}
+
+static const struct api_route routes[] = {
+    {"GET", "/openapi.json", describe, API_ANYBODY,
+     .help = "These requests in the form of OpenAPI 3.1, with types, bounds and answers",
+     .answer_type = "application/json"},
+};
+
+const struct api_theme api_description = API_THEME(routes);

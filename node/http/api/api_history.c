@@ -1,0 +1,429 @@
+/* What is looked at when something is slow: /history, how the nodes were in the last days;
+ * /slowlog; /hotkeys and /bigkeys of a project. */
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "base/json.h"
+#include "node/http/api/api.h"
+
+/* Name and value, as long as `fields` are left. */
+static bool next_field(struct slice *reply, int64_t *fields, struct slice *name) {
+    if (*fields < 2) {
+        return false;
+    }
+    *fields -= 2;
+    *name = reply_next(reply).text;
+    return true;
+}
+
+/* Figures come as numbers with commas between them. */
+static void put_node(struct buffer *out, struct slice *reply) {
+    struct slice name;
+    char member[64];
+    json_open(out, NULL, '{');
+    for (int64_t left = reply_next(reply).integer; next_field(reply, &left, &name);) {
+        struct reply value = reply_next(reply);
+        snprintf(member, sizeof member, "%.*s", (int)name.size, (const char *)name.data);
+        if (value.kind == REPLY_INTEGER) {
+            json_put_integer(out, member, value.integer);
+        } else {
+            json_open(out, member, '[');
+            buffer_append_slice(out, value.text);
+            json_close(out, ']');
+        }
+    }
+    json_close(out, '}');
+}
+
+static void put_mark(struct buffer *out, struct slice *reply) {
+    uint64_t shards = 0;
+    struct slice name, kind = {0};
+    json_open(out, NULL, '{');
+    for (int64_t left = reply_next(reply).integer; next_field(reply, &left, &name);) {
+        struct reply value = reply_next(reply);
+        if (slice_equal(name, slice_of("kind"))) {
+            kind = value.text;
+            json_put_words(out, "kind", kind);
+        } else if (slice_equal(name, slice_of("at_ms"))) {
+            json_put_integer(out, "at_ms", value.integer);
+        } else if (slice_equal(name, slice_of("node"))) {
+            json_put_integer(out, "node", value.integer);
+        } else if (slice_equal(name, slice_of("text"))) {
+            json_put_words(out, "text", value.text);
+        } else if (slice_equal(name, slice_of("value"))) {
+            shards = (uint64_t)value.integer;
+        }
+    }
+    json_open(out, "shards", '[');
+    for (unsigned i = 0; i < LIMIT_FEW_SHARDS && slice_equal(kind, slice_of("leads")); i++) {
+        if ((shards >> i & 1) != 0) {
+            json_put_unsigned(out, NULL, i);
+        }
+    }
+    json_close(out, ']');
+    json_close(out, '}');
+}
+
+static void put_list(struct buffer *out, const char *name, struct slice *reply,
+                     void (*put)(struct buffer *out, struct slice *reply)) {
+    json_open(out, name, '[');
+    for (int64_t n = reply_next(reply).integer; n > 0; n--) {
+        put(out, reply);
+    }
+    json_close(out, ']');
+}
+
+static void put_history(struct buffer *out, struct slice reply) {
+    struct slice name;
+    json_open(out, NULL, '{');
+    for (int64_t left = reply_next(&reply).integer; next_field(&reply, &left, &name);) {
+        if (slice_equal(name, slice_of("nodes"))) {
+            put_list(out, "nodes", &reply, put_node);
+        } else if (slice_equal(name, slice_of("marks"))) {
+            put_list(out, "marks", &reply, put_mark);
+        } else if (slice_equal(name, slice_of("from_ms"))) {
+            json_put_integer(out, "from_ms", reply_next(&reply).integer);
+        } else if (slice_equal(name, slice_of("step_ms"))) {
+            json_put_integer(out, "step_ms", reply_next(&reply).integer);
+        } else {
+            reply_skip(&reply);
+        }
+    }
+    json_end_line(out);
+}
+
+static bool get_history(struct exchange *exchange) {
+    static const struct {
+        const char *parameter, *word;
+    } options[] = {{"node", "NODE"}, {"from", "FROM"}, {"to", "TO"}, {"step", "STEP"}};
+    enum { OPTIONS = sizeof options / sizeof options[0] };
+    struct api_word numbers[OPTIONS];
+    struct slice argv[2 + 2 * OPTIONS] = {slice_of("CLUSTER"), slice_of("HISTORY")};
+    struct slice reply;
+    for (unsigned i = 0; i < OPTIONS; i++) {
+        argv[2 + 2 * i] = slice_of(options[i].word);
+        argv[3 + 2 * i] =
+            api_number(&numbers[i], api_asked(exchange, options[i].parameter)->number);
+    }
+    if (!api_connect(exchange) || !api_ask(exchange, 2 + 2 * OPTIONS, argv, &reply)) {
+        return false;
+    }
+    put_history(api_json(exchange), reply);
+    return true;
+}
+
+/* --- /slowlog --------------------------------------------------------------------------------- */
+
+static void put_word(struct buffer *out, struct slice *reply) {
+    struct slice word = reply_next(reply).text;
+    json_put_words(out, NULL, word);
+}
+
+static void put_operation(struct buffer *out, struct slice *reply) {
+    struct slice name;
+    char member[64];
+    json_open(out, NULL, '{');
+    for (int64_t left = reply_next(reply).integer; next_field(reply, &left, &name);) {
+        snprintf(member, sizeof member, "%.*s", (int)name.size, (const char *)name.data);
+        if (slice_equal(name, slice_of("words"))) {
+            put_list(out, "words", reply, put_word);
+            continue;
+        }
+        struct reply value = reply_next(reply);
+        if (slice_equal(name, slice_of("failed"))) {
+            json_put_bool(out, "failed", value.integer != 0);
+        } else if (value.kind == REPLY_INTEGER) {
+            json_put_integer(out, member, value.integer);
+        } else {
+            json_put_bytes(out, member, value.text);
+        }
+    }
+    json_close(out, '}');
+}
+
+/* Whoever may see all projects need not name one. */
+static bool get_slowlog(struct exchange *exchange) {
+    struct api_word count;
+    bool is_named = api_asked(exchange, "project")->text.size > 0;
+    if (!(is_named ? api_enter(exchange) : api_connect(exchange))) {
+        return false;
+    }
+    bool is_about_all = !is_named && exchange->pass.who.role != ROLE_TOKEN;
+    const struct slice argv[] = {slice_of(is_about_all ? "CLUSTER" : "PROJECT"),
+                                 slice_of("SLOWLOG"),
+                                 api_number(&count, api_asked(exchange, "limit")->number)};
+    struct slice reply;
+    if (!api_ask(exchange, 3, argv, &reply)) {
+        return false;
+    }
+    struct buffer *out = api_json(exchange);
+    json_open(out, NULL, '{');
+    put_list(out, "operations", &reply, put_operation);
+    json_end_line(out);
+    return true;
+}
+
+static bool reset_slowlog(struct exchange *exchange) {
+    const struct slice argv[] = {slice_of("SLOWLOG"), slice_of("RESET")};
+    struct slice reply;
+    return api_enter(exchange) && api_ask(exchange, 2, argv, &reply);
+}
+
+/* --- /hotkeys --------------------------------------------------------------------------------- */
+
+static void put_decimal(struct buffer *out, const char *name, struct slice text) {
+    json_put_name(out, name);
+    buffer_append_slice(out, text);
+}
+
+static void put_hot_key(struct buffer *out, struct slice *reply) {
+    struct slice name;
+    struct slice key = {0};
+    json_open(out, NULL, '{');
+    for (int64_t left = reply_next(reply).integer; next_field(reply, &left, &name);) {
+        struct reply value = reply_next(reply);
+        if (slice_equal(name, slice_of("key"))) {
+            key = value.text;
+            json_put_bytes(out, "key", key);
+        } else if (slice_equal(name, slice_of("key_bytes"))) {
+            json_put_bool(out, "is_cut", (size_t)value.integer > key.size);
+        } else {
+            put_decimal(out, "requests_per_second", value.text);
+        }
+    }
+    json_close(out, '}');
+}
+
+static bool get_hot_keys(struct exchange *exchange) {
+    struct api_word count;
+    const struct slice argv[] = {slice_of("PROJECT"), slice_of("HOTKEYS"),
+                                 api_number(&count, api_asked(exchange, "limit")->number)};
+    struct slice reply, name;
+    if (!api_enter(exchange) || !api_ask(exchange, 3, argv, &reply)) {
+        return false;
+    }
+    struct buffer *out = api_json(exchange);
+    json_open(out, NULL, '{');
+    for (int64_t left = reply_next(&reply).integer; next_field(&reply, &left, &name);) {
+        if (slice_equal(name, slice_of("keys"))) {
+            put_list(out, "keys", &reply, put_hot_key);
+        } else {
+            put_decimal(out, "requests_per_second", reply_next(&reply).text);
+        }
+    }
+    json_end_line(out);
+    return true;
+}
+
+/* --- /bigkeys --------------------------------------------------------------------------------- */
+
+enum {
+    BIG_MAX = 100,
+    BIG_PAGE = 1000,
+    BIG_LOOK_MS = 500 /* a request looks at keys for so long */
+};
+
+struct big_key {
+    struct buffer key;
+    int64_t size;
+    int64_t left_ms;
+    int64_t version;
+};
+
+struct big_keys {
+    size_t n, most;
+    uint64_t seen;
+    struct big_key keys[BIG_MAX]; /* the largest first */
+    struct buffer next;           /* where to go on */
+    bool is_done;
+};
+
+/* The name is copied only of one that is among the largest so far. */
+static void note_key(struct big_keys *big, struct slice name, const struct big_key *found) {
+    size_t at = big->n;
+    while (at > 0 && big->keys[at - 1].size < found->size) {
+        at--;
+    }
+    if (at == big->most) {
+        return;
+    }
+    if (big->n == big->most) {
+        buffer_free(&big->keys[--big->n].key);
+    }
+    memmove(&big->keys[at + 1], &big->keys[at], (big->n - at) * sizeof big->keys[0]);
+    big->keys[at] = *found;
+    buffer_append_slice(&big->keys[at].key, name);
+    big->n++;
+}
+
+static bool look_at_page(struct exchange *exchange, struct big_keys *big) {
+    struct api_word count;
+    const struct slice argv[] = {slice_of("BROWSE"), api_asked(exchange, "prefix")->text,
+                                 slice_of("FROM"),   buffer_slice(&big->next),
+                                 slice_of("COUNT"),  api_number(&count, BIG_PAGE)};
+    struct slice reply;
+    if (!api_ask(exchange, 6, argv, &reply)) {
+        return false;
+    }
+    (void)reply_next(&reply);
+    struct reply place = reply_next(&reply);
+    big->next.size = 0;
+    big->is_done = place.kind == REPLY_NIL;
+    buffer_append_slice(&big->next, place.text);
+    for (int64_t n = reply_next(&reply).integer; n > 0; n--) {
+        (void)reply_next(&reply);
+        struct slice name = reply_next(&reply).text;
+        struct big_key found = {.size = reply_next(&reply).integer};
+        found.left_ms = reply_next(&reply).integer;
+        found.version = reply_next(&reply).integer;
+        note_key(big, name, &found);
+        big->seen++;
+    }
+    return true;
+}
+
+static void put_big_keys(struct buffer *out, const struct big_keys *big) {
+    struct reply next = {.kind = big->is_done ? REPLY_NIL : REPLY_BULK,
+                         .text = buffer_slice(&big->next)};
+    json_open(out, NULL, '{');
+    json_open(out, "keys", '[');
+    for (size_t i = 0; i < big->n; i++) {
+        const struct big_key *key = &big->keys[i];
+        json_open(out, NULL, '{');
+        json_put_bytes(out, "key", buffer_slice(&key->key));
+        json_put_integer(out, "size", key->size);
+        api_put_time_left(out, key->left_ms);
+        json_put_integer(out, "version", key->version);
+        json_close(out, '}');
+    }
+    json_close(out, ']');
+    json_put_unsigned(out, "seen", big->seen);
+    api_put_next(out, &next);
+    json_end_line(out);
+}
+
+static bool get_big_keys(struct exchange *exchange) {
+    struct big_keys *big = mem_zalloc(1, sizeof *big);
+    uint64_t until_ms = figures_wall_ms() + BIG_LOOK_MS;
+    uint64_t limit = api_asked(exchange, "limit")->number;
+    big->most = limit > 0 ? limit : 1;
+    buffer_append_slice(&big->next, api_asked(exchange, "after")->text);
+    bool is_good = api_enter(exchange);
+    do {
+        is_good = is_good && look_at_page(exchange, big);
+    } while (is_good && !big->is_done && figures_wall_ms() < until_ms);
+    if (is_good) {
+        put_big_keys(api_json(exchange), big);
+    }
+    for (size_t i = 0; i < big->n; i++) {
+        buffer_free(&big->keys[i].key);
+    }
+    buffer_free(&big->next);
+    mem_free(big);
+    return is_good;
+}
+
+/* --- routes ----------------------------------------------------------------------------------- */
+
+static const struct api_field of_node[] = {API_ALWAYS("id", API_NUMBER),
+#define KEPT(number, name, fold, value, help) API_FIELD(name, POINTS, help, .is_needed = true),
+#include "node/history/kept.def"
+                                           {.name = NULL}};
+static const struct api_field of_mark[] = {
+    API_ALWAYS("at_ms", API_NUMBER),
+    API_ALWAYS("node", API_NUMBER),
+    API_FIELD("kind", CHOICE, NULL,
+              .choices = "started down up leads disk_full disk_has_room backup_failed "
+                         "archive_failed level",
+              .is_needed = true),
+    API_FIELD("text", TEXT, "version that started; why backups failed", .is_needed = true),
+    API_FIELD("shards", NUMBERS,
+              "of leads: led by this node from then on; of more than 64, `text` has their number",
+              .is_needed = true),
+    {.name = NULL}};
+static const struct api_field answer[] = {
+    API_FIELD("from_ms", NUMBER, "time of the first point", .is_needed = true),
+    API_FIELD("step_ms", NUMBER, "time from one point to the next", .is_needed = true),
+    API_FIELD("nodes", LIST, NULL, .members = of_node, .is_needed = true),
+    API_FIELD("marks", LIST, NULL, .members = of_mark, .is_needed = true),
+    {.name = NULL}};
+
+static const struct api_field of_operation[] = {
+    API_FIELD("id", NUMBER, "of this node's list", .is_needed = true),
+    API_ALWAYS("at_ms", API_NUMBER),
+    API_FIELD("node", NUMBER, "that the client talked to", .is_needed = true),
+    API_ALWAYS("project", API_TEXT),
+    API_ALWAYS("duration_us", API_NUMBER),
+    API_FIELD("failed", FLAG, "it was answered with an error", .is_needed = true),
+    API_FIELD("client", TEXT, "its address", .is_needed = true),
+    API_FIELD("name", TEXT, "that the client gave itself", .is_needed = true),
+    API_FIELD("words", LIST, "the command; long ones are cut", .is_needed = true),
+    {.name = NULL}};
+static const struct api_field slowlog_answer[] = {
+    API_FIELD("operations", LIST, "the newest first", .members = of_operation, .is_needed = true),
+    {.name = NULL}};
+static const struct api_field of_hot_key[] = {
+    API_ALWAYS("key", API_TEXT),
+    API_FIELD("is_cut", FLAG, "the key is longer", .is_needed = true),
+    API_ALWAYS("requests_per_second", API_DECIMAL),
+    {.name = NULL}};
+static const struct api_field hot_keys_answer[] = {
+    API_FIELD("requests_per_second", DECIMAL, "for all keys of the project", .is_needed = true),
+    API_FIELD("keys", LIST, "the busiest first", .members = of_hot_key, .is_needed = true),
+    {.name = NULL}};
+static const struct api_field of_big_key[] = {API_ALWAYS("key", API_TEXT),
+                                              API_ALWAYS("size", API_NUMBER),
+                                              API_OR_NULL("ttl_ms", API_NUMBER),
+                                              API_ALWAYS("version", API_NUMBER),
+                                              {.name = NULL}};
+static const struct api_field big_keys_answer[] = {
+    API_FIELD("keys", LIST, "the largest first", .members = of_big_key, .is_needed = true),
+    API_FIELD("seen", NUMBER, "keys that were looked at", .is_needed = true),
+    API_OR_NULL("next", API_PLACE),
+    {.name = NULL}};
+
+static const struct api_route routes[] = {
+    {.method = "GET",
+     .path = "/history",
+     .handle = get_history,
+     .role = API_SERVICE,
+     .help = "Figures of the last days, a point for each step, and what happened",
+     .query = {API_FIELD("node", NUMBER, "its id; 0: all", .most = UINT32_MAX),
+               API_FIELD("from", NUMBER, "Unix time in ms; 0: an hour before `to`",
+                         .most = INT64_MAX),
+               API_FIELD("to", NUMBER, "Unix time in ms; 0: now", .most = INT64_MAX),
+               API_FIELD("step", NUMBER, "at least so many ms from point to point",
+                         .most = INT64_MAX)},
+     .answer = answer},
+    {.method = "GET",
+     .path = "/slowlog",
+     .handle = get_slowlog,
+     .role = API_READER,
+     .help = "The newest slow operations of a project, or of all",
+     .query = {API_PROJECT,
+               API_FIELD("limit", NUMBER, "operations at most", .most = 1000, .initial = 50)},
+     .answer = slowlog_answer},
+    {.method = "DELETE",
+     .path = "/slowlog",
+     .handle = reset_slowlog,
+     .role = API_WRITER,
+     .help = "Forgets the slow operations of a project",
+     .query = {API_PROJECT},
+     .status = 204},
+    {.method = "GET",
+     .path = "/hotkeys",
+     .handle = get_hot_keys,
+     .role = API_READER,
+     .help = "The keys of a project that are asked most, from samples of the last minute",
+     .query = {API_PROJECT, API_FIELD("limit", NUMBER, "keys at most", .most = 32, .initial = 20)},
+     .answer = hot_keys_answer},
+    {.method = "GET",
+     .path = "/bigkeys",
+     .handle = get_big_keys,
+     .role = API_READER,
+     .help = "The largest keys of those that half a second is enough to look at",
+     .query = {API_PROJECT, API_FIELD("prefix", TEXT, "of the keys", .most = LIMIT_KEY_SIZE),
+               API_FIELD("after", PLACE, "`next` of the page before"),
+               API_FIELD("limit", NUMBER, "keys at most", .most = BIG_MAX, .initial = 20)},
+     .answer = big_keys_answer}};
+const struct api_theme api_history = API_THEME(routes);

@@ -1,0 +1,382 @@
+/* /key and /value: reading and changing one key of a project. */
+#include <inttypes.h>
+
+#include "node/http/api/keys.h"
+#include "node/http/api/tags.h"
+
+static bool refuse_missing(struct exchange *exchange) {
+    return api_fail(exchange, 404, "NOKEY", "there is no such key");
+}
+
+/* The condition of a change does not hold. */
+static bool refuse_changed(struct exchange *exchange, const struct key_change *change) {
+    return api_fail(exchange, change->has_tags ? 412 : 409, "CHANGED",
+                    change->must_exist ? "there is no such key"
+                    : change->has_version && change->version == 0
+                        ? "there is such a key already"
+                        : "somebody else changed the key meanwhile: read it again");
+}
+
+/* --- reading ---------------------------------------------------------------------------------- */
+
+bool key_look_at(struct exchange *exchange, struct slice key, struct key_facts *facts) {
+    const struct slice argv[] = {slice_of("BROWSE"), key, slice_of("COUNT"), slice_of("1")};
+    struct slice reply;
+    if (!api_ask(exchange, 4, argv, &reply)) {
+        return false;
+    }
+    *facts = (struct key_facts){.left_ms = -1};
+    (void)reply_next(&reply);
+    reply_skip(&reply);
+    if (reply_next(&reply).integer == 0) {
+        return true;
+    }
+    (void)reply_next(&reply);
+    if (slice_equal(reply_next(&reply).text, key)) { /* else it is the first behind that place */
+        facts->size = reply_next(&reply).integer;
+        facts->left_ms = reply_next(&reply).integer;
+        facts->version = reply_next(&reply).integer;
+    }
+    return true;
+}
+
+/* The same for a key that must be there. */
+static bool look_at(struct exchange *exchange, struct slice key, struct key_facts *facts) {
+    return key_look_at(exchange, key, facts) && (facts->version > 0 || refuse_missing(exchange));
+}
+
+/* Whether the client has this version already: then it hears no more. */
+static bool is_known(struct exchange *exchange, const struct key_facts *facts) {
+    struct slice tags = exchange->request->if_none_match;
+    exchange->reply.version = (uint64_t)facts->version;
+    if (tags.size == 0 ||
+        (tags_read(tags) != TAGS_ANY && !tags_name(tags, (uint64_t)facts->version, false))) {
+        return false;
+    }
+    exchange->reply.status = 304;
+    return true;
+}
+
+/* Value, version and time to live of one instant. */
+static bool read_key(struct exchange *exchange, struct slice key, struct slice *value,
+                     struct key_facts *facts) {
+    const struct slice getver[] = {slice_of("GETVER"), key};
+    const struct slice pttl[] = {slice_of("PTTL"), key};
+    struct slice reply;
+    link_say(&exchange->link, "MULTI");
+    link_send(&exchange->link, 2, getver);
+    link_send(&exchange->link, 2, pttl);
+    if (!api_exec(exchange, 2, &reply)) {
+        return false;
+    }
+    (void)reply_next(&reply);
+    struct reply first = reply_next(&reply);
+    if (first.kind == REPLY_ERROR) {
+        return api_fail_reply(exchange, first.text);
+    }
+    if (first.kind != REPLY_ARRAY) {
+        return refuse_missing(exchange);
+    }
+    *value = reply_next(&reply).text;
+    facts->size = (int64_t)value->size;
+    facts->version = reply_next(&reply).integer;
+    facts->left_ms = reply_next(&reply).integer;
+    return true;
+}
+
+void key_put(struct buffer *out, struct slice key, const struct slice *value,
+             const struct key_facts *facts) {
+    json_open(out, NULL, '{');
+    json_put_bytes(out, "key", key);
+    if (value != NULL) {
+        json_put_bytes(out, "value", *value);
+    }
+    json_put_integer(out, "size", facts->size);
+    json_put_integer(out, "version", facts->version);
+    api_put_time_left(out, facts->left_ms);
+}
+
+static void answer_key(struct exchange *exchange, struct slice key, const struct slice *value,
+                       const struct key_facts *facts) {
+    struct buffer *out = api_json(exchange);
+    key_put(out, key, value, facts);
+    json_end_line(out);
+}
+
+static bool tell_key(struct exchange *exchange, struct slice key, struct key_facts *facts) {
+    struct slice value = {0};
+    bool is_shown = facts->size <= KEYS_SHOWN_MAX;
+    if (is_shown && !read_key(exchange, key, &value, facts)) {
+        return false;
+    }
+    answer_key(exchange, key, is_shown ? &value : NULL, facts);
+    return true;
+}
+
+static bool tell_value(struct exchange *exchange, struct slice key, struct key_facts *facts) {
+    struct slice value = {0};
+    if (!http_hold(exchange->connection, 2 * (uint64_t)facts->size)) {
+        return api_fail(exchange, 429, "BUSY", "too many large values are on their way");
+    }
+    if (!read_key(exchange, key, &value, facts)) {
+        return false;
+    }
+    struct buffer *headers = &exchange->reply.headers;
+    buffer_append_slice(api_json(exchange), value);
+    exchange->reply.type = "application/octet-stream";
+    buffer_printf(headers, "X-Version: %" PRId64 "\r\n", facts->version);
+    buffer_append_slice(headers, slice_of("Content-Disposition: attachment; filename=value\r\n"
+                                          "Content-Security-Policy: sandbox\r\n"));
+    return true;
+}
+
+/* `tell` brings the facts up to the moment of what it answers. */
+static bool get(struct exchange *exchange, bool (*tell)(struct exchange *exchange, struct slice key,
+                                                        struct key_facts *facts)) {
+    struct slice key = api_asked(exchange, "key")->text;
+    struct key_facts facts = {0};
+    if (!api_enter(exchange) || !look_at(exchange, key, &facts)) {
+        return false;
+    }
+    if (is_known(exchange, &facts)) {
+        return true;
+    }
+    bool is_good = tell(exchange, key, &facts);
+    exchange->reply.version = (uint64_t)facts.version;
+    return is_good;
+}
+
+static bool get_key(struct exchange *exchange) {
+    return get(exchange, tell_key);
+}
+
+static bool get_value(struct exchange *exchange) {
+    return get(exchange, tell_value);
+}
+
+/* --- changing --------------------------------------------------------------------------------- */
+
+/* The version that a write made, as long as the value is still the one written: whoever goes on
+ * from there overwrites nobody's change unseen. */
+static bool answer_version(struct exchange *exchange, const struct key_change *change) {
+    const struct slice argv[] = {slice_of("GETVER"), change->key};
+    struct slice reply;
+    int64_t version = 0;
+    if (change->value.size <= KEYS_SHOWN_MAX) {
+        if (!api_ask(exchange, 2, argv, &reply)) {
+            return false;
+        }
+        if (reply_next(&reply).kind == REPLY_ARRAY &&
+            slice_equal(reply_next(&reply).text, change->value)) {
+            version = reply_next(&reply).integer;
+        }
+    }
+    struct buffer *out = api_json(exchange);
+    json_open(out, NULL, '{');
+    if (version > 0) {
+        json_put_integer(out, "version", version);
+    } else {
+        json_put_null(out, "version");
+    }
+    json_end_line(out);
+    return true;
+}
+
+unsigned key_set_words(const struct key_change *change, struct slice words[KEY_SET_WORDS],
+                       struct api_word numbers[2]) {
+    unsigned n = 0;
+    words[n++] = slice_of("SET");
+    words[n++] = change->key;
+    words[n++] = change->value;
+    if (!change->has_ttl) {
+        words[n++] = slice_of("KEEPTTL");
+    } else if (change->ttl_ms > 0) {
+        words[n++] = slice_of("PX");
+        words[n++] = api_number(&numbers[0], change->ttl_ms);
+    }
+    if (change->has_version) {
+        words[n++] = slice_of("IFVER");
+        words[n++] = api_number(&numbers[1], change->version);
+    } else if (change->must_exist) {
+        words[n++] = slice_of("XX");
+    }
+    return n;
+}
+
+/* A condition of HTTP instead of if_version. Of several tags one can be the present version's,
+ * which must then stay until the change. */
+static bool take_tags(struct exchange *exchange, struct key_change *change) {
+    struct slice match = exchange->request->if_match;
+    struct slice none_match = exchange->request->if_none_match;
+    struct key_facts facts;
+    change->has_tags = match.size > 0 || none_match.size > 0;
+    if (!change->has_tags) {
+        return true;
+    }
+    if (change->has_version || (match.size > 0 && none_match.size > 0)) {
+        return api_fail(exchange, 400, "ERR",
+                        "of If-Match, If-None-Match and if_version a change takes one");
+    }
+    if (none_match.size > 0) {
+        change->has_version = true;
+        return tags_read(none_match) == TAGS_ANY ||
+               api_fail(exchange, 400, "ERR",
+                        "a change takes If-None-Match: *, for a key that must be new");
+    }
+    enum tags tags = tags_read(match);
+    change->must_exist = tags == TAGS_ANY;
+    if (tags != TAGS_LIST) {
+        return tags == TAGS_ANY ||
+               api_fail(exchange, 400, "ERR",
+                        "If-Match takes what the header ETag said, with its quotes, or *");
+    }
+    if (!key_look_at(exchange, change->key, &facts)) {
+        return false;
+    }
+    change->has_version = true;
+    change->version = (uint64_t)facts.version;
+    return (facts.version > 0 && tags_name(match, change->version, true)) ||
+           api_fail(exchange, 412, "CHANGED", "the key has none of these versions%s",
+                    memmem(match.data, match.size, "W/", 2) != NULL
+                        ? ", of which those with W/ never count for a change"
+                        : "");
+}
+
+static bool set_key(struct exchange *exchange, struct key_change *change) {
+    struct slice words[KEY_SET_WORDS];
+    struct api_word numbers[2];
+    struct slice reply;
+    if (!api_enter(exchange) || !take_tags(exchange, change) ||
+        !api_ask(exchange, key_set_words(change, words, numbers), words, &reply)) {
+        return false;
+    }
+    return reply_next(&reply).kind == REPLY_NIL ? refuse_changed(exchange, change)
+                                                : answer_version(exchange, change);
+}
+
+/* "ttl_ms": null takes the time to live away. */
+static struct key_change change_of(const struct exchange *exchange) {
+    const struct api_value *ttl = api_asked(exchange, "ttl_ms");
+    const struct api_value *version = api_asked(exchange, "if_version");
+    return (struct key_change){.key = api_asked(exchange, "key")->text,
+                               .has_ttl = ttl->is_given,
+                               .ttl_ms = ttl->number,
+                               .has_version = version->is_given,
+                               .version = version->number};
+}
+
+static bool put_key_object(struct exchange *exchange) {
+    struct key_change change = change_of(exchange);
+    change.value = api_asked(exchange, "value")->text;
+    return set_key(exchange, &change);
+}
+
+static bool put_value(struct exchange *exchange) {
+    struct key_change change = change_of(exchange);
+    if (!http_take_body(exchange, exchange->http->max_value)) {
+        return false;
+    }
+    change.value = exchange->body;
+    return set_key(exchange, &change);
+}
+
+/* Within a transaction, so that it happens only while the version is the one that was read. */
+static bool set_ttl(struct exchange *exchange, const struct key_change *change) {
+    struct api_word number, version;
+    const struct slice watch[] = {slice_of("WATCHVER"), change->key,
+                                  api_number(&version, change->version)};
+    const struct slice expire[] = {slice_of("PEXPIRE"), change->key,
+                                   api_number(&number, change->ttl_ms)};
+    const struct slice persist[] = {slice_of("PERSIST"), change->key};
+    const struct slice exists[] = {slice_of("EXISTS"), change->key};
+    struct slice reply;
+    link_say(&exchange->link, "MULTI");
+    if (change->has_version) {
+        link_send(&exchange->link, 3, watch);
+    }
+    link_send(&exchange->link, 2, exists);
+    link_send(&exchange->link, change->ttl_ms > 0 ? 3 : 2, change->ttl_ms > 0 ? expire : persist);
+    if (!api_exec(exchange, 2 + change->has_version, &reply)) {
+        return false;
+    }
+    if (reply_next(&reply).kind == REPLY_NIL) {
+        return refuse_changed(exchange, change);
+    }
+    bool is_there = reply_next(&reply).integer > 0;
+    struct reply second = reply_next(&reply);
+    if (second.kind == REPLY_ERROR) {
+        return api_fail_reply(exchange, second.text);
+    }
+    return is_there ||
+           (change->must_exist ? refuse_changed(exchange, change) : refuse_missing(exchange));
+}
+
+static bool patch_key(struct exchange *exchange) {
+    struct key_change change = change_of(exchange);
+    struct key_facts facts = {0};
+    if (!api_enter(exchange) || !take_tags(exchange, &change) || !set_ttl(exchange, &change) ||
+        !look_at(exchange, change.key, &facts)) {
+        return false;
+    }
+    answer_key(exchange, change.key, NULL, &facts);
+    return true;
+}
+
+static bool delete_key(struct exchange *exchange) {
+    const struct api_value *version = api_asked(exchange, "if_version");
+    struct key_change change = {.key = api_asked(exchange, "key")->text,
+                                .has_version = version->is_given,
+                                .version = version->number};
+    struct api_word number;
+    struct slice reply;
+    if (!api_enter(exchange) || !take_tags(exchange, &change)) {
+        return false;
+    }
+    const struct slice argv[] = {slice_of("DELEX"), change.key, slice_of("IFVER"),
+                                 api_number(&number, change.version)};
+    if (!api_ask(exchange, change.has_version ? 4 : 2, argv, &reply)) {
+        return false;
+    }
+    return reply_next(&reply).integer > 0 ||
+           (change.has_version || change.must_exist ? refuse_changed(exchange, &change)
+                                                    : refuse_missing(exchange));
+}
+
+/* --- routes ----------------------------------------------------------------------------------- */
+
+#define KEY API_FIELD("key", TEXT, "the key", .is_needed = true)
+static const struct api_field key_answer[] = {
+    API_ALWAYS("key", API_TEXT), API_FIELD("value", TEXT, NULL), KEYS_FACTS, {.name = NULL}};
+static const struct api_field version_answer[] = {API_OR_NULL("version", API_NUMBER),
+                                                  {.name = NULL}};
+
+static const struct api_route routes[] = {
+    {"GET", "/key", get_key, API_READER,
+     .help = "A key's value, size, version and time to live; values over 1 MiB are left out",
+     .answer = key_answer, .query = {API_PROJECT, KEY}, .knows_tags = true},
+    {"PUT", "/key", put_key_object, API_WRITER, .help = "Sets a key's value",
+     .answer = version_answer, .query = {API_PROJECT, KEY},
+     .members = {API_FIELD("value", TEXT, "the new value", .is_needed = true),
+                 KEYS_TTL("time to live; left out: the key keeps its own; null: for ever",
+                          .least = 1, .may_be_null = true),
+                 API_IF_VERSION},
+     .knows_tags = true, .body_max = KEYS_OBJECT_MAX},
+    {"PATCH", "/key", patch_key, API_WRITER, .help = "Changes how long a key lives",
+     .answer = key_answer, .query = {API_PROJECT, KEY},
+     .members = {KEYS_TTL("time to live; null: for ever", .least = 1, .is_needed = true,
+                          .may_be_null = true),
+                 API_IF_VERSION},
+     .knows_tags = true},
+    {"DELETE", "/key", delete_key, API_WRITER, .help = "Deletes a key", .status = 204,
+     .query = {API_PROJECT, KEY, API_IF_VERSION}, .knows_tags = true},
+    {"GET", "/value", get_value, API_READER, .help = "A key's value, its bytes as they are",
+     .answer_type = "application/octet-stream", .query = {API_PROJECT, KEY}, .knows_tags = true},
+    {"PUT", "/value", put_value, API_WRITER, .help = "Sets a key's value to the bytes of the body",
+     .answer = version_answer,
+     .query = {API_PROJECT, KEY,
+               KEYS_TTL("time to live; left out: the key keeps its own; 0: for ever"),
+               API_IF_VERSION},
+     .knows_tags = true, .takes_bytes = true},
+};
+
+const struct api_theme api_key = API_THEME(routes);

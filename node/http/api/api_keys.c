@@ -1,0 +1,579 @@
+/* /keys and what is below it: many keys in one request. */
+#include <stdio.h>
+
+#include "node/http/api/keys.h"
+
+enum {
+    PAGE_MAX = 1000,                /* keys of a request */
+    PAGE_BYTES = 4 * 1024 * 1024,   /* what BROWSE answers with values, but for a large first one */
+    ANSWER_BYTES = 4 * 1024 * 1024, /* of JSON with values, and the one that is put last */
+    NAMES_BYTES = 512 * 1024,       /* of a body with names alone */
+    HOLD_FROM = 64 * 1024,          /* bytes of an answer that count as memory of the node */
+    BATCH_KEYS = 200,               /* written as one step ... */
+    BATCH_BYTES = 256 * 1024        /* ... with a single larger value */
+};
+
+static bool check_writer(struct exchange *exchange) {
+    const struct identity *who = &exchange->pass.who;
+    return who->role != ROLE_TOKEN || who->may_write ||
+           api_fail(exchange, 403, "NOPERM", "this token only reads");
+}
+
+/* --- pages ------------------------------------------------------------------------------------ */
+
+static void put_entry(struct buffer *out, struct slice *reply) {
+    int64_t n = reply_next(reply).integer;
+    struct slice name = reply_next(reply).text;
+    if (n == 1) {
+        json_open(out, NULL, '{');
+        json_put_bytes(out, "prefix", name);
+        json_close(out, '}');
+        return;
+    }
+    struct key_facts facts = {.size = reply_next(reply).integer};
+    facts.left_ms = reply_next(reply).integer;
+    facts.version = reply_next(reply).integer;
+    struct slice value = n > 4 ? reply_next(reply).text : slice_of("");
+    key_put(out, name, n > 4 && value.size <= KEYS_SHOWN_MAX ? &value : NULL, &facts);
+    json_close(out, '}');
+}
+
+static void put_page(struct buffer *out, struct slice reply) {
+    (void)reply_next(&reply);
+    struct reply place = reply_next(&reply);
+    int64_t n = reply_next(&reply).integer;
+    json_open(out, NULL, '{');
+    json_open(out, "entries", '[');
+    for (int64_t i = 0; i < n; i++) {
+        put_entry(out, &reply);
+    }
+    json_close(out, ']');
+    api_put_next(out, &place);
+    json_end_line(out);
+}
+
+/* `delimiter` may be empty. */
+static bool browse(struct exchange *exchange, struct slice delimiter, bool has_keys,
+                   bool has_values, struct slice *reply) {
+    struct api_word count;
+    struct slice pattern = api_asked(exchange, "match")->text;
+    uint64_t limit = api_asked(exchange, "limit")->number;
+    bool has_pattern = pattern.size > 0;
+    struct slice others = has_keys ? slice_of("*") : slice_of("[]"); /* which no key matches */
+    /* A folder does not tell whether a key in it matches. */
+    const struct slice argv[] = {slice_of("BROWSE"),    api_asked(exchange, "prefix")->text,
+                                 slice_of("DELIMITER"), has_pattern ? slice_of("") : delimiter,
+                                 slice_of("MATCH"),     has_pattern ? pattern : others,
+                                 slice_of("FROM"),      api_asked(exchange, "after")->text,
+                                 slice_of("COUNT"),     api_number(&count, limit > 0 ? limit : 1),
+                                 slice_of("VALUES")};
+    return api_enter(exchange) && api_ask(exchange, has_values ? 11 : 10, argv, reply);
+}
+
+static bool hold(struct exchange *exchange, uint64_t size) {
+    return size <= HOLD_FROM || http_hold(exchange->connection, size) ||
+           api_fail(exchange, 429, "BUSY", "too many values are on their way; try again later");
+}
+
+static bool list_keys(struct exchange *exchange) {
+    struct slice reply;
+    struct slice delimiter = api_asked(exchange, "delimiter")->text;
+    bool has_keys = api_asked(exchange, "folders_only")->number == 0;
+    bool has_values = api_asked(exchange, "values")->number == 1;
+    if ((has_values && !hold(exchange, PAGE_BYTES)) ||
+        !browse(exchange, delimiter, has_keys, has_values, &reply)) {
+        return false;
+    }
+    put_page(api_json(exchange), reply);
+    return true;
+}
+
+/* --- changes of the keys of a page ------------------------------------------------------------ */
+
+/* The keys of a page, which stays valid while other commands are given. */
+struct page {
+    struct buffer bytes;
+    struct reply place; /* of the next one */
+    struct slice keys[PAGE_MAX];
+    unsigned n;
+};
+
+static bool take_page(struct exchange *exchange, struct page *page) {
+    struct slice reply;
+    if (!browse(exchange, slice_of(""), true, false, &reply) || !check_writer(exchange)) {
+        return false; /* who only reads is refused also when there is nothing to change */
+    }
+    buffer_append_slice(&page->bytes, reply);
+    reply = buffer_slice(&page->bytes);
+    (void)reply_next(&reply);
+    page->place = reply_next(&reply);
+    page->n = (unsigned)reply_next(&reply).integer;
+    for (unsigned i = 0; i < page->n; i++) {
+        (void)reply_next(&reply);
+        page->keys[i] = reply_next(&reply).text;
+        for (unsigned k = 0; k < 3; k++) { /* size, time left, version */
+            (void)reply_next(&reply);
+        }
+    }
+    return true;
+}
+
+static void answer_page(struct exchange *exchange, const char *name, int64_t count,
+                        const struct page *page) {
+    struct buffer *out = api_json(exchange);
+    json_open(out, NULL, '{');
+    json_put_integer(out, name, count);
+    api_put_next(out, &page->place);
+    json_end_line(out);
+}
+
+/* One command deletes them, so that each of the keys goes or none does. */
+static bool delete_all(struct exchange *exchange, const struct slice *keys, unsigned n,
+                       int64_t *deleted) {
+    struct slice argv[1 + PAGE_MAX] = {slice_of("DEL")};
+    struct slice reply;
+    *deleted = 0;
+    if (n == 0) {
+        return true;
+    }
+    memcpy(argv + 1, keys, n * sizeof *keys);
+    if (!api_ask(exchange, 1 + n, argv, &reply)) {
+        return false;
+    }
+    *deleted = reply_next(&reply).integer;
+    return true;
+}
+
+static bool delete_keys(struct exchange *exchange) {
+    struct page page = {.n = 0};
+    int64_t deleted;
+    bool is_good = take_page(exchange, &page) && delete_all(exchange, page.keys, page.n, &deleted);
+    if (is_good) {
+        answer_page(exchange, "deleted", deleted, &page);
+    }
+    buffer_free(&page.bytes);
+    return is_good;
+}
+
+/* As one step: within a transaction. */
+static bool set_times(struct exchange *exchange, const struct page *page, int64_t *changed) {
+    const struct api_value *ttl = api_asked(exchange, "ttl_ms");
+    struct api_word number;
+    struct slice reply;
+    *changed = 0;
+    if (page->n == 0) {
+        return true;
+    }
+    link_say(&exchange->link, "MULTI");
+    for (unsigned i = 0; i < page->n; i++) {
+        const struct slice argv[] = {slice_of(ttl->is_null ? "PERSIST" : "PEXPIRE"), page->keys[i],
+                                     api_number(&number, ttl->number)};
+        link_send(&exchange->link, ttl->is_null ? 2 : 3, argv);
+    }
+    if (!api_exec(exchange, page->n, &reply)) {
+        return false;
+    }
+    for (int64_t n = reply_next(&reply).integer; n > 0; n--) {
+        struct reply result = reply_next(&reply);
+        if (result.kind == REPLY_ERROR) {
+            return api_fail_reply(exchange, result.text);
+        }
+        *changed += result.integer;
+    }
+    return true;
+}
+
+static bool patch_keys(struct exchange *exchange) {
+    struct page page = {.n = 0};
+    int64_t changed;
+    bool is_good = take_page(exchange, &page) && set_times(exchange, &page, &changed);
+    if (is_good) {
+        answer_page(exchange, "changed", changed, &page);
+    }
+    buffer_free(&page.bytes);
+    return is_good;
+}
+
+/* --- keys by their names ---------------------------------------------------------------------- */
+
+/* The names in the body, as u32+ each. */
+static bool take_names(struct exchange *exchange, struct buffer *names) {
+    struct api_list list;
+    api_list_begin(&list, exchange, "keys");
+    while (api_list_next(&list)) {
+        struct slice name = api_list_value(&list, NULL)->text;
+        if (name.size == 0 || name.size > LIMIT_KEY_SIZE) {
+            list.is_bad = !api_fail(exchange, 413, "TOOBIG", "a key has 1 to %d bytes, not %zu",
+                                    LIMIT_KEY_SIZE, name.size);
+            break;
+        }
+        buffer_put_bytes(names, name);
+    }
+    api_list_end(&list);
+    return !list.is_bad;
+}
+
+/* How large the values are, so that none are read for which there is no room. */
+static bool ask_sizes(struct key_reading *reading, struct slice names, uint64_t *bytes) {
+    struct exchange *exchange = reading->exchange;
+    for (struct reader rest = reader_make(names); !reader_done(&rest);) {
+        const struct slice strlen_of[] = {slice_of("STRLEN"), reader_bytes(&rest)};
+        link_send(&exchange->link, 2, strlen_of);
+    }
+    for (struct reader rest = reader_make(names); !reader_done(&rest);) {
+        struct slice reply;
+        if (!api_take(exchange, &reply)) {
+            return false;
+        }
+        uint64_t size = (uint64_t)reply_next(&reply).integer;
+        key_reading_add(reading, reader_bytes(&rest), size);
+        *bytes += size <= KEYS_SHOWN_MAX ? size : 0;
+    }
+    return true;
+}
+
+static void put_read(struct buffer *out, const struct key_read *read) {
+    if (read->facts.version > 0) {
+        key_put(out, read->key, read->has_value ? &read->value : NULL, &read->facts);
+    } else {
+        json_open(out, NULL, '{');
+        json_put_bytes(out, "key", read->key);
+        json_put_integer(out, "version", 0);
+    }
+    json_close(out, '}');
+}
+
+/* Keys whose values find no room are left, for another request. */
+static bool answer_read(struct key_reading *reading, uint64_t n) {
+    struct buffer *out = api_json(reading->exchange);
+    struct key_read read;
+    json_open(out, NULL, '{');
+    json_open(out, "entries", '[');
+    while (out->size < ANSWER_BYTES && key_reading_next(reading, &read)) {
+        put_read(out, &read);
+        n--;
+    }
+    if (reading->has_failed) {
+        return false;
+    }
+    json_close(out, ']');
+    json_put_unsigned(out, "left", n);
+    json_end_line(out);
+    return true;
+}
+
+static uint64_t count_names(struct slice names) {
+    uint64_t n = 0;
+    for (struct reader rest = reader_make(names); !reader_done(&rest); n++) {
+        (void)reader_bytes(&rest);
+    }
+    return n;
+}
+
+static bool read_keys(struct exchange *exchange) {
+    struct key_reading reading = {.exchange = exchange, .value_max = KEYS_SHOWN_MAX};
+    struct buffer names = {0};
+    uint64_t bytes = 0;
+    bool is_good = take_names(exchange, &names) && api_enter(exchange) &&
+                   ask_sizes(&reading, buffer_slice(&names), &bytes) &&
+                   hold(exchange, bytes < ANSWER_BYTES ? bytes : ANSWER_BYTES) &&
+                   answer_read(&reading, count_names(buffer_slice(&names)));
+    key_reading_free(&reading);
+    buffer_free(&names);
+    return is_good;
+}
+
+static bool delete_named(struct exchange *exchange) {
+    struct buffer names = {0};
+    struct slice keys[PAGE_MAX];
+    unsigned n = 0;
+    int64_t deleted;
+    bool is_good = take_names(exchange, &names) && api_enter(exchange);
+    for (struct reader rest = reader_make(buffer_slice(&names)); !reader_done(&rest);) {
+        keys[n++] = reader_bytes(&rest);
+    }
+    is_good = is_good && delete_all(exchange, keys, n, &deleted);
+    if (is_good) {
+        struct buffer *out = api_json(exchange);
+        json_open(out, NULL, '{');
+        json_put_integer(out, "deleted", deleted);
+        json_end_line(out);
+    }
+    buffer_free(&names);
+    return is_good;
+}
+
+/* --- writing ---------------------------------------------------------------------------------- */
+
+struct writing {
+    struct exchange *exchange;
+    struct buffer bytes; /* of all changes */
+    struct key_change changes[PAGE_MAX];
+    unsigned n;
+    unsigned at;          /* of the next change */
+    unsigned n_stored;    /* keys */
+    struct buffer failed; /* JSON of those that are not */
+    struct buffer error;  /* of a step that was refused as a whole, as RESP has it */
+    bool has_begun;       /* a step was carried out */
+};
+
+static struct slice keep(struct buffer *bytes, struct slice text) {
+    /* There is room: slices stay where they are. */
+    ASSERT(bytes->capacity - bytes->size >= text.size);
+    buffer_append_slice(bytes, text);
+    return slice_make(bytes->data + bytes->size - text.size, text.size);
+}
+
+/* All of them are read before the first is carried out, so that a mistake leaves nothing half done.
+ */
+static bool take_changes(struct writing *writing) {
+    struct api_list list;
+    buffer_reserve(&writing->bytes, writing->exchange->body.size);
+    api_list_begin(&list, writing->exchange, "entries");
+    while (api_list_next(&list)) {
+        const struct api_value *ttl = api_list_value(&list, "ttl_ms");
+        const struct api_value *version = api_list_value(&list, "if_version");
+        writing->changes[writing->n++] = (struct key_change){
+            .key = keep(&writing->bytes, api_list_value(&list, "key")->text),
+            .value = keep(&writing->bytes, api_list_value(&list, "value")->text),
+            .has_ttl = ttl->is_given,
+            .ttl_ms = ttl->number,
+            .has_version = version->is_given,
+            .version = version->number};
+    }
+    api_list_end(&list);
+    return !list.is_bad;
+}
+
+/* `error` as in RESP: "QUOTA project shop: ...". */
+static void fail_change(struct writing *writing, const struct key_change *change,
+                        struct slice error) {
+    struct buffer *out = &writing->failed;
+    json_open(out, NULL, '{');
+    json_put_bytes(out, "key", change->key);
+    api_put_error(out, error);
+    json_close(out, '}');
+}
+
+/* Whether a change may stand in a step with others, which it would else take with it. */
+static bool check_size(struct writing *writing, const struct key_change *change) {
+    uint64_t value_max = writing->exchange->http->max_value;
+    char error[128];
+    if (change->key.size >= 1 && change->key.size <= LIMIT_KEY_SIZE &&
+        change->value.size <= value_max) {
+        return true;
+    }
+    snprintf(error, sizeof error,
+             "TOOBIG a key has 1 to %d bytes, a value up to %llu (max_value), not %zu and %zu",
+             LIMIT_KEY_SIZE, (unsigned long long)value_max, change->key.size, change->value.size);
+    fail_change(writing, change, slice_of(error));
+    return false;
+}
+
+/* Queues the next changes, and tells how many. */
+static unsigned queue(struct writing *writing, const struct key_change **queued) {
+    struct link *link = &writing->exchange->link;
+    uint64_t bytes = 0;
+    unsigned n = 0;
+    for (; writing->at < writing->n && n < BATCH_KEYS; writing->at++) {
+        const struct key_change *change = &writing->changes[writing->at];
+        struct slice words[KEY_SET_WORDS];
+        struct api_word numbers[2];
+        bytes += change->key.size + change->value.size;
+        if (n > 0 && bytes > BATCH_BYTES) {
+            break;
+        }
+        if (check_size(writing, change)) {
+            if (n == 0) {
+                link_say(link, "MULTI");
+            }
+            link_send(link, key_set_words(change, words, numbers), words);
+            queued[n++] = change;
+        }
+    }
+    return n;
+}
+
+/* The answers up to that of EXEC, also when a command was refused. False: that is in ->error. */
+static bool carry_out(struct writing *writing, unsigned n, struct slice *reply) {
+    struct link *link = &writing->exchange->link;
+    link_say(link, "EXEC");
+    writing->error.size = 0;
+    for (unsigned i = 0; i < n + 2; i++) {
+        if (!link_receive(link, LINK_WAIT_MS, reply)) {
+            writing->error.size = 0;
+            buffer_append_slice(
+                &writing->error,
+                slice_of("UNCERTAIN this node stops, or serves no more connections"));
+            return false;
+        }
+        if (reply->data[0] == '-' && writing->error.size == 0) {
+            struct slice error = *reply;
+            buffer_append_slice(&writing->error, reply_next(&error).text);
+        }
+    }
+    return writing->error.size == 0;
+}
+
+/* Each change is carried out or refused by itself. */
+static void take_outcomes(struct writing *writing, const struct key_change **queued, unsigned n,
+                          struct slice reply) {
+    (void)reply_next(&reply);
+    for (unsigned i = 0; i < n; i++) {
+        struct reply result = reply_next(&reply);
+        if (result.kind == REPLY_ERROR || result.kind == REPLY_NIL) {
+            fail_change(writing, queued[i],
+                        result.kind == REPLY_ERROR
+                            ? result.text
+                            : slice_of("CHANGED the key has another version"));
+        } else {
+            writing->n_stored++;
+        }
+    }
+}
+
+/* False: a step was refused as a whole, and what follows it is left. */
+static bool write_step(struct writing *writing) {
+    const struct key_change *queued[BATCH_KEYS] = {NULL};
+    struct slice reply = {0};
+    unsigned n = queue(writing, queued);
+    if (n == 0) {
+        return true;
+    }
+    if (carry_out(writing, n, &reply)) {
+        take_outcomes(writing, queued, n, reply);
+        writing->has_begun = true;
+        return true;
+    }
+    for (unsigned i = 0; i < n && writing->has_begun; i++) {
+        fail_change(writing, queued[i], buffer_slice(&writing->error));
+    }
+    return false;
+}
+
+static bool write_all(struct writing *writing) {
+    bool goes_on = true;
+    while (goes_on && writing->at < writing->n) {
+        goes_on = write_step(writing);
+    }
+    if (!goes_on && !writing->has_begun) {
+        return api_fail_reply(writing->exchange, buffer_slice(&writing->error));
+    }
+    struct buffer *out = api_json(writing->exchange);
+    json_open(out, NULL, '{');
+    json_put_unsigned(out, "stored", writing->n_stored);
+    json_open(out, "failed", '[');
+    buffer_append_slice(out, buffer_slice(&writing->failed));
+    json_close(out, ']');
+    json_put_unsigned(out, "left", writing->n - writing->at);
+    json_end_line(out);
+    return true;
+}
+
+static bool write_keys(struct exchange *exchange) {
+    struct writing *writing = mem_zalloc(1, sizeof *writing);
+    writing->exchange = exchange;
+    bool is_good = take_changes(writing) && api_enter(exchange) && check_writer(exchange) &&
+                   write_all(writing);
+    buffer_free(&writing->bytes);
+    buffer_free(&writing->failed);
+    buffer_free(&writing->error);
+    mem_free(writing);
+    return is_good;
+}
+
+/* --- routes ----------------------------------------------------------------------------------- */
+
+#define OF_PAGE(limit_help)                                                                        \
+    API_PROJECT, API_FIELD("prefix", TEXT, "how the keys begin"),                                  \
+        API_FIELD("match", TEXT, "pattern with * and ?", .is_needed = true, .least = 1),           \
+        API_FIELD("after", PLACE, "`next` of the answer before"),                                  \
+        API_FIELD("limit", NUMBER, limit_help, .most = PAGE_MAX, .initial = PAGE_MAX)
+#define NAMES                                                                                      \
+    API_FIELD("keys", LIST, "their names", .is_needed = true, .least = 1, .most = PAGE_MAX)
+#define NEXT API_FIELD("next", PLACE, NULL, .is_needed = true, .may_be_null = true)
+
+static const struct api_field entry_answer[] = {API_FIELD("prefix", TEXT, "of a folder"),
+                                                API_FIELD("key", TEXT, NULL),
+                                                API_FIELD("value", TEXT, "with `values`"),
+                                                KEYS_FACTS,
+                                                {.name = NULL}};
+static const struct api_field keys_answer[] = {
+    API_FIELD("entries", LIST, NULL, .members = entry_answer, .is_needed = true),
+    NEXT,
+    {.name = NULL}};
+static const struct api_field deleted_answer[] = {
+    API_ALWAYS("deleted", API_NUMBER), NEXT, {.name = NULL}};
+static const struct api_field changed_answer[] = {
+    API_ALWAYS("changed", API_NUMBER), NEXT, {.name = NULL}};
+static const struct api_field named_answer[] = {API_ALWAYS("deleted", API_NUMBER), {.name = NULL}};
+
+static const struct api_field read_entry[] = {
+    API_FIELD("key", TEXT, NULL, .is_needed = true),
+    API_FIELD("value", TEXT, "left out: over 1 MiB"),
+    API_FIELD("version", NUMBER, "0: there is no such key", .is_needed = true),
+    API_FIELD("size", NUMBER, "bytes of the value"),
+    API_FIELD("ttl_ms", NUMBER, NULL, .may_be_null = true),
+    {.name = NULL}};
+static const struct api_field read_answer[] = {
+    API_FIELD("entries", LIST, NULL, .members = read_entry, .is_needed = true),
+    API_FIELD("left", NUMBER, "so many of the last keys found no room: ask for them again",
+              .is_needed = true),
+    {.name = NULL}};
+
+static const struct api_field failed_error[] = {
+    API_ALWAYS("code", API_TEXT), API_ALWAYS("message", API_TEXT), {.name = NULL}};
+static const struct api_field failed_entry[] = {
+    API_FIELD("key", TEXT, NULL, .is_needed = true),
+    API_FIELD("error", OBJECT, NULL, .is_needed = true, .members = failed_error),
+    {.name = NULL}};
+static const struct api_field written_answer[] = {
+    API_ALWAYS("stored", API_NUMBER),
+    API_FIELD("failed", LIST, "keys that are not stored, each with its reason",
+              .members = failed_entry, .is_needed = true),
+    API_FIELD("left", NUMBER, "so many of the last entries were not tried: send them again",
+              .is_needed = true),
+    {.name = NULL}};
+static const struct api_field written_entry[] = {
+    API_FIELD("key", TEXT, "the key", .is_needed = true),
+    API_FIELD("value", TEXT, "the new value", .is_needed = true),
+    KEYS_TTL("time to live; left out: the key keeps its own; null: for ever", .least = 1,
+             .may_be_null = true),
+    API_IF_VERSION,
+    {.name = NULL}};
+
+static const struct api_route routes[] = {
+    {"GET", "/keys", list_keys, API_READER,
+     .help = "A page of keys in their order, as a tree where a delimiter is given",
+     .answer = keys_answer,
+     .query = {API_PROJECT, API_FIELD("prefix", TEXT, "how the keys begin"),
+               API_FIELD("delimiter", TEXT, "what ends the names of folders, such as :"),
+               API_FIELD("match", TEXT, "pattern with * and ?; then there are no folders"),
+               API_FIELD("folders_only", FLAG, "leaves out keys that are in no folder"),
+               API_FIELD("after", PLACE, "`next` of the page before"),
+               API_FIELD("limit", NUMBER, "entries of a page, which may have fewer",
+                         .most = PAGE_MAX, .initial = 100),
+               API_FIELD("values", FLAG, "with the keys' values; those over 1 MiB are left out")}},
+    {"PATCH", "/keys", patch_keys, API_WRITER,
+     .help = "Changes how long the next keys of those that match live, until `next` is null",
+     .answer = changed_answer, .query = {OF_PAGE("keys that one request changes at most")},
+     .members = {KEYS_TTL("time to live; null: for ever", .least = 1, .is_needed = true,
+                          .may_be_null = true)}},
+    {"DELETE", "/keys", delete_keys, API_WRITER,
+     .help = "Deletes the next keys of those that match, until `next` is null",
+     .answer = deleted_answer, .query = {OF_PAGE("keys that one request deletes at most")}},
+    {"POST", "/keys/read", read_keys, API_READER,
+     .help = "Values, versions and times to live of up to 1,000 keys", .answer = read_answer,
+     .query = {API_PROJECT}, .members = {NAMES}, .body_max = NAMES_BYTES},
+    {"POST", "/keys/write", write_keys, API_WRITER,
+     .help = "Sets up to 1,000 keys, each for itself", .answer = written_answer,
+     .query = {API_PROJECT},
+     .members = {API_FIELD("entries", LIST, "keys with their values", .members = written_entry,
+                           .is_needed = true, .least = 1, .most = PAGE_MAX)},
+     .body_max = KEYS_OBJECT_MAX},
+    {"POST", "/keys/delete", delete_named, API_WRITER,
+     .help = "Deletes up to 1,000 keys: all of them, or none", .answer = named_answer,
+     .query = {API_PROJECT}, .members = {NAMES}, .body_max = NAMES_BYTES},
+};
+
+const struct api_theme api_keys = API_THEME(routes);

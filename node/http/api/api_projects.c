@@ -1,0 +1,427 @@
+/* /projects, /project and /tokens. */
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "base/json.h"
+#include "base/mem.h"
+#include "base/number.h"
+#include "node/http/api/api.h"
+#include "node/machine/token_table.h"
+
+enum { PAGE_MAX = 200, LISTED = 1000 /* names that one PROJECT LIST answers */ };
+
+/* --- one project ------------------------------------------------------------------------------ */
+
+/* Out of what PROJECT INFO answers. */
+static void put_project(struct buffer *out, struct slice reply) {
+    int64_t fields = reply_next(&reply).integer / 2;
+    json_open(out, NULL, '{');
+    for (; fields > 0; fields--) {
+        char name[40];
+        struct slice word = reply_next(&reply).text;
+        struct reply value = reply_next(&reply);
+        snprintf(name, sizeof name, "%.*s", (int)word.size, (const char *)word.data);
+        if (value.kind == REPLY_INTEGER) {
+            json_put_integer(out, name, value.integer);
+        } else if (strcmp(name, "name") == 0) {
+            json_put_bytes(out, name, value.text);
+        } else if (strcmp(name, "requests_per_second") == 0) {
+            json_put_name(out, name);
+            buffer_append_slice(out, value.text);
+        }
+    }
+    json_close(out, '}');
+}
+
+static void send_info(struct exchange *exchange, struct slice name) {
+    const struct identity *who = &exchange->pass.who;
+    struct slice own = slice_make(who->project, who->project_size);
+    const struct slice argv[] = {slice_of("PROJECT"), slice_of("INFO"), name.size > 0 ? name : own,
+                                 slice_of("RATE")};
+    link_send(&exchange->link, argv[2].size > 0 ? 4 : 2, argv);
+}
+
+static bool answer_project(struct exchange *exchange, struct slice name) {
+    struct slice reply;
+    send_info(exchange, name);
+    if (!api_take(exchange, &reply)) {
+        return false;
+    }
+    struct buffer *out = api_json(exchange);
+    put_project(out, reply);
+    buffer_put_u8(out, '\n');
+    return true;
+}
+
+/* --- all projects ----------------------------------------------------------------------------- */
+
+/* The first names behind `after`, of all that are walked through in any order. */
+struct search {
+    struct slice part;
+    struct slice after;
+    uint64_t limit;
+    uint64_t found;       /* also before `after` */
+    struct buffer *names; /* limit + 1, the smallest first */
+    uint64_t n_names;
+};
+
+static uint8_t small(uint8_t c) {
+    return c >= 'A' && c <= 'Z' ? (uint8_t)(c + ('a' - 'A')) : c;
+}
+
+static bool matches(struct slice name, struct slice part) {
+    for (size_t i = 0; i + part.size <= name.size; i++) {
+        size_t k = 0;
+        while (k < part.size && small(name.data[i + k]) == small(part.data[k])) {
+            k++;
+        }
+        if (k == part.size) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static void keep(struct search *search, struct slice name) {
+    if (!matches(name, search->part)) {
+        return;
+    }
+    search->found++;
+    if (slice_compare(name, search->after) <= 0) {
+        return;
+    }
+    uint64_t at = search->n_names;
+    while (at > 0 && slice_compare(name, buffer_slice(&search->names[at - 1])) < 0) {
+        at--;
+    }
+    if (at > search->limit) {
+        return;
+    }
+    search->n_names += search->n_names <= search->limit;
+    struct buffer last = search->names[search->n_names - 1];
+    memmove(&search->names[at + 1], &search->names[at],
+            (search->n_names - 1 - at) * sizeof search->names[0]);
+    last.size = 0;
+    buffer_append_slice(&last, name);
+    search->names[at] = last;
+}
+
+static bool walk_all(struct exchange *exchange, struct search *search) {
+    char cursor[24] = "0";
+    char count[24];
+    snprintf(count, sizeof count, "%d", LISTED);
+    do {
+        struct slice reply;
+        link_say(&exchange->link, "PROJECT", "LIST", "CURSOR", cursor, "COUNT", count);
+        if (!api_take(exchange, &reply)) {
+            return false;
+        }
+        (void)reply_next(&reply);
+        struct slice next = reply_next(&reply).text;
+        snprintf(cursor, sizeof cursor, "%.*s", (int)next.size, (const char *)next.data);
+        for (int64_t n = reply_next(&reply).integer; n > 0; n--) {
+            keep(search, reply_next(&reply).text);
+        }
+    } while (strcmp(cursor, "0") != 0);
+    return true;
+}
+
+/* However many pages are open, clients' commands find one short walk before them at most. */
+static bool walk(struct exchange *exchange, struct search *search) {
+    pthread_mutex_lock(&exchange->http->search_mutex);
+    bool is_good = walk_all(exchange, search);
+    pthread_mutex_unlock(&exchange->http->search_mutex);
+    return is_good;
+}
+
+/* Projects that were deleted since are left out. */
+static bool put_found(struct exchange *exchange, const struct search *search) {
+    uint64_t n = search->n_names < search->limit ? search->n_names : search->limit;
+    struct buffer *out = api_json(exchange);
+    json_open(out, NULL, '{');
+    json_open(out, "projects", '[');
+    for (uint64_t i = 0; i < n; i++) {
+        send_info(exchange, buffer_slice(&search->names[i]));
+    }
+    for (uint64_t i = 0; i < n; i++) {
+        struct slice reply;
+        if (!link_receive(&exchange->link, LINK_WAIT_MS, &reply)) {
+            return api_fail(exchange, 503, "BUSY", "the node stops, or has too much to do");
+        }
+        if (reply.data[0] != '-') {
+            put_project(out, reply);
+        }
+    }
+    json_close(out, ']');
+    json_put_unsigned(out, "found", search->found);
+    if (search->n_names > search->limit) {
+        json_put_bytes(out, "next", buffer_slice(&search->names[n - 1]));
+    } else {
+        json_put_null(out, "next");
+    }
+    json_end_line(out);
+    return true;
+}
+
+/* Who holds a token sees its project alone. */
+static bool list_own(struct exchange *exchange) {
+    struct slice reply;
+    send_info(exchange, slice_make(NULL, 0));
+    if (!api_take(exchange, &reply)) {
+        return false;
+    }
+    struct buffer *out = api_json(exchange);
+    json_open(out, NULL, '{');
+    json_open(out, "projects", '[');
+    put_project(out, reply);
+    json_close(out, ']');
+    json_put_unsigned(out, "found", 1);
+    json_put_null(out, "next");
+    json_end_line(out);
+    return true;
+}
+
+static bool list_projects(struct exchange *exchange) {
+    struct search search = {.part = api_asked(exchange, "search")->text,
+                            .after = api_asked(exchange, "after")->text,
+                            .limit = api_asked(exchange, "limit")->number};
+    if (!api_connect(exchange)) {
+        return false;
+    }
+    if (exchange->pass.who.role == ROLE_TOKEN) {
+        return list_own(exchange);
+    }
+    search.limit += search.limit == 0;
+    search.names = mem_zalloc(search.limit + 1, sizeof search.names[0]);
+    bool is_good = walk(exchange, &search) && put_found(exchange, &search);
+    for (uint64_t i = 0; i <= search.limit; i++) {
+        buffer_free(&search.names[i]);
+    }
+    mem_free(search.names);
+    return is_good;
+}
+
+static bool get_project(struct exchange *exchange) {
+    return api_connect(exchange) && answer_project(exchange, api_asked(exchange, "name")->text);
+}
+
+/* --- tokens in requests ----------------------------------------------------------------------- */
+
+/* READWRITE or READONLY, and EXPIRES; returns their number. */
+static unsigned write_wish(const struct exchange *exchange, char number[24], struct slice *argv) {
+    const struct api_value *expires = api_asked(exchange, "expires_ms");
+    argv[0] = api_asked(exchange, "access")->text;
+    argv[1] = slice_of("EXPIRES");
+    argv[2] = slice_make(number, (size_t)snprintf(number, 24, "%" PRIu64, expires->number));
+    return expires->is_given && !expires->is_null ? 3 : 1;
+}
+
+static void put_new_token(struct buffer *out, struct slice text) {
+    char id[TOKEN_ID_SIZE + 1];
+    token_id_write(id, token_text_id(text));
+    json_put_text(out, "id", id);
+    json_put_bytes(out, "token", text);
+}
+
+/* --- making and changing projects ------------------------------------------------------------- */
+
+static bool create_project(struct exchange *exchange) {
+    const struct api_value *quota = api_asked(exchange, "quota_bytes");
+    const struct api_value *token = api_asked(exchange, "token");
+    bool has_token = token->is_given && !token->is_null;
+    char number[24], expires[24];
+    struct slice argv[9] = {slice_of("PROJECT"), slice_of("CREATE"),
+                            api_asked(exchange, "name")->text};
+    struct slice reply;
+    unsigned argc = 3;
+    if (quota->is_given) {
+        int size = snprintf(number, sizeof number, "%" PRIu64, quota->number);
+        argv[argc++] = slice_of("QUOTA");
+        argv[argc++] = slice_make(number, (size_t)size);
+    }
+    if (has_token) {
+        argv[argc++] = slice_of("TOKEN");
+        argc += write_wish(exchange, expires, &argv[argc]);
+    }
+    if (!api_connect(exchange) || !api_ask(exchange, argc, argv, &reply)) {
+        return false;
+    }
+    struct buffer *out = api_json(exchange);
+    json_open(out, NULL, '{');
+    json_put_bytes(out, "name", argv[2]);
+    if (has_token) {
+        put_new_token(out, reply_next(&reply).text);
+    }
+    json_end_line(out);
+    return true;
+}
+
+static bool patch_project(struct exchange *exchange) {
+    char text[24];
+    struct slice reply;
+    struct slice name = api_asked(exchange, "name")->text;
+    int size = snprintf(text, sizeof text, "%" PRIu64, api_asked(exchange, "quota_bytes")->number);
+    const struct slice argv[] = {slice_of("PROJECT"), slice_of("SET-QUOTA"), name,
+                                 slice_make(text, (size_t)size)};
+    return api_connect(exchange) && api_ask(exchange, 4, argv, &reply) &&
+           answer_project(exchange, name);
+}
+
+static bool delete_project(struct exchange *exchange) {
+    const struct slice argv[] = {slice_of("PROJECT"), slice_of("DELETE"),
+                                 api_asked(exchange, "name")->text};
+    struct slice reply;
+    if (!api_connect(exchange) || !api_ask(exchange, 3, argv, &reply)) {
+        return false;
+    }
+    return reply_next(&reply).integer > 0 ||
+           api_fail(exchange, 404, "NOPROJECT", "there is no such project");
+}
+
+/* --- tokens ----------------------------------------------------------------------------------- */
+
+static void put_token(struct buffer *out, struct slice *reply) {
+    int64_t fields = reply_next(reply).integer / 2;
+    json_open(out, NULL, '{');
+    for (; fields > 0; fields--) {
+        struct slice name = reply_next(reply).text;
+        struct reply value = reply_next(reply);
+        bool is_end = slice_equal(name, slice_of("expires_ms"));
+        if (slice_equal(name, slice_of("id"))) {
+            json_put_bytes(out, "id", value.text);
+        } else if (slice_equal(name, slice_of("access"))) {
+            bool is_reader = slice_equal(value.text, slice_of("READONLY"));
+            json_put_text(out, "access", is_reader ? "readonly" : "readwrite");
+        } else if (value.integer > 0) {
+            json_put_integer(out, is_end ? "expires_at_ms" : "created_at_ms", value.integer);
+        } else if (is_end) {
+            json_put_null(out, "expires_at_ms");
+        }
+    }
+    json_close(out, '}');
+}
+
+static bool list_tokens(struct exchange *exchange) {
+    const struct slice argv[] = {slice_of("PROJECT"), slice_of("TOKEN"), slice_of("LIST"),
+                                 api_asked(exchange, "project")->text};
+    struct slice reply;
+    if (!api_connect(exchange) || !api_ask(exchange, 4, argv, &reply)) {
+        return false;
+    }
+    struct buffer *out = api_json(exchange);
+    json_open(out, NULL, '{');
+    json_open(out, "tokens", '[');
+    for (int64_t n = reply_next(&reply).integer; n > 0; n--) {
+        put_token(out, &reply);
+    }
+    json_close(out, ']');
+    json_end_line(out);
+    return true;
+}
+
+static bool add_token(struct exchange *exchange) {
+    struct slice argv[7] = {slice_of("PROJECT"), slice_of("TOKEN"), slice_of("ADD"),
+                            api_asked(exchange, "project")->text};
+    char expires[24];
+    struct slice reply;
+    unsigned argc = 4 + write_wish(exchange, expires, &argv[4]);
+    if (!api_connect(exchange) || !api_ask(exchange, argc, argv, &reply)) {
+        return false;
+    }
+    struct buffer *out = api_json(exchange);
+    json_open(out, NULL, '{');
+    json_put_bytes(out, "project", argv[3]);
+    put_new_token(out, reply_next(&reply).text);
+    json_end_line(out);
+    return true;
+}
+
+static bool revoke_token(struct exchange *exchange) {
+    const struct slice argv[] = {slice_of("PROJECT"), slice_of("TOKEN"), slice_of("REVOKE"),
+                                 api_asked(exchange, "project")->text,
+                                 api_asked(exchange, "id")->text};
+    struct slice reply;
+    if (!api_connect(exchange) || !api_ask(exchange, 5, argv, &reply)) {
+        return false;
+    }
+    return reply_next(&reply).integer > 0 ||
+           api_fail(exchange, 404, "NOTOKEN", "the project has no such token");
+}
+
+/* --- routes ----------------------------------------------------------------------------------- */
+
+#define OF_TOKEN                                                                                   \
+    API_FIELD("access", CHOICE, "what the token allows", .choices = "readwrite readonly",          \
+              .is_needed = true),                                                                  \
+        API_FIELD("expires_ms", NUMBER, "how long it is good; null: until it is revoked",          \
+                  .most = INT64_MAX, .may_be_null = true)
+
+static const struct api_field of_token[] = {OF_TOKEN, {.name = NULL}};
+
+#define QUOTA(...) API_FIELD("quota_bytes", NUMBER, __VA_ARGS__, .most = INT64_MAX)
+#define NEEDED_NAME(parameter) API_FIELD(parameter, TEXT, "name of the project", .is_needed = true)
+
+static const struct api_field project_answer[] = {API_ALWAYS("name", API_TEXT),
+                                                  API_ALWAYS("keys", API_NUMBER),
+                                                  API_ALWAYS("used_bytes", API_NUMBER),
+                                                  API_ALWAYS("quota_bytes", API_NUMBER),
+                                                  API_ALWAYS("shard", API_NUMBER),
+                                                  API_ALWAYS("leader", API_NUMBER),
+                                                  API_FIELD("requests_per_second", DECIMAL, NULL),
+                                                  {.name = NULL}};
+static const struct api_field projects_answer[] = {
+    API_FIELD("projects", LIST, NULL, .members = project_answer, .is_needed = true),
+    API_ALWAYS("found", API_NUMBER),
+    API_OR_NULL("next", API_TEXT),
+    {.name = NULL}};
+static const struct api_field created_answer[] = {API_ALWAYS("name", API_TEXT),
+                                                  API_FIELD("id", TEXT, "of the token"),
+                                                  API_FIELD("token", TEXT, NULL),
+                                                  {.name = NULL}};
+static const struct api_field token_answer[] = {
+    API_ALWAYS("id", API_TEXT),
+    API_FIELD("access", CHOICE, NULL, .choices = "readwrite readonly", .is_needed = true),
+    API_FIELD("created_at_ms", NUMBER, NULL),
+    API_OR_NULL("expires_at_ms", API_NUMBER),
+    {.name = NULL}};
+static const struct api_field tokens_answer[] = {
+    API_FIELD("tokens", LIST, NULL, .members = token_answer, .is_needed = true), {.name = NULL}};
+static const struct api_field added_answer[] = {API_ALWAYS("project", API_TEXT),
+                                                API_ALWAYS("id", API_TEXT),
+                                                API_ALWAYS("token", API_TEXT),
+                                                {.name = NULL}};
+
+static const struct api_route routes[] = {
+    {"GET", "/projects", list_projects, API_READER,
+     .help = "Projects by name; a token's holder sees its own", .answer = projects_answer,
+     .query = {API_FIELD("search", TEXT, "part of the name; capitals make no difference"),
+               API_FIELD("after", TEXT, "`next` of the page before"),
+               API_FIELD("limit", NUMBER, "projects of a page", .most = PAGE_MAX, .initial = 100)}},
+    {"POST", "/projects", create_project, API_SERVICE,
+     .help = "Makes a project; the text of its token is shown this once", .status = 201,
+     .answer = created_answer,
+     .members = {API_FIELD("name", TEXT, "of the project", .is_needed = true, .least = 1),
+                 QUOTA("of keys and values; else default_quota of the configuration"),
+                 API_FIELD("token", OBJECT, "makes a first token", .may_be_null = true,
+                           .members = of_token)}},
+    {"GET", "/project", get_project, API_READER,
+     .help = "A project's size, quota and rate of requests", .answer = project_answer,
+     .query = {API_FIELD("name", TEXT, "of the project; a token's holder need not tell")}},
+    {"PATCH", "/project", patch_project, API_ADMIN, .help = "Changes a project's quota",
+     .answer = project_answer, .query = {NEEDED_NAME("name")},
+     .members = {QUOTA("of keys and values", .is_needed = true)}},
+    {"DELETE", "/project", delete_project, API_ADMIN,
+     .help = "Deletes a project with all its keys and tokens", .status = 204,
+     .query = {NEEDED_NAME("name")}},
+    {"GET", "/tokens", list_tokens, API_ADMIN, .help = "Tokens of a project, without their texts",
+     .answer = tokens_answer, .query = {NEEDED_NAME("project")}},
+    {"POST", "/tokens", add_token, API_ADMIN, .help = "Makes a token; its text is shown this once",
+     .status = 201, .answer = added_answer, .query = {NEEDED_NAME("project")},
+     .members = {OF_TOKEN}},
+    {"DELETE", "/tokens", revoke_token, API_ADMIN, .help = "Revokes a token", .status = 204,
+     .query = {NEEDED_NAME("project"),
+               API_FIELD("id", TEXT, "of the token, as the list tells it", .is_needed = true)}},
+};
+
+const struct api_theme api_projects = API_THEME(routes);

@@ -1,0 +1,205 @@
+/* /session: signing in and out, and who asks. */
+#include <openssl/rand.h>
+
+#include "base/json.h"
+#include "node/http/api/api.h"
+#include "node/http/server/http_internal.h"
+#include "node/process/release.h"
+#include "node/sessions/access.h"
+#include "node/sessions/verb.h"
+
+/* --- who it is -------------------------------------------------------------------------------- */
+
+static const char *role_name(const struct identity *who) {
+    switch (who->role) {
+    case ROLE_NONE:
+        return "none";
+    case ROLE_OPEN:
+        return "open";
+    case ROLE_TOKEN:
+        return who->may_write ? "writer" : "reader";
+    case ROLE_SERVICE:
+        return "service";
+    case ROLE_ADMIN:
+        break;
+    }
+    return "admin";
+}
+
+/* The same as permission_of() says of the commands behind each. */
+static void put_rights(struct buffer *out, const struct identity *who) {
+    bool is_admin = permission_of(who->role, VERB_ADMIN) == PERMISSION_GIVEN;
+    bool is_service = permission_of(who->role, VERB_SERVICE) == PERMISSION_GIVEN;
+    json_open(out, "may", '{');
+    json_put_bool(out, "cluster", is_service);
+    json_put_bool(out, "projects", is_service);
+    json_put_bool(out, "create", is_service);
+    json_put_bool(out, "delete", is_admin);
+    json_put_bool(out, "quota", is_admin);
+    json_put_bool(out, "tokens", is_admin);
+    json_put_bool(out, "write", is_service || who->may_write);
+    json_close(out, '}');
+}
+
+/* Where a page can go on when this node dies. */
+static void put_nodes(struct buffer *out, struct http *http) {
+    json_open(out, "nodes", '[');
+    pthread_mutex_lock(&http->mutex);
+    for (unsigned i = 0; i < http->doors.n_nodes; i++) {
+        if (http->doors.nodes[i].console[0] != '\0') {
+            json_put_words(out, NULL, slice_of(http->doors.nodes[i].console));
+        }
+    }
+    pthread_mutex_unlock(&http->mutex);
+    json_close(out, ']');
+}
+
+static bool answer(struct exchange *exchange, bool with_session) {
+    const struct http *http = exchange->http;
+    const struct pass *pass = &exchange->pass;
+    struct buffer *out = api_json(exchange);
+    json_open(out, NULL, '{');
+    json_put_text(out, "auth", http->doors.has_auth ? "required" : "off");
+    json_put_text(out, "role", role_name(&pass->who));
+    if (pass->who.role == ROLE_TOKEN) {
+        json_put_bytes(out, "project", slice_make(pass->who.project, pass->who.project_size));
+    } else {
+        json_put_null(out, "project");
+    }
+    if (pass->until_s > 0) {
+        json_put_unsigned(out, "expires_at_ms", pass->until_s * 1000);
+    } else {
+        json_put_null(out, "expires_at_ms");
+    }
+    json_put_unsigned(out, "node", http->node_id);
+    json_put_text(out, "cluster", http->cluster);
+    json_put_text(out, "version", release_name());
+    put_rights(out, &pass->who);
+    put_nodes(out, exchange->http);
+    if (with_session) {
+        uint8_t key[PASS_KEY_SIZE];
+        api_pass_key(exchange->http, key);
+        json_put_name(out, "session");
+        buffer_put_u8(out, '"');
+        pass_write(key, pass, out);
+        buffer_put_u8(out, '"');
+    }
+    json_end_line(out);
+    return true;
+}
+
+/* --- signing in ------------------------------------------------------------------------------- */
+
+static bool begin(struct exchange *exchange) {
+    struct pass *pass = &exchange->pass;
+    pass->since_s = figures_wall_ms() / 1000;
+    pass->until_s = pass->since_s + PASS_LASTS_S;
+    return RAND_bytes(pass->id, sizeof pass->id) == 1 ||
+           api_fail(exchange, 503, "BUSY", "the system has no random numbers");
+}
+
+static bool begin_session(struct exchange *exchange) {
+    if (!exchange->http->doors.has_auth) {
+        return answer(exchange, false);
+    }
+    struct slice user = api_asked(exchange, "user")->text;
+    exchange->pass = (struct pass){.who = {.role = ROLE_NONE}};
+    exchange->login.size = 0; /* what a header says counts for other requests */
+    exchange->user_size = user.size;
+    buffer_append_slice(&exchange->login, user);
+    buffer_put_u8(&exchange->login, ':');
+    buffer_append_slice(&exchange->login, api_asked(exchange, "secret")->text);
+    return api_connect(exchange) && begin(exchange) && answer(exchange, true);
+}
+
+/* --- an open session -------------------------------------------------------------------------- */
+
+/* A token may have been revoked since. */
+static bool is_valid(struct exchange *exchange) {
+    const struct slice argv[] = {slice_of("PROJECT"), slice_of("INFO")};
+    struct slice reply;
+    return exchange->pass.who.role != ROLE_TOKEN ||
+           (api_connect(exchange) && api_ask(exchange, 2, argv, &reply));
+}
+
+static bool get_session(struct exchange *exchange) {
+    if (exchange->login.size > 0) {
+        return api_connect(exchange) && answer(exchange, false);
+    }
+    if (!is_valid(exchange)) {
+        if (exchange->reply.status != 401 && exchange->reply.status != 404) {
+            return false;
+        }
+        exchange->pass = (struct pass){.who = {.role = ROLE_NONE}};
+    }
+    return answer(exchange, false);
+}
+
+static bool renew_session(struct exchange *exchange) {
+    struct pass *pass = &exchange->pass;
+    uint64_t now_s = figures_wall_ms() / 1000;
+    if (pass->until_s == 0) {
+        return api_fail(exchange, 400, "ERR", "there is no session to renew");
+    }
+    if (now_s >= pass->since_s + PASS_RENEWED_S) {
+        return api_fail(exchange, 401, "NOAUTH", "the session is over: sign in");
+    }
+    if (!is_valid(exchange)) {
+        return false;
+    }
+    pass->until_s = now_s + PASS_LASTS_S;
+    return answer(exchange, true);
+}
+
+static bool end_session(struct exchange *exchange) {
+    struct http *http = exchange->http;
+    if (exchange->pass.until_s > 0) {
+        pthread_mutex_lock(&http->mutex);
+        sign_outs_add(&http->sign_outs, exchange->pass.id, figures_wall_ms() / 1000);
+        http->has_sign_out = true;
+        pthread_mutex_unlock(&http->mutex);
+    }
+    return true;
+}
+
+static const char login_missing[] =
+    "a sign-in takes \"user\" (admin, service or a project) and \"secret\"";
+
+static const struct api_field rights[] = {
+    API_ALWAYS("cluster", API_FLAG), API_ALWAYS("projects", API_FLAG),
+    API_ALWAYS("create", API_FLAG),  API_ALWAYS("delete", API_FLAG),
+    API_ALWAYS("quota", API_FLAG),   API_ALWAYS("tokens", API_FLAG),
+    API_ALWAYS("write", API_FLAG),   {.name = NULL}};
+
+static const struct api_field session_answer[] = {
+    API_FIELD("auth", CHOICE, NULL, .choices = "off required", .is_needed = true),
+    API_FIELD("role", CHOICE, NULL, .choices = "none open reader writer service admin",
+              .is_needed = true),
+    API_OR_NULL("project", API_TEXT),
+    API_OR_NULL("expires_at_ms", API_NUMBER),
+    API_ALWAYS("node", API_NUMBER),
+    API_ALWAYS("cluster", API_TEXT),
+    API_ALWAYS("version", API_TEXT),
+    API_FIELD("may", OBJECT, NULL, .members = rights, .is_needed = true),
+    API_ALWAYS("nodes", API_LIST),
+    API_FIELD("session", TEXT, "after a sign-in: for Authorization: Bearer"),
+    {.name = NULL}};
+
+static const struct api_route routes[] = {
+    {"GET", "/session", get_session, API_ANYBODY,
+     .help = "Who asks, what that role may do, and where the other nodes serve the API",
+     .answer = session_answer},
+    {"POST", "/session", begin_session, API_ANYBODY,
+     .help = "Signs in: answers a session, which every node takes for ten minutes",
+     .members = {API_FIELD("user", TEXT, "admin, service or a project", .is_needed = true,
+                           .least = 1, .missing = login_missing),
+                 API_FIELD("secret", TEXT, "the user's secret, or a token of the project",
+                           .is_needed = true, .missing = login_missing)},
+     .takes_secrets = true, .answer = session_answer},
+    {"DELETE", "/session", end_session, API_READER,
+     .help = "Ends the session: here at once, on other nodes within a second", .status = 204},
+    {"POST", "/session/renew", renew_session, API_READER,
+     .help = "Another session, until 12 hours after the sign-in", .answer = session_answer},
+};
+
+const struct api_theme api_sessions = API_THEME(routes);

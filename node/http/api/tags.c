@@ -1,0 +1,70 @@
+#include "node/http/api/tags.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+#include <string.h>
+
+struct tag {
+    bool is_weak;
+    struct slice text; /* between the quotes */
+};
+
+static void skip(struct slice *rest, size_t size) {
+    *rest = slice_make(rest->data + size, rest->size - size);
+}
+
+static void skip_any(struct slice *rest, const char *bytes) {
+    while (rest->size > 0 && strchr(bytes, rest->data[0]) != NULL && rest->data[0] != '\0') {
+        skip(rest, 1);
+    }
+}
+
+/* Cuts the next one off. False: *rest is empty, which is the end, or no tag follows. */
+static bool next_tag(struct slice *rest, struct tag *tag) {
+    skip_any(rest, " \t,");
+    struct slice text = *rest;
+    tag->is_weak = text.size > 2 && memcmp(text.data, "W/", 2) == 0;
+    if (tag->is_weak) {
+        skip(&text, 2);
+    }
+    const uint8_t *end =
+        text.size > 1 && text.data[0] == '"' ? memchr(text.data + 1, '"', text.size - 1) : NULL;
+    if (end == NULL) {
+        return false;
+    }
+    tag->text = slice_make(text.data + 1, (size_t)(end - text.data) - 1);
+    skip(&text, tag->text.size + 2);
+    skip_any(&text, " \t");
+    if (text.size > 0 && text.data[0] != ',') {
+        return false;
+    }
+    *rest = text;
+    return true;
+}
+
+enum tags tags_read(struct slice text) {
+    struct tag tag;
+    bool has_any = false;
+    if (slice_equal(text, slice_of("*"))) {
+        return TAGS_ANY;
+    }
+    while (next_tag(&text, &tag)) {
+        has_any = true;
+    }
+    return has_any && text.size == 0 ? TAGS_LIST : TAGS_BAD;
+}
+
+bool tags_name(struct slice list, uint64_t version, bool is_write) {
+    char plain[32], compressed[32];
+    struct tag tag;
+    snprintf(plain, sizeof plain, "%" PRIu64, version);
+    snprintf(compressed, sizeof compressed, "%" PRIu64 "-gzip", version);
+    while (next_tag(&list, &tag)) {
+        bool is_this =
+            slice_equal(tag.text, slice_of(plain)) || slice_equal(tag.text, slice_of(compressed));
+        if (is_this && !(is_write && tag.is_weak)) {
+            return true;
+        }
+    }
+    return false;
+}

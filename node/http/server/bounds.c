@@ -1,0 +1,92 @@
+/* What connections over HTTP may take of the node, all together and each project.
+ *
+ * Connections that only wait, or are told of health and figures, make room for new ones. So nobody
+ * who keeps many open shuts others out, behind a proxy where all have one address either. */
+#include <string.h>
+
+#include "node/http/server/http_internal.h"
+
+/* Those that were ended and still have their thread. */
+enum { LEAVING_MAX = 64 };
+
+bool http_hold(struct http_connection *connection, uint64_t size) {
+    struct http *http = connection->http;
+    pthread_mutex_lock(&http->mutex);
+    bool fits = size <= http->held_max && http->held <= http->held_max - size;
+    if (fits) {
+        http->held += size;
+        connection->held += size;
+    } else {
+        http->held -= connection->held;
+        connection->held = 0;
+    }
+    pthread_mutex_unlock(&http->mutex);
+    return fits;
+}
+
+void http_release(struct http_connection *connection) {
+    struct http *http = connection->http;
+    pthread_mutex_lock(&http->mutex);
+    http->held -= connection->held;
+    connection->held = 0;
+    http->n_requests -= connection->work == HTTP_REQUEST;
+    http->n_streams -= connection->work == HTTP_STREAM;
+    connection->work = HTTP_NOTHING;
+    list_remove(&connection->link);
+    list_push(&http->connections, &connection->link);
+    pthread_mutex_unlock(&http->mutex);
+}
+
+bool http_begin_request(struct http_connection *connection) {
+    struct http *http = connection->http;
+    pthread_mutex_lock(&http->mutex);
+    bool fits = http->n_requests < HTTP_REQUESTS && !connection->has_ended;
+    if (fits) {
+        connection->work = HTTP_REQUEST;
+        http->n_requests++;
+    }
+    pthread_mutex_unlock(&http->mutex);
+    return fits;
+}
+
+/* Under mutex. */
+static unsigned streams_of(const struct http *http, struct slice project) {
+    unsigned count = 0;
+    for (const struct list_node *node = http->connections.next; node != &http->connections;
+         node = node->next) {
+        const struct http_connection *other = LIST_ENTRY(node, const struct http_connection, link);
+        count += other->work == HTTP_STREAM && slice_equal(buffer_slice(&other->project), project);
+    }
+    return count;
+}
+
+bool http_become_stream(struct http_connection *connection, struct slice project) {
+    struct http *http = connection->http;
+    pthread_mutex_lock(&http->mutex);
+    bool fits = streams_of(http, project) < HTTP_STREAMS - http->n_streams;
+    if (fits) {
+        connection->work = HTTP_STREAM;
+        connection->project.size = 0;
+        buffer_append_slice(&connection->project, project);
+        http->n_requests--;
+        http->n_streams++;
+    }
+    pthread_mutex_unlock(&http->mutex);
+    return fits;
+}
+
+bool http_make_room(struct http *http) {
+    if (http->n_connections < HTTP_CONNECTIONS) {
+        return true;
+    }
+    for (struct list_node *node = http->connections.next; node != &http->connections;
+         node = node->next) {
+        struct http_connection *other = LIST_ENTRY(node, struct http_connection, link);
+        if (other->work == HTTP_NOTHING && !other->has_ended) {
+            other->has_ended = true;
+            (void)shutdown(other->wire.fd, SHUT_RDWR);
+            return http->n_connections < HTTP_CONNECTIONS + LEAVING_MAX;
+        }
+    }
+    return false;
+}

@@ -1,0 +1,204 @@
+#include "node/http/server/doors.h"
+
+#include <arpa/inet.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "base/tls_keys.h"
+
+/* --- names ------------------------------------------------------------------------------------ */
+
+/* Splits "name:port", "[address]:port" and either without a port. */
+static struct slice host_of(struct slice text, struct slice *port) {
+    *port = text;
+    if (text.size == 0) {
+        return text;
+    }
+    const uint8_t *end = text.data[0] == '[' ? memchr(text.data, ']', text.size) : NULL;
+    size_t size = end != NULL ? (size_t)(end - text.data) + 1 : 0;
+    while (size < text.size && text.data[size] != ':') {
+        size++;
+    }
+    *port = size < text.size ? slice_make(text.data + size + 1, text.size - size - 1)
+                             : slice_make(text.data + size, 0);
+    struct slice host = slice_make(text.data, size);
+    return end != NULL && host.data[host.size - 1] == ']' ? slice_make(host.data + 1, host.size - 2)
+                                                          : host;
+}
+
+/* In small letters, and without the dot that may end a full name. False when it is no name that
+ * fits. */
+static bool copy(struct slice host, char text[CONFIG_HOST_SIZE]) {
+    host.size -= host.size > 0 && host.data[host.size - 1] == '.';
+    if (host.size == 0 || host.size >= CONFIG_HOST_SIZE ||
+        memchr(host.data, '\0', host.size) != NULL) {
+        return false;
+    }
+    for (size_t i = 0; i < host.size; i++) {
+        uint8_t c = host.data[i];
+        text[i] = (char)(c >= 'A' && c <= 'Z' ? c | 0x20 : c);
+    }
+    text[host.size] = '\0';
+    return true;
+}
+
+/* What follows "http://" or "https://"; empty when it is something else, such as "null". */
+static struct slice place_of(struct slice origin) {
+    static const char *const schemes[] = {"http://", "https://"};
+    for (size_t i = 0; i < sizeof schemes / sizeof schemes[0]; i++) {
+        size_t size = strlen(schemes[i]);
+        if (origin.size > size && memcmp(origin.data, schemes[i], size) == 0) {
+            return slice_make(origin.data + size, origin.size - size);
+        }
+    }
+    return slice_make(origin.data, 0);
+}
+
+static bool is_address(const char *host) {
+    struct in6_addr address;
+    return inet_pton(AF_INET, host, &address) == 1 || inet_pton(AF_INET6, host, &address) == 1;
+}
+
+bool doors_is_loopback(struct slice host) {
+    struct config_address address = {.port = 1};
+    return copy(host, address.host) && config_is_loopback(&address);
+}
+
+/* An IPv6 address can be written in many ways; browsers have their own. */
+static bool is_same(const char *host, const char *other) {
+    struct in6_addr address, other_address;
+    return strcasecmp(host, other) == 0 || (inet_pton(AF_INET6, host, &address) == 1 &&
+                                            inet_pton(AF_INET6, other, &other_address) == 1 &&
+                                            memcmp(&address, &other_address, sizeof address) == 0);
+}
+
+/* The nodes' own names, not any address. */
+static bool is_ours(const struct doors *doors, const char *host) {
+    bool found = is_same(host, doors->listen) ||
+                 (doors->tls != NULL && tls_keys_have_name(doors->tls, host));
+    for (unsigned i = 0; i < doors->n_nodes && !found; i++) {
+        const struct door_node *node = &doors->nodes[i];
+        char console[CONFIG_HOST_SIZE];
+        struct slice port;
+        found = is_same(host, node->client) || is_same(host, node->peer) ||
+                (copy(host_of(place_of(slice_of(node->console)), &port), console) &&
+                 is_same(host, console));
+    }
+    return found;
+}
+
+static bool knows_host(const struct doors *doors, struct slice host) {
+    char text[CONFIG_HOST_SIZE];
+    return copy(host, text) &&
+           (is_address(text) || doors_is_loopback(host) || is_ours(doors, text));
+}
+
+/* --- origins ---------------------------------------------------------------------------------- */
+
+/* Browsers leave out the port that the scheme has. */
+static struct slice port_or_own(struct slice port, struct slice origin) {
+    static const char tls[] = "https:";
+    bool has_tls = origin.size >= sizeof tls - 1 && memcmp(origin.data, tls, sizeof tls - 1) == 0;
+    return port.size > 0 ? port : slice_of(has_tls ? "443" : "80");
+}
+
+static bool is_console_port(const struct doors *doors, struct slice port) {
+    for (unsigned i = 0; i < doors->n_nodes; i++) {
+        struct slice own;
+        (void)host_of(place_of(slice_of(doors->nodes[i].console)), &own);
+        if (own.size > 0 && slice_equal(own, port)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* A page that a node served: this one, or another by one of the cluster's names. Where this node is
+ * asked through loopback, pages of other nodes there are its cluster's as well. */
+static bool knows_origin(const struct doors *doors, const struct http_request *request) {
+    struct slice place = place_of(request->origin);
+    struct slice port, own_port;
+    char text[CONFIG_HOST_SIZE];
+    if (place.size == 0 || slice_equal(place, request->host)) {
+        return place.size > 0;
+    }
+    struct slice host = host_of(place, &port);
+    port = port_or_own(port, request->origin);
+    bool both_loop =
+        doors_is_loopback(host) && doors_is_loopback(host_of(request->host, &own_port));
+    return copy(host, text) && is_console_port(doors, port) && (both_loop || is_ours(doors, text));
+}
+
+bool doors_is_foreign(const struct http_request *request) {
+    return request->origin.size > 0 && !slice_equal(place_of(request->origin), request->host);
+}
+
+/* --- doors ------------------------------------------------------------------------------------ */
+
+static bool changes(const struct http_request *request) {
+    return !http_request_is(request, "GET") && !http_request_is(request, "HEAD") &&
+           !http_request_is(request, "OPTIONS");
+}
+
+static enum door refuse_insecure(const struct doors *doors, char words[DOOR_WORDS]) {
+    const char *what = "use https:// at the same port";
+    if (!doors->has_auth) {
+        what = "set auth = required and tls, or open it on the machine of the node, or through "
+               "`ssh -L 7301:127.0.0.1:7301 HOST`";
+    } else if (doors->tls == NULL) {
+        what = "set tls and its certificate (docs/security.md), or open it through "
+               "`ssh -L 7301:127.0.0.1:7301 HOST`";
+    }
+    snprintf(words, DOOR_WORDS, "from other hosts this needs authentication and TLS: %s", what);
+    return DOOR_INSECURE;
+}
+
+enum door doors_try(const struct doors *doors, const struct visitor *visitor,
+                    const struct http_request *request, char words[DOOR_WORDS]) {
+    struct slice port;
+    words[0] = '\0';
+    if (!visitor->is_local && (!visitor->has_tls || !doors->has_auth)) {
+        return refuse_insecure(doors, words);
+    }
+    if (!knows_host(doors, host_of(request->host, &port))) {
+        snprintf(words, DOOR_WORDS,
+                 "this node does not go by that name: use its address, a name of its `node` line, "
+                 "or one of its certificate");
+        return DOOR_HOST;
+    }
+    if (request->origin.data != NULL && !knows_origin(doors, request)) {
+        snprintf(words, DOOR_WORDS, "a page of another site asked; only this cluster's own may");
+        return DOOR_ORIGIN;
+    }
+    if (changes(request) && !request->has_mark) {
+        snprintf(words, DOOR_WORDS, "what changes something needs the header X-Invoke-KV: 1");
+        return DOOR_MARK;
+    }
+    return DOOR_OPEN;
+}
+
+void doors_learn(struct doors *doors, const struct status *status) {
+    doors->n_nodes = status->n_nodes;
+    for (unsigned i = 0; i < status->n_nodes; i++) {
+        const struct status_node *from = &status->nodes[i];
+        struct door_node *to = &doors->nodes[i];
+        snprintf(to->client, sizeof to->client, "%s", from->client.host);
+        snprintf(to->peer, sizeof to->peer, "%s", from->peer.host);
+        snprintf(to->console, sizeof to->console, "%s", from->console);
+    }
+}
+
+/* Content-Security-Policy has no words for an IPv6 address, and browsers leave out what holds one:
+ * all hosts at its port are the least that lets the page go there. */
+void doors_write_origins(const struct doors *doors, struct buffer *out) {
+    for (unsigned i = 0; i < doors->n_nodes; i++) {
+        const char *console = doors->nodes[i].console;
+        const char *address = strchr(console, '[');
+        const char *end = strchr(console, ']');
+        if (address != NULL && end != NULL) {
+            buffer_printf(out, " %.*s*%s", (int)(address - console), console, end + 1);
+        } else if (console[0] != '\0') {
+            buffer_printf(out, " %s", console);
+        }
+    }
+}

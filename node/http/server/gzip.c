@@ -1,0 +1,129 @@
+#include "node/http/server/gzip.h"
+
+#include <string.h>
+#include <time.h>
+#include <zlib.h>
+
+#include "base/assert.h"
+#include "base/mem.h"
+#include "node/http/server/wire.h"
+
+enum {
+    PIECE = 64 * 1024, /* bytes between two looks at the time */
+    ROOM = 64 * 1024,  /* for output, at least */
+    FORMAT = 16,       /* zlib's word for gzip, added to the bits of the window */
+    MEMORY_LEVEL = 8   /* zlib's default: 256 KiB */
+};
+
+struct gzip {
+    struct gzip_time *time;
+    z_stream stream;
+    int level;
+};
+
+/* --- processor time --------------------------------------------------------------------------- */
+
+void gzip_time_init(struct gzip_time *time) {
+    *time = (struct gzip_time){.left_us = GZIP_US_MOST, .since_ms = wire_now_ms()};
+    pthread_mutex_init(&time->mutex, NULL);
+}
+
+bool gzip_time_is_left(struct gzip_time *time, uint64_t now_ms) {
+    pthread_mutex_lock(&time->mutex);
+    uint64_t passed_ms = now_ms > time->since_ms ? now_ms - time->since_ms : 0;
+    uint64_t most_ms = 10 * GZIP_US_MOST / GZIP_US_EACH_MS;
+    time->left_us += (int64_t)((passed_ms < most_ms ? passed_ms : most_ms) * GZIP_US_EACH_MS);
+    time->left_us = time->left_us < GZIP_US_MOST ? time->left_us : GZIP_US_MOST;
+    time->since_ms += passed_ms;
+    bool is_left = time->left_us > 0;
+    pthread_mutex_unlock(&time->mutex);
+    return is_left;
+}
+
+void gzip_time_use(struct gzip_time *time, uint64_t used_us) {
+    pthread_mutex_lock(&time->mutex);
+    time->left_us -= (int64_t)used_us;
+    pthread_mutex_unlock(&time->mutex);
+}
+
+static uint64_t used_us(void) {
+    struct timespec used;
+    (void)clock_gettime(CLOCK_THREAD_CPUTIME_ID, &used);
+    return (uint64_t)used.tv_sec * 1000000 + (uint64_t)used.tv_nsec / 1000;
+}
+
+/* --- compressing ------------------------------------------------------------------------------ */
+
+struct gzip *gzip_open(struct gzip_time *time) {
+    if (!gzip_time_is_left(time, wire_now_ms())) {
+        return NULL;
+    }
+    struct gzip *gzip = mem_zalloc(1, sizeof *gzip);
+    gzip->time = time;
+    gzip->level = Z_BEST_SPEED;
+    int result = deflateInit2(&gzip->stream, gzip->level, Z_DEFLATED, MAX_WBITS + FORMAT,
+                              MEMORY_LEVEL, Z_DEFAULT_STRATEGY);
+    if (result != Z_OK) {
+        mem_free(gzip);
+        return NULL;
+    }
+    return gzip;
+}
+
+static void make_room(struct gzip *gzip, struct buffer *out) {
+    buffer_reserve(out, ROOM);
+    gzip->stream.next_out = out->data + out->size;
+    gzip->stream.avail_out = (uInt)(out->capacity - out->size);
+}
+
+static void take_output(const struct gzip *gzip, struct buffer *out) {
+    out->size = (size_t)(gzip->stream.next_out - out->data);
+}
+
+/* Without time only the wrapping goes on. */
+static void choose_level(struct gzip *gzip, struct buffer *out) {
+    int level = gzip_time_is_left(gzip->time, wire_now_ms()) ? Z_BEST_SPEED : Z_NO_COMPRESSION;
+    int result = Z_BUF_ERROR;
+    while (level != gzip->level && result == Z_BUF_ERROR) {
+        make_room(gzip, out);
+        result = deflateParams(&gzip->stream, level, Z_DEFAULT_STRATEGY);
+        take_output(gzip, out);
+    }
+    gzip->level = level;
+}
+
+static void write_piece(struct gzip *gzip, struct slice piece, bool is_end, struct buffer *out) {
+    int result = Z_OK;
+    gzip->stream.next_in = (Bytef *)(uintptr_t)piece.data;
+    gzip->stream.avail_in = (uInt)piece.size;
+    do {
+        make_room(gzip, out);
+        result = deflate(&gzip->stream, is_end ? Z_FINISH : Z_NO_FLUSH);
+        ASSERT(result != Z_STREAM_ERROR);
+        take_output(gzip, out);
+    } while (gzip->stream.avail_in > 0 || gzip->stream.avail_out == 0 ||
+             (is_end && result != Z_STREAM_END));
+}
+
+void gzip_write(struct gzip *gzip, struct slice bytes, bool is_end, struct buffer *out) {
+    do {
+        size_t size = bytes.size < PIECE ? bytes.size : PIECE;
+        uint64_t before_us = used_us();
+        choose_level(gzip, out);
+        write_piece(gzip, slice_make(bytes.data, size), is_end && size == bytes.size, out);
+        gzip_time_use(gzip->time, used_us() - before_us);
+        bytes = slice_make(bytes.data + size, bytes.size - size);
+    } while (bytes.size > 0);
+}
+
+void gzip_free(struct gzip *gzip) {
+    if (gzip != NULL) {
+        (void)deflateEnd(&gzip->stream);
+        mem_free(gzip);
+    }
+}
+
+bool gzip_suits(const char *type) {
+    return type != NULL && strcmp(type, "text/event-stream") != 0 &&
+           (strncmp(type, "text/", 5) == 0 || strstr(type, "json") != NULL);
+}

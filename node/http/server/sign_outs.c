@@ -1,0 +1,84 @@
+#include "node/http/server/sign_outs.h"
+
+#include "base/json.h"
+
+static const char field[] = "\r\nsigned_out:";
+
+/* The clock of the node that ended it, or made the last session of this number, may go ahead. */
+static bool matters(const struct sign_out *out, uint64_t now_s) {
+    return out->at_s > 0 && now_s < out->at_s + PASS_LASTS_S + 2 * PASS_AHEAD_S;
+}
+
+void sign_outs_add(struct sign_outs *outs, const uint8_t id[PASS_ID_SIZE], uint64_t at_s) {
+    struct sign_out *place = &outs->list[0];
+    for (unsigned i = 0; i < SIGN_OUTS; i++) {
+        struct sign_out *out = &outs->list[i];
+        if (out->at_s > 0 && memcmp(out->id, id, PASS_ID_SIZE) == 0) {
+            return;
+        }
+        place = out->at_s < place->at_s ? out : place;
+    }
+    if (matters(place, at_s) && place->at_s >= outs->since_s) {
+        outs->since_s = place->at_s + 1;
+    }
+    place->at_s = at_s;
+    memcpy(place->id, id, PASS_ID_SIZE);
+}
+
+enum sign_outs_say sign_outs_ask(const struct sign_outs *outs, const struct pass *pass) {
+    for (unsigned i = 0; i < SIGN_OUTS; i++) {
+        if (outs->list[i].at_s > 0 && memcmp(outs->list[i].id, pass->id, PASS_ID_SIZE) == 0) {
+            return SESSION_HAS_ENDED;
+        }
+    }
+    return pass->until_s - PASS_LASTS_S < outs->since_s ? SESSION_IS_UNKNOWN : SESSION_LASTS;
+}
+
+void sign_outs_write(const struct sign_outs *outs, uint64_t now_s, struct buffer *out) {
+    struct buffer bytes = {0};
+    buffer_put_u64(&bytes, outs->since_s);
+    for (unsigned i = 0; i < SIGN_OUTS; i++) {
+        if (matters(&outs->list[i], now_s)) {
+            buffer_put_u64(&bytes, outs->list[i].at_s);
+            buffer_append(&bytes, outs->list[i].id, PASS_ID_SIZE);
+        }
+    }
+    buffer_append_slice(out, slice_of(field + 2)); /* the line before has ended itself */
+    base64_encode(buffer_slice(&bytes), out);
+    buffer_append_slice(out, slice_of("\r\n"));
+    buffer_free(&bytes);
+}
+
+static void learn(struct sign_outs *outs, struct slice bytes) {
+    struct reader reader = reader_make(bytes);
+    uint64_t since_s = reader_u64(&reader);
+    if (reader.failed) {
+        return;
+    }
+    outs->has_heard = true;
+    outs->since_s = since_s < outs->since_s ? since_s : outs->since_s;
+    while (reader.rest.size > 0) {
+        uint64_t at_s = reader_u64(&reader);
+        struct slice id = reader_take(&reader, PASS_ID_SIZE);
+        if (reader.failed) {
+            return;
+        }
+        sign_outs_add(outs, id.data, at_s);
+    }
+}
+
+void sign_outs_hear(struct sign_outs *outs, struct slice report) {
+    struct buffer bytes = {0};
+    const uint8_t *at =
+        report.size > 0 ? memmem(report.data, report.size, field, sizeof field - 1) : NULL;
+    if (at == NULL) {
+        return;
+    }
+    at += sizeof field - 1;
+    size_t left = report.size - (size_t)(at - report.data);
+    const uint8_t *end = memchr(at, '\r', left);
+    if (end != NULL && base64_decode(slice_make(at, (size_t)(end - at)), &bytes)) {
+        learn(outs, buffer_slice(&bytes));
+    }
+    buffer_free(&bytes);
+}

@@ -1,0 +1,3 @@
+file(GLOB_RECURSE LSM_SOURCES CONFIGURE_DEPENDS *.c)
+add_library(lsm STATIC ${LSM_SOURCES})
+target_link_libraries(lsm PUBLIC base os PkgConfig::SQLITE)

@@ -1,0 +1,327 @@
+/* Decides which blob files to compact. In order of priority, a step
+ *
+ * 1. collects the files with the largest share of garbage,
+ * 2. joins small adjacent files, or
+ * 3. continues to convert a legacy or oversized file into regular ones.
+ *
+ * A value becomes garbage when SSTable compaction drops its row (merge.c). The garbage of a file
+ * changes only as the result of a compaction step, so a step reads it without the lock. */
+#include <sys/stat.h>
+
+#include "base/threshold.h"
+#include "node/lsm/compaction/blob_copy.h"
+#include "os/fs.h"
+
+/* An idle shard collects every file with more than IDLE_PERCENT of garbage. A busy shard waits
+ * until all files together have BUSY_PERCENT, because the longer it waits, the less it copies. */
+enum { IDLE_PERCENT = 10, BUSY_PERCENT = 20, ALWAYS_PERCENT = 75 };
+/* A step stops collecting once it has handled this many files, or copied this many full files or
+ * this fraction of all values. Its copies need extra space until the step ends. */
+enum { STEP_SOURCES = 16, STEP_FILES = 4, STEP_SHARE = 8 };
+enum { JOINED_FILES = 8 };
+/* Joining frees no space, so it uses only this fraction of the free space. */
+enum { JOIN_SPACE_SHARE = 4 };
+/* Space is scarce if the disk has room for fewer files than this. */
+enum { SCARCE_FILES = 32 };
+/* A conversion that frees no space leaves room for this many files. */
+enum { SPARE_FILES = 4 };
+/* Writes are slowed down once blob files exceed ALLOWED_PERCENT of the values of the oldest run and
+ * have then grown by another 1/DEBT_SHARE. */
+enum { ALLOWED_PERCENT = 145, DEBT_SHARE = 16 };
+
+struct blob_step {
+    struct rows *rows;
+    struct row_list *list;
+    bool is_idle;
+    uint64_t file_bytes;
+    uint64_t free_bytes;
+    struct list_change result;
+};
+
+static uint64_t smaller(uint64_t a, uint64_t b) {
+    return a < b ? a : b;
+}
+
+static uint64_t with_page_overhead(uint64_t value_bytes) {
+    return value_bytes + value_bytes / VALUE_OVERHEAD_SHARE;
+}
+
+static bool has_garbage(const struct row_file *file, unsigned percent) {
+    return file->dead_bytes * 100 > file->values.value_bytes * percent;
+}
+
+/* A legacy file prevents incremental backups. An oversized file, as earlier releases wrote them,
+ * could not be collected on a nearly full disk. */
+static bool needs_conversion(const struct row_file *file, uint64_t file_bytes) {
+    return file->number == OLD_FORM ||
+           (file->values.value_bytes > 2 * file_bytes && file->values.first != file->values.last);
+}
+
+/* The size limit can grow during a conversion, whose source must still be left alone. */
+static bool is_regular(const struct blob_step *step, const struct row_file *file) {
+    const struct blob_copy *conversion = step->rows->conversion;
+    return !needs_conversion(file, step->file_bytes) &&
+           (conversion == NULL || conversion->range.first != file->values.first);
+}
+
+static struct blob_totals regular_totals(const struct row_list *list, uint64_t file_bytes) {
+    struct blob_totals totals = {0};
+    for (unsigned i = 0; i < list->n_values; i++) {
+        if (!needs_conversion(list->values[i], file_bytes)) {
+            totals.bytes += list->values[i]->values.value_bytes;
+            totals.live_bytes += blob_live_bytes(list->values[i]);
+        }
+    }
+    return totals;
+}
+
+/* Returns an upper bound for the live values. Unlike the sizes in the manifest, it does not include
+ * the rows of a legacy file. */
+static uint64_t referenced_bytes(const struct row_list *list) {
+    uint64_t bytes = 0;
+    for (unsigned i = 0; i < list->n_parts; i++) {
+        bytes += list->parts[i].file->rows.about.apart_bytes;
+    }
+    return bytes;
+}
+
+static bool exceeds_garbage_budget(struct blob_totals totals) {
+    return totals.live_bytes * 100 < totals.bytes * (100 - BUSY_PERCENT);
+}
+
+static enum error_code copy_files(struct blob_step *step, unsigned from, unsigned to,
+                                  struct error *error) {
+    bool is_done;
+    struct blob_copy *copy = blob_copy_begin(step->rows, step->list, from, to);
+    enum error_code code =
+        blob_copy_step(copy, step->list, UINT64_MAX, &step->result, &is_done, error);
+    blob_copy_free(copy);
+    return code;
+}
+
+/* ---- backpressure ---- */
+
+/* Known garbage and new values, which may hide more, share one allowance. It exceeds the sum of the
+ * thresholds for collection and for SSTable compaction, so one of these is due when it is used up.
+ */
+static bool exceeds_allowance(const struct rows *rows) {
+    const struct row_list *list = rows->list;
+    struct blob_totals regular = regular_totals(list, blob_file_bytes(rows));
+    uint64_t dead = regular.bytes - regular.live_bytes;
+    if (dead == 0 || list->n_runs == 0) {
+        return false;
+    }
+    uint64_t allowed = 0;
+    for (unsigned i = list->runs[list->n_runs - 1]; i < list->n_parts; i++) {
+        const struct sorted_about *about = &list->parts[i].file->rows.about;
+        allowed += about->bytes + about->apart_bytes * ALLOWED_PERCENT / 100;
+    }
+    return dead + smaller(row_list_blob_totals(list).live_bytes, referenced_bytes(list)) > allowed;
+}
+
+/* Only growth counts, because a mass deletion must not slow down other clients. */
+void value_merge_note_manifest(struct rows *rows, uint64_t previous_bytes) {
+    uint64_t debt = rows->blob_debt_bytes + row_list_blob_totals(rows->list).bytes;
+    rows->blob_debt_bytes = exceeds_allowance(rows) ? debt - smaller(debt, previous_bytes) : 0;
+}
+
+bool value_merge_is_behind(const struct rows *rows) {
+    return rows->blob_debt_bytes > rows->options.file_bytes / 2 &&
+           rows->blob_debt_bytes > row_list_blob_totals(rows->list).bytes / DEBT_SHARE;
+}
+
+/* ---- collecting garbage ---- */
+
+static bool is_shared(const struct rows *rows, const struct row_file *file) {
+    struct stat info;
+    char *path = rows_file_path(rows, FILE_VALUES, file->number);
+    bool has_other_name = stat(path, &info) == 0 && info.st_nlink > 1;
+    mem_free(path);
+    return has_other_name;
+}
+
+/* Returns 0 if the copy does not fit, since every attempt would fill the disk.
+ *
+ * After a split, a file is freed only when both shards have copied their parts of it. If space is
+ * scarce, both parts must therefore fit, and both shards take shared files last and oldest first.
+ */
+static uint64_t collection_priority(const struct blob_step *step, const struct row_file *file) {
+    enum { LOWEST = 1, SCALE = 1000 };
+    if (with_page_overhead(blob_live_bytes(file)) > step->free_bytes) {
+        return 0;
+    }
+    if (step->free_bytes / SCARCE_FILES < step->file_bytes && blob_live_bytes(file) > 0 &&
+        is_shared(step->rows, file)) {
+        return with_page_overhead(file->values.value_bytes) <= step->free_bytes ? LOWEST : 0;
+    }
+    return LOWEST + file->dead_bytes * SCALE / (file->values.value_bytes + 1);
+}
+
+static bool choose_to_collect(const struct blob_step *step, struct blob_totals totals,
+                              unsigned *chosen) {
+    unsigned percent = step->is_idle                    ? IDLE_PERCENT
+                       : exceeds_garbage_budget(totals) ? BUSY_PERCENT
+                                                        : ALWAYS_PERCENT;
+    uint64_t highest = 0;
+    for (unsigned i = 0; i < step->list->n_values; i++) {
+        const struct row_file *file = step->list->values[i];
+        bool is_due = is_regular(step, file) && has_garbage(file, percent) &&
+                      !list_change_replaces(&step->result, file);
+        uint64_t priority = is_due ? collection_priority(step, file) : 0;
+        if (priority > highest) {
+            highest = priority;
+            *chosen = i;
+        }
+    }
+    return highest > 0;
+}
+
+/* The manifest cannot change during a flush, so under heavy writes there may be only one step per
+ * flush. A step therefore collects several files, unless space is scarce. */
+static enum error_code collect(struct blob_step *step, bool *did, struct error *error) {
+    struct blob_totals totals = regular_totals(step->list, step->file_bytes);
+    uint64_t most_bytes = smaller(smaller(totals.bytes, step->free_bytes) / STEP_SHARE,
+                                  STEP_FILES * step->file_bytes);
+    uint64_t copied_bytes = 0;
+    size_t n_dead = 0;
+    unsigned at = 0;
+    enum error_code code = ERROR_NONE;
+    for (unsigned n = 0;
+         code == ERROR_NONE && n < THRESHOLD(STEP_SOURCES) && copied_bytes <= most_bytes &&
+         n_dead < THRESHOLD(STEP_DEAD_VALUES) && choose_to_collect(step, totals, &at);
+         n++) {
+        struct row_file *file = step->list->values[at];
+        uint64_t assumed_bytes = file->dead_bytes;
+        *did = true;
+        code = blob_recount_garbage(step->rows, file, error);
+        if (code != ERROR_NONE || file->dead_bytes != assumed_bytes) {
+            totals.live_bytes += assumed_bytes - file->dead_bytes;
+            continue;
+        }
+        code = copy_files(step, at, at, error);
+        step->free_bytes -= with_page_overhead(blob_live_bytes(file));
+        totals.bytes -= file->values.value_bytes - blob_live_bytes(file);
+        copied_bytes += blob_live_bytes(file);
+        n_dead += dead_count(&file->dead);
+    }
+    return code;
+}
+
+/* ---- joining ---- */
+
+static bool choose_to_join(const struct blob_step *step, unsigned *from, unsigned *to) {
+    unsigned n = step->list->n_values;
+    uint64_t most = smaller(step->file_bytes, step->free_bytes / JOIN_SPACE_SHARE);
+    uint64_t *newest_first = mem_zalloc(n + 1, sizeof *newest_first);
+    unsigned begin = 0;
+    unsigned end = 0;
+    for (unsigned i = 0; i < n; i++) {
+        const struct row_file *file = step->list->values[i];
+        newest_first[n - 1 - i] = is_regular(step, file) ? file->values.value_bytes : most + 1;
+    }
+    bool found = row_list_alike(
+        newest_first, n, n > THRESHOLD(BLOB_FILES_TARGET) ? 2 : (unsigned)THRESHOLD(JOINED_FILES),
+        most, &begin, &end);
+    mem_free(newest_first);
+    *from = n - end;
+    *to = n - 1 - begin;
+    return found;
+}
+
+/* ---- converting ---- */
+
+static bool frees_space(const struct blob_step *step, const struct row_file *file) {
+    return has_garbage(file, step->is_idle ? IDLE_PERCENT : BUSY_PERCENT);
+}
+
+/* Returns the free space that the conversion must leave to clients. */
+static uint64_t spare_bytes(const struct blob_step *step, const struct row_file *file) {
+    return frees_space(step, file)
+               ? 0
+               : SPARE_FILES * smaller(step->file_bytes, file->values.value_bytes);
+}
+
+static bool should_convert(const struct blob_step *step, const struct row_file *file) {
+    if (!needs_conversion(file, step->file_bytes) ||
+        !(step->is_idle || file->number == OLD_FORM || frees_space(step, file))) {
+        return false;
+    }
+    uint64_t live = smaller(blob_live_bytes(file), referenced_bytes(step->list));
+    uint64_t needed = with_page_overhead(live) + spare_bytes(step, file);
+    return needed + smaller(needed, step->rows->conversion_margin_bytes) <= step->free_bytes;
+}
+
+/* The garbage in a legacy file is known only after its rows have been compacted. */
+static struct blob_copy *begin_conversion(const struct blob_step *step) {
+    for (unsigned i = 0; i < step->list->n_values && !row_list_has_legacy_rows(step->list); i++) {
+        if (should_convert(step, step->list->values[i])) {
+            return blob_copy_begin(step->rows, step->list, i, i);
+        }
+    }
+    return NULL;
+}
+
+/* Clients or other shards may use up the space meanwhile. The conversion then releases its output,
+ * and the next attempt needs more free space, so that shards do not keep displacing each other. */
+static enum error_code convert(struct blob_step *step, struct error *error) {
+    struct rows *rows = step->rows;
+    struct blob_copy *copy = rows->conversion;
+    const struct row_file *source = row_list_value_file(step->list, copy->range.first);
+    bool has_space = step->free_bytes >= spare_bytes(step, source);
+    bool is_done = false;
+    enum error_code code = has_space ? blob_copy_step(copy, step->list, step->file_bytes,
+                                                      &step->result, &is_done, error)
+                                     : ERROR_NONE;
+    bool has_failed = !has_space || code != ERROR_NONE;
+    if (is_done || has_failed) {
+        rows->conversion_margin_bytes =
+            has_failed ? rows->conversion_margin_bytes + copy->copied_bytes : 0;
+        blob_copy_free(copy);
+        rows->conversion = NULL;
+    }
+    return code;
+}
+
+/* ---- a step ---- */
+
+static enum error_code run_step(struct blob_step *step, bool *did, struct error *error) {
+    struct rows *rows = step->rows;
+    unsigned from = 0;
+    unsigned to = 0;
+    *did = false;
+    enum error_code code = collect(step, did, error);
+    if (*did) {
+        return code;
+    }
+    *did = choose_to_join(step, &from, &to);
+    if (*did) {
+        return copy_files(step, from, to, error);
+    }
+    rows->conversion = rows->conversion != NULL ? rows->conversion : begin_conversion(step);
+    *did = rows->conversion != NULL;
+    return *did ? convert(step, error) : ERROR_NONE;
+}
+
+enum error_code value_merge(struct rows *rows, bool is_idle, bool *did, struct error *error) {
+    struct row_file *gone = NULL;
+    struct blob_step step = {
+        .rows = rows, .is_idle = is_idle, .free_bytes = fs_free_bytes(rows->path)};
+    pthread_mutex_lock(&rows->lock);
+    step.list = rows->list;
+    step.list->refs++;
+    step.file_bytes = blob_file_bytes(rows);
+    pthread_mutex_unlock(&rows->lock);
+    enum error_code code = run_step(&step, did, error);
+    if (code != ERROR_NONE) {
+        rows_drop_change(rows, &step.result);
+    }
+    pthread_mutex_lock(&rows->lock);
+    if (step.result.n_replaced > 0) {
+        rows->merged = step.result;
+        rows->has_merged = true;
+    }
+    row_list_unref(step.list, &gone);
+    pthread_mutex_unlock(&rows->lock);
+    rows_bury(rows, gone);
+    return code;
+}

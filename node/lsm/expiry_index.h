@@ -1,0 +1,50 @@
+/* The expiry index: finds the rows whose time has passed.
+ *
+ * The memtable has an exact index (expiry_heap.h). Each SSTable has a list of expiry times, which
+ * never changes, so an entry becomes *stale* when its row is renewed, deleted or cleared. Entries
+ * are checked only once their time has come, and those operations therefore cost nothing here.
+ * Replicas flush and compact independently, so each has different stale entries.
+ *
+ * Every function takes `purged_ms`, the caller's promise that no row expires at or before that
+ * time. Earlier entries are skipped without being checked. Only the owner's thread may call. */
+#pragma once
+
+#include "node/lsm/lsm.h"
+#include "node/lsm/sstable/expiry_position.h"
+
+/* No row expires before *next_ms, except those that a sweep has reported. The result is 0 if none
+ * expires at all. Reads files only in the first call after a change of the manifest or a rewind. */
+enum error_code rows_next_expiry(struct rows *rows, uint64_t purged_ms, uint64_t *next_ms,
+                                 struct error *error);
+
+struct expired_row {
+    uint64_t expires_at_ms;
+    struct row_place place;
+};
+
+/* Finds the first row of the range by time, project and key, which is the same on every replica.
+ * first->expires_at_ms is 0 if there is none. The key is valid until the next call. A search of all
+ * projects must not follow a sweep without a rewind. */
+enum error_code rows_first_due(struct rows *rows, struct due_range range, struct expired_row *first,
+                               struct error *error);
+
+struct due_sweep {
+    /* Input. */
+    uint64_t purged_ms;
+    uint64_t until_ms;
+    unsigned max_rows; /* for the memtable, and the same again for the SSTables */
+    /* Output, which due_sweep_free() releases. */
+    struct expired_row *rows; /* in no particular order, and possibly with duplicates */
+    unsigned n_rows;
+    uint64_t complete_ms; /* sweeps have reported every row that expires up to this time */
+    struct buffer keys;
+};
+
+/* Reports some expired rows with a bounded amount of work. It may report none although more exist.
+ * The next sweep continues after them, so the caller must either remove them or rewind. */
+enum error_code rows_sweep(struct rows *rows, struct due_sweep *sweep, struct error *error);
+void rows_rewind_sweep(struct rows *rows);
+void due_sweep_free(struct due_sweep *sweep);
+
+/* The work done in SSTables since they were opened, in units of about one row lookup. */
+uint64_t rows_expiry_work(const struct rows *rows);

@@ -1,0 +1,197 @@
+#include "node/lsm/file/database.h"
+
+#include <errno.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "base/assert.h"
+#include "base/mem.h"
+#include "os/files.h"
+
+enum error_code database_error(const struct database *database, int rc, struct error *error) {
+    int primary = rc & 0xff;
+    int system_errno = database->handle != NULL ? sqlite3_system_errno(database->handle) : errno;
+    if (rc == SQLITE_IOERR_FSYNC || rc == SQLITE_IOERR_DIR_FSYNC) {
+        assert_fatal("fsync of %s failed (%s): what reached the disk is unknown; check the disk "
+                     "and start again",
+                     database->path, strerror(system_errno != 0 ? system_errno : EIO));
+    }
+    if (primary == SQLITE_FULL) {
+        return error_set(error, ERROR_NOSPACE, "%s: no space left on disk", database->path);
+    }
+    if (primary == SQLITE_CORRUPT || primary == SQLITE_NOTADB) {
+        return error_set(error, ERROR_CORRUPT, "%s is damaged: %s; rebuild it from its peers",
+                         database->path, sqlite3_errstr(rc));
+    }
+    /* All SQL is fixed, so it fails to compile only if the schema or the header is corrupt. */
+    if (primary == SQLITE_ERROR) {
+        return error_set(
+            error, ERROR_CORRUPT,
+            "%s is damaged: its schema or header is invalid; rebuild it from its peers",
+            database->path);
+    }
+    if (primary == SQLITE_BUSY || primary == SQLITE_LOCKED) {
+        return error_set(error, ERROR_LOCKED, "%s is in use by another process", database->path);
+    }
+    if (primary == SQLITE_NOMEM) {
+        return error_set(error, ERROR_NOMEM, "%s: out of memory", database->path);
+    }
+    bool is_system = primary == SQLITE_IOERR || primary == SQLITE_CANTOPEN;
+    if (is_system && system_errno != 0) {
+        return error_set_errno(error, system_errno, "%s: %s", database->path, sqlite3_errstr(rc));
+    }
+    return error_set(error, ERROR_IO, "%s: %s", database->path, sqlite3_errstr(rc));
+}
+
+/* Path as a URI that tells SQLite to take the file as it is; mem_free() it. */
+static char *immutable_uri(const char *path) {
+    struct buffer uri = {0};
+    buffer_append_slice(&uri, slice_of("file:"));
+    for (const char *c = path; *c != '\0'; c++) {
+        if (strchr("%?#", *c) != NULL) {
+            buffer_printf(&uri, "%%%02X", (unsigned)(unsigned char)*c);
+        } else {
+            buffer_put_u8(&uri, (uint8_t)*c);
+        }
+    }
+    static const char query[] = "?immutable=1";
+    buffer_append(&uri, query, sizeof(query));
+    return (char *)uri.data;
+}
+
+enum error_code database_connect_as_it_is(struct database *database, const char *vfs,
+                                          const char *pragmas, struct error *error) {
+    const char *path = database->path;
+    if (!files_exists(path, "")) {
+        return error_set(error, ERROR_CORRUPT, "%s is missing; rebuild this shard from its peers",
+                         path);
+    }
+    char *uri = immutable_uri(path);
+    int rc = sqlite3_open_v2(
+        uri, &database->handle,
+        SQLITE_OPEN_READONLY | SQLITE_OPEN_URI | SQLITE_OPEN_NOMUTEX | SQLITE_OPEN_EXRESCODE, vfs);
+    mem_free(uri);
+    if (rc == SQLITE_OK) {
+        /* A node has many such connections, and each runs only a few statements. */
+        (void)sqlite3_db_config(database->handle, SQLITE_DBCONFIG_LOOKASIDE, NULL, 0, 0);
+        rc = sqlite3_exec(database->handle, pragmas, NULL, NULL, NULL);
+    }
+    enum error_code code = rc == SQLITE_OK ? ERROR_NONE : database_error(database, rc, error);
+    if (code != ERROR_NONE) {
+        database_disconnect(database);
+    }
+    return code;
+}
+
+enum error_code database_open_as_it_is(struct database *database, const char *path, const char *vfs,
+                                       struct error *error) {
+    *database = (struct database){.path = mem_strdup(path)};
+    enum error_code code =
+        database_connect_as_it_is(database, vfs,
+                                  "PRAGMA cache_size = -1024; PRAGMA mmap_size = 1099511627776;"
+                                  "PRAGMA trusted_schema = OFF; PRAGMA cell_size_check = ON",
+                                  error);
+    if (code != ERROR_NONE) {
+        database_close(database);
+    }
+    return code;
+}
+
+void database_disconnect(struct database *database) {
+    sqlite3_stmt *statement;
+    while (database->handle != NULL &&
+           (statement = sqlite3_next_stmt(database->handle, NULL)) != NULL) {
+        sqlite3_finalize(statement);
+    }
+    int rc = sqlite3_close(database->handle);
+    ASSERT(rc == SQLITE_OK);
+    database->handle = NULL;
+}
+
+void database_close(struct database *database) {
+    database_disconnect(database);
+    mem_free(database->path);
+    *database = (struct database){0};
+}
+
+enum error_code database_execute(const struct database *database, const char *sql,
+                                 struct error *error) {
+    int rc = sqlite3_exec(database->handle, sql, NULL, NULL, NULL);
+    return rc == SQLITE_OK ? ERROR_NONE : database_error(database, rc, error);
+}
+
+enum error_code database_query(const struct database *database, const char *sql, int64_t *number,
+                               struct error *error) {
+    sqlite3_stmt *statement = NULL;
+    int rc = sqlite3_prepare_v2(database->handle, sql, -1, &statement, NULL);
+    if (rc == SQLITE_OK) {
+        rc = sqlite3_step(statement);
+    }
+    if (rc == SQLITE_ROW) {
+        *number = sqlite3_column_int64(statement, 0);
+    }
+    sqlite3_finalize(statement);
+    return rc == SQLITE_ROW ? ERROR_NONE : database_error(database, rc, error);
+}
+
+enum error_code database_has_table(const struct database *database, const char *table, bool *exists,
+                                   struct error *error) {
+    int64_t n = 0;
+    char sql[96];
+    snprintf(sql, sizeof sql, "SELECT count(*) FROM sqlite_schema WHERE name = '%s'", table);
+    enum error_code code = database_query(database, sql, &n, error);
+    *exists = n > 0;
+    return code;
+}
+
+/* Returns NULL if the database is not open. */
+static sqlite3_file *file_of(const struct database *database) {
+    sqlite3_file *file = NULL;
+    int rc = database->handle != NULL
+                 ? sqlite3_file_control(database->handle, "main", SQLITE_FCNTL_FILE_POINTER, &file)
+                 : SQLITE_ERROR;
+    return rc == SQLITE_OK && file != NULL && file->pMethods != NULL ? file : NULL;
+}
+
+uint64_t database_file_bytes(const struct database *database) {
+    sqlite3_file *file = file_of(database);
+    sqlite3_int64 size = 0;
+    return file != NULL && file->pMethods->xFileSize(file, &size) == SQLITE_OK ? (uint64_t)size : 0;
+}
+
+enum error_code database_check_header(const struct database *database, struct error *error) {
+    enum { WRITE_VERSION_AT = 18, WRITE_VERSION_MAX = 2 };
+    static const char magic[] = "SQLite format 3";
+    uint8_t header[WRITE_VERSION_AT + 1];
+    sqlite3_file *file = file_of(database);
+    /* SQLite itself handles a header that is missing or unreadable. */
+    bool has_header = file != NULL &&
+                      file->pMethods->xRead(file, header, sizeof header, 0) == SQLITE_OK &&
+                      memcmp(header, magic, sizeof magic) == 0;
+    return has_header && header[WRITE_VERSION_AT] > WRITE_VERSION_MAX
+               ? database_error(database, SQLITE_CORRUPT, error)
+               : ERROR_NONE;
+}
+
+enum error_code database_check_pages(const struct database *database, struct error *error) {
+    sqlite3_stmt *statement = NULL;
+    int rc =
+        sqlite3_prepare_v2(database->handle, "PRAGMA integrity_check(1)", -1, &statement, NULL);
+    if (rc == SQLITE_OK) {
+        rc = sqlite3_step(statement);
+    }
+    enum error_code code = ERROR_NONE;
+    if (rc != SQLITE_ROW) {
+        code = database_error(database, rc, error);
+    } else if (strcmp((const char *)sqlite3_column_text(statement, 0), "ok") != 0) {
+        code = error_set(error, ERROR_CORRUPT, "%s is damaged: %s; rebuild it from its peers",
+                         database->path, (const char *)sqlite3_column_text(statement, 0));
+    }
+    sqlite3_finalize(statement);
+    return code;
+}
+
+struct slice database_column(sqlite3_stmt *statement, int column) {
+    const void *data = sqlite3_column_blob(statement, column);
+    return slice_make(data, data != NULL ? (size_t)sqlite3_column_bytes(statement, column) : 0);
+}

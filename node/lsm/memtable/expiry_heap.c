@@ -1,0 +1,243 @@
+#include "node/lsm/memtable/expiry_heap.h"
+
+#include "base/assert.h"
+#include "base/mem.h"
+#include "node/lsm/row/digest.h"
+
+enum { CAPACITY_MIN = 4, BUCKETS_MIN = 16 };
+
+/* A group exists as long as it has rows. */
+struct due_group {
+    struct due_group *next_in_bucket;
+    uint64_t project;
+    uint64_t epoch;
+    uint32_t due_at; /* as in struct kept_row */
+    bool is_cleared;
+    struct due_heap rows;
+};
+
+struct due_heap_entry {
+    uint64_t expires_at_ms;
+    union {
+        struct kept_row *row;
+        struct due_group *group;
+    };
+};
+
+/* ---- heaps ---- */
+
+static bool is_before(const struct due_heap *heap, struct due_heap_entry a,
+                      struct due_heap_entry b) {
+    if (a.expires_at_ms != b.expires_at_ms) {
+        return a.expires_at_ms < b.expires_at_ms;
+    }
+    return heap->holds_groups ? a.group->project < b.group->project
+                              : slice_compare(kept_row_key(a.row), kept_row_key(b.row)) < 0;
+}
+
+static uint32_t *position_of(const struct due_heap *heap, struct due_heap_entry entry) {
+    return heap->holds_groups ? &entry.group->due_at : &entry.row->due_at;
+}
+
+static void store(struct due_heap *heap, size_t at, struct due_heap_entry entry) {
+    heap->entries[at] = entry;
+    *position_of(heap, entry) = (uint32_t)at + 1;
+}
+
+static void sift(struct due_heap *heap, size_t at, struct due_heap_entry entry) {
+    const struct due_heap_entry *entries = heap->entries;
+    while (at > 0 && is_before(heap, entry, entries[(at - 1) / 2])) {
+        store(heap, at, entries[(at - 1) / 2]);
+        at = (at - 1) / 2;
+    }
+    for (size_t child = 2 * at + 1; child < heap->count; child = 2 * at + 1) {
+        if (child + 1 < heap->count && is_before(heap, entries[child + 1], entries[child])) {
+            child++;
+        }
+        if (!is_before(heap, entries[child], entry)) {
+            break;
+        }
+        store(heap, at, entries[child]);
+        at = child;
+    }
+    store(heap, at, entry);
+}
+
+static void resize(struct due_heap *heap, size_t capacity) {
+    heap->capacity = capacity;
+    heap->entries = mem_realloc(heap->entries, capacity * sizeof heap->entries[0]);
+}
+
+static void heap_put(struct due_heap *heap, struct due_heap_entry entry) {
+    uint32_t position = *position_of(heap, entry);
+    if (position == 0 && heap->count == heap->capacity) {
+        resize(heap, heap->capacity == 0 ? CAPACITY_MIN : 2 * heap->capacity);
+    }
+    sift(heap, position > 0 ? position - 1 : heap->count++, entry);
+}
+
+static void heap_remove(struct due_heap *heap, uint32_t *position) {
+    size_t at = *position - 1;
+    ASSERT(at < heap->count && position_of(heap, heap->entries[at]) == position);
+    *position = 0;
+    if (at < --heap->count) {
+        sift(heap, at, heap->entries[heap->count]);
+    }
+    if (heap->count >= CAPACITY_MIN && heap->count < heap->capacity / 4) {
+        resize(heap, heap->capacity / 2);
+    }
+}
+
+/* ---- groups ---- */
+
+/* Returns the link that points to the group, or the end of its bucket. */
+static struct due_group **link_to(const struct row_due *due, uint64_t project, uint64_t epoch) {
+    struct due_group **link =
+        &due->buckets[digest_mix(project ^ (epoch << 32)) & (due->n_buckets - 1)];
+    while (*link != NULL && ((*link)->project != project || (*link)->epoch != epoch)) {
+        link = &(*link)->next_in_bucket;
+    }
+    return link;
+}
+
+static struct due_group *find_group(const struct row_due *due, uint64_t project, uint64_t epoch) {
+    return due->n_groups > 0 ? *link_to(due, project, epoch) : NULL;
+}
+
+static void grow_buckets(struct row_due *due) {
+    struct due_group **old = due->buckets;
+    size_t n_old = due->n_buckets;
+    due->n_buckets = n_old == 0 ? BUCKETS_MIN : 2 * n_old;
+    due->buckets = mem_zalloc(due->n_buckets, sizeof due->buckets[0]);
+    for (size_t i = 0; i < n_old; i++) {
+        while (old[i] != NULL) {
+            struct due_group *group = old[i];
+            old[i] = group->next_in_bucket;
+            group->next_in_bucket = NULL;
+            *link_to(due, group->project, group->epoch) = group;
+        }
+    }
+    mem_free(old);
+}
+
+static struct due_group *add_group(struct row_due *due, uint64_t project, uint64_t epoch) {
+    if (due->n_groups++ == due->n_buckets) {
+        grow_buckets(due);
+    }
+    struct due_group *group = mem_zalloc(1, sizeof *group);
+    group->project = project;
+    group->epoch = epoch;
+    *link_to(due, project, epoch) = group;
+    due->groups.holds_groups = true;
+    return group;
+}
+
+static void free_group(struct row_due *due, struct due_group **link) {
+    struct due_group *group = *link;
+    ASSERT(group != NULL);
+    *link = group->next_in_bucket;
+    due->n_groups--;
+    mem_free(group->rows.entries);
+    mem_free(group);
+}
+
+/* Restores the order of the groups after this one has changed, and frees it if it is empty. */
+static void reorder_group(struct row_due *due, struct due_group *group) {
+    if (group->rows.count > 0 && !group->is_cleared) {
+        uint64_t first_ms = group->rows.entries[0].expires_at_ms;
+        heap_put(&due->groups, (struct due_heap_entry){.expires_at_ms = first_ms, .group = group});
+    } else if (group->due_at != 0) {
+        heap_remove(&due->groups, &group->due_at);
+    }
+    if (group->rows.count == 0) {
+        free_group(due, link_to(due, group->project, group->epoch));
+    }
+}
+
+/* ---- the index ---- */
+
+void row_due_free(struct row_due *due) {
+    for (size_t i = 0; i < due->n_buckets; i++) {
+        while (due->buckets[i] != NULL) {
+            free_group(due, &due->buckets[i]);
+        }
+    }
+    mem_free(due->buckets);
+    mem_free(due->groups.entries);
+    *due = (struct row_due){0};
+}
+
+void row_due_remove(struct row_due *due, struct kept_row *row) {
+    if (row->due_at == 0) {
+        return;
+    }
+    struct due_group *group = find_group(due, row->project, row->epoch);
+    bool was_first = row->due_at == 1;
+    ASSERT(group != NULL);
+    heap_remove(&group->rows, &row->due_at);
+    if (was_first) {
+        reorder_group(due, group);
+    }
+}
+
+void row_due_update(struct row_due *due, struct kept_row *row) {
+    if (!row->row.exists || row->row.expires_at_ms == 0) {
+        row_due_remove(due, row);
+        return;
+    }
+    struct due_group *group = find_group(due, row->project, row->epoch);
+    bool was_first = row->due_at == 1;
+    group = group != NULL ? group : add_group(due, row->project, row->epoch);
+    heap_put(&group->rows,
+             (struct due_heap_entry){.expires_at_ms = row->row.expires_at_ms, .row = row});
+    if (was_first || row->due_at == 1) {
+        reorder_group(due, group);
+    }
+}
+
+void row_due_clear(struct row_due *due, uint64_t project, uint64_t epoch) {
+    struct due_group *group = find_group(due, project, epoch);
+    if (group != NULL) {
+        group->is_cleared = true;
+        reorder_group(due, group);
+    }
+}
+
+struct kept_row *row_due_first(const struct row_due *due) {
+    return due->groups.count > 0 ? due->groups.entries[0].group->rows.entries[0].row : NULL;
+}
+
+struct kept_row *row_due_first_of(const struct row_due *due, uint64_t project, uint64_t epoch) {
+    const struct due_group *group = find_group(due, project, epoch);
+    return group != NULL ? group->rows.entries[0].row : NULL;
+}
+
+struct collector {
+    uint64_t until_ms;
+    struct kept_row **rows;
+    size_t n;
+    size_t max;
+};
+
+/* Visits children before their parent, because entries near the leaves are the cheapest to remove.
+ * The recursion is as deep as the two heaps together. */
+static void collect(const struct due_heap *heap, size_t at, struct collector *collector) {
+    if (at >= heap->count || heap->entries[at].expires_at_ms > collector->until_ms ||
+        collector->n == collector->max) {
+        return;
+    }
+    collect(heap, 2 * at + 2, collector);
+    collect(heap, 2 * at + 1, collector);
+    if (heap->holds_groups) {
+        collect(&heap->entries[at].group->rows, 0, collector);
+    } else if (collector->n < collector->max) {
+        collector->rows[collector->n++] = heap->entries[at].row;
+    }
+}
+
+size_t row_due_collect(const struct row_due *due, uint64_t until_ms, struct kept_row **rows,
+                       size_t max) {
+    struct collector collector = {.until_ms = until_ms, .rows = rows, .max = max};
+    collect(&due->groups, 0, &collector);
+    return collector.n;
+}

@@ -1,0 +1,109 @@
+#include "node/lsm/memtable/pool.h"
+
+#include <assert.h>
+#include <stdbool.h>
+#include <stdint.h>
+#include <sys/mman.h>
+
+#include "base/assert.h"
+#include "node/lsm/row/prefetch.h"
+
+struct free_block {
+    struct free_block *next;
+};
+
+/* Stands at the beginning of its memory. */
+struct chunk {
+    struct list_node link; /* in with_room, while it has some */
+    struct free_block *free;
+    unsigned fresh; /* blocks from here on were never used */
+    unsigned used;
+};
+
+enum { HEAD = 64 };
+static_assert(sizeof(struct chunk) <= HEAD, "blocks begin behind the chunk's own data");
+
+static unsigned blocks_of_chunk(const struct pool *pool) {
+    return (unsigned)((POOL_CHUNK - HEAD) / pool->size);
+}
+
+static bool has_room(const struct pool *pool, const struct chunk *chunk) {
+    return chunk->free != NULL || chunk->fresh < blocks_of_chunk(pool);
+}
+
+/* NULL when there is no memory. The first one has small pages: those who need little take little.
+ */
+static struct chunk *chunk_new(struct pool *pool) {
+    uint8_t *mapped = mmap(NULL, 2 * (size_t)POOL_CHUNK, PROT_READ | PROT_WRITE,
+                           MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
+    if (mapped == MAP_FAILED) {
+        return NULL;
+    }
+    size_t before = -(uintptr_t)mapped % POOL_CHUNK;
+    if (before > 0) {
+        (void)munmap(mapped, before);
+    }
+    (void)munmap(mapped + before + POOL_CHUNK, POOL_CHUNK - before);
+    struct chunk *chunk = (struct chunk *)(void *)(mapped + before);
+    (void)madvise(chunk, POOL_CHUNK, pool->chunks > 0 ? MADV_HUGEPAGE : MADV_NOHUGEPAGE);
+    list_push(&pool->with_room, &chunk->link);
+    pool->chunks++;
+    return chunk;
+}
+
+/* It was given back a while ago, and says where the one after it is. */
+static void fetch_next(const struct pool *pool) {
+    enum { MOST = 256 };
+    const struct list_node *first = list_first(&pool->with_room);
+    const void *next = first != NULL ? LIST_ENTRY(first, struct chunk, link)->free : NULL;
+    if (next != NULL) {
+        memory_fetch(next, pool->size < MOST ? pool->size : MOST);
+    }
+}
+
+void *pool_take(struct pool *pool) {
+    ASSERT(pool->size % 16 == 0 && pool->size <= POOL_BLOCK_MAX);
+    if (pool->with_room.next == NULL) {
+        list_init(&pool->with_room);
+    }
+    struct chunk *chunk = list_empty(&pool->with_room)
+                              ? chunk_new(pool)
+                              : LIST_ENTRY(list_first(&pool->with_room), struct chunk, link);
+    if (chunk == NULL) {
+        return NULL;
+    }
+    void *block = chunk->free;
+    if (block != NULL) {
+        chunk->free = chunk->free->next;
+    } else {
+        block = (uint8_t *)chunk + HEAD + pool->size * chunk->fresh++;
+    }
+    chunk->used++;
+    if (!has_room(pool, chunk)) {
+        list_remove(&chunk->link);
+    }
+    fetch_next(pool);
+    return block;
+}
+
+static bool is_only_one_with_room(const struct pool *pool, const struct chunk *chunk) {
+    return pool->with_room.next == &chunk->link && pool->with_room.prev == &chunk->link;
+}
+
+/* The last chunk with room stays, so that a single block that comes and goes costs nothing. */
+void pool_give(struct pool *pool, void *block) {
+    uintptr_t in_chunk = (uintptr_t)block % POOL_CHUNK;
+    struct chunk *chunk = (struct chunk *)(void *)((uint8_t *)block - in_chunk);
+    ASSERT(chunk->used > 0 && (in_chunk - HEAD) % pool->size == 0);
+    if (!has_room(pool, chunk)) {
+        list_push(&pool->with_room, &chunk->link);
+    }
+    struct free_block *freed = block;
+    freed->next = chunk->free;
+    chunk->free = freed;
+    if (--chunk->used == 0 && !is_only_one_with_room(pool, chunk)) {
+        list_remove(&chunk->link);
+        (void)munmap(chunk, POOL_CHUNK);
+        pool->chunks--;
+    }
+}

@@ -1,0 +1,73 @@
+/* Rows about in the order in which they came. Unlike a list it tells which come next without a look
+ * at any, so that waits for the memory can overlap. A row is in one bag at most. */
+#pragma once
+
+#include <string.h>
+
+#include "node/lsm/row/row.h"
+
+/* A zeroed struct is a valid, empty bag. */
+struct row_bag {
+    struct kept_row **memory;
+    struct kept_row **rows; /* in it, behind those that were taken first */
+    size_t count;
+    size_t capacity;   /* from `rows` on */
+    uint32_t first_at; /* bag_at of rows[0]; these numbers wrap around */
+};
+
+enum { ROW_BAG_LEAST = 16 };
+
+static inline void row_bag_resize(struct row_bag *bag) {
+    if (bag->rows != bag->memory) {
+        memmove(bag->memory, bag->rows, bag->count * sizeof bag->rows[0]);
+    }
+    bag->capacity = 2 * bag->count + ROW_BAG_LEAST;
+    bag->rows = bag->memory = mem_realloc(bag->memory, bag->capacity * sizeof bag->rows[0]);
+}
+
+static inline void row_bag_shrink(struct row_bag *bag) {
+    if (bag->count + ROW_BAG_LEAST < ((size_t)(bag->rows - bag->memory) + bag->capacity) / 8) {
+        row_bag_resize(bag);
+    }
+}
+
+static inline void row_bag_add(struct row_bag *bag, struct kept_row *row) {
+    if (bag->count == bag->capacity) {
+        row_bag_resize(bag);
+    }
+    ASSERT(bag->count < UINT32_MAX);
+    row->bag_at = bag->first_at + (uint32_t)bag->count;
+    bag->rows[bag->count++] = row;
+}
+
+static inline bool row_bag_has(const struct row_bag *bag, const struct kept_row *row) {
+    uint32_t at = row->bag_at - bag->first_at;
+    return at < bag->count && bag->rows[at] == row;
+}
+
+/* The last one takes its place. */
+static inline void row_bag_remove(struct row_bag *bag, const struct kept_row *row) {
+    uint32_t at = row->bag_at - bag->first_at;
+    ASSERT(at < bag->count);
+    struct kept_row *last = bag->rows[--bag->count];
+    last->bag_at = row->bag_at;
+    bag->rows[at] = last;
+    row_bag_shrink(bag);
+}
+
+/* Touches no row. */
+static inline struct kept_row *row_bag_take_first(struct row_bag *bag) {
+    ASSERT(bag->count > 0);
+    struct kept_row *first = *bag->rows++;
+    bag->first_at++;
+    bag->count--;
+    bag->capacity--;
+    row_bag_shrink(bag);
+    return first;
+}
+
+/* Forgets all rows. */
+static inline void row_bag_free(struct row_bag *bag) {
+    mem_free(bag->memory);
+    *bag = (struct row_bag){0};
+}

@@ -1,0 +1,66 @@
+/* Rows in the order of their projects, epochs and keys.
+ *
+ * They stand in sorted runs, and these in a sorted array. A row is somewhere in memory, and to look
+ * at it costs more than all else: so the array has the beginning of each run's first key, and each
+ * run a few bytes of every key beside its rows, those in which its keys differ first. Most searches
+ * look at one or two rows.
+ *
+ * Few ever ask for the order, and to sort many rows at once costs a fraction of finding the place
+ * of each. So new rows lie loose until somebody asks. */
+#pragma once
+
+#include <stddef.h>
+
+#include "node/lsm/memtable/row_bag.h"
+#include "os/throttle.h"
+
+enum { ROW_RUN_START = 5, ROW_RUN_MAX = 128 };
+
+/* A run, and where it begins: no row of it is before that, and all of the runs before it are. */
+struct row_run_place {
+    uint64_t start[ROW_RUN_START]; /* project, epoch and the first bytes of a key, as numbers */
+    struct row_run *run;
+};
+
+/* A zeroed struct is a valid, empty order. */
+struct row_order {
+    struct row_run_place *runs;
+    size_t n_runs;
+    size_t capacity;
+    struct row_bag loose;
+    size_t count; /* of all rows */
+    /* Sets of row_order_bit(), which spare a project from sorting the rows of others. */
+    uint64_t projects;
+    uint64_t loose_projects;
+};
+
+static inline uint64_t row_order_bit(uint64_t project) {
+    return UINT64_C(1) << project % 64;
+}
+
+/* Forgets all rows. */
+void row_order_free(struct row_order *order);
+
+/* No row of the same place may be in it. */
+void row_order_add(struct row_order *order, struct kept_row *row);
+void row_order_remove(struct row_order *order, const struct kept_row *row);
+/* Takes out up to ROW_RUN_MAX rows, and tells how many those are. */
+unsigned row_order_take_run(struct row_order *order, struct kept_row *rows[ROW_RUN_MAX]);
+/* Sorts the loose rows into the runs, without modifying the rows. Cursors do not see loose rows. */
+void row_order_tidy(struct row_order *order, const struct leisure *leisure);
+/* The same for at most `most` rows, which must be at least 1. */
+void row_order_tidy_some(struct row_order *order, size_t most);
+
+/* Valid until the order changes. */
+struct row_cursor {
+    struct kept_row *row; /* NULL: there is none */
+    const struct row_run *run;
+    unsigned at;
+};
+
+/* The first row at or behind the place, and the last one before it. */
+struct row_cursor row_order_from(const struct row_order *order, struct row_place place);
+struct row_cursor row_order_before(const struct row_order *order, struct row_place place);
+/* From a row to its neighbour. */
+void row_cursor_next(struct row_cursor *cursor);
+void row_cursor_previous(struct row_cursor *cursor);

@@ -1,0 +1,164 @@
+#include "node/lsm/memtable/row_sort.h"
+
+#include <stdlib.h>
+
+#include "node/lsm/row/key_prefix.h"
+
+/* Fewer rows are compared with each other; so are those that so many rounds have not told apart. */
+enum { FEW = 32, ROUNDS_MAX = 8 };
+enum { FETCHED = 64, DIGITS = 256 };
+
+/* Where two places differ first: AT_KEY and more stand for the bytes of their keys. */
+enum { AT_PROJECT, AT_EPOCH, AT_KEY };
+
+struct item {
+    uint64_t head;
+    struct kept_row *row;
+};
+
+struct sorting {
+    struct item *spare; /* room for all */
+    const struct leisure *leisure;
+};
+
+static int compare_numbers(uint64_t a, uint64_t b) {
+    return (a > b) - (a < b);
+}
+
+int row_compare(struct row_place place, const struct kept_row *row) {
+    int order = compare_numbers(place.project, row->project);
+    order = order != 0 ? order : compare_numbers(place.epoch, row->epoch);
+    return order != 0 ? order : key_compare(place.key, kept_row_key(row));
+}
+
+static int compare_items(const void *a, const void *b) {
+    return row_compare(kept_row_place(((const struct item *)a)->row),
+                       ((const struct item *)b)->row);
+}
+
+static size_t difference(const struct kept_row *a, const struct kept_row *b) {
+    return a->project != b->project ? AT_PROJECT
+           : a->epoch != b->epoch   ? AT_EPOCH
+                                    : AT_KEY + key_common(kept_row_key(a), kept_row_key(b));
+}
+
+static uint64_t head_of(const struct kept_row *row, size_t at) {
+    return at == AT_PROJECT ? row->project
+           : at == AT_EPOCH ? row->epoch
+                            : key_head(kept_row_key(row), at - AT_KEY);
+}
+
+static void fetch_first(const struct item *items, size_t n) {
+    struct kept_row *rows[FETCHED];
+    n = n < FETCHED ? n : FETCHED;
+    for (size_t i = 0; i < n; i++) {
+        rows[i] = items[i].row;
+    }
+    kept_rows_fetch(rows, n, ROW_WITH_KEY);
+}
+
+/* Takes heads at *at, which falls to where the rows differ. Returns how many were taken before it
+ * fell last: few, unless the rows came in order. */
+static size_t take_heads(const struct sorting *sorting, struct item *items, size_t n, size_t *at) {
+    size_t n_early = 0;
+    for (size_t i = 0; i < n; i++) {
+        if (i % FETCHED == 0) {
+            leisure_rest(sorting->leisure);
+            fetch_first(items + i, n - i);
+        }
+        size_t differs_at = difference(items[0].row, items[i].row);
+        if (differs_at < *at) {
+            *at = differs_at;
+            n_early = i;
+        }
+        items[i].head = head_of(items[i].row, *at);
+    }
+    return n_early;
+}
+
+/* Those with the same digit keep their order. */
+static void sort_by_digit(const struct item *from, struct item *to, size_t n, unsigned shift) {
+    uint32_t next[DIGITS] = {0};
+    for (size_t i = 0; i < n; i++) {
+        next[(from[i].head >> shift) % DIGITS]++;
+    }
+    for (uint32_t digit = 0, before = 0; digit < DIGITS; digit++) {
+        before += next[digit];
+        next[digit] = before - next[digit];
+    }
+    for (size_t i = 0; i < n; i++) {
+        to[next[(from[i].head >> shift) % DIGITS]++] = from[i];
+    }
+}
+
+static void insert_by_heads(struct item *items, size_t n) {
+    for (size_t i = 1; i < n; i++) {
+        const struct item item = items[i];
+        size_t at = i;
+        for (; at > 0 && items[at - 1].head > item.head; at--) {
+            items[at] = items[at - 1];
+        }
+        items[at] = item;
+    }
+}
+
+/* How many from the first on have the same bits from `shift` up. */
+static size_t count_alike(const struct item *items, size_t n, unsigned shift) {
+    size_t alike = 1;
+    while (alike < n && (items[alike].head ^ items[0].head) >> shift == 0) {
+        alike++;
+    }
+    return alike;
+}
+
+/* The highest digit first, so that the parts soon fit into the processor's cache. */
+static void sort_by_heads(const struct sorting *sorting, struct item *items, size_t n) {
+    uint64_t differing = 0;
+    for (size_t i = 0; i < n && n >= FEW; i++) {
+        differing |= items[i].head ^ items[0].head;
+    }
+    if (differing == 0) {
+        insert_by_heads(items, n);
+        return;
+    }
+    unsigned shift = (63U - (unsigned)__builtin_clzll(differing)) / 8 * 8;
+    leisure_rest(sorting->leisure);
+    sort_by_digit(items, sorting->spare, n, shift);
+    memcpy(items, sorting->spare, n * sizeof items[0]);
+    for (size_t at = 0, alike; at < n; at += alike) {
+        alike = count_alike(items + at, n - at, shift);
+        sort_by_heads(sorting, items + at, alike);
+    }
+}
+
+static void sort_items(const struct sorting *sorting, struct item *items, size_t n,
+                       unsigned round) {
+    size_t differs_at = SIZE_MAX;
+    if (n < FEW || round == ROUNDS_MAX) {
+        fetch_first(items, n);
+        qsort(items, n, sizeof items[0], compare_items);
+        return;
+    }
+    size_t n_early = take_heads(sorting, items, n, &differs_at);
+    (void)take_heads(sorting, items, n_early, &differs_at);
+    sort_by_heads(sorting, items, n);
+    for (size_t at = 0, alike; at < n; at += alike) {
+        alike = count_alike(items + at, n - at, 0);
+        if (alike > 1) {
+            sort_items(sorting, items + at, alike, round + 1);
+        }
+    }
+}
+
+void row_sort(struct kept_row **rows, size_t n, const struct leisure *leisure) {
+    ASSERT(n <= UINT32_MAX);
+    struct item *items = mem_alloc(2 * n * sizeof *items);
+    for (size_t i = 0; i < n; i++) {
+        items[i] = (struct item){.row = rows[i]};
+    }
+    sort_items(&(struct sorting){.spare = items + n, .leisure = leisure}, items, n, 0);
+    for (size_t i = 0; i < n; i++) {
+        rows[i] = items[i].row;
+    }
+    mem_free(items);
+}

@@ -1,0 +1,370 @@
+#include "node/lsm/sstable/block.h"
+
+#include "base/assert.h"
+#include "base/crc32c.h"
+#include "base/threshold.h"
+#include "node/lsm/row/digest.h"
+#include "node/lsm/row/key_prefix.h"
+
+enum { HAS_VALUE = 1, IS_APART = 2, EXPIRES = 4, KINDS = 8 };
+enum { HEADER = 6, VARINT_MAX = 10, OFFSET_SIZE = 2 };
+
+/* ---- places and numbers ---- */
+
+static void put_big_endian(uint8_t *at, uint64_t value) {
+    value = __builtin_bswap64(value);
+    memcpy(at, &value, sizeof value);
+}
+
+static uint64_t get_big_endian(const uint8_t *at) {
+    uint64_t value;
+    memcpy(&value, at, sizeof value);
+    return __builtin_bswap64(value);
+}
+
+void place_encode(struct buffer *bytes, struct row_place place) {
+    bytes->size = 0;
+    buffer_reserve(bytes, PLACE_PREFIX);
+    put_big_endian(bytes->data, place.project);
+    put_big_endian(bytes->data + 8, place.epoch);
+    bytes->size = PLACE_PREFIX;
+    buffer_append_slice(bytes, place.key);
+}
+
+struct row_place place_decode(struct slice bytes) {
+    ASSERT(bytes.size >= PLACE_PREFIX);
+    return (struct row_place){.project = get_big_endian(bytes.data),
+                              .epoch = get_big_endian(bytes.data + 8),
+                              .key =
+                                  slice_make(bytes.data + PLACE_PREFIX, bytes.size - PLACE_PREFIX)};
+}
+
+/* These return where what follows begins. */
+static uint8_t *put_varint(uint8_t *at, uint64_t value) {
+    for (; value >= 128; value >>= 7) {
+        *at++ = (uint8_t)(value | 128);
+    }
+    *at = (uint8_t)value;
+    return at + 1;
+}
+
+static uint8_t *put_u64(uint8_t *at, uint64_t value) {
+    bytes_put_u64(at, value);
+    return at + sizeof value;
+}
+
+static uint8_t *put_slice(uint8_t *at, struct slice bytes) {
+    if (bytes.size > 0) {
+        memcpy(at, bytes.data, bytes.size);
+    }
+    return at + bytes.size;
+}
+
+static size_t varint_size(uint64_t value) {
+    return value == 0 ? 1 : (size_t)(70 - __builtin_clzll(value)) / 7;
+}
+
+static inline uint64_t get_varint(struct reader *reader) {
+    uint64_t value = 0;
+    for (size_t i = 0; i < VARINT_MAX && i < reader->rest.size; i++) {
+        value |= (uint64_t)(reader->rest.data[i] & 127) << 7 * i;
+        if (reader->rest.data[i] < 128) {
+            (void)reader_take(reader, i + 1);
+            return value;
+        }
+    }
+    reader->failed = true;
+    return 0;
+}
+
+static uint64_t mix_epoch(uint64_t salt, struct slice key) {
+    struct row_place place = place_decode(key);
+    return digest_mix(digest_mix(salt + place.project) + place.epoch);
+}
+
+/* Done twice it is undone. */
+static uint64_t mix_hash(uint64_t hash, uint64_t mixed_epoch, uint64_t version) {
+    return hash ^ digest_mix(mixed_epoch + version);
+}
+
+/* ---- writing ---- */
+
+static uint8_t *put_body(uint8_t *at, const struct packed_row *packed, uint64_t mixed_epoch) {
+    const struct row *row = &packed->row;
+    at = put_u64(put_varint(at, row->version), mix_hash(row->hash, mixed_epoch, row->version));
+    if (row->expires_at_ms != 0) {
+        at = put_u64(at, row->expires_at_ms);
+    }
+    return row->large != 0 ? put_varint(put_varint(at, row->size), row->large)
+                           : put_slice(at, packed->value);
+}
+
+struct slice block_last(const struct block_writer *block) {
+    ASSERT(block->n > 0);
+    unsigned last = block->n - 1;
+    return slice_make(block->rows.data + block->key_at[last], block->key_sizes[last]);
+}
+
+struct slice block_first(const struct block_writer *block) {
+    ASSERT(block->n > 0);
+    return slice_make(block->rows.data + block->key_at[0], block->key_sizes[0]);
+}
+
+/* What the rows take once what their keys have in common stands there once. */
+static size_t packed_size(const struct block_writer *block, size_t common, unsigned n) {
+    return HEADER + 2 + block->rows.size + block->extra + common - n * common;
+}
+
+/* A block may be longer than a page where it would leave much of that empty: what is beyond goes to
+ * pages of its own, which are full. */
+static bool is_full(const struct block_writer *block, size_t size, size_t size_before) {
+    return block->n == THRESHOLD(BLOCK_ROWS_MAX) || size > UINT16_MAX ||
+           (size > BLOCK_SIZE && size_before > BLOCK_SIZE / 4 * 3);
+}
+
+bool block_add(struct block_writer *block, const struct packed_row *packed, uint8_t tag) {
+    const struct row *row = &packed->row;
+    size_t start = block->rows.size;
+    size_t size_before = packed_size(block, block->common, block->n);
+    size_t common =
+        block->n == 0 ? packed->key.size
+                      : key_common(slice_make(block_first(block).data, block->common), packed->key);
+    unsigned kind = !row->exists ? 0
+                                 : HAS_VALUE | (row->large != 0 ? IS_APART : 0) |
+                                       (row->expires_at_ms != 0 ? EXPIRES : 0);
+    ASSERT(!row->exists || row->large != 0 || row->size == packed->value.size);
+    buffer_reserve(&block->rows, packed->key.size + packed->value.size + 64);
+    size_t key_at = start + 1;
+    block->rows.data[start] = (uint8_t)kind;
+    uint8_t *end = put_slice(block->rows.data + key_at, packed->key);
+    if (block->n == 0 || common < PLACE_PREFIX) {
+        block->mixed_epoch = mix_epoch(block->salt, packed->key);
+    }
+    end = row->exists ? put_body(end, packed, block->mixed_epoch) : end;
+    block->rows.size = (size_t)(end - block->rows.data);
+    size_t extra = sizeof tag + OFFSET_SIZE + varint_size(packed->key.size);
+    size_t size = packed_size(block, common, block->n + 1) + extra;
+    if (block->n > 0 && is_full(block, size, size_before)) {
+        block->rows.size = start;
+        return false;
+    }
+    block->extra += extra;
+    block->tags[block->n] = tag;
+    block->key_at[block->n] = (uint32_t)key_at;
+    block->key_sizes[block->n] = (uint32_t)packed->key.size;
+    block->ends[block->n] = (uint32_t)block->rows.size;
+    block->common = common;
+    block->n++;
+    return true;
+}
+
+static uint32_t checksum(uint64_t salt, uint64_t number, struct slice bytes) {
+    uint8_t place[16];
+    bytes_put_u64(place, salt);
+    bytes_put_u64(place + 8, number);
+    return crc32c(crc32c(0, place, sizeof place), bytes.data, bytes.size);
+}
+
+/* Notes where each begins. */
+static uint8_t *put_rows(const struct block_writer *block, uint8_t *first, uint8_t *offsets) {
+    uint8_t *at = first;
+    for (unsigned i = 0; i < block->n; i++) {
+        size_t rest_at = block->key_at[i] + block->common;
+        bytes_put_u16(offsets + (size_t)i * OFFSET_SIZE, (uint16_t)(at - first));
+        *at = block->rows.data[block->key_at[i] - 1];
+        at = put_varint(at + 1, block->key_sizes[i] - block->common);
+        at = put_slice(at, slice_make(block->rows.data + rest_at, block->ends[i] - rest_at));
+    }
+    return at;
+}
+
+void block_finish(struct block_writer *block, uint64_t number, struct buffer *out) {
+    buffer_reserve(out, block->rows.size + block->extra + HEADER + VARINT_MAX);
+    uint8_t *start = out->data + out->size;
+    bytes_put_u16(start + 4, (uint16_t)block->n);
+    uint8_t *offsets = put_slice(start + HEADER, slice_make(block->tags, block->n));
+    uint8_t *at = put_varint(offsets + (size_t)block->n * OFFSET_SIZE, block->common);
+    at = put_slice(at, slice_make(block_first(block).data, block->common));
+    size_t size = (size_t)(put_rows(block, at, offsets) - start);
+    bytes_put_u32(start, checksum(block->salt, number, slice_make(start + 4, size - 4)));
+    out->size += size;
+    block->rows.size = 0;
+    block->n = 0;
+    block->common = 0;
+    block->extra = 0;
+}
+
+void block_writer_free(struct block_writer *block) {
+    buffer_free(&block->rows);
+    block->n = 0;
+}
+
+/* ---- reading ---- */
+
+/* Finds the parts of a block; false when they do not fit into it. */
+static bool lay_out(struct block *block, uint64_t salt, struct slice bytes) {
+    struct reader reader = reader_make(bytes);
+    (void)reader_u32(&reader);
+    unsigned n = reader_u16(&reader);
+    block->salt = salt;
+    block->tags = reader_take(&reader, n).data;
+    block->offsets = reader_take(&reader, (size_t)n * OFFSET_SIZE).data;
+    block->common = reader_take(&reader, get_varint(&reader));
+    block->rows = reader.rest;
+    block->n = reader.failed || block->tags == NULL || block->offsets == NULL ? 0 : n;
+    return block->n > 0;
+}
+
+bool block_read(struct block *block, uint64_t salt, uint64_t number, struct slice bytes) {
+    block->n = 0;
+    block->bytes.size = 0;
+    buffer_append_slice(&block->bytes, bytes);
+    struct reader reader = reader_make(buffer_slice(&block->bytes));
+    uint32_t sum = reader_u32(&reader);
+    if (reader.failed || sum != checksum(salt, number, reader.rest) ||
+        !lay_out(block, salt, buffer_slice(&block->bytes))) {
+        return false;
+    }
+    block->mixed_epoch = block->common.size >= PLACE_PREFIX ? mix_epoch(salt, block->common) : 0;
+    return true;
+}
+
+/* Empty where the offsets cannot be right. */
+static inline struct slice bytes_of_row(const struct block *block, unsigned at) {
+    ASSERT(at < block->n);
+    const uint8_t *offset = block->offsets + (size_t)at * OFFSET_SIZE;
+    size_t start = bytes_get_u16(offset);
+    size_t end = at + 1 < block->n ? bytes_get_u16(offset + OFFSET_SIZE) : block->rows.size;
+    return start < end && end <= block->rows.size
+               ? slice_make(block->rows.data + start, end - start)
+               : (struct slice){0};
+}
+
+/* What a row begins with: its kind and the rest of its key. Its body is left to read. */
+static inline unsigned read_head(struct reader *reader, struct slice *rest) {
+    unsigned kind = reader_u8(reader);
+    *rest = reader_take(reader, get_varint(reader));
+    return kind;
+}
+
+static inline bool read_body(struct reader *reader, unsigned kind, uint64_t mixed_epoch,
+                             struct packed_row *packed) {
+    struct row *row = &packed->row;
+    if (kind == 0 || kind >= KINDS) {
+        return kind == 0 && reader_done(reader);
+    }
+    row->exists = true;
+    row->version = get_varint(reader);
+    row->hash = mix_hash(reader_u64(reader), mixed_epoch, row->version);
+    row->expires_at_ms = (kind & EXPIRES) != 0 ? reader_u64(reader) : 0;
+    if ((kind & IS_APART) != 0) {
+        row->size = get_varint(reader);
+        row->large = get_varint(reader);
+        return reader_done(reader);
+    }
+    packed->value = reader->rest;
+    row->size = packed->value.size;
+    return !reader->failed;
+}
+
+bool block_other_row(const struct block *block, unsigned at, struct buffer *key,
+                     struct packed_row *packed) {
+    struct reader reader = reader_make(bytes_of_row(block, at));
+    struct slice rest;
+    unsigned kind = read_head(&reader, &rest);
+    key->size = block->common.size;
+    buffer_append_slice(key, rest);
+    *packed = (struct packed_row){.key = buffer_slice(key)};
+    if (key->size < PLACE_PREFIX) {
+        return false;
+    }
+    uint64_t mixed =
+        block->mixed_epoch != 0 ? block->mixed_epoch : mix_epoch(block->salt, packed->key);
+    return read_body(&reader, kind, mixed, packed);
+}
+
+unsigned block_find_expiring(const struct block *block, unsigned at, uint64_t expires_at_ms) {
+    for (; at < block->n; at++) {
+        struct reader reader = reader_make(bytes_of_row(block, at));
+        struct slice rest;
+        if ((read_head(&reader, &rest) & EXPIRES) == 0) {
+            continue;
+        }
+        (void)get_varint(&reader); /* the version */
+        (void)reader_u64(&reader); /* the hash */
+        if (reader_u64(&reader) == expires_at_ms || reader.failed) {
+            break;
+        }
+    }
+    return at;
+}
+
+bool block_row(const struct block *block, unsigned at, struct buffer *key,
+               struct packed_row *packed) {
+    key->size = 0;
+    buffer_append_slice(key, block->common);
+    return block_other_row(block, at, key, packed);
+}
+
+unsigned block_find(const struct block *block, struct slice key, bool *is_equal) {
+    size_t common = key_common(block->common, key);
+    *is_equal = false;
+    if (common < block->common.size) {
+        return common == key.size || key.data[common] < block->common.data[common] ? 0 : block->n;
+    }
+    struct slice wanted = slice_make(key.data + common, key.size - common);
+    unsigned low = 0;
+    unsigned high = block->n;
+    while (low < high) {
+        unsigned middle = low + (high - low) / 2;
+        struct reader reader = reader_make(bytes_of_row(block, middle));
+        struct slice rest;
+        (void)read_head(&reader, &rest);
+        int order = slice_compare(rest, wanted);
+        if (order < 0) {
+            low = middle + 1;
+        } else {
+            high = middle;
+            *is_equal = order == 0;
+            if (order == 0) {
+                return middle;
+            }
+        }
+    }
+    return low;
+}
+
+/* ---- one row ---- */
+
+/* The first from `from` on; block->n: none. */
+static unsigned find_tag(const struct block *block, unsigned from, uint8_t tag) {
+    const uint8_t *found = memchr(block->tags + from, tag, block->n - from);
+    return found != NULL ? (unsigned)(found - block->tags) : block->n;
+}
+
+struct slice block_tagged(struct slice bytes, uint8_t tag) {
+    struct block block;
+    unsigned at = lay_out(&block, 0, bytes) ? find_tag(&block, 0, tag) : 0;
+    return at < block.n ? bytes_of_row(&block, at) : (struct slice){0};
+}
+
+bool block_peek(struct slice bytes, uint64_t salt, struct slice key, uint8_t tag,
+                struct packed_row *packed) {
+    struct block block;
+    if (!lay_out(&block, salt, bytes) || key.size < block.common.size ||
+        !slice_equal(slice_make(key.data, block.common.size), block.common)) {
+        return false;
+    }
+    struct slice wanted = slice_make(key.data + block.common.size, key.size - block.common.size);
+    for (unsigned at = find_tag(&block, 0, tag); at < block.n; at = find_tag(&block, at + 1, tag)) {
+        struct reader reader = reader_make(bytes_of_row(&block, at));
+        struct slice rest;
+        unsigned kind = read_head(&reader, &rest);
+        if (slice_equal(rest, wanted)) {
+            *packed = (struct packed_row){.key = key};
+            return (kind & ~(unsigned)EXPIRES) == HAS_VALUE &&
+                   read_body(&reader, kind, mix_epoch(salt, key), packed);
+        }
+    }
+    return false;
+}

@@ -1,0 +1,195 @@
+#include "node/lsm/sstable/expiry_position.h"
+
+#include "base/mem.h"
+
+void due_positions_free(struct due_positions *positions) {
+    for (size_t i = 0; i < positions->n_projects; i++) {
+        buffer_free(&positions->projects[i].key);
+    }
+    mem_free(positions->projects);
+    buffer_free(&positions->all.key);
+}
+
+static struct due_position *position_of_project(struct due_positions *positions, uint64_t project,
+                                                uint64_t epoch) {
+    size_t n = positions->n_projects;
+    size_t at = 0;
+    for (size_t end = n; at < end;) {
+        size_t middle = at + (end - at) / 2;
+        if (positions->projects[middle].project < project) {
+            at = middle + 1;
+        } else {
+            end = middle;
+        }
+    }
+    const struct due_position fresh = {.project = project, .epoch = epoch};
+    if (at == n || positions->projects[at].project != project) {
+        positions->projects = mem_realloc(positions->projects, (n + 1) * sizeof fresh);
+        memmove(&positions->projects[at + 1], &positions->projects[at], (n - at) * sizeof fresh);
+        positions->projects[at] = fresh;
+        positions->n_projects++;
+    } else if (positions->projects[at].epoch != epoch) {
+        buffer_free(&positions->projects[at].key);
+        positions->projects[at] = fresh;
+    }
+    return &positions->projects[at];
+}
+
+struct due_position *due_position_of(struct due_positions *positions,
+                                     const struct sorted_file *file,
+                                     const struct due_range *range) {
+    const struct sorted_about *about = &file->about;
+    if (file->is_old_table ? about->first.size == 0 : about->n_due == 0) {
+        return NULL;
+    }
+    if (range->project == 0) {
+        return &positions->all;
+    }
+    bool overlaps = place_decode(buffer_slice(&about->first)).project <= range->project &&
+                    place_decode(buffer_slice(&about->last)).project >= range->project;
+    return overlaps ? position_of_project(positions, range->project, range->epoch) : NULL;
+}
+
+/* ---- entries ---- */
+
+static enum error_code go_to_entry(struct due_reader *reader, struct sorted_file *file,
+                                   struct due_position *position, uint64_t entry,
+                                   struct error *error) {
+    struct due_piece *piece = &reader->piece;
+    bool is_end = entry == file->about.n_due;
+    if (!is_end && (reader->piece_file != file || piece->number != entry / DUE_PIECE)) {
+        reader->piece_file = NULL;
+        reader->work++;
+        enum error_code code = sorted_due(file, entry / DUE_PIECE, piece, error);
+        if (code != ERROR_NONE) {
+            position->ms = 0;
+            return code;
+        }
+        reader->piece_file = file;
+    }
+    position->entry = entry;
+    position->ms = is_end ? UINT64_MAX : piece->expires_at_ms[entry % DUE_PIECE];
+    position->block = is_end ? 0 : piece->blocks[entry % DUE_PIECE];
+    position->row = 0;
+    position->has_key = false;
+    return ERROR_NONE;
+}
+
+/* Goes to the first entry after `purged_ms`. In a new file, that is usually the very first one. */
+static enum error_code seek(struct due_reader *reader, struct sorted_file *file,
+                            struct due_position *position, uint64_t purged_ms,
+                            struct error *error) {
+    uint64_t low = position->ms == 0 ? 0 : position->entry + 1;
+    uint64_t high = file->about.n_due;
+    for (uint64_t probe = low; low < high; probe = low + (high - low) / 2) {
+        enum error_code code = go_to_entry(reader, file, position, probe, error);
+        if (code != ERROR_NONE) {
+            return code;
+        }
+        if (position->ms <= purged_ms) {
+            low = probe + 1;
+        } else {
+            high = probe;
+        }
+    }
+    return go_to_entry(reader, file, position, low, error);
+}
+
+/* ---- rows ---- */
+
+/* A project's rows are adjacent, so most entries of other projects can be told by their block. */
+static enum error_code find_blocks(struct due_reader *reader, struct due_position *position,
+                                   struct error *error) {
+    uint64_t blocks[2] = {0};
+    for (unsigned i = 0; i < 2; i++) {
+        const struct row_place start = {.project = position->project, .epoch = position->epoch + i};
+        place_encode(&position->key, start);
+        reader->work++;
+        enum error_code code = sorted_seek(&reader->cursor, buffer_slice(&position->key), error);
+        if (code != ERROR_NONE) {
+            return code;
+        }
+        blocks[i] = reader->cursor.number;
+    }
+    position->first_block = blocks[0];
+    position->last_block = blocks[1];
+    return ERROR_NONE;
+}
+
+static bool covers_block(const struct due_position *position) {
+    return position->project == 0 ||
+           (position->block >= position->first_block && position->block <= position->last_block);
+}
+
+static bool covers_key(const struct due_position *position, struct slice key) {
+    struct row_place place = place_decode(key);
+    return position->project == 0 ||
+           (place.project == position->project && place.epoch == position->epoch);
+}
+
+/* Looks for the next row of the current entry in its block. */
+static enum error_code find_row(struct due_reader *reader, struct due_position *position,
+                                struct error *error) {
+    struct sorted_cursor *cursor = &reader->cursor;
+    reader->work += cursor->number != position->block;
+    for (;; position->row++) {
+        enum error_code code =
+            sorted_go_expiring(cursor, position->block, position->row, position->ms, error);
+        if (code != ERROR_NONE || !cursor->has_row) {
+            return code;
+        }
+        position->row = cursor->at;
+        if (covers_key(position, cursor->row.key)) {
+            position->has_key = true;
+            position->key.size = 0;
+            buffer_append_slice(&position->key, cursor->row.key);
+            return ERROR_NONE;
+        }
+    }
+}
+
+/* A legacy file has an SQLite index in place of the list. */
+static enum error_code load_legacy(struct due_reader *reader, struct sorted_file *file,
+                                   struct due_position *position, const struct due_range *range,
+                                   struct error *error) {
+    if (position->ms <= range->purged_ms) {
+        position->ms = range->purged_ms;
+        position->has_key = false;
+        place_encode(&position->key,
+                     (struct row_place){.project = UINT64_MAX, .epoch = UINT64_MAX});
+    }
+    if (position->has_key || position->ms > range->until_ms) {
+        return ERROR_NONE;
+    }
+    const struct row_place only = {.project = position->project, .epoch = position->epoch};
+    enum error_code code =
+        old_table_due(file, only, &position->ms, &position->key, &reader->work, error);
+    position->ms = code == ERROR_NONE ? position->ms : 0;
+    position->has_key = code == ERROR_NONE && position->ms != UINT64_MAX;
+    return code;
+}
+
+enum error_code due_position_load(struct due_reader *reader, struct sorted_file *file,
+                                  struct due_position *position, const struct due_range *range,
+                                  uint64_t work_limit, struct error *error) {
+    if (file->is_old_table) {
+        return load_legacy(reader, file, position, range, error);
+    }
+    enum error_code code = position->ms <= range->purged_ms
+                               ? seek(reader, file, position, range->purged_ms, error)
+                               : ERROR_NONE;
+    while (code == ERROR_NONE && !position->has_key && position->ms <= range->until_ms &&
+           reader->work < work_limit) {
+        sorted_cursor_turn(&reader->cursor, file);
+        if (position->project != 0 && position->first_block == 0) {
+            code = find_blocks(reader, position, error);
+        }
+        if (code == ERROR_NONE && covers_block(position)) {
+            code = find_row(reader, position, error);
+        }
+        if (code == ERROR_NONE && !position->has_key) {
+            code = go_to_entry(reader, file, position, position->entry + 1, error);
+        }
+    }
+    return code;
+}

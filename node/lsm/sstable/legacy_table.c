@@ -1,0 +1,268 @@
+/* The table `kv` of a database of the old form, read as a sorted file. */
+#include "node/lsm/sstable/sstable.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <unistd.h>
+
+#include "base/assert.h"
+#include "base/crc32c.h"
+#include "base/mem.h"
+
+enum { ROW_BYTES = 64 /* at least, about */ };
+
+#define COLUMNS "SELECT project, epoch, key, version, expires_at, hash, size, large, value FROM kv "
+#define ORDERED "ORDER BY project, epoch, key "
+#define BACKWARDS "ORDER BY project DESC, epoch DESC, key DESC "
+
+static void bind_place(sqlite3_stmt *statement, struct row_place place) {
+    (void)sqlite3_bind_int64(statement, 1, (int64_t)place.project);
+    (void)sqlite3_bind_int64(statement, 2, (int64_t)place.epoch);
+    (void)sqlite3_bind_blob64(statement, 3, place.key.size > 0 ? (const void *)place.key.data : "",
+                              place.key.size, SQLITE_STATIC);
+}
+
+static uint64_t column(sqlite3_stmt *statement, int at) {
+    return (uint64_t)sqlite3_column_int64(statement, at);
+}
+
+/* Packs the rows that the statement answers, as far as they fit into a block, and resets it. */
+static enum error_code read_rows(struct sorted_cursor *cursor, sqlite3_stmt *statement,
+                                 struct error *error) {
+    struct block_writer writer = {0};
+    struct buffer packed = {0};
+    struct buffer key = {0};
+    bool fits = true;
+    bool is_sound = true;
+    int rc = SQLITE_ROW;
+    while (fits && is_sound && (rc = sqlite3_step(statement)) == SQLITE_ROW) {
+        place_encode(&key, (struct row_place){.project = column(statement, 0),
+                                              .epoch = column(statement, 1),
+                                              .key = database_column(statement, 2)});
+        struct packed_row row = {.key = buffer_slice(&key),
+                                 .row = {.exists = true,
+                                         .version = column(statement, 3),
+                                         .expires_at_ms = column(statement, 4),
+                                         .hash = column(statement, 5),
+                                         .size = column(statement, 6),
+                                         .large = column(statement, 7)}};
+        row.value = row.row.large == 0 ? database_column(statement, 8) : row.value;
+        is_sound = row.row.large != 0 || row.row.size == row.value.size;
+        fits = is_sound && block_add(&writer, &row, 0);
+    }
+    (void)sqlite3_reset(statement);
+    enum error_code code = rc == SQLITE_ROW || rc == SQLITE_DONE
+                               ? ERROR_NONE
+                               : database_error(&cursor->file->file, rc, error);
+    if (!is_sound) {
+        code = error_set(error, ERROR_CORRUPT, "%s: the size of a value is not as it was written",
+                         cursor->file->file.path);
+    }
+    cursor->at = 0;
+    cursor->block.n = 0;
+    cursor->number = 0;
+    if (code == ERROR_NONE && writer.n > 0) {
+        block_finish(&writer, 0, &packed);
+        bool is_whole = block_read(&cursor->block, 0, 0, buffer_slice(&packed));
+        ASSERT(is_whole);
+    }
+    block_writer_free(&writer);
+    buffer_free(&packed);
+    buffer_free(&key);
+    return code;
+}
+
+/* Without a row the cursor's key says where it stands. */
+static void take_row(struct sorted_cursor *cursor) {
+    cursor->has_row = cursor->at < cursor->block.n;
+    if (cursor->has_row) {
+        bool is_whole = block_row(&cursor->block, cursor->at, &cursor->key, &cursor->row);
+        ASSERT(is_whole);
+    }
+}
+
+static enum error_code seek(struct sorted_cursor *cursor, struct error *error) {
+    sqlite3_stmt *from = cursor->file->find;
+    bind_place(from, place_decode(buffer_slice(&cursor->key)));
+    enum error_code code = read_rows(cursor, from, error);
+    take_row(cursor);
+    return code;
+}
+
+enum error_code old_table_seek(struct sorted_cursor *cursor, struct slice key,
+                               struct error *error) {
+    static const uint8_t first[PLACE_PREFIX];
+    struct buffer sought = {0}; /* the key may be the cursor's own */
+    buffer_append_slice(&sought, key.size > 0 ? key : slice_make(first, sizeof first));
+    buffer_free(&cursor->key);
+    cursor->key = sought;
+    return seek(cursor, error);
+}
+
+enum error_code old_table_next(struct sorted_cursor *cursor, struct error *error) {
+    if (cursor->at + 1 < cursor->block.n) {
+        cursor->at++;
+        take_row(cursor);
+        return ERROR_NONE;
+    }
+    buffer_put_u8(&cursor->key, 0); /* no key lies between the two */
+    return seek(cursor, error);
+}
+
+enum error_code old_table_previous(struct sorted_cursor *cursor, struct error *error) {
+    sqlite3_stmt *before = cursor->file->get_block;
+    bind_place(before, place_decode(buffer_slice(&cursor->key)));
+    enum error_code code = read_rows(cursor, before, error);
+    take_row(cursor);
+    return code;
+}
+
+/* ---- expiry ---- */
+
+struct due_place {
+    uint64_t ms;
+    struct buffer key;
+};
+
+/* Offers the first row of one epoch that expires behind `after`. */
+static enum error_code look_in_epoch(struct sorted_file *file, struct row_place epoch,
+                                     const struct due_place *after, struct due_place *first,
+                                     struct error *error) {
+    struct row_place place = place_decode(buffer_slice(&after->key));
+    struct buffer from = {0};
+    struct buffer key = {0};
+    bool is_before =
+        epoch.project != place.project ? epoch.project < place.project : epoch.epoch < place.epoch;
+    if (epoch.project == place.project && epoch.epoch == place.epoch) {
+        buffer_append_slice(&from, place.key);
+        buffer_put_u8(&from, 0);
+    }
+    epoch.key = buffer_slice(&from);
+    bind_place(file->get_due, epoch);
+    (void)sqlite3_bind_int64(file->get_due, 4, (int64_t)(after->ms + is_before));
+    int rc = sqlite3_step(file->get_due);
+    if (rc == SQLITE_ROW) {
+        uint64_t ms = column(file->get_due, 0);
+        epoch.key = database_column(file->get_due, 1);
+        place_encode(&key, epoch);
+        if (ms < first->ms ||
+            (ms == first->ms && slice_compare(buffer_slice(&key), buffer_slice(&first->key)) < 0)) {
+            first->ms = ms;
+            first->key.size = 0;
+            buffer_append_slice(&first->key, buffer_slice(&key));
+        }
+    }
+    (void)sqlite3_reset(file->get_due);
+    buffer_free(&from);
+    buffer_free(&key);
+    return rc == SQLITE_ROW || rc == SQLITE_DONE ? ERROR_NONE
+                                                 : database_error(&file->file, rc, error);
+}
+
+enum error_code old_table_due(struct sorted_file *file, struct row_place only,
+                              uint64_t *expires_at_ms, struct buffer *key, uint64_t *lookups,
+                              struct error *error) {
+    struct due_place after = {.ms = *expires_at_ms, .key = *key};
+    struct due_place first = {.ms = UINT64_MAX};
+    struct row_place epoch = {0};
+    enum error_code code = ERROR_NONE;
+    int rc = only.project == 0 ? SQLITE_ROW : SQLITE_DONE;
+    if (only.project != 0) {
+        ++*lookups;
+        code = look_in_epoch(file, only, &after, &first, error);
+    }
+    while (code == ERROR_NONE && rc == SQLITE_ROW) {
+        ++*lookups;
+        bind_place(file->next_epoch, epoch);
+        rc = sqlite3_step(file->next_epoch);
+        epoch = (struct row_place){.project = column(file->next_epoch, 0),
+                                   .epoch = column(file->next_epoch, 1)};
+        (void)sqlite3_reset(file->next_epoch);
+        if (rc == SQLITE_ROW) {
+            code = look_in_epoch(file, epoch, &after, &first, error);
+        }
+    }
+    *expires_at_ms = first.ms;
+    key->size = 0;
+    buffer_append_slice(key, buffer_slice(&first.key));
+    buffer_free(&first.key);
+    return code == ERROR_NONE && rc != SQLITE_DONE ? database_error(&file->file, rc, error) : code;
+}
+
+/* ---- the checksum of the whole file ---- */
+
+enum error_code old_table_check(const char *path, uint64_t *checksum, struct error *error) {
+    enum { PIECE_BYTES = 128 << 10 };
+    int fd = open(path, O_RDONLY | O_CLOEXEC);
+    if (fd < 0) {
+        return error_set_errno(error, errno, "open %s", path);
+    }
+    uint8_t *piece = mem_alloc(PIECE_BYTES);
+    uint32_t crc = 0;
+    ssize_t n;
+    while ((n = read(fd, piece, PIECE_BYTES)) > 0) {
+        crc = crc32c(crc, piece, (size_t)n);
+    }
+    enum error_code code = n == 0 ? ERROR_NONE : error_set_errno(error, errno, "read %s", path);
+    mem_free(piece);
+    (void)close(fd);
+    uint64_t found = UINT64_C(1) << 32 | crc; /* The extra bit keeps it from being 0. */
+    if (code == ERROR_NONE && *checksum != 0 && *checksum != found) {
+        return error_set(error, ERROR_CORRUPT,
+                         "%s is damaged: the file does not match its checksum; rebuild this shard "
+                         "from its peers",
+                         path);
+    }
+    *checksum = found;
+    return code;
+}
+
+/* ---- opening ---- */
+
+static enum error_code read_bounds(struct sorted_file *file, struct error *error) {
+    struct sorted_about *about = &file->about;
+    struct sorted_cursor cursor = {.file = file};
+    enum error_code code = old_table_seek(&cursor, (struct slice){0}, error);
+    if (code == ERROR_NONE && cursor.has_row) {
+        buffer_append_slice(&about->first, cursor.row.key);
+        place_encode(&cursor.key, (struct row_place){.project = INT64_MAX});
+        code = old_table_previous(&cursor, error);
+        buffer_append_slice(&about->last, cursor.row.key);
+    }
+    about->bytes = database_file_bytes(&file->file);
+    about->rows = about->bytes / ROW_BYTES;
+    sorted_cursor_free(&cursor);
+    return code;
+}
+
+enum error_code old_table_open(struct sorted_file *file, const char *path, struct error *error) {
+    *file = (struct sorted_file){.is_old_table = true};
+    enum error_code code = database_open_as_it_is(&file->file, path, NULL, error);
+    if (code != ERROR_NONE) {
+        return code;
+    }
+    file->find = sealed_prepare(
+        &file->file, COLUMNS "WHERE (project, epoch, key) >= (?1, ?2, ?3) " ORDERED "LIMIT 32",
+        error);
+    file->get_block = sealed_prepare(
+        &file->file, COLUMNS "WHERE (project, epoch, key) < (?1, ?2, ?3) " BACKWARDS "LIMIT 1",
+        error);
+    file->next_epoch =
+        sealed_prepare(&file->file,
+                       "SELECT project, epoch FROM kv WHERE (project, epoch) > (?1, ?2) "
+                       "AND ?3 IS NOT NULL " ORDERED "LIMIT 1",
+                       error);
+    file->get_due = sealed_prepare(&file->file,
+                                   "SELECT expires_at, key FROM kv INDEXED BY kv_expiry "
+                                   "WHERE project = ?1 AND epoch = ?2 AND "
+                                   "(expires_at, key) >= (?4, ?3) AND expires_at > 0 "
+                                   "ORDER BY expires_at, key LIMIT 1",
+                                   error);
+    bool is_prepared = file->find != NULL && file->get_block != NULL && file->next_epoch != NULL &&
+                       file->get_due != NULL;
+    code = is_prepared ? read_bounds(file, error) : file->file.failed;
+    if (code != ERROR_NONE) {
+        sorted_close(file);
+    }
+    return code;
+}

@@ -1,0 +1,474 @@
+/* Reading a file of rows. */
+#include "node/lsm/sstable/sstable.h"
+
+#include "base/assert.h"
+#include "node/lsm/sstable/sstable_internal.h"
+
+enum { READ_AHEAD = 16 }; /* blocks, for who goes from row to row */
+
+/* ---- the file ---- */
+
+/* False when it is damaged, or another file. */
+static bool read_about(struct sorted_about *about, uint64_t salt, struct slice bytes,
+                       uint64_t *filter_bytes, uint32_t *filter_sum) {
+    struct reader reader = reader_make(bytes);
+    uint32_t sum = reader_u32(&reader);
+    if (reader.failed || sum != sorted_sum(salt, 0, bytes)) {
+        return false;
+    }
+    about->salt = reader_u64(&reader);
+    about->blocks = reader_u64(&reader);
+    about->rows = reader_u64(&reader);
+    about->marks = reader_u64(&reader);
+    about->n_due = reader_u64(&reader);
+    about->apart_bytes = reader_u64(&reader);
+    *filter_bytes = reader_u64(&reader);
+    *filter_sum = reader_u32(&reader);
+    buffer_append_slice(&about->first, reader_bytes(&reader));
+    buffer_append_slice(&about->last, reader_bytes(&reader));
+    return reader_done(&reader) && about->blocks > 0;
+}
+
+static enum error_code read_filter(struct sorted_file *file, uint64_t bytes, uint32_t sum,
+                                   struct error *error) {
+    sqlite3_stmt *get = sealed_prepare(&file->file, "SELECT data FROM filter WHERE id = ?1", error);
+    struct slice data = {0};
+    enum error_code code =
+        get != NULL ? sealed_get(&file->file, get, 0, &data, error) : file->file.failed;
+    if (code != ERROR_NONE) {
+        return code;
+    }
+    if (data.data == NULL || data.size != bytes || bytes % 8 != 0 ||
+        crc32c(0, data.data, data.size) != sum) {
+        return sealed_damaged(&file->file, "filter", 0, error);
+    }
+    key_filter_copy(&file->filter, data);
+    sqlite3_finalize(get);
+    return ERROR_NONE;
+}
+
+static enum error_code connect_file(struct sorted_file *file, struct error *error) {
+    enum error_code code = sealed_connect(&file->file, error);
+    if (code != ERROR_NONE) {
+        return code;
+    }
+    file->next_block = 0;
+    file->find = sealed_prepare(
+        &file->file, "SELECT block FROM firsts WHERE key <= ?1 ORDER BY key DESC LIMIT 1", error);
+    file->get_block =
+        sealed_prepare(&file->file, "SELECT data FROM blocks WHERE id >= ?1 ORDER BY id", error);
+    file->get_due = sealed_prepare(&file->file, "SELECT data FROM due WHERE id = ?1", error);
+    bool is_prepared = file->find != NULL && file->get_block != NULL && file->get_due != NULL;
+    return is_prepared ? ERROR_NONE : file->file.failed;
+}
+
+static void disconnect_file(struct cached_file *entry) {
+    database_disconnect(&LIST_ENTRY(entry, struct sorted_file, cached)->file);
+}
+
+/* Pins file->cached on success. Every checksum includes the salt, so a different file under the
+ * same name is detected by the read that follows. */
+static enum error_code pin_connection(struct sorted_file *file, struct error *error) {
+    if (cached_file_try_pin(&file->cached)) {
+        return ERROR_NONE;
+    }
+    cached_file_admit(&file->cached);
+    enum error_code code = connect_file(file, error);
+    if (code != ERROR_NONE) {
+        cached_file_close(&file->cached);
+    }
+    return code;
+}
+
+/* Most reads of an indexed file bypass SQLite, so its connection would only occupy the cache. */
+static void cache_index(struct sorted_file *file) {
+    if (file->cached.cache != NULL && file->index.n > 0) {
+        cached_file_close(&file->cached);
+        block_index_use_cache(&file->index, file->cached.cache);
+    }
+}
+
+void sorted_use_cache(struct sorted_file *file, struct file_cache *cache) {
+    ASSERT(!file->is_old_table);
+    file_cache_add(cache, &file->cached, disconnect_file, file->file.handle != NULL);
+    cache_index(file);
+}
+
+struct sorted_file sorted_copy_metadata(const struct sorted_file *from) {
+    struct sorted_file file = {
+        .about = from->about, .filter_size = from->filter_size, .filter_sum = from->filter_sum};
+    file.about.first = file.about.last = (struct buffer){0};
+    buffer_append_slice(&file.about.first, buffer_slice(&from->about.first));
+    buffer_append_slice(&file.about.last, buffer_slice(&from->about.last));
+    return file;
+}
+
+static enum error_code load_metadata(struct sorted_file *file, uint64_t salt, struct error *error) {
+    sqlite3_stmt *get = sealed_prepare(&file->file, "SELECT data FROM about WHERE id = ?1", error);
+    if (get == NULL) {
+        return file->file.failed;
+    }
+    struct slice data = {0};
+    enum error_code code = sealed_get(&file->file, get, 0, &data, error);
+    if (code == ERROR_NONE &&
+        !read_about(&file->about, salt, data, &file->filter_size, &file->filter_sum)) {
+        code = sealed_damaged(&file->file, "head", 0, error);
+    }
+    sqlite3_finalize(get);
+    file->about.bytes = database_file_bytes(&file->file);
+    return code;
+}
+
+enum error_code sorted_load_filter(struct sorted_file *file, struct sorted_room room,
+                                   struct error *error) {
+    enum error_code code = pin_connection(file, error);
+    if (code != ERROR_NONE) {
+        return code;
+    }
+    uint64_t index_bytes = file->about.blocks * BLOCK_INDEX_BYTES;
+    if (file->filter_size + index_bytes <= room.all_bytes) {
+        code = read_filter(file, file->filter_size, file->filter_sum, error);
+    }
+    if (code == ERROR_NONE && index_bytes <= room.index_bytes) {
+        code = block_index_open(&file->index, &file->file, file->about.blocks,
+                                buffer_slice(&file->about.first), buffer_slice(&file->about.last),
+                                error);
+    }
+    if (block_index_memory(&file->index) > room.index_bytes) { /* its keys are long */
+        block_index_close(&file->index);
+    }
+    cached_file_unpin(&file->cached);
+    cache_index(file);
+    return code;
+}
+
+enum error_code sorted_open(struct sorted_file *file, const char *path, uint64_t salt,
+                            struct sorted_room room, struct error *error) {
+    *file = (struct sorted_file){.file.path = mem_strdup(path)};
+    enum error_code code = connect_file(file, error);
+    code = code == ERROR_NONE ? load_metadata(file, salt, error) : code;
+    code = code == ERROR_NONE ? sorted_load_filter(file, room, error) : code;
+    if (code != ERROR_NONE) {
+        sorted_close(file);
+    }
+    return code;
+}
+
+uint64_t sorted_memory(const struct sorted_file *file) {
+    return file->filter.n_words * sizeof(uint64_t) + block_index_memory(&file->index);
+}
+
+void sorted_close(struct sorted_file *file) {
+    block_index_close(&file->index);
+    cached_file_close(&file->cached);
+    database_close(&file->file);
+    key_filter_free(&file->filter);
+    sorted_about_free(&file->about);
+    *file = (struct sorted_file){0};
+}
+
+enum error_code sorted_due(struct sorted_file *file, uint64_t number, struct due_piece *piece,
+                           struct error *error) {
+    struct slice data = {0};
+    ASSERT(number * DUE_PIECE < file->about.n_due);
+    uint64_t left = file->about.n_due - number * DUE_PIECE;
+    size_t n = left < DUE_PIECE ? (size_t)left : DUE_PIECE;
+    enum error_code code = pin_connection(file, error);
+    if (code != ERROR_NONE) {
+        return code;
+    }
+    code = sealed_get(&file->file, file->get_due, number, &data, error);
+    if (code != ERROR_NONE) {
+        cached_file_unpin(&file->cached);
+        return code;
+    }
+    if (data.size < 4 + n * DUE_ENTRY ||
+        bytes_get_u32(data.data) != sorted_sum(file->about.salt, number, data)) {
+        code = sealed_damaged(&file->file, "piece of the list of expiries", number, error);
+        n = 0;
+    }
+    piece->number = number;
+    for (size_t i = 0; i < n; i++) {
+        piece->expires_at_ms[i] = bytes_get_u64(data.data + 4 + i * DUE_ENTRY);
+        piece->blocks[i] = bytes_get_u32(data.data + 4 + i * DUE_ENTRY + 8);
+    }
+    (void)sqlite3_reset(file->get_due);
+    cached_file_unpin(&file->cached);
+    return code;
+}
+
+/* ---- places in it ---- */
+
+static enum error_code damaged_block(const struct sorted_cursor *cursor, uint64_t number,
+                                     struct error *error) {
+    return sealed_damaged(&cursor->file->file, "block", number, error);
+}
+
+static enum error_code would_wait(struct error *error) {
+    return error_set(error, ERROR_BUSY, "the disk has to be read");
+}
+
+/* The statement stays where it is: merges read block after block. That it has answered the right
+ * one is told by the checksum. */
+static enum error_code select_block(struct sorted_file *file, uint64_t number, struct slice *data,
+                                    struct error *error) {
+    if (file->next_block == 0 || number != file->next_block) {
+        (void)sqlite3_reset(file->get_block);
+        (void)sqlite3_bind_int64(file->get_block, 1, (int64_t)number);
+    }
+    enum error_code code = sealed_next(&file->file, file->get_block, number, data, error);
+    file->next_block = code == ERROR_NONE ? number + 1 : 0;
+    return code;
+}
+
+static enum error_code copy_block(struct sorted_cursor *cursor, uint64_t number, struct slice data,
+                                  struct error *error) {
+    cursor->number =
+        block_read(&cursor->block, cursor->file->about.salt, number, data) ? number : 0;
+    return cursor->number != 0 ? ERROR_NONE : damaged_block(cursor, number, error);
+}
+
+static enum error_code read_block(struct sorted_cursor *cursor, uint64_t number,
+                                  struct error *error) {
+    struct sorted_file *file = cursor->file;
+    struct slice data = {0};
+    uint8_t page[BLOCK_PAGE];
+    if (cursor->number == number) {
+        return ERROR_NONE;
+    }
+    cursor->number = 0;
+    bool may_wait = !cursor->must_not_wait;
+    if (block_index_pin(&file->index, file->file.path, may_wait)) {
+        bool is_read = block_index_read(&file->index, number, may_wait, page, &data) == BLOCK_READ;
+        enum error_code copied = is_read ? copy_block(cursor, number, data, error) : ERROR_NONE;
+        cached_file_unpin(&file->index.cached);
+        if (is_read) {
+            return copied;
+        }
+    }
+    enum error_code code = may_wait ? pin_connection(file, error) : would_wait(error);
+    if (code != ERROR_NONE) {
+        return code;
+    }
+    code = select_block(file, number, &data, error);
+    code = code == ERROR_NONE ? copy_block(cursor, number, data, error) : code;
+    cached_file_unpin(&file->cached);
+    return code;
+}
+
+/* Reads the row at the cursor's place. */
+static enum error_code take_row(struct sorted_cursor *cursor, struct error *error) {
+    cursor->has_row = block_row(&cursor->block, cursor->at, &cursor->key, &cursor->row);
+    return cursor->has_row ? ERROR_NONE : damaged_block(cursor, cursor->number, error);
+}
+
+/* Where heads are the same, the blocks themselves tell. */
+static enum error_code find_by_index(struct sorted_cursor *cursor, struct slice key,
+                                     uint64_t *number, struct error *error) {
+    const struct sorted_file *file = cursor->file;
+    if (slice_compare(key, buffer_slice(&file->about.first)) < 0) {
+        *number = 0;
+        return ERROR_NONE;
+    }
+    if (slice_compare(key, buffer_slice(&file->about.last)) >= 0) {
+        *number = file->about.blocks;
+        return ERROR_NONE;
+    }
+    struct block_search search = {.index = &file->index, .key = key};
+    block_index_find(&search, 1);
+    struct block_range range = search.found;
+    while (range.low < range.high) {
+        uint64_t middle = range.high - (range.high - range.low) / 2;
+        enum error_code code = sorted_go(cursor, middle, 0, error);
+        if (code != ERROR_NONE) {
+            return code;
+        }
+        if (slice_compare(cursor->row.key, key) <= 0) {
+            range.low = middle;
+        } else {
+            range.high = middle - 1;
+        }
+    }
+    *number = range.low;
+    return ERROR_NONE;
+}
+
+/* The last block that begins at or before the key; 0: none does. */
+static enum error_code find_block(struct sorted_cursor *cursor, struct slice key, uint64_t *number,
+                                  struct error *error) {
+    struct sorted_file *file = cursor->file;
+    if (file->index.n > 0) {
+        return find_by_index(cursor, key, number, error);
+    }
+    enum error_code code = cursor->must_not_wait ? would_wait(error) : pin_connection(file, error);
+    if (code != ERROR_NONE) {
+        return code;
+    }
+    (void)sqlite3_bind_blob64(file->find, 1, key.data, key.size, SQLITE_STATIC);
+    int rc = sqlite3_step(file->find);
+    *number = rc == SQLITE_ROW ? (uint64_t)sqlite3_column_int64(file->find, 0) : 0;
+    code =
+        rc == SQLITE_ROW || rc == SQLITE_DONE ? ERROR_NONE : database_error(&file->file, rc, error);
+    (void)sqlite3_reset(file->find);
+    cached_file_unpin(&file->cached);
+    return code;
+}
+
+/* To the beginning of the block behind those that cannot have the key. Its first row tells whether
+ * the search went there rightly. */
+static enum error_code seek_behind(struct sorted_cursor *cursor, struct slice key, uint64_t number,
+                                   struct error *error) {
+    enum error_code code = read_block(cursor, number, error);
+    cursor->at = 0;
+    if (code == ERROR_NONE) {
+        code = take_row(cursor, error);
+    }
+    if (code == ERROR_NONE && slice_compare(cursor->row.key, key) <= 0) {
+        code = damaged_block(cursor, number, error);
+    }
+    return code;
+}
+
+void sorted_cursor_turn(struct sorted_cursor *cursor, struct sorted_file *file) {
+    if (cursor->file != file) {
+        cursor->file = file;
+        cursor->number = 0;
+    }
+}
+
+enum error_code sorted_seek(struct sorted_cursor *cursor, struct slice key, struct error *error) {
+    uint64_t number = 0;
+    bool is_equal;
+    if (cursor->file->is_old_table) {
+        return cursor->must_not_wait ? would_wait(error) : old_table_seek(cursor, key, error);
+    }
+    enum error_code code = find_block(cursor, key, &number, error);
+    cursor->has_row = false;
+    if (code != ERROR_NONE || number == 0) {
+        return code != ERROR_NONE ? code : seek_behind(cursor, key, 1, error);
+    }
+    code = read_block(cursor, number, error);
+    if (code != ERROR_NONE) {
+        return code;
+    }
+    cursor->at = block_find(&cursor->block, key, &is_equal);
+    if (cursor->at == 0 && !is_equal) {
+        return damaged_block(cursor, number, error);
+    }
+    if (cursor->at < cursor->block.n) {
+        return take_row(cursor, error);
+    }
+    return number < cursor->file->about.blocks ? seek_behind(cursor, key, number + 1, error)
+                                               : ERROR_NONE;
+}
+
+enum error_code sorted_find(struct sorted_cursor *cursor, struct slice key, struct error *error) {
+    enum error_code code = sorted_seek(cursor, key, error);
+    cursor->has_row = code == ERROR_NONE && cursor->has_row && slice_equal(cursor->row.key, key);
+    return code;
+}
+
+enum error_code sorted_go(struct sorted_cursor *cursor, uint64_t block, unsigned at,
+                          struct error *error) {
+    cursor->has_row = false;
+    enum error_code code = read_block(cursor, block, error);
+    cursor->at = at;
+    return code == ERROR_NONE && at < cursor->block.n ? take_row(cursor, error) : code;
+}
+
+enum error_code sorted_go_expiring(struct sorted_cursor *cursor, uint64_t block, unsigned at,
+                                   uint64_t expires_at_ms, struct error *error) {
+    cursor->has_row = false;
+    enum error_code code = read_block(cursor, block, error);
+    return code == ERROR_NONE
+               ? sorted_go(cursor, block, block_find_expiring(&cursor->block, at, expires_at_ms),
+                           error)
+               : code;
+}
+
+enum error_code sorted_next(struct sorted_cursor *cursor, struct error *error) {
+    ASSERT(cursor->has_row);
+    if (cursor->file->is_old_table) {
+        return old_table_next(cursor, error);
+    }
+    if (cursor->at + 1 < cursor->block.n) {
+        cursor->has_row = block_other_row(&cursor->block, ++cursor->at, &cursor->key, &cursor->row);
+        return cursor->has_row ? ERROR_NONE : damaged_block(cursor, cursor->number, error);
+    }
+    cursor->has_row = false;
+    if (cursor->number == cursor->file->about.blocks) {
+        cursor->at++;
+        return ERROR_NONE;
+    }
+    struct block_index *index = &cursor->file->index;
+    if (cursor->number % READ_AHEAD == 0 && cached_file_try_pin(&index->cached)) {
+        block_index_read_ahead(index, cursor->number + 1, 2 * READ_AHEAD);
+        cached_file_unpin(&index->cached);
+    }
+    return sorted_go(cursor, cursor->number + 1, 0, error);
+}
+
+enum error_code sorted_previous(struct sorted_cursor *cursor, struct error *error) {
+    if (cursor->file->is_old_table) {
+        return old_table_previous(cursor, error);
+    }
+    cursor->has_row = false;
+    if (cursor->at > 0) {
+        cursor->at--;
+        return take_row(cursor, error);
+    }
+    if (cursor->number <= 1) {
+        return ERROR_NONE;
+    }
+    enum error_code code = read_block(cursor, cursor->number - 1, error);
+    cursor->at = cursor->block.n - 1;
+    return code == ERROR_NONE ? take_row(cursor, error) : code;
+}
+
+void sorted_cursor_free(struct sorted_cursor *cursor) {
+    buffer_free(&cursor->block.bytes);
+    buffer_free(&cursor->key);
+    *cursor = (struct sorted_cursor){0};
+}
+
+/* ---- checking ---- */
+
+/* Each block, and the key that leads to it. */
+static enum error_code check_blocks(struct sorted_cursor *cursor, struct error *error) {
+    struct sorted_file *file = cursor->file;
+    sqlite3_stmt *firsts =
+        sealed_prepare(&file->file, "SELECT key, block FROM firsts ORDER BY key", error);
+    enum error_code code = firsts != NULL ? ERROR_NONE : file->file.failed;
+    for (uint64_t number = 1; number <= file->about.blocks && code == ERROR_NONE; number++) {
+        code = sorted_go(cursor, number, 0, error);
+        const void *key =
+            sqlite3_step(firsts) == SQLITE_ROW ? sqlite3_column_blob(firsts, 0) : NULL;
+        bool is_right =
+            code == ERROR_NONE && key != NULL &&
+            (uint64_t)sqlite3_column_int64(firsts, 1) == number &&
+            slice_equal(slice_make(key, (size_t)sqlite3_column_bytes(firsts, 0)), cursor->row.key);
+        code = code == ERROR_NONE && !is_right ? damaged_block(cursor, number, error) : code;
+    }
+    return code;
+}
+
+enum error_code sorted_check(const char *path, uint64_t salt, struct error *error) {
+    struct sorted_file file;
+    struct sorted_cursor cursor = {.file = &file};
+    /* Without an index, through whose map the kernel would read one page at a time. */
+    const struct sorted_room room = {.all_bytes = UINT64_MAX, .index_bytes = 0};
+    enum error_code code = sorted_open(&file, path, salt, room, error);
+    if (code != ERROR_NONE) {
+        return code;
+    }
+    /* A scan does not use the keys in the interior pages of a B-tree, but a point lookup does. */
+    code = database_check_pages(&file.file, error);
+    code = code == ERROR_NONE ? check_blocks(&cursor, error) : code;
+    for (uint64_t at = 0; at < file.about.n_due && code == ERROR_NONE; at += DUE_PIECE) {
+        struct due_piece piece;
+        code = sorted_due(&file, at / DUE_PIECE, &piece, error);
+    }
+    sorted_cursor_free(&cursor);
+    sorted_close(&file);
+    return code;
+}

@@ -1,0 +1,324 @@
+/* One shard on this node: its Raft group, its state machine and its clock, and how they hang
+ * together. Committed entries go to the state machine; what it has durably applied lets the log be
+ * cut; a follower that fell behind gets the database; a received database replaces this one.
+ *
+ * Does no I/O of its own. Threads: loop thread only. */
+#pragma once
+
+#include "node/replica/cluster_time.h"
+#include "node/worker/workers_uv.h"
+#include "raft/core/group.h"
+
+struct shard;
+
+struct shard_port {
+    void *data;
+    uint64_t (*now_ms)(void *data);  /* monotonic */
+    uint64_t (*wall_ms)(void *data); /* since the Unix epoch */
+    /* Starts streaming the file of a snapshot and takes it over; false when that is not possible
+     * now. */
+    bool (*send_snapshot)(void *data, unsigned shard, uint64_t to, const struct snapshot_info *info,
+                          struct snapshot_file *file);
+    /* Closes one that is not sent. */
+    void (*drop_snapshot)(void *data, struct snapshot_file *file);
+    /* What a snapshot may take of the disk. */
+    uint64_t (*room_bytes)(void *data);
+    /* Removes a received file that is not wanted, and what was unpacked of it. */
+    void (*discard)(void *data, const char *path);
+    /* Where the database of the child is to be, which this entry SPLIT makes, for mem_free(); NULL:
+     * this node wants none from here. `config` is the one that the child begins with. */
+    char *(*child_path)(void *data, struct slice entry, struct slice config);
+    /* Clients are about to wait for a split, which merges would make longer. */
+    bool (*splits_soon)(void *data);
+};
+
+/* What happened to a shard and concerns others. */
+enum shard_event_kind {
+    SHARD_APPLIED,      /* entries: see the fields below */
+    SHARD_ROLE_CHANGED, /* role, leader, term or readiness */
+    SHARD_READS_MOVED   /* more reads are confirmed, or the applied index moved on */
+};
+
+struct shard_event {
+    enum shard_event_kind kind;
+    /* With the results, the digest and the events in `job`, everything up to `index`, whose entry
+     * has `term`, is settled. NULL: a snapshot was installed, and the results of some entries are
+     * unknown. The taker frees the job. */
+    struct job *job;
+    uint64_t index;
+    uint64_t term;
+    /* This node has ceased to lead since the last such event, though it may lead again. */
+    bool lead_was_lost;
+};
+
+/* What the shards of a node have not committed, and would apply again after a crash. One for all of
+ * them, which share processors and disk in a restart. */
+struct shard_replay {
+    unsigned shards;       /* that the node has replicas of, 1 at least */
+    uint64_t us;           /* the sum of their machine_state.replay_us */
+    uint64_t change_us;    /* and of their change_us */
+    uint64_t most_us;      /* stays below this: shards commit in time */
+    uint64_t log_bytes;    /* the sum of their bytes_since_cut */
+    uint64_t missed_bytes; /* and of theirs */
+    /* Entries that they have applied, which merges keep up with. */
+    struct {
+        uint64_t bytes_per_s; /* until ... */
+        uint64_t since_ms;    /* ... this time, after which there were ... */
+        uint64_t bytes;       /* ... these */
+    } inflow;
+};
+
+enum { SHARD_REPLAY_MOST_US = 3000000 };
+
+/* Entries that all shards of a node may have before their logs are cut: more than eight of them
+ * share what eight have. */
+static inline uint64_t shard_log_budget(const struct shard_replay *replay,
+                                        uint64_t snapshot_log_bytes) {
+    enum { FEW_SHARDS = 8 };
+    return snapshot_log_bytes * (replay->shards < FEW_SHARDS ? replay->shards : FEW_SHARDS);
+}
+
+struct shard_options {
+    unsigned number;
+    uint64_t self;
+    uint64_t boot;
+    struct log *log;
+    struct group *group;
+    struct workers *workers; /* run its state machine's jobs */
+    struct shard_port port;
+    struct shard_replay *replay;
+    struct shard_set *with_events; /* has it whenever shard_take() would find one */
+    uint64_t snapshot_log_bytes;   /* of entries to cut after, and what others leave */
+    unsigned trailing_entries;
+    uint64_t catch_up_log; /* the most of replay->missed_bytes */
+    unsigned tick_ms;      /* least time between two expiry ticks */
+    size_t feed_bytes;     /* of events that a job may hand over, 0: none are wanted */
+};
+
+/* Since the start of the process. */
+struct shard_stats {
+    uint64_t checkpoints; /* commits that made entries durable */
+    uint64_t checkpoint_ms;
+    uint64_t snapshots_sent;
+    uint64_t snapshots_installed;
+    uint64_t snapshots_failed; /* to be sent, or to be received */
+};
+
+/* An entry that this node has proposed for the shard itself. */
+struct shard_asked {
+    uint64_t index; /* 0: none */
+    uint64_t term;
+};
+
+/* The leader's last look for followers that are stuck for lack of room. */
+struct shard_help {
+    uint64_t looked_ms;
+    uint64_t index;  /* what was durable here, ... */
+    uint64_t bytes;  /* ... and its size */
+    unsigned offers; /* of a snapshot, in a row */
+};
+
+/* shard_split.c */
+struct shard_split {
+    struct shard_asked asked;
+    struct job_entry entry; /* the next one to apply, which waits for its child; no payload: none */
+    bool is_making;
+    bool is_opening;            /* the spares */
+    struct rows_spares *spares; /* of the parent, until its child takes them; or NULL */
+    uint64_t spares_until_ms;
+    uint64_t retry_after_ms;
+    uint64_t passed;    /* the entry of this index need not wait any more */
+    bool stands_first;  /* of the child: this node led its parent */
+    struct buffer news; /* machine_slots(), encoded, when they have changed; the owner empties it */
+};
+
+/* shard_expiry.c */
+struct shard_expiry {
+    uint64_t search_term; /* in which the running search began; 0: none is running */
+    uint64_t index;       /* of the latest step's entry; 0: none in this leadership */
+    uint64_t began_ms;    /* when the latest step began, on the monotonic clock ... */
+    uint64_t time_ms;     /* ... and in cluster time */
+    uint64_t awaited_ms;  /* see shard_await_clock() */
+    bool must_restart;    /* see machine_plan_purge() */
+};
+
+struct shard {
+    struct shard_options options;
+    struct group *group;
+    struct cluster_time clock;
+    bool stopped;               /* see shard_stop() */
+    struct machine_state state; /* as of the newest finished job */
+
+    /* Applying. */
+    uint64_t next;         /* next entry to hand to the state machine */
+    uint64_t applied_term; /* of the entry at state.applied_index */
+    uint64_t settled;      /* entries up to here were applied and their results handed out */
+    unsigned applies_out;  /* jobs under way */
+    uint64_t bytes_out;    /* of their entries */
+    bool fetching;         /* entries are being read from the log's files */
+    uint64_t fetch_epoch;
+    uint64_t paced_until_ms; /* no more before, so that merges catch up; 0: at once */
+    uint64_t last_applied_ms;
+    bool is_placed; /* set by the owner: some nodes have no replica, and replicas move */
+
+    /* Commits and merges. */
+    bool is_committing;
+    bool is_writing; /* the commit has set its rows aside, and writes them */
+    bool is_merging;
+    bool has_merged_all;     /* as of the last step, ... */
+    bool merged_idle;        /* ... which had time for more */
+    uint64_t merge_again_ms; /* when has_merged_all expires */
+    uint64_t commit_began_ms;
+    uint64_t leisure_ms;      /* of the commit under way */
+    uint64_t commit_after_ms; /* what was applied is to be committed then; 0: nothing is */
+    uint64_t retry_after_ms;  /* there was no room; 0: there was */
+    uint64_t quiet_until_ms;  /* that was logged */
+    struct machine_room room; /* as of the last of them */
+    bool is_short_of_room;    /* see shard_set_short_of_room() */
+
+    /* Cutting the log. */
+    struct machine_state durable; /* of the last commit */
+    struct buffer durable_config;
+    uint64_t bytes_since_cut;
+    uint64_t entries_since_cut;
+    uint64_t pin_after_ms; /* no snapshot could be made: not before this time again */
+    struct shard_help help;
+    unsigned pins;           /* snapshots being written or sent */
+    uint64_t n_snapshots;    /* that were begun: each has names of its own */
+    struct job *waiting_pin; /* of one that waits for a commit ... */
+    uint64_t pin_index;      /* ... which has this entry */
+    uint64_t retain_for;     /* a follower that got a snapshot ... */
+    uint64_t retain_index;   /* ... up to here: keep the log behind that until it has it ... */
+    uint64_t retain_until_ms;
+    uint64_t installs_until_ms; /* it may be busy with it for so long, and gets no other */
+    struct {
+        uint64_t index;
+        uint64_t since_ms;
+        uint64_t retained_until_ms; /* for the one before, should this one be declined */
+    } sending;
+    bool keeps_for_archive; /* keep the log behind this as well */
+    uint64_t archived;
+    uint64_t missed_bytes; /* of log that is kept for a follower that is away */
+    bool cut_is_due;       /* what was kept for somebody may go, from this time on */
+    uint64_t cut_after_ms;
+
+    /* Receiving a snapshot. */
+    bool receiving_job;     /* waiting for files to be at rest, verify or install is under way */
+    bool verify_is_waiting; /* ... the first of these */
+    struct snapshot_info received;
+    struct buffer received_config;
+    uint64_t received_from;
+    char *received_path;
+
+    /* Being emptied; `receiving_job` is set meanwhile. */
+    struct log_request vacating;
+
+    /* Leading. */
+    uint64_t lead_term;     /* term for which the clock was opened, 0: none */
+    uint64_t inherited;     /* last index of the log when this leadership began */
+    uint64_t opening_index; /* of the batch that opened the clock, 0: not open yet */
+    /* Not ready before the state machine's clock has come so far; 0: does not wait for that. */
+    uint64_t opening_clock_ms;
+    unsigned level_asked; /* feature level that this node proposed last, 0: none */
+    struct shard_asked level_entry;
+    struct shard_expiry expiry;
+
+    struct shard_split split;
+    bool is_being_born; /* see shard_take_birth(); `receiving_job` is set as well */
+
+    struct shard_stats stats;
+
+    /* What shard_take() has yet to tell. */
+    struct list_node applied;     /* jobs */
+    struct shard_event installed; /* index 0: none */
+    bool role_is_due;
+    bool lead_was_lost;
+    bool reads_are_due;
+};
+
+void shard_init(struct shard *shard, const struct shard_options *options,
+                struct machine_state state);
+/* Begins nothing new for the state machine from now on; what is under way comes to its end. Before
+ * the state machine threads are closed: the log's last completions still commit entries after it.
+ */
+void shard_stop(struct shard *shard);
+void shard_free(struct shard *shard);
+
+/* What happened to the shard's group. */
+void shard_on_group(struct shard *shard, const struct group_event *event);
+
+/* Takes the next event; false when there is none. At the end of each loop iteration. */
+bool shard_take(struct shard *shard, struct shard_event *event);
+
+/* Time passed. */
+void shard_tick(struct shard *shard, uint64_t now_ms);
+
+/* True when this node leads the shard, has applied everything that earlier leaders committed and
+ * may put times into batches, and its clock has passed what expired before it led. */
+bool shard_is_ready(const struct shard *shard);
+/* Cluster time for the next batch. Only while shard_is_ready(). */
+uint64_t shard_time_ms(const struct shard *shard);
+/* Makes the leader advance state.clock_ms to `time_ms`, which must not be in the future, even if no
+ * client writes. SHARD_READS_MOVED follows. */
+void shard_await_clock(struct shard *shard, uint64_t time_ms);
+/* False just after a start: that time is what the database remembers. */
+bool shard_knows_time(const struct shard *shard);
+/* This replica's estimate, for probes. */
+void shard_clock(const struct shard *shard, struct group_clock *clock);
+/* Everything up to this index was handed to the state machine: a read job submitted now sees it. */
+uint64_t shard_enqueued(const struct shard *shard);
+
+/* The feature level that this node has proposed, while it may still come; 0: none. */
+unsigned shard_level_asked(const struct shard *shard);
+/* Proposes that the rules of this feature level hold from now on: all members must know them. Does
+ * nothing while one is proposed. */
+void shard_raise_level(struct shard *shard, unsigned level);
+
+/* The parent of a planned split opens its files for the child, unless it has or cannot now. */
+void shard_open_spares(struct shard *shard);
+/* Proposes the planned split of this list, which the shard is the parent of, unless that has been
+ * done and may still come. */
+void shard_propose_split(struct shard *shard, const struct slot_map *slots);
+bool shard_has_proposed_split(const struct shard *shard);
+/* For a replica that has nothing: takes up the state that its parent has made, and starts the group
+ * with it. False: not now. */
+bool shard_take_birth(struct shard *shard, struct shard *parent);
+
+/* Takes over the state after a JOB_REBASE. The Raft group must not have started. */
+void shard_on_rebased(struct shard *shard, const struct job *job);
+
+/* Commits what was applied, or hurries the commit that is under way. */
+void shard_commit(struct shard *shard);
+
+/* Tells whether this node's disk is nearly full: what the shard holds and does not need is given
+ * back then, down to the log that slow followers may want. */
+void shard_set_short_of_room(struct shard *shard, bool is_short);
+
+/* Bytes that it takes to keep the log behind this entry. */
+uint64_t shard_log_cost(const struct shard *shard, uint64_t index);
+/* The log keeps what is behind entry `archived` when it is cut, or need not do so any more. */
+void shard_keep_for_archive(struct shard *shard, bool keeps, uint64_t archived);
+
+/* Cuts the log soon, because this shard keeps old segments alive. */
+void shard_want_cut(struct shard *shard);
+
+/* Makes a snapshot: `held` is told how that went, and when job->code is ERROR_NONE,
+ * shard_unpin_backup() must follow. It may take job->snapshot_file over. False: not now. */
+bool shard_pin_backup(struct shard *shard, bool wants_old_form,
+                      void (*held)(void *data, struct job *job), void *data);
+void shard_unpin_backup(struct shard *shard);
+
+/* It has entries or a state. */
+bool shard_has_anything(const struct shard *shard);
+/* Nothing is under way, and group_may_vacate(). */
+bool shard_may_vacate(const struct shard *shard, struct log_position floor);
+/* Removes the log and the state: see group_vacate(). Some time later the group is started again. */
+void shard_vacate(struct shard *shard, struct log_position floor);
+
+/* Snapshot streams. */
+bool shard_accepts_snapshot(const struct shard *shard, const struct snapshot_info *info);
+void shard_on_snapshot_received(struct shard *shard, uint64_t from,
+                                const struct snapshot_info *info, const char *path);
+void shard_on_snapshot_sent(struct shard *shard, uint64_t to, enum error_code code);
+/* One did not arrive. */
+void shard_on_snapshot_lost(struct shard *shard);

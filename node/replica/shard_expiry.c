@@ -1,0 +1,104 @@
+/* The leader's expiry steps, which advance the shard's clock and purge expired keys.
+ *
+ * From feature level 4 on, a step searches for expired keys on the state machine's thread, and then
+ * proposes an entry that lists them (node/machine/expiry.c). Below that level, a step is an empty
+ * batch. Only one step is in flight, so clients' entries and reads run between any two of them. */
+#include "base/assert.h"
+#include "node/replica/shard_internal.h"
+
+bool shard_has_expired(const struct shard *shard, uint64_t time_ms) {
+    return shard->state.next_expiry_ms > 0 && shard->state.next_expiry_ms <= time_ms;
+}
+
+bool shard_propose_tick(struct shard *shard, uint64_t now_ms) {
+    struct shard_expiry *expiry = &shard->expiry;
+    struct buffer batch = {0};
+    expiry->began_ms = now_ms;
+    expiry->time_ms = shard_time_ms(shard);
+    command_batch_begin(&batch, expiry->time_ms, LIMIT_QUOTA_DEFAULT);
+    return shard_propose_batch(shard, &batch, now_ms, &expiry->index);
+}
+
+static bool clock_is_awaited(const struct shard *shard) {
+    return shard->state.clock_ms < shard->expiry.awaited_ms ||
+           shard->state.clock_ms < shard->opening_clock_ms;
+}
+
+/* A new leader serves nothing before its clock has advanced, so it may use the log's reserve. */
+static bool may_propose(const struct shard *shard) {
+    return shard_has_opened(shard) && !group_is_transferring(shard->group) &&
+           (shard->state.clock_ms < shard->opening_clock_ms || log_has_space(shard->options.log));
+}
+
+static void search_done(struct job *job) {
+    struct shard *shard = job->data;
+    struct shard_expiry *expiry = &shard->expiry;
+    uint64_t now_ms = shard_now_of(shard);
+    if (job->code != ERROR_NONE) {
+        assert_fatal("shard %u: cannot search for expired keys: %s", shard->options.number,
+                     job->error.message);
+    }
+    shard_take_state(shard, job);
+    bool is_usable = expiry->search_term == shard->lead_term && may_propose(shard);
+    expiry->search_term = 0;
+    if (is_usable && job->purge.size > 0) {
+        is_usable = shard_propose_batch(shard, &job->purge, now_ms, &expiry->index);
+    } else if (is_usable && clock_is_awaited(shard)) {
+        is_usable = shard_propose_tick(shard, now_ms);
+    }
+    expiry->must_restart = !is_usable;
+    job_free(job);
+    if (is_usable) {
+        shard_expire(shard, now_ms);
+    }
+}
+
+static void begin_search(struct shard *shard, uint64_t now_ms) {
+    struct shard_expiry *expiry = &shard->expiry;
+    struct job *job = job_new(JOB_PLAN_PURGE, shard->options.number, search_done, shard);
+    expiry->began_ms = now_ms;
+    expiry->time_ms = shard_time_ms(shard);
+    expiry->search_term = shard->lead_term;
+    job->time_ms = expiry->time_ms;
+    job->restarts = expiry->must_restart;
+    workers_submit(shard->options.workers, job);
+}
+
+/* Steps follow each other without a pause only while the previous one has left a backlog. */
+static bool step_is_due(const struct shard *shard, uint64_t now_ms) {
+    const struct shard_expiry *expiry = &shard->expiry;
+    return clock_is_awaited(shard) || expiry->must_restart ||
+           shard_has_expired(shard, expiry->time_ms) ||
+           (now_ms >= expiry->began_ms + shard->options.tick_ms &&
+            shard_has_expired(shard, cluster_time_estimate(&shard->clock, now_ms)));
+}
+
+static bool step_is_in_flight(const struct shard *shard) {
+    return shard->expiry.search_term != 0 || shard->state.applied_index < shard->expiry.index;
+}
+
+void shard_expire(struct shard *shard, uint64_t now_ms) {
+    if (shard->lead_term == 0 || step_is_in_flight(shard) || !step_is_due(shard, now_ms) ||
+        !may_propose(shard)) {
+        return;
+    }
+    if (expiry_is_exact(&shard->state)) {
+        begin_search(shard, now_ms);
+    } else {
+        shard->expiry.must_restart = false;
+        (void)shard_propose_tick(shard, now_ms);
+    }
+}
+
+void shard_await_clock(struct shard *shard, uint64_t time_ms) {
+    shard->expiry.awaited_ms = time_ms;
+    shard_expire(shard, shard_now_of(shard));
+}
+
+void shard_abandon_expiry(struct shard *shard) {
+    struct shard_expiry *expiry = &shard->expiry;
+    /* Another leader may replace the last entry, whose keys the search has already passed. */
+    expiry->must_restart = expiry_is_exact(&shard->state);
+    expiry->index = 0;
+    expiry->awaited_ms = 0;
+}

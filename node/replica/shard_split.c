@@ -1,0 +1,183 @@
+/* A shard's part in a split: as the parent it makes the child's state before it applies the entry,
+ * and as the child it takes that up. docs/splits.md has the whole way. */
+#include "base/assert.h"
+#include "base/mem.h"
+#include "node/lsm/lsm.h"
+#include "node/process/logging.h"
+#include "node/replica/shard_internal.h"
+
+enum {
+    RETRY_MS = 500,   /* after there was no room */
+    SPARES_MS = 30000 /* that they are kept: this node may never make the child */
+};
+
+/* ---- the parent ---- */
+
+static void spares_opened(struct job *job) {
+    struct shard *shard = job->data;
+    shard->split.is_opening = false;
+    shard->split.spares = job->spares;
+    shard->split.spares_until_ms = shard_now_of(shard) + SPARES_MS;
+    job->spares = NULL;
+    job_free(job);
+    shard_go_on(shard);
+}
+
+void shard_open_spares(struct shard *shard) {
+    if (shard->split.spares == NULL && shard->state.applied_index > 0 && !shard->split.is_opening &&
+        !shard->stopped && !shard->receiving_job) {
+        shard->split.is_opening = true;
+        workers_submit(shard->options.workers,
+                       job_new(JOB_OPEN_SPARES, shard->options.number, spares_opened, shard));
+    }
+}
+
+void shard_drop_old_spares(struct shard *shard, uint64_t now_ms) {
+    if (shard->split.spares != NULL && now_ms >= shard->split.spares_until_ms) {
+        rows_spares_free(shard->split.spares);
+        shard->split.spares = NULL;
+    }
+}
+
+void shard_propose_split(struct shard *shard, const struct slot_map *slots) {
+    struct buffer list = {0};
+    if (!shard_is_ready(shard) || shard_is_asked(shard, &shard->split.asked)) {
+        return;
+    }
+    slot_map_encode(slots, &list);
+    (void)shard_ask(shard, COMMAND_SPLIT, buffer_slice(&list), &shard->split.asked);
+    buffer_free(&list);
+}
+
+bool shard_has_proposed_split(const struct shard *shard) {
+    return shard_is_asked(shard, &shard->split.asked);
+}
+
+void shard_end_waiting(struct shard *shard) {
+    payload_unref(shard->split.entry.payload);
+    shard->split.entry = (struct job_entry){0};
+}
+
+static void child_made(struct job *job) {
+    struct shard *shard = job->data;
+    shard->split.is_making = false;
+    if (job->code == ERROR_NOSPACE) {
+        say_warn("cannot split a shard; retrying", "shard=%u reason=%s", shard->options.number,
+                 job->error.message);
+        shard->split.retry_after_ms = shard_now_of(shard) + RETRY_MS;
+    } else if (job->code != ERROR_NONE) {
+        assert_fatal("shard %u: cannot split: %s", shard->options.number, job->error.message);
+    } else {
+        shard->split.passed = job->entries[0].index;
+        shard_end_waiting(shard);
+    }
+    job_free(job);
+    shard_pump(shard);
+}
+
+/* The child is a copy of the last commit, which so has to hold all entries before this one. */
+void shard_go_on_splitting(struct shard *shard) {
+    struct shard_split *split = &shard->split;
+    const struct shard_port *port = &shard->options.port;
+    if (split->entry.payload == NULL || split->is_making || shard->stopped ||
+        shard->applies_out > 0 || shard->receiving_job ||
+        shard_now_of(shard) < split->retry_after_ms) {
+        return;
+    }
+    if (split->entry.index != shard->next) { /* a snapshot has taken its place */
+        shard_end_waiting(shard);
+        return;
+    }
+    if (shard->is_committing || shard->state.committed_index != shard->state.applied_index) {
+        shard_commit(shard);
+        return;
+    }
+    char *path = port->child_path(port->data, payload_slice(split->entry.payload),
+                                  buffer_slice(&shard->durable_config));
+    if (path == NULL) {
+        split->passed = split->entry.index;
+        shard_end_waiting(shard);
+        return;
+    }
+    struct job *job = job_new(JOB_MAKE_CHILD, shard->options.number, child_made, shard);
+    job->path = path;
+    job->entries = mem_dup(&split->entry, sizeof split->entry);
+    job->n_entries = 1;
+    (void)payload_ref(split->entry.payload);
+    split->is_making = true;
+    workers_submit(shard->options.workers, job);
+}
+
+bool shard_may_pass(struct shard *shard, const struct log_entry *entry) {
+    if (shard->split.passed != shard->next) {
+        shard->split.entry = (struct job_entry){.index = shard->next,
+                                                .term = entry->term,
+                                                .kind = MACHINE_COMMANDS,
+                                                .payload = payload_ref(entry->payload)};
+        shard_go_on_splitting(shard);
+    }
+    return shard->split.passed == shard->next;
+}
+
+/* ---- the child ---- */
+
+static void born(struct job *job) {
+    struct shard *shard = job->data;
+    const struct machine_state *state = &job->state;
+    uint64_t now_ms = shard_now_of(shard);
+    if (job->code == ERROR_NONE) {
+        shard_take_place(shard, job, buffer_slice(&job->config));
+        job->code = group_start(shard->group, now_ms, state->applied_index, state->applied_term,
+                                state->config_index, buffer_slice(&job->config), &job->error);
+    }
+    if (job->code != ERROR_NONE) {
+        assert_fatal("shard %u: cannot take up what a split has given it: %s",
+                     shard->options.number, job->error.message);
+    }
+    shard->receiving_job = false;
+    shard->is_being_born = false;
+    if (shard->split.stands_first) {
+        group_stand_first(shard->group, now_ms);
+    }
+    say_info("has come from a split", "shard=%u index=%llu keys=%llu", shard->options.number,
+             (unsigned long long)state->applied_index, (unsigned long long)state->keys);
+    shard_note_new_state(shard);
+    job_free(job);
+}
+
+static void take_birth(struct shard *shard, struct rows_spares *spares) {
+    struct job *job = job_new(JOB_BIRTH, shard->options.number, born, shard);
+    job->spares = spares;
+    if (shard->stopped) {
+        job_free(job);
+    } else {
+        workers_submit(shard->options.workers, job);
+    }
+}
+
+static void group_is_reset(struct log_request *request) {
+    take_birth(request->data, NULL);
+}
+
+/* A group that has begun without a state may have voted, and keeps that. */
+bool shard_take_birth(struct shard *shard, struct shard *parent) {
+    const struct log_position no_floor = {0};
+    bool has_begun = group_is_started(shard->group);
+    if (shard->receiving_job || (has_begun && !shard_may_vacate(shard, no_floor))) {
+        return false;
+    }
+    shard->receiving_job = true;
+    shard->is_being_born = true;
+    shard->split.stands_first = group_role(parent->group) == GROUP_LEADER;
+    if (shard_knows_time(parent)) {
+        shard->clock = parent->clock;
+    }
+    if (has_begun) {
+        shard->vacating = (struct log_request){.done = group_is_reset, .data = shard};
+        group_vacate(shard->group, no_floor, &shard->vacating);
+    } else {
+        take_birth(shard, parent->split.spares);
+        parent->split.spares = NULL;
+    }
+    return true;
+}

@@ -1,0 +1,212 @@
+#include "node/router/outcomes.h"
+
+#include <string.h>
+
+#include "base/mem.h"
+#include "base/threshold.h"
+
+/* The records of one job. */
+struct block {
+    struct list_node link; /* in outcomes->blocks */
+    unsigned shard;
+    uint64_t last_index;
+    uint64_t at_ms;
+    size_t size;
+    uint8_t records[];
+};
+
+struct shard_outcomes {
+    struct log_position applied;
+    uint64_t since;           /* of all origins */
+    struct job_voters voters; /* nothing is kept for these ... */
+    struct former_voter {
+        uint32_t node; /* ... nor was for this one */
+        uint64_t until;
+    } former[LIMIT_VOTERS];
+    unsigned next_former;
+};
+
+struct outcomes {
+    uint64_t keep_ms;
+    uint64_t bytes;
+    struct list_node blocks; /* oldest first */
+    struct buffer scratch;
+    struct shard_outcomes shards[];
+};
+
+struct outcomes *outcomes_new(unsigned n_shards, uint64_t keep_ms) {
+    struct outcomes *outcomes =
+        mem_zalloc(1, sizeof *outcomes + n_shards * sizeof outcomes->shards[0]);
+    outcomes->keep_ms = keep_ms;
+    list_init(&outcomes->blocks);
+    return outcomes;
+}
+
+static void miss_until(struct shard_outcomes *shard, uint64_t index) {
+    shard->since = index > shard->since ? index : shard->since;
+}
+
+static struct block *oldest_of(const struct outcomes *outcomes) {
+    struct list_node *first = list_first(&outcomes->blocks);
+    return first != NULL ? LIST_ENTRY(first, struct block, link) : NULL;
+}
+
+static void drop(struct outcomes *outcomes, struct block *block) {
+    miss_until(&outcomes->shards[block->shard], block->last_index);
+    outcomes->bytes -= sizeof *block + block->size;
+    list_remove(&block->link);
+    mem_free(block);
+}
+
+void outcomes_free(struct outcomes *outcomes) {
+    while (!list_empty(&outcomes->blocks)) {
+        drop(outcomes, oldest_of(outcomes));
+    }
+    buffer_free(&outcomes->scratch);
+    mem_free(outcomes);
+}
+
+void outcomes_tick(struct outcomes *outcomes, uint64_t now_ms) {
+    struct block *block;
+    while ((block = oldest_of(outcomes)) != NULL && (outcomes->bytes > THRESHOLD(OUTCOMES_BYTES) ||
+                                                     now_ms >= block->at_ms + outcomes->keep_ms)) {
+        drop(outcomes, block);
+    }
+}
+
+/* --- remembering ------------------------------------------------------------------------------ */
+
+void outcomes_restart(struct outcomes *outcomes, unsigned shard, struct log_position applied) {
+    outcomes->shards[shard].applied = applied;
+    miss_until(&outcomes->shards[shard], applied.index);
+}
+
+static void take_voters(struct shard_outcomes *shard, const struct job_voters *voters) {
+    for (unsigned i = 0; i < LIMIT_VOTERS && shard->voters.ids[i] != 0; i++) {
+        if (!job_voters_have(voters, shard->voters.ids[i])) {
+            struct former_voter *former = &shard->former[shard->next_former++ % LIMIT_VOTERS];
+            miss_until(shard, former->until);
+            *former = (struct former_voter){shard->voters.ids[i], shard->applied.index};
+        }
+    }
+    shard->voters = *voters;
+}
+
+static void put_record(struct buffer *out, const struct job_result *kept) {
+    struct result instead = {0};
+    bool is_long = kept->result.data.size > THRESHOLD(OUTCOMES_RESULT_BYTES);
+    if (is_long) {
+        result_set_error(&instead, ERROR_UNCERTAIN,
+                         "the write was carried out, and its answer was lost with the leader");
+    }
+    buffer_put_u32(out, kept->origin.node);
+    buffer_put_u64(out, kept->origin.boot);
+    buffer_put_u64(out, kept->origin.sequence);
+    buffer_put_u64(out, kept->index);
+    buffer_put_u32(out, 0);
+    size_t begin = out->size;
+    result_encode(out, is_long ? &instead : &kept->result);
+    bytes_put_u32(out->data + begin - 4, (uint32_t)(out->size - begin));
+    result_free(&instead);
+}
+
+static void keep_results(struct outcomes *outcomes, const struct job *job, uint64_t now_ms) {
+    enum { SCRATCH_BYTES = 256 << 10 };
+    struct buffer *records = &outcomes->scratch;
+    records->size = 0;
+    for (unsigned i = 0; i < job->n_results; i++) {
+        if (job->results[i].is_kept) {
+            put_record(records, &job->results[i]);
+        }
+    }
+    if (records->size == 0) {
+        return;
+    }
+    struct block *block = mem_alloc(sizeof *block + records->size);
+    block->shard = job->shard;
+    block->last_index = job->state.applied_index;
+    block->at_ms = now_ms;
+    block->size = records->size;
+    memcpy(block->records, records->data, records->size);
+    list_push(&outcomes->blocks, &block->link);
+    outcomes->bytes += sizeof *block + block->size;
+    if (records->capacity > SCRATCH_BYTES) {
+        buffer_free(records);
+    }
+    outcomes_tick(outcomes, now_ms);
+}
+
+void outcomes_note(struct outcomes *outcomes, const struct job *job, uint64_t now_ms) {
+    struct shard_outcomes *shard = &outcomes->shards[job->shard];
+    const struct log_position applied = {job->state.applied_index, job->state.applied_term};
+    if (!job->keeps_outcomes) {
+        outcomes_restart(outcomes, job->shard, applied);
+        return;
+    }
+    if (memcmp(&shard->voters, &job->voters, sizeof job->voters) != 0) {
+        take_voters(shard, &job->voters);
+    }
+    shard->applied = applied;
+    keep_results(outcomes, job, now_ms);
+}
+
+/* --- recalling -------------------------------------------------------------------------------- */
+
+static struct slice read_record(struct reader *records, struct job_result *result) {
+    result->origin.node = reader_u32(records);
+    result->origin.boot = reader_u64(records);
+    result->origin.sequence = reader_u64(records);
+    result->index = reader_u64(records);
+    return reader_bytes(records);
+}
+
+static void copy_records(const struct block *block, struct command_origin from,
+                         struct buffer *out) {
+    struct reader records = reader_make(slice_make(block->records, block->size));
+    while (records.rest.size > 0) {
+        struct job_result record;
+        const uint8_t *begin = records.rest.data;
+        struct slice result = read_record(&records, &record);
+        if (record.origin.node == from.node && record.origin.boot == from.boot &&
+            record.origin.sequence >= from.sequence) {
+            buffer_append(out, begin, (size_t)(result.data + result.size - begin));
+        }
+    }
+}
+
+static uint64_t since_of(const struct shard_outcomes *shard, uint32_t node) {
+    uint64_t since = shard->since;
+    for (unsigned i = 0; i < LIMIT_VOTERS; i++) {
+        if (shard->former[i].node == node && shard->former[i].until > since) {
+            since = shard->former[i].until;
+        }
+    }
+    return job_voters_have(&shard->voters, node) && shard->applied.index > since
+               ? shard->applied.index
+               : since;
+}
+
+struct outcomes_span outcomes_recall(const struct outcomes *outcomes, unsigned shard,
+                                     struct command_origin from, struct buffer *records) {
+    for (const struct list_node *at = outcomes->blocks.next; at != &outcomes->blocks;
+         at = at->next) {
+        const struct block *block = LIST_ENTRY(at, const struct block, link);
+        if (block->shard == shard) {
+            copy_records(block, from, records);
+        }
+    }
+    return (struct outcomes_span){.since = since_of(&outcomes->shards[shard], from.node),
+                                  .term = outcomes->shards[shard].applied.term};
+}
+
+bool outcomes_next(struct reader *records, struct job_result *result) {
+    *result = (struct job_result){0};
+    if (records->rest.size == 0) {
+        return false;
+    }
+    struct slice encoded = read_record(records, result);
+    if (!records->failed && result_decode(encoded, &result->result, NULL) != ERROR_NONE) {
+        records->failed = true;
+    }
+    return !records->failed;
+}

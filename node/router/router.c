@@ -1,0 +1,496 @@
+#include "node/router/router.h"
+
+#include "base/assert.h"
+#include "base/mem.h"
+#include "base/threshold.h"
+#include "node/router/router_internal.h"
+
+uint64_t router_now(const struct router *router) {
+    return router->options.port.now_ms(router->options.port.data);
+}
+
+/* --- the table of operations under way -------------------------------------------------------- */
+
+struct op *router_find(const struct router *router, uint64_t sequence) {
+    struct op *op = router->slots[sequence % ROUTER_SLOTS];
+    return op != NULL && op->sequence == sequence ? op : NULL;
+}
+
+/* False when too many are under way. So there is a slot for each that was entered. */
+static bool enter_op(struct router *router, struct op *op) {
+    if (router->stats.inflight >= ROUTER_SLOTS) {
+        return false;
+    }
+    router->stats.inflight++;
+    op->arrival = ++router->arrivals;
+    list_push(&router->ops, &op->among_all);
+    op->bytes = op->command.size;
+    router->stats.inflight_bytes += op->bytes;
+    return true;
+}
+
+void router_number(struct router *router, struct op *op) {
+    ASSERT(op->sequence == 0);
+    while (router->slots[router->next_sequence % ROUTER_SLOTS] != NULL) {
+        router->next_sequence++;
+    }
+    op->sequence = router->next_sequence++;
+    router->slots[op->sequence % ROUTER_SLOTS] = op;
+}
+
+/* Nobody has seen the number. */
+static void unnumber_op(struct router *router, struct op *op) {
+    ASSERT(router_find(router, op->sequence) == op);
+    router->slots[op->sequence % ROUTER_SLOTS] = NULL;
+    op->sequence = 0;
+}
+
+static void leave_op(struct router *router, struct op *op) {
+    list_remove(&op->among_all);
+    router->stats.inflight--;
+    router->stats.inflight_bytes -= op->bytes;
+}
+
+/* --- answers ---------------------------------------------------------------------------------- */
+
+static void keep_result(struct router *router, struct op *op, struct result *result) {
+    op->result = *result;
+    *result = (struct result){0};
+    list_push(&router->finished, &op->link);
+}
+
+void router_finish(struct router *router, struct op *op, struct result *result) {
+    list_remove(&op->link);
+    if (!op->is_remote) {
+        router_leave_window(&router->routes[op->shard], op);
+        if (op->sequence != 0) {
+            unnumber_op(router, op);
+        }
+        if (moves_take(router, op, result)) {
+            result_free(result);
+            return;
+        }
+        leave_op(router, op);
+    }
+    if (op->job != NULL) {
+        /* Answered while a state machine may be looking at the command: at the deadline, or by the
+         * late answer to an earlier attempt. */
+        job_read_abandon(op->job, &op->command);
+        op->job = NULL;
+    }
+    keep_result(router, op, result);
+}
+
+void router_hand_out(struct router *router) {
+    moves_go_on(router);
+    while (!list_empty(&router->finished)) {
+        struct op *op = LIST_ENTRY(list_first(&router->finished), struct op, link);
+        struct result result = op->result;
+        list_remove(&op->link);
+        op->done(op, &result);
+        result_free(&result);
+    }
+}
+
+void router_fail(struct router *router, struct op *op, enum error_code code, const char *text) {
+    struct result result = {0};
+    if (code == ERROR_UNCERTAIN) {
+        router->stats.uncertain++;
+    }
+    result_set_error(&result, code, "%s", text);
+    router_finish(router, op, &result);
+}
+
+void router_fail_uncertain(struct router *router, struct op *op) {
+    router_fail(router, op, ERROR_UNCERTAIN,
+                "the leader was lost or did not answer in time; the write may or may not have "
+                "been carried out");
+}
+
+/* --- sending ---------------------------------------------------------------------------------- */
+
+bool router_leads(const struct route *route) {
+    return group_role(route->shard->group) == GROUP_LEADER;
+}
+
+void router_park(struct route *route, struct op *op) {
+    struct list_node *at = route->parked.prev;
+    list_remove(&op->link);
+    router_leave_window(route, op);
+    op->state = OP_PARKED;
+    while (at != &route->parked && LIST_ENTRY(at, struct op, link)->sequence > op->sequence) {
+        at = at->prev;
+    }
+    list_insert_before(at->next, &op->link);
+}
+
+static bool is_large(const struct op *op) {
+    return op->command.size > THRESHOLD(FORWARD_NORMAL_MAX);
+}
+
+/* Priorities of a link overtake each other, so all that is in flight goes over one. Small
+ * operations follow large ones on the bulk priority; once no large one is left they wait until the
+ * priority is idle and go back to the normal one. */
+static bool priority_takes(const struct route *route, const struct op *op) {
+    if (route->priority == PEER_PRIORITY_NORMAL) {
+        return !is_large(op);
+    }
+    const struct op *large = router_find(route->router, route->last_large);
+    return is_large(op) ||
+           (large != NULL && large->shard == route->number && large->state == OP_FORWARDED);
+}
+
+/* Whether a further operation may join those in flight: only under the same term and link, so that
+ * nothing overtakes an operation whose outcome is open. */
+static bool may_send(struct route *route, const struct op *next, uint64_t leader, uint64_t epoch) {
+    const struct list_node *first = list_first(&route->inflight);
+    if (first == NULL) {
+        if (route->stream_broken) {
+            route->stream++;
+            route->stream_broken = false;
+            route->answered = 0;
+        }
+        route->priority = is_large(next) ? PEER_PRIORITY_BULK : PEER_PRIORITY_NORMAL;
+        return true;
+    }
+    const struct op *op = LIST_ENTRY(first, struct op, link);
+    if (route->stream_broken || op->term != route_term(route)) {
+        return false;
+    }
+    if (leader == route->router->options.self) {
+        return op->state != OP_FORWARDED;
+    }
+    return op->state == OP_FORWARDED && op->link_epoch == epoch && priority_takes(route, next);
+}
+
+bool router_send(struct route *route, uint64_t to, enum peer_priority priority,
+                 const struct forward *forward) {
+    struct router_port *port = &route->router->options.port;
+    struct buffer header = {0};
+    struct payload *attachment = NULL;
+    struct peer_message message;
+    forward_encode(forward, (uint16_t)route->number, &header, &attachment, &message);
+    bool sent = port->send(port->data, to, priority, &message);
+    payload_unref(attachment);
+    buffer_free(&header);
+    return sent;
+}
+
+static bool forward_op(struct route *route, struct op *op, uint64_t leader, uint64_t epoch) {
+    struct router *router = route->router;
+    struct forward forward = {.term = route_term(route),
+                              .stream = route->stream,
+                              .boot = router->options.boot,
+                              .sequence = op->sequence,
+                              .command = buffer_slice(&op->command),
+                              .holder = op->holder};
+    forward.flags = (uint8_t)((op->is_write ? FORWARD_WRITE : 0) |
+                              (op->after_writes ? FORWARD_AFTER_WRITES : 0) |
+                              (op->is_script ? FORWARD_SCRIPT : 0));
+    if (!router_send(route, leader, route->priority, &forward)) {
+        return false;
+    }
+    op->state = OP_FORWARDED;
+    op->term = forward.term;
+    op->stream = route->stream;
+    op->link_epoch = epoch;
+    op->fence = route->fences;
+    op->index = route_commit(route);
+    op->outcome_lost = false;
+    op->sent_ms = router_now(router);
+    route->last_large = is_large(op) ? op->sequence : route->last_large;
+    list_remove(&op->link);
+    list_push(&route->inflight, &op->link);
+    if (op->is_write && !op->is_script) {
+        router_enter_window(route, op);
+    }
+    router->stats.forwarded++;
+    return true;
+}
+
+/* Sends the operation on its way. False: nobody to send it to, or not yet. */
+static bool dispatch(struct route *route, struct op *op) {
+    struct router_port *port = &route->router->options.port;
+    uint64_t leader = route_leader(route);
+    if (leader == 0 || (op->is_script && !router_knows_scripts(route)) ||
+        !(route->is_scripts || router_window_takes(route, op))) {
+        return false;
+    }
+    if (leader == route->router->options.self) {
+        return may_send(route, op, leader, 0) && lead_submit(route, op) != LEAD_LATER;
+    }
+    uint64_t epoch = port->link_epoch(port->data, leader);
+    return epoch != 0 && may_send(route, op, leader, epoch) && forward_op(route, op, leader, epoch);
+}
+
+/* Sends an operation for the first time. Its number says where it stands among the writes of this
+ * node to the shard, so it gets none before it goes. */
+static bool dispatch_new(struct route *route, struct op *op) {
+    router_number(route->router, op);
+    if (dispatch(route, op)) {
+        return true;
+    }
+    unnumber_op(route->router, op);
+    route->held = route->is_scripts || router_window_takes(route, op);
+    return false;
+}
+
+static bool send_parked(struct route *route) {
+    while (!list_empty(&route->parked)) {
+        if (!dispatch(route, LIST_ENTRY(list_first(&route->parked), struct op, link))) {
+            return false;
+        }
+    }
+    return true;
+}
+
+static bool send_waiting(struct route *route) {
+    struct op *op;
+    while (list_empty(&route->parked) && (op = turns_take(&route->turns)) != NULL) {
+        if (!dispatch_new(route, op)) {
+            turns_give_back(&route->turns, op);
+            return false;
+        }
+    }
+    return list_empty(&route->parked);
+}
+
+void router_drain(struct route *route) {
+    if (!send_parked(route) || !send_waiting(route)) {
+        route->retry_at_ms = router_now(route->router) + ROUTER_RETRY_MS;
+    }
+}
+
+/* Behind what waits? Reads go ahead of writes that wait for room in the window, unless they must
+ * see them; but when these wait for the link to be idle, more reads would keep it busy for ever.
+ * Reads of the leader have no place in the order of what is sent. */
+static bool must_queue(const struct route *route, const struct op *op) {
+    if (!op->is_write && !op->after_writes && router_leads(route)) {
+        return false;
+    }
+    if (!list_empty(&route->parked)) {
+        return true;
+    }
+    return !turns_is_empty(&route->turns) &&
+           (op->is_write || route->held ||
+            (op->after_writes && turns_has(&route->turns, op->project)));
+}
+
+static void begin_way(struct op *op) {
+    list_init(&op->link);
+    op->state = OP_NEW;
+    op->outcome_lost = false;
+    op->in_window = false;
+    op->is_astray = false;
+    op->job = NULL;
+    op->sequence = 0;
+    op->term = 0;
+    op->seen_index = 0;
+    op->tries = 0;
+}
+
+static void send_off(struct router *router, struct op *op, uint64_t now_ms) {
+    struct route *route = router_route_of(router, op);
+    shard_set_add(&router->ticking, op->shard);
+    router_note_use(router, op->shard, now_ms);
+    router_note_project(route, op->project, now_ms);
+    if (!op->is_write && op->level != READ_LINEARIZABLE) {
+        local_submit(route, op);
+    } else if (must_queue(route, op) || !dispatch_new(route, op)) {
+        op->state = OP_PARKED;
+        turns_wait(&route->turns, op);
+    }
+}
+
+void router_set_out(struct router *router, struct op *op) {
+    router_route_of(router, op)->expire_at_ms = 0; /* it has less time than a new one */
+    begin_way(op);
+    send_off(router, op, router_now(router));
+}
+
+void router_submit(struct router *router, struct op *op) {
+    ASSERT(op->shard < router->options.n_shards);
+    op->is_script = command_is(buffer_slice(&op->command), COMMAND_EVAL);
+    op->is_remote = false;
+    begin_way(op);
+    uint64_t now_ms = router_now(router);
+    op->deadline_ms = now_ms + router->options.request_timeout_ms;
+    op->project = router_project(router, command_project(buffer_slice(&op->command)));
+    uint64_t max = router->options.inflight_bytes_max;
+    bool fits =
+        router->stats.inflight == 0 || router->stats.inflight_bytes + op->command.size <= max;
+    if (!fits || !enter_op(router, op)) {
+        struct result result = {0};
+        router->stats.busy++;
+        result_set_error(&result, ERROR_BUSY,
+                         "this node has %llu operations with %llu bytes under way (limits %d and "
+                         "%llu); try again",
+                         (unsigned long long)router->stats.inflight,
+                         (unsigned long long)router->stats.inflight_bytes, ROUTER_SLOTS,
+                         (unsigned long long)max);
+        keep_result(router, op, &result);
+    } else if (!moves_hold(router, op)) {
+        send_off(router, op, now_ms);
+    }
+}
+
+/* --- time ------------------------------------------------------------------------------------- */
+
+static void tick_route(struct route *route, uint64_t now_ms) {
+    local_note_fresh(route);
+    router_expire(route, now_ms);
+    fence_if_needed(route, now_ms);
+    recall_if_needed(route, now_ms);
+    far_tick(route, now_ms);
+    lead_run_reads(route); /* those that waited for room for their replies */
+    local_run(route);
+    if (now_ms >= route->retry_at_ms) {
+        router_drain(route);
+    }
+}
+
+static bool is_at_rest(const struct route *route) {
+    return turns_is_empty(&route->turns) && list_empty(&route->parked) &&
+           list_empty(&route->inflight) && list_empty(&route->reading) &&
+           list_empty(&route->deferred.reads) && list_empty(&route->executing) &&
+           list_empty(&route->local) && list_empty(&route->far_reads.sent) &&
+           route->far_reads.skip == 0;
+}
+
+void router_tick(struct router *router, uint64_t now_ms) {
+    outcomes_tick(router->outcomes, now_ms);
+    SHARD_SET_EACH (i, &router->ticking) {
+        struct route *route = router_route(router, i, false);
+        struct route *of_scripts = router_route(router, i, true);
+        tick_route(route, now_ms);
+        if (!is_at_rest(of_scripts)) {
+            tick_route(of_scripts, now_ms);
+        } else if (route->place.is_far && is_at_rest(route)) {
+            shard_set_remove(&router->ticking, i);
+        }
+    }
+}
+
+uint64_t router_flush(struct router *router) {
+    uint64_t due_ms = UINT64_MAX;
+    SHARD_SET_EACH (i, &router->gathering) {
+        struct route *route = &router->routes[i];
+        if (!lead_gathers(route)) {
+            shard_set_remove(&router->gathering, i);
+            (void)lead_flush(route);
+        } else {
+            uint64_t until_ms = route->gather_until_ms > route->hold_until_ms
+                                    ? route->gather_until_ms
+                                    : route->hold_until_ms;
+            due_ms = until_ms < due_ms ? until_ms : due_ms;
+        }
+    }
+    return due_ms;
+}
+
+/* --- life ------------------------------------------------------------------------------------- */
+
+static void init_route(struct router *router, unsigned shard, bool is_scripts) {
+    struct route *route = router_route(router, shard, is_scripts);
+    route->router = router;
+    route->is_scripts = is_scripts;
+    route->number = shard;
+    route->shard = &router->options.shards[shard];
+    list_init(&route->scripts);
+    turns_init(&route->turns);
+    list_init(&route->parked);
+    list_init(&route->inflight);
+    list_init(&route->reading);
+    list_init(&route->deferred.reads);
+    list_init(&route->executing);
+    list_init(&route->local);
+    list_init(&route->far_reads.sent);
+    route->applied.index = route->shard->state.applied_index;
+    route->applied.term = route->shard->state.applied_term;
+}
+
+static void init_shard(struct router *router, unsigned shard) {
+    init_route(router, shard, false);
+    init_route(router, shard, true);
+    outcomes_restart(router->outcomes, shard, router_route(router, shard, false)->applied);
+    shard_set_add(&router->ticking, shard);
+}
+
+/* Routes stay where they are, and those of shards that never come are never touched. */
+struct router *router_new(const struct router_options *options) {
+    struct router *router = mem_zalloc(1, sizeof *router);
+    router->options = *options;
+    router->slots = mem_zalloc(ROUTER_SLOTS, sizeof *router->slots);
+    router->routes = mem_zalloc((size_t)2 * LIMIT_SHARDS, sizeof *router->routes);
+    router->next_sequence = 1;
+    /* An origin asks within its time for the request, about entries behind one that it heard of a
+     * while before. */
+    router->outcomes = outcomes_new(LIMIT_SHARDS, (uint64_t)2 * options->request_timeout_ms +
+                                                      2 * ROUTER_SILENCE_MS);
+    list_init(&router->finished);
+    list_init(&router->ops);
+    list_init(&router->gate);
+    for (unsigned i = 0; i < options->n_shards; i++) {
+        init_shard(router, i);
+    }
+    return router;
+}
+
+void router_add_shard(struct router *router) {
+    unsigned shard = router->options.n_shards++;
+    init_shard(router, shard);
+    router_route(router, shard, false)->born_ms = router_now(router);
+    shard_set_add(&router->gated, shard);
+}
+
+void router_free(struct router *router) {
+    moves_close(router);
+    for (unsigned i = 0; i < 2 * router->options.n_shards; i++) {
+        struct route *route = router_route(router, i / 2, i % 2 != 0);
+        lead_abandon(route);
+        lead_drop_scripts(route);
+        local_close(route);
+        ASSERT(list_empty(&route->executing)); /* the state machine threads have ended */
+        while (!list_empty(&route->inflight)) {
+            struct op *op = LIST_ENTRY(list_first(&route->inflight), struct op, link);
+            if (op->is_write) {
+                router_fail_uncertain(router, op);
+            } else {
+                router_fail(router, op, ERROR_NOLEADER, "this node is shutting down");
+            }
+        }
+        turns_take_late(&route->turns, UINT64_MAX, &route->parked);
+        while (!list_empty(&route->parked)) {
+            struct op *op = LIST_ENTRY(list_first(&route->parked), struct op, link);
+            router_fail(router, op, ERROR_NOLEADER, "this node is shutting down");
+        }
+        mem_free(route->gathered.remotes);
+        buffer_free(&route->batch);
+        buffer_free(&route->lost);
+    }
+    router_hand_out(router);
+    outcomes_free(router->outcomes);
+    mem_free(router->routes);
+    mem_free(router->slots);
+    mem_free(router);
+}
+
+uint64_t router_fresh_ms(const struct router *router, unsigned shard) {
+    return router->routes[shard].fresh_ms;
+}
+
+uint64_t router_fresh_time_ms(const struct router *router, unsigned shard) {
+    return router->routes[shard].fresh_time_ms;
+}
+
+uint64_t router_led(const struct router *router, unsigned shard) {
+    return router_route(router, shard, false)->led + router_route(router, shard, true)->led;
+}
+
+struct router_stats router_stats(const struct router *router) {
+    struct router_stats stats = router->stats;
+    for (unsigned i = 0; i < router->options.n_shards; i++) {
+        stats.uncommitted_bytes += router->routes[i].uncommitted_bytes;
+    }
+    return stats;
+}

@@ -1,0 +1,73 @@
+/* Linearizable reads that found an overdue key: one whose expiry has passed by the leader's time,
+ * but not yet by the shard's replicated clock.
+ *
+ * Returning the value would be late. Reporting the key as missing would be unsafe, because a
+ * renewal with an earlier time may be in flight, and the next leader's time may be slightly behind.
+ * The read therefore waits until a committed entry has advanced the clock, and runs again. Only the
+ * time of its first execution counts, so keys that keep expiring cannot starve it.
+ *
+ * A read that has paused (machine_allow_pauses()) takes the same path, but needs no new entry.
+ *
+ * Later reads of the same stream wait too, so that a pipeline never sees the state go backwards. */
+#include "node/lsm/row/digest.h"
+#include "node/router/router_internal.h"
+
+/* A stream is a connection. Forwarded reads do not name theirs, so the project stands in for it. */
+unsigned deferred_stream_of(const struct op *op) {
+    uint64_t hash = op->is_remote ? digest_bytes(0, command_project(buffer_slice(&op->command)))
+                                  : digest_mix(op->client);
+    return (unsigned)(hash % ((uint64_t)ROUTER_STREAM_WORDS * 64));
+}
+
+bool deferred_take(struct route *route, struct op *op, const struct job *job,
+                   const struct job_read *read) {
+    struct route_deferred *deferred = &route->deferred;
+    bool is_first = list_empty(&deferred->reads);
+    unsigned stream = deferred_stream_of(op);
+    uint64_t bit = UINT64_C(1) << stream % 64;
+    op->read_at_ms = op->read_at_ms != 0 ? op->read_at_ms : job->time_ms;
+    bool is_overdue = read->overdue_ms != 0 && read->overdue_ms <= op->read_at_ms;
+    if (!is_overdue && !read->has_paused &&
+        (is_first || (deferred->streams[stream / 64] & bit) == 0)) {
+        return false;
+    }
+    if (!shard_is_ready(route->shard) || job->answer_term != route->shard->lead_term) {
+        lead_return_read(route, op);
+        return true;
+    }
+    if (is_overdue && !log_has_space(route->shard->options.log)) {
+        router_fail(route->router, op, ERROR_NOSPACE,
+                    "a key or token has reached its expiry time, but the leader's disk is too full "
+                    "to record that; free some space, or use CONSISTENCY EVENTUAL");
+        return true;
+    }
+    if (is_first) {
+        memset(deferred->streams, 0, sizeof deferred->streams);
+        deferred->until_ms = 0;
+    }
+    if (is_overdue && deferred->until_ms == 0) {
+        deferred->until_ms = job->time_ms;
+        shard_await_clock(route->shard, deferred->until_ms);
+    }
+    deferred->streams[stream / 64] |= bit;
+    list_remove(&op->link);
+    list_push(&deferred->reads, &op->link);
+    return true;
+}
+
+void deferred_release(struct route *route) {
+    list_take(&route->deferred.reads, &route->reading);
+    list_take(&route->reading, &route->deferred.reads);
+}
+
+bool deferred_resume(struct route *route) {
+    if (route->shard->state.clock_ms < route->deferred.until_ms) {
+        return true;
+    }
+    /* A running job may hold later reads of the same streams, which have to join the list first. */
+    if (route->read_jobs > 0) {
+        return false;
+    }
+    deferred_release(route);
+    return true;
+}

@@ -1,0 +1,176 @@
+/* Session and eventual reads of a shard that is far go to the nearest node that has a replica.
+ *
+ * That one runs them in order, as it does its own. So that a client's later read never sees less
+ * than an earlier one when answers get lost, an answer waits for those before it, all are sent
+ * again when one is, and the next replica has to be as far as any was that has answered. */
+#include "node/router/router_internal.h"
+
+enum { SKIP_MS = 5000 /* for so long a replica that has failed is not the nearest */ };
+
+uint64_t router_replica(const struct router *router, unsigned shard, unsigned skip) {
+    const struct router_port *port = &router->options.port;
+    const struct router_place *place = &router->routes[shard].place;
+    for (unsigned i = 0; i < place->n_replicas; i++) {
+        uint64_t node = place->replicas[(skip + i) % place->n_replicas];
+        if (port->link_epoch(port->data, node) != 0) {
+            return node;
+        }
+    }
+    return 0;
+}
+
+static struct op *op_of(const struct list_node *link) {
+    return LIST_ENTRY(link, struct op, link);
+}
+
+/* --- sending ---------------------------------------------------------------------------------- */
+
+void far_take_back(struct route *route) {
+    struct route_far_reads *reads = &route->far_reads;
+    for (struct list_node *at = reads->sent.next; at != &reads->sent; at = at->next) {
+        if (op_of(at)->state == OP_ANSWERED) {
+            result_free(&op_of(at)->result);
+        }
+        op_of(at)->state = OP_READING;
+    }
+    list_take(&reads->sent, &route->local);
+    list_take(&route->local, &reads->sent);
+    reads->n_answered = 0;
+    reads->source = 0;
+    route->floor = route->shown > route->floor ? route->shown : route->floor;
+}
+
+static void try_another(struct route *route, uint64_t now_ms) {
+    struct route_far_reads *reads = &route->far_reads;
+    far_take_back(route);
+    reads->skip++;
+    reads->skip_until_ms = now_ms + SKIP_MS;
+    reads->send_after_ms = now_ms + ROUTER_RETRY_MS;
+}
+
+static bool send_read(struct route *route, struct op *op, uint64_t to) {
+    bool is_session = op->level == READ_SESSION;
+    uint64_t least = op->min_index > route->floor ? op->min_index : route->floor;
+    if (op->sequence == 0) {
+        router_number(route->router, op);
+    }
+    op->stream = ++route->far_reads.attempts;
+    op->sent_ms = router_now(route->router);
+    const struct forward forward = {.stream = op->stream,
+                                    .boot = route->router->options.boot,
+                                    .sequence = op->sequence,
+                                    .flags = is_session ? FORWARD_SESSION : FORWARD_EVENTUAL,
+                                    .bound = is_session ? least : op->max_stale_ms,
+                                    .command = buffer_slice(&op->command)};
+    route->router->stats.forwarded++;
+    return router_send(route, to, PEER_PRIORITY_NORMAL, &forward);
+}
+
+/* Other nodes' reads go no further. An eventual one does not wait. */
+static void refuse_hopeless(struct route *route, bool has_replica) {
+    for (struct list_node *at = route->local.next; at != &route->local;) {
+        struct op *op = op_of(at);
+        at = at->next;
+        if (op->is_remote) {
+            router_fail(route->router, op, ERROR_STALE, ROUTER_NOT_WHOLE);
+        } else if (op->level == READ_EVENTUAL && !has_replica) {
+            router_fail(route->router, op, ERROR_STALE,
+                        "this node has no replica of the project's shard, and reaches none; ask "
+                        "another node");
+        }
+    }
+}
+
+void far_send_reads(struct route *route) {
+    struct route_far_reads *reads = &route->far_reads;
+    if (list_empty(&route->local) || router_now(route->router) < reads->send_after_ms) {
+        return;
+    }
+    uint64_t source = router_replica(route->router, route->number, reads->skip);
+    if (source != reads->source) {
+        far_take_back(route);
+        reads->source = source;
+    }
+    refuse_hopeless(route, source != 0);
+    struct list_node *first;
+    while (source != 0 && (first = list_first(&route->local)) != NULL &&
+           send_read(route, op_of(first), source)) {
+        op_of(first)->state = OP_FORWARDED;
+        list_remove(first);
+        list_push(&reads->sent, first);
+    }
+}
+
+/* Each time that a read is sent again it gets twice the time: it may be a long one. */
+void far_tick(struct route *route, uint64_t now_ms) {
+    enum { DOUBLINGS = 8 };
+    struct route_far_reads *reads = &route->far_reads;
+    struct list_node *first = list_first(&reads->sent);
+    reads->skip = now_ms < reads->skip_until_ms ? reads->skip : 0;
+    if (first == NULL) {
+        return;
+    }
+    struct op *op = op_of(first);
+    if (now_ms >= op->sent_ms + ((uint64_t)ROUTER_SILENCE_MS << op->tries)) {
+        op->tries += op->tries < DOUBLINGS ? 1 : 0;
+        try_another(route, now_ms);
+    }
+}
+
+/* --- answers ---------------------------------------------------------------------------------- */
+
+static bool is_in_order_with(const struct op *op, uint64_t client) {
+    return op->level == READ_SESSION && op->client == client;
+}
+
+/* Finishes the client's reads up to its first one without an answer. */
+static void finish_answered(struct route *route, uint64_t client) {
+    struct route_far_reads *reads = &route->far_reads;
+    for (struct list_node *at = reads->sent.next; at != &reads->sent && reads->n_answered > 0;) {
+        struct op *op = op_of(at);
+        at = at->next;
+        if (!is_in_order_with(op, client)) {
+            continue;
+        }
+        if (op->state != OP_ANSWERED) {
+            return;
+        }
+        struct result result = op->result;
+        reads->n_answered--;
+        local_finish(route, op, op->seen_index, &result);
+    }
+}
+
+/* Where the nearest replica is too old for this read, the leader is not. The way counts as age. */
+static void answer_eventual(struct route *route, struct op *op, struct forward_reply *reply,
+                            bool is_stale) {
+    uint64_t leader = route_leader(route);
+    uint64_t age_ms = reply->age_ms + (router_now(route->router) - op->sent_ms);
+    if (is_stale && op->tries++ == 0 && leader != 0 && leader != route->far_reads.source &&
+        send_read(route, op, leader)) {
+        return;
+    }
+    if (reply->result.kind == RESULT_ERROR || local_check_age(route, op, age_ms)) {
+        local_finish(route, op, reply->index, &reply->result);
+    }
+}
+
+void far_on_reply(struct route *route, struct op *op, struct forward_reply *reply) {
+    bool is_stale = reply->result.kind == RESULT_ERROR && reply->result.code == ERROR_STALE;
+    if (op->state != OP_FORWARDED || op->stream != reply->stream ||
+        reply->kind == FORWARD_REPLY_REFUSED) {
+        return;
+    }
+    if (op->level == READ_EVENTUAL) {
+        answer_eventual(route, op, reply, is_stale);
+    } else if (is_stale) {
+        try_another(route, router_now(route->router));
+    } else {
+        op->state = OP_ANSWERED;
+        op->seen_index = reply->index;
+        op->result = reply->result;
+        reply->result = (struct result){0};
+        route->far_reads.n_answered++;
+        finish_answered(route, op->client);
+    }
+}

@@ -1,0 +1,78 @@
+/* Operations whose result has not come by their deadline. */
+#include "node/router/router_internal.h"
+
+static void fail_late(struct route *route, struct list_node *late) {
+    struct router *router = route->router;
+    while (!list_empty(late)) {
+        struct op *op = LIST_ENTRY(list_first(late), struct op, link);
+        bool sent = op->state == OP_PROPOSED || op->state == OP_FORWARDED;
+        if (sent && op->is_write) {
+            router_fail_uncertain(router, op);
+        } else if (op->is_script && !router_knows_scripts(route)) {
+            router_fail(router, op, ERROR_GENERIC, ROUTER_NO_SCRIPTS);
+        } else if (op->state == OP_PARKED && route->window_ops >= ROUTER_WINDOW_OPS) {
+            router->stats.busy++;
+            router_fail(router, op, ERROR_BUSY,
+                        "the writes of this project's shard that came before it were not done in "
+                        "time; the request was not carried out; try again");
+        } else {
+            router_fail(router, op, ERROR_NOLEADER,
+                        "no leader answered for this project's shard in time; the request was "
+                        "not carried out");
+        }
+    }
+}
+
+static void expire_list(struct route *route, struct list_node *list, uint64_t now_ms) {
+    struct list_node late;
+    list_init(&late);
+    for (struct list_node *at = list->next; at != list;) {
+        struct op *op = LIST_ENTRY(at, struct op, link);
+        at = at->next;
+        /* What is batched is soon proposed: its outcome opens then. */
+        if (op->deadline_ms <= now_ms && op->state != OP_BATCHED) {
+            list_remove(&op->link);
+            list_push(&late, &op->link);
+        }
+    }
+    fail_late(route, &late);
+}
+
+static void expire_waiting(struct route *route, uint64_t now_ms) {
+    struct list_node late;
+    list_init(&late);
+    turns_take_late(&route->turns, now_ms, &late);
+    fail_late(route, &late);
+}
+
+static uint64_t earliest_deadline(const struct list_node *list, uint64_t earliest_ms) {
+    for (const struct list_node *at = list->next; at != list; at = at->next) {
+        const struct op *op = LIST_ENTRY(at, struct op, link);
+        earliest_ms = op->deadline_ms < earliest_ms ? op->deadline_ms : earliest_ms;
+    }
+    return earliest_ms;
+}
+
+/* A flooded shard has tens of thousands of operations under way: too many to look at on each tick.
+ * All have the same time, so none that comes from now on is late before the first of these. */
+void router_expire(struct route *route, uint64_t now_ms) {
+    if (now_ms < route->expire_at_ms) {
+        return;
+    }
+    expire_waiting(route, now_ms);
+    expire_list(route, &route->parked, now_ms);
+    expire_list(route, &route->inflight, now_ms);
+    expire_list(route, &route->reading, now_ms);
+    expire_list(route, &route->deferred.reads, now_ms);
+    local_expire(route, now_ms);
+    lead_expire_executing(route, now_ms);
+    uint64_t at_ms = now_ms + route->router->options.request_timeout_ms;
+    at_ms = turns_deadline(&route->turns, at_ms);
+    at_ms = earliest_deadline(&route->parked, at_ms);
+    at_ms = earliest_deadline(&route->inflight, at_ms);
+    at_ms = earliest_deadline(&route->reading, at_ms);
+    at_ms = earliest_deadline(&route->deferred.reads, at_ms);
+    at_ms = earliest_deadline(&route->local, at_ms);
+    at_ms = earliest_deadline(&route->far_reads.sent, at_ms);
+    route->expire_at_ms = earliest_deadline(&route->executing, at_ms);
+}

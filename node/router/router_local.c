@@ -1,0 +1,330 @@
+/* Reads that this node's replica answers by itself, whoever leads: those of a session, which wait
+ * until the replica has applied what the session has seen, and eventual ones, which do not wait.
+ *
+ * One job at a time and in order of arrival: a later read of a session never sees less than an
+ * earlier one, although a job may leave reads over for the next. Where the shard is far they go to
+ * another node's replica instead (router_far.c), and there they come here. */
+#include <stdio.h>
+
+#include "base/assert.h"
+#include "base/threshold.h"
+#include "node/router/router_internal.h"
+
+/* --- how fresh the replica is ----------------------------------------------------------------- */
+
+/* All that was committed at mark.at_ms is applied. That takes an entry of the leader's own term:
+ * before it has one committed, a new leader may not know of all that its predecessor had. */
+static bool mark_is_reached(const struct route *route) {
+    const struct shard *shard = route->shard;
+    return shard->state.applied_index >= route->mark.commit &&
+           shard->applied_term == group_term(shard->group);
+}
+
+/* Now, while the clock is that of the mark's term: a later leader's may leap ahead. */
+static void note_fresh_time(struct route *route) {
+    uint64_t time_ms = shard_time_ms(route->shard);
+    uint64_t age_ms = router_now(route->router) - route->fresh_ms;
+    if (shard_knows_time(route->shard) && time_ms > age_ms) {
+        route->fresh_time_ms = time_ms - age_ms;
+    }
+}
+
+static void settle_mark(struct route *route) {
+    if (route->mark.at_ms == 0 || !mark_is_reached(route)) {
+        return;
+    }
+    if (route->mark.at_ms > route->fresh_ms) {
+        route->fresh_ms = route->mark.at_ms;
+        note_fresh_time(route);
+    }
+    route->mark.at_ms = 0;
+}
+
+/* Under load the newest contact is always a little ahead of what is applied, so one contact is kept
+ * until it counts. One of an earlier term never will. */
+void local_note_fresh(struct route *route) {
+    struct group_contact contact;
+    settle_mark(route);
+    if (!group_contact(route->shard->group, &contact)) {
+        route->mark.at_ms = 0;
+        return;
+    }
+    struct group_contact kept = route->mark;
+    route->mark = contact;
+    settle_mark(route);
+    if (route->mark.at_ms > 0 && kept.at_ms > 0) {
+        route->mark = kept;
+    }
+}
+
+/* --- refusals --------------------------------------------------------------------------------- */
+
+static void fail_stale(struct route *route, struct op *op, const char *text) {
+    router_fail(route->router, op, ERROR_STALE, text);
+}
+
+/* The replica's state is whole: not that of a node that has yet to get its first snapshot. */
+static bool replica_is_whole(const struct route *route) {
+    const struct shard *shard = route->shard;
+    return !route->place.is_far && !shard->stopped && group_is_started(shard->group) &&
+           shard->state.applied_index > 0 && !group_is_installing(shard->group);
+}
+
+bool router_replica_is_whole(const struct router *router, unsigned shard) {
+    return replica_is_whole(&router->routes[shard]);
+}
+
+static void refuse_old(struct route *route, struct op *op, uint64_t now_ms) {
+    char text[ERROR_MESSAGE_SIZE];
+    if (route->fresh_ms == 0) {
+        snprintf(text, sizeof text,
+                 "this replica has not caught up with a leader since it started, so its age is "
+                 "unknown; the limit is %llu ms (MAXSTALE); ask another node",
+                 (unsigned long long)op->max_stale_ms);
+    } else {
+        snprintf(text, sizeof text,
+                 "this replica is %llu ms behind its leader, more than the limit of %llu ms "
+                 "(MAXSTALE); ask another node",
+                 (unsigned long long)(now_ms - route->fresh_ms),
+                 (unsigned long long)op->max_stale_ms);
+    }
+    fail_stale(route, op, text);
+}
+
+bool local_check_age(struct route *route, struct op *op, uint64_t age_ms) {
+    char text[ERROR_MESSAGE_SIZE];
+    if (op->level != READ_EVENTUAL || op->max_stale_ms == 0 || age_ms <= op->max_stale_ms) {
+        return true;
+    }
+    snprintf(text, sizeof text,
+             "with the way to this node the nearest replica is %llu ms behind its leader, more "
+             "than the limit of %llu ms (MAXSTALE); ask another node",
+             (unsigned long long)age_ms, (unsigned long long)op->max_stale_ms);
+    fail_stale(route, op, text);
+    return false;
+}
+
+static bool is_too_old(const struct route *route, const struct op *op, uint64_t now_ms) {
+    return op->level == READ_EVENTUAL && op->max_stale_ms > 0 &&
+           (route->fresh_ms == 0 || now_ms > route->fresh_ms + op->max_stale_ms);
+}
+
+/* False when the read was refused. */
+static bool admit_eventual(struct route *route, struct op *op) {
+    if (!replica_is_whole(route)) {
+        fail_stale(route, op, ROUTER_NOT_WHOLE);
+        return false;
+    }
+    uint64_t now_ms = router_now(route->router);
+    local_note_fresh(route);
+    if (is_too_old(route, op, now_ms)) {
+        refuse_old(route, op, now_ms);
+        return false;
+    }
+    return true;
+}
+
+/* --- running ---------------------------------------------------------------------------------- */
+
+void local_submit(struct route *route, struct op *op) {
+    op->state = OP_READING;
+    /* A replica that fell back for lack of space shows nothing older than what it has shown. */
+    op->index = op->level == READ_SESSION ? op->min_index : route->shard->settled;
+    list_push(&route->local, &op->link);
+    if (op->level == READ_SESSION || route->place.is_far || admit_eventual(route, op)) {
+        local_run(route);
+    }
+}
+
+void local_receive(struct route *route, uint64_t from, const struct forward *forward) {
+    struct op *op = lead_take_read(route, from, forward);
+    if (op == NULL) {
+        return;
+    }
+    bool is_session = forward->flags == FORWARD_SESSION;
+    op->level = is_session ? READ_SESSION : READ_EVENTUAL;
+    *(is_session ? &op->min_index : &op->max_stale_ms) = forward->bound;
+    if (replica_is_whole(route)) {
+        local_submit(route, op);
+    } else {
+        fail_stale(route, op, ROUTER_NOT_WHOLE);
+    }
+}
+
+void local_on_moved(struct route *route) {
+    far_take_back(route);
+    for (struct list_node *at = route->local.next; at != &route->local;) {
+        struct op *op = LIST_ENTRY(at, struct op, link);
+        at = at->next;
+        if (op->level == READ_EVENTUAL && !route->place.is_far) {
+            (void)admit_eventual(route, op);
+        }
+    }
+    local_run(route);
+}
+
+void local_finish(struct route *route, struct op *op, uint64_t index, struct result *result) {
+    if (op->level == READ_SESSION && index > route->shown) {
+        route->shown = index;
+    }
+    op->seen_index = index;
+    router_finish(route->router, op, result);
+}
+
+/* Answers a read that was carried out, unless the state machine took so long that the answer has
+ * become too old. Jobs end in order, so what counts as fresh by now was there when it ran. */
+static void finish_read(struct route *route, struct op *op, struct job *job, unsigned i) {
+    uint64_t now_ms = router_now(route->router);
+    op->job = NULL;
+    if (is_too_old(route, op, now_ms)) {
+        refuse_old(route, op, now_ms);
+    } else {
+        op->age_ms = op->max_stale_ms > 0 ? now_ms - route->fresh_ms : 0;
+        local_finish(route, op, job->state.applied_index, &job->reads[i].result);
+    }
+}
+
+/* Later reads of a paused read's stream run again too, so that they do not see an older state.
+ * Returns the index of the first read that has to run again. */
+static unsigned spread_pauses(struct job *job) {
+    unsigned first = 0;
+    while (first < job->n_done && !job->reads[first].has_paused) {
+        first++;
+    }
+    uint64_t streams[ROUTER_STREAM_WORDS] = {0};
+    for (struct job_read *read = job->reads + first; read < job->reads + job->n_done; read++) {
+        if (read->data != NULL) {
+            unsigned stream = deferred_stream_of(read->data);
+            streams[stream / 64] |= (uint64_t)read->has_paused << stream % 64;
+            read->has_paused = (streams[stream / 64] >> stream % 64 & 1) != 0;
+        }
+    }
+    return first;
+}
+
+static void local_done(struct job *job) {
+    struct route *route = job->data;
+    ASSERT(route->local_job);
+    route->local_job = false;
+    local_note_fresh(route);
+    if (route->place.is_far && job->state.applied_index > route->floor) {
+        route->floor = job->state.applied_index;
+    }
+    unsigned first = spread_pauses(job);
+    for (unsigned i = job->n_reads; i-- > first;) {
+        struct op *op = job->reads[i].data;
+        if (op != NULL && (i >= job->n_done || job->reads[i].has_paused)) {
+            job->reads[i].data = NULL;
+            op->job = NULL;
+            list_remove(&op->link);
+            list_insert_before(route->local.next, &op->link);
+        }
+    }
+    for (unsigned i = 0; i < job->n_done; i++) {
+        struct op *op = job->reads[i].data;
+        if (op != NULL) {
+            finish_read(route, op, job, i);
+        }
+    }
+    job_free(job);
+    local_run(route);
+}
+
+static bool is_runnable(const struct route *route, const struct op *op) {
+    return (op->level == READ_EVENTUAL ||
+            (replica_is_whole(route) && route->floor <= shard_enqueued(route->shard))) &&
+           op->index <= shard_enqueued(route->shard);
+}
+
+void local_run(struct route *route) {
+    const struct router_port *port = &route->router->options.port;
+    bool full = port->replies_are_full(port->data);
+    if (route->local_job) {
+        return;
+    }
+    if (route->place.is_far) {
+        far_send_reads(route);
+        return;
+    }
+    uint64_t client = 0;
+    struct job *job = NULL;
+    struct list_node *at = route->local.next;
+    while (at != &route->local && (job == NULL || job->n_reads < THRESHOLD(ROUTER_READ_JOB))) {
+        struct op *op = LIST_ENTRY(at, struct op, link);
+        at = at->next;
+        if (!is_runnable(route, op) || (full && !router_is_modest(op, &client))) {
+            continue;
+        }
+        if (job == NULL) {
+            job = job_new(JOB_READ, route->number, local_done, route);
+            job->time_ms = shard_time_ms(route->shard);
+        }
+        job_add_read(job, buffer_slice(&op->command), op->index, op);
+        list_remove(&op->link);
+        list_push(&route->executing, &op->link);
+    }
+    if (job == NULL) {
+        return;
+    }
+    for (unsigned i = 0; i < job->n_reads; i++) {
+        struct op *op = job->reads[i].data;
+        op->job = &job->reads[i];
+    }
+    route->local_job = true;
+    workers_submit(route->shard->options.workers, job);
+}
+
+/* --- ends ------------------------------------------------------------------------------------- */
+
+static void refuse_late(struct route *route, struct op *op) {
+    char text[ERROR_MESSAGE_SIZE];
+    if (route->place.is_far) {
+        fail_stale(route, op,
+                   "this node has no replica of the project's shard, and none that is new enough "
+                   "answered in time; ask another node");
+        return;
+    }
+    snprintf(text, sizeof text,
+             "this replica has applied entry %llu of its shard, this session has seen entry %llu, "
+             "and the replica did not get there in time; ask another node",
+             (unsigned long long)route->shard->state.applied_index, (unsigned long long)op->index);
+    fail_stale(route, op, text);
+}
+
+static void take_late(struct list_node *reads, uint64_t now_ms, struct list_node *late) {
+    for (struct list_node *at = reads->next; at != reads;) {
+        struct op *op = LIST_ENTRY(at, struct op, link);
+        at = at->next;
+        if (op->deadline_ms <= now_ms) {
+            list_remove(&op->link);
+            list_push(late, &op->link);
+        }
+    }
+}
+
+void local_expire(struct route *route, uint64_t now_ms) {
+    const struct list_node *sent = list_first(&route->far_reads.sent);
+    struct list_node late;
+    list_init(&late);
+    if (sent != NULL && LIST_ENTRY(sent, const struct op, link)->deadline_ms <= now_ms) {
+        far_take_back(route);
+    }
+    take_late(&route->local, now_ms, &late);
+    while (!list_empty(&late)) {
+        struct op *op = LIST_ENTRY(list_first(&late), struct op, link);
+        if (!route->place.is_far && is_runnable(route, op)) {
+            router_fail(route->router, op, ERROR_BUSY,
+                        "this shard's state machine did not answer in time; try again");
+        } else {
+            refuse_late(route, op);
+        }
+    }
+}
+
+void local_close(struct route *route) {
+    far_take_back(route);
+    while (!list_empty(&route->local)) {
+        struct op *op = LIST_ENTRY(list_first(&route->local), struct op, link);
+        router_fail(route->router, op, ERROR_NOLEADER, "this node is shutting down");
+    }
+}

@@ -1,0 +1,155 @@
+/* Operations whose project has gone to another shard, by a split.
+ *
+ * Nothing is taken out of the parent's route: what is there runs its course, and behind the split
+ * the parent answers ERROR_ELSEWHERE, without an effect. Such operations wait at the gate, with
+ * newer ones for the same shard, until no older one is left with another; then they all set out
+ * again in the order in which they came. So writes keep their order and happen once. */
+#include "node/machine/project_name.h"
+#include "node/router/router_internal.h"
+
+enum { BIRTH_MS = 2000 }; /* for so long reads at a replica wait until a new shard has one */
+
+static struct op *op_of(struct list_node *link) {
+    return LIST_ENTRY(link, struct op, link);
+}
+
+/* Where it belongs, as far as this node knows. */
+static unsigned owner_of(const struct router *router, const struct op *op) {
+    struct slice command = buffer_slice(&op->command);
+    if (op->stays || command.size == 0 || !command_has_project(command.data[0])) {
+        return op->shard;
+    }
+    return slot_map_owner(router->options.slots, project_slot(command_project(command)));
+}
+
+/* A child begins with all that its parent had. A session that has seen the parent later than that
+ * may have to see more of the child, too, and only its leader knows how much. */
+static void turn_to(const struct router *router, struct op *op, unsigned shard) {
+    const struct split *split = slot_map_split(router->options.slots, shard);
+    if (op->shard == shard) {
+        return;
+    }
+    if (op->level == READ_SESSION && op->min_index > 0 &&
+        (split == NULL || split->parent != op->shard || op->min_index > split->index)) {
+        op->level = READ_LINEARIZABLE;
+    }
+    op->min_index = 0;
+    op->shard = shard;
+}
+
+static void wait_at_gate(struct router *router, struct op *op) {
+    struct list_node *at = router->gate.prev;
+    while (at != &router->gate && op_of(at)->arrival > op->arrival) {
+        at = at->prev;
+    }
+    op->state = OP_MOVING;
+    list_insert_before(at->next, &op->link);
+}
+
+bool moves_hold(struct router *router, struct op *op) {
+    if (router->options.slots->n_splits == 0) {
+        return false;
+    }
+    turn_to(router, op, owner_of(router, op));
+    if (op->stays || !shard_set_has(&router->gated, op->shard)) {
+        return false;
+    }
+    wait_at_gate(router, op);
+    return true;
+}
+
+bool moves_take(struct router *router, struct op *op, const struct result *result) {
+    const struct router_port *port = &router->options.port;
+    unsigned child;
+    uint64_t index;
+    if (op->is_remote || op->stays || !result_is_elsewhere(result, &child, &index)) {
+        return false;
+    }
+    if (op->job != NULL) { /* of a later attempt, which keeps the command */
+        struct buffer copy = {0};
+        buffer_append_slice(&copy, buffer_slice(&op->command));
+        job_read_abandon(op->job, &op->command);
+        op->command = copy;
+        op->job = NULL;
+    }
+    op->is_astray = true;
+    wait_at_gate(router, op);
+    port->on_split(port->data, child, index);
+    return true;
+}
+
+/* --- the gate --------------------------------------------------------------------------------- */
+
+/* Shards that have to wait for an operation which is still with another. */
+static struct shard_set find_owed(const struct router *router) {
+    struct shard_set owed = {0};
+    for (const struct list_node *at = router->ops.next; at != &router->ops; at = at->next) {
+        const struct op *op = LIST_ENTRY(at, const struct op, among_all);
+        unsigned owner = op->state != OP_MOVING ? owner_of(router, op) : op->shard;
+        if (owner != op->shard) {
+            shard_set_add(&owed, owner);
+        }
+    }
+    return owed;
+}
+
+static bool has_a_way(const struct router *router, unsigned shard, uint64_t now_ms) {
+    const struct route *route = router_route(router, shard, false);
+    return now_ms >= route->born_ms + BIRTH_MS ||
+           (route->place.is_far ? route->place.leader != 0
+                                : router_replica_is_whole(router, shard));
+}
+
+static void open_gates(struct router *router, uint64_t now_ms) {
+    struct shard_set ready = {0};
+    SHARD_SET_EACH (shard, &router->gated) {
+        if (has_a_way(router, shard, now_ms)) {
+            shard_set_add(&ready, shard);
+        }
+    }
+    const struct shard_set owed = shard_set_is_empty(&ready) ? ready : find_owed(router);
+    SHARD_SET_EACH (shard, &ready) {
+        if (!shard_set_has(&owed, shard)) {
+            shard_set_remove(&router->gated, shard);
+        }
+    }
+}
+
+static void fail_moving(struct router *router, struct op *op) {
+    router_fail(router, op, ERROR_NOLEADER,
+                "this project's shard was split, and the new one was not found in time; the "
+                "request was not carried out");
+}
+
+/* One that is astray was refused by the shard that this node takes for its own: shard 0 has yet to
+ * tell of the split. */
+void moves_go_on(struct router *router) {
+    if (list_empty(&router->gate) && shard_set_is_empty(&router->gated)) {
+        return;
+    }
+    uint64_t now_ms = router_now(router);
+    struct list_node waiting;
+    list_init(&waiting);
+    open_gates(router, now_ms);
+    list_take(&waiting, &router->gate);
+    while (!list_empty(&waiting)) {
+        struct op *op = op_of(list_first(&waiting));
+        unsigned owner = owner_of(router, op);
+        list_remove(&op->link);
+        if (now_ms >= op->deadline_ms) {
+            fail_moving(router, op);
+        } else if (shard_set_has(&router->gated, owner) || (op->is_astray && owner == op->shard)) {
+            wait_at_gate(router, op);
+        } else {
+            turn_to(router, op, owner);
+            router_set_out(router, op);
+        }
+    }
+}
+
+void moves_close(struct router *router) {
+    while (!list_empty(&router->gate)) {
+        router_fail(router, op_of(list_first(&router->gate)), ERROR_NOLEADER,
+                    "this node is shutting down");
+    }
+}

@@ -1,0 +1,109 @@
+/* The outcome of writes to a shard that is far. Whether a write that has no answer will ever be
+ * carried out is decided in the log, by a later term or a fence, as for any other. This node does
+ * not get the log: once it hears that one of the two is there, it asks the leader for all that
+ * concerns it (outcomes.h), and then does what it would have done on applying the entries. */
+#include "node/router/router_internal.h"
+
+static void send_recall(struct route *route, uint64_t to, uint8_t type,
+                        const struct forward_recall *recall) {
+    const struct router_port *port = &route->router->options.port;
+    struct buffer header = {0};
+    struct payload *attachment = NULL;
+    struct peer_message message;
+    enum peer_priority priority = forward_recall_encode(recall, type, (uint16_t)route->number,
+                                                        &header, &attachment, &message);
+    (void)port->send(port->data, to, priority, &message);
+    payload_unref(attachment);
+    buffer_free(&header);
+}
+
+/* All in flight are of one term, and before the same fences. */
+void recall_if_needed(struct route *route, uint64_t now_ms) {
+    const struct list_node *first = list_first(&route->inflight);
+    if (!route->place.is_far || first == NULL || route->place.leader == 0 ||
+        now_ms < route->recall_after_ms) {
+        return;
+    }
+    const struct op *op = LIST_ENTRY(first, const struct op, link);
+    if (op->term < route->place.term ||
+        (op->state == OP_FORWARDED && op->fence < route->fence_passed)) {
+        const struct forward_recall recall = {.boot = route->router->options.boot,
+                                              .lowest = op->sequence,
+                                              .is_scripts = route->is_scripts};
+        route->recall_after_ms = now_ms + ROUTER_FENCE_MS;
+        send_recall(route, route->place.leader, PEER_MESSAGE_RECALL, &recall);
+    }
+}
+
+/* Any replica can: it tells what it has applied, which is so for ever. */
+static void answer(struct route *route, uint64_t to, struct forward_recall *recall) {
+    const struct command_origin from = {
+        .node = (uint32_t)to, .boot = recall->boot, .sequence = recall->lowest};
+    struct buffer records = {0};
+    struct outcomes_span span =
+        outcomes_recall(route->router->outcomes, route->number, from, &records);
+    recall->since = span.since;
+    recall->term = span.term;
+    recall->records = buffer_slice(&records);
+    send_recall(route, to, PEER_MESSAGE_RECALLED, recall);
+    buffer_free(&records);
+}
+
+/* Finishes the writes that were carried out; *fence: the newest one of this route that has passed.
+ */
+static bool take_results(struct route *route, struct slice bytes, uint64_t *fence) {
+    struct reader records = reader_make(bytes);
+    struct job_result record;
+    while (outcomes_next(&records, &record)) {
+        uint64_t sequence = record.origin.sequence;
+        if ((sequence & ROUTER_FENCE_BIT) == 0) {
+            router_settle_write(route, &record);
+        } else if (router_route_of_fence(route->router, route->number, sequence) == route &&
+                   router_fence_number(sequence) > *fence) {
+            *fence = router_fence_number(sequence);
+        }
+        result_free(&record.result);
+    }
+    return reader_done(&records);
+}
+
+/* Of the writes that the answer decides, those may have been carried out whose entries could lie
+ * before what the replica remembers. */
+static void note_forgotten(struct route *route, const struct forward_recall *recall,
+                           uint64_t fence) {
+    for (struct list_node *at = route->inflight.next; at != &route->inflight; at = at->next) {
+        struct op *op = LIST_ENTRY(at, struct op, link);
+        if (op->term < recall->term || (op->state == OP_FORWARDED && op->fence < fence)) {
+            op->outcome_lost = op->index < recall->since;
+        }
+    }
+}
+
+static bool take_answer(struct route *route, const struct forward_recall *recall) {
+    uint64_t fence = 0;
+    if (!take_results(route, recall->records, &fence)) {
+        return false;
+    }
+    const struct list_node *first = list_first(&route->inflight);
+    if (first != NULL && LIST_ENTRY(first, const struct op, link)->sequence >= recall->lowest) {
+        note_forgotten(route, recall, fence);
+        router_settle_fence(route, fence);
+        router_settle_terms(route, recall->term);
+    }
+    router_drain(router_route(route->router, route->number, false));
+    router_drain(router_route(route->router, route->number, true));
+    return true;
+}
+
+bool recall_receive(struct router *router, uint64_t from, const struct peer_message *message) {
+    struct forward_recall recall;
+    if (!forward_recall_decode(message, &recall)) {
+        return false;
+    }
+    struct route *route = router_route(router, message->group, recall.is_scripts);
+    if (message->type == PEER_MESSAGE_RECALL) {
+        answer(route, from, &recall);
+        return true;
+    }
+    return recall.boot != router->options.boot || take_answer(route, &recall);
+}

@@ -1,0 +1,169 @@
+/* Scripts at their shard's leader. Each shard has a second route for them: so they have their own
+ * order, fences and deadlines, and a slow one holds up no other write.
+ *
+ * A script that the leader has taken is not in the log yet, and its origin may come to know that it
+ * never will be: by a later term, or by a fence. Tickets keep that true: those given out before
+ * either are void, and nothing is proposed for them. */
+#include "node/router/router_internal.h"
+
+#include "base/mem.h"
+
+struct taken {
+    struct list_node link;
+    struct router_script script;
+};
+
+void lead_take_script(struct route *route, struct command_origin origin,
+                      const struct forward *forward) {
+    struct taken *taken = mem_zalloc(1, sizeof *taken);
+    taken->script.origin = origin;
+    taken->script.shard = route->number;
+    taken->script.ticket = ++route->tickets;
+    taken->script.term = forward->term;
+    taken->script.stream = forward->stream;
+    buffer_append_slice(&taken->script.command, forward->command);
+    list_push(&route->scripts, &taken->link);
+    shard_set_add(&route->router->with_scripts, route->number);
+}
+
+static bool take_from(struct route *route, struct router_script *script) {
+    struct list_node *first = list_first(&route->scripts);
+    if (first == NULL) {
+        return false;
+    }
+    struct taken *taken = LIST_ENTRY(first, struct taken, link);
+    list_remove(&taken->link);
+    *script = taken->script;
+    mem_free(taken);
+    return true;
+}
+
+bool router_take_script(struct router *router, struct router_script *script) {
+    SHARD_SET_EACH (i, &router->with_scripts) {
+        if (take_from(router_route(router, i, true), script)) {
+            return true;
+        }
+        shard_set_remove(&router->with_scripts, i);
+    }
+    return false;
+}
+
+void lead_drop_scripts(struct route *route) {
+    struct router_script script;
+    while (take_from(route, &script)) {
+        buffer_free(&script.command);
+    }
+    route->valid_from = route->tickets + 1;
+    route->n_fenced = 0;
+    route->lost.size = 0;
+}
+
+void lead_fence_scripts(struct route *route, uint64_t node) {
+    unsigned i = 0;
+    while (i < route->n_fenced && route->fenced[i].node != node) {
+        i++;
+    }
+    if (i == LIMIT_NODES) {
+        lead_drop_scripts(route); /* nodes came and went: void for all is right as well */
+        i = 0;
+    }
+    route->n_fenced = i == route->n_fenced ? i + 1 : route->n_fenced;
+    route->fenced[i].node = node;
+    route->fenced[i].valid_from = route->tickets + 1;
+}
+
+bool router_wants_script(const struct router *router, const struct router_script *script) {
+    const struct route *route = router_route(router, script->shard, true);
+    bool wanted = script->ticket >= route->valid_from;
+    for (unsigned i = 0; i < route->n_fenced; i++) {
+        wanted = wanted && (route->fenced[i].node != script->origin.node ||
+                            script->ticket >= route->fenced[i].valid_from);
+    }
+    return wanted;
+}
+
+bool router_refuses_scripts(const struct router *router, unsigned shard, struct result *result) {
+    return lead_refuses_script(&router->routes[shard], result);
+}
+
+bool router_propose_scripts(struct router *router, unsigned shard, struct payload *batch,
+                            uint64_t *index) {
+    return lead_propose(&router->routes[shard], batch, index);
+}
+
+void router_hold(struct router *router, unsigned shard, uint64_t until_ms) {
+    router->routes[shard].hold_until_ms = until_ms;
+}
+
+bool router_is_quiet(const struct router *router, unsigned shard) {
+    return router_applied(router, shard) >= group_last(router->routes[shard].shard->group);
+}
+
+void lead_note_lost(struct route *route, struct command_origin origin) {
+    struct buffer *lost = &router_route(route->router, route->number, true)->lost;
+    shard_set_add(&route->router->with_lost, route->number);
+    buffer_put_u32(lost, origin.node);
+    buffer_put_u64(lost, origin.boot);
+    buffer_put_u64(lost, origin.sequence);
+}
+
+static bool take_lost(struct buffer *lost, struct command_origin *origin) {
+    enum { SIZE = 4 + 8 + 8 };
+    if (lost->size == 0) {
+        return false;
+    }
+    struct reader reader = reader_make(slice_make(lost->data + lost->size - SIZE, (size_t)SIZE));
+    origin->node = reader_u32(&reader);
+    origin->boot = reader_u64(&reader);
+    origin->sequence = reader_u64(&reader);
+    lost->size -= SIZE;
+    return true;
+}
+
+bool router_take_lost(struct router *router, struct command_origin *origin) {
+    SHARD_SET_EACH (i, &router->with_lost) {
+        if (take_lost(&router_route(router, i, true)->lost, origin)) {
+            return true;
+        }
+        shard_set_remove(&router->with_lost, i);
+    }
+    return false;
+}
+
+bool router_has_scripts(const struct router *router, unsigned shard) {
+    return router_knows_scripts(&router->routes[shard]);
+}
+
+uint64_t router_time_ms(const struct router *router, unsigned shard) {
+    return shard_time_ms(router->routes[router->routes[shard].place.is_far ? 0 : shard].shard);
+}
+
+uint64_t router_committed(const struct router *router, unsigned shard) {
+    return group_commit(router->routes[shard].shard->group);
+}
+
+uint64_t router_applied(const struct router *router, unsigned shard) {
+    return router_route(router, shard, true)->applied.index;
+}
+
+void router_answer_script(struct router *router, const struct router_script *script,
+                          struct result *result) {
+    struct route *route = &router->routes[script->shard];
+    const struct command_origin *origin = &script->origin;
+    if (!router_wants_script(router, script)) {
+        return; /* the next attempt may have an effect */
+    }
+    if (origin->node != router->options.self) {
+        const struct forward attempt = {.term = script->term,
+                                        .stream = script->stream,
+                                        .boot = origin->boot,
+                                        .sequence = origin->sequence};
+        lead_reply_without_effect(route, origin->node, &attempt, result);
+        return;
+    }
+    struct op *op = router_find(router, origin->sequence);
+    if (op != NULL && op->is_script && origin->boot == router->options.boot) {
+        op->seen_index = router_applied(router, script->shard);
+        router_finish(router, op, result);
+    }
+}

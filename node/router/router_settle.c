@@ -1,0 +1,407 @@
+/* What became of operations that are in flight: an answer tells, or the log, a later term, or a
+ * fence. What was certainly not carried out is sent again. */
+#include "node/router/router_internal.h"
+
+/* --- outcomes --------------------------------------------------------------------------------- */
+
+/* Moves operations in flight that `matches` into a list of their own. */
+static void take_inflight(struct route *route, struct list_node *taken,
+                          bool (*matches)(const struct op *op, uint64_t a), uint64_t a) {
+    list_init(taken);
+    struct list_node *at = route->inflight.next;
+    while (at != &route->inflight) {
+        struct op *op = LIST_ENTRY(at, struct op, link);
+        at = at->next;
+        if (matches(op, a)) {
+            list_remove(&op->link);
+            list_push(taken, &op->link);
+        }
+    }
+}
+
+/* The leader took this operation of the present stream, so all before it had arrived and, if they
+ * are writes, gone into its log. Not so for a read that need not see them: they may still be
+ * gathering. */
+static void note_answered(struct route *route, const struct op *op) {
+    if (op->state == OP_FORWARDED && op->stream == route->stream &&
+        (op->is_write || op->after_writes) && op->sequence > route->answered) {
+        route->answered = op->sequence;
+    }
+}
+
+/* The same cannot be said of scripts, which overtake each other at the leader.
+ *
+ * True when sending the write again would let it take effect behind later ones: it had arrived, and
+ * was not refused, since then all after it would have been. So the leader had answered that there
+ * is no space, and the answer was lost. */
+static bool had_failed(const struct route *route, const struct op *op) {
+    return op->is_write && !op->is_script && op->state == OP_FORWARDED &&
+           op->sequence < route->answered;
+}
+
+static void fail_lost(struct route *route, struct op *op) {
+    if (op->outcome_lost) {
+        router_fail_uncertain(route->router, op);
+    } else {
+        router_fail(route->router, op, ERROR_NOSPACE,
+                    "this shard's leader had no space for it, on the disks of most replicas or in "
+                    "memory; nothing was written");
+    }
+}
+
+/* These were certainly not carried out, and never will be (a read may be carried out once more):
+ * they are sent again, in a stream of their own, so that a late answer to this attempt is known as
+ * such. Writes whose log entries a snapshot may have hidden are the exception. */
+static void send_again(struct route *route, struct list_node *ops) {
+    struct list_node lost;
+    list_init(&lost);
+    while (!list_empty(ops)) {
+        struct op *op = LIST_ENTRY(list_first(ops), struct op, link);
+        if ((op->outcome_lost && op->is_write) || had_failed(route, op)) {
+            list_remove(&op->link);
+            list_push(&lost, &op->link);
+            continue;
+        }
+        route->router->stats.resent++;
+        router_park(route, op);
+    }
+    route->stream_broken = true;
+    while (!list_empty(&lost)) {
+        fail_lost(route, LIST_ENTRY(list_first(&lost), struct op, link));
+    }
+}
+
+static bool is_of_earlier_term(const struct op *op, uint64_t term) {
+    return op->state != OP_BATCHED && op->term < term;
+}
+
+static bool is_before_fence(const struct op *op, uint64_t fence) {
+    return op->state == OP_FORWARDED && op->fence < fence;
+}
+
+static bool is_stale_read(const struct op *op, uint64_t term) {
+    return op->state == OP_FORWARDED && !op->is_write && op->term != term;
+}
+
+static bool is_forwarded_read(const struct op *op, uint64_t unused) {
+    (void)unused;
+    return op->state == OP_FORWARDED && !op->is_write;
+}
+
+/* Everything up to an entry of `term` is applied here: writes of earlier terms that did not pass
+ * will not come any more. */
+void router_settle_terms(struct route *route, uint64_t term) {
+    struct list_node *first = list_first(&route->inflight);
+    struct list_node taken;
+    if (first == NULL || !is_of_earlier_term(LIST_ENTRY(first, struct op, link), term)) {
+        return; /* all in flight are of one term */
+    }
+    take_inflight(route, &taken, is_of_earlier_term, term);
+    send_again(route, &taken);
+}
+
+/* The fence has passed: whatever was sent before it either passed before it, or was refused or
+ * lost on the way. */
+void router_settle_fence(struct route *route, uint64_t fence) {
+    struct list_node taken;
+    take_inflight(route, &taken, is_before_fence, fence);
+    if (!list_empty(&taken)) {
+        send_again(route, &taken);
+    }
+}
+
+/* Whose writes the entries hold: clients of other nodes are seen here. */
+static void note_projects(struct route *route, const struct job *job) {
+    if (job->several_projects) {
+        route->projects.other_ms = router_now(route->router);
+        route->projects.at_ms = route->projects.other_ms;
+    } else {
+        router_note_project(route, router_project(route->router, job->project),
+                            router_now(route->router));
+    }
+}
+
+void router_settle_write(struct route *route, struct job_result *result) {
+    struct router *router = route->router;
+    struct op *op = router_find(router, result->origin.sequence);
+    if (op != NULL && op->shard == route->number && op->is_write) {
+        note_answered(router_route_of(router, op), op);
+        op->seen_index = result->index;
+        router_finish(router, op, &result->result);
+    }
+}
+
+/* Results of this node's clients and, where it leads, of other nodes. */
+static void settle_results(struct route *route, struct job *job) {
+    struct router *router = route->router;
+    for (unsigned i = 0; i < job->n_results; i++) {
+        struct job_result *result = &job->results[i];
+        uint64_t sequence = result->origin.sequence;
+        if (!result->is_awaited) {
+            continue;
+        }
+        if (result->result.kind == RESULT_LOST) {
+            lead_note_lost(route, result->origin);
+        } else if (result->origin.node != router->options.self) {
+            lead_reply(route, result);
+        } else if ((sequence & ROUTER_FENCE_BIT) != 0) {
+            router_settle_fence(router_route_of_fence(router, route->number, sequence),
+                                router_fence_number(sequence));
+        } else {
+            router_settle_write(route, result);
+        }
+    }
+}
+
+static void lose_outcomes(struct route *route) {
+    for (struct list_node *at = route->inflight.next; at != &route->inflight; at = at->next) {
+        LIST_ENTRY(at, struct op, link)->outcome_lost = true;
+    }
+}
+
+static void on_applied(struct route *route, const struct shard_event *event) {
+    struct job *job = event->job;
+    route->applied = (struct log_position){event->index, event->term};
+    if (job == NULL) {
+        lose_outcomes(route);
+        outcomes_restart(route->router->outcomes, route->number, route->applied);
+    } else {
+        outcomes_note(route->router->outcomes, job, router_now(route->router));
+        if (job->n_results > 0) {
+            router_note_use(route->router, route->number, router_now(route->router));
+        }
+        if (job->project.data != NULL) {
+            note_projects(route, job);
+        }
+        settle_results(route, job);
+        lead_on_applied(route, job, event->index);
+    }
+    router_settle_terms(route, event->term);
+    local_note_fresh(route);
+    local_run(route);
+    router_drain(route);
+}
+
+/* The same for scripts, whose results stand among the others. */
+static void on_scripts_applied(struct route *route, const struct shard_event *event) {
+    route->applied = (struct log_position){event->index, event->term};
+    if (event->job == NULL) {
+        lose_outcomes(route);
+    }
+    router_settle_terms(route, event->term);
+    router_drain(route);
+}
+
+static void on_role(struct route *route, bool lead_was_lost) {
+    struct list_node taken;
+    if (lead_was_lost || !shard_is_ready(route->shard)) {
+        lead_abandon(route);
+        lead_drop_scripts(route);
+    }
+    take_inflight(route, &taken, is_stale_read, route_term(route));
+    if (!list_empty(&taken)) {
+        send_again(route, &taken);
+    }
+    router_drain(route);
+}
+
+void router_on_shard(struct router *router, unsigned shard, const struct shard_event *event) {
+    struct route *route = &router->routes[shard];
+    switch (event->kind) {
+    case SHARD_APPLIED:
+        on_applied(route, event);
+        on_scripts_applied(router_route(router, shard, true), event);
+        return;
+    case SHARD_ROLE_CHANGED:
+        on_role(route, event->lead_was_lost);
+        on_role(router_route(router, shard, true), event->lead_was_lost);
+        return;
+    case SHARD_READS_MOVED:
+        lead_run_reads(route);
+        local_run(route);
+        return;
+    }
+}
+
+/* --- shards that are far ---------------------------------------------------------------------- */
+
+static void locate(struct route *route, const struct router_place *place) {
+    struct router_place before = route->place;
+    route->place = *place;
+    route->place.commit = before.commit > place->commit ? before.commit : place->commit;
+    if (before.is_far != place->is_far) {
+        router_settle_terms(route, route->applied.term);
+        local_on_moved(route);
+    } else if (!place->is_far || (before.leader == place->leader && before.term == place->term)) {
+        return;
+    }
+    route->recall_after_ms = 0;
+    on_role(route, false);
+    recall_if_needed(route, router_now(route->router));
+}
+
+void router_locate(struct router *router, unsigned shard, const struct router_place *place) {
+    if (!place->is_far) {
+        shard_set_add(&router->ticking, shard);
+    }
+    locate(router_route(router, shard, false), place);
+    locate(router_route(router, shard, true), place);
+}
+
+void router_on_vacated(struct router *router, unsigned shard) {
+    struct route *route = router_route(router, shard, false);
+    route->applied = (struct log_position){0};
+    router_route(router, shard, true)->applied = route->applied;
+    route->fresh_ms = 0;
+    route->fresh_time_ms = 0;
+    route->mark.at_ms = 0;
+    outcomes_restart(router->outcomes, shard, route->applied);
+}
+
+/* --- links ------------------------------------------------------------------------------------ */
+
+/* Operations went over a link that broke, or there is no answer, as when the leader's refusal was
+ * lost: a fence sent behind them will tell which of them arrived. */
+static bool wants_fence(const struct route *route, const struct op *op, uint64_t epoch,
+                        uint64_t now_ms) {
+    uint64_t silence_ms = route->is_scripts ? ROUTER_SCRIPT_SILENCE_MS : ROUTER_SILENCE_MS;
+    bool silent = op->link_epoch != epoch || now_ms >= op->sent_ms + silence_ms;
+    return op->state == OP_FORWARDED && epoch != 0 && silent && op->term == route_term(route) &&
+           now_ms >= route->fence_sent_ms + ROUTER_FENCE_MS;
+}
+
+void fence_if_needed(struct route *route, uint64_t now_ms) {
+    struct router_port *port = &route->router->options.port;
+    struct list_node *first = list_first(&route->inflight);
+    uint64_t leader = route_leader(route);
+    if (first == NULL || leader == 0 || leader == route->router->options.self) {
+        return;
+    }
+    const struct op *op = LIST_ENTRY(first, struct op, link);
+    if (!wants_fence(route, op, port->link_epoch(port->data, leader), now_ms)) {
+        return;
+    }
+    struct command fence = {.kind = COMMAND_FENCE, .project = slice_of("fence")};
+    struct buffer encoded = {0};
+    command_encode(&encoded, &fence, NULL, 0);
+    uint64_t bits = ROUTER_FENCE_BIT | (route->is_scripts ? ROUTER_SCRIPT_BIT : 0);
+    unsigned flags = FORWARD_WRITE | FORWARD_FENCE | (route->is_scripts ? FORWARD_SCRIPT : 0);
+    /* A stream of its own: a fence has no place in the order of operations. */
+    struct forward forward = {.term = op->term,
+                              .stream = UINT64_MAX,
+                              .boot = route->router->options.boot,
+                              .sequence = bits | (route->fences + 1),
+                              .flags = (uint8_t)flags,
+                              .command = buffer_slice(&encoded)};
+    if (router_send(route, leader, route->priority, &forward)) {
+        route->fences++;
+        route->fence_sent_ms = now_ms;
+        route->stream_broken = true; /* nothing follows it while it may send others back */
+    }
+    buffer_free(&encoded);
+}
+
+void router_on_link(struct router *router, uint64_t node, bool up) {
+    uint64_t now_ms = router_now(router);
+    for (unsigned i = 0; i < 2 * router->options.n_shards; i++) {
+        struct route *route = router_route(router, i / 2, i % 2 != 0);
+        struct list_node taken;
+        if (route->far_reads.source == node && !up) {
+            far_take_back(route);
+            local_run(route);
+        }
+        if (route_leader(route) != node) {
+            continue;
+        }
+        if (up) {
+            route->fence_sent_ms = 0;
+            route->recall_after_ms = 0;
+            fence_if_needed(route, now_ms);
+        } else {
+            take_inflight(route, &taken, is_forwarded_read, 0);
+            if (!list_empty(&taken)) {
+                send_again(route, &taken);
+            }
+        }
+        router_drain(route);
+    }
+}
+
+static void receive_fence_reply(struct route *route, uint64_t fence) {
+    if (fence > route->fence_passed) {
+        route->fence_passed = fence;
+        route->recall_after_ms = 0;
+        recall_if_needed(route, router_now(route->router));
+    }
+}
+
+static void receive_reply(struct router *router, unsigned shard, struct forward_reply *reply) {
+    struct op *op = router_find(router, reply->sequence);
+    if (reply->boot != router->options.boot) {
+        return;
+    }
+    if ((reply->sequence & ROUTER_FENCE_BIT) != 0 && reply->kind == FORWARD_REPLY_RESULT) {
+        receive_fence_reply(router_route_of_fence(router, shard, reply->sequence),
+                            router_fence_number(reply->sequence));
+    }
+    if (op == NULL || op->shard != shard) {
+        return;
+    }
+    struct route *route = router_route_of(router, op);
+    route->place.commit = reply->index > route->place.commit ? reply->index : route->place.commit;
+    if (!op->is_write && op->level != READ_LINEARIZABLE) {
+        far_on_reply(route, op, reply);
+        return;
+    }
+    bool is_result = reply->kind == FORWARD_REPLY_RESULT || reply->kind == FORWARD_REPLY_BULK;
+    /* That an earlier attempt was not carried out says nothing about the present one. */
+    if (!is_result &&
+        (op->state != OP_FORWARDED || op->term != reply->term || op->stream != reply->stream)) {
+        return;
+    }
+    if (reply->kind == FORWARD_REPLY_REFUSED) {
+        route->stream_broken = true;
+        route->retry_at_ms = router_now(router) + ROUTER_RETRY_MS;
+        router_park(route, op);
+        return;
+    }
+    if (is_result && (op->is_write || op->stream == reply->stream)) {
+        note_answered(route, op);
+    }
+    op->seen_index = is_result ? reply->index : 0;
+    router_finish(router, op, &reply->result);
+    router_drain(route);
+}
+
+bool router_receive(struct router *router, uint64_t from, const struct peer_message *message) {
+    if (message->group >= router->options.n_shards) {
+        return false;
+    }
+    if (message->type == PEER_MESSAGE_FORWARD) {
+        struct forward forward;
+        if (!forward_decode(message, &forward)) {
+            return false;
+        }
+        shard_set_add(&router->ticking, message->group);
+        bool is_script = (forward.flags & FORWARD_SCRIPT) != 0;
+        struct route *route = router_route(router, message->group, is_script);
+        if ((forward.flags & (FORWARD_SESSION | FORWARD_EVENTUAL)) != 0) {
+            local_receive(route, from, &forward);
+        } else {
+            lead_receive(route, from, &forward);
+        }
+        return true;
+    }
+    if (message->type == PEER_MESSAGE_RECALL || message->type == PEER_MESSAGE_RECALLED) {
+        return recall_receive(router, from, message);
+    }
+    struct forward_reply reply;
+    bool sound = message->type == PEER_MESSAGE_REPLY && forward_reply_decode(message, &reply);
+    if (sound) {
+        receive_reply(router, message->group, &reply);
+    }
+    if (message->type == PEER_MESSAGE_REPLY) {
+        result_free(&reply.result);
+    }
+    return sound;
+}

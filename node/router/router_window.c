@@ -1,0 +1,71 @@
+/* How much of a shard's writes this node has under way, so that no flood makes the others of the
+ * shard, or of other shards, wait for all of it. */
+#include "base/assert.h"
+#include "base/threshold.h"
+#include "node/lsm/row/digest.h"
+#include "node/router/router_internal.h"
+
+static void note_use(struct recent_use *use, uint64_t who, uint64_t now_ms) {
+    if (who != use->who) {
+        use->other_ms = use->at_ms;
+        use->who = who;
+    }
+    use->at_ms = now_ms;
+}
+
+/* Nobody else has used it of late. */
+static bool is_alone(const struct recent_use *use, uint64_t who, uint64_t now_ms) {
+    uint64_t other_ms = use->who == who ? use->other_ms : use->at_ms;
+    return other_ms == 0 || now_ms > other_ms + ROUTER_WINDOW_HOLD_MS;
+}
+
+void router_note_use(struct router *router, unsigned shard, uint64_t now_ms) {
+    note_use(&router->shards, shard, now_ms);
+}
+
+uint64_t router_project(const struct router *router, struct slice project) {
+    return digest_bytes(router->options.boot, project);
+}
+
+void router_note_project(struct route *route, uint64_t project, uint64_t now_ms) {
+    note_use(&route->projects, project, now_ms);
+}
+
+/* Whoever comes next waits for what is under way by then, so that has an end even for a project
+ * that has the node to itself. */
+static bool fits_alone(const struct route *route, const struct op *op) {
+    uint64_t bytes = route->window_bytes - (uint64_t)route->window_ops * TURNS_OP_BYTES;
+    return route->window_ops < ROUTER_WINDOW_ALONE_OPS &&
+           bytes + op->bytes <= THRESHOLD(ROUTER_WINDOW_ALONE_BYTES);
+}
+
+/* Shards share the log, the links, the workers and the processors; the projects of a shard its
+ * entries as well. What waits there before one write waits before those of all, so a flood keeps
+ * the rest of its writes here. Two may always be under way, of any size: one that exceeds the
+ * window by itself must pass. */
+bool router_window_takes(const struct route *route, const struct op *op) {
+    const struct router *router = route->router;
+    if (!op->is_write || route->window_ops < ROUTER_WINDOW_OPS ||
+        route->window_bytes + turns_weight(op) <= router->options.window_bytes) {
+        return true;
+    }
+    uint64_t now_ms = router_now(router);
+    return is_alone(&router->shards, route->number, now_ms) &&
+           is_alone(&route->projects, op->project, now_ms) && fits_alone(route, op);
+}
+
+void router_enter_window(struct route *route, struct op *op) {
+    ASSERT(op->is_write && !op->in_window);
+    op->in_window = true;
+    route->window_bytes += turns_weight(op);
+    route->window_ops++;
+}
+
+void router_leave_window(struct route *route, struct op *op) {
+    if (op->in_window) {
+        ASSERT(route->window_ops > 0 && route->window_bytes >= turns_weight(op));
+        op->in_window = false;
+        route->window_bytes -= turns_weight(op);
+        route->window_ops--;
+    }
+}

@@ -1,0 +1,119 @@
+#include "node/router/turns.h"
+
+#include "base/mem.h"
+
+struct turns_line {
+    struct list_node link;
+    struct turns_line *next; /* in its bucket */
+    uint64_t project;
+    int64_t credit; /* bytes that it may still send in this turn */
+    struct list_node ops;
+};
+
+void turns_init(struct turns *turns) {
+    *turns = (struct turns){0};
+    list_init(&turns->lines);
+}
+
+/* Where the project's line hangs in its bucket, or would. */
+static struct turns_line **find(struct turns *turns, uint64_t project) {
+    struct turns_line **at = &turns->buckets[project % TURNS_BUCKETS];
+    while (*at != NULL && (*at)->project != project) {
+        at = &(*at)->next;
+    }
+    return at;
+}
+
+bool turns_has(const struct turns *turns, uint64_t project) {
+    const struct turns_line *line = turns->buckets[project % TURNS_BUCKETS];
+    while (line != NULL && line->project != project) {
+        line = line->next;
+    }
+    return line != NULL;
+}
+
+static struct turns_line *line_of(struct turns *turns, uint64_t project) {
+    struct turns_line **at = find(turns, project);
+    if (*at == NULL) {
+        struct turns_line *line = mem_zalloc(1, sizeof *line);
+        line->project = project;
+        line->credit = TURNS_QUANTUM;
+        list_init(&line->ops);
+        list_push(&turns->lines, &line->link);
+        *at = line;
+    }
+    return *at;
+}
+
+static void drop_if_empty(struct turns *turns, struct turns_line *line) {
+    if (list_empty(&line->ops)) {
+        *find(turns, line->project) = line->next;
+        list_remove(&line->link);
+        mem_free(line);
+    }
+}
+
+void turns_wait(struct turns *turns, struct op *op) {
+    list_push(&line_of(turns, op->project)->ops, &op->link);
+}
+
+/* Lines that have used up their turn go behind the others. */
+static struct turns_line *first_with_credit(struct turns *turns) {
+    for (;;) {
+        struct turns_line *line = LIST_ENTRY(list_first(&turns->lines), struct turns_line, link);
+        bool is_alone = line->link.next == &turns->lines;
+        if (line->credit > 0) {
+            return line;
+        }
+        /* Whoever was alone took nothing from others. */
+        line->credit = is_alone ? TURNS_QUANTUM : line->credit + TURNS_QUANTUM;
+        list_remove(&line->link);
+        list_push(&turns->lines, &line->link);
+    }
+}
+
+struct op *turns_take(struct turns *turns) {
+    if (turns_is_empty(turns)) {
+        return NULL;
+    }
+    struct turns_line *line = first_with_credit(turns);
+    struct op *op = LIST_ENTRY(list_first(&line->ops), struct op, link);
+    list_remove(&op->link);
+    line->credit -= (int64_t)turns_weight(op);
+    drop_if_empty(turns, line);
+    return op;
+}
+
+void turns_give_back(struct turns *turns, struct op *op) {
+    struct turns_line *line = line_of(turns, op->project);
+    bool is_new = list_empty(&line->ops);
+    line->credit += is_new ? 0 : (int64_t)turns_weight(op);
+    list_insert_before(line->ops.next, &op->link);
+    list_remove(&line->link);
+    list_insert_before(turns->lines.next, &line->link);
+}
+
+void turns_take_late(struct turns *turns, uint64_t now_ms, struct list_node *late) {
+    for (struct list_node *at = turns->lines.next; at != &turns->lines;) {
+        struct turns_line *line = LIST_ENTRY(at, struct turns_line, link);
+        at = at->next;
+        while (!list_empty(&line->ops)) {
+            struct op *op = LIST_ENTRY(list_first(&line->ops), struct op, link);
+            if (op->deadline_ms > now_ms) {
+                break;
+            }
+            list_remove(&op->link);
+            list_push(late, &op->link);
+        }
+        drop_if_empty(turns, line);
+    }
+}
+
+uint64_t turns_deadline(const struct turns *turns, uint64_t otherwise) {
+    for (const struct list_node *at = turns->lines.next; at != &turns->lines; at = at->next) {
+        const struct turns_line *line = LIST_ENTRY(at, struct turns_line, link);
+        const struct op *op = LIST_ENTRY(list_first(&line->ops), struct op, link);
+        otherwise = op->deadline_ms < otherwise ? op->deadline_ms : otherwise;
+    }
+    return otherwise;
+}

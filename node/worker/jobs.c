@@ -1,0 +1,410 @@
+#include "node/worker/jobs.h"
+
+#include <stdio.h>
+#include <string.h>
+
+#include "base/assert.h"
+#include "base/limits.h"
+#include "base/mem.h"
+#include "base/threshold.h"
+#include "node/lsm/lsm.h"
+#include "node/lsm/row/prefetch.h"
+#include "os/files.h"
+
+struct job *job_new(enum job_kind kind, unsigned shard, void (*done)(struct job *job), void *data) {
+    struct job *job = mem_zalloc(1, sizeof *job);
+    list_init(&job->link);
+    job->kind = kind;
+    job->shard = shard;
+    job->done = done;
+    job->data = data;
+    return job;
+}
+
+void job_free(struct job *job) {
+    for (unsigned i = 0; i < job->n_entries; i++) {
+        payload_unref(job->entries[i].payload);
+    }
+    for (unsigned i = 0; i < job->n_results; i++) {
+        result_free(&job->results[i].result);
+    }
+    for (unsigned i = 0; i < job->n_reads; i++) {
+        result_free(&job->reads[i].result);
+        buffer_free(&job->reads[i].kept);
+    }
+    mem_free(job->entries);
+    mem_free(job->results);
+    mem_free(job->reads);
+    mem_free(job->path);
+    mem_free(job->top);
+    snapshot_file_close(job->snapshot_file);
+    machine_export_end(job->export);
+    rows_spares_free(job->spares);
+    buffer_free(&job->purge);
+    buffer_free(&job->config);
+    buffer_free(&job->splits);
+    machine_events_free(&job->events);
+    mem_free(job);
+}
+
+void job_add_read(struct job *job, struct slice command, uint64_t index, void *data) {
+    if (job->n_reads == job->reads_capacity) {
+        job->reads_capacity = job->reads_capacity == 0 ? 16 : 2 * job->reads_capacity;
+        job->reads = mem_realloc(job->reads, job->reads_capacity * sizeof *job->reads);
+    }
+    job->reads[job->n_reads++] = (struct job_read){.command = command, .data = data};
+    job->read_index = index > job->read_index ? index : job->read_index;
+}
+
+void job_read_abandon(struct job_read *read, struct buffer *command) {
+    read->kept = *command;
+    read->data = NULL;
+    *command = (struct buffer){0};
+}
+
+static uint64_t term_of(const struct job *job, uint64_t index) {
+    return job->entries[index - job->entries[0].index].term;
+}
+
+static void keep_result(void *data, uint64_t index, struct command_origin origin,
+                        struct result *result) {
+    struct job *job = data;
+    uint64_t term = term_of(job, index);
+    bool own = origin.node == job->self && origin.boot == job->boot;
+    bool remote = origin.node != 0 && origin.node != job->self;
+    bool is_awaited = own || (remote && term == job->answer_term);
+    bool is_kept = remote && job->keeps_outcomes && result->kind != RESULT_LOST &&
+                   !job_voters_have(&job->voters, origin.node);
+    if ((!is_awaited && !is_kept) || index <= job->settled) {
+        return;
+    }
+    if (job->n_results == job->results_capacity) {
+        job->results_capacity = job->results_capacity == 0 ? 64 : 2 * job->results_capacity;
+        job->results = mem_realloc(job->results, job->results_capacity * sizeof *job->results);
+    }
+    struct job_result *kept = &job->results[job->n_results++];
+    kept->index = index;
+    kept->term = term;
+    kept->origin = origin;
+    kept->is_awaited = is_awaited;
+    kept->is_kept = is_kept;
+    kept->result = *result;
+    memset(&result->data, 0, sizeof result->data);
+}
+
+static void note_projects(struct job *job, struct command_batch *batch) {
+    for (unsigned i = 0; i < batch->count && !job->several_projects; i++) {
+        struct slice project = command_batch_next_project(batch);
+        if (job->project.data == NULL) {
+            job->project = project;
+        }
+        job->several_projects = !slice_equal(project, job->project);
+    }
+}
+
+/* Looks through the batches before they are applied. */
+static void note_batches(struct job *job) {
+    enum { TOUCHED_MOST = 64 << 10 }; /* more is mostly one value */
+    for (unsigned i = 0; i < job->n_entries; i++) {
+        struct slice bytes = payload_slice(job->entries[i].payload);
+        struct command_batch batch;
+        /* Each command tells where the next one begins, which would be waited for in turn. */
+        memory_touch(bytes.data, bytes.size < TOUCHED_MOST ? bytes.size : TOUCHED_MOST);
+        if (job->entries[i].kind != MACHINE_COMMANDS ||
+            command_batch_decode(bytes, &batch, NULL) != ERROR_NONE) {
+            continue;
+        }
+        job->batch_time_ms =
+            batch.time_ms > job->batch_time_ms ? batch.time_ms : job->batch_time_ms;
+        if (!machine_entry_purges(bytes)) {
+            note_projects(job, &batch);
+        }
+    }
+}
+
+/* Applies entries [from, from + n). */
+static bool apply_range(struct job *job, struct machine *machine, unsigned from, unsigned n) {
+    struct machine_entry *entries = mem_zalloc(n, sizeof *entries);
+    for (unsigned i = 0; i < n; i++) {
+        const struct job_entry *entry = &job->entries[from + i];
+        entries[i] = (struct machine_entry){.index = entry->index,
+                                            .term = entry->term,
+                                            .kind = entry->kind,
+                                            .payload = payload_slice(entry->payload)};
+    }
+    job->code = machine_apply(machine, entries, n, keep_result, job, &job->error);
+    mem_free(entries);
+    return job->code == ERROR_NONE;
+}
+
+/* Ranges end where a digest is due, so that every replica takes it at the same index. */
+static void run_apply(struct job *job, struct machine *machine) {
+    unsigned from = 0;
+    note_batches(job);
+    if (job->knows_time) {
+        machine_set_wall_offset(machine, job->wall_offset_ms);
+    }
+    for (unsigned i = 0; i < job->n_entries; i++) {
+        bool boundary = job->entries[i].index % JOB_DIGEST_EVERY == 0;
+        if (!boundary && i + 1 < job->n_entries) {
+            continue;
+        }
+        if (!apply_range(job, machine, from, i + 1 - from)) {
+            return;
+        }
+        from = i + 1;
+        if (boundary) {
+            job->digest.index = job->entries[i].index;
+            job->digest.digest = machine_state(machine).digest;
+        }
+    }
+}
+
+/* Carries out the next reads, which are few enough for the stack. Returns how much they answer. */
+static uint64_t read_some(struct job *job, struct machine *machine) {
+    enum { SOME = 64 };
+    struct command commands[SOME];
+    struct result results[SOME];
+    struct job_read *reads = &job->reads[job->n_done];
+    unsigned n = job->n_reads - job->n_done < SOME ? job->n_reads - job->n_done : SOME;
+    unsigned n_done = 0;
+    uint64_t bytes = 0;
+    for (unsigned i = 0; i < n; i++) {
+        commands[i] = command_view(reads[i].command); /* checked when made or received */
+    }
+    job->code = machine_read(machine, commands, n, results, &n_done, &job->error);
+    for (unsigned i = 0; i < n_done; i++) {
+        reads[i].result = results[i];
+        bytes += results[i].data.size;
+    }
+    reads[n_done - 1].overdue_ms = machine_read_overdue_ms(machine);
+    reads[n_done - 1].has_paused = machine_read_has_paused(machine);
+    job->n_done += n_done;
+    return bytes;
+}
+
+static void run_read(struct job *job, struct machine *machine) {
+    uint64_t bytes = 0;
+    if (machine_state(machine).applied_index < job->read_index) {
+        job->behind = true;
+        return;
+    }
+    machine_set_read_time(machine, job->time_ms);
+    machine_allow_pauses(machine, true);
+    while (job->n_done < job->n_reads && bytes < THRESHOLD(MACHINE_READ_BYTES)) {
+        bytes += read_some(job, machine);
+    }
+    machine_allow_pauses(machine, false);
+    machine_set_read_time(machine, 0); /* entries know no other time than theirs */
+}
+
+static void run_end_commit(struct job *job, struct machine *machine) {
+    job->code = machine_end_commit(machine, job->is_written, &job->error);
+    if (job->code == ERROR_NONE && job->is_written) {
+        job->committed = machine_committed(machine);
+        buffer_append_slice(&job->config, machine_committed_config(machine));
+    }
+}
+
+static void run_pin(struct job *job, struct machine *machine) {
+    job->code = machine_export_begin(machine, &job->export, &job->error);
+    if (job->code == ERROR_NONE) {
+        job->room = machine_room(machine);
+        job->committed = machine_committed(machine);
+        buffer_append_slice(&job->config, machine_committed_config(machine));
+    }
+}
+
+static uint64_t old_form_bytes(const struct machine_state *state) {
+    enum { ROW_BYTES = 40 }; /* that a file takes for a row besides key and value */
+    return state->used_bytes + state->keys * ROW_BYTES;
+}
+
+/* Files hold what was deleted until merges have come to it, and a full disk waits for just that. */
+static bool is_mostly_deleted(const struct job *job) {
+    uint64_t live = old_form_bytes(&job->committed);
+    return job->room.file_bytes > 3 * live + MIB && live <= job->room_bytes;
+}
+
+static enum error_code write_old_form(struct job *job, const char *path) {
+    uint64_t wanted = old_form_bytes(&job->committed);
+    if (wanted > job->room_bytes) {
+        return error_set(&job->error, ERROR_NOSPACE,
+                         "no room for a snapshot of about %llu bytes, %llu are free",
+                         (unsigned long long)wanted, (unsigned long long)job->room_bytes);
+    }
+    return machine_export_write(job->export, path, &job->error);
+}
+
+/* A start removes what has such a name. */
+static char *passing_path(const struct job *job, const struct machine_options *options,
+                          const char *end) {
+    char suffix[64];
+    snprintf(suffix, sizeof suffix, SNAPSHOT_SUFFIX "%llu%s",
+             (unsigned long long)job->snapshot_number, end);
+    return files_join(options->path, suffix);
+}
+
+static void run_export(struct job *job, const struct machine_options *options) {
+    struct bundle_parts parts = {0};
+    bool is_linked = false;
+    char *path = passing_path(job, options, "");
+    if (!job->wants_old_form && !is_mostly_deleted(job)) {
+        job->code = machine_export_link(job->export, path, &parts, &is_linked, &job->error);
+    }
+    if (job->code == ERROR_NONE && !is_linked) {
+        job->code = write_old_form(job, path);
+    }
+    machine_export_end(job->export); /* its files may go */
+    job->export = NULL;
+    if (job->code == ERROR_NONE) {
+        job->code =
+            snapshot_file_take(&job->snapshot_file, path, is_linked ? &parts : NULL, &job->error);
+    }
+    mem_free(path);
+}
+
+static void run_verify(struct job *job, const struct machine_options *options) {
+    struct machine_options staged = *options;
+    staged.path = job->path;
+    job->code = bundle_unpack(job->path, &job->error);
+    if (job->code == ERROR_NONE) {
+        job->code = machine_verify(&staged, false, &job->state, &job->error);
+    }
+}
+
+static void run_install(struct job *job, struct machine **machine,
+                        const struct machine_options *options) {
+    machine_abandon(*machine);
+    *machine = NULL;
+    if (job->kind == JOB_VACATE) {
+        job->path = passing_path(job, options, ".vacated");
+        job->code = machine_remove(options, job->path, &job->error);
+    } else {
+        job->code = machine_replace(options, job->path, &job->error);
+    }
+    if (job->code != ERROR_NONE) {
+        return;
+    }
+    job->code = machine_open(machine, options, &job->error);
+}
+
+static void run_make_child(struct job *job, struct machine *machine) {
+    const struct machine_entry entry = {.index = job->entries[0].index,
+                                        .term = job->entries[0].term,
+                                        .kind = MACHINE_COMMANDS,
+                                        .payload = payload_slice(job->entries[0].payload)};
+    job->code = machine_make_child(machine, job->path, &entry, &job->error);
+}
+
+/* Clients wait for it. */
+static void run_birth(struct job *job, struct machine **machine,
+                      const struct machine_options *options) {
+    struct machine_options hurried = *options;
+    hurried.defers_filters = true;
+    hurried.spares = job->spares;
+    if (*machine != NULL) {
+        machine_abandon(*machine);
+        *machine = NULL;
+    }
+    job->code = machine_take_birth(options->path, &job->error);
+    job->code = job->code == ERROR_NONE ? machine_open(machine, &hurried, &job->error) : job->code;
+    if (job->code == ERROR_NONE) {
+        buffer_append_slice(&job->config, machine_config(*machine));
+    }
+}
+
+bool job_runs_beside(enum job_kind kind) {
+    return kind == JOB_WRITE_COMMIT || kind == JOB_MERGE || kind == JOB_EXPORT ||
+           kind == JOB_VERIFY || kind == JOB_OPEN_SPARES;
+}
+
+static void run_beside(struct job *job, struct machine *machine,
+                       const struct machine_options *options) {
+    switch (job->kind) {
+    case JOB_WRITE_COMMIT:
+        job->code = machine_write_commit(machine, &job->error);
+        break;
+    case JOB_MERGE:
+        machine_pace_merges(machine, job->bytes_per_s);
+        job->code = machine_merge(machine, job->is_idle, &job->did, &job->error);
+        break;
+    case JOB_OPEN_SPARES:
+        job->spares = machine_open_spares(machine);
+        break;
+    case JOB_EXPORT:
+        run_export(job, options);
+        break;
+    default:
+        run_verify(job, options);
+        break;
+    }
+}
+
+static void run(struct job *job, struct machine **machine, const struct machine_options *options) {
+    switch (job->kind) {
+    case JOB_APPLY:
+        machine_record_events(*machine, job->events.limit_bytes > 0 ? &job->events : NULL);
+        run_apply(job, *machine);
+        machine_record_events(*machine, NULL);
+        break;
+    case JOB_READ:
+        run_read(job, *machine);
+        break;
+    case JOB_PLAN_PURGE:
+        job->code =
+            machine_plan_purge(*machine, job->time_ms, job->restarts, &job->purge, &job->error);
+        break;
+    case JOB_BEGIN_COMMIT:
+        job->code = machine_list_merged(*machine, &job->error);
+        if (job->code == ERROR_NONE) {
+            machine_begin_commit(*machine);
+        }
+        break;
+    case JOB_END_COMMIT:
+        run_end_commit(job, *machine);
+        break;
+    case JOB_LIST_MERGED:
+        job->code = machine_list_merged(*machine, &job->error);
+        break;
+    case JOB_PIN:
+        run_pin(job, *machine);
+        break;
+    case JOB_TOP:
+        machine_top_step(*machine, job->top);
+        break;
+    case JOB_MAKE_CHILD:
+        run_make_child(job, *machine);
+        break;
+    case JOB_REBASE:
+        job->code = machine_rebase(*machine, job->base_index, &job->error);
+        job->room = machine_room(*machine);
+        buffer_append_slice(&job->config, machine_config(*machine));
+        break;
+    case JOB_BIRTH:
+        run_birth(job, machine, options);
+        break;
+    default:
+        run_install(job, machine, options);
+        break;
+    }
+}
+
+void job_run(struct job *job, struct machine **machine, const struct machine_options *options) {
+    if (job_runs_beside(job->kind)) {
+        run_beside(job, *machine, options);
+        return;
+    }
+    unsigned steps = *machine != NULL ? slot_map_steps(machine_slots(*machine)) : 0;
+    run(job, machine, options);
+    if (*machine != NULL) {
+        job->state = machine_state(*machine);
+        if (job->state.split_steps > steps) {
+            slot_map_encode(machine_slots(*machine), &job->splits);
+        }
+        if (job->kind == JOB_END_COMMIT || job->kind == JOB_LIST_MERGED ||
+            job->kind == JOB_INSTALL || job->kind == JOB_VACATE || job->kind == JOB_BIRTH) {
+            job->room = machine_room(*machine);
+        }
+    }
+}

@@ -1,0 +1,667 @@
+#include "node/worker/workers_uv.h"
+
+#include <pthread.h>
+#include <stdatomic.h>
+#include <stdio.h>
+#include <uv.h>
+
+#include "base/assert.h"
+#include "base/mem.h"
+#include "base/threshold.h"
+#include "node/machine/ownership.h"
+#include "node/process/slow_steps.h"
+#include "os/files.h"
+#include "os/throttle.h"
+#include "os/waker.h"
+
+/* Jobs, and results in them, that are handed out in one turn of the loop, which has others to
+ * serve. One job may pass the bound that was not reached before it. */
+enum { DONE_PER_TURN = 8, DONE_RESULTS_PER_TURN = 256 };
+
+/* The loop runs jobs itself that take less time than waking a thread and being woken by it: so many
+ * bytes of entries or reads at most, in one turn and of one shard; more when the thread waits for
+ * the disk, which takes longer. A read counts as READ_BYTES at least. */
+enum { HERE_BYTES = 8192, INSTEAD_BYTES = 256 << 10, READ_BYTES = 128 };
+
+struct worker {
+    struct workers *workers;
+    pthread_t thread;
+    pthread_mutex_t mutex;
+    pthread_cond_t wake;
+    struct list_node *queues; /* under mutex: jobs of each shard, in order */
+    struct shard_set queued;  /* under mutex: shards whose queue may have some */
+    unsigned n_queued;        /* under mutex: in all queues */
+    unsigned next;            /* under mutex: shard whose turn it is */
+    bool untidy;              /* under mutex: a machine has something to tidy */
+    bool stop;                /* under mutex */
+};
+
+/* What the loop knows of a shard's jobs. */
+struct shard_jobs {
+    struct list_node waiting; /* since the last workers_flush() */
+    unsigned n_out;           /* with the thread */
+    bool has_heavy;   /* some are not for the loop, although the thread waits for the disk */
+    bool has_install; /* A JOB_INSTALL is outstanding, so later jobs wait in `held`. */
+    struct list_node held;
+    atomic_bool is_installing; /* The thread has handed the machine over to that job. */
+};
+
+/* Jobs that run beside those of the threads, in libuv's pool. Of each kind one at a time: others
+ * need the pool's threads, and the disk. */
+struct lane {
+    struct list_node waiting;
+    struct job *running; /* or NULL */
+    uv_work_t work;
+};
+
+enum { LANE_COMMITS, LANE_MERGES, LANE_SNAPSHOTS, LANES };
+
+struct workers {
+    struct worker *threads;
+    unsigned n_threads;
+    struct machine **machines;
+    struct ownership *ownerships; /* of the machines */
+    struct machine_options *options;
+    atomic_uint n_shards;       /* the arrays have room for LIMIT_SHARDS */
+    bool drops_empty;           /* see workers_open() */
+    struct shard_jobs *jobs;    /* loop thread */
+    unsigned n_waiting;         /* loop thread: in all of these */
+    struct shard_set with_jobs; /* loop thread: that wait, or are out */
+    uv_loop_t *loop;
+    struct waker *waker;
+    struct lane lanes[LANES];
+    struct leisure leisure; /* of LANE_COMMITS */
+    pthread_mutex_t done_mutex;
+    struct list_node done; /* under done_mutex */
+    uint64_t outstanding;  /* loop thread */
+    bool closing;
+    void (*closed)(void *data);
+    void *closed_data;
+};
+
+static void hand_back(struct workers *workers, struct job *job) {
+    pthread_mutex_lock(&workers->done_mutex);
+    list_push(&workers->done, &job->link);
+    pthread_mutex_unlock(&workers->done_mutex);
+    waker_wake(workers->waker);
+}
+
+/* Gives back some memory that others want; true when more is to do. */
+static bool tidy_shard(const struct workers *workers, unsigned shard) {
+    struct machine *machine = workers->jobs[shard].is_installing ? NULL : workers->machines[shard];
+    if (machine == NULL) {
+        return false;
+    }
+    ownership_tidy(&workers->ownerships[shard]);
+    bool more = machine_tidy(machine);
+    ownership_end_tidying(&workers->ownerships[shard]);
+    return more;
+}
+
+static bool tidy(struct worker *worker) {
+    const struct workers *workers = worker->workers;
+    unsigned me = (unsigned)(worker - workers->threads);
+    bool more = false;
+    for (unsigned shard = me; shard < workers->n_shards; shard += workers->n_threads) {
+        more = tidy_shard(workers, shard) || more;
+    }
+    return more;
+}
+
+/* The next job of the shard whose turn it is: a shard with much to do delays the others by one of
+ * its jobs. Under the mutex. */
+static struct job *next_job(struct worker *worker) {
+    while (worker->n_queued > 0) {
+        unsigned shard = shard_set_next(&worker->queued, worker->next);
+        shard = shard < LIMIT_SHARDS ? shard : shard_set_next(&worker->queued, 0);
+        struct list_node *node = list_first(&worker->queues[shard]);
+        worker->next = shard + 1;
+        if (node != NULL) {
+            list_remove(node);
+            worker->n_queued--;
+            return LIST_ENTRY(node, struct job, link);
+        }
+        shard_set_remove(&worker->queued, shard);
+    }
+    return NULL;
+}
+
+/* Waits for something to do. *job is NULL when that is to tidy; false when the thread is to end. */
+static bool take_job(struct worker *worker, struct job **job) {
+    pthread_mutex_lock(&worker->mutex);
+    while (worker->n_queued == 0 && !worker->untidy && !worker->stop) {
+        pthread_cond_wait(&worker->wake, &worker->mutex);
+    }
+    *job = next_job(worker);
+    bool go_on = !worker->stop || *job != NULL;
+    worker->untidy = worker->untidy && *job != NULL;
+    pthread_mutex_unlock(&worker->mutex);
+    return go_on;
+}
+
+static void note_untidy(struct worker *worker) {
+    pthread_mutex_lock(&worker->mutex);
+    worker->untidy = true;
+    pthread_cond_signal(&worker->wake);
+    pthread_mutex_unlock(&worker->mutex);
+}
+
+/* Its files go with those of the replica that was there. Should they stay, they are empty. */
+static void drop_empty(struct machine **machine, const struct machine_options *options,
+                       const struct job *vacated) {
+    char *aside = files_join(vacated->path, ".empty");
+    struct error error = {0};
+    machine_abandon(*machine);
+    *machine = NULL;
+    (void)machine_remove(options, aside, &error);
+    mem_free(aside);
+}
+
+/* A node without room takes neither entries nor snapshots, so a machine can be made. */
+static void run_on_thread(struct workers *workers, struct job *job) {
+    struct machine **machine = &workers->machines[job->shard];
+    const struct machine_options *options = &workers->options[job->shard];
+    struct error error = {0};
+    if (*machine == NULL && job->kind != JOB_BIRTH &&
+        machine_open(machine, options, &error) != ERROR_NONE) {
+        assert_fatal("shard %u: cannot begin a replica: %s", job->shard, error.message);
+    }
+    if (job->kind == JOB_INSTALL) { /* see begin_install() */
+        workers->jobs[job->shard].is_installing = true;
+        return;
+    }
+    job_run(job, machine, options);
+    if (job->kind == JOB_VACATE && job->code == ERROR_NONE &&
+        (workers->drops_empty || job->shard >= LIMIT_FEW_SHARDS)) {
+        drop_empty(machine, options, job);
+    }
+}
+
+static void report_if_slow(const struct job *job, uint64_t began_ms) {
+    uint64_t duration_ms = slow_steps_now_ms() - began_ms;
+    if (duration_ms > SLOW_STEP_MS) {
+        char doing[512] = "evicting rows and loading Bloom filters";
+        if (job != NULL) {
+            job_describe(job, doing, sizeof doing);
+        }
+        slow_steps_report(SLOW_STEP_WORKER, duration_ms, doing);
+    }
+}
+
+static void *worker_main(void *data) {
+    struct worker *worker = data;
+    struct workers *workers = worker->workers;
+    struct job *job;
+    while (take_job(worker, &job)) {
+        uint64_t began_ms = slow_steps_now_ms();
+        bool untidy;
+        if (job == NULL) {
+            untidy = tidy(worker);
+            report_if_slow(NULL, began_ms);
+        } else {
+            run_on_thread(workers, job);
+            report_if_slow(job, began_ms);
+            /* The one leaves rows that may go, the other filters to load. */
+            untidy = job->kind == JOB_END_COMMIT || job->kind == JOB_BIRTH;
+            hand_back(workers, job);
+        }
+        if (untidy) {
+            note_untidy(worker);
+        }
+    }
+    return NULL;
+}
+
+static void free_all(struct workers *workers) {
+    for (unsigned i = 0; i < workers->n_shards; i++) {
+        ownership_destroy(&workers->ownerships[i]);
+    }
+    for (unsigned i = 0; i < workers->n_threads; i++) {
+        mem_free(workers->threads[i].queues);
+    }
+    mem_free(workers->jobs);
+    mem_free(workers->machines);
+    mem_free(workers->ownerships);
+    mem_free(workers->options);
+    mem_free(workers->threads);
+    mem_free(workers);
+}
+
+static void waker_closed(void *context) {
+    struct workers *workers = context;
+    void (*closed)(void *) = workers->closed;
+    void *data = workers->closed_data;
+    free_all(workers);
+    closed(data);
+}
+
+static void finish_close(struct workers *workers) {
+    for (unsigned i = 0; i < workers->n_threads; i++) {
+        struct worker *worker = &workers->threads[i];
+        pthread_mutex_lock(&worker->mutex);
+        worker->stop = true;
+        pthread_cond_signal(&worker->wake);
+        pthread_mutex_unlock(&worker->mutex);
+        pthread_join(worker->thread, NULL);
+        pthread_cond_destroy(&worker->wake);
+        pthread_mutex_destroy(&worker->mutex);
+    }
+    for (unsigned i = 0; i < workers->n_shards; i++) {
+        machine_close(workers->machines[i]);
+    }
+    pthread_mutex_destroy(&workers->done_mutex);
+    waker_free(workers->waker, waker_closed);
+}
+
+static struct job *take_done(struct workers *workers) {
+    struct job *job = NULL;
+    pthread_mutex_lock(&workers->done_mutex);
+    if (!list_empty(&workers->done)) {
+        struct list_node *node = list_first(&workers->done);
+        list_remove(node);
+        job = LIST_ENTRY(node, struct job, link);
+    }
+    pthread_mutex_unlock(&workers->done_mutex);
+    return job;
+}
+
+static bool has_done(struct workers *workers) {
+    pthread_mutex_lock(&workers->done_mutex);
+    bool any = !list_empty(&workers->done);
+    pthread_mutex_unlock(&workers->done_mutex);
+    return any;
+}
+
+static void end_job(struct workers *workers, struct job *job) {
+    workers->outstanding--;
+    job->done(job);
+}
+
+static void begin_next(struct workers *workers, struct lane *lane);
+
+/* Installing a snapshot removes, opens and checks files in proportion to the size of the shard,
+ * which would stall the other shards of its thread. The job passes through that thread only to wait
+ * for earlier jobs. It then runs between two compaction steps, which are shorter than an export. */
+static void begin_install(struct workers *workers, struct job *job) {
+    struct lane *lane = &workers->lanes[LANE_MERGES];
+    list_insert_before(lane->waiting.next, &job->link);
+    begin_next(workers, lane);
+}
+
+static void on_woken(void *data) {
+    struct workers *workers = data;
+    struct job *job;
+    unsigned results = 0;
+    for (unsigned i = 0;
+         i < DONE_PER_TURN && results < DONE_RESULTS_PER_TURN && (job = take_done(workers)) != NULL;
+         i++) {
+        results += job->n_results + job->n_done;
+        workers->jobs[job->shard].n_out--;
+        workers->jobs[job->shard].has_heavy = false;
+        (job->kind == JOB_INSTALL ? begin_install : end_job)(workers, job);
+    }
+    if (has_done(workers)) {
+        waker_wake(workers->waker);
+    }
+    if (workers->closing && workers->outstanding == 0) {
+        workers->closing = false;
+        finish_close(workers);
+    }
+}
+
+static void start_threads(struct workers *workers) {
+    for (unsigned i = 0; i < workers->n_threads; i++) {
+        struct worker *worker = &workers->threads[i];
+        worker->workers = workers;
+        pthread_mutex_init(&worker->mutex, NULL);
+        pthread_cond_init(&worker->wake, NULL);
+        int rv = pthread_create(&worker->thread, NULL, worker_main, worker);
+        if (rv != 0) {
+            assert_fatal("cannot start a state machine thread: error %d", rv);
+        }
+    }
+}
+
+/* What stands behind a job that waits for the disk may be for the loop now. */
+static void on_part(void *data) {
+    const struct workers *workers = data;
+    if (workers->waker != NULL) {
+        waker_wake(workers->waker);
+    }
+}
+
+enum error_code workers_add(struct workers *workers, const struct machine_options *options,
+                            bool opens, struct error *error) {
+    unsigned shard = workers->n_shards;
+    ASSERT(shard < LIMIT_SHARDS);
+    workers->options[shard] = *options;
+    workers->options[shard].ownership = &workers->ownerships[shard];
+    workers->options[shard].leisure = &workers->leisure;
+    ownership_init(&workers->ownerships[shard], on_part, workers);
+    list_init(&workers->jobs[shard].waiting);
+    list_init(&workers->jobs[shard].held);
+    list_init(&workers->threads[shard % workers->n_threads].queues[shard]);
+    enum error_code code =
+        opens ? machine_open(&workers->machines[shard], &workers->options[shard], error)
+              : ERROR_NONE;
+    workers->n_shards++; /* threads see it from here on */
+    return code;
+}
+
+static struct workers *workers_new(unsigned n_threads) {
+    struct workers *workers = mem_zalloc(1, sizeof *workers);
+    workers->n_threads = n_threads;
+    workers->threads = mem_zalloc(n_threads, sizeof *workers->threads);
+    for (unsigned i = 0; i < n_threads; i++) {
+        workers->threads[i].queues = mem_zalloc(LIMIT_SHARDS, sizeof(struct list_node));
+    }
+    workers->machines = mem_zalloc(LIMIT_SHARDS, sizeof *workers->machines);
+    workers->ownerships = mem_alloc(LIMIT_SHARDS * sizeof *workers->ownerships);
+    workers->options = mem_alloc(LIMIT_SHARDS * sizeof *workers->options);
+    workers->jobs = mem_zalloc(LIMIT_SHARDS, sizeof *workers->jobs);
+    return workers;
+}
+
+enum error_code workers_open(struct workers **out, struct uv_loop_s *loop, unsigned n_threads,
+                             const struct machine_options *options, unsigned n_shards,
+                             const struct shard_set *wanted, struct error *error) {
+    struct workers *workers = workers_new(n_threads);
+    *out = NULL;
+    workers->drops_empty = wanted != NULL;
+    for (unsigned i = 0; i < n_shards; i++) {
+        enum error_code code =
+            workers_add(workers, &options[i], wanted == NULL || shard_set_has(wanted, i), error);
+        if (code != ERROR_NONE) {
+            while (i-- > 0) {
+                machine_close(workers->machines[i]);
+            }
+            free_all(workers);
+            return code;
+        }
+    }
+    list_init(&workers->done);
+    for (unsigned i = 0; i < LANES; i++) {
+        list_init(&workers->lanes[i].waiting);
+    }
+    pthread_mutex_init(&workers->done_mutex, NULL);
+    workers->loop = loop;
+    workers->waker = waker_new(loop, on_woken, workers);
+    start_threads(workers);
+    *out = workers;
+    return ERROR_NONE;
+}
+
+struct machine_state workers_initial_state(const struct workers *workers, unsigned shard) {
+    const struct machine *machine = workers->machines[shard];
+    return machine != NULL ? machine_state(machine) : (struct machine_state){.level = 1};
+}
+
+struct slice workers_initial_config(const struct workers *workers, unsigned shard) {
+    const struct machine *machine = workers->machines[shard];
+    return machine != NULL ? machine_config(machine) : (struct slice){0};
+}
+
+const struct slot_map *workers_initial_slots(const struct workers *workers, unsigned shard) {
+    const struct machine *machine = workers->machines[shard];
+    return machine != NULL ? machine_slots(machine) : NULL;
+}
+
+struct machine_room workers_initial_room(const struct workers *workers, unsigned shard) {
+    struct machine *machine = workers->machines[shard];
+    return machine != NULL ? machine_room(machine) : (struct machine_room){0};
+}
+
+/* Spares are of use only until their split begins: they must not wait for a merge's step. */
+static struct lane *lane_of(struct workers *workers, const struct job *job) {
+    bool is_short = job->kind == JOB_WRITE_COMMIT || job->kind == JOB_OPEN_SPARES;
+    return &workers->lanes[is_short                 ? LANE_COMMITS
+                           : job->kind == JOB_MERGE ? LANE_MERGES
+                                                    : LANE_SNAPSHOTS];
+}
+
+static void run_in_lane(uv_work_t *work) {
+    struct workers *workers = work->data;
+    struct job *job = LIST_ENTRY(work, struct lane, work)->running;
+    /* A snapshot is verified without the machine, which its thread may be opening. */
+    struct machine *none = NULL;
+    job_run(job, job->kind == JOB_VERIFY ? &none : &workers->machines[job->shard],
+            &workers->options[job->shard]);
+}
+
+static void lane_finished(uv_work_t *work, int status);
+
+static void begin_next(struct workers *workers, struct lane *lane) {
+    if (lane->running != NULL || list_empty(&lane->waiting)) {
+        return;
+    }
+    struct list_node *first = list_first(&lane->waiting);
+    list_remove(first);
+    lane->running = LIST_ENTRY(first, struct job, link);
+    lane->work.data = workers;
+    int rv = uv_queue_work(workers->loop, &lane->work, run_in_lane, lane_finished);
+    ASSERT(rv == 0);
+}
+
+static void enqueue(struct workers *workers, struct job *job) {
+    struct shard_jobs *jobs = &workers->jobs[job->shard];
+    if (jobs->has_install) {
+        list_push(&jobs->held, &job->link);
+        return;
+    }
+    jobs->has_install = job->kind == JOB_INSTALL;
+    list_push(&jobs->waiting, &job->link);
+    workers->n_waiting++;
+    shard_set_add(&workers->with_jobs, job->shard);
+}
+
+static void end_install(struct workers *workers, struct shard_jobs *jobs) {
+    struct list_node *node;
+    jobs->is_installing = false;
+    jobs->has_install = false;
+    while (!jobs->has_install && (node = list_first(&jobs->held)) != NULL) {
+        list_remove(node);
+        enqueue(workers, LIST_ENTRY(node, struct job, link));
+    }
+    if (workers->closing) {
+        workers_flush(workers, false);
+    }
+}
+
+static void lane_finished(uv_work_t *work, int status) {
+    struct workers *workers = work->data;
+    struct lane *lane = LIST_ENTRY(work, struct lane, work);
+    struct job *job = lane->running;
+    (void)status;
+    lane->running = NULL;
+    begin_next(workers, lane);
+    if (job->kind == JOB_INSTALL) {
+        end_install(workers, &workers->jobs[job->shard]);
+    }
+    end_job(workers, job);
+    waker_wake(workers->waker); /* a close may wait for this */
+}
+
+void workers_hurry(struct workers *workers) {
+    leisure_limit(&workers->leisure, 0);
+}
+
+void workers_tidy(struct workers *workers) {
+    for (unsigned i = 0; i < workers->n_threads; i++) {
+        note_untidy(&workers->threads[i]);
+    }
+}
+
+void workers_submit(struct workers *workers, struct job *job) {
+    ASSERT(job->shard < workers->n_shards);
+    workers->outstanding++;
+    if (job_runs_beside(job->kind)) {
+        struct lane *lane = lane_of(workers, job);
+        if (lane == &workers->lanes[LANE_COMMITS]) {
+            (lane->running == NULL ? leisure_grant : leisure_limit)(&workers->leisure,
+                                                                    job->leisure_ms);
+        }
+        list_push(&lane->waiting, &job->link);
+        begin_next(workers, lane);
+        return;
+    }
+    enqueue(workers, job);
+}
+
+/* --- jobs that the loop runs ------------------------------------------------------------------ */
+
+/* What the job takes of the bytes that the loop takes on; more than that when it is not for it. */
+static size_t size_of(const struct job *job) {
+    size_t size = job->kind == JOB_APPLY || job->kind == JOB_READ ? 0 : INSTEAD_BYTES + 1;
+    for (unsigned i = 0; i < job->n_entries && size <= INSTEAD_BYTES; i++) {
+        size += job->entries[i].payload->size;
+    }
+    for (unsigned i = 0; i < job->n_reads && size <= INSTEAD_BYTES; i++) {
+        size_t read = job->reads[i].command.size; /* of many keys it may be long */
+        size += read > READ_BYTES ? read : READ_BYTES;
+    }
+    return size;
+}
+
+/* Whether it does not have to wait for the disk. */
+static bool needs_memory_only(const struct job *job, const struct machine *machine) {
+    for (unsigned i = 0; i < job->n_entries; i++) {
+        if (job->entries[i].kind != MACHINE_COMMANDS ||
+            !machine_changes_memory_only(machine, payload_slice(job->entries[i].payload))) {
+            return false;
+        }
+    }
+    struct slice reads[INSTEAD_BYTES / READ_BYTES];
+    ASSERT(job->n_reads <= INSTEAD_BYTES / READ_BYTES); /* see size_of() */
+    for (unsigned i = 0; i < job->n_reads; i++) {
+        reads[i] = job->reads[i].command;
+    }
+    return machine_reads_memory_only(machine, reads, job->n_reads);
+}
+
+/* Sizes first: to look at rows is most of the work. */
+static bool all_are_light(const struct workers *workers, unsigned shard, size_t most_bytes) {
+    const struct list_node *waiting = &workers->jobs[shard].waiting;
+    const struct list_node *at;
+    size_t size = 0;
+    for (at = waiting->next; at != waiting && size <= most_bytes; at = at->next) {
+        size += size_of(LIST_ENTRY(at, struct job, link));
+    }
+    for (at = waiting->next; at != waiting && size <= most_bytes; at = at->next) {
+        if (!needs_memory_only(LIST_ENTRY(at, struct job, link), workers->machines[shard])) {
+            return false;
+        }
+    }
+    return size <= most_bytes;
+}
+
+/* Jobs that the thread has not begun, and that come before those that wait. */
+static void take_back(struct workers *workers, struct worker *worker, unsigned shard) {
+    struct shard_jobs *jobs = &workers->jobs[shard];
+    struct list_node taken;
+    unsigned n = 0;
+    list_init(&taken);
+    pthread_mutex_lock(&worker->mutex);
+    list_take(&taken, &worker->queues[shard]);
+    for (const struct list_node *at = taken.next; at != &taken; at = at->next) {
+        n++;
+    }
+    worker->n_queued -= n;
+    pthread_mutex_unlock(&worker->mutex);
+    jobs->n_out -= n;
+    workers->n_waiting += n;
+    list_take(&taken, &jobs->waiting);
+    list_take(&jobs->waiting, &taken);
+}
+
+/* The machine is lent, and the jobs that wait are all that is left to do but for one that waits for
+ * the disk. */
+static bool is_for_loop(struct workers *workers, struct worker *worker, unsigned shard) {
+    struct shard_jobs *jobs = &workers->jobs[shard];
+    if (jobs->n_out == 0) {
+        return all_are_light(workers, shard, THRESHOLD(HERE_BYTES));
+    }
+    take_back(workers, worker, shard);
+    if (jobs->n_out > 1) {
+        return false; /* some have ended, and wait to be handed out */
+    }
+    jobs->has_heavy = !all_are_light(workers, shard, INSTEAD_BYTES);
+    return !jobs->has_heavy;
+}
+
+/* False: it is for the thread, which carries out all jobs of a shard in their order. What the jobs'
+ * ends submit has its turn after them. */
+static bool run_here(struct workers *workers, struct worker *worker, unsigned shard) {
+    struct list_node done;
+    struct list_node *node;
+    struct ownership *ownership = &workers->ownerships[shard];
+    const struct shard_jobs *jobs = &workers->jobs[shard];
+    if (jobs->has_heavy || !ownership_borrow(ownership, jobs->n_out > 0)) {
+        return false;
+    }
+    if (workers->machines[shard] == NULL || !is_for_loop(workers, worker, shard)) {
+        ownership_return(ownership);
+        return false;
+    }
+    list_init(&done);
+    list_take(&done, &workers->jobs[shard].waiting);
+    for (node = done.next; node != &done; node = node->next) {
+        struct job *job = LIST_ENTRY(node, struct job, link);
+        job_run(job, &workers->machines[shard], &workers->options[shard]);
+        workers->n_waiting--;
+    }
+    ownership_return(ownership);
+    while ((node = list_first(&done)) != NULL) {
+        list_remove(node);
+        end_job(workers, LIST_ENTRY(node, struct job, link));
+    }
+    return true;
+}
+
+static void send_to_thread(struct workers *workers, struct worker *worker, unsigned shard) {
+    struct shard_jobs *jobs = &workers->jobs[shard];
+    unsigned n = 0;
+    for (const struct list_node *at = jobs->waiting.next; at != &jobs->waiting; at = at->next) {
+        n++;
+    }
+    jobs->n_out += n;
+    workers->n_waiting -= n;
+    pthread_mutex_lock(&worker->mutex);
+    list_take(&worker->queues[shard], &jobs->waiting);
+    shard_set_add(&worker->queued, shard);
+    bool was_idle = worker->n_queued == 0;
+    worker->n_queued += n;
+    pthread_mutex_unlock(&worker->mutex);
+    if (was_idle) {
+        pthread_cond_signal(&worker->wake); /* before that the thread would wait for the mutex */
+    }
+}
+
+void workers_flush(struct workers *workers, bool may_run_here) {
+    SHARD_SET_EACH (shard, &workers->with_jobs) {
+        struct worker *worker = &workers->threads[shard % workers->n_threads];
+        const struct shard_jobs *jobs = &workers->jobs[shard];
+        bool has_more = !list_empty(&jobs->waiting) || jobs->n_out > 1;
+        bool is_done = has_more && may_run_here && run_here(workers, worker, shard);
+        if (!is_done && !list_empty(&jobs->waiting)) {
+            send_to_thread(workers, worker, shard);
+        }
+        if (list_empty(&jobs->waiting) && jobs->n_out == 0) {
+            shard_set_remove(&workers->with_jobs, shard);
+        }
+    }
+    if (workers->closing && workers->outstanding == 0) {
+        waker_wake(workers->waker); /* the last ones ended here */
+    }
+}
+
+bool workers_have_waiting(const struct workers *workers) {
+    return workers->n_waiting > 0;
+}
+
+void workers_close(struct workers *workers, void (*closed)(void *data), void *data) {
+    workers->closed = closed;
+    workers->closed_data = data;
+    workers->closing = true;
+    workers_hurry(workers);
+    waker_wake(workers->waker);
+}

@@ -1,0 +1,770 @@
+#include "raft/core/group.h"
+
+#include <stdio.h>
+#include <string.h>
+
+#include "base/assert.h"
+#include "base/mem.h"
+#include "base/threshold.h"
+#include "raft/core/group_internal.h"
+
+static struct group_peer *find_peer(struct group *group, uint64_t id) {
+    for (unsigned i = 0; i < group->n_peers; i++) {
+        if (group->peers[i].id == id) {
+            return &group->peers[i];
+        }
+    }
+    return NULL;
+}
+
+struct group_peer *group_peer_of(struct group *group, uint64_t id) {
+    struct group_peer *peer = find_peer(group, id);
+    if (peer != NULL || group->n_peers == LIMIT_NODES || id == group->options.self) {
+        return peer;
+    }
+    peer = &group->peers[group->n_peers++];
+    peer->group = group;
+    peer->id = id;
+    return peer;
+}
+
+/* --- one step and its effects ----------------------------------------------------------------- */
+
+static void vote_written(struct log_request *request) {
+    struct group_vote_write *write = request->data;
+    struct group *group = write->group;
+    mem_free(write);
+    ASSERT(group->votes_pending > 0);
+    if (--group->votes_pending > 0) {
+        return;
+    }
+    while (!list_empty(&group->held)) {
+        struct group_held *held = LIST_ENTRY(list_first(&group->held), struct group_held, link);
+        list_remove(&held->link);
+        group_send_message(group, &held->message);
+        mem_free(held);
+    }
+}
+
+void group_write_vote(struct group *group, uint64_t term, uint64_t voted_for) {
+    struct group_vote_write *write = mem_zalloc(1, sizeof *write);
+    write->group = group;
+    write->request.done = vote_written;
+    write->request.data = write;
+    group->votes_pending++;
+    log_set_vote(group->options.log, group->options.number, term, voted_for, &write->request);
+}
+
+static void entries_written(struct log_request *request) {
+    struct group_persist *persist = request->data;
+    struct group *group = persist->group;
+    uint64_t last = persist->last;
+    list_remove(&persist->link);
+    mem_free(persist);
+    /* libraft asserts (in builds without assertions: assumes) that the index is new and in its log:
+     * entries that were replaced, or swept away by a snapshot, are not reported. */
+    if (last == 0 || group->installing || last <= libraft_stored(&group->raft)) {
+        return;
+    }
+    struct raft_event event = {.type = RAFT_PERSISTED_ENTRIES};
+    event.persisted_entries.index = last;
+    group_step(group, &event);
+}
+
+/* Writes under way for entries from `first` on no longer stand for what is in the log. */
+static void clip_persists(struct group *group, uint64_t first) {
+    for (struct list_node *at = group->persists.next; at != &group->persists; at = at->next) {
+        struct group_persist *persist = LIST_ENTRY(at, struct group_persist, link);
+        if (persist->last >= first) {
+            persist->last = first - 1;
+        }
+    }
+}
+
+static void write_entries(struct group *group, const struct raft_update *update) {
+    enum { ON_STACK = RAFT_APPEND_ENTRIES_MAX };
+    struct log_entry on_stack[ON_STACK];
+    const struct raft_entry *batch = update->entries.batch;
+    unsigned n = update->entries.n;
+    struct log_entry *entries = n <= ON_STACK ? on_stack : mem_zalloc(n, sizeof *entries);
+    struct payload *own = NULL;
+
+    if (libraft_is_barrier(&group->raft, batch)) {
+        own = payload_copy(slice_make(batch->buf.base, batch->buf.len));
+        ASSERT(n == 1);
+    }
+    for (unsigned i = 0; i < n; i++) {
+        entries[i].term = batch[i].term;
+        entries[i].kind = (enum log_entry_kind)batch[i].type;
+        entries[i].payload =
+            own != NULL ? own : group->step_payloads[(batch - group->step_entries) + (long)i];
+    }
+    /* From here on libraft has no use for the batch's memory: see docs/replication.md. */
+    raft_free(batch[0].batch);
+
+    uint64_t first = update->entries.index;
+    clip_persists(group, first);
+    struct group_persist *persist = mem_zalloc(1, sizeof *persist);
+    persist->group = group;
+    persist->last = first + n - 1;
+    persist->request.done = entries_written;
+    persist->request.data = persist;
+    list_push(&group->persists, &persist->link);
+    log_append(group->options.log, group->options.number, first, entries, n, &persist->request);
+
+    payload_unref(own);
+    if (entries != on_stack) {
+        mem_free(entries);
+    }
+}
+
+static void send_messages(struct group *group, const struct raft_update *update) {
+    for (unsigned i = 0; i < update->messages.n; i++) {
+        if (group->votes_pending == 0) {
+            group_send_message(group, &update->messages.batch[i]);
+            continue;
+        }
+        struct group_held *held = mem_zalloc(1, sizeof *held);
+        held->message = update->messages.batch[i];
+        held->message.server_address = NULL; /* may point into what is freed before it is sent */
+        list_push(&group->held, &held->link);
+    }
+}
+
+void group_set_fast_election(struct group *group, bool fast) {
+    if (group->fast_election == fast) {
+        return;
+    }
+    group->fast_election = fast;
+    group->lost_elections = 0;
+    unsigned normal_ms = group->options.election_ms;
+    unsigned fast_ms = normal_ms / 8 > 0 ? normal_ms / 8 : 1;
+    raft_set_election_timeout(&group->raft, fast ? fast_ms : normal_ms);
+}
+
+void group_set_now(struct group *group, uint64_t now_ms) {
+    group_stir(group);
+    if (now_ms > group->now_ms) {
+        group->now_ms = now_ms;
+    }
+}
+
+static void state_changed(struct group *group) {
+    if (libraft_state(&group->raft) == RAFT_CANDIDATE) {
+        group->elections++;
+    }
+    read_index_reset(&group->reads);
+    group_forget_sends(group);
+    for (unsigned i = 0; i < group->n_peers; i++) {
+        group->peers[i].clock_noted_ms = 0; /* told to what this node was */
+    }
+    if (libraft_state(&group->raft) == RAFT_LEADER) {
+        group_set_fast_election(group, false);
+    }
+}
+
+/* The one place where effects are carried out, in the order in which they must happen. */
+static void group_execute(struct group *group, const struct raft_update *update) {
+    if (update->flags & UPDATE_VOTE) {
+        group_write_vote(group, raft_current_term(&group->raft),
+                         (uint64_t)raft_voted_for(&group->raft));
+    }
+    if (update->flags & UPDATE_STATE) {
+        state_changed(group);
+    }
+    if (update->flags & UPDATE_ENTRIES) {
+        write_entries(group, update);
+    }
+    if (update->flags & UPDATE_SNAPSHOT) {
+        /* libraft's chunk is a placeholder: the snapshot was received beforehand. */
+        raft_free(update->snapshot.chunk.base);
+        group->install = update->snapshot.metadata;
+        group->installing = true;
+        clip_persists(group, 1);
+    }
+    if (update->flags & UPDATE_MESSAGES) {
+        send_messages(group, update);
+    }
+    if (update->flags & (UPDATE_STATE | UPDATE_VOTE)) {
+        group->due.role = true;
+    }
+    if (update->flags & UPDATE_COMMIT) {
+        group->due.commit = true;
+    }
+}
+
+static void confirm_configuration(struct group *group, uint64_t index, struct slice bytes) {
+    struct raft_event event = {.type = RAFT_CONFIGURATION};
+    event.configuration.index = index;
+    if (group_config_decode(bytes, &event.configuration.conf) &&
+        !libraft_confirm_configuration(&group->raft, index, &event.configuration.conf)) {
+        group_step(group, &event);
+    }
+}
+
+/* Feeds committed configuration changes back, as libraft requires. */
+static void feed_configurations(struct group *group) {
+    if (group->installing) {
+        return; /* what the log holds is about to be replaced */
+    }
+    while (group->commit_seen < raft_commit_index(&group->raft)) {
+        uint64_t index = ++group->commit_seen;
+        uint64_t term = 0;
+        enum log_entry_kind kind = LOG_ENTRY_COMMAND;
+        struct log_entry entry;
+        if (!log_lookup(group->options.log, group->options.number, index, &term, &kind) ||
+            kind != LOG_ENTRY_CHANGE) {
+            continue;
+        }
+        bool cached = log_cached(group->options.log, group->options.number, index, &entry);
+        ASSERT(cached); /* the log keeps configurations in memory */
+        confirm_configuration(group, index, payload_slice(entry.payload));
+        payload_unref(entry.payload);
+    }
+}
+
+void group_begin_joining(struct group *group) {
+    ASSERT(!group->started);
+    group->joining = true;
+}
+
+bool group_is_joining(const struct group *group) {
+    return group->joining;
+}
+
+bool group_knows_present(const struct group *group) {
+    return group->joining && group->knows_present && !group->options.reads_only;
+}
+
+void group_arrive(struct group *group) {
+    ASSERT(group->knows_present && !group->options.reads_only);
+    group->joining = false;
+}
+
+bool group_peer_is_joining(const struct group *group, uint64_t node) {
+    for (unsigned i = 0; i < group->n_peers; i++) {
+        if (group->peers[i].id == node) {
+            return group->peers[i].joining;
+        }
+    }
+    return false;
+}
+
+enum group_peer_role group_peer_role(const struct group *group, uint64_t node) {
+    for (unsigned i = 0; i < group->n_peers; i++) {
+        if (group->peers[i].id == node) {
+            return group->peers[i].role;
+        }
+    }
+    return GROUP_PEER_UNKNOWN;
+}
+
+static uint64_t term_of_commit(const struct group *group) {
+    uint64_t commit = raft_commit_index(&group->raft);
+    uint64_t term = 0;
+    enum log_entry_kind kind;
+    if (commit > 0 && commit == libraft_snapshot_index(&group->raft)) {
+        return libraft_snapshot_term(&group->raft);
+    }
+    (void)log_lookup(group->options.log, group->options.number, commit, &term, &kind);
+    return term;
+}
+
+static void note_present(struct group *group) {
+    uint64_t term = raft_current_term(&group->raft);
+    if (group->joining && !group->knows_present && !group->installing &&
+        group->contact_term == term && term > 0 && term_of_commit(group) == term) {
+        group->knows_present = true;
+    }
+}
+
+void group_step(struct group *group, struct raft_event *event) {
+    struct raft_update update;
+    ASSERT(!group->stepping);
+    group->stepping = true;
+    group_stir(group);
+    memset(&update, 0, sizeof update);
+    event->time = group->now_ms;
+    event->capacity = UINT16_MAX;
+    bool elects = event->type == RAFT_START || event->type == RAFT_TIMEOUT;
+    int rv = !group_may_stand(group) && elects ? libraft_step_unseen(&group->raft, event, &update)
+                                               : raft_step(&group->raft, event, &update);
+    if (rv != 0) {
+        bool refused =
+            (event->type == RAFT_SUBMIT || event->type == RAFT_TRANSFER) && rv != RAFT_NOMEM;
+        if (!refused) {
+            assert_fatal("shard %u: consensus cannot go on: %s (event %d, %s)",
+                         group->options.number, raft_errmsg(&group->raft), (int)event->type,
+                         raft_strerror(rv));
+        }
+        if (event->type == RAFT_SUBMIT) {
+            raft_free(event->submit.entries[0].batch);
+        }
+        group->stepping = false;
+        group->due.role = true;
+        return;
+    }
+    assert_note("raft step: shard, event", group->options.number, (uint64_t)event->type);
+    group_execute(group, &update);
+    if (group_leader(group) != group->leader_reported) {
+        group->leader_reported = group_leader(group);
+        group->due.role = true;
+    }
+    group->stepping = false;
+    note_present(group);
+    group_note_refilled(group);
+    feed_configurations(group);
+}
+
+static bool take_clock(struct group *group, struct group_event *event) {
+    for (unsigned i = 0; i < group->n_peers; i++) {
+        struct group_peer *peer = &group->peers[i];
+        if (peer->clock_noted_ms > 0) {
+            uint64_t since_ms = group->now_ms - peer->clock_noted_ms;
+            *event = (struct group_event){
+                .kind = GROUP_CLOCK_TOLD, .node = peer->id, .clock = peer->clock};
+            event->clock.time_ms += since_ms;
+            event->clock.wall_ms += since_ms;
+            peer->clock_noted_ms = 0;
+            return true;
+        }
+    }
+    return false;
+}
+
+/* Clocks can wait. */
+static bool has_events(const struct group *group) {
+    const struct group_due *due = &group->due;
+    return due->role || due->installed || due->commit || due->reads || due->snapshots > 0;
+}
+
+static bool take_flag(bool *flag, enum group_event_kind kind, struct group_event *event) {
+    bool was_set = *flag;
+    *flag = false;
+    event->kind = kind;
+    return was_set;
+}
+
+bool group_take(struct group *group, uint64_t now_ms, struct group_event *event) {
+    struct group_due *due = &group->due;
+    group_set_now(group, now_ms);
+    *event = (struct group_event){0};
+    if (!group->started) {
+        return false;
+    }
+    if (take_flag(&due->role, GROUP_ROLE_CHANGED, event) ||
+        take_flag(&due->installed, GROUP_INSTALLED, event) ||
+        take_flag(&due->commit, GROUP_COMMITTED, event) || take_clock(group, event) ||
+        take_flag(&due->reads, GROUP_READS_CONFIRMED, event)) {
+        return true;
+    }
+    for (unsigned i = 0; due->snapshots > 0; i++) {
+        if (take_flag(&group->peers[i].needs_snapshot, GROUP_SNAPSHOT_NEEDED, event)) {
+            event->node = group->peers[i].id;
+            due->snapshots--;
+            return true;
+        }
+    }
+    return false;
+}
+
+/* --- life ------------------------------------------------------------------------------------- */
+
+void group_init(struct group *group, const struct group_options *options) {
+    memset(group, 0, sizeof *group);
+    group->options = *options;
+    group->joining = options->reads_only;
+    group->heard_until_ms = UINT64_MAX;
+    list_init(&group->held);
+    list_init(&group->persists);
+    char address[32];
+    snprintf(address, sizeof address, "node %llu", (unsigned long long)options->self);
+    int rv = raft_init(&group->raft, NULL, NULL, options->self, address);
+    ASSERT(rv == 0);
+    libraft_describe_nothing(&group->raft);
+    raft_seed(&group->raft, (unsigned)options->seed);
+    raft_set_heartbeat_timeout(&group->raft, options->heartbeat_ms);
+    raft_set_election_timeout(&group->raft, options->election_ms);
+    raft_set_pre_vote(&group->raft, true);
+    raft_set_max_inflight_entries(&group->raft, (unsigned)THRESHOLD(GROUP_INFLIGHT_ENTRIES));
+    /* Snapshots travel beside libraft; this only says how soon it asks for one again, when its
+     * first request came at a bad moment. */
+    raft_set_install_snapshot_timeout(&group->raft, 2 * options->election_ms);
+}
+
+struct group *group_new(const struct group_options *options) {
+    struct group *group = mem_alloc(sizeof *group);
+    group_init(group, options);
+    return group;
+}
+
+void group_free(struct group *group) {
+    if (group == NULL) {
+        return;
+    }
+    while (!list_empty(&group->held)) {
+        struct group_held *held = LIST_ENTRY(list_first(&group->held), struct group_held, link);
+        list_remove(&held->link);
+        mem_free(held);
+    }
+    ASSERT(list_empty(&group->persists));
+    if (group->installing) {
+        raft_configuration_close(&group->install.configuration);
+    }
+    raft_close(&group->raft, NULL);
+    mem_free(group);
+}
+
+/* --- events ----------------------------------------------------------------------------------- */
+
+/* As many voters as make a majority are asked first, and all of them after this time ... */
+static const uint64_t probe_spread_ms = 5;
+/* ... and again after this one: probes or answers were lost. */
+static const uint64_t probe_retry_ms = 50;
+
+static uint64_t probes_due_ms(const struct group *group) {
+    return group->reads_sent_ms + (group->reads_asked_all ? probe_retry_ms : probe_spread_ms);
+}
+
+/* A leader whose clock is not open yet wants to know those of all others. */
+static void send_probes(struct group *group, bool again) {
+    uint64_t voters[LIMIT_NODES];
+    unsigned n = group_voters(group, voters);
+    struct raft_wire wire = {.kind = PEER_MESSAGE_PROBE};
+    wire.probe.round = group->reads.started;
+    group->reads_sent_ms = group->now_ms;
+    group->reads_asked_all = again || !group_has_open_clock(group);
+    for (unsigned i = 0; i < n; i++) {
+        if (voters[i] != group->options.self &&
+            (group->reads_asked_all ||
+             read_index_is_first(&group->reads, voters[i], voters, n, group->options.self))) {
+            group_send_wire(group, voters[i], &wire);
+        }
+    }
+    if (read_index_check(&group->reads, voters, n, group->options.self)) {
+        group->due.reads = true;
+    }
+}
+
+uint64_t group_read(struct group *group) {
+    ASSERT(libraft_state(&group->raft) == RAFT_LEADER);
+    group_stir(group);
+    return read_index_join(&group->reads);
+}
+
+uint64_t group_reads_confirmed(const struct group *group) {
+    return group->reads.confirmed;
+}
+
+void group_flush_reads(struct group *group, uint64_t now_ms) {
+    group_set_now(group, now_ms);
+    if (!group->started || libraft_state(&group->raft) != RAFT_LEADER) {
+        return;
+    }
+    /* A lone voter confirms at once, which lets the next round start. */
+    while (read_index_start(&group->reads)) {
+        send_probes(group, false);
+    }
+}
+
+void group_heard_until(struct group *group, uint64_t ms) {
+    group->heard_until_ms = ms;
+}
+
+static bool is_timeout_due(const struct group *group, uint64_t due_ms) {
+    return group->now_ms >= due_ms &&
+           (libraft_state(&group->raft) == RAFT_LEADER || group->heard_until_ms >= due_ms);
+}
+
+/* The heartbeats of all shards leave at the same moments, multiples of the interval: they share
+ * writes, and wake-ups of this node and others. */
+static uint64_t next_timeout(const struct group *group) {
+    uint64_t due_ms = raft_timeout(&group->raft);
+    if (libraft_state(&group->raft) != RAFT_LEADER) {
+        return due_ms;
+    }
+    uint64_t every_ms = group->options.heartbeat_ms;
+    uint64_t together_ms = (due_ms + every_ms - 1) / every_ms * every_ms;
+    uint64_t end_ms = libraft_end_of_wait(&group->raft);
+    return together_ms < end_ms ? together_ms : end_ms;
+}
+
+/* On busy machines votes take as long as the short timeouts, and candidates would get in each
+ * other's way again and again. */
+static void note_lost_election(struct group *group) {
+    if (group->fast_election && ++group->lost_elections == GROUP_FAST_ELECTIONS) {
+        group_set_fast_election(group, false);
+    }
+}
+
+void group_stand_first(struct group *group, uint64_t now_ms) {
+    group_set_now(group, now_ms);
+    group->first_until_ms = now_ms + 2 * (uint64_t)group->options.election_ms;
+}
+
+/* Pre-votes cost no term. Returns when to ask again. */
+static uint64_t ask_first(struct group *group) {
+    enum { AGAIN_MS = 10 };
+    if (group->now_ms >= group->first_until_ms || group_leader(group) != 0) {
+        group->first_until_ms = 0;
+        return UINT64_MAX;
+    }
+    if (group->now_ms >= group->first_again_ms) {
+        group->first_again_ms = group->now_ms + AGAIN_MS;
+        if (libraft_end_wait(&group->raft, group->now_ms)) {
+            group_step(group, &(struct raft_event){.type = RAFT_TIMEOUT});
+        }
+    }
+    return group->first_again_ms;
+}
+
+uint64_t group_tick(struct group *group, uint64_t now_ms) {
+    if (!group->started) {
+        return now_ms + 1000;
+    }
+    group_set_now(group, now_ms);
+    if (is_timeout_due(group, next_timeout(group))) {
+        struct raft_event event = {.type = RAFT_TIMEOUT};
+        bool lost = libraft_state(&group->raft) == RAFT_CANDIDATE;
+        if (lost) {
+            libraft_ask_before_election(&group->raft);
+        } else if (libraft_state(&group->raft) == RAFT_LEADER) {
+            libraft_wait_for_answers(&group->raft, group->now_ms, group->heard_until_ms);
+        }
+        group_step(group, &event);
+        if (lost) {
+            note_lost_election(group);
+        }
+    }
+    uint64_t again_ms = ask_first(group);
+    uint64_t next = next_timeout(group) < again_ms ? next_timeout(group) : again_ms;
+    if (libraft_state(&group->raft) == RAFT_LEADER) {
+        group_pump(group);
+        if (read_index_is_waiting(&group->reads)) {
+            if (now_ms >= probes_due_ms(group)) {
+                send_probes(group, true);
+            }
+            next = next < probes_due_ms(group) ? next : probes_due_ms(group);
+        }
+        for (unsigned i = 0; i < group->n_peers; i++) {
+            if (!append_queue_is_empty(&group->peers[i].queue) && !group->peers[i].reading) {
+                next = now_ms + 2; /* waits for room in the peer's queue */
+            }
+        }
+        next = group_tell_commit(group, next);
+    }
+    if (has_events(group)) {
+        return now_ms;
+    }
+    return next > now_ms ? next : now_ms + 1;
+}
+
+void group_link_up(struct group *group, uint64_t now_ms, uint64_t node) {
+    group_set_now(group, now_ms);
+    struct group_peer *peer = find_peer(group, node);
+    if (peer != NULL) {
+        /* What was on its way over the old link may be lost: let heartbeats find the gap. */
+        group_forget_peer(peer);
+        peer->promised = group_match(group, node);
+    }
+}
+
+void group_peer_gone(struct group *group, uint64_t now_ms, uint64_t node) {
+    group_set_now(group, now_ms);
+    if (group->started && libraft_state(&group->raft) == RAFT_FOLLOWER &&
+        group_leader(group) == node) {
+        group_set_fast_election(group, true);
+    }
+}
+
+static bool submit(struct group *group, enum raft_entry_type type, struct payload *const *payloads,
+                   unsigned n, uint64_t *first) {
+    struct raft_entry *entries = mem_zalloc(n, sizeof *entries);
+    struct payload **copies = mem_dup(payloads, n * sizeof *copies);
+    void *batch = raft_malloc(1);
+    ASSERT(batch != NULL);
+    for (unsigned i = 0; i < n; i++) {
+        entries[i].term = raft_current_term(&group->raft);
+        entries[i].type = type;
+        entries[i].buf.base = copies[i]->data;
+        entries[i].buf.len = copies[i]->size;
+        entries[i].batch = batch;
+    }
+    *first = group_last(group) + 1;
+    group->step_entries = entries;
+    group->step_payloads = copies;
+    struct raft_event event = {.type = RAFT_SUBMIT};
+    event.submit.entries = entries;
+    event.submit.n = n;
+    group_step(group, &event);
+    bool proposed = group_last(group) == *first + n - 1;
+    group->step_entries = NULL;
+    group->step_payloads = NULL;
+    mem_free(entries);
+    mem_free(copies);
+    if (proposed) {
+        group_feed_idle(group, *first, n);
+    }
+    return proposed;
+}
+
+/* libraft would take any voter that has the whole log, even one that is gone. */
+static uint64_t best_successor(const struct group *group) {
+    uint64_t voters[LIMIT_NODES];
+    unsigned n = group_voters(group, voters);
+    uint64_t best = 0;
+    uint64_t best_match = 0;
+    for (unsigned i = 0; i < group->n_peers; i++) {
+        const struct group_peer *peer = &group->peers[i];
+        bool votes = false;
+        for (unsigned k = 0; k < n; k++) {
+            votes = votes || voters[k] == peer->id;
+        }
+        uint64_t match = group_match(group, peer->id);
+        if (votes && peer->heard_ms > 0 &&
+            group->now_ms < peer->heard_ms + group->options.election_ms && match > best_match) {
+            best = peer->id;
+            best_match = match;
+        }
+    }
+    return best;
+}
+
+bool group_propose(struct group *group, uint64_t now_ms, struct payload *const *payloads,
+                   unsigned n, uint64_t *first) {
+    ASSERT(n > 0);
+    group_set_now(group, now_ms);
+    if (!group->started || libraft_state(&group->raft) != RAFT_LEADER ||
+        group_is_transferring(group)) {
+        return false;
+    }
+    return submit(group, RAFT_COMMAND, payloads, n, first);
+}
+
+bool group_is_changing(const struct group *group) {
+    return libraft_changing_configuration(&group->raft) != 0;
+}
+
+/* A leader before this one may have proposed a change that this one does not have. Majorities by
+ * that change and by a second one can do without a common voter. When a majority by the present
+ * configuration holds an entry of this term, the former change cannot come through any more
+ * (Ongaro, "bug in single-server membership changes", raft-dev 2015). */
+static bool may_change(const struct group *group) {
+    return group->started && libraft_state(&group->raft) == RAFT_LEADER &&
+           !group_is_transferring(group) && !group_is_changing(group) &&
+           term_of_commit(group) == raft_current_term(&group->raft);
+}
+
+bool group_change(struct group *group, uint64_t now_ms, struct payload *config) {
+    uint64_t index;
+    group_set_now(group, now_ms);
+    /* Who is left as the only voter would lead at once, in this leader's own term. */
+    if (!may_change(group) || !group_self_votes(group, payload_slice(config), false)) {
+        return false;
+    }
+    return submit(group, RAFT_CHANGE, &config, 1, &index);
+}
+
+unsigned group_servers(const struct group *group, struct group_server servers[LIMIT_NODES]) {
+    const struct raft_configuration *config = libraft_configuration(&group->raft);
+    unsigned n = 0;
+    for (unsigned i = 0; i < config->n && n < LIMIT_NODES; i++) {
+        servers[n++] = (struct group_server){.id = config->servers[i].id,
+                                             .address = config->servers[i].address,
+                                             .voter = config->servers[i].role == RAFT_VOTER};
+    }
+    return n;
+}
+
+bool group_transfer(struct group *group, uint64_t now_ms, uint64_t to) {
+    group_set_now(group, now_ms);
+    if (!group->started || libraft_state(&group->raft) != RAFT_LEADER ||
+        group_is_transferring(group)) {
+        return false;
+    }
+    if (to == 0) {
+        to = best_successor(group);
+    }
+    if (to == 0) {
+        return false;
+    }
+    struct raft_event event = {.type = RAFT_TRANSFER};
+    event.transfer.server_id = to;
+    group_step(group, &event);
+    bool transferring = group_is_transferring(group);
+    return transferring;
+}
+
+void group_cut(struct group *group, uint64_t now_ms, uint64_t index, uint64_t config_index,
+               struct slice config, unsigned trailing) {
+    uint64_t term = 0;
+    enum log_entry_kind kind;
+    group_set_now(group, now_ms);
+    /* Who needs entry 1, and that alone is gone, would get neither entries nor a snapshot. */
+    if (!group->started || group->installing || index <= 1 ||
+        index <= libraft_snapshot_index(&group->raft) || index > raft_commit_index(&group->raft) ||
+        !log_lookup(group->options.log, group->options.number, index, &term, &kind)) {
+        return;
+    }
+    struct raft_event event = {.type = RAFT_SNAPSHOT};
+    if (!group_config_decode(config, &event.snapshot.metadata.configuration)) {
+        assert_fatal("shard %u: the state machine holds no valid configuration at entry %llu",
+                     group->options.number, (unsigned long long)index);
+    }
+    event.snapshot.metadata.index = index;
+    event.snapshot.metadata.term = term;
+    event.snapshot.metadata.configuration_index = config_index;
+    event.snapshot.trailing = trailing;
+    group_step(group, &event);
+    if (libraft_cut(&group->raft) > 0) {
+        log_cut(group->options.log, group->options.number, libraft_cut(&group->raft));
+    }
+}
+
+bool group_offer_snapshot(struct group *group, uint64_t now_ms, uint64_t from,
+                          const struct snapshot_info *info) {
+    group_set_now(group, now_ms);
+    if (!group->started || group->installing || libraft_state(&group->raft) == RAFT_LEADER ||
+        info->leader_term < raft_current_term(&group->raft) || info->index == 0 ||
+        info->term == 0 || info->term > info->leader_term || info->config_index > info->index) {
+        return false;
+    }
+    struct raft_message message = {.type = RAFT_INSTALL_SNAPSHOT, .server_id = from};
+    struct raft_install_snapshot *args = &message.install_snapshot;
+    if (!group_config_decode(info->config, &args->conf)) {
+        return false;
+    }
+    message.server_address = group_address_of(group, from);
+    args->version = 0;
+    args->term = info->leader_term;
+    args->last_index = info->index;
+    args->last_term = info->term;
+    args->conf_index = info->config_index;
+    args->data.base = raft_malloc(1);
+    args->data.len = 0;
+    struct raft_event event = {.type = RAFT_RECEIVE};
+    event.receive.message = &message;
+    group->contact_term = info->leader_term;
+    group_step(group, &event);
+    return group->installing;
+}
+
+static void install_durable(struct log_request *request) {
+    struct group *group = request->data;
+    struct raft_event event = {.type = RAFT_PERSISTED_SNAPSHOT};
+    event.persisted_snapshot.metadata = group->install;
+    event.persisted_snapshot.last = true;
+    group->installing = false;
+    group->commit_seen = group->install.index;
+    group_step(group, &event);
+    group->due.installed = true;
+    group->due.commit = true;
+}
+
+void group_install(struct group *group) {
+    ASSERT(group->installing);
+    group->install_request.done = install_durable;
+    group->install_request.data = group;
+    log_reset(group->options.log, group->options.number, group->install.index, group->install.term,
+              &group->install_request);
+}

@@ -1,0 +1,65 @@
+/* A replica gives its log up, and may get it again later: see group_vacate(). */
+#include "base/assert.h"
+#include "raft/core/group_internal.h"
+
+static struct log_position end_of_log(const struct group *group) {
+    struct log_group_state state = log_state(group->options.log, group->options.number);
+    struct log_position end = {.index = state.last, .term = state.base_term};
+    enum log_entry_kind kind;
+    (void)log_lookup(group->options.log, group->options.number, end.index, &end.term, &kind);
+    if (end.term == 0 && end.index > 0) {
+        end.term = libraft_snapshot_term(&group->raft);
+    }
+    return end;
+}
+
+/* The log's completions refer to the group as it is. */
+static bool waits_for_log(const struct group *group) {
+    for (unsigned i = 0; i < group->n_peers; i++) {
+        if (group->peers[i].reading) {
+            return true;
+        }
+    }
+    return group->installing || group->votes_pending > 0 || !list_empty(&group->persists);
+}
+
+bool group_may_vacate(const struct group *group, struct log_position floor) {
+    return group->started && group_role(group) != GROUP_LEADER && !waits_for_log(group) &&
+           !log_position_is_before(floor, end_of_log(group)) &&
+           !log_position_is_before(floor, group->options.floor);
+}
+
+void group_vacate(struct group *group, struct log_position floor, struct log_request *request) {
+    ASSERT(group_may_vacate(group, floor) && list_empty(&group->held));
+    struct group_options options = group->options;
+    bool joining = group->joining;
+    uint64_t elections = group->elections;
+    options.floor = floor;
+    raft_close(&group->raft, NULL);
+    group_init(group, &options);
+    group->joining = joining;
+    group->elections = elections;
+    group->refilling = true;
+    log_reset(options.log, options.number, 0, 0, request);
+}
+
+bool group_is_refilling(const struct group *group) {
+    return group->refilling;
+}
+
+bool group_has_floor(const struct group *group, uint64_t covered) {
+    const struct log_position *floor = &group->options.floor;
+    uint64_t term = 0;
+    enum log_entry_kind kind;
+    return covered >= floor->index ||
+           (log_lookup(group->options.log, group->options.number, floor->index, &term, &kind) &&
+            term == floor->term);
+}
+
+void group_note_refilled(struct group *group) {
+    if (group->refilling && !group->installing &&
+        libraft_stored(&group->raft) >= group->options.floor.index &&
+        group_has_floor(group, libraft_snapshot_index(&group->raft))) {
+        group->refilling = false;
+    }
+}

@@ -1,0 +1,203 @@
+#include "raft/log/log_files.h"
+
+#include <errno.h>
+#include <inttypes.h>
+#include <limits.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/threshold.h"
+#include "raft/log/log_format.h"
+#include "raft/log/log_newest.h"
+
+static bool unfinished_path(char path[PATH_MAX], const char *dir, const char *name) {
+    char unfinished[LOG_SPARE_NAME + 4];
+    snprintf(unfinished, sizeof unfinished, "%s.tmp", name);
+    return log_path(path, dir, unfinished);
+}
+
+/* The file handle, or -errno. *fill: the blocks could not be reserved. */
+static int begin_file(const struct storage *storage, const char *dir, const char *name,
+                      uint64_t size, bool *fill) {
+    char path[PATH_MAX];
+    if (!unfinished_path(path, dir, name)) {
+        return -ENAMETOOLONG;
+    }
+    int file = storage->open(storage->context, path, STORAGE_CREATE);
+    if (file < 0) {
+        return file;
+    }
+    int result = storage->allocate(storage->context, file, size);
+    if (result == -EOPNOTSUPP || result == -ENOSYS) {
+        *fill = true;
+    } else if (result != 0) {
+        storage->close(storage->context, file);
+        storage->unlink(storage->context, path);
+        return result;
+    }
+    return file;
+}
+
+/* Writing zeros costs now what every sync into merely reserved blocks would cost later: the file
+ * system has to note that the block is in use. Synced, no step is ahead of others' syncs for long.
+ */
+static int fill_step(const struct storage *storage, int file, uint64_t size, uint64_t *filled) {
+    uint64_t left = size - *filled;
+    uint64_t step = left < THRESHOLD(LOG_FILL_STEP) ? left : THRESHOLD(LOG_FILL_STEP);
+    int result = storage_zero(storage, file, *filled, step);
+    if (result == 0) {
+        result = storage->sync(storage->context, file);
+    }
+    *filled += result == 0 ? step : 0;
+    return result;
+}
+
+static int finish_file(const struct storage *storage, const char *dir, const char *name, int file) {
+    char path[PATH_MAX];
+    char final_path[PATH_MAX];
+    if (!unfinished_path(path, dir, name) || !log_path(final_path, dir, name)) {
+        return -ENAMETOOLONG;
+    }
+    int result = storage->sync(storage->context, file);
+    return result == 0 ? storage->rename(storage->context, path, final_path) : result;
+}
+
+void log_file_abandon(const struct storage *storage, const char *dir, struct log_spare *spare) {
+    char path[PATH_MAX];
+    storage->close(storage->context, spare->file);
+    spare->file = -1;
+    if (unfinished_path(path, dir, spare->name)) {
+        (void)storage->unlink(storage->context, path); /* or the next start does */
+    }
+}
+
+int log_file_prepare_step(const struct storage *storage, const char *dir, struct log_spare *spare,
+                          uint64_t size, uint64_t *filled) {
+    if (spare->file < 0) {
+        bool fill = true;
+        *filled = 0;
+        spare->file = begin_file(storage, dir, spare->name, size, &fill);
+        return spare->file < 0 ? spare->file : 0;
+    }
+    int result = fill_step(storage, spare->file, size, filled);
+    if (result == 0 && *filled == size) {
+        result = finish_file(storage, dir, spare->name, spare->file);
+    }
+    if (result != 0) {
+        log_file_abandon(storage, dir, spare);
+    }
+    return result;
+}
+
+int log_file_prepare(const struct storage *storage, const char *dir, const char *name,
+                     uint64_t size, bool fill) {
+    struct log_spare spare = {.file = begin_file(storage, dir, name, size, &fill)};
+    if (spare.file < 0) {
+        return spare.file;
+    }
+    snprintf(spare.name, sizeof spare.name, "%s", name);
+    int result = 0;
+    for (uint64_t filled = 0; fill && result == 0 && filled < size;) {
+        result = fill_step(storage, spare.file, size, &filled);
+    }
+    if (result == 0) {
+        result = finish_file(storage, dir, name, spare.file);
+    }
+    if (result != 0) {
+        log_file_abandon(storage, dir, &spare);
+        return result;
+    }
+    return spare.file;
+}
+
+int log_file_activate(const struct log_files *files, const struct log_spare *spare, uint64_t number,
+                      uint64_t base_sequence, uint64_t size) {
+    const struct storage *storage = files->storage;
+    char name[LOG_SEGMENT_NAME];
+    char from[PATH_MAX];
+    char to[PATH_MAX];
+    log_segment_name(number, name);
+    if (!log_path(from, files->dir, spare->name) || !log_path(to, files->dir, name)) {
+        return -ENAMETOOLONG;
+    }
+    const struct log_segment_header header = {
+        .number = number,
+        .identity = files->identity,
+        .base_sequence = base_sequence,
+        .size = size,
+        .n_groups = files->n_groups,
+    };
+    uint8_t block[LOG_BLOCK];
+    log_segment_header_encode(&header, block);
+    int result = storage_write(storage, spare->file, block, sizeof block, 0);
+    if (result == 0) {
+        result = storage->sync(storage->context, spare->file);
+    }
+    if (result == 0) {
+        result = storage->rename(storage->context, from, to);
+    }
+    if (result == 0) {
+        result = storage->sync_dir(storage->context, files->dir);
+    }
+    return result == 0 ? log_newest_store(files, number) : result;
+}
+
+void log_spare_name(uint32_t number, char name[LOG_SPARE_NAME]) {
+    snprintf(name, LOG_SPARE_NAME, "spare-%08" PRIx32, number);
+}
+
+bool log_spare_name_parse(const char *name, uint32_t *number) {
+    if (strlen(name) != 14 || strncmp(name, "spare-", 6) != 0 ||
+        strspn(name + 6, "0123456789abcdef") != 8) {
+        return false;
+    }
+    *number = (uint32_t)strtoul(name + 6, NULL, 16);
+    return true;
+}
+
+static int recycle(const struct log_files *files, const char *path, struct log_spare *spare) {
+    const struct storage *storage = files->storage;
+    char to[PATH_MAX];
+    if (!log_path(to, files->dir, spare->name)) {
+        return -ENAMETOOLONG;
+    }
+    int result = storage->rename(storage->context, path, to);
+    if (result == 0) {
+        /* The old name must be gone for good before the header under it changes. */
+        result = storage->sync_dir(storage->context, files->dir);
+    }
+    if (result != 0) {
+        return result;
+    }
+    int file = storage->open(storage->context, to, STORAGE_OPEN);
+    if (file < 0) {
+        storage->unlink(storage->context, to);
+        return 0; /* it is no segment any more, it merely could not become a spare */
+    }
+    spare->file = file;
+    return 0;
+}
+
+int log_file_retire(const struct log_files *files, uint64_t number, struct log_spare *spare) {
+    const struct storage *storage = files->storage;
+    char name[LOG_SEGMENT_NAME];
+    char path[PATH_MAX];
+    log_segment_name(number, name);
+    if (!log_path(path, files->dir, name)) {
+        return -ENAMETOOLONG;
+    }
+    int result;
+    if (spare != NULL) {
+        spare->file = -1;
+        result = recycle(files, path, spare);
+    } else {
+        result = storage->unlink(storage->context, path);
+        if (result == 0) {
+            /* Before the next segment goes: a crash must not leave a gap. */
+            result = storage->sync_dir(storage->context, files->dir);
+        }
+    }
+    /* An earlier attempt got as far as taking the name away. */
+    return result == -ENOENT ? storage->sync_dir(storage->context, files->dir) : result;
+}

@@ -1,0 +1,389 @@
+/* Reads of entries that are not in memory, in libuv's pool; and the moving of a few last entries
+ * out of old segments, so that these can go. */
+#include <stdio.h>
+#include <string.h>
+
+#include "base/assert.h"
+#include "base/bytes.h"
+#include "base/crc32c.h"
+#include "base/mem.h"
+#include "base/threshold.h"
+#include "raft/log/log_internal.h"
+
+/* --- in the pool ------------------------------------------------------------------------------ */
+
+/* Reading log entries back from their segments, checked against their checksums. Synchronous and
+ * free of libuv: runs in a background thread and touches nothing but its batch. */
+
+/* One entry. When entry.payload is set already (from the cache) nothing is read. */
+struct log_read_item {
+    unsigned group;
+    uint64_t index;
+    uint32_t size;
+    int file;
+    struct log_location location;
+    struct log_entry entry;
+};
+
+struct log_read_batch {
+    const struct storage *storage;
+    uint64_t identity;
+    enum error_code code; /* when not ERROR_NONE before the run, the run only returns it */
+    unsigned n;
+    struct log_read_item *items;
+};
+
+/* Records of a group lie between those of others: one read over a gap is cheaper than two. */
+#define GAP_MAX (64 * KIB)
+#define SPAN_MAX (4 * MIB)
+
+static void log_read_batch_init(struct log_read_batch *batch, const struct storage *storage,
+                                uint64_t identity, unsigned capacity) {
+    *batch = (struct log_read_batch){.storage = storage, .identity = identity};
+    batch->items = mem_zalloc(capacity > 0 ? capacity : 1, sizeof *batch->items);
+}
+
+/* Drops the payloads that are still in the items. */
+static void log_read_batch_free(struct log_read_batch *batch) {
+    for (unsigned k = 0; k < batch->n; k++) {
+        payload_unref(batch->items[k].entry.payload);
+    }
+    mem_free(batch->items);
+}
+
+static uint64_t item_offset(const struct log_read_item *item) {
+    return log_location_offset(item->location);
+}
+
+static uint64_t item_end(const struct log_read_item *item) {
+    return item_offset(item) + log_record_size(item->size);
+}
+
+/* Number of items from `from` on that one read covers. */
+static unsigned span_length(const struct log_read_batch *batch, unsigned from) {
+    const struct log_read_item *start = &batch->items[from];
+    uint64_t end = item_end(start);
+    unsigned k = from + 1;
+    for (; k < batch->n; k++) {
+        const struct log_read_item *item = &batch->items[k];
+        if (item->entry.payload != NULL || item->location.segment != start->location.segment ||
+            item_offset(item) < end || item_offset(item) - end > THRESHOLD(GAP_MAX) ||
+            item_end(item) - item_offset(start) > THRESHOLD(SPAN_MAX)) {
+            break;
+        }
+        end = item_end(item);
+    }
+    return k - from;
+}
+
+static bool record_matches(const struct log_record *record, const struct log_read_item *item) {
+    return (record->type == LOG_RECORD_ENTRY || record->type == LOG_RECORD_RELOCATED) &&
+           record->group == item->group && record->index == item->index &&
+           record->term == item->entry.term && record->kind == item->entry.kind &&
+           record->size == item->size;
+}
+
+/* `bytes` is what the segment has at the item's offset. */
+static bool item_parse(struct log_read_item *item, struct slice bytes, uint32_t seed) {
+    struct log_record record;
+    if (!log_record_decode_at(bytes, item_offset(item), seed, &record) ||
+        !record_matches(&record, item)) {
+        return false;
+    }
+    struct slice payload = slice_make(bytes.data + LOG_RECORD_HEADER, record.size);
+    if (crc32c(0, payload.data, payload.size) != record.payload_crc) {
+        return false;
+    }
+    item->entry.payload = payload_copy(payload);
+    return true;
+}
+
+static enum error_code span_read(struct log_read_batch *batch, unsigned from, unsigned n,
+                                 struct buffer *buffer) {
+    const struct log_read_item *start = &batch->items[from];
+    uint64_t offset = item_offset(start);
+    size_t size = (size_t)(item_end(&batch->items[from + n - 1]) - offset);
+    buffer->size = 0;
+    buffer_reserve(buffer, size);
+    ssize_t done = storage_read(batch->storage, start->file, buffer->data, size, offset);
+    if (done < 0) {
+        return ERROR_IO;
+    }
+    buffer->size = (size_t)done;
+    uint32_t seed = log_record_seed(batch->identity, start->location.segment);
+    for (unsigned k = from; k < from + n; k++) {
+        struct log_read_item *item = &batch->items[k];
+        size_t at = (size_t)(item_offset(item) - offset);
+        if (at > buffer->size ||
+            !item_parse(item, slice_make(buffer->data + at, buffer->size - at), seed)) {
+            return ERROR_CORRUPT;
+        }
+    }
+    return ERROR_NONE;
+}
+
+/* Fills in every payload. ERROR_CORRUPT when a record is not what it should be, ERROR_IO. */
+static enum error_code log_read_batch_run(struct log_read_batch *batch) {
+    struct buffer buffer = {.data = NULL};
+    enum error_code code = batch->code;
+    for (unsigned k = 0; k < batch->n && code == ERROR_NONE;) {
+        if (batch->items[k].entry.payload != NULL) {
+            k++;
+            continue;
+        }
+        unsigned n = span_length(batch, k);
+        code = span_read(batch, k, n, &buffer);
+        k += n;
+    }
+    buffer_free(&buffer);
+    batch->code = code;
+    return code;
+}
+
+/* --- on the loop ------------------------------------------------------------------------------ */
+
+enum {
+    /* With more segments than this, the last entries of the oldest one are moved. The caller of
+     * log_pinned_by(log, 4, ...) gets to cut the log before. */
+    RELOCATE_SEGMENTS = 5,
+    /* Entries are moved when they fill less than an eighth of a segment, or less than half of it
+     * once the log is as long as this. */
+    RELOCATE_SEGMENTS_LATE = 16,
+    /* So much at a time. */
+    RELOCATE_ENTRIES = 256
+};
+#define RELOCATE_BYTES (1 * MIB)
+struct read {
+    uv_work_t work;
+    struct list_node node;
+    struct log *log;
+    unsigned group;
+    uint64_t first;     /* of a client's read; a relocation has an index in every item */
+    log_read_done done; /* NULL: relocation */
+    void *data;
+    enum error_code code;
+    struct log_read_batch batch;
+    struct segment **segments; /* one for each item, with a reader counted; NULL: cached */
+};
+
+static void read_work(uv_work_t *work) {
+    struct read *read = work->data;
+    read->code = log_read_batch_run(&read->batch);
+}
+
+static struct read *read_new(struct log *log, unsigned group, unsigned n) {
+    struct read *read = mem_zalloc(1, sizeof *read);
+    read->work.data = read;
+    read->log = log;
+    read->group = group;
+    log_read_batch_init(&read->batch, log->storage, log->files.identity, n);
+    read->segments = mem_zalloc(n, sizeof *read->segments);
+    return read;
+}
+
+static void read_add(struct read *read, unsigned group, uint64_t index,
+                     const struct log_index_entry *entry) {
+    struct log_read_item *item = &read->batch.items[read->batch.n];
+    *item = (struct log_read_item){
+        .group = group,
+        .index = index,
+        .size = entry->size,
+        .entry = {.term = entry->term, .kind = (enum log_entry_kind)entry->kind},
+    };
+    if (entry->payload != NULL) {
+        item->entry.payload = payload_ref(entry->payload);
+    } else {
+        struct segment *segment = log_segment_find(read->log, entry->location.segment);
+        segment->readers++;
+        read->segments[read->batch.n] = segment;
+        item->file = segment->file;
+    }
+    if (!entry->pending) {
+        item->location = entry->location;
+    }
+    read->batch.n++;
+}
+
+static void read_release_segments(struct read *read) {
+    for (unsigned k = 0; k < read->batch.n; k++) {
+        if (read->segments[k] != NULL) {
+            log_segment_release(read->log, read->segments[k]);
+            read->segments[k] = NULL;
+        }
+    }
+}
+
+static void read_free(struct read *read) {
+    list_remove(&read->node);
+    log_read_batch_free(&read->batch);
+    mem_free(read->segments);
+    mem_free(read);
+}
+
+static void read_start(struct read *read, uv_after_work_cb after) {
+    list_push(&read->log->reads, &read->node);
+    int result = uv_queue_work(read->log->loop, &read->work, read_work, after);
+    ASSERT(result == 0);
+}
+
+/* True when the log still holds what was read. */
+static bool read_still_valid(const struct read *read) {
+    for (unsigned k = 0; k < read->batch.n; k++) {
+        const struct log_read_item *item = &read->batch.items[k];
+        const struct log_index_entry *entry =
+            log_index_get(read->log->index, item->group, item->index);
+        if (entry == NULL || entry->term != item->entry.term) {
+            return false;
+        }
+    }
+    return true;
+}
+
+/* True when an item that was read from the disk has its bytes elsewhere by now: the place that was
+ * read may have been overwritten by a newer segment. */
+static bool read_was_moved(const struct read *read) {
+    for (unsigned k = 0; k < read->batch.n; k++) {
+        const struct log_read_item *item = &read->batch.items[k];
+        const struct log_index_entry *entry =
+            log_index_get(read->log->index, item->group, item->index);
+        if (entry != NULL && item->location.segment != 0 &&
+            (entry->pending || entry->location.segment != item->location.segment ||
+             entry->location.unit != item->location.unit)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static void read_deliver(struct read *read) {
+    unsigned n = read->code == ERROR_NONE ? read->batch.n : 0;
+    struct log_entry *entries = n > 0 ? mem_alloc(n * sizeof *entries) : NULL;
+    for (unsigned k = 0; k < n; k++) {
+        entries[k] = read->batch.items[k].entry;
+        read->batch.items[k].entry.payload = NULL;
+    }
+    log_read_done done = read->done;
+    void *data = read->data;
+    uint64_t first = read->first;
+    enum error_code code = read->code;
+    read_free(read);
+    done(data, code, first, entries, n);
+    mem_free(entries);
+}
+
+static void read_after(uv_work_t *work, int status) {
+    (void)status;
+    struct read *read = work->data;
+    struct log *log = read->log;
+    read_release_segments(read);
+    if (read->code == ERROR_NONE || read->code == ERROR_CORRUPT) {
+        if (!read_still_valid(read)) {
+            read->code = ERROR_INVALID;
+        } else if (read->code == ERROR_CORRUPT && read_was_moved(read)) {
+            uint64_t first = read->first;
+            log_read(log, read->group, first, read->batch.n, UINT64_MAX, read->done, read->data);
+            read_free(read);
+            return;
+        }
+    }
+    read_deliver(read);
+    log_maybe_closed(log);
+}
+
+void log_read(struct log *log, unsigned group, uint64_t first, unsigned n, uint64_t max_bytes,
+              log_read_done done, void *data) {
+    struct log_group_state state = log_index_state(log->index, group);
+    bool valid =
+        n > 0 && first >= state.first && first <= state.last && n - 1 <= state.last - first;
+    struct read *read = read_new(log, group, valid ? n : 0);
+    read->first = first;
+    read->done = done;
+    read->data = data;
+    read->batch.code = valid ? ERROR_NONE : ERROR_INVALID;
+    uint64_t bytes = 0;
+    for (unsigned k = 0; valid && k < n; k++) {
+        const struct log_index_entry *entry = log_index_get(log->index, group, first + k);
+        ASSERT(entry != NULL);
+        bytes += entry->size;
+        if (k > 0 && bytes > max_bytes) {
+            break;
+        }
+        read_add(read, group, first + k, entry);
+    }
+    read_start(read, read_after);
+}
+
+bool log_relocation_is_due(const struct log *log) {
+    /* What is moved must not need the file that a full disk has no room for. */
+    bool is_early = log->is_short_of_room && log->n_spares > 0;
+    if (log->relocating || log->relocations > 0 || log->closing ||
+        log->segments.n <= (is_early ? 1 : THRESHOLD(RELOCATE_SEGMENTS))) {
+        return false;
+    }
+    uint64_t live = log_index_oldest_live_total(log->index);
+    uint64_t most = log->segments.n > THRESHOLD(RELOCATE_SEGMENTS_LATE)
+                        ? log->files.segment_size / 2
+                        : log->files.segment_size / 8;
+    return live > 0 && log_index_oldest_live_bytes(log->index) <= most;
+}
+
+static void relocate_after(uv_work_t *work, int status) {
+    (void)status;
+    struct read *read = work->data;
+    struct log *log = read->log;
+    read_release_segments(read);
+    log->relocating = false;
+    if (read->code != ERROR_NONE && !log->closing && !read_was_moved(read) &&
+        read_still_valid(read)) {
+        assert_fatal(
+            "cannot read an entry of group %u in the oldest log segment in %s: %s; rebuild "
+            "this node from its peers",
+            read->batch.items[0].group, log->dir, error_describe(read->code));
+    }
+    for (unsigned k = 0; k < read->batch.n && read->code == ERROR_NONE && !log->closing; k++) {
+        struct log_read_item *item = &read->batch.items[k];
+        const struct log_index_entry *entry = log_index_get(log->index, item->group, item->index);
+        if (entry == NULL || entry->pending || entry->location.segment != item->location.segment ||
+            entry->location.unit != item->location.unit) {
+            continue; /* replaced or cut meanwhile */
+        }
+        struct log_op *op = log_op_new(LOG_OP_RELOCATE, item->group, item->index, 0, 1);
+        op->from = item->location;
+        log_op_set_entry(op, 0, item->entry.term, item->entry.kind, item->entry.payload);
+        log->relocations++;
+        log_push(log, op, false);
+    }
+    read_free(read);
+    log_hand_over_lazy(log);
+    log_maybe_closed(log);
+}
+
+static void relocate_collect(struct log *log, struct read *read, unsigned group, uint64_t *bytes) {
+    struct log_group_state state = log_index_state(log->index, group);
+    uint32_t oldest = log_index_segment_oldest(log->index);
+    uint64_t left = log_index_oldest_live(log->index, group);
+    for (uint64_t i = state.first; i <= state.last && left > 0; i++) {
+        const struct log_index_entry *entry = log_index_get(log->index, group, i);
+        if (entry->pending || entry->location.segment != oldest) {
+            continue;
+        }
+        if (read->batch.n == RELOCATE_ENTRIES || *bytes >= THRESHOLD(RELOCATE_BYTES)) {
+            return;
+        }
+        *bytes += entry->size;
+        left--;
+        read_add(read, group, i, entry);
+    }
+}
+
+void log_relocate(struct log *log) {
+    struct read *read = read_new(log, 0, RELOCATE_ENTRIES);
+    uint64_t bytes = 0;
+    for (unsigned g = 0; g < log_groups(log); g++) {
+        if (log_index_oldest_live(log->index, g) > 0) {
+            relocate_collect(log, read, g, &bytes);
+        }
+    }
+    log->relocating = true;
+    read_start(read, relocate_after);
+}

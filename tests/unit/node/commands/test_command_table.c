@@ -1,0 +1,196 @@
+/* The table of commands, and what is made of it: the tables of docs/commands.md, and the list that
+ * the in-memory kv of the Node.js package has.
+ *
+ *     UPDATE_DOCS=1 build/tests/unit/test_command_table
+ *
+ * writes them anew. */
+#include <ctype.h>
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "base/mem.h"
+#include "node/commands/commands.h"
+#include "node/sessions/access.h"
+#include "tests/unit/docs_table.h"
+#include "tests/unit/test.h"
+
+/* Whether its words are those that its operation takes; they are taken without a look at argc. */
+static bool fits_operation(const struct verb *verb) {
+    const struct command_rule *rule = command_rule_of((unsigned)verb->operation);
+    const char *args = rule->args;
+    bool repeats = rule->repeats;
+    int words = 1;
+    for (const char *letter = args; *letter != '\0'; letter++) {
+        assert_non_null(strchr(repeats ? "kvp" : "kviofpl", *letter));
+        words += *letter != 'l';
+    }
+    return verb->arity == (repeats ? -words : words);
+}
+
+TEST(table_is_sorted_and_complete) {
+    unsigned count;
+    const struct verb *container = NULL;
+    const struct verb *verbs = verb_table(&count);
+    for (unsigned i = 0; i < count; i++) {
+        const struct verb *verb = &verbs[i];
+        bool is_sub = strchr(verb->name, '|') != NULL;
+        const struct verb *before = is_sub ? verb - 1 : container;
+        if (before != NULL && strcmp(before->name, verb->name) >= 0) {
+            fail_msg("protocol/commands.h has %s before %s: names go by their letters",
+                     before->name, verb->name);
+        }
+        container = is_sub ? container : verb;
+        assert_ptr_equal(is_sub ? verb_find_subcommand(container, slice_of(verb_last_word(verb)))
+                                : verb_find(slice_of(verb->name)),
+                         verb);
+        assert_true(strlen(verb->summary) > 0 && strlen(verb->group) > 0);
+        assert_true(verb->handler != NULL || (verb->flags & VERB_CONTAINER) != 0);
+        assert_true(verb->handler != verb_submit || fits_operation(verb));
+        /* What takes keys reads or writes, never both. */
+        bool reads = (verb->flags & VERB_READONLY) != 0, writes = (verb->flags & VERB_WRITE) != 0;
+        assert_false(reads && writes);
+        assert_true(verb->first_key == 0 || reads || writes);
+        assert_int_equal((verb->flags & VERB_CONTAINER) != 0, verb_subcommand(verb, 0) != NULL);
+    }
+}
+
+TEST(lookup) {
+    assert_string_equal(verb_find(slice_of("GeT"))->name, "get");
+    assert_null(verb_find(slice_of("ge")));
+    assert_null(verb_find(slice_of("gets")));
+    assert_null(verb_find(slice_of("")));
+    assert_null(verb_find(slice_make("get\0", 4)));
+    assert_null(verb_find(slice_of("zzz")));
+    assert_null(verb_find_subcommand(verb_find(slice_of("client")), slice_of("kill")));
+    assert_true(verb_accepts(verb_find(slice_of("get")), 2));
+    assert_false(verb_accepts(verb_find(slice_of("get")), 3));
+    assert_true(verb_accepts(verb_find(slice_of("del")), 9));
+    assert_false(verb_accepts(verb_find(slice_of("del")), 1));
+}
+
+/* Each role may do what the one before it may, but for the first: without authentication everything
+ * is allowed. A token for reading is one whose writes the state machine refuses. */
+static const struct {
+    enum session_role role;
+    bool only_reads;
+    const char *name; /* in the page */
+} roles[] = {{ROLE_OPEN, false, ""},           {ROLE_NONE, false, "anybody"},
+             {ROLE_TOKEN, true, "reader"},     {ROLE_TOKEN, false, "writer"},
+             {ROLE_SERVICE, false, "service"}, {ROLE_ADMIN, false, "admin"}};
+enum { ROLES = sizeof roles / sizeof roles[0] };
+
+static bool may(unsigned role, const struct verb *verb) {
+    enum permission permission = permission_of(roles[role].role, verb->flags);
+    assert_int_not_equal(permission, role == 1 ? PERMISSION_NOPERM : PERMISSION_NOAUTH);
+    return permission == PERMISSION_GIVEN &&
+           !(roles[role].only_reads && (verb->flags & VERB_WRITE) != 0);
+}
+
+static const char *least_role(const struct verb *verb) {
+    unsigned least = 1;
+    assert_true(may(0, verb) && may(ROLES - 1, verb));
+    while (!may(least, verb)) {
+        least++;
+    }
+    for (unsigned role = least; role < ROLES; role++) {
+        assert_true(may(role, verb));
+    }
+    return roles[least].name;
+}
+
+/* --- the page --------------------------------------------------------------------------------- */
+
+static void put_name(struct buffer *out, const struct verb *verb) {
+    for (const char *c = verb->name; *c != '\0'; c++) {
+        buffer_put_u8(out, *c == '|' ? ' ' : (uint8_t)toupper((unsigned char)*c));
+    }
+}
+
+/* A row for each role with the names of Redis's commands; what needs a subcommand is not listed. */
+static void put_names(struct buffer *out) {
+    unsigned count;
+    const struct verb *verbs = verb_table(&count);
+    for (unsigned role = 1; role < ROLES; role++) {
+        bool is_first = true;
+        for (unsigned i = 0; i < count; i++) {
+            if (verbs[i].handler != NULL && (verbs[i].flags & VERB_OWN) == 0 &&
+                strcmp(least_role(&verbs[i]), roles[role].name) == 0) {
+                buffer_printf(out, is_first ? "| %s | `" : ", `", roles[role].name);
+                put_name(out, &verbs[i]);
+                buffer_put_u8(out, '`');
+                is_first = false;
+            }
+        }
+        buffer_printf(out, "%s", is_first ? "" : " |\n");
+    }
+}
+
+/* What the page says in a row's last cell stays; the table does not have it. */
+static void put_remark(struct buffer *out, const char *page, struct slice start) {
+    char row[64];
+    snprintf(row, sizeof row, "%.*s", (int)start.size, (const char *)start.data);
+    const char *found = strstr(page, row);
+    while (found != NULL && found[start.size] != ' ' && found[start.size] != '`') {
+        found = strstr(found + 1, row);
+    }
+    const char *end = found != NULL ? strstr(found, " |\n") : NULL;
+    const char *cell = end;
+    while (cell != NULL && cell[-1] != '|') {
+        cell--;
+    }
+    buffer_append(out, cell, (size_t)(end - cell));
+}
+
+/* A row for each command that Redis does not have. */
+static void put_rows(struct buffer *out, const char *page) {
+    unsigned count;
+    const struct verb *verbs = verb_table(&count);
+    for (unsigned i = 0; i < count; i++) {
+        if (verbs[i].handler == NULL || (verbs[i].flags & VERB_OWN) == 0) {
+            continue;
+        }
+        struct buffer start = {0};
+        buffer_append_slice(&start, slice_of("| `"));
+        put_name(&start, &verbs[i]);
+        buffer_append_slice(out, buffer_slice(&start));
+        buffer_printf(out, "%s", verbs[i].syntax[0] != '\0' ? " " : "");
+        for (const char *c = verbs[i].syntax; *c != '\0'; c++) {
+            buffer_append(out, "\\", *c == '|'); /* a bar would end the cell */
+            buffer_put_u8(out, (uint8_t)*c);
+        }
+        buffer_printf(out, "` | %s | %s |", verbs[i].summary, least_role(&verbs[i]));
+        put_remark(out, page, buffer_slice(&start));
+        buffer_append_slice(out, slice_of(" |\n"));
+        buffer_free(&start);
+    }
+}
+
+TEST(the_page_has_every_command) {
+    struct buffer page = docs_read("commands.md");
+    struct buffer names = {0};
+    struct buffer rows = {0};
+    put_names(&names);
+    put_rows(&rows, (const char *)page.data);
+    docs_check_table("commands.md", "\n| who | commands |\n|---|---|\n", buffer_slice(&names));
+    docs_check_table("commands.md", "\n| command | what it does | who | |\n|---|---|---|---|\n",
+                     buffer_slice(&rows));
+    buffer_free(&page);
+    buffer_free(&names);
+    buffer_free(&rows);
+}
+
+/* Subcommands follow from their handlers there. */
+TEST(the_nodejs_package_has_every_command) {
+    static const char list[] = "../client/nodejs/lib/command-table.js";
+    struct buffer rows = {0};
+    unsigned count;
+    const struct verb *verbs = verb_table(&count);
+    for (unsigned i = 0; i < count; i++) {
+        if (strchr(verbs[i].name, '|') == NULL) {
+            buffer_printf(&rows, "  %s: [%d%s],\n", verbs[i].name, verbs[i].arity,
+                          (verbs[i].flags & VERB_CONNECTION) != 0 ? ", true" : "");
+        }
+    }
+    docs_check_table(list, "\n  // By name.\n", buffer_slice(&rows));
+    buffer_free(&rows);
+}

@@ -1,0 +1,85 @@
+/* Commands that nodes of the release before do not know, while those may still lead: a new cluster
+ * is past that in a moment, so what can be answered in another way is. */
+#include "node/machine/machine.h"
+#include "tests/unit/node/sessions/session_fixture.h"
+#include "tests/unit/test.h"
+
+static int setup(void **state) {
+    (void)state;
+    session_fixture_begin(session_fixture_limits(16), (struct session_port){0});
+    t.status = (struct status){.level = MACHINE_LEVEL_2 - 1, .n_nodes = 3};
+    return 0;
+}
+
+static void complete_reply(unsigned i, const char *text) {
+    struct result result = {.kind = RESULT_REPLY};
+    buffer_append(&result.data, text, strlen(text));
+    complete(i, result);
+}
+
+TEST_WITH(browse_is_answered_here, setup, session_fixture_end) {
+    feed("BROWSE a\r\n");
+    assert_int_equal(command_of(0).kind, COMMAND_EXISTS);
+    assert_int_equal(t.ops[0]->level, READ_LINEARIZABLE);
+    t.ops[0]->seen_index = 77;
+    complete_integer(0, 0);
+    resume();
+    assert_int_equal(command_of(1).kind, COMMAND_BROWSE);
+    assert_int_equal(t.ops[1]->level, READ_SESSION);
+    assert_int_equal(t.ops[1]->min_index, 77);
+    complete_reply(1, "*0\r\n");
+    assert_string_equal(sent(), "*0\r\n");
+
+    feed("BROWSE a\r\n");
+    complete_error(2, ERROR_NOLEADER, "nobody leads");
+    assert_string_equal(sent(), "-NOLEADER nobody leads\r\n");
+}
+
+TEST_WITH(browse_asks_a_leader_that_knows_it, setup, session_fixture_end) {
+    t.status.level = MACHINE_LEVEL_2;
+    feed("BROWSE a\r\n");
+    assert_int_equal(command_of(0).kind, COMMAND_BROWSE);
+    assert_int_equal(t.ops[0]->level, READ_LINEARIZABLE);
+}
+
+TEST_WITH(what_has_no_older_words_is_refused, setup, session_fixture_end) {
+    static const char *const texts[] = {"ATOMIC SUM n 1\r\n", "BROWSE a TO b\r\n",
+                                        "BROWSE a VALUES\r\n"};
+    t.status.level = MACHINE_LEVEL_3 - 1;
+    for (size_t i = 0; i < sizeof texts / sizeof texts[0]; i++) {
+        feed(texts[i]);
+        assert_non_null(strstr(sent(), " needs feature level 3, see CLUSTER LEVEL"));
+    }
+    assert_int_equal(t.n_ops, 0);
+    t.status.level = MACHINE_LEVEL_3;
+    feed("ATOMIC SUM n 1\r\n");
+    assert_int_equal(command_of(0).kind, COMMAND_ATOMIC);
+}
+
+TEST_WITH(a_node_that_catches_up_refuses_nothing_for_good, setup, session_fixture_end) {
+    t.status.is_level_unsure = true;
+    feed("ATOMIC SUM n 1\r\n");
+    assert_string_equal(sent(),
+                        "-NOLEADER this node has yet to hear the cluster's feature level\r\n");
+    assert_int_equal(t.n_ops, 0);
+}
+
+TEST_WITH(script_flush_waits, setup, session_fixture_end) {
+    feed("SCRIPT FLUSH\r\n");
+    assert_int_equal(command_of(0).kind, COMMAND_PERSIST);
+    complete_integer(0, 0);
+    resume();
+    assert_int_equal(command_of(1).kind, COMMAND_EVAL); /* which waits */
+    complete_reply(1, "-NOSCRIPT No matching script. Please use EVAL.\r\n");
+    resume();
+    assert_int_equal(command_of(2).kind, COMMAND_CLEAR);
+    complete_ok(2);
+    assert_string_equal(sent(), "+OK\r\n");
+
+    feed("SCRIPT FLUSH\r\n");
+    complete_integer(3, 0);
+    resume();
+    complete_error(4, ERROR_GENERIC, "scripts begin later");
+    assert_string_equal(sent(), "-ERR scripts begin later\r\n");
+    assert_int_equal(t.n_ops, 5);
+}

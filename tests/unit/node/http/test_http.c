@@ -1,0 +1,642 @@
+/* What HTTP decides without a socket: heads and queries, whom the doors let in, what a pass is
+ * worth, replies of sessions. */
+#include <stdio.h>
+#include <stdlib.h>
+#include <zlib.h>
+
+#include "base/mem.h"
+#include "node/http/api/api.h"
+#include "node/http/api/tags.h"
+#include "node/http/server/doors.h"
+#include "node/http/server/http_internal.h"
+#include "node/http/server/pass.h"
+#include "node/http/server/reply.h"
+#include "node/http/server/sign_outs.h"
+#include "tests/unit/base/tls_fixture.h"
+#include "tests/unit/docs_table.h"
+#include "tests/unit/test.h"
+
+static void assert_slice(struct slice slice, const char *text) {
+    if (!slice_equal(slice, slice_of(text))) {
+        fail_msg("'%.*s' is not '%s'", (int)slice.size, (const char *)slice.data, text);
+    }
+}
+
+/* ---- heads ---- */
+
+static unsigned parse(const char *text, struct http_request *request) {
+    const char *reason = NULL;
+    struct slice head = slice_of(text);
+    assert_int_equal(http_head_size(head, 0), head.size);
+    return http_request_parse(head, request, &reason);
+}
+
+TEST(a_head_is_read) {
+    struct http_request request;
+    assert_int_equal(parse("PUT /api/v1/key?key=a%20b HTTP/1.1\r\nhost: node:7301\r\n"
+                           "Content-Length: 12\r\nOrigin:  http://x \r\nX-Invoke-KV: 1\r\n"
+                           "Expect: 100-continue\r\nOther: 1\r\nOther: 2\r\n\r\n",
+                           &request),
+                     0);
+    assert_slice(request.method, "PUT");
+    assert_slice(request.path, "/api/v1/key");
+    assert_slice(request.query, "key=a%20b");
+    assert_slice(request.host, "node:7301");
+    assert_slice(request.origin, "http://x");
+    assert_int_equal(request.length, 12);
+    assert_true(request.has_mark && request.keeps_alive && request.expects_continue);
+    assert_int_equal(parse("GET / HTTP/1.0\r\n\r\n", &request), 0);
+    assert_true(request.is_old && !request.keeps_alive);
+    assert_int_equal(parse("GET / HTTP/1.0\r\nConnection: Keep-Alive\r\n\r\n", &request), 0);
+    assert_true(request.keeps_alive);
+    assert_int_equal(parse("GET / HTTP/1.1\r\nConnection: x, close\r\n\r\n", &request), 0);
+    assert_false(request.keeps_alive);
+}
+
+/* Shell scripts write LF alone, proxies pass lists on in several lines, and some clients end a body
+ * with an empty line. */
+TEST(heads_of_simple_clients_are_read) {
+    struct http_request request;
+    assert_int_equal(parse("GET /readyz HTTP/1.0\nHost: x\n\n", &request), 0);
+    assert_slice(request.path, "/readyz");
+    assert_slice(request.host, "x");
+    assert_true(request.is_old && request.is_bare);
+    assert_int_equal(parse("\r\nGET /readyz HTTP/1.1\r\n\r\n", &request), 0);
+    assert_slice(request.path, "/readyz");
+    assert_false(request.is_bare);
+    assert_int_equal(
+        parse("GET / HTTP/1.1\r\nAccept-Encoding: gzip\r\nAccept-Encoding: br\r\n\r\n", &request),
+        0);
+}
+
+TEST(bad_heads_are_refused) {
+    static const struct {
+        const char *text;
+        unsigned status;
+    } cases[] = {{"\r\n\r\n", 400},
+                 {"GET\r\n\r\n", 400},
+                 {"GET /\r\n\r\n", 400},
+                 {"GET / HTTP/2.0\r\n\r\n", 505},
+                 {"GET / http/1.1\r\n\r\n", 505},
+                 {"GET http://x/ HTTP/1.1\r\n\r\n", 400},
+                 {"G T / HTTP/1.1\r\n\r\n", 400},
+                 {"GET /\x01 HTTP/1.1\r\n\r\n", 400},
+                 {"GET / HTTP/1.1\nHost: x\r\n\r\n", 400},
+                 {"GET / HTTP/1.1\r\nHost: x\nOrigin: y\r\n\r\n", 400},
+                 {"GET / HTTP/1.1\r\nHost: x\n\n", 400},
+
+                 {"GET / HTTP/1.1\r\nHost x\r\n\r\n", 400},
+                 {"GET / HTTP/1.1\r\nHost : x\r\n\r\n", 400},
+                 {"GET / HTTP/1.1\r\nHost: x\r\n y\r\n\r\n", 400},
+                 {"GET / HTTP/1.1\r\nHost: x\r\nhost: y\r\n\r\n", 400},
+                 {"PUT / HTTP/1.1\r\nContent-Length: 1\r\nContent-Length: 1\r\n\r\n", 400},
+                 {"PUT / HTTP/1.1\r\nContent-Length: -1\r\n\r\n", 400},
+                 {"PUT / HTTP/1.1\r\nContent-Length: +1\r\n\r\n", 400},
+                 {"PUT / HTTP/1.1\r\nContent-Length: 99999999999999999999\r\n\r\n", 400},
+                 {"PUT / HTTP/1.1\r\nTransfer-Encoding: chunked\r\n\r\n", 411}};
+    for (size_t i = 0; i < sizeof cases / sizeof cases[0]; i++) {
+        struct http_request request;
+        unsigned status = parse(cases[i].text, &request);
+        if (status != cases[i].status) {
+            fail_msg("%u for case %zu: %s", status, i, cases[i].text);
+        }
+    }
+}
+
+TEST(the_end_of_a_head_is_found_in_pieces) {
+    static const char text[] = "GET / HTTP/1.1\r\n\r\nbody";
+    size_t searched = 0;
+    for (size_t size = 0; size < sizeof text; size++) {
+        size_t head = http_head_size(slice_make(text, size), searched);
+        assert_int_equal(head, size >= 18 ? 18 : 0);
+        searched = head == 0 ? size : searched;
+    }
+}
+
+TEST(queries) {
+    static const char query[] = "a=1&key=%ff%00+x%2B&b&key=2&bad=%f&worse=%zz&%61=3&e=";
+    struct buffer out = {0};
+    struct slice text = slice_of(query);
+    assert_true(http_query_get(text, "key", &out));
+    assert_memory_equal(out.data, "\xff\0 x+", 5);
+    assert_int_equal(out.size, 5);
+    assert_false(http_query_get(text, "bad", &out));
+    assert_false(http_query_get(text, "worse", &out));
+    assert_false(http_query_get(text, "c", &out));
+    assert_int_equal(out.size, 5);
+    assert_true(http_query_has(text, "b") && http_query_has(text, "e"));
+    assert_false(http_query_has(text, "c") || http_query_has(slice_of(""), "a"));
+    buffer_free(&out);
+}
+
+/* ---- compression ---- */
+
+TEST(clients_say_whether_they_take_gzip) {
+    static const char *const takes[] = {
+        "gzip",   "br, GZIP;q=0.5", "deflate ,gzip; q=1", "*",
+        "x-gzip", "br;q=0, *",      "gzip;level=1",       "gzip;q=0.001"};
+    static const char *const refuses[] = {
+        "", "br", "gzip;q=0", "*, gzip;q=0.000", "*;q=0", "gzip2", "identity", ",", "gzip; q = 0"};
+    for (size_t i = 0; i < sizeof takes / sizeof takes[0]; i++) {
+        assert_true(http_accepts_gzip(slice_of(takes[i])));
+    }
+    for (size_t i = 0; i < sizeof refuses / sizeof refuses[0]; i++) {
+        assert_false(http_accepts_gzip(slice_of(refuses[i])));
+    }
+}
+
+TEST(compression_has_its_share_of_time) {
+    struct gzip_time time;
+    gzip_time_init(&time);
+    uint64_t now_ms = time.since_ms;
+    gzip_time_use(&time, 2 * GZIP_US_MOST);
+    assert_false(gzip_time_is_left(&time, now_ms));
+    assert_false(gzip_time_is_left(&time, now_ms + GZIP_US_MOST / GZIP_US_EACH_MS));
+    assert_true(gzip_time_is_left(&time, now_ms + GZIP_US_MOST / GZIP_US_EACH_MS + 1));
+    assert_true(gzip_time_is_left(&time, now_ms + 1000000000)); /* does not gather for ever */
+    gzip_time_use(&time, GZIP_US_MOST);
+    assert_false(gzip_time_is_left(&time, now_ms + 1000000000));
+}
+
+static void inflate_all(struct slice bytes, struct buffer *out) {
+    z_stream stream = {.next_in = (Bytef *)(uintptr_t)bytes.data, .avail_in = (uInt)bytes.size};
+    int result = inflateInit2(&stream, MAX_WBITS + 16);
+    while (result == Z_OK) {
+        buffer_reserve(out, 65536);
+        stream.next_out = out->data + out->size;
+        stream.avail_out = 65536;
+        result = inflate(&stream, Z_NO_FLUSH);
+        out->size = (size_t)(stream.next_out - out->data);
+    }
+    assert_int_equal(result, Z_STREAM_END);
+    assert_int_equal(stream.avail_in, 0);
+    (void)inflateEnd(&stream);
+}
+
+/* Time that ends and comes back within an answer leaves no mark in what the client reads. */
+TEST(a_stream_stays_whole_without_time) {
+    struct gzip_time time;
+    struct buffer text = {0}, sent = {0}, read = {0};
+    gzip_time_init(&time);
+    assert_null((gzip_time_use(&time, INT32_MAX), gzip_open(&time)));
+    gzip_time_init(&time);
+    struct gzip *gzip = gzip_open(&time);
+    for (unsigned i = 0; i < 40; i++) {
+        size_t before = text.size;
+        for (unsigned k = 0; k < 5000 * (i % 7); k++) {
+            buffer_printf(&text, "%u,", k * i);
+        }
+        time.left_us = i % 3 == 0 ? INT64_MIN / 2 : GZIP_US_MOST;
+        gzip_write(gzip, slice_make(text.data + before, text.size - before), i == 39, &sent);
+    }
+    gzip_free(gzip);
+    assert_true(sent.size < text.size);
+    inflate_all(buffer_slice(&sent), &read);
+    assert_int_equal(read.size, text.size);
+    assert_memory_equal(read.data, text.data, text.size);
+    buffer_free(&text);
+    buffer_free(&sent);
+    buffer_free(&read);
+}
+
+/* ---- entity tags ---- */
+
+TEST(tags_name_versions) {
+    static const struct {
+        const char *list;
+        bool for_reads;
+        bool for_writes;
+    } cases[] = {{"\"12\"", true, true},
+                 {"\"12-gzip\"", true, true},
+                 {"W/\"12\"", true, false},
+                 {"\"1\", \"12\"", true, true},
+                 {"\"a,b\" ,W/\"\",, \"12\"", true, true},
+                 {"\"1\"", false, false},
+                 {"\"012\"", false, false},
+                 {"\"12\" \"13\"", false, false},
+                 {"12", false, false}};
+    for (size_t i = 0; i < sizeof cases / sizeof cases[0]; i++) {
+        struct slice list = slice_of(cases[i].list);
+        assert_int_equal(tags_name(list, 12, false), cases[i].for_reads);
+        assert_int_equal(tags_name(list, 12, true), cases[i].for_writes);
+    }
+}
+
+TEST(lists_of_tags_are_checked) {
+    static const char *const bad[] = {"",       "12",       "\"12", "'12'",     "\"1\" \"2\"",
+                                      "\"1\"2", "w/\"12\"", ",",    "\"1\", *", "W/"};
+    assert_int_equal(tags_read(slice_of("*")), TAGS_ANY);
+    assert_int_equal(tags_read(slice_of("\"1\", W/\"2\" , \"\"")), TAGS_LIST);
+    for (size_t i = 0; i < sizeof bad / sizeof bad[0]; i++) {
+        if (tags_read(slice_of(bad[i])) != TAGS_BAD) {
+            fail_msg("'%s' was taken", bad[i]);
+        }
+    }
+}
+
+/* ---- bounds ---- */
+
+static void arrive(struct http *http, struct http_connection *connection) {
+    *connection = (struct http_connection){.http = http, .wire = {.fd = -1}};
+    list_push(&http->connections, &connection->link);
+    http->n_connections++;
+}
+
+/* Bodies that grow together until nothing fits: one of them gives way, and the others get on. */
+TEST(who_finds_no_room_makes_some) {
+    struct http http = {.held_max = 100, .mutex = PTHREAD_MUTEX_INITIALIZER};
+    struct http_connection one;
+    struct http_connection other;
+    list_init(&http.connections);
+    arrive(&http, &one);
+    arrive(&http, &other);
+    assert_true(http_hold(&one, 50));
+    assert_true(http_hold(&other, 50));
+    assert_false(http_hold(&one, 1));
+    assert_true(http_hold(&other, 50));
+    http_release(&one);
+    assert_int_equal(http.held, 100);
+    http_release(&other);
+    assert_int_equal(http.held, 0);
+}
+
+/* Whoever is at work stays; of the others the one that has been silent for longest goes. */
+TEST(idle_connections_make_room) {
+    static struct http_connection connections[HTTP_CONNECTIONS];
+    struct http http = {.mutex = PTHREAD_MUTEX_INITIALIZER};
+    list_init(&http.connections);
+    for (unsigned i = 0; i < HTTP_CONNECTIONS; i++) {
+        assert_true(http_make_room(&http));
+        arrive(&http, &connections[i]);
+    }
+    assert_true(http_begin_request(&connections[0]));
+    http_release(&connections[1]); /* has just been answered */
+    assert_true(http_make_room(&http));
+    assert_false(connections[0].has_ended || connections[1].has_ended || connections[3].has_ended);
+    assert_true(connections[2].has_ended);
+    assert_false(http_begin_request(&connections[2])); /* its request came too late */
+}
+
+TEST(a_project_leaves_streams_to_others) {
+    static struct http_connection connections[HTTP_STREAMS];
+    struct http http = {.mutex = PTHREAD_MUTEX_INITIALIZER};
+    unsigned n_of_shop = 0;
+    list_init(&http.connections);
+    for (unsigned i = 0; i < HTTP_STREAMS; i++) {
+        arrive(&http, &connections[i]);
+        assert_true(http_begin_request(&connections[i]));
+        bool is_stream = http_become_stream(&connections[i], slice_of("shop"));
+        n_of_shop += is_stream;
+        if (!is_stream) {
+            http_release(&connections[i]);
+        }
+    }
+    assert_int_equal(n_of_shop, HTTP_STREAMS / 2);
+    assert_true(http_begin_request(&connections[HTTP_STREAMS - 1]));
+    assert_true(http_become_stream(&connections[HTTP_STREAMS - 1], slice_of("other")));
+    for (unsigned i = 0; i < HTTP_STREAMS; i++) {
+        http_release(&connections[i]);
+        buffer_free(&connections[i].project);
+    }
+    assert_int_equal(http.n_requests + http.n_streams, 0);
+}
+
+/* ---- doors ---- */
+
+/* Two nodes: the one that is asked, and another. */
+static struct doors doors;
+
+static int setup_doors(void **state) {
+    (void)state;
+    doors = (struct doors){.has_auth = true, .listen = "0.0.0.0", .n_nodes = 2};
+    doors.nodes[0] = (struct door_node){"kv-1.example", "10.0.0.1", "https://kv-1.example:7301"};
+    doors.nodes[1] = (struct door_node){"kv-2.example", "10.0.0.2", "https://kv-2.example:7301"};
+    return 0;
+}
+
+static enum door try_door(const char *method, const char *host, const char *origin, bool has_mark,
+                          const struct visitor *visitor) {
+    char words[DOOR_WORDS];
+    struct http_request request = {
+        .method = slice_of(method), .host = slice_of(host), .has_mark = has_mark};
+    if (origin != NULL) {
+        request.origin = slice_of(origin);
+    }
+    enum door door = doors_try(&doors, visitor, &request, words);
+    assert_true((door == DOOR_OPEN) == (words[0] == '\0'));
+    return door;
+}
+
+static const struct visitor local = {.is_local = true};
+static const struct visitor far_away = {.has_tls = true};
+
+TEST_WITH(other_hosts_need_tls_and_authentication, setup_doors, NULL) {
+    const struct visitor plain = {.has_tls = false};
+    assert_int_equal(try_door("GET", "10.0.0.1", NULL, false, &far_away), DOOR_OPEN);
+    assert_int_equal(try_door("GET", "10.0.0.1", NULL, false, &plain), DOOR_INSECURE);
+    assert_int_equal(try_door("GET", "127.0.0.1", NULL, false, &local), DOOR_OPEN);
+    doors.has_auth = false;
+    assert_int_equal(try_door("GET", "10.0.0.1", NULL, false, &far_away), DOOR_INSECURE);
+    assert_int_equal(try_door("GET", "127.0.0.1", NULL, false, &local), DOOR_OPEN);
+}
+
+TEST_WITH(names_that_are_not_the_clusters_are_refused, setup_doors, NULL) {
+    static const char *const known[] = {"127.0.0.1",          "127.0.0.1:7301",    "[::1]:7301",
+                                        "localhost",          "kv-1.example:7301", "KV-2.example",
+                                        "192.0.2.7",          "10.0.0.2:80",       "LOCALHOST",
+                                        "kv-1.example.:7301", "localhost."};
+    static const char *const strange[] = {"",
+                                          "evil.example",
+                                          "evil.example:7301",
+                                          "localhost.evil.example",
+                                          "[::1",
+                                          "kv-1.example.evil",
+                                          "127.0.0.1.evil",
+                                          "7301",
+                                          ":7301",
+                                          ".",
+                                          "kv-1.example.."};
+    for (size_t i = 0; i < sizeof known / sizeof known[0]; i++) {
+        assert_int_equal(try_door("GET", known[i], NULL, false, &local), DOOR_OPEN);
+    }
+    for (size_t i = 0; i < sizeof strange / sizeof strange[0]; i++) {
+        assert_int_equal(try_door("GET", strange[i], NULL, false, &local), DOOR_HOST);
+    }
+}
+
+TEST_WITH(a_certificates_names_are_known, setup_doors, NULL) {
+    struct tls_authority authority;
+    struct tls_pair pair;
+    struct tls_keys *keys = NULL;
+    struct error error;
+    tls_authority_make(&authority, "ours");
+    tls_pair_make(&pair, &authority,
+                  &(struct tls_wish){.names = "DNS:kv.example.org, DNS:*.kv.example.org"});
+    const struct tls_settings settings = tls_settings_of(&pair, &authority, TLS_VERIFY_OFF);
+    assert_int_equal(tls_keys_load(&keys, &settings, &error), ERROR_NONE);
+    assert_int_equal(try_door("GET", "kv.example.org", NULL, false, &far_away), DOOR_HOST);
+    doors.tls = keys;
+    assert_int_equal(try_door("GET", "kv.example.org", NULL, false, &far_away), DOOR_OPEN);
+    assert_int_equal(try_door("GET", "a.kv.example.org:1", NULL, false, &far_away), DOOR_OPEN);
+    assert_int_equal(try_door("GET", "example.org", NULL, false, &far_away), DOOR_HOST);
+    tls_keys_free(keys);
+    tls_pair_free(&pair);
+    tls_authority_free(&authority);
+}
+
+TEST_WITH(only_pages_of_the_cluster_may_ask, setup_doors, NULL) {
+    static const struct {
+        const char *host;
+        const char *origin;
+        enum door door;
+    } cases[] = {{"kv-1.example:7301", "https://kv-1.example:7301", DOOR_OPEN},
+                 {"kv-1.example:7301", "https://kv-2.example:7301", DOOR_OPEN},
+                 {"10.0.0.1:7301", "https://10.0.0.2:7301", DOOR_OPEN},
+                 {"kv-1.example:7301", "https://kv-2.example:80", DOOR_ORIGIN},
+                 {"kv-1.example:7301", "https://kv-2.example", DOOR_ORIGIN},
+                 {"kv-1.example:7301", "https://evil.example:7301", DOOR_ORIGIN},
+                 {"kv-1.example:7301", "https://192.0.2.7:7301", DOOR_ORIGIN},
+                 {"kv-1.example:7301", "http://127.0.0.1:7301", DOOR_ORIGIN},
+                 {"127.0.0.1:7301", "http://localhost:7301", DOOR_OPEN},
+                 {"127.0.0.1:7301", "http://localhost:3000", DOOR_ORIGIN},
+                 {"kv-1.example:7301", "null", DOOR_ORIGIN},
+                 {"kv-1.example:7301", "", DOOR_ORIGIN},
+                 {"kv-1.example:7301", "file://kv-1.example:7301", DOOR_ORIGIN}};
+    for (size_t i = 0; i < sizeof cases / sizeof cases[0]; i++) {
+        enum door door = try_door("GET", cases[i].host, cases[i].origin, true, &local);
+        if (door != cases[i].door) {
+            fail_msg("%s at %s: %d", cases[i].origin, cases[i].host, (int)door);
+        }
+    }
+}
+
+/* Browsers leave a scheme's own port out of the origin. */
+TEST_WITH(pages_at_a_schemes_own_port_may_ask, setup_doors, NULL) {
+    doors.nodes[1] = (struct door_node){"kv-2.example", "10.0.0.2", "https://kv-2.example:443"};
+    assert_int_equal(try_door("GET", "kv-1.example", "https://kv-2.example", true, &local),
+                     DOOR_OPEN);
+    assert_int_equal(try_door("GET", "kv-1.example", "http://kv-2.example", true, &local),
+                     DOOR_ORIGIN);
+}
+
+/* Browsers write an IPv6 address in their way, and leave it out of a policy. */
+TEST_WITH(nodes_with_ipv6_addresses_know_each_other, setup_doors, NULL) {
+    struct buffer policy = {0};
+    doors.nodes[0] = (struct door_node){"FD00:0::1", "fd00::1", "https://[FD00:0::1]:7301"};
+    doors.nodes[1] = (struct door_node){"10.0.0.2", "10.0.0.2", "https://[fd00::2]:7301"};
+    doors_write_origins(&doors, &policy);
+    assert_slice(buffer_slice(&policy), " https://*:7301 https://*:7301");
+    buffer_free(&policy);
+    assert_int_equal(try_door("GET", "[fd00::2]:7301", "https://[fd00::1]:7301", true, &far_away),
+                     DOOR_OPEN);
+    assert_int_equal(try_door("GET", "[fd00::1]:7301", "https://[fd00::2]:7301", true, &far_away),
+                     DOOR_OPEN);
+    assert_int_equal(try_door("GET", "[fd00::1]:7301", "https://[fd00::3]:7301", true, &far_away),
+                     DOOR_ORIGIN);
+}
+
+TEST_WITH(changes_need_the_mark, setup_doors, NULL) {
+    static const char *const changing[] = {"POST", "PUT", "PATCH", "DELETE", "get", "X"};
+    for (size_t i = 0; i < sizeof changing / sizeof changing[0]; i++) {
+        assert_int_equal(try_door(changing[i], "localhost", NULL, false, &local), DOOR_MARK);
+        assert_int_equal(try_door(changing[i], "localhost", NULL, true, &local), DOOR_OPEN);
+    }
+    assert_int_equal(try_door("HEAD", "localhost", NULL, false, &local), DOOR_OPEN);
+    assert_int_equal(try_door("OPTIONS", "localhost", NULL, false, &local), DOOR_OPEN);
+}
+
+/* ---- passes ---- */
+
+enum { NOW_S = 1790000000 };
+
+static struct credentials credentials_of(uint8_t admin) {
+    struct credentials credentials = {.required = true, .has_admin = true};
+    memset(credentials.admin, admin, sizeof credentials.admin);
+    return credentials;
+}
+
+TEST(a_pass_is_good_on_every_node_until_it_ends) {
+    const struct credentials credentials = credentials_of(1);
+    struct pass pass = {.who = {.role = ROLE_TOKEN, .may_write = true, .token = 77},
+                        .since_s = NOW_S,
+                        .until_s = NOW_S + PASS_LASTS_S};
+    uint8_t key[PASS_KEY_SIZE], other[PASS_KEY_SIZE];
+    struct buffer text = {0};
+    struct pass read;
+    pass.who.project_size = 4;
+    memcpy(pass.who.project, "shop", 4);
+    pass_make_key(&credentials, "prod", key);
+    pass_make_key(&credentials, "prod", other); /* another node's */
+    pass_write(key, &pass, &text);
+    assert_true(pass_read(other, buffer_slice(&text), NOW_S, &read));
+    assert_int_equal(read.who.role, ROLE_TOKEN);
+    assert_true(read.who.may_write && read.who.token == 77);
+    assert_slice(slice_make(read.who.project, read.who.project_size), "shop");
+    assert_false(pass_read(key, buffer_slice(&text), NOW_S + PASS_LASTS_S, &read));
+    assert_false(pass_read(key, buffer_slice(&text), NOW_S - 2 * PASS_AHEAD_S, &read));
+    buffer_free(&text);
+}
+
+TEST(a_pass_is_worth_nothing_when_changed_or_elsewhere) {
+    const struct credentials credentials = credentials_of(1);
+    const struct credentials changed = credentials_of(2);
+    const struct pass pass = {.who = {.role = ROLE_SERVICE}, .until_s = NOW_S + 100};
+    uint8_t key[PASS_KEY_SIZE], other[PASS_KEY_SIZE];
+    struct buffer text = {0};
+    struct pass read;
+    pass_make_key(&credentials, "prod", key);
+    pass_write(key, &pass, &text);
+    assert_true(pass_read(key, buffer_slice(&text), NOW_S, &read));
+    for (size_t i = 0; i < text.size; i++) {
+        uint8_t before = text.data[i];
+        text.data[i] = before == 'A' ? 'B' : 'A';
+        assert_false(pass_read(key, buffer_slice(&text), NOW_S, &read));
+        assert_false(pass_read(key, slice_make(text.data, i), NOW_S, &read));
+        text.data[i] = before;
+    }
+    pass_make_key(&changed, "prod", other);
+    assert_false(pass_read(other, buffer_slice(&text), NOW_S, &read));
+    pass_make_key(&credentials, "test", other);
+    assert_false(pass_read(other, buffer_slice(&text), NOW_S, &read));
+    buffer_free(&text);
+}
+
+/* ---- sign-outs ---- */
+
+static struct pass pass_made(uint8_t number, uint64_t at_s) {
+    return (struct pass){.id = {number, 7}, .since_s = at_s, .until_s = at_s + PASS_LASTS_S};
+}
+
+/* What `from` says of itself, as another node hears it. */
+static void tell(const struct sign_outs *from, uint64_t now_s, struct sign_outs *to) {
+    struct buffer report = {0};
+    buffer_append_slice(&report, slice_of("ready:1\r\n"));
+    sign_outs_write(from, now_s, &report);
+    buffer_append_slice(&report, slice_of("pace:1\r\n"));
+    sign_outs_hear(to, buffer_slice(&report));
+    for (size_t size = 0; size < report.size; size++) { /* nothing cut off is read beyond its end */
+        struct sign_outs other = {.since_s = now_s};
+        uint8_t *part = mem_alloc(size + 1);
+        memcpy(part, report.data, size);
+        sign_outs_hear(&other, slice_make(part, size));
+        mem_free(part);
+    }
+    buffer_free(&report);
+}
+
+TEST(a_sign_out_reaches_nodes_that_were_away_through_others) {
+    struct sign_outs asked = {.since_s = NOW_S - 100};
+    struct sign_outs other = {.since_s = NOW_S - 50};
+    struct sign_outs away = {.since_s = NOW_S + 20};
+    struct pass ended = pass_made(1, NOW_S);
+    struct pass lasting = pass_made(2, NOW_S);
+    sign_outs_add(&asked, ended.id, NOW_S + 10);
+    assert_int_equal(sign_outs_ask(&other, &ended), SESSION_LASTS);
+    tell(&asked, NOW_S + 11, &other);
+    assert_int_equal(sign_outs_ask(&other, &ended), SESSION_HAS_ENDED);
+
+    assert_int_equal(sign_outs_ask(&away, &ended), SESSION_IS_UNKNOWN);
+    assert_int_equal(sign_outs_ask(&away, &lasting), SESSION_IS_UNKNOWN);
+    assert_false(away.has_heard);
+    tell(&other, NOW_S + 21, &away);
+    assert_true(away.has_heard);
+    assert_int_equal(sign_outs_ask(&away, &ended), SESSION_HAS_ENDED);
+    assert_int_equal(sign_outs_ask(&away, &lasting), SESSION_LASTS);
+}
+
+TEST(more_sign_outs_than_have_room_revive_none) {
+    struct sign_outs outs = {.since_s = NOW_S - 100};
+    struct pass first = pass_made(1, NOW_S);
+    struct pass newer = pass_made(2, NOW_S + 100);
+    sign_outs_add(&outs, first.id, NOW_S + 1);
+    for (unsigned i = 0; i < SIGN_OUTS; i++) {
+        const uint8_t id[PASS_ID_SIZE] = {(uint8_t)i, 8};
+        assert_int_equal(sign_outs_ask(&outs, &first), SESSION_HAS_ENDED);
+        sign_outs_add(&outs, id, NOW_S + 2);
+    }
+    assert_int_equal(sign_outs_ask(&outs, &first), SESSION_IS_UNKNOWN);
+    assert_int_equal(sign_outs_ask(&outs, &newer), SESSION_LASTS);
+}
+
+/* ---- replies of sessions ---- */
+
+TEST(replies_are_measured_and_read) {
+    static const char text[] =
+        "*5\r\n$1\r\na\r\n:-7\r\n$-1\r\n*2\r\n+OK\r\n-ERR no\r\n*-1\r\n:9\r\n";
+    size_t whole = sizeof text - 1 - 4;
+    for (size_t size = 0; size < sizeof text; size++) {
+        assert_int_equal(reply_size(slice_make(text, size)), size >= whole ? whole : 0);
+    }
+    struct slice rest = slice_make(text, whole);
+    assert_int_equal(reply_next(&rest).integer, 5);
+    assert_slice(reply_next(&rest).text, "a");
+    assert_int_equal(reply_next(&rest).integer, -7);
+    assert_int_equal(reply_next(&rest).kind, REPLY_NIL);
+    reply_skip(&rest);
+    assert_int_equal(reply_next(&rest).kind, REPLY_NIL);
+    assert_int_equal(rest.size, 0);
+    assert_true(reply_size(slice_of("?\r\n")) == SIZE_MAX);
+    assert_true(reply_size(slice_of("\r\n")) == SIZE_MAX);
+}
+
+/* --- the API's routes ------------------------------------------------------------------------- */
+
+static void put_members(struct buffer *out, const struct api_field *field) {
+    const char *between = "{";
+    for (; field->name != NULL; field++) {
+        buffer_printf(out, "%s\"%s\"%s", between, field->name, field->is_needed ? "" : "?");
+        bool is_list = field->type == API_LIST;
+        if (is_list || field->members != NULL) {
+            buffer_append_slice(out, slice_of(is_list ? ": [" : ": "));
+            if (field->members != NULL) {
+                put_members(out, field->members);
+            }
+            buffer_append_slice(out, slice_of(!is_list                 ? ""
+                                              : field->members != NULL ? ", ...]"
+                                                                       : "...]"));
+        }
+        between = ", ";
+    }
+    buffer_put_u8(out, '}');
+}
+
+/* As docs/api.md has it. */
+static void put_route(struct buffer *out, const struct api_route *route) {
+    const char *between = "?";
+    buffer_printf(out, "| `%s %s", route->method, route->path);
+    for (const struct api_field *field = route->query; field->name != NULL; field++) {
+        buffer_printf(out, "%s%s=", between, field->name);
+        between = "&";
+    }
+    buffer_put_u8(out, '`');
+    if (route->members[0].name != NULL) {
+        buffer_append_slice(out, slice_of(" `"));
+        put_members(out, route->members);
+        buffer_put_u8(out, '`');
+    }
+    buffer_printf(out, " | %s | %s |\n", api_role_name(route->role), route->help);
+}
+
+/* /openapi.json has an object for each path. */
+TEST(routes_of_a_path_stand_together) {
+    const struct api_route *route;
+    for (size_t i = 1; (route = api_route_at(i)) != NULL; i++) {
+        bool is_next = strcmp(route->path, api_route_at(i - 1)->path) == 0;
+        for (size_t k = 0; k < i && !is_next; k++) {
+            assert_string_not_equal(route->path, api_route_at(k)->path);
+        }
+    }
+}
+
+TEST(routes_stand_in_the_documentation) {
+    struct buffer rows = {0};
+    const struct api_route *route;
+    for (size_t i = 0; (route = api_route_at(i)) != NULL; i++) {
+        /* Lists end within the room that they have. */
+        assert_null(route->query[API_FIELDS - 1].name);
+        assert_null(route->members[API_FIELDS - 1].name);
+        put_route(&rows, route);
+    }
+    docs_check_table("api.md", "| request | role | |\n|---|---|---|\n", buffer_slice(&rows));
+    buffer_free(&rows);
+}

@@ -1,0 +1,297 @@
+/* Rows in sorted files against a plain map, with commits, merges, snapshots and new starts between
+ * the operations. Run it with a seed as its argument to repeat a failure. */
+#include <stdlib.h>
+#include <unistd.h>
+
+#include "tests/unit/test.h"
+
+#define CHECK(condition) assert_true(condition)
+#include "tests/unit/node/lsm/rows_model.h"
+
+static char dir[64];
+static char path[80];
+static struct model_test test;
+static struct model committed;
+
+static struct {
+    struct rows_snapshot *snapshot;
+    struct model model;
+} pinned;
+
+/* Where syncs are free, if there is such a place. */
+static void make_dir(void) {
+    snprintf(dir, sizeof dir, "%s/test-rows-XXXXXX",
+             access("/dev/shm", W_OK) == 0 ? "/dev/shm" : "/tmp");
+    assert_non_null(mkdtemp(dir));
+    snprintf(path, sizeof path, "%s/shard.db", dir);
+}
+
+static void remove_dir(void) {
+    char command[80];
+    snprintf(command, sizeof command, "rm -r %s", dir);
+    assert_int_equal(system(command), 0);
+}
+
+static void merge_some(void) {
+    for (uint64_t n = prng_below(&test.prng, 6); n > 0; n--) {
+        bool did;
+        struct error error = {0};
+        model_check_code(rows_merge(test.rows, prng_below(&test.prng, 2) == 0, &did, &error),
+                         &error);
+        if (rows_wants_list(test.rows) && prng_below(&test.prng, 3) > 0) {
+            CHECK(model_end_commit(&test, 0));
+        }
+    }
+}
+
+/* Operations go on while the commit is written. */
+static void commit(void) {
+    struct model point = test.now;
+    rows_commit_begin(test.rows);
+    for (uint64_t n = prng_below(&test.prng, 40); n > 0; n--) {
+        model_change(&test);
+        model_check_walk(&test);
+    }
+    model_expire(&test);
+    if (prng_below(&test.prng, 4) == 0) {
+        rows_commit_end(test.rows, false);
+        return;
+    }
+    assert_int_equal(rows_commit_write(test.rows, NULL), ERROR_NONE);
+    model_change(&test);
+    if (prng_below(&test.prng, 4) == 0) {
+        model_sql(&test, "BEGIN IMMEDIATE");
+        assert_int_equal(rows_commit_list(test.rows, NULL), ERROR_NONE);
+        model_sql(&test, "ROLLBACK");
+        rows_commit_end(test.rows, false);
+        CHECK(model_end_commit(&test, 0));
+        return;
+    }
+    CHECK(model_end_commit(&test, point.entry));
+    committed = point;
+}
+
+static void reopen(void) {
+    if (pinned.snapshot == NULL) {
+        model_close(&test);
+        model_open(&test, path);
+        test.now = committed;
+    }
+}
+
+static sqlite3 *open_old_form(const char *name) {
+    sqlite3 *old;
+    assert_int_equal(sqlite3_open(name, &old), SQLITE_OK);
+    int rc = sqlite3_exec(
+        old,
+        "PRAGMA application_id = 0x494b5653; PRAGMA user_version = 3;"
+        "CREATE TABLE kv (project INTEGER NOT NULL, epoch INTEGER NOT NULL, key BLOB NOT NULL,"
+        " version INTEGER NOT NULL, expires_at INTEGER NOT NULL, hash INTEGER NOT NULL,"
+        " size INTEGER NOT NULL, large INTEGER NOT NULL, value BLOB,"
+        " PRIMARY KEY (project, epoch, key)) WITHOUT ROWID;"
+        "CREATE INDEX kv_expiry ON kv (project, epoch, expires_at, key) WHERE expires_at > 0;"
+        "CREATE TABLE projects (id, name, epoch);"
+        "CREATE TABLE large (id INTEGER PRIMARY KEY, value BLOB NOT NULL)",
+        NULL, NULL, NULL);
+    assert_int_equal(rc, SQLITE_OK);
+    return old;
+}
+
+static void check_exported(sqlite3 *old, const struct model *model) {
+    sqlite3_stmt *get;
+    char text[MODEL_KEY_SIZE];
+    int rc = sqlite3_prepare_v2(old,
+                                "SELECT project, epoch, key, version, size, coalesce(kv.value, "
+                                "large.value) FROM kv LEFT JOIN large ON large.id = large "
+                                "ORDER BY project, epoch, key",
+                                -1, &get, NULL);
+    assert_int_equal(rc, SQLITE_OK);
+    for (unsigned i = 0; i < MODEL_PROJECTS * MODEL_KEYS; i++) {
+        const struct model_row *row = &model->rows[i / MODEL_KEYS][i % MODEL_KEYS];
+        if (!row->exists) {
+            continue;
+        }
+        assert_int_equal(sqlite3_step(get), SQLITE_ROW);
+        assert_int_equal(sqlite3_column_int64(get, 0), i / MODEL_KEYS + 1);
+        assert_int_equal(sqlite3_column_int64(get, 1), model->epochs[i / MODEL_KEYS]);
+        struct slice key = model_key(i % MODEL_KEYS, text);
+        assert_int_equal(sqlite3_column_bytes(get, 2), key.size);
+        assert_int_equal(sqlite3_column_int64(get, 3), row->version);
+        assert_int_equal(sqlite3_column_int64(get, 4), row->size);
+        assert_int_equal(sqlite3_column_bytes(get, 5), row->size);
+        if (row->size > 0) {
+            assert_memory_equal(sqlite3_column_blob(get, 5), model_value(&test, row).data,
+                                row->size);
+        }
+    }
+    assert_int_equal(sqlite3_step(get), SQLITE_DONE);
+    sqlite3_finalize(get);
+}
+
+/* Takes a snapshot, or looks whether the one that was taken still says what it did. */
+static void use_snapshot(void) {
+    if (pinned.snapshot == NULL) {
+        pinned.snapshot = rows_snapshot_take(test.rows);
+        pinned.model = committed;
+        return;
+    }
+    struct error error = {0};
+    sqlite3 *old = open_old_form(":memory:");
+    model_check_code(rows_snapshot_export(pinned.snapshot, old, &error), &error);
+    check_exported(old, &pinned.model);
+    assert_int_equal(sqlite3_close(old), SQLITE_OK);
+    rows_snapshot_release(pinned.snapshot);
+    pinned.snapshot = NULL;
+}
+
+static void commit_all(void) {
+    rows_commit_begin(test.rows);
+    CHECK(rows_commit_write(test.rows, NULL) == ERROR_NONE);
+    CHECK(model_end_commit(&test, test.now.entry));
+    committed = test.now;
+}
+
+/* Once merges are through, little is left of what was written over, deleted or cleared. */
+static void check_room(void) {
+    uint64_t bytes = 0;
+    struct rows_figures figures;
+    bool did = true;
+    commit_all();
+    while (did || rows_wants_list(test.rows)) {
+        CHECK(rows_merge(test.rows, true, &did, NULL) == ERROR_NONE);
+        CHECK(!rows_wants_list(test.rows) || model_end_commit(&test, 0));
+    }
+    for (unsigned i = 0; i < MODEL_PROJECTS * MODEL_KEYS; i++) {
+        const struct model_row *row = &test.now.rows[i / MODEL_KEYS][i % MODEL_KEYS];
+        bytes += row->exists ? row->size + 30 : 0;
+    }
+    rows_figures(test.rows, &figures);
+    print_message("%u runs, %u files, %llu KB for %llu KB\n", figures.runs, figures.files,
+                  (unsigned long long)figures.file_bytes / 1000, (unsigned long long)bytes / 1000);
+    assert_true(figures.file_bytes < bytes / 10 * 13 + 400000);
+}
+
+static void operate(unsigned n) {
+    for (unsigned i = 0; i < n; i++) {
+        uint64_t pick = prng_below(&test.prng, 10000);
+        if (pick < 9000) {
+            model_change(&test);
+        } else if (pick < 9400) {
+            model_check_walk(&test);
+        } else if (pick < 9500) {
+            model_expire(&test);
+        } else if (pick < 9700) {
+            commit();
+        } else if (pick < 9900) {
+            merge_some();
+        } else if (pick < 9940) {
+            use_snapshot();
+        } else if (pick < 9960) {
+            reopen();
+        } else {
+            model_check_all(&test);
+        }
+    }
+    if (pinned.snapshot != NULL) {
+        use_snapshot();
+    }
+}
+
+/* Reopening files all the time makes operations five times slower. */
+static bool has_tiny_cache(uint64_t seed) {
+    return seed % 3 == 2;
+}
+
+static void begin(uint64_t seed) {
+    memset(&test.now, 0, sizeof test.now);
+    memset(&committed, 0, sizeof committed);
+    prng_seed(&test.prng, seed);
+    make_dir();
+    test.files = file_cache_new(has_tiny_cache(seed) ? 2 + (unsigned)(seed % 8) : 1000);
+    model_open(&test, path);
+    test.most_value = 100000;
+}
+
+static void end(void) {
+    check_room();
+    model_check_all(&test);
+    model_close(&test);
+    file_cache_free(test.files);
+    remove_dir();
+}
+
+TEST(rows_are_what_a_map_says) {
+    uint64_t first = tests_seed();
+    for (uint64_t seed = first; seed < first + tests_rounds(2, 5); seed++) {
+        begin(seed);
+        operate(has_tiny_cache(seed) ? 4000 : 20000);
+        end();
+    }
+}
+
+/* The shard as an earlier release would have it, and the rows are opened anew with that. */
+static void go_through_old_form(void) {
+    char old_path[100];
+    struct error error = {0};
+    snprintf(old_path, sizeof old_path, "%s-old", path);
+    commit_all();
+    struct rows_snapshot *snapshot = rows_snapshot_take(test.rows);
+    sqlite3 *old = open_old_form(old_path);
+    model_check_code(rows_snapshot_export(snapshot, old, &error), &error);
+    rows_snapshot_release(snapshot);
+    assert_int_equal(sqlite3_close(old), SQLITE_OK);
+    model_close(&test);
+    assert_int_equal(unlink(path), 0);
+    model_open(&test, path);
+    model_check_code(rows_adopt(test.rows, old_path, &error), &error);
+    CHECK(model_end_commit(&test, test.now.entry));
+    assert_int_equal(unlink(old_path), 0);
+    committed = test.now;
+}
+
+TEST(rows_of_the_old_form_are_the_oldest) {
+    uint64_t first = tests_seed();
+    for (uint64_t seed = first; seed < first + tests_rounds(1, 3); seed++) {
+        begin(seed);
+        operate(3000);
+        go_through_old_form();
+        model_check_all(&test);
+        operate(5000);
+        end();
+    }
+}
+
+/* Sixteen values of 1 MiB and one of 16, while small rows are merged again and again. */
+TEST(merges_leave_large_values_where_they_are) {
+    enum { LARGE = 16, COMMITS = 60 };
+    struct rows_figures figures;
+    begin(1);
+    for (unsigned i = 0; i <= LARGE; i++) {
+        struct model_row *row = &test.now.rows[0][i * 20];
+        char text[MODEL_KEY_SIZE];
+        *row = (struct model_row){
+            .exists = true, .size = i < LARGE ? 1 * MIB : 16 * MIB, .version = i, .seed = i};
+        struct row put = model_row_as_stored(row);
+        rows_put(test.rows, model_place(&test.now, 0, i * 20, text), true, &put,
+                 model_value(&test, row));
+    }
+    commit_all();
+    test.most_value = 300;
+    for (unsigned i = 0; i < COMMITS; i++) {
+        for (unsigned k = 0; k < 100; k++) {
+            struct model_row *row = &test.now.rows[1][prng_below(&test.prng, MODEL_KEYS)];
+            char text[MODEL_KEY_SIZE];
+            *row = (struct model_row){.exists = true, .size = 200, .version = ++test.now.entry};
+            struct row put = model_row_as_stored(row);
+            unsigned at = (unsigned)(row - test.now.rows[1]);
+            rows_put(test.rows, model_place(&test.now, 1, at, text), true, &put,
+                     model_value(&test, row));
+        }
+        commit_all();
+        merge_some();
+    }
+    rows_figures(test.rows, &figures);
+    assert_true(figures.written_bytes > 32 * MIB);
+    assert_true(figures.written_bytes < 40 * MIB);
+    end();
+}

@@ -1,0 +1,258 @@
+/* The entry SPLIT, as parent and child apply it. The parent is the last of four founders. */
+#include <fcntl.h>
+
+#include "node/machine/machine_internal.h"
+#include "node/machine/project_name.h"
+#include "os/files.h"
+#include "tests/unit/node/machine/once_fixture.h"
+
+enum { FOUNDED = 4, PARENT = 3, CHILD = 4, KEYS = 300 };
+
+static struct fixture child;
+static char goes[16];
+static char stays[16];
+
+static void find_project(char *name, size_t size, const char *prefix) {
+    unsigned i = 0;
+    do {
+        snprintf(name, size, "%s-%u", prefix, i++);
+    } while (slot_shard(project_slot(slice_of(name)), FOUNDED) != PARENT);
+}
+
+static void set(struct fixture *fixture, const char *project, const char *key, const char *value) {
+    batch_begin(&fixture->batch, now_ms, FIXTURE_QUOTA);
+    batch_set(&fixture->batch, project, slice_of(key), slice_of(value), 0, COMMAND_EXPIRY_NONE, 0);
+    fixture_apply(fixture);
+}
+
+static void fill(const char *project) {
+    static char value[2000];
+    char key[16];
+    memset(value, project[0], sizeof value);
+    begin();
+    for (unsigned i = 0; i < KEYS; i++) {
+        snprintf(key, sizeof key, "key-%u", i);
+        batch_set(&f.batch, project, slice_of(key), slice_make(value, 1 + i * 6), 0,
+                  COMMAND_EXPIRY_NONE, 0);
+    }
+    fixture_apply(&f);
+}
+
+static int setup_parent(void **state) {
+    char directory[] = "/tmp/test-machine-XXXXXX";
+    setup(state);
+    assert_non_null(mkdtemp(directory));
+    fixture_begin(&child, directory);
+    child.options.shard = CHILD;
+    find_project(goes, sizeof goes, "goes");
+    find_project(stays, sizeof stays, "stays");
+    begin();
+    fixture_add_levels(&f.batch);
+    fixture_apply(&f);
+    fill(goes);
+    fill(stays);
+    return 0;
+}
+
+static int teardown_both(void **state) {
+    fixture_destroy(&child);
+    return teardown(state);
+}
+
+/* The next entry of the parent; it is in f.batch. */
+static struct machine_entry split_entry(void) {
+    struct slot_map map = {.n_founded = FOUNDED};
+    struct buffer list = {0};
+    uint16_t slot = (uint16_t)project_slot(slice_of(goes));
+    assert_true(slot_map_note(&map, CHILD, (struct split){PARENT, slot, slot, false, 0}));
+    slot_map_encode(&map, &list);
+    const struct slice arg = buffer_slice(&list);
+    begin();
+    batch_add(&f.batch, &(struct command){.kind = COMMAND_SPLIT}, &arg, 1);
+    buffer_free(&list);
+    slot_map_free(&map);
+    return (struct machine_entry){.index = machine_state(f.machine).applied_index + 1,
+                                  .term = 7,
+                                  .kind = MACHINE_COMMANDS,
+                                  .payload = buffer_slice(&f.batch)};
+}
+
+static void make_child(void) {
+    assert_int_equal(machine_commit_all(f.machine, &f.error), ERROR_NONE);
+    const struct machine_entry entry = split_entry();
+    assert_int_equal(machine_make_child(f.machine, child.path, &entry, &f.error), ERROR_NONE);
+}
+
+static void open_child(void) {
+    assert_true(machine_is_born(child.path));
+    assert_int_equal(machine_take_birth(child.path, &f.error), ERROR_NONE);
+    assert_false(machine_is_born(child.path));
+    fixture_open(&child);
+}
+
+static void split(void) {
+    make_child();
+    fixture_apply(&f);
+    open_child();
+}
+
+static void expect_elsewhere(const struct result *result, uint64_t index) {
+    unsigned told_child;
+    uint64_t told_index;
+    assert_true(result_is_elsewhere(result, &told_child, &told_index));
+    assert_int_equal(told_child, CHILD);
+    assert_int_equal(told_index, index);
+}
+
+TEST_WITH(each_has_its_own_and_refuses_the_rest, setup_parent, teardown_both) {
+    const struct machine_state before = machine_state(f.machine);
+    const struct slice key = slice_of("key-0");
+    split();
+    const struct machine_state states[] = {machine_state(f.machine), machine_state(child.machine)};
+    assert_int_equal(states[0].digest + states[1].digest, before.digest);
+    assert_int_equal(states[0].used_bytes + states[1].used_bytes, before.used_bytes);
+    for (unsigned i = 0; i < 2; i++) {
+        struct fixture *fixture = i == 0 ? &f : &child;
+        assert_int_equal(states[i].keys, KEYS);
+        assert_int_equal(states[i].applied_index, before.applied_index + 1);
+        assert_int_equal(states[i].level, before.level);
+        fixture_expect(fixture, i == 0 ? stays : goes, "key-0", i == 0 ? "s" : "g");
+        set(fixture, i == 0 ? goes : stays, "key-0", "lost");
+        expect_elsewhere(&fixture->results[0], before.applied_index + 1);
+        struct result read = fixture_read(fixture, COMMAND_GET, 0, i == 0 ? goes : stays, &key, 1);
+        expect_elsewhere(&read, before.applied_index + 1);
+        result_free(&read);
+        assert_int_equal(machine_state(fixture->machine).digest, states[i].digest);
+    }
+}
+
+TEST_WITH(merges_of_one_leave_the_others_files_alone, setup_parent, teardown_both) {
+    split();
+    for (unsigned round = 0; round < 2; round++) {
+        fill(stays);
+        fixture_merge_all(&f);
+        fixture_crash(&child);
+        fixture_recount(&child);
+        set(&child, goes, "key-0", "new");
+        fixture_merge_all(&child);
+        fixture_crash(&f);
+        fixture_recount(&f);
+    }
+    fixture_expect(&child, goes, "key-1", "ggggggg");
+    fixture_expect(&f, stays, "key-1", "sssssss");
+}
+
+static unsigned count_descriptors(void) {
+    unsigned n = 0;
+    for (int fd = 0; fd < 1024; fd++) {
+        n += fcntl(fd, F_GETFD) != -1;
+    }
+    return n;
+}
+
+static enum error_code make_a_copy(void *data, const char *path, struct error *error) {
+    char *copy = files_join(f.path, ".copy");
+    (void)data;
+    enum error_code code = files_copy(path, copy, error);
+    code = code == ERROR_NONE ? files_rename(copy, path, error) : code;
+    mem_free(copy);
+    return code;
+}
+
+/* Returns how many files with rows it has opened by itself. */
+static unsigned open_child_with(struct rows_spares *spares) {
+    enum { OF_DATABASE = 3 };
+    unsigned before = count_descriptors();
+    child.options.spares = spares;
+    child.options.defers_filters = true;
+    open_child();
+    unsigned opened = count_descriptors() - before - OF_DATABASE;
+    rows_spares_free(spares);
+    fixture_expect(&child, goes, "key-1", "ggggggg");
+    return opened;
+}
+
+TEST_WITH(the_child_opens_no_files_whose_metadata_was_copied, setup_parent, teardown_both) {
+    static char apart[2 * ROW_PACKED_MAX];
+    memset(apart, 'a', sizeof apart - 1);
+    set(&f, goes, "apart", apart);
+    make_child();
+    assert_int_equal(open_child_with(machine_open_spares(f.machine)), 0);
+    fixture_expect(&child, goes, "apart", apart);
+}
+
+TEST_WITH(the_child_reads_files_that_were_replaced_by_copies, setup_parent, teardown_both) {
+    assert_int_equal(machine_commit_all(f.machine, &f.error), ERROR_NONE);
+    struct rows_spares *spares = machine_open_spares(f.machine);
+    assert_int_equal(files_visit(f.path, "-rows-", make_a_copy, NULL, NULL), ERROR_NONE);
+    fixture_crash(&f);
+    make_child();
+    assert_int_equal(open_child_with(spares), 0);
+}
+
+TEST_WITH(after_a_crash_the_child_is_made_again, setup_parent, teardown_both) {
+    make_child();
+    fixture_crash(&f);
+    assert_int_equal(machine_forget_birth(child.path, &f.error), ERROR_NONE);
+    assert_false(machine_is_born(child.path));
+    split();
+    fixture_recount(&child);
+    assert_int_equal(machine_state(child.machine).keys, KEYS);
+}
+
+TEST_WITH(a_child_applies_its_split_until_it_has_committed, setup_parent, teardown_both) {
+    split();
+    const struct machine_state born = machine_state(child.machine);
+    assert_int_equal(born.committed_index + 1, born.applied_index);
+    for (unsigned commits = 0; commits < 2; commits++) {
+        fixture_crash(&child);
+        const struct machine_state again = machine_state(child.machine);
+        assert_int_equal(again.committed_index, born.committed_index + commits);
+        assert_int_equal(again.applied_index, born.applied_index);
+        assert_int_equal(again.digest, born.digest);
+        assert_int_equal(machine_commit(child.machine, &f.error), ERROR_NONE);
+    }
+    fixture_recount(&child);
+}
+
+TEST_WITH(a_second_entry_for_the_same_split_does_nothing, setup_parent, teardown_both) {
+    split();
+    uint64_t index = machine_state(f.machine).applied_index;
+    make_child();
+    assert_false(machine_is_born(child.path));
+    fixture_apply(&f);
+    fixture_reopen(&f);
+    assert_int_equal(slot_map_split(machine_slots(f.machine), CHILD)->index, index);
+    assert_int_equal(machine_state(f.machine).keys, KEYS);
+}
+
+TEST_WITH(the_list_takes_splits_whose_plans_it_lacks, setup_parent, teardown_both) {
+    struct slot_map map = {.n_founded = FOUNDED};
+    struct buffer list = {0};
+    assert_true(slot_map_note(&map, CHILD, (struct split){1, 0, 5000, true, 17}));
+    assert_true(slot_map_note(&map, CHILD + 1, (struct split){2, 0, 9000, false, 23}));
+    slot_map_encode(&map, &list);
+    const struct slice arg = buffer_slice(&list);
+    begin();
+    batch_add(&f.batch, &(struct command){.kind = COMMAND_NOTE_SPLIT}, &arg, 1);
+    fixture_apply(&f);
+    fixture_reopen(&f);
+    assert_int_equal(slot_map_steps(machine_slots(f.machine)), slot_map_steps(&map));
+    assert_int_equal(slot_map_split(machine_slots(f.machine), CHILD + 1)->index, 23);
+    buffer_free(&list);
+    slot_map_free(&map);
+}
+
+TEST_WITH(a_write_that_is_sent_again_to_the_child_happens_once, setup_parent, teardown_both) {
+    begin();
+    add_open_by(stays, COMMAND_TOKEN_OPEN, 1, TTL_MS);
+    add_incr_by(goes, &f.batch, 1, 1, 0, "n");
+    fixture_apply(&f);
+    split();
+    batch_begin(&child.batch, now_ms, FIXTURE_QUOTA);
+    add_incr_by(goes, &child.batch, 1, 1, 0, "n");
+    add_incr_by(goes, &child.batch, 1, 2, 0, "n");
+    fixture_apply(&child);
+    assert_int_equal(child.results[0].integer, 1);
+    assert_int_equal(child.results[1].integer, 2);
+}

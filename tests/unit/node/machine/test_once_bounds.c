@@ -1,0 +1,222 @@
+/* What exactly-once sessions may take, of a session, a shard and each project. */
+#include "tests/unit/node/machine/once_fixture.h"
+#include "tests/unit/test.h"
+
+TEST_WITH(the_number_of_sessions_is_bounded, setup, teardown) {
+    begin();
+    for (unsigned i = 0; i < LIMIT_ONCE_SESSIONS_LEVEL_1 + 1; i++) {
+        add_open(i, TTL_MS);
+    }
+    fixture_apply(&f);
+    assert_int_equal(f.results[LIMIT_ONCE_SESSIONS_LEVEL_1 - 1].kind, RESULT_BULK);
+    expect_error(&f.results[LIMIT_ONCE_SESSIONS_LEVEL_1], ERROR_BUSY);
+    fixture_reopen(&f);
+    begin();
+    add_open(LIMIT_ONCE_SESSIONS_LEVEL_1, TTL_MS);
+    add_close(11);
+    add_open(LIMIT_ONCE_SESSIONS_LEVEL_1, TTL_MS);
+    fixture_apply(&f);
+    expect_error(&f.results[0], ERROR_BUSY);
+    assert_int_equal(f.results[2].kind, RESULT_BULK);
+    fixture_recount(&f);
+}
+
+TEST_WITH(the_results_of_a_session_are_bounded, setup, teardown) {
+    enum { SIZE = 1024 * 1024 };
+    open_session(1, TTL_MS);
+    open_session(2, TTL_MS);
+    begin();
+    for (unsigned i = 0; i < 7; i++) {
+        add_swap(1, 1 + i, "k", SIZE, (char)('a' + i));
+    }
+    fixture_apply(&f);
+    /* The first result is nil; with the fourth value kept the bound is reached. */
+    expect_bulk(&f.results[4], SIZE, 'd');
+    expect_error(&f.results[5], ERROR_BUSY);
+    expect_error(&f.results[6], ERROR_BUSY);
+    begin();
+    add_swap(1, 5, "k", SIZE, 'z'); /* a retry is answered all the same */
+    add_swap(2, 1, "k", 1, 'y');    /* and so are other sessions */
+    fixture_apply(&f);
+    expect_bulk(&f.results[0], SIZE, 'd');
+    expect_bulk(&f.results[1], SIZE, 'e');
+    fixture_recount(&f);
+    fixture_reopen(&f);
+    expect_error(incr(1, 8, 0), ERROR_BUSY);
+    expect_number(1, 8, 3, 1);
+    fixture_recount(&f);
+}
+
+/* Results that lie far apart take a chunk each, and count for it. */
+TEST_WITH(the_results_of_a_shard_are_bounded, setup, teardown) {
+    enum { CHUNKS = LIMIT_ONCE_WINDOW / 128, SESSIONS = LIMIT_ONCE_SHARD_BYTES / 4096 / CHUNKS };
+    for (unsigned s = 0; s <= SESSIONS; s++) {
+        begin();
+        add_open(s, TTL_MS);
+        for (uint64_t i = 0; i < CHUNKS; i++) {
+            add_incr(&f.batch, s, 1 + i * 128, 0, "n");
+        }
+        fixture_apply(&f);
+        if (s == SESSIONS) {
+            expect_error(&f.results[1], ERROR_BUSY);
+            expect_error(&f.results[CHUNKS], ERROR_BUSY);
+        } else {
+            assert_int_equal(f.results[CHUNKS].kind, RESULT_INTEGER);
+        }
+    }
+    begin();
+    add_close(3);
+    add_incr(&f.batch, SESSIONS, 1, 0, "n");
+    fixture_apply(&f);
+    assert_int_equal(f.results[1].integer, SESSIONS * CHUNKS + 1);
+    fixture_recount(&f);
+}
+
+/* How many of `n` sessions from `first` on the project is given. */
+static unsigned open_many(const char *project, uint64_t token, unsigned first, unsigned n) {
+    unsigned opened = 0;
+    begin();
+    for (unsigned i = 0; i < n; i++) {
+        add_open_by(project, token, first + i, TTL_MS);
+    }
+    fixture_apply(&f);
+    for (unsigned i = 0; i < n; i++) {
+        bool is_open = f.results[i].kind == RESULT_BULK;
+        opened += is_open;
+        if (!is_open) {
+            expect_error(&f.results[i], ERROR_BUSY);
+        }
+    }
+    return opened;
+}
+
+TEST_WITH(projects_share_the_sessions, setup, teardown) {
+    enum { GREEDY = 30, SHARE = 25033, NEIGHBOUR = 65000 };
+    raise_level();
+    assert_int_equal(open_many("greedy", COMMAND_TOKEN_OPEN, 0, 32768), SHARE);
+    assert_int_equal(open_many("neighbour", COMMAND_TOKEN_OPEN, NEIGHBOUR, 10), 10);
+    fixture_reopen(&f);
+    assert_int_equal(open_many("greedy", COMMAND_TOKEN_OPEN, 32768, 1), 0);
+    /* An owner of many projects leaves room as well. */
+    unsigned next = SHARE;
+    for (unsigned i = 0; i < GREEDY; i++) {
+        char name[16];
+        snprintf(name, sizeof name, "greedy-%u", i);
+        next += open_many(name, COMMAND_TOKEN_OPEN, next, 16000 / (i + 1));
+    }
+    assert_int_equal(open_many("neighbour", COMMAND_TOKEN_OPEN, NEIGHBOUR + 10, 10), 10);
+    assert_int_equal(open_many("new", COMMAND_TOKEN_OPEN, NEIGHBOUR + 20, 20), 20);
+    /* Those of services count for none of the projects that they write in. */
+    begin();
+    batch_set(&f.batch, "greedy", slice_of("k"), slice_of("v"), 0, COMMAND_EXPIRY_NONE, 0);
+    fixture_apply(&f);
+    assert_int_equal(open_many("greedy", COMMAND_TOKEN_SERVICE, NEIGHBOUR + 40, 20), 20);
+    fixture_recount(&f);
+    tick(now_ms + TTL_MS);
+    while (machine_state(f.machine).sessions > 0) {
+        tick(now_ms + 1);
+    }
+    assert_int_equal(open_many("greedy", COMMAND_TOKEN_OPEN, 0, 32768), SHARE);
+    fixture_recount(&f);
+}
+
+/* Writes results that take a chunk each into sessions of the project until one is refused. */
+static unsigned fill_memory(const char *project, unsigned session) {
+    enum { CHUNKS = 500 };
+    for (unsigned kept = 0;; session++) {
+        begin();
+        add_open_by(project, COMMAND_TOKEN_OPEN, session, TTL_MS);
+        for (uint64_t i = 0; i < CHUNKS; i++) {
+            add_incr_by(project, &f.batch, session, 1 + i * 128, 0, "n");
+        }
+        fixture_apply(&f);
+        for (unsigned i = 1; i <= CHUNKS; i++, kept++) {
+            if (f.results[i].kind == RESULT_ERROR) {
+                expect_error(&f.results[i], ERROR_BUSY);
+                return kept;
+            }
+        }
+    }
+}
+
+TEST_WITH(projects_share_the_memory_for_results, setup, teardown) {
+    raise_level();
+    unsigned first = fill_memory("greedy", 0);
+    assert_in_range(first, 25000, 25100); /* 38 % of 65,536 */
+    assert_in_range(fill_memory("another", 1000), 8000, 15400);
+    open_session(2000, TTL_MS);
+    expect_number(2000, 1, 0, 1);
+    expect_number(2000, 1000, 0, 2);
+    fixture_reopen(&f);
+    begin();
+    add_incr_by("greedy", &f.batch, 0, 2, 0, "n");
+    add_incr_by("greedy", &f.batch, 0, 1, 0, "n");
+    for (unsigned i = 1; i <= 40; i++) {
+        add_close(i);
+    }
+    add_incr_by("greedy", &f.batch, 0, 2, 0, "n");
+    fixture_apply(&f);
+    expect_error(&f.results[0], ERROR_BUSY);
+    assert_int_equal(f.results[1].integer, 1); /* a retry is answered all the same */
+    assert_int_equal(f.results[42].integer, first + 1);
+    fixture_recount(&f);
+}
+
+/* They are on disk, as keys are, and take nothing from other projects. */
+TEST_WITH(large_results_are_bounded_for_each_project, setup, teardown) {
+    enum { SIZE = 60 * 1024 * 1024, KEPT = 5 };
+    static_assert(SIZE * (KEPT - UINT64_C(1)) < LIMIT_ONCE_PROJECT_BYTES &&
+                      SIZE * (uint64_t)KEPT > LIMIT_ONCE_PROJECT_BYTES,
+                  "the last one passes the bound");
+    raise_level();
+    char *value = mem_alloc(SIZE);
+    memset(value, 'a', SIZE);
+    begin();
+    batch_set(&f.batch, "greedy", slice_of("k"), slice_make(value, SIZE), 0, COMMAND_EXPIRY_NONE,
+              0);
+    fixture_apply(&f);
+    mem_free(value);
+    for (unsigned i = 0; i <= KEPT; i++) {
+        struct slice key = slice_of("k");
+        struct command nested = {
+            .kind = COMMAND_GETEX, .flags = COMMAND_FLAG_PERSIST, .project = slice_of("greedy")};
+        begin();
+        add_open_by("greedy", COMMAND_TOKEN_OPEN, i, TTL_MS);
+        add_once(&f.batch, i, 1, 0, &nested, &key, 1);
+        fixture_apply(&f);
+        if (i < KEPT) {
+            assert_int_equal(f.results[1].data.size, SIZE);
+        } else {
+            expect_error(&f.results[1], ERROR_BUSY);
+        }
+    }
+    open_session(1000, TTL_MS);
+    expect_number(1000, 1, 0, 1);
+}
+
+/* What was opened before the rule takes nothing from those who come under it. */
+TEST_WITH(older_sessions_find_a_payer, setup, teardown) {
+    assert_int_equal(open_many("greedy", COMMAND_TOKEN_OPEN, 0, LIMIT_ONCE_SESSIONS_LEVEL_1),
+                     LIMIT_ONCE_SESSIONS_LEVEL_1);
+    assert_int_equal(open_many("p", COMMAND_TOKEN_OPEN, 20000, 1), 0);
+    expect_number(7, 1, 0, 1);
+    raise_level();
+    assert_int_equal(open_many("p", COMMAND_TOKEN_OPEN, 20000, 100), 100);
+    expect_number(7, 1, 0, 1); /* a retry changes nothing */
+    uint64_t digest = machine_state(f.machine).digest;
+    expect_number(7, 1, 0, 1);
+    assert_true(machine_state(f.machine).digest == digest);
+    expect_number(7, 2, 0, 2);
+    assert_int_equal(open_many("greedy", COMMAND_TOKEN_OPEN, 30000, 30000), 24977);
+    begin();
+    add_incr_by("greedy", &f.batch, 8, 1, 0, "n"); /* it has its share without this one */
+    add_incr(&f.batch, 8, 1, 0, "n");
+    add_incr_by("greedy", &f.batch, 8, 2, 0, "n");
+    fixture_apply(&f);
+    expect_error(&f.results[0], ERROR_BUSY);
+    assert_int_equal(f.results[1].integer, 3);
+    assert_int_equal(f.results[2].integer, 1);
+    fixture_recount(&f);
+    fixture_reopen(&f);
+    fixture_recount(&f);
+}

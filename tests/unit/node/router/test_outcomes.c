@@ -1,0 +1,114 @@
+/* What a replica can say of the writes of nodes that have none, and from which entry on. */
+#include "node/router/outcomes.h"
+#include "tests/unit/test.h"
+
+enum { KEEP_MS = 1000, FAR = 9, BOOT = 4, TERM = 2 };
+
+static struct {
+    struct outcomes *outcomes;
+    struct job_voters voters;
+    uint64_t index;
+    uint64_t now_ms;
+} t;
+
+static int setup(void **state) {
+    (void)state;
+    memset(&t, 0, sizeof t);
+    t.outcomes = outcomes_new(2, KEEP_MS);
+    t.voters = (struct job_voters){{1, 2, 3}};
+    return 0;
+}
+
+static int teardown(void **state) {
+    (void)state;
+    outcomes_free(t.outcomes);
+    return 0;
+}
+
+/* One entry with a write of that node, whose result has `size` bytes. */
+static void apply(uint32_t node, uint64_t sequence, size_t size) {
+    struct job_result result = {.index = ++t.index,
+                                .origin = {.node = node, .boot = BOOT, .sequence = sequence},
+                                .result.kind = RESULT_BULK,
+                                .is_kept = !job_voters_have(&t.voters, node)};
+    for (size_t i = 0; i < size; i++) {
+        buffer_put_u8(&result.result.data, 'x');
+    }
+    const struct job job = {.shard = 1,
+                            .keeps_outcomes = true,
+                            .voters = t.voters,
+                            .results = &result,
+                            .n_results = 1,
+                            .state = {.applied_index = t.index, .applied_term = TERM}};
+    outcomes_note(t.outcomes, &job, t.now_ms);
+    result_free(&result.result);
+}
+
+struct recalled {
+    uint64_t since;
+    unsigned n;
+    uint64_t last_index;
+    enum error_code last_code;
+};
+
+static struct recalled recall(unsigned shard, uint32_t node, uint64_t boot, uint64_t lowest) {
+    const struct command_origin from = {.node = node, .boot = boot, .sequence = lowest};
+    struct buffer records = {0};
+    struct recalled all = {.since = outcomes_recall(t.outcomes, shard, from, &records).since};
+    struct reader reader = reader_make(buffer_slice(&records));
+    for (struct job_result one; outcomes_next(&reader, &one); result_free(&one.result)) {
+        all.n++;
+        all.last_index = one.index;
+        all.last_code = one.result.code;
+    }
+    assert_false(reader.failed);
+    buffer_free(&records);
+    return all;
+}
+
+TEST_WITH(a_node_gets_its_own, setup, teardown) {
+    apply(FAR, 1, 3);
+    apply(FAR + 1, 2, 3);
+    apply(FAR, 2, 3);
+    assert_int_equal(recall(1, FAR, BOOT, 1).n, 2);
+    assert_int_equal(recall(1, FAR, BOOT, 1).since, 0);
+    assert_int_equal(recall(1, FAR, BOOT, 2).n, 1);
+    assert_int_equal(recall(1, FAR, BOOT, 2).last_index, 3);
+    assert_int_equal(recall(1, FAR, BOOT + 1, 1).n, 0);
+    assert_int_equal(recall(0, FAR, BOOT, 1).n, 0);
+}
+
+/* "No record" means "not done" only behind `since`. */
+TEST_WITH(what_is_forgotten_is_owned_up_to, setup, teardown) {
+    apply(FAR, 1, 3);
+    t.now_ms += KEEP_MS / 2;
+    apply(FAR, 2, 3);
+    outcomes_tick(t.outcomes, KEEP_MS);
+    assert_int_equal(recall(1, FAR, BOOT, 1).n, 1);
+    assert_int_equal(recall(1, FAR, BOOT, 1).since, 1);
+    outcomes_restart(t.outcomes, 1, (struct log_position){.index = 50, .term = TERM});
+    assert_int_equal(recall(1, FAR, BOOT, 1).since, 50);
+}
+
+TEST_WITH(nothing_is_known_of_a_time_as_a_voter, setup, teardown) {
+    apply(3, 1, 3);
+    apply(FAR, 1, 3);
+    assert_int_equal(recall(1, 3, BOOT, 1).since, 2);
+    t.voters = (struct job_voters){{1, 2, 4}};
+    apply(3, 2, 3);
+    assert_int_equal(recall(1, 3, BOOT, 1).since, 2);
+    assert_int_equal(recall(1, 3, BOOT, 1).n, 1);
+    assert_int_equal(recall(1, FAR, BOOT, 1).since, 0);
+}
+
+TEST_WITH(bounds, setup, teardown) {
+    enum { MANY = OUTCOMES_BYTES / OUTCOMES_RESULT_BYTES + 4 };
+    apply(FAR, 1, OUTCOMES_RESULT_BYTES + 1);
+    assert_int_equal(recall(1, FAR, BOOT, 1).last_code, ERROR_UNCERTAIN);
+    for (unsigned i = 0; i < MANY; i++) {
+        apply(FAR, 2 + i, OUTCOMES_RESULT_BYTES);
+    }
+    struct recalled kept = recall(1, FAR, BOOT, 1);
+    assert_true(kept.n < OUTCOMES_BYTES / OUTCOMES_RESULT_BYTES);
+    assert_int_equal(kept.since + kept.n, t.index);
+}

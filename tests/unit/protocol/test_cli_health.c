@@ -1,0 +1,398 @@
+/* What nodes tell of themselves and of each other, and whether that makes a healthy cluster. Lines
+ * of what is critical begin with "!". */
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "protocol/cluster_health.h"
+#include "tests/unit/test.h"
+
+enum { NODES = 3, SHARDS = 2, TEXT = 4000 };
+
+/* Three nodes that are well; node 1 leads shard 0, node 2 shard 1. */
+static const char *const reports[NODES] = {
+    "ready:1\r\norder:\r\ninvoke_kv_version:0.1.0\r\nuptime_in_seconds:61\r\ndisk_has_space:1\r\n"
+    "node_id:1\r\ndigest_mismatches:0\r\nnode1:address=a:1,connected=1\r\n"
+    "node2:address=a:2,connected=1\r\nnode3:address=a:3,connected=1\r\n"
+    "shard0:role=leader,leader=1,term=3,commit=20000,applied=20000,keys=4,bytes=5,voters=3,clock=9,"
+    "unknown=7\r\n"
+    "shard1:role=follower,leader=2,term=2,commit=5,applied=5,voters=3\r\n"
+    "members0:changing=0,1=0,2=3,3=0\r\n",
+    "ready:1\r\nnode_id:2\r\nnode1:connected=1\r\nnode2:connected=1\r\nnode3:connected=1\r\n"
+    "shard0:role=follower,leader=1,term=3,commit=19000,applied=19000,voters=3\r\n"
+    "shard1:role=leader,leader=2,term=2,commit=6,applied=6,voters=3\r\n"
+    "members1:changing=0,1=0,2=0,3=0\r\n",
+    "ready:1\r\nnode_id:3\r\nnode1:connected=1\r\nnode2:connected=1\r\nnode3:connected=1\r\n"
+    "shard0:role=follower,leader=1,term=3,commit=20000,applied=20000,voters=3\r\n"
+    "shard1:role=follower,leader=2,term=2,commit=6,applied=6,voters=3\r\n",
+};
+
+static struct node_info nodes[NODES + 1];
+static struct cluster_info cluster;
+static char told[TEXT];
+
+static int setup(void **state) {
+    (void)state;
+    for (unsigned i = 0; i <= NODES; i++) {
+        node_info_free(&nodes[i]);
+    }
+    memset(nodes, 0, sizeof nodes);
+    cluster = (struct cluster_info){.n_nodes = NODES, .n_shards = SHARDS, .nodes = nodes};
+    for (unsigned i = 0; i < NODES; i++) {
+        nodes[i].is_up = true;
+        snprintf(nodes[i].reason, sizeof nodes[i].reason, "gone");
+        node_info_parse(&nodes[i], slice_of(reports[i]));
+    }
+    return 0;
+}
+
+/* Says more, or something else, in the name of a node. */
+static void says(unsigned id, const char *text) {
+    node_info_parse(&nodes[id - 1], slice_of(text));
+}
+
+static void add_line(void *data, const struct health_problem *problem) {
+    (void)data;
+    size_t size = strlen(told);
+    snprintf(told + size, sizeof told - size, "%s%s\n", problem->is_critical ? "!" : "",
+             problem->text);
+    if (problem->cure[0] == '\0') {
+        fail_msg("no cure for: %s", problem->text);
+    }
+}
+
+static void assert_health(enum health health, const struct health_question *question,
+                          const char *problems) {
+    told[0] = '\0';
+    assert_int_equal(cluster_health(&cluster, question, add_line, NULL), health);
+    assert_string_equal(told, problems);
+    assert_int_equal(cluster_health(&cluster, question, NULL, NULL), health);
+}
+
+TEST_WITH(all_is_well, setup, NULL) {
+    uint64_t lag = 0;
+    assert_string_equal(nodes[0].version, "0.1.0");
+    assert_int_equal(nodes[0].uptime_s, 61);
+    assert_int_equal(node_info_shard(&nodes[0], 0)->clock_ms, 9);
+    assert_ptr_equal(cluster_leader(&cluster, 0), &nodes[0]);
+    /* As the leader sees it, and what the node has yet to apply of what it knows. */
+    assert_true(cluster_lag(&cluster, &nodes[1], 0, &lag));
+    assert_int_equal(lag, 3);
+    assert_health(HEALTH_GOOD, &health_now, "");
+    assert_health(HEALTH_GOOD, &health_to_spare, "");
+}
+
+TEST_WITH(links, setup, NULL) {
+    says(1, "node3:connected=0\r\n");
+    assert_health(HEALTH_DEGRADED, &health_to_spare, "node 1 cannot reach node 3\n");
+    says(3, "node1:connected=0\r\n");
+    assert_health(HEALTH_DEGRADED, &health_to_spare, "nodes 1 and 3 cannot talk to each other\n");
+    says(1, "node3:connected=1\r\n");
+    assert_health(HEALTH_DEGRADED, &health_to_spare, "node 3 cannot reach node 1\n");
+}
+
+TEST_WITH(refusals, setup, NULL) {
+    says(1, "node3:connected=0\r\nrefuses:3 another directory, x = y\r\n");
+    says(2, "refuses:3 another directory, x = y\r\n");
+    assert_health(HEALTH_DEGRADED, &health_to_spare,
+                  "node 1 refuses node 3: another directory, x = y\n"
+                  "node 2 refuses node 3 as well\n");
+    /* Nobody can ask the refused one, and it leads nothing. */
+    nodes[2].is_up = false;
+    assert_health(HEALTH_DEGRADED, &health_to_spare,
+                  "node 3 tells the others nothing of itself, nor is it reached from here: gone\n"
+                  "node 1 refuses node 3: another directory, x = y\n"
+                  "node 2 refuses node 3 as well\n");
+    /* An older release does not tell whom it refuses: who is refused does. */
+    assert_int_equal(setup(state), 0);
+    says(3, "refused_by:1 too old\r\n");
+    assert_health(HEALTH_DEGRADED, &health_to_spare, "node 1 refuses node 3: too old\n");
+}
+
+TEST_WITH(own_word, setup, NULL) {
+    says(2, "ready:0\r\nunready:draining\r\n");
+    assert_health(HEALTH_DEGRADED, &health_now, "node 2 is not ready: draining\n");
+    says(2, "unready:shard 1: no leader known\r\norder:remove 3\r\n");
+    assert_health(HEALTH_DEGRADED, &health_now,
+                  "node 2 is not ready: draining (1 of 2 reasons)\nnode 2 is at work: remove 3\n");
+}
+
+/* Node 1 is the first to know of shard 2. */
+TEST_WITH(a_young_shard, setup, NULL) {
+    says(1, "shards:3\r\nsplits:1\r\nshards_young:1\r\nshard2:role=candidate,leader=0\r\n");
+    says(2, "shards:2\r\n");
+    says(3, "shards:8\r\n"); /* of another founding */
+    cluster_count_shards(&cluster, SHARDS);
+    assert_int_equal(cluster.n_shards, 2);
+    assert_health(HEALTH_GOOD, &health_now, "");
+    const char *outage = "!no key of shard 2 can be read or written: no node leads\n";
+    assert_health(HEALTH_DOWN, &health_to_spare, outage);
+
+    says(
+        1,
+        "shard2:role=leader,commit=20001,applied=20001\r\nmembers2:changing=0,1=0,2=20001,3=0\r\n");
+    cluster_count_shards(&cluster, SHARDS);
+    assert_int_equal(cluster.n_shards, 3);
+    assert_string_equal(cluster_role(&nodes[1], 2), "standby");
+    assert_health(HEALTH_GOOD, &health_now, "");
+
+    says(1, "shards_young:0\r\n");
+    cluster_count_shards(&cluster, SHARDS);
+    assert_health(HEALTH_DEGRADED, &health_now,
+                  "node 2 is behind in 1 of 3 shards, by up to 20001 entries\n");
+    says(1, "shard2:role=candidate\r\n");
+    cluster_count_shards(&cluster, SHARDS);
+    assert_health(HEALTH_DOWN, &health_now, outage);
+}
+
+TEST_WITH(a_split_under_way, setup, NULL) {
+    says(1, "shards:2\r\nsplit_child:2\r\nsplit_parent:1\r\nsplit_age_s:2\r\n");
+    assert_health(HEALTH_GOOD, &health_now, "");
+    says(1, "split_age_s:299\r\n");
+    assert_health(HEALTH_GOOD, &health_now, "shard 1 is splitting: its child is shard 2\n");
+    says(2, "shards:2\r\nsplit_child:2\r\nsplit_parent:1\r\nsplit_age_s:420\r\n");
+    assert_health(HEALTH_DEGRADED, &health_now, "shard 1 has been splitting for 7 minutes\n");
+    assert_health(HEALTH_GOOD, &health_to_spare, "");
+    says(3, "shards:3\r\nsplits:1\r\n"); /* the others have not heard of its end */
+    assert_health(HEALTH_GOOD, &health_now, "");
+}
+
+/* They are told before they do harm. */
+TEST_WITH(certificates, setup, NULL) {
+    cluster.now_s = 1800000000;
+    says(1, "clients_certificate_s:1801209601\r\npeers_certificate_s:1800864000\r\n");
+    says(2, "clients_certificate_s:1799999999\r\n");
+    assert_health(HEALTH_GOOD, &health_now,
+                  "the certificate of node 1 for nodes expires in 10 days\n"
+                  "!the certificate of node 2 for clients has expired\n");
+    assert_health(HEALTH_GOOD, &health_to_spare, "");
+}
+
+TEST_WITH(backups, setup, NULL) {
+    /* Nobody wants any, or all is well with them. */
+    says(1, "backup_age_s:0\r\nbackup_is_missing:0\r\narchive_age_s:0\r\n");
+    assert_health(HEALTH_GOOD, &health_now, "");
+    says(1, "backup_age_s:80000\r\narchive_age_s:3\r\n");
+    says(2, "backup_age_s:200000\r\narchive_age_s:900\r\n"); /* it was down, and has not heard */
+    says(3, "backup_age_s:200000\r\nbackup_is_missing:1\r\n");
+    assert_health(HEALTH_GOOD, &health_now, "");
+    /* Late. */
+    says(1, "backup_age_s:180000\r\narchive_age_s:660\r\n");
+    assert_health(HEALTH_DEGRADED, &health_now,
+                  "the newest proved backup was begun 2 days ago\n"
+                  "what was written in the last 11 minutes is not archived\n");
+    assert_health(HEALTH_GOOD, &health_to_spare, "");
+    /* None ever. */
+    assert_int_equal(setup(state), 0);
+    says(1, "backup_age_s:3600\r\nbackup_is_missing:1\r\n");
+    assert_health(HEALTH_GOOD, &health_now, "");
+    assert_true(cluster_backups(&cluster).is_missing);
+    says(2, "backup_age_s:36000\r\nbackup_is_missing:1\r\n");
+    assert_health(HEALTH_DEGRADED, &health_now,
+                  "there is no proved backup, though one is wanted for 10 hours\n");
+}
+
+/* Each once, whoever tells of it; and nothing of what a store answered steers a terminal. */
+TEST_WITH(troubles_of_backups, setup, NULL) {
+    const char *said =
+        "trouble:backup kv1 no directory /srv/\xd0\xb1: \x1b[2J\xc2\x9b\xff 100%s\r\n"
+        "trouble:backup kv2 full\r\ntrouble:backup kv3 full\r\n";
+    says(1, said);
+    says(2, said);
+    says(2, "trouble:archive kv1 no access\r\n");
+    assert_health(HEALTH_DEGRADED, &health_now,
+                  "backups fail on kv1: no directory /srv/\xd0\xb1: ?[2J??? 100%s\n"
+                  "backups fail on kv2: full\nbackups fail on kv3 as well\n"
+                  "archiving fails on kv1: no access\n");
+    assert_health(HEALTH_GOOD, &health_to_spare, "");
+    assert_int_equal(setup(state), 0);
+    says(3, "backup_age_s:60\r\nbackup_is_missing:1\r\ntrouble:backup kv1 full\r\n"
+            "trouble:backup kv2 full\r\n");
+    assert_health(HEALTH_DEGRADED, &health_now,
+                  "there is no backup yet: backups fail on kv1: full\n"
+                  "backups fail on kv2 as well\n");
+}
+
+TEST_WITH(replicas, setup, NULL) {
+    says(1, "members0:changing=0,1=0,2=1001,3=standby\r\n");
+    assert_health(HEALTH_DEGRADED, &health_to_spare,
+                  "node 2 is behind in 1 of 2 shards, by up to 1001 entries\n"
+                  "node 3 does not vote yet in 1 of 2 shards\n");
+    says(1, "members0:changing=1,1=0,2=1001,3=0\r\n");
+    assert_health(HEALTH_DEGRADED, &health_now, "the members of shard 0 are changing\n");
+    /* On its disk, and not applied. */
+    says(1, "members0:changing=0,1=0,2=0,3=0\r\n");
+    says(3, "shard0:commit=20000,applied=9999\r\n");
+    assert_health(HEALTH_DEGRADED, &health_now,
+                  "node 3 is behind in 1 of 2 shards, by up to 10001 entries\n");
+}
+
+TEST_WITH(members, setup, NULL) {
+    /* Configured, and no member (yet): no reason not to stop another one. */
+    says(1, "members0:changing=0,1=0,2=0\r\n");
+    says(2, "members1:changing=0,1=0,2=0\r\n");
+    nodes[2].is_up = false;
+    assert_health(HEALTH_GOOD, &health_to_spare, "");
+    assert_health(HEALTH_DEGRADED, &health_now, "node 3 is no member of the cluster\n");
+    says(2, "members1:changing=0,1=0,2=0,4=0\r\n");
+    assert_health(HEALTH_DEGRADED, &health_to_spare, "shard 1 has other members than shard 0\n");
+    says(1, "members0:changing=0,1=0,2=0,4=0\r\n");
+    assert_health(HEALTH_DEGRADED, &health_to_spare,
+                  "node 4 is a member, and the node asked has no `node` line for it\n");
+}
+
+/* A shard's leader refuses writes when its disk is full; most nodes' disks stop all of them. */
+TEST_WITH(full_disks, setup, NULL) {
+    const char *full = "ready:0\r\nunready:disk nearly full: 5 bytes free; writes are refused\r\n";
+    says(2, full);
+    assert_health(HEALTH_DEGRADED, &health_now,
+                  "!node 2 is not ready: disk nearly full: 5 bytes free; writes are refused\n");
+    says(1, full);
+    assert_health(HEALTH_DEGRADED, &health_now,
+                  "!no key can be written: the disks of nodes 1 and 2 are nearly full\n");
+}
+
+TEST_WITH(a_leadership_transfer_is_not_an_outage, setup, NULL) {
+    const char *moving = "the leadership of shard 0 is moving to another node\n";
+    const char *outage = "!no key of shard 0 can be read or written: no node leads\n";
+    says(1, "shard0:role=follower,leader=0,term=4\r\n");
+    assert_health(HEALTH_DOWN, &health_now, outage);
+    says(1, "shard0:successor=3\r\n");
+    assert_health(HEALTH_GOOD, &health_now, moving);
+    assert_health(HEALTH_DEGRADED, &health_to_spare, moving);
+    /* Node 3 has won, and its report is still on the way. */
+    says(1, "shard0:leader=3,successor=0\r\n");
+    assert_health(HEALTH_GOOD, &health_now, moving);
+    /* Node 3 has stepped down, and the report of node 1 is the outdated one. */
+    says(3, "shard0:role=follower,leader=0,term=4\r\n");
+    assert_health(HEALTH_DOWN, &health_now, outage);
+    says(1, "shard0:leader=0,successor=3\r\n");
+    nodes[2].is_up = false;
+    assert_int_equal(cluster_health(&cluster, &health_now, NULL, NULL), HEALTH_DOWN);
+}
+
+TEST_WITH(silence, setup, NULL) {
+    nodes[2].is_up = false;
+    says(1, "node3:connected=0\r\n");
+    says(2, "node3:connected=0\r\n");
+    assert_health(HEALTH_DEGRADED, &health_to_spare, "node 3 is down: gone\n");
+    nodes[1].is_up = false;
+    says(1, "node2:connected=0\r\n");
+    assert_health(HEALTH_DOWN, &health_to_spare,
+                  "!no key of shard 1 can be read or written: nodes 2 and 3 are down (gone)\n");
+    says(1, "ready:0\r\nunready:shard 0: no leader known\r\nunready:shard 1: no leader known\r\n"
+            "shard0:role=follower,leader=0\r\n");
+    assert_health(HEALTH_DOWN, &health_now,
+                  "!no key can be read or written: nodes 2 and 3 are down (gone)\n");
+    assert_int_equal(setup(state), 0);
+    nodes[1].is_up = false;
+    nodes[2].is_up = false;
+    says(1, "node3:connected=0\r\n");
+    /* Others follow it: whoever cannot ask it knows no more. */
+    says(1, "node2:connected=1\r\n");
+    assert_health(HEALTH_DEGRADED, &health_to_spare,
+                  "node 2 tells the others nothing of itself, nor is it reached from here: gone\n"
+                  "node 3 is down: gone\n");
+    /* Two that say that they lead: the newer term counts. */
+    assert_int_equal(setup(state), 0);
+    says(3, "shard0:role=leader,term=4\r\n");
+    assert_ptr_equal(cluster_leader(&cluster, 0), &nodes[2]);
+}
+
+/* --- placed shards ---------------------------------------------------------------------------- */
+
+/* A fourth node has a copy of shard 0, and shard 1 in the place of node 1. */
+static int setup_placed(void **state) {
+    (void)setup(state);
+    cluster.n_nodes = 4;
+    nodes[3].is_up = true;
+    says(4, reports[2]);
+    says(4, "node_id:4\r\nzone:7\r\nshard0:role=standby\r\n");
+    for (unsigned id = 1; id <= 4; id++) {
+        says(id, "replicas:3\r\nnode4:connected=1\r\n");
+    }
+    says(1, "members0:changing=0,1=0,2=0,3=0,4=copy+2\r\n"
+            "shard1:role=none,commit=50000,applied=0\r\n");
+    says(2, "members1:changing=0,2=0,3=0,4=0\r\nshard1:commit=50000,applied=50000\r\n");
+    return 0;
+}
+
+TEST_WITH(nobody_misses_what_is_placed_elsewhere, setup_placed, NULL) {
+    uint64_t lag = 0;
+    assert_health(HEALTH_GOOD, &health_now, "");
+    assert_health(HEALTH_GOOD, &health_to_spare, "");
+    assert_string_equal(nodes[3].zone, "7");
+    assert_int_equal(cluster_replicas(&cluster), 3);
+    assert_false(cluster_holds(&cluster, &nodes[0], 1));
+    assert_false(cluster_lag(&cluster, &nodes[0], 1, &lag));
+    assert_true(cluster_holds(&cluster, &nodes[3], 0));
+    assert_true(cluster_lag(&cluster, &nodes[3], 0, &lag));
+    assert_int_equal(lag, 2);
+    /* It has left, and does not know yet. */
+    says(1, "shard1:role=follower,commit=5,applied=5\r\n");
+    assert_health(HEALTH_GOOD, &health_to_spare, "");
+    /* Every request is routed by shard 0: a copy of it has to keep up. */
+    says(1, "members0:changing=0,1=0,2=0,3=0,4=copy+1001\r\n");
+    assert_health(HEALTH_DEGRADED, &health_to_spare,
+                  "node 4 is behind in 1 of 2 shards, by up to 1001 entries\n");
+}
+
+TEST_WITH(without_a_leader_nodes_say_what_they_hold, setup_placed, NULL) {
+    says(2, "shard1:role=candidate\r\n");
+    assert_false(cluster_holds(&cluster, &nodes[0], 1));
+    assert_true(cluster_holds(&cluster, &nodes[3], 1));
+}
+
+TEST_WITH(a_move_is_a_note, setup_placed, NULL) {
+    says(2, "members1:changing=0,1=standby,2=0,3=0,4=0\r\n");
+    assert_health(HEALTH_GOOD, &health_to_spare, "shard 1 is moving to node 1\n");
+    assert_string_equal(cluster_role(&nodes[0], 1), "standby");
+    says(1, "shard1:role=standby,commit=50000,applied=7\r\n");
+    assert_health(HEALTH_GOOD, &health_to_spare, "shard 1 is moving to node 1\n");
+    says(1, "shard1:role=follower,applied=50000\r\norder:remove 4\r\n");
+    says(2, "members1:changing=0,1=0,2=0,3=0,4=0\r\n");
+    assert_health(HEALTH_GOOD, &health_now, "node 1 is at work: remove 4\nshard 1 is moving\n");
+}
+
+TEST_WITH(too_few_voters, setup_placed, NULL) {
+    says(2, "members1:changing=0,1=standby,2=0,3=0\r\n");
+    assert_health(HEALTH_DEGRADED, &health_to_spare,
+                  "shard 1 is moving to node 1\nshard 1 has fewer than 3 voters\n");
+    /* No more than there are nodes. */
+    says(1, "replicas:5\r\n");
+    says(2, "members1:changing=0,2=0,3=0,4=0\r\n");
+    assert_health(HEALTH_DEGRADED, &health_now, "shards 0 and 1 have fewer than 4 voters\n");
+}
+
+TEST_WITH(full_disks_stop_their_shards, setup_placed, NULL) {
+    says(3, "ready:0\r\nunready:disk nearly full\r\n");
+    says(4, "ready:0\r\nunready:disk nearly full\r\n");
+    assert_health(HEALTH_DEGRADED, &health_now,
+                  "!no key of shard 1 can be written: the disks of nodes 3 and 4 are nearly full\n"
+                  "!node 3 is not ready: disk nearly full\n"
+                  "!node 4 is not ready: disk nearly full\n");
+}
+
+TEST_WITH(many_shards_are_told_of_together, setup, NULL) {
+    char line[128];
+    cluster.n_shards = 1000;
+    says(1, "replicas:3\r\n");
+    for (unsigned i = SHARDS; i < 700; i++) {
+        snprintf(line, sizeof line, "shard%u:role=leader\r\nmembers%u:1=0,2=0,3=0%s\r\n", i, i,
+                 i >= 698 ? ",4=standby" : "");
+        says(1, line);
+    }
+    assert_health(HEALTH_DOWN, &health_now,
+                  "!no key of shards 700, 701, 702, 703, 704, 705, 706, 707, 708, 709 and 290 more "
+                  "can be read or written: no node leads\n"
+                  "shards 698 and 699 are moving\n");
+}
+
+TEST_WITH(without_shard_0_nobody_is_taken_for_a_stranger, setup, NULL) {
+    says(1, "replicas:3\r\nshard0:role=candidate,leader=0\r\n");
+    says(2, "shard0:leader=0\r\nmembers1:1=0,2=0\r\n");
+    says(3, "shard0:leader=0\r\n");
+    told[0] = '\0';
+    assert_int_equal(cluster_health(&cluster, &health_now, add_line, NULL), HEALTH_DOWN);
+    assert_null(strstr(told, "no member"));
+}
