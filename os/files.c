@@ -1,6 +1,5 @@
 #include "os/files.h"
 
-#include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <libgen.h>
@@ -13,7 +12,9 @@
 #include "base/bytes.h"
 #include "base/mem.h"
 #include "base/threshold.h"
+#include "os/clock.h"
 #include "os/fs.h"
+#include "os/throttle.h"
 
 static _Noreturn void sync_failed(const char *path) {
     assert_fatal("fsync of %s failed (%s): what reached the disk is unknown; check the disk "
@@ -53,8 +54,8 @@ void files_sync_data(int fd, const char *path) {
 /* Not a sync, which would have the file system's journal written too. What fails here shows when
  * the file is synced, since that is done through another descriptor. */
 void files_write_back(const char *path, bool is_throttled) {
-    enum { REST_MOST_US = 100000 };
-    uint64_t began_us = files_now_us();
+    enum { PAUSE_MAX_US = 100000 };
+    uint64_t began_us = clock_monotonic_us();
     int fd = open(path, O_RDONLY | O_CLOEXEC);
     struct stat info;
     if (fd >= 0 && fstat(fd, &info) == 0 && info.st_size > 0) {
@@ -64,9 +65,8 @@ void files_write_back(const char *path, bool is_throttled) {
     if (fd >= 0) {
         (void)close(fd);
     }
-    uint64_t spent_us = files_now_us() - began_us;
     if (is_throttled) {
-        (void)usleep((useconds_t)(spent_us < REST_MOST_US ? spent_us : REST_MOST_US));
+        throttle_to_share(began_us, 1, PAUSE_MAX_US);
     }
 }
 
@@ -79,16 +79,9 @@ char *files_join(const char *path, const char *suffix) {
 
 enum error_code files_read_at(int fd, const char *path, uint64_t offset, uint8_t *bytes,
                               size_t size, struct error *error) {
-    while (size > 0) {
-        ssize_t n = pread(fd, bytes, size, (off_t)offset);
-        if (n <= 0) {
-            return error_set_errno(error, n < 0 ? errno : EIO, "read %s", path);
-        }
-        bytes += n;
-        offset += (uint64_t)n;
-        size -= (size_t)n;
-    }
-    return ERROR_NONE;
+    ssize_t n = fs_read_at(fd, offset, bytes, size);
+    return n == (ssize_t)size ? ERROR_NONE
+                              : error_set_errno(error, n < 0 ? errno : EIO, "read %s", path);
 }
 
 /* The disk takes it at once, so that the last sync is short, and others' syncs wait for little. */
@@ -160,41 +153,38 @@ bool files_remove_step(const char *path) {
     return has_more;
 }
 
-/* What follows `prefix` in the names that begin with it, each with its NUL. */
-static enum error_code list_rests(const char *prefix, struct buffer *rests, struct error *error) {
-    const char *slash = strrchr(prefix, '/');
-    const char *base = slash != NULL ? slash + 1 : prefix;
-    char *copy = mem_strdup(prefix);
-    DIR *dir = opendir(dirname(copy));
-    mem_free(copy);
-    if (dir == NULL) {
-        return error_set_errno(error, errno, "open the directory of %s", prefix);
+struct matches {
+    const char *prefix;
+    struct buffer rests; /* the rest of each name that has the prefix, NUL-terminated */
+};
+
+static void add_match(void *data, const char *name) {
+    struct matches *matches = data;
+    size_t size = strlen(matches->prefix);
+    if (strncmp(name, matches->prefix, size) == 0) {
+        buffer_append(&matches->rests, name + size, strlen(name + size) + 1);
     }
-    const struct dirent *entry;
-    while ((entry = readdir(dir)) != NULL) {
-        if (strncmp(entry->d_name, base, strlen(base)) == 0) {
-            const char *rest = entry->d_name + strlen(base);
-            buffer_append(rests, rest, strlen(rest) + 1);
-        }
-    }
-    (void)closedir(dir);
-    return ERROR_NONE;
 }
 
 enum error_code files_visit(const char *path, const char *suffix, files_visit_fn visit, void *data,
                             struct error *error) {
-    struct buffer rests = {0};
     char *prefix = files_join(path, suffix);
-    enum error_code code = list_rests(prefix, &rests, error);
-    for (size_t at = 0; at < rests.size && code == ERROR_NONE;) {
-        const char *rest = (const char *)rests.data + at;
+    const char *slash = strrchr(prefix, '/');
+    struct matches matches = {.prefix = slash != NULL ? slash + 1 : prefix};
+    char *copy = mem_strdup(prefix);
+    enum error_code code = fs_list(dirname(copy), add_match, &matches) == 0
+                               ? ERROR_NONE
+                               : error_set_errno(error, errno, "open the directory of %s", prefix);
+    mem_free(copy);
+    for (size_t at = 0; at < matches.rests.size && code == ERROR_NONE;) {
+        const char *rest = (const char *)matches.rests.data + at;
         char *found = files_join(prefix, rest);
         code = visit(data, found, error);
         mem_free(found);
         at += strlen(rest) + 1;
     }
     mem_free(prefix);
-    buffer_free(&rests);
+    buffer_free(&matches.rests);
     return code;
 }
 

@@ -6,7 +6,6 @@
 #include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
-#include <time.h>
 
 #include "base/error.h"
 
@@ -45,10 +44,3 @@ enum error_code files_remove_all(const char *path, const char *suffix, struct er
 enum error_code files_remove(const char *path, const char *suffix, struct error *error);
 enum error_code files_rename(const char *from, const char *to, struct error *error);
 bool files_exists(const char *path, const char *suffix);
-
-/* A monotonic clock for measuring disk operations. */
-static inline uint64_t files_now_us(void) {
-    struct timespec now;
-    (void)clock_gettime(CLOCK_MONOTONIC, &now);
-    return (uint64_t)now.tv_sec * 1000000 + (uint64_t)now.tv_nsec / 1000;
-}

@@ -1,5 +1,6 @@
 #include "os/fs.h"
 
+#include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <libgen.h>
@@ -43,7 +44,15 @@ static int check_unshared(int fd, nlink_t own_names) {
     return info.st_nlink <= own_names ? 0 : fail(EMLINK);
 }
 
+int fs_status(int result) {
+    return result < 0 ? -errno : result;
+}
+
 /* ---- opening ---- */
+
+int fs_open(const char *path) {
+    return open_file(path, O_RDWR, 0);
+}
 
 int fs_create(const char *path, mode_t mode) {
     if (unlink(path) != 0 && errno != ENOENT) {
@@ -63,6 +72,45 @@ int fs_open_to_overwrite(const char *path, mode_t mode) {
 
 /* ---- contents ---- */
 
+ssize_t fs_read_at(int fd, uint64_t offset, void *data, size_t size) {
+    size_t done = 0;
+    for (ssize_t n = 1; n > 0 && done < size; done += (size_t)n) {
+        n = TEMP_FAILURE_RETRY(
+            pread(fd, (uint8_t *)data + done, size - done, (off_t)(offset + done)));
+        if (n < 0) {
+            return -1;
+        }
+    }
+    return (ssize_t)done;
+}
+
+int fs_read_all(int fd, size_t max_size, struct buffer *out) {
+    /* Larger than a private key, because a buffer that grows leaves a copy in freed memory. */
+    enum { STEP = 64 * 1024 };
+    while (out->size <= max_size) {
+        if (out->size == out->capacity) {
+            buffer_reserve(out, STEP);
+        }
+        ssize_t n = TEMP_FAILURE_RETRY(read(fd, out->data + out->size, out->capacity - out->size));
+        if (n <= 0) {
+            return (int)n;
+        }
+        out->size += (size_t)n;
+    }
+    return fail(EFBIG);
+}
+
+int fs_write(int fd, struct slice bytes) {
+    for (size_t done = 0; done < bytes.size;) {
+        ssize_t n = TEMP_FAILURE_RETRY(write(fd, bytes.data + done, bytes.size - done));
+        if (n < 0) {
+            return -1;
+        }
+        done += (size_t)n;
+    }
+    return 0;
+}
+
 int fs_write_at(int fd, uint64_t offset, struct slice bytes) {
     for (size_t done = 0; done < bytes.size;) {
         ssize_t n = TEMP_FAILURE_RETRY(
@@ -73,6 +121,44 @@ int fs_write_at(int fd, uint64_t offset, struct slice bytes) {
         done += (size_t)n;
     }
     return 0;
+}
+
+int fs_write_vectors(int fd, uint64_t offset, struct iovec *vectors, int n) {
+    while (n > 0) {
+        ssize_t done =
+            TEMP_FAILURE_RETRY(pwritev(fd, vectors, n < IOV_MAX ? n : IOV_MAX, (off_t)offset));
+        if (done <= 0) {
+            return done < 0 ? -1 : fail(EIO);
+        }
+        offset += (uint64_t)done;
+        size_t left = (size_t)done;
+        for (; n > 0 && left >= vectors->iov_len; vectors++, n--) {
+            left -= vectors->iov_len;
+        }
+        if (n > 0) {
+            vectors->iov_base = (uint8_t *)vectors->iov_base + left;
+            vectors->iov_len -= left;
+        }
+    }
+    return 0;
+}
+
+int fs_write_zeros(int fd, uint64_t offset, uint64_t size) {
+    /* A longer write would occupy a CPU for milliseconds. */
+    static const uint8_t zeros[64 * 1024];
+    int result = 0;
+    for (uint64_t done = 0; done < size && result == 0; done += sizeof zeros) {
+        size_t part = size - done < sizeof zeros ? (size_t)(size - done) : sizeof zeros;
+        result = fs_write_at(fd, offset + done, slice_make(zeros, part));
+    }
+    return result;
+}
+
+int fs_size(int fd, uint64_t *size) {
+    struct stat info;
+    int result = fstat(fd, &info);
+    *size = result == 0 ? (uint64_t)info.st_size : 0;
+    return result;
 }
 
 int fs_allocate(int fd, uint64_t size) {
@@ -104,6 +190,34 @@ bool fs_truncate_step(int fd) {
 }
 
 /* ---- names ---- */
+
+int fs_ensure_directory(const char *path) {
+    struct stat info;
+    if (mkdir(path, 0700) == 0) {
+        return fs_sync_parent(path);
+    }
+    int reason = errno;
+    if (reason != EEXIST || stat(path, &info) != 0) {
+        return fail(reason);
+    }
+    return S_ISDIR(info.st_mode) ? fs_sync_parent(path) : fail(ENOTDIR);
+}
+
+int fs_list(const char *path, void (*each)(void *data, const char *name), void *data) {
+    DIR *directory = opendir(path);
+    if (directory == NULL) {
+        return -1;
+    }
+    const struct dirent *entry;
+    for (errno = 0; (entry = readdir(directory)) != NULL; errno = 0) {
+        if (strcmp(entry->d_name, ".") != 0 && strcmp(entry->d_name, "..") != 0) {
+            each(data, entry->d_name);
+        }
+    }
+    int reason = errno;
+    (void)closedir(directory);
+    return reason == 0 ? 0 : fail(reason);
+}
 
 int fs_link(const char *from, const char *to) {
     return link(from, to);

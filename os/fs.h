@@ -14,6 +14,7 @@
 #include <stdbool.h>
 #include <stdint.h>
 #include <sys/types.h>
+#include <sys/uio.h>
 
 #include "base/bytes.h"
 
@@ -21,8 +22,12 @@
  * freeing a GiB at once delays the syncs of all other files by hundreds of milliseconds. */
 enum { FS_TRUNCATE_STEP_BYTES = 4 * 1024 * 1024 };
 
+/* Turns a failure into -errno, for callers that clean up before they report it. */
+int fs_status(int result);
+
 /* ---- opening for reading and writing ---- */
 
+int fs_open(const char *path);
 /* Creates an empty file. An existing file of that name is unlinked, not truncated. */
 int fs_create(const char *path, mode_t mode);
 /* Like fs_create(), but keeps the blocks and contents of an existing file with no other name. */
@@ -30,8 +35,16 @@ int fs_open_to_overwrite(const char *path, mode_t mode);
 
 /* ---- contents ---- */
 
-/* Writes all bytes, continuing after short writes. */
+/* Returns the number of bytes read, which is less than `size` only at the end of the file. */
+ssize_t fs_read_at(int fd, uint64_t offset, void *data, size_t size);
+/* Appends the rest of a file or pipe to `out`. Fails with EFBIG if `out` exceeds `max_size`. */
+int fs_read_all(int fd, size_t max_size, struct buffer *out);
+/* These write all bytes, continuing after short writes. fs_write_vectors() modifies `vectors`. */
+int fs_write(int fd, struct slice bytes);
 int fs_write_at(int fd, uint64_t offset, struct slice bytes);
+int fs_write_vectors(int fd, uint64_t offset, struct iovec *vectors, int n);
+int fs_write_zeros(int fd, uint64_t offset, uint64_t size);
+int fs_size(int fd, uint64_t *size);
 /* Allocates blocks for the first `size` bytes. */
 int fs_allocate(int fd, uint64_t size);
 /* The next three functions fail with EMLINK if the file has more than one name. A descriptor of an
@@ -46,6 +59,10 @@ bool fs_truncate_step(int fd);
 
 /* ---- names ---- */
 
+/* Creates a directory with mode 0700 unless it exists, and syncs its parent. */
+int fs_ensure_directory(const char *path);
+/* Calls `each` with every name in a directory except "." and "..". */
+int fs_list(const char *path, void (*each)(void *data, const char *name), void *data);
 int fs_link(const char *from, const char *to);
 int fs_rename(const char *from, const char *to);
 int fs_unlink(const char *path);

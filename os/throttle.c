@@ -1,39 +1,61 @@
 #include "os/throttle.h"
 
-#include <unistd.h>
+#include <sched.h>
 
-#include "os/files.h"
+#include "os/clock.h"
 
-/* A rest takes so many times as long as the turn before it, with its waits for the disk. */
-enum { TURN_US = 500, REST_TIMES = 7, REST_MOST_US = 20000 };
-/* So long after the last turn other work has begun. */
-enum { PAUSE_US = 200000 };
+enum { SLICE_US = 500, PAUSE_FACTOR = 7, PAUSE_MAX_US = 20000 };
+/* A slice that seems longer than this began with the thread's previous job. */
+enum { STALE_SLICE_US = 200000 };
 
-void leisure_grant(struct leisure *leisure, uint64_t ms) {
-    leisure->until_us = files_now_us() + ms * 1000;
+void throttle_enable(struct throttle *throttle, uint64_t duration_ms) {
+    throttle->until_us = clock_monotonic_us() + duration_ms * 1000;
 }
 
-void leisure_limit(struct leisure *leisure, uint64_t ms) {
-    uint64_t most_us = files_now_us() + ms * 1000;
-    uint64_t until_us = leisure != NULL ? leisure->until_us : 0;
-    while (until_us > most_us &&
-           !atomic_compare_exchange_weak(&leisure->until_us, &until_us, most_us)) {
+void throttle_shorten(struct throttle *throttle, uint64_t ms) {
+    uint64_t latest_us = clock_monotonic_us() + ms * 1000;
+    uint64_t until_us = throttle != NULL ? throttle->until_us : 0;
+    while (until_us > latest_us &&
+           !atomic_compare_exchange_weak(&throttle->until_us, &until_us, latest_us)) {
     }
 }
 
-void leisure_rest(const struct leisure *leisure) {
-    static _Thread_local uint64_t turn_began_us;
-    if (leisure == NULL) {
+void throttle_yield(const struct throttle *throttle) {
+    static _Thread_local uint64_t slice_began_us;
+    if (throttle == NULL) {
         return;
     }
-    uint64_t now_us = files_now_us();
-    uint64_t turn_us = now_us - turn_began_us;
-    if (turn_us < TURN_US || now_us >= leisure->until_us) {
+    uint64_t now_us = clock_monotonic_us();
+    if (now_us - slice_began_us < SLICE_US || now_us >= throttle->until_us) {
         return;
     }
-    if (turn_us < PAUSE_US) {
-        uint64_t rest_us = turn_us * REST_TIMES;
-        (void)usleep((useconds_t)(rest_us < REST_MOST_US ? rest_us : REST_MOST_US));
+    if (now_us - slice_began_us < STALE_SLICE_US) {
+        throttle_to_share(slice_began_us, PAUSE_FACTOR, PAUSE_MAX_US);
     }
-    turn_began_us = files_now_us();
+    slice_began_us = clock_monotonic_us();
+}
+
+void throttle_pause(uint64_t us) {
+    if (us > 0) {
+        clock_sleep_us(us);
+    } else {
+        (void)sched_yield();
+    }
+}
+
+void throttle_to_share(uint64_t began_us, unsigned factor, uint64_t max_us) {
+    uint64_t pause_us = (clock_monotonic_us() - began_us) * factor;
+    clock_sleep_us(pause_us < max_us ? pause_us : max_us);
+}
+
+uint64_t throttle_cost_us(uint64_t bytes, uint64_t bytes_per_s) {
+    return bytes_per_s > 0 ? (uint64_t)((double)bytes * 1e6 / (double)bytes_per_s) : 0;
+}
+
+void throttle_to_rate(uint64_t began_us, uint64_t bytes, uint64_t bytes_per_s) {
+    uint64_t due_us = began_us + throttle_cost_us(bytes, bytes_per_s);
+    uint64_t now_us = clock_monotonic_us();
+    if (due_us > now_us) {
+        clock_sleep_us(due_us - now_us);
+    }
 }

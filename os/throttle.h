@@ -1,18 +1,31 @@
-/* Work that nobody waits for, in short turns with rests between them. At full speed a large commit
- * takes a processor and the disk from clients for half a second, on all replicas at once. */
+/* Slows background work down, so that it leaves CPU time and disk bandwidth to clients.
+ *
+ * Work is limited either to a share of the time (flushes and write-back) or to a byte rate
+ * (compactions, snapshot transfers and backups). All functions are thread-safe. Those that sleep
+ * must not run on the event loop. */
 #pragma once
 
 #include <stdatomic.h>
 #include <stdint.h>
 
-/* Zeroed there is none. For any thread. */
-struct leisure {
+/* Limits work to an eighth of the time until a deadline, which another thread can bring forward
+ * when it starts to wait for that work. A zero-initialized throttle is disabled. */
+struct throttle {
     _Atomic uint64_t until_us;
 };
 
-/* It ends after so long, ... */
-void leisure_grant(struct leisure *leisure, uint64_t ms);
-/* ... or then at the latest. This and the next take NULL, too. */
-void leisure_limit(struct leisure *leisure, uint64_t ms);
-/* Between small pieces of the work: rests when a turn is over. */
-void leisure_rest(const struct leisure *leisure);
+void throttle_enable(struct throttle *throttle, uint64_t duration_ms);
+/* Makes throttling end within `ms`. This function and the next accept NULL. */
+void throttle_shorten(struct throttle *throttle, uint64_t ms);
+/* Sleeps if the calling thread has used up its time slice. Call it between small pieces of work. */
+void throttle_yield(const struct throttle *throttle);
+
+/* Sleeps for `us`, or only lets other threads run if that is 0. */
+void throttle_pause(uint64_t us);
+/* Sleeps for `factor` times the time since `began_us`, but at most for `max_us`. */
+void throttle_to_share(uint64_t began_us, unsigned factor, uint64_t max_us);
+
+/* Returns how long `bytes` take at this rate. A rate of 0 is unlimited. */
+uint64_t throttle_cost_us(uint64_t bytes, uint64_t bytes_per_s);
+/* Sleeps until the `bytes` that were transferred since `began_us` no longer exceed the rate. */
+void throttle_to_rate(uint64_t began_us, uint64_t bytes, uint64_t bytes_per_s);

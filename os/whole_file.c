@@ -5,10 +5,10 @@
 #include <limits.h>
 #include <stdio.h>
 #include <string.h>
+#include <unistd.h>
 
 #include "base/crc32c.h"
 #include "os/fs.h"
-#include "os/storage.h"
 
 enum { VERSION = 1, MAGIC_SIZE = 8, FILE_SIZE_MAX = 64 * 1024 };
 
@@ -41,7 +41,6 @@ enum error_code whole_file_replace(const char *dir, const char *name, struct buf
 enum error_code whole_file_load(const char *dir, const char *name, const char *magic,
                                 struct buffer *bytes, struct reader *body, bool *found,
                                 struct error *error) {
-    const struct storage *storage = storage_posix();
     char path[PATH_MAX];
     *found = false;
     *body = reader_make((struct slice){0});
@@ -49,7 +48,7 @@ enum error_code whole_file_load(const char *dir, const char *name, const char *m
     if (code != ERROR_NONE) {
         return code;
     }
-    int file = storage->open(storage->context, path, STORAGE_OPEN);
+    int file = fs_status(fs_open(path));
     if (file == -ENOENT) {
         return ERROR_NONE;
     }
@@ -57,10 +56,10 @@ enum error_code whole_file_load(const char *dir, const char *name, const char *m
         return error_set_errno(error, -file, "cannot open %s", path);
     }
     buffer_reserve(bytes, FILE_SIZE_MAX);
-    ssize_t size = storage_read(storage, file, bytes->data, FILE_SIZE_MAX, 0);
-    storage->close(storage->context, file);
+    int size = fs_status((int)fs_read_at(file, 0, bytes->data, FILE_SIZE_MAX));
+    close(file);
     if (size < 0) {
-        return error_set_errno(error, (int)-size, "cannot read %s", path);
+        return error_set_errno(error, -size, "cannot read %s", path);
     }
     bytes->size = (size_t)size;
     *found = true;

@@ -15,7 +15,6 @@
 #include "base/bytes.h"
 #include "base/mem.h"
 #include "os/fs.h"
-#include "os/storage.h"
 #include "os/whole_file.h"
 
 enum { PEERS_MAX = LIMIT_NODES * 4 };
@@ -26,13 +25,9 @@ static const char peers_magic[] = "IKVPEERS";
 
 /* Creates the directory, durably. */
 static enum error_code make_dir(const char *dir, struct error *error) {
-    const struct storage *storage = storage_posix();
-    int result = storage->make_dir(storage->context, dir);
-    if (result == 0) {
-        result = storage_sync_parent(storage, dir);
-    }
-    return result == 0 ? ERROR_NONE
-                       : error_set_errno(error, -result, "cannot create data directory %s", dir);
+    return fs_ensure_directory(dir) == 0
+               ? ERROR_NONE
+               : error_set_errno(error, errno, "cannot create data directory %s", dir);
 }
 
 static enum error_code lock_refused(int file, const char *dir, struct error *error) {
@@ -161,9 +156,8 @@ static enum error_code identity_write(const char *dir, const struct identity *id
 static enum error_code identity_create(const char *dir, const char *cluster, uint64_t node_id,
                                        unsigned n_shards, struct identity *identity,
                                        struct error *error) {
-    const struct storage *storage = storage_posix();
     struct data_search search = {.name = ""};
-    int result = storage->list(storage->context, dir, search_data, &search);
+    int result = fs_status(fs_list(dir, search_data, &search));
     if (result != 0) {
         return error_set_errno(error, -result, "cannot read data directory %s", dir);
     }

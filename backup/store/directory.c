@@ -5,11 +5,11 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/stat.h>
-#include <time.h>
 #include <unistd.h>
 
 #include "backup/store/store_internal.h"
 #include "base/mem.h"
+#include "os/clock.h"
 #include "os/fs.h"
 
 static char *path_of(const struct store *store, const char *name) {
@@ -194,7 +194,7 @@ static void found(struct listing *listing, const char *name, const char *last) {
         status.st_mode = 0; /* it went meanwhile */
     }
     if (strncmp(last, STORE_UNFINISHED, sizeof STORE_UNFINISHED - 1) == 0) {
-        if (S_ISREG(status.st_mode) && time(NULL) - status.st_mtime > STORE_ABANDONED_S) {
+        if (S_ISREG(status.st_mode) && clock_wall_s() - status.st_mtime > STORE_ABANDONED_S) {
             (void)fs_unlink(path);
         }
     } else if (S_ISDIR(status.st_mode) && begins_alike(name, listing->prefix)) {

@@ -1,79 +1,8 @@
 #include "backup/store/s3_answer.h"
 
-#include <stdio.h>
-
 #include "backup/store/store_internal.h"
-#include "base/json.h"
+#include "backup/store/xml.h"
 #include "base/number.h"
-
-/* What stands between <name> and </name>, and what follows; names and values have no < in them. */
-static bool next_element(struct slice *xml, const char *name, struct slice *inside) {
-    char tag[64];
-    int size = snprintf(tag, sizeof tag, "<%s>", name);
-    const uint8_t *start = xml->size > 0 ? memmem(xml->data, xml->size, tag, (size_t)size) : NULL;
-    if (start == NULL) {
-        return false;
-    }
-    start += size;
-    size = snprintf(tag, sizeof tag, "</%s>", name);
-    size_t left = xml->size - (size_t)(start - xml->data);
-    const uint8_t *end = left > 0 ? memmem(start, left, tag, (size_t)size) : NULL;
-    if (end == NULL) {
-        return false;
-    }
-    *inside = slice_make(start, (size_t)(end - start));
-    *xml = slice_make(end + size, left - inside->size - (size_t)size);
-    return true;
-}
-
-/* The character of an entity without its & and ;, 0: there is none. */
-static uint32_t entity(struct slice name) {
-    static const struct {
-        const char *name;
-        uint32_t code;
-    } known[] = {{"amp", '&'}, {"lt", '<'}, {"gt", '>'}, {"quot", '"'}, {"apos", '\''}};
-    for (unsigned i = 0; i < sizeof known / sizeof known[0]; i++) {
-        if (slice_equal(name, slice_of(known[i].name))) {
-            return known[i].code;
-        }
-    }
-    bool is_hex = name.size > 1 && name.data[1] == 'x';
-    uint32_t code = 0;
-    for (size_t i = is_hex ? 2 : 1; i < name.size && name.data[0] == '#' && i < 9; i++) {
-        uint8_t c = name.data[i];
-        uint32_t digit =
-            c >= '0' && c <= '9' ? (uint32_t)(c - '0') : (uint32_t)((c | 32) - 'a') + 10;
-        if (digit >= (is_hex ? 16 : 10)) {
-            return 0;
-        }
-        code = code * (is_hex ? 16 : 10) + digit;
-    }
-    bool is_character = code < 0xD800 || (code > 0xDFFF && code < 0x110000);
-    return is_character ? code : 0;
-}
-
-static void decode_text(struct slice text, struct buffer *out) {
-    for (size_t i = 0; i < text.size; i++) {
-        const uint8_t *end = text.data[i] == '&' ? memchr(text.data + i, ';', text.size - i) : NULL;
-        size_t size = end != NULL ? (size_t)(end - text.data) - i - 1 : 0;
-        uint32_t code = end != NULL ? entity(slice_make(text.data + i + 1, size)) : 0;
-        if (code != 0) {
-            utf8_append(out, code);
-            i += size + 1;
-        } else {
-            buffer_append(out, text.data + i, 1);
-        }
-    }
-}
-
-bool s3_answer_text(struct slice xml, const char *name, struct buffer *out) {
-    struct slice inside;
-    bool found = next_element(&xml, name, &inside);
-    if (found) {
-        decode_text(inside, out);
-    }
-    return found;
-}
 
 /* --- verdicts --------------------------------------------------------------------------------- */
 
@@ -135,7 +64,7 @@ enum s3_verdict s3_answer_judge(long status, struct slice text) {
     if (status == 401 || status == 403) {
         verdict = S3_DENIED;
     }
-    (void)s3_answer_text(text, "Code", &code);
+    (void)xml_find(text, "Code", &code);
     verdict = judge_code(buffer_slice(&code), verdict);
     buffer_free(&code);
     return verdict;
@@ -159,116 +88,138 @@ static void decode_url(struct buffer *text) {
     text->size = size;
 }
 
-/* False: that is no file. */
-static bool take_file(struct slice file, bool is_encoded, size_t skipped, struct store_list *list) {
-    struct buffer name = {0};
-    struct buffer number = {0};
+enum { KEY, SIZE, VERSION_ID, IS_LATEST, UPLOAD_ID, INITIATED, FIELDS };
+
+/* One page of a listing. Entries of a kind whose destination is NULL are ignored. */
+struct page {
+    struct buffer fields[FIELDS]; /* of the current entry; XML text cannot contain NUL */
+    size_t skipped;
+    bool is_encoded;
+    const char *before;
+    struct store_list *files;
+    struct buffer *last_key;
+    struct s3_ids *noncurrent;
+    struct s3_ids *markers;
+    struct s3_ids *uploads;
+    size_t n_queued;
+    bool has_invalid_file;
+};
+
+static void add_file(struct page *page) {
+    struct buffer *key = &page->fields[KEY];
     int64_t size;
-    bool good = s3_answer_text(file, "Key", &name) && s3_answer_text(file, "Size", &number) &&
-                number_parse_integer(buffer_slice(&number), &size) && size >= 0;
-    if (good && is_encoded) {
-        decode_url(&name);
+    if (page->files == NULL) {
+        return;
     }
-    good = good && name.size > 0 && name.size >= skipped && memchr(name.data, 0, name.size) == NULL;
+    if (page->is_encoded) {
+        decode_url(key);
+    }
+    if (!number_parse_integer(buffer_slice(&page->fields[SIZE]), &size) || size < 0 ||
+        key->size == 0 || key->size < page->skipped || memchr(key->data, 0, key->size) != NULL) {
+        page->has_invalid_file = true;
+        return;
+    }
     /* Some tools leave an empty object for a folder. */
-    if (good && name.size > skipped && name.data[name.size - 1] != '/') {
-        store_list_add(list, (const char *)name.data + skipped, name.size - skipped,
-                       (uint64_t)size);
+    if (key->size > page->skipped && key->data[key->size - 1] != '/') {
+        store_list_add(page->files, (const char *)key->data + page->skipped,
+                       key->size - page->skipped, (uint64_t)size);
     }
-    buffer_free(&name);
-    buffer_free(&number);
-    return good;
+    page->last_key->size = 0;
+    buffer_append_slice(page->last_key, buffer_slice(key));
+    buffer_put_u8(page->last_key, 0);
+    page->last_key->size--;
 }
 
-/* Names end with a NUL behind their size. */
-static void keep_name(struct buffer *to, struct slice name) {
-    to->size = 0;
-    buffer_append_slice(to, name);
-    buffer_append(to, "", 1);
-    to->size--;
-}
-
-static void keep_last(struct slice file, bool is_encoded, struct buffer *last) {
-    struct buffer name = {0};
-    if (s3_answer_text(file, "Key", &name) && is_encoded) {
-        decode_url(&name);
+static void add_id(struct page *page, struct s3_ids *ids, unsigned id_field) {
+    const struct buffer *key = &page->fields[KEY];
+    if (ids != NULL && key->size > page->skipped && page->fields[id_field].size > 0) {
+        buffer_append(&ids->text, key->data + page->skipped, key->size - page->skipped);
+        buffer_put_u8(&ids->text, 0);
+        buffer_append_slice(&ids->text, buffer_slice(&page->fields[id_field]));
+        buffer_put_u8(&ids->text, 0);
+        page->n_queued++;
     }
-    keep_name(last, buffer_slice(&name));
-    buffer_free(&name);
 }
 
-/* An answer that was cut may end anywhere: the whole has its end. */
-static bool is_whole(struct slice xml) {
-    static const char end[] = "</ListBucketResult>";
-    return xml.size > 0 && memmem(xml.data, xml.size, end, sizeof end - 1) != NULL;
+/* Returns false if the element that has ended is not an entry. */
+static bool end_entry(struct page *page, const char *name) {
+    struct slice is_latest = buffer_slice(&page->fields[IS_LATEST]);
+    struct slice began = buffer_slice(&page->fields[INITIATED]);
+    if (strcmp(name, "Contents") == 0) {
+        add_file(page);
+    } else if (strcmp(name, "Version") == 0) {
+        add_id(page, slice_equal_nocase(is_latest, "false") ? page->noncurrent : NULL, VERSION_ID);
+    } else if (strcmp(name, "DeleteMarker") == 0) {
+        add_id(page, is_latest.size > 0 ? page->markers : NULL, VERSION_ID);
+    } else if (strcmp(name, "Upload") == 0) {
+        size_t size = page->before != NULL ? strlen(page->before) : 0;
+        bool is_old = size > 0 && began.size >= size && memcmp(began.data, page->before, size) < 0;
+        add_id(page, is_old ? page->uploads : NULL, UPLOAD_ID);
+    } else {
+        return false;
+    }
+    return true;
+}
+
+static void on_element(void *data, const char *name, struct slice text) {
+    static const char *const names[FIELDS] = {"Key",      "Size",     "VersionId",
+                                              "IsLatest", "UploadId", "Initiated"};
+    struct page *page = data;
+    bool has_ended = end_entry(page, name);
+    for (unsigned i = 0; i < FIELDS; i++) {
+        if (has_ended) {
+            page->fields[i].size = 0;
+        } else if (page->fields[i].size == 0 && strcmp(name, names[i]) == 0) {
+            buffer_append_slice(&page->fields[i], text);
+        }
+    }
+}
+
+static bool read_page(struct slice xml, struct page *page) {
+    bool is_valid = xml_visit(xml, on_element, page);
+    for (unsigned i = 0; i < FIELDS; i++) {
+        buffer_free(&page->fields[i]);
+    }
+    return is_valid && !page->has_invalid_file;
 }
 
 enum error_code s3_answer_list(struct slice xml, size_t skipped, struct store_list *list,
                                struct s3_more *more, struct error *error) {
-    struct slice inside;
-    struct slice rest = xml;
-    struct slice whole = xml;
-    struct slice last = {0};
-    bool is_encoded = next_element(&rest, "EncodingType", &inside);
-    bool good = is_whole(xml) && next_element(&whole, "IsTruncated", &inside);
-    more->is_cut = good && slice_equal_nocase(inside, "true");
+    struct buffer text = {0};
+    struct page page = {.skipped = skipped, .files = list, .last_key = &more->last};
+    page.is_encoded = xml_find(xml, "EncodingType", &text) && text.size > 0;
+    text.size = 0;
+    bool good = xml_find(xml, "IsTruncated", &text) && text.size > 0;
+    more->is_cut = slice_equal_nocase(buffer_slice(&text), "true");
     more->token.size = 0;
     if (more->is_cut) {
-        (void)s3_answer_text(xml, "NextContinuationToken", &more->token);
+        (void)xml_find(xml, "NextContinuationToken", &more->token);
     }
-    while (good && next_element(&xml, "Contents", &inside)) {
-        good = take_file(inside, is_encoded, skipped, list);
-        last = inside;
-    }
-    if (good && last.size > 0) {
-        keep_last(last, is_encoded, &more->last);
-    }
+    good = good && xml_find(xml, "ListBucketResult", &text) && read_page(xml, &page);
+    buffer_free(&text);
     return good ? ERROR_NONE
                 : error_set(error, ERROR_IO, "the store's list of files cannot be understood");
 }
 
-bool s3_answer_version(struct slice *xml, const char *kind, struct buffer *name, struct buffer *id,
-                       bool *is_latest) {
-    struct slice version;
-    while (next_element(xml, kind, &version)) {
-        struct buffer latest = {0};
-        name->size = 0;
-        id->size = 0;
-        bool good = s3_answer_text(version, "Key", name) && name->size > 0 &&
-                    s3_answer_text(version, "VersionId", id) && id->size > 0 &&
-                    s3_answer_text(version, "IsLatest", &latest) &&
-                    memchr(name->data, 0, name->size) == NULL &&
-                    memchr(id->data, 0, id->size) == NULL;
-        *is_latest = slice_equal_nocase(buffer_slice(&latest), "true");
-        buffer_free(&latest);
-        if (good) {
-            buffer_append(name, "", 1);
-            buffer_append(id, "", 1);
-            return true;
-        }
-    }
-    return false;
+size_t s3_answer_versions(struct slice xml, struct s3_ids *noncurrent, struct s3_ids *markers) {
+    struct page page = {.noncurrent = noncurrent, .markers = markers};
+    (void)read_page(xml, &page);
+    return page.n_queued;
 }
 
-bool s3_answer_upload(struct slice *xml, size_t skipped, const char *before, struct buffer *name,
-                      struct buffer *id) {
-    struct slice upload;
-    while (next_element(xml, "Upload", &upload)) {
-        struct buffer begun = {0};
-        name->size = 0;
-        id->size = 0;
-        bool good = s3_answer_text(upload, "Initiated", &begun) && begun.data != NULL &&
-                    begun.size >= strlen(before) &&
-                    memcmp(begun.data, before, strlen(before)) < 0 &&
-                    s3_answer_text(upload, "UploadId", id) && id->size > 0 &&
-                    s3_answer_text(upload, "Key", name) && name->size > skipped;
-        buffer_free(&begun);
-        if (good) {
-            buffer_consume(name, skipped);
-            buffer_append(name, "", 1);
-            buffer_append(id, "", 1);
-            return true;
-        }
+size_t s3_answer_uploads(struct slice xml, size_t skipped, const char *before,
+                         struct s3_ids *uploads) {
+    struct page page = {.skipped = skipped, .before = before, .uploads = uploads};
+    (void)read_page(xml, &page);
+    return page.n_queued;
+}
+
+bool s3_ids_next(struct s3_ids *ids, const char **key, const char **id) {
+    if (ids->offset == ids->text.size) {
+        return false;
     }
-    return false;
+    *key = (const char *)ids->text.data + ids->offset;
+    *id = *key + strlen(*key) + 1;
+    ids->offset += strlen(*key) + strlen(*id) + 2;
+    return true;
 }

@@ -5,9 +5,6 @@
 #include "base/bytes.h"
 #include "base/error.h"
 
-/* Appends what stands in the first element of this name within `xml`; false: there is none. */
-bool s3_answer_text(struct slice xml, const char *name, struct buffer *out);
-
 enum s3_verdict {
     S3_GOOD,
     S3_PASSING, /* the same request may succeed in a moment */
@@ -32,13 +29,20 @@ struct s3_more {
 enum error_code s3_answer_list(struct slice xml, size_t skipped, struct store_list *list,
                                struct s3_more *more, struct error *error);
 
-/* Takes the next version from a list (ListObjectVersions): of that kind, "Version" or
- * "DeleteMarker", its whole name and its id, with a NUL each. False: there is none. */
-bool s3_answer_version(struct slice *xml, const char *kind, struct buffer *name, struct buffer *id,
-                       bool *is_latest);
+/* A queue of keys, each with a version id or an upload id. The owner frees `text`. */
+struct s3_ids {
+    struct buffer text;
+    size_t offset;
+};
 
-/* Takes the next upload from a list (ListMultipartUploads) that was begun before that time, such as
- * 2026-12-20T03:00:00. Name, without its first `skipped` bytes, and id end with a NUL. False: there
- * is none. */
-bool s3_answer_upload(struct slice *xml, size_t skipped, const char *before, struct buffer *name,
-                      struct buffer *id);
+/* Returns false at the end. The strings point into the queue. */
+bool s3_ids_next(struct s3_ids *ids, const char **key, const char **id);
+
+/* Queues the noncurrent versions and the delete markers of a ListObjectVersions page. Returns how
+ * many it queued. */
+size_t s3_answer_versions(struct slice xml, struct s3_ids *noncurrent, struct s3_ids *markers);
+
+/* Queues the uploads of a ListMultipartUploads page that began before a time such as
+ * 2026-12-20T03:00:00, without the first `skipped` bytes of their keys. Returns how many. */
+size_t s3_answer_uploads(struct slice xml, size_t skipped, const char *before,
+                         struct s3_ids *uploads);

@@ -62,17 +62,6 @@ enum error_code s3_list_pages(const struct store *store, enum s3_listing listing
                               const char *prefix, s3_collect_fn *collect, void *data,
                               struct error *error);
 
-/* A queue of keys, each with a version id or an upload id. The owner frees `text`. */
-struct s3_ids {
-    struct buffer text;
-    size_t offset;
-};
-
-/* Both buffers must be NUL-terminated. */
-void s3_ids_add(struct s3_ids *ids, const struct buffer *key, const struct buffer *id);
-/* Returns false at the end. The strings point into the queue. */
-bool s3_ids_next(struct s3_ids *ids, const char **key, const char **id);
-
 /* --- s3_upload.c ------------------------------------------------------------------------------ */
 
 /* Puts a file in parts, which become one when all are there. */

@@ -8,6 +8,7 @@
 
 #include "backup/store/s3_answer.h"
 #include "backup/store/s3_internal.h"
+#include "backup/store/xml.h"
 #include "base/mem.h"
 
 enum {
@@ -175,8 +176,8 @@ struct markers {
 
 static bool is_truncated(struct slice xml) {
     struct buffer text = {0};
-    bool truncated = s3_answer_text(xml, "IsTruncated", &text) &&
-                     slice_equal_nocase(buffer_slice(&text), "true");
+    bool truncated =
+        xml_find(xml, "IsTruncated", &text) && slice_equal_nocase(buffer_slice(&text), "true");
     buffer_free(&text);
     return truncated;
 }
@@ -188,12 +189,12 @@ static bool advance(struct pagination *pages, const struct listing_names *names,
     struct buffer sample = {0};
     next->key.size = 0;
     next->id.size = 0;
-    (void)s3_answer_text(xml, "NextKeyMarker", &next->key);
-    (void)s3_answer_text(xml, names->next_id_element, &next->id);
+    (void)xml_find(xml, "NextKeyMarker", &next->key);
+    (void)xml_find(xml, names->next_id_element, &next->id);
     put_parameter(&cursor, "key-marker", &next->key);
     put_parameter(&cursor, names->id_parameter, &next->id);
-    (void)s3_answer_text(xml, "Key", &sample);
-    (void)s3_answer_text(xml, names->id_element, &sample);
+    (void)xml_find(xml, "Key", &sample);
+    (void)xml_find(xml, names->id_element, &sample);
     bool advances = next->key.size > 0 && add_new(&pages->cursors, &cursor) &&
                     count_page(pages, &sample, n_entries);
     buffer_free(&cursor);
@@ -223,7 +224,10 @@ enum error_code s3_list_pages(const struct store *store, enum s3_listing listing
         struct slice xml = buffer_slice(&answer.answer);
         n_entries += collect(data, xml);
         has_more = is_truncated(xml);
-        if (has_more && !advance(&pages, names, xml, n_entries, &next)) {
+        if (!xml_visit(xml, NULL, NULL)) {
+            code = error_set(error, ERROR_IO, "the store's list of %s is not valid XML",
+                             names->resource);
+        } else if (has_more && !advance(&pages, names, xml, n_entries, &next)) {
             code = refuse(store, names->resource, error);
         }
         buffer_free(&answer.answer);
@@ -232,19 +236,4 @@ enum error_code s3_list_pages(const struct store *store, enum s3_listing listing
     buffer_free(&next.key);
     buffer_free(&next.id);
     return code;
-}
-
-void s3_ids_add(struct s3_ids *ids, const struct buffer *key, const struct buffer *id) {
-    buffer_append(&ids->text, key->data, strlen((const char *)key->data) + 1);
-    buffer_append(&ids->text, id->data, strlen((const char *)id->data) + 1);
-}
-
-bool s3_ids_next(struct s3_ids *ids, const char **key, const char **id) {
-    if (ids->offset == ids->text.size) {
-        return false;
-    }
-    *key = (const char *)ids->text.data + ids->offset;
-    *id = *key + strlen(*key) + 1;
-    ids->offset += strlen(*key) + strlen(*id) + 2;
-    return true;
 }

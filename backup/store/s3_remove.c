@@ -4,6 +4,7 @@
 
 #include "backup/store/s3_answer.h"
 #include "backup/store/s3_internal.h"
+#include "backup/store/xml.h"
 #include "base/mem.h"
 
 enum { AT_ONCE = 1000 /* that one request may remove */ };
@@ -39,9 +40,9 @@ static void doom(struct doomed *doomed, const char *name, const char *id) {
 static enum error_code check_removed(const struct http_answer *answer, struct error *error) {
     struct buffer refused = {0};
     struct buffer reason = {0};
-    bool good = !s3_answer_text(buffer_slice(&answer->answer), "Error", &refused);
+    bool good = !xml_find(buffer_slice(&answer->answer), "Error", &refused);
     if (!good) {
-        (void)s3_answer_text(buffer_slice(&answer->answer), "Code", &reason);
+        (void)xml_find(buffer_slice(&answer->answer), "Code", &reason);
         (void)error_set(error, ERROR_NOPERM, "%.*s", (int)reason.size, (const char *)reason.data);
     }
     buffer_free(&refused);
@@ -93,24 +94,7 @@ struct obsolete {
 
 static size_t collect_obsolete(void *data, struct slice xml) {
     struct obsolete *obsolete = data;
-    struct buffer key = {0};
-    struct buffer id = {0};
-    struct slice rest = xml;
-    bool is_latest;
-    size_t n = 0;
-    while (s3_answer_version(&rest, "Version", &key, &id, &is_latest)) {
-        if (!is_latest) {
-            s3_ids_add(&obsolete->versions, &key, &id);
-            n++;
-        }
-    }
-    while (s3_answer_version(&xml, "DeleteMarker", &key, &id, &is_latest)) {
-        s3_ids_add(&obsolete->delete_markers, &key, &id);
-        n++;
-    }
-    buffer_free(&key);
-    buffer_free(&id);
-    return n;
+    return s3_answer_versions(xml, &obsolete->versions, &obsolete->delete_markers);
 }
 
 /* Delete markers are removed last, and only after a complete listing: without its marker, a
@@ -137,7 +121,7 @@ static bool has_rule(const struct store *store) {
     if (s3_ask(store, &call, &answer, NULL) != ERROR_NONE) {
         return false;
     }
-    bool found = s3_answer_text(buffer_slice(&answer.answer), "NoncurrentVersionExpiration", &rule);
+    bool found = xml_find(buffer_slice(&answer.answer), "NoncurrentVersionExpiration", &rule);
     buffer_free(&rule);
     buffer_free(&answer.answer);
     return found;

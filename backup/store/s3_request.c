@@ -4,8 +4,10 @@
 
 #include "backup/store/s3_answer.h"
 #include "backup/store/s3_internal.h"
+#include "backup/store/xml.h"
 #include "base/json.h"
 #include "base/mem.h"
+#include "os/clock.h"
 
 enum {
     PAUSE_MS = 250,       /* before the second attempt; twice as long before each further one ... */
@@ -28,7 +30,7 @@ static void put_path(const struct store *store, const struct s3_call *call, stru
 }
 
 static void tell_time(char text[S3_TIME_SIZE]) {
-    time_t now = time(NULL);
+    time_t now = clock_wall_s();
     struct tm parts;
     ASSERT(gmtime_r(&now, &parts) != NULL);
     strftime(text, S3_TIME_SIZE, "%Y%m%dT%H%M%SZ", &parts);
@@ -169,8 +171,8 @@ enum error_code s3_refuse(const struct store *store, const struct s3_call *call,
         return error_set(error, ERROR_IO, "%s: the answer is cut off, or not that of an S3 store",
                          store->place.endpoint);
     }
-    (void)s3_answer_text(xml, "Code", &reason);
-    (void)s3_answer_text(xml, "Message", &text);
+    (void)xml_find(xml, "Code", &reason);
+    (void)xml_find(xml, "Message", &text);
     bool no_bucket = slice_equal(buffer_slice(&reason), slice_of("NoSuchBucket"));
     bool is_expired = s3_answer_judge(answer->status, xml) == S3_EXPIRED;
     enum error_code code = ERROR_IO;
@@ -196,12 +198,6 @@ enum error_code s3_refuse(const struct store *store, const struct s3_call *call,
 }
 
 /* --- trying again ----------------------------------------------------------------------------- */
-
-static uint64_t now_ms(void) {
-    struct timespec now;
-    clock_gettime(CLOCK_MONOTONIC, &now);
-    return (uint64_t)now.tv_sec * 1000 + (uint64_t)now.tv_nsec / 1000000;
-}
 
 struct trying {
     uint64_t since_ms; /* the first failure, or the newest after which bytes had come */
@@ -233,7 +229,7 @@ static bool goes_on(const struct store *store, const struct s3_call *call, enum 
         patience_ms = FIRST_PATIENCE_MS;
     }
     bool is_over = (!call->tidies && pace_is_over(&store->pace)) ||
-                   now_ms() + trying->pause_ms > trying->since_ms + patience_ms;
+                   clock_monotonic_ms() + trying->pause_ms > trying->since_ms + patience_ms;
     if (is_over || verdict == S3_GOOD || verdict == S3_FINAL) {
         return false;
     }
@@ -245,9 +241,7 @@ static bool goes_on(const struct store *store, const struct s3_call *call, enum 
         (verdict == S3_EXPIRED && (!s3->has_answered || store->place.credentials == NULL))) {
         return false;
     }
-    struct timespec pause = {.tv_sec = (time_t)(trying->pause_ms / 1000),
-                             .tv_nsec = (long)(trying->pause_ms % 1000 * 1000000)};
-    nanosleep(&pause, NULL);
+    clock_sleep_ms(trying->pause_ms);
     trying->pause_ms =
         2 * trying->pause_ms < PAUSE_MAX_MS ? 2 * trying->pause_ms : (uint64_t)PAUSE_MAX_MS;
     return call->tidies || !pace_is_over(&store->pace);
@@ -284,7 +278,7 @@ enum error_code s3_ask(const struct store *store, const struct s3_call *wanted,
     call.to = wanted->to != NULL ? &counting.sink : NULL;
     enum error_code code = attempt(store, &call, answer, error);
     enum s3_verdict verdict = judge(&call, code, answer);
-    struct trying trying = {.since_ms = now_ms(), .pause_ms = PAUSE_MS};
+    struct trying trying = {.since_ms = clock_monotonic_ms(), .pause_ms = PAUSE_MS};
     while (goes_on(store, &call, verdict, &trying)) {
         buffer_free(&answer->answer);
         call.from = wanted->from + counting.size;
@@ -295,7 +289,7 @@ enum error_code s3_ask(const struct store *store, const struct s3_call *wanted,
         code = attempt(store, &call, answer, error);
         verdict = judge(&call, code, answer);
         if (wanted->from + counting.size > call.from) {
-            trying = (struct trying){.since_ms = now_ms(), .pause_ms = PAUSE_MS};
+            trying = (struct trying){.since_ms = clock_monotonic_ms(), .pause_ms = PAUSE_MS};
         }
         if (code == ERROR_NONE && call.from > 0 && answer->status == 200) {
             code = error_set(error, ERROR_IO, "the store cannot go on in the middle of a file");

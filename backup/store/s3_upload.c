@@ -5,7 +5,9 @@
 
 #include "backup/store/s3_answer.h"
 #include "backup/store/s3_internal.h"
+#include "backup/store/xml.h"
 #include "base/mem.h"
+#include "os/clock.h"
 
 enum {
     PART = 16 << 20,
@@ -42,7 +44,7 @@ static enum error_code begin_upload(struct upload *upload, struct error *error) 
     if (code != ERROR_NONE) {
         return code;
     }
-    bool good = s3_answer_text(buffer_slice(&answer.answer), "UploadId", &id) && id.size > 0;
+    bool good = xml_find(buffer_slice(&answer.answer), "UploadId", &id) && id.size > 0;
     buffer_append(&id, "", 1);
     s3_encode((const char *)id.data, false, &upload->id);
     buffer_append(&upload->id, "", 1);
@@ -103,7 +105,7 @@ static enum error_code join(const struct upload *upload, struct error *error) {
     enum error_code code = s3_ask(upload->store, &call, &answer, error);
     if (code == ERROR_NONE) {
         struct buffer etag = {0};
-        bool is_told = s3_answer_text(buffer_slice(&answer.answer), "ETag", &etag);
+        bool is_told = xml_find(buffer_slice(&answer.answer), "ETag", &etag);
         code = is_told ? code
                        : error_set(error, ERROR_IO, "the store does not tell whether it has %s",
                                    upload->name);
@@ -149,12 +151,11 @@ static bool is_joined(const struct upload *upload) {
 
 /* The store may still be at it when the connection is lost, and knows the upload no more then. */
 static bool becomes_joined(const struct upload *upload, enum error_code failure) {
-    const struct timespec pause = {.tv_sec = LOOK_S};
     bool may_come = failure == ERROR_IO || failure == ERROR_MISSING;
     bool joined = is_joined(upload);
     for (unsigned i = 1; i < LOOKS && may_come && !joined && !pace_is_over(&upload->store->pace);
          i++) {
-        nanosleep(&pause, NULL);
+        clock_sleep_ms(LOOK_S * UINT64_C(1000));
         joined = is_joined(upload);
     }
     return joined;
@@ -187,21 +188,12 @@ struct abandoned {
 
 static size_t collect_abandoned(void *data, struct slice xml) {
     struct abandoned *abandoned = data;
-    struct buffer name = {0};
-    struct buffer id = {0};
-    size_t n = 0;
-    while (s3_answer_upload(&xml, abandoned->prefix_size, abandoned->before, &name, &id)) {
-        s3_ids_add(&abandoned->uploads, &name, &id);
-        n++;
-    }
-    buffer_free(&name);
-    buffer_free(&id);
-    return n;
+    return s3_answer_uploads(xml, abandoned->prefix_size, abandoned->before, &abandoned->uploads);
 }
 
 enum error_code s3_drop_uploads(struct store *store, const char *prefix, struct error *error) {
     struct abandoned abandoned = {.prefix_size = strlen(store->place.path)};
-    time_t when = time(NULL) - STORE_ABANDONED_S;
+    time_t when = clock_wall_s() - STORE_ABANDONED_S;
     struct tm parts;
     const char *name;
     const char *id;

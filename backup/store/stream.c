@@ -3,11 +3,12 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <sys/stat.h>
-#include <time.h>
 #include <unistd.h>
 
 #include "base/mem.h"
+#include "os/clock.h"
 #include "os/fs.h"
+#include "os/throttle.h"
 
 enum { PIECE = 256 * 1024 };
 
@@ -120,12 +121,8 @@ static enum error_code write_behind(struct file_sink *to, struct error *error) {
 
 static enum error_code write_file(struct sink *sink, struct slice data, struct error *error) {
     struct file_sink *to = (struct file_sink *)sink;
-    for (size_t done = 0; done < data.size;) {
-        ssize_t n = write(to->file, data.data + done, data.size - done);
-        if (n < 0 && errno != EINTR) {
-            return stream_error(error, errno, "write", to->path);
-        }
-        done += n > 0 ? (size_t)n : 0;
+    if (fs_write(to->file, data) != 0) {
+        return stream_error(error, errno, "write", to->path);
     }
     to->size += data.size;
     return write_behind(to, error);
@@ -133,24 +130,6 @@ static enum error_code write_file(struct sink *sink, struct slice data, struct e
 
 void file_sink_init(struct file_sink *sink, const char *path, int file) {
     *sink = (struct file_sink){.sink = {.write = write_file}, .path = path, .file = file};
-}
-
-static uint64_t now_ms(void) {
-    struct timespec now;
-    clock_gettime(CLOCK_MONOTONIC, &now);
-    return (uint64_t)now.tv_sec * 1000 + (uint64_t)now.tv_nsec / 1000000;
-}
-
-/* Waits until so much may have passed. */
-static void keep_rate(uint64_t rate, uint64_t since_ms, uint64_t size) {
-    uint64_t spent_ms = rate > 0 ? now_ms() - since_ms : 0;
-    uint64_t due_ms = rate > 0 ? (uint64_t)((double)size * 1000 / (double)rate) : 0;
-    if (due_ms > spent_ms) {
-        uint64_t left_ms = due_ms - spent_ms;
-        struct timespec pause = {.tv_sec = (time_t)(left_ms / 1000),
-                                 .tv_nsec = (long)(left_ms % 1000 * 1000000)};
-        nanosleep(&pause, NULL);
-    }
 }
 
 bool pace_is_over(const struct pace *pace) {
@@ -161,13 +140,13 @@ enum error_code stream_copy(struct source *source, struct sink *sink, const stru
                             struct error *error) {
     uint8_t *piece = mem_alloc(PIECE);
     enum error_code code = ERROR_NONE;
-    uint64_t since_ms = now_ms();
+    uint64_t began_us = clock_monotonic_us();
     for (uint64_t left = source->size; left > 0 && code == ERROR_NONE;) {
         size_t size = left < PIECE ? (size_t)left : PIECE;
         code = source->read(source, piece, size, error);
         code = code == ERROR_NONE ? sink->write(sink, slice_make(piece, size), error) : code;
         left -= size;
-        keep_rate(pace->rate, since_ms, source->size - left);
+        throttle_to_rate(began_us, source->size - left, pace->rate);
         if (code == ERROR_NONE && left > 0 && pace_is_over(pace)) {
             code = error_set(error, ERROR_IO, "interrupted");
         }

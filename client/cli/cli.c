@@ -11,6 +11,7 @@
 #include "base/assert.h"
 #include "base/json.h"
 #include "base/number.h"
+#include "os/fs.h"
 
 enum { FLUSH_SIZE = 64 * 1024 };
 
@@ -29,12 +30,6 @@ void cli_catch_signals(void) {
     sigemptyset(&action.sa_mask);
     sigaction(SIGINT, &action, NULL);
     sigaction(SIGTERM, &action, NULL);
-}
-
-uint64_t cli_now_ns(void) {
-    struct timespec now;
-    clock_gettime(CLOCK_MONOTONIC, &now);
-    return (uint64_t)now.tv_sec * 1000000000u + (uint64_t)now.tv_nsec;
 }
 
 /* --- the client ------------------------------------------------------------------------------- */
@@ -273,16 +268,10 @@ void cli_note(const struct cli *cli, const char *format, ...) {
 /* --- output ----------------------------------------------------------------------------------- */
 
 static void write_out(struct cli *cli) {
-    size_t at = 0;
-    while (at < cli->out.size && !cli->out_failed) {
-        ssize_t n = write(STDOUT_FILENO, cli->out.data + at, cli->out.size - at);
-        if (n > 0) {
-            at += (size_t)n;
-        } else if (n < 0 && errno != EINTR) {
-            cli->out_failed = true;
-            if (errno != EPIPE) {
-                cli_fail(cli, EXIT_LOCAL, "cannot write: %s", strerror(errno));
-            }
+    if (!cli->out_failed && fs_write(STDOUT_FILENO, buffer_slice(&cli->out)) != 0) {
+        cli->out_failed = true;
+        if (errno != EPIPE) {
+            cli_fail(cli, EXIT_LOCAL, "cannot write: %s", strerror(errno));
         }
     }
     cli->out.size = 0;

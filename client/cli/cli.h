@@ -93,5 +93,3 @@ const ikv_value *cli_field(const ikv_value *map, const char *name);
 uint64_t cli_field_number(const ikv_value *map, const char *name);
 /* An integer, or a string that is one. */
 bool cli_number(const ikv_value *value, int64_t *number);
-
-uint64_t cli_now_ns(void); /* monotonic */

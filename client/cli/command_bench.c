@@ -5,7 +5,6 @@
 #include <stdio.h>
 #include <string.h>
 #include <sys/random.h>
-#include <time.h>
 
 #include "base/json.h"
 #include "base/mem.h"
@@ -14,6 +13,7 @@
 #include "client/cli/histogram.h"
 #include "client/cli/progress.h"
 #include "client/cli/units.h"
+#include "os/clock.h"
 
 enum {
     KEY_SIZE = 48,
@@ -69,7 +69,7 @@ static int send_next(struct sender *sender) {
     char text[KEY_SIZE];
     ikv_bytes key = key_of(bench, prng_below(&bench->prng, (uint64_t)bench->options.keys), text);
     sender->is_read = prng_below(&bench->prng, 100) < (uint64_t)bench->options.reads;
-    sender->started_ns = cli_now_ns();
+    sender->started_ns = clock_monotonic_ns();
     ikv_project *project = bench->cli->project;
     return sender->is_read
                ? ikv_get_async(project, key, 0, take_answer, sender)
@@ -88,7 +88,7 @@ static void note_failure(struct bench *bench, int error, const char *message) {
 static void take_answer(void *data, ikv_reply *reply) {
     struct sender *sender = data;
     struct bench *bench = sender->bench;
-    uint64_t took_ns = cli_now_ns() - sender->started_ns;
+    uint64_t took_ns = clock_monotonic_ns() - sender->started_ns;
     int error = ikv_reply_error(reply);
     pthread_mutex_lock(&bench->mutex);
     if (error == IKV_OK) {
@@ -126,7 +126,7 @@ static void tell(struct bench *bench, struct progress *progress, uint64_t elapse
 static uint64_t run_load(struct bench *bench, struct progress *progress) {
     size_t n = (size_t)bench->options.parallel;
     struct sender *senders = mem_zalloc(n, sizeof *senders);
-    uint64_t started = cli_now_ns();
+    uint64_t started = clock_monotonic_ns();
     uint64_t elapsed_ms = 0;
     pthread_mutex_lock(&bench->mutex);
     for (size_t i = 0; i < n; i++) {
@@ -141,9 +141,8 @@ static uint64_t run_load(struct bench *bench, struct progress *progress) {
     bool is_idle = bench->n_under_way == 0;
     pthread_mutex_unlock(&bench->mutex);
     while (!is_idle && !cli_interrupted && elapsed_ms < (uint64_t)bench->options.duration_ms) {
-        struct timespec pause = {.tv_nsec = 10000000};
-        nanosleep(&pause, NULL);
-        elapsed_ms = (cli_now_ns() - started) / 1000000;
+        clock_sleep_ms(10);
+        elapsed_ms = (clock_monotonic_ns() - started) / 1000000;
         tell(bench, progress, elapsed_ms);
         pthread_mutex_lock(&bench->mutex);
         is_idle = bench->n_under_way == 0;
@@ -151,7 +150,7 @@ static uint64_t run_load(struct bench *bench, struct progress *progress) {
     }
     pthread_mutex_lock(&bench->mutex);
     bench->stopping = true;
-    elapsed_ms = (cli_now_ns() - started) / 1000000;
+    elapsed_ms = (clock_monotonic_ns() - started) / 1000000;
     while (bench->n_under_way > 0) {
         pthread_cond_wait(&bench->idle, &bench->mutex);
     }
@@ -273,7 +272,7 @@ static int measure(struct bench *bench, struct progress *progress) {
     struct cli *cli = bench->cli;
     int code = load_keys(bench);
     if (code == EXIT_OK && !cli_interrupted) {
-        progress->started_ns = cli_now_ns();
+        progress->started_ns = clock_monotonic_ns();
         uint64_t elapsed_ms = run_load(bench, progress);
         struct progress_state state = {.done = 1, .total = 1};
         state.count = bench->reads.count + bench->writes.count;

@@ -9,6 +9,7 @@
 #include "client/cli/commands.h"
 #include "client/cli/gather.h"
 #include "client/cli/units.h"
+#include "os/clock.h"
 #include "protocol/cluster_health.h"
 
 enum {
@@ -417,10 +418,9 @@ static int exit_code_of(enum health health) {
 }
 
 static void sleep_ms(int64_t ms) {
-    uint64_t until = cli_now_ns() + (uint64_t)ms * 1000000u;
-    while (!cli_interrupted && cli_now_ns() < until) {
-        struct timespec pause = {.tv_nsec = 20000000};
-        nanosleep(&pause, NULL);
+    uint64_t until = clock_monotonic_ns() + (uint64_t)ms * 1000000u;
+    while (!cli_interrupted && clock_monotonic_ns() < until) {
+        clock_sleep_ms(20);
     }
 }
 
@@ -488,7 +488,7 @@ static void print_wait(struct cli *cli, const struct cluster_info *cluster, int6
 }
 
 static int64_t now_ms(void) {
-    return (int64_t)(cli_now_ns() / 1000000u);
+    return (int64_t)(clock_monotonic_ns() / 1000000u);
 }
 
 static int wait_healthy(struct cli *cli, int64_t within_ms) {

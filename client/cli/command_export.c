@@ -56,14 +56,8 @@ static int open_target(const struct cli *cli, struct target *target, const char 
 }
 
 static int flush_target(struct cli *cli, struct target *target) {
-    size_t at = 0;
-    while (at < target->out.size) {
-        ssize_t n = write(target->file, target->out.data + at, target->out.size - at);
-        if (n >= 0) {
-            at += (size_t)n;
-        } else if (errno != EINTR) {
-            return cli_fail(cli, EXIT_LOCAL, "cannot write: %s", strerror(errno));
-        }
+    if (fs_write(target->file, buffer_slice(&target->out)) != 0) {
+        return cli_fail(cli, EXIT_LOCAL, "cannot write: %s", strerror(errno));
     }
     target->out.size = 0;
     return EXIT_OK;

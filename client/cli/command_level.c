@@ -2,17 +2,17 @@
 #include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
-#include <time.h>
 
 #include "base/json.h"
 #include "client/cli/commands.h"
 #include "client/cli/gather.h"
 #include "client/cli/units.h"
+#include "os/clock.h"
 
 enum { LOOK_MS = 500 /* between two looks at the nodes */ };
 
 static int64_t now_ms(void) {
-    return (int64_t)(cli_now_ns() / 1000000u);
+    return (int64_t)(clock_monotonic_ns() / 1000000u);
 }
 
 /* --- asking ----------------------------------------------------------------------------------- */
@@ -196,7 +196,6 @@ static int raise_to(struct cli *cli, const char *text, int64_t within_ms) {
     ikv_reply_free(reply);
     cli_catch_signals();
     while (code == EXIT_OK) {
-        struct timespec pause = {.tv_nsec = LOOK_MS * 1000000};
         code = is_used(cli, (uint64_t)level, &used);
         if (code != EXIT_OK || used) {
             return code;
@@ -207,7 +206,7 @@ static int raise_to(struct cli *cli, const char *text, int64_t within_ms) {
                             "invoke-kv cluster status, then give the command again",
                             text);
         }
-        nanosleep(&pause, NULL);
+        clock_sleep_ms(LOOK_MS);
     }
     return code;
 }

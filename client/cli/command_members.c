@@ -2,13 +2,13 @@
 #include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
-#include <time.h>
 
 #include "base/json.h"
 #include "base/shard_set.h"
 #include "client/cli/commands.h"
 #include "client/cli/gather.h"
 #include "client/cli/units.h"
+#include "os/clock.h"
 
 enum {
     LOOK_MS = 500, /* between two looks at the nodes */
@@ -17,13 +17,8 @@ enum {
     ASK_AGAIN_MS = 20000 /* a command that nothing came of is given again */
 };
 
-static void pause_ms(int64_t ms) {
-    struct timespec pause = {.tv_sec = ms / 1000, .tv_nsec = ms % 1000 * 1000000};
-    nanosleep(&pause, NULL);
-}
-
 static int64_t now_ms(void) {
-    return (int64_t)(cli_now_ns() / 1000000u);
+    return (int64_t)(clock_monotonic_ns() / 1000000u);
 }
 
 /* Without --within *within_ms stays. */
@@ -252,7 +247,7 @@ static int follow(struct cli *cli, struct following *change) {
         if (now_ms() >= change->deadline_ms || cli_interrupted) {
             return fail_late(cli, change);
         }
-        pause_ms(LOOK_MS);
+        clock_sleep_ms(LOOK_MS);
     }
 }
 
@@ -338,7 +333,7 @@ static int transfer_one(struct cli *cli, unsigned shard, const char *address, co
         if (!again) {
             return code;
         }
-        pause_ms(LOOK_MS);
+        clock_sleep_ms(LOOK_MS);
     }
 }
 
@@ -378,7 +373,7 @@ static int transfer_shard(struct cli *cli, unsigned shard, uint64_t only_from, u
         if (now_ms() >= deadline_ms || cli_interrupted) {
             return cli_fail(cli, EXIT_NO, "shard %u could not be handed over in time", shard);
         }
-        pause_ms(LOOK_MS / 5);
+        clock_sleep_ms(LOOK_MS / 5);
     }
 }
 

@@ -1,10 +1,10 @@
 /* cluster split and cluster isolate: docs/splits.md. */
-#include <time.h>
 
 #include "base/json.h"
 #include "client/cli/commands.h"
 #include "client/cli/gather.h"
 #include "client/cli/units.h"
+#include "os/clock.h"
 #include "protocol/slot_map.h"
 
 enum { LOOK_MS = 100 /* between two looks at the nodes */ };
@@ -21,7 +21,7 @@ struct splitting {
 };
 
 static int64_t now_ms(void) {
-    return (int64_t)(cli_now_ns() / 1000000u);
+    return (int64_t)(clock_monotonic_ns() / 1000000u);
 }
 
 /* --- what the nodes know ---------------------------------------------------------------------- */
@@ -176,7 +176,6 @@ static int fail_late(struct cli *cli, const struct splitting *splitting) {
 }
 
 static int follow(struct cli *cli, struct splitting *splitting, int64_t deadline_ms) {
-    const struct timespec pause = {.tv_nsec = LOOK_MS * 1000000L};
     for (;;) {
         struct cluster_info cluster;
         int code = cluster_gather(cli, &cluster);
@@ -188,7 +187,7 @@ static int follow(struct cli *cli, struct splitting *splitting, int64_t deadline
         if (now_ms() >= deadline_ms || cli_interrupted) {
             return fail_late(cli, splitting);
         }
-        nanosleep(&pause, NULL);
+        clock_sleep_ms(LOOK_MS);
     }
 }
 

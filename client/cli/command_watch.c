@@ -8,6 +8,7 @@
 #include "base/json.h"
 #include "client/cli/commands.h"
 #include "client/cli/units.h"
+#include "os/clock.h"
 
 struct watching {
     struct cli *cli;
@@ -75,17 +76,14 @@ static void on_event(void *data, const ikv_event *event) {
 
 /* Waits in portions, since a signal may come to any thread. */
 static void wait_for_end(struct watching *watching, int64_t limit_ms) {
-    uint64_t until = limit_ms > 0 ? cli_now_ns() + (uint64_t)limit_ms * 1000000u : UINT64_MAX;
+    uint64_t until =
+        limit_ms > 0 ? clock_monotonic_ns() + (uint64_t)limit_ms * 1000000u : UINT64_MAX;
     pthread_mutex_lock(&watching->mutex);
     while (!watching->ended && watching->left > 0 && !watching->cli->out_failed &&
-           !cli_interrupted && cli_now_ns() < until) {
-        struct timespec next;
-        clock_gettime(CLOCK_REALTIME, &next);
-        next.tv_nsec += 50000000;
-        if (next.tv_nsec >= 1000000000) {
-            next.tv_nsec -= 1000000000;
-            next.tv_sec++;
-        }
+           !cli_interrupted && clock_monotonic_ns() < until) {
+        uint64_t next_ms = clock_wall_ms() + 50;
+        struct timespec next = {.tv_sec = (time_t)(next_ms / 1000),
+                                .tv_nsec = (long)(next_ms % 1000 * 1000000)};
         (void)pthread_cond_timedwait(&watching->changed, &watching->mutex, &next);
     }
     watching->left = 0;

@@ -5,9 +5,9 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <time.h>
 
 #include "base/mem.h"
+#include "os/clock.h"
 
 enum {
     NODE_TIMEOUT_MS = 2000, /* a node that needs longer for a few lines is as good as down */
@@ -243,7 +243,7 @@ static bool ask_nodes(struct cli *cli, struct cluster_info *cluster) {
 }
 
 int cluster_gather(struct cli *cli, struct cluster_info *cluster) {
-    *cluster = (struct cluster_info){.now_s = (uint64_t)time(NULL)};
+    *cluster = (struct cluster_info){.now_s = (uint64_t)clock_wall_s()};
     int code = learn_topology(cli, cluster);
     if (code == EXIT_OK && !ask_nodes(cli, cluster)) {
         code = cli_fail(cli, EXIT_REFUSED,

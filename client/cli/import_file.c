@@ -3,11 +3,11 @@
 #include <inttypes.h>
 #include <stdarg.h>
 #include <stdio.h>
-#include <time.h>
 #include <unistd.h>
 
 #include "base/json.h"
 #include "client/cli/read_file.h"
+#include "os/clock.h"
 
 /* A batch may have to wait for a new leader, or carry a value of many MiB. */
 enum { BATCH_TIMEOUT_MS = 60000 };
@@ -163,12 +163,6 @@ static int report_parse_error(struct import_file *file, const struct error *erro
     return code;
 }
 
-static int64_t unix_ms(void) {
-    struct timespec now;
-    clock_gettime(CLOCK_REALTIME, &now);
-    return (int64_t)now.tv_sec * 1000 + now.tv_nsec / 1000000;
-}
-
 /* Returns false if the entry's namespace is not a valid project name. */
 static bool select_project(struct import_file *file, const struct entry *entry) {
     struct slice name = keyv_namespace(entry);
@@ -212,7 +206,7 @@ static int convert(struct import_file *file, struct entry *entry, bool *is_wante
                                   "the key has no namespace that is a valid project name (1 to 128 "
                                   "characters, no control characters)");
     }
-    int64_t now_ms = unix_ms();
+    int64_t now_ms = (int64_t)clock_wall_ms();
     enum keyv_result result =
         entry_settle(entry, now_ms) ? keyv_convert(&file->keyv, entry, now_ms) : KEYV_EXPIRED;
     file->n_expired += result == KEYV_EXPIRED;

@@ -6,6 +6,7 @@
 
 #include "base/mem.h"
 #include "client/cli/import_redis.h"
+#include "os/clock.h"
 
 enum {
     BATCH_KEYS = 1000,
@@ -65,7 +66,7 @@ static int add_write(const struct merge *merge, ikv_transaction *transaction,
     struct entry entry = {.key = slice_make(key, row->key_size),
                           .value = slice_make(key + row->key_size, row->value_size)};
     if (row->ttl_ms > 0) { /* the time spent in the queue must not extend the key's life */
-        int64_t queued_ms = (int64_t)((cli_now_ns() - row->read_ns) / 1000000);
+        int64_t queued_ms = (int64_t)((clock_monotonic_ns() - row->read_ns) / 1000000);
         entry.ttl_ms = row->ttl_ms > queued_ms ? row->ttl_ms - queued_ms : 1;
     }
     return write_entry(transaction, &entry);
@@ -280,7 +281,7 @@ static int enqueue(struct merge *merge, const struct entry *entry) {
                          .key_size = entry->key.size,
                          .value_size = entry->value.size,
                          .ttl_ms = entry->ttl_ms,
-                         .read_ns = cli_now_ns(),
+                         .read_ns = clock_monotonic_ns(),
                          .line = entry->line};
     if (row.target == NULL) {
         return cli_fail(file->cli, EXIT_LOCAL,

@@ -5,6 +5,7 @@
 #include <unistd.h>
 
 #include "client/cli/units.h"
+#include "os/clock.h"
 
 enum { BAR_CELLS = 24 };
 
@@ -23,7 +24,7 @@ int progress_start(struct progress *progress, const struct cli *cli, const char 
                                   .is_bar = is_always || isatty(STDERR_FILENO) == 1,
                                   .verb = verb,
                                   .noun = noun,
-                                  .started_ns = cli_now_ns()};
+                                  .started_ns = clock_monotonic_ns()};
     progress->next_ns = progress->started_ns + (progress->is_bar ? BAR_EVERY_NS : LINE_EVERY_NS);
     return EXIT_OK;
 }
@@ -72,7 +73,7 @@ void progress_format(char *line, const struct progress *progress,
 
 static void draw(struct progress *progress, const struct progress_state *state, const char *end) {
     char line[PROGRESS_LINE];
-    uint64_t elapsed_ms = (cli_now_ns() - progress->started_ns) / 1000000;
+    uint64_t elapsed_ms = (clock_monotonic_ns() - progress->started_ns) / 1000000;
     progress_format(line, progress, state, elapsed_ms);
     fprintf(stderr, "%s%s%s%s", progress->is_bar ? "\r" : "", line,
             progress->is_bar ? "\033[K" : "", end);
@@ -80,7 +81,7 @@ static void draw(struct progress *progress, const struct progress_state *state, 
 }
 
 void progress_tell(struct progress *progress, const struct progress_state *state) {
-    uint64_t now = cli_now_ns();
+    uint64_t now = clock_monotonic_ns();
     if (progress->is_off || now < progress->next_ns) {
         return;
     }

@@ -14,6 +14,7 @@
 #include "base/settings_text.h"
 #include "client/cli/units.h"
 #include "client/include/invoke_kv.h"
+#include "os/fs.h"
 
 enum { FILE_MAX = 64 * 1024, SECRET_MAX = 4096 };
 
@@ -122,21 +123,10 @@ static enum error_code read_small_file(const char *path, size_t max, struct buff
         return error_set_errno(error, errno, "cannot read %s", path);
     }
     enum error_code code = ERROR_NONE;
-    ssize_t n = -1;
-    if (fstat(file, status) != 0) {
-        code = error_set_errno(error, errno, "cannot read %s", path);
-    }
-    while (code == ERROR_NONE && n != 0) {
-        buffer_reserve(out, 4096);
-        n = read(file, out->data + out->size, 4096);
-        if (n < 0 && errno != EINTR) {
-            code = error_set_errno(error, errno, "cannot read %s", path);
-        } else if (n > 0) {
-            out->size += (size_t)n;
-        }
-        if (out->size > max) {
-            code = error_set(error, ERROR_TOOBIG, "%s is larger than %zu bytes", path, max);
-        }
+    if (fstat(file, status) != 0 || fs_read_all(file, max, out) != 0) {
+        code = errno == EFBIG
+                   ? error_set(error, ERROR_TOOBIG, "%s is larger than %zu bytes", path, max)
+                   : error_set_errno(error, errno, "cannot read %s", path);
     }
     close(file);
     return code;

@@ -13,6 +13,7 @@
 #include "base/settings_text.h"
 #include "node/config/config_internal.h"
 #include "node/machine/top.h"
+#include "os/fs.h"
 
 enum value_kind {
     VALUE_NAME,
@@ -490,28 +491,15 @@ enum error_code config_load(struct config *config, const char *path, struct erro
         return error_set_errno(error, errno, "%s:0: cannot open the configuration file", path);
     }
     struct buffer text = {0};
-    enum error_code code = ERROR_NONE;
-    for (;;) {
-        buffer_reserve(&text, 64 * 1024);
-        ssize_t size = read(fd, text.data + text.size, 64 * 1024);
-        if (size < 0 && errno == EINTR) {
-            continue;
-        }
-        if (size < 0) {
-            code = error_set_errno(error, errno, "%s:0: cannot read the configuration file", path);
-            break;
-        }
-        if (size == 0) {
-            code = config_parse(config, path, buffer_slice(&text), error);
-            break;
-        }
-        text.size += (size_t)size;
-        if (text.size > CONFIG_FILE_SIZE_MAX) {
-            code = error_set(error, ERROR_TOOBIG,
-                             "%s:0: larger than %d bytes; is this a configuration file?", path,
-                             CONFIG_FILE_SIZE_MAX);
-            break;
-        }
+    enum error_code code;
+    if (fs_read_all(fd, CONFIG_FILE_SIZE_MAX, &text) == 0) {
+        code = config_parse(config, path, buffer_slice(&text), error);
+    } else if (errno == EFBIG) {
+        code = error_set(error, ERROR_TOOBIG,
+                         "%s:0: larger than %d bytes; is this a configuration file?", path,
+                         CONFIG_FILE_SIZE_MAX);
+    } else {
+        code = error_set_errno(error, errno, "%s:0: cannot read the configuration file", path);
     }
     buffer_free(&text);
     close(fd);

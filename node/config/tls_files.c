@@ -7,6 +7,8 @@
 
 #include "node/config/secret_file.h"
 #include "node/process/logging.h"
+#include "os/clock.h"
+#include "os/fs.h"
 
 /* What one port needs, by the keys that name the files. */
 struct file_set {
@@ -22,28 +24,12 @@ struct file_set {
 
 static enum error_code read_all(int fd, struct buffer *text, const char *key, const char *path,
                                 struct error *error) {
-    /* More than a key needs: a buffer that grows leaves a copy where it was. */
-    enum { STEP = 64 * 1024 };
-    for (;;) {
-        if (text->size == text->capacity) {
-            buffer_reserve(text, STEP);
-        }
-        ssize_t size = read(fd, text->data + text->size, text->capacity - text->size);
-        if (size < 0 && errno == EINTR) {
-            continue;
-        }
-        if (size < 0) {
-            return error_set_errno(error, errno, "%s = '%s': cannot read it", key, path);
-        }
-        if (size == 0) {
-            return ERROR_NONE;
-        }
-        text->size += (size_t)size;
-        if (text->size > CONFIG_FILE_SIZE_MAX) {
-            return error_set(error, ERROR_INVALID, "%s = '%s': larger than %d bytes", key, path,
-                             CONFIG_FILE_SIZE_MAX);
-        }
+    if (fs_read_all(fd, CONFIG_FILE_SIZE_MAX, text) == 0) {
+        return ERROR_NONE;
     }
+    return errno == EFBIG ? error_set(error, ERROR_INVALID, "%s = '%s': larger than %d bytes", key,
+                                      path, CONFIG_FILE_SIZE_MAX)
+                          : error_set_errno(error, errno, "%s = '%s': cannot read it", key, path);
 }
 
 static enum error_code read_file(enum config_key config_key, const char *path, bool is_secret,
@@ -155,7 +141,7 @@ static void say_expiry(const struct tls_keys *keys, enum config_key key) {
     char text[32];
     (void)gmtime_r(&expiry, &parts);
     (void)strftime(text, sizeof text, "%Y-%m-%dT%H:%M:%SZ", &parts);
-    if (expiry - time(NULL) < TLS_EXPIRY_WARNING_S) {
+    if (expiry - clock_wall_s() < TLS_EXPIRY_WARNING_S) {
         say_warn("a certificate expires soon: put a new one in its place and send SIGHUP",
                  "key=%s expires=%s", config_key_name(key), text);
     } else {

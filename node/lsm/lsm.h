@@ -71,8 +71,8 @@ struct rows_options {
     bool only_reads;       /* nothing on disk changes */
     /* NULL, or opening takes from these what it can; only with `defers_filters`. */
     struct rows_spares *spares;
-    struct leisure *leisure;  /* of rows_commit_write(); may be NULL */
-    struct file_cache *files; /* NULL selects a small private cache */
+    struct throttle *throttle; /* of rows_commit_write(); may be NULL */
+    struct file_cache *files;  /* NULL selects a small private cache */
 };
 
 /* Opens the files that the list names, and removes others. No transaction may be open. On error

@@ -7,6 +7,7 @@
 
 #include "node/lsm/lsm_internal.h"
 #include "node/lsm/row/digest.h"
+#include "os/clock.h"
 #include "os/files.h"
 
 enum { KEY_MOST = 1024 }; /* the room for longer ones would stay taken */
@@ -61,9 +62,10 @@ static void begin_pages(struct rows *rows, const struct block_search *searches, 
     for (unsigned i = 0; i < n && are_several && rows->has_waited; i++) {
         block_index_read_ahead(searches[i].index, searches[i].found.high, 1);
     }
-    uint64_t began_us = are_several ? files_now_us() : 0;
+    uint64_t began_us = are_several ? clock_monotonic_us() : 0;
     block_index_fetch_pages(searches, n, may_wait);
-    rows->has_waited = are_several ? files_now_us() - began_us > DISK_US + n : rows->has_waited;
+    rows->has_waited =
+        are_several ? clock_monotonic_us() - began_us > DISK_US + n : rows->has_waited;
 }
 
 static void begin_blocks(struct rows *rows, struct wanted *wanted, unsigned n) {

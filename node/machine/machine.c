@@ -58,7 +58,7 @@ enum error_code machine_open_rows(struct machine *machine, const struct machine_
                                       .filter_bytes = row_share_limit(&machine->filters),
                                       .defers_filters = options->defers_filters,
                                       .spares = options->spares,
-                                      .leisure = options->leisure,
+                                      .throttle = options->throttle,
                                       .files = options->files,
                                       .file_bytes = THRESHOLD(FILE_BYTES)};
     enum error_code code = rows_open(&machine->rows, &rows, error);
@@ -166,7 +166,7 @@ struct machine_state machine_state(const struct machine *machine) {
     uint64_t limit =
         machine->rows_limit > THRESHOLD(ROWS_LEAST) ? machine->rows_limit : THRESHOLD(ROWS_LEAST);
     state.unwritten = memory.n_changed;
-    /* What leaves and what changes meanwhile need their room side by side. A commit at leisure
+    /* What leaves and what changes meanwhile need their room side by side. A throttled commit
      * takes a third of the time in which its rows came, and is hurried before memory is full. */
     uint64_t both = memory.changed_bytes + memory.leaving_bytes;
     state.has_many_rows = memory.changed_bytes > limit - limit / 4 || both > limit;

@@ -68,7 +68,7 @@ struct machine_options {
     struct row_budget *filters_budget; /* the same for filters */
     struct file_cache *files;          /* shared by the shards of a node; may be NULL */
     struct ownership *ownership; /* NULL, or where others ask whether they may use the machine */
-    struct leisure *leisure;     /* of machine_write_commit(); may be NULL */
+    struct throttle *throttle;   /* of machine_write_commit(); may be NULL */
 };
 
 struct machine_state {

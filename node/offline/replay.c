@@ -11,6 +11,7 @@
 #include "node/machine/machine.h"
 #include "node/offline/until.h"
 #include "node/process/release.h"
+#include "os/clock.h"
 
 enum {
     BATCH = 256,
@@ -334,7 +335,6 @@ static enum error_code read_listed(struct replaying *all, struct store *store,
  * a new list shows these. */
 static enum error_code read_files(struct replaying *all, struct store *store,
                                   struct backup_manifest *reached, struct error *error) {
-    const struct timespec pause = {.tv_sec = LOOK_S};
     enum error_code code = read_listed(all, store, reached, error);
     for (unsigned looks = 1; code == ERROR_MISSING && all->lacks_file && looks < LOOKS; looks++) {
         reached->n_shards = all->manifest->n_shards;
@@ -345,7 +345,7 @@ static enum error_code read_files(struct replaying *all, struct store *store,
             *index = shard->machine != NULL ? shard->applied : UINT64_MAX - 1;
         }
         all->lacks_file = false;
-        nanosleep(&pause, NULL);
+        clock_sleep_ms(LOOK_S * UINT64_C(1000));
         code = read_listed(all, store, reached, error);
     }
     return code;

@@ -2,7 +2,6 @@
  *
  * After a failed sync the page cache holds what the disk does not. So the disk itself is asked,
  * where the file system lets one read past the cache. */
-#include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <inttypes.h>
@@ -52,77 +51,21 @@ static int open_direct(const char *path) {
     return file;
 }
 
-/* A storage that can be read: what is written to it is forgotten. */
-static int dry_open(void *context, const char *path, enum storage_mode mode) {
-    (void)context;
-    int file = mode == STORAGE_OPEN ? open_direct(path) : open("/dev/null", O_WRONLY | O_CLOEXEC);
-    return file >= 0 ? file : -errno;
-}
-
-static ssize_t dry_read(void *context, int file, void *data, size_t size, uint64_t offset) {
-    (void)context;
-    size_t skipped = (size_t)(offset % ALIGNMENT);
-    size_t wanted = (skipped + size + ALIGNMENT - 1) / ALIGNMENT * ALIGNMENT;
-    ssize_t n = pread(file, piece, wanted < PIECE ? wanted : PIECE, (off_t)(offset - skipped));
-    if (n < 0) {
-        return -errno;
+static ssize_t read_direct(int file, uint64_t offset, void *data, size_t size) {
+    size_t done = 0;
+    for (size_t some = 1; some > 0 && done < size; done += some) {
+        size_t skipped = (size_t)((offset + done) % ALIGNMENT);
+        size_t wanted = (skipped + size - done + ALIGNMENT - 1) / ALIGNMENT * ALIGNMENT;
+        ssize_t n =
+            pread(file, piece, wanted < PIECE ? wanted : PIECE, (off_t)(offset + done - skipped));
+        if (n < 0) {
+            return -1;
+        }
+        size_t found = (size_t)n > skipped ? (size_t)n - skipped : 0;
+        some = found < size - done ? found : size - done;
+        memcpy((uint8_t *)data + done, piece + skipped, some);
     }
-    size_t found = (size_t)n > skipped ? (size_t)n - skipped : 0;
-    size_t some = found < size ? found : size;
-    memcpy(data, piece + skipped, some);
-    return (ssize_t)some;
-}
-
-static ssize_t dry_write(void *context, int file, const struct iovec *pieces, int n,
-                         uint64_t offset) {
-    ssize_t size = 0;
-    (void)context;
-    (void)file;
-    (void)offset;
-    for (int i = 0; i < n; i++) {
-        size += (ssize_t)pieces[i].iov_len;
-    }
-    return size;
-}
-
-static int dry_file(void *context, int file) {
-    (void)context;
-    (void)file;
-    return 0;
-}
-
-static int dry_allocate(void *context, int file, uint64_t size) {
-    (void)context;
-    (void)file;
-    (void)size;
-    return 0;
-}
-
-static int dry_rename(void *context, const char *from, const char *to) {
-    (void)context;
-    (void)from;
-    (void)to;
-    return 0;
-}
-
-static int dry_path(void *context, const char *path) {
-    (void)context;
-    (void)path;
-    return 0;
-}
-
-static struct storage dry_storage(void) {
-    struct storage dry = *storage_posix();
-    dry.open = dry_open;
-    dry.pread = dry_read;
-    dry.pwritev = dry_write;
-    dry.sync = dry_file;
-    dry.allocate = dry_allocate;
-    dry.rename = dry_rename;
-    dry.unlink = dry_path;
-    dry.make_dir = dry_path;
-    dry.sync_dir = dry_path;
-    return dry;
+    return (ssize_t)done;
 }
 
 /* Compares what programs read of an open file with what the disk has of it. */
@@ -146,7 +89,8 @@ static enum error_code compare_open(const char *path, int cached, int direct, st
     return code;
 }
 
-static enum error_code check_on_disk(const char *path, struct error *error) {
+static enum error_code check_on_disk(void *data, const char *path, struct error *error) {
+    (void)data;
     int cached = open(path, O_RDONLY | O_CLOEXEC);
     int direct = cached >= 0 ? open_direct(path) : -1;
     enum error_code code = direct >= 0 ? compare_open(path, cached, direct, error)
@@ -160,20 +104,15 @@ static enum error_code check_on_disk(const char *path, struct error *error) {
     return code;
 }
 
-static enum error_code visit_on_disk(void *data, const char *path, struct error *error) {
-    (void)data;
-    return check_on_disk(path, error);
-}
-
 /* --- log and databases ------------------------------------------------------------------------ */
 
 static int verify_log(const char *dir, const struct identity *identity, struct log_index *index) {
     char path[PATH_SIZE];
-    struct storage dry = dry_storage();
+    const struct log_inspector inspector = {.open = open_direct, .read_at = read_direct};
     struct log_recovery recovery;
     struct error error = {0};
     snprintf(path, sizeof path, "%s/log", dir);
-    struct log_files files = {.storage = &dry,
+    struct log_files files = {.inspector = &inspector,
                               .dir = path,
                               .identity = identity->incarnation,
                               .segment_size = LIMIT_SEGMENT_SIZE_DEFAULT,
@@ -182,7 +121,7 @@ static int verify_log(const char *dir, const struct identity *identity, struct l
         return report("log", &error);
     }
     printf("log: %u segments: sound\n", recovery.n_segments);
-    log_recovery_free(&recovery, &dry);
+    log_recovery_free(&recovery, true);
     return SOUND;
 }
 
@@ -202,28 +141,8 @@ static enum error_code check_terms(const struct log_index *index, unsigned shard
     return ERROR_NONE;
 }
 
-/* The database and the files of its rows, whose names begin like its own. */
-static enum error_code check_all_on_disk(const char *dir, const char *path, struct error *error) {
-    const char *base = path + strlen(dir) + 1;
-    const struct dirent *item;
-    enum error_code code = ERROR_NONE;
-    DIR *stream = opendir(dir);
-    if (stream == NULL) {
-        return error_set_errno(error, errno, "cannot open %s", dir);
-    }
-    while (code == ERROR_NONE && (item = readdir(stream)) != NULL) {
-        if (strncmp(item->d_name, base, strlen(base)) == 0) {
-            char file[PATH_SIZE + sizeof item->d_name];
-            snprintf(file, sizeof file, "%s/%s", dir, item->d_name);
-            code = check_on_disk(file, error);
-        }
-    }
-    (void)closedir(stream);
-    return code;
-}
-
 /* Ends what a start would: then the files alone have to be on the disk. */
-static enum error_code check_database(const char *dir, const struct machine_options *options,
+static enum error_code check_database(const struct machine_options *options,
                                       struct machine_state *state, struct error *error) {
     struct machine *machine = NULL;
     if (!machine_exists(options)) {
@@ -235,7 +154,7 @@ static enum error_code check_database(const char *dir, const struct machine_opti
         *state = machine_state(machine);
     }
     machine_close(machine);
-    return code == ERROR_NONE ? check_all_on_disk(dir, options->path, error) : code;
+    return code == ERROR_NONE ? files_visit(options->path, "", check_on_disk, NULL, error) : code;
 }
 
 /* The state that a split has made for a child, and the next start takes up or removes. */
@@ -248,7 +167,7 @@ static int verify_birth(const char *name, struct machine_options options) {
     char *path = machine_birth_path(options.path);
     options.path = path;
     enum error_code code = machine_verify(&options, true, &state, &error);
-    code = code == ERROR_NONE ? files_visit(path, "", visit_on_disk, NULL, &error) : code;
+    code = code == ERROR_NONE ? files_visit(path, "", check_on_disk, NULL, &error) : code;
     mem_free(path);
     if (code != ERROR_NONE) {
         return report(name, &error);
@@ -280,7 +199,7 @@ static int verify_shard(const char *dir, const struct identity *identity, unsign
         printf("%s: nothing yet: sound\n", name); /* or it is on other nodes */
         return SOUND;
     }
-    enum error_code code = check_database(dir, &options, &state, &error);
+    enum error_code code = check_database(&options, &state, &error);
     if (code == ERROR_NONE && log.first > state.applied_index + 1) {
         code = error_set(&error, ERROR_CORRUPT,
                          "the database ends at entry %" PRIu64 ", the log starts at %" PRIu64,

@@ -10,6 +10,7 @@
 
 #include "base/assert.h"
 #include "node/process/recent.h"
+#include "os/clock.h"
 
 static atomic_int current_level = SAY_INFO;
 static atomic_int descriptor = STDERR_FILENO;
@@ -254,9 +255,7 @@ void say(enum say_level level, const char *event, const char *format, ...) {
         return;
     }
     int saved_errno = errno;
-    struct timespec now;
-    clock_gettime(CLOCK_REALTIME, &now);
-    uint64_t unix_ms = (uint64_t)now.tv_sec * 1000 + (uint64_t)now.tv_nsec / 1000000;
+    uint64_t unix_ms = clock_wall_ms();
 
     char line[SAY_LINE_SIZE];
     struct arguments arguments;

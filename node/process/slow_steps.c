@@ -8,12 +8,6 @@
 
 static atomic_uint_fast64_t counts[SLOW_STEP_THREADS];
 
-uint64_t slow_steps_now_ms(void) {
-    struct timespec now;
-    (void)clock_gettime(CLOCK_MONOTONIC_COARSE, &now);
-    return (uint64_t)now.tv_sec * 1000 + (uint64_t)now.tv_nsec / 1000000;
-}
-
 void slow_steps_report(enum slow_step_thread thread, uint64_t duration_ms, const char *doing) {
     counts[thread]++;
     say_warn("slow step", "thread=%s duration_ms=%" PRIu64 " doing=%s",

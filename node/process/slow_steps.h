@@ -10,9 +10,6 @@ enum { SLOW_STEP_MS = 50 };
 
 enum slow_step_thread { SLOW_STEP_LOOP, SLOW_STEP_WORKER, SLOW_STEP_THREADS };
 
-/* Monotonic time that is very cheap to read, and may lag by a few milliseconds. */
-uint64_t slow_steps_now_ms(void);
-
 /* These two are thread-safe. */
 void slow_steps_report(enum slow_step_thread thread, uint64_t duration_ms, const char *doing);
 uint64_t slow_steps_count(enum slow_step_thread thread);

@@ -169,7 +169,7 @@ struct shard {
     bool merged_idle;        /* ... which had time for more */
     uint64_t merge_again_ms; /* when has_merged_all expires */
     uint64_t commit_began_ms;
-    uint64_t leisure_ms;      /* of the commit under way */
+    uint64_t throttle_ms;     /* of the commit under way */
     uint64_t commit_after_ms; /* what was applied is to be committed then; 0: nothing is */
     uint64_t retry_after_ms;  /* there was no room; 0: there was */
     uint64_t quiet_until_ms;  /* that was logged */

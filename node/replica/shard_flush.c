@@ -69,7 +69,7 @@ static void commit_begun(struct job *job) {
     shard->is_writing = has_begun;
     if (has_begun) {
         struct job *write = job_new(JOB_WRITE_COMMIT, shard->options.number, commit_written, shard);
-        write->leisure_ms = shard->stopped ? 0 : shard->leisure_ms;
+        write->throttle_ms = shard->stopped ? 0 : shard->throttle_ms;
         workers_submit(shard->options.workers, write);
     } else {
         shard->is_committing = false;
@@ -80,21 +80,21 @@ static bool is_committed(const struct shard *shard) {
     return shard->state.committed_index == shard->state.applied_index;
 }
 
-static void begin_commit(struct shard *shard, uint64_t leisure_ms) {
+static void begin_commit(struct shard *shard, uint64_t throttle_ms) {
     if (shard->is_committing || shard->stopped || shard->receiving_job || is_committed(shard) ||
         shard_now_of(shard) < shard->retry_after_ms) {
         return;
     }
     shard->is_committing = true;
-    shard->leisure_ms = leisure_ms;
+    shard->throttle_ms = throttle_ms;
     shard->commit_began_ms = shard_now_of(shard);
     shard->commit_after_ms = 0;
     submit(shard, JOB_BEGIN_COMMIT, commit_begun);
 }
 
 void shard_commit(struct shard *shard) {
-    if (shard->is_committing && shard->leisure_ms > 0) {
-        shard->leisure_ms = 0;
+    if (shard->is_committing && shard->throttle_ms > 0) {
+        shard->throttle_ms = 0;
         workers_hurry(shard->options.workers);
     }
     begin_commit(shard, 0);

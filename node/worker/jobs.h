@@ -126,7 +126,7 @@ struct job {
     bool is_written;
 
     /* JOB_WRITE_COMMIT in: for so long it may go slowly. */
-    uint64_t leisure_ms;
+    uint64_t throttle_ms;
 
     /* JOB_MERGE in: there is time for more, and its pace; out: there was something to do. */
     bool is_idle;

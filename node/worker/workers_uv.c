@@ -10,6 +10,7 @@
 #include "base/threshold.h"
 #include "node/machine/ownership.h"
 #include "node/process/slow_steps.h"
+#include "os/clock.h"
 #include "os/files.h"
 #include "os/throttle.h"
 #include "os/waker.h"
@@ -70,7 +71,7 @@ struct workers {
     uv_loop_t *loop;
     struct waker *waker;
     struct lane lanes[LANES];
-    struct leisure leisure; /* of LANE_COMMITS */
+    struct throttle throttle; /* of LANE_COMMITS */
     pthread_mutex_t done_mutex;
     struct list_node done; /* under done_mutex */
     uint64_t outstanding;  /* loop thread */
@@ -178,7 +179,7 @@ static void run_on_thread(struct workers *workers, struct job *job) {
 }
 
 static void report_if_slow(const struct job *job, uint64_t began_ms) {
-    uint64_t duration_ms = slow_steps_now_ms() - began_ms;
+    uint64_t duration_ms = clock_coarse_ms() - began_ms;
     if (duration_ms > SLOW_STEP_MS) {
         char doing[512] = "evicting rows and loading Bloom filters";
         if (job != NULL) {
@@ -193,7 +194,7 @@ static void *worker_main(void *data) {
     struct workers *workers = worker->workers;
     struct job *job;
     while (take_job(worker, &job)) {
-        uint64_t began_ms = slow_steps_now_ms();
+        uint64_t began_ms = clock_coarse_ms();
         bool untidy;
         if (job == NULL) {
             untidy = tidy(worker);
@@ -336,7 +337,7 @@ enum error_code workers_add(struct workers *workers, const struct machine_option
     ASSERT(shard < LIMIT_SHARDS);
     workers->options[shard] = *options;
     workers->options[shard].ownership = &workers->ownerships[shard];
-    workers->options[shard].leisure = &workers->leisure;
+    workers->options[shard].throttle = &workers->throttle;
     ownership_init(&workers->ownerships[shard], on_part, workers);
     list_init(&workers->jobs[shard].waiting);
     list_init(&workers->jobs[shard].held);
@@ -482,7 +483,7 @@ static void lane_finished(uv_work_t *work, int status) {
 }
 
 void workers_hurry(struct workers *workers) {
-    leisure_limit(&workers->leisure, 0);
+    throttle_shorten(&workers->throttle, 0);
 }
 
 void workers_tidy(struct workers *workers) {
@@ -497,8 +498,8 @@ void workers_submit(struct workers *workers, struct job *job) {
     if (job_runs_beside(job->kind)) {
         struct lane *lane = lane_of(workers, job);
         if (lane == &workers->lanes[LANE_COMMITS]) {
-            (lane->running == NULL ? leisure_grant : leisure_limit)(&workers->leisure,
-                                                                    job->leisure_ms);
+            (lane->running == NULL ? throttle_enable : throttle_shorten)(&workers->throttle,
+                                                                         job->throttle_ms);
         }
         list_push(&lane->waiting, &job->link);
         begin_next(workers, lane);

@@ -6,8 +6,10 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <unistd.h>
 
 #include "base/threshold.h"
+#include "os/fs.h"
 #include "raft/log/log_format.h"
 #include "raft/log/log_newest.h"
 
@@ -18,22 +20,21 @@ static bool unfinished_path(char path[PATH_MAX], const char *dir, const char *na
 }
 
 /* The file handle, or -errno. *fill: the blocks could not be reserved. */
-static int begin_file(const struct storage *storage, const char *dir, const char *name,
-                      uint64_t size, bool *fill) {
+static int begin_file(const char *dir, const char *name, uint64_t size, bool *fill) {
     char path[PATH_MAX];
     if (!unfinished_path(path, dir, name)) {
         return -ENAMETOOLONG;
     }
-    int file = storage->open(storage->context, path, STORAGE_CREATE);
+    int file = fs_status(fs_create(path, 0600));
     if (file < 0) {
         return file;
     }
-    int result = storage->allocate(storage->context, file, size);
+    int result = fs_status(fs_allocate(file, size));
     if (result == -EOPNOTSUPP || result == -ENOSYS) {
         *fill = true;
     } else if (result != 0) {
-        storage->close(storage->context, file);
-        storage->unlink(storage->context, path);
+        close(file);
+        (void)fs_unlink(path);
         return result;
     }
     return file;
@@ -42,70 +43,69 @@ static int begin_file(const struct storage *storage, const char *dir, const char
 /* Writing zeros costs now what every sync into merely reserved blocks would cost later: the file
  * system has to note that the block is in use. Synced, no step is ahead of others' syncs for long.
  */
-static int fill_step(const struct storage *storage, int file, uint64_t size, uint64_t *filled) {
+static int fill_step(int file, uint64_t size, uint64_t *filled) {
     uint64_t left = size - *filled;
     uint64_t step = left < THRESHOLD(LOG_FILL_STEP) ? left : THRESHOLD(LOG_FILL_STEP);
-    int result = storage_zero(storage, file, *filled, step);
+    int result = fs_status(fs_write_zeros(file, *filled, step));
     if (result == 0) {
-        result = storage->sync(storage->context, file);
+        result = fs_status(fs_sync_data(file));
     }
     *filled += result == 0 ? step : 0;
     return result;
 }
 
-static int finish_file(const struct storage *storage, const char *dir, const char *name, int file) {
+static int finish_file(const char *dir, const char *name, int file) {
     char path[PATH_MAX];
     char final_path[PATH_MAX];
     if (!unfinished_path(path, dir, name) || !log_path(final_path, dir, name)) {
         return -ENAMETOOLONG;
     }
-    int result = storage->sync(storage->context, file);
-    return result == 0 ? storage->rename(storage->context, path, final_path) : result;
+    int result = fs_status(fs_sync_data(file));
+    return result == 0 ? fs_status(fs_rename(path, final_path)) : result;
 }
 
-void log_file_abandon(const struct storage *storage, const char *dir, struct log_spare *spare) {
+void log_file_abandon(const char *dir, struct log_spare *spare) {
     char path[PATH_MAX];
-    storage->close(storage->context, spare->file);
+    close(spare->file);
     spare->file = -1;
     if (unfinished_path(path, dir, spare->name)) {
-        (void)storage->unlink(storage->context, path); /* or the next start does */
+        (void)fs_unlink(path); /* or the next start does */
     }
 }
 
-int log_file_prepare_step(const struct storage *storage, const char *dir, struct log_spare *spare,
-                          uint64_t size, uint64_t *filled) {
+int log_file_prepare_step(const char *dir, struct log_spare *spare, uint64_t size,
+                          uint64_t *filled) {
     if (spare->file < 0) {
         bool fill = true;
         *filled = 0;
-        spare->file = begin_file(storage, dir, spare->name, size, &fill);
+        spare->file = begin_file(dir, spare->name, size, &fill);
         return spare->file < 0 ? spare->file : 0;
     }
-    int result = fill_step(storage, spare->file, size, filled);
+    int result = fill_step(spare->file, size, filled);
     if (result == 0 && *filled == size) {
-        result = finish_file(storage, dir, spare->name, spare->file);
+        result = finish_file(dir, spare->name, spare->file);
     }
     if (result != 0) {
-        log_file_abandon(storage, dir, spare);
+        log_file_abandon(dir, spare);
     }
     return result;
 }
 
-int log_file_prepare(const struct storage *storage, const char *dir, const char *name,
-                     uint64_t size, bool fill) {
-    struct log_spare spare = {.file = begin_file(storage, dir, name, size, &fill)};
+int log_file_prepare(const char *dir, const char *name, uint64_t size, bool fill) {
+    struct log_spare spare = {.file = begin_file(dir, name, size, &fill)};
     if (spare.file < 0) {
         return spare.file;
     }
     snprintf(spare.name, sizeof spare.name, "%s", name);
     int result = 0;
     for (uint64_t filled = 0; fill && result == 0 && filled < size;) {
-        result = fill_step(storage, spare.file, size, &filled);
+        result = fill_step(spare.file, size, &filled);
     }
     if (result == 0) {
-        result = finish_file(storage, dir, name, spare.file);
+        result = finish_file(dir, name, spare.file);
     }
     if (result != 0) {
-        log_file_abandon(storage, dir, &spare);
+        log_file_abandon(dir, &spare);
         return result;
     }
     return spare.file;
@@ -113,7 +113,6 @@ int log_file_prepare(const struct storage *storage, const char *dir, const char 
 
 int log_file_activate(const struct log_files *files, const struct log_spare *spare, uint64_t number,
                       uint64_t base_sequence, uint64_t size) {
-    const struct storage *storage = files->storage;
     char name[LOG_SEGMENT_NAME];
     char from[PATH_MAX];
     char to[PATH_MAX];
@@ -130,15 +129,15 @@ int log_file_activate(const struct log_files *files, const struct log_spare *spa
     };
     uint8_t block[LOG_BLOCK];
     log_segment_header_encode(&header, block);
-    int result = storage_write(storage, spare->file, block, sizeof block, 0);
+    int result = fs_status(fs_write_at(spare->file, 0, slice_make(block, sizeof block)));
     if (result == 0) {
-        result = storage->sync(storage->context, spare->file);
+        result = fs_status(fs_sync_data(spare->file));
     }
     if (result == 0) {
-        result = storage->rename(storage->context, from, to);
+        result = fs_status(fs_rename(from, to));
     }
     if (result == 0) {
-        result = storage->sync_dir(storage->context, files->dir);
+        result = fs_status(fs_sync_directory(files->dir));
     }
     return result == 0 ? log_newest_store(files, number) : result;
 }
@@ -157,22 +156,21 @@ bool log_spare_name_parse(const char *name, uint32_t *number) {
 }
 
 static int recycle(const struct log_files *files, const char *path, struct log_spare *spare) {
-    const struct storage *storage = files->storage;
     char to[PATH_MAX];
     if (!log_path(to, files->dir, spare->name)) {
         return -ENAMETOOLONG;
     }
-    int result = storage->rename(storage->context, path, to);
+    int result = fs_status(fs_rename(path, to));
     if (result == 0) {
         /* The old name must be gone for good before the header under it changes. */
-        result = storage->sync_dir(storage->context, files->dir);
+        result = fs_status(fs_sync_directory(files->dir));
     }
     if (result != 0) {
         return result;
     }
-    int file = storage->open(storage->context, to, STORAGE_OPEN);
+    int file = fs_status(fs_open(to));
     if (file < 0) {
-        storage->unlink(storage->context, to);
+        (void)fs_unlink(to);
         return 0; /* it is no segment any more, it merely could not become a spare */
     }
     spare->file = file;
@@ -180,7 +178,6 @@ static int recycle(const struct log_files *files, const char *path, struct log_s
 }
 
 int log_file_retire(const struct log_files *files, uint64_t number, struct log_spare *spare) {
-    const struct storage *storage = files->storage;
     char name[LOG_SEGMENT_NAME];
     char path[PATH_MAX];
     log_segment_name(number, name);
@@ -192,12 +189,12 @@ int log_file_retire(const struct log_files *files, uint64_t number, struct log_s
         spare->file = -1;
         result = recycle(files, path, spare);
     } else {
-        result = storage->unlink(storage->context, path);
+        result = fs_status(fs_unlink(path));
         if (result == 0) {
             /* Before the next segment goes: a crash must not leave a gap. */
-            result = storage->sync_dir(storage->context, files->dir);
+            result = fs_status(fs_sync_directory(files->dir));
         }
     }
     /* An earlier attempt got as far as taking the name away. */
-    return result == -ENOENT ? storage->sync_dir(storage->context, files->dir) : result;
+    return result == -ENOENT ? fs_status(fs_sync_directory(files->dir)) : result;
 }

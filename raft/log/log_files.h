@@ -23,14 +23,13 @@ struct log_spare {
 
 /* Creates an empty file of `size` bytes, zero-filled when `fill`, under `name`. On failure nothing
  * is left behind. The file handle, or -errno. */
-int log_file_prepare(const struct storage *storage, const char *dir, const char *name,
-                     uint64_t size, bool fill);
+int log_file_prepare(const char *dir, const char *name, uint64_t size, bool fill);
 /* The same in steps, for when others use the disk; each fills LOG_FILL_STEP bytes at most. While
  * spare->file is -1 it begins; the file is ready when *filled is `size`. 0 or -errno. */
-int log_file_prepare_step(const struct storage *storage, const char *dir, struct log_spare *spare,
-                          uint64_t size, uint64_t *filled);
+int log_file_prepare_step(const char *dir, struct log_spare *spare, uint64_t size,
+                          uint64_t *filled);
 /* Gives up what the steps have made. */
-void log_file_abandon(const struct storage *storage, const char *dir, struct log_spare *spare);
+void log_file_abandon(const char *dir, struct log_spare *spare);
 /* Turns a prepared file into segment `number`: its header is durable before its name is, and its
  * name before it is recorded as the newest. 0 or -errno; on failure the caller still owns the file.
  */

@@ -1,11 +1,13 @@
 #include "raft/log/log_format.h"
 
+#include <errno.h>
 #include <inttypes.h>
 #include <limits.h>
 #include <stdio.h>
 
 #include "base/assert.h"
 #include "base/crc32c.h"
+#include "os/fs.h"
 
 static const uint8_t magic[8] = {'I', 'K', 'V', 'S', 'E', 'G', '1', '\n'};
 
@@ -229,4 +231,14 @@ bool log_segment_name_parse(const char *name, uint64_t *number) {
 bool log_path(char *out, const char *dir, const char *name) {
     int size = snprintf(out, PATH_MAX, "%s/%s", dir, name);
     return size > 0 && size < PATH_MAX;
+}
+
+int log_files_open(const struct log_files *files, const char *path) {
+    return fs_status(files->inspector != NULL ? files->inspector->open(path) : fs_open(path));
+}
+
+ssize_t log_files_read(const struct log_files *files, int file, void *data, size_t size) {
+    ssize_t n = files->inspector != NULL ? files->inspector->read_at(file, 0, data, size)
+                                         : fs_read_at(file, 0, data, size);
+    return n < 0 ? -errno : n;
 }

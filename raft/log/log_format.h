@@ -34,11 +34,11 @@
 
 #include <stdbool.h>
 #include <stdint.h>
+#include <sys/types.h>
 
 #include "base/bytes.h"
 #include "base/error.h"
 #include "base/limits.h"
-#include "os/storage.h"
 #include "raft/log/log.h"
 
 enum {
@@ -142,14 +142,25 @@ bool log_segment_name_parse(const char *name, uint64_t *number);
     "acknowledged data may be lost, so this node must not serve: rebuild it from its peers "       \
     "(replace the node)"
 
+/* Makes recovery read-only. `invoke-kvd verify` supplies replacements for fs_open() and
+ * fs_read_at() that bypass the page cache. */
+struct log_inspector {
+    int (*open)(const char *path);
+    ssize_t (*read_at)(int fd, uint64_t offset, void *data, size_t size);
+};
+
 /* The directory and what its segments have in common. */
 struct log_files {
-    const struct storage *storage;
     const char *dir;
     uint64_t identity;
     uint64_t segment_size;
     unsigned n_groups;
+    const struct log_inspector *inspector; /* NULL in a server */
 };
+
+/* Opens and reads a file for recovery. Failures are returned as -errno. */
+int log_files_open(const struct log_files *files, const char *path);
+ssize_t log_files_read(const struct log_files *files, int file, void *data, size_t size);
 
 /* `out` has room for PATH_MAX bytes; false when the path is too long. */
 bool log_path(char *out, const char *dir, const char *name);

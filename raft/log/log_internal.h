@@ -5,7 +5,6 @@
 #include <uv.h>
 
 #include "base/list.h"
-#include "os/storage.h"
 #include "os/waker.h"
 #include "raft/log/log.h"
 #include "raft/log/log_files.h"
@@ -55,7 +54,6 @@ struct shared {
 
 struct log {
     uv_loop_t *loop;
-    const struct storage *storage;
     char *dir;
     struct log_files files;
     struct log_index *index;
@@ -110,7 +108,7 @@ void log_segment_list_push(struct segment_list *list, struct segment *segment);
 struct segment *log_segment_list_pop(struct segment_list *list);
 struct segment *log_segment_new(uint32_t number, int file, uint64_t size);
 struct segment *log_segment_find(const struct log *log, uint32_t number);
-void log_segment_release(struct log *log, struct segment *segment);
+void log_segment_release(struct segment *segment);
 void log_segments_adopt(struct log *log, struct segment *segment);
 void log_segment_retired(struct log *log, uint64_t number);
 /* Everything that keeps the set of segments small and the next one ready. */

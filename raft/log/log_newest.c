@@ -5,8 +5,10 @@
 #include <limits.h>
 #include <stdio.h>
 #include <string.h>
+#include <unistd.h>
 
 #include "base/crc32c.h"
+#include "os/fs.h"
 
 enum { VERSION = 1, FILE_SIZE = LOG_NEWEST_SLOTS * LOG_BLOCK };
 
@@ -66,26 +68,25 @@ static enum error_code choose_slot(const struct log_files *files, struct slice b
 }
 
 /* A file handle, or -errno. */
-static int open_file(const struct log_files *files, enum storage_mode mode) {
+static int open_file(const struct log_files *files, bool creates) {
     char path[PATH_MAX];
     if (!log_path(path, files->dir, file_name)) {
         return -ENAMETOOLONG;
     }
-    return files->storage->open(files->storage->context, path, mode);
+    return creates ? fs_status(fs_create(path, 0600)) : log_files_open(files, path);
 }
 
 enum error_code log_newest_load(const struct log_files *files, bool must_exist, uint64_t *number,
                                 struct error *error) {
-    const struct storage *storage = files->storage;
     uint8_t bytes[FILE_SIZE];
     *number = 0;
-    int file = open_file(files, STORAGE_OPEN);
+    int file = open_file(files, false);
     if (file < 0 && file != -ENOENT) {
         return error_set_errno(error, -file, "cannot open %s/%s", files->dir, file_name);
     }
     if (file >= 0) {
-        ssize_t size = storage_read(storage, file, bytes, sizeof bytes, 0);
-        storage->close(storage->context, file);
+        ssize_t size = log_files_read(files, file, bytes, sizeof bytes);
+        close(file);
         if (size < 0) {
             return error_set_errno(error, (int)-size, "cannot read %s/%s", files->dir, file_name);
         }
@@ -104,32 +105,30 @@ enum error_code log_newest_load(const struct log_files *files, bool must_exist, 
 }
 
 static int write_slot(const struct log_files *files, int file, uint64_t number) {
-    const struct storage *storage = files->storage;
     const struct log_newest newest = {.number = number, .identity = files->identity};
     uint8_t slot[LOG_NEWEST_SLOT];
     log_newest_encode(&newest, slot);
     uint64_t offset = number % LOG_NEWEST_SLOTS * LOG_BLOCK;
-    int result = storage_write(storage, file, slot, sizeof slot, offset);
-    return result == 0 ? storage->sync(storage->context, file) : result;
+    int result = fs_status(fs_write_at(file, offset, slice_make(slot, sizeof slot)));
+    return result == 0 ? fs_status(fs_sync_data(file)) : result;
 }
 
 /* The first segment of a directory. */
 static int create_file(const struct log_files *files, uint64_t number) {
-    const struct storage *storage = files->storage;
-    int file = open_file(files, STORAGE_CREATE);
+    int file = open_file(files, true);
     if (file < 0) {
         return file;
     }
-    int result = storage_zero(storage, file, 0, FILE_SIZE);
+    int result = fs_status(fs_write_zeros(file, 0, FILE_SIZE));
     if (result == 0) {
         result = write_slot(files, file, number);
     }
-    storage->close(storage->context, file);
-    return result == 0 ? storage->sync_dir(storage->context, files->dir) : result;
+    close(file);
+    return result == 0 ? fs_status(fs_sync_directory(files->dir)) : result;
 }
 
 int log_newest_store(const struct log_files *files, uint64_t number) {
-    int file = open_file(files, STORAGE_OPEN);
+    int file = open_file(files, false);
     if (file == -ENOENT) {
         return create_file(files, number);
     }
@@ -137,6 +136,6 @@ int log_newest_store(const struct log_files *files, uint64_t number) {
         return file;
     }
     int result = write_slot(files, file, number);
-    files->storage->close(files->storage->context, file);
+    close(file);
     return result;
 }

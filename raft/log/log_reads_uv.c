@@ -8,6 +8,7 @@
 #include "base/crc32c.h"
 #include "base/mem.h"
 #include "base/threshold.h"
+#include "os/fs.h"
 #include "raft/log/log_internal.h"
 
 /* --- in the pool ------------------------------------------------------------------------------ */
@@ -26,7 +27,6 @@ struct log_read_item {
 };
 
 struct log_read_batch {
-    const struct storage *storage;
     uint64_t identity;
     enum error_code code; /* when not ERROR_NONE before the run, the run only returns it */
     unsigned n;
@@ -37,9 +37,9 @@ struct log_read_batch {
 #define GAP_MAX (64 * KIB)
 #define SPAN_MAX (4 * MIB)
 
-static void log_read_batch_init(struct log_read_batch *batch, const struct storage *storage,
-                                uint64_t identity, unsigned capacity) {
-    *batch = (struct log_read_batch){.storage = storage, .identity = identity};
+static void log_read_batch_init(struct log_read_batch *batch, uint64_t identity,
+                                unsigned capacity) {
+    *batch = (struct log_read_batch){.identity = identity};
     batch->items = mem_zalloc(capacity > 0 ? capacity : 1, sizeof *batch->items);
 }
 
@@ -105,7 +105,7 @@ static enum error_code span_read(struct log_read_batch *batch, unsigned from, un
     size_t size = (size_t)(item_end(&batch->items[from + n - 1]) - offset);
     buffer->size = 0;
     buffer_reserve(buffer, size);
-    ssize_t done = storage_read(batch->storage, start->file, buffer->data, size, offset);
+    ssize_t done = fs_read_at(start->file, offset, buffer->data, size);
     if (done < 0) {
         return ERROR_IO;
     }
@@ -176,7 +176,7 @@ static struct read *read_new(struct log *log, unsigned group, unsigned n) {
     read->work.data = read;
     read->log = log;
     read->group = group;
-    log_read_batch_init(&read->batch, log->storage, log->files.identity, n);
+    log_read_batch_init(&read->batch, log->files.identity, n);
     read->segments = mem_zalloc(n, sizeof *read->segments);
     return read;
 }
@@ -207,7 +207,7 @@ static void read_add(struct read *read, unsigned group, uint64_t index,
 static void read_release_segments(struct read *read) {
     for (unsigned k = 0; k < read->batch.n; k++) {
         if (read->segments[k] != NULL) {
-            log_segment_release(read->log, read->segments[k]);
+            log_segment_release(read->segments[k]);
             read->segments[k] = NULL;
         }
     }

@@ -6,10 +6,12 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <unistd.h>
 
 #include "base/assert.h"
 #include "base/crc32c.h"
 #include "base/mem.h"
+#include "os/fs.h"
 #include "raft/log/log_newest.h"
 
 struct replay {
@@ -206,7 +208,6 @@ static void listing_free(struct listing *listing) {
 /* Keeps spares of the right size, removes what a crash left unfinished. */
 static enum error_code recover_spares(const struct log_files *files, const struct listing *listing,
                                       struct log_recovery *recovery, struct error *error) {
-    const struct storage *storage = files->storage;
     for (unsigned k = 0; k < listing->n_others; k++) {
         const char *name = listing->others[k];
         char path[PATH_MAX];
@@ -217,9 +218,8 @@ static enum error_code recover_spares(const struct log_files *files, const struc
         uint64_t size = 0;
         if (log_spare_name_parse(name, &number) && number < UINT32_MAX &&
             recovery->n_spares < LOG_SPARES_MAX) {
-            int file = storage->open(storage->context, path, STORAGE_OPEN);
-            if (file >= 0 && storage->size(storage->context, file, &size) == 0 &&
-                size == files->segment_size) {
+            int file = fs_status(fs_open(path));
+            if (file >= 0 && fs_size(file, &size) == 0 && size == files->segment_size) {
                 struct log_spare *spare = &recovery->spares[recovery->n_spares++];
                 spare->file = file;
                 snprintf(spare->name, sizeof spare->name, "%.*s", LOG_SPARE_NAME - 1, name);
@@ -229,10 +229,10 @@ static enum error_code recover_spares(const struct log_files *files, const struc
                 continue;
             }
             if (file >= 0) {
-                storage->close(storage->context, file);
+                close(file);
             }
         }
-        int result = storage->unlink(storage->context, path);
+        int result = fs_status(fs_unlink(path));
         if (result != 0 && result != -ENOENT) {
             return error_set_errno(error, -result, "cannot remove %s", path);
         }
@@ -282,9 +282,8 @@ struct recover {
 
 static enum error_code read_segment(struct recover *recover, uint64_t number, const char *path,
                                     struct log_segment_header *header) {
-    const struct storage *storage = recover->files->storage;
     struct error *error = recover->error;
-    int file = storage->open(storage->context, path, STORAGE_OPEN);
+    int file = log_files_open(recover->files, path);
     if (file < 0) {
         return error_set_errno(error, -file, "cannot open");
     }
@@ -292,12 +291,12 @@ static enum error_code read_segment(struct recover *recover, uint64_t number, co
     *entry = (struct log_segment_file){.number = (uint32_t)number, .file = file};
 
     uint64_t file_size;
-    int result = storage->size(storage->context, file, &file_size);
+    int result = fs_status(fs_size(file, &file_size));
     if (result != 0) {
         return error_set_errno(error, -result, "cannot find out the size");
     }
     uint8_t block[LOG_BLOCK];
-    ssize_t done = storage_read(storage, file, block, sizeof block, 0);
+    ssize_t done = log_files_read(recover->files, file, block, sizeof block);
     if (done < 0) {
         return error_set_errno(error, (int)-done, "cannot read");
     }
@@ -312,7 +311,7 @@ static enum error_code read_segment(struct recover *recover, uint64_t number, co
     entry->size = header->size;
     recover->bytes.size = 0;
     buffer_reserve(&recover->bytes, (size_t)header->size);
-    done = storage_read(storage, file, recover->bytes.data, (size_t)header->size, 0);
+    done = log_files_read(recover->files, file, recover->bytes.data, (size_t)header->size);
     if (done < 0) {
         return error_set_errno(error, (int)-done, "cannot read");
     }
@@ -398,15 +397,31 @@ static void replace_torn_batch(struct recover *recover, uint64_t segment) {
 static int write_last_batch(const struct recover *recover, int file) {
     const struct log_replay_end *end = &recover->end;
     uint64_t from = end->last / LOG_BLOCK * LOG_BLOCK;
-    return storage_write(recover->files->storage, file, recover->bytes.data + from,
-                         log_round_up(end->offset) - from, from);
+    return fs_status(fs_write_at(
+        file, from, slice_make(recover->bytes.data + from, log_round_up(end->offset) - from)));
+}
+
+static int persist_tail(const struct recover *recover, const struct log_segment_file *newest) {
+    const struct log_files *files = recover->files;
+    int result = write_last_batch(recover, newest->file);
+    if (result == 0) {
+        result = fs_status(fs_sync_data(newest->file));
+    }
+    if (result == 0) {
+        result = fs_status(fs_sync_directory(files->dir));
+    }
+    if (result == 0) {
+        /* Only now, as its name is durable; and again when it is recorded, for the same reason as
+         * the last batch. */
+        result = log_newest_store(files, newest->number);
+    }
+    return result;
 }
 
 /* The newest segment: decides whether what follows its last whole batch is a torn tail or damage,
  * replaces a torn tail, and makes sure that what was found is on disk and not only in memory. */
 static enum error_code recover_tail(struct recover *recover) {
     const struct log_files *files = recover->files;
-    const struct storage *storage = files->storage;
     struct log_recovery *recovery = recover->recovery;
     const struct log_segment_file *newest = &recovery->segments[recovery->n_segments - 1];
     const struct log_replay_end *end = &recover->end;
@@ -430,18 +445,7 @@ static enum error_code recover_tail(struct recover *recover) {
     if (remains.same) {
         replace_torn_batch(recover, newest->number);
     }
-    int result = write_last_batch(recover, newest->file);
-    if (result == 0) {
-        result = storage->sync(storage->context, newest->file);
-    }
-    if (result == 0) {
-        result = storage->sync_dir(storage->context, files->dir);
-    }
-    if (result == 0) {
-        /* Only now, as its name is durable; and again when it is recorded, for the same reason as
-         * the last batch. */
-        result = log_newest_store(files, newest->number);
-    }
+    int result = files->inspector == NULL ? persist_tail(recover, newest) : 0;
     if (result != 0) {
         return error_set_errno(recover->error, -result, "cannot repair the tail of %s/%s",
                                files->dir, name);
@@ -509,14 +513,13 @@ static enum error_code recover_existing(struct recover *recover, const struct li
 
 static enum error_code create_log(struct recover *recover) {
     const struct log_files *files = recover->files;
-    const struct storage *storage = files->storage;
     struct log_recovery *recovery = recover->recovery;
     struct log_spare spare;
     if (recovery->n_spares > 0) {
         spare = recovery->spares[--recovery->n_spares];
     } else {
         snprintf(spare.name, sizeof spare.name, "next-1");
-        spare.file = log_file_prepare(storage, files->dir, spare.name, files->segment_size, true);
+        spare.file = log_file_prepare(files->dir, spare.name, files->segment_size, true);
         if (spare.file < 0) {
             return error_set_errno(recover->error, -spare.file, "cannot create a log segment in %s",
                                    files->dir);
@@ -546,13 +549,9 @@ static enum error_code create_log(struct recover *recover) {
 static enum error_code recover_directory(struct recover *recover, bool must_exist,
                                          struct listing *listing) {
     const struct log_files *files = recover->files;
-    const struct storage *storage = files->storage;
-    int result = storage->make_dir(storage->context, files->dir);
+    int result = files->inspector == NULL ? fs_status(fs_ensure_directory(files->dir)) : 0;
     if (result == 0) {
-        result = storage_sync_parent(storage, files->dir);
-    }
-    if (result == 0) {
-        result = storage->list(storage->context, files->dir, listing_add, listing);
+        result = fs_status(fs_list(files->dir, listing_add, listing));
     }
     if (result != 0) {
         return error_set_errno(recover->error, -result, "cannot open log directory %s", files->dir);
@@ -569,14 +568,14 @@ static enum error_code recover_directory(struct recover *recover, bool must_exis
     if (code == ERROR_NONE) {
         code = check_newest(recover, listing);
     }
-    if (code == ERROR_NONE) {
+    if (code == ERROR_NONE && files->inspector == NULL) {
         code = recover_spares(files, listing, recover->recovery, recover->error);
     }
     if (code != ERROR_NONE) {
         return code;
     }
     if (listing->n_numbers == 0) {
-        return create_log(recover);
+        return files->inspector == NULL ? create_log(recover) : ERROR_NONE;
     }
     return recover_existing(recover, listing);
 }
@@ -595,18 +594,18 @@ enum error_code log_recover(const struct log_files *files, bool must_exist, stru
     buffer_free(&recover.bytes);
     listing_free(&listing);
     if (code != ERROR_NONE) {
-        log_recovery_free(recovery, files->storage);
+        log_recovery_free(recovery, true);
     }
     return code;
 }
 
-void log_recovery_free(struct log_recovery *recovery, const struct storage *storage) {
-    if (storage != NULL) {
+void log_recovery_free(struct log_recovery *recovery, bool closes_files) {
+    if (closes_files) {
         for (unsigned k = 0; k < recovery->n_segments; k++) {
-            storage->close(storage->context, recovery->segments[k].file);
+            close(recovery->segments[k].file);
         }
         for (unsigned k = 0; k < recovery->n_spares; k++) {
-            storage->close(storage->context, recovery->spares[k].file);
+            close(recovery->spares[k].file);
         }
     }
     mem_free(recovery->segments);

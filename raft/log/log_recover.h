@@ -34,8 +34,8 @@ struct log_recovery {
  * stays open and `index` is good for nothing but log_index_free(). */
 enum error_code log_recover(const struct log_files *files, bool must_exist, struct log_index *index,
                             struct log_recovery *recovery, struct error *error);
-/* Frees the array; closes the files first when `storage` is not NULL. */
-void log_recovery_free(struct log_recovery *recovery, const struct storage *storage);
+/* Frees the array of segments. Unless `closes_files`, the caller has taken the descriptors. */
+void log_recovery_free(struct log_recovery *recovery, bool closes_files);
 
 /* Where the replay of a segment stopped. */
 struct log_replay_end {

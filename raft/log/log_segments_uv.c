@@ -2,9 +2,11 @@
  * prepares files, one job at a time in libuv's pool. */
 #include <limits.h>
 #include <stdio.h>
+#include <unistd.h>
 
 #include "base/assert.h"
 #include "base/mem.h"
+#include "os/fs.h"
 #include "raft/log/log_internal.h"
 
 enum {
@@ -70,17 +72,17 @@ struct segment *log_segment_find(const struct log *log, uint32_t number) {
     return NULL;
 }
 
-static void segment_free(struct log *log, struct segment *segment) {
+static void segment_free(struct segment *segment) {
     ASSERT(segment->readers == 0);
-    log->storage->close(log->storage->context, segment->file);
+    close(segment->file);
     mem_free(segment);
 }
 
-void log_segment_release(struct log *log, struct segment *segment) {
+void log_segment_release(struct segment *segment) {
     ASSERT(segment->readers > 0);
     segment->readers--;
     if (segment->readers == 0 && segment->removed) {
-        segment_free(log, segment);
+        segment_free(segment);
     }
 }
 
@@ -105,12 +107,11 @@ static int job_retire(struct job *job, const struct segment *segment) {
 }
 
 static void job_remove_excess(struct job *job) {
-    const struct storage *storage = job->log->storage;
     char path[PATH_MAX];
     if (job->excess.file >= 0) {
-        storage->close(storage->context, job->excess.file);
+        close(job->excess.file);
         if (log_path(path, job->log->dir, job->excess.name)) {
-            (void)storage->unlink(storage->context, path); /* the next start takes it up again */
+            (void)fs_unlink(path); /* the next start takes it up again */
         }
     }
 }
@@ -123,15 +124,14 @@ static void job_fill(struct job *job) {
     uint64_t size = log->files.segment_size;
     if (job->have_spares + job->n_spares >= (filling->spare.file >= 0 ? job->max_spares : 1)) {
         if (filling->spare.file >= 0) {
-            log_file_abandon(log->storage, log->dir, &filling->spare);
+            log_file_abandon(log->dir, &filling->spare);
         }
         return;
     }
     if (filling->spare.file < 0) {
         log_spare_name(job->next_spare++, filling->spare.name);
     }
-    if (log_file_prepare_step(log->storage, log->dir, &filling->spare, size, &filling->filled) !=
-        0) {
+    if (log_file_prepare_step(log->dir, &filling->spare, size, &filling->filled) != 0) {
         job->failed = true;
         return;
     }
@@ -143,7 +143,6 @@ static void job_fill(struct job *job) {
 
 static void job_work(uv_work_t *work) {
     struct job *job = work->data;
-    struct log *log = job->log;
     job_remove_excess(job);
     while (job->retired.first != NULL) {
         if (job_retire(job, job->retired.first) != 0) {
@@ -152,7 +151,7 @@ static void job_work(uv_work_t *work) {
         }
         struct segment *segment = log_segment_list_pop(&job->retired);
         if (segment->file >= 0) {
-            log->storage->close(log->storage->context, segment->file);
+            close(segment->file);
         }
         mem_free(segment);
     }

@@ -6,13 +6,14 @@
  * mutex, which nobody holds during I/O. Files are created, recycled and removed by one job at a
  * time in libuv's pool: log_segments_uv.c. */
 #include <inttypes.h>
-#include <time.h>
+#include <unistd.h>
 #include <uv.h>
 
 #include "base/assert.h"
 #include "base/list.h"
 #include "base/mem.h"
 #include "base/threshold.h"
+#include "os/clock.h"
 #include "raft/log/log_internal.h"
 
 enum {
@@ -38,9 +39,7 @@ static bool thread_take_spare(void *context, struct log_spare *spare) {
 static bool thread_wait_for_space(void *context) {
     struct log *log = context;
     struct shared *shared = &log->shared;
-    struct timespec now;
-    clock_gettime(CLOCK_MONOTONIC, &now);
-    uint64_t now_ns = (uint64_t)now.tv_sec * NS_PER_S + (uint64_t)now.tv_nsec;
+    uint64_t now_ns = clock_monotonic_ns();
     uv_mutex_lock(&shared->mutex);
     bool begins = shared->starved_ns == 0;
     shared->starved_ns = begins ? now_ns : shared->starved_ns;
@@ -416,10 +415,8 @@ static void log_adopt(struct log *log, struct log_recovery *recovery) {
 static struct log *log_new(struct uv_loop_s *loop, const struct log_options *options) {
     struct log *log = mem_zalloc(1, sizeof *log);
     log->loop = loop;
-    log->storage = storage_posix();
     log->dir = mem_strdup(options->dir);
     log->files = (struct log_files){
-        .storage = log->storage,
         .dir = log->dir,
         .identity = options->identity,
         .segment_size = log_round_up(options->segment_size),
@@ -439,25 +436,25 @@ static struct log *log_new(struct uv_loop_s *loop, const struct log_options *opt
     return log;
 }
 
-static void log_free_segments(struct log *log, struct segment_list *list) {
+static void log_free_segments(struct segment_list *list) {
     for (struct segment *segment = log_segment_list_pop(list); segment != NULL;
          segment = log_segment_list_pop(list)) {
         if (segment->file >= 0) {
-            log->storage->close(log->storage->context, segment->file);
+            close(segment->file);
         }
         mem_free(segment);
     }
 }
 
 static void log_free(struct log *log) {
-    log_free_segments(log, &log->segments);
-    log_free_segments(log, &log->retiring);
-    log_free_segments(log, &log->retired);
+    log_free_segments(&log->segments);
+    log_free_segments(&log->retiring);
+    log_free_segments(&log->retired);
     for (unsigned k = 0; k < log->shared.n_spares; k++) {
-        log->storage->close(log->storage->context, log->shared.spares[k].file);
+        close(log->shared.spares[k].file);
     }
     if (log->filling.spare.file >= 0) {
-        log_file_abandon(log->storage, log->dir, &log->filling.spare);
+        log_file_abandon(log->dir, &log->filling.spare);
     }
     if (log->writer != NULL) {
         log_writer_free(log->writer);
@@ -503,7 +500,7 @@ enum error_code log_open(struct log **out, struct uv_loop_s *loop,
 
     log_start_writer(log, &recovery);
     log_adopt(log, &recovery);
-    log_recovery_free(&recovery, NULL);
+    log_recovery_free(&recovery, false);
     result = uv_mutex_init(&log->shared.mutex);
     ASSERT(result == 0);
     result = uv_cond_init(&log->shared.wake);

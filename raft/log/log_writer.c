@@ -5,13 +5,14 @@
 #include <limits.h>
 #include <stdio.h>
 #include <string.h>
-#include <time.h>
 
 #include "base/assert.h"
 #include "base/bytes.h"
 #include "base/crc32c.h"
 #include "base/mem.h"
 #include "base/threshold.h"
+#include "os/clock.h"
+#include "os/fs.h"
 #include "raft/log/log_format.h"
 
 /* A batch takes no more records once it is this large. */
@@ -210,14 +211,8 @@ static void batch_add_state(struct log_writer *writer) {
               slice_make(payload, (size_t)writer->n_groups * LOG_STATE_SIZE));
 }
 
-static uint64_t now_ns(void) {
-    struct timespec now;
-    clock_gettime(CLOCK_MONOTONIC, &now);
-    return (uint64_t)now.tv_sec * 1000000000U + (uint64_t)now.tv_nsec;
-}
-
 static void count_sync(struct log_writer *writer, uint64_t started_ns) {
-    uint64_t took_ns = now_ns() - started_ns;
+    uint64_t took_ns = clock_monotonic_ns() - started_ns;
     writer->stats.syncs++;
     histogram_add(&writer->stats.sync, took_ns / 1000);
 }
@@ -251,16 +246,15 @@ static void batch_commit(struct log_writer *writer) {
     batch_put_zeros(writer, end - tail->offset - batch_size);
 
     int n = batch_vectors(writer);
-    int result =
-        storage_write_pieces(writer->files.storage, tail->file, writer->vectors, n, tail->offset);
+    int result = fs_status(fs_write_vectors(tail->file, tail->offset, writer->vectors, n));
     if (result != 0) {
         assert_fatal(
             "cannot write to log segment %016" PRIx32 ".seg in %s: %s; what is on disk is "
             "unknown, the process stops and recovers from the log when it is started again",
             tail->number, writer->files.dir, strerror(-result));
     }
-    uint64_t started_ns = now_ns();
-    result = writer->files.storage->sync(writer->files.storage->context, tail->file);
+    uint64_t started_ns = clock_monotonic_ns();
+    result = fs_status(fs_sync_data(tail->file));
     if (result != 0) {
         assert_fatal(
             "cannot sync log segment %016" PRIx32 ".seg in %s: %s; what is on disk is "
@@ -282,8 +276,7 @@ static int segment_prepare(struct log_writer *writer, uint32_t number, uint64_t 
         return 0;
     }
     snprintf(spare->name, sizeof spare->name, "next-%" PRIx32, number);
-    spare->file =
-        log_file_prepare(writer->files.storage, writer->files.dir, spare->name, size, false);
+    spare->file = log_file_prepare(writer->files.dir, spare->name, size, false);
     return spare->file < 0 ? spare->file : 0;
 }
 

@@ -7,9 +7,9 @@
 
 #include <stdbool.h>
 #include <stdint.h>
+#include <sys/uio.h>
 
 #include "base/histogram.h"
-#include "os/storage.h"
 #include "raft/log/log.h"
 #include "raft/log/log_files.h"
 #include "raft/log/log_index.h"

@@ -6,6 +6,7 @@
 #include "base/crc32c.h"
 #include "base/mem.h"
 #include "base/threshold.h"
+#include "os/throttle.h"
 #include "raft/snapshot/snapshot_internal.h"
 
 enum sender_state {
@@ -111,7 +112,7 @@ static bool keeps_pace(struct sender *sender) {
     uint64_t unused_us = now_us - sender->read_after_us;
     unused_us = unused_us < SNAPSHOT_TICK_MS * 1000 ? unused_us : SNAPSHOT_TICK_MS * 1000;
     sender->read_after_us =
-        now_us - unused_us + next_chunk_size(sender) * 1000000 / sender->source.bytes_per_s;
+        now_us - unused_us + throttle_cost_us(next_chunk_size(sender), sender->source.bytes_per_s);
     return true;
 }
 

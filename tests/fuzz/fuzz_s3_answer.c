@@ -3,6 +3,7 @@
 #include <stdlib.h>
 
 #include "backup/store/s3_answer.h"
+#include "backup/store/xml.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
@@ -10,9 +11,9 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size) {
     struct store_list list = {0};
     struct s3_more more = {.is_cut = false};
     struct buffer text = {0};
-    struct buffer id = {0};
-    struct slice versions = slice_make(data, size);
-    bool is_latest;
+    struct s3_ids ids = {0};
+    const char *key;
+    const char *id;
     struct error error = {0};
     size_t skipped = size > 0 ? data[0] % 4 : 0;
     if (s3_answer_list(slice_make(data, size), skipped, &list, &more, &error) != ERROR_NONE &&
@@ -24,17 +25,19 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size) {
             abort();
         }
     }
-    (void)s3_answer_text(slice_make(data, size), "Code", &text);
+    (void)xml_find(slice_make(data, size), "Code", &text);
     (void)s3_answer_judge(size > 0 ? 100 + 4 * data[0] : 0, slice_make(data, size));
-    while (s3_answer_version(&versions, "Version", &text, &id, &is_latest)) {
-        if (text.data[0] == '\0' || id.data[0] == '\0') {
+    (void)s3_answer_versions(slice_make(data, size), &ids, &ids);
+    (void)s3_answer_uploads(slice_make(data, size), skipped, "2026", &ids);
+    while (s3_ids_next(&ids, &key, &id)) {
+        if (key[0] == '\0' || id[0] == '\0') {
             abort();
         }
     }
     buffer_free(&more.token);
     buffer_free(&more.last);
     buffer_free(&text);
-    buffer_free(&id);
+    buffer_free(&ids.text);
     store_list_free(&list);
     return 0;
 }

@@ -33,7 +33,7 @@ function(add_simulator name)
   target_link_libraries(${name} PRIVATE
     ikv_flags $<TARGET_FILE:node> $<TARGET_FILE:machine> $<TARGET_FILE:lsm> $<TARGET_FILE:consensus>
     $<TARGET_FILE:backup> $<TARGET_FILE:protocol> $<TARGET_FILE:os> $<TARGET_FILE:base>
-    PkgConfig::RAFT PkgConfig::SQLITE PkgConfig::OPENSSL Threads::Threads ${CMAKE_DL_LIBS} m)
+    PkgConfig::RAFT PkgConfig::SQLITE PkgConfig::EXPAT PkgConfig::OPENSSL Threads::Threads ${CMAKE_DL_LIBS} m)
 endfunction()
 
 # Deliberate bugs that it finds: `ninja bug_NAME` is the simulator of a server with that bug. Its objects take

@@ -32,7 +32,7 @@ SWARM_OPTIONS = {"move-truncates-shared-file": ["--placed", "--splits"]}
 BUGS: dict[str, tuple[str, ...]] = {
     "ack-before-fsync": (
         "entries are acknowledged without having been synced", "raft/log/log_writer.c",
-        "    result = writer->files.storage->sync(writer->files.storage->context, tail->file);\n",
+        "    result = fs_status(fs_sync_data(tail->file));\n",
         "    result = 0;\n"),
     "read-any-term": (
         "read index: answers of another term confirm a leader", "raft/core/group_receive.c",
@@ -375,7 +375,7 @@ BUGS: dict[str, tuple[str, ...]] = {
         "a segment is written over before its old name is gone for good",
         "scenario/log_keeps", "raft/log/log_files.c",
         "        /* The old name must be gone for good before the header under it changes. */\n"
-        "        result = storage->sync_dir(storage->context, files->dir);\n",
+        "        result = fs_status(fs_sync_directory(files->dir));\n",
         "        result = 0;\n"),
     "newest-segment-unseen": (
         "nobody misses the newest segment of a log",

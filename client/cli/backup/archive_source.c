@@ -4,10 +4,10 @@
 #include <pthread.h>
 #include <stdio.h>
 #include <string.h>
-#include <time.h>
 
 #include "backup/format/archive.h"
 #include "base/mem.h"
+#include "os/clock.h"
 
 enum {
     STATE_MS = 2000, /* a node that needs longer for a few lines is as good as down */
@@ -354,7 +354,6 @@ bool source_read(struct source *source, unsigned node, unsigned shard, uint64_t 
     snprintf(numbers[1], NUMBER_SIZE, "%" PRIu64, index);
     ikv_bytes words[] = {ikv_text("CLUSTER"), ikv_text("ARCHIVE"), ikv_text("READ"),
                          ikv_text(numbers[0]), ikv_text(numbers[1])};
-    struct timespec pause = {.tv_nsec = PAUSE_MS * 1000000};
     for (unsigned waited_ms = 0; waited_ms < READ_MS && !cli_interrupted; waited_ms += PAUSE_MS) {
         ikv_reply *reply;
         if (!call(source, node, 5, words, READ_MS, &reply)) {
@@ -370,7 +369,7 @@ bool source_read(struct source *source, unsigned node, unsigned shard, uint64_t 
         if (is_here) {
             return good;
         }
-        nanosleep(&pause, NULL); /* it is on its way from the disk */
+        clock_sleep_ms(PAUSE_MS); /* it is on its way from the disk */
     }
     return fails(source, source->nodes[node], "it takes too long to read old entries");
 }

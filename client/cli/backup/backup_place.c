@@ -12,6 +12,7 @@
 #include "base/mem.h"
 #include "client/cli/backup/archive_source.h"
 #include "client/cli/units.h"
+#include "os/clock.h"
 
 bool place_is_one(const char *word) {
     struct stat status;
@@ -92,7 +93,8 @@ int place_check_mounted(struct cli *cli, struct store *store) {
 static void find_earlier(struct earlier_backup *earlier, const char *cluster) {
     struct backups backups;
     bool is_listed = backups_list(earlier->store, cluster, &backups, NULL) == ERROR_NONE;
-    const struct backups_entry *entry = is_listed ? schedule_earlier(&backups, time(NULL)) : NULL;
+    const struct backups_entry *entry =
+        is_listed ? schedule_earlier(&backups, clock_wall_s()) : NULL;
     if (entry != NULL && backups_read_manifest(earlier->store, entry->path, &earlier->manifest,
                                                NULL) == ERROR_NONE) {
         memcpy(earlier->path, entry->path, sizeof earlier->path);
@@ -132,9 +134,7 @@ int place_put(struct cli *cli, struct store *store, const struct scratch *scratc
     }
     backups_cluster(manifest, cluster);
     snprintf(dir, sizeof dir, "%s/backup", scratch->path);
-    struct timespec now;
-    clock_gettime(CLOCK_REALTIME, &now);
-    int64_t now_ms = (int64_t)now.tv_sec * 1000 + now.tv_nsec / 1000000;
+    int64_t now_ms = (int64_t)clock_wall_ms();
     /* Others see from now on that somebody is at work. */
     if (backups_new_path(cluster, now_ms, path, &error) != ERROR_NONE ||
         backups_begin(store, path, &error) != ERROR_NONE) {

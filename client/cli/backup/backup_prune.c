@@ -1,11 +1,10 @@
 #include "client/cli/backup/backup_prune.h"
 
-#include <time.h>
-
 #include "backup/archived.h"
 #include "backup/retention.h"
 #include "base/mem.h"
 #include "client/cli/backup/archive_source.h"
+#include "os/clock.h"
 
 /* A listed file disappears when the archiver joins it with others, or another host deletes it. */
 enum { ATTEMPTS = 5 };
@@ -58,7 +57,7 @@ static enum error_code apply_plan(const struct pruning *pruning,
                                        settings->keep_monthly};
     bool *keeps = mem_zalloc(backups->n + 1, sizeof *keeps);
     const struct backups_entry *base =
-        retention_plan(input, &keep, settings->keep_archive_days, (int64_t)time(NULL), keeps);
+        retention_plan(input, &keep, settings->keep_archive_days, clock_wall_s(), keeps);
     enum error_code code = ERROR_NONE;
     for (size_t i = 0; i < backups->n && code == ERROR_NONE; i++) {
         if (!keeps[i]) {

@@ -4,7 +4,6 @@
 #include <limits.h>
 #include <stdio.h>
 #include <string.h>
-#include <time.h>
 #include <unistd.h>
 
 #include "backup/format/backup.h"
@@ -16,6 +15,7 @@
 #include "client/cli/backup/backup_prune.h"
 #include "client/cli/backup/backup_verify.h"
 #include "client/cli/gather.h"
+#include "os/clock.h"
 #include "protocol/node_info.h"
 
 enum { PROOF_MAX = 4096, NODE_MS = 2000 };
@@ -45,7 +45,7 @@ static char *proof_of(const char *path) {
 static int put_proof(const struct job *job, const char *path, int64_t begun_s, uint64_t size) {
     struct error error;
     struct buffer text = {0};
-    int64_t now_s = (int64_t)time(NULL);
+    int64_t now_s = clock_wall_s();
     struct backup_proof proof = {.proved_s = (uint64_t)now_s, .size = size};
     proof.duration_ms = now_s > begun_s ? (uint64_t)(now_s - begun_s) * 1000 : 0;
     backup_write_proof(&proof, &text);
@@ -113,8 +113,7 @@ static bool is_level_rising_at(const struct cli *cli, const struct node_info *no
 /* A new cluster passes through all feature levels in its first seconds. A backup from that time
  * would be kept forever as the last one of its level, so this waits for up to five seconds. */
 static void wait_for_level(struct cli *cli) {
-    const struct timespec pause = {.tv_nsec = 200000000};
-    uint64_t deadline_ns = cli_now_ns() + UINT64_C(5000000000);
+    uint64_t deadline_ns = clock_monotonic_ns() + UINT64_C(5000000000);
     for (;;) {
         struct cluster_info cluster;
         bool is_rising = false;
@@ -123,10 +122,10 @@ static void wait_for_level(struct cli *cli) {
             is_rising = is_level_rising_at(cli, &cluster.nodes[i]);
         }
         cluster_free(&cluster);
-        if (!is_rising || cli_now_ns() > deadline_ns) {
+        if (!is_rising || clock_monotonic_ns() > deadline_ns) {
             return;
         }
-        nanosleep(&pause, NULL);
+        clock_sleep_ms(200);
     }
 }
 
@@ -147,7 +146,7 @@ static int work(const struct job *job, bool is_forced) {
     struct backups backups;
     struct scratch scratch = {0};
     struct error error;
-    int64_t now_s = (int64_t)time(NULL);
+    int64_t now_s = clock_wall_s();
     size_t at = 0;
     if (backups_list(job->store, job->cluster, &backups, &error) != ERROR_NONE) {
         backups_free(&backups);
@@ -258,7 +257,7 @@ static void read_proof(const struct job *job, const struct backups_entry *newest
 }
 
 static int tell(const struct job *job, const struct backups *backups) {
-    const struct backups_entry *newest = schedule_newest(backups, (int64_t)time(NULL));
+    const struct backups_entry *newest = schedule_newest(backups, clock_wall_s());
     struct backup_proof proof = {0};
     char numbers[3][24];
     if (newest != NULL) {
@@ -275,7 +274,7 @@ static int tell(const struct job *job, const struct backups *backups) {
 /* Nodes of older releases refuse it, which does no harm. */
 static int tell_plan(const struct job *job, const struct backups *backups) {
     enum { DAY = 24 * 3600 };
-    int64_t now_s = (int64_t)time(NULL);
+    int64_t now_s = clock_wall_s();
     const struct backups_entry *newest = schedule_newest_whole(backups, now_s);
     const struct backups_entry *proved = schedule_newest(backups, now_s);
     int64_t due_s = schedule_due(now_s, job->settings.at_minute);
@@ -293,7 +292,7 @@ static int tell_plan(const struct job *job, const struct backups *backups) {
 
 /* Whether a proved backup is there that was begun when it was due. */
 static bool is_done(const struct job *job, const struct backups *backups) {
-    int64_t now_s = (int64_t)time(NULL);
+    int64_t now_s = clock_wall_s();
     const struct backups_entry *newest = schedule_newest(backups, now_s);
     return newest != NULL && newest->begun_s >= schedule_due(now_s, job->settings.at_minute);
 }

@@ -7,10 +7,10 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/wait.h>
-#include <time.h>
 #include <unistd.h>
 
 #include "base/mem.h"
+#include "os/clock.h"
 #include "os/fs.h"
 
 /* --- one backup ------------------------------------------------------------------------------- */
@@ -145,9 +145,8 @@ static enum error_code record_corruption(struct store *store, struct backups *ba
             code = backups_set_suspect(store, other->path, true, error);
         }
     }
-    return code == ERROR_NONE
-               ? backups_mark_corrupt(store, corrupt->path, (int64_t)time(NULL), error)
-               : code;
+    return code == ERROR_NONE ? backups_mark_corrupt(store, corrupt->path, clock_wall_s(), error)
+                              : code;
 }
 
 static int verify_suspect(const struct verifier *verifier, struct backups *backups, size_t at,

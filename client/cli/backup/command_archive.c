@@ -17,6 +17,7 @@
 #include "client/cli/backup/backup_place.h"
 #include "client/cli/backup/backup_timer.h"
 #include "client/cli/commands.h"
+#include "os/clock.h"
 
 enum {
     TURN_MS = 2000,       /* between two looks for new entries */
@@ -68,7 +69,7 @@ struct archiver {
 };
 
 static uint64_t now_ms(void) {
-    return cli_now_ns() / 1000000;
+    return clock_monotonic_ns() / 1000000;
 }
 
 static void say_trouble(struct archiver *archiver, const char *what, const char *why) {
@@ -419,7 +420,7 @@ static bool is_same(struct timespec a, struct timespec b) {
 }
 
 static bool is_settled(struct timespec changed) {
-    time_t now = time(NULL);
+    time_t now = clock_wall_s();
     return changed.tv_sec > now || now - changed.tv_sec >= SETTLED_S;
 }
 
@@ -524,9 +525,7 @@ static void run_turns(struct archiver *archiver) {
         uint64_t took_ms = now_ms() - begun_ms;
         if (!more && took_ms < TURN_MS) {
             uint64_t left_ms = TURN_MS - took_ms;
-            struct timespec pause = {.tv_sec = (time_t)(left_ms / 1000),
-                                     .tv_nsec = (long)(left_ms % 1000 * 1000000)};
-            nanosleep(&pause, NULL);
+            clock_sleep_ms(left_ms);
         }
     }
     mem_free(state);

@@ -15,7 +15,9 @@
 #include "base/version.h"
 #include "client/cli/backup/backup_place.h"
 #include "client/cli/gather.h"
+#include "os/clock.h"
 #include "os/fs.h"
+#include "os/throttle.h"
 #include "protocol/slot_map.h"
 
 enum {
@@ -41,11 +43,6 @@ struct backing_up {
     uint64_t viewed_ns;    /* that was gathered then; 0: it is not to be gone by */
     char failure[1024];    /* of the newest attempt */
 };
-
-static void pause_ms(long ms) {
-    struct timespec pause = {.tv_sec = ms / 1000, .tv_nsec = ms % 1000 * 1000000};
-    nanosleep(&pause, NULL);
-}
 
 static void path_of(const struct backing_up *all, const char *name, char path[PATH_MAX]) {
     snprintf(path, PATH_MAX, "%s/%s", all->dir, name);
@@ -102,7 +99,7 @@ struct fetching {
     char ticket[24];
     struct backup_parts parts;
     uint32_t *crcs; /* as the node tells them: of the database, then of each part */
-    uint64_t since_ns;
+    uint64_t began_us;
     uint64_t fetched_bytes;
 };
 
@@ -235,7 +232,7 @@ static bool wait_copied(struct fetching *fetching, struct backup_shard *shard) {
         }
         long next_ms =
             waited_ms / 2 + 2 < LOOK_MS ? waited_ms / 2 + 2 : LOOK_MS; /* most are small */
-        pause_ms(next_ms);
+        clock_sleep_ms((uint64_t)next_ms);
         waited_ms += next_ms;
     }
     return fails(fetching, "STATE", "the node's copy takes too long");
@@ -255,20 +252,10 @@ static ikv_reply *read_piece(struct fetching *fetching, uint64_t offset) {
             return reply;
         }
         ikv_reply_free(reply);
-        pause_ms(2);
+        clock_sleep_ms(2);
     }
     (void)fails(fetching, "READ", cli_interrupted ? "interrupted" : "no answer");
     return NULL;
-}
-
-/* Waits until so much may have come. */
-static void keep_rate(const struct backing_up *all, uint64_t since_ns, uint64_t bytes) {
-    uint64_t rate = all->options->rate;
-    uint64_t spent_ms = (cli_now_ns() - since_ns) / 1000000;
-    uint64_t due_ms = rate > 0 ? (uint64_t)((double)bytes * 1000 / (double)rate) : 0;
-    if (due_ms > spent_ms) {
-        pause_ms((long)(due_ms - spent_ms));
-    }
 }
 
 static bool has_room(struct fetching *fetching, uint64_t size) {
@@ -301,7 +288,7 @@ static bool read_all(struct fetching *fetching, const struct wanted_file *wanted
         fetching->fetched_bytes += bytes.size;
         all->state.bytes += bytes.size;
         progress_tell(&all->progress, &all->state);
-        keep_rate(all, fetching->since_ns, fetching->fetched_bytes);
+        throttle_to_rate(fetching->began_us, fetching->fetched_bytes, all->options->rate);
     }
     return crc == wanted->crc || fails(fetching, "READ", "what came is not what was sent");
 }
@@ -360,7 +347,7 @@ static bool fetch_files(struct fetching *fetching, const struct backup_shard *sh
     struct wanted_file wanted = {
         .name = shard->file, .size = shard->size, .crc = fetching->crcs[0]};
     find_unchanged(fetching);
-    fetching->since_ns = cli_now_ns();
+    fetching->began_us = clock_monotonic_us();
     bool good = fetch_file(fetching, &wanted);
     for (size_t i = 0; i < fetching->parts.n && good; i++) {
         const struct backup_part *part = &fetching->parts.items[i];
@@ -527,11 +514,11 @@ static const struct node_info *choose(const struct cluster_info *cluster, unsign
 /* To ask about many shards takes longer than to fetch a small one. */
 static int view_cluster(struct backing_up *all) {
     if (all->manifest.n_shards > LIMIT_FEW_SHARDS && all->viewed_ns != 0 &&
-        cli_now_ns() < all->viewed_ns + VIEW_MS * UINT64_C(1000000)) {
+        clock_monotonic_ns() < all->viewed_ns + VIEW_MS * UINT64_C(1000000)) {
         return EXIT_OK;
     }
     cluster_free(&all->cluster);
-    all->viewed_ns = cli_now_ns();
+    all->viewed_ns = clock_monotonic_ns();
     return cluster_gather(all->cli, &all->cluster);
 }
 
@@ -549,7 +536,7 @@ static int fetch_shard(struct backing_up *all, unsigned number) {
         }
         cli_note(all->cli, "invoke-kv: %s; trying again", all->failure);
         all->viewed_ns = 0;
-        pause_ms(500);
+        clock_sleep_ms(500);
     }
     return cli_interrupted ? cli_fail(all->cli, EXIT_INTERRUPTED, "interrupted")
                            : cli_fail(all->cli, EXIT_UNREACHABLE, "%s", all->failure);
@@ -588,7 +575,7 @@ static bool take_cluster(struct cli *cli, const char *address, struct backup_man
 int fetch_description(struct cli *cli, struct backup_manifest *manifest) {
     struct cluster_info cluster;
     uint64_t id = 0;
-    time_t now = time(NULL);
+    time_t now = clock_wall_s();
     struct tm parts;
     int code = cluster_gather(cli, &cluster);
     bool is_told = false;

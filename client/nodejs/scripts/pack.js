@@ -130,7 +130,7 @@ function checkLibraries(platform, system) {
  * @param {string} system
  */
 function archivesOf({ triplet }, system) {
-  const names = ['libssl.a', 'libhiredis.a', 'liblua5.1.a', 'liblua5.1-cjson.a', 'liblua5.1-bitop.a'];
+  const names = ['libssl.a', 'libhiredis.a', 'liblua5.1.a', 'liblua5.1-cjson.a', 'liblua5.1-bitop.a', 'libxxhash.a'];
   return names.map((name) => path.join(system, 'usr/lib', triplet, name));
 }
 

@@ -8,6 +8,7 @@
 
 #include "base/json.h"
 #include "node/http/server/http_internal.h"
+#include "os/clock.h"
 
 /* --- errors ----------------------------------------------------------------------------------- */
 
@@ -129,7 +130,7 @@ static enum sign_outs_say ask_sign_outs(struct http *http, const struct pass *pa
 bool api_is_over(const struct exchange *exchange) {
     const struct pass *pass = &exchange->pass;
     bool may_learn;
-    return pass->until_s > 0 && (figures_wall_ms() / 1000 >= pass->until_s ||
+    return pass->until_s > 0 && (clock_wall_ms() / 1000 >= pass->until_s ||
                                  ask_sign_outs(exchange->http, pass, &may_learn) != SESSION_LASTS);
 }
 
@@ -163,7 +164,7 @@ static bool take_pass(struct exchange *exchange, struct slice text) {
     enum sign_outs_say say = SESSION_HAS_ENDED;
     uint8_t key[PASS_KEY_SIZE];
     api_pass_key(http, key);
-    if (pass_read(key, text, figures_wall_ms() / 1000, pass)) {
+    if (pass_read(key, text, clock_wall_ms() / 1000, pass)) {
         say = ask_sign_outs(http, pass, &may_learn);
     }
     if (say == SESSION_LASTS) {

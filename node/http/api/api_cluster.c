@@ -8,6 +8,7 @@
 #include "base/number.h"
 #include "node/http/api/api.h"
 #include "node/http/server/http_internal.h"
+#include "os/clock.h"
 #include "protocol/cluster_health.h"
 
 enum {
@@ -337,7 +338,7 @@ static void put_view(struct buffer *out, struct http *http, const struct view *v
     json_open(out, NULL, '{');
     json_put_text(out, "name", http->cluster);
     json_put_unsigned(out, "node", http->node_id);
-    json_put_unsigned(out, "time_ms", figures_wall_ms());
+    json_put_unsigned(out, "time_ms", clock_wall_ms());
     if (cluster_replicas(&view->cluster) > 0) {
         json_put_unsigned(out, "replicas", cluster_replicas(&view->cluster));
     }
@@ -359,7 +360,7 @@ static void put_view(struct buffer *out, struct http *http, const struct view *v
 
 static bool get_cluster(struct exchange *exchange) {
     const struct slice argv[] = {slice_of("CLUSTER"), slice_of("HEALTH")};
-    struct view view = {.cluster = {.now_s = figures_wall_ms() / 1000},
+    struct view view = {.cluster = {.now_s = clock_wall_ms() / 1000},
                         .has_figures = api_asked(exchange, "figures")->number != 0};
     struct slice reply;
     if (!api_connect(exchange) || !api_ask(exchange, 2, argv, &reply)) {

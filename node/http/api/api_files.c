@@ -7,6 +7,7 @@
 #include "formats/keyv.h"
 #include "formats/text_input.h"
 #include "node/http/api/keys.h"
+#include "os/clock.h"
 
 enum {
     PAGE_KEYS = 1000,
@@ -250,7 +251,7 @@ static bool take_entry(struct import *import, struct entry *entry) {
     if (form == ENTRIES_TABLE || form == ENTRIES_ARRAY) {
         import->keyv.kind = KEYV_PREFIXES;
     }
-    int64_t now_ms = (int64_t)figures_wall_ms();
+    int64_t now_ms = (int64_t)clock_wall_ms();
     bool is_taken =
         entry_settle(entry, now_ms) && keyv_convert(&import->keyv, entry, now_ms) == KEYV_TAKEN;
     return !is_taken || store(import, entry);

@@ -5,6 +5,7 @@
 
 #include "base/json.h"
 #include "node/http/api/api.h"
+#include "os/clock.h"
 
 /* Name and value, as long as `fields` are left. */
 static bool next_field(struct slice *reply, int64_t *fields, struct slice *name) {
@@ -304,14 +305,14 @@ static void put_big_keys(struct buffer *out, const struct big_keys *big) {
 
 static bool get_big_keys(struct exchange *exchange) {
     struct big_keys *big = mem_zalloc(1, sizeof *big);
-    uint64_t until_ms = figures_wall_ms() + BIG_LOOK_MS;
+    uint64_t until_ms = clock_wall_ms() + BIG_LOOK_MS;
     uint64_t limit = api_asked(exchange, "limit")->number;
     big->most = limit > 0 ? limit : 1;
     buffer_append_slice(&big->next, api_asked(exchange, "after")->text);
     bool is_good = api_enter(exchange);
     do {
         is_good = is_good && look_at_page(exchange, big);
-    } while (is_good && !big->is_done && figures_wall_ms() < until_ms);
+    } while (is_good && !big->is_done && clock_wall_ms() < until_ms);
     if (is_good) {
         put_big_keys(api_json(exchange), big);
     }

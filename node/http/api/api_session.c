@@ -7,6 +7,7 @@
 #include "node/process/release.h"
 #include "node/sessions/access.h"
 #include "node/sessions/verb.h"
+#include "os/clock.h"
 
 /* --- who it is -------------------------------------------------------------------------------- */
 
@@ -92,7 +93,7 @@ static bool answer(struct exchange *exchange, bool with_session) {
 
 static bool begin(struct exchange *exchange) {
     struct pass *pass = &exchange->pass;
-    pass->since_s = figures_wall_ms() / 1000;
+    pass->since_s = clock_wall_ms() / 1000;
     pass->until_s = pass->since_s + PASS_LASTS_S;
     return RAND_bytes(pass->id, sizeof pass->id) == 1 ||
            api_fail(exchange, 503, "BUSY", "the system has no random numbers");
@@ -137,7 +138,7 @@ static bool get_session(struct exchange *exchange) {
 
 static bool renew_session(struct exchange *exchange) {
     struct pass *pass = &exchange->pass;
-    uint64_t now_s = figures_wall_ms() / 1000;
+    uint64_t now_s = clock_wall_ms() / 1000;
     if (pass->until_s == 0) {
         return api_fail(exchange, 400, "ERR", "there is no session to renew");
     }
@@ -155,7 +156,7 @@ static bool end_session(struct exchange *exchange) {
     struct http *http = exchange->http;
     if (exchange->pass.until_s > 0) {
         pthread_mutex_lock(&http->mutex);
-        sign_outs_add(&http->sign_outs, exchange->pass.id, figures_wall_ms() / 1000);
+        sign_outs_add(&http->sign_outs, exchange->pass.id, clock_wall_ms() / 1000);
         http->has_sign_out = true;
         pthread_mutex_unlock(&http->mutex);
     }

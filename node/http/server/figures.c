@@ -1,16 +1,10 @@
 #include <dirent.h>
 #include <malloc.h>
 #include <sys/resource.h>
-#include <time.h>
 
 #include "node/http/server/http_internal.h"
 #include "node/process/crash.h"
-
-static uint64_t clock_of(clockid_t clock) {
-    struct timespec now;
-    (void)clock_gettime(clock, &now);
-    return (uint64_t)now.tv_sec * 1000 + (uint64_t)now.tv_nsec / 1000000;
-}
+#include "os/clock.h"
 
 static uint64_t milliseconds_of(struct timeval time) {
     return (uint64_t)time.tv_sec * 1000 + (uint64_t)time.tv_usec / 1000;
@@ -29,17 +23,13 @@ static uint64_t count_open_files(void) {
     return count > 3 ? count - 3 : 0; /* ".", "..", and the folder itself */
 }
 
-uint64_t figures_wall_ms(void) {
-    return clock_of(CLOCK_REALTIME);
-}
-
 void figures_gather(struct metrics_process *process, uint64_t start_ms, uint64_t taken_ms) {
     struct rusage usage = {0};
     struct rlimit files = {0};
     struct mallinfo2 heap = mallinfo2();
     (void)getrusage(RUSAGE_SELF, &usage);
     (void)getrlimit(RLIMIT_NOFILE, &files);
-    uint64_t now_ms = clock_of(CLOCK_MONOTONIC);
+    uint64_t now_ms = clock_monotonic_ms();
     process->start_ms = start_ms;
     process->build_id = crash_build_id();
     process->age_ms = now_ms > taken_ms ? now_ms - taken_ms : 0;

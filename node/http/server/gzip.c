@@ -7,6 +7,7 @@
 #include "base/assert.h"
 #include "base/mem.h"
 #include "node/http/server/wire.h"
+#include "os/clock.h"
 
 enum {
     PIECE = 64 * 1024, /* bytes between two looks at the time */
@@ -24,7 +25,7 @@ struct gzip {
 /* --- processor time --------------------------------------------------------------------------- */
 
 void gzip_time_init(struct gzip_time *time) {
-    *time = (struct gzip_time){.left_us = GZIP_US_MOST, .since_ms = wire_now_ms()};
+    *time = (struct gzip_time){.left_us = GZIP_US_MOST, .since_ms = clock_monotonic_ms()};
     pthread_mutex_init(&time->mutex, NULL);
 }
 
@@ -47,15 +48,13 @@ void gzip_time_use(struct gzip_time *time, uint64_t used_us) {
 }
 
 static uint64_t used_us(void) {
-    struct timespec used;
-    (void)clock_gettime(CLOCK_THREAD_CPUTIME_ID, &used);
-    return (uint64_t)used.tv_sec * 1000000 + (uint64_t)used.tv_nsec / 1000;
+    return clock_read_ns(CLOCK_THREAD_CPUTIME_ID) / 1000;
 }
 
 /* --- compressing ------------------------------------------------------------------------------ */
 
 struct gzip *gzip_open(struct gzip_time *time) {
-    if (!gzip_time_is_left(time, wire_now_ms())) {
+    if (!gzip_time_is_left(time, clock_monotonic_ms())) {
         return NULL;
     }
     struct gzip *gzip = mem_zalloc(1, sizeof *gzip);
@@ -82,7 +81,8 @@ static void take_output(const struct gzip *gzip, struct buffer *out) {
 
 /* Without time only the wrapping goes on. */
 static void choose_level(struct gzip *gzip, struct buffer *out) {
-    int level = gzip_time_is_left(gzip->time, wire_now_ms()) ? Z_BEST_SPEED : Z_NO_COMPRESSION;
+    int level =
+        gzip_time_is_left(gzip->time, clock_monotonic_ms()) ? Z_BEST_SPEED : Z_NO_COMPRESSION;
     int result = Z_BUF_ERROR;
     while (level != gzip->level && result == Z_BUF_ERROR) {
         make_room(gzip, out);

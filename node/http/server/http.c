@@ -9,6 +9,7 @@
 #include "base/mem.h"
 #include "node/http/server/http_internal.h"
 #include "node/process/logging.h"
+#include "os/clock.h"
 
 enum {
     BACKLOG = 128,
@@ -178,7 +179,7 @@ static struct http *http_new(const struct http_options *options) {
     http->is_insecure = config->insecure_listen;
     http->doors.has_auth = config->auth == CONFIG_AUTH_REQUIRED;
     http->doors.tls = options->tls;
-    http->sign_outs.since_s = figures_wall_ms() / 1000;
+    http->sign_outs.since_s = clock_wall_ms() / 1000;
     snprintf(http->cluster, sizeof http->cluster, "%s", config->cluster);
     snprintf(http->doors.listen, sizeof http->doors.listen, "%s", config->http_listen.host);
     return http;
@@ -233,7 +234,7 @@ void http_publish(struct http *http, const struct status *status) {
     }
     pthread_mutex_lock(&http->mutex);
     if (http->start_ms == 0) {
-        http->start_ms = figures_wall_ms() - status->uptime_ms;
+        http->start_ms = clock_wall_ms() - status->uptime_ms;
     }
     status_copy(&http->published, status);
     doors_learn(&http->doors, status);
@@ -262,7 +263,7 @@ bool http_has_sign_out(struct http *http) {
 void http_write_sign_outs(struct http *http, struct buffer *out) {
     if (http != NULL) {
         pthread_mutex_lock(&http->mutex);
-        sign_outs_write(&http->sign_outs, figures_wall_ms() / 1000, out);
+        sign_outs_write(&http->sign_outs, clock_wall_ms() / 1000, out);
         pthread_mutex_unlock(&http->mutex);
     }
 }

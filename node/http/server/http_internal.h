@@ -134,4 +134,3 @@ void api_refuse(struct exchange *exchange, unsigned status, const char *code, co
 /* figures.c: what /metrics tells of the process, which needs no help of the loop thread. */
 /* `start_ms`: since the Unix epoch; `taken_ms`: when the status was, monotonic. */
 void figures_gather(struct metrics_process *process, uint64_t start_ms, uint64_t taken_ms);
-uint64_t figures_wall_ms(void);

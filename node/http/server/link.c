@@ -5,6 +5,7 @@
 #include <unistd.h>
 
 #include "node/http/server/wire.h"
+#include "os/clock.h"
 #include "protocol/resp.h"
 
 enum { OUTPUT_MAX = 256 * 1024, RECEIVE_SIZE = 64 * 1024 };
@@ -51,7 +52,7 @@ void link_send(struct link *link, unsigned argc, const struct slice *argv) {
         resp_write_bulk(&link->output, argv[i]);
     }
     if (link->output.size > OUTPUT_MAX) {
-        (void)flush(link, wire_now_ms() + LINK_WAIT_MS);
+        (void)flush(link, clock_monotonic_ms() + LINK_WAIT_MS);
     }
 }
 
@@ -65,7 +66,7 @@ void link_send_words(struct link *link, unsigned argc, const char *const *words)
 }
 
 bool link_receive(struct link *link, uint64_t wait_ms, struct slice *reply) {
-    uint64_t until_ms = wire_now_ms() + wait_ms;
+    uint64_t until_ms = clock_monotonic_ms() + wait_ms;
     bool is_fine = flush(link, until_ms);
     if (link->passed > 0) {
         buffer_consume(&link->input, link->passed);

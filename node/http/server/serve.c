@@ -10,6 +10,7 @@
 #include "node/http/server/assets.h"
 #include "node/http/server/http_internal.h"
 #include "node/sessions/readiness.h"
+#include "os/clock.h"
 
 enum {
     HEAD_MAX = 208 * 1024, /* a key of LIMIT_KEY_SIZE with all its bytes as percents, and more */
@@ -55,7 +56,7 @@ static const char *phrase_of(unsigned status) {
 
 static void put_date(struct buffer *out) {
     char text[64];
-    time_t now_s = (time_t)(figures_wall_ms() / 1000);
+    time_t now_s = (time_t)(clock_wall_ms() / 1000);
     struct tm now;
     if (gmtime_r(&now_s, &now) != NULL &&
         strftime(text, sizeof text, "Date: %a, %d %b %Y %H:%M:%S GMT\r\n", &now) > 0) {
@@ -215,7 +216,7 @@ static void refuse(struct exchange *exchange, unsigned status, const char *words
 /* Size of the next request's head; 0: none came, or it is too long. */
 static size_t receive_head(struct http_connection *connection, unsigned *status) {
     struct wire *wire = &connection->wire;
-    uint64_t until_ms = wire_now_ms() + HTTP_IDLE_S * UINT64_C(1000);
+    uint64_t until_ms = clock_monotonic_ms() + HTTP_IDLE_S * UINT64_C(1000);
     size_t searched = 0;
     *status = 0;
     for (;;) {
@@ -238,7 +239,7 @@ static size_t receive_head(struct http_connection *connection, unsigned *status)
 /* A body that comes slowly but steadily may take its time. */
 static bool receive_body(struct wire *wire, uint64_t size) {
     enum { RATE_MIN = 16 * 1024 };
-    uint64_t since_ms = wire_now_ms();
+    uint64_t since_ms = clock_monotonic_ms();
     if (size > wire->input.size) {
         buffer_reserve(&wire->input, (size_t)size - wire->input.size);
     }
@@ -278,7 +279,7 @@ ssize_t http_read_body(struct exchange *exchange, void *bytes, size_t size) {
         return 0;
     }
     if (wire->input.size == 0 &&
-        !wire_receive(wire, wire_now_ms() + HTTP_IDLE_S * UINT64_C(1000))) {
+        !wire_receive(wire, clock_monotonic_ms() + HTTP_IDLE_S * UINT64_C(1000))) {
         return -1;
     }
     size = size < left ? size : (size_t)left;
@@ -560,7 +561,7 @@ static bool serve_one(struct http_connection *connection) {
 /* Over TLS when the client begins so. */
 static bool greet(struct http_connection *connection) {
     struct http *http = connection->http;
-    uint64_t until_ms = wire_now_ms() + HTTP_IDLE_S * UINT64_C(1000);
+    uint64_t until_ms = clock_monotonic_ms() + HTTP_IDLE_S * UINT64_C(1000);
     enum wire_first first = wire_first_byte(&connection->wire, until_ms);
     if (first != WIRE_TLS) {
         return first == WIRE_PLAIN;

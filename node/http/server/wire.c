@@ -2,22 +2,16 @@
 
 #include <errno.h>
 #include <sys/socket.h>
-#include <time.h>
 #include <unistd.h>
 
 #include "base/tls_stream.h"
+#include "os/clock.h"
 
 enum { RECEIVE_SIZE = 16 * 1024, LINGER_MS = 1000, LINGER_BYTES = 64 * 1024 * 1024 };
 
-uint64_t wire_now_ms(void) {
-    struct timespec now;
-    (void)clock_gettime(CLOCK_MONOTONIC, &now);
-    return (uint64_t)now.tv_sec * 1000 + (uint64_t)now.tv_nsec / 1000000;
-}
-
 bool wire_await_any(struct pollfd *fds, unsigned n, uint64_t until_ms) {
     for (;;) {
-        uint64_t now_ms = wire_now_ms();
+        uint64_t now_ms = clock_monotonic_ms();
         uint64_t left_ms = until_ms > now_ms ? until_ms - now_ms : 0;
         int ready = poll(fds, n, left_ms < INT32_MAX ? (int)left_ms : INT32_MAX);
         if (ready > 0) {
@@ -63,7 +57,7 @@ static bool put(struct wire *wire, struct slice bytes) {
             bytes = slice_make(bytes.data + sent, bytes.size - (size_t)sent);
         } else if (sent == 0 || (errno != EINTR && errno != EAGAIN) ||
                    (errno == EAGAIN &&
-                    !wire_await(wire->fd, POLLOUT, wire_now_ms() + WIRE_STALL_MS))) {
+                    !wire_await(wire->fd, POLLOUT, clock_monotonic_ms() + WIRE_STALL_MS))) {
             wire->is_broken = true;
         }
     }
@@ -153,7 +147,7 @@ bool wire_send(struct wire *wire, struct slice bytes) {
  * away an answer that the client has not read yet. */
 static void linger(struct wire *wire) {
     uint8_t bytes[RECEIVE_SIZE];
-    uint64_t until_ms = wire_now_ms() + LINGER_MS;
+    uint64_t until_ms = clock_monotonic_ms() + LINGER_MS;
     size_t left = LINGER_BYTES;
     while (left > 0 && !wire->is_broken && !wire->has_ended) {
         size_t size = take(wire, bytes, left < sizeof bytes ? left : sizeof bytes, until_ms);

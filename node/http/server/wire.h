@@ -23,7 +23,6 @@ struct wire {
     bool is_broken;
 };
 
-uint64_t wire_now_ms(void);
 /* Waits for what poll() calls `events`. False: nothing came until then. */
 bool wire_await(int fd, short events, uint64_t until_ms);
 /* The same for one of several. */

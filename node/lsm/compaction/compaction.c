@@ -9,6 +9,7 @@
 #include "node/lsm/iterator/merging_iterator.h"
 #include "os/files.h"
 #include "os/fs.h"
+#include "os/throttle.h"
 
 enum { PLAN_SOME, PLAN_ALL };
 enum { RUNS_MANY = 16, RUNS_CROWDED = 20, RUNS_BEHIND = 24 };
@@ -256,7 +257,7 @@ static struct merge_plan *choose(struct rows *rows, bool is_idle) {
 /* Snapshots, splits and a stop wait for the end of a step, so a slow one is short. And only its end
  * gives room back. */
 static unsigned files_of_step(const struct merge_step *step, uint64_t merged_bytes) {
-    uint64_t share = step->writer.rest_us > REST_LEAST_US ? 0 : merged_bytes / STEP_SHARE;
+    uint64_t share = step->writer.pause_us > REST_LEAST_US ? 0 : merged_bytes / STEP_SHARE;
     uint64_t room = fs_free_bytes(step->rows->path) / 2;
     uint64_t files = (share < room ? share : room) / step->writer.file_bytes;
     return files < 1 ? 1 : files > STEP_FILES ? STEP_FILES : (unsigned)files;
@@ -350,9 +351,8 @@ void rows_pace_merges(struct rows *rows, uint64_t bytes_per_s) {
     rows->merge_bytes_per_s = bytes_per_s;
 }
 
-static unsigned rest_us(const struct rows *rows) {
-    uint64_t pace = rows->merge_bytes_per_s;
-    uint64_t us = pace > 0 ? (uint64_t)SORTED_TURN_BYTES * 1000000 / pace : 0;
+static unsigned pause_us(const struct rows *rows) {
+    uint64_t us = throttle_cost_us(SORTED_TURN_BYTES, rows->merge_bytes_per_s);
     return is_behind(rows->list, rows) ? 0
            : us < REST_LEAST_US        ? REST_LEAST_US
            : us > REST_MOST_US         ? REST_MOST_US
@@ -366,7 +366,7 @@ static enum error_code merge_runs(struct rows *rows, struct merge_plan *plan, st
     step.writer = (struct run_writer){.rows = rows,
                                       .file_bytes = run_file_bytes(rows),
                                       .clears = step.clears.number,
-                                      .rest_us = rest_us(rows)};
+                                      .pause_us = pause_us(rows)};
     step.change = (struct list_change){
         .has_merged = true, .newest = plan->newest, .oldest = plan->oldest, .run = plan->oldest};
     buffer_append_slice(&step.change.since, buffer_slice(&plan->since));

@@ -66,7 +66,7 @@ static uint8_t *append(struct page_writer *writer) {
     if (writer->piece.size == writer->most_bytes) {
         write_piece(writer);
         if (writer->at % THRESHOLD(PAGE_PIECE_BYTES) == 0) {
-            files_write_back(writer->path, writer->gives_way);
+            files_write_back(writer->path, writer->is_throttled);
             begin_piece(writer);
         }
     }

@@ -20,7 +20,7 @@ struct page_writer {
     uint64_t at;         /* ... to here */
     size_t most_bytes;   /* of one write */
     int failure;         /* errno of a write: the file has a hole */
-    bool gives_way;      /* rests for as long as the disk took; set after the beginning */
+    bool is_throttled;   /* rests for as long as the disk took; set after the beginning */
 };
 
 /* ERROR_LOCKED when somebody reads the file with SQLite. On error there is no file. */

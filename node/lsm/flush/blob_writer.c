@@ -15,7 +15,7 @@ static enum error_code begin_file(struct blob_writer *writer, struct error *erro
     char *path = rows_file_path(writer->rows, FILE_VALUES, number);
     enum error_code code = value_writer_begin(&writer->file, path, error);
     mem_free(path);
-    writer->file.file.pages.gives_way = writer->is_throttled;
+    writer->file.file.pages.is_throttled = writer->is_throttled;
     writer->file_number = code == ERROR_NONE ? number : 0;
     return code;
 }

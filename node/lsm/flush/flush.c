@@ -25,10 +25,10 @@ void rows_commit_begin(struct rows *rows) {
 
 /* ---- writing: on any thread ---- */
 
-static const struct row_order *sort_leaving(struct rows *rows, const struct leisure *leisure) {
+static const struct row_order *sort_leaving(struct rows *rows, const struct throttle *throttle) {
     rows->is_sorting = true;
     pthread_mutex_lock(&rows->sorting);
-    row_order_tidy(&rows->cache.leaving, leisure);
+    row_order_tidy(&rows->cache.leaving, throttle);
     rows->is_sorted = true;
     pthread_mutex_unlock(&rows->sorting);
     return &rows->cache.leaving;
@@ -84,9 +84,9 @@ static enum error_code write_row(struct commit_writer *writer, struct kept_row *
 }
 
 static enum error_code write_rows(struct commit_writer *writer, struct error *error) {
-    const struct leisure *leisure = writer->rows->options.leisure;
+    const struct throttle *throttle = writer->rows->options.throttle;
     struct row_cursor at =
-        row_order_from(sort_leaving(writer->rows, leisure), (struct row_place){0});
+        row_order_from(sort_leaving(writer->rows, throttle), (struct row_place){0});
     struct buffer key = {0};
     enum error_code code = ERROR_NONE;
     while (at.row != NULL && code == ERROR_NONE) {
@@ -96,7 +96,7 @@ static enum error_code write_rows(struct commit_writer *writer, struct error *er
             next[n++] = at.row;
         }
         if (at.row != NULL) {
-            leisure_rest(leisure);
+            throttle_yield(throttle);
         }
         kept_rows_fetch(next, n, ROW_WHOLE);
         for (unsigned i = 0; i < n && code == ERROR_NONE; i++) {

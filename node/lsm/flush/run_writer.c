@@ -38,8 +38,8 @@ static enum error_code begin(struct run_writer *writer, struct error *error) {
     mem_free(path);
     writer->number = code == ERROR_NONE ? number : 0;
     writer->most_bytes = most_bytes(writer, is_reused ? old_bytes : 0);
-    writer->writer.rest_us = writer->rest_us;
-    writer->writer.file.pages.gives_way = writer->rest_us > 0;
+    writer->writer.pause_us = writer->pause_us;
+    writer->writer.file.pages.is_throttled = writer->pause_us > 0;
     writer->writer.is_oldest = writer->is_oldest;
     return code;
 }

@@ -8,7 +8,7 @@ struct run_writer {
     struct rows *rows;
     uint64_t file_bytes;     /* from run_file_bytes() */
     uint64_t clears;         /* see struct row_file */
-    unsigned rest_us;        /* see struct sorted_writer */
+    unsigned pause_us;       /* see struct sorted_writer */
     bool is_oldest;          /* of all runs */
     uint64_t expected_bytes; /* of the run, roughly */
     struct sorted_writer writer;

@@ -82,7 +82,7 @@ static bool sort_flushing(struct rows *rows) {
     if (rows->is_sorted) {
         return true;
     }
-    leisure_limit(rows->options.leisure, 0);
+    throttle_shorten(rows->options.throttle, 0);
     if (rows->is_sorting && rows->walks.may_pause &&
         rows->cache.leaving.count > THRESHOLD(WALK_STEP_WORK)) {
         return false;

@@ -204,7 +204,7 @@ static void append_run(struct row_order *order, struct kept_row *const *rows, un
 }
 
 /* Of all rows. They get their heads with the first one that is inserted, which is mostly never. */
-static void make_runs(struct row_order *order, const struct leisure *leisure) {
+static void make_runs(struct row_order *order, const struct throttle *throttle) {
     enum { FILLED = RUN_ROWS / 8 * 7 };
     ASSERT(order->loose.rows == order->loose.memory);
     struct kept_row **rows = mem_realloc(order->loose.memory, order->count * sizeof rows[0]);
@@ -213,7 +213,7 @@ static void make_runs(struct row_order *order, const struct leisure *leisure) {
     while (order->n_runs > 0) {
         n += take_last_run(order, rows + n);
     }
-    row_sort(rows, n, leisure);
+    row_sort(rows, n, throttle);
     for (size_t at = 0; at < n; at += FILLED) {
         append_run(order, rows + at, n - at < FILLED ? (unsigned)(n - at) : FILLED);
     }
@@ -269,10 +269,10 @@ unsigned row_order_take_run(struct row_order *order, struct kept_row *rows[ROW_R
 }
 
 /* Inserts the last `n` loose rows. */
-static void insert_loose(struct row_order *order, size_t n, const struct leisure *leisure) {
+static void insert_loose(struct row_order *order, size_t n, const struct throttle *throttle) {
     order->loose.count -= n;
     struct kept_row **rows = order->loose.rows + order->loose.count;
-    row_sort(rows, n, leisure);
+    row_sort(rows, n, throttle);
     for (size_t i = 0; i < n; i++) {
         if (order->n_runs == 0) {
             append_run(order, &rows[i], 1);
@@ -282,12 +282,12 @@ static void insert_loose(struct row_order *order, size_t n, const struct leisure
     }
 }
 
-void row_order_tidy(struct row_order *order, const struct leisure *leisure) {
+void row_order_tidy(struct row_order *order, const struct throttle *throttle) {
     struct row_bag *loose = &order->loose;
     if (loose->count > order->count / LOOSE_SHARE) {
-        make_runs(order, leisure);
+        make_runs(order, throttle);
     } else if (loose->count > 0) {
-        insert_loose(order, loose->count, leisure);
+        insert_loose(order, loose->count, throttle);
         row_bag_free(loose);
     }
     order->loose_projects = 0;

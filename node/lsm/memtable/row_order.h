@@ -47,7 +47,7 @@ void row_order_remove(struct row_order *order, const struct kept_row *row);
 /* Takes out up to ROW_RUN_MAX rows, and tells how many those are. */
 unsigned row_order_take_run(struct row_order *order, struct kept_row *rows[ROW_RUN_MAX]);
 /* Sorts the loose rows into the runs, without modifying the rows. Cursors do not see loose rows. */
-void row_order_tidy(struct row_order *order, const struct leisure *leisure);
+void row_order_tidy(struct row_order *order, const struct throttle *throttle);
 /* The same for at most `most` rows, which must be at least 1. */
 void row_order_tidy_some(struct row_order *order, size_t most);
 

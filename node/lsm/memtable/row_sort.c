@@ -18,7 +18,7 @@ struct item {
 
 struct sorting {
     struct item *spare; /* room for all */
-    const struct leisure *leisure;
+    const struct throttle *throttle;
 };
 
 static int compare_numbers(uint64_t a, uint64_t b) {
@@ -63,7 +63,7 @@ static size_t take_heads(const struct sorting *sorting, struct item *items, size
     size_t n_early = 0;
     for (size_t i = 0; i < n; i++) {
         if (i % FETCHED == 0) {
-            leisure_rest(sorting->leisure);
+            throttle_yield(sorting->throttle);
             fetch_first(items + i, n - i);
         }
         size_t differs_at = difference(items[0].row, items[i].row);
@@ -122,7 +122,7 @@ static void sort_by_heads(const struct sorting *sorting, struct item *items, siz
         return;
     }
     unsigned shift = (63U - (unsigned)__builtin_clzll(differing)) / 8 * 8;
-    leisure_rest(sorting->leisure);
+    throttle_yield(sorting->throttle);
     sort_by_digit(items, sorting->spare, n, shift);
     memcpy(items, sorting->spare, n * sizeof items[0]);
     for (size_t at = 0, alike; at < n; at += alike) {
@@ -150,13 +150,13 @@ static void sort_items(const struct sorting *sorting, struct item *items, size_t
     }
 }
 
-void row_sort(struct kept_row **rows, size_t n, const struct leisure *leisure) {
+void row_sort(struct kept_row **rows, size_t n, const struct throttle *throttle) {
     ASSERT(n <= UINT32_MAX);
     struct item *items = mem_alloc(2 * n * sizeof *items);
     for (size_t i = 0; i < n; i++) {
         items[i] = (struct item){.row = rows[i]};
     }
-    sort_items(&(struct sorting){.spare = items + n, .leisure = leisure}, items, n, 0);
+    sort_items(&(struct sorting){.spare = items + n, .throttle = throttle}, items, n, 0);
     for (size_t i = 0; i < n; i++) {
         rows[i] = items[i].row;
     }

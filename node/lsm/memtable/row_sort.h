@@ -8,4 +8,4 @@
 /* Below 0 when the place is before the row's. */
 int row_compare(struct row_place place, const struct kept_row *row);
 /* Only reads the rows, no two of which have the same place. */
-void row_sort(struct kept_row **rows, size_t n, const struct leisure *leisure);
+void row_sort(struct kept_row **rows, size_t n, const struct throttle *throttle);

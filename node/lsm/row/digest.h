@@ -6,8 +6,7 @@
 
 #include "base/bytes.h"
 
-/* XXH64 by Yann Collet, after the XXH64 section of the xxHash fast digest algorithm specification,
- * version 0.1.1. */
+/* XXH64. */
 uint64_t digest_bytes(uint64_t seed, struct slice bytes);
 
 /* Bijective finalizer of splitmix64 (Steele, Lea, Flood 2014, with Stafford's "Mix13" constants).

@@ -6,13 +6,13 @@
 #include <sys/mman.h>
 #include <sys/stat.h>
 #include <sys/uio.h>
-#include <time.h>
 #include <unistd.h>
 
 #include "base/assert.h"
 #include "base/mem.h"
 #include "node/lsm/row/key_prefix.h"
 #include "node/lsm/row/row.h"
+#include "os/clock.h"
 
 enum { INTERIOR = 5, LEAF = 13, LEAF_CELLS = 8, INTERIOR_CELLS = 12, DEPTH_MAX = 8 };
 enum { SEEN_BITS = 3 }; /* what the kernel had this many seconds ago, as a power of two, it has */
@@ -345,9 +345,7 @@ static bool find_cell(const uint8_t *page, uint64_t number, struct slice *block)
 
 /* Never 0. */
 static uint8_t time_now(void) {
-    struct timespec now;
-    (void)clock_gettime(CLOCK_MONOTONIC_COARSE, &now);
-    return (uint8_t)(now.tv_sec >> SEEN_BITS | 128);
+    return (uint8_t)((clock_coarse_ms() / 1000) >> SEEN_BITS | 128);
 }
 
 /* A system call takes longer than all the rest of a look at a page: so one that was there a moment

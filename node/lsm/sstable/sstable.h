@@ -44,7 +44,7 @@ struct sorted_writer {
     struct buffer hashes;      /* of all keys, for the filter */
     struct sorted_about about; /* its bytes are nearly those that it would end with now */
     /* Set after the beginning: */
-    unsigned rest_us; /* after each SORTED_TURN_BYTES */
+    unsigned pause_us; /* after each SORTED_TURN_BYTES */
     bool is_oldest; /* it is asked last, and mostly has what is looked for: a smaller filter does */
 };
 

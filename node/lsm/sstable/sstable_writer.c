@@ -1,13 +1,12 @@
 /* Writing a file of rows. */
-#include <sched.h>
 #include <stdlib.h>
-#include <unistd.h>
 
 #include "base/assert.h"
 #include "base/crc32c.h"
 #include "base/limits.h"
 #include "base/threshold.h"
 #include "node/lsm/sstable/sstable_internal.h"
+#include "os/throttle.h"
 
 enum { FILTER_BITS = 16, OLDEST_FILTER_BITS = 10 };
 /* After so many blocks, whoever waits for this processor gets it. A write passes through several
@@ -55,7 +54,7 @@ static void end_block(struct sorted_writer *writer) {
     put_numbered(writer, number, buffer_slice(&writer->packed));
     writer->about.bytes = expected_bytes(writer);
     if (number % THRESHOLD(TURN_BLOCKS) == 0) {
-        (void)(writer->rest_us > 0 ? usleep(writer->rest_us) : sched_yield());
+        throttle_pause(writer->pause_us);
     }
 }
 

@@ -436,7 +436,6 @@ SCENARIO(log_repair_removes_unusable_and_excess_spares) {
 
 /* Given up or failed, a spare leaves nothing, and the next attempt begins anew. */
 static void fill_spares(void *data) {
-    const struct storage *storage = storage_posix();
     const uint64_t size = 5 * (uint64_t)LOG_FILL_STEP / 2;
     struct log_spare spare = {.file = -1};
     uint64_t filled = 0;
@@ -445,20 +444,20 @@ static void fill_spares(void *data) {
     EXPECT(mkdir(LOG_DIR, 0700) == 0);
     for (unsigned fails = 0; fails < 2; fails++) {
         for (unsigned i = 0; i < 2; i++) { /* the first step reserves */
-            EXPECT(log_file_prepare_step(storage, LOG_DIR, &spare, size, &filled) == 0);
+            EXPECT(log_file_prepare_step(LOG_DIR, &spare, size, &filled) == 0);
         }
         EXPECT(filled == LOG_FILL_STEP && has_name(".tmp"));
         if (fails == 0) {
-            log_file_abandon(storage, LOG_DIR, &spare);
+            log_file_abandon(LOG_DIR, &spare);
         } else {
             lone_disk()->fails_after = 1;
-            EXPECT(log_file_prepare_step(storage, LOG_DIR, &spare, size, &filled) == -EIO);
+            EXPECT(log_file_prepare_step(LOG_DIR, &spare, size, &filled) == -EIO);
         }
         EXPECT(spare.file == -1 && !has_name(".tmp"));
     }
     for (unsigned i = 0; i < 4; i++) {
         EXPECT(has_name(".tmp") == (i > 0));
-        EXPECT(log_file_prepare_step(storage, LOG_DIR, &spare, size, &filled) == 0);
+        EXPECT(log_file_prepare_step(LOG_DIR, &spare, size, &filled) == 0);
     }
     EXPECT(filled == size && has_name("spare-00000001") && !has_name(".tmp"));
     die();

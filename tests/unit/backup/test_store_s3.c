@@ -76,23 +76,29 @@ TEST(lists_are_read) {
                 "<NextContinuationToken>a+/=</NextContinuationToken>" FILE_XML("p/a%2B&amp;", "3")
                     FILE_XML("p/", "0") FILE_XML("p/&lt;&#65;&#x42;+", "0") "</ListBucketResult>",
                 2, "a%2B&:3 <AB+:0 ", "a+/=");
-    assert_list("<IsTruncated>false</IsTruncated><EncodingType>url</EncodingType>" FILE_XML(
-                    "p/a%2B%0a+b%", "3") "</ListBucketResult>",
+    assert_list("<ListBucketResult><IsTruncated>false</IsTruncated><EncodingType>url</"
+                "EncodingType>" FILE_XML("p/a%2B%0a+b%", "3") "</ListBucketResult>",
                 2, "a+\n b%:3 ", NULL);
     /* A store that forgets where the list goes on: the last name tells it. */
-    assert_list("<IsTruncated>true</IsTruncated>" FILE_XML("p/a", "3") "</ListBucketResult>", 2,
-                "a:3 ", "");
+    assert_list("<ListBucketResult><IsTruncated>true</IsTruncated>" FILE_XML(
+                    "p/a", "3") "</ListBucketResult>",
+                2, "a:3 ", "");
 }
 
 TEST(lists_that_are_none_are_refused) {
     static const char *const wrong[] = {
         "",
         "<html>",
+        "<!DOCTYPE a [<!ENTITY b "
+        "'false'>]><ListBucketResult><IsTruncated>&b;</IsTruncated></ListBucketResult>",
         "</ListBucketResult>",
-        "<IsTruncated>false</IsTruncated>" FILE_XML("a", "1"), /* cut */
-        "<IsTruncated>false</IsTruncated>" FILE_XML("a", "x") "</ListBucketResult>",
-        "<IsTruncated>false</IsTruncated>" FILE_XML("a", "-1") "</ListBucketResult>",
-        "<IsTruncated>false</IsTruncated><Contents><Size>1</Size></Contents></ListBucketResult>"};
+        "<ListBucketResult><IsTruncated>false</IsTruncated>" FILE_XML("a", "1"), /* cut */
+        "<ListBucketResult><IsTruncated>false</IsTruncated>" FILE_XML("a",
+                                                                      "x") "</ListBucketResult>",
+        "<ListBucketResult><IsTruncated>false</IsTruncated>" FILE_XML("a",
+                                                                      "-1") "</ListBucketResult>",
+        "<ListBucketResult><IsTruncated>false</IsTruncated><Contents><Size>1</Size></Contents></"
+        "ListBucketResult>"};
     for (unsigned i = 0; i < sizeof wrong / sizeof wrong[0]; i++) {
         struct store_list list = {0};
         struct s3_more more = {.is_cut = false};
@@ -104,21 +110,33 @@ TEST(lists_that_are_none_are_refused) {
     }
 }
 
+TEST(attributes_comments_and_cdata_are_understood) {
+    assert_list("<ListBucketResult xmlns='x'><IsTruncated>false</IsTruncated><!-- <Contents> -->"
+                "<Contents a='b'><Key><![CDATA[p/<a>]]></Key><Size>3</Size></Contents>"
+                "</ListBucketResult>",
+                2, "<a>:3 ", NULL);
+}
+
+static void assert_only(struct s3_ids *ids, const char *expected_key, const char *expected_id) {
+    const char *key;
+    const char *id;
+    assert_true(s3_ids_next(ids, &key, &id));
+    assert_string_equal(key, expected_key);
+    assert_string_equal(id, expected_id);
+    assert_false(s3_ids_next(ids, &key, &id));
+    buffer_free(&ids->text);
+}
+
 TEST(only_uploads_of_before_are_abandoned) {
     struct slice xml =
-        slice_of("<Upload><Key>all/new.db</Key><UploadId>1</UploadId>"
+        slice_of("<Result><Upload><Key>all/new.db</Key><UploadId>1</UploadId>"
                  "<Initiated>2026-12-20T03:00:00.000Z</Initiated></Upload>"
                  "<Upload><Key>all/a&amp;b.db</Key><UploadId>2</UploadId>"
                  "<Initiated>2026-12-19T23:59:59.000Z</Initiated></Upload>"
-                 "<Upload><Key>all/dateless.db</Key><UploadId>3</UploadId></Upload>");
-    struct buffer name = {0};
-    struct buffer id = {0};
-    assert_true(s3_answer_upload(&xml, 4, "2026-12-20T00:00:00", &name, &id));
-    assert_string_equal((const char *)name.data, "a&b.db");
-    assert_string_equal((const char *)id.data, "2");
-    assert_false(s3_answer_upload(&xml, 4, "2026-12-20T00:00:00", &name, &id));
-    buffer_free(&name);
-    buffer_free(&id);
+                 "<Upload><Key>all/dateless.db</Key><UploadId>3</UploadId></Upload></Result>");
+    struct s3_ids uploads = {0};
+    assert_int_equal(s3_answer_uploads(xml, 4, "2026-12-20T00:00:00", &uploads), 1);
+    assert_only(&uploads, "a&b.db", "2");
 }
 
 TEST(answers_tell_whether_to_try_again) {
@@ -152,24 +170,15 @@ TEST(answers_tell_whether_to_try_again) {
 
 TEST(versions_are_listed_by_kind) {
     struct slice xml = slice_of(
+        "<Result>"
         "<Version><Key>all/a&amp;b</Key><VersionId>3</VersionId><IsLatest>true</IsLatest></Version>"
         "<DeleteMarker><Key>all/c</Key><VersionId>2</VersionId><IsLatest>true</IsLatest>"
         "</DeleteMarker><Version><Key>all/c</Key><Generation>9</Generation></Version>"
-        "<Version><Key>all/c</Key><VersionId>1</VersionId><IsLatest>false</IsLatest></Version>");
-    struct slice markers = xml;
-    struct buffer name = {0};
-    struct buffer id = {0};
-    bool is_latest;
-    assert_true(s3_answer_version(&xml, "Version", &name, &id, &is_latest));
-    assert_string_equal((const char *)name.data, "all/a&b");
-    assert_true(is_latest);
-    assert_true(s3_answer_version(&xml, "Version", &name, &id, &is_latest));
-    assert_string_equal((const char *)id.data, "1");
-    assert_false(is_latest);
-    assert_false(s3_answer_version(&xml, "Version", &name, &id, &is_latest));
-    assert_true(s3_answer_version(&markers, "DeleteMarker", &name, &id, &is_latest));
-    assert_string_equal((const char *)id.data, "2");
-    assert_false(s3_answer_version(&markers, "DeleteMarker", &name, &id, &is_latest));
-    buffer_free(&name);
-    buffer_free(&id);
+        "<Version><Key>all/c</Key><VersionId>1</VersionId><IsLatest>false</IsLatest></Version>"
+        "</Result>");
+    struct s3_ids noncurrent = {0};
+    struct s3_ids markers = {0};
+    assert_int_equal(s3_answer_versions(xml, &noncurrent, &markers), 2);
+    assert_only(&noncurrent, "all/c", "1");
+    assert_only(&markers, "all/c", "2");
 }

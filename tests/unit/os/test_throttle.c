@@ -1,4 +1,4 @@
-/* Work rests while it has leisure, and only then. The clock is the test's own. */
+/* Work pauses only while it is throttled. The clock is the test's own. */
 #include <time.h>
 #include <unistd.h>
 
@@ -20,32 +20,43 @@ int usleep(useconds_t us) {
 }
 
 /* How long 100 ms of work take. */
-static uint64_t work_ms(const struct leisure *leisure) {
+static uint64_t work_ms(const struct throttle *throttle) {
     uint64_t began_us = now_us;
     for (unsigned i = 0; i < 1000; i++) {
         now_us += 100;
-        leisure_rest(leisure);
+        throttle_yield(throttle);
     }
     return (now_us - began_us) / 1000;
 }
 
-TEST(without_leisure_nothing_rests) {
+TEST(a_disabled_throttle_never_sleeps) {
     assert_int_equal(work_ms(NULL), 100);
-    assert_int_equal(work_ms(&(struct leisure){0}), 100);
+    assert_int_equal(work_ms(&(struct throttle){0}), 100);
 }
 
 TEST(work_takes_an_eighth_of_the_time_until_somebody_waits) {
-    struct leisure leisure = {0};
-    leisure_grant(&leisure, 5000);
-    assert_in_range(work_ms(&leisure), 770, 830);
-    leisure_limit(&leisure, 0);
-    assert_int_equal(work_ms(&leisure), 100);
+    struct throttle throttle = {0};
+    throttle_enable(&throttle, 5000);
+    assert_in_range(work_ms(&throttle), 770, 830);
+    throttle_shorten(&throttle, 0);
+    assert_int_equal(work_ms(&throttle), 100);
 }
 
 TEST(the_earliest_end_counts) {
-    struct leisure leisure = {0};
-    leisure_grant(&leisure, 5000);
-    leisure_limit(&leisure, 200);
-    leisure_limit(&leisure, 3000);
-    assert_in_range(work_ms(&leisure), 260, 290);
+    struct throttle throttle = {0};
+    throttle_enable(&throttle, 5000);
+    throttle_shorten(&throttle, 200);
+    throttle_shorten(&throttle, 3000);
+    assert_in_range(work_ms(&throttle), 260, 290);
+}
+
+TEST(a_transfer_sleeps_only_while_it_is_ahead_of_its_rate) {
+    const uint64_t began_us = now_us;
+    throttle_to_rate(began_us, 5000, 0);
+    assert_int_equal(now_us, began_us);
+    throttle_to_rate(began_us, 5000, 2000);
+    assert_int_equal(now_us - began_us, 2500000);
+    now_us += 1000000;
+    throttle_to_rate(began_us, 6000, 2000);
+    assert_int_equal(now_us - began_us, 3500000);
 }
