@@ -7,8 +7,8 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "backup/settings.h"
 #include "backup/store/seal.h"
+#include "backup/store/settings.h"
 #include "backup/store/store_internal.h"
 #include "base/mem.h"
 #include "base/settings_text.h"

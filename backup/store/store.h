@@ -2,7 +2,7 @@
  *
  *   /srv/backups, file:///srv/backups
  *   s3://BUCKET/PREFIX?endpoint=https://HOST&region=REGION
- *   /etc/invoke-kv/backup.conf           a settings file that names one (backup/settings.h)
+ *   /etc/invoke-kv/backup.conf           a settings file that names one (backup/store/settings.h)
  *
  * URLs may add &key_file=FILE, whose secret encrypts what is put there (backup/store/seal.h), and
  * &credentials=FILE with the access keys of an S3 store, which else come from the environment.

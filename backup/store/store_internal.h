@@ -12,7 +12,7 @@
 /* A zeroed struct is valid. All texts are owned, and NULL when nothing says them. */
 struct place {
     bool is_s3;
-    bool must_exist; /* nobody makes the directory but the operator: see backup/settings.h */
+    bool must_exist; /* nobody makes the directory but the operator: see backup/store/settings.h */
     char *path;      /* the directory; of an S3 store the prefix, empty or with a / at its end */
     char *bucket;
     char *endpoint; /* such as https://host:9000, without a / at its end */

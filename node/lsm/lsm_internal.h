@@ -163,6 +163,9 @@ void value_merge_note_manifest(struct rows *rows, uint64_t previous_bytes);
 /* Returns whether writes outpace garbage collection. The caller holds the lock. */
 bool value_merge_is_behind(const struct rows *rows);
 
+/* legacy/adopt.c: makes a legacy file the only run of an empty in-memory tree. */
+enum error_code legacy_attach(struct rows *rows, const char *path, struct error *error);
+
 /* ---- rows ---- */
 
 /* A row wherever it stands, without keeping it in memory. */

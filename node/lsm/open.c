@@ -95,3 +95,16 @@ void rows_close(struct rows *rows) {
     mem_free(rows->path);
     mem_free(rows);
 }
+
+enum error_code rows_open_old_form(struct rows **rows, const char *path, struct error *error) {
+    const struct rows_options options = {0};
+    enum error_code code = rows_open(rows, &options, error);
+    if (code == ERROR_NONE) {
+        code = legacy_attach(*rows, path, error);
+    }
+    if (code != ERROR_NONE) {
+        rows_close(*rows);
+        *rows = NULL;
+    }
+    return code;
+}

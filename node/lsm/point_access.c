@@ -74,15 +74,6 @@ bool rows_bring(struct rows *rows, struct row_place place, struct kept_row **kep
     return *kept != NULL && (*kept)->has_value;
 }
 
-enum error_code rows_read_apart(struct rows *rows, uint64_t number, struct buffer *value,
-                                struct error *error) {
-    struct row_file *file = row_list_value_file(rows->list, number);
-    return file != NULL ? value_read(&file->value_file, number, value, error)
-                        : error_set(error, ERROR_CORRUPT,
-                                    "%s: no file has value %llu; rebuild this shard from its peers",
-                                    rows->path, (unsigned long long)number);
-}
-
 enum error_code rows_value(struct rows *rows, struct kept_row **kept, struct buffer *value,
                            struct error *error) {
     if ((*kept)->has_value) {
@@ -128,12 +119,6 @@ void rows_touch(struct rows *rows, struct kept_row *kept, const struct row *row)
 void rows_clear(struct rows *rows, uint64_t project, uint64_t epoch, uint64_t bytes) {
     clears_add(&rows->cleared, (struct clear){.project = project, .epoch = epoch, .bytes = bytes});
     row_due_clear(&rows->cache.due, project, epoch);
-}
-
-bool rows_is_cleared(const struct rows *rows, uint64_t project, uint64_t epoch) {
-    return clears_have(&rows->cleared, project, epoch) ||
-           clears_have(&rows->leaving_clears, project, epoch) ||
-           clears_have(&rows->clears, project, epoch);
 }
 
 /* ---- memory ---- */

@@ -4,7 +4,7 @@
 
 #include "backup/backups.h"
 #include "backup/format/backup.h"
-#include "backup/settings.h"
+#include "backup/store/settings.h"
 #include "client/cli/backup/scratch.h"
 #include "client/cli/progress.h"
 

@@ -2,7 +2,7 @@
 #pragma once
 
 #include "backup/backups.h"
-#include "backup/settings.h"
+#include "backup/store/settings.h"
 #include "client/cli/cli.h"
 
 /* Deletes nothing while a backup is suspect or unreadable, because the decision could depend on

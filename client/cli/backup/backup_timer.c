@@ -8,7 +8,7 @@
 
 #include "backup/format/backup.h"
 #include "backup/schedule.h"
-#include "backup/settings.h"
+#include "backup/store/settings.h"
 #include "base/mem.h"
 #include "client/cli/backup/archive_source.h"
 #include "client/cli/backup/backup_place.h"

@@ -5,7 +5,7 @@
 #include "client/cli/cli.h"
 
 struct timer_options {
-    const char *settings; /* file, see backup/settings.h */
+    const char *settings; /* file, see backup/store/settings.h */
     const char *program;  /* the server's, NULL: by PATH */
     bool is_due;          /* whatever the time */
 };

@@ -10,7 +10,7 @@
 #include <time.h>
 
 #include "backup/archive_writer.h"
-#include "backup/settings.h"
+#include "backup/store/settings.h"
 #include "base/mem.h"
 #include "client/cli/backup/archive_base.h"
 #include "client/cli/backup/archive_source.h"

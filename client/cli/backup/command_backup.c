@@ -4,7 +4,7 @@
 #include <string.h>
 #include <sys/random.h>
 
-#include "backup/settings.h"
+#include "backup/store/settings.h"
 #include "base/json.h"
 #include "base/mem.h"
 #include "client/cli/backup/backup_place.h"

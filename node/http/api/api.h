@@ -176,3 +176,8 @@ void api_put_time_left(struct buffer *out, int64_t left_ms);
 void api_put_next(struct buffer *out, const struct reply *place);
 /* Where the answer is written, as JSON. */
 struct buffer *api_json(struct exchange *exchange);
+
+/* The implementation of struct http_api. */
+void api_answer(struct exchange *exchange);
+bool api_is_service(struct exchange *exchange);
+void api_refuse(struct exchange *exchange, unsigned status, const char *code, const char *words);

@@ -20,8 +20,19 @@
 #include "node/http/server/wire.h"
 #include "node/sessions/metrics.h"
 
+struct exchange;
+
+/* The server reaches the API only through these functions, because the API is built on it. */
+struct http_api {
+    void (*answer)(struct exchange *exchange);
+    /* Returns whether the caller is a service or an administrator, and refuses it otherwise. */
+    bool (*is_service)(struct exchange *exchange);
+    void (*refuse)(struct exchange *exchange, unsigned status, const char *code, const char *words);
+};
+
 struct http {
     /* Immutable. */
+    struct http_api api;
     int fd;
     pthread_t acceptor;
     struct bridge *bridge;
@@ -123,13 +134,6 @@ ssize_t http_read_body(struct exchange *exchange, void *bytes, size_t size);
 void http_begin_stream(struct exchange *exchange);
 /* False: the client has gone. */
 bool http_stream(struct exchange *exchange, struct slice bytes);
-
-/* api.c */
-void api_answer(struct exchange *exchange);
-/* Whether a service or an administrator asks; else the reply says why not. */
-bool api_is_service(struct exchange *exchange);
-/* An error as the API tells it. */
-void api_refuse(struct exchange *exchange, unsigned status, const char *code, const char *words);
 
 /* figures.c: what /metrics tells of the process, which needs no help of the loop thread. */
 /* `start_ms`: since the Unix epoch; `taken_ms`: when the status was, monotonic. */

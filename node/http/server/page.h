@@ -1,4 +1,4 @@
-/* What a request over HTTP is answered: the part of node/http/server/http.c without sockets and
+/* What a request over HTTP is answered: the part of node/http/http.c without sockets and
  * threads.
  *
  * Method, path and query come from anybody who reaches the address. Pure. */

@@ -263,7 +263,7 @@ static bool ask_for_body(struct exchange *exchange) {
 /* Without a length there is no body: nobody means to store that. */
 static bool needs_length(struct exchange *exchange) {
     if (!exchange->request->has_length) {
-        api_refuse(exchange, 411, "ERR", "a body needs a Content-Length here");
+        exchange->http->api.refuse(exchange, 411, "ERR", "a body needs a Content-Length here");
     }
     return exchange->request->has_length;
 }
@@ -297,18 +297,20 @@ bool http_take_body(struct exchange *exchange, uint64_t max) {
         return false;
     }
     if (request->length > max) {
-        api_refuse(exchange, 413, "TOOBIG", "the body is too large");
+        exchange->http->api.refuse(exchange, 413, "TOOBIG", "the body is too large");
         return false;
     }
     if (request->length > HEAD_SMALL && !http_hold(exchange->connection, request->length)) {
-        api_refuse(exchange, 429, "BUSY", "too many bodies are on their way; try again later");
+        exchange->http->api.refuse(exchange, 429, "BUSY",
+                                   "too many bodies are on their way; try again later");
         return false;
     }
     if (!ask_for_body(exchange)) {
         return false;
     }
     if (!receive_body(wire, request->length)) {
-        api_refuse(exchange, 400, "ERR", "the body ended too early, or came too slowly");
+        exchange->http->api.refuse(exchange, 400, "ERR",
+                                   "the body ended too early, or came too slowly");
         return false;
     }
     exchange->body = slice_make(wire->input.data, (size_t)request->length);
@@ -453,7 +455,7 @@ static void answer_doors(struct exchange *exchange, enum door door, const char *
                    [DOOR_ORIGIN] = {403, "ORIGIN"},
                    [DOOR_MARK] = {403, "NOHEADER"}};
     if (is_api(exchange->request)) {
-        api_refuse(exchange, answers[door].status, answers[door].code, words);
+        exchange->http->api.refuse(exchange, answers[door].status, answers[door].code, words);
     } else {
         refuse(exchange, answers[door].status, words);
     }
@@ -472,12 +474,12 @@ static void answer_guest(struct exchange *exchange, const struct asset *asset) {
     } else if (exchange->request->is_bare) {
         refuse(exchange, 400, "a line does not end in CR LF");
     } else if (!http_begin_request(exchange->connection)) {
-        api_refuse(exchange, 429, "BUSY",
-                   "this node answers as many requests as it can; try again");
+        exchange->http->api.refuse(exchange, 429, "BUSY",
+                                   "this node answers as many requests as it can; try again");
     } else if (asset != NULL) {
         answer_asset(exchange, asset);
     } else {
-        api_answer(exchange);
+        exchange->http->api.answer(exchange);
     }
 }
 
@@ -492,7 +494,7 @@ static bool may_see(struct exchange *exchange, enum http_page page) {
         refuse(exchange, 403, "from other hosts this needs TLS: use https:// at the same port");
         return false;
     }
-    return page != HTTP_PAGE_METRICS || api_is_service(exchange);
+    return page != HTTP_PAGE_METRICS || exchange->http->api.is_service(exchange);
 }
 
 static void answer(struct exchange *exchange) {

@@ -7,8 +7,8 @@
  * All functions run on the compaction thread, while no result waits for the manifest. */
 #pragma once
 
-#include "node/lsm/flush/blob_writer.h"
 #include "node/lsm/legacy/legacy_check.h"
+#include "node/lsm/output/blob_writer.h"
 
 struct blob_copy {
     struct blob_writer writer;

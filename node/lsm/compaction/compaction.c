@@ -5,8 +5,8 @@
  * after each of which the list says how far they are. */
 #include "base/assert.h"
 #include "base/threshold.h"
-#include "node/lsm/flush/run_writer.h"
 #include "node/lsm/iterator/merging_iterator.h"
+#include "node/lsm/output/run_writer.h"
 #include "os/files.h"
 #include "os/fs.h"
 #include "os/throttle.h"

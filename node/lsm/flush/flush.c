@@ -1,8 +1,8 @@
 /* Commits: from rows in memory to a list that has them. */
 #include "base/assert.h"
 #include "base/threshold.h"
-#include "node/lsm/flush/blob_writer.h"
-#include "node/lsm/flush/run_writer.h"
+#include "node/lsm/output/blob_writer.h"
+#include "node/lsm/output/run_writer.h"
 
 /* ---- beginning ---- */
 

@@ -98,7 +98,7 @@ void rows_adopt_value(struct rows *rows, struct row_place place, uint64_t number
     (void)row_cache_change(&rows->cache, place, true, &row, (struct slice){0});
 }
 
-static enum error_code read_old_form(struct rows *rows, const char *path, struct error *error) {
+enum error_code legacy_attach(struct rows *rows, const char *path, struct error *error) {
     struct row_file *values;
     struct row_file *file = mem_zalloc(1, sizeof *file);
     struct row_list *list = rows->list;
@@ -115,18 +115,5 @@ static enum error_code read_old_form(struct rows *rows, const char *path, struct
         row_list_add_values(list, values);
     }
     row_list_settle(list);
-    return code;
-}
-
-enum error_code rows_open_old_form(struct rows **rows, const char *path, struct error *error) {
-    const struct rows_options options = {0};
-    enum error_code code = rows_open(rows, &options, error);
-    if (code == ERROR_NONE) {
-        code = read_old_form(*rows, path, error);
-    }
-    if (code != ERROR_NONE) {
-        rows_close(*rows);
-        *rows = NULL;
-    }
     return code;
 }

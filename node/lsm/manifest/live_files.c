@@ -314,3 +314,18 @@ enum error_code rows_move_files(const char *from, const char *to, struct error *
 enum error_code rows_share_files(const char *from, const char *to, struct error *error) {
     return move_all((struct move){.from = from, .to = to, .how = files_share}, error);
 }
+
+enum error_code rows_read_apart(struct rows *rows, uint64_t number, struct buffer *value,
+                                struct error *error) {
+    struct row_file *file = row_list_value_file(rows->list, number);
+    return file != NULL ? value_read(&file->value_file, number, value, error)
+                        : error_set(error, ERROR_CORRUPT,
+                                    "%s: no file has value %llu; rebuild this shard from its peers",
+                                    rows->path, (unsigned long long)number);
+}
+
+bool rows_is_cleared(const struct rows *rows, uint64_t project, uint64_t epoch) {
+    return clears_have(&rows->cleared, project, epoch) ||
+           clears_have(&rows->leaving_clears, project, epoch) ||
+           clears_have(&rows->clears, project, epoch);
+}

@@ -7,8 +7,8 @@
 #include <time.h>
 #include <unistd.h>
 
-#include "backup/settings.h"
 #include "backup/store/seal.h"
+#include "backup/store/settings.h"
 #include "backup/store/store.h"
 #include "backup/store/store_internal.h"
 #include "base/mem.h"

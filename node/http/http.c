@@ -7,6 +7,7 @@
 #include <unistd.h>
 
 #include "base/mem.h"
+#include "node/http/api/api.h"
 #include "node/http/server/http_internal.h"
 #include "node/process/logging.h"
 #include "os/clock.h"
@@ -166,6 +167,8 @@ static enum error_code open_socket(struct http *http, const struct config_addres
 static struct http *http_new(const struct http_options *options) {
     const struct config *config = options->config;
     struct http *http = mem_zalloc(1, sizeof *http);
+    http->api =
+        (struct http_api){.answer = api_answer, .is_service = api_is_service, .refuse = api_refuse};
     pthread_mutex_init(&http->mutex, NULL);
     pthread_mutex_init(&http->search_mutex, NULL);
     pthread_mutex_init(&http->key_mutex, NULL);

@@ -1,4 +1,4 @@
-#include "node/lsm/flush/blob_writer.h"
+#include "node/lsm/output/blob_writer.h"
 #include "base/threshold.h"
 
 /* Garbage collection copies the live values of a file before it frees any space, so only small

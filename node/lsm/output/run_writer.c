@@ -1,4 +1,4 @@
-#include "node/lsm/flush/run_writer.h"
+#include "node/lsm/output/run_writer.h"
 
 #include "base/assert.h"
 #include "base/threshold.h"

@@ -1,4 +1,4 @@
-#include "backup/settings.h"
+#include "backup/store/settings.h"
 
 #include <stdio.h>
 
