@@ -51,6 +51,8 @@ struct group_port {
     /* Counts entries of so many bytes as written. False: the disk has hardly room for what this
      * node has accepted already. May be NULL. */
     bool (*claim_room)(void *data, uint64_t bytes);
+    /* Whether an entry only removes expired data, so that a full disk accepts it. May be NULL. */
+    bool (*is_purge)(struct slice entry);
     /* This replica's cluster time, for the answer to a probe and for a leader's appends. */
     void (*clock)(void *data, unsigned group, struct group_clock *clock);
 };

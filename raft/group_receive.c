@@ -91,11 +91,13 @@ static void note_freshness(struct group *group, uint64_t commit, uint64_t since_
     group->contact_noted_term = group->contact_term;
 }
 
-/* Ticks, barriers and the like. */
-static bool is_tiny(const struct peer_message *message) {
+/* Ticks, barriers and purges: entries that the leader proposes by itself and that reads wait for.
+ */
+static bool is_maintenance(const struct group_port *port, const struct peer_message *message) {
     enum { TINY_BYTES = 32 };
     for (unsigned i = 0; i < message->n_attachments; i++) {
-        if (message->attachments[i]->size > TINY_BYTES) {
+        struct slice entry = payload_slice(message->attachments[i]);
+        if (entry.size > TINY_BYTES && (port->is_purge == NULL || !port->is_purge(entry))) {
             return false;
         }
     }
@@ -110,8 +112,11 @@ static bool claim_room(const struct group *group, const struct peer_message *mes
     for (unsigned i = 0; i < message->n_attachments; i++) {
         bytes += message->attachments[i]->size;
     }
-    return log_has_space(group->options.log) &&
-           (port->claim_room == NULL || port->claim_room(port->data, bytes) || is_tiny(message));
+    const struct log *log = group->options.log;
+    if (log_has_space(log) && (port->claim_room == NULL || port->claim_room(port->data, bytes))) {
+        return true;
+    }
+    return is_maintenance(port, message) && log_has_space_for(log, bytes);
 }
 
 static void note_clock(struct group *group, uint64_t from, const struct group_clock *clock) {

@@ -151,6 +151,9 @@ void log_read(struct log *log, unsigned group, uint64_t first, unsigned n, uint6
  * votes still fit into a reserve. Turns true by itself when space returns (retried every second).
  * What was accepted before that was known waits for space, for a minute, then the process ends. */
 bool log_has_space(const struct log *log);
+/* Whether small entries of this size fit even so. They may use the space that log_has_space() keeps
+ * for one large value, but not the reserve for terms and votes. */
+bool log_has_space_for(const struct log *log, uint64_t bytes);
 
 /* While the disk is nearly full the log keeps no file for later but the next one, and moves what
  * few entries keep an old segment out of it as soon as it can. */

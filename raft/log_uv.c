@@ -242,6 +242,10 @@ void log_expect(struct log *log, unsigned group, uint64_t index) {
     log_index_evict(log->index);
 }
 
+static uint64_t vote_reserve(const struct log *log) {
+    return log->files.segment_size / 8;
+}
+
 bool log_has_space(const struct log *log) {
     if (log->starved) {
         return false;
@@ -251,7 +255,7 @@ bool log_has_space(const struct log *log) {
     }
     /* An eighth of the segment is for terms and votes; and one value of the default size that is
      * accepted now must not need the segment that is missing. */
-    uint64_t reserve = log->files.segment_size / 8;
+    uint64_t reserve = vote_reserve(log);
     uint64_t largest = LIMIT_VALUE_SIZE_DEFAULT + 1 * MIB;
     if (largest > log->files.segment_size / 2) {
         largest = log->files.segment_size / 2;
@@ -260,6 +264,11 @@ bool log_has_space(const struct log *log) {
         reserve = largest;
     }
     return log->room > reserve + log->queued_bytes;
+}
+
+bool log_has_space_for(const struct log *log, uint64_t bytes) {
+    return log_has_space(log) ||
+           (!log->starved && log->room > vote_reserve(log) + log->queued_bytes + bytes);
 }
 
 void log_set_short_of_room(struct log *log, bool is_short) {

@@ -52,6 +52,7 @@ struct group_port server_group_port(struct server *server) {
                                .bulk_queued = port_bulk_queued,
                                .disk_low = port_disk_low,
                                .claim_room = port_claim_room,
+                               .is_purge = machine_entry_purges,
                                .clock = group_clock_port};
 }
 

@@ -35,10 +35,11 @@ bool deferred_take(struct route *route, struct op *op, const struct job *job,
         lead_return_read(route, op);
         return true;
     }
-    if (is_overdue && !log_has_space(route->shard->options.log)) {
-        router_fail(route->router, op, ERROR_NOSPACE,
-                    "a key or token has reached its expiry time, but the leader's disk is too full "
-                    "to record that; free some space, or use CONSISTENCY EVENTUAL");
+    if (is_overdue && shard_clock_lacks_space(route->shard)) {
+        router_fail(
+            route->router, op, ERROR_NOSPACE,
+            "a key or token has reached its expiry time, but the shard's disks are too full "
+            "to record that; free some space, or use CONSISTENCY EVENTUAL");
         return true;
     }
     if (is_first) {
@@ -61,7 +62,8 @@ void deferred_release(struct route *route) {
 }
 
 bool deferred_resume(struct route *route) {
-    if (route->shard->state.clock_ms < route->deferred.until_ms) {
+    if (route->shard->state.clock_ms < route->deferred.until_ms &&
+        !shard_clock_lacks_space(route->shard)) {
         return true;
     }
     /* A running job may hold later reads of the same streams, which have to join the list first. */

@@ -261,6 +261,8 @@ uint64_t shard_time_ms(const struct shard *shard);
 /* Makes the leader advance state.clock_ms to `time_ms`, which must not be in the future, even if no
  * client writes. SHARD_READS_MOVED follows. */
 void shard_await_clock(struct shard *shard, uint64_t time_ms);
+/* Whether full disks keep the leader from doing so. */
+bool shard_clock_lacks_space(const struct shard *shard);
 /* False just after a start: that time is what the database remembers. */
 bool shard_knows_time(const struct shard *shard);
 /* This replica's estimate, for probes. */

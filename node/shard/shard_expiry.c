@@ -24,10 +24,14 @@ static bool clock_is_awaited(const struct shard *shard) {
            shard->state.clock_ms < shard->opening_clock_ms;
 }
 
+static bool tick_fits(const struct shard *shard) {
+    return log_has_space_for(shard->options.log, COMMAND_BATCH_HEADER_SIZE);
+}
+
 /* A new leader serves nothing before its clock has advanced, so it may use the log's reserve. */
 static bool may_propose(const struct shard *shard) {
     return shard_has_opened(shard) && !group_is_transferring(shard->group) &&
-           (shard->state.clock_ms < shard->opening_clock_ms || log_has_space(shard->options.log));
+           (shard->state.clock_ms < shard->opening_clock_ms || tick_fits(shard));
 }
 
 static void search_done(struct job *job) {
@@ -39,7 +43,8 @@ static void search_done(struct job *job) {
                      job->error.message);
     }
     shard_take_state(shard, job);
-    bool is_usable = expiry->search_term == shard->lead_term && may_propose(shard);
+    bool is_usable = expiry->search_term == shard->lead_term && may_propose(shard) &&
+                     log_has_space(shard->options.log);
     expiry->search_term = 0;
     if (is_usable && job->purge.size > 0) {
         is_usable = shard_propose_batch(shard, &job->purge, now_ms, &expiry->index);
@@ -82,7 +87,12 @@ void shard_expire(struct shard *shard, uint64_t now_ms) {
         !may_propose(shard)) {
         return;
     }
-    if (expiry_is_exact(&shard->state)) {
+    if (!log_has_space(shard->options.log)) {
+        /* The rest of the log is kept for the ticks that reads wait for. */
+        if (clock_is_awaited(shard)) {
+            (void)shard_propose_tick(shard, now_ms);
+        }
+    } else if (expiry_is_exact(&shard->state)) {
         begin_search(shard, now_ms);
     } else {
         shard->expiry.must_restart = false;
@@ -93,6 +103,16 @@ void shard_expire(struct shard *shard, uint64_t now_ms) {
 void shard_await_clock(struct shard *shard, uint64_t time_ms) {
     shard->expiry.awaited_ms = time_ms;
     shard_expire(shard, shard_now_of(shard));
+}
+
+/* Followers report only that space is low, not that they discard entries, so that has to be
+ * inferred from an entry that does not commit. */
+bool shard_clock_lacks_space(const struct shard *shard) {
+    enum { COMMIT_WAIT_MS = 1000 };
+    const struct shard_expiry *expiry = &shard->expiry;
+    return !tick_fits(shard) || (group_commit(shard->group) < expiry->index &&
+                                 shard_now_of(shard) >= expiry->began_ms + COMMIT_WAIT_MS &&
+                                 !group_quorum_has_space(shard->group));
 }
 
 void shard_abandon_expiry(struct shard *shard) {

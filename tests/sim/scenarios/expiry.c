@@ -1,5 +1,6 @@
 /* Reads of keys that have just expired, and the leader's purge steps. */
 #include "node/server/state.h"
+#include "tests/sim/disk.h"
 #include "tests/sim/held.h"
 #include "tests/sim/scenario.h"
 
@@ -102,4 +103,63 @@ SCENARIO_SEEDS(expiry_resumes_after_a_purge_entry_is_lost, 3) {
     EXPECT_ANSWER("OK", (unsigned)group_leader(other), "CLUSTER TRANSFER 0 %u", leader->id);
     UNTIL(shard_of(leader)->state.keys == 0);
     EXPECT_NEXT("nil", reader);
+}
+
+static void exhaust_disks(unsigned n_nodes) {
+    for (unsigned id = 1; id <= n_nodes; id++) {
+        struct disk *disk = host_get(id)->disk;
+        disk->capacity = disk->used;
+    }
+    for (unsigned id = 1; id <= n_nodes; id++) {
+        UNTIL(cluster_node(id)->server->disk.full);
+    }
+}
+
+SCENARIO(expiry_continues_on_full_disks) {
+    struct node *leader = start();
+    EXPECT_ANSWER("OK", leader->id, "SET k v PX 5000");
+    exhaust_disks(3);
+    run_for_ms(5000);
+    EXPECT_ANSWER("nil", leader->id, "GET k");
+    UNTIL(shard_of(leader)->state.keys == 0);
+}
+
+/* Full followers discard the DEL, and no later entry can commit before it. */
+SCENARIO(expiry_that_cannot_commit_fails_only_reads_of_due_keys) {
+    struct node *leader = start();
+    struct talk *reader = talk_to(other_node(leader->id, 0)->id);
+    EXPECT_OF("OK", reader, "SET live v");
+    EXPECT_OF("OK", reader, "SET k v PX 5000");
+    exhaust_disks(3);
+    talk_send(talk_to(leader->id), "DEL other");
+    run_for_ms(5000);
+    talk_send(reader, "GET k");
+    talk_send(reader, "GET live");
+    EXPECT(begins(talk_answer(reader), "NOSPACE"));
+    EXPECT_NEXT("v", reader);
+    fill_disks(false);
+    UNTIL(shard_of(leader_of(0))->state.keys == 1);
+    EXPECT_OF("nil", reader, "GET k");
+}
+
+SCENARIO(expiry_is_exact_when_the_log_refuses_writes) {
+    found_cluster((struct cluster_options){.n_nodes = 1});
+    settle_levels();
+    struct node *leader = leader_of(0);
+    struct talk *talk = talk_to(leader->id);
+    EXPECT_OF("OK", talk, "SET k v PX 60000");
+    fail_jobs(leader, 1U << JOB_WRITE_COMMIT); /* so that no segment becomes free */
+    exhaust_disks(1);
+    host_get(leader->id)->disk->capacity = 0;
+    while (log_has_space(leader->server->log)) {
+        talk_send(talk, "DEL %03000d", 0);
+        (void)talk_answer(talk);
+    }
+    EXPECT_OF("v", talk, "GET k");
+    run_for_ms(60000);
+    EXPECT(!log_has_space(leader->server->log));
+    EXPECT_OF("nil", talk, "GET k");
+    fail_jobs(leader, 0);
+    fill_disks(false);
+    UNTIL(shard_of(leader)->state.keys == 0);
 }
