@@ -3,7 +3,7 @@
 #include "node/machine/machine_internal.h"
 
 /* The unit of work is one key. */
-enum { PIPELINE_STEP_WORK = 8192, SEEK_WORK = 128 };
+enum { PIPELINE_STEP_WORK = 8192, SEEK_WORK = 128, PAGE_TOMBSTONES = 65536 };
 
 static struct row_place place_of(const struct project *project, struct slice key) {
     return (struct row_place){.project = project->id, .epoch = project->epoch, .key = key};
@@ -45,6 +45,9 @@ static enum error_code admit(struct machine *machine, const struct project *proj
         step->work >= THRESHOLD(PIPELINE_STEP_WORK)) {
         return error_set(error, ERROR_BUSY, "the walk has paused");
     }
+    if (!step->is_admitted) {
+        step->skipped_before = rows_tombstones_skipped(machine->rows);
+    }
     step->is_admitted = true;
     step->projects |= bit;
     step->work += work;
@@ -67,12 +70,20 @@ enum error_code key_walk_next(struct key_walk *walk, struct slice *key, bool *fo
     machine_note_work(walk->machine, REPLAY_LOOK_US, 0);
     *found = false;
     enum error_code code = admit(walk->machine, walk->project, 1, error);
+    uint64_t skipped = rows_tombstones_skipped(walk->machine->rows);
     code = code == ERROR_NONE ? rows_walk_next(walk->walk, found, &place, &row, error) : code;
+    walk->machine->walks.work += rows_tombstones_skipped(walk->machine->rows) - skipped;
     if (*found) {
         *key = place.key;
         walk->expires_at_ms = row.expires_at_ms;
     }
     return code;
+}
+
+bool key_walk_should_stop(const struct machine *machine) {
+    const struct walk_step *step = &machine->walks;
+    return step->may_pause &&
+           rows_tombstones_skipped(machine->rows) - step->skipped_before >= PAGE_TOMBSTONES;
 }
 
 void key_walk_end(struct key_walk *walk) {

@@ -39,7 +39,8 @@ struct walk_step {
     bool may_pause;
     uint64_t key_bytes; /* of the multi-key reads in this step */
     bool has_paused;
-    bool is_admitted; /* The current command has begun to walk. */
+    bool is_admitted;        /* The current command has begun to walk. */
+    uint64_t skipped_before; /* rows_tombstones_skipped() at that point */
     uint64_t work;
     uint64_t projects; /* one bit, chosen by ID, for each project that has walked */
 };
@@ -217,6 +218,9 @@ void key_walk_begin(struct key_walk *walk, struct machine *machine, const struct
 enum error_code key_walk_next(struct key_walk *walk, struct slice *key, bool *found,
                               struct error *error);
 void key_walk_end(struct key_walk *walk);
+/* Whether the current command has skipped so many tombstones that it should end its page. A pause
+ * cannot bound those in ranges that are too short or too many to be cached (node/rows/gaps.h). */
+bool key_walk_should_stop(const struct machine *machine);
 /* Sets `end` to the first string after all keys with the prefix, or empties it if there is none. */
 void key_prefix_end(struct slice prefix, struct buffer *end);
 /* Finds the last key in [from, end). `out` stays empty if there is none. */

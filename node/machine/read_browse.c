@@ -63,7 +63,8 @@ static void add(struct browsing *browsing, struct slice name, bool is_folder) {
 
 static bool has_room(const struct browsing *browsing) {
     return browsing->n_found < browsing->most && browsing->steps < LIMIT_SCAN_KEYS &&
-           browsing->bytes < LIMIT_SCAN_BYTES && browsing->match_steps < READ_MATCH_STEPS;
+           browsing->bytes < LIMIT_SCAN_BYTES && browsing->match_steps < READ_MATCH_STEPS &&
+           (browsing->steps == 0 || !key_walk_should_stop(browsing->machine));
 }
 
 /* Takes keys up to the next folder, the end of the page or that of the prefix. */

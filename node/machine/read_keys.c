@@ -64,7 +64,8 @@ static enum error_code search_cursor(struct machine *machine, const struct proje
     while ((code = key_walk_next(&walk, &key, &found, error)) == ERROR_NONE && found) {
         bool is_it = cursor_of(project, key) == cursor;
         bytes += key.size;
-        if (is_it || ++keys == LIMIT_SEARCH_KEYS || bytes >= LIMIT_SEARCH_BYTES) {
+        if (is_it || ++keys == LIMIT_SEARCH_KEYS || bytes >= LIMIT_SEARCH_BYTES ||
+            key_walk_should_stop(machine)) {
             buffer_append_slice(&page->place, key);
             buffer_put_u8(&page->place, 0); /* no key lies between the two */
             page->cursor = is_it ? 0 : cursor;
@@ -116,7 +117,7 @@ static enum error_code fill_page(struct machine *machine, const struct project *
     bool found;
     while ((code = key_walk_next(&walk, &key, &found, error)) == ERROR_NONE && found) {
         if (live == most_keys || examined == LIMIT_SCAN_KEYS || bytes >= LIMIT_SCAN_BYTES ||
-            match_steps >= READ_MATCH_STEPS) {
+            match_steps >= READ_MATCH_STEPS || (examined > 0 && key_walk_should_stop(machine))) {
             end_page(machine, project, buffer_slice(&last), key, page);
             break;
         }

@@ -145,6 +145,8 @@ struct rows_walk *rows_walk_range(struct rows *rows, struct row_place from, stru
  * renews. A walk that exceeds it fails with ERROR_BUSY, and gets further when it is repeated. This
  * depends on the replica's files, so pauses must not be allowed while entries are applied. */
 void rows_allow_pauses(struct rows *rows, bool is_allowed);
+/* The number of tombstones that range walks have stepped over one by one. */
+uint64_t rows_tombstones_skipped(const struct rows *rows);
 /* The next row at or behind `from`, or the one before the place where the walk stands; *found is
  * false at the end. A walk goes one way only. Place and row live until the next call. */
 enum error_code rows_walk_next(struct rows_walk *walk, bool *found, struct row_place *place,

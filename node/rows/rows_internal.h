@@ -41,6 +41,7 @@ struct walk_budget {
     unsigned pauses; /* in close succession, the last of them in `paused_step` */
     uint64_t paused_step;
     uint64_t visited; /* rows and tombstones that walks have read or sorted */
+    uint64_t skipped; /* see rows_tombstones_skipped() */
 };
 
 struct rows {

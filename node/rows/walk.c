@@ -35,6 +35,10 @@ void rows_allow_pauses(struct rows *rows, bool is_allowed) {
     rows->walks.has_budget = false;
 }
 
+uint64_t rows_tombstones_skipped(const struct rows *rows) {
+    return rows->walks.skipped;
+}
+
 static void grant_budget(struct rows *rows) {
     struct walk_budget *walks = &rows->walks;
     if (walks->has_budget) {
@@ -161,6 +165,7 @@ static enum error_code skip_tombstone(struct rows_walk *walk, struct error *erro
         return join_begin(join, buffer_slice(join->goes_back ? &known->low : &known->high),
                           join->goes_back, error);
     }
+    join->rows->walks.skipped++;
     enum error_code code =
         ++walk->gap.tombstones % slice_work() == 0 ? record_gap(walk, error) : ERROR_NONE;
     return code == ERROR_NONE ? join_next(join, error) : code;

@@ -1,4 +1,5 @@
 /* Rows that were changed in memory and are not in files yet, beside those that are. */
+#include "base/number.h"
 #include "base/prng.h"
 #include "node/machine/machine_internal.h"
 #include "tests/unit/file_looks.h"
@@ -307,5 +308,58 @@ TEST_WITH(a_costly_pattern_ends_a_scan_page_early, setup, teardown) {
     result_free(&result);
     result = fixture_read(&f, COMMAND_KEYS, 0, "p", &args[2], 1);
     assert_int_equal(result.code, ERROR_TOOBIG);
+    result_free(&result);
+}
+
+static struct result read_in_one_step(enum command_kind kind, const struct slice *args,
+                                      uint32_t n_args) {
+    uint64_t before = rows_tombstones_skipped(f.machine->rows);
+    machine_allow_pauses(f.machine, true);
+    struct result result = fixture_read(&f, kind, 0, "p", args, n_args);
+    assert_false(machine_read_has_paused(f.machine));
+    machine_allow_pauses(f.machine, false);
+    assert_in_range(rows_tombstones_skipped(f.machine->rows) - before, 1, 66000);
+    return result;
+}
+
+TEST_WITH(tombstones_that_cannot_be_cached_end_a_page_early, setup, teardown) {
+    enum { KEYS = 90000, PERIOD = 30 };
+    char key[16];
+    for (unsigned i = 0; i < 2 * KEYS;) {
+        at(1);
+        do {
+            snprintf(key, sizeof key, "%05u", i % KEYS);
+            if (i < KEYS) {
+                batch_set(&f.batch, "p", slice_of(key), slice_of("v"), 0, COMMAND_EXPIRY_NONE, 0);
+            } else if (i % PERIOD != 0) {
+                batch_delete(&f.batch, "p", (struct slice[]){slice_of(key)}, 1);
+            }
+        } while (++i % 1000 != 0);
+        apply_only();
+        if (i % KEYS == 0) {
+            assert_int_equal(machine_commit_at_once(f.machine, NULL), ERROR_NONE);
+        }
+    }
+    uint8_t cursor[8] = {0};
+    uint8_t count[8];
+    bytes_put_u64(count, KEYS);
+    const struct slice scan[] = {slice_make(cursor, 8), slice_make(count, 8), slice_of("*")};
+    unsigned n_keys = 0;
+    do {
+        struct result result = read_in_one_step(COMMAND_SCAN, scan, 3);
+        struct reader page = reader_make(buffer_slice(&result.data));
+        int64_t next = 0;
+        assert_int_equal(reader_u32(&page), 2);
+        assert_int_equal(reader_u8(&page), RESULT_TAG_BULK);
+        assert_true(number_parse_integer(reader_bytes(&page), &next));
+        assert_int_equal(reader_u8(&page), RESULT_TAG_ARRAY);
+        n_keys += reader_u32(&page);
+        bytes_put_u64(cursor, (uint64_t)next);
+        result_free(&result);
+    } while (bytes_get_u64(cursor) != 0);
+    assert_int_equal(n_keys, KEYS / PERIOD);
+    const struct slice browse[] = {slice_of(""), slice_of(""), slice_of("*x"), slice_of(""),
+                                   scan[1]};
+    struct result result = read_in_one_step(COMMAND_BROWSE, browse, 5);
     result_free(&result);
 }
