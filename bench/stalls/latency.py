@@ -87,14 +87,14 @@ def mass_expiry(trial: Trial) -> Cost:
             give_up("the keys expired before the measurement began; is the machine busy?")
         wait_until(lambda: trial.call("DBSIZE") == 0, "the purge", 600)
 
-    at_s = time.time() + 10 + trial.keys / 20_000
+    at_s = time.time() + 5 + trial.keys / 30_000
     trial.fill("PXAT", int(at_s * 1000))
     return observe(trial, trial.keys, await_purge, at_s=at_s)
 
 
 def walk_after_deletes(command: Command, trial: Trial) -> Cost:
     """The calls grow with the keys, because the first one has to pass each tombstone once."""
-    trial.fill()
+    trial.load()
     # Without these values, the deletes alone would trigger a compaction by size.
     trial.send((("SET", f"z{i}", bytes(1 << 20)) for i in range(trial.keys // 4000)), 4)
     trial.settle()

@@ -33,7 +33,7 @@ def put(trial: Trial, numbers: range | list[int], size: int) -> None:
 
 def renew(trial: Trial, count: int, size: int, command: str, *options: str | int) -> Usage:
     numbers = range(0, trial.keys, trial.keys // count)
-    trial.fill()
+    trial.load()
     put(trial, numbers, size)
     trial.settle()
     before = trial.files()
@@ -132,7 +132,7 @@ def interleaved_backup(trial: Trial) -> Usage:
 def backup_after_restore(trial: Trial) -> Usage:
     node = trial.cluster[1]
     binary = node.binary or Options.binary
-    trial.fill()
+    trial.load()
     put(trial, range(trial.keys // 50), 4000)
     backup = back_up(trial)
     node.stop()

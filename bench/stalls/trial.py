@@ -47,6 +47,11 @@ class Trial:
     def fill(self, *options: str | int) -> None:
         self.send(("SET", key(i), bytes(100), *options) for i in range(self.keys))
 
+    def load(self) -> None:
+        """Writes the same keys as fill(), but faster."""
+        for some in numbers_in_batches(self.keys, PIPELINE):
+            self.call("MSET", *(word for i in some for word in (key(i).encode(), bytes(100))))
+
     def flush(self) -> None:
         """Restarts the cluster, because a graceful shutdown flushes the memtables."""
         self.client.close()
