@@ -100,6 +100,10 @@ SCENARIO_SEEDS(expiry_resumes_after_a_purge_entry_is_lost, 3) {
     part_network(0);
     UNTIL(shard_of(leader)->state.applied_index > last);
     EXPECT(shard_of(leader)->state.keys == 1);
+    /* Each direction of the link recovers with its own retransmission, and a transfer needs both.
+     */
+    const struct group *successor = group_of(cluster_node((unsigned)group_leader(other)), 0);
+    UNTIL(group_match(successor, leader->id) > last);
     EXPECT_ANSWER("OK", (unsigned)group_leader(other), "CLUSTER TRANSFER 0 %u", leader->id);
     UNTIL(shard_of(leader)->state.keys == 0);
     EXPECT_NEXT("nil", reader);

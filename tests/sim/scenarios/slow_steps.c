@@ -4,6 +4,7 @@
 #include <unistd.h>
 
 #include "node/server/state.h"
+#include "tests/sim/held.h"
 #include "tests/sim/scenario.h"
 #include "tests/sim/uv.h"
 
@@ -29,7 +30,13 @@ SCENARIO(slow_steps_are_counted) {
     EXPECT(node->server->status.slow_loop_steps == on_loop + 1);
     EXPECT(slow_steps_count(SLOW_STEP_WORKER) == on_worker);
 
-    node->host->disk->faults.sync_ns = SIM_S;
+    /* Only the last sync of a flush runs on the state machine's thread. */
+    (void)hold_commit(node, true);
     run_in_node(node, flush, &node->server->shards[0]);
+    UNTIL(hold_commit(node, true));
+    node->host->disk->faults.holds = true;
+    (void)hold_commit(node, false);
+    run_for_ms(2 * (uint64_t)SLOW_STEP_MS);
+    node->host->disk->faults.holds = false;
     UNTIL(node->server->status.slow_worker_steps > on_worker);
 }
