@@ -304,8 +304,10 @@ static enum error_code merge(struct merge_step *step, struct error *error) {
     struct join join = {.rows = step->rows, .dead = &step->change.dead};
     add_runs(step, &join);
     enum error_code code = join_begin(&join, buffer_slice(&step->change.since), false, error);
+    /* The values that the first row hides do not count, so that every step makes progress. */
+    size_t most_dead = dead_count(&step->change.dead) + THRESHOLD(STEP_DEAD_VALUES);
     while (code == ERROR_NONE && join.row != NULL && !has_written_enough(step) &&
-           dead_count(&step->change.dead) < THRESHOLD(STEP_DEAD_VALUES) &&
+           dead_count(&step->change.dead) < most_dead &&
            (step->rewrites_all || !join_is_through(&join))) {
         code = take_row(step, join.row, error);
         code = code == ERROR_NONE ? join_next(&join, error) : code;

@@ -605,3 +605,65 @@ static void write_numbered_on_full_disk(void *data) {
 SCENARIO(sessions_survive_failed_commits) {
     run_whole(write_numbered_on_full_disk, NULL);
 }
+
+static void expire_sessions_on_full_disk(void *data) {
+    (void)data;
+    open_machine();
+    begin();
+    fixture_add_levels(&f.batch);
+    for (unsigned session = 1; session <= MACHINE_PURGE_STEP + 1; session++) {
+        add_open(session, TTL_MS);
+    }
+    add_swap(1, 1, "k", 3000, 'a');
+    add_swap(1, 2, "k", 3000, 'b');
+    fixture_apply_only(&f);
+    must_work(machine_commit(f.machine, &f.error));
+    now_ms += 2 * (uint64_t)TTL_MS;
+    for (unsigned step = 0; step < 2; step++) {
+        EXPECT(machine_state(f.machine).sessions > 0);
+        begin();
+        fixture_apply_only(&f);
+        uint64_t digest = machine_state(f.machine).digest;
+        fill_after(0, true);
+        EXPECT(machine_commit(f.machine, &f.error) == ERROR_NOSPACE);
+        make_room();
+        fixture_reopen(&f);
+        fixture_recount(&f);
+        EXPECT(machine_state(f.machine).digest == digest);
+    }
+    EXPECT(machine_state(f.machine).sessions == 0);
+    fixture_end(&f);
+}
+
+/* More sessions expire than one entry purges, so the shard is reopened with expired ones. */
+SCENARIO(expired_sessions_are_purged_across_failed_flushes_and_restarts) {
+    run_whole(expire_sessions_on_full_disk, NULL);
+}
+
+static void compact_one_overwritten_key(void *data) {
+    enum { VERSIONS = 12, STEPS_MAX = 200 };
+    bool did = true;
+    (void)data;
+    open_machine();
+    for (unsigned i = 0; i < VERSIONS; i++) {
+        begin();
+        batch_set(&f.batch, "p", slice_of("k"), slice_of("a value in a blob file"), 0,
+                  COMMAND_EXPIRY_NONE, 0);
+        fixture_apply_only(&f);
+        machine_begin_commit(f.machine);
+        must_work(machine_write_commit(f.machine, &f.error));
+        must_work(machine_end_commit(f.machine, true, &f.error));
+    }
+    for (unsigned steps = 0; did; steps++) {
+        EXPECT(steps < STEPS_MAX);
+        must_work(machine_merge(f.machine, true, &did, &f.error));
+        must_work(machine_list_merged(f.machine, &f.error));
+    }
+    fixture_recount(&f);
+    fixture_end(&f);
+}
+
+SCENARIO(compaction_ends_when_one_key_has_more_dead_values_than_a_step_allows) {
+    thresholds_minimize();
+    run_whole(compact_one_overwritten_key, NULL);
+}
