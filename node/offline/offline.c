@@ -216,7 +216,11 @@ static enum error_code lock_empty(const struct config *config, int *lock, struct
                          "an empty directory; move this one away",
                          config->data_dir, identity.node_id, identity.cluster);
     }
-    return code;
+    if (code == ERROR_NONE && files_exists(config->data_dir, "/identity")) {
+        *error = none; /* The file is unreadable, but the directory still belongs to a node. */
+        return none.code;
+    }
+    return code == ERROR_NONE ? restore_mark_incomplete(config->data_dir, error) : code;
 }
 
 /* `moves`: the backup is not needed any more. */
@@ -304,6 +308,12 @@ int offline_restore(const struct source_wish *wish, uint64_t versions_above,
     if (!is_backup && lock >= 0) {
         backups_drop_fetched(scratch);
     }
+    if (code == ERROR_NONE) {
+        code = restore_clear_incomplete(config->data_dir, &error);
+    } else if (lock >= 0 && !files_exists(config->data_dir, "/identity")) {
+        /* The restore was refused before it had put anything in place. */
+        (void)restore_clear_incomplete(config->data_dir, NULL);
+    }
     if (lock >= 0) {
         close(lock);
     }
@@ -387,7 +397,8 @@ static enum error_code recover(const struct config *config, uint64_t versions_ab
                          "take `reader` out of its configuration first",
                          config->node_id);
     }
-    enum error_code code = identity_read(config->data_dir, &identity, error);
+    enum error_code code = restore_check_complete(config->data_dir, error);
+    code = code == ERROR_NONE ? identity_read(config->data_dir, &identity, error) : code;
     code = code == ERROR_NONE ? identity_lock(config->data_dir, &lock, error) : code;
     code = code == ERROR_NONE ? identity_open(config->data_dir, config->cluster, config->node_id,
                                               config->shards, &identity, error)

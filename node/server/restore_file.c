@@ -1,9 +1,15 @@
 #include "node/server/restore_file.h"
 
+#include <errno.h>
+
+#include "base/mem.h"
+#include "os/files.h"
+#include "os/fs.h"
 #include "raft/whole_file.h"
 
 static const char name[] = "restore";
 static const char magic[] = "IKVRESTO";
+static const char incomplete[] = "/restore-incomplete";
 
 bool restore_file_parse(struct reader *body, struct restore_record *record) {
     struct restore_poll *poll = &record->poll;
@@ -51,4 +57,30 @@ enum error_code restore_file_save(const char *dir, const struct restore_record *
     enum error_code code = whole_file_replace(dir, name, &bytes, error);
     buffer_free(&bytes);
     return code;
+}
+
+enum error_code restore_mark_incomplete(const char *dir, struct error *error) {
+    char *path = files_join(dir, incomplete);
+    enum error_code code = fs_replace(path, slice_of("")) == 0
+                               ? ERROR_NONE
+                               : error_set_errno(error, errno, "cannot create %s", path);
+    mem_free(path);
+    return code;
+}
+
+enum error_code restore_clear_incomplete(const char *dir, struct error *error) {
+    char *path = files_join(dir, incomplete);
+    enum error_code code = files_remove(path, "", error);
+    code = code == ERROR_NONE ? files_sync_directory_of(path, error) : code;
+    mem_free(path);
+    return code;
+}
+
+enum error_code restore_check_complete(const char *dir, struct error *error) {
+    return files_exists(dir, incomplete)
+               ? error_set(error, ERROR_INVALID,
+                           "the restore into %s has not finished: if it was interrupted, empty the "
+                           "directory and run it again",
+                           dir)
+               : ERROR_NONE;
 }

@@ -25,3 +25,10 @@ enum error_code restore_file_load(const char *dir, bool must_exist, struct resto
 /* Blocks until the record is durable. */
 enum error_code restore_file_save(const char *dir, const struct restore_record *record,
                                   struct error *error);
+
+/* The empty file `restore-incomplete` exists while `invoke-kvd restore` fills the directory.
+ * Without it, a node would take the remains of an interrupted restore for a new, empty cluster. */
+enum error_code restore_mark_incomplete(const char *dir, struct error *error);
+enum error_code restore_clear_incomplete(const char *dir, struct error *error);
+/* Returns ERROR_INVALID if the file exists. */
+enum error_code restore_check_complete(const char *dir, struct error *error);

@@ -732,6 +732,7 @@ enum error_code server_open(struct server **out, struct uv_loop_s *loop, struct 
     server_memory_open(server);
     enum error_code code = credentials_load(&server->credentials, config, error);
     code = code != ERROR_NONE ? code : tls_files_load(&server->tls, config, error);
+    code = code != ERROR_NONE ? code : restore_check_complete(config->data_dir, error);
     code = code != ERROR_NONE ? code : open_data_dir(server, error);
     code = code != ERROR_NONE ? code : server_open_restore(server, error);
     code = code != ERROR_NONE ? code : open_log(server, error);
