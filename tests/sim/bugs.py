@@ -244,6 +244,9 @@ BUGS: dict[str, tuple[str, ...]] = {
         "a restored cluster continues from the log indexes of its backup", "node/server/restore.c",
         "job->base_index = server->restore.saved.chosen;",
         "job->base_index = server->shards[i].state.applied_index;"),
+    "partial-restore-starts": (
+        "a node starts on the remains of an interrupted restore", "scenario/interrupted_restore",
+        "node/server/restore_file.c", "files_exists(dir, incomplete)", "false"),
     "recover-reuses-versions": (
         "a forced recovery continues from the log indexes of the surviving node",
         "node/offline/offline.c", "restore_base(floor, wall_ms);", "floor.index + 1;"),

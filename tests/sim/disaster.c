@@ -7,6 +7,7 @@
 
 #include "base/backup.h"
 #include "node/offline/offline.h"
+#include "node/server/server.h"
 #include "node/server/state.h"
 #include "os/fs.h"
 #include "tests/sim/scenario.h"
@@ -266,4 +267,52 @@ bool disaster_rebuild(void) {
     }
     UNTIL(cluster_is_even());
     return true;
+}
+
+/* ---- interrupted restores ---- */
+
+static void start_if_complete(void *data) {
+    bool *has_started = data;
+    struct error error = {0};
+    struct server *server = NULL;
+    uv_loop_t loop;
+    process_current()->node = survivor;
+    uv_loop_init(&loop);
+    *has_started = server_open(&server, &loop, &survivor->config, &error) == ERROR_NONE;
+    if (*has_started) {
+        uint64_t missing = 0;
+        for (unsigned k = 0; k < SIM_SHARDS; k++) {
+            missing += manifest.shards[k].keys;
+            missing -= k < server->n_shards ? workers_initial_state(server->workers, k).keys : 0;
+        }
+        EXPECT(missing == 0 && server->identity.standing == IDENTITY_RESTORING);
+    } else {
+        EXPECT(strstr(error.message, "has not finished") != NULL);
+    }
+    process_kill(process_current(), "killed");
+}
+
+void disaster_interrupt_restores(unsigned n_shards) {
+    enum { STEPS = 24 };
+    bool has_started = false;
+    unsigned refusals = 0;
+    insert_copy(survivor, image);
+    struct disk *backup = survivor->host->disk;
+    EXPECT(run_tool(survivor, back_up, backup, 0) > 0);
+    uint64_t calls = 0;
+    for (unsigned i = 0; i <= STEPS; i++) { /* The first restore is not interrupted. */
+        insert_copy(survivor, backup);
+        survivor->config.shards = n_shards;
+        uint64_t made = run_tool(survivor, restore, &survivor->config, calls * i / STEPS);
+        calls = i == 0 ? made : calls;
+        struct disk *disk = survivor->host->disk;
+        disk_lose_power(disk);
+        if (i == 0 || disk_find(disk, "/data/identity") != NULL ||
+            disk_find(disk, "/data/resharding") != NULL) {
+            (void)run_tool(survivor, start_if_complete, &has_started, 0);
+            EXPECT(has_started || i > 0);
+            refusals += !has_started;
+        }
+    }
+    EXPECT(refusals > 0);
 }

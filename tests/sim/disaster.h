@@ -13,3 +13,7 @@ void disaster_note_versions(void);
 /* All nodes must be down. Returns true if a new cluster is running, and false if there is no image
  * or the image lacks a shard. */
 bool disaster_rebuild(void);
+/* Restores a backup of the image into `n_shards` shards, and crashes the restore at evenly spaced
+ * disk calls. The node must then refuse to start, unless it has all keys. All nodes must be down.
+ */
+void disaster_interrupt_restores(unsigned n_shards);

@@ -78,8 +78,8 @@ static void names_change(struct disk *disk, struct disk_names *names,
         names_remove(disk, names, change->path);
         break;
     case NAME_MOVED:
-        names_remove(disk, names, change->path);
-        names_set(disk, names, change->to, change->inode);
+        names_remove(disk, names, change->from);
+        names_set(disk, names, change->path, change->inode);
         break;
     }
 }
@@ -152,8 +152,8 @@ int disk_rename(struct disk *disk, const char *from, const char *to) {
     if (change.inode == disk_find(disk, to)) {
         return 0; /* POSIX keeps both names if they are links to one file. */
     }
-    snprintf(change.path, sizeof change.path, "%s", from);
-    snprintf(change.to, sizeof change.to, "%s", to);
+    snprintf(change.path, sizeof change.path, "%s", to);
+    snprintf(change.from, sizeof change.from, "%s", from);
     note_change(disk, change);
     names_change(disk, &disk->names, &change);
     return 0;
@@ -191,6 +191,15 @@ int disk_unlink(struct disk *disk, const char *path) {
     note_change(disk, change);
     names_change(disk, &disk->names, &change);
     return 0;
+}
+
+bool disk_has_entries(const struct disk *disk, const char *dir) {
+    for (size_t i = 0; i < disk->names.n; i++) {
+        if (path_is_in(disk->names.items[i].path, dir)) {
+            return true;
+        }
+    }
+    return false;
 }
 
 int disk_sync_dir(struct disk *disk, const char *dir) {
@@ -290,6 +299,36 @@ static void grow(uint8_t **data, uint64_t *capacity, uint64_t size) {
     }
 }
 
+static void zero_range(uint8_t *data, uint64_t capacity, uint64_t from, uint64_t to) {
+    uint64_t end = to < capacity ? to : capacity;
+    if (from < end) {
+        memset(data + from, 0, end - from);
+    }
+}
+
+static void copy_out(uint8_t *to, const struct inode *inode, uint64_t offset, size_t size) {
+    size_t stored = offset < inode->capacity ? (size_t)(inode->capacity - offset) : 0;
+    stored = size < stored ? size : stored;
+    if (stored > 0) {
+        memcpy(to, inode->data + offset, stored);
+    }
+    zero_range(to, size, stored, size);
+}
+
+static void copy_in(struct inode *inode, uint64_t offset, const uint8_t *from, size_t size) {
+    if (from[0] == 0 && memcmp(from, from + 1, size - 1) == 0) {
+        zero_range(inode->data, inode->capacity, offset, offset + size);
+    } else {
+        grow(&inode->data, &inode->capacity, offset + size);
+        memcpy(inode->data + offset, from, size);
+    }
+}
+
+uint8_t *inode_bytes(struct inode *inode) {
+    grow(&inode->data, &inode->capacity, inode->size);
+    return inode->data;
+}
+
 static void mark_dirty(struct disk *disk, struct inode *inode, uint64_t from, uint64_t to) {
     uint64_t first = from / DISK_SECTOR;
     uint64_t end = (to + DISK_SECTOR - 1) / DISK_SECTOR;
@@ -315,14 +354,11 @@ static void mark_dirty(struct disk *disk, struct inode *inode, uint64_t from, ui
 static void write_back(struct inode *inode, uint64_t sector) {
     uint64_t from = sector * DISK_SECTOR;
     uint64_t to = from + DISK_SECTOR;
-    uint64_t end = to < inode->size ? to : inode->size;
-    grow(&inode->durable, &inode->durable_capacity, to);
-    if (from < end) {
-        memcpy(inode->durable + from, inode->data + from, end - from);
-    }
-    if (end < to) {
-        uint64_t tail = from > end ? from : end;
-        memset(inode->durable + tail, 0, to - tail);
+    if (from < inode->capacity) {
+        grow(&inode->durable, &inode->durable_capacity, to);
+        copy_out(inode->durable + from, inode, from, DISK_SECTOR);
+    } else {
+        zero_range(inode->durable, inode->durable_capacity, from, to);
     }
     inode->dirty[sector] = 0;
 }
@@ -348,7 +384,7 @@ ssize_t disk_read(struct disk *disk, struct inode *inode, void *data, size_t siz
         return 0;
     }
     size_t n = size < inode->size - offset ? size : (size_t)(inode->size - offset);
-    memcpy(data, inode->data + offset, n);
+    copy_out(data, inode, offset, n);
     return (ssize_t)n;
 }
 
@@ -368,10 +404,9 @@ int disk_resize(struct disk *disk, struct inode *inode, uint64_t size) {
     }
     if (size < inode->size) {
         keep_promised(inode, size, inode->size);
-        memset(inode->data + size, 0, inode->size - size);
+        zero_range(inode->data, inode->capacity, size, inode->size);
         mark_dirty(disk, inode, size, inode->size);
     }
-    grow(&inode->data, &inode->capacity, size);
     disk->used = disk->used + size - inode->size;
     inode->size = size;
     return 0;
@@ -386,7 +421,7 @@ int disk_punch_hole(struct disk *disk, struct inode *inode, uint64_t offset, uin
     if (offset < end) {
         cover("holes punched");
         keep_promised(inode, offset, end);
-        memset(inode->data + offset, 0, end - offset);
+        zero_range(inode->data, inode->capacity, offset, end);
         mark_dirty(disk, inode, offset, end);
     }
     return 0;
@@ -422,7 +457,7 @@ ssize_t disk_write(struct disk *disk, struct inode *inode, const void *data, siz
     }
     if (size > 0) {
         keep_promised(inode, offset, offset + size);
-        memcpy(inode->data + offset, data, size);
+        copy_in(inode, offset, data, size);
         mark_dirty(disk, inode, offset, offset + size);
     }
     return (ssize_t)size;
@@ -483,7 +518,6 @@ int disk_sync(struct disk *disk, struct inode *inode) {
     if (generation > inode->sync_ended) {
         inode->sync_ended = generation;
         inode->durable_size = size < inode->size ? size : inode->size;
-        grow(&inode->durable, &inode->durable_capacity, inode->durable_size);
     }
     return 0;
 }
@@ -517,17 +551,12 @@ static void inode_lose_power(struct disk *disk, struct inode *inode, double surv
     if (size != inode->durable_size && !kernel_chance(survives)) {
         size = inode->durable_size;
     }
-    grow(&inode->durable, &inode->durable_capacity, size);
-    grow(&inode->data, &inode->capacity, size);
-    if (size > 0) {
-        memcpy(inode->data, inode->durable, size);
+    uint64_t stored = size < inode->durable_capacity ? size : inode->durable_capacity;
+    if (stored > 0) {
+        copy_in(inode, 0, inode->durable, stored);
     }
-    if (inode->capacity > size) {
-        memset(inode->data + size, 0, inode->capacity - size);
-    }
-    if (inode->durable_capacity > size) {
-        memset(inode->durable + size, 0, inode->durable_capacity - size);
-    }
+    zero_range(inode->data, inode->capacity, stored, UINT64_MAX);
+    zero_range(inode->durable, inode->durable_capacity, stored, UINT64_MAX);
     disk->used = disk->used + size - inode->size;
     inode->size = size;
     inode->durable_size = size;
@@ -607,14 +636,15 @@ bool disk_flip_bit(struct disk *disk, const char *word, char *path, uint64_t *of
     struct inode *inode = name->inode;
     /* Where something was written, so that the flip is worth it. */
     uint64_t used = inode->size;
-    while (used > 1 && inode->data[used - 1] == 0) {
+    uint8_t *bytes = inode_bytes(inode);
+    while (used > 1 && bytes[used - 1] == 0) {
         used--;
     }
     *offset = kernel_random(used);
     uint8_t bit = (uint8_t)(1U << kernel_random(8));
-    inode->data[*offset] ^= bit;
+    bytes[*offset] ^= bit;
     grow(&inode->durable, &inode->durable_capacity, inode->size);
-    inode->durable[*offset] = inode->data[*offset];
+    inode->durable[*offset] = bytes[*offset];
     snprintf(path, DISK_PATH, "%s", name->path);
     return true;
 }

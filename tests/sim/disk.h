@@ -17,6 +17,8 @@
 enum { DISK_SECTOR = 512, DISK_PATH = 256 };
 #define DISK_FORGOTTEN UINT32_MAX
 
+/* `data` and `durable` may be shorter than the file, whose remaining bytes are zero. Preallocated
+ * log segments therefore cost no memory. */
 struct inode {
     unsigned refs; /* names and open files */
     bool is_dir;
@@ -55,7 +57,7 @@ enum name_change { NAME_SET, NAME_REMOVED, NAME_MOVED };
 struct pending_name {
     enum name_change change;
     char path[DISK_PATH];
-    char to[DISK_PATH]; /* NAME_MOVED */
+    char from[DISK_PATH]; /* NAME_MOVED, which becomes durable with the directory of `path` */
     struct inode *inode;
 };
 
@@ -103,7 +105,10 @@ int disk_rename(struct disk *disk, const char *from, const char *to);
 int disk_link(struct disk *disk, const char *from, const char *to);
 int disk_unlink(struct disk *disk, const char *path);
 unsigned disk_count_names(const struct disk *disk, const struct inode *inode);
+bool disk_has_entries(const struct disk *disk, const char *dir);
 int disk_sync_dir(struct disk *disk, const char *dir);
+/* Returns all bytes of the file, to inspect or corrupt them. */
+uint8_t *inode_bytes(struct inode *inode);
 void inode_ref(struct inode *inode);
 void inode_unref(struct disk *disk, struct inode *inode);
 ssize_t disk_read(struct disk *disk, struct inode *inode, void *data, size_t size, uint64_t offset);

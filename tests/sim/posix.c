@@ -285,6 +285,10 @@ int __wrap_unlink(const char *path) {
     return result_of(failure != 0 ? failure : disk_unlink(disk_here(), path));
 }
 
+int __wrap_rmdir(const char *path) {
+    return disk_has_entries(disk_here(), path) ? result_of(-ENOTEMPTY) : __wrap_unlink(path);
+}
+
 int __wrap_statvfs(const char *path, struct statvfs *info) {
     (void)path;
     const struct disk *disk = disk_here();

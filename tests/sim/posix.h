@@ -35,6 +35,7 @@ int __wrap_access(const char *path, int mode);
 int __wrap_mkdir(const char *path, mode_t mode);
 int __wrap_rename(const char *from, const char *to);
 int __wrap_link(const char *from, const char *to);
+int __wrap_rmdir(const char *path);
 int __wrap_unlink(const char *path);
 int __wrap_statvfs(const char *path, struct statvfs *info);
 DIR *__wrap_opendir(const char *path);

@@ -28,12 +28,12 @@ static const struct disk_name *pick_file(const struct disk *disk, const char *da
 }
 
 /* Most bytes are padding or schema text, so this picks a page and then a nonzero byte in it. */
-static uint64_t pick_offset(const struct inode *inode) {
+static uint64_t pick_offset(struct inode *inode) {
     uint64_t page = kernel_random(inode->size / PAGE_BYTES) * PAGE_BYTES;
     uint64_t chosen = page;
     uint64_t seen = 0;
     for (uint64_t at = page; at < page + PAGE_BYTES; at++) {
-        if (inode->data[at] != 0 && kernel_random(++seen) == 0) {
+        if (inode_bytes(inode)[at] != 0 && kernel_random(++seen) == 0) {
             chosen = at;
         }
     }
@@ -54,13 +54,13 @@ static void flip_once(const struct disk *disk, const struct machine_options *opt
     uint64_t offset = pick_offset(file.inode);
     uint8_t mask = (uint8_t)(1U << kernel_random(8));
     struct machine_state state;
-    file.inode->data[offset] ^= mask;
+    inode_bytes(file.inode)[offset] ^= mask;
     if (machine_verify(options, true, &state, &(struct error){0}) != ERROR_NONE) {
         cover("bit flips in shard files reported");
     } else if (!is_same(&state, intact)) {
         sim_fail("UNNOTICED a bit flip at %" PRIu64 " of %s changes the state", offset, file.path);
     }
-    file.inode->data[offset] ^= mask;
+    inode_bytes(file.inode)[offset] ^= mask;
 }
 
 static void flip_bits(void *disk) {

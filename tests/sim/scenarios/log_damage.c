@@ -21,9 +21,9 @@ static struct inode *file_called(const char *name) {
 }
 
 static uint8_t *byte_of(const char *name, uint64_t offset) {
-    const struct inode *inode = file_called(name);
+    struct inode *inode = file_called(name);
     ASSERT(offset < inode->size);
-    return inode->data + offset;
+    return inode_bytes(inode) + offset;
 }
 
 static uint8_t *segment_byte(uint32_t number, uint64_t offset) {
@@ -83,14 +83,14 @@ static struct outcome start_as(bool must_exist) {
             snprintf(kept[n].path, DISK_PATH, "%s", name->path);
             kept[n].size = name->inode->size;
             kept[n].data = sim_alloc(name->inode->size);
-            memcpy(kept[n++].data, name->inode->data, name->inode->size);
+            memcpy(kept[n++].data, inode_bytes(name->inode), name->inode->size);
         }
     }
     run_to_death(look, &outcome);
     for (unsigned i = 0; i < n; i++) {
         struct inode *inode = disk_find(disk, kept[i].path);
         if (inode != NULL && inode->size == kept[i].size) {
-            memcpy(inode->data, kept[i].data, kept[i].size);
+            memcpy(inode_bytes(inode), kept[i].data, kept[i].size);
         }
         sim_free(kept[i].data);
     }
@@ -209,13 +209,13 @@ static struct inode *take_away(const char *name) {
     return inode;
 }
 
-static void put_back(const char *name, const struct inode *taken) {
+static void put_back(const char *name, struct inode *taken) {
     char path[DISK_PATH];
     struct inode *inode;
     snprintf(path, sizeof path, LOG_DIR "/%s", name);
     EXPECT(disk_create(lone_disk(), path, false, &inode) == 0);
     EXPECT(disk_resize(lone_disk(), inode, taken->size) == 0);
-    memcpy(inode->data, taken->data, taken->size);
+    memcpy(inode_bytes(inode), inode_bytes(taken), taken->size);
 }
 
 SCENARIO(missing_segments) {
@@ -587,4 +587,35 @@ static void cut_while_written(void *data) {
 
 SCENARIO(a_segment_stays_for_entries_not_yet_told) {
     EXPECT(process_run(cut_while_written, NULL, 0, DIES_ALONE));
+}
+
+static void recycle_with_failures(void *data) {
+    const struct log_files files = {.storage = storage_posix(), .dir = LOG_DIR};
+    struct disk *disk = lone_disk();
+    struct log_spare spare = {.file = -1};
+    char name[LOG_SEGMENT_NAME];
+    unsigned dropped = 0;
+    (void)data;
+    log_segment_name(1, name);
+    log_spare_name(1, spare.name);
+    for (uint64_t call = 1; spare.file < 0; call++) {
+        disk_wipe(disk);
+        EXPECT(mkdir(LOG_DIR, 0700) == 0);
+        EXPECT(close(log_file_prepare(files.storage, LOG_DIR, name, LOG_BLOCK, true)) == 0);
+        EXPECT(disk_sync_dir(disk, LOG_DIR) == 0 && has_name(name));
+        disk->fails_after = call;
+        int result = log_file_retire(&files, 1, &spare);
+        disk->fails_after = 0;
+        EXPECT(result == 0 ? has_name(spare.name) == (spare.file >= 0) : spare.file < 0);
+        dropped += result == 0 && spare.file < 0;
+        disk_lose_power(disk);
+        EXPECT(result != 0 || !has_name(name));
+    }
+    EXPECT(dropped > 0);
+    die();
+}
+
+SCENARIO(a_recycled_segment_never_returns_whichever_call_fails) {
+    lone_disk()->faults.survives = 0;
+    run_to_death(recycle_with_failures, NULL);
 }

@@ -9,8 +9,9 @@
 #include "tests/sim/thresholds.h"
 
 static bool file_contains(const char *text) {
-    const struct inode *file = disk_find(lone_disk(), "/file");
-    return file != NULL && file->size == strlen(text) && memcmp(file->data, text, file->size) == 0;
+    struct inode *file = disk_find(lone_disk(), "/file");
+    return file != NULL && file->size == strlen(text) &&
+           memcmp(inode_bytes(file), text, file->size) == 0;
 }
 
 static void replace_with_failures(void *data) {
@@ -70,4 +71,15 @@ SCENARIO_SEEDS(replacing_a_lost_cluster_survives_crashes, 3) {
     }
     EXPECT(disaster_rebuild());
     EXPECT_ANSWER("a-long-value-0", leader_of(0)->id, "GET key-0");
+}
+
+/* The seed is the new number of shards, so the second one redistributes the projects. */
+SCENARIO_SEEDS(an_interrupted_restore_does_not_start_with_missing_keys, 2) {
+    found_cluster((struct cluster_options){.trailing_entries = 1});
+    settle_levels();
+    write_keys();
+    disaster_prepare(1);
+    run_for_ms(1);
+    node_kill(cluster_node(1), true);
+    disaster_interrupt_restores(scenario_seed());
 }

@@ -101,3 +101,18 @@ SCENARIO(another_successor_is_tried) {
     run_in_node(leader, try_in_vain, leader);
     UNTIL(cluster_leader(0) != 0 && cluster_leader(0) != leader->id);
 }
+
+SCENARIO(a_node_deletes_its_reserve_to_start_on_a_full_disk) {
+    found_cluster((struct cluster_options){0});
+    struct node *node = leader_of(0);
+    struct disk *disk = node->host->disk;
+    EXPECT_ANSWER("OK", 1, "SET a 1");
+    UNTIL(node->server->reserve.is_held);
+    node_kill(node, false);
+    disk->capacity = disk->used;
+    node_start(node);
+    EXPECT_ANSWER("1", leader_of(0)->id, "GET a");
+    EXPECT(disk_find(disk, "/data/reserve") == NULL);
+    disk->capacity = 8 * GIB;
+    UNTIL(node->server->reserve.is_held);
+}

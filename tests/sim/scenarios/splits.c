@@ -3,6 +3,8 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/wait.h>
+#include <unistd.h>
 
 #include "node/server/cluster.h"
 #include "node/server/places.h"
@@ -277,14 +279,30 @@ static bool lose_power_at(struct node *node, unsigned call) {
     return has_struck;
 }
 
+/* Works on a copy of the simulation, so that all calls share one setup. */
+static bool lose_power_in_copy(unsigned call) {
+    enum { WAS_DONE = 3 };
+    int status = 0;
+    fflush(stdout);
+    pid_t pid = fork();
+    if (pid == 0) {
+        bool has_struck = lose_power_at(cluster_node(1), call);
+        restart(cluster_node(1));
+        expect_done();
+        exit(has_struck ? 0 : WAS_DONE);
+    }
+    EXPECT(pid > 0 && waitpid(pid, &status, 0) == pid && WIFEXITED(status));
+    EXPECT(WEXITSTATUS(status) == 0 || WEXITSTATUS(status) == WAS_DONE);
+    return WEXITSTATUS(status) == 0;
+}
+
 /* Nobody else has what it loses. */
-SCENARIO_SEEDS(a_lone_node_loses_power_at_each_call_of_a_split, SPLIT_CALLS) {
+SCENARIO(a_lone_node_loses_power_at_each_call_of_a_split) {
     found_parent((struct cluster_options){0});
     plan_split(cluster_node(1));
-    bool has_struck = lose_power_at(cluster_node(1), scenario_seed());
-    EXPECT(!has_struck || scenario_seed() < SPLIT_CALLS);
-    restart(cluster_node(1));
-    expect_done();
+    for (unsigned call = 1; lose_power_in_copy(call); call++) {
+        EXPECT(call < SPLIT_CALLS);
+    }
 }
 
 SCENARIO_SEEDS(a_forced_recovery_completes_an_interrupted_split, SPLIT_CALLS / 40) {
