@@ -28,17 +28,19 @@ integration() {
 }
 
 # chaos MINUTES SEED: injects mixed faults into real processes. Without the privileges for network
-# and disk faults, the run is skipped.
+# and disk faults, the run still kills and pauses nodes.
 chaos() {
-    local reason=""
-    [ "$(id -u)" -eq 0 ] || reason="needs root, for network namespaces and mounts"
-    [ -z "$reason" ] && ! unshare --net true 2>/dev/null && reason="needs network namespaces"
-    [ -z "$reason" ] && [ ! -e /dev/fuse ] && reason="needs /dev/fuse"
-    if [ -n "$reason" ]; then
-        say "SKIPPED chaos/run: $reason"
+    local disk=fuse
+    if [ "$(id -u)" -ne 0 ]; then
+        say "SKIPPED network, disk and clock faults: they need root"
+    elif ! unshare --net true 2>/dev/null; then
+        say "SKIPPED chaos/run: as root, it needs network namespaces"
         return 0
+    elif [ ! -e /dev/fuse ]; then
+        say "SKIPPED disk faults: they need /dev/fuse"
+        disk=plain
     fi
-    chaos/run --minutes "$1" --seed "$2"
+    chaos/run --minutes "$1" --seed "$2" --disk $disk
 }
 
 # Installs the tools for an Ansible stage, or reports that the stage is skipped.

@@ -42,12 +42,16 @@ foreach(source ${UNIT_TESTS} base process)
   if(name IN_LIST ONE_THREAD)
     set_tests_properties(unit/${name} PROPERTIES LABELS one-thread TIMEOUT 1800)
   endif()
+  # scripts/soak repeats every test that takes a seed.
+  if(source IN_LIST UNIT_TESTS)
+    file(STRINGS ${source} takes_seed REGEX "tests_seed|IKV_TEST_SEED")
+    if(takes_seed)
+      set_property(TEST unit/${name} APPEND PROPERTY LABELS seeded)
+    endif()
+  endif()
 endforeach()
 # These begin first, also where ctest remembers no earlier run, so that none runs alone at the end.
 set_tests_properties(unit/client_requests unit/machine_model unit/rows PROPERTIES COST 100)
-# scripts/soak repeats these with new seeds.
-set_property(TEST unit/archive_writer unit/bit_flips unit/commit unit/machine_model unit/resp unit/rows
-             APPEND PROPERTY LABELS seeded)
 # For scripts/test --full.
 set_tests_properties(unit/machine_replace PROPERTIES LABELS long TIMEOUT 1800)
 
