@@ -1,8 +1,5 @@
 #include "protocol/cluster_health.h"
 
-#include <inttypes.h>
-#include <stdarg.h>
-#include <stdio.h>
 #include <string.h>
 
 const struct health_question health_now = {.lag_max = 10000};
@@ -12,101 +9,6 @@ const char *health_name(enum health health) {
     static const char *const names[] = {"good", "degraded", "down"};
     return names[health];
 }
-
-/* --- cures ------------------------------------------------------------------------------------ */
-
-/* The first part that the problem holds decides. Those of backups quote others, who may say
- * anything, and so come first. */
-static const struct cure {
-    enum { WARNING, CRITICAL } severity;
-    const char *part;
-    const char *cure;
-} cures[] = {
-    {WARNING, "backups fail on",
-     "Mend that, then try on that host: invoke-kv backup --check "
-     "/etc/invoke-kv/backup.conf"},
-    {WARNING, "archiving fails on",
-     "Mend that, then try on that host: invoke-kv backup --check "
-     "/etc/invoke-kv/backup.conf"},
-    {WARNING, "corrupt backup",
-     "Check the storage of the backup target, then run: invoke-kv backup --remove-corrupt "
-     "/etc/invoke-kv/backup.conf"},
-    {WARNING, "proved backup",
-     "Look at invoke-kv-backup.timer and its journal on each host. If no backups "
-     "are wanted: invoke-kv backup --forget /etc/invoke-kv/backup.conf"},
-    {WARNING, "is not archived", "Look at the journal of invoke-kv-archive on each host."},
-    {WARNING, "another cluster of this name",
-     "One side was restored or recovered: the other joins with an empty data directory (runbook: a "
-     "node lost its disk)."},
-    {CRITICAL, "lost its disk",
-     "Replace the node: invoke-kv cluster replace ID, then start it empty."},
-    {WARNING, "rebuild this node",
-     "Replace the node: invoke-kv cluster replace ID, then start it empty."},
-    {WARNING, "neighbouring levels", "Upgrade the node with the older release."},
-    {WARNING, "the cluster uses level", "Upgrade the node with the older release."},
-    {CRITICAL, "has expired",
-     "Put a new certificate in the place of the old one, and reload the node."},
-    {WARNING, "certificate",
-     "Put a new certificate in the place of the old one, and reload the node."},
-    {CRITICAL, "be read or written",
-     "Start one of them, or repair the network: half of the nodes or more are down or cut off. "
-     "Wipe nothing, it may hold the only copy."},
-    {CRITICAL, "can be written", "Make room on the disks, enlarge them, or delete keys."},
-    {WARNING, "no leader known",
-     "It passes after an election; if it stays, start the nodes that are down, or "
-     "repair the network."},
-    {CRITICAL, "disk nearly full", "Make room on the disk, enlarge it, or delete keys."},
-    {CRITICAL, "replicas differ",
-     "Keep all data directories, and replace the node whose digest in the log "
-     "differs from the other two."},
-    {WARNING, "waiting until all other nodes", "A first start: start the other nodes."},
-    {WARNING, "no member of the cluster", "Take it in: invoke-kv cluster add ID."},
-    {WARNING, "`node` line", "Write the missing `node` line into the configuration, and reload."},
-    {WARNING, "is down",
-     "Start it: systemctl start invoke-kv. The last line of its journal says why it "
-     "stopped."},
-    {WARNING, "tells the others nothing",
-     "Look at its journal: it may hang, or its links may be refused."},
-    {WARNING, "cannot talk to each other", "Open the port for nodes (7201) between them."},
-    {WARNING, "cannot reach node", "Open the port for nodes (7201) between them."},
-    {WARNING, "refuse", "The reason stands there; the runbook has a row for it."},
-    {WARNING, "has been splitting",
-     "It waits for a leader of the shard and of shard 0, for room on the disks of its voters, or "
-     "for "
-     "a change of its members to end."},
-    {WARNING, "is splitting", "Wait: it ends by itself."},
-    {WARNING, "is at work", "Wait: it ends by itself."},
-    {WARNING, "are changing", "Wait: it ends by itself."},
-    {WARNING, "the leadership of", "No action is needed. Requests wait for the new leader."},
-    {WARNING, " moving", "Wait: it ends by itself. invoke-kv cluster plan shows what is to come."},
-    {WARNING, "fewer than",
-     "Wait: copies are made by themselves. If not, invoke-kv cluster plan says why."},
-    {WARNING, "does not vote yet", "Wait: it votes once it has caught up."},
-    {WARNING, "installing a snapshot", "Wait: it ends by itself."},
-    {WARNING, "starting", "Wait: it ends by itself."},
-    {WARNING, "draining", "Wait: it stops, and hands its shards over."},
-    {WARNING, "behind",
-     "It catches up by itself; if not, its disk or link is slow: look for `a snapshot did "
-     "not arrive` in its journal."},
-    {WARNING, "other members than",
-     "Wait; if it stays, give the command again: invoke-kv cluster add or remove."},
-};
-
-static const struct cure *find_cure(const char *problem) {
-    for (size_t i = 0; i < sizeof cures / sizeof cures[0]; i++) {
-        if (strstr(problem, cures[i].part) != NULL) {
-            return &cures[i];
-        }
-    }
-    return NULL;
-}
-
-/* --- judging ---------------------------------------------------------------------------------- */
-
-enum {
-    NAMES_SIZE = 640, /* a list of all nodes, or of all of few shards */
-    NAMED_OF_MANY = 10
-};
 
 struct judging {
     const struct cluster_info *cluster;
@@ -121,38 +23,26 @@ struct judging {
     bool is_full;       /* disks */
     /* What is judged now concerns a reader, without which the cluster is as well as with it. */
     bool is_of_reader;
-    /* Of the problem that is found next: */
-    unsigned n_down;
-    const uint64_t *down;
 };
 
-__attribute__((format(printf, 3, 4))) static void found(struct judging *judging, enum health health,
-                                                        const char *format, ...) {
-    char text[INFO_REASON + 2 * NAMES_SIZE];
-    va_list arguments;
-    va_start(arguments, format);
-    vsnprintf(text, sizeof text, format, arguments);
-    va_end(arguments);
+static void report(struct judging *judging, enum health health, const struct reason *reason) {
     health = judging->is_of_reader ? HEALTH_GOOD : health;
     judging->health = health > judging->health ? health : judging->health;
     if (judging->tell != NULL) {
-        const struct cure *cure = find_cure(text);
-        const struct health_problem problem = {
-            .health = health,
-            .is_critical = cure != NULL && cure->severity == CRITICAL && !judging->is_of_reader,
-            .text = text,
-            .cure = cure != NULL ? cure->cure : "",
-            .n_down = judging->n_down,
-            .down = judging->down};
+        char text[2 * INFO_REASON];
+        bool has_cause = reason_table[reason->cause].advice != NULL;
+        const struct reason_info *info = &reason_table[has_cause ? reason->cause : reason->code];
+        const struct health_problem problem = {.health = health,
+                                               .is_critical =
+                                                   info->is_critical && !judging->is_of_reader,
+                                               .reason = reason,
+                                               .text = text,
+                                               .advice = info->advice};
+        reason_format(reason, false, text, sizeof text);
         judging->tell(judging->data, &problem);
     }
-    judging->n_down = 0;
 }
-
-/* For the name of the node that is judged. */
-static const char *kind_of(const struct judging *judging) {
-    return judging->is_of_reader ? ", a reader," : "";
-}
+#define FOUND(judging, health, ...) report(judging, health, &(struct reason){.code = __VA_ARGS__})
 
 /* Of any shard, in the eyes of its leader. True as well when no leader tells, or of placed
  * shards not that of shard 0, the only one that has all members. */
@@ -176,38 +66,10 @@ static bool is_member(const struct cluster_info *cluster, uint64_t id) {
 struct numbers {
     unsigned n;
     uint64_t list[INFO_SHARDS > INFO_NODES ? INFO_SHARDS : INFO_NODES];
-    char text[NAMES_SIZE];
 };
 
-/* "node 2", "shards 1, 4 and 7". */
-static const char *name_all(struct numbers *numbers, const char *one) {
-    size_t size = sizeof numbers->text;
-    size_t used = (size_t)snprintf(numbers->text, size, "%s%s ", one, numbers->n == 1 ? "" : "s");
-    for (unsigned i = 0; i < numbers->n && used < size; i++) {
-        const char *before = i == 0 ? "" : i + 1 == numbers->n ? " and " : ", ";
-        used += (size_t)snprintf(numbers->text + used, size - used, "%s%" PRIu64, before,
-                                 numbers->list[i]);
-    }
-    return numbers->text;
-}
-
-static bool has_many_shards(const struct cluster_info *cluster) {
-    return cluster->n_shards > LIMIT_FEW_SHARDS;
-}
-
-/* Of many, "shards 1, 4, 7 and 240 more". */
-static const char *name_shards(const struct cluster_info *cluster, struct numbers *shards) {
-    if (!has_many_shards(cluster) || shards->n <= NAMED_OF_MANY) {
-        return name_all(shards, "shard");
-    }
-    size_t size = sizeof shards->text;
-    size_t used = (size_t)snprintf(shards->text, size, "shards");
-    for (unsigned i = 0; i < NAMED_OF_MANY; i++) {
-        used += (size_t)snprintf(shards->text + used, size - used, "%s %" PRIu64, i > 0 ? "," : "",
-                                 shards->list[i]);
-    }
-    snprintf(shards->text + used, size - used, " and %u more", shards->n - NAMED_OF_MANY);
-    return shards->text;
+static struct reason_ids ids_of(const struct numbers *numbers) {
+    return (struct reason_ids){.ids = numbers->list, .n = numbers->n};
 }
 
 /* Without a majority for a shard its keys are out of reach, and each node says so in its way. */
@@ -229,21 +91,12 @@ static void judge_leaders(struct judging *judging, const bool *votes) {
             down.list[down.n++] = node->id;
         }
     }
-    if (shards.n == 0) {
-        return;
+    if (shards.n > 0) {
+        FOUND(judging, HEALTH_DOWN, down.n > 0 ? REASON_QUORUM_LOST : REASON_SHARDS_LEADERLESS,
+              .shards = {shards.list, shards.n, shards.n == cluster->n_shards},
+              .nodes = ids_of(&down), .detail = reason);
+        judging->is_leaderless = true;
     }
-    bool is_all = shards.n == cluster->n_shards;
-    const char *of = is_all ? "" : " of ";
-    const char *which = is_all ? "" : name_shards(cluster, &shards);
-    judging->n_down = down.n;
-    judging->down = down.list;
-    if (down.n == 0) {
-        found(judging, HEALTH_DOWN, "no key%s%s can be read or written: no node leads", of, which);
-    } else {
-        found(judging, HEALTH_DOWN, "no key%s%s can be read or written: %s %s down (%s)", of, which,
-              name_all(&down, "node"), down.n == 1 ? "is" : "are", reason);
-    }
-    judging->is_leaderless = true;
 }
 
 /* Requests only pause during a leader change, but it is the wrong moment to stop a node. */
@@ -255,42 +108,25 @@ static void judge_leader_changes(struct judging *judging) {
         }
     }
     if (shards.n > 0) {
-        found(judging, judging->question->is_about_members ? HEALTH_DEGRADED : HEALTH_GOOD,
-              "the leadership of %s is moving to another node",
-              name_shards(judging->cluster, &shards));
+        FOUND(judging, judging->question->is_about_members ? HEALTH_DEGRADED : HEALTH_GOOD,
+              REASON_LEADER_TRANSFER, .shards = ids_of(&shards));
     }
 }
 
 static bool is_full(const struct node_info *node) {
-    return node->is_up && strstr(node->unready, "disk nearly full") != NULL;
+    return node->is_up && node->unready_code == REASON_DISK_FULL;
 }
 
-/* One node that is full refuses the writes of the shards that it leads; of a majority, all. */
-static void judge_disks(struct judging *judging, const bool *votes) {
-    const struct cluster_info *cluster = judging->cluster;
-    struct numbers full = {0};
-    unsigned n = 0;
-    for (unsigned i = 0; i < cluster->n_nodes; i++) {
-        n += votes[i];
-        if (votes[i] && is_full(&cluster->nodes[i])) {
-            full.list[full.n++] = cluster->nodes[i].id;
-        }
-    }
-    if (2 * full.n > n) {
-        found(judging, HEALTH_DEGRADED, "no key can be written: the disk%s of %s %s nearly full",
-              full.n == 1 ? "" : "s", name_all(&full, "node"), full.n == 1 ? "is" : "are");
-        judging->is_full = true;
-    }
-}
-
-/* Most of the shard's voters have full disks; marks those in `is_cause`. */
-static bool is_unwritable(const struct cluster_info *cluster, unsigned shard, bool *is_cause) {
+/* Whether most of the shard's voters have full disks; marks those in `is_cause`. Without placement
+ * every shard has the voters in `voters`. */
+static bool is_unwritable(const struct cluster_info *cluster, unsigned shard, const bool *voters,
+                          bool *is_cause) {
     unsigned full[INFO_NODES];
     unsigned n_full = 0;
     unsigned n = 0;
     for (unsigned i = 0; i < cluster->n_nodes; i++) {
         const struct member_info *member = cluster_member(cluster, shard, cluster->nodes[i].id);
-        bool votes = member != NULL && member->votes;
+        bool votes = voters != NULL ? voters[i] : member != NULL && member->votes;
         n += votes;
         if (votes && is_full(&cluster->nodes[i])) {
             full[n_full++] = i;
@@ -302,14 +138,14 @@ static bool is_unwritable(const struct cluster_info *cluster, unsigned shard, bo
     return 2 * n_full > n;
 }
 
-/* Each shard has a majority of its own. A full node may be part of none, and so tells of itself. */
-static void judge_placed_disks(struct judging *judging) {
+/* With placement, a full node may block no shard, so judge_node() still reports it. */
+static void judge_disks(struct judging *judging, const bool *votes) {
     const struct cluster_info *cluster = judging->cluster;
     bool is_cause[INFO_NODES] = {false};
     struct numbers shards = {0};
     struct numbers full = {0};
     for (unsigned i = 0; i < cluster->n_shards; i++) {
-        if (is_unwritable(cluster, i, is_cause)) {
+        if (is_unwritable(cluster, i, judging->replicas == 0 ? votes : NULL, is_cause)) {
             shards.list[shards.n++] = i;
         }
     }
@@ -319,10 +155,9 @@ static void judge_placed_disks(struct judging *judging) {
         }
     }
     if (shards.n > 0) {
-        found(judging, HEALTH_DEGRADED,
-              "no key of %s can be written: the disk%s of %s %s nearly full",
-              name_shards(cluster, &shards), full.n == 1 ? "" : "s", name_all(&full, "node"),
-              full.n == 1 ? "is" : "are");
+        judging->is_full = judging->replicas == 0;
+        FOUND(judging, HEALTH_DEGRADED, REASON_SHARDS_READ_ONLY, .nodes = ids_of(&full),
+              .shards = {shards.list, shards.n, shards.n == cluster->n_shards});
     }
 }
 
@@ -333,44 +168,34 @@ static bool is_linked(const struct node_info *from, uint64_t to) {
     return link != NULL && link->is_up;
 }
 
-static void judge_silent(struct judging *judging, const struct node_info *node) {
-    judging->n_down = 1;
-    judging->down = &node->id;
-    found(judging, HEALTH_DEGRADED,
-          cluster_reaches(judging->cluster, node->id)
-              ? "node %" PRIu64
-                "%s tells the others nothing of itself, nor is it reached from here: %s"
-              : "node %" PRIu64 "%s is down: %s",
-          node->id, kind_of(judging), node->reason);
-}
-
 /* Its only complaint, or the first of its kind. */
 static bool is_told_already(const struct judging *judging, const struct node_info *node) {
     return (judging->is_full && is_full(node)) ||
-           (judging->is_leaderless && strstr(node->unready, "no leader known") != NULL);
+           (judging->is_leaderless && node->unready_code == REASON_NO_LEADER);
 }
 
 static void judge_node(struct judging *judging, const struct node_info *node) {
     if (!node->is_up) {
-        if (!judging->is_leaderless || cluster_reaches(judging->cluster, node->id)) {
-            judge_silent(judging, node);
+        bool is_connected = cluster_reaches(judging->cluster, node->id);
+        if (!judging->is_leaderless || is_connected) {
+            FOUND(judging, HEALTH_DEGRADED,
+                  is_connected ? REASON_NODE_UNRESPONSIVE : REASON_NODE_DOWN, .node = node->id,
+                  .nodes = {&node->id, 1, false}, .detail = node->reason,
+                  .is_of_read_replica = judging->is_of_reader);
         }
         return;
     }
-    bool is_unready = !node->is_ready && !is_told_already(judging, node);
-    if (is_unready && node->n_unready > 1) {
-        found(judging, HEALTH_DEGRADED, "node %" PRIu64 "%s is not ready: %s (1 of %u reasons)",
-              node->id, kind_of(judging), node->unready, node->n_unready);
-    } else if (is_unready) {
-        found(judging, HEALTH_DEGRADED, "node %" PRIu64 "%s is not ready: %s", node->id,
-              kind_of(judging), node->unready);
+    if (!node->is_ready && !is_told_already(judging, node)) {
+        FOUND(judging, HEALTH_DEGRADED, REASON_NODE_NOT_READY, .node = node->id,
+              .cause = node->unready_code, .detail = node->unready,
+              .n_more = node->n_unready > 0 ? node->n_unready - 1 : 0,
+              .is_of_read_replica = judging->is_of_reader);
     }
     if (node->order[0] != '\0') {
         /* Where shards are placed these are moves, which may take hours and weaken nothing. */
-        bool moves = judging->replicas > 0 && (strstr(node->order, "remove") != NULL ||
-                                               strstr(node->order, "drain") != NULL);
-        found(judging, moves ? HEALTH_GOOD : HEALTH_DEGRADED, "node %" PRIu64 " is at work: %s",
-              node->id, node->order);
+        bool moves = judging->replicas > 0 && node->order_empties_node;
+        FOUND(judging, moves ? HEALTH_GOOD : HEALTH_DEGRADED, REASON_MEMBERSHIP_CHANGE,
+              .node = node->id, .detail = node->order);
     }
 }
 
@@ -393,8 +218,8 @@ static bool judge_refusal(struct judging *judging, const struct node_info *node,
         return false;
     }
     bool is_same = judging->refusal != NULL && strcmp(judging->refusal, reason) == 0;
-    found(judging, HEALTH_DEGRADED, "node %" PRIu64 " refuses node %" PRIu64 "%s%s", node->id,
-          other->id, is_same ? " as well" : ": ", is_same ? "" : reason);
+    FOUND(judging, HEALTH_DEGRADED, REASON_PEER_REFUSED, .node = node->id, .peer = other->id,
+          .cause = reason_of(reason), .detail = is_same ? "same reason" : reason);
     judging->refusal = reason;
     return true;
 }
@@ -409,11 +234,10 @@ static void judge_pair(struct judging *judging, const struct node_info *a,
     bool there = is_linked(a, b->id);
     bool back = is_linked(b, a->id);
     if (!there && !back) {
-        found(judging, HEALTH_DEGRADED,
-              "nodes %" PRIu64 " and %" PRIu64 " cannot talk to each other", a->id, b->id);
+        FOUND(judging, HEALTH_DEGRADED, REASON_PEERS_DISCONNECTED, .node = a->id, .peer = b->id);
     } else if (!there || !back) {
-        found(judging, HEALTH_DEGRADED, "node %" PRIu64 " cannot reach node %" PRIu64,
-              there ? b->id : a->id, there ? a->id : b->id);
+        FOUND(judging, HEALTH_DEGRADED, REASON_PEER_UNREACHABLE, .node = there ? b->id : a->id,
+              .peer = there ? a->id : b->id);
     }
 }
 
@@ -448,27 +272,11 @@ static void judge_unlisted(struct judging *judging) {
     for (unsigned i = 0; root != NULL && i < node_info_shard(root, 0)->n_members; i++) {
         uint64_t id = node_info_shard(root, 0)->members[i].id;
         if (!is_listed(judging->cluster, id)) {
-            found(judging, HEALTH_DEGRADED,
-                  "node %" PRIu64 " is a member, and the node asked has no `node` line for it", id);
+            FOUND(judging, HEALTH_DEGRADED, REASON_NODE_NOT_CONFIGURED, .node = id);
         }
     }
 }
 
-/* Of the shards that are gathered in it; they are forgotten then. */
-static void tell_changes(struct judging *judging, struct numbers *changing, struct numbers *odd) {
-    if (changing->n > 0) {
-        found(judging, HEALTH_DEGRADED, "the members of %s are changing",
-              name_shards(judging->cluster, changing));
-    }
-    if (odd->n > 0) {
-        found(judging, HEALTH_DEGRADED, "%s %s other members than shard 0",
-              name_shards(judging->cluster, odd), odd->n == 1 ? "has" : "have");
-    }
-    changing->n = 0;
-    odd->n = 0;
-}
-
-/* A few are told of one by one, and many together. */
 static void judge_equal_shards(struct judging *judging) {
     const struct cluster_info *cluster = judging->cluster;
     struct numbers changing = {0};
@@ -481,11 +289,13 @@ static void judge_equal_shards(struct judging *judging) {
         if (leader != NULL && !has_members_of_root(cluster, i)) {
             odd.list[odd.n++] = i;
         }
-        if (!has_many_shards(cluster)) {
-            tell_changes(judging, &changing, &odd);
-        }
     }
-    tell_changes(judging, &changing, &odd);
+    if (changing.n > 0) {
+        FOUND(judging, HEALTH_DEGRADED, REASON_MEMBERS_CHANGING, .shards = ids_of(&changing));
+    }
+    if (odd.n > 0) {
+        FOUND(judging, HEALTH_DEGRADED, REASON_MEMBERS_DIFFER, .shards = ids_of(&odd));
+    }
 }
 
 /* `replicas`, as far as there are nodes. */
@@ -499,8 +309,8 @@ static unsigned voters_wanted(const struct judging *judging) {
     return n > 0 && n < judging->replicas ? n : judging->replicas;
 }
 
-/* Copies are promoted before others leave, so that a move is no fault. Returns the voters. One
- * of many that moves is added to `moving`. */
+/* Copies are promoted before others leave, so that a move is no fault. Returns the voters. A
+ * moving shard that is not reported individually is added to `moving`. */
 static unsigned judge_move(struct judging *judging, unsigned number, const struct shard_info *shard,
                            struct numbers *moving) {
     struct numbers to;
@@ -512,13 +322,10 @@ static unsigned judge_move(struct judging *judging, unsigned number, const struc
             to.list[to.n++] = shard->members[i].id;
         }
     }
-    bool moves = to.n > 0 || shard->is_changing || n_voters > judging->replicas;
-    if (moves && has_many_shards(judging->cluster)) {
+    if (to.n > 0 && judging->cluster->n_shards <= LIMIT_FEW_SHARDS) {
+        FOUND(judging, HEALTH_GOOD, REASON_SHARD_MOVING, .shard = number, .nodes = ids_of(&to));
+    } else if (to.n > 0 || shard->is_changing || n_voters > judging->replicas) {
         moving->list[moving->n++] = number;
-    } else if (to.n > 0) {
-        found(judging, HEALTH_GOOD, "shard %u is moving to %s", number, name_all(&to, "node"));
-    } else if (moves) {
-        found(judging, HEALTH_GOOD, "shard %u is moving", number);
     }
     return n_voters;
 }
@@ -535,12 +342,11 @@ static void judge_placed_shards(struct judging *judging) {
         }
     }
     if (moving.n > 0) {
-        found(judging, HEALTH_GOOD, "%s %s moving", name_shards(judging->cluster, &moving),
-              moving.n == 1 ? "is" : "are");
+        FOUND(judging, HEALTH_GOOD, REASON_SHARDS_MOVING, .shards = ids_of(&moving));
     }
     if (lacking.n > 0) {
-        found(judging, HEALTH_DEGRADED, "%s %s fewer than %u voters",
-              name_shards(judging->cluster, &lacking), lacking.n == 1 ? "has" : "have", wanted);
+        FOUND(judging, HEALTH_DEGRADED, REASON_UNDER_REPLICATED, .shards = ids_of(&lacking),
+              .limit = wanted);
     }
 }
 
@@ -572,13 +378,13 @@ static void judge_replicas(struct judging *judging, const struct node_info *node
         worst = lag > worst ? lag : worst;
     }
     if (n_voteless > 0) {
-        found(judging, HEALTH_DEGRADED, "node %" PRIu64 " does not vote yet in %u of %u shards",
-              node->id, n_voteless, cluster->n_shards);
+        FOUND(judging, HEALTH_DEGRADED, REASON_NODE_LEARNER, .node = node->id, .count = n_voteless,
+              .total = cluster->n_shards);
     }
     if (n_behind > 0) {
-        found(judging, HEALTH_DEGRADED,
-              "node %" PRIu64 "%s is behind in %u of %u shards, by up to %" PRIu64 " entries",
-              node->id, kind_of(judging), n_behind, cluster->n_shards, worst);
+        FOUND(judging, HEALTH_DEGRADED, REASON_NODE_LAGGING, .node = node->id, .count = n_behind,
+              .total = cluster->n_shards, .entries = worst,
+              .is_of_read_replica = judging->is_of_reader);
     }
 }
 
@@ -588,20 +394,7 @@ enum {
     MISSING_S = 6 * 3600,    /* no first backup takes longer */
     LATE_S = 36 * 3600,      /* one is made each day */
     ARCHIVE_LATE_S = 5 * 60, /* it is seconds behind */
-    SPAN_SIZE = 32
 };
-
-static const char *span(uint64_t seconds, char text[SPAN_SIZE]) {
-    uint64_t minutes = seconds / 60;
-    if (minutes < 120) {
-        snprintf(text, SPAN_SIZE, "%" PRIu64 " minute%s", minutes, minutes == 1 ? "" : "s");
-    } else if (minutes < 48 * 60) {
-        snprintf(text, SPAN_SIZE, "%" PRIu64 " hours", minutes / 60);
-    } else {
-        snprintf(text, SPAN_SIZE, "%" PRIu64 " days", minutes / (24 * 60));
-    }
-    return text;
-}
 
 /* The same one, told by another node. */
 static bool is_told(const struct cluster_info *cluster, unsigned before,
@@ -629,15 +422,15 @@ static void judge_troubles(struct judging *judging) {
                 continue;
             }
             if (strcmp(trouble->host, BACKUP_TARGET_HOST) == 0) {
-                found(judging, HEALTH_DEGRADED, "%s", trouble->reason);
+                FOUND(judging, HEALTH_DEGRADED, REASON_BACKUP_CORRUPT, .detail = trouble->reason);
                 continue;
             }
             bool is_same = reason != NULL && strcmp(reason, trouble->reason) == 0;
             bool is_first = reason == NULL && cluster_backups(cluster).is_missing;
-            found(judging, HEALTH_DEGRADED, "%s%s on %s%s%s",
-                  is_first ? "there is no backup yet: " : "",
-                  strcmp(trouble->task, "archive") == 0 ? "archiving fails" : "backups fail",
-                  trouble->host, is_same ? " as well" : ": ", is_same ? "" : trouble->reason);
+            enum reason_code code = is_first ? REASON_FIRST_BACKUP_FAILING : REASON_BACKUP_FAILING;
+            FOUND(judging, HEALTH_DEGRADED,
+                  strcmp(trouble->task, "archive") == 0 ? REASON_ARCHIVE_FAILING : code,
+                  .name = trouble->host, .detail = is_same ? "same reason" : trouble->reason);
             reason = trouble->reason;
         }
     }
@@ -646,18 +439,14 @@ static void judge_troubles(struct judging *judging) {
 static void judge_backups(struct judging *judging) {
     struct backup_summary backups = cluster_backups(judging->cluster);
     uint64_t behind_s = cluster_archive_age(judging->cluster);
-    char age[SPAN_SIZE];
     judge_troubles(judging);
     if (backups.is_missing && backups.age_s > MISSING_S) {
-        found(judging, HEALTH_DEGRADED, "there is no proved backup, though one is wanted for %s",
-              span(backups.age_s, age));
+        FOUND(judging, HEALTH_DEGRADED, REASON_BACKUP_MISSING, .seconds = backups.age_s);
     } else if (!backups.is_missing && backups.age_s > LATE_S) {
-        found(judging, HEALTH_DEGRADED, "the newest proved backup was begun %s ago",
-              span(backups.age_s, age));
+        FOUND(judging, HEALTH_DEGRADED, REASON_BACKUP_OVERDUE, .seconds = backups.age_s);
     }
     if (behind_s > ARCHIVE_LATE_S) {
-        found(judging, HEALTH_DEGRADED, "what was written in the last %s is not archived",
-              span(behind_s, age));
+        FOUND(judging, HEALTH_DEGRADED, REASON_ARCHIVE_LAGGING, .seconds = behind_s);
     }
 }
 
@@ -667,13 +456,12 @@ enum { SPLIT_SLOW_S = 3 /* most take less than one */, SPLIT_LATE_S = 5 * 60 };
 
 static void judge_split(struct judging *judging) {
     const struct node_info *node = cluster_open_split(judging->cluster);
-    char age[SPAN_SIZE];
     if (node != NULL && node->split_age_s >= SPLIT_LATE_S) {
-        found(judging, HEALTH_DEGRADED, "shard %" PRIu64 " has been splitting for %s",
-              node->split_parent, span(node->split_age_s, age));
+        FOUND(judging, HEALTH_DEGRADED, REASON_SPLIT_STUCK, .shard = node->split_parent,
+              .seconds = node->split_age_s);
     } else if (node != NULL && node->split_age_s >= SPLIT_SLOW_S) {
-        found(judging, HEALTH_GOOD, "shard %" PRIu64 " is splitting: its child is shard %" PRIu64,
-              node->split_parent, node->split_child);
+        FOUND(judging, HEALTH_GOOD, REASON_SPLITTING, .shard = node->split_parent,
+              .child = node->split_child);
     }
 }
 
@@ -697,12 +485,10 @@ static void judge_certificate(struct judging *judging, const struct node_info *n
                               const char *use, uint64_t until_s) {
     uint64_t now_s = judging->cluster->now_s;
     if (until_s > now_s && until_s <= now_s + CERTIFICATE_SOON_S) {
-        found(judging, HEALTH_GOOD,
-              "the certificate of node %" PRIu64 " for %s expires in %" PRIu64 " days", node->id,
-              use, (until_s - now_s) / 86400);
+        FOUND(judging, HEALTH_GOOD, REASON_CERTIFICATE_EXPIRING, .node = node->id, .name = use,
+              .seconds = until_s - now_s);
     } else if (until_s > 0 && until_s <= now_s) {
-        found(judging, HEALTH_GOOD, "the certificate of node %" PRIu64 " for %s has expired",
-              node->id, use);
+        FOUND(judging, HEALTH_GOOD, REASON_CERTIFICATE_EXPIRED, .node = node->id, .name = use);
     }
 }
 
@@ -729,11 +515,7 @@ static enum health judge(const struct cluster_info *cluster, const struct health
     }
     judge_leaders(&judging, votes);
     judge_leader_changes(&judging);
-    if (judging.replicas > 0) {
-        judge_placed_disks(&judging);
-    } else {
-        judge_disks(&judging, votes);
-    }
+    judge_disks(&judging, votes);
     for (unsigned i = 0; i < cluster->n_nodes; i++) {
         const struct node_info *node = &cluster->nodes[i];
         judging.is_of_reader = counts[i] && !votes[i];
@@ -741,8 +523,7 @@ static enum health judge(const struct cluster_info *cluster, const struct health
             judge_node(&judging, node);
             judge_replicas(&judging, node);
         } else if (!question->is_about_members) {
-            found(&judging, HEALTH_DEGRADED, "node %" PRIu64 " is no member of the cluster",
-                  node->id);
+            FOUND(&judging, HEALTH_DEGRADED, REASON_NODE_NOT_MEMBER, .node = node->id);
         }
     }
     for (unsigned i = 0; i < cluster->n_nodes; i++) {

@@ -22,10 +22,9 @@ extern const struct health_question health_to_spare;
 struct health_problem {
     enum health health; /* what it makes of the cluster; HEALTH_GOOD: nothing yet */
     bool is_critical;
-    const char *text; /* these last as long as the call */
-    const char *cure; /* what to do about it, in a sentence: the runbook's table in short */
-    unsigned n_down;  /* nodes that are the cause, and do not answer */
-    const uint64_t *down;
+    const struct reason *reason; /* these pointers are valid only during the callback */
+    const char *text;
+    const char *advice;
 };
 typedef void (*health_tell)(void *data, const struct health_problem *problem);
 

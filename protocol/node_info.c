@@ -187,8 +187,11 @@ static void parse_health(struct node_info *node, struct slice name, struct slice
         node->is_ready = is(value, "1");
     } else if (is(name, "unready") && node->n_unready++ == 0) {
         copy_words(node->unready, sizeof node->unready, value);
+        node->unready_code = reason_of(node->unready);
     } else if (is(name, "order")) {
         copy_words(node->order, sizeof node->order, value);
+        struct slice verb = cut(&value, ' ');
+        node->order_empties_node = is(verb, "remove") || is(verb, "drain");
     } else if (is(name, "refuses") || is(name, "refused_by")) {
         parse_refusal(node, value, is(name, "refuses"));
     }

@@ -6,6 +6,7 @@
 
 #include "base/bytes.h"
 #include "base/limits.h"
+#include "protocol/reason.h"
 
 /* The host name under which CLUSTER BACKUP TROUBLE reports corrupt backups. They belong to no host,
  * and any host may update or clear the report. */
@@ -93,9 +94,11 @@ struct node_info {
     bool is_ready;
     unsigned n_unready;        /* reasons */
     char unready[INFO_REASON]; /* the first of them */
-    char order[INFO_TEXT];     /* of an operator, that it carries out; empty: none */
-    bool backup_is_missing;    /* one is wanted, and none was ever proved */
-    bool knows_archive;        /* and so how old that is: */
+    enum reason_code unready_code;
+    bool order_empties_node; /* `order` is a removal or a drain */
+    char order[INFO_TEXT];   /* of an operator, that it carries out; empty: none */
+    bool backup_is_missing;  /* one is wanted, and none was ever proved */
+    bool knows_archive;      /* and so how old that is: */
     uint64_t archive_age_s;
     unsigned n_troubles;
     struct trouble_info troubles[INFO_TROUBLES];

@@ -159,6 +159,9 @@ static void print_error(const struct cli *cli, int code, const char *text) {
         json_append_integer(&line, code);
         json_append_text(&line, ",\"message\":");
         json_append_string(&line, utf8_is_valid(bytes) ? bytes : slice_of("not UTF-8"));
+        if (reason_of(text) != REASON_NONE) {
+            json_put_text(&line, "reason", reason_table[reason_of(text)].code);
+        }
         json_append_text(&line, "}}");
     } else {
         json_append_text(&line, line_start());
@@ -238,15 +241,17 @@ static const char *advice(int error) {
     }
 }
 
-bool cli_is_no_project(const ikv_reply *reply) {
-    static const char prefix[] = "NOPROJECT";
-    return reply != NULL && strncmp(ikv_reply_message(reply), prefix, sizeof prefix - 1) == 0;
+enum reason_code cli_reason(const ikv_reply *reply) {
+    return reply != NULL ? reason_of(ikv_reply_message(reply)) : REASON_NONE;
 }
 
 int cli_fail_reply(const struct cli *cli, int error, const ikv_reply *reply, const char *what) {
     const char *said = reply != NULL ? ikv_reply_message(reply) : "";
-    bool is_missing = cli_is_no_project(reply);
-    const char *todo = is_missing ? "make it: invoke-kv project create" : advice(error);
+    bool is_missing = cli_reason(reply) == REASON_NO_PROJECT;
+    bool is_tagged = reason_strip_tag(said).size < strlen(said); /* the tag must stay last */
+    const char *todo = is_missing  ? "make it: invoke-kv project create"
+                       : is_tagged ? NULL
+                                   : advice(error);
     return cli_fail(cli, is_missing ? EXIT_NO : cli_exit_code(error), "%s%s%s%s%s",
                     what != NULL ? what : "", what != NULL ? ": " : "",
                     said[0] != '\0' ? said : ikv_strerror(error), todo != NULL ? "; " : "",

@@ -8,6 +8,7 @@
 #include "base/bytes.h"
 #include "client/cli/settings.h"
 #include "client/include/invoke_kv.h"
+#include "protocol/reason.h"
 
 enum { CLI_FAILURE_SIZE = 512 };
 
@@ -56,8 +57,8 @@ int cli_fail(const struct cli *cli, int code, const char *format, ...)
 /* The same for an error of the library, with what to do about it. `reply` may be NULL; `what` says
  * what was tried, or is NULL. */
 int cli_fail_reply(const struct cli *cli, int error, const ikv_reply *reply, const char *what);
-/* The project does not exist. */
-bool cli_is_no_project(const ikv_reply *reply);
+/* Returns the reason code of an error reply. `reply` may be NULL. */
+enum reason_code cli_reason(const ikv_reply *reply);
 /* Exit code of an error of the library. */
 int cli_exit_code(int error);
 /* A note to standard error, unless --quiet. */

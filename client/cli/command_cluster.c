@@ -298,10 +298,19 @@ static void json_problem(void *data, const struct health_problem *problem) {
     json_put_words(data, NULL, slice_of(problem->text));
 }
 
+static void json_details(void *data, const struct health_problem *problem) {
+    json_open(data, NULL, '{');
+    reason_put_json(problem->reason, data);
+    json_close(data, '}');
+}
+
 static void json_problems(struct buffer *out, const struct cluster_info *cluster,
                           const struct health_question *question) {
     json_open(out, "problems", '[');
     (void)cluster_health(cluster, question, json_problem, out);
+    json_close(out, ']');
+    json_open(out, "details", '[');
+    (void)cluster_health(cluster, question, json_details, out);
     json_close(out, ']');
 }
 

@@ -19,7 +19,7 @@ static int64_t now_ms(void) {
 
 /* An error of the server that says so: its release is older than the command. */
 static bool is_unknown(const ikv_reply *reply) {
-    return reply != NULL && strstr(ikv_reply_message(reply), "unknown subcommand") != NULL;
+    return cli_reason(reply) == REASON_UNKNOWN_SUBCOMMAND;
 }
 
 static bool is_reached_member(const struct cluster_info *cluster, const struct node_info *node) {

@@ -43,11 +43,10 @@ static int parse_id(struct cli *cli, const char *text, uint64_t *id) {
 
 /* Refusals that pass by themselves. */
 static bool is_passing(int error, const ikv_reply *reply) {
-    const char *said = reply != NULL ? ikv_reply_message(reply) : "";
+    enum reason_code reason = cli_reason(reply);
     return error == IKV_ERR_BUSY || error == IKV_ERR_NO_LEADER || error == IKV_ERR_TIMEOUT ||
-           strstr(said, "one change at a time") != NULL ||
-           strstr(said, "cannot be handed over now") != NULL ||
-           strstr(said, "is not connected: start it") != NULL;
+           reason == REASON_CHANGE_IN_PROGRESS || reason == REASON_TRANSFER_BLOCKED ||
+           reason == REASON_NODE_NOT_CONNECTED;
 }
 
 /* The address of a node of the cluster other than `id`; NULL: none answers now. */
@@ -324,9 +323,8 @@ static int transfer_one(struct cli *cli, unsigned shard, const char *address, co
         ikv_reply *reply = NULL;
         int error = ikv_node_command(cli->client, address, to != NULL ? 4 : 3, words, 0, &reply);
         bool again = error != IKV_OK && is_passing(error, reply) && now_ms() < deadline_ms;
-        bool is_led_elsewhere = error != IKV_OK && reply != NULL &&
-                                strstr(ikv_reply_message(reply), "give the command to it") != NULL;
-        int code = error == IKV_OK || again || is_led_elsewhere
+
+        int code = error == IKV_OK || again || cli_reason(reply) == REASON_NOT_LEADER
                        ? EXIT_OK
                        : cli_fail_reply(cli, error, reply, NULL);
         ikv_reply_free(reply);

@@ -108,7 +108,8 @@ static void print_nodes(struct cli *cli, const ikv_value *nodes, const ikv_value
         const struct shard_set then = shards_in_the_end(node, moves);
         cli_print(cli, "%-5" PRIu64 " ", cli_field_number(node, "id"));
         print_word(cli, text_of(node, "zone"), 12);
-        print_word(cli, text_of(node, "state"), 9);
+        struct slice state = text_of(node, "state");
+        print_word(cli, slice_equal(state, slice_of("away")) ? slice_of("down") : state, 9);
         cli_print(cli, "%-*s  ", width, format_shards(&now, are_many, text));
         cli_print(cli, "%s\n",
                   shard_set_equal(&now, &then) ? "the same" : format_shards(&then, are_many, text));

@@ -31,7 +31,7 @@ static int probe(struct import_limits *limits, size_t size) {
                         ikv_text("XX")};
     uint32_t timeout_ms = size > FIRST_PROBE_BYTES ? limits->timeout_ms : 0;
     int error = ikv_command(limits->cli->project, 4, argv, timeout_ms, &reply);
-    if (cli_is_no_project(reply)) {
+    if (cli_reason(reply) == REASON_NO_PROJECT) {
         /* ECHO needs no project. Its argument is limited to max_value or 64 KiB, whichever is
          * larger. */
         ikv_bytes echo[] = {ikv_text("ECHO"), ikv_bytes_of(value, size)};
@@ -96,9 +96,9 @@ int import_limits_get_usage(struct import_limits *limits, ikv_project *project, 
     if (error == IKV_OK) {
         usage->used_bytes = cli_field_number(ikv_reply_value(reply), "used_bytes");
         usage->quota_bytes = cli_field_number(ikv_reply_value(reply), "quota_bytes");
-    } else if (cli_is_no_project(reply) && limits->is_optional) {
+    } else if (cli_reason(reply) == REASON_NO_PROJECT && limits->is_optional) {
         usage->is_missing = true;
-    } else if (cli_is_no_project(reply) && may_create) {
+    } else if (cli_reason(reply) == REASON_NO_PROJECT && may_create) {
         code = create_project(limits, project, usage);
     } else {
         code = fail_request(limits, error, reply);

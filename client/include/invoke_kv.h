@@ -95,6 +95,9 @@ IKV_API const char *ikv_strerror(int error);
  * else what was wrong; empty when it succeeded. For every function that returns an enum ikv_error.
  * Never NULL, valid until the thread's next call. In a callback, see ikv_reply_message(). */
 IKV_API const char *ikv_last_message(void);
+/* Returns the stable reason code in a text from ikv_last_message() or ikv_reply_message(), such as
+ * "no_project" or "wrong_credential", or "" if it has none. The result is a static string. */
+IKV_API const char *ikv_reason(const char *text);
 
 enum ikv_outcome {
     IKV_OUTCOME_DONE = 0,     /* it was carried out */

@@ -11,6 +11,7 @@
 #include "client/src/project.h"
 #include "client/src/resolve.h"
 #include "client/src/tls.h"
+#include "protocol/reason.h"
 
 enum {
     READS_PER_EVENT = 16,    /* then the others have their turn */
@@ -429,7 +430,7 @@ static void answer_authorise(struct connection *connection, uint64_t name) {
         }
         connection->open_to_all = !connection->used_token;
         push_back(connection, &waiting);
-    } else if (strstr(value->data, "unknown command 'PROJECT'") != NULL) {
+    } else if (reason_of(value->data) == REASON_NO_PROJECT_COMMAND) {
         connection->no_use = true;
         push_back(connection, &waiting);
     } else {

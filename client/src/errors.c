@@ -3,6 +3,7 @@
 #include <stdio.h>
 
 #include "client/src/value.h"
+#include "protocol/reason.h"
 
 struct prefix_meaning {
     const char *prefix;
@@ -16,8 +17,8 @@ static const struct prefix_meaning prefixes[] = {
     {"CLUSTERDOWN", {IKV_ERR_NO_LEADER, ERROR_AGAIN, false}},
     {"LOADING", {IKV_ERR_NO_LEADER, ERROR_AGAIN, false}},
     {"BUSY", {IKV_ERR_BUSY, ERROR_AGAIN, false}},
-    {"UNCERTAIN", {IKV_ERR_UNKNOWN_OUTCOME, ERROR_UNCERTAIN, false}},
-    {"FORGOTTEN", {IKV_ERR_UNKNOWN_OUTCOME, ERROR_UNCERTAIN, false}},
+    {"UNCERTAIN", {IKV_ERR_UNKNOWN_OUTCOME, ERROR_IN_DOUBT, false}},
+    {"FORGOTTEN", {IKV_ERR_UNKNOWN_OUTCOME, ERROR_IN_DOUBT, false}},
     {"NOSESSION", {IKV_ERR_UNKNOWN_OUTCOME, ERROR_SESSION, false}},
     {"STALE", {IKV_ERR_STALE, ERROR_FRESHER, false}},
     {"NOAUTH", {IKV_ERR_AUTH, ERROR_FINAL, false}},
@@ -85,6 +86,10 @@ const char *ikv_strerror(int error) {
     default:
         return "unknown error";
     }
+}
+
+const char *ikv_reason(const char *text) {
+    return text != NULL ? reason_table[reason_of(text)].code : "";
 }
 
 enum ikv_outcome ikv_outcome(int error) {

@@ -8,12 +8,12 @@
 
 /* What becomes of a request that the server answered with an error. */
 enum error_action {
-    ERROR_FINAL,     /* the request is over */
-    ERROR_AGAIN,     /* this attempt was not carried out; try again after a while */
-    ERROR_MOVED,     /* this attempt was not carried out; another node leads */
-    ERROR_UNCERTAIN, /* this attempt may have been carried out */
-    ERROR_FRESHER,   /* a fresher replica is needed */
-    ERROR_SESSION    /* this attempt was not carried out: the numbering session is gone */
+    ERROR_FINAL,    /* the request is over */
+    ERROR_AGAIN,    /* this attempt was not carried out; try again after a while */
+    ERROR_MOVED,    /* this attempt was not carried out; another node leads */
+    ERROR_IN_DOUBT, /* this attempt may have been carried out */
+    ERROR_FRESHER,  /* a fresher replica is needed */
+    ERROR_SESSION   /* this attempt was not carried out: the numbering session is gone */
 };
 
 struct error_meaning {

@@ -6,6 +6,7 @@
 
 #include "client/src/node.h"
 #include "client/src/project.h"
+#include "protocol/reason.h"
 
 enum {
     ID_SIZE = 64,
@@ -103,7 +104,7 @@ static void learn_refusal(struct shard_writes *shard, const struct identity *ide
                           ikv_reply *reply) {
     int error = ikv_reply_error(reply);
     const char *text = ikv_reply_message(reply);
-    if (error == IKV_ERR_REFUSED && strstr(text, "unknown command") != NULL) {
+    if (reason_of(text) == REASON_UNKNOWN_COMMAND) {
         shard->client->once_unsupported = true;
         return;
     }
@@ -240,7 +241,7 @@ void once_forget(struct request *request) {
  * wait until that one is below its share again. */
 bool once_change(struct request *request, const char *text) {
     struct once *once = request->once;
-    if (once == NULL || request->maybe_done || strstr(text, "say what is DONE") == NULL ||
+    if (once == NULL || request->maybe_done || reason_of(text) != REASON_RESULTS_UNACKNOWLEDGED ||
         once->project->identity == request->project->identity ||
         request->client->now_ms < once->opened_ms + CHANGE_MS) {
         return false;

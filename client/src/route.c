@@ -374,7 +374,7 @@ static void refused(struct request *request, struct connection *connection,
     case ERROR_MOVED:
         follow(request, value);
         return;
-    case ERROR_UNCERTAIN:
+    case ERROR_IN_DOUBT:
         answer_uncertain(request, value);
         return;
     case ERROR_FRESHER:

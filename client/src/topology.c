@@ -8,6 +8,7 @@
 #include "client/src/connection.h"
 #include "client/src/project.h"
 #include "client/src/resolve.h"
+#include "protocol/reason.h"
 
 enum {
     REFRESH_FIRST_MS = 50, /* between questions, growing while the answers do not help */
@@ -306,7 +307,7 @@ static void plan_again(ikv_client *client) {
 static void learn_failure(ikv_client *client, ikv_reply *reply) {
     int error = ikv_reply_error(reply);
     const char *text = ikv_reply_message(reply);
-    if (error == IKV_ERR_REFUSED && strstr(text, "nknown") != NULL) {
+    if (reason_of(text) == REASON_UNKNOWN_COMMAND || reason_of(text) == REASON_UNKNOWN_SUBCOMMAND) {
         client->topology.unsupported = !client->topology.known;
         list_take(&client->returned, &client->unrouted);
         return;

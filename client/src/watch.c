@@ -12,6 +12,7 @@
 #include "client/src/errors.h"
 #include "client/src/pipeline.h"
 #include "client/src/project.h"
+#include "protocol/reason.h"
 
 enum { RETRY_FIRST_MS = 20, RETRY_MAX_MS = 2000 };
 
@@ -243,7 +244,7 @@ static void take_error(struct ikv_watch *watch, const ikv_value *value) {
     struct error_meaning meaning = error_meaning_of(value);
     if (value_has_prefix(value, "GONE")) {
         take_gone(watch);
-    } else if (strstr(value->data, "unknown command 'PROJECT'") != NULL) {
+    } else if (reason_of(value->data) == REASON_NO_PROJECT_COMMAND) {
         watch->no_use = true;
         authorise(watch, watch->connection);
     } else if (meaning.action == ERROR_FINAL) {

@@ -44,7 +44,7 @@ static void put_readiness(const struct status *status, struct buffer *out) {
     struct buffer text = {0};
     bool ready = readiness_is_ready(status);
     put_line(out, "ready:%d", ready);
-    readiness_write_text(status, &text);
+    readiness_write_text(status, true, &text);
     for (size_t at = 0; at < text.size && !ready;) {
         const char *line = (const char *)text.data + at;
         const char *end = memchr(line, '\n', text.size - at);

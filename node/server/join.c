@@ -13,6 +13,7 @@
 #include "node/server/places.h"
 #include "node/server/splits.h"
 #include "protocol/node_info.h"
+#include "protocol/reason.h"
 
 enum { SAY_AGAIN_MS = 10000 /* between two lines about a peer that is refused again and again */ };
 
@@ -155,12 +156,10 @@ static enum error_code check_cluster(struct server *server, uint64_t node,
                      : own == 0 || theirs == 0 || own == theirs) {
         return ERROR_NONE;
     }
-    return error_set(error, ERROR_MISMATCH,
-                     "node %llu belongs to another cluster of this name (%016llx, node %u to "
-                     "%016llx): one of the two was founded anew, restored or recovered; let it "
-                     "join with an empty data directory",
-                     (unsigned long long)node, (unsigned long long)theirs, server->config->node_id,
-                     (unsigned long long)own);
+    char ids[64];
+    snprintf(ids, sizeof ids, "ID %016llx, expected %016llx", (unsigned long long)theirs,
+             (unsigned long long)own);
+    return REFUSE(error, REASON_CLUSTER_MISMATCH, .node = node, .detail = ids);
 }
 
 static enum error_code check_incarnation(struct server *server, uint64_t node,
@@ -184,11 +183,7 @@ static enum error_code check_incarnation(struct server *server, uint64_t node,
     if (identity->named) {
         return ERROR_NONE;
     }
-    return error_set(error, ERROR_MISMATCH,
-                     "node %llu comes with another data directory than the one it had before: it "
-                     "lost its disk, or somebody else uses its id; it must not vote under its old "
-                     "identity: see the replace procedure in docs/runbook.md",
-                     (unsigned long long)node);
+    return REFUSE(error, REASON_DIRECTORY_MISMATCH, .node = node);
 }
 
 static bool votes_somewhere(const struct server *server, uint64_t node) {
@@ -221,19 +216,13 @@ bool server_check_peer(void *data, uint64_t node, const struct peer_identity *id
     struct server *server = data;
     enum error_code code = ERROR_NONE;
     if (!release_is_neighbour(release_level(), identity->level)) {
-        code =
-            error_set(error, ERROR_VERSION,
-                      "node %llu runs release %s (level %u), node %u release %s (level %u): only "
-                      "neighbouring levels work together; upgrade one after the other",
-                      (unsigned long long)node, identity->release, identity->level,
-                      server->config->node_id, release_name(), release_level());
+        code = REFUSE(error, REASON_RELEASE_INCOMPATIBLE, .node = node, .name = identity->release,
+                      .level = identity->level, .peer = server->config->node_id,
+                      .limit = release_level());
     }
     if (code == ERROR_NONE && identity->level < server_level_needed(server)) {
-        code = error_set(error, ERROR_VERSION,
-                         "node %llu runs release %s, which knows feature level %u, and the cluster "
-                         "uses level %u: start a newer release there",
-                         (unsigned long long)node, identity->release, identity->level,
-                         server_level_needed(server));
+        code = REFUSE(error, REASON_RELEASE_TOO_OLD, .node = node, .name = identity->release,
+                      .limit = identity->level, .level = server_level_needed(server));
     }
     code = code != ERROR_NONE ? code : check_incarnation(server, node, identity, error);
     code = code != ERROR_NONE ? code : check_cluster(server, node, identity, error);

@@ -6,6 +6,7 @@
 #include "node/process/release.h"
 #include "node/server/cluster.h"
 #include "node/server/state.h"
+#include "protocol/reason.h"
 #include "protocol/resp.h"
 
 enum { ORDER_LASTS_MS = 60000 };
@@ -23,33 +24,24 @@ static enum error_code check_members(const struct server *server, uint64_t level
             continue;
         }
         if (known == 0) {
-            return error_set(error, ERROR_INVALID,
-                             "node %" PRIu64 " is not connected, and may run an older release: "
-                             "start it, then give the command again",
-                             id);
+            return REFUSE(error, REASON_LEVEL_UNKNOWN, .node = id);
         }
         if (known < level) {
-            return error_set(error, ERROR_INVALID,
-                             "node %" PRIu64 " runs release %s, which knows feature levels up to "
-                             "%u: upgrade it first",
-                             id, server_seen(server, id)->release, known);
+            return REFUSE(error, REASON_LEVEL_UNSUPPORTED, .node = id,
+                          .name = server_seen(server, id)->release, .limit = known);
         }
     }
-    return n > 0 ? ERROR_NONE
-                 : error_set(error, ERROR_INVALID, "this node has not joined the cluster yet");
+    return n > 0 ? ERROR_NONE : REFUSE(error, REASON_NOT_JOINED);
 }
 
 static enum error_code order(struct server *server, uint64_t level, struct error *error) {
     unsigned used = server_level(server);
     if (level > release_level()) {
-        return error_set(error, ERROR_INVALID, "release %s knows feature levels up to %u",
-                         release_name(), release_level());
+        return REFUSE(error, REASON_LEVEL_UNSUPPORTED, .node = server->config->node_id,
+                      .name = release_name(), .limit = release_level());
     }
     if (level < used) {
-        return error_set(error, ERROR_INVALID,
-                         "the cluster uses feature level %u, and it never falls: only a backup "
-                         "from before leads back",
-                         used);
+        return REFUSE(error, REASON_UPGRADE_FINALIZED, .level = used);
     }
     enum error_code code = level > used ? check_members(server, level, error) : ERROR_NONE;
     if (code != ERROR_NONE || level == used) {

@@ -9,6 +9,7 @@
 #include "node/server/marks.h"
 #include "node/server/parts.h"
 #include "node/server/places.h"
+#include "protocol/reason.h"
 
 enum {
     EDIT_MOVES = 512, /* of one change of the map: many replicas may be dropped at once */
@@ -196,20 +197,15 @@ const struct placement *server_next_map(struct server *server, uint64_t now_ms) 
 
 static enum error_code check_drain(const struct placement *map, uint64_t id, struct error *error) {
     if (map->replicas == 0) {
-        return error_set(error, ERROR_INVALID,
-                         "every node has every shard: set `replicas` first, or take the node out "
-                         "with invoke-kv cluster remove");
+        return REFUSE(error, REASON_PLACEMENT_DISABLED);
     }
     if (placement_find(map, id) == NULL) {
-        return error_set(error, ERROR_INVALID, "node %llu is a reader, or no member",
-                         (unsigned long long)id);
+        return REFUSE(error, REASON_NOT_DRAINABLE, .node = id);
     }
     unsigned others = placement_takers(map, id);
     return others >= map->replicas
                ? ERROR_NONE
-               : error_set(error, ERROR_INVALID,
-                           "%u nodes would be left for %u replicas: add one first", others,
-                           map->replicas);
+               : REFUSE(error, REASON_TOO_FEW_NODES, .count = others, .limit = map->replicas);
 }
 
 enum error_code server_check_places(const struct server *server, enum cluster_change kind,
@@ -219,8 +215,7 @@ enum error_code server_check_places(const struct server *server, enum cluster_ch
     if (kind == CLUSTER_DRAIN) {
         code = check_drain(map, id, error);
     } else if (kind == CLUSTER_REMOVE && placement_others_are_drained(map, id)) {
-        code = error_set(error, ERROR_INVALID,
-                         "all other nodes are drained: take one back with invoke-kv cluster add");
+        code = REFUSE(error, REASON_OTHERS_DRAINED);
     }
     mem_free(map);
     return code;

@@ -9,6 +9,7 @@
 #include "node/router/forward.h"
 #include "node/server/cluster.h"
 #include "node/server/places.h"
+#include "protocol/reason.h"
 
 enum {
     CHANGE_LASTS_MS = 60000, /* then what was not done by it is given up */
@@ -244,16 +245,12 @@ static enum error_code check_leaving(const struct server *server, uint64_t node,
         bool matters = id != node && !server_is_reader(server, id) && has_shards(server, id);
         stay += id != node && servers[i].voter;
         if (matters && id != server->config->node_id && !peers_is_up(server->peers, id)) {
-            return error_set(error, ERROR_INVALID,
-                             "node %llu is not connected: all other nodes must be up to take node "
-                             "%llu out safely",
-                             (unsigned long long)id, (unsigned long long)node);
+            return REFUSE(error, REASON_REMOVAL_UNSAFE, .peer = id, .node = node);
         }
     }
     return stay > 0 || server_is_reader(server, node)
                ? ERROR_NONE
-               : error_set(error, ERROR_INVALID, "node %llu is the last voter",
-                           (unsigned long long)node);
+               : REFUSE(error, REASON_LAST_VOTER, .node = node);
 }
 
 static unsigned count_holders(const struct server *server) {
@@ -274,26 +271,18 @@ static enum error_code check_add(const struct server *server, uint64_t node, str
     }
     unsigned most = server_most_members(server);
     if (group_servers(server->groups[0], servers) >= most) {
-        return error_set(
-            error, ERROR_TOOBIG, "the cluster has %u members, the most that there may be%s", most,
-            most < LIMIT_NODES ? " before feature level 3 (invoke-kv cluster level)" : "");
+        return REFUSE(error, REASON_TOO_MANY_MEMBERS, .limit = most,
+                      .level = server->shards[0].state.level);
     }
     if (!server->places.is_placed && !server_is_reader(server, node) &&
         count_holders(server) >= LIMIT_VOTERS) {
-        return error_set(error, ERROR_TOOBIG,
-                         "%d nodes vote in every shard, the most that may: more need `replicas` to "
-                         "be in force (invoke-kv cluster plan)",
-                         LIMIT_VOTERS);
+        return REFUSE(error, REASON_TOO_MANY_VOTERS, .limit = LIMIT_VOTERS);
     }
     if (!peers_is_up(server->peers, node)) {
-        return error_set(error, ERROR_INVALID,
-                         "node %llu is not connected: start it with an empty data directory and "
-                         "join = yes, and look into its log",
-                         (unsigned long long)node);
+        return REFUSE(error, REASON_NODE_NOT_CONNECTED, .node = node);
     }
     if (seen != NULL && seen->cluster_id != 0 && seen->cluster_id != server->identity.cluster_id) {
-        return error_set(error, ERROR_MISMATCH, "node %llu belongs to another cluster",
-                         (unsigned long long)node);
+        return REFUSE(error, REASON_FOREIGN_NODE, .node = node);
     }
     return ERROR_NONE;
 }
@@ -303,27 +292,21 @@ static enum error_code check_change(const struct server *server, enum cluster_ch
     const struct config *config = server->config;
     const struct server_change *change = &server->members.change;
     if (!server->started) {
-        return error_set(error, ERROR_INVALID, "this node has not joined the cluster yet");
+        return REFUSE(error, REASON_NOT_JOINED);
     }
     if (kind == CLUSTER_REBALANCE) {
         return ERROR_NONE;
     }
     if (node == config->node_id) {
-        return error_set(error, ERROR_INVALID,
-                         "this is node %llu itself: give the command to another node",
-                         (unsigned long long)node);
+        return REFUSE(error, REASON_TARGET_IS_SELF, .node = node);
     }
     bool known = node <= UINT32_MAX && config_find_node(config, (uint32_t)node) != NULL;
     if (!known && !(kind == CLUSTER_REMOVE && is_member(server, node))) {
-        return error_set(error, ERROR_INVALID,
-                         "no node %llu in this cluster's configuration: write its `node` line into "
-                         "every node's file and send SIGHUP",
-                         (unsigned long long)node);
+        return REFUSE(error, REASON_UNKNOWN_NODE, .node = node);
     }
     if (change->kind != CLUSTER_CHANGE_NONE && change->node != node) {
-        return error_set(error, ERROR_BUSY,
-                         "node %llu is being %s; one change at a time: try again in a minute",
-                         (unsigned long long)change->node, word_of(change->kind));
+        return REFUSE(error, REASON_CHANGE_IN_PROGRESS, .node = change->node,
+                      .name = word_of(change->kind));
     }
     if (kind == CLUSTER_ADD) {
         return check_add(server, node, error);
@@ -334,8 +317,7 @@ static enum error_code check_change(const struct server *server, enum cluster_ch
     }
     if (kind == CLUSTER_REPLACE && !server_is_reader(server, node) &&
         config_count_nodes(config, CONFIG_ROLE_VOTER) < 3) {
-        return error_set(error, ERROR_INVALID,
-                         "a node that votes can be replaced where three or more do");
+        return REFUSE(error, REASON_TOO_FEW_VOTERS);
     }
     return check_leaving(server, node, error);
 }
@@ -382,29 +364,22 @@ enum error_code server_change_members(struct server *server, enum cluster_change
 enum error_code server_transfer(struct server *server, unsigned shard, uint64_t node,
                                 struct error *error) {
     if (shard >= server->n_shards) {
-        return error_set(error, ERROR_INVALID, "no shard %u: there are %u, from 0 on", shard,
-                         server->n_shards);
+        return REFUSE(error, REASON_UNKNOWN_SHARD, .shard = shard, .total = server->n_shards);
     }
     struct group *group = server->groups[shard];
     uint64_t leader = server_leader_of(server, shard);
     if (group_role(group) != GROUP_LEADER) {
-        return leader == 0 ? error_set(error, ERROR_NOLEADER, "shard %u has no leader now", shard)
-                           : error_set(error, ERROR_INVALID,
-                                       "node %llu leads shard %u: give the command to it",
-                                       (unsigned long long)leader, shard);
+        return leader == 0 ? REFUSE(error, REASON_NO_LEADER, .shard = shard)
+                           : REFUSE(error, REASON_NOT_LEADER, .node = leader, .shard = shard);
     }
     if (node == server->config->node_id) {
         return ERROR_NONE;
     }
     if (node != 0 && server_presence_of(group, node) != VOTER) {
-        return error_set(error, ERROR_INVALID, "node %llu does not vote in shard %u",
-                         (unsigned long long)node, shard);
+        return REFUSE(error, REASON_NOT_VOTER, .node = node, .shard = shard);
     }
     if (!group_transfer(group, server_now(server), node)) {
-        return error_set(error, ERROR_BUSY,
-                         "shard %u cannot be handed over now: the other node is not connected or "
-                         "behind, or a transfer is under way",
-                         shard);
+        return REFUSE(error, REASON_TRANSFER_BLOCKED, .shard = shard);
     }
     /* Else its preferred node would take it back within seconds. */
     tell(server, CLUSTER_TRANSFER, node, 0);

@@ -43,7 +43,7 @@ static void find_obstacle(const struct placement *map, char why[WHY_SIZE]) {
     for (unsigned i = 0; i < map->n_nodes && why[0] == '\0'; i++) {
         if (map->nodes[i].health == PLACEMENT_AWAY) {
             snprintf(why, WHY_SIZE,
-                     "node %llu is away: no balancing until it is back, or repair_after is over",
+                     "node %llu is down: rebalancing is paused until it returns or is lost",
                      (unsigned long long)map->nodes[i].id);
         }
     }

@@ -314,7 +314,7 @@ static void describe(const struct server *server, char *text, size_t size) {
         return;
     }
     struct buffer reasons = {0};
-    readiness_write_text(&server->status, &reasons);
+    readiness_write_text(&server->status, true, &reasons);
     size_t length = reasons.size > 0 ? reasons.size - 1 : 0; /* without the last line feed */
     for (size_t i = 0; i < length; i++) {
         reasons.data[i] = reasons.data[i] == '\n' ? ';' : reasons.data[i];

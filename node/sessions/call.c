@@ -11,6 +11,7 @@
 #include "node/sessions/project_limits.h"
 #include "node/sessions/requests.h"
 #include "node/sessions/status.h"
+#include "protocol/reason.h"
 #include "protocol/resp.h"
 #include "protocol/slot.h"
 
@@ -634,8 +635,9 @@ bool call_check_level(struct call *call, unsigned level) {
     if (session_status(call->session)->is_level_unsure) {
         call_error(call, "NOLEADER", "this node has yet to hear the cluster's feature level");
     } else {
-        call_error(call, "ERR", "'%s' needs feature level %u, see CLUSTER LEVEL", call->verb->name,
-                   level);
+        struct error error;
+        (void)REFUSE(&error, REASON_LEVEL_REQUIRED, .name = call->verb->name, .level = level);
+        call_error(call, "ERR", "%s", error.message);
     }
     return false;
 }

@@ -1,144 +1,109 @@
 #include "node/sessions/readiness.h"
 
-#include <inttypes.h>
-#include <stdio.h>
-
 #include "base/json.h"
+#include "protocol/reason.h"
 
-/* A reason for not being ready; shard -1: the whole node. */
-typedef void (*reason_cb)(void *data, int shard, const char *words);
+typedef void (*reason_cb)(struct buffer *out, const struct reason *reason);
 
-static void node_reasons(const struct status *status, reason_cb on_reason, void *data) {
-    char words[STATUS_REFUSAL_SIZE + 64];
-    if (status->taken_ms == 0 || status->is_bootstrapping) {
-        on_reason(data, -1, "starting");
+/* Calls `put`, unless it is NULL, for each reason that concerns the whole node. Returns their
+ * number. */
+static unsigned node_reasons(const struct status *status, reason_cb put, struct buffer *out) {
+    const bool applies[] = {[REASON_STARTING] = status->taken_ms == 0 || status->is_bootstrapping,
+                            [REASON_STOPPING] = status->is_stopping,
+                            [REASON_BOOTSTRAPPING] = status->is_joining,
+                            [REASON_NOT_ADDED] = status->is_unadded,
+                            [REASON_REFUSED_BY_PEER] = status->refusal[0] != '\0',
+                            [REASON_DISK_FULL] = status->disk_is_low,
+                            [REASON_REPLICAS_DIVERGED] = status->digest_mismatches > 0};
+    struct reason reason = {.detail = status->refusal, .bytes = status->disk_free_bytes};
+    unsigned n = 0;
+    for (unsigned code = 0; code < sizeof applies / sizeof applies[0]; code++) {
+        n += applies[code];
+        if (applies[code] && put != NULL) {
+            reason.code = (enum reason_code)code;
+            reason.cause = code == REASON_REFUSED_BY_PEER ? reason_of(reason.detail) : REASON_NONE;
+            put(out, &reason);
+        }
     }
-    if (status->is_stopping) {
-        on_reason(data, -1, "draining: this node stops");
-    }
-    if (status->is_joining) {
-        on_reason(data, -1, "waiting until all other nodes have accepted this one");
-    }
-    if (status->is_unadded) {
-        on_reason(data, -1, "no member of the cluster: invoke-kv cluster add");
-    }
-    if (status->refusal[0] != '\0') {
-        snprintf(words, sizeof words, "a peer refused this node: %s", status->refusal);
-        on_reason(data, -1, words);
-    }
-    if (status->disk_is_low) {
-        snprintf(words, sizeof words,
-                 "disk nearly full: %" PRIu64 " bytes free; writes are refused",
-                 status->disk_free_bytes);
-        on_reason(data, -1, words);
-    }
-    if (status->digest_mismatches > 0) {
-        on_reason(data, -1, "replicas differ: see the log");
-    }
+    return n;
 }
 
-/* False when the shard is fine. */
-static bool shard_reason(const struct status *status, unsigned shard, char *words, size_t size) {
-    switch (status->shards[shard].fault) {
-    case SHARD_FINE:
-        return false;
-    case SHARD_NO_LEADER:
-        snprintf(words, size, "no leader known");
-        return true;
-    case SHARD_INSTALLING:
-        snprintf(words, size, "installing a snapshot");
-        return true;
-    case SHARD_BEHIND:
-        snprintf(words, size, "replica far behind: its state is %" PRIu64 " s old",
-                 status->shards[shard].staleness_ms / 1000);
-        return true;
-    }
-    return false;
+static struct reason shard_reason(const struct status *status, unsigned shard) {
+    static const enum reason_code codes[] = {[SHARD_NO_LEADER] = REASON_NO_LEADER,
+                                             [SHARD_INSTALLING] = REASON_INSTALLING_SNAPSHOT,
+                                             [SHARD_BEHIND] = REASON_REPLICA_STALE};
+    return (struct reason){.code = codes[status->shards[shard].fault],
+                           .shard = shard,
+                           .seconds = status->shards[shard].staleness_ms / 1000};
 }
 
-/* A node that has not joined yet has none that could be ready. */
+/* A node that has not joined yet has no shards that could be ready. */
 static unsigned shards_of(const struct status *status) {
     return status->is_joining ? 0 : status->n_shards;
 }
 
-/* One reason for all that have this fault: that of the first, and how many others there are. */
-static void sum_up(const struct status *status, enum shard_fault fault, reason_cb on_reason,
-                   void *data) {
-    char words[96];
-    char all[128];
-    unsigned first = 0;
-    unsigned n = 0;
+/* With many shards, the first shard that has a fault stands for all that have it. */
+static unsigned all_reasons(const struct status *status, reason_cb put, struct buffer *out) {
+    unsigned n = node_reasons(status, put, out);
+    unsigned unreported[SHARD_BEHIND + 1] = {0};
     for (unsigned i = 0; i < shards_of(status); i++) {
-        first = n == 0 ? i : first;
-        n += status->shards[i].fault == fault ? 1 : 0;
+        unreported[status->shards[i].fault]++;
     }
-    if (n > 0 && shard_reason(status, first, words, sizeof words)) {
-        snprintf(all, sizeof all, "%s (and %u more like it)", words, n - 1);
-        on_reason(data, (int)first, n > 1 ? all : words);
-    }
-}
-
-static void all_reasons(const struct status *status, reason_cb on_reason, void *data) {
-    char words[96];
-    node_reasons(status, on_reason, data);
-    if (status_has_many_shards(status)) {
-        sum_up(status, SHARD_NO_LEADER, on_reason, data);
-        sum_up(status, SHARD_INSTALLING, on_reason, data);
-        sum_up(status, SHARD_BEHIND, on_reason, data);
-        return;
-    }
-    for (unsigned i = 0; i < shards_of(status); i++) {
-        if (shard_reason(status, i, words, sizeof words)) {
-            on_reason(data, (int)i, words);
+    for (unsigned i = 0; i < shards_of(status) && put != NULL; i++) {
+        enum shard_fault fault = status->shards[i].fault;
+        if (fault != SHARD_FINE && unreported[fault] > 0) {
+            struct reason reason = shard_reason(status, i);
+            reason.n_more = status_has_many_shards(status) ? unreported[fault] - 1 : 0;
+            unreported[fault] -= reason.n_more + 1;
+            put(out, &reason);
         }
     }
-}
-
-static void count_reason(void *data, int shard, const char *words) {
-    unsigned *count = data;
-    (void)shard;
-    (void)words;
-    ++*count;
+    return n + shards_of(status) - unreported[SHARD_FINE];
 }
 
 bool readiness_is_ready(const struct status *status) {
-    unsigned count = 0;
-    all_reasons(status, count_reason, &count);
-    return count == 0;
+    return all_reasons(status, NULL, NULL) == 0;
 }
 
-/* --- as text ---------------------------------------------------------------------------------- */
-
-static void put_line(void *data, int shard, const char *words) {
-    if (shard >= 0) {
-        buffer_printf(data, "shard %d: ", shard);
-    }
-    buffer_printf(data, "%s\n", words);
+static void put_line(struct buffer *out, const struct reason *reason) {
+    char text[2 * REASON_WIRE_SIZE];
+    reason_format(reason, false, text, sizeof text);
+    buffer_printf(out, "%s\n", text);
 }
 
-void readiness_write_text(const struct status *status, struct buffer *out) {
-    if (readiness_is_ready(status)) {
+static void put_tagged_line(struct buffer *out, const struct reason *reason) {
+    char text[REASON_WIRE_SIZE];
+    reason_format(reason, true, text, sizeof text);
+    buffer_printf(out, "%s\n", text);
+}
+
+void readiness_write_text(const struct status *status, bool has_tags, struct buffer *out) {
+    if (all_reasons(status, has_tags ? put_tagged_line : put_line, out) == 0) {
         buffer_printf(out, "ok\n");
-    } else {
-        all_reasons(status, put_line, out);
     }
 }
 
-/* --- as JSON ---------------------------------------------------------------------------------- */
+static void put_element(struct buffer *out, const struct reason *reason) {
+    char text[2 * REASON_WIRE_SIZE];
+    reason_format(reason, false, text, sizeof text);
+    json_put_words(out, NULL, slice_of(text));
+}
 
-static void put_element(void *data, int shard, const char *words) {
-    (void)shard;
-    json_put_words(data, NULL, slice_of(words));
+static void put_details(struct buffer *out, const struct reason *reason) {
+    json_open(out, NULL, '{');
+    reason_put_json(reason, out);
+    json_close(out, '}');
 }
 
 static void put_shard(struct buffer *out, const struct status *status, unsigned shard) {
-    char words[96];
-    bool ready = !shard_reason(status, shard, words, sizeof words);
+    const struct reason reason = shard_reason(status, shard);
+    char text[REASON_WIRE_SIZE];
     json_open(out, NULL, '{');
     json_put_unsigned(out, "shard", shard);
-    json_put_bool(out, "ready", ready);
-    if (!ready) {
-        json_put_text(out, "reason", words);
+    json_put_bool(out, "ready", reason.code == REASON_NONE);
+    if (reason.code != REASON_NONE) {
+        reason_format(&reason, false, text, sizeof text);
+        json_put_text(out, "reason", text + strcspn(text, ":") + 2); /* without "shard N: " */
     }
     json_close(out, '}');
 }
@@ -147,12 +112,17 @@ void readiness_write_json(const struct status *status, struct buffer *out) {
     json_open(out, NULL, '{');
     json_put_bool(out, "ready", readiness_is_ready(status));
     json_open(out, "reasons", '[');
-    node_reasons(status, put_element, out);
+    (void)node_reasons(status, put_element, out);
     json_close(out, ']');
     json_open(out, "shards", '[');
     for (unsigned i = 0; i < shards_of(status); i++) {
         put_shard(out, status, i);
     }
     json_close(out, ']');
+    if (!readiness_is_ready(status)) {
+        json_open(out, "details", '[');
+        (void)all_reasons(status, put_details, out);
+        json_close(out, ']');
+    }
     json_end_line(out);
 }

@@ -8,8 +8,7 @@
 #include "node/sessions/status.h"
 
 bool readiness_is_ready(const struct status *status);
-/* Appends "ok", or a line for each reason. */
-void readiness_write_text(const struct status *status, struct buffer *out);
-/* Appends {"ready": ..., "reasons": [...], "shards": [{"shard": 0, "ready": ..., "reason": ...}]}.
- */
+/* Appends "ok", or a line for each reason. protocol/reason.h describes the tags. */
+void readiness_write_text(const struct status *status, bool has_tags, struct buffer *out);
+/* Appends an object with "ready", "reasons", "shards" and, if not ready, "details". */
 void readiness_write_json(const struct status *status, struct buffer *out);

@@ -31,7 +31,7 @@ const AGO_MS = 95_000;
 
 const NO_TROUBLE = { down: [], full: [], kind: "", problems: [] };
 
-/** Texts and cures are those of protocol/cluster_health.c.
+/** Codes and texts are those of protocol/reasons.def.
  * @type {Record<string, {down: number[], full: number[], kind: string, problems: any[]}>} */
 const TROUBLES = {
     none: NO_TROUBLE,
@@ -39,12 +39,14 @@ const TROUBLES = {
         ...NO_TROUBLE, down: [2], kind: "down",
         problems: [
             {
+                code: "node_down",
                 severity: "warning", text: "node 2 is down: connection refused", down: [2],
-                cure: "Start it: systemctl start invoke-kv. The last line of its journal says why it stopped.",
+                cure: "Start the node: systemctl start invoke-kv. The last line of its journal says why it stopped.",
             },
             {
+                code: "certificate_expiring",
                 severity: "warning", text: "the certificate of node 1 for clients expires in 5 days", down: [],
-                cure: "Put a new certificate in the place of the old one, and reload the node.",
+                cure: "Install a new certificate, and reload the node.",
             },
         ],
     },
@@ -52,10 +54,11 @@ const TROUBLES = {
         ...NO_TROUBLE, down: [2, 3], kind: "down",
         problems: [
             {
-                severity: "critical", text: "no key can be read or written: nodes 2 and 3 are down (connection refused)", down: [2, 3],
+                code: "quorum_lost",
+                severity: "critical", text: "all shards are unavailable: quorum lost, nodes 2 and 3 are down (connection refused)", down: [2, 3],
                 cure:
-                    "Start one of them, or repair the network: half of the nodes or more are down or cut off. " +
-                    "Wipe nothing, it may hold the only copy.",
+                    "Start the nodes that are down, or repair the network. " +
+                    "Do not wipe any node: it may hold the only copy of some data.",
             },
         ],
     },
@@ -63,8 +66,9 @@ const TROUBLES = {
         ...NO_TROUBLE, full: [1, 2], kind: "disk_full",
         problems: [
             {
-                severity: "critical", text: "no key can be written: the disks of nodes 1 and 2 are nearly full", down: [],
-                cure: "Make room on the disks, enlarge them, or delete keys.",
+                code: "shards_read_only",
+                severity: "critical", text: "all shards are read-only: nodes 1 and 2 are low on disk space", down: [],
+                cure: "Free disk space, enlarge the disks, or delete keys.",
             },
         ],
     },
@@ -72,8 +76,9 @@ const TROUBLES = {
         ...NO_TROUBLE, kind: "backup_failed",
         problems: [
             {
+                code: "first_backup_failing",
                 severity: "warning", text: "there is no backup yet: backups fail on kv-1: access denied", down: [],
-                cure: "Mend that, then try on that host: invoke-kv backup --check /etc/invoke-kv/backup.conf",
+                cure: "Fix the cause, then run on that host: invoke-kv backup --check /etc/invoke-kv/backup.conf",
             },
         ],
     },
@@ -233,6 +238,7 @@ export class Mock {
             const last = (figure) => (is_up ? figureOf(figure, id, now, this.trouble) : null);
             return {
                 id, address: `10.0.0.${id}:7101`, url: null, up: is_up, heard_ms: is_up ? 0 : AGO_MS, ready: is_up && !full.includes(id),
+                reason_codes: full.includes(id) ? ["disk_full"] : [],
                 reasons: full.includes(id) ? ["disk nearly full: 60 MiB free"] : [], version: "0.1.0", uptime_s: 86400 * 12 + 5000, requests_total: 1,
                 requests_per_second: last("requests_per_second"), latency_p50_us: 800 + id, latency_p99_us: last("latency_p99_us"),
                 connections: 120, connections_max: 10000, memory_bytes: last("memory_bytes"), memory_max_bytes: 4 * GIB,

@@ -59,9 +59,9 @@ for (const theme of ["light", "dark"]) {
 test("the worst problem is the headline, on every page and in the tab", async () => {
     await withMock({ trouble: "majority" }, async (url) => {
         const page = await open(url, { size: PHONE });
-        await page.getByRole("heading", { name: "No key can be read or written: nodes 2 and 3 are down (connection refused)" }).waitFor();
+        await page.getByRole("heading", { name: "All shards are unavailable: quorum lost, nodes 2 and 3 are down (connection refused)" }).waitFor();
         await sees(page, /1 min 35 s ago/);
-        await sees(page, "Start one of them");
+        await sees(page, "Start the nodes that are down");
         assert.ok(((await page.getByRole("heading", { name: "Node 1" }).boundingBox())?.y ?? Infinity) < PHONE.height);
         await page.goto(`${url}/#/projects`);
         await page.getByRole("img", { name: "needs care" }).waitFor();

@@ -34,11 +34,11 @@ export const SITUATIONS = {
     },
     "no-majority": {
         options: { trouble: "majority" },
-        answers: ["No key can be read or written", "Everybody", /1 min 35 s ago/, "nodes 2 and 3 are down", "Start one of them"],
+        answers: ["All shards are unavailable", "Everybody", /1 min 35 s ago/, "nodes 2 and 3 are down", "Start the nodes that are down"],
     },
     "full-disk": {
         options: { trouble: "disk" },
-        answers: ["No key can be written", "Everybody who writes", /1 min 35 s ago/, "the disks of nodes 1 and 2", "Make room"],
+        answers: ["All shards are read-only", "Everybody who writes", /1 min 35 s ago/, "nodes 1 and 2 are low on disk space", "Free disk space"],
     },
     "no-backup": {
         options: { trouble: "backup" },
@@ -58,7 +58,7 @@ export const SITUATIONS = {
     phone: {
         options: { trouble: "majority" },
         size: PHONE,
-        answers: ["No key can be read or written", "Everybody", /1 min 35 s ago/, "nodes 2 and 3 are down", "Start one of them"],
+        answers: ["All shards are unavailable", "Everybody", /1 min 35 s ago/, "nodes 2 and 3 are down", "Start the nodes that are down"],
     },
     dark: {
         options: { trouble: "node" },

@@ -126,7 +126,7 @@ class BackupHealthTest(Places):
                 self.problems(cluster),
                 [
                     f"{none}: backups fail on elsewhere: full",
-                    f"backups fail on {self.host} as well",
+                    f"backups fail on {self.host}: same reason",
                 ],
             )
             client.call("CLUSTER", "BACKUP", "TROUBLE", "BACKUP", self.host, "")

@@ -41,7 +41,7 @@ class HealthTest(ClusterTest):
             node.write_config()
             other.peer_port = right
             node.start()
-        line = "  nodes 1 and 3 cannot talk to each other\n"
+        line = "  nodes 1 and 3 cannot reach each other\n"
         for node in cluster.nodes:
             wait_for(lambda node=node: line in self.wait(node, "1ms")[1], "the cut link to be told")
             code, out = self.wait(node, "1s")
@@ -61,8 +61,11 @@ class HealthTest(ClusterTest):
         code, out = self.wait(cluster[1], "3s")
         self.assertEqual(code, NOT_HEALTHY, out)
         self.assertIn("  node 3 is not ready: waiting until all other nodes have accepted this one", out)
-        self.assertIn("  node 1 refuses node 3: node 3 comes with another data directory", out)
-        self.assertIn("  node 2 refuses node 3 as well\n", out)
+        self.assertIn("  node 1 refuses node 3: node 3 has connected with another data directory", out)
+        self.assertIn("  node 2 refuses node 3: same reason\n", out)
+        details = json.loads(self.status(cluster[1], "--json")[1])["details"]
+        found = {(one["code"], one.get("cause"), one["parameters"].get("node")) for one in details}
+        self.assertLessEqual({("node_not_ready", "bootstrapping", 3), ("peer_refused", "directory_mismatch", 1)}, found)
 
     def start_behind_tunnel(self, **settings):
         """Clients find the addresses that nodes tell where nobody is; those of this test lead there."""

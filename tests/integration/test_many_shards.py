@@ -123,7 +123,7 @@ class ManyShardsTest(Placed):
         self.write(cluster[1], projects, "third is down")
         wait_for(lambda: re.search(r"(?s)3 is down.* \d\d+ to look at", status()), "a node's loss")
         cluster[2].kill()
-        lost = r"no key of shards (\d+, ){9}\d+ and \d+ more can be .*: nodes 2 and 3 are down"
+        lost = r"shards (\d+, ){9}\d+ and \d+ more are unavailable: .*, nodes 2 and 3 are down"
         wait_for(lambda: re.search(lost, status()), "the outage to be told")
         cluster.start(PATIENCE_S)
         self.assert_has(cluster[3], projects, "third is down")

@@ -316,7 +316,7 @@ class MembersByCommandLineTest(CommandLineTest):
         wait_for(lambda: cluster[1].led_shards() == [], "the last one to step down")
         code, out, _ = invoke_kv(cluster.nodes, "cluster", "status", "--wait-healthy", "--within", "1s")
         self.assertEqual(code, 4)
-        self.assertIn("no key can be read or written: nodes 2 and 3 are down", out)
+        self.assertIn("all shards are unavailable: quorum lost, nodes 2 and 3 are down", out)
 
     @quick
     def test_wrong_words(self):

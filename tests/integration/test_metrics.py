@@ -407,7 +407,7 @@ class ChangesTest(ClusterTest):
             client.call("PING")  # a node that leads nothing waits only for connections that it has taken
             client.send("SET", "k", "v")
             node.process.terminate()
-            wait_for(lambda: "draining: this node stops" in get(node, "/readyz")[2], "the word", 10)
+            wait_for(lambda: "draining: this node is shutting down" in get(node, "/readyz")[2], "the word", 10)
         for other in cluster.others(node):
             other.resume()
         node.wait_exit()

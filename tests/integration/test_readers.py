@@ -76,7 +76,7 @@ class ReadersTest(CommandLineTest):
 
         # Dead, it is a line in brackets, and members change without it.
         reader.kill()
-        word = "node 4, a reader, is down"
+        word = "node 4 (read replica) is down"
         wait_for(lambda: word in str(self.status(cluster.nodes[:3])["problems"]), word)
         self.assertEqual(self.status(cluster.nodes[:3])["health"], "good")
         self.assertEqual(invoke_kv(cluster.nodes[:3], "cluster", "status", "--wait-healthy")[0], 0)

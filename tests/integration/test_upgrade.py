@@ -306,10 +306,10 @@ class UpgradeTest(ClusterTest):
         third.stop()
         third.binary = next_release("far")
         third.start()
-        refusal = r"only neighbouring levels work together; upgrade one after the other"
+        refusal = r"only neighbouring levels work together; upgrade one level at a time"
         for node in cluster.nodes:
             node.wait_for_log(refusal)
-        third.wait_for_log("node 1 runs release [0-9.]+ .level 4., node 3 release 99.0.0 .level 6.")
+        third.wait_for_log("node 1 runs release [0-9.]+ .level 4. and node 3 supports level 6")
         # The others go on, and the level gates nothing else: what it says to clients it says.
         self.assertEqual(cluster[2].call("SET", "meanwhile", "2"), "OK")
         self.assertEqual(third.call("PING"), "PONG")

@@ -132,7 +132,7 @@ static int into_new(struct cli *cli, const struct arguments *arguments) {
     int code = create(cli, project, argument_option(arguments, "quota"));
     cli->failure = NULL;
     if (code != EXIT_OK) {
-        if (strstr(failure, "exists already") != NULL) {
+        if (reason_of(failure) == REASON_PROJECT_EXISTS) {
             cli_note(cli, "invoke-kv: with --replace its keys give way to those of that moment");
         }
         return code;

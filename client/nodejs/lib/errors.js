@@ -1,6 +1,7 @@
 'use strict';
 
 const { ERRORS } = require('./protocol.js');
+const { reasonOf } = require('./reason.js');
 
 // What went wrong with a request. `code` is a word of ERRORS, or NOT_JSON; `retryable` tells
 // whether the same call may succeed later and cannot be carried out twice; `outcome` is 'unknown' when
@@ -14,6 +15,7 @@ class KvError extends Error {
   constructor(code, message, retryable = false) {
     super(message);
     this.code = code;
+    this.reason = reasonOf(message);
     this.retryable = retryable;
     this.outcome = code === 'UNKNOWN_OUTCOME' ? 'unknown' : 'not-done';
   }

@@ -419,6 +419,8 @@ export type ErrorCode =
 
 export class KvError extends Error {
   readonly code: ErrorCode;
+  /** The server's stable reason code, if any. For AUTH it distinguishes 'no_project' from 'wrong_credential'. */
+  readonly reason?: string;
   /** NOT_JSON: whose values those are. */
   readonly keys?: readonly string[];
   /** The same call may succeed later, and is not carried out twice then. */

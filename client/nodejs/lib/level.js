@@ -20,16 +20,16 @@ const refusedSince = new WeakMap();
  * @template Result
  * @param {object} connection
  * @param {() => Promise<Result>} ask
- * @param {RegExp} [unknown] how a release says that it does not know what is asked
+ * @param {string} [unknown] another reason code with which older releases reject the call
  * @returns {Promise<Result>}
  */
-async function whenKnown(connection, ask, unknown = /^ERR unknown command /) {
+async function whenKnown(connection, ask, unknown = 'unknown_command') {
   for (;;) {
     try {
       return await ask();
     } catch (error) {
-      const isUnknown = error instanceof KvError && error.code === 'REFUSED' && unknown.test(error.message);
-      const isEarly = error instanceof KvError && error.code === 'REFUSED' && error.message.includes(' needs feature level ');
+      const isUnknown = error instanceof KvError && (error.reason === 'unknown_command' || error.reason === unknown);
+      const isEarly = error instanceof KvError && error.reason === 'level_required';
       if (!isUnknown && !isEarly) {
         throw error;
       }

@@ -5,7 +5,7 @@ const check = require('./check.js');
 const { KEY_MAX } = require('./protocol.js');
 
 // How a release without TO, REVERSE and VALUES refuses them.
-const UNKNOWN = /^ERR (syntax error$|unknown command )/;
+const UNKNOWN = 'syntax_error';
 
 /** @typedef {[place: Buffer | null, entries: [key: Buffer, size: number, left: number, version: number, value?: Buffer][]]} Answer */
 
@@ -36,7 +36,7 @@ class Ordered {
   #keys = []; // of the last page
 
   /**
-   * @param {(words: (string | Buffer)[], options: object, unknown: RegExp) => Promise<Answer>} ask
+   * @param {(words: (string | Buffer)[], options: object, unknown: string) => Promise<Answer>} ask
    * @param {{ start?: string | null, end?: string | null, reverse?: boolean, values?: boolean }} options
    */
   constructor(ask, { start, end, reverse = false, values = false }) {

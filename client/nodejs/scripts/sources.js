@@ -51,7 +51,7 @@ function copy() {
   }
   remove();
   copyFiles(headers, 'node', /^(js_native|node)_api(_types)?\.h$/);
-  PARTS.forEach((part) => copyFiles(path.join(TREE, part), part, /\.[ch]$/));
+  PARTS.forEach((part) => copyFiles(path.join(TREE, part), part, /\.([ch]|def)$/));
 }
 
 module.exports = { PACKAGE, TREE, copy, find, findHeaders, remove };

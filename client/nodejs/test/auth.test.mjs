@@ -99,5 +99,5 @@ test('keyv with a token for each project', async () => {
 });
 
 test('a wrong secret of an administrator', async () => {
-  await assert.rejects(open({ user: 'admin', secret: 'nonsense', timeout: 30000 }), { code: 'AUTH' });
+  await assert.rejects(open({ user: 'admin', secret: 'nonsense', timeout: 30000 }), { code: 'AUTH', reason: 'wrong_credential' });
 });

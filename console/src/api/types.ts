@@ -29,6 +29,9 @@ export interface Problem {
     severity: "warning" | "critical";
     text: string;
     cure: string;
+    /** Reason codes. Nodes before feature level 4 send none. */
+    code?: string;
+    cause?: string;
     /** Nodes that are the cause, and do not answer. */
     down?: number[];
 }
@@ -48,6 +51,7 @@ export interface ClusterNode {
     heard_ms: number | null;
     ready: boolean | null;
     reasons: string[] | null;
+    reason_codes?: string[];
     version: string | null;
     uptime_s: number | null;
     requests_total: number | null;

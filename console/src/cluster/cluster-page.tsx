@@ -29,9 +29,9 @@ function partsOf(text: string): [string, string] {
     return [what.charAt(0).toUpperCase() + what.slice(1), at < 0 ? "" : text.slice(at)];
 }
 
-/** Commands can be told from the words around them: one ends with its clause, or before what it tells. */
+/** Commands can be told from the words around them: a command ends with its clause. */
 function Cure({ text }: { text: string }): JSX.Element {
-    const parts = text.split(/(\b(?:invoke-kv|systemctl)(?: (?!shows |says )[\w./-]*\w)+)/);
+    const parts = text.split(/(\b(?:invoke-kv|systemctl)(?: [\w./-]*\w)+)/);
     return <>{parts.map((part, at) => (at % 2 === 1 ? <code key={at}>{part}</code> : part))}</>;
 }
 
@@ -47,7 +47,7 @@ function whoOf(cluster: Cluster): string {
             ? "Everybody"
             : `Projects in ${lost} of ${plural(cluster.shards.length, "shard")}; the others go on`;
     }
-    const full = cluster.nodes.filter((node) => isDiskFull(node.reasons)).map((node) => node.id);
+    const full = cluster.nodes.filter((node) => isDiskFull(node)).map((node) => node.id);
     if (full.length > 0) {
         return cluster.shards.every((shard) => areMostVotersAmong(shard, full))
             ? "Everybody who writes; reading and deleting go on"

@@ -1,6 +1,6 @@
 /** How the nodes were before the page was opened: each keeps some days of it. */
 import { get } from "../api/client";
-import { type Cluster, type Figure, FIGURES, type History, type Mark, type Points, type Problem } from "../api/types";
+import { type Cluster, type ClusterNode, type Figure, FIGURES, type History, type Mark, type Points, type Problem } from "../api/types";
 import { type Loaded, useLoaded } from "../ui/hooks";
 
 const HOUR_MS = 3_600_000;
@@ -50,8 +50,9 @@ export function useMarks(is_needed: boolean): Mark[] {
     return data ?? [];
 }
 
-export function isDiskFull(reasons: string[] | null): boolean {
-    return reasons?.some((reason) => reason.includes("disk nearly full")) === true;
+/** During an upgrade the page may fail over to an older node, which sends only text. */
+export function isDiskFull({ reason_codes, reasons }: ClusterNode): boolean {
+    return reason_codes?.includes("disk_full") ?? reasons?.some((text) => text.startsWith("disk nearly full")) === true;
 }
 
 /** When the problem began, by the clock of the nodes; null: nobody remembers. */
@@ -65,11 +66,11 @@ export function sinceOf(problem: Problem, cluster: Cluster, marks: Mark[]): numb
         const gone = down.flatMap((node) => (node.heard_ms === null ? last("down", node.id) : cluster.time_ms - node.heard_ms));
         return gone.length === 0 ? null : Math.max(...gone);
     }
-    if (problem.text.includes("disk")) {
-        times = cluster.nodes.filter((node) => isDiskFull(node.reasons)).flatMap((node) => last("disk_full", node.id));
-    } else if (/archiving|archived/.test(problem.text)) {
+    if (problem.code === "shards_read_only" || problem.cause === "disk_full") {
+        times = cluster.nodes.filter((node) => isDiskFull(node)).flatMap((node) => last("disk_full", node.id));
+    } else if (problem.code?.startsWith("archive_") === true) {
         times = last("archive_failed");
-    } else if (problem.text.includes("backup")) {
+    } else if (problem.code?.startsWith("backup_") === true || problem.code === "first_backup_failing") {
         times = last("backup_failed");
     }
     return times.length === 0 ? null : Math.max(...times);

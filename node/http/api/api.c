@@ -9,6 +9,7 @@
 #include "base/json.h"
 #include "node/http/server/http_internal.h"
 #include "os/clock.h"
+#include "protocol/reason.h"
 
 /* --- errors ----------------------------------------------------------------------------------- */
 
@@ -96,9 +97,9 @@ void api_put_error(struct buffer *out, struct slice text) {
 bool api_fail_reply(struct exchange *exchange, struct slice text) {
     char code[32];
     struct slice words = split_error(text, code);
-    /* What has no word of its own in RESP. */
-    static const char exists[] = "exists already";
-    if (memmem(text.data, text.size, exists, sizeof exists - 1) != NULL) {
+    char line[1024];
+    snprintf(line, sizeof line, "%.*s", (int)text.size, (const char *)text.data);
+    if (reason_of(line) == REASON_PROJECT_EXISTS) {
         return api_fail(exchange, 409, "EXISTS", "there is a project of this name already");
     }
     return api_fail(exchange, status_of(code), code, "%.*s", (int)words.size,

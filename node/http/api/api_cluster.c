@@ -57,7 +57,7 @@ static void take_node(struct view *view, struct slice *reply) {
     node->id = id;
     node->is_up = member->heard_ms >= 0 && member->heard_ms <= REPORT_OLD_MS;
     node->is_reached = node->is_up;
-    snprintf(node->reason, sizeof node->reason, "it tells the others nothing");
+    snprintf(node->reason, sizeof node->reason, "no recent heartbeat");
 }
 
 static void take_health(struct view *view, struct slice reply) {
@@ -88,13 +88,16 @@ static void take_health(struct view *view, struct slice reply) {
 /* --- problems --------------------------------------------------------------------------------- */
 
 static void put_problem(void *data, const struct health_problem *problem) {
+    const struct reason *reason = problem->reason;
+    bool are_nodes_down = reason->code == REASON_QUORUM_LOST || reason->code == REASON_NODE_DOWN ||
+                          reason->code == REASON_NODE_UNRESPONSIVE;
     json_open(data, NULL, '{');
     json_put_text(data, "severity", problem->is_critical ? "critical" : "warning");
-    json_put_words(data, "text", slice_of(problem->text));
-    json_put_text(data, "cure", problem->cure);
+    reason_put_json(reason, data);
+    json_put_text(data, "cure", problem->advice);
     json_open(data, "down", '[');
-    for (unsigned i = 0; i < problem->n_down; i++) {
-        json_put_unsigned(data, NULL, problem->down[i]);
+    for (unsigned i = 0; i < reason->nodes.n && are_nodes_down; i++) {
+        json_put_unsigned(data, NULL, reason->nodes.ids[i]);
     }
     json_close(data, ']');
     json_close(data, '}');
@@ -123,12 +126,16 @@ static void put_backups(struct buffer *out, const struct cluster_info *cluster) 
 
 /* --- nodes ------------------------------------------------------------------------------------ */
 
-static void put_reasons(struct buffer *out, struct slice report) {
+static void put_reasons(struct buffer *out, struct slice report, bool as_codes) {
     struct slice name, value;
-    json_open(out, "reasons", '[');
+    char line[INFO_REASON];
+    json_open(out, as_codes ? "reason_codes" : "reasons", '[');
     while (node_info_line(&report, &name, &value)) {
         if (slice_equal(name, slice_of("unready"))) {
-            json_put_words(out, NULL, value);
+            snprintf(line, sizeof line, "%.*s", (int)value.size, (const char *)value.data);
+            json_put_words(out, NULL,
+                           as_codes ? slice_of(reason_table[reason_of(line)].code)
+                                    : reason_strip_tag(line));
         }
     }
     json_close(out, ']');
@@ -199,7 +206,8 @@ static void put_node(struct buffer *out, struct http *http, const struct view *v
     json_put_bool(out, "up", node->is_up);
     put_number(out, "heard_ms", member->heard_ms >= 0, (uint64_t)member->heard_ms);
     json_put_bool(out, "ready", node->is_up && node->is_ready);
-    put_reasons(out, member->report);
+    put_reasons(out, member->report, false);
+    put_reasons(out, member->report, true);
     json_put_text(out, "version", node->version);
     put_rate(out, "requests_per_second", node, node->requests_per_1000s);
     put_rate(out, "errors_per_second", node, node->errors_per_1000s);
@@ -374,7 +382,14 @@ static bool get_cluster(struct exchange *exchange) {
 
 /* --- routes ----------------------------------------------------------------------------------- */
 
+static const struct api_field of_parameters[] = {
+    API_FIELD("name", TEXT, NULL),     API_FIELD("detail", TEXT, NULL),
+    API_FIELD("nodes", NUMBERS, NULL), API_FIELD("shards", NUMBERS, NULL),
+    API_FIELD("", NUMBER, NULL),       {.name = NULL}};
 static const struct api_field of_problem[] = {
+    API_FIELD("code", TEXT, "the reason code", .is_needed = true),
+    API_FIELD("cause", TEXT, "the code of the underlying reason"),
+    API_FIELD("parameters", OBJECT, NULL, .members = of_parameters, .is_needed = true),
     API_FIELD("severity", CHOICE, NULL, .choices = "critical warning", .is_needed = true),
     API_ALWAYS("text", API_TEXT),
     API_ALWAYS("cure", API_TEXT),
@@ -395,6 +410,7 @@ static const struct api_field of_node[] = {
     API_OR_NULL("heard_ms", API_NUMBER),
     API_ALWAYS("ready", API_FLAG),
     API_FIELD("reasons", LIST, "why it is not ready", .is_needed = true),
+    API_FIELD("reason_codes", LIST, "the code of each reason", .is_needed = true),
     API_ALWAYS("version", API_TEXT),
     API_OR_NULL("requests_per_second", API_DECIMAL),
     API_FIELD("errors_per_second", DECIMAL, "of these, answered with an error", .is_needed = true,

@@ -36,7 +36,7 @@ void http_page_write_ready(const struct status *status, const char *format,
         return;
     }
     reply->type = text_type;
-    readiness_write_text(status, &reply->body);
+    readiness_write_text(status, false, &reply->body);
 }
 
 void http_page_write_metrics(const struct status *status, const struct metrics_process *process,

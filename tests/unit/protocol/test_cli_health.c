@@ -56,8 +56,8 @@ static void add_line(void *data, const struct health_problem *problem) {
     size_t size = strlen(told);
     snprintf(told + size, sizeof told - size, "%s%s\n", problem->is_critical ? "!" : "",
              problem->text);
-    if (problem->cure[0] == '\0') {
-        fail_msg("no cure for: %s", problem->text);
+    if (problem->advice == NULL) {
+        fail_msg("no advice for: %s", problem->text);
     }
 }
 
@@ -86,7 +86,7 @@ TEST_WITH(links, setup, NULL) {
     says(1, "node3:connected=0\r\n");
     assert_health(HEALTH_DEGRADED, &health_to_spare, "node 1 cannot reach node 3\n");
     says(3, "node1:connected=0\r\n");
-    assert_health(HEALTH_DEGRADED, &health_to_spare, "nodes 1 and 3 cannot talk to each other\n");
+    assert_health(HEALTH_DEGRADED, &health_to_spare, "nodes 1 and 3 cannot reach each other\n");
     says(1, "node3:connected=1\r\n");
     assert_health(HEALTH_DEGRADED, &health_to_spare, "node 3 cannot reach node 1\n");
 }
@@ -96,13 +96,13 @@ TEST_WITH(refusals, setup, NULL) {
     says(2, "refuses:3 another directory, x = y\r\n");
     assert_health(HEALTH_DEGRADED, &health_to_spare,
                   "node 1 refuses node 3: another directory, x = y\n"
-                  "node 2 refuses node 3 as well\n");
+                  "node 2 refuses node 3: same reason\n");
     /* Nobody can ask the refused one, and it leads nothing. */
     nodes[2].is_up = false;
     assert_health(HEALTH_DEGRADED, &health_to_spare,
-                  "node 3 tells the others nothing of itself, nor is it reached from here: gone\n"
+                  "node 3 is connected but unresponsive: gone\n"
                   "node 1 refuses node 3: another directory, x = y\n"
-                  "node 2 refuses node 3 as well\n");
+                  "node 2 refuses node 3: same reason\n");
     /* An older release does not tell whom it refuses: who is refused does. */
     assert_int_equal(setup(state), 0);
     says(3, "refused_by:1 too old\r\n");
@@ -114,7 +114,8 @@ TEST_WITH(own_word, setup, NULL) {
     assert_health(HEALTH_DEGRADED, &health_now, "node 2 is not ready: draining\n");
     says(2, "unready:shard 1: no leader known\r\norder:remove 3\r\n");
     assert_health(HEALTH_DEGRADED, &health_now,
-                  "node 2 is not ready: draining (1 of 2 reasons)\nnode 2 is at work: remove 3\n");
+                  "node 2 is not ready: draining (and 1 more)\nnode 2 is applying a membership "
+                  "change: remove 3\n");
 }
 
 /* Node 1 is the first to know of shard 2. */
@@ -125,7 +126,7 @@ TEST_WITH(a_young_shard, setup, NULL) {
     cluster_count_shards(&cluster, SHARDS);
     assert_int_equal(cluster.n_shards, 2);
     assert_health(HEALTH_GOOD, &health_now, "");
-    const char *outage = "!no key of shard 2 can be read or written: no node leads\n";
+    const char *outage = "!shard 2 is unavailable: no leader is elected\n";
     assert_health(HEALTH_DOWN, &health_to_spare, outage);
 
     says(
@@ -179,8 +180,8 @@ TEST_WITH(backups, setup, NULL) {
     /* Late. */
     says(1, "backup_age_s:180000\r\narchive_age_s:660\r\n");
     assert_health(HEALTH_DEGRADED, &health_now,
-                  "the newest proved backup was begun 2 days ago\n"
-                  "what was written in the last 11 minutes is not archived\n");
+                  "the last verified backup started 2 days ago\n"
+                  "writes of the last 11 minutes are not archived\n");
     assert_health(HEALTH_GOOD, &health_to_spare, "");
     /* None ever. */
     assert_int_equal(setup(state), 0);
@@ -189,7 +190,7 @@ TEST_WITH(backups, setup, NULL) {
     assert_true(cluster_backups(&cluster).is_missing);
     says(2, "backup_age_s:36000\r\nbackup_is_missing:1\r\n");
     assert_health(HEALTH_DEGRADED, &health_now,
-                  "there is no proved backup, though one is wanted for 10 hours\n");
+                  "there is no verified backup, although backups were enabled 10 hours ago\n");
 }
 
 /* Each once, whoever tells of it; and nothing of what a store answered steers a terminal. */
@@ -202,7 +203,7 @@ TEST_WITH(troubles_of_backups, setup, NULL) {
     says(2, "trouble:archive kv1 no access\r\n");
     assert_health(HEALTH_DEGRADED, &health_now,
                   "backups fail on kv1: no directory /srv/\xd0\xb1: ?[2J??? 100%s\n"
-                  "backups fail on kv2: full\nbackups fail on kv3 as well\n"
+                  "backups fail on kv2: full\nbackups fail on kv3: same reason\n"
                   "archiving fails on kv1: no access\n");
     assert_health(HEALTH_GOOD, &health_to_spare, "");
     assert_int_equal(setup(state), 0);
@@ -210,7 +211,7 @@ TEST_WITH(troubles_of_backups, setup, NULL) {
             "trouble:backup kv2 full\r\n");
     assert_health(HEALTH_DEGRADED, &health_now,
                   "there is no backup yet: backups fail on kv1: full\n"
-                  "backups fail on kv2 as well\n");
+                  "backups fail on kv2: same reason\n");
 }
 
 TEST_WITH(replicas, setup, NULL) {
@@ -233,12 +234,13 @@ TEST_WITH(members, setup, NULL) {
     says(2, "members1:changing=0,1=0,2=0\r\n");
     nodes[2].is_up = false;
     assert_health(HEALTH_GOOD, &health_to_spare, "");
-    assert_health(HEALTH_DEGRADED, &health_now, "node 3 is no member of the cluster\n");
+    assert_health(HEALTH_DEGRADED, &health_now, "node 3 is not a member of the cluster\n");
     says(2, "members1:changing=0,1=0,2=0,4=0\r\n");
-    assert_health(HEALTH_DEGRADED, &health_to_spare, "shard 1 has other members than shard 0\n");
+    assert_health(HEALTH_DEGRADED, &health_to_spare,
+                  "the members of shard 1 differ from those of shard 0\n");
     says(1, "members0:changing=0,1=0,2=0,4=0\r\n");
     assert_health(HEALTH_DEGRADED, &health_to_spare,
-                  "node 4 is a member, and the node asked has no `node` line for it\n");
+                  "node 4 is a member, but the queried node has no `node` line for it\n");
 }
 
 /* A shard's leader refuses writes when its disk is full; most nodes' disks stop all of them. */
@@ -249,12 +251,22 @@ TEST_WITH(full_disks, setup, NULL) {
                   "!node 2 is not ready: disk nearly full: 5 bytes free; writes are refused\n");
     says(1, full);
     assert_health(HEALTH_DEGRADED, &health_now,
-                  "!no key can be written: the disks of nodes 1 and 2 are nearly full\n");
+                  "!all shards are read-only: nodes 1 and 2 are low on disk space\n");
+}
+
+TEST_WITH(codes_decide_in_a_mixed_cluster, setup, NULL) {
+    says(1, "ready:0\r\nunready:reworded [disk_full bytes=5]\r\n");
+    assert_health(HEALTH_DEGRADED, &health_now, "!node 1 is not ready: reworded\n");
+    says(2, "ready:0\r\nunready:disk nearly full: 5 bytes free; writes are refused\r\n");
+    says(3, "ready:0\r\nunready:disk nearly full [from_a_later_release]\r\n");
+    assert_health(HEALTH_DEGRADED, &health_now,
+                  "!all shards are read-only: nodes 1 and 2 are low on disk space\n"
+                  "node 3 is not ready: disk nearly full\n");
 }
 
 TEST_WITH(a_leadership_transfer_is_not_an_outage, setup, NULL) {
     const char *moving = "the leadership of shard 0 is moving to another node\n";
-    const char *outage = "!no key of shard 0 can be read or written: no node leads\n";
+    const char *outage = "!shard 0 is unavailable: no leader is elected\n";
     says(1, "shard0:role=follower,leader=0,term=4\r\n");
     assert_health(HEALTH_DOWN, &health_now, outage);
     says(1, "shard0:successor=3\r\n");
@@ -279,11 +291,11 @@ TEST_WITH(silence, setup, NULL) {
     nodes[1].is_up = false;
     says(1, "node2:connected=0\r\n");
     assert_health(HEALTH_DOWN, &health_to_spare,
-                  "!no key of shard 1 can be read or written: nodes 2 and 3 are down (gone)\n");
+                  "!shard 1 is unavailable: quorum lost, nodes 2 and 3 are down (gone)\n");
     says(1, "ready:0\r\nunready:shard 0: no leader known\r\nunready:shard 1: no leader known\r\n"
             "shard0:role=follower,leader=0\r\n");
     assert_health(HEALTH_DOWN, &health_now,
-                  "!no key can be read or written: nodes 2 and 3 are down (gone)\n");
+                  "!all shards are unavailable: quorum lost, nodes 2 and 3 are down (gone)\n");
     assert_int_equal(setup(state), 0);
     nodes[1].is_up = false;
     nodes[2].is_up = false;
@@ -291,7 +303,7 @@ TEST_WITH(silence, setup, NULL) {
     /* Others follow it: whoever cannot ask it knows no more. */
     says(1, "node2:connected=1\r\n");
     assert_health(HEALTH_DEGRADED, &health_to_spare,
-                  "node 2 tells the others nothing of itself, nor is it reached from here: gone\n"
+                  "node 2 is connected but unresponsive: gone\n"
                   "node 3 is down: gone\n");
     /* Two that say that they lead: the newer term counts. */
     assert_int_equal(setup(state), 0);
@@ -351,24 +363,27 @@ TEST_WITH(a_move_is_a_note, setup_placed, NULL) {
     assert_health(HEALTH_GOOD, &health_to_spare, "shard 1 is moving to node 1\n");
     says(1, "shard1:role=follower,applied=50000\r\norder:remove 4\r\n");
     says(2, "members1:changing=0,1=0,2=0,3=0,4=0\r\n");
-    assert_health(HEALTH_GOOD, &health_now, "node 1 is at work: remove 4\nshard 1 is moving\n");
+    assert_health(HEALTH_GOOD, &health_now,
+                  "node 1 is applying a membership change: remove 4\nshard 1 is moving\n");
 }
 
 TEST_WITH(too_few_voters, setup_placed, NULL) {
     says(2, "members1:changing=0,1=standby,2=0,3=0\r\n");
-    assert_health(HEALTH_DEGRADED, &health_to_spare,
-                  "shard 1 is moving to node 1\nshard 1 has fewer than 3 voters\n");
+    assert_health(
+        HEALTH_DEGRADED, &health_to_spare,
+        "shard 1 is moving to node 1\nshard 1 is under-replicated: fewer than 3 voters\n");
     /* No more than there are nodes. */
     says(1, "replicas:5\r\n");
     says(2, "members1:changing=0,2=0,3=0,4=0\r\n");
-    assert_health(HEALTH_DEGRADED, &health_now, "shards 0 and 1 have fewer than 4 voters\n");
+    assert_health(HEALTH_DEGRADED, &health_now,
+                  "shards 0 and 1 are under-replicated: fewer than 4 voters\n");
 }
 
 TEST_WITH(full_disks_stop_their_shards, setup_placed, NULL) {
     says(3, "ready:0\r\nunready:disk nearly full\r\n");
     says(4, "ready:0\r\nunready:disk nearly full\r\n");
     assert_health(HEALTH_DEGRADED, &health_now,
-                  "!no key of shard 1 can be written: the disks of nodes 3 and 4 are nearly full\n"
+                  "!shard 1 is read-only: nodes 3 and 4 are low on disk space\n"
                   "!node 3 is not ready: disk nearly full\n"
                   "!node 4 is not ready: disk nearly full\n");
 }
@@ -383,8 +398,8 @@ TEST_WITH(many_shards_are_told_of_together, setup, NULL) {
         says(1, line);
     }
     assert_health(HEALTH_DOWN, &health_now,
-                  "!no key of shards 700, 701, 702, 703, 704, 705, 706, 707, 708, 709 and 290 more "
-                  "can be read or written: no node leads\n"
+                  "!shards 700, 701, 702, 703, 704, 705, 706, 707, 708, 709 and 290 more "
+                  "are unavailable: no leader is elected\n"
                   "shards 698 and 699 are moving\n");
 }
 
@@ -394,5 +409,5 @@ TEST_WITH(without_shard_0_nobody_is_taken_for_a_stranger, setup, NULL) {
     says(3, "shard0:leader=0\r\n");
     told[0] = '\0';
     assert_int_equal(cluster_health(&cluster, &health_now, add_line, NULL), HEALTH_DOWN);
-    assert_null(strstr(told, "no member"));
+    assert_null(strstr(told, "not a member"));
 }

@@ -3,7 +3,7 @@
     argv: "{{ invoke_kv_cli + ['project', 'create', invoke_kv_first_project] }}"
   register: invoke_kv_created
   changed_when: invoke_kv_created.rc == 0
-  failed_when: invoke_kv_created.rc != 0 and 'exists' not in invoke_kv_created.stderr
+  failed_when: invoke_kv_created.rc != 0 and invoke_kv_created.stderr is not search(invoke_kv_reasons.project_exists)
   run_once: true
 
 - name: Ask for a token

@@ -12,8 +12,8 @@
   vars:
     # An earlier run that was cut off had removed the node, and some of the others have forgotten it.
     is_gone: >-
-      {{ invoke_kv_member_command[1] in ['drain', 'remove'] and 's configuration: write its' in invoke_kv_command.stderr | default('') }}
+      {{ invoke_kv_member_command[1] in ['drain', 'remove'] and invoke_kv_command.stderr | default('') is search(invoke_kv_reasons.unknown_node) }}
     # It is no member any more, shards are not placed yet, or they will have fewer replicas: `remove` decides.
     cannot_drain: >-
       {{ 'drain' in invoke_kv_member_command and
-      invoke_kv_command.stderr | default('') is search('or no member|every node has every shard|would be left for') }}
+      invoke_kv_command.stderr | default('') is search(invoke_kv_reasons.cannot_drain) }}

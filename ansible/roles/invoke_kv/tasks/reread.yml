@@ -10,7 +10,7 @@
         [ ! -e "$2/backup.conf" ] ||
           find "$2" -maxdepth 1 '(' -name backup.key -o -name backup.credentials ')' -newer "$2/backup.conf" -exec touch "$2/backup.conf" ';'
         is() { systemctl show --property=ActiveState,SubState,StatusText invoke-kv.service | grep -qE "$1"; }
-        if is '^StatusText=.*(waiting until all other nodes|no member of the cluster)'; then
+        if is "^StatusText=.*($3)"; then
           systemctl stop invoke-kv.service
         fi
         if is '^ActiveState=(active|reloading)'; then
@@ -26,5 +26,6 @@
       - sh
       - "{{ invoke_kv_restart_mark }}"
       - "{{ invoke_kv_etc }}"
+      - "{{ invoke_kv_reasons.bootstrapping }}|{{ invoke_kv_reasons.not_added }}"
   register: invoke_kv_reread
   changed_when: false

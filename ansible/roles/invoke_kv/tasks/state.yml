@@ -39,7 +39,7 @@
     # It belongs to no cluster, or waits to be added to one.
     invoke_kv_is_blank: >-
       {{ 'Belongs=yes' not in said or
-      (said is search(runs) and said is search('StatusText=.*no member of the cluster')) }}
+      (said is search(runs) and said is search('StatusText=.*(' ~ invoke_kv_reasons.not_added ~ ')')) }}
     # Where things are put that are to be on the disk of the data, before the end of their names.
     invoke_kv_beside: "{{ said | regex_search('(?m)^Beside=(.*)$', '\\1') | first }}"
     invoke_kv_there:

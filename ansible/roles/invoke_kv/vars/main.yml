@@ -4,6 +4,13 @@ invoke_kv_data_dir: /var/lib/invoke-kv
 # There from before something changes that a node reads only when it starts, until it has: whoever is cut off
 # in between, the next run restarts the node.
 invoke_kv_restart_mark: /run/invoke-kv.restart
+# Patterns that find reason codes (docs/reasons.md) in a message. The phrases identify messages that have no tag.
+invoke_kv_reasons:
+  bootstrapping: '\[bootstrapping[] ]|waiting until all other nodes'
+  not_added: '\[not_added[] ]|no member of the cluster'
+  unknown_node: '\[unknown_node[] ]|s configuration: write its'
+  cannot_drain: '\[(not_drainable|placement_disabled|too_few_nodes)[] ]|or no member|every node has every shard|would be left for'
+  project_exists: exists already
 # What packages.yml and upgrade_look.yml asked for; empty without the package.
 invoke_kv_installed: "{{ (invoke_kv_query.stdout ~ '\n').splitlines() | first }}"
 # The version that invoke_kv_package_files have, or else apt; wanted.yml asked for it.

@@ -34,7 +34,7 @@ test('one of an earlier release says so at once', async () => {
   await assert.rejects(whenKnown({}, ask), { name: 'KvError', code: 'UNSUPPORTED', retryable: false, message });
   assert.equal(ask.asked, 1);
   await assert.rejects(whenKnown({}, failing('ERR syntax error')), { code: 'REFUSED' });
-  await assert.rejects(whenKnown({}, failing('ERR syntax error'), /^ERR syntax error$/), { code: 'UNSUPPORTED' });
+  await assert.rejects(whenKnown({}, failing('ERR syntax error'), 'syntax_error'), { code: 'UNSUPPORTED' });
 });
 
 test('one that stays at its level is waited for once', async () => {

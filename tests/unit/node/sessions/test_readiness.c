@@ -5,7 +5,7 @@
 
 static void expect_text(const struct status *status, const char *text) {
     struct buffer out = {0};
-    readiness_write_text(status, &out);
+    readiness_write_text(status, false, &out);
     buffer_put_u8(&out, '\0');
     assert_string_equal((const char *)out.data, text);
     buffer_free(&out);
@@ -60,18 +60,28 @@ TEST(reasons_in_words) {
                                           {.fault = SHARD_FINE},
                                           {.fault = SHARD_BEHIND, .staleness_ms = 12999},
                                           {.fault = SHARD_INSTALLING}}};
-    expect_text(&status, "draining: this node stops\n"
+    expect_text(&status, "draining: this node is shutting down\n"
                          "disk nearly full: 77 bytes free; writes are refused\n"
                          "shard 0: no leader known\n"
                          "shard 2: replica far behind: its state is 12 s old\n"
                          "shard 3: installing a snapshot\n");
-    expect_json(
-        &status,
-        "{\"ready\":false,\"reasons\":[\"draining: this node stops\",\"disk nearly full: 77 "
-        "bytes free; writes are refused\"],\"shards\":[{\"shard\":0,\"ready\":false,"
-        "\"reason\":\"no leader known\"},{\"shard\":1,\"ready\":true},{\"shard\":2,"
-        "\"ready\":false,\"reason\":\"replica far behind: its state is 12 s old\"},"
-        "{\"shard\":3,\"ready\":false,\"reason\":\"installing a snapshot\"}]}\n");
+    expect_json(&status,
+                "{\"ready\":false,\"reasons\":[\"draining: this node is shutting down\",\"disk "
+                "nearly full: 77 "
+                "bytes free; writes are refused\"],\"shards\":[{\"shard\":0,\"ready\":false,"
+                "\"reason\":\"no leader known\"},{\"shard\":1,\"ready\":true},{\"shard\":2,"
+                "\"ready\":false,\"reason\":\"replica far behind: its state is 12 s old\"},"
+                "{\"shard\":3,\"ready\":false,\"reason\":\"installing a snapshot\"}],\"details\":["
+                "{\"code\":\"stopping\",\"parameters\":{},\"text\":\"draining: this node is "
+                "shutting down\"},"
+                "{\"code\":\"disk_full\",\"parameters\":{\"bytes\":77},\"text\":\"disk nearly "
+                "full: 77 bytes free; writes are refused\"},"
+                "{\"code\":\"no_leader\",\"parameters\":{\"shard\":0},\"text\":\"shard 0: no "
+                "leader known\"},"
+                "{\"code\":\"replica_stale\",\"parameters\":{\"shard\":2,\"seconds\":12},\"text\":"
+                "\"shard 2: replica far behind: its state is 12 s old\"},"
+                "{\"code\":\"installing_snapshot\",\"parameters\":{\"shard\":3},\"text\":\"shard "
+                "3: installing a snapshot\"}]}\n");
 }
 
 TEST(many_shards_are_summed_up) {
@@ -82,7 +92,7 @@ TEST(many_shards_are_summed_up) {
         shards[i].fault = SHARD_NO_LEADER;
     }
     shards[999].fault = SHARD_INSTALLING;
-    expect_text(&status, "shard 700: no leader known (and 249 more like it)\n"
+    expect_text(&status, "shard 700: no leader known (and 249 more)\n"
                          "shard 999: installing a snapshot\n");
 }
 
@@ -90,7 +100,12 @@ TEST(many_shards_are_summed_up) {
 TEST(json_escapes) {
     struct status status = {.taken_ms = 1, .is_joining = true, .n_shards = 1};
     snprintf(status.refusal, sizeof status.refusal, "a \"b\" \\ \n \xff");
-    expect_json(&status,
-                "{\"ready\":false,\"reasons\":[\"waiting until all other nodes have accepted this "
-                "one\",\"a peer refused this node: a \\\"b\\\" \\\\ \\n \"],\"shards\":[]}\n");
+    expect_json(
+        &status,
+        "{\"ready\":false,\"reasons\":[\"waiting until all other nodes have accepted this "
+        "one\",\"a peer refused this node: a \\\"b\\\" \\\\ \\n \"],\"shards\":[],\"details\":["
+        "{\"code\":\"bootstrapping\",\"parameters\":{},\"text\":\"waiting until all other nodes "
+        "have accepted this one\"},"
+        "{\"code\":\"refused_by_peer\",\"parameters\":{\"detail\":\"a \\\"b\\\" \\\\ \\n \"},"
+        "\"text\":\"a peer refused this node: a \\\"b\\\" \\\\ \\n \"}]}\n");
 }
