@@ -379,12 +379,14 @@ static void find_old_or_new(void *data) {
 SCENARIO_SEEDS(power_fails_while_files_are_put_in_place, 6) {
     bool is_replaced = false;
     begin_with_digests();
+    run_whole(make_shard_and_snapshot, NULL);
+    const struct disk *prepared = lone_disk();
     for (unsigned calls = 1; !is_replaced; calls++) {
-        begin_anew();
-        run_whole(make_shard_and_snapshot, NULL);
+        prepared->host->disk = disk_clone(prepared, prepared->host);
         EXPECT(!process_run(replace_shard, &is_replaced, calls, DIES_OF_POWER));
         (void)process_run(find_old_or_new, &is_replaced, 1 + kernel_random(30), DIES_OF_POWER);
         run_whole(find_old_or_new, &is_replaced);
+        disk_wipe(lone_disk());
     }
 }
 

@@ -204,6 +204,9 @@ SCENARIO_SEEDS(nobody_waits_for_a_reader, 3) {
     node_kill(gone, false);
     EXPECT_ANSWER("OK", leader->id, "SET a 1");
 
+    if (scenario_seed() > 1) {
+        return; /* The timeout below does not depend on the order of events. */
+    }
     for (unsigned i = 0; i < 610; i++) {
         run_for_ms(1000);
     }
