@@ -47,6 +47,9 @@ TEST(a_split_is_planned_happens_and_settles_before_the_next) {
 }
 
 TEST(halves_of_halves_up_to_the_limit) {
+#ifdef __SANITIZE_THREAD__
+    skip(); /* The test starts no thread, and would take minutes. */
+#endif
     struct slot_map map = {.n_founded = 8};
     for (unsigned child = 8; child < LIMIT_SHARDS; child++) {
         unsigned parent = child - (1U << (31 - __builtin_clz(child)));
