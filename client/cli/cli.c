@@ -63,9 +63,10 @@ static int open_client(struct cli *cli, ikv_options *options) {
                              (enum ikv_level)connection->level, (uint32_t)connection->max_stale_ms,
                              &cli->project);
     if (error != IKV_OK) {
-        return cli_fail(cli, EXIT_USAGE,
-                        "--project: a name has 1 to 128 characters of UTF-8, none of them a "
-                        "control character; --token: as PROJECT TOKEN ADD showed it");
+        return cli_fail(
+            cli, EXIT_USAGE,
+            "invalid --project or --token: a project name has 1 to 128 UTF-8 characters and no "
+            "control characters, and a token must be exactly as it was issued");
     }
     return EXIT_OK;
 }
@@ -213,13 +214,13 @@ int cli_exit_code(int error) {
 static const char *advice(int error) {
     switch (error) {
     case IKV_ERR_UNREACHABLE:
-        return "check --server, and that the nodes run";
+        return "check --server, and that the nodes are running";
     case IKV_ERR_TIMEOUT:
         return "try again, or with a longer --timeout";
     case IKV_ERR_NO_LEADER:
-        return "is a majority of the nodes up? see invoke-kv cluster status";
+        return "the shard may have lost quorum; see invoke-kv cluster status";
     case IKV_ERR_TLS:
-        return "check --ca-file and --tls-name, and whether the nodes speak TLS (rediss://)";
+        return "check --ca-file and --tls-name, and whether the nodes use TLS (rediss://)";
     case IKV_ERR_PROTOCOL:
         return "is that an invoke-kv node? check --server";
     case IKV_ERR_AUTH:
@@ -229,13 +230,13 @@ static const char *advice(int error) {
     case IKV_ERR_QUOTA:
         return "delete keys, or raise the quota: invoke-kv project quota";
     case IKV_ERR_NO_SPACE:
-        return "make room on the nodes' disks";
+        return "free disk space on the nodes";
     case IKV_ERR_STALE:
         return "try again, or with a longer --max-stale";
     case IKV_ERR_BUSY:
         return "try again later";
     case IKV_ERR_UNKNOWN_OUTCOME:
-        return "look before you try again";
+        return "check whether the write took effect before you retry";
     default:
         return NULL;
     }
@@ -249,7 +250,7 @@ int cli_fail_reply(const struct cli *cli, int error, const ikv_reply *reply, con
     const char *said = reply != NULL ? ikv_reply_message(reply) : "";
     bool is_missing = cli_reason(reply) == REASON_NO_PROJECT;
     bool is_tagged = reason_strip_tag(said).size < strlen(said); /* the tag must stay last */
-    const char *todo = is_missing  ? "make it: invoke-kv project create"
+    const char *todo = is_missing  ? "create it with invoke-kv project create"
                        : is_tagged ? NULL
                                    : advice(error);
     return cli_fail(cli, is_missing ? EXIT_NO : cli_exit_code(error), "%s%s%s%s%s",
@@ -333,7 +334,7 @@ void cli_put_readable(struct cli *cli, struct slice bytes) {
 int cli_confirm(const struct cli *cli, const char *question) {
     char answer[16] = "";
     if (isatty(STDIN_FILENO) != 1) {
-        return cli_fail(cli, EXIT_USAGE, "%s Say --yes, since there is no terminal to ask on",
+        return cli_fail(cli, EXIT_USAGE, "%s Pass --yes to confirm, because there is no terminal",
                         question);
     }
     fprintf(stderr, "%s [y/N] ", question);

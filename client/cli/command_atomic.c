@@ -12,7 +12,8 @@ static int print_unmet(struct cli *cli, int64_t number) {
         json_put_integer(&cli->out, "unmet", number);
         cli_json_close(cli);
     } else {
-        cli_note(cli, "invoke-kv: part %" PRId64 " does not hold; nothing has changed", number);
+        cli_note(cli, "invoke-kv: the check in part %" PRId64 " failed; nothing was changed",
+                 number);
     }
     return EXIT_NO;
 }

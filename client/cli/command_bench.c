@@ -236,7 +236,7 @@ static void print_text(struct bench *bench, uint64_t elapsed_ms) {
     print_row(cli, "reads", &bench->reads, elapsed_ms);
     print_row(cli, "writes", &bench->writes, elapsed_ms);
     if (bench->n_failed > 0) {
-        cli_print(cli, "%" PRIu64 " failed; the first: %s\n", bench->n_failed,
+        cli_print(cli, "%" PRIu64 " failed; first error: %s\n", bench->n_failed,
                   bench->first_message);
     }
 }
@@ -299,8 +299,8 @@ static int read_number(const struct cli *cli, const struct arguments *arguments,
     const char *text = argument_option(arguments, name);
     if (text != NULL && !units_parse_number(text, min, max, number)) {
         return cli_fail(cli, EXIT_USAGE,
-                        "--%s is a number from %" PRId64 " to %" PRId64 ", not '%s'", name, min,
-                        max, text);
+                        "--%s must be a number from %" PRId64 " to %" PRId64 ", not '%s'", name,
+                        min, max, text);
     }
     return EXIT_OK;
 }
@@ -312,10 +312,11 @@ static int read_options(const struct cli *cli, const struct arguments *arguments
     *options = (struct options){
         .duration_ms = 10000, .parallel = 64, .reads = 50, .keys = 1000, .size = 256};
     if (duration != NULL && !units_parse_duration(duration, &options->duration_ms)) {
-        return cli_fail(cli, EXIT_USAGE, "--duration: '%s' is no time, such as 10s", duration);
+        return cli_fail(cli, EXIT_USAGE, "--duration: '%s' is not a duration, such as 10s",
+                        duration);
     }
     if (size != NULL && (!units_parse_size(size, &options->size) || options->size > 1024 * 1024)) {
-        return cli_fail(cli, EXIT_USAGE, "--size: '%s' is no size up to 1MiB", size);
+        return cli_fail(cli, EXIT_USAGE, "--size: '%s' is not a size of up to 1MiB", size);
     }
     int code = read_number(cli, arguments, "parallel", 1, 10000, &options->parallel);
     code = code == EXIT_OK ? read_number(cli, arguments, "reads", 0, 100, &options->reads) : code;
@@ -333,7 +334,7 @@ int run_bench(struct cli *cli, const struct arguments *arguments) {
                               "operations");
     }
     if (code == EXIT_OK && getrandom(&seed, sizeof seed, 0) != (ssize_t)sizeof seed) {
-        code = cli_fail(cli, EXIT_LOCAL, "no random numbers");
+        code = cli_fail(cli, EXIT_LOCAL, "cannot get random bytes");
     }
     if (code == EXIT_OK) {
         cli_catch_signals();

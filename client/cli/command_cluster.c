@@ -159,7 +159,9 @@ static void print_sums(struct cli *cli, const struct cluster_info *cluster, unsi
             n_empty += node_info_shard(leader, i)->keys == 0;
         }
     }
-    cli_print(cli, "\n%u shards with %s keys, %s; %u empty, %u to look at; --json tells of each\n",
+    cli_print(cli,
+              "\n"
+              "%u shards with %s keys, %s; %u empty, %u need attention; use --json to list all\n",
               cluster->n_shards, units_format_count(keys, texts[0]),
               units_format_size(bytes, texts[1]), n_empty, n_wrong);
 }
@@ -230,7 +232,9 @@ static void print_unreached(struct cli *cli, const struct cluster_info *cluster)
     for (unsigned i = 0; i < cluster->n_nodes; i++) {
         const struct node_info *node = &cluster->nodes[i];
         if (node->is_up && !node->is_reached) {
-            cli_print(cli, "  (node %" PRIu64 " is not reached from here, others tell of it: %s)\n",
+            cli_print(cli,
+                      "  (node %" PRIu64
+                      " is unreachable from this host, so its status comes from its peers: %s)\n",
                       node->id, node->reason);
         }
     }
@@ -247,11 +251,12 @@ static void print_level(struct cli *cli, const struct cluster_info *cluster) {
     if (waits == NULL) {
         return;
     }
-    cli_print(cli, "  (feature level %" PRIu64 " waits", waits->level_newest);
+    cli_print(cli, "  (upgrade not finalized: feature level %" PRIu64 " is pending",
+              waits->level_newest);
     if (waits->level_rises_ms > 0) {
-        cli_print(cli, " for %s", units_format_duration(waits->level_rises_ms, time));
+        cli_print(cli, " for another %s", units_format_duration(waits->level_rises_ms, time));
     }
-    cli_print(cli, ", and each node can still go back: invoke-kv cluster level)\n");
+    cli_print(cli, "; rollback is still possible, see invoke-kv cluster level)\n");
 }
 
 /* Whether there are any, as long as somebody wants them. */
@@ -261,15 +266,14 @@ static void print_backups(struct cli *cli, const struct cluster_info *cluster) {
     if (backups.is_wanted) {
         units_format_duration(backups.age_s * 1000, age);
         cli_print(cli,
-                  backups.is_missing ? "  (backups: none yet, wanted for %s)\n"
-                                     : "  (backups: the newest proved one was begun %s ago)\n",
+                  backups.is_missing ? "  (backups: none yet, enabled %s ago)\n"
+                                     : "  (backups: the last verified backup started %s ago)\n",
                   age);
     }
 }
 
 static void print_text(struct cli *cli, const struct cluster_info *cluster) {
-    static const char *const verdicts[] = {
-        "all is well", "every shard is served, but:", "not every shard is served:"};
+    static const char *const verdicts[] = {"healthy", "DEGRADED:", "UNAVAILABLE shards:"};
     enum health health = cluster_health(cluster, &health_now, NULL, NULL);
     unsigned replicas = cluster_replicas(cluster);
     cli_print(cli, "cluster %s: %u nodes, %u shards", cluster->name, cluster->n_nodes,
@@ -529,17 +533,18 @@ int run_cluster_status(struct cli *cli, const struct arguments *arguments) {
     int64_t within_ms = 60000;
     int64_t count = INT64_MAX;
     if (within != NULL && !units_parse_duration(within, &within_ms)) {
-        return cli_fail(cli, EXIT_USAGE, "--within: '%s' is no time, such as 60s", within);
+        return cli_fail(cli, EXIT_USAGE, "--within: '%s' is not a duration, such as 60s", within);
     }
     if (argument_option(arguments, "wait-healthy") != NULL) {
         cli_catch_signals();
         return wait_healthy(cli, within_ms);
     }
     if (interval != NULL && !units_parse_duration(interval, &interval_ms)) {
-        return cli_fail(cli, EXIT_USAGE, "--interval: '%s' is no time, such as 2s", interval);
+        return cli_fail(cli, EXIT_USAGE, "--interval: '%s' is not a duration, such as 2s",
+                        interval);
     }
     if (count_text != NULL && !units_parse_number(count_text, 1, INT64_MAX, &count)) {
-        return cli_fail(cli, EXIT_USAGE, "--count: '%s' is no positive number", count_text);
+        return cli_fail(cli, EXIT_USAGE, "--count: '%s' is not a positive number", count_text);
     }
     return argument_option(arguments, "watch") != NULL ? watch_status(cli, interval_ms, count)
                                                        : show_once(cli, false);

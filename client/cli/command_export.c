@@ -149,7 +149,7 @@ static int read_keys(struct exporting *exporting, const struct buffer *keys, siz
     const ikv_value *value = ikv_reply_value(*reply);
     return value->type == IKV_ARRAY && value->size == 2 * n
                ? EXIT_OK
-               : cli_fail(cli, EXIT_UNREACHABLE, "a transaction answered nonsense");
+               : cli_fail(cli, EXIT_UNREACHABLE, "unexpected reply to a transaction");
 }
 
 static int export_one(struct exporting *exporting, const struct buffer *key) {
@@ -240,10 +240,10 @@ static int form_of_name(const struct cli *cli, const char *path, enum entries_fo
     }
     return *form != ENTRIES_AUTO
                ? EXIT_OK
-               : cli_fail(cli, EXIT_USAGE,
-                          "%s: such files are not written; name it .json, .jsonl or .csv, or say "
-                          "--format",
-                          path);
+               : cli_fail(
+                     cli, EXIT_USAGE,
+                     "%s: unsupported file extension; use .json, .jsonl or .csv, or pass --format",
+                     path);
 }
 
 static int choose_form(const struct cli *cli, const struct arguments *arguments,
@@ -258,14 +258,14 @@ static int choose_form(const struct cli *cli, const struct arguments *arguments,
                                        : ENTRIES_OBJECT;
     return *form != ENTRIES_OBJECT || strcmp(text, "object") == 0
                ? EXIT_OK
-               : cli_fail(cli, EXIT_USAGE, "--format is object, lines or csv, not '%s'", text);
+               : cli_fail(cli, EXIT_USAGE, "--format must be object, lines or csv, not '%s'", text);
 }
 
 static void report(struct exporting *exporting, const char *path) {
     struct cli *cli = exporting->cli;
     if (exporting->n_dropped_expiries > 0) {
         cli_note(cli,
-                 "invoke-kv: %llu keys have an expiry, which this form cannot hold; --format "
+                 "invoke-kv: %llu keys have an expiry, which this format cannot store; --format "
                  "lines keeps it",
                  (unsigned long long)exporting->n_dropped_expiries);
     }

@@ -112,8 +112,8 @@ static size_t words_of(const struct replacement *all) {
 
 static int fail_size(const struct importing *importing, const char *what) {
     return cli_fail(importing->cli, EXIT_REFUSED,
-                    "%s: %s: more than one transaction can replace; nothing was touched. Use "
-                    "--strategy merge, into an empty project if nothing else may stay",
+                    "%s: %s: too large to replace in one transaction; nothing was touched. Use "
+                    "--strategy merge, and clear the project first if no other keys may remain",
                     importing->file.name, what);
 }
 
@@ -252,7 +252,7 @@ static int check_replaced(const struct importing *importing, const ikv_value *va
     }
     return value->type == IKV_ARRAY
                ? EXIT_OK
-               : cli_fail(importing->cli, EXIT_UNREACHABLE, "a transaction answered nonsense");
+               : cli_fail(importing->cli, EXIT_UNREACHABLE, "unexpected reply to a transaction");
 }
 
 static int run_replacement(struct importing *importing, const struct replacement *all) {
@@ -285,7 +285,8 @@ static int replace(struct importing *importing, bool is_dry, bool is_sure) {
         code = is_dry ? check_transaction_size(importing, &all) : check_values(importing, &all);
     }
     if (code == EXIT_OK && !is_dry && !is_sure) {
-        snprintf(question, sizeof question, "Replace all keys of project %s by %zu of the file?",
+        snprintf(question, sizeof question,
+                 "Replace all keys of project %s with the %zu keys in the file?",
                  ikv_project_name(importing->cli->project), all.count);
         code = cli_confirm(importing->cli, question);
     }
@@ -307,7 +308,7 @@ static int choose_strategy(const struct cli *cli, const struct arguments *argume
     const char *text = argument_option(arguments, "strategy");
     *replaces = text != NULL && strcmp(text, "replace") == 0;
     if (text != NULL && !*replaces && strcmp(text, "merge") != 0) {
-        return cli_fail(cli, EXIT_USAGE, "--strategy is merge or replace, not '%s'", text);
+        return cli_fail(cli, EXIT_USAGE, "--strategy must be merge or replace, not '%s'", text);
     }
     return EXIT_OK;
 }

@@ -19,7 +19,7 @@ int key_read(const struct cli *cli, const struct arguments *arguments, const cha
         return cli_fail(cli, EXIT_USAGE, "'%s' is not base64", word);
     }
     if (out->size > LIMIT_KEY_SIZE || (out->size == 0 && !may_be_empty)) {
-        return cli_fail(cli, EXIT_USAGE, "a key has 1 to %d bytes, not %zu", LIMIT_KEY_SIZE,
+        return cli_fail(cli, EXIT_USAGE, "a key must have 1 to %d bytes, not %zu", LIMIT_KEY_SIZE,
                         out->size);
     }
     return EXIT_OK;
@@ -115,7 +115,7 @@ static int add_expiry(const struct cli *cli, const struct arguments *arguments,
     bool keeps = argument_option(arguments, "keep-ttl") != NULL;
     int64_t ttl_ms = 0;
     if (ttl != NULL && keeps) {
-        return cli_fail(cli, EXIT_USAGE, "--ttl and --keep-ttl exclude each other");
+        return cli_fail(cli, EXIT_USAGE, "--ttl and --keep-ttl are mutually exclusive");
     }
     if (keeps) {
         add(words, "KEEPTTL");
@@ -124,8 +124,8 @@ static int add_expiry(const struct cli *cli, const struct arguments *arguments,
         return EXIT_OK;
     }
     if (!units_parse_duration(ttl, &ttl_ms)) {
-        return cli_fail(cli, EXIT_USAGE, "--ttl: '%s' is no time, such as 500ms, 90s, 5m or 12h",
-                        ttl);
+        return cli_fail(cli, EXIT_USAGE,
+                        "--ttl: '%s' is not a duration, such as 500ms, 90s, 5m or 12h", ttl);
     }
     snprintf(words->ttl, sizeof words->ttl, "%" PRId64, ttl_ms);
     add(words, "PX");
@@ -141,10 +141,10 @@ static int add_condition(const struct cli *cli, const struct arguments *argument
     int64_t number;
     if (missing + exists + (version != NULL) > 1) {
         return cli_fail(cli, EXIT_USAGE,
-                        "--if-missing, --if-exists and --if-version exclude each other");
+                        "--if-missing, --if-exists and --if-version are mutually exclusive");
     }
     if (version != NULL && !units_parse_number(version, 0, INT64_MAX, &number)) {
-        return cli_fail(cli, EXIT_USAGE, "--if-version: '%s' is no version", version);
+        return cli_fail(cli, EXIT_USAGE, "--if-version: '%s' is not a version", version);
     }
     if (missing) {
         add(words, "NX");
@@ -165,7 +165,7 @@ static int read_value(const struct cli *cli, const struct arguments *arguments,
         return file_read_all(cli, file, LIMIT_VALUE_SIZE_MAX, value);
     }
     if (file != NULL) {
-        return cli_fail(cli, EXIT_USAGE, "a value and --file exclude each other");
+        return cli_fail(cli, EXIT_USAGE, "a value and --file are mutually exclusive");
     }
     buffer_append(value, arguments->words[1], strlen(arguments->words[1]));
     return EXIT_OK;
@@ -178,7 +178,7 @@ static int print_stored(struct cli *cli, const ikv_reply *reply) {
         json_put_bool(&cli->out, "stored", stored);
         cli_json_close(cli);
     } else if (!stored) {
-        cli_note(cli, "invoke-kv: the condition does not hold; nothing was stored");
+        cli_note(cli, "invoke-kv: the condition was not met; nothing was stored");
     }
     return stored ? EXIT_OK : EXIT_NO;
 }
@@ -315,7 +315,7 @@ int run_incr(struct cli *cli, const struct arguments *arguments) {
     ikv_reply *reply = NULL;
     int64_t number;
     if (!units_parse_number(by, INT64_MIN, INT64_MAX, &number)) {
-        return cli_fail(cli, EXIT_USAGE, "'%s' is no whole number of 64 bits", by);
+        return cli_fail(cli, EXIT_USAGE, "'%s' is not a 64-bit integer", by);
     }
     int code = read_first_key(cli, arguments, &key);
     if (code == EXIT_OK) {
@@ -413,7 +413,7 @@ int run_list(struct cli *cli, const struct arguments *arguments) {
     struct buffer prefix = {0};
     int code = EXIT_OK;
     if (limit != NULL && !units_parse_number(limit, 1, INT64_MAX, &listing.left)) {
-        return cli_fail(cli, EXIT_USAGE, "--limit: '%s' is no positive number", limit);
+        return cli_fail(cli, EXIT_USAGE, "--limit: '%s' is not a positive number", limit);
     }
     if (arguments->n_words > 0) {
         code = key_read(cli, arguments, arguments->words[0], true, &prefix);

@@ -55,8 +55,8 @@ static int ask(struct cli *cli, size_t argc, const ikv_bytes *argv, ikv_reply **
     }
     if (code == EXIT_OK && is_unknown(*reply)) {
         code = cli_fail(cli, EXIT_REFUSED,
-                        "no node knows this command: their release uses its feature level by "
-                        "itself");
+                        "no node supports this command: their release finalizes upgrades "
+                        "automatically; upgrade one node first");
     } else if (code == EXIT_OK && error != IKV_OK) {
         code = cli_fail_reply(cli, error, *reply, NULL);
     }
@@ -108,19 +108,25 @@ static void print_text(struct cli *cli, const ikv_value *map) {
     int64_t rises_in_ms = signed_field(map, "rises_in_ms");
     char text[UNITS_TEXT_SIZE];
     if (used >= newest) {
-        cli_print(cli, "feature level %" PRIu64 " is used, the newest that the nodes know\n", used);
+        cli_print(cli, "feature level %" PRIu64 " is enabled, the newest that the nodes support\n",
+                  used);
         return;
     }
-    cli_print(cli, "feature level %" PRIu64 " is used; level %" PRIu64, used, newest);
+    cli_print(cli, "feature level %" PRIu64 " is enabled; level %" PRIu64, used, newest);
     if (each_lacking(map, newest, print_lacking, cli) > 0) {
         cli_print(cli, "\n");
     } else if (rises_in_ms >= 0) {
-        cli_print(cli, " will be in %s, or now: invoke-kv cluster level %" PRIu64 "\n",
+        cli_print(cli,
+                  " will be enabled automatically in %s; to finalize now, run: invoke-kv cluster "
+                  "level %" PRIu64 "\n",
                   units_format_duration((uint64_t)rises_in_ms, text), newest);
     } else {
-        cli_print(cli, " waits for an order: invoke-kv cluster level %" PRIu64 "\n", newest);
+        cli_print(cli,
+                  " is pending and automatic finalization is off; to finalize, run: invoke-kv "
+                  "cluster level %" PRIu64 "\n",
+                  newest);
     }
-    cli_print(cli, "until then each node can go back to the release before\n");
+    cli_print(cli, "you can roll back to the previous release until the upgrade is finalized\n");
 }
 
 static void print_json(struct cli *cli, const ikv_value *map) {
@@ -156,8 +162,8 @@ static int set_after(struct cli *cli, const char *text) {
     int64_t after_ms = 0;
     if (strcmp(text, "never") != 0) {
         if (!units_parse_duration(text, &after_ms)) {
-            return cli_fail(cli, EXIT_USAGE, "--after: '%s' is no time, such as 12h, nor never",
-                            text);
+            return cli_fail(cli, EXIT_USAGE,
+                            "--after: '%s' is not a duration, such as 12h, or never", text);
         }
         snprintf(number, sizeof number, "%" PRId64, after_ms);
     }
@@ -189,7 +195,7 @@ static int raise_to(struct cli *cli, const char *text, int64_t within_ms) {
     int64_t level;
     bool used = false;
     if (!units_parse_number(text, 1, UINT32_MAX, &level)) {
-        return cli_fail(cli, EXIT_USAGE, "'%s' is no feature level: they are numbers from 1 on",
+        return cli_fail(cli, EXIT_USAGE, "'%s' is not a feature level: expected a positive integer",
                         text);
     }
     int code = ask(cli, 4, words, &reply);
@@ -202,8 +208,8 @@ static int raise_to(struct cli *cli, const char *text, int64_t within_ms) {
         }
         if (now_ms() >= deadline_ms || cli_interrupted) {
             return cli_fail(cli, EXIT_NO,
-                            "not every shard uses feature level %s yet: see "
-                            "invoke-kv cluster status, then give the command again",
+                            "not every shard uses feature level %s yet: see invoke-kv cluster "
+                            "status, then run the command again",
                             text);
         }
         clock_sleep_ms(LOOK_MS);
@@ -217,7 +223,7 @@ int run_cluster_level(struct cli *cli, const struct arguments *arguments) {
     int64_t within_ms = 60000;
     int code = EXIT_OK;
     if (within != NULL && !units_parse_duration(within, &within_ms)) {
-        return cli_fail(cli, EXIT_USAGE, "--within: '%s' is no time, such as 60s", within);
+        return cli_fail(cli, EXIT_USAGE, "--within: '%s' is not a duration, such as 60s", within);
     }
     code = after != NULL ? set_after(cli, after) : code;
     if (code == EXIT_OK && arguments->n_words > 0) {

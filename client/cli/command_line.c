@@ -208,7 +208,7 @@ static int check_words(const struct cli *cli, const struct invocation *invocatio
 
 static int no_command(const struct cli *cli, char **words, int n_words) {
     if (n_words == 0) {
-        return cli_fail(cli, EXIT_USAGE, "which command? see invoke-kv --help");
+        return cli_fail(cli, EXIT_USAGE, "missing command; see invoke-kv --help");
     }
     size_t size = strlen(words[0]);
     struct nearest nearest = {.word = slice_of(words[0])};
@@ -216,7 +216,8 @@ static int no_command(const struct cli *cli, char **words, int n_words) {
         nearest_try(&nearest, slice_of(command_table[i].name));
         if (strncmp(command_table[i].name, words[0], size) == 0 &&
             command_table[i].name[size] == ' ') {
-            return cli_fail(cli, EXIT_USAGE, "%s what? see invoke-kv --help", words[0]);
+            return cli_fail(cli, EXIT_USAGE, "%s requires a subcommand; see invoke-kv --help",
+                            words[0]);
         }
     }
     const char *hint = nearest_hint(&nearest);

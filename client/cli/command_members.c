@@ -25,7 +25,7 @@ static int64_t now_ms(void) {
 static int parse_within(struct cli *cli, const struct arguments *arguments, int64_t *within_ms) {
     const char *text = argument_option(arguments, "within");
     if (text != NULL && !units_parse_duration(text, within_ms)) {
-        return cli_fail(cli, EXIT_USAGE, "--within: '%s' is no time, such as 60s", text);
+        return cli_fail(cli, EXIT_USAGE, "--within: '%s' is not a duration, such as 60s", text);
     }
     return EXIT_OK;
 }
@@ -33,7 +33,8 @@ static int parse_within(struct cli *cli, const struct arguments *arguments, int6
 static int parse_id(struct cli *cli, const char *text, uint64_t *id) {
     int64_t number;
     if (!units_parse_number(text, 1, UINT32_MAX, &number)) {
-        return cli_fail(cli, EXIT_USAGE, "'%s' is no node id: they are numbers from 1 on", text);
+        return cli_fail(cli, EXIT_USAGE, "'%s' is not a node ID: expected a positive integer",
+                        text);
     }
     *id = (uint64_t)number;
     return EXIT_OK;
@@ -213,13 +214,13 @@ static int look(struct cli *cli, const struct cluster_info *cluster, struct foll
 static int fail_late(struct cli *cli, const struct following *change) {
     if (change->given_ms == 0) {
         return cli_fail(cli, EXIT_NO,
-                        "%s %" PRIu64 ": no node has confirmed it; see invoke-kv cluster status, "
-                        "and give the command again",
+                        "%s %" PRIu64 ": no node has confirmed the change; see invoke-kv cluster "
+                                      "status, and run the command again",
                         change->wanted->change, change->id);
     }
     return cli_fail(cli, EXIT_NO,
-                    "%s %" PRIu64 ": %u of %u shards so far; it goes on without this command: "
-                    "invoke-kv cluster %s",
+                    "%s %" PRIu64 ": %u of %u shards so far; the change continues in the "
+                                  "background, see invoke-kv cluster %s",
                     change->wanted->change, change->id, change->n_done, change->n_shards,
                     change->is_placed ? "plan" : "status");
 }
@@ -262,12 +263,12 @@ static int run_change(struct cli *cli, const struct arguments *arguments, const 
 }
 
 int run_cluster_add(struct cli *cli, const struct arguments *arguments) {
-    static const struct goal reader = {.done = "has copies of every shard",
+    static const struct goal reader = {.done = "has a replica of every shard",
                                        .root = {MEMBERSHIP_READER, MEMBERSHIP_VOTER},
                                        .others = {MEMBERSHIP_READER, MEMBERSHIP_VOTER},
                                        .within_ms = ADD_MS};
     static const struct goal placed = {
-        .done = "is a member, and gets shards as invoke-kv cluster plan shows",
+        .done = "is a member; invoke-kv cluster plan shows the shards that it will receive",
         .root = {MEMBERSHIP_COPY, MEMBERSHIP_VOTER},
         .others = {MEMBERSHIP_NONE, MEMBERSHIP_VOTER},
         .within_ms = ADD_MS,
@@ -369,7 +370,8 @@ static int transfer_shard(struct cli *cli, unsigned shard, uint64_t only_from, u
             return code;
         }
         if (now_ms() >= deadline_ms || cli_interrupted) {
-            return cli_fail(cli, EXIT_NO, "shard %u could not be handed over in time", shard);
+            return cli_fail(cli, EXIT_NO, "timed out transferring the leadership of shard %u",
+                            shard);
         }
         clock_sleep_ms(LOOK_MS / 5);
     }
@@ -405,11 +407,11 @@ int run_cluster_transfer(struct cli *cli, const struct arguments *arguments) {
     code = code != EXIT_OK || from_text == NULL ? code : parse_id(cli, from_text, &from);
     if (code == EXIT_OK && !all &&
         !units_parse_number(arguments->words[0], 0, LIMIT_SHARDS - 1, &shard)) {
-        code = cli_fail(cli, EXIT_USAGE, "'%s' is no shard: a number from 0 on, or all",
+        code = cli_fail(cli, EXIT_USAGE, "'%s' is not a shard: expected a shard number or all",
                         arguments->words[0]);
     }
     if (code == EXIT_OK && all && to == 0 && from == 0) {
-        code = cli_fail(cli, EXIT_USAGE, "all: say --to or --from which node");
+        code = cli_fail(cli, EXIT_USAGE, "transferring all shards requires --to or --from");
     }
     struct cluster_info cluster = {.n_nodes = 0};
     code = code == EXIT_OK ? cluster_gather(cli, &cluster) : code;

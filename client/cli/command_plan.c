@@ -112,7 +112,8 @@ static void print_nodes(struct cli *cli, const ikv_value *nodes, const ikv_value
         print_word(cli, slice_equal(state, slice_of("away")) ? slice_of("down") : state, 9);
         cli_print(cli, "%-*s  ", width, format_shards(&now, are_many, text));
         cli_print(cli, "%s\n",
-                  shard_set_equal(&now, &then) ? "the same" : format_shards(&then, are_many, text));
+                  shard_set_equal(&now, &then) ? "unchanged"
+                                               : format_shards(&then, are_many, text));
     }
 }
 
@@ -134,12 +135,12 @@ static void print_moves(struct cli *cli, const ikv_value *moves, size_t most) {
         print_node_id(cli, cli_field_number(move, "from"));
         print_node_id(cli, cli_field_number(move, "to"));
         cli_print(cli, "%-11s %-9s ", units_format_size(cli_field_number(move, "bytes"), bytes),
-                  cli_field_number(move, "under_way") != 0 ? "under way" : "to come");
+                  cli_field_number(move, "under_way") != 0 ? "running" : "pending");
         cli_put_readable(cli, text_of(move, "why"));
         cli_print(cli, "\n");
     }
     if (moves->size > most) {
-        cli_print(cli, "and %zu more, which --json tells\n", moves->size - most);
+        cli_print(cli, "and %zu more; use --json to list all\n", moves->size - most);
     }
 }
 
@@ -152,9 +153,9 @@ static void print_verdict(struct cli *cli, uint64_t replicas, const ikv_value *m
         bytes += copies ? cli_field_number(&moves->elements[i], "bytes") : 0;
     }
     if (replicas == 0) {
-        cli_print(cli, "every node has every shard: `replicas` is not in force\n");
+        cli_print(cli, "every node has every shard: `replicas` is not in effect\n");
     } else if (moves->size == 0) {
-        cli_print(cli, "%" PRIu64 " replicas of each shard; nothing is to move\n", replicas);
+        cli_print(cli, "%" PRIu64 " replicas of each shard; no moves are pending\n", replicas);
     } else {
         cli_print(cli, "%" PRIu64 " replicas of each shard; %s%zu move%s, %s to copy\n", replicas,
                   is_whole ? "" : "more than ", moves->size, moves->size == 1 ? "" : "s",

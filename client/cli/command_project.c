@@ -27,7 +27,7 @@ static const char *access_word(const struct cli *cli, const char *text) {
     if (strcmp(text, "readonly") == 0) {
         return "READONLY";
     }
-    cli_fail(cli, EXIT_USAGE, "access is readwrite or readonly, not '%s'", text);
+    cli_fail(cli, EXIT_USAGE, "access must be readwrite or readonly, not '%s'", text);
     return NULL;
 }
 
@@ -40,7 +40,8 @@ static int add_expires(const struct cli *cli, const struct arguments *arguments,
         return EXIT_OK;
     }
     if (!units_parse_duration(text, &ms)) {
-        return cli_fail(cli, EXIT_USAGE, "--expires: '%s' is no time, such as 12h or 90d", text);
+        return cli_fail(cli, EXIT_USAGE, "--expires: '%s' is not a duration, such as 12h or 90d",
+                        text);
     }
     snprintf(number, NUMBER_SIZE, "%" PRId64, ms);
     add(words, "EXPIRES");
@@ -51,7 +52,8 @@ static int add_expires(const struct cli *cli, const struct arguments *arguments,
 static int read_quota(const struct cli *cli, const char *text, char *number) {
     uint64_t bytes;
     if (!units_parse_size(text, &bytes) || bytes > INT64_MAX) {
-        return cli_fail(cli, EXIT_USAGE, "'%s' is no size, such as 1000000, 512MiB or 2GiB", text);
+        return cli_fail(cli, EXIT_USAGE, "'%s' is not a size, such as 1000000, 512MiB or 2GiB",
+                        text);
     }
     snprintf(number, NUMBER_SIZE, "%" PRIu64, bytes);
     return EXIT_OK;
@@ -97,7 +99,7 @@ int run_project_create(struct cli *cli, const struct arguments *arguments) {
         add(&words, quota_text);
     }
     if (code == EXIT_OK && access == NULL && argument_option(arguments, "expires") != NULL) {
-        code = cli_fail(cli, EXIT_USAGE, "--expires is for the token that --access makes");
+        code = cli_fail(cli, EXIT_USAGE, "--expires requires --access");
     }
     if (code == EXIT_OK && access != NULL) {
         const char *word = access_word(cli, access);
@@ -133,7 +135,7 @@ static int list_page(struct cli *cli, char *cursor) {
     const ikv_value *value = ikv_reply_value(reply);
     if (value->type != IKV_ARRAY || value->size != 2 || value->elements[1].type != IKV_ARRAY) {
         ikv_reply_free(reply);
-        return cli_fail(cli, EXIT_UNREACHABLE, "PROJECT LIST answered nonsense");
+        return cli_fail(cli, EXIT_UNREACHABLE, "unexpected reply to PROJECT LIST");
     }
     snprintf(cursor, 64, "%.*s", (int)(value->elements[0].size < 63 ? value->elements[0].size : 63),
              value->elements[0].data);

@@ -15,7 +15,7 @@ static int ask(struct cli *cli, const struct arguments *arguments, const char *w
     const char *limit = argument_option(arguments, "limit");
     int64_t number;
     if (limit != NULL && !units_parse_number(limit, 1, COUNT_MAX, &number)) {
-        return cli_fail(cli, EXIT_USAGE, "--limit: '%s' is no number from 1 to %d", limit,
+        return cli_fail(cli, EXIT_USAGE, "--limit: '%s' is not a number from 1 to %d", limit,
                         COUNT_MAX);
     }
     const ikv_bytes words[] = {ikv_text("PROJECT"), ikv_text(what),

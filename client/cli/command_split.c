@@ -102,7 +102,7 @@ static int give(struct cli *cli, const struct node_info *node, struct splitting 
         splitting->is_given = true;
         splitting->shard = (unsigned)child;
     } else if (error == IKV_OK) {
-        code = cli_fail(cli, EXIT_UNKNOWN, "CLUSTER %s answered nonsense", splitting->verb);
+        code = cli_fail(cli, EXIT_UNKNOWN, "unexpected reply to CLUSTER %s", splitting->verb);
     } else if (!may_try_again(splitting, error)) {
         code = cli_fail_reply(cli, error, reply, NULL);
     }
@@ -156,9 +156,9 @@ static void print_json(struct cli *cli, const struct splitting *splitting) {
 static void print_text(struct cli *cli, const struct splitting *splitting) {
     unsigned n = count_slots(&splitting->slots, splitting->shard);
     if (splitting->was_alone) {
-        cli_print(cli, "shard %u has this project's slot alone already\n", splitting->shard);
+        cli_print(cli, "the project's slot is already isolated in shard %u\n", splitting->shard);
     } else {
-        cli_print(cli, "shard %u has %u slot%s of shard %u now\n", splitting->shard, n,
+        cli_print(cli, "created shard %u with %u slot%s from shard %u\n", splitting->shard, n,
                   n == 1 ? "" : "s", slot_map_split(&splitting->slots, splitting->shard)->parent);
     }
 }
@@ -166,13 +166,13 @@ static void print_text(struct cli *cli, const struct splitting *splitting) {
 static int fail_late(struct cli *cli, const struct splitting *splitting) {
     if (splitting->is_given) {
         return cli_fail(cli, EXIT_NO,
-                        "shard %u is not there yet; the split goes on without this command: "
+                        "shard %u is not ready yet; the split continues in the background, see "
                         "invoke-kv cluster status",
                         splitting->shard);
     }
     return cli_fail(cli, EXIT_NO,
-                    "its turn has not come: another split is under way, or a leader is missing; "
-                    "see invoke-kv cluster status");
+                    "the split has not started: another split is in progress, or a shard has no "
+                    "leader; see invoke-kv cluster status");
 }
 
 static int follow(struct cli *cli, struct splitting *splitting, int64_t deadline_ms) {
@@ -195,7 +195,7 @@ static int run(struct cli *cli, const struct arguments *arguments, struct splitt
     const char *within = argument_option(arguments, "within");
     int64_t within_ms = 60000;
     if (within != NULL && !units_parse_duration(within, &within_ms)) {
-        return cli_fail(cli, EXIT_USAGE, "--within: '%s' is no time, such as 60s", within);
+        return cli_fail(cli, EXIT_USAGE, "--within: '%s' is not a duration, such as 60s", within);
     }
     cli_catch_signals();
     int code = follow(cli, splitting, now_ms() + within_ms);
@@ -212,7 +212,8 @@ int run_cluster_split(struct cli *cli, const struct arguments *arguments) {
     struct splitting splitting = {.verb = "SPLIT", .word = arguments->words[0]};
     int64_t shard;
     if (!units_parse_number(splitting.word, 0, LIMIT_SHARDS - 1, &shard)) {
-        return cli_fail(cli, EXIT_USAGE, "'%s' is no shard: a number from 0 on", splitting.word);
+        return cli_fail(cli, EXIT_USAGE, "'%s' is not a shard: expected a shard number",
+                        splitting.word);
     }
     return run(cli, arguments, &splitting);
 }

@@ -118,13 +118,13 @@ int run_watch(struct cli *cli, const struct arguments *arguments) {
     int64_t index = 0;
     int64_t limit_ms = 0;
     if (from != NULL && !units_parse_number(from, 1, INT64_MAX, &index)) {
-        return cli_fail(cli, EXIT_USAGE, "--from: '%s' is no index", from);
+        return cli_fail(cli, EXIT_USAGE, "--from: '%s' is not a log index", from);
     }
     if (count != NULL && !units_parse_number(count, 1, INT64_MAX, &watching.left)) {
-        return cli_fail(cli, EXIT_USAGE, "--count: '%s' is no positive number", count);
+        return cli_fail(cli, EXIT_USAGE, "--count: '%s' is not a positive number", count);
     }
     if (limit != NULL && !units_parse_duration(limit, &limit_ms)) {
-        return cli_fail(cli, EXIT_USAGE, "--for: '%s' is no time, such as 30s", limit);
+        return cli_fail(cli, EXIT_USAGE, "--for: '%s' is not a duration, such as 30s", limit);
     }
     int code = EXIT_OK;
     if (arguments->n_words > 0) {

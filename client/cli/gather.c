@@ -207,7 +207,7 @@ static int learn_topology(struct cli *cli, struct cluster_info *cluster) {
     ikv_reply *reply = NULL;
     int code = cli_call_node(cli, 2, words, &reply);
     if (code == EXIT_OK && !take_topology(cluster, ikv_reply_value(reply))) {
-        code = cli_fail(cli, EXIT_UNREACHABLE, "CLUSTER TOPOLOGY answered nonsense");
+        code = cli_fail(cli, EXIT_UNREACHABLE, "unexpected reply to CLUSTER TOPOLOGY");
     }
     ikv_reply_free(reply);
     return code;
@@ -246,9 +246,9 @@ int cluster_gather(struct cli *cli, struct cluster_info *cluster) {
     *cluster = (struct cluster_info){.now_s = (uint64_t)clock_wall_s()};
     int code = learn_topology(cli, cluster);
     if (code == EXIT_OK && !ask_nodes(cli, cluster)) {
-        code = cli_fail(cli, EXIT_REFUSED,
-                        "the nodes tell nothing of their shards to the holder of a token; use "
-                        "--user and --secret-file");
+        code = cli_fail(
+            cli, EXIT_REFUSED,
+            "a project token cannot read the cluster status; use --user and --secret-file");
     }
     cluster_count_shards(cluster, cluster->n_shards); /* the topology's is that of the founding */
     return code;

@@ -83,27 +83,27 @@ static void help_of_command(struct cli *cli, const struct command *command) {
         cli_print(cli, "\nOptions:\n");
         print_options(cli, command->options, COMMAND_OPTIONS_MAX);
     }
-    cli_print(cli, "\nOptions of all commands: invoke-kv --help\n");
+    cli_print(cli, "\nGlobal options: invoke-kv --help\n");
 }
 
 static void help_of_all(struct cli *cli) {
     cli_print(cli, "Usage: invoke-kv COMMAND [ARGUMENT...] [OPTION...]\n\n"
-                   "Works with an invoke-kv cluster: a replicated, durable key-value store.\n\n"
-                   "Commands (invoke-kv COMMAND --help tells more):\n");
+                   "Command-line client for invoke-kv, a replicated, durable key-value store.\n\n"
+                   "Commands (see invoke-kv COMMAND --help):\n");
     for (size_t i = 0; i < command_count; i++) {
         cli_print(cli, "  %-22s  ", command_table[i].name);
         print_wrapped(cli, command_table[i].summary, OPTION_COLUMN, OPTION_COLUMN);
     }
-    cli_print(cli, "\nOptions of all commands:\n");
+    cli_print(cli, "\nGlobal options:\n");
     print_options(cli, common_options, SIZE_MAX);
     print_options(cli, settings, SIZE_MAX);
     cli_print(cli, "\n");
     print_wrapped(
         cli,
-        "The latter can also stand in variables, INVOKE_KV_SERVER for --server and so on, "
-        "and in ~/.config/invoke-kv.conf, as lines such as server = 10.0.0.1:7101 and "
-        "token_file = /home/me/token. Options count before variables, these before the "
-        "file. -- ends the options: what follows is taken as it is.",
+        "Connection options can also be set in environment variables, such as INVOKE_KV_SERVER for "
+        "--server, and in ~/.config/invoke-kv.conf, with lines such as server = 10.0.0.1:7101 and "
+        "token_file = /home/me/token. Options take precedence over variables, and variables over "
+        "the file. Arguments after -- are never treated as options.",
         0, 0);
     cli_print(cli, "\nExit codes:\n");
     for (const struct exit_meaning *exit = exit_meanings; exit->text != NULL; exit++) {
@@ -185,15 +185,19 @@ static void roff_options(struct cli *cli, const struct option *list) {
 
 static void print_manual(struct cli *cli) {
     cli_print(cli,
-              ".TH INVOKE\\-KV 1 \"\" \"invoke\\-kv %s\" \"User Commands\"\n.SH NAME\n"
-              "invoke\\-kv \\- works with an invoke\\-kv cluster\n.SH SYNOPSIS\n"
-              ".B invoke\\-kv\n.I COMMAND\n[\\fIARGUMENT\\fR...] [\\fIOPTION\\fR...]\n"
+              ".TH INVOKE\\-KV 1 \"\" \"invoke\\-kv %s\" \"User Commands\"\n"
+              ".SH NAME\n"
+              "invoke\\-kv \\- command\\-line client for an invoke\\-kv cluster\n"
+              ".SH SYNOPSIS\n"
+              ".B invoke\\-kv\n"
+              ".I COMMAND\n"
+              "[\\fIARGUMENT\\fR...] [\\fIOPTION\\fR...]\n"
               ".SH DESCRIPTION\n",
               version_name());
     print_roff(cli, "Reads and writes the keys of a project in an invoke-kv cluster, a replicated, "
                     "durable key-value store, exports and imports them, administers projects, and "
-                    "shows how the cluster is. It finds the nodes that lead by itself and follows "
-                    "them; a write is carried out once, however often it has to be sent.\n");
+                    "shows the cluster's status. It discovers leaders and follows failovers "
+                    "automatically. A write is applied at most once, even if it is retried.\n");
     cli_print(cli, ".SH COMMANDS\n");
     for (size_t i = 0; i < command_count; i++) {
         roff_command(cli, &command_table[i]);
@@ -208,15 +212,16 @@ static void print_manual(struct cli *cli) {
         cli_print(cli, ".\n");
     }
     cli_print(cli, ".SH ENVIRONMENT\n");
-    print_roff(cli,
-               "INVOKE_KV_ and an option's name in capitals, with _ for -, sets what the option "
-               "would: INVOKE_KV_SERVER, INVOKE_KV_TOKEN_FILE. INVOKE_KV_CONFIG names the "
-               "configuration file. Options count before variables.\n");
+    print_roff(
+        cli,
+        "Each connection option has a variable named INVOKE_KV_ followed by the option's name in "
+        "upper case with underscores, such as INVOKE_KV_SERVER or INVOKE_KV_TOKEN_FILE. "
+        "INVOKE_KV_CONFIG names the configuration file. Options take precedence over variables.\n");
     cli_print(cli, ".SH FILES\n.TP\n~/.config/invoke\\-kv.conf\n");
     print_roff(cli,
-               "Settings, one in a line: server = 10.0.0.1:7101,10.0.0.2:7101. Names are those "
-               "of the options with _ for -. A # at the start of a line or "
-               "behind a blank begins a comment. Variables count before this file.\n");
+               "Contains one setting per line, such as server = 10.0.0.1:7101,10.0.0.2:7101. Names "
+               "are those of the options with _ for -. A # at the start of a line or after "
+               "whitespace begins a comment. Variables take precedence over this file.\n");
     cli_print(cli, ".SH EXAMPLES\n.nf\n");
     print_roff(cli, "invoke-kv set greeting hello --ttl 5m\n"
                     "invoke-kv get greeting\n"
@@ -436,7 +441,7 @@ int page_print(struct cli *cli, const struct arguments *arguments) {
     } else if (strcmp(shell, "fish") == 0) {
         complete_fish(cli);
     } else {
-        return cli_fail(cli, EXIT_USAGE, "bash, zsh or fish, not '%s'", shell);
+        return cli_fail(cli, EXIT_USAGE, "the shell must be bash, zsh or fish, not '%s'", shell);
     }
     return EXIT_OK;
 }

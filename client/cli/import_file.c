@@ -63,7 +63,8 @@ int keyv_choose(struct keyv *keyv, const struct cli *cli, const struct arguments
     }
     return text == NULL || keyv->kind != KEYV_NONE
                ? EXIT_OK
-               : cli_fail(cli, EXIT_USAGE, "--keyv is prefixes, projects or kv, not '%s'", text);
+               : cli_fail(cli, EXIT_USAGE, "--keyv must be prefixes, projects or kv, not '%s'",
+                          text);
 }
 
 /* --- open and close --------------------------------------------------------------------------- */
@@ -92,7 +93,8 @@ int import_file_open(struct import_file *file, struct cli *cli, const struct arg
     if (form == FORMS) {
         return cli_fail(
             cli, EXIT_USAGE,
-            "--format is auto, object, lines, csv, copy, sql, mysql or wrangler, not '%s'", format);
+            "--format must be auto, object, lines, csv, copy, sql, mysql or wrangler, not '%s'",
+            format);
     }
     if (!text_input_init(&file->text, encoding, read_bytes, file)) {
         return cli_fail(cli, EXIT_USAGE, "--encoding: '%s' is not known; iconv -l lists them",
@@ -281,8 +283,8 @@ void import_file_tell(const struct import_file *file) {
     tell_columns(file);
     if (file->entries.n_converted > 0) {
         cli_note(file->cli,
-                 "%" PRIu64 " values held what JSON has no word for: dates and bytes became texts, "
-                 "maps and sets arrays, large integers numbers",
+                 "%" PRIu64 " values had types that JSON lacks: dates and bytes became strings, "
+                            "maps and sets became arrays, and large integers became numbers",
                  file->entries.n_converted);
     }
     if (file->entries.n_lossy > 0) {
@@ -297,8 +299,8 @@ void import_file_tell(const struct import_file *file) {
     }
     if (file->n_foreign > 0) {
         cli_note(file->cli,
-                 "%" PRIu64 " keys are not of the namespace %s and were left out; --all-projects "
-                 "imports every namespace",
+                 "%" PRIu64 " keys are not in the namespace %s and were left out; --all-projects "
+                            "imports every namespace",
                  file->n_foreign, file->keyv.project);
     }
 }

@@ -40,7 +40,7 @@ struct moving {
 
 static int fail_source(const struct moving *moving, const struct error *error) {
     bool is_login = error->code == ERROR_NOAUTH;
-    const char *advice = is_login ? "; the password may stand in REDISCLI_AUTH"
+    const char *advice = is_login ? "; you can set the password in REDISCLI_AUTH"
                          : moving->is_whole || moving->state.count > 0
                              ? "; not all keys are copied, run the import "
                                "again, with --strategy replace"
@@ -120,7 +120,7 @@ static int check_group(struct moving *moving, const struct redis_item *items, si
             continue;
         }
         if (value->type != IKV_ARRAY || answered == value->size) {
-            return cli_fail(moving->cli, EXIT_UNREACHABLE, "a transaction answered nonsense");
+            return cli_fail(moving->cli, EXIT_UNREACHABLE, "unexpected reply to a transaction");
         }
         code = check_item(moving, &items[i], &value->elements[answered++]);
     }
@@ -259,7 +259,7 @@ static int listen_for(struct moving *moving, int wait_ms) {
     if (key_set_memory(&moving->source.changed) > BACKLOG_MAX) {
         return cli_fail(moving->cli, EXIT_UNREACHABLE,
                         "%s is written to faster than its keys can be copied; run the import again "
-                        "when there is less to do",
+                        "when the load is lower",
                         moving->url.label);
     }
     return EXIT_OK;
@@ -350,8 +350,8 @@ static int check_emptied(const struct moving *moving) {
         return EXIT_OK;
     }
     return cli_fail(moving->cli, EXIT_UNREACHABLE,
-                    "%s: FLUSHALL or FLUSHDB came meanwhile, which does not tell the keys that it "
-                    "deletes: run the import again, with --strategy replace",
+                    "%s: FLUSHALL or FLUSHDB ran during the import, so the deleted keys are "
+                    "unknown: run the import again, with --strategy replace",
                     moving->url.label);
 }
 
@@ -369,8 +369,8 @@ static int follow(struct moving *moving) {
     unsigned n_idle = 0;
     int code = EXIT_OK;
     cli_note(moving->cli,
-             "caught up with %s, and following its changes. To switch: stop what writes to it, "
-             "press Ctrl-C here, and start the programs with invoke-kv",
+             "caught up with %s, and following its changes. To switch: stop its writers, press "
+             "Ctrl-C here, and start your applications with invoke-kv",
              moving->url.label);
     while (code == EXIT_OK && !cli_interrupted) {
         code = listen_for(moving, LISTEN_MS);
@@ -414,11 +414,11 @@ static int report(struct moving *moving, bool is_written) {
     }
     left_out_tell(&moving->left_out, cli);
     if (is_written) {
-        cli_note(cli, "%s is still written to: what comes from now on is not copied",
+        cli_note(cli, "%s is still receiving writes: later changes are not copied",
                  moving->url.label);
     }
     if (left > 0) {
-        return cli_fail(cli, EXIT_NO, "%" PRIu64 " keys of %s cannot be taken%s", left,
+        return cli_fail(cli, EXIT_NO, "%" PRIu64 " keys of %s cannot be imported%s", left,
                         moving->url.label, moving->is_dry ? "" : "; all others are copied");
     }
     if (!moving->is_dry && !is_written) {
@@ -460,11 +460,12 @@ static int start_following(struct moving *moving) {
     moving->is_blind = true;
     if (moving->follows) {
         return cli_fail(moving->cli, EXIT_REFUSED,
-                        "%s does not tell what changes (CLIENT TRACKING, since Redis 6: %s). Stop "
-                        "what writes to it, and copy it with --until-caught-up",
+                        "%s does not support change tracking (CLIENT TRACKING, since Redis 6: %s). "
+                        "Stop its writers, and copy it with --until-caught-up",
                         moving->url.label, error.message);
     }
-    cli_note(moving->cli, "%s does not tell what changes: nothing may write to it meanwhile",
+    cli_note(moving->cli,
+             "%s does not support change tracking: do not write to it during the import",
              moving->url.label);
     return EXIT_OK;
 }

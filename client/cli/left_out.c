@@ -14,10 +14,10 @@ static const struct {
                           [REDIS_SET] = {"set", "sets"},
                           [REDIS_ZSET] = {"zset", "sorted sets"},
                           [REDIS_STREAM] = {"stream", "streams"},
-                          [REDIS_OTHER] = {"other", "values of a module"},
+                          [REDIS_OTHER] = {"other", "module values"},
                           [REDIS_BAD_KEY] = {"key", "keys that are empty or over 64 KiB"},
-                          [REDIS_BAD_VALUE] = {"value", "values longer than the server takes"},
-                          [REDIS_NOT_KEYV] = {"keyv", "values that are no JSON of Keyv"}};
+                          [REDIS_BAD_VALUE] = {"value", "values larger than max_value"},
+                          [REDIS_NOT_KEYV] = {"keyv", "values that are not Keyv's JSON"}};
 
 void left_out_add(struct left_out *left_out, enum redis_kind kind, struct slice key) {
     struct key_set *keys = &left_out->keys[kind];

@@ -22,7 +22,8 @@ static int read_settings(struct cli *cli, const struct invocation *invocation) {
         return cli_fail(cli, EXIT_USAGE, "%s", error.message);
     }
     if (others_can_read && cli->settings.origins[SETTING_TOKEN] == FROM_FILE) {
-        cli_note(cli, "invoke-kv: others can read the token in the configuration file; chmod 600");
+        cli_note(cli, "invoke-kv: other users can read the token in the configuration file; "
+                      "restrict it with chmod 600");
     }
     return EXIT_OK;
 }

@@ -18,7 +18,8 @@ int progress_start(struct progress *progress, const struct cli *cli, const char 
     bool is_always = when != NULL && strcmp(when, "always") == 0;
     bool is_never = when != NULL && strcmp(when, "never") == 0;
     if (!is_auto && !is_always && !is_never) {
-        return cli_fail(cli, EXIT_USAGE, "--progress is auto, always or never, not '%s'", when);
+        return cli_fail(cli, EXIT_USAGE, "--progress must be auto, always or never, not '%s'",
+                        when);
     }
     *progress = (struct progress){.is_off = is_never || (cli->quiet && !is_always),
                                   .is_bar = is_always || isatty(STDERR_FILENO) == 1,

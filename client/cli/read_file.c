@@ -50,9 +50,7 @@ int file_read_all(const struct cli *cli, const char *path, size_t max, struct bu
         }
         out->size += n > 0 ? (size_t)n : 0;
         if (out->size > max) {
-            code = cli_fail(cli, EXIT_LOCAL,
-                            "%s is larger than %zu bytes, the most that a value "
-                            "can have",
+            code = cli_fail(cli, EXIT_LOCAL, "%s is larger than %zu bytes, the maximum value size",
                             name, max);
         }
     }

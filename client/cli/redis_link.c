@@ -79,12 +79,12 @@ static enum error_code fail_tls(struct redis_link *link, struct error *error) {
     ERR_clear_error();
     if (verified != X509_V_OK) {
         return error_set(error, ERROR_IO,
-                         "TLS: the server's certificate: %s; SSL_CERT_FILE names authorities to "
-                         "trust",
+                         "TLS: the server's certificate: %s; set SSL_CERT_FILE to the CA to trust",
                          X509_verify_cert_error_string(verified));
     }
     return error_set(error, ERROR_IO, "TLS: %s",
-                     reason != NULL ? reason : "no handshake; does the server speak TLS there?");
+                     reason != NULL ? reason
+                                    : "handshake failed; does the server use TLS on this port?");
 }
 
 /* The certificate must be for the name or the address that was connected to. */
@@ -128,7 +128,7 @@ static enum error_code fail_io(int n, struct error *error) {
     if (n < 0 && (errno == EAGAIN || errno == EWOULDBLOCK)) {
         return error_set(error, ERROR_IO, "no answer in time");
     }
-    return n < 0 && errno != 0 ? error_set_errno(error, errno, "the connection broke")
+    return n < 0 && errno != 0 ? error_set_errno(error, errno, "the connection was lost")
                                : error_set(error, ERROR_IO, "the server closed the connection");
 }
 
@@ -191,7 +191,7 @@ static enum error_code take_reply(struct redis_link *link, redisReply **reply,
                                   struct error *error) {
     void *taken = NULL;
     if (redisReaderGetReply(link->reader, &taken) != REDIS_OK) {
-        return error_set(error, ERROR_IO, "that is no Redis server: %s", link->reader->errstr);
+        return error_set(error, ERROR_IO, "not a Redis server: %s", link->reader->errstr);
     }
     *reply = taken;
     return ERROR_NONE;

@@ -15,7 +15,7 @@ static struct slice text_of(const redisReply *reply) {
 static enum error_code refuse(const char *command, const redisReply *reply, struct error *error) {
     return reply->type == REDIS_REPLY_ERROR
                ? error_set(error, ERROR_IO, "%s: %s", command, reply->str)
-               : error_set(error, ERROR_IO, "%s: an answer that no Redis server gives", command);
+               : error_set(error, ERROR_IO, "%s: unexpected reply for a Redis server", command);
 }
 
 /* --- open and close --------------------------------------------------------------------------- */
@@ -61,7 +61,7 @@ const char *redis_source_warning(struct redis_source *source) {
         return "is a node of a Redis Cluster and has a part of its keys: import from each primary";
     }
     if (info_says(source, "INFO replication", "role:slave")) {
-        return "is a replica: what its primary has not sent to it yet is not copied";
+        return "is a replica: changes that it has not received from its primary are not copied";
     }
     return NULL;
 }

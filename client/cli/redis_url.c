@@ -164,7 +164,7 @@ enum error_code redis_url_parse(const char *text, struct redis_url *url, struct 
     write_label(url);
     if (is_unknown) {
         return error_set(error, ERROR_INVALID,
-                         "behind the ? of a Redis URL nothing but db=DB is known");
+                         "the only query parameter that a Redis URL supports is db=DB");
     }
     if (!good) {
         return error_set(

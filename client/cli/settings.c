@@ -88,7 +88,7 @@ static struct nearest find_nearest(struct slice name) {
 static enum error_code take(void *data, const struct assignment *line, struct error *error) {
     struct settings *settings = data;
     if (line->value.size == 0) {
-        return error_set(error, ERROR_SYNTAX, "a key without a value; take the line out instead");
+        return error_set(error, ERROR_SYNTAX, "the key has no value; set one or remove the line");
     }
     for (int i = 0; i < SETTING_COUNT; i++) {
         if (!settings_text_is_key(line->key, names[i])) {
@@ -98,9 +98,9 @@ static enum error_code take(void *data, const struct assignment *line, struct er
         bool is_other = settings->origins[i] == FROM_FILE && strcmp(settings->values[i], text) != 0;
         settings_set(settings, (enum setting)i, text, FROM_FILE);
         free_secret(text);
-        return is_other
-                   ? error_set(error, ERROR_SYNTAX, "'%s' has another value further up", names[i])
-                   : ERROR_NONE;
+        return is_other ? error_set(error, ERROR_SYNTAX, "'%s' is already set to a different value",
+                                    names[i])
+                        : ERROR_NONE;
     }
     struct nearest nearest = find_nearest(line->key);
     const char *hint = nearest_hint(&nearest);
@@ -240,7 +240,7 @@ enum error_code settings_check_environment(char *const *environment, struct erro
         bool is_known = settings_text_is_key(nearest.word, nearest.name);
         if (nearest.name[0] != '\0' && nearest.edits == 1 && !is_known) {
             return error_set(error, ERROR_INVALID,
-                             "the variable %.*s is not known; did you mean that of --%s?",
+                             "the variable %.*s is not known; did you mean the variable for --%s?",
                              (int)(size + nearest.word.size), *environment, nearest.name);
         }
     }
@@ -273,7 +273,7 @@ static enum error_code read_token(const char *path, char **token, struct error *
     if (code == ERROR_NONE && strpbrk(*token, "\"'") != NULL) {
         free_secret(*token);
         *token = NULL;
-        code = error_set(error, ERROR_INVALID, "%s: take out the quotes around the token", path);
+        code = error_set(error, ERROR_INVALID, "%s: remove the quotes around the token", path);
     }
     return code;
 }
@@ -284,7 +284,7 @@ static enum error_code resolve_token(const struct settings *settings,
     enum settings_origin direct = settings->origins[SETTING_TOKEN];
     enum settings_origin by_file = settings->origins[SETTING_TOKEN_FILE];
     if (direct != FROM_NOWHERE && direct == by_file) {
-        return error_set(error, ERROR_INVALID, "--token and --token-file exclude each other");
+        return error_set(error, ERROR_INVALID, "--token and --token-file are mutually exclusive");
     }
     if (by_file > direct) {
         return read_token(settings->values[SETTING_TOKEN_FILE], &out->token, error);
@@ -303,7 +303,7 @@ static enum error_code resolve_user(const struct settings *settings,
         return ERROR_NONE;
     }
     if (user == NULL || (strcmp(user, "service") != 0 && strcmp(user, "admin") != 0)) {
-        return error_set(error, ERROR_INVALID, "--user is service or admin");
+        return error_set(error, ERROR_INVALID, "--user must be service or admin");
     }
     if (file == NULL) {
         return error_set(error, ERROR_INVALID, "--user needs --secret-file");
@@ -320,7 +320,7 @@ static enum error_code resolve_duration(const struct settings *settings, enum se
     }
     if (!units_parse_duration(text, ms) || *ms > max_ms) {
         return error_set(error, ERROR_INVALID,
-                         "--%s: '%s' is no time, such as 500ms, 30s or 5m, of at most a day",
+                         "--%s: '%s' is not a duration, such as 500ms, 30s or 5m, of at most a day",
                          names[setting], text);
     }
     return ERROR_NONE;
@@ -340,7 +340,7 @@ static enum error_code resolve_level(const struct settings *settings,
                          "--consistency: '%s' is not linearizable, session or eventual", text);
     }
     if (out->max_stale_ms > 0 && out->level != IKV_EVENTUAL) {
-        return error_set(error, ERROR_INVALID, "--max-stale is for --consistency eventual");
+        return error_set(error, ERROR_INVALID, "--max-stale requires --consistency eventual");
     }
     return ERROR_NONE;
 }

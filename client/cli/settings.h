@@ -17,21 +17,21 @@
       "7103")                                                                                      \
     X(SETTING_PROJECT, "project", 'p', "NAME", NULL, "project to work in; default: default")       \
     X(SETTING_TOKEN, "token", 0, "TOKEN", NULL,                                                    \
-      "the project's token; other users of this machine can see it, so rather name a file")        \
+      "the project's token; other users of this machine can see it, so prefer --token-file")       \
     X(SETTING_TOKEN_FILE, "token-file", 0, "FILE", "@file", "file with the project's token")       \
     X(SETTING_USER, "user", 0, "USER", "service admin",                                            \
-      "credential for all projects in the place of a token")                                       \
+      "authenticate as this user instead of with a project token")                                 \
     X(SETTING_SECRET_FILE, "secret-file", 0, "FILE", "@file", "file with that user's secret")      \
     X(SETTING_TIMEOUT, "timeout", 't', "TIME", NULL,                                               \
-      "how long a request may take, such as 500ms or 1m; default 5s")                              \
+      "request timeout, such as 500ms or 1m; default 5s")                                          \
     X(SETTING_CONSISTENCY, "consistency", 'c', "LEVEL", "linearizable session eventual",           \
-      "what reads promise; default linearizable")                                                  \
+      "read consistency; default linearizable")                                                    \
     X(SETTING_MAX_STALE, "max-stale", 0, "TIME", NULL,                                             \
-      "oldest state that eventual reads may show; default: any")                                   \
+      "maximum staleness of eventual reads; default: unlimited")                                   \
     X(SETTING_CA_FILE, "ca-file", 0, "FILE", "@file",                                              \
-      "TLS: authorities to trust (PEM); default: the system's")                                    \
+      "TLS: CA certificates to trust (PEM); default: the system's")                                \
     X(SETTING_TLS_NAME, "tls-name", 0, "NAME", NULL, "TLS: name to expect in certificates")        \
-    X(SETTING_CERT_FILE, "cert-file", 0, "FILE", "@file", "TLS: certificate to show (PEM)")        \
+    X(SETTING_CERT_FILE, "cert-file", 0, "FILE", "@file", "TLS: client certificate (PEM)")         \
     X(SETTING_KEY_FILE, "key-file", 0, "FILE", "@file", "TLS: private key of that certificate")
 
 enum setting {

@@ -433,7 +433,7 @@ class ArchiveTest(Archives):
         cluster[1].stop()  # as when all hosts lose their power
         cluster.start()
         second = Archiver(self, cluster, conf)
-        second.wait_says("which has none: is its disk mounted?")
+        second.wait_says("is its disk mounted? The target must be shared")
         for words in (["--scheduled", "--now", conf], [conf], [f"file://{place}"]):
             status, _, err = invoke_kv(cluster.nodes, "backup", *words)
             self.assertEqual(status, LOCAL)

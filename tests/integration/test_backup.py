@@ -92,7 +92,7 @@ class BackupTest(Tools):
         # A second one goes elsewhere.
         code, _, err = invoke_kv(cluster.nodes, "backup", backup)
         self.assertEqual(code, 6)
-        self.assertIn("holds a backup already", err)
+        self.assertIn("already contains a backup", err)
         # Everything is lost.
         for node in cluster.nodes:
             node.kill()

@@ -67,7 +67,7 @@ class BackupHealthTest(Places):
         self.assertEqual(self.problems(cluster, expect=OK), [])
         self.assertIn("none yet", self.run_cli("cluster", "status").text)
         self.assertIn("proved: ", self.timer(conf).text)
-        self.assertIn("the newest proved one", self.run_cli("cluster", "status").text)
+        self.assertIn("the last verified backup", self.run_cli("cluster", "status").text)
         wait_for(lambda: self.figures(cluster[3]) == [True, 0, 0], "a node to know of it")
 
         self.run_cli("backup", "--forget", conf)

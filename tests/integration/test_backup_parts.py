@@ -40,7 +40,7 @@ class PartsTest(Places):
         before = int(self.node.info()["total_net_output_bytes"])
         said = self.timer(conf, "--now", **how).text
         self.assertIn("proved: ", said)
-        unchanged = re.search(r"unchanged since the backup before: (\d+) bytes", said)
+        unchanged = re.search(r"unchanged since the previous backup: (\d+) bytes", said)
         sent = int(self.node.info()["total_net_output_bytes"]) - before
         return sent, int(unchanged.group(1)) if unchanged else 0
 
@@ -113,7 +113,7 @@ class PartsTest(Places):
             file.seek(50000)
             file.write(b"damage")
         self.change()
-        self.assertIn("making a full one", self.timer(conf, "--now", expect=NO).err)
+        self.assertIn("creating a full backup", self.timer(conf, "--now", expect=NO).err)
         self.check_restored(conf)
 
     def test_a_part_that_is_gone_is_fetched(self):

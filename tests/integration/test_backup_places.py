@@ -216,7 +216,7 @@ class TimerTest(Places):
         failing = self.path("failing", "#!/bin/sh\necho no room >&2\nexit 1\n")
         os.chmod(failing, 0o700)
         words = ("backup", "--scheduled", conf, "--program", failing)
-        self.assertIn("is not proved", self.run_cli(*words, expect=LOCAL).err)
+        self.assertIn("is not verified", self.run_cli(*words, expect=LOCAL).err)
         self.assertEqual([backup["state"] for backup in self.listed(conf)], ["whole"])
         [database] = glob.glob(f"{place}/backups/*/*/shard-0.db")
         manifest = os.path.join(os.path.dirname(database), "backup.json")
@@ -225,7 +225,7 @@ class TimerTest(Places):
         with open(manifest, "w", encoding="utf-8") as file:  # as if it had been made so
             file.write(text.replace('"index": ', '"index": 1'))
         result = self.timer(conf, expect=NO)
-        self.assertIn("is no good and is removed", result.err)
+        self.assertIn("because it failed verification", result.err)
         self.assertEqual(self.listed(conf), [])
         wait_for(lambda: self.age(cluster[1]) > 0, "the age of none")
         self.assertEqual(figures(cluster[1]).value("invokekv_backup_size_bytes"), 0)

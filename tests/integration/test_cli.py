@@ -25,9 +25,9 @@ class CommandsTest(CliTest):
         overview = self.run_cli("--help").text
         manual = self.run_cli("manual").text.replace("\\-", "-").replace("\\fB", "").replace("\\fR", "")
         scripts = {shell: self.run_cli("completion", shell).text for shell in ("bash", "zsh", "fish")}
-        commands = re.findall(r"^  ([a-z]+(?: [a-z]+)*)  ", overview.split("Options of all")[0], re.M)
+        commands = re.findall(r"^  ([a-z]+(?: [a-z]+)*)  ", overview.split("Global options")[0], re.M)
         self.assertGreater(len(commands), 20)
-        common = re.findall(r"--([a-z0-9-]+)", overview.split("Options of all commands:")[1].split("Exit")[0])
+        common = re.findall(r"--([a-z0-9-]+)", overview.split("Global options:")[1].split("Exit")[0])
         for command in commands:
             text = self.run_cli(*command.split(), "--help").text
             self.assertTrue(text.startswith(f"Usage: invoke-kv {command}"), text)
@@ -159,7 +159,7 @@ class CommandsTest(CliTest):
         sold = self.run_cli("atomic", "check", "stock", version, "sum", "stock", "-2", "get", "stock", "get", "none")
         new = int(sold.out.split()[0])
         self.assertEqual(sold.out.decode(), f"{new}\n{new} 7\n0\n")
-        self.assertIn("part 2 does not hold", self.run_cli("atomic", "sum", "n", "1", "check", "stock", "1", expect=NO).err)
+        self.assertIn("part 2 failed", self.run_cli("atomic", "sum", "n", "1", "check", "stock", "1", expect=NO).err)
         self.assertEqual(self.json("atomic", "equal", "stock", "x", expect=NO), {"done": False, "unmet": 1})
         parts = [{"version": 0}, {"version": new, "value": "7"}]
         self.assertEqual(self.json("atomic", "del", "none", "get", "stock"), {"done": True, "parts": parts})
@@ -407,7 +407,7 @@ class CommandsTest(CliTest):
             lambda status: {shard["shard"]: shard["leader"] for shard in status["shards"]}
             == {shard: node.id for node in cluster.nodes for shard in node.led_shards()}
         )
-        wait_for(lambda: "all is well" in self.run_cli("cluster", "status", expect=None).text, "good words")
+        wait_for(lambda: "; healthy" in self.run_cli("cluster", "status", expect=None).text, "good words")
         cluster[2].kill()
         cluster.wait_ready()
         # Of two nodes one that is late takes the leader from a shard, for a moment.

@@ -110,7 +110,7 @@ class FilesTest(CliTest):
         for key, value in expected.items():
             self.assertEqual(cluster[1].call("GET", key, project="copy"), value.encode())
         self.assertGreater(cluster[1].call("PTTL", "soon", project="copy"), 3000000)
-        self.assertIn("name it .json", self.run_cli("export", self.path("all.xlsx"), expect=USAGE).err)
+        self.assertIn("use .json", self.run_cli("export", self.path("all.xlsx"), expect=USAGE).err)
         self.run_cli("export", "--format", "object", "--prefix", "ü", self.path("all.txt"))
         cluster[1].call("SET", "a", b"\xff")
         self.assertIn("use --format lines", self.run_cli("export", path, expect=LOCAL).err)

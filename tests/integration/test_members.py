@@ -322,12 +322,12 @@ class MembersByCommandLineTest(CommandLineTest):
     def test_wrong_words(self):
         cluster = self.start_cluster(1, shards=1)
         for arguments, code, text in [
-            (("add", "x"), 2, "is no node id"),
+            (("add", "x"), 2, "is not a node ID"),
             (("add",), 2, ""),
             (("remove", "1"), 4, "no other node"),
-            (("transfer", "x"), 2, "is no shard"),
+            (("transfer", "x"), 2, "is not a shard"),
             (("transfer", "all"), 2, "--to or --from"),
-            (("status", "--wait-healthy", "--within", "soon"), 2, "is no time"),
+            (("status", "--wait-healthy", "--within", "soon"), 2, "is not a duration"),
         ]:
             got, _, err = invoke_kv(cluster.nodes, "cluster", *arguments)
             self.assertEqual(got, code, f"{arguments}: {err}")
@@ -345,4 +345,4 @@ class InterruptedChangeTest(CliTest):
         self.assertEqual(adding.stderr.readline(), b"node 2: 0 of 1 shards\n")
         adding.send_signal(signal.SIGINT)
         self.assertEqual(adding.wait(30), 1)
-        self.assertIn(b"no node has confirmed it", adding.stderr.read())
+        self.assertIn(b"no node has confirmed the change", adding.stderr.read())

@@ -173,10 +173,10 @@ class PlacementTest(Placed):
             self.assertEqual(view["replicas"], 3)
             self.assertEqual([node["zone"] for node in view["nodes"]], list("aabbc"))
         text = self.succeeds(cluster, "cluster", "status")
-        self.assertIn("5 nodes, 6 shards with 3 replicas; all is well", text)
+        self.assertIn("5 nodes, 6 shards with 3 replicas; healthy", text)
         row = re.findall(r"(?m)^1 .*:\d\d  ([\d ]+)$", text)[-1]
         self.assertEqual(set(map(int, row.split())), voters[1])
-        self.assertIn("nothing is to move", self.succeeds(cluster, "cluster", "plan"))
+        self.assertIn("no moves are pending", self.succeeds(cluster, "cluster", "plan"))
         stranger = next(node for node in cluster.nodes if node.id not in voters[1])
         slots = stranger.call("CLUSTER", "SLOTS", project=PROJECTS[1])[0]
         self.assertCountEqual([one[1] for one in slots[2:]], [cluster[i].port for i in voters[1]])

@@ -57,7 +57,7 @@ class ReadersTest(CommandLineTest):
         cluster[1].call("SET", "a", "1")
         reader = self.add_reader(cluster)
         reader.start()
-        self.assertIn("has copies of every shard", self.succeeds(cluster, "cluster", "add", "4"))
+        self.assertIn("has a replica of every shard", self.succeeds(cluster, "cluster", "add", "4"))
         self.assertEqual({shard["role"] for shard in reader.shards().values()}, {"reader"})
         roles = [b"voter", b"voter", b"voter", b"reader"]
         wait_for(lambda: roles_of(cluster[1]) == roles, "the leader to note what node 4 is")
@@ -105,7 +105,7 @@ class ReadersTest(CommandLineTest):
         self.succeeds(cluster, "cluster", "remove", "3")
         shutil.rmtree(third.data)
         third.start()
-        self.assertIn("has copies", self.succeeds(cluster, "cluster", "add", "3"))
+        self.assertIn("has a replica", self.succeeds(cluster, "cluster", "add", "3"))
 
     @quick
     def test_a_cluster_is_founded_without_it(self):
@@ -123,7 +123,7 @@ class ReadersTest(CommandLineTest):
                 file.write(text.rstrip() + " reader\n")
             node.start()
         wait_for(lambda: cluster[1].call("SET", "a", "1") == "OK", "the three to found it")
-        self.assertIn("has copies", self.succeeds(cluster, "cluster", "add", "4"))
+        self.assertIn("has a replica", self.succeeds(cluster, "cluster", "add", "4"))
         self.assertEqual(cluster[4].call("GET", "a"), b"1")
 
     def test_a_reader_becomes_a_voter(self):
@@ -216,7 +216,7 @@ class FarReaderTest(CommandLineTest):
             reader.start()
         command = [program(), "--server", f"{far.OWN}:{cluster[1].port}", "cluster", "add", "4"]
         added = subprocess.run(command, capture_output=True, text=True, check=False, timeout=120)
-        self.assertIn("has copies of every shard", added.stdout + added.stderr)
+        self.assertIn("has a replica of every shard", added.stdout + added.stderr)
 
         follower = next(node for node in cluster.nodes[:3] if node is not cluster.leader_of())
         with far.there():

@@ -99,7 +99,7 @@ class RestoreTest(Places):
             client.pipeline([("SET", "key-7", "wrong"), ("DEL", "key-8"), ("SET", "late", "1")])
         tools = ("--node-config", cluster[1].config_path, "--program", Options.binary)
         words = ("project", "restore", place, "shop", "shop", *tools)
-        self.assertIn("with --replace", self.run_cli(*words, expect=REFUSED).err)
+        self.assertIn("use --replace", self.run_cli(*words, expect=REFUSED).err)
         self.assertIn("--yes", self.run_cli(*words, "--replace", expect=USAGE).err)
         missing = ("project", "restore", place, "shap", "shop", *tools, "--replace", "--yes")
         self.assertIn("no project shap", self.run_cli(*missing, expect=LOCAL).err)

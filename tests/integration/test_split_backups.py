@@ -58,7 +58,7 @@ class BackupTest(SplitBackups):
         backup.send_signal(signal.SIGCONT)
         out, err = backup.communicate(timeout=60)
         self.assertEqual(backup.returncode, 0, err)
-        self.assertIn(b"shard 0 has split meanwhile; copying it again", err)
+        self.assertIn(b"shard 0 was split during the backup; copying it again", err)
         self.assertEqual(json.loads(out)["keys"], 100 * len(PROJECTS))
         return json.loads(out)["shards"]
 

@@ -44,7 +44,7 @@ class CommandsTest(SplitsCli):
     def test_split_and_isolate(self):
         cluster = self.begin()
         text = self.run_cli("cluster", "split", 0).text
-        self.assertEqual(text, "shard 1 has 8192 slots of shard 0 now\n")
+        self.assertEqual(text, "created shard 1 with 8192 slots from shard 0\n")
         several = [self.spawn("cluster", "split", 1, "--json") for _ in range(2)]
         answers = (json.loads(each.communicate(timeout=120)[0]) for each in several)
         told = sorted(tuple(answer.values()) for answer in answers)
@@ -135,9 +135,9 @@ class CommandsTest(SplitsCli):
         served, stuck = project_in_shard(0, 4), project_in_shard(parent, 4)
         wait_for(lambda: cluster.running()[0].call("SET", "key", 1, project=served), "shard 0")
         late = self.run_cli("cluster", "isolate", stuck, "--within", "1s", expect=NO)
-        self.assertIn("shard 4 is not there yet", late.err)
+        self.assertIn("shard 4 is not ready yet", late.err)
         late = self.run_cli("cluster", "split", 0, "--within", "200ms", expect=NO)
-        self.assertIn("its turn has not come", late.err)
+        self.assertIn("the split has not started", late.err)
         split = self.json("cluster", "plan")["split"]
         self.assertEqual(split, {"shard": 4, "parent": parent, "state": "planned"})
         self.assertIn("its child, shard 4, is planned", self.run_cli("cluster", "plan").text)

@@ -344,12 +344,12 @@ class UpgradeTest(ClusterTest):
         self.assertEqual(self.waiting(second)["after_ms"], -1)
         self.assertEqual(self.waiting(second)["level"], 4)
         code, out, _ = invoke_kv([first], "cluster", "status")
-        self.assertEqual((code, "  (feature level 5 waits" in out), (0, True), out)
+        self.assertEqual((code, "  (upgrade not finalized: feature level 5 is pending" in out), (0, True), out)
         code, out, _ = invoke_kv([first], "cluster", "level", "--after", "1s")
         self.assertEqual(code, 0, out)
         self.wait_for_level(cluster, 5)
         code, out, _ = invoke_kv([first], "cluster", "level")
-        self.assertEqual((code, out), (0, "feature level 5 is used, the newest that the nodes know\n"))
+        self.assertEqual((code, out), (0, "feature level 5 is enabled, the newest that the nodes support\n"))
 
     def test_a_removed_node_that_still_runs_holds_no_level_back(self):
         cluster = self.start_cluster(shards=1)

@@ -71,7 +71,7 @@ static const char *url_of(const char *place, char url[PATH_MAX + 8]) {
 static void begin(struct archive_base *base, const struct cli *cli, const char *place) {
     char url[PATH_MAX + 8];
     const char *word = url_of(place, url);
-    cli_note(cli, "invoke-kv: the archive needs a new backup to begin with: making it");
+    cli_note(cli, "invoke-kv: the archive needs a new base backup; creating one");
     base->child = fork();
     if (base->child == 0) {
         run(cli, word);

@@ -72,7 +72,7 @@ bool source_find_nodes(struct source *source) {
         source->at = source->has_chosen ? source->at % source->n_nodes : find_first(source);
         source->has_chosen = true;
     } else {
-        (void)fails(source, "looking for the nodes",
+        (void)fails(source, "discovering the nodes",
                     error != IKV_OK ? ikv_strerror(error) : "no node is known");
     }
     ikv_reply_free(reply);
@@ -220,7 +220,7 @@ static bool ask_first(struct source *source, struct source_state *state) {
     }
     bool good = take_state(ikv_reply_value(reply), source->at, state);
     ikv_reply_free(reply);
-    return good || fails(source, source->nodes[source->at], "it answered nonsense");
+    return good || fails(source, source->nodes[source->at], "the node sent an invalid reply");
 }
 
 /* Nodes of earlier releases count an archiver that ignores split shards as active, which would keep
@@ -340,11 +340,12 @@ static bool check(struct source *source, unsigned node, struct slice entries, ui
             return fails(source, source->nodes[node], error.message);
         }
         if (entry.index != *last + 1) {
-            return fails(source, source->nodes[node], "it sent other entries");
+            return fails(source, source->nodes[node],
+                         "the node sent entries that were not requested");
         }
         *last = entry.index;
     }
-    return *last >= index || fails(source, source->nodes[node], "it sent no entry");
+    return *last >= index || fails(source, source->nodes[node], "the node sent no entries");
 }
 
 bool source_read(struct source *source, unsigned node, unsigned shard, uint64_t index,
@@ -371,7 +372,7 @@ bool source_read(struct source *source, unsigned node, unsigned shard, uint64_t 
         }
         clock_sleep_ms(PAUSE_MS); /* it is on its way from the disk */
     }
-    return fails(source, source->nodes[node], "it takes too long to read old entries");
+    return fails(source, source->nodes[node], "timed out reading old log entries");
 }
 
 /* --- reports ---------------------------------------------------------------------------------- */

@@ -65,10 +65,11 @@ enum error_code place_check(struct store *store, uint64_t number, struct error *
     }
     enum error_code code = store_list(store, "archive/", &list, error);
     if (code == ERROR_NONE && list.n == 0) {
-        code = error_set(error, ERROR_IO,
-                         "the archive was in %s, which has none: is its disk mounted? If it was "
-                         "emptied for good, give the command: invoke-kv backup --forget SETTINGS",
-                         store_path(store));
+        code = error_set(
+            error, ERROR_IO,
+            "the archive is missing from %s: is its disk mounted? The target must be shared by all "
+            "hosts. If it was emptied on purpose, run: invoke-kv backup --forget SETTINGS",
+            store_path(store));
     }
     store_list_free(&list);
     return code;

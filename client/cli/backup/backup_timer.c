@@ -65,7 +65,7 @@ static int prove(const struct job *job, const struct scratch *scratch, const cha
     const struct verifier verifier = {job->cli, job->store, scratch, job->options->program};
     int code = backup_verify(&verifier, path, &size);
     if (code == EXIT_NO) {
-        cli_note(job->cli, "invoke-kv: %s is no good and is removed", path);
+        cli_note(job->cli, "invoke-kv: removing %s because it failed verification", path);
         (void)backups_remove(job->store, path, NULL);
         struct error error;
         if (backups_suspect_related(job->store, path, &error) != ERROR_NONE) {
@@ -87,7 +87,7 @@ static int make_one(const struct job *job, const struct scratch *scratch,
     int code = place_put(job->cli, job->store, scratch, &options, manifest, placed);
     mem_free(manifest);
     if (code == EXIT_OK && placed->taken_bytes > 0) {
-        cli_print(job->cli, "unchanged since the backup before: %" PRIu64 " bytes\n",
+        cli_print(job->cli, "unchanged since the previous backup: %" PRIu64 " bytes\n",
                   placed->taken_bytes);
     }
     return code == EXIT_OK ? prove(job, scratch, placed->path) : code;
@@ -137,7 +137,7 @@ static int make(const struct job *job, const struct scratch *scratch) {
     if (code != EXIT_NO || placed.taken_bytes == 0) {
         return code;
     }
-    cli_note(job->cli, "invoke-kv: the backup before may be damaged too; making a full one");
+    cli_note(job->cli, "invoke-kv: the previous backup may be corrupt too; creating a full backup");
     placed = (struct placed_backup){.is_full = true};
     return make_one(job, scratch, &placed);
 }
@@ -202,7 +202,7 @@ static void tidy(const struct job *job) {
         char prefix[BACKUPS_PATH_SIZE];
         snprintf(prefix, sizeof prefix, "%s/%s/", folders[i], job->cluster);
         if (store_tidy(job->store, prefix, &error) != ERROR_NONE) {
-            cli_note(job->cli, "invoke-kv: cannot look for unfinished files: %s", error.message);
+            cli_note(job->cli, "invoke-kv: cannot list incomplete uploads: %s", error.message);
             return;
         }
     }
@@ -360,7 +360,7 @@ int backup_timer(struct cli *cli, const struct timer_options *options) {
         code = cli_fail(cli, EXIT_USAGE, "%s", error.message);
         (void)place_connect(cli, &job.settings); /* for those who are told */
     } else if (job.settings.target == NULL) {
-        cli_note(cli, "invoke-kv: %s names no target: no backups are made", options->settings);
+        cli_note(cli, "invoke-kv: %s names no target: backups are disabled", options->settings);
     } else {
         code = run(&job, &done);
     }

@@ -56,7 +56,7 @@ static int run_server(const struct cli *cli, char *const words[]) {
     /* Anything else may be this host's fault, such as a full disk or an older release. */
     bool is_damaged = WIFEXITED(status) && WEXITSTATUS(status) == DAMAGED;
     return cli_fail(cli, is_damaged ? EXIT_NO : EXIT_LOCAL,
-                    "%s %s did not end well: the backup is not proved", words[0], words[1]);
+                    "%s %s failed: the backup is not verified", words[0], words[1]);
 }
 
 static int restore(const struct cli *cli, const struct scratch *scratch, const char *program,
@@ -121,7 +121,8 @@ int backup_verify(const struct verifier *verifier, const char *path, uint64_t *s
     *size = backup_bytes(manifest);
     if (code == EXIT_OK && !scratch_has_room(verifier->scratch, 2 * *size)) {
         code = cli_fail(cli, EXIT_LOCAL,
-                        "%s has no room to prove the backup: it needs twice its size (scratch)",
+                        "not enough space in %s to verify the backup: twice its size is required "
+                        "(see the scratch setting)",
                         verifier->scratch->path);
     }
     code = code == EXIT_OK ? download(verifier, path) : code;

@@ -86,7 +86,7 @@ static void say_trouble(struct archiver *archiver, const char *what, const char 
 
 static void end_trouble(struct archiver *archiver) {
     if (archiver->troubles > 0) {
-        cli_note(archiver->cli, "invoke-kv: archiving goes on");
+        cli_note(archiver->cli, "invoke-kv: archiving resumed");
         archiver->troubles = 0;
     }
 }
@@ -139,7 +139,7 @@ static void join_files(struct archiver *archiver) {
     if (code != ERROR_NONE && !cli_interrupted &&
         (archiver->joining_said_ms == 0 || now >= archiver->joining_said_ms + SAY_MS)) {
         archiver->joining_said_ms = now;
-        cli_note(archiver->cli, "invoke-kv: cannot join files of the archive: %s", error.message);
+        cli_note(archiver->cli, "invoke-kv: cannot merge archive files: %s", error.message);
     }
     if (kept != NULL && !archiver->kept_was_said) {
         archiver->kept_was_said = true;
@@ -218,7 +218,7 @@ static bool has_turn(struct archiver *archiver, const struct source_state *state
     }
     if (archiver->writes && others_write &&
         (state->writer > archiver->writer || now_ms() > archiver->told_ms + TAKEOVER_MS)) {
-        cli_note(archiver->cli, "invoke-kv: another host archives");
+        cli_note(archiver->cli, "invoke-kv: standing by while another host archives");
         stop_writing(archiver);
     }
     if (archiver->writes) {
@@ -263,7 +263,7 @@ static bool leave_gap(struct archiver *archiver, unsigned shard, uint64_t first)
     archiver->base.look_after_ms = 0;
     cli_note(archiver->cli,
              "invoke-kv: a gap: entries %" PRIu64 " to %" PRIu64
-             " of shard %u were never archived; moments after that need a new backup",
+             " of shard %u were never archived; recovery to a later time requires a new backup",
              part->last + 1, first - 1, shard);
     *part = (struct archive_part){.since = first, .first = first, .last = first - 1};
     return true;
@@ -506,7 +506,8 @@ static void follow_settings(struct archiver *archiver) {
     archiver->look_ms = 0;
     if (take_settings(archiver) != EXIT_OK) {
         archiver->look_ms = now_ms() + SAY_MS;
-        cli_note(archiver->cli, "invoke-kv: archiving goes on as %s said before", archiver->place);
+        cli_note(archiver->cli, "invoke-kv: archiving continues with the previous settings from %s",
+                 archiver->place);
     }
 }
 

@@ -23,7 +23,7 @@ enum { TRIAL_MAX = 4096 };
 static const char *cure(enum error_code code) {
     switch (code) {
     case ERROR_NOPERM:
-        return "; check the access keys (credentials), and what they, or this user, may do there";
+        return "; check the access keys (credentials) and their permissions on the target";
     case ERROR_INVALID:
         return "; check target";
     default:
@@ -52,12 +52,12 @@ static int try_place(const struct cli *cli, struct store *store, const char *clu
     }
     int code = EXIT_OK;
     if (store_get(store, name, TRIAL_MAX, &read, &error) != ERROR_NONE) {
-        code = fail(cli, "cannot read from the target what was just written there", &error);
+        code = fail(cli, "cannot read back the test file from the target", &error);
     } else if (!slice_equal(buffer_slice(&read), slice_of(words))) {
-        code = cli_fail(cli, EXIT_LOCAL, "the target gives back something else than was written");
+        code = cli_fail(cli, EXIT_LOCAL, "the target returned different data than was written");
     }
     if (store_remove(store, name, &error) != ERROR_NONE && code == EXIT_OK) {
-        code = fail(cli, "cannot remove from the target, as old backups will have to be", &error);
+        code = fail(cli, "cannot delete from the target, which retention requires", &error);
     }
     if (store_kept(store) != NULL) {
         cli_note(cli, "invoke-kv: %s", store_kept(store));
@@ -88,7 +88,7 @@ static void report_check(struct cli *cli, const struct backup_settings *settings
         json_put_text(&cli->out, "at", at);
         cli_json_close(cli);
     } else {
-        cli_print(cli, "good: backups of %s can go to %s, each day from %s on\n", cluster,
+        cli_print(cli, "OK: backups of %s can be written to %s and run daily from %s\n", cluster,
                   settings->target, at);
     }
 }
@@ -123,7 +123,7 @@ static int backup_check(struct cli *cli, const char *path) {
         code = cli_fail(cli, EXIT_USAGE, "%s", error.message);
         (void)place_connect(cli, &settings);
     } else if (settings.target == NULL) {
-        cli_print(cli, "%s names no target: no backups are made\n", path);
+        cli_print(cli, "%s names no target: backups are disabled\n", path);
     } else {
         code = check(cli, path, &settings);
     }
@@ -211,7 +211,8 @@ static int run(struct cli *cli, const struct arguments *arguments,
     const char *rate = argument_option(arguments, "rate");
     struct fetch_options options = {.progress = argument_option(arguments, "progress")};
     if (rate != NULL && (!units_parse_size(rate, &options.rate) || options.rate == 0)) {
-        return cli_fail(cli, EXIT_USAGE, "--rate %s: expected bytes a second such as 20MiB", rate);
+        return cli_fail(cli, EXIT_USAGE, "--rate %s: expected bytes per second, such as 20MiB",
+                        rate);
     }
     if (argument_option(arguments, "verify") != NULL) {
         return place_is_one(to) ? place_verify(cli, to, manifest)

@@ -26,7 +26,7 @@ static int create(struct cli *cli, const char *project, const char *quota) {
     uint64_t bytes = 0;
     ikv_reply *reply = NULL;
     if (quota != NULL && (!units_parse_size(quota, &bytes) || bytes > INT64_MAX)) {
-        return cli_fail(cli, EXIT_USAGE, "'%s' is no size, such as 512MiB or 2GiB", quota);
+        return cli_fail(cli, EXIT_USAGE, "'%s' is not a size, such as 512MiB or 2GiB", quota);
     }
     snprintf(number, sizeof number, "%" PRIu64, bytes);
     words[4] = ikv_text(number);
@@ -110,7 +110,7 @@ static int stream(struct cli *cli, const struct arguments *arguments) {
     int ends[2];
     pid_t child = -1;
     if (pipe2(ends, O_CLOEXEC) != 0) {
-        return cli_fail(cli, EXIT_LOCAL, "cannot make a pipe: %s", strerror(errno));
+        return cli_fail(cli, EXIT_LOCAL, "cannot create a pipe: %s", strerror(errno));
     }
     int code = start(cli, arguments, ends[1], &child);
     (void)dup2(ends[0], STDIN_FILENO);
@@ -133,7 +133,7 @@ static int into_new(struct cli *cli, const struct arguments *arguments) {
     cli->failure = NULL;
     if (code != EXIT_OK) {
         if (reason_of(failure) == REASON_PROJECT_EXISTS) {
-            cli_note(cli, "invoke-kv: with --replace its keys give way to those of that moment");
+            cli_note(cli, "invoke-kv: use --replace to overwrite the existing project");
         }
         return code;
     }
@@ -162,7 +162,7 @@ static int open_temporary(const struct cli *cli) {
     snprintf(path, sizeof path, "%s/invoke-kv-XXXXXX", folder != NULL ? folder : "/var/tmp");
     int file = mkostemp(path, O_CLOEXEC);
     if (file < 0) {
-        (void)cli_fail(cli, EXIT_LOCAL, "cannot make %s: %s", path, strerror(errno));
+        (void)cli_fail(cli, EXIT_LOCAL, "cannot create %s: %s", path, strerror(errno));
     } else {
         (void)fs_unlink(path);
     }
@@ -182,7 +182,7 @@ static int replace(struct cli *cli, const struct arguments *arguments) {
         code = clear(cli);
         code = code == EXIT_OK ? import(cli) : code;
         if (code != EXIT_OK) {
-            cli_note(cli, "invoke-kv: project %s may not be whole: give the command again",
+            cli_note(cli, "invoke-kv: project %s may be incomplete: run the command again",
                      project);
         }
     }
@@ -198,7 +198,7 @@ static int confirm(const struct cli *cli, const struct arguments *arguments) {
         return EXIT_OK;
     }
     snprintf(question, sizeof question,
-             "Replace all keys of project %s with those of %s as they were?", arguments->words[2],
+             "Replace all keys of project %s with the restored keys of %s?", arguments->words[2],
              arguments->words[1]);
     return cli_confirm(cli, question);
 }
@@ -208,7 +208,9 @@ int run_project_restore(struct cli *cli, const struct arguments *arguments) {
         return into_new(cli, arguments);
     }
     if (argument_option(arguments, "quota") != NULL) {
-        return cli_fail(cli, EXIT_USAGE, "--quota is for a new project; this one keeps its own");
+        return cli_fail(
+            cli, EXIT_USAGE,
+            "--quota applies only to a new project; an existing project keeps its quota");
     }
     int code = confirm(cli, arguments);
     code = code == EXIT_OK ? open_project(cli, arguments->words[2]) : code;
@@ -222,7 +224,7 @@ int run_restore(struct cli *cli, const struct arguments *arguments) {
     const char *program = argument_option(arguments, "program");
     if (config == NULL) {
         return cli_fail(cli, EXIT_USAGE,
-                        "restore: which node's? Name its configuration with --node-config FILE");
+                        "restore: specify the node's configuration with --node-config FILE");
     }
     program = program != NULL ? program : program_default;
     int code = cli_flush(cli);
@@ -234,7 +236,6 @@ int run_restore(struct cli *cli, const struct arguments *arguments) {
     execvp(program, words);
     return cli_fail(
         cli, EXIT_LOCAL,
-        "cannot run %s: %s; it comes with the server, on the node's host, and --program "
-        "tells where it is",
+        "cannot run %s: %s; run this command on the node's host, or give the path with --program",
         program, strerror(errno));
 }

@@ -145,7 +145,7 @@ static bool begin(struct fetching *fetching) {
     bool good = cli_number(ikv_reply_value(reply), &ticket);
     ikv_reply_free(reply);
     snprintf(fetching->ticket, sizeof fetching->ticket, "%" PRId64, ticket);
-    return good || fails(fetching, "BEGIN", "it answered nonsense");
+    return good || fails(fetching, "BEGIN", "the node sent an invalid reply");
 }
 
 static void take_text(const ikv_value *map, const char *name, char *to, size_t size) {
@@ -182,10 +182,10 @@ static bool take_files(struct fetching *fetching, const struct backup_shard *sha
     fetching->crcs[0] = (uint32_t)cli_field_number(map, "crc32c");
     for (size_t i = 0; i < n; i++) {
         if (!take_part(fetching, shard, &parts->elements[i])) {
-            return fails(fetching, "STATE", "it answered nonsense");
+            return fails(fetching, "STATE", "the node sent an invalid reply");
         }
     }
-    return shard->size > 0 || fails(fetching, "STATE", "an empty database");
+    return shard->size > 0 || fails(fetching, "STATE", "the node sent an empty database");
 }
 
 static bool take_splits(struct fetching *fetching, const struct backup_shard *shard,
@@ -195,14 +195,14 @@ static bool take_splits(struct fetching *fetching, const struct backup_shard *sh
     struct slot_map told;
     if (list != NULL) {
         if (!slot_map_decode(cli_slice(list), &told)) {
-            return fails(fetching, "STATE", "it answered nonsense");
+            return fails(fetching, "STATE", "the node sent an invalid reply");
         }
         slots->n_founded = told.n_founded;
         (void)slot_map_join(slots, &told);
         slot_map_free(&told);
     }
     return shard->index >= least_index(fetching->all, fetching->shard) ||
-           fails(fetching, "STATE", "its copy is from before a split");
+           fails(fetching, "STATE", "the node's replica predates a split");
 }
 
 /* Waits until the node has made its copy. */
@@ -235,7 +235,7 @@ static bool wait_copied(struct fetching *fetching, struct backup_shard *shard) {
         clock_sleep_ms((uint64_t)next_ms);
         waited_ms += next_ms;
     }
-    return fails(fetching, "STATE", "the node's copy takes too long");
+    return fails(fetching, "STATE", "timed out waiting for the node's snapshot");
 }
 
 /* NULL: there is none. The node answers nil while the piece is not there yet. */
@@ -263,7 +263,7 @@ static bool has_room(struct fetching *fetching, uint64_t size) {
     if (reserve == 0 || fs_free_bytes(fetching->all->dir) >= size + reserve) {
         return true;
     }
-    return fails(fetching, "writing", "the disk of this directory has no room for it");
+    return fails(fetching, "writing", "not enough free space in the backup directory");
 }
 
 static bool read_all(struct fetching *fetching, const struct wanted_file *wanted, struct sink *to) {
@@ -290,7 +290,8 @@ static bool read_all(struct fetching *fetching, const struct wanted_file *wanted
         progress_tell(&all->progress, &all->state);
         throttle_to_rate(fetching->began_us, fetching->fetched_bytes, all->options->rate);
     }
-    return crc == wanted->crc || fails(fetching, "READ", "what came is not what was sent");
+    return crc == wanted->crc ||
+           fails(fetching, "READ", "the received data does not match its checksum");
 }
 
 static bool fetch_file(struct fetching *fetching, const struct wanted_file *wanted) {
@@ -383,7 +384,7 @@ static bool hash_file(struct fetching *fetching, const char *name, uint64_t size
     if (backup_hash_file(path, sha256, &found, &error) != ERROR_NONE) {
         return fails(fetching, "reading back", error.message);
     }
-    return found == size || fails(fetching, name, "it does not hold what was written");
+    return found == size || fails(fetching, name, "the file differs from what was written");
 }
 
 static bool take_over(struct fetching *fetching, const struct backup_part *part) {
@@ -393,7 +394,7 @@ static bool take_over(struct fetching *fetching, const struct backup_part *part)
         ERROR_NONE) {
         note_unreadable(fetching->all, error.code);
         earlier->path[0] = '\0'; /* the next attempt fetches all */
-        return fails(fetching, "taking over what has not changed", error.message);
+        return fails(fetching, "reusing unchanged files", error.message);
     }
     earlier->taken_bytes += part->size;
     return true;
@@ -549,11 +550,11 @@ static int make_dir(struct cli *cli, const char *dir) {
     struct stat there;
     snprintf(path, sizeof path, "%s/%s", dir, BACKUP_MANIFEST);
     if (mkdir(dir, 0700) != 0 && errno != EEXIST) {
-        return cli_fail(cli, EXIT_LOCAL, "cannot make %s: %s", dir, strerror(errno));
+        return cli_fail(cli, EXIT_LOCAL, "cannot create %s: %s", dir, strerror(errno));
     }
     return stat(path, &there) != 0
                ? EXIT_OK
-               : cli_fail(cli, EXIT_LOCAL, "%s holds a backup already: name another directory",
+               : cli_fail(cli, EXIT_LOCAL, "%s already contains a backup: choose another directory",
                           dir);
 }
 
@@ -584,7 +585,7 @@ int fetch_description(struct cli *cli, struct backup_manifest *manifest) {
             cluster.nodes[i].is_reached && take_cluster(cli, cluster.nodes[i].address, manifest);
     }
     if (code == EXIT_OK && !is_told) {
-        code = cli_fail(cli, EXIT_UNREACHABLE, "no node tells of the cluster");
+        code = cli_fail(cli, EXIT_UNREACHABLE, "no node reported the cluster topology");
     }
     manifest->n_shards = cluster.n_shards;
     cluster_free(&cluster);
@@ -627,7 +628,8 @@ static int fetch_wanted(struct backing_up *all) {
     for (unsigned i = next_wanted(all, 0); i < manifest->n_shards && code == EXIT_OK;
          i = next_wanted(all, i + 1)) {
         if (manifest->shards[i].index > 0) {
-            cli_note(all->cli, "invoke-kv: shard %u has split meanwhile; copying it again", i);
+            cli_note(all->cli, "invoke-kv: shard %u was split during the backup; copying it again",
+                     i);
             drop_copy(all, &manifest->shards[i]);
         } else {
             all->state.done++;
@@ -649,10 +651,10 @@ static int fetch_shards(struct backing_up *all) {
             return code;
         }
     }
-    return cli_fail(all->cli, EXIT_UNREACHABLE,
-                    "shards split faster than they are copied, %d times over: try again later, or "
-                    "with a higher rate",
-                    ROUNDS);
+    return cli_fail(
+        all->cli, EXIT_UNREACHABLE,
+        "shard splits interrupted the backup %d times: try again later, or with a higher rate",
+        ROUNDS);
 }
 
 static int fetch_all(struct backing_up *all) {

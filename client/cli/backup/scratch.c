@@ -85,7 +85,7 @@ int scratch_open(const struct cli *cli, const char *base, struct scratch *scratc
     remove_abandoned(base);
     for (unsigned i = 0; i < ATTEMPTS; i++) {
         if (!make(base, scratch)) {
-            return cli_fail(cli, EXIT_LOCAL, "cannot make a directory in %s: %s", base,
+            return cli_fail(cli, EXIT_LOCAL, "cannot create a directory in %s: %s", base,
                             strerror(errno));
         }
         scratch->lock = lock(scratch->path);

@@ -484,17 +484,18 @@ TEST(settings_errors) {
     check_settings_error("\nnonsense", "f:2: expected `key = value`");
     check_settings_error("servers = x", "f:1: unknown key 'servers'; did you mean 'server'?");
     check_settings_error("server = a\n\nServer = a\nserver = b",
-                         "f:4: 'server' has another value further up");
-    check_settings_error("server =", "f:1: a key without a value; take the line out instead");
-    check_settings_error("timeout = 5",
-                         "--timeout: '5' is no time, such as 500ms, 30s or 5m, of at most a day");
+                         "f:4: 'server' is already set to a different value");
+    check_settings_error("server =", "f:1: the key has no value; set one or remove the line");
+    check_settings_error(
+        "timeout = 5",
+        "--timeout: '5' is not a duration, such as 500ms, 30s or 5m, of at most a day");
     check_settings_error("consistency = strong",
                          "--consistency: 'strong' is not linearizable, session or eventual");
-    check_settings_error("max_stale = 5s", "--max-stale is for --consistency eventual");
-    check_settings_error("user = root\nsecret_file = /x", "--user is service or admin");
+    check_settings_error("max_stale = 5s", "--max-stale requires --consistency eventual");
+    check_settings_error("user = root\nsecret_file = /x", "--user must be service or admin");
     check_settings_error("user = admin", "--user needs --secret-file");
     check_settings_error("token = a\ntoken_file = b",
-                         "--token and --token-file exclude each other");
+                         "--token and --token-file are mutually exclusive");
 }
 
 /* --- the command line ------------------------------------------------------------------------- */
