@@ -334,8 +334,9 @@ static enum error_code set_node(struct config *config, struct slice value, unsig
     }
     unsigned most = node.role == CONFIG_ROLE_READER ? LIMIT_READERS : LIMIT_HOLDERS;
     if (config_count_nodes(config, node.role) == most) {
-        snprintf(reason, sizeof reason, "a cluster has at most %d nodes that vote, and %d readers",
-                 LIMIT_HOLDERS, LIMIT_READERS);
+        snprintf(reason, sizeof reason,
+                 "a cluster has at most %d voting nodes and %d read replicas", LIMIT_HOLDERS,
+                 LIMIT_READERS);
         return refuse(error, CONFIG_KEY_node, value, reason);
     }
     config->line_of_node[config->n_nodes] = line;
@@ -559,8 +560,8 @@ const char *config_key_name(enum config_key key) {
 
 void config_describe(struct buffer *out) {
     static const char *const counts[] = {[AT_START] = "",
-                                         [AT_RELOAD] = "; read again on SIGHUP",
-                                         [AT_FOUNDING] = "; fixed once the cluster has started"};
+                                         [AT_RELOAD] = "; reloaded on SIGHUP",
+                                         [AT_FOUNDING] = "; cannot be changed after bootstrap"};
     for (unsigned i = 0; i < CONFIG_KEYS; i++) {
         const struct key_spec *spec = &key_specs[i];
         char range[128];

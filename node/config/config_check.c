@@ -77,15 +77,15 @@ static enum error_code check_auth(const struct config *config, struct error *err
         has_file = has_file || config->is_set[files[i]];
         if (!required && config->is_set[files[i]]) {
             error_set(error, ERROR_INVALID,
-                      "%s: without effect while auth = off; set auth = required",
+                      "%s: has no effect while auth = off; set auth = required",
                       config_key_name(files[i]));
             return wrap_place(config, files[i], error);
         }
     }
     if (required && !has_file) {
         error_set(error, ERROR_INVALID,
-                  "auth = 'required': nobody could make projects or tokens; set admin_token_file, "
-                  "service_token_file or both");
+                  "auth = 'required': nobody could create projects or tokens; set "
+                  "admin_token_file, service_token_file or both");
         return wrap_place(config, CONFIG_KEY_auth, error);
     }
     return ERROR_NONE;
@@ -96,12 +96,12 @@ static enum error_code check_tls_file(const struct config *config, enum config_k
                                       const char *path, enum config_key switch_key, bool is_needed,
                                       struct error *error) {
     if (is_needed && path[0] == '\0') {
-        error_set(error, ERROR_INVALID, "%s is not off: set %s as well, see docs/security.md",
+        error_set(error, ERROR_INVALID, "%s is enabled: set %s as well, see docs/security.md",
                   config_key_name(switch_key), config_key_name(key));
         return wrap_place(config, switch_key, error);
     }
     if (!is_needed && path[0] != '\0') {
-        error_set(error, ERROR_INVALID, "%s: without effect while %s = off", config_key_name(key),
+        error_set(error, ERROR_INVALID, "%s: has no effect while %s = off", config_key_name(key),
                   config_key_name(switch_key));
         return wrap_place(config, key, error);
     }
@@ -112,7 +112,7 @@ static enum error_code check_tls(const struct config *config, struct error *erro
     bool for_clients = config->tls != CONFIG_TLS_OFF;
     bool for_peers = config->peer_tls != CONFIG_TLS_OFF;
     if (config->tls_clients != CONFIG_TLS_OFF && !for_clients) {
-        error_set(error, ERROR_INVALID, "tls_clients: without effect while tls = off");
+        error_set(error, ERROR_INVALID, "tls_clients: has no effect while tls = off");
         return wrap_place(config, CONFIG_KEY_tls_clients, error);
     }
     const struct {
@@ -166,8 +166,9 @@ static enum error_code check_memory(struct config *config, struct error *error) 
     uint64_t least = least_memory(config);
     error_set(error, ERROR_INVALID,
               "max_memory = '%" PRIu64 "': must be at least %" PRIu64
-              "MiB, one and a half times what the node itself may need: log_cache, shard_cache "
-              "and feed_history of each shard, and %" PRIu64 "MiB; set it higher, or these lower",
+              "MiB, one and a half times what the node itself may need: log_cache, shard_cache and "
+              "feed_history of each shard, and %" PRIu64
+              "MiB; raise max_memory or lower these settings",
               config->max_memory, (least + MIB - 1) / MIB, MEMORY_OF_PROCESS / MIB);
     return wrap_place(config, CONFIG_KEY_max_memory, error);
 }
@@ -231,8 +232,7 @@ static enum error_code check_role(struct config *config, struct error *error) {
     config->role = self->role;
     if (config_count_nodes(config, CONFIG_ROLE_VOTER) == 0) {
         error_set(error, ERROR_INVALID,
-                  "role = 'reader': a reader copies from nodes that vote, and no `node` line is "
-                  "that of one");
+                  "role = 'reader': a read replica needs at least one `node` line for a voter");
         return wrap_place(config, CONFIG_KEY_role, error);
     }
     config->join = config->join || config->role == CONFIG_ROLE_READER;
@@ -243,16 +243,16 @@ static enum error_code check_replicas(const struct config *config, struct error 
     unsigned n = config_count_nodes(config, CONFIG_ROLE_VOTER);
     if (config->replicas > 0 && config->replicas < LIMIT_REPLICAS_MIN) {
         error_set(error, ERROR_INVALID,
-                  "replicas = '%u': a shard with so few stops when one node does; expected %d to "
-                  "%d, or 0 for all nodes",
+                  "replicas = '%u': too few to survive a node failure; expected %d to %d, or 0 for "
+                  "all nodes",
                   config->replicas, LIMIT_REPLICAS_MIN, LIMIT_REPLICAS);
         return wrap_place(config, CONFIG_KEY_replicas, error);
     }
     if (config->replicas == 0 && n > LIMIT_VOTERS) {
-        error_set(error, ERROR_INVALID,
-                  "%u `node` lines that are no readers: at most %d nodes vote in every shard; set "
-                  "replicas = 3",
-                  n, LIMIT_VOTERS);
+        error_set(
+            error, ERROR_INVALID,
+            "%u `node` lines are voters: at most %d nodes vote in every shard; set replicas = 3", n,
+            LIMIT_VOTERS);
         return wrap_place(config, CONFIG_KEY_replicas, error);
     }
     return ERROR_NONE;
@@ -363,7 +363,7 @@ static void check_name(const char *key, const struct config_address *address) {
     if (!config_is_loopback(address) && leads_to_loopback(address->host, found, sizeof found)) {
         say_warn("other hosts cannot reach this node", "setting=%s name=%s leads_to=%s what=%s",
                  key, address->host, found,
-                 "the name stands for loopback on this host: take it out of the 127.* line of "
+                 "the name resolves to loopback on this host: remove it from the 127.* line of "
                  "/etc/hosts, or set listen and peer_listen to this host's address");
     }
 }

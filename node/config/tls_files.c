@@ -142,8 +142,8 @@ static void say_expiry(const struct tls_keys *keys, enum config_key key) {
     (void)gmtime_r(&expiry, &parts);
     (void)strftime(text, sizeof text, "%Y-%m-%dT%H:%M:%SZ", &parts);
     if (expiry - clock_wall_s() < TLS_EXPIRY_WARNING_S) {
-        say_warn("a certificate expires soon: put a new one in its place and send SIGHUP",
-                 "key=%s expires=%s", config_key_name(key), text);
+        say_warn("a certificate expires soon: replace it and send SIGHUP", "key=%s expires=%s",
+                 config_key_name(key), text);
     } else {
         say_info("certificate loaded", "key=%s expires=%s", config_key_name(key), text);
     }

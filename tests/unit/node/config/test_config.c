@@ -196,11 +196,11 @@ TEST(as_many_nodes_as_there_may_be) {
     char text[8192] = "";
     add_nodes(text, 1, 101, "");
     assert_refused(text, "node.conf:101: node = '101 h101:1 h101:2': a cluster has at most 100 "
-                         "nodes that vote, and 32 readers");
+                         "voting nodes and 32 read replicas");
     text[0] = '\0';
     add_nodes(text, 1, 33, " reader");
     assert_refused(text, "node.conf:33: node = '33 h33:1 h33:2 reader': a cluster has at most 100 "
-                         "nodes that vote, and 32 readers");
+                         "voting nodes and 32 read replicas");
     strcpy(text, "cluster = a\nnode_id = 2\ndata_dir = /x\ninsecure_listen = yes\n");
     add_nodes(text, 1, 16, "");
     add_nodes(text, 101, 32, " reader");
@@ -211,7 +211,7 @@ TEST(as_many_nodes_as_there_may_be) {
         strstr(error.message, "at most 16 nodes vote in every shard; set replicas = 3"));
     strcat(text, "replicas = 2\n");
     assert_int_equal(parse(text), ERROR_INVALID);
-    assert_non_null(strstr(error.message, "a shard with so few stops when one node does"));
+    assert_non_null(strstr(error.message, "too few to survive a node failure"));
     text[strlen(text) - 2] = '3';
     assert_int_equal(parse(text), ERROR_NONE);
     assert_int_equal(config.n_nodes, LIMIT_NODES);
@@ -240,8 +240,8 @@ TEST(a_reader_says_so_in_either_place) {
                    "node.conf:1: role = 'voter': the `node` line of node 4 says that it is a "
                    "reader");
     assert_refused("role = reader\ncluster = a\nnode_id = 4\ndata_dir = /x\n" READS "\n",
-                   "node.conf:1: role = 'reader': a reader copies from nodes that vote, and no "
-                   "`node` line is that of one");
+                   "node.conf:1: role = 'reader': a read replica needs at least one "
+                   "`node` line for a voter");
 }
 
 TEST(checks_across_keys) {
@@ -284,7 +284,7 @@ TEST(ceiling_of_memory) {
     assert_refused("max_memory = 300MiB\n" MINIMAL,
                    "node.conf:1: max_memory = '314572800': must be at least 984MiB, one and a half "
                    "times what the node itself may need: log_cache, shard_cache and feed_history "
-                   "of each shard, and 64MiB; set it higher, or these lower");
+                   "of each shard, and 64MiB; raise max_memory or lower these settings");
     assert_int_equal(parse("max_memory = 300MiB\nshard_cache = 2MiB\n" MINIMAL), ERROR_NONE);
     assert_int_equal(config.max_memory, 300 * MIB);
     assert_refused("requests_per_second = 1000001\n" MINIMAL,
@@ -311,10 +311,10 @@ TEST(auth) {
     assert_refused("auth = maybe\n" MINIMAL,
                    "node.conf:1: auth = 'maybe': expected off or required");
     assert_refused("auth = required\n" MINIMAL,
-                   "node.conf:1: auth = 'required': nobody could make projects or tokens; set "
+                   "node.conf:1: auth = 'required': nobody could create projects or tokens; set "
                    "admin_token_file, service_token_file or both");
     assert_refused("service_token_file = /a\n" MINIMAL,
-                   "node.conf:1: service_token_file: without effect while auth = off; set auth = "
+                   "node.conf:1: service_token_file: has no effect while auth = off; set auth = "
                    "required");
 }
 
@@ -340,18 +340,17 @@ TEST(tls) {
     assert_refused("tls = maybe\n" MINIMAL,
                    "node.conf:1: tls = 'maybe': expected off, optional or required");
     assert_refused("tls = required\ntls_cert = /c\n" MINIMAL,
-                   "node.conf:1: tls is not off: set tls_key as well, see docs/security.md");
-    assert_refused("tls_key = /k\n" MINIMAL,
-                   "node.conf:1: tls_key: without effect while tls = off");
+                   "node.conf:1: tls is enabled: set tls_key as well, see docs/security.md");
+    assert_refused("tls_key = /k\n" MINIMAL, "node.conf:1: tls_key: has no effect while tls = off");
     assert_refused("tls_clients = required\n" MINIMAL,
-                   "node.conf:1: tls_clients: without effect while tls = off");
+                   "node.conf:1: tls_clients: has no effect while tls = off");
     assert_refused("tls = required\ntls_clients = optional\n" TLS_FILES MINIMAL,
-                   "node.conf:2: tls_clients is not off: set tls_ca as well, see docs/security.md");
+                   "node.conf:2: tls_clients is enabled: set tls_ca as well, see docs/security.md");
     assert_refused("tls = required\ntls_ca = /a\n" TLS_FILES MINIMAL,
-                   "node.conf:2: tls_ca: without effect while tls_clients = off");
+                   "node.conf:2: tls_ca: has no effect while tls_clients = off");
     assert_refused(
         "peer_tls = required\npeer_tls_cert = /c\npeer_tls_key = /k\n" MINIMAL,
-        "node.conf:1: peer_tls is not off: set peer_tls_ca as well, see docs/security.md");
+        "node.conf:1: peer_tls is enabled: set peer_tls_ca as well, see docs/security.md");
     /* Encrypted is not authenticated, and optional is not required. */
     assert_int_not_equal(parse("tls = required\nlisten = 0.0.0.0:7102\n" TLS_FILES MINIMAL),
                          ERROR_NONE);
