@@ -22,8 +22,8 @@ groups:
         for: 1m
         labels: {severity: ticket}
         annotations:
-          summary: "{{ $labels.instance }} does not answer"
-          description: "One node of three may be down without harm; a second one would stop the cluster."
+          summary: "{{ $labels.instance }} is down"
+          description: "A three-node cluster tolerates one failed node. A second failure causes quorum loss."
       # With `replicas`: shards that a node does not hold, or that are still on their way to it. What it tells of
       # them says nothing. Shard 0 is everywhere, and its standbys are whole copies.
       - record: invokekv:no_copy
@@ -46,7 +46,7 @@ groups:
         for: 15s
         labels: {severity: page}
         annotations:
-          summary: "Half of the nodes of {{ $labels.cluster }} or more are down: nothing is answered"
+          summary: "Quorum lost: at least half of the nodes of {{ $labels.cluster }} are down"
       # A leader that cannot be asked is known to those that follow it. Of many shards only a node that misses the
       # leader names one, and it may be cut off.
       - alert: InvokeKvShardWithoutLeader
@@ -61,13 +61,13 @@ groups:
         for: 30s
         labels: {severity: page}
         annotations:
-          summary: "Shard {{ $labels.shard }} of {{ $labels.cluster }} has no leader: its projects are not served"
+          summary: "Shard {{ $labels.shard }} of {{ $labels.cluster }} has no leader: its projects are unavailable"
       - alert: InvokeKvNotReady
         expr: invokekv_ready == 0
         for: 5m
         labels: {severity: ticket}
         annotations:
-          summary: "{{ $labels.instance }} is not ready: its /readyz tells why"
+          summary: "{{ $labels.instance }} is not ready: see its /readyz for the reason"
       - alert: InvokeKvLeaderUnstable
         expr: |
           max by (job, cluster, shard) (
@@ -75,25 +75,25 @@ groups:
               * on (job, instance) group_left (cluster) invokekv:up) > 6
         labels: {severity: ticket}
         annotations:
-          summary: "Shard {{ $labels.shard }} of {{ $labels.cluster }} changes its leader again and again"
+          summary: "Shard {{ $labels.shard }} of {{ $labels.cluster }} changes leader frequently"
           description: "Look for slow disks, lost links or nodes that restart."
       - alert: InvokeKvPeerDisconnected
         expr: invokekv_peer_connected == 0
         for: 2m
         labels: {severity: ticket}
         annotations:
-          summary: "{{ $labels.instance }} has no link to node {{ $labels.node }}"
+          summary: "{{ $labels.instance }} is disconnected from node {{ $labels.node }}"
       - alert: InvokeKvRestarting
         expr: changes(process_start_time_seconds[15m]) > 2 and on (job, instance) invokekv:up
         labels: {severity: page}
         annotations:
-          summary: "{{ $labels.instance }} starts again and again: see its log"
+          summary: "{{ $labels.instance }} is restarting repeatedly: see its log"
       - alert: InvokeKvLoopHeldUp
         expr: invokekv_snapshot_age_seconds > 5
         for: 30s
         labels: {severity: page}
         annotations:
-          summary: "{{ $labels.instance }}: the event loop stands still"
+          summary: "{{ $labels.instance }}: the event loop is stalled"
 
   - name: invokekv-data
     rules:
@@ -117,7 +117,7 @@ groups:
         for: 10m
         labels: {severity: ticket}
         annotations:
-          summary: "Node {{ $labels.node }} does not catch up with shard {{ $labels.shard }}"
+          summary: "Node {{ $labels.node }} is lagging in shard {{ $labels.shard }}"
       # Half an hour is more than `repair_after` and most repairs. A node that is cut off misses all others, and is
       # not ready.
       - alert: InvokeKvShardsShort
@@ -128,7 +128,7 @@ groups:
         for: 30m
         labels: {severity: ticket}
         annotations:
-          summary: "{{ $value }} shards of {{ $labels.cluster }} stay short of copies: see `invoke-kv cluster plan`"
+          summary: "{{ $value }} shards of {{ $labels.cluster }} are under-replicated: see `invoke-kv cluster plan`"
       # A node that is cut off does not hear of its end.
       - alert: InvokeKvSplitStuck
         expr: |
@@ -136,7 +136,7 @@ groups:
             invokekv_split_age_seconds * on (job, instance) group_left (cluster) invokekv:up) > 300
         labels: {severity: ticket}
         annotations:
-          summary: "A split in {{ $labels.cluster }} does not end: see `invoke-kv cluster status`"
+          summary: "A split in {{ $labels.cluster }} is stuck: see `invoke-kv cluster status`"
       - alert: InvokeKvApplyBehind
         expr: invokekv_raft_apply_lag_entries > 10000
         for: 5m
@@ -152,7 +152,7 @@ groups:
         for: 5m
         labels: {severity: ticket}
         annotations:
-          summary: "Backups of {{ $labels.cluster }} fail: `invoke-kv cluster status` says where and why"
+          summary: "Backups of {{ $labels.cluster }} are failing: see `invoke-kv cluster status`"
       - alert: InvokeKvBackupMissing
         expr: |
           min by (job, cluster) (
@@ -161,7 +161,7 @@ groups:
         for: 6h
         labels: {severity: ticket}
         annotations:
-          summary: "There is no proved backup of {{ $labels.cluster }}, though one is wanted"
+          summary: "There is no verified backup of {{ $labels.cluster }}, although backups are enabled"
       - alert: InvokeKvBackupTooOld
         expr: |
           min by (job, cluster) (
@@ -169,12 +169,12 @@ groups:
               * on (job, instance) group_left (cluster) invokekv:up) > 36 * 3600
         labels: {severity: ticket}
         annotations:
-          summary: "The newest proved backup of {{ $labels.cluster }} was begun {{ $value | humanizeDuration }} ago"
+          summary: "The last verified backup of {{ $labels.cluster }} started {{ $value | humanizeDuration }} ago"
       - alert: InvokeKvSnapshotsFail
         expr: increase(invokekv_snapshots_failed_total[30m]) > 3
         labels: {severity: ticket}
         annotations:
-          summary: "{{ $labels.instance }}: snapshots of shard {{ $labels.shard }} do not get through"
+          summary: "{{ $labels.instance }}: snapshots of shard {{ $labels.shard }} are failing"
       - record: invokekv:time_offset_seconds
         expr: |
           (invokekv_cluster_time_offset_seconds unless on (job, instance, shard) invokekv:no_copy)
@@ -208,7 +208,7 @@ groups:
         for: 10m
         labels: {severity: ticket}
         annotations:
-          summary: "{{ $labels.instance }}: one sync in a hundred takes {{ $value }} s"
+          summary: "{{ $labels.instance }}: p99 fsync latency is {{ $value }} s"
       - alert: InvokeKvConnectionsNearLimit
         expr: invokekv_connections > 0.9 * invokekv_connections_limit
         for: 5m
@@ -220,7 +220,7 @@ groups:
         for: 2m
         labels: {severity: ticket}
         annotations:
-          summary: "{{ $labels.instance }} is about to answer -BUSY"
+          summary: "{{ $labels.instance }} is nearly overloaded and will reject requests with -BUSY"
       - alert: InvokeKvCertificateExpires
         expr: invokekv_certificate_expiry_time_seconds - time() < 14 * 86400
         labels: {severity: ticket}
@@ -242,7 +242,7 @@ groups:
         for: 5m
         labels: {severity: page}
         annotations:
-          summary: "{{ $labels.instance }}: more than one request in a hundred fails for the cluster's sake"
+          summary: "{{ $labels.instance }}: the server error rate is above 1%"
       - alert: InvokeKvSlowRequests
         expr: |
           histogram_quantile(0.99,
@@ -250,13 +250,13 @@ groups:
         for: 10m
         labels: {severity: ticket}
         annotations:
-          summary: "{{ $labels.instance }}: one request in a hundred takes {{ $value }} s"
+          summary: "{{ $labels.instance }}: p99 request latency is {{ $value }} s"
       - alert: InvokeKvLoginsThrottled
         expr: sum by (job, instance) (rate(invokekv_logins_total{result="throttled"}[5m])) > 1
         for: 10m
         labels: {severity: ticket}
         annotations:
-          summary: "{{ $labels.instance }}: somebody guesses secrets, or a client has a wrong one: see the log"
+          summary: "{{ $labels.instance }}: logins are throttled after repeated failures: see the log"
       - alert: InvokeKvProjectNearQuota
         expr: invokekv_project_used_bytes / invokekv_project_quota_bytes > 0.9
         for: 10m
@@ -270,7 +270,7 @@ groups:
         for: 10m
         labels: {severity: ticket}
         annotations:
-          summary: "{{ $value }} projects of {{ $labels.cluster }} have used nine tenths of their quota"
+          summary: "{{ $value }} projects of {{ $labels.cluster }} have used 90% of their quota"
 
   - name: invokekv-archive
     rules:
@@ -282,7 +282,7 @@ groups:
         for: 5m
         labels: {severity: ticket}
         annotations:
-          summary: "What was written to {{ $labels.cluster }} since {{ $value | humanizeDuration }} ago is not archived"
+          summary: "Archive lag: data written to {{ $labels.cluster }} in the last {{ $value | humanizeDuration }} is not archived"
       - alert: InvokeKvArchiveGap
         expr: |
           max by (job, cluster) (
@@ -290,4 +290,4 @@ groups:
               * on (job, instance) group_left (cluster) invokekv:up) > 0
         labels: {severity: ticket}
         annotations:
-          summary: "The archive of {{ $labels.cluster }} has a gap: moments in it cannot be restored"
+          summary: "The archive of {{ $labels.cluster }} has a gap: point-in-time recovery cannot reach times within it"

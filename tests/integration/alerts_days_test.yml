@@ -52,7 +52,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: ticket, job: kv, cluster: shop}
             exp_annotations:
-              summary: "Backups of shop fail: `invoke-kv cluster status` says where and why"
+              summary: "Backups of shop are failing: see `invoke-kv cluster status`"
       - eval_time: 60m
         alertname: InvokeKvBackupFails
         exp_alerts: []
@@ -64,7 +64,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: ticket, job: kv, cluster: shop}
             exp_annotations:
-              summary: "There is no proved backup of shop, though one is wanted"
+              summary: "There is no verified backup of shop, although backups are enabled"
       - eval_time: 39h
         alertname: InvokeKvBackupTooOld
         exp_alerts: []

@@ -36,7 +36,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: page, job: kv, cluster: shop, shard: "0"}
             exp_annotations:
-              summary: "Shard 0 of shop has no leader: its projects are not served"
+              summary: "Shard 0 of shop has no leader: its projects are unavailable"
 
   - name: one node down, two nodes down, beside a healthy cluster and something else of the same job
     interval: 15s
@@ -76,14 +76,14 @@ tests:
         exp_alerts:
           - exp_labels: {severity: ticket, job: kv, instance: c, cluster: shop}
             exp_annotations:
-              summary: "c does not answer"
-              description: "One node of three may be down without harm; a second one would stop the cluster."
+              summary: "c is down"
+              description: "A three-node cluster tolerates one failed node. A second failure causes quorum loss."
       - eval_time: 8m
         alertname: InvokeKvMajorityLost
         exp_alerts:
           - exp_labels: {severity: page, job: kv, cluster: shop}
             exp_annotations:
-              summary: "Half of the nodes of shop or more are down: nothing is answered"
+              summary: "Quorum lost: at least half of the nodes of shop are down"
 
   - name: a replica that differs, and a full disk
     interval: 15s
@@ -134,7 +134,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: page, instance: a}
             exp_annotations:
-              summary: "a: more than one request in a hundred fails for the cluster's sake"
+              summary: "a: the server error rate is above 1%"
 
   - name: an archive that is behind and has a gap, one that a single node has not heard of, and none
     interval: 15s
@@ -170,7 +170,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: ticket, job: kv, cluster: shop}
             exp_annotations:
-              summary: "What was written to shop since 10m 0s ago is not archived"
+              summary: "Archive lag: data written to shop in the last 10m 0s is not archived"
       - eval_time: 4m
         alertname: InvokeKvArchiveGap
         exp_alerts: []
@@ -179,7 +179,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: ticket, job: kv, cluster: shop}
             exp_annotations:
-              summary: "The archive of shop has a gap: moments in it cannot be restored"
+              summary: "The archive of shop has a gap: point-in-time recovery cannot reach times within it"
 
   - name: readers that are down take no majority away, nor make one
     interval: 15s
@@ -219,7 +219,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: page, job: kv, cluster: shop}
             exp_annotations:
-              summary: "Half of the nodes of shop or more are down: nothing is answered"
+              summary: "Quorum lost: at least half of the nodes of shop are down"
   - name: a leader, and half of the nodes, that only Prometheus cannot reach
     interval: 15s
     input_series:
@@ -260,7 +260,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: page, job: kv, cluster: shop, shard: "1"}
             exp_annotations:
-              summary: "Shard 1 of shop has no leader: its projects are not served"
+              summary: "Shard 1 of shop has no leader: its projects are unavailable"
 
   - name: nodes that answer nobody and that others lost, too
     interval: 15s
@@ -287,7 +287,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: page, job: kv, cluster: shop}
             exp_annotations:
-              summary: "Half of the nodes of shop or more are down: nothing is answered"
+              summary: "Quorum lost: at least half of the nodes of shop are down"
 
   - name: placed, half of the nodes down, then all; one that lacks a shard remembers a leader of it
     interval: 1m
@@ -316,13 +316,13 @@ tests:
         exp_alerts:
           - exp_labels: {severity: page, job: kv, cluster: shop, shard: "1"}
             exp_annotations:
-              summary: "Shard 1 of shop has no leader: its projects are not served"
+              summary: "Shard 1 of shop has no leader: its projects are unavailable"
       - eval_time: 9m
         alertname: InvokeKvMajorityLost
         exp_alerts:
           - exp_labels: {severity: page, job: kv, cluster: shop}
             exp_annotations:
-              summary: "Half of the nodes of shop or more are down: nothing is answered"
+              summary: "Quorum lost: at least half of the nodes of shop are down"
 
   - name: placed, node 2 lacks shard 1, gets shard 2, and is behind with its copy of shard 0
     interval: 1m
@@ -367,7 +367,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: ticket, job: kv, instance: a, shard: "0", node: "2"}
             exp_annotations:
-              summary: "Node 2 does not catch up with shard 0"
+              summary: "Node 2 is lagging in shard 0"
       - eval_time: 15m
         alertname: InvokeKvReplicaStale
         exp_alerts:
@@ -422,7 +422,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: ticket, job: kv, cluster: shop}
             exp_annotations:
-              summary: "2 shards of shop stay short of copies: see `invoke-kv cluster plan`"
+              summary: "2 shards of shop are under-replicated: see `invoke-kv cluster plan`"
 
   - name: a split that does not end, and one of whose end a node has not heard
     interval: 1m
@@ -453,7 +453,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: ticket, job: kv, cluster: shop}
             exp_annotations:
-              summary: "A split in shop does not end: see `invoke-kv cluster status`"
+              summary: "A split in shop is stuck: see `invoke-kv cluster status`"
 
   - name: of many shards, one is named by a node that is cut off, and later has no leader
     interval: 15s
@@ -480,4 +480,4 @@ tests:
         exp_alerts:
           - exp_labels: {severity: page, job: kv, cluster: shop, shard: "700"}
             exp_annotations:
-              summary: "Shard 700 of shop has no leader: its projects are not served"
+              summary: "Shard 700 of shop has no leader: its projects are unavailable"
