@@ -62,8 +62,8 @@ static void narrow(int directory, const char *name) {
         return;
     }
     if (fchmodat(directory, name, info.st_mode & OWNER_ONLY, 0) != 0) {
-        say_warn("others may use a file of the data directory", "file=%s reason=%s", name,
-                 strerror(errno));
+        say_warn("a file in the data directory is accessible to other users", "file=%s reason=%s",
+                 name, strerror(errno));
     }
 }
 
@@ -97,7 +97,7 @@ static void private_files_narrow(const char *data_dir) {
 
 enum { EXIT_CANNOT_START = 1, EXIT_USAGE = 64, EXIT_CONFIG = 78, MAX_OVERRIDES = 64 };
 
-enum tool_number { TOOL_RESTORE, TOOL_RECOVER, TOOL_VERIFY, TOOL_EXPORT, TOOL_GO_BACK };
+enum tool_number { TOOL_RESTORE, TOOL_RECOVER, TOOL_VERIFY, TOOL_EXPORT, TOOL_DOWNGRADE };
 
 /* For a node that does not run. */
 static const struct tool {
@@ -108,7 +108,7 @@ static const struct tool {
              [TOOL_RECOVER] = {"recover", 0, true},
              [TOOL_VERIFY] = {"verify", 1, false},
              [TOOL_EXPORT] = {"export", 3, false},
-             [TOOL_GO_BACK] = {"go-back", 0, true}};
+             [TOOL_DOWNGRADE] = {"downgrade", 0, true}};
 
 struct arguments {
     const char *config_path;
@@ -133,44 +133,42 @@ static void print_usage(FILE *to) {
         "       invoke-kvd recover --config FILE --i-accept-data-loss\n"
         "       invoke-kvd verify DIR\n"
         "       invoke-kvd export DIR SHARD FILE\n"
-        "       invoke-kvd go-back --config FILE\n"
-        "\n"
-        "One node of an invoke-kv cluster, or a cluster of one. Clients speak RESP: try\n"
-        "  redis-cli -p 7101 set greeting hello\n"
-        "\n"
+        "       invoke-kvd downgrade --config FILE\n\n"
+        "Runs one node of an invoke-kv cluster. Clients use the Redis protocol, for example:\n"
+        "  redis-cli -p 7101 set greeting hello\n\n"
         "  --config FILE     read the configuration: `key = value` lines, # comments\n"
-        "  --single DIR      one node with its data in DIR, clients on 127.0.0.1:7101\n"
-        "  --set KEY=VALUE   override one key; may be repeated. The environment does so too, with\n"
-        "                    INVOKE_KVD_KEY=VALUE, and counts before the file\n"
-        "  --check-config    check the configuration, say what is wrong, and end\n"
+        "  --single DIR      run one node with its data in DIR, clients on 127.0.0.1:7101\n"
+        "  --set KEY=VALUE   override one key; may be repeated. Environment variables of the form\n"
+        "                    INVOKE_KVD_KEY=VALUE also take precedence over the file\n"
+        "  --check-config    validate the configuration and exit\n"
         "  --help-config     list every key with its range, default and purpose\n"
-        "  restore BACKUP    make this node's data directory from a backup (invoke-kv backup), or\n"
-        "                    from the newest one of a place: a directory, a URL, a settings file\n"
-        "  --until TIME      ... and from what was archived up to that moment: '2026-12-20 "
-        "14:03:07'\n"
-        "                    (local time; UTC with Z behind it), or latest\n"
-        "  --cluster NAME    ... of this cluster, if the place has backups of several\n"
+        "  restore BACKUP    create this node's data directory from a backup (invoke-kv backup), "
+        "or\n"
+        "                    from the newest backup in a target (directory, URL or settings file)\n"
+        "  --until TIME      restore to a point in time, such as '2026-12-20 14:03:07'\n"
+        "                    (local time; append Z for UTC), or latest\n"
+        "  --cluster NAME    restore this cluster, if the target has backups of several\n"
         "  --project NAME    write the keys of this project to standard output instead, for\n"
-        "                    invoke-kv import; the node may run\n"
-        "  --tell-damage     let restore end with 2 when the backup is damaged, and not with 1\n"
-        "  recover           make a cluster of this node alone, when the others are lost for good\n"
+        "                    invoke-kv import; the node may be running\n"
+        "  --tell-damage     make restore exit with status 2 instead of 1 if the backup is "
+        "corrupt\n"
+        "  recover           force a single-node cluster after quorum is permanently lost\n"
         "  --versions-above N\n"
         "                    with restore or recover: make all new versions exceed N. This is "
         "only\n"
-        "                    needed if wall clocks are or were wrong; use the same N on every "
+        "                    needed if wall clocks are or were invalid; use the same N on every "
         "node\n"
-        "  verify DIR        check the data directory of a node that does not run\n"
+        "  verify DIR        check the data directory of a stopped node for corruption\n"
         "  export DIR SHARD FILE\n"
-        "                    write a shard of such a directory to FILE, for sqlite3\n"
-        "  go-back           prepare the data of this stopped node for the previous release;\n"
-        "                    fails once this release's feature level is enabled\n"
+        "                    write a shard of a stopped node to FILE as a SQLite database\n"
+        "  downgrade         prepare the data of this stopped node for the previous release;\n"
+        "                    fails once this release's feature level is enabled (alias: go-back)\n"
         "  --version         print the version\n"
-        "  --help            print this\n"
-        "\n"
-        "SIGHUP reads TLS certificates, secrets and the `node` lines again.\n"
-        "SIGTERM and SIGINT stop the node gracefully: it hands its leaderships over first.\n"
-        "Exit status: 0 stopped or done, 1 could not start or not done, 2 verify found damage,\n"
-        "64 wrong usage, 78 wrong configuration.\n",
+        "  --help            print this help\n\n"
+        "SIGHUP reloads TLS certificates, secrets and the `node` lines.\n"
+        "SIGTERM and SIGINT stop the node gracefully: it transfers its leaderships first.\n"
+        "Exit status: 0 success, 1 failure, 2 verify found corruption,\n"
+        "64 invalid usage, 78 invalid configuration.\n",
         to);
 }
 
@@ -193,13 +191,13 @@ static int check_tool(int n_words, char **words, struct arguments *given) {
         ((given->wish.until != NULL || given->wish.cluster != NULL || given->project != NULL ||
           given->tells_damage) &&
          !restores)) {
-        fprintf(stderr, "invoke-kvd: wrong words for %s\nTry 'invoke-kvd --help'.\n",
+        fprintf(stderr, "invoke-kvd: invalid arguments for %s\nTry 'invoke-kvd --help'.\n",
                 given->tool->name);
         return EXIT_USAGE;
     }
     if (given->tool == &tools[TOOL_RECOVER] && !given->accepts_data_loss) {
-        fputs("invoke-kvd: recover drops whatever only the lost nodes had, and they must never "
-              "come back: give --i-accept-data-loss when that is so\n",
+        fputs("invoke-kvd: recover discards writes that only the lost nodes had, and those nodes "
+              "must never be restarted: pass --i-accept-data-loss to confirm\n",
               stderr);
         return EXIT_USAGE;
     }
@@ -210,7 +208,9 @@ static int check_tool(int n_words, char **words, struct arguments *given) {
 static void find_tool(int *argc, char ***argv, struct arguments *given) {
     for (unsigned i = 0; i < sizeof tools / sizeof tools[0] && *argc > 1 && given->tool == NULL;
          i++) {
-        if (strcmp((*argv)[1], tools[i].name) == 0) {
+        /* Packages and playbooks use the alias, which older releases accept too. */
+        if (strcmp((*argv)[1], tools[i].name) == 0 ||
+            (i == TOOL_DOWNGRADE && strcmp((*argv)[1], "go-back") == 0)) {
             given->tool = &tools[i];
             (*argv)[1] = (*argv)[0];
             --*argc;
@@ -362,7 +362,7 @@ static int parse_arguments(int argc, char **argv, struct arguments *given) {
     }
     if (given->wish.until != NULL || given->wish.cluster != NULL || given->project != NULL ||
         given->tells_damage || given->accepts_data_loss) {
-        fputs("invoke-kvd: this option is for restore or recover, and neither was named\n"
+        fputs("invoke-kvd: this option applies only to restore or recover\n"
               "Try 'invoke-kvd --help'.\n",
               stderr);
         return EXIT_USAGE;
@@ -417,7 +417,7 @@ static void on_reload(uv_signal_t *handle, int number) {
     if (load_config(&arguments, fresh, &error) == ERROR_NONE) {
         server_reload(handle->data, fresh);
     } else {
-        say_error("configuration not read again", "reason=%s", error.message);
+        say_error("configuration not reloaded", "reason=%s", error.message);
     }
     mem_free(fresh);
 }
@@ -480,7 +480,7 @@ static int run(struct config *config) {
     watch_signals(&loop, server);
     /* Clients and other nodes wait for this thread; the others compute. */
     if (!short_turns_ask()) {
-        say_debug("no short turns on the processor", "allowed=no");
+        say_debug("cannot request short scheduler time slices", "allowed=no");
     }
     uv_run(&loop, UV_RUN_DEFAULT);
     (void)uv_loop_close(&loop);
@@ -508,7 +508,7 @@ int main(int argc, char **argv) {
         status = run_tool(&arguments, config);
     }
     if (status < 0 && arguments.check_only) {
-        puts("the configuration is good");
+        puts("the configuration is valid");
         status = EXIT_SUCCESS;
     }
     if (status < 0) {

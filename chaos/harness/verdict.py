@@ -116,7 +116,7 @@ def _left_behind(program: str, copy: str, shard: int) -> str | None:
         export_shard(program, copy, shard, os.path.join(copy, f"left-of-{shard}.db"))
     except ValueError as error:
         # The last: of shards from splits it knows by their files.
-        nothing = ("has nothing of shard", f"shard-{shard}.db is missing", f"is no shard {shard}:")
+        nothing = ("has no replica of shard", f"shard-{shard}.db is missing", f"is no shard {shard}:")
         has_nothing = any(words in str(error) for words in nothing)
         return None if has_nothing else f"something unreadable: {error}"
     return "a state of it"

@@ -7,8 +7,8 @@
 #include "node/process/release.h"
 
 static enum error_code refuse_foreign(const struct backup_shard *shard, struct error *error) {
-    return error_set(error, ERROR_CORRUPT, "the splits in %s do not fit the other shards",
-                     shard->file);
+    return error_set(error, ERROR_CORRUPT,
+                     "the splits in %s are inconsistent with the other shards", shard->file);
 }
 
 /* Adds the shard's list to `all`. */
@@ -41,12 +41,12 @@ static enum error_code follow(const struct backup_manifest *manifest, const stru
     bool has_given = layout_has_shard(manifest, split->parent) &&
                      manifest->shards[split->parent].index >= split->index;
     if (has_given != layout_has_shard(manifest, child)) {
-        return error_set(error, ERROR_CORRUPT,
-                         "the backup has slots %s: shard %u is from %s the split that made shard "
-                         "%u, which is %s. An invoke-kv that knows no splits makes such backups",
-                         has_given ? "not at all" : "twice", split->parent,
-                         has_given ? "after" : "before", child,
-                         has_given ? "missing" : "there too");
+        return error_set(
+            error, ERROR_CORRUPT,
+            "the backup contains some slots %s: shard %u is from %s the split that made shard %u, "
+            "which is %s. The backup was probably created by a release without split support",
+            has_given ? "in no shard" : "twice", split->parent, has_given ? "after" : "before",
+            child, has_given ? "missing" : "also present");
     }
     for (unsigned slot = split->first; slot <= split->last && has_given; slot++) {
         if (layout->owners[slot] == split->parent) {

@@ -67,7 +67,7 @@ static enum error_code check_shard(const char *backup_dir, const struct backup_m
     bool fits = state.applied_index == described->index && state.applied_term == described->term &&
                 strcmp(digest, described->digest) == 0;
     return fits ? ERROR_NONE
-                : error_set(error, ERROR_CORRUPT, "%s is not what the manifest describes", path);
+                : error_set(error, ERROR_CORRUPT, "%s does not match the manifest", path);
 }
 
 /* With `replicas` a node begins with its share of the shards. */
@@ -212,8 +212,8 @@ static enum error_code lock_empty(const struct config *config, int *lock, struct
     code = code == ERROR_NONE ? identity_lock(config->data_dir, lock, error) : code;
     if (code == ERROR_NONE && identity_read(config->data_dir, &identity, &none) == ERROR_NONE) {
         code = error_set(error, ERROR_INVALID,
-                         "%s belongs to node %" PRIu64 " of cluster %s: a backup is restored into "
-                         "an empty directory; move this one away",
+                         "%s belongs to node %" PRIu64
+                         " of cluster %s: restore requires an empty directory; move this one away",
                          config->data_dir, identity.node_id, identity.cluster);
     }
     if (code == ERROR_NONE && files_exists(config->data_dir, "/identity")) {
@@ -256,7 +256,8 @@ static enum error_code restore_resharded(const char *backup_dir, const struct co
                                          struct error *error) {
     char dir[CONFIG_PATH_SIZE + 16];
     snprintf(dir, sizeof dir, "%s/resharding", config->data_dir);
-    printf("the projects of %u shards go into %u\n", manifest->n_shards, config->shards);
+    printf("distributing the projects of %u shards over %u shards\n", manifest->n_shards,
+           config->shards);
     backups_drop_fetched(dir); /* of a restore that was killed */
     enum error_code code =
         reshard(backup_dir, manifest, layout, dir, share_of(config), config->shards, error);
@@ -320,8 +321,9 @@ int offline_restore(const struct source_wish *wish, uint64_t versions_above,
     if (code == ERROR_NONE) {
         printf("restored node %u of cluster %s from the backup of %s: %s\n", config->node_id,
                config->cluster, manifest->created,
-               config->n_nodes > 1 ? "restore the others from the same backup, then start all"
-                                   : "it can be started");
+               config->n_nodes > 1
+                   ? "restore the other nodes from the same backup, then start all nodes"
+                   : "the data directory is ready");
     }
     mem_free(manifest);
     if (code != ERROR_NONE) {
@@ -393,8 +395,8 @@ static enum error_code recover(const struct config *config, uint64_t versions_ab
     int lock = -1;
     if (config->role == CONFIG_ROLE_READER) {
         return error_set(error, ERROR_INVALID,
-                         "node %" PRIu32 " is a reader, and a cluster of its own needs its vote: "
-                         "take `reader` out of its configuration first",
+                         "node %" PRIu32 " is a reader, but recovery requires a voter: remove "
+                                         "`reader` from its configuration first",
                          config->node_id);
     }
     enum error_code code = restore_check_complete(config->data_dir, error);
@@ -418,7 +420,7 @@ int offline_recover(const struct config *config, uint64_t versions_above) {
     if (recover(config, versions_above, &error) != ERROR_NONE) {
         return refuse(&error);
     }
-    printf("node %u is a cluster of its own now: start it, then add other nodes with empty data "
+    printf("node %u is now a single-node cluster: start it, then add other nodes with empty data "
            "directories (invoke-kv cluster add)\n",
            config->node_id);
     return DONE;

@@ -47,7 +47,7 @@ bool owner_give(const struct owner *owner, const char *dir) {
     new_owner = owner;
     int reason = nftw(dir, give, FILES, FTW_PHYS);
     if (reason != 0 && access(dir, F_OK) == 0) {
-        fprintf(stderr, "invoke-kvd: cannot give %s to the user of its node: %s\n", dir,
+        fprintf(stderr, "invoke-kvd: cannot change the owner of %s to the node's user: %s\n", dir,
                 strerror(reason > 0 ? reason : errno));
         return false;
     }

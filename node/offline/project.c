@@ -114,7 +114,7 @@ static enum error_code put_page(struct exporting *exporting, const struct result
         left = reader.failed ? 1 : left;
     }
     return code == ERROR_NONE && (reader.failed || !is_sound)
-               ? error_set(error, ERROR_CORRUPT, "a list of keys is cut off")
+               ? error_set(error, ERROR_CORRUPT, "a key listing is truncated")
                : code;
 }
 
@@ -123,7 +123,7 @@ static enum error_code check_project(struct exporting *exporting, struct error *
     enum error_code code = read_one(exporting, COMMAND_PROJECT_INFO, NULL, 0, &info, error);
     if (code == ERROR_NONE && info.kind == RESULT_NIL) {
         code = error_set(error, ERROR_NOPROJECT,
-                         "there was no project %.*s at that moment: --until names another",
+                         "there was no project %.*s at that time: choose another time with --until",
                          (int)exporting->project.size, (const char *)exporting->project.data);
     }
     result_free(&info);
@@ -184,7 +184,7 @@ int offline_restore_project(const struct source_wish *wish, const char *project,
     enum error_code code = until != NULL ? until_parse(until, &until_ms, &error) : ERROR_NONE;
     code = code == ERROR_NONE ? source_open(source, wish, config->cluster, until_ms, &error) : code;
     if (code == ERROR_NONE && mkdtemp(dir) == NULL) {
-        code = error_set_errno(&error, errno, "cannot make %s", dir);
+        code = error_set_errno(&error, errno, "cannot create %s", dir);
     }
     if (code == ERROR_NONE) {
         struct replay_only only = {.slot = slot_of(slice_of(project))};

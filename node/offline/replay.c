@@ -218,8 +218,8 @@ static enum error_code refuse_gap(const struct replayed *shard, const struct arc
     until_format(reached, reached_ms(shard));
     return error_set(error, ERROR_MISSING,
                      "entries %" PRIu64 " to %" PRIu64
-                     " of shard %u were never archived: a gap that begins at %s. Name a moment "
-                     "before, or one after the next backup",
+                     " of shard %u were never archived: a gap that begins at %s. Choose an earlier "
+                     "time, or a time after the next backup",
                      shard->applied + 1, part->first - 1, shard->number, reached);
 }
 
@@ -227,8 +227,8 @@ static enum error_code refuse_end(const struct replayed *shard, struct error *er
     char reached[UNTIL_TEXT_SIZE];
     until_format(reached, reached_ms(shard));
     return error_set(error, ERROR_MISSING,
-                     "the archive of shard %u ends at %s: name that moment or one before, or say "
-                     "latest for all that there is",
+                     "the archive of shard %u ends at %s: choose that time or an earlier one, or "
+                     "use --until latest",
                      shard->number, reached);
 }
 
@@ -320,7 +320,7 @@ static enum error_code read_listed(struct replaying *all, struct store *store,
         if (code == ERROR_CORRUPT && at + 1 < list.n) {
             /* What is in it may have been archived again; else the next file shows what is missing.
              */
-            fprintf(stderr, "invoke-kvd: %s; going on without it\n", error->message);
+            fprintf(stderr, "invoke-kvd: %s; continuing without it\n", error->message);
             code = ERROR_NONE;
             continue;
         }

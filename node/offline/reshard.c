@@ -88,7 +88,7 @@ enum error_code reshard(const char *from, struct backup_manifest *manifest,
     const struct resharding all = {
         .from = from, .manifest = before, .layout = layout, .to = to, .n_shards = n_shards};
     enum error_code code =
-        mkdir(to, 0700) == 0 ? ERROR_NONE : error_set_errno(error, errno, "cannot make %s", to);
+        mkdir(to, 0700) == 0 ? ERROR_NONE : error_set_errno(error, errno, "cannot create %s", to);
     manifest->n_shards = n_shards;
     SHARD_SET_EACH (i, &shards) {
         manifest->shards[i] = (struct backup_shard){0};

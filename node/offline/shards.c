@@ -1,4 +1,4 @@
-/* invoke-kvd export and go-back: shards as databases of the old form, each one file with all rows
+/* invoke-kvd export and downgrade: shards as databases of the old form, each one file with all rows
  * in a table (node/machine/old_form.c). Plain SQLite reads them, and so do level 2 releases. */
 #include <inttypes.h>
 #include <stdio.h>
@@ -81,7 +81,7 @@ static enum error_code check_wish(const struct wish *wish, unsigned n_shards, in
                          wish->shard, n_shards - 1);
     }
     if (files_exists(wish->file, "")) {
-        return error_set(error, ERROR_INVALID, "%s is there already", wish->file);
+        return error_set(error, ERROR_INVALID, "%s already exists", wish->file);
     }
     return ERROR_NONE;
 }
@@ -100,13 +100,13 @@ static enum error_code export_shard(const char *dir, const struct identity *iden
     const struct machine_options *options = describe(&file, dir, identity, (unsigned)shard);
     if (machine_is_born(options->path)) {
         return error_set(error, ERROR_MISSING,
-                         "shard %u is just coming from a split: start the node, and stop it again",
+                         "shard %u has an incomplete split: start the node, and stop it again",
                          options->shard);
     }
     if (!machine_exists(options)) {
         return error_set(error, ERROR_MISSING, "%s is missing%s", options->path,
                          n_shards > LIMIT_FEW_SHARDS || shard >= identity->n_shards
-                             ? ": invoke-kv cluster plan --json tells who has the shard"
+                             ? ": invoke-kv cluster plan --json shows which nodes store the shard"
                              : "");
     }
     code = machine_open(&machine, options, error);
@@ -114,9 +114,10 @@ static enum error_code export_shard(const char *dir, const struct identity *iden
     bool has_it = shard < identity->n_shards && identity->standing == IDENTITY_FOUNDER &&
                   identity->floors[shard].index == 0;
     if (code == ERROR_NONE && machine_state(machine).applied_index == 0 && !has_it) {
-        code = error_set(error, ERROR_MISSING,
-                         "this node has nothing of shard %u: invoke-kv cluster plan tells who has",
-                         (unsigned)shard);
+        code = error_set(
+            error, ERROR_MISSING,
+            "this node has no replica of shard %u: invoke-kv cluster plan shows which nodes do",
+            (unsigned)shard);
     }
     code = code == ERROR_NONE ? machine_export(machine, wish->file, error) : code;
     if (code == ERROR_NONE) {
@@ -250,7 +251,8 @@ static enum error_code go_back(const char *dir, const struct identity *identity,
 int offline_go_back(const struct config *config) {
     int status = run_locked(config->data_dir, go_back, config);
     if (status == DONE) {
-        printf("the release before can start on %s now, and so can this one\n", config->data_dir);
+        printf("%s is ready for a downgrade; this release can also still open it\n",
+               config->data_dir);
     }
     return status;
 }

@@ -88,13 +88,13 @@ static enum error_code choose_cluster(struct source *source, const char *wished,
     unsigned n = list_names(source, &names);
     if (wished == NULL && n == 1 && !has(source, slice_of(own))) {
         cluster = (const char *)names.data;
-        fprintf(stderr, "invoke-kvd: there are backups of cluster %s only: one of them is taken\n",
+        fprintf(stderr, "invoke-kvd: the target has backups of cluster %s only; using those\n",
                 cluster);
     } else if (n > 0 && !has(source, slice_of(cluster))) {
-        code = error_set(error, ERROR_MISSING,
-                         "there is no backup of cluster %s there, but of %s: choose one with "
-                         "--cluster NAME",
-                         cluster, (const char *)names.data);
+        code = error_set(
+            error, ERROR_MISSING,
+            "the target has no backup of cluster %s, only of %s: choose one with --cluster NAME",
+            cluster, (const char *)names.data);
     }
     snprintf(source->cluster, sizeof source->cluster, "%s", cluster);
     buffer_free(&names);
@@ -108,12 +108,12 @@ static enum error_code refuse(const struct source *source, uint64_t oldest_ms,
     char text[UNTIL_TEXT_SIZE];
     until_format(text, oldest_ms);
     return oldest_ms == UINT64_MAX
-               ? error_set(error, ERROR_MISSING, "there is no good backup of cluster %s there",
+               ? error_set(error, ERROR_MISSING, "the target has no usable backup of cluster %s",
                            source->cluster)
-               : error_set(error, ERROR_MISSING,
-                           "the oldest backup of cluster %s is of %s: no moment before that can be "
-                           "restored",
-                           source->cluster, text);
+               : error_set(
+                     error, ERROR_MISSING,
+                     "the oldest backup of cluster %s is from %s: earlier times cannot be restored",
+                     source->cluster, text);
 }
 
 /* The newest one before source->at. */
@@ -127,7 +127,7 @@ static enum error_code choose(struct source *source, struct error *error) {
         enum error_code code =
             backups_read_manifest(source->store, entry->path, &source->manifest, error);
         if (code == ERROR_CORRUPT) {
-            fprintf(stderr, "invoke-kvd: %s; trying the backup before\n", error->message);
+            fprintf(stderr, "invoke-kvd: %s; trying the previous backup\n", error->message);
             continue;
         }
         oldest_ms = code == ERROR_NONE ? clock_of(&source->manifest) : 0;
@@ -215,7 +215,7 @@ static enum error_code fetch(const struct source *source, struct replay_only *on
                              struct error *error) {
     backups_drop_fetched(dir);
     if (mkdir(dir, 0700) != 0) {
-        return error_set_errno(error, errno, "cannot make %s", dir);
+        return error_set_errno(error, errno, "cannot create %s", dir);
     }
     return only != NULL ? fetch_only(source, only, dir, error) : fetch_all(source, dir, error);
 }
@@ -224,7 +224,7 @@ enum error_code source_fetch_slot(struct source *source, struct replay_only *onl
                                   struct error *error) {
     enum error_code code = fetch(source, only, dir, error);
     while (code == ERROR_CORRUPT || code == ERROR_MISSING) {
-        fprintf(stderr, "invoke-kvd: %s; trying the backup before\n", error->message);
+        fprintf(stderr, "invoke-kvd: %s; trying the previous backup\n", error->message);
         code = choose(source, error);
         if (code != ERROR_NONE) {
             return code;

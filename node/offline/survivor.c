@@ -12,8 +12,8 @@
 enum { PATH_SIZE = CONFIG_PATH_SIZE + 64, CACHE = 16 << 20 };
 
 #define ELSEWHERE                                                                                  \
-    "recover from another one; with `replicas` only a reader has all shards, else restore a "      \
-    "backup"
+    "recover from another node or restore a backup; with `replicas`, only a read replica has all " \
+    "shards"
 
 struct found {
     bool is_given;     /* a child whose parent has the split here, in its state or its log */
@@ -118,7 +118,7 @@ static enum error_code look_at_state(struct gathering *all, struct error *error)
     if (log.last == 0 || log.last < survivor->identity->floors[all->shard].index ||
         log.first > state.applied_index + 1) {
         return error_set(error, ERROR_CORRUPT,
-                         "shard %u is not whole on this node (state at entry %" PRIu64
+                         "shard %u is missing or incomplete on this node (state at entry %" PRIu64
                          ", log from %" PRIu64 " to %" PRIu64 "): " ELSEWHERE,
                          all->shard, state.applied_index, log.first, log.last);
     }

@@ -22,12 +22,10 @@ struct moment {
 };
 
 static enum error_code refuse(const char *text, struct error *error) {
-    return error_set(
-        error, ERROR_INVALID,
-        "'%s' is no moment that can be told: write it like '2026-12-20 14:03:07', with "
-        "an offset such as +01:00 behind it, or Z for UTC, unless it is local time; or "
-        "say latest",
-        text);
+    return error_set(error, ERROR_INVALID,
+                     "'%s' is not a valid time: use latest, or a local time like '2026-12-20 "
+                     "14:03:07', optionally followed by Z for UTC or an offset such as +01:00",
+                     text);
 }
 
 /* --- numbers ---------------------------------------------------------------------------------- */
@@ -288,15 +286,15 @@ static enum error_code refuse_local(const char *text, const char *zone, unsigned
     if (zone[0] != '\0') {
         return error_set(
             error, ERROR_INVALID,
-            "%s: this machine had no %s then: write its offset instead, such as +01:00", text,
+            "%s: the local time zone was not %s at that time: use an offset such as +01:00", text,
             zone);
     }
-    return error_set(error, ERROR_INVALID,
-                     n == 0 ? "%s was on no clock here, since it was set forward: name the moment "
-                              "in UTC, with Z behind it"
-                            : "%s was twice, when the clock was set back: name the moment in UTC, "
-                              "with Z behind it",
-                     text);
+    return error_set(
+        error, ERROR_INVALID,
+        n == 0 ? "%s does not exist in local time because the clocks were set forward: use UTC, "
+                 "followed by Z"
+               : "%s is ambiguous because the clocks were set back: use UTC, followed by Z",
+        text);
 }
 
 /* Clocks that are set back show some times twice, and others never when they are set forward. */
@@ -344,8 +342,8 @@ enum error_code until_parse(const char *text, uint64_t *ms, struct error *error)
         return refuse(text, error);
     }
     if (!is_day(&moment, &seconds)) {
-        return error_set(error, ERROR_INVALID, "%s: there is no such day, or it is another weekday",
-                         text);
+        return error_set(error, ERROR_INVALID,
+                         "%s: there is no such day, or the weekday does not match", text);
     }
     if (moment.has_offset) {
         seconds -= moment.offset_s;

@@ -81,7 +81,7 @@ static enum error_code compare_open(const char *path, int cached, int direct, st
         } else if (on_disk != n || memcmp(expected, piece, (size_t)n) != 0) {
             code = error_set(error, ERROR_CORRUPT,
                              "the disk does not hold what was written to %s at offset %lld or "
-                             "behind: a sync failed, or the disk does",
+                             "later: a sync failed, or the disk is failing",
                              path, (long long)at);
         }
     }
@@ -172,7 +172,7 @@ static int verify_birth(const char *name, struct machine_options options) {
     if (code != ERROR_NONE) {
         return report(name, &error);
     }
-    printf("%s: from a split at entry %" PRIu64 ", not taken up yet: sound\n", name,
+    printf("%s: from a split at entry %" PRIu64 ", not opened yet: sound\n", name,
            state.applied_index + 1);
     return SOUND;
 }
@@ -196,7 +196,7 @@ static int verify_shard(const char *dir, const struct identity *identity, unsign
         return birth;
     }
     if (log.last == 0 && !machine_exists(&options)) {
-        printf("%s: nothing yet: sound\n", name); /* or it is on other nodes */
+        printf("%s: empty: sound\n", name); /* or it is on other nodes */
         return SOUND;
     }
     enum error_code code = check_database(&options, &state, &error);
@@ -238,8 +238,7 @@ static int verify_restore(const char *dir, const struct identity *identity) {
 static int verify_taken(const char *dir, const struct identity *identity) {
     static const char *const verdicts[] = {
         [SOUND] = "everything is sound",
-        [UNKNOWN] =
-            "nothing is known to be damaged, but not everything could be checked: see above",
+        [UNKNOWN] = "no corruption was found, but not everything could be checked: see above",
         [DAMAGED] = "this node must not serve: replace it (invoke-kv cluster replace)",
     };
     struct log_index *index = log_index_new(identity->n_shards, 0);
@@ -253,8 +252,8 @@ static int verify_taken(const char *dir, const struct identity *identity) {
     }
     log_index_free(index);
     if (trusted_cache) {
-        puts("this file system cannot be read past the page cache: if a sync failed since the "
-             "machine started, this tells nothing about the disk");
+        puts("this file system does not support direct reads: if a sync has failed since boot, the "
+             "page cache may hide corruption on the disk");
     }
     puts(verdicts[status]);
     return status;

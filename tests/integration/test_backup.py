@@ -117,7 +117,7 @@ class BackupTest(Tools):
         cluster[1].stop()
         status, _, err = self.server("restore", backup, "--config", cluster[1].config_path)
         self.assertEqual(status, 1)
-        self.assertIn("restored into an empty directory", err)
+        self.assertIn("requires an empty directory", err)
 
     @quick
     def test_restore_into_a_cluster_of_another_size_and_name(self):

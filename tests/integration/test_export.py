@@ -42,7 +42,7 @@ class ExportTest(ClusterTest):
         for words, reason in (
             ((node.data, "2", target), "there is no shard 2: the node has 0 to 1"),
             ((node.data, "x", target), "there is no shard x"),
-            ((node.data, "0", f"{target}-0"), "is there already"),
+            ((node.data, "0", f"{target}-0"), "already exists"),
             ((node.data, "0", os.path.join(target, "in", "nothing")), "in/nothing"),
             ((cluster.directory, "0", target), "is no data directory"),
         ):

@@ -202,9 +202,9 @@ class PlacementTest(Placed):
                 file = os.path.join(cluster.directory, f"export-{node.id}-{shard}.db")
                 status, _, err = run_server("export", node.data, str(shard), file)
                 self.assertEqual(status == 0, node.id in voters[shard], err)
-                self.assertEqual("has nothing of shard" in err, not os.path.exists(file), err)
+                self.assertEqual("has no replica of shard" in err, not os.path.exists(file), err)
             words = ("recover", "--config", node.config_path, "--i-accept-data-loss")
-            self.assertIn("is not whole on this node", run_server(*words)[2])
+            self.assertIn("is missing or incomplete on this node", run_server(*words)[2])
 
     @long
     @sanitizer

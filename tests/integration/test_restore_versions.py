@@ -102,7 +102,7 @@ class RestoreVersionsTest(Splits, Archives):
         backup = self.back_up()
         self.write(late)
         self.restore_all(backup)
-        self.assertIn("was restored by this release", self.tool(late, "go-back", status=1))
+        self.assertIn("was restored by this release", self.tool(late, "downgrade", status=1))
         empty = cluster.add_node()
         second.start()
         empty.start()

@@ -276,8 +276,8 @@ class CredentialsTest(ClusterTest):
             )  # fmt: skip
             return result.stdout + result.stderr
 
-        self.assertIn("is good", check(0, nobody, 0o640))
-        self.assertIn("is good", check(nobody, nobody, 0o600))
+        self.assertIn("is valid", check(0, nobody, 0o640))
+        self.assertIn("is valid", check(nobody, nobody, 0o600))
         self.assertIn("cannot open it: Permission denied", check(0, 0, 0o600))
         self.assertIn("chmod 600", check(0, nobody, 0o644))
         self.assertIn("chmod 600", check(nobody, nobody, 0o640))

@@ -113,9 +113,9 @@ class BackupTest(SplitBackups):
             self.assertIn(words, self.tool(*self.project_words(place, project), status=1))
 
         manifest = described(after)
-        assert_refused(manifest["shards"][:1], "has slots not at all: shard 0 is from after")
+        assert_refused(manifest["shards"][:1], "contains some slots in no shard: shard 0 is from after")
         shutil.copy(f"{before}/shard-0.db", after)
-        assert_refused(described(before)["shards"] + manifest["shards"][1:], "has slots twice")
+        assert_refused(described(before)["shards"] + manifest["shards"][1:], "contains some slots twice")
 
 
 class ArchiveTest(SplitBackups, Archives):
@@ -241,7 +241,7 @@ class DataDirectoryTest(SplitBackups):
         node.kill()
         shutil.rmtree(node.data)
         shutil.copytree(copy, node.data)
-        self.assertIn("not taken up yet: sound", self.tool("verify", node.data))
+        self.assertIn("not opened yet: sound", self.tool("verify", node.data))
         said = self.tool("export", node.data, "1", self.path("1.sqlite"), status=1)
         self.assertIn("start the node", said)
         self.recover(node)

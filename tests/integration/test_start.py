@@ -40,8 +40,8 @@ class CommandLineTest(ClusterTest):
     def test_options_that_would_do_nothing(self):
         for arguments, hint in (
             (("--confg", "x"), "Did you mean --config?"),
-            (("--single", "/proc/none", "--until", "latest"), "for restore"),
-            (("recover", "--config", "x", "--i-accept-data-loss", "--check-config"), "wrong words"),
+            (("--single", "/proc/none", "--until", "latest"), "only to restore"),
+            (("recover", "--config", "x", "--i-accept-data-loss", "--check-config"), "invalid arguments"),
         ):
             with self.subTest(arguments=arguments):
                 status, _, err = run_server(*arguments)

@@ -219,7 +219,7 @@ class UpgradeTest(ClusterTest):
         node.call("CLUSTER", "LEVEL", "RAISE", "4")
         self.wait_for_level(cluster, 4)
         node.kill()
-        status, _, err = run_server("go-back", "--config", node.config_path)
+        status, _, err = run_server("downgrade", "--config", node.config_path)
         self.assertEqual((status, "uses feature level 4" in err), (1, True), err)
 
     def test_going_back_is_killed(self):

@@ -98,15 +98,15 @@ TEST(refusals) {
                                         "2026-12-20 0:03:07 PM",
                                         "2026-12-20 PM 02:03:07"};
     for (size_t i = 0; i < sizeof texts / sizeof *texts; i++) {
-        assert_refused(texts[i], "is no moment");
+        assert_refused(texts[i], "is not a valid time");
     }
     assert_refused("2026-02-30 14:03:07", "no such day");
     assert_refused("2026-02-30 14:03:07Z", "no such day");
-    assert_refused("Mon Dec 20 14:03:07 CET 2026", "another weekday");
-    assert_refused("2026-12-20 14:03:07 CST", "write its offset");
-    assert_refused("2026-12-20 14:03:07 CEST", "write its offset");
-    assert_refused("2026-03-29 02:30:00", "on no clock");
-    assert_refused("2026-10-25 02:30:00", "was twice");
+    assert_refused("Mon Dec 20 14:03:07 CET 2026", "weekday does not match");
+    assert_refused("2026-12-20 14:03:07 CST", "use an offset");
+    assert_refused("2026-12-20 14:03:07 CEST", "use an offset");
+    assert_refused("2026-03-29 02:30:00", "does not exist");
+    assert_refused("2026-10-25 02:30:00", "is ambiguous");
 }
 
 TEST(what_is_told_is_taken) {
