@@ -11,12 +11,12 @@ declare global {
 export type Json = string | number | boolean | null | Json[] | { [name: string]: Json };
 
 /**
- * What `kv.set` is for: all that `JSON.stringify` makes a text of, and `kv.get` gives what `JSON.parse` makes of
- * that. So a Date comes back as a text, and an Error, or a Map or Set deep inside, as `{}`: store
- * `error.message`, `[...map]`, `[...set]`. For bytes there is `kv.setBytes`.
+ * A value that `kv.set` can serialize with `JSON.stringify`. `kv.get` parses it with `JSON.parse`, so a Date comes
+ * back as a string, and an Error or a nested Map or Set as `{}`. Store `error.message`, `[...map]` or `[...set]`
+ * instead, and use `kv.setBytes` for binary data.
  *
- * Not among it: `undefined`, functions, symbols and bigints, which are refused; and a Map, Set or promise, which
- * would be `{}`. Where a value may be one of those, editors show the call as deprecated.
+ * The type excludes `undefined`, functions, symbols and bigints, which are rejected, and a Map, Set or promise,
+ * which would become `{}`. Editors mark a call as deprecated if its value may have one of these types.
  */
 export type Storable = Plain | { toJSON(): unknown };
 
@@ -28,27 +28,27 @@ interface StorableObject {
   readonly [name: string]: any;
 }
 
-/** What has, or may have, no JSON form, or one without its content. Of values whose type nobody knows: never. */
+/** Matches types that JSON may reject or serialize without their content. Resolves to never for unknown types. */
 type Doubtful<T> = unknown extends T ? never : [Exclude<T, Plain>] extends [never] ? never : T;
 
-/** Milliseconds from now; 0, null and Infinity: for ever. */
+/** Time to live in milliseconds. 0, null and Infinity mean no expiry. */
 type Ttl = number | null;
 
 export interface CallOptions {
-  /** Milliseconds until the call fails at the latest; default: the project's, else the store's. */
+  /** Timeout in milliseconds. Defaults to the project's timeout, or else the store's. */
   timeout?: number;
-  /** Ends the wait, not the request: an aborted write may be carried out all the same. */
+  /** Stops waiting but does not cancel the request, so an aborted write may still be applied. */
   signal?: AbortSignal;
 }
 
 export interface SetOptions extends CallOptions {
   /** When the key expires, as a Date or in milliseconds of Unix time, by the cluster's clock. */
   expiresAt?: Date | number | null;
-  /** Only when the key is missing; set() then resolves to whether it was stored. */
+  /** Stores only if the key does not exist. set() then resolves to whether it stored the value. */
   ifMissing?: boolean;
-  /** Only when the key is there; set() then resolves to whether it was stored. */
+  /** Stores only if the key exists. set() then resolves to whether it stored the value. */
   ifExists?: boolean;
-  /** Leaves the key's expiry as it is. */
+  /** Keeps the key's current expiry. */
   keepTtl?: boolean;
 }
 
@@ -57,55 +57,52 @@ type ConditionalSetOptions = SetOptions & ({ ifMissing: true } | { ifExists: tru
 type Bytes = ArrayBufferView | ArrayBuffer;
 
 export interface ListOptions extends CallOptions {
-  /** Where to go on: `cursor` of an earlier list. */
+  /** Resumes from the `cursor` of an earlier list. */
   cursor?: string | null;
-  /** How many keys at most. */
+  /** The maximum number of keys. */
   limit?: number;
 }
 
-/**
- * With any of these the list is in the order of the keys, by the bytes of their UTF-8. A key that is there all the time
- * comes once.
- */
+/** Any of these options sorts the keys by their UTF-8 bytes. A key that exists throughout is listed exactly once. */
 export interface OrderedListOptions extends ListOptions {
-  /** The first key, whether it is there or not. */
+  /** The inclusive start of the range. The key need not exist. */
   start?: string;
-  /** The end: the first key that is not in the list any more. */
+  /** The exclusive end of the range. */
   end?: string;
-  /** The last key first. */
+  /** Lists in descending order. */
   reverse?: boolean;
 }
 
-/** What a commit() did: all, or nothing because a check did not hold. */
+/** The result of commit(): either everything was applied, or a check failed and nothing was. */
 export type CommitResult =
   | {
       ok: true;
-      /** Of each key that was written, its version now; 0 when it is missing. */
+      /** The new version of each written key, or 0 if the key no longer exists. */
       versions: Map<string, number>;
-      /** What get() read; null where the key is missing. */
+      /** The results of get(), with null for missing keys. */
       entries: Map<string, Versioned<any> | null>;
     }
   | {
       ok: false;
-      /** The key, or lock, of the first check that does not hold. */
+      /** The key or lock of the first check that failed. */
       failed: string;
       versions: Map<string, number>;
       entries: Map<string, Versioned<any> | null>;
     };
 
 /**
- * Checks, reads and writes of several keys, 1000 at most: all happen, once, or none does, also where a quota or a type
- * is in the way of one. Checks see the keys as they were; every other part sees what those before it did.
+ * Up to 1000 checks, reads and writes that are applied atomically. If any part fails, for example on a quota or a
+ * type, none is applied. Checks see the state before the operation. Other parts see the effects of earlier parts.
  */
 export interface Atomic {
-  /** Holds while the key has this version, 0: while it is missing. */
+  /** Passes if the key has this version. Version 0 means that the key does not exist. */
   check(key: string, version: number): this;
-  /** Holds while the lock is held. */
+  /** Passes if the lock is still held. */
   check(lock: Lock): this;
   /** Reads value and version, into `entries`. */
   get(key: string): this;
   set(key: string, value: unknown, ttl?: Ttl, options?: { expiresAt?: Date | number | null; keepTtl?: boolean }): this;
-  /** Adds to a whole number, 0 when the key is missing. */
+  /** Increments an integer. A missing key counts as 0. */
   sum(key: string, by: number): this;
   delete(key: string): this;
   expire(key: string, ttl: number): this;
@@ -114,20 +111,20 @@ export interface Atomic {
 }
 
 export interface LockOptions extends CallOptions {
-  /** Milliseconds until it ends by itself when this process dies; default 30,000, at least 100. */
+  /** Milliseconds until the lock expires if this process dies. The default is 30,000 and the minimum is 100. */
   ttl?: number;
   /** Milliseconds to wait for the lock; 0 fails at once. Only an explicit `timeout` shortens it. Default: the timeout. */
   wait?: number;
 }
 
-/** Held until unlock(), the end of an `await using` block, or until `signal` tells that it is lost. */
+/** A lock is held until unlock(), the end of an `await using` block, or until `signal` reports its loss. */
 export interface Lock {
   readonly name: string;
-  /** Greater than that of every holder before: other systems can refuse whoever comes with a smaller one. */
+  /** A fencing token, greater than that of every earlier holder. Other systems can use it to reject stale holders. */
   readonly number: number;
   /** Aborts with LOCK_LOST when somebody else may hold the lock. */
   readonly signal: AbortSignal;
-  /** Whether it was held until then. */
+  /** Releases the lock, and resolves to whether it was still held. */
   unlock(): Promise<boolean>;
   [Symbol.asyncDispose](): Promise<void>;
 }
@@ -137,7 +134,7 @@ export interface Usage {
   usedBytes: number;
   quotaBytes: number;
   shard: number;
-  /** Number of the node that leads the shard, 0 when unknown. */
+  /** The ID of the node that leads the shard, or 0 if unknown. */
   leader: number;
 }
 
@@ -147,8 +144,8 @@ export interface Versioned<T> {
 }
 
 /**
- * Keys of a project, in no order unless options ask for it, or [key, value]; a key that is there all the time comes at least once. Where a value
- * is not JSON, that step fails with NOT_JSON, and the next one goes on behind it.
+ * Iterates over keys or [key, value] pairs, unordered by default. A key that exists throughout is listed at least
+ * once. If a value is not JSON, that step rejects with NOT_JSON, and iteration can continue after it.
  */
 export interface KeyList<Item = string> extends AsyncIterableIterator<Item> {
   /** Resumes the list; null at the end. An unordered list that was left early repeats the keys of its last page. */
@@ -172,14 +169,14 @@ export interface Watch extends AsyncIterableIterator<WatchEvent> {
 type Gone = { value: null; version: 0 };
 
 /**
- * With `values`, what the key holds when the change is told, which may be newer than the change: its `version` is
- * above the event's `index` then. null when the key is gone.
+ * With `values`, an event includes the key's value at delivery time, or null if the key no longer exists. If the
+ * value is newer than the change, its `version` is greater than the event's `index`.
  */
 export type ValuedWatchEvent<T = any> =
   | (Extract<WatchEvent, { type: 'change' }> & (Versioned<T> | Gone))
   | Exclude<WatchEvent, { type: 'change' }>;
 
-/** Where a value is not JSON, that step fails with NOT_JSON, and the next one goes on behind it. */
+/** If a value is not JSON, that step rejects with NOT_JSON, and iteration can continue after it. */
 export interface ValuedWatch<T = any> extends AsyncIterableIterator<ValuedWatchEvent<T>> {
   close(): void;
 }
@@ -187,14 +184,14 @@ export interface ValuedWatch<T = any> extends AsyncIterableIterator<ValuedWatchE
 /** A key with its value and version: null and 0 when it is missing. */
 export type VersionedEntry<T = any> = { key: string } & (Versioned<T> | Gone);
 
-/** The entries of some keys, in their order: at once, and whenever one of them has changed. */
+/** Yields the entries of the watched keys, in the given order: immediately, and whenever one of them changes. */
 export interface EntryWatch<T = any> extends AsyncIterableIterator<VersionedEntry<T>[]> {
   close(): void;
 }
 
 type Entry = readonly [key: string, value: unknown, ttl?: Ttl];
 
-/** The keys of one project. Get it from store.project(). Its methods may be passed on: `keys.map(kv.get)`. */
+/** The keys of one project, from store.project(). Methods are bound, so `keys.map(kv.get)` works. */
 export interface Kv {
   readonly name: string;
 
@@ -203,50 +200,50 @@ export interface Kv {
   get<T = any>(key: string, options?: CallOptions): Promise<T | null>;
   /** `ttl` in milliseconds; without it, or with 0, null or Infinity, the key does not expire. */
   set(key: string, value: Plain, ttl?: Ttl, options?: PlainSetOptions): Promise<void>;
-  /** @deprecated The value has, or may have, no JSON form: it is refused, or loses its content. See `Storable`. */
+  /** @deprecated The value may not be serializable as JSON, so it may be rejected or lose data. See `Storable`. */
   set<T>(key: string, value: Doubtful<T>, ttl?: Ttl, options?: PlainSetOptions): Promise<void>;
   set<T>(key: string, value: T, ttl?: Ttl, options?: PlainSetOptions): Promise<void>;
   set<T>(key: string, value: T, ttl: Ttl | undefined, options: ConditionalSetOptions): Promise<boolean>;
   set(key: string, value: unknown, ttl: Ttl | undefined, options: SetOptions | undefined): Promise<any>;
   has(key: string): Promise<boolean>;
   has(key: string, options?: CallOptions): Promise<boolean>;
-  /** Whether the key was there. */
+  /** Deletes the key, and resolves to whether it existed. */
   delete(key: string): Promise<boolean>;
   delete(key: string, options?: CallOptions): Promise<boolean>;
-  /** Deletes all keys of the project, in one step. */
+  /** Deletes all keys of the project atomically. */
   clear(options?: CallOptions): Promise<void>;
 
-  /** Values in the order of the keys, in one step; at most 32,000. */
+  /** Reads up to 32,000 keys atomically, and returns their values in the same order. */
   getMany<T = any>(keys: readonly string[], options?: CallOptions): Promise<(T | null)[]>;
   /**
-   * In one step, of at most 32,000 entries, 10,000 if one has a ttl. All or none; with a ttl among them, those
-   * that the quota has room for.
+   * Writes up to 32,000 entries atomically. If any entry has a ttl, the limit is 10,000, and a full quota rejects
+   * only the entries that do not fit.
    */
   setMany(
     entries: Iterable<Entry> | { readonly [key: string]: unknown },
     options?: CallOptions,
   ): Promise<void>;
-  /** How many of the keys were there. */
+  /** Deletes the keys, and resolves to how many existed. */
   deleteMany(keys: readonly string[], options?: CallOptions): Promise<number>;
 
-  /** Values as the bytes that are stored, UTF-8: those of other clients, which need not be JSON. */
+  /** Reads the stored bytes as UTF-8 text. Use it for values from other clients that may not be JSON. */
   getText(key: string): Promise<string | null>;
   getText(key: string, options?: CallOptions): Promise<string | null>;
   setText(key: string, value: string, ttl?: Ttl, options?: PlainSetOptions): Promise<void>;
   setText(key: string, value: string, ttl: Ttl | undefined, options: ConditionalSetOptions): Promise<boolean>;
   setText(key: string, value: string, ttl: Ttl | undefined, options: SetOptions | undefined): Promise<any>;
-  /** Values as bytes, whatever they are. */
+  /** Reads the stored bytes. */
   getBytes(key: string): Promise<Buffer | null>;
   getBytes(key: string, options?: CallOptions): Promise<Buffer | null>;
   setBytes(key: string, value: Bytes, ttl?: Ttl, options?: PlainSetOptions): Promise<void>;
   setBytes(key: string, value: Bytes, ttl: Ttl | undefined, options: ConditionalSetOptions): Promise<boolean>;
   setBytes(key: string, value: Bytes, ttl: Ttl | undefined, options: SetOptions | undefined): Promise<any>;
-  /** The bytes of a value, piece by piece, which are those of one moment; null when the key is missing. */
+  /** Streams a consistent snapshot of the value. Resolves to null if the key does not exist. */
   getStream(key: string): Promise<ReadableStream<Uint8Array> | null>;
   getStream(key: string, options?: CallOptions): Promise<ReadableStream<Uint8Array> | null>;
   /**
-   * Stores what a stream or another iterable gives, in one step at its end. Until then the quota counts both values.
-   * The timeout is that of each piece.
+   * Stores the contents of a stream or iterable, atomically when it ends. Until then both the old and the new value
+   * count toward the quota. The timeout applies to each chunk.
    */
   setStream(key: string, source: AsyncIterable<Bytes | string> | Iterable<Bytes | string>, ttl?: Ttl, options?: CallOptions): Promise<void>;
   getManyText(keys: readonly string[], options?: CallOptions): Promise<(string | null)[]>;
@@ -256,8 +253,8 @@ export interface Kv {
   ): Promise<void>;
 
   /**
-   * Stores what `change` makes of the value (null: missing) and resolves to it. If others write the key
-   * meanwhile, `change` is called again, with theirs. The key keeps its time to live, unless a `ttl` is given.
+   * Calls `change` with the current value (null if missing), stores the result and resolves to it. After a
+   * concurrent write, `change` is called again with the new value. The key keeps its expiry unless `ttl` is given.
    */
   update<T = any, R extends Storable = T extends Storable ? T : Storable>(
     key: string,
@@ -265,7 +262,7 @@ export interface Kv {
     ttl?: Ttl,
     options?: CallOptions,
   ): Promise<R>;
-  /** @deprecated The function makes something else than it is given: name both types, `update<Old, New>()`. */
+  /** @deprecated The function returns a different type than it receives. Specify both: `update<Old, New>()`. */
   update<T>(
     key: string,
     change: (value: T | null) => Storable | Promise<Storable>,
@@ -273,7 +270,7 @@ export interface Kv {
     options?: CallOptions,
   ): Promise<Storable>;
 
-  /** Several keys in one step: `const { ok } = await kv.atomic().check('stock', 412).sum('stock', -1).commit()`. */
+  /** Starts an atomic operation: `const { ok } = await kv.atomic().check('stock', 412).sum('stock', -1).commit()`. */
   atomic(): Atomic;
   /**
    * Takes a lock, which is renewed while it is held. Callers wait in order of arrival and fail with LOCKED when `wait`
@@ -281,13 +278,13 @@ export interface Kv {
    */
   lock(name: string, options?: LockOptions): Promise<Lock>;
 
-  /** Adds to a number, 0 when the key is missing; the sum, as a bigint from 2^53 on. */
+  /** Increments an integer and resolves to the result, a bigint from 2^53 on. A missing key counts as 0. */
   incr(key: string, by?: number, options?: CallOptions): Promise<number | bigint>;
   /** Value and version, for cas(); null when the key is missing. */
   getVersioned<T = any>(key: string, options?: CallOptions): Promise<Versioned<T> | null>;
-  /** Stores only while the key's version is `version`, 0 for a missing key; whether it did. */
+  /** Compare-and-set: stores only if the key has `version` (0 for a missing key), and resolves to whether it did. */
   cas(key: string, version: number, value: Plain, ttl?: Ttl, options?: CallOptions): Promise<boolean>;
-  /** @deprecated The value has, or may have, no JSON form: it is refused, or loses its content. See `Storable`. */
+  /** @deprecated The value may not be serializable as JSON, so it may be rejected or lose data. See `Storable`. */
   cas<T>(key: string, version: number, value: Doubtful<T>, ttl?: Ttl, options?: CallOptions): Promise<boolean>;
   cas<T>(key: string, version: number, value: T, ttl?: Ttl, options?: CallOptions): Promise<boolean>;
   casDelete(key: string, version: number, options?: CallOptions): Promise<boolean>;
@@ -295,22 +292,22 @@ export interface Kv {
   /** Milliseconds until the key expires, Infinity when never, null when it is missing. */
   ttl(key: string): Promise<number | null>;
   ttl(key: string, options?: CallOptions): Promise<number | null>;
-  /** Has the key live for so many milliseconds from now on, whatever its value; whether it was there. */
+  /** Sets the time to live in milliseconds, and resolves to whether the key existed. */
   expire(key: string, ttl: number, options?: CallOptions): Promise<boolean>;
-  /** Has the key live for ever; whether it was there and had a time to live. */
+  /** Removes the expiry, and resolves to whether the key had one. */
   persist(key: string): Promise<boolean>;
   persist(key: string, options?: CallOptions): Promise<boolean>;
   usage(options?: CallOptions): Promise<Usage>;
-  /** With `values` pairs of key and value. */
+  /** With `values`, lists [key, value] pairs. */
   list<T = any>(prefix: string | undefined, options: OrderedListOptions & { values: true }): KeyList<[key: string, value: T]>;
   list(prefix?: string, options?: OrderedListOptions & { values?: false }): KeyList;
-  /** The latest entries of some keys, 1000 at most. Who reads slowly misses what lay in between. */
+  /** Watches the latest entries of up to 1000 keys. A slow consumer skips intermediate states. */
   watch<T = any>(keys: readonly string[], options?: { signal?: AbortSignal }): EntryWatch<T>;
-  /** With `values`, changes bring what the key holds. */
+  /** With `values`, each event includes the key's value. */
   watch<T = any>(prefix: string | undefined, options: { from?: number; signal?: AbortSignal; values: true }): ValuedWatch<T>;
-  /** Changes of the keys with a prefix, from now on or behind the index `from`. */
+  /** Watches the keys with a prefix, starting now or after the index `from`. */
   watch(prefix?: string, options?: { from?: number; signal?: AbortSignal }): Watch;
-  /** Any command on the project's keys, and what the server answers. */
+  /** Runs any key command, and resolves to the server's reply. */
   command(words: readonly (string | number)[], options?: CallOptions): Promise<any>;
 }
 
@@ -335,11 +332,11 @@ export interface ProjectOptions {
   token?: string | null;
   /** Default: linearizable. */
   consistency?: 'linearizable' | 'session' | 'eventual';
-  /** For eventual reads: how old, in milliseconds, what they see may be; 0: no bound. */
+  /** The maximum staleness of eventual reads in milliseconds. 0 means unlimited. */
   maxStale?: number;
-  /** Deadline of calls that name none, in milliseconds. */
+  /** The default timeout of calls, in milliseconds. */
   timeout?: number;
-  /** How set() stores values: as JSON, or 'rich', so that they come back as they were. Each reads both. */
+  /** How set() encodes values. 'rich' preserves types such as Date and Map. Reads accept both encodings. */
   values?: 'json' | 'rich';
 }
 
@@ -351,33 +348,33 @@ export interface ConnectOptions {
   secret?: string;
   /** TLS to all nodes. The files are PEM. */
   tls?: boolean | { ca?: string; servername?: string; cert?: string; key?: string };
-  /** Deadline of calls that name none; default 5000 ms. */
+  /** The default timeout of calls. Default: 5000 ms. */
   timeout?: number;
-  /** For one connection; default 2000 ms. */
+  /** The timeout for establishing a connection. Default: 2000 ms. */
   connectTimeout?: number;
   probeInterval?: number;
   stallTimeout?: number;
   topologyInterval?: number;
-  /** Bounds of requests under way; beyond them: BUSY. Default 100,000 and 256 MiB. */
+  /** Limits on in-flight requests, beyond which calls fail with BUSY. Defaults: 100,000 and 256 MiB. */
   maxRequests?: number;
   maxBytes?: number;
   maxReply?: number;
-  /** Numbers writes, so that each is carried out once; default true. */
+  /** Makes writes idempotent, so that a retry never applies one twice. Default: true. */
   exactlyOnce?: boolean;
 }
 
 export interface StoreEvents {
-  /** There is a connection to a node. */
+  /** The first connection to a node is ready. */
   connect: [event: { node: string }];
-  /** There is none any more. Calls go to other nodes. */
+  /** The last connection to a node was closed. Calls go to other nodes. */
   disconnect: [event: { node: string; reason: string }];
-  /** Another node leads a shard, or none is known that does. */
+  /** A shard's leader has changed or is no longer known. */
   leader: [event: { shard: number; node: string | null }];
 }
 
 export interface Store {
   readonly closed: boolean;
-  /** What happens behind connect(), as with every EventEmitter. */
+  /** Subscribes to events that occur after connect(), like an EventEmitter. */
   on<Name extends keyof StoreEvents>(name: Name, listener: (...event: StoreEvents[Name]) => void): this;
   once<Name extends keyof StoreEvents>(name: Name, listener: (...event: StoreEvents[Name]) => void): this;
   off<Name extends keyof StoreEvents>(name: Name, listener: (...event: StoreEvents[Name]) => void): this;
@@ -386,7 +383,7 @@ export interface Store {
   ping(options?: CallOptions): Promise<void>;
   /** A command that concerns a node or the cluster: INFO, CLUSTER ..., PROJECT ... */
   command(words: readonly (string | number)[], options?: CallOptions & { node?: string }): Promise<any>;
-  /** Ends what is under way, with CLOSED, or UNKNOWN_OUTCOME for writes that had been sent. */
+  /** Closes the store. In-flight calls fail with CLOSED, or with UNKNOWN_OUTCOME for writes that were sent. */
   close(): Promise<void>;
   /** `await using store = await connect(...)` closes it at the end of the block. */
   [Symbol.asyncDispose](): Promise<void>;
@@ -421,16 +418,16 @@ export class KvError extends Error {
   readonly code: ErrorCode;
   /** The server's stable reason code, if any. For AUTH it distinguishes 'no_project' from 'wrong_credential'. */
   readonly reason?: string;
-  /** NOT_JSON: whose values those are. */
+  /** For NOT_JSON, the keys whose values are not JSON. */
   readonly keys?: readonly string[];
-  /** The same call may succeed later, and is not carried out twice then. */
+  /** Whether the call may succeed later and is safe to retry. */
   readonly retryable: boolean;
-  /** 'unknown': a write may have been carried out. */
+  /** 'unknown' means that the write may have been applied. */
   readonly outcome: 'not-done' | 'unknown';
 }
 
 /** Resolves when a node has answered. */
 export function connect(options: ConnectOptions | readonly string[] | string): Promise<Store>;
 
-/** Of the C library. */
+/** The version of the C library. */
 export const version: string;

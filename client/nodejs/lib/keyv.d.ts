@@ -2,16 +2,16 @@ import { EventEmitter } from 'node:events';
 import type { ConnectOptions, ProjectOptions, Store } from './index.js';
 
 type Source =
-  /** From connect(); it stays open on disconnect(). */
+  /** An existing store from connect(). disconnect() leaves it open. */
   | { store: Store; connection?: undefined }
-  /** Options for connect(), which happens with the first call; closed by disconnect(). */
+  /** Options for a store that is opened on first use and closed by disconnect(). */
   | { connection: ConnectOptions; store?: undefined };
 
 export type KeyvInvokeOptions = Source &
   Pick<ProjectOptions, 'consistency' | 'timeout'> & {
-    /** What a namespace of Keyv is; default: a prefix of keys in one project. */
+    /** Whether Keyv namespaces map to key prefixes in one project (the default) or to projects. */
     namespaces?: 'prefixes' | 'projects';
-    /** The project of namespaces that are prefixes; default: 'default'. */
+    /** The project to use when namespaces are prefixes. Default: 'default'. */
     project?: string;
     token?: string;
     /** The token of a project. */
@@ -38,14 +38,14 @@ export class KeyvInvoke extends EventEmitter {
   disconnect(): Promise<void>;
 }
 
-/** A Keyv over the project `namespace`, which sees what its functions' `kv` sees. */
+/** Creates a Keyv for the project `namespace` that shares its keys and values with that project's `kv`. */
 export function createKeyv(
   options: Source &
     Pick<ProjectOptions, 'consistency' | 'timeout'> & {
       namespace: string;
       token?: string;
       tokens?: KeyvInvokeOptions['tokens'];
-      /** The class to use; default: that of the package keyv. */
+      /** The Keyv class to use. Defaults to the one from the keyv package. */
       Keyv?: new (options: any) => any;
       [option: string]: unknown;
     },

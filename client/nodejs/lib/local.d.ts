@@ -4,17 +4,17 @@ import type {} from './index.js'; // where Symbol.asyncDispose is known
 export interface LocalOptions {
   /** Keys of the server's configuration (`invoke-kvd --help-config`), such as `{ max_value: '1MiB' }`. */
   config?: Record<string, string | number>;
-  /** An `invoke-kvd` to run in place of the one that the package carries. */
+  /** The path of an `invoke-kvd` to run instead of the bundled one. */
   server?: string;
-  /** Milliseconds that the server has until it is ready; 30000 by default. */
+  /** The startup timeout in milliseconds. Default: 30000. */
   timeout?: number;
 }
 
-/** A cluster of one node, which ends with this process. */
+/** A single-node cluster that stops when this process exits. */
 export interface LocalCluster {
-  /** Its address, as `connect()` takes it. */
+  /** The addresses to pass to `connect()`. */
   readonly nodes: string[];
-  /** Ends it now; resolves when its data is gone, too. */
+  /** Stops the server, and resolves when its data has been deleted. */
   stop(): Promise<void>;
   [Symbol.asyncDispose](): Promise<void>;
 }

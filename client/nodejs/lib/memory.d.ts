@@ -3,18 +3,18 @@ import type { Kv, RichKv } from './index.js';
 export { KvError } from './index.js';
 
 export interface MemoryKvOptions {
-  /** The project's; default: 'default'. */
+  /** The project name. Default: 'default'. */
   name?: string;
-  /** Bytes that keys and values may have; default: 1 GiB. */
+  /** The maximum size of keys and values in bytes. Default: 1 GiB. */
   quota?: number;
-  /** Milliseconds of Unix time; default: Date.now(), also a fake one. */
+  /** Returns Unix time in milliseconds. The default is Date.now(), which respects fake timers. */
   now?: () => number;
-  /** As that of a project. */
+  /** The value encoding, as in store.project(). */
   values?: 'json' | 'rich';
 }
 
 export interface MemoryKv extends Kv {
-  /** Lets so many milliseconds pass for its keys. */
+  /** Advances the clock that determines when keys expire. */
   advance(ms: number): void;
 }
 
