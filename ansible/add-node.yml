@@ -5,23 +5,23 @@
 #
 # Every node learns of the new one without a restart. It copies all data before it gets a vote; with
 # invoke_kv_replicas shards move to it by themselves, also after the run has ended.
-- name: Reach the hosts
+- name: Connect to the hosts
   hosts: invoke_kv
   become: true
   gather_facts: false
   tasks:
-    - name: Find out who answers
+    - name: Find the reachable hosts
       ansible.builtin.import_role:
         name: invoke_kv
         tasks_from: reach.yml
 
-- name: Check what is asked for
+- name: Validate the request
   hosts: invoke_kv:&invoke_kv_up
   become: true
   gather_facts: false
   any_errors_fatal: true
   tasks:
-    - name: The host is in the inventory, and all hosts take part
+    - name: Check that the host is in the inventory and no host is excluded
       ansible.builtin.assert:
         that:
           - node is defined
@@ -31,12 +31,12 @@
         quiet: true
       run_once: true # noqa run-once
 
-    - name: Look at the node
+    - name: Inspect the node
       ansible.builtin.import_role:
         name: invoke_kv
         tasks_from: look.yml
 
-    - name: Ask how many nodes the cluster has
+    - name: Count the cluster's nodes
       ansible.builtin.command:
         argv: [invoke-kv, --config, /etc/invoke-kv/client.conf, cluster, status, --json]
       register: invoke_kv_status
@@ -47,14 +47,14 @@
 
     # Where every node of the cluster that votes runs, hosts without data, and those that do not answer, are to be added
     # later. Readers may be down: the others keep their lines.
-    - name: All nodes of the cluster run
+    - name: Check that all nodes are running
       ansible.builtin.assert:
         that: node in ansible_play_hosts_all and running | difference(readers) | length >= voters | int > 0
         fail_msg: >-
           {% if node not in ansible_play_hosts_all %}
           {{ node }} did not answer: {{ hostvars[node].invoke_kv_reached.msg | default('') | trim }}.
           {% else %}
-          {{ groups.invoke_kv | difference(running + readers + [node]) | join(', ') or 'none' }}: no node that runs, and the cluster needs
+          {{ groups.invoke_kv | difference(running + readers + [node]) | join(', ') or 'none' }}: the node is not running, and the cluster needs
           {{ voters }}. Repair the others first.
           {% endif %}
           Nothing was changed
@@ -75,7 +75,7 @@
           | unique | reject('equalto', hostvars[node].invoke_kv_node_id | int) | list | length }}
         voters: "{{ known if invoke_kv_replicas | default(0) | int > 0 else of_a_shard }}"
 
-    - name: Sort the hosts
+    - name: Group the hosts
       ansible.builtin.add_host:
         name: "{{ item }}"
         groups: "{{ 'invoke_kv_now' if item in running + [node] else 'invoke_kv_away' if item in readers else 'invoke_kv_later' }}"
@@ -84,13 +84,13 @@
       changed_when: false
       vars: *running
 
-- name: Tell the nodes of the new one
+- name: Add the new node to the existing nodes' configuration
   hosts: "invoke_kv_now:!{{ node | default('no_node_given') }}"
   become: true
   gather_facts: false
   any_errors_fatal: true
   tasks:
-    - name: Wait until the cluster is well
+    - name: Wait until the cluster is healthy
       ansible.builtin.import_role:
         name: invoke_kv
         tasks_from: wait_healthy.yml
@@ -106,7 +106,7 @@
         name: invoke_kv
         tasks_from: firewall.yml
 
-    - name: Have the node read what is new
+    - name: Reload the node
       ansible.builtin.import_role:
         name: invoke_kv
         tasks_from: reread.yml
@@ -119,17 +119,17 @@
   roles:
     - role: invoke_kv
   post_tasks:
-    - name: Wait until it listens
+    - name: Wait until the node is listening
       ansible.builtin.command: timeout {{ invoke_kv_wait_s | default(180) }} systemctl start invoke-kv.service
       changed_when: false
 
-- name: Make it a member
+- name: Add the node to the cluster
   hosts: "invoke_kv_now:!{{ node | default('no_node_given') }}"
   become: true
   gather_facts: false
   any_errors_fatal: true
   tasks:
-    - name: Add it
+    - name: Run cluster add
       ansible.builtin.import_role:
         name: invoke_kv
         tasks_from: member_command.yml
@@ -137,18 +137,18 @@
         invoke_kv_member_command: [cluster, add, "{{ hostvars[node].invoke_kv_node_id | string }}"]
       run_once: true # noqa run-once
 
-    - name: Wait until the cluster is well with it
+    - name: Wait until the enlarged cluster is healthy
       ansible.builtin.import_role:
         name: invoke_kv
         tasks_from: wait_healthy.yml
       run_once: true # noqa run-once
 
-- name: Look after its backups
+- name: Check backups on the new node
   hosts: "{{ node | default('no_node_given') }}"
   become: true
   gather_facts: false
   tasks:
-    - name: Try where backups go
+    - name: Test the backup target
       ansible.builtin.import_role:
         name: invoke_kv
         tasks_from: try_backups.yml

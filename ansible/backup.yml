@@ -5,17 +5,17 @@
 #
 # It is made on the first host (of --limit) whose node runs, in invoke_kv_backup_dir/TIME, and copied to the
 # controller's invoke_kv_backup_fetch_dir/CLUSTER/TIME when that is set. Each shard is an ordinary SQLite file.
-- name: Reach the hosts
+- name: Connect to the hosts
   hosts: invoke_kv
   become: true
   gather_facts: false
   tasks:
-    - name: Find out who answers
+    - name: Find the reachable hosts
       ansible.builtin.import_role:
         name: invoke_kv
         tasks_from: reach.yml
 
-- name: Back the cluster up
+- name: Back up the cluster
   hosts: invoke_kv:&invoke_kv_up
   become: true
   gather_facts: false
@@ -24,19 +24,19 @@
       {{ ansible_play_hosts_all | map('extract', hostvars) | selectattr('invoke_kv_is_running')
       | map(attribute='inventory_hostname') | list }}
   tasks:
-    - name: Ask the node
+    - name: Query the node
       ansible.builtin.import_role:
         name: invoke_kv
         tasks_from: state.yml
 
-    - name: One runs
+    - name: Check that at least one node is running
       ansible.builtin.assert:
         that: running | length > 0
         fail_msg: no node runs on {{ ansible_play_hosts_all | join(', ') }}
         quiet: true
       run_once: true # noqa run-once
 
-    - name: Make a backup
+    - name: Create a backup
       ansible.builtin.include_role:
         name: invoke_kv
         tasks_from: backup.yml

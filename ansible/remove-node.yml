@@ -9,13 +9,13 @@
 #
 # A host that is dead is not asked anything with -e dead=true. The cluster itself refuses then unless all
 # others are connected, so the wrong name does no harm.
-- name: Check what is asked for
+- name: Validate the request
   hosts: "invoke_kv:!{{ node | default('no_node_given') }}"
   become: true
   gather_facts: false
   any_errors_fatal: true
   tasks:
-    - name: Enough nodes are left
+    - name: Check that enough nodes remain
       ansible.builtin.assert:
         that:
           - node is defined and node in groups.invoke_kv
@@ -23,7 +23,7 @@
           - node in readers or left | length >= (1 if fewer_than_three | default(false) | bool else 3)
         fail_msg: >-
           Give -e node=HOST, a host of the group invoke_kv, and no --limit. A cluster where fewer than three nodes
-          vote stops when one of them does; to go there all the same: -e fewer_than_three=true
+          vote loses quorum if one fails. To proceed anyway, pass -e fewer_than_three=true
         quiet: true
       run_once: true # noqa run-once
       vars:
@@ -33,32 +33,32 @@
         left: "{{ groups.invoke_kv | difference(readers + [node]) }}"
 
     # With -e dead=true the cluster itself tells who else is down.
-    - name: Look at the others
+    - name: Inspect the other nodes
       ansible.builtin.include_role:
         name: invoke_kv
         tasks_from: look.yml
       when: inventory_hostname == ansible_play_hosts_all | first or not dead | default(false) | bool
 
-    - name: Wait until the cluster can spare the node
+    - name: Wait until it is safe to remove the node
       ansible.builtin.include_role:
         name: invoke_kv
         tasks_from: wait_healthy.yml
       run_once: true # noqa run-once
       when: not dead | default(false) | bool
 
-- name: Look at the node before anything is changed
+- name: Inspect the node before making changes
   hosts: "{{ node | default('no_node_given') }}"
   become: true
   gather_facts: false
   any_errors_fatal: true
   tasks:
-    - name: Look at it
+    - name: Inspect the node
       ansible.builtin.include_role:
         name: invoke_kv
         tasks_from: look.yml
       when: not dead | default(false) | bool
 
-    - name: Its data can be set aside
+    - name: Check that the data can be moved aside
       ansible.builtin.include_role:
         name: invoke_kv
         tasks_from: can_set_aside.yml
@@ -66,7 +66,7 @@
         invoke_kv_comes_back: false
       when: not dead | default(false) | bool
 
-- name: Take the node out of the cluster
+- name: Remove the node from the cluster
   hosts: "invoke_kv:!{{ node | default('no_node_given') }}"
   become: true
   gather_facts: false
@@ -76,7 +76,7 @@
     invoke_kv_within: "{{ ['--within', invoke_kv_drain_s ~ 's'] if invoke_kv_is_placed else [] }}"
   tasks:
     # Those of a dead one are copied from other nodes while it is removed; a reader's go with it.
-    - name: Move its shards to the others
+    - name: Drain the node
       ansible.builtin.import_role:
         name: invoke_kv
         tasks_from: member_command.yml
@@ -85,7 +85,7 @@
       run_once: true # noqa run-once
       when: invoke_kv_is_placed and not dead | default(false) | bool and hostvars[node].invoke_kv_role | default('voter') == 'voter'
 
-    - name: Remove it
+    - name: Run cluster remove
       ansible.builtin.import_role:
         name: invoke_kv
         tasks_from: member_command.yml
@@ -99,14 +99,14 @@
   gather_facts: false
   any_errors_fatal: true
   tasks:
-    - name: Stop the node, also at each boot
+    - name: Stop and disable the service
       ansible.builtin.systemd_service:
         name: invoke-kv.service
         enabled: false
         state: stopped
       when: not dead | default(false) | bool
 
-    - name: Set its data aside
+    - name: Move the node's data aside
       ansible.builtin.include_role:
         name: invoke_kv
         tasks_from: set_aside.yml
@@ -114,7 +114,7 @@
         invoke_kv_aside: removed
       when: not dead | default(false) | bool
 
-- name: Have the others forget it
+- name: Remove the node from the other nodes' configuration
   hosts: "invoke_kv:!{{ node | default('no_node_given') }}"
   become: true
   gather_facts: false
@@ -134,18 +134,18 @@
       vars:
         invoke_kv_without: "{{ node }}"
 
-    - name: Have the node read what is new
+    - name: Reload the node
       ansible.builtin.import_role:
         name: invoke_kv
         tasks_from: reread.yml
 
-    - name: Wait until the cluster is well
+    - name: Wait until the cluster is healthy
       ansible.builtin.import_role:
         name: invoke_kv
         tasks_from: wait_healthy.yml
       run_once: true # noqa run-once
 
-    - name: Tell what is left to do
+    - name: Show the remaining manual steps
       ansible.builtin.debug:
-        msg: Take {{ node }} out of the inventory now. Its number {{ hostvars[node].invoke_kv_node_id }} must not be used again.
+        msg: Take {{ node }} out of the inventory now. Its node ID {{ hostvars[node].invoke_kv_node_id }} must not be used again.
       run_once: true # noqa run-once

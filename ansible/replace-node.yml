@@ -4,25 +4,25 @@
 #   ansible-playbook -i inventory/prod replace-node.yml -e node=kv2.example.org
 #
 # All other nodes must be well. Data that is still on the host is set aside.
-- name: Reach the hosts
+- name: Connect to the hosts
   hosts: invoke_kv
   become: true
   gather_facts: false
   tasks:
-    - name: Find out who answers
+    - name: Find the reachable hosts
       ansible.builtin.import_role:
         name: invoke_kv
         tasks_from: reach.yml
       vars:
         invoke_kv_needs_all: true
 
-- name: Check what is asked for
+- name: Validate the request
   hosts: invoke_kv
   become: true
   gather_facts: false
   any_errors_fatal: true
   tasks:
-    - name: The host is in the inventory
+    - name: Check that the host is in the inventory
       ansible.builtin.assert:
         that:
           - node is defined and node in groups.invoke_kv
@@ -36,22 +36,22 @@
           {{ groups.invoke_kv | map('extract', hostvars) | selectattr('invoke_kv_role', 'defined')
           | selectattr('invoke_kv_role', 'equalto', 'reader') | map(attribute='inventory_hostname') | list }}
 
-    - name: Look at the node
+    - name: Inspect the node
       ansible.builtin.import_role:
         name: invoke_kv
         tasks_from: look.yml
 
     # Before anything of the named one is stopped: it may be the wrong one.
-    - name: All other nodes are well enough to go on without it
+    - name: Check that all other nodes are healthy
       ansible.builtin.assert:
         that: invoke_kv_is_running and not invoke_kv_is_blank
         fail_msg: >-
-          {{ inventory_hostname }} is no node that runs, and without {{ node }} too many would be missing: is that the
+          {{ inventory_hostname }} is not running, and without {{ node }} the cluster could lose quorum: is that the
           node that is lost? Nothing was changed
         quiet: true
       when: inventory_hostname != node
 
-    - name: Its data can be set aside
+    - name: Check that the data can be moved aside
       ansible.builtin.include_role:
         name: invoke_kv
         tasks_from: can_set_aside.yml
@@ -68,26 +68,26 @@
         name: invoke_kv
         tasks_from: packages.yml
 
-    - name: Stop what is left of the node
+    - name: Stop the old node if it is running
       ansible.builtin.systemd_service:
         name: invoke-kv.service
         state: stopped
       when: not ansible_check_mode
 
-    - name: Set its data aside
+    - name: Move the node's data aside
       ansible.builtin.import_role:
         name: invoke_kv
         tasks_from: set_aside.yml
       vars:
         invoke_kv_aside: replaced
 
-- name: Make what the lost node promised void
+- name: Retire the lost node's identity
   hosts: "invoke_kv:!{{ node | default('no_node_given') }}"
   become: true
   gather_facts: false
   any_errors_fatal: true
   tasks:
-    - name: Take the lost node out of all shards
+    - name: Remove the lost node from all shards
       ansible.builtin.import_role:
         name: invoke_kv
         tasks_from: member_command.yml
@@ -103,12 +103,12 @@
   roles:
     - role: invoke_kv
   post_tasks:
-    - name: Wait until it has all data and votes
+    - name: Wait until the node has caught up and votes
       ansible.builtin.import_role:
         name: invoke_kv
         tasks_from: wait_healthy.yml
 
-    - name: Try where backups go
+    - name: Test the backup target
       ansible.builtin.import_role:
         name: invoke_kv
         tasks_from: try_backups.yml

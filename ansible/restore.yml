@@ -20,7 +20,7 @@
 #
 # CLUSTER is the cluster's name, invoke_kv_cluster: whoever types it means it. Hosts that have data of another
 # cluster are refused without -e instead_of=ITS-NAME.
-- name: Check what is asked for
+- name: Validate the request
   hosts: invoke_kv
   gather_facts: false
   any_errors_fatal: true
@@ -31,7 +31,7 @@
     survivor: ""
     moment: ""
   tasks:
-    - name: It is meant
+    - name: Check that the restore is confirmed
       ansible.builtin.assert:
         that:
           - confirm == invoke_kv_cluster
@@ -46,77 +46,77 @@
         quiet: true
       run_once: true # noqa run-once
 
-- name: Reach the hosts
+- name: Connect to the hosts
   hosts: invoke_kv
   become: true
   gather_facts: false
   tasks:
-    - name: Find out who answers
+    - name: Find the reachable hosts
       ansible.builtin.import_role:
         name: invoke_kv
         tasks_from: reach.yml
       vars:
         invoke_kv_needs_all: true
 
-- name: Look at the hosts
+- name: Inspect the hosts
   hosts: invoke_kv
   become: true
   gather_facts: false
   any_errors_fatal: true
   vars: *nothing_given
   tasks:
-    - name: Look at the node
+    - name: Inspect the node
       ansible.builtin.import_role:
         name: invoke_kv
         tasks_from: look.yml
       vars:
         invoke_kv_takes_data_away: "{{ inventory_hostname != survivor }}"
 
-    - name: The survivor has data
+    - name: Check that the surviving node has data
       ansible.builtin.assert:
         that: not invoke_kv_is_blank
         fail_msg: "{{ inventory_hostname }} has no data of the cluster {{ invoke_kv_cluster }}. Nothing was stopped"
         quiet: true
       when: inventory_hostname == survivor
 
-    - name: Its data can be set aside
+    - name: Check that the data can be moved aside
       ansible.builtin.import_role:
         name: invoke_kv
         tasks_from: can_set_aside.yml
       vars:
         invoke_kv_comes_back: "{{ survivor != '' or moment != '' }}"
 
-- name: Set up hosts that are new
+- name: Set up new hosts
   hosts: invoke_kv
   become: true
   gather_facts: false
   any_errors_fatal: true
   tasks:
-    - name: Put everything in place, and start nothing
+    - name: Install and configure the node without starting it
       ansible.builtin.import_role:
         name: invoke_kv
         tasks_from: prepare.yml
 
-- name: Look at the backup before anything is touched
+- name: Verify the backup before making changes
   hosts: invoke_kv
   become: true
   gather_facts: false
   any_errors_fatal: true
   vars: *nothing_given
   tasks:
-    - name: Bring the backup to the host, and check it
+    - name: Copy the backup to the host and verify it
       ansible.builtin.include_role:
         name: invoke_kv
         tasks_from: bring_backup.yml
       when: backup != '' or backup_on_hosts != ''
 
-    - name: Make the data of the moment, beside the present data
+    - name: Restore the point in time into a staging directory
       ansible.builtin.include_role:
         name: invoke_kv
         tasks_from: restore_beside.yml
       when: moment != ''
 
-- name: Stop all nodes and set their data aside
+- name: Stop all nodes and move their data aside
   hosts: invoke_kv
   become: true
   gather_facts: false
@@ -128,7 +128,7 @@
         name: invoke-kv.service
         state: stopped
 
-    - name: Set its data aside
+    - name: Move the node's data aside
       ansible.builtin.include_role:
         name: invoke_kv
         tasks_from: set_aside.yml
@@ -136,7 +136,7 @@
         invoke_kv_aside: replaced
       when: inventory_hostname != survivor and (survivor == '' or invoke_kv_replicas | default(0) | int == 0)
 
-- name: Make the nodes of the new cluster from the backup
+- name: Restore the nodes from the backup
   hosts: invoke_kv
   become: true
   gather_facts: false
@@ -149,13 +149,13 @@
         tasks_from: restore_node.yml
       when: backup != '' or backup_on_hosts != ''
 
-    - name: Put the data of the moment in place
+    - name: Activate the restored data
       ansible.builtin.include_role:
         name: invoke_kv
         tasks_from: take_restored.yml
       when: moment != '' and not ansible_check_mode
 
-- name: Make a new cluster of the node that is left
+- name: Recover a cluster from the surviving node
   hosts: invoke_kv
   become: true
   gather_facts: false
@@ -169,7 +169,7 @@
       when: inventory_hostname == survivor
 
     # Only now: a survivor that lacks shards is refused, and the others may have the last copies of those.
-    - name: Set the data of the others aside
+    - name: Move the other nodes' data aside
       ansible.builtin.include_role:
         name: invoke_kv
         tasks_from: set_aside.yml
@@ -184,37 +184,37 @@
   any_errors_fatal: true
   vars: *nothing_given
   tasks:
-    - name: Make ready for a start
+    - name: Prepare the service for starting
       ansible.builtin.import_role:
         name: invoke_kv
         tasks_from: reread.yml
 
-    - name: Start the node, also at each boot
+    - name: Start and enable the service
       ansible.builtin.systemd_service:
         name: invoke-kv.service
         enabled: true
         state: started
         no_block: true
 
-    - name: Have the survivor add the others
+    - name: Add the other nodes to the recovered cluster
       ansible.builtin.include_role:
         name: invoke_kv
         tasks_from: add_others.yml
       when: inventory_hostname == survivor
 
-    - name: Take the readers in
+    - name: Add the read replicas
       ansible.builtin.include_role:
         name: invoke_kv
         tasks_from: add_readers.yml
       when: survivor == ""
 
-    - name: Wait until the cluster is well
+    - name: Wait until the cluster is healthy
       ansible.builtin.import_role:
         name: invoke_kv
         tasks_from: wait_healthy.yml
       run_once: true # noqa run-once
 
-    - name: Try where backups go
+    - name: Test the backup target
       ansible.builtin.import_role:
         name: invoke_kv
         tasks_from: try_backups.yml

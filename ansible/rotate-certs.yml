@@ -8,50 +8,50 @@
 # their certificates change one after the other; afterwards clients need the new ca.pem, and those that
 # run without it are cut off. To spare them, run with --tags trust first, give them trusted.pem, which has both,
 # and run with nothing afterwards.
-- name: Make a new authority
+- name: Create a new CA
   hosts: invoke_kv
   become: true
   gather_facts: false
   any_errors_fatal: true
   tags: trust
   tasks:
-    - name: All hosts take part
+    - name: Check that no host is excluded
       ansible.builtin.assert:
         that: groups.invoke_kv | difference(ansible_play_hosts_all) | length == 0
         fail_msg: certificates are changed on all nodes together, without --limit
         quiet: true
       run_once: true # noqa run-once
 
-    - name: Look at the node
+    - name: Inspect the node
       ansible.builtin.import_role:
         name: invoke_kv
         tasks_from: look.yml
 
-    - name: Look whether there is something to sign with
+    - name: Check that the CA key is available
       ansible.builtin.import_role:
         name: invoke_kv
         tasks_from: needs_authority.yml
       run_once: true # noqa run-once
 
-    - name: Wait until the cluster is well
+    - name: Wait until the cluster is healthy
       ansible.builtin.import_role:
         name: invoke_kv
         tasks_from: wait_healthy.yml
       run_once: true # noqa run-once
 
-    - name: Warn of what becomes of applications
+    - name: Warn about the effect on clients
       ansible.builtin.include_role:
         name: invoke_kv
         tasks_from: warn_clients.yml
       when: authority | default(false) | bool and 'trust' not in ansible_run_tags
 
-    - name: Make it
+    - name: Create the CA
       ansible.builtin.include_role:
         name: invoke_kv
         tasks_from: new_authority.yml
       when: authority | default(false) | bool
 
-- name: Have all nodes trust both
+- name: Make all nodes trust both CAs
   hosts: invoke_kv
   become: true
   gather_facts: false
@@ -59,41 +59,41 @@
   any_errors_fatal: true
   tags: trust
   tasks:
-    - name: Put the list of authorities in place
+    - name: Install the CA bundle
       ansible.builtin.import_role:
         name: invoke_kv
         tasks_from: renew.yml
 
-- name: Make new certificates
+- name: Issue new certificates
   hosts: invoke_kv
   become: true
   gather_facts: false
   serial: 1
   any_errors_fatal: true
   tasks:
-    - name: Put the old certificate aside
+    - name: Retire the old certificate
       ansible.builtin.import_role:
         name: invoke_kv
         tasks_from: retire_certificate.yml
 
-    - name: Put the new one in place
+    - name: Install the new certificate
       ansible.builtin.import_role:
         name: invoke_kv
         tasks_from: renew.yml
 
-- name: Have all nodes trust the new authority only
+- name: Make all nodes trust only the new CA
   hosts: invoke_kv
   become: true
   gather_facts: false
   serial: 1
   any_errors_fatal: true
   tasks:
-    - name: Forget the old one
+    - name: Retire the old CA
       ansible.builtin.import_role:
         name: invoke_kv
         tasks_from: retire_authority.yml
 
-    - name: Put the authority in place
+    - name: Install the new CA
       ansible.builtin.import_role:
         name: invoke_kv
         tasks_from: renew.yml

@@ -3,33 +3,33 @@
 #
 # It never founds a second cluster beside one that is there, and restarts nodes one after the other. Hosts that
 # are down are left out, and named at the end.
-- name: Reach the hosts
+- name: Connect to the hosts
   hosts: invoke_kv
   become: true
   gather_facts: false
   tasks:
-    - name: Find out who answers
+    - name: Find the reachable hosts
       ansible.builtin.import_role:
         name: invoke_kv
         tasks_from: reach.yml
 
-- name: Look at the cluster as it is
+- name: Inspect the cluster
   hosts: invoke_kv:&invoke_kv_up
   become: true
   gather_facts: false
   any_errors_fatal: true
   tasks:
-    - name: Look at the node
+    - name: Inspect the node
       ansible.builtin.import_role:
         name: invoke_kv
         tasks_from: look.yml
 
-    - name: A node without data is not put into a cluster that is there
+    - name: Check that no empty node would start in an existing cluster
       ansible.builtin.import_role:
         name: invoke_kv
         tasks_from: may_found.yml
 
-- name: Put everything in place
+- name: Install and configure the node
   hosts: invoke_kv:&invoke_kv_up
   become: true
   gather_facts: false
@@ -39,14 +39,14 @@
   roles:
     - role: invoke_kv
 
-- name: Restart what has to be restarted
+- name: Restart the nodes that need it
   hosts: invoke_kv:&invoke_kv_up
   become: true
   gather_facts: false
   serial: 1
   any_errors_fatal: true
   tasks:
-    - name: Restart it
+    - name: Restart the node
       ansible.builtin.include_role:
         name: invoke_kv
         tasks_from: restart.yml
@@ -60,24 +60,24 @@
   vars:
     invoke_kv_founds: *founds
   tasks:
-    - name: Wait until it is well
+    - name: Wait until the cluster is healthy
       ansible.builtin.include_role:
         name: invoke_kv
         tasks_from: "{{ 'wait_serving.yml' if groups.invoke_kv_down is defined else 'wait_healthy.yml' }}"
       run_once: true # noqa run-once
 
     # Up to here a run that is cut off goes on with the founding when it is started again.
-    - name: Hand over what was founded
+    - name: Finish the bootstrap
       ansible.builtin.include_role:
         name: invoke_kv
         tasks_from: founded.yml
       when: invoke_kv_founds and not ansible_check_mode
 
-    - name: Tell who was left out
+    - name: List the skipped hosts
       ansible.builtin.debug:
         msg: >-
           {{ groups.invoke_kv_down | join(', ') }} did not answer, and was left out. Run this again once all hosts are
-          up{{ ': ' ~ waiting | join(', ') ~ ' must then restart for what has changed' if waiting else '' }}.
+          up{{ ': ' ~ waiting | join(', ') ~ ' must then restart to apply the changes' if waiting else '' }}.
       run_once: true # noqa run-once
       when: groups.invoke_kv_down is defined
       vars:
@@ -93,14 +93,14 @@
         name: invoke_kv
         tasks_from: archiver.yml
 
-    - name: Say when new feature levels are used
+    - name: Configure automatic finalization of upgrades
       ansible.builtin.include_role:
         name: invoke_kv
         tasks_from: level.yml
       run_once: true # noqa run-once
       when: invoke_kv_level_after | length > 0 and not ansible_check_mode
 
-    - name: Try where backups go
+    - name: Test the backup target
       ansible.builtin.import_role:
         name: invoke_kv
         tasks_from: try_backups.yml

@@ -1,27 +1,27 @@
 # Tells how the cluster is, and what runs on each host: ansible-playbook -i inventory/prod status.yml
-- name: Tell how the cluster is
+- name: Show the cluster status
   hosts: invoke_kv
   become: true
   gather_facts: false
   tasks:
-    - name: Ask for the state of the service # noqa command-instead-of-module
+    - name: Query the service state # noqa command-instead-of-module
       ansible.builtin.command: systemctl show --property=ActiveState,StatusText,NRestarts invoke-kv.service
       register: invoke_kv_unit
       changed_when: false
       check_mode: false
 
-    - name: Ask for the end of the certificate
+    - name: Read the certificate's expiry
       ansible.builtin.command: openssl x509 -noout -enddate -in /etc/invoke-kv/tls/node.pem
       register: invoke_kv_enddate
       changed_when: false
       failed_when: false
       check_mode: false
 
-    - name: Tell the state of the service
+    - name: Show the service state
       ansible.builtin.debug:
         msg: "{{ invoke_kv_unit.stdout_lines + invoke_kv_enddate.stdout_lines }}"
 
-    - name: Ask the cluster
+    - name: Query the cluster status
       ansible.builtin.command: invoke-kv --config /etc/invoke-kv/client.conf cluster status
       register: invoke_kv_status
       changed_when: false
@@ -29,12 +29,12 @@
       check_mode: false
       run_once: true # noqa run-once
 
-    - name: Tell how the cluster is
+    - name: Show the cluster status
       ansible.builtin.debug:
         msg: "{{ invoke_kv_status.stdout_lines + invoke_kv_status.stderr_lines }}"
       run_once: true # noqa run-once
 
-    - name: All is well
+    - name: Check that the cluster is healthy
       ansible.builtin.assert:
         that: invoke_kv_status.rc == 0
         fail_msg: Something is wrong; see above.

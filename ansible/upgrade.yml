@@ -7,18 +7,18 @@
 # A node is touched only while all others that vote have caught up in their shards, and the next one only when it has.
 # Readers are not waited for. The first node that does not come back well gets its old package back, and the
 # run stops there. Nodes that do not run, such as after somebody's own attempt, are repaired first.
-- name: Find out what is to be done
+- name: Plan the upgrade
   hosts: invoke_kv
   become: true
   gather_facts: false
   any_errors_fatal: true
   tasks:
-    - name: Look at the node
+    - name: Inspect the node
       ansible.builtin.import_role:
         name: invoke_kv
         tasks_from: upgrade_look.yml
 
-- name: Repair nodes that do not run
+- name: Repair nodes that are not running
   hosts: invoke_kv
   become: true
   gather_facts: false
@@ -30,25 +30,25 @@
         tasks_from: repair.yml
       when: invoke_kv_step == 'repair' and not ansible_check_mode
 
-- name: Find the order
+- name: Determine the upgrade order
   hosts: invoke_kv
   become: true
   gather_facts: false
   any_errors_fatal: true
   tasks:
-    - name: Wait until the cluster can spare a node
+    - name: Wait until it is safe to stop a node
       ansible.builtin.include_role:
         name: invoke_kv
         tasks_from: wait_healthy.yml
       run_once: true # noqa run-once
       when: ansible_play_hosts_all | map('extract', hostvars) | map(attribute='invoke_kv_step') | reject('equalto', '') | list | length > 0
 
-    - name: Ask who leads
+    - name: Query the shard leaders
       ansible.builtin.import_role:
         name: invoke_kv
         tasks_from: leaders.yml
 
-    - name: Put the nodes in order
+    - name: Sort the nodes
       ansible.builtin.add_host:
         name: "{{ item.split(' ')[1] }}"
         groups: invoke_kv_in_order
@@ -66,7 +66,7 @@
       run_once: true # noqa run-once
       changed_when: false
 
-- name: Upgrade one node after the other
+- name: Upgrade one node at a time
   hosts: invoke_kv_in_order
   become: true
   gather_facts: false
@@ -79,7 +79,7 @@
         tasks_from: upgrade.yml
       when: invoke_kv_step in ['upgrade', 'restart']
 
-- name: Tell what was done
+- name: Show the results
   hosts: invoke_kv
   become: true
   gather_facts: false
@@ -89,13 +89,13 @@
         name: invoke_kv
         tasks_from: archiver.yml
 
-    - name: Say when the new feature level is used
+    - name: Configure automatic finalization of the upgrade
       ansible.builtin.include_role:
         name: invoke_kv
         tasks_from: level.yml
       run_once: true # noqa run-once
 
-    - name: Tell what was done
+    - name: Show the results
       ansible.builtin.debug:
         msg: "{{ ['There was nothing to do.'] * (done | select | list + archivers | select | list == []) + lines + invoke_kv_level.stdout_lines }}"
       run_once: true # noqa run-once

@@ -73,7 +73,7 @@ def without_python(context: Context, number: int) -> None:
 
 def paste_into_application(context: Context, output: str) -> None:
     """Runs the lines that site.yml ends with, as a program of somebody who has the npm package."""
-    told = re.search(r'"msg": ("The cluster lab serves.*")', output)
+    told = re.search(r'"msg": ("The cluster lab is ready.*")', output)
     found = HANDED_OVER.search(json.loads(told[1])) if told else None
     assert found, output[-4000:]
     folder = os.path.join(context.lab.directory, "application")
@@ -95,7 +95,7 @@ def step_site(context: Context) -> None:
     context.inventory(1, 2, 3)
     context.play("site.yml", "--check", "--diff")
     output = context.play("site.yml", "--limit", "kv1", fails=True)
-    assert "founded by all" in output, output
+    assert "Bootstrapping requires all" in output, output
     nowhere = '{"invoke_kv_package_files": ["/nowhere.deb"]}'
     output = context.play("site.yml", "-e", nowhere, fails=True)
     assert "scripts/package makes packages" in output, output
@@ -367,7 +367,7 @@ def step_moment(context: Context) -> None:
     host.cli("--project", "shop", "set", "moment", "after")
     time.sleep(15)
     output = context.play("restore.yml", "-e", "confirm=lab", "-e", "moment=latest", fails=True)
-    assert "name a moment" in output, output
+    assert "specify a time" in output, output
     context.play("restore.yml", "-e", "confirm=lab", "-e", f"moment={moment}")
     context.wait_healthy()
     assert context.host(2).cli("--project", "shop", "get", "moment").strip() == "before"

@@ -130,7 +130,7 @@ def check_failed_upgrade(context, previous):
     """The first node is reverted although the new server cannot even run go-back."""
     broken = renamed(context, context.packages[0], "97.0-1", server="#!/bin/sh\nexit 1\n")
     output = play_with(context, "upgrade.yml", broken, fails=True)
-    assert "did not come back well" in output, output
+    assert "did not become healthy" in output, output
     assert_cluster_runs(context, previous)
 
 

@@ -89,7 +89,7 @@ def step_bad_upgrade(context):
     context.inventory(1, 2, 3)
     context.finish(load)
     assert context.versions() == before, (before, context.versions())
-    assert "did not come back well" in output, output
+    assert "did not become healthy" in output, output
     # All hosts are given the package's file before the first node is touched.
     restarted = [before for before, now in zip(running, processes(context)) if before != now]
     assert len(restarted) == 1, restarted

@@ -104,7 +104,7 @@ class PlaybooksTest(unittest.TestCase):
         self.assertNotRegex(self._read("invoke-kvd.conf"), "replicas|zone")  # old releases refuse
         status, output = self._play("invoke_kv_backup_at: 1800")
         self.assertNotEqual(status, 0)
-        self.assertIn("invoke_kv_backup_at: 1800 is no time of the day", output)
+        self.assertIn("invoke_kv_backup_at: 1800 is not a time of day", output)
 
     def test_placement(self):
         status, output = self._play("invoke_kv_replicas: 3", "invoke_kv_zone: 7")

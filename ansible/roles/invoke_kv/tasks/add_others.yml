@@ -1,9 +1,9 @@
-- name: Wait until the node serves
+- name: Wait until the node serves requests
   ansible.builtin.command: timeout {{ invoke_kv_wait_s }} systemctl start invoke-kv.service
   changed_when: false
   when: not ansible_check_mode
 
-- name: Add each of the others
+- name: Add each remaining node
   ansible.builtin.command:
     argv: "{{ invoke_kv_cli + ['cluster', 'add', item.id | string] }}"
   loop: "{{ invoke_kv_members | rejectattr('host', 'equalto', inventory_hostname) | list }}"

@@ -1,5 +1,5 @@
 # Readers take no part in the founding of a cluster, nor in that of one from a backup.
-- name: Add each reader
+- name: Add each read replica
   ansible.builtin.command:
     argv: "{{ invoke_kv_cli + ['cluster', 'add', item.id | string] }}"
   loop: "{{ invoke_kv_members | selectattr('role', 'equalto', 'reader') | list }}"

@@ -1,10 +1,10 @@
-- name: Ask for the time
+- name: Read the current time
   ansible.builtin.command: date -u +%Y%m%dT%H%M%SZ
   register: invoke_kv_time
   changed_when: false
   check_mode: false
 
-- name: Make a folder for backups
+- name: Create the backup directory
   ansible.builtin.file:
     path: "{{ invoke_kv_backup_dir }}"
     state: directory
@@ -12,44 +12,44 @@
     group: root
     mode: "0700"
 
-- name: Back up and check
+- name: Create and verify the backup
   when: not ansible_check_mode
   vars:
     partial: "{{ invoke_kv_backup_dir }}/{{ invoke_kv_time.stdout }}.partial"
   block:
-    - name: Back up
+    - name: Run the backup
       ansible.builtin.command:
         argv: "{{ invoke_kv_cli + ['backup', '--progress', 'never', partial] }}"
       changed_when: true
 
-    - name: Check the backup
+    - name: Verify the backup
       ansible.builtin.command:
         argv: "{{ invoke_kv_cli + ['backup', '--verify', partial] }}"
       changed_when: false
 
     # What has its name is complete.
-    - name: Give it its name
+    - name: Rename the completed backup
       ansible.builtin.command:
         argv: [mv, --no-target-directory, "{{ partial }}", "{{ invoke_kv_backup_dir }}/{{ invoke_kv_time.stdout }}"]
       changed_when: true
 
-    - name: Tell where it is
+    - name: Show the backup's location
       ansible.builtin.debug:
         msg: "{{ inventory_hostname }}:{{ invoke_kv_backup_dir }}/{{ invoke_kv_time.stdout }}"
   rescue:
-    - name: Remove what is not complete
+    - name: Remove the incomplete backup
       ansible.builtin.file:
         path: "{{ partial }}"
         state: absent
 
-    - name: Stop here
+    - name: Report the failure
       ansible.builtin.fail:
-        msg: The backup failed; those of before are still there. The reason is above.
+        msg: The backup failed; earlier backups are intact. The reason is above.
 
-- name: Copy it to the controller
+- name: Copy the backup to the controller
   when: invoke_kv_backup_fetch_dir | length > 0 and not ansible_check_mode
   block:
-    - name: List its files
+    - name: List the backup's files
       ansible.builtin.find:
         paths: "{{ invoke_kv_backup_dir }}/{{ invoke_kv_time.stdout }}"
       register: invoke_kv_backup_files
@@ -71,7 +71,7 @@
     patterns: "[0-9]*T[0-9]*Z"
   register: invoke_kv_backups
 
-- name: Remove the oldest
+- name: Remove the oldest backups
   ansible.builtin.file:
     path: "{{ item }}"
     state: absent

@@ -1,14 +1,14 @@
 # Refuses hosts of another cluster, and an inventory that is not the one that set the cluster up: what it would
 # put in place keeps a node from its next start. state.yml comes first.
-- name: The host is this cluster's, and the inventory the one that set it up
+- name: Check that the host matches this cluster and inventory
   ansible.builtin.assert:
     that: [has_its_data, knows_its_authority, knows_its_secrets]
     fail_msg: >-
       {% if not has_its_data %}
       {{ inventory_hostname }} is node {{ invoke_kv_there.node }} of the cluster {{ invoke_kv_there.cluster }}, with
       {{ invoke_kv_there.shards }} shards. This inventory ({{ inventory_dir }}) calls it node {{ invoke_kv_node_id }} of
-      {{ invoke_kv_cluster }}, with {{ invoke_kv_shards }} shards; none of these ever changes.
-      {{ 'To give the host up to ' ~ invoke_kv_cluster ~ ': -e instead_of=' ~ invoke_kv_there.cluster ~ '.' if takes_data_away else
+      {{ invoke_kv_cluster }}, with {{ invoke_kv_shards }} shards; these values cannot be changed.
+      {{ 'To reassign the host to ' ~ invoke_kv_cluster ~ ': -e instead_of=' ~ invoke_kv_there.cluster ~ '.' if takes_data_away else
       'It holds nothing yet: to begin anew, stop invoke-kv there and remove ' ~ invoke_kv_data_dir ~ '.' if invoke_kv_is_blank else '' }}
       {% elif not knows_its_authority %}
       {{ inventory_hostname }} is a node of the cluster {{ invoke_kv_cluster }}, but trusts an authority that

@@ -8,7 +8,7 @@
   changed_when: false
   check_mode: false
 
-- name: There is room for it, and for what is made of it
+- name: Check that there is space for the backup and the restored data
   ansible.builtin.command:
     argv:
       - sh
@@ -25,7 +25,7 @@
       - "{{ invoke_kv_backup_size.stdout.split() | first }}"
   changed_when: false
 
-- name: Make a folder for it
+- name: Create a directory for the backup
   ansible.builtin.file:
     path: "{{ invoke_kv_beside }}restore"
     state: directory
@@ -33,7 +33,7 @@
     group: invoke-kv
     mode: "0700"
 
-- name: Copy it from the controller
+- name: Copy the backup from the controller
   ansible.builtin.copy:
     src: "{{ backup }}/"
     dest: "{{ invoke_kv_beside }}restore/"
@@ -43,7 +43,7 @@
     directory_mode: "0700"
   when: backup | length > 0
 
-- name: Copy it from where it is on the host
+- name: Copy the backup from its location on the host
   ansible.builtin.copy:
     src: "{{ backup_on_hosts }}/"
     dest: "{{ invoke_kv_beside }}restore/"
@@ -54,7 +54,7 @@
     directory_mode: "0700"
   when: backup_on_hosts | length > 0
 
-- name: Check it
+- name: Verify the backup
   ansible.builtin.command: runuser -u invoke-kv -- invoke-kv backup --verify {{ invoke_kv_beside }}restore
   changed_when: false
   when: not ansible_check_mode

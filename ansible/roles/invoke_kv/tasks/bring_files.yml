@@ -11,7 +11,7 @@
   loop_control:
     label: "{{ item.item }}"
 
-- name: Remember where they are
+- name: Record the package paths
   ansible.builtin.set_fact:
     invoke_kv_brought: "{{ names | map('regex_replace', '^(.*)$', '/var/cache/invoke-kv/\\1.deb') | list }}"
     invoke_kv_provides: "{{ invoke_kv_files.results | map(attribute='stdout') | select('match', 'invoke-kv ') | first }}"

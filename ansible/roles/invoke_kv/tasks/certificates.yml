@@ -1,6 +1,6 @@
 # One that ends soon or lacks a name is put aside first; not while a new authority is half made: nobody trusts yet
 # what it signs. One process makes them all: the first one makes the authority.
-- name: Make the certificates of these nodes
+- name: Issue the node certificates
   ansible.builtin.command:
     argv:
       - sh
@@ -49,7 +49,7 @@
   run_once: true
 
 # Two files of a pair are never replaced at the same instant: the node reads them only when it is told.
-- name: Put certificates, key and secrets in place
+- name: Install the certificates, key and secrets
   invoke_kv_files:
     files: "{{ (certificates if (invoke_kv_pki_dir ~ '/node-' ~ invoke_kv_node_id ~ '.pem') is exists else []) + secrets }}"
     secrets:

@@ -1,6 +1,6 @@
 # A running node takes new `node` lines and the keys of placement when it is told to read its files again, and `join`
 # is for a start without data; whatever else changed needs a restart.
-- name: Put the configuration in place
+- name: Install the configuration
   invoke_kv_files:
     files:
       - path: "{{ invoke_kv_etc }}/invoke-kvd.conf"

@@ -29,15 +29,15 @@
   failed_when: false
   check_mode: false
 
-- name: It is there
+- name: Check that the package exists
   ansible.builtin.assert:
     that: invoke_kv_package.rc == 0
     fail_msg: >-
       {{ inventory_hostname }} finds no package invoke-kv {{ invoke_kv_find }}: neither in /var/cache/invoke-kv, where it
-      keeps those that it had, nor does apt know it. Name its file in invoke_kv_package_files. Nothing was changed
+      keeps earlier packages, nor through apt. List the file in invoke_kv_package_files. Nothing was changed
     quiet: true
 
-- name: Remember where it is
+- name: Record the package path
   ansible.builtin.set_fact:
     invoke_kv_brought: "{{ invoke_kv_package.stdout_lines[:1] }}"
     invoke_kv_provides: "{{ invoke_kv_package.stdout_lines[1:] | join }}"

@@ -1,10 +1,10 @@
 # The rules have a table, a file and a unit of their own, which is loaded after the host's rules and whenever
 # those are: whatever is wrong with one, the other stands.
-- name: Keep others away from the ports
+- name: Enable the firewall rules
   ansible.builtin.include_tasks: firewall_rules.yml
   when: invoke_kv_firewall
 
-- name: Let others reach the ports again
+- name: Remove the firewall rules
   ansible.builtin.command:
     argv:
       - sh

@@ -5,7 +5,7 @@
     install_recommends: false
 
 # Now: at boot nobody may be there to ask.
-- name: Ask for the addresses behind names
+- name: Resolve the host names
   ansible.builtin.command:
     argv: "{{ ['sh', '-euc', script, 'sh'] + names }}"
   register: invoke_kv_resolved
@@ -36,7 +36,7 @@
         content: "{{ lookup('ansible.builtin.file', 'invoke-kv-firewall.service', rstrip=false) }}"
   register: invoke_kv_firewall_files
 
-- name: Load them now and at each boot
+- name: Load the rules now and at boot
   ansible.builtin.systemd_service:
     name: invoke-kv-firewall.service
     daemon_reload: true
@@ -46,7 +46,7 @@
   when: not (ansible_check_mode and invoke_kv_firewall_files is changed)
 
 # A line that keeps the host's own rules from being loaded when the file is missing.
-- name: Have the host's own rules not ask for them
+- name: Remove the include from the host's firewall rules
   ansible.builtin.lineinfile:
     path: /etc/nftables.conf
     line: include "/etc/nftables.d/invoke-kv.nft"

@@ -1,4 +1,4 @@
-- name: Make the project
+- name: Create the project
   ansible.builtin.command:
     argv: "{{ invoke_kv_cli + ['project', 'create', invoke_kv_first_project] }}"
   register: invoke_kv_created
@@ -6,7 +6,7 @@
   failed_when: invoke_kv_created.rc != 0 and invoke_kv_created.stderr is not search(invoke_kv_reasons.project_exists)
   run_once: true
 
-- name: Ask for a token
+- name: Create a token
   ansible.builtin.command:
     argv: "{{ invoke_kv_cli + ['project', 'token', 'add', invoke_kv_first_project, 'readwrite'] }}"
   register: invoke_kv_token
@@ -14,7 +14,7 @@
   no_log: true
   run_once: true
 
-- name: Keep the token on the controller
+- name: Save the token on the controller
   ansible.builtin.command:
     argv: [sh, -euc, 'umask 077; mkdir -p "$1"; cat >"$1/$2.token"', sh, "{{ invoke_kv_secrets_dir }}", "{{ invoke_kv_first_project }}"]
     stdin: "{{ invoke_kv_token.stdout | regex_search('ikv_\\S+') }}"
@@ -25,10 +25,10 @@
   run_once: true
 
 # The one secret that a playbook shows, and only when it is made.
-- name: Tell how an application uses it
+- name: Show how to connect an application
   ansible.builtin.debug:
     msg: |
-      The cluster {{ invoke_kv_cluster }} serves. An application with the npm package invoke-kv uses it so:
+      The cluster {{ invoke_kv_cluster }} is ready. To connect with the npm package invoke-kv:
 
       import { connect } from 'invoke-kv';
       const store = await connect({

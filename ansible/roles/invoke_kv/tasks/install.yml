@@ -1,4 +1,4 @@
-- name: Have apt know the libraft0 of bookworm-backports
+- name: Make libraft0 from bookworm-backports available
   ansible.builtin.include_tasks: backports.yml
   when: invoke_kv_backports and 'needs backports' in invoke_kv_query.stdout
 

@@ -1,5 +1,5 @@
 # How many shards each node leads now: invoke_kv_led, by the number of the node.
-- name: Ask who leads
+- name: Query the shard leaders
   ansible.builtin.command:
     argv: "{{ invoke_kv_cli + ['cluster', 'status', '--json'] }}"
   register: invoke_kv_status

@@ -1,5 +1,5 @@
 # When the cluster uses the feature level of a new release, which no node can go back from.
-- name: Say when the new feature level is used, where that is to be said
+- name: Set the delay for automatic finalization, if configured
   ansible.builtin.command:
     argv:
       - sh

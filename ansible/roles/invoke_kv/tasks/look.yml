@@ -1,6 +1,6 @@
 # What a playbook that changes a host does first.
-- name: Find out what is there
+- name: Gather the node's state
   ansible.builtin.import_tasks: state.yml
 
-- name: The host is this cluster's
+- name: Check that the host belongs to this cluster
   ansible.builtin.import_tasks: belongs.yml

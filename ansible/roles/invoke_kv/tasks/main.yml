@@ -1,11 +1,11 @@
-- name: Put everything in place
+- name: Install and configure the node
   ansible.builtin.import_tasks: prepare.yml
 
-- name: Have it read
+- name: Reload the node
   ansible.builtin.import_tasks: reread.yml
 
 # It does not wait: a new node starts only when all the others have.
-- name: Start the node, also at each boot
+- name: Start and enable the service
   ansible.builtin.systemd_service:
     name: invoke-kv.service
     enabled: true

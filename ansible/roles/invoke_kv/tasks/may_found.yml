@@ -1,13 +1,13 @@
 # Refuses to found a second cluster beside one that is there.
-- name: The blank hosts may found a cluster
+- name: Check the preconditions for bootstrap
   ansible.builtin.assert:
     that: [are_all_blank, others | length == 0, missing | length == 0, are_enough]
     fail_msg: >-
       {% if not are_all_blank %}
       {{ blank | join(', ') }} {{ 'has' if blank | length == 1 else 'have' }} no data of the cluster {{ invoke_kv_cluster }}.
-      A cluster is founded by all of its hosts together, all without data, and without --limit{{ '; ' ~
+      Bootstrapping requires all hosts, with empty data directories and without --limit{{ '; ' ~
       groups.invoke_kv_down | join(', ') ~ ' did not answer' if groups.invoke_kv_down is defined else '' }}. If the cluster
-      is there already: add-node.yml for a new host, replace-node.yml for one that lost its disk.
+      already exists, use add-node.yml for a new host, replace-node.yml for one that lost its disk.
       {% elif others | length > 0 %}
       {{ invoke_kv_pki_dir }} has certificates of a cluster {{ invoke_kv_cluster }} with other nodes
       ({{ others | join(', ') }}). Put {{ blank | join(', ') }} into the inventory of that cluster and run add-node.yml; or,

@@ -1,7 +1,7 @@
 # ca.pem becomes a new authority; trusted.pem has it and the old one. Once only: while there is a
 # trusted.pem an earlier run is not finished. Cut short at any place, it goes on from there: trusted.pem.new
 # holds the old authority until trusted.pem is whole.
-- name: Make an authority beside the old one
+- name: Create a new CA alongside the old one
   ansible.builtin.command:
     argv:
       - sh

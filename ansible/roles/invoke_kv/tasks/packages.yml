@@ -1,6 +1,6 @@
 # Installs what is missing. It never changes an installed version: that is upgrade.yml's, which looks
 # after the cluster meanwhile. The first line of what this asks is the version, empty without the package.
-- name: Ask for the installed version
+- name: Query the installed version
   ansible.builtin.command:
     argv:
       - sh
@@ -17,10 +17,10 @@
   changed_when: false
   check_mode: false
 
-- name: Make the repository known
+- name: Configure the package repository
   ansible.builtin.include_tasks: repository.yml
   when: invoke_kv_repository | length > 0
 
-- name: Install it
+- name: Install the package
   ansible.builtin.include_tasks: install.yml
   when: invoke_kv_installed | length == 0

@@ -1,21 +1,21 @@
-- name: Check what was set
+- name: Validate the variables
   ansible.builtin.import_tasks: preflight.yml
 
 - name: Install the packages
   ansible.builtin.import_tasks: packages.yml
 
-- name: With --check, more cannot be told of a host without the package
+- name: Skip hosts without the package in check mode
   ansible.builtin.meta: end_host
   when: ansible_check_mode and invoke_kv_installed | length == 0
 
-- name: Put certificates and secrets in place
+- name: Install the certificates and secrets
   ansible.builtin.import_tasks: certificates.yml
 
-- name: Put the configuration in place
+- name: Install the configuration
   ansible.builtin.import_tasks: configuration.yml
 
-- name: Put the settings of scheduled backups in place
+- name: Configure scheduled backups
   ansible.builtin.import_tasks: schedule.yml
 
-- name: Put the firewall rules in place
+- name: Configure the firewall
   ansible.builtin.import_tasks: firewall.yml

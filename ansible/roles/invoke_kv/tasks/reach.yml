@@ -1,6 +1,6 @@
 # Finds out which hosts answer, and gives Python to those without. A host that is down keeps no other from
 # anything: whoever includes this goes on with the group invoke_kv_up, or sets invoke_kv_needs_all.
-- name: Reach the host
+- name: Connect to the host
   ansible.builtin.raw: |
     command -v python3 >/dev/null && exit 0
     {% if ansible_check_mode %}
@@ -16,12 +16,12 @@
   changed_when: "'Python is new' in invoke_kv_reached.stdout | default('')"
   check_mode: false
 
-- name: Sort the hosts
+- name: Group the hosts
   ansible.builtin.group_by:
     key: "invoke_kv_{{ 'down' if invoke_kv_reached.unreachable | default(false) else 'up' }}"
   changed_when: false
 
-- name: Enough hosts answer
+- name: Check that enough hosts are reachable
   ansible.builtin.assert:
     that: groups.invoke_kv_up is defined and (groups.invoke_kv_down is not defined or not invoke_kv_needs_all | default(false))
     fail_msg: >-

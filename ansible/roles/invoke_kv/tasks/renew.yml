@@ -1,11 +1,11 @@
 # Brings certificates to a node that runs, and makes sure that it uses them.
-- name: Put certificates in place
+- name: Install the certificates
   ansible.builtin.import_tasks: certificates.yml
 
-- name: Have the node read them
+- name: Reload the certificates
   ansible.builtin.import_tasks: reread.yml
 
-- name: Compare what the node shows with the file
+- name: Check that the node presents the new certificate
   ansible.builtin.command:
     argv:
       - sh
@@ -24,5 +24,5 @@
   changed_when: false
   when: not ansible_check_mode
 
-- name: Wait until the cluster is well
+- name: Wait until the cluster is healthy
   ansible.builtin.import_tasks: wait_healthy.yml

@@ -6,7 +6,7 @@
     invoke_kv_to_install: "{{ invoke_kv_new }}"
   when: invoke_kv_installed != invoke_kv_wanted or 'Damaged=yes' in invoke_kv_query.stdout
 
-- name: The version takes the configuration
+- name: Check that this version accepts the configuration
   ansible.builtin.command: runuser -u invoke-kv -- invoke-kvd --check-config --config {{ invoke_kv_etc }}/invoke-kvd.conf
   changed_when: false
 
@@ -19,7 +19,7 @@
     - rm -f {{ invoke_kv_restart_mark }}
   changed_when: true
 
-- name: Wait until it runs
+- name: Wait until the node is running
   ansible.builtin.command:
     argv:
       - sh
@@ -41,10 +41,10 @@
   changed_when: false
   failed_when: false
 
-- name: It runs
+- name: Check that the node is running
   ansible.builtin.assert:
     that: invoke_kv_started.rc == 0
     fail_msg: >-
-      {{ inventory_hostname }} does not start with {{ invoke_kv_wanted }} either; no node that runs was touched. The end of its
+      {{ inventory_hostname }} does not start with {{ invoke_kv_wanted }} either; no running node was changed. The end of its
       journal: {{ invoke_kv_started.stderr }}
     quiet: true

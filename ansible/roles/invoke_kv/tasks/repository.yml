@@ -1,5 +1,5 @@
 # The apt repository that has invoke-kv.
-- name: Make a folder for its key
+- name: Create the directory for the repository key
   ansible.builtin.file:
     path: /etc/apt/keyrings
     state: directory
@@ -7,7 +7,7 @@
     group: root
     mode: "0755"
 
-- name: Copy its key
+- name: Copy the repository key
   ansible.builtin.copy:
     src: "{{ invoke_kv_repository_key }}"
     dest: /etc/apt/keyrings/invoke-kv.asc
@@ -15,7 +15,7 @@
     group: root
     mode: "0644"
 
-- name: Name it
+- name: Add the repository
   ansible.builtin.copy:
     dest: /etc/apt/sources.list.d/invoke-kv.sources
     content: |
@@ -31,7 +31,7 @@
     mode: "0644"
   register: invoke_kv_source
 
-- name: Read its lists of packages
+- name: Update the repository's package lists
   ansible.builtin.apt:
     update_cache: true
   when: invoke_kv_source is changed and not ansible_check_mode

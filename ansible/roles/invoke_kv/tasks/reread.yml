@@ -1,6 +1,6 @@
 # Always, not only after a change: a run that was cut off may have left files that nobody has read. What has to be
 # restarted is told, and waits until the cluster can spare it; a node that holds nothing does not wait.
-- name: Have the node read what is new, or be ready for a start
+- name: Reload the node, or prepare it for starting
   ansible.builtin.command:
     argv:
       - sh

@@ -1,5 +1,5 @@
 # Restarts this node: only when the cluster can spare it, and no other before it is well again.
-- name: Wait until the cluster can spare the node
+- name: Wait until it is safe to remove the node
   ansible.builtin.import_tasks: wait_healthy.yml
 
 # Until it says that it is ready: what is asked right after that is asked of the new process.
@@ -10,7 +10,7 @@
     - timeout {{ invoke_kv_wait_s }} systemctl restart invoke-kv.service
   changed_when: true
 
-- name: Nothing is left that a restart would be for
+- name: Clear the pending-restart flag
   ansible.builtin.file:
     path: "{{ invoke_kv_restart_mark }}"
     state: absent

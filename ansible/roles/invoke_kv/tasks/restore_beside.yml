@@ -1,16 +1,16 @@
 # Makes the data of the moment beside the present data, while the nodes still run: what cannot be had is known
 # before anything is stopped.
-- name: The moment stands still
+- name: Check that the restore time is absolute
   ansible.builtin.assert:
     that: moment != 'latest' or ansible_play_hosts_all | map('extract', hostvars) | selectattr('invoke_kv_is_running') | length == 0
     fail_msg: >-
-      Nodes run, and what is archived goes on changing: name a moment, such as -e moment=2026-12-20T14:03:07, or stop all
+      The archive keeps growing while nodes are running: specify a time, such as -e moment=2026-12-20T14:03:07, or stop all
       nodes. Nothing was stopped
     quiet: true
   run_once: true
 
 # Of the controller's time zone; the hosts may have others.
-- name: Say the moment in UTC
+- name: Convert the restore time to UTC
   ansible.builtin.command:
     argv: [date, --utc, "--date={{ moment }}", +%Y-%m-%dT%H:%M:%S.%3NZ]
   register: invoke_kv_moment
@@ -21,12 +21,12 @@
   run_once: true
   when: moment != 'latest'
 
-- name: Remove what an earlier run left
+- name: Remove files left by an earlier run
   ansible.builtin.file:
     path: "{{ invoke_kv_beside }}restored"
     state: absent
 
-- name: Make a folder for the data
+- name: Create the staging directory
   ansible.builtin.file:
     path: "{{ invoke_kv_beside }}restored"
     state: directory
@@ -34,7 +34,7 @@
     group: invoke-kv
     mode: "0750"
 
-- name: Restore beside the present data
+- name: Restore into the staging directory
   ansible.builtin.command:
     argv:
       - runuser

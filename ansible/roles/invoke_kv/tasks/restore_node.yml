@@ -1,4 +1,4 @@
-- name: Make the node's data from the backup
+- name: Restore the node's data from the backup
   ansible.builtin.command: >-
     runuser -u invoke-kv -- invoke-kvd restore {{ invoke_kv_beside }}restore
     --config {{ invoke_kv_etc }}/invoke-kvd.conf

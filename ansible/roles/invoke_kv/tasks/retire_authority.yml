@@ -1,4 +1,4 @@
-- name: Forget the old authority
+- name: Retire the old CA
   ansible.builtin.file:
     path: "{{ invoke_kv_pki_dir }}/{{ item }}"
     state: absent

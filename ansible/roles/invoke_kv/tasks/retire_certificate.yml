@@ -1,4 +1,4 @@
-- name: Put the certificate aside
+- name: Retire the certificate
   ansible.builtin.command:
     argv:
       - sh

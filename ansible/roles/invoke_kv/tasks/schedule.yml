@@ -1,13 +1,13 @@
 # Backups that the nodes make by themselves, and the archive of what is written in between. Both read these files
 # whenever they are changed.
 # One that is there stays as it is: it may have other uses.
-- name: Make the directory where backups are made
+- name: Create the scratch directory for backups
   ansible.builtin.command:
     argv: [install, -d, -o, invoke-kv, -g, invoke-kv, -m, "0700", "{{ invoke_kv_backup_scratch }}"]
     creates: "{{ invoke_kv_backup_scratch }}"
   when: invoke_kv_backup_target | length > 0 and invoke_kv_backup_scratch | length > 0
 
-- name: Write where backups go, and which stay
+- name: Configure the backup target and retention
   invoke_kv_files:
     files: "{{ (key if invoke_kv_backup_key else []) + (credentials if invoke_kv_backup_access_key else []) + settings }}"
     secrets:
@@ -34,7 +34,7 @@
   when: invoke_kv_backup_target | length > 0
 
 # A file that somebody else wrote stays as it is.
-- name: Have them make none, where this role had them do so
+- name: Disable backups that this role had enabled
   ansible.builtin.command:
     argv:
       - sh

@@ -4,7 +4,7 @@
   register: invoke_kv_moved
   changed_when: "'set aside' in invoke_kv_moved.stdout | default('')"
 
-- name: Make an empty folder for data
+- name: Create an empty data directory
   ansible.builtin.file:
     path: "{{ invoke_kv_data_dir }}"
     state: directory

@@ -1,2 +1,2 @@
-- name: Put the data in place
+- name: Activate the restored data
   ansible.builtin.script: set-aside bring {{ invoke_kv_data_dir }} {{ invoke_kv_beside }} restored

@@ -1,5 +1,5 @@
 # Whether backups can be made as backup.conf says. Only a cluster that serves can tell.
-- name: Try where backups go
+- name: Test the backup target
   ansible.builtin.command:
     argv:
       - sh
@@ -15,10 +15,10 @@
   failed_when: false
   when: invoke_kv_backup_target | length > 0 and not ansible_check_mode
 
-- name: Backups can be made
+- name: Check that the backup target works, if one is configured
   ansible.builtin.assert:
     that: invoke_kv_tried is skipped or invoke_kv_tried.rc == 0
     fail_msg: >-
-      The cluster serves, but {{ inventory_hostname }} cannot back it up to {{ invoke_kv_backup_target }}:
+      The cluster is running, but {{ inventory_hostname }} cannot back it up to {{ invoke_kv_backup_target }}:
       {{ invoke_kv_tried.stderr | default('') | trim }}. Correct invoke_kv_backup_*, then run site.yml again
     quiet: true

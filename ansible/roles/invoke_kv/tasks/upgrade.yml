@@ -2,24 +2,24 @@
 - name: Check the shard files again, because shards can move during the upgrade
   ansible.builtin.import_tasks: truncated_files.yml
 
-- name: Restart a node that runs what was installed before
+- name: Restart a node that runs an outdated executable
   ansible.builtin.include_tasks: restart.yml
   when: invoke_kv_step == 'restart' and not ansible_check_mode
 
-- name: Upgrade, or go back
+- name: Upgrade or roll back
   when: invoke_kv_step == 'upgrade'
   block:
-    - name: Find the package that is installed, for a way back
+    - name: Find the installed package for a rollback
       ansible.builtin.include_tasks: find_package.yml
       vars:
         invoke_kv_find: "{{ invoke_kv_installed }}"
       when: invoke_kv_installed | length > 0
 
-    - name: Remember the way back
+    - name: Record the rollback package
       ansible.builtin.set_fact:
         invoke_kv_kept: "{{ invoke_kv_brought if invoke_kv_installed else invoke_kv_new }}"
 
-    - name: Wait until the cluster can spare the node
+    - name: Wait until it is safe to remove the node
       ansible.builtin.import_tasks: wait_healthy.yml
 
     - name: Upgrade this node
@@ -30,7 +30,7 @@
           vars:
             invoke_kv_to_install: "{{ invoke_kv_new }}"
 
-        - name: The new version takes the configuration
+        - name: Check that the new version accepts the configuration
           ansible.builtin.command: runuser -u invoke-kv -- invoke-kvd --check-config --config {{ invoke_kv_etc }}/invoke-kvd.conf
           changed_when: false
 
@@ -44,13 +44,13 @@
         - name: Wait until the node has caught up
           ansible.builtin.import_tasks: wait_healthy.yml
 
-        - name: Nothing is left that a restart would be for
+        - name: Clear the pending-restart flag
           ansible.builtin.file:
             path: "{{ invoke_kv_restart_mark }}"
             state: absent
           changed_when: false
       rescue:
-        - name: Put the old package back
+        - name: Reinstall the old package
           ansible.builtin.include_tasks: install_package.yml
           vars:
             invoke_kv_to_install: "{{ invoke_kv_kept }}"
@@ -68,9 +68,9 @@
         - name: Wait until the node has caught up
           ansible.builtin.import_tasks: wait_healthy.yml
 
-        - name: Stop here
+        - name: Report the failure
           ansible.builtin.fail:
             msg: >-
-              {{ inventory_hostname }} did not come back well with version {{ invoke_kv_wanted }} and has
+              {{ inventory_hostname }} did not become healthy with version {{ invoke_kv_wanted }} and has
               {{ invoke_kv_installed }} again; no other node was touched after it. What went wrong is above, and
               in its journal (journalctl -u invoke-kv).

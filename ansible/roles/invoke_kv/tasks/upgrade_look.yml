@@ -3,7 +3,7 @@
 #
 # The package may be newer than the process: a run was cut off between the two, or apt upgraded it. Where dpkg was cut
 # off it first ends what it was in the middle of, if it can.
-- name: Ask what is installed, and what runs
+- name: Query the installed and running versions
   ansible.builtin.command:
     argv:
       - sh
@@ -45,22 +45,22 @@
   changed_when: false
   check_mode: false
 
-- name: The host has a node
+- name: Check that the host has a node
   ansible.builtin.assert:
     that: "'Node=no' not in invoke_kv_query.stdout"
     fail_msg: >-
-      {{ inventory_hostname }} has no node yet: site.yml founds a cluster, add-node.yml adds a host to one. Nothing was
+      {{ inventory_hostname }} has no node yet: site.yml bootstraps a cluster, add-node.yml adds a host to one. Nothing was
       changed
     quiet: true
 
 - name: Check the shard files
   ansible.builtin.import_tasks: truncated_files.yml
 
-- name: Make the repository known
+- name: Configure the package repository
   ansible.builtin.include_tasks: repository.yml
   when: invoke_kv_repository | length > 0
 
-- name: Find out which version is wanted
+- name: Determine the target version
   ansible.builtin.import_tasks: wanted.yml
 
 - name: Decide what to do
@@ -83,7 +83,7 @@
       repair: did not run, repaired with {{ invoke_kv_wanted }}
       upgrade: from {{ invoke_kv_installed or 'a package in pieces' }} to {{ invoke_kv_wanted }}
 
-- name: Ask for the feature level that the cluster uses
+- name: Query the cluster's feature level
   ansible.builtin.command:
     argv: "{{ invoke_kv_cli + ['cluster', 'level', '--json'] }}"
   register: invoke_kv_level

@@ -1,5 +1,5 @@
 # For a cluster that lacks a node: goes on once it serves all projects.
-- name: Wait until the cluster serves
+- name: Wait until the cluster serves requests
   ansible.builtin.command:
     argv: "{{ invoke_kv_cli + ['cluster', 'status'] }}"
   register: invoke_kv_status

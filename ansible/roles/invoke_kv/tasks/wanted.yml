@@ -1,6 +1,6 @@
 # Which version is wanted, and its packages, brought to the host: invoke_kv_wanted, invoke_kv_new and the feature level
 # that it knows, invoke_kv_wanted_level.
-- name: Ask the files what they are
+- name: Read the package files' metadata
   ansible.builtin.command:
     argv: [dpkg-deb, --show, '--showformat=${Package} ${Version} ${Architecture} ${Provides}', "{{ item }}"]
   loop: "{{ invoke_kv_package_files }}"
@@ -11,15 +11,15 @@
   changed_when: false
   check_mode: false
 
-- name: Ask the repository for its version
+- name: Query the repository's version
   when: invoke_kv_package_files | length == 0 and invoke_kv_version | length == 0
   block:
-    - name: Read the lists of packages
+    - name: Update the package lists
       ansible.builtin.apt:
         update_cache: true
       changed_when: false
 
-    - name: Ask for the version that apt would install
+    - name: Query the version that apt would install
       ansible.builtin.command: apt-cache policy invoke-kv
       environment:
         LC_ALL: C
@@ -27,7 +27,7 @@
       changed_when: false
       check_mode: false
 
-- name: A version is known
+- name: Check that a version is available
   ansible.builtin.assert:
     that: invoke_kv_version | length > 0 or invoke_kv_offered | length > 0
     fail_msg: >-
@@ -38,13 +38,13 @@
       {% endif %}
     quiet: true
 
-- name: Bring the packages to the host
+- name: Copy the packages to the host
   ansible.builtin.include_tasks: "{{ 'bring_files.yml' if is_in_files else 'find_package.yml' }}"
   vars:
     is_in_files: "{{ invoke_kv_package_files | length > 0 and invoke_kv_version in ['', invoke_kv_offered] }}"
     invoke_kv_find: "{{ invoke_kv_version or invoke_kv_offered }}"
 
-- name: Remember what is wanted
+- name: Record the target version
   ansible.builtin.set_fact:
     invoke_kv_wanted: "{{ invoke_kv_version or invoke_kv_offered }}"
     invoke_kv_new: "{{ invoke_kv_brought }}"
