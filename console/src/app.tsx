@@ -65,7 +65,7 @@ function Header(props: { session: Session; page: Page; tone: Tone; leave: () => 
                         <a href={link({ name: "cluster" })} aria-current={page.name === "cluster" ? "page" : undefined}>
                             Cluster
                             {(tone === "warning" || tone === "critical") && (
-                                <span class={`state ${tone}`} role="img" aria-label="needs care" />
+                                <span class={`state ${tone}`} role="img" aria-label="needs attention" />
                             )}
                         </a>
                     )}
@@ -103,9 +103,9 @@ function Answering(): JSX.Element {
     return (
         <div class="toast" role="status">
             {has_moved ? (
-                <p>The node that answered this page went away. Another one answers now.</p>
+                <p>The node serving this page became unreachable. The console has switched to another node.</p>
             ) : (
-                n_slow > 0 && <p>The node has not answered for seconds. What is read is soon asked of another one.</p>
+                n_slow > 0 && <p>The node is slow to respond. Reads will be retried on another node.</p>
             )}
         </div>
     );
@@ -212,7 +212,7 @@ export function App(): JSX.Element {
         return <main class="narrow">{error !== null ? <Failure error={error} /> : <Waiting />}</main>;
     }
     const leave = async (): Promise<void> => {
-        if (countKept() > 0 && !confirm("What you typed and did not save will be lost. Sign out?")) {
+        if (countKept() > 0 && !confirm("Your unsaved changes will be lost. Sign out?")) {
             return;
         }
         dropKept();

@@ -46,9 +46,8 @@ export function SignIn(props: {
             {props.over_at_ms !== null && error === null && (
                 <Notice tone="plain" title="Your session has ended" role="status">
                     <p>
-                        At {clock(props.over_at_ms)}. It does after ten minutes without the page, after twelve hours, and
-                        when a secret is changed. Programs go on.
-                        {props.has_sealed && " What you typed is kept: sign in as before to go on with it."}
+                        At {clock(props.over_at_ms)}. Sessions end ten minutes after the page is closed, after twelve hours, or when a secret changes. Applications are unaffected.
+                        {props.has_sealed && " Your unsaved changes are kept: sign in as the same user to continue."}
                     </p>
                 </Notice>
             )}
@@ -71,15 +70,15 @@ export function SignIn(props: {
             )}
             <TextField
                 label={kind === "project" ? "Token" : "Secret"}
-                hint={kind === "project" ? "It begins with ikv_" : `What the file of ${kind}_token_file holds`}
+                hint={kind === "project" ? "It begins with ikv_" : `The secret stored in ${kind}_token_file`}
                 text={secret}
                 onText={setSecret}
                 input={{ required: true, type: "password", autocomplete: "current-password" }}
             />
             {error !== null &&
                 (error.code === "WRONGPASS" ? (
-                    <Notice tone="critical" title="This does not match" role="alert">
-                        <p>Check who you sign in as, and the {kind === "project" ? "token" : "secret"}.</p>
+                    <Notice tone="critical" title="Invalid credentials" role="alert">
+                        <p>Check the selected role and the {kind === "project" ? "token" : "secret"}.</p>
                     </Notice>
                 ) : (
                     <Failure error={error} />

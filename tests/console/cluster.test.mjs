@@ -20,18 +20,18 @@ function url(id, hash = "") {
 
 test("the page goes on with another node when the one that served it dies", async () => {
     const page = await open(url(1));
-    await sees(page, "All is well");
+    await sees(page, "The cluster is healthy");
     assert.equal(await page.getByText("ready", { exact: true }).count(), 3);
     kill(1);
-    await sees(page, "Another one answers now");
+    await sees(page, "switched to another node");
     await sees(page, "2 of 3 nodes up");
-    await page.locator("[data-node='1']").getByText(/^(down|silent)/).waitFor();
+    await page.locator("[data-node='1']").getByText(/^down/).waitFor();
     // What was never loaded before comes from there as well.
     await page.getByRole("link", { name: "Projects" }).click();
     await sees(page, "No projects yet");
     await page.getByRole("link", { name: "Cluster" }).click();
     restart(1);
-    await sees(page, "All is well");
+    await sees(page, "The cluster is healthy");
     await close(page);
 });
 
@@ -50,14 +50,14 @@ test("a project is made, gets a quota and tokens, and is deleted by its name", a
 
     await button(page, "New token").click();
     await page.getByRole("radio", { name: "Read only" }).check();
-    await page.getByLabel("It ends after").fill("7d");
-    await button(page, "Make the token").click();
-    await sees(page, "shown this once");
+    await page.getByLabel("Token expires after").fill("7d");
+    await button(page, "Create the token").click();
+    await sees(page, "shown only once");
     await page.getByRole("listitem").filter({ hasText: "read only" }).getByRole("button").click();
     await button(page, "Revoke it now").click();
     await page.getByRole("listitem").filter({ hasText: "read only" }).waitFor({ state: "detached" });
 
-    await page.getByLabel("Keys and values take at most").fill("2 MiB");
+    await page.getByLabel("Maximum size of keys and values").fill("2 MiB");
     await button(page, "Change the quota").click();
     await sees(page, "0 B of 2 MiB");
 
@@ -86,17 +86,17 @@ test("keys are added, seen, edited, given an expiry, and deleted", async () => {
     await button(page, "Save").click();
     await sees(page, '"mine"');
 
-    await button(page, "Change when it expires").click();
+    await button(page, "Change the expiry").click();
     await page.getByLabel("Expires after").fill("4s");
     await button(page, "Set").click();
     await sees(page, /^in \d s/);
-    await sees(page, "This key is gone");
+    await sees(page, "This key no longer exists");
 
     await set("keys", "short", "text");
     await page.getByRole("treeitem", { name: "short" }).click();
     await button(page, "Delete").click();
     await page.getByRole("dialog").getByRole("button", { name: "Delete", exact: true }).click();
-    await sees(page, "This key is gone");
+    await sees(page, "This key no longer exists");
     await page.getByRole("treeitem", { name: "short" }).waitFor({ state: "detached" });
     await close(page);
 });
@@ -110,7 +110,7 @@ test("a save does not overwrite what somebody else wrote, unless told to", async
     await page.getByLabel("Value", { exact: true }).fill("mine");
     await set("race", "k", "theirs");
     await button(page, "Save").click();
-    await sees(page, "Somebody else changed this key meanwhile");
+    await sees(page, "Another client changed this key");
     assert.equal((await ask("GET", "key", { project: "race", key: "k" })).value, "theirs");
     await button(page, "Overwrite it with mine").click();
     await page.getByRole("region", { name: "Value" }).getByText("mine").waitFor();
@@ -215,7 +215,7 @@ for (const [theme, size] of /** @type {const} */ ([["light", PHONE], ["dark", WI
         await ask("POST", "projects", {}, { name: "all" });
         await set("all", `a:b:${MARKUP}`, JSON.stringify({ name: MARKUP }));
         const page = await open(url(2), { theme, size });
-        await sees(page, "All is well");
+        await sees(page, "The cluster is healthy");
         const found = await audit(page, "the cluster");
         await page.getByRole("link", { name: "Projects" }).press("Enter");
         await page.getByLabel("Find a project").pressSequentially("all");
@@ -252,7 +252,7 @@ test("an export is imported again, and a broken file is refused", async () => {
     await page.goto(url(1, "#/projects/to"));
     await button(page, "Import").click();
     await page.getByLabel("File", { exact: true }).setInputFiles(path);
-    await sees(page, "The file is in order");
+    await sees(page, "The file is valid");
     await page.getByRole("dialog").getByRole("button", { name: "Import", exact: true }).click();
     await sees(page, "2 keys imported");
     await button(page, "Done").click();

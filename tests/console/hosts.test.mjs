@@ -19,18 +19,18 @@ test("who signs in sees the cluster, also once the node that served the page is 
     await page.getByRole("radio", { name: "Admin" }).check();
     await page.getByLabel("Secret", { exact: true }).fill(ADMIN);
     await button(page, "Sign in").click();
-    await sees(page, "All is well");
+    await sees(page, "The cluster is healthy");
     await ask("POST", "projects", {}, { name: "shop" });
     await page.goto(`${nodes()[0].url}/#/projects/shop`);
     await page.getByRole("status").getByText("live").waitFor();
     kill(1);
-    await sees(page, "Another one answers now");
+    await sees(page, "switched to another node");
     await setAnywhere("shop", "later", "1");
     await page.getByRole("treeitem", { name: "later" }).waitFor();
     await page.getByRole("link", { name: "Cluster" }).click();
     await sees(page, "2 of 3 nodes up");
     restart(1);
-    await sees(page, "All is well");
+    await sees(page, "The cluster is healthy");
 
     await button(page, "Sign out").click();
     await button(page, "Sign in").waitFor();

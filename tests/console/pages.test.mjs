@@ -15,11 +15,11 @@ test("the first load is small", () => {
 });
 
 const PAGES = [
-    ["the cluster", "#/", "All is well"],
+    ["the cluster", "#/", "The cluster is healthy"],
     ["projects", "#/projects", "project-000001"],
     ["keys", "#/projects/shop", "user:"],
     ["a key", "#/projects/shop/key/user%3A000001%3Aprofile", "User 501"],
-    ["a new key", "#/projects/shop/new", "A colon makes folders"],
+    ["a new key", "#/projects/shop/new", "Colons group keys"],
     ["load", "#/projects/shop/load", "Of all 2,000 keys"],
     ["settings", "#/projects/shop/settings", "New token"],
 ];
@@ -47,7 +47,7 @@ for (const theme of ["light", "dark"]) {
             });
             await withMock({ auth: "required" }, async (url) => {
                 const page = await open(url, { theme, size });
-                await sees(page, "What the file of admin_token_file holds");
+                await sees(page, "The secret stored in admin_token_file");
                 found.push(...(await audit(page, "the sign-in")));
                 await close(page);
             });
@@ -64,7 +64,7 @@ test("the worst problem is the headline, on every page and in the tab", async ()
         await sees(page, "Start the nodes that are down");
         assert.ok(((await page.getByRole("heading", { name: "Node 1" }).boundingBox())?.y ?? Infinity) < PHONE.height);
         await page.goto(`${url}/#/projects`);
-        await page.getByRole("img", { name: "needs care" }).waitFor();
+        await page.getByRole("img", { name: "needs attention" }).waitFor();
         assert.match((await page.locator("link[rel=icon]").getAttribute("href")) ?? "", /^data:image/);
         await close(page);
     });
@@ -81,10 +81,10 @@ test("with replicas a shard that a node lacks, or that moves to it, is no fault"
     await withMock({ nodes: 5, shards: 4, replicas: 3 }, async (url) => {
         const page = await open(url);
         await sees(page, "holds 2 of 4 shards, leads 1");
-        await page.getByText("each has a leader, and its replicas are in step; 1 on the move").click();
+        await page.getByText("each has a leader, and its replicas are in sync; 1 moving").click();
         const row = (shard) => page.locator("table.shards tbody tr").nth(shard).locator(".replica").allTextContents();
-        assert.deepEqual(await row(0), ["leads", "in step", "in step", "copy, in step", "copy, in step"]);
-        assert.deepEqual(await row(1), ["–", "leads", "in step", "in step", "moves here"]);
+        assert.deepEqual(await row(0), ["leads", "in sync", "in sync", "copy, in sync", "copy, in sync"]);
+        assert.deepEqual(await row(1), ["–", "leads", "in sync", "in sync", "moving here"]);
         await close(page);
     });
 });
@@ -105,13 +105,13 @@ test("without a node the page says so, keeps what it knew, and goes on by itself
     const mock = new Mock();
     const url = await mock.start();
     const page = await open(url);
-    await sees(page, "All is well");
+    await sees(page, "The cluster is healthy");
     mock.stop();
-    await sees(page, "No node answers");
+    await sees(page, "Cannot reach the cluster");
     await sees(page, "10.0.0.3:7101");
     const again = new Mock();
     await again.start(Number(new URL(url).port));
-    await sees(page, "All is well");
+    await sees(page, "The cluster is healthy");
     again.stop();
     await close(page);
 });
@@ -220,11 +220,11 @@ test("what is typed for a key stays until it is saved or thrown away", async () 
         await typed();
 
         mock.set("shop", "user:000001:visits", Buffer.from("theirs"), null);
-        await sees(page, "Somebody else changed this key meanwhile");
+        await sees(page, "Another client changed this key");
         assert.equal(await button(page, "Save").count(), 0);
         await button(page, "Show theirs").click();
         await sees(page, "theirs");
-        await button(page, "Go on with it").click();
+        await button(page, "Continue editing").click();
         await typed();
         await button(page, "Overwrite it with mine").click();
         await button(page, "Edit").click();
@@ -232,7 +232,7 @@ test("what is typed for a key stays until it is saved or thrown away", async () 
 
         await page.getByLabel("Value", { exact: true }).fill("a third one");
         await button(page, "Cancel").click();
-        await button(page, "Throw it away").click();
+        await button(page, "Discard changes").click();
         await button(page, "Edit").click();
         await typed();
         assert.equal(String(mock.projects.get("shop").keys.get("user:000001:visits").value), "mine");
@@ -260,7 +260,7 @@ test("a key that is gone can be written anew with what was typed for it", async 
         await page.getByLabel("Value", { exact: true }).fill("mine");
         mock.projects.get("shop").keys.delete("user:000001:visits");
         await page.reload();
-        await sees(page, "This key is gone");
+        await sees(page, "This key no longer exists");
         await button(page, "Save").click();
         await button(page, "Edit").waitFor();
         assert.equal(String(mock.projects.get("shop").keys.get("user:000001:visits").value), "mine");
@@ -320,7 +320,7 @@ test("an outage that is over is over on the page", async () => {
     await withMock({}, async (url, mock) => {
         mock.leaderless = true;
         const page = await open(`${url}/${VISITS}`);
-        await sees(page, "The project's shard has no leader");
+        await sees(page, "A shard has no leader");
         mock.leaderless = false;
         await page.getByText("no leader").first().waitFor({ state: "detached" });
         await button(page, "Edit").waitFor();
@@ -346,7 +346,7 @@ test("a key is duplicated into another project, and renamed, but never over one 
         await button(page, "Rename").click();
         await page.getByLabel("New name").fill("user:000001:visits");
         await page.getByRole("dialog").getByRole("button", { name: "Rename" }).click();
-        await sees(page, "There is a key of this name already");
+        await sees(page, "A key with this name already exists");
         await page.getByLabel("New name").fill("user:000001:renamed");
         await page.getByRole("dialog").getByRole("button", { name: "Rename" }).click();
         await page.waitForURL(/renamed$/);

@@ -44,14 +44,14 @@ async function openShards() {
 
 test("the cluster page tells zones, and who has which shard", async () => {
     const page = await openShards();
-    await sees(page, "All is well");
+    await sees(page, "The cluster is healthy");
     for (const { id, zone, votes } of planned) {
         const card = page.locator(`[data-node='${id}']`);
         await card.getByText(`zone ${zone}`).waitFor();
         await card.getByText(`holds ${new Set([0, ...votes]).size} of 6 shards`).waitFor();
         for (let shard = 0; shard < 6; shard++) {
             const row = page.locator("table.shards tbody tr").filter({ has: page.getByRole("rowheader", { name: `${shard}` }) });
-            const words = votes.includes(shard) ? /^(leads|in step)/ : shard === 0 ? /^copy/ : "–";
+            const words = votes.includes(shard) ? /^(leads|in sync)/ : shard === 0 ? /^copy/ : "–";
             await row.locator(".replica").nth(id - 1).getByText(words).waitFor();
         }
     }
@@ -83,11 +83,11 @@ test("a drain is seen while it goes on", async () => {
     const drained = planned.find((node) => node.zone !== "rack-c" && node.votes.includes(ITS_SHARD))?.id;
     const page = await openShards();
     const drain = cluster("drain", `${drained}`);
-    await sees(page, "moves here");
-    await sees(page, "on the move");
+    await sees(page, "moving here");
+    await sees(page, /; \d+ moving/);
     await page.locator("code").getByText("invoke-kv cluster plan", { exact: true }).first().waitFor();
     await drain;
     await page.locator(`[data-node='${drained}']`).getByText("holds 1 of 6 shards, leads 0").waitFor();
-    await sees(page, "All is well");
+    await sees(page, "The cluster is healthy");
     await close(page);
 });

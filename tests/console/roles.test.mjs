@@ -41,14 +41,14 @@ test("each role is offered what it may do", async () => {
     const token = async (access) => (await ask("POST", "tokens", { project: "shop" }, { access })).token;
 
     const admin = await signIn("Admin", ADMIN);
-    await sees(admin, "All is well");
+    await sees(admin, "The cluster is healthy");
     await admin.goto(`${nodes()[0].url}/#/projects/shop`);
     await sees(admin, "Add key");
     assert.deepEqual(await offered(admin, EVERYWHERE), EVERYWHERE);
     await close(admin);
 
     const service = await signIn("Service", SERVICE);
-    await sees(service, "All is well");
+    await sees(service, "The cluster is healthy");
     await service.goto(`${nodes()[0].url}/#/projects/shop`);
     await sees(service, "Add key");
     assert.deepEqual(await offered(service, EVERYWHERE), EVERYWHERE.slice(0, 5));
@@ -58,7 +58,7 @@ test("each role is offered what it may do", async () => {
     await sees(writer, "Add key");
     assert.deepEqual(await offered(writer, EVERYWHERE), ["Add key", "Import", "Export"]);
     await writer.goto(`${nodes()[0].url}/#/projects/other`);
-    await sees(writer, "Your sign-in does not allow this");
+    await sees(writer, "Permission denied");
     await close(writer);
 
     const reader = await signIn("Project", await token("readonly"), "shop");
@@ -70,21 +70,21 @@ test("each role is offered what it may do", async () => {
 
 test("a wrong secret is refused, and nothing is seen without one", async () => {
     const page = await signIn("Admin", "wrong");
-    await sees(page, "This does not match");
+    await sees(page, "Invalid credentials");
     assert.equal(await page.getByRole("navigation").count(), 0);
     await close(page);
 });
 
 test("a session works on every node, survives a reload, and ends with the sign-out", async () => {
     const page = await signIn("Admin", ADMIN);
-    await sees(page, "All is well");
+    await sees(page, "The cluster is healthy");
     kill(1);
     await sees(page, "2 of 3 nodes up");
     restart(1);
-    await sees(page, "All is well");
+    await sees(page, "The cluster is healthy");
     await revive(); // the sign-out goes to all nodes, which node 1 has to allow the page that it serves now
     await page.reload();
-    await sees(page, "All is well");
+    await sees(page, "The cluster is healthy");
     await button(page, "Sign out").click();
     await button(page, "Sign in").waitFor();
     await page.reload();

@@ -11,13 +11,13 @@ async function edit(page, mock) {
     await button(page, "Edit").click();
     await page.getByLabel("Value", { exact: true }).fill("mine");
     mock.set("shop", "user:000001:visits", Buffer.from("theirs"), null);
-    await sees(page, "Somebody else changed this key meanwhile");
+    await sees(page, "Another client changed this key");
 }
 
 async function end(page, mock) {
     await page.getByLabel("Secret").fill("admin secret");
     await button(page, "Sign in").click();
-    await sees(page, "All is well");
+    await sees(page, "The cluster is healthy");
     mock.ended = true;
     await sees(page, "Your session has ended");
 }
@@ -27,7 +27,7 @@ async function end(page, mock) {
  *             size?: { width: number, height: number }, act?: (page: any, mock: Mock) => Promise<void> }} Situation
  * @type {Record<string, Situation>} */
 export const SITUATIONS = {
-    "all-well": { answers: ["All is well", "proved", "Requests per second"] },
+    "all-well": { answers: ["The cluster is healthy", "verified", "Requests per second"] },
     "dead-node": {
         options: { trouble: "node" },
         answers: ["Node 2 is down", "every key is served", /1 min 35 s ago/, "connection refused", "systemctl start invoke-kv"],
@@ -38,7 +38,7 @@ export const SITUATIONS = {
     },
     "full-disk": {
         options: { trouble: "disk" },
-        answers: ["All shards are read-only", "Everybody who writes", /1 min 35 s ago/, "nodes 1 and 2 are low on disk space", "Free disk space"],
+        answers: ["All shards are read-only", "All writers", /1 min 35 s ago/, "nodes 1 and 2 are low on disk space", "Free disk space"],
     },
     "no-backup": {
         options: { trouble: "backup" },
@@ -48,12 +48,12 @@ export const SITUATIONS = {
     conflict: {
         hash: KEY,
         act: edit,
-        answers: ["Yours is not saved", "you began with", /Since (\S+ )?\d\d:\d\d/, "Somebody else changed", "Overwrite it with mine"],
+        answers: ["Your edit is not saved", "you started editing", /Since (\S+ )?\d\d:\d\d/, "Another client changed", "Overwrite it with mine"],
     },
     "signed-out": {
         options: { auth: "required" },
         act: end,
-        answers: ["Your session has ended", "Programs go on", /At (\S+ )?\d\d:\d\d/, "after ten minutes", "Sign in"],
+        answers: ["Your session has ended", "Applications are unaffected", /At (\S+ )?\d\d:\d\d/, "ten minutes after", "Sign in"],
     },
     phone: {
         options: { trouble: "majority" },

@@ -29,20 +29,20 @@ test("the keyboard goes on where it was after each action", async () => {
         await press(page, button(page, "Cancel"), "Enter"); // nothing to save
         await button(page, "Edit").and(page.locator(":focus")).waitFor();
 
-        await button(page, "Change when it expires").focus();
+        await button(page, "Change the expiry").focus();
         await page.keyboard.press("Enter");
         const expiry = page.getByLabel("Expires after");
         await press(page, expiry, "1");
         await page.keyboard.press("h");
         await page.keyboard.press("Enter");
-        await press(page, button(page, "Change when it expires"), "Tab");
+        await press(page, button(page, "Change the expiry"), "Tab");
 
         await button(page, "Delete").focus();
         await page.keyboard.press("Enter");
         const dialog = page.getByRole("dialog");
         await dialog.getByRole("button", { name: "Delete" }).focus();
         await page.keyboard.press("Enter");
-        await press(page, page.getByRole("link", { name: "See the others" }), "Enter");
+        await press(page, page.getByRole("link", { name: "Back to the list" }), "Enter");
         await page.getByRole("tree").and(page.locator(":focus")).waitFor();
 
         await page.getByRole("link", { name: "Add key" }).press("Enter");
@@ -66,7 +66,7 @@ test("what was typed before a session ran out is there for who typed it, and nob
         await page.getByLabel("Value", { exact: true }).fill("my own words");
         assert.match(await stored(), /my own words/);
         mock.ended = true;
-        await sees(page, "What you typed is kept");
+        await sees(page, "Your unsaved changes are kept");
         assert.doesNotMatch(await stored(), /my own words/);
 
         await signIn(page, "Service");
@@ -86,10 +86,10 @@ test("a node that does not answer is said after seconds, and when it does again"
         await page.getByLabel("Value", { exact: true }).fill("mine");
         mock.hangs = true;
         await button(page, "Save").click();
-        await sees(page, "has not answered for seconds");
+        await sees(page, "is slow to respond");
         mock.hangs = false;
         mock.server.closeAllConnections();
-        await page.getByText("has not answered for seconds").waitFor({ state: "detached" });
+        await page.getByText("is slow to respond").waitFor({ state: "detached" });
         await close(page);
     });
 });
@@ -104,7 +104,7 @@ test("folders come first, and stay open when the keys are read again", async () 
         assert.deepEqual(rows.slice(0, 4).map((row) => row.split("\n")[0]), ["user:", "zoo:", "lion", "flat-000000"]);
         mock.set("shop", "zoo:zebra", Buffer.from("1"), null);
         await page.getByRole("treeitem", { name: "zebra" }).waitFor();
-        await button(page, "Read the keys again").click();
+        await button(page, "Reload the keys").click();
         await page.getByRole("treeitem", { name: "lion" }).waitFor();
         assert.equal(await page.getByRole("treeitem").nth(3).innerText().then((row) => row.split("\n")[0]), "zebra");
         await close(page);
@@ -126,14 +126,14 @@ test("what makes a project slow stands in one place, as text", async () => {
 test("a moment of the past is chosen by the keyboard", async () => {
     await withMock({ trouble: "node" }, async (url) => {
         const page = await open(url);
-        await sees(page, /node 2 fell silent/);
+        await sees(page, /node 2 went down/);
         const moment = page.getByRole("slider", { name: "Moment" });
         await moment.focus();
         await page.keyboard.press("Home");
         assert.match((await moment.getAttribute("aria-valuetext")) ?? "", /^(\S+ )?\d\d:\d\d/); // of yesterday: with its date
-        await page.getByText("node 2 fell silent").waitFor({ state: "detached" });
+        await page.getByText("node 2 went down").waitFor({ state: "detached" });
         await page.getByRole("radio", { name: "week" }).check();
-        await sees(page, /node 2 fell silent/);
+        await sees(page, /node 2 went down/);
         await close(page);
     });
 });

@@ -163,7 +163,7 @@ export function avoidFirst(): void {
 }
 
 async function askAny(path: string, options: Options, timeout_ms: number | undefined): Promise<Response> {
-    let last = new ApiError(0, "OFFLINE", "no node answers");
+    let last = new ApiError(0, "OFFLINE", "cannot reach the cluster");
     for (const base of [...nodes]) {
         let response: Response;
         try {
@@ -198,7 +198,7 @@ async function askOne(path: string, options: Options): Promise<Response> {
             throw error;
         }
         avoidFirst();
-        throw new ApiError(0, "UNCERTAIN", "The node went away before it answered. Look whether the change was made.");
+        throw new ApiError(0, "UNCERTAIN", "The connection was lost before the node replied. Check whether the change was applied.");
     }
     if (!response.ok) {
         throw await errorOf(response);

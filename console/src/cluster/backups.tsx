@@ -27,12 +27,12 @@ function Newest({ backups, now_ms }: { backups: Backups; now_ms: number }): JSX.
         return <Fact name="Last backup" text="none yet" is_bad />;
     }
     const is_proved = proved_ms !== null && proved_ms >= at_ms;
-    const before = proved_ms === null ? "none was" : `the last one that was: ${ago(now_ms - proved_ms)}`;
+    const before = proved_ms === null ? "no verified backup exists" : `last verified: ${ago(now_ms - proved_ms)}`;
     return (
         <Fact
             name="Last backup"
             text={ago(now_ms - at_ms)}
-            hint={is_proved ? "proved" : `not proved; ${before}`}
+            hint={is_proved ? "verified" : `not verified; ${before}`}
             is_bad={proved_ms === null || now_ms - proved_ms > LATE_MS}
         />
     );
@@ -57,11 +57,11 @@ export function BackupsView({ cluster }: { cluster: Cluster }): JSX.Element | nu
                     />
                     <Fact
                         name="Next backup"
-                        text={next_ms === null ? "not known" : next_ms > time_ms ? `in ${duration(next_ms - time_ms)}` : "now"}
+                        text={next_ms === null ? "unknown" : next_ms > time_ms ? `in ${duration(next_ms - time_ms)}` : "now"}
                     />
                 </dl>
             ) : (
-                <p class="hint">None are made on a schedule.</p>
+                <p class="hint">No backups are scheduled.</p>
             )}
         </section>
     );

@@ -26,9 +26,9 @@ interface Graph {
 const GRAPHS: Graph[] = [
     { title: "Requests per second", figure: "requests_per_second", fold: sum, is_one: true, say: rate },
     { title: "Errors per second", figure: "errors_per_second", fold: sum, is_one: true, say: rate, is_bad: true },
-    { title: "Latency, 99 %", figure: "latency_p99_us", fold: Math.max, is_one: true, say: latency },
-    { title: "Least free disk", figure: "disk_free_bytes", fold: Math.min, is_one: false, say: bytes },
-    { title: "Most memory", figure: "memory_bytes", fold: Math.max, is_one: false, say: bytes },
+    { title: "Latency (p99)", figure: "latency_p99_us", fold: Math.max, is_one: true, say: latency },
+    { title: "Free disk (min)", figure: "disk_free_bytes", fold: Math.min, is_one: false, say: bytes },
+    { title: "Memory (max)", figure: "memory_bytes", fold: Math.max, is_one: false, say: bytes },
     { title: "Shards with a leader", figure: "leads", fold: sum, is_one: false, say: number },
 ];
 
@@ -39,14 +39,14 @@ function wordsOf({ kind, node, shards, text }: Mark): string {
     const led = shards.length === 0 ? text : `${shards.length === 1 ? "shard" : "shards"} ${shards.join(", ")}`;
     const words: Record<Mark["kind"], string> = {
         started: `node ${node} started`,
-        down: `node ${node} fell silent`,
-        up: `node ${node} was heard again`,
+        down: `node ${node} went down`,
+        up: `node ${node} came back up`,
         leads: `node ${node} leads ${led}`,
         disk_full: `the disk of node ${node} was nearly full`,
-        disk_has_room: `the disk of node ${node} had room again`,
+        disk_has_room: `the disk of node ${node} had free space again`,
         backup_failed: `a backup failed on ${text}`,
         archive_failed: `archiving failed on ${text}`,
-        level: "a new feature level was used",
+        level: "an upgrade was finalized",
     };
     return words[kind];
 }
@@ -125,7 +125,7 @@ function happened(history: History, at_ms: number | null): string {
             ? history.marks.filter(({ kind }) => BAD.includes(kind)).slice(-1)
             : history.marks.filter((mark) => Math.abs(mark.at_ms - at_ms) <= near_ms).slice(0, 3);
     if (at_ms === null && marks.length === 0) {
-        return "Nothing went wrong in this time";
+        return "No incidents in this period";
     }
     return marks.map((mark) => `${clock(mark.at_ms)} ${wordsOf(mark)}`).join("; ");
 }
@@ -147,7 +147,7 @@ export function Charts(): JSX.Element {
             <header>
                 <h2 id="history">History</h2>
                 <fieldset class="choice small">
-                    <legend class="hidden">How far back</legend>
+                    <legend class="hidden">Time range</legend>
                     {RANGES.map(([name]) => (
                         <label key={name}>
                             <input type="radio" name="range" checked={name === range} onChange={() => choose(name)} />
@@ -157,7 +157,7 @@ export function Charts(): JSX.Element {
                 </fieldset>
             </header>
             {data === null && (error === null ? <Waiting /> : <Failure error={error} />)}
-            {data !== null && count < 2 && <p class="hint">The nodes have just begun to keep it.</p>}
+            {data !== null && count < 2 && <p class="hint">No history has been recorded yet.</p>}
             {data !== null && count >= 2 && (
                 <div class="card graphs">
                     {GRAPHS.map((graph) => (

@@ -45,23 +45,23 @@ function whoOf(cluster: Cluster): string {
     if (lost > 0) {
         return lost === cluster.shards.length
             ? "Everybody"
-            : `Projects in ${lost} of ${plural(cluster.shards.length, "shard")}; the others go on`;
+            : `Projects in ${lost} of ${plural(cluster.shards.length, "shard")}; other projects are unaffected`;
     }
     const full = cluster.nodes.filter((node) => isDiskFull(node)).map((node) => node.id);
     if (full.length > 0) {
         return cluster.shards.every((shard) => areMostVotersAmong(shard, full))
-            ? "Everybody who writes; reading and deleting go on"
-            : "Who writes to the shards that it leads; the others go on";
+            ? "All writers; reads and deletes still work"
+            : "Writers to shards led by a full node; other shards are unaffected";
     }
-    return "Nobody yet: every key is served";
+    return "No impact: every key is served";
 }
 
 function headlineOf(cluster: Cluster, problem: Problem | undefined, since_ms: number | null): Headline {
     const up = cluster.nodes.filter((node) => node.up).length;
     const nodes = up === cluster.nodes.length ? plural(up, "node") : `${up} of ${plural(cluster.nodes.length, "node")} up`;
-    const seen = `${nodes}, ${plural(cluster.shards.length, "shard")}, as node ${cluster.node} sees it`;
+    const seen = `${nodes}, ${plural(cluster.shards.length, "shard")}, as seen by node ${cluster.node}`;
     if (problem === undefined) {
-        return { tone: "good", title: "All is well", why: "", answers: [], seen };
+        return { tone: "good", title: "The cluster is healthy", why: "", answers: [], seen };
     }
     const [title, why] = partsOf(problem.text);
     const since: [string, string][] =
@@ -78,13 +78,13 @@ function headlineOf(cluster: Cluster, problem: Problem | undefined, since_ms: nu
 function offline(silent_ms: number): Headline {
     return {
         tone: "critical",
-        title: "No node answers",
-        why: " this page",
+        title: "Cannot reach the cluster",
+        why: " from this browser",
         answers: [
-            ["What to do", "See whether the nodes are up, and the network. The page tries again by itself."],
+            ["What to do", "Check the nodes and the network. The console retries automatically."],
             ["Since", `${clock(Date.now() - silent_ms)}, ${duration(silent_ms)} ago`],
         ],
-        seen: "Below is what was known before",
+        seen: "Showing the last known state",
     };
 }
 
@@ -120,7 +120,7 @@ function Verdict({ headline }: { headline: Headline }): JSX.Element {
 
 function Problems({ problems }: { problems: Problem[] }): JSX.Element {
     return (
-        <ul class="problems card" aria-label="What else is wrong">
+        <ul class="problems card" aria-label="Other problems">
             {problems.map((problem) => (
                 <li key={problem.text} class={problem.severity}>
                     <strong>{partsOf(problem.text).join("")}</strong> <span class="hint">

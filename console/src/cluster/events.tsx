@@ -11,9 +11,9 @@ export function Events({ cluster }: { cluster: Cluster }): JSX.Element {
     const shown = all ? cluster.events : cluster.events.slice(0, SHOWN);
     return (
         <section aria-labelledby="events">
-            <h2 id="events">Last events</h2>
+            <h2 id="events">Recent events</h2>
             {shown.length === 0 ? (
-                <p class="hint">Elections, joins and refusals appear here. There was none since the nodes started.</p>
+                <p class="hint">Elections, joins and refusals appear here. There have been none since the nodes started.</p>
             ) : (
                 <ol class="events card">
                     {shown.map((event) => (

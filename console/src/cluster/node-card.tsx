@@ -12,7 +12,7 @@ const MANY = 0.8;
 
 function stateOf(node: ClusterNode): [Tone, string] {
     if (!node.up) {
-        return ["critical", node.heard_ms === null ? "down" : `silent for ${duration(node.heard_ms)}`];
+        return ["critical", node.heard_ms === null ? "down" : `down for ${duration(node.heard_ms)}`];
     }
     return node.ready === false ? ["warning", "not ready"] : ["good", "ready"];
 }
@@ -23,7 +23,7 @@ function Certificates({ all, now_ms }: { all: Certificate[]; now_ms: number }): 
         .filter(({ expires_at_ms }) => expires_at_ms - now_ms < CERTIFICATE_SOON_MS)
         .map(({ use, expires_at_ms }) => {
             const left_ms = expires_at_ms - now_ms;
-            const words = left_ms <= 0 ? "has expired" : `ends in ${plural(Math.floor(left_ms / DAY_MS), "day")}`;
+            const words = left_ms <= 0 ? "has expired" : `expires in ${plural(Math.floor(left_ms / DAY_MS), "day")}`;
             return (
                 <p key={use} class="soon">
                     Its certificate for {use} {words}
@@ -49,7 +49,7 @@ function Figures({ node, cluster }: { node: ClusterNode; cluster: Cluster }): JS
         <>
             <p class="load">
                 <strong>{rate(node.requests_per_second)}</strong> requests/s
-                <span>99 % within {latency(node.latency_p99_us)}</span>
+                <span>p99 {latency(node.latency_p99_us)}</span>
             </p>
             {disk !== null && free !== null && (
                 <Meter
@@ -105,7 +105,7 @@ export function NodeCard(props: { node: ClusterNode; cluster: Cluster }): JSX.El
                     ))}
                 </ul>
             )}
-            {node.up ? <Figures {...props} /> : <p class="hint">Its figures come back when it does.</p>}
+            {node.up ? <Figures {...props} /> : <p class="hint">No metrics are available while the node is down.</p>}
         </li>
     );
 }

@@ -30,19 +30,19 @@ function toneOf(cluster: Cluster, replica: Replica): string {
 }
 
 function wordsOf(cluster: Cluster, replica: Replica): string {
-    const pace = replica.lag === null || replica.lag < LAG_USUAL ? "in step" : `${number(replica.lag)} behind`;
+    const pace = replica.lag === null || replica.lag < LAG_USUAL ? "in sync" : `${number(replica.lag)} behind`;
     switch (replica.role) {
         case "leader":
             return "leads";
         case "candidate":
-            return "seeks votes";
+            return "candidate";
         case "unknown":
-            return "silent";
+            return "down";
         case "standby":
             if (isPlaced(cluster)) {
-                return isArriving(cluster, replica) ? "moves here" : `copy, ${pace}`;
+                return isArriving(cluster, replica) ? "moving here" : `copy, ${pace}`;
             }
-            return replica.lag === null ? "joins" : `joins, ${number(replica.lag)} behind`;
+            return replica.lag === null ? "joining" : `joining, ${number(replica.lag)} behind`;
         case "reader":
         case "follower":
             return pace;
@@ -89,9 +89,9 @@ function sum(values: (number | null)[]): number {
 function summaryOf(cluster: Cluster, n_wrong: number): string {
     const { shards } = cluster;
     const data = `${plural(sum(shards.map((shard) => shard.keys)), "key")}, ${bytes(sum(shards.map((shard) => shard.used_bytes)))}`;
-    const state = n_wrong === 0 ? "each has a leader, and its replicas are in step" : `${n_wrong} of them need a look`;
+    const state = n_wrong === 0 ? "each has a leader, and its replicas are in sync" : `${n_wrong} of them need attention`;
     const n_moving = shards.filter((shard) => shard.replicas.some((replica) => isArriving(cluster, replica))).length;
-    return `${plural(shards.length, "shard")} with ${data}: ${state}${n_moving > 0 ? `; ${n_moving} on the move` : ""}`;
+    return `${plural(shards.length, "shard")} with ${data}: ${state}${n_moving > 0 ? `; ${n_moving} moving` : ""}`;
 }
 
 /** Those without a leader, the others that need a look, then by size. */
@@ -117,7 +117,7 @@ export function Shards({ cluster }: { cluster: Cluster }): JSX.Element {
             <h2 id="shards">Shards</h2>
             <details class="card" open={wrong.length > 0}>
                 <summary>{summaryOf(cluster, wrong.length)}</summary>
-                <div class="scrolls" tabIndex={0} role="region" aria-label="Who leads what">
+                <div class="scrolls" tabIndex={0} role="region" aria-label="Leaders and replicas">
                     <table class="shards">
                         <thead>
                             <tr>

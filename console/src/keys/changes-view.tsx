@@ -27,8 +27,8 @@ export function ChangesView({ project, live, is_on }: { project: string; live: L
                 </span>
             </header>
             {live.changes.length === 0 ? (
-                <Empty title="Nothing has changed since you came">
-                    <p>Choose a key to see its value. Whatever programs write appears here at once.</p>
+                <Empty title="No changes since you opened this page">
+                    <p>Select a key to see its value. Changes appear here as they happen.</p>
                 </Empty>
             ) : (
                 <ol class="changes">

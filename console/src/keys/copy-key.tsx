@@ -25,7 +25,7 @@ async function copy(from: Source, project: string, key: string, is_move: boolean
             await send("DELETE", "key", query);
         } catch (error) {
             if (error instanceof ApiError && error.code === "CHANGED") {
-                throw new ApiError(409, "LEFT", "Somebody changed it meanwhile. Compare the two.");
+                throw new ApiError(409, "LEFT", "Another client changed the key. Compare the two keys.");
             }
             throw error;
         }
@@ -63,9 +63,9 @@ export function CopyKey(props: {
                     <TextField label="Project" text={project} onText={setProject} input={{ spellcheck: false }} />
                 )}
                 {error?.code === "CHANGED" ? (
-                    <Notice tone="critical" title="There is a key of this name already" role="alert" />
+                    <Notice tone="critical" title="A key with this name already exists" role="alert" />
                 ) : error?.code === "LEFT" ? (
-                    <Notice tone="warning" title="The old key is still there" role="alert">
+                    <Notice tone="warning" title="The old key still exists" role="alert">
                         <p>{error.message}</p>
                     </Notice>
                 ) : (

@@ -77,14 +77,14 @@ export function DeleteMany(props: { project: string; typed: string; onClose: () 
             {deleted === null ? (
                 <TextField
                     label="Keys"
-                    hint={settled === "" ? "user:7:* are all that begin with user:7:" : number || "Counting…"}
+                    hint={settled === "" ? "user:7:* matches all keys that begin with user:7:" : number || "Counting…"}
                     text={typed}
                     onText={setTyped}
                     input={{ class: "code", spellcheck: false }}
                 />
             ) : (
                 <Notice tone="plain" title={`${plural(deleted, "key")} deleted`} role="status">
-                    {!busy && isStopped() && <p>Stopped. The others are as they were.</p>}
+                    {!busy && isStopped() && <p>Stopped. The remaining keys were not deleted.</p>}
                 </Notice>
             )}
             {failure !== null && <Failure error={asApiError(failure)} />}

@@ -17,7 +17,7 @@ function Text(props: { text: string; was_json: boolean; onText: (text: string) =
     const is_nested = json !== null && (json.kind === "object" || json.kind === "array");
     return (
         <>
-            <Field label="Value" hint={props.was_json && json === null ? "This is no JSON any more." : undefined}>
+            <Field label="Value" hint={props.was_json && json === null ? "The value is no longer valid JSON." : undefined}>
                 {(attributes) => (
                     <textarea
                         {...attributes}
@@ -32,7 +32,7 @@ function Text(props: { text: string; was_json: boolean; onText: (text: string) =
             </Field>
             {is_nested && (
                 <button type="button" class="quiet start" onClick={() => props.onText(tidy(json))}>
-                    Tidy up the JSON
+                    Format JSON
                 </button>
             )}
         </>
@@ -97,7 +97,7 @@ export function Editor(props: {
             {is_conflict ? (
                 <Notice
                     tone="warning"
-                    title="Somebody else changed this key meanwhile"
+                    title="Another client changed this key"
                     role="alert"
                     actions={
                         <>
@@ -111,8 +111,7 @@ export function Editor(props: {
                     }
                 >
                     <p>
-                        Since {clock(conflict_at_ms)} it has another value than the one that you began with. Yours is not
-                        saved, and kept while you look at theirs.
+                        Since {clock(conflict_at_ms)} its value has changed since you started editing. Your edit is not saved, but it is kept while you review the new value.
                     </p>
                 </Notice>
             ) : (
@@ -138,15 +137,15 @@ export function PutAside(props: { draft: Draft; keep: (draft: Draft | null) => v
     return (
         <Notice
             tone="plain"
-            title="What you typed for this key is not saved"
+            title="This key has unsaved changes"
             role="status"
             actions={
                 <>
                     <button type="button" data-focus onClick={() => keep({ ...draft, is_aside: false })}>
-                        Go on with it
+                        Continue editing
                     </button>
                     <button type="button" class="quiet" onClick={() => keep(null)}>
-                        Throw it away
+                        Discard changes
                     </button>
                 </>
             }
@@ -195,14 +194,14 @@ export function NewKey(props: { project: string; onDone: (key: string) => void; 
             <TextField
                 label="Key"
                 hint={
-                    toName(key) === key ? "A colon makes folders: user:123:profile" : `With what cannot be seen: ${toName(key)}`
+                    toName(key) === key ? "Colons group keys into folders: user:123:profile" : `Contains invisible characters: ${toName(key)}`
                 }
                 text={key}
                 onText={(typed) => change({ key: typed })}
                 input={{ class: "code", required: true, spellcheck: false }}
             />
             {file === null && <Text text={text} was_json={false} onText={(typed) => change({ text: typed })} />}
-            <Field label="Or the bytes of a file">
+            <Field label="Or upload a file">
                 {(attributes) => (
                     <input
                         {...attributes}
@@ -214,7 +213,7 @@ export function NewKey(props: { project: string; onDone: (key: string) => void; 
             <ExpiryField label="Expires after" text={expiry} onText={(typed) => change({ expiry: typed })} />
             {error !== null &&
                 (error.code === "CHANGED" ? (
-                    <Notice tone="critical" title="There is a key of this name already" role="alert" />
+                    <Notice tone="critical" title="A key with this name already exists" role="alert" />
                 ) : (
                     <Failure error={error} />
                 ))}

@@ -21,7 +21,7 @@ export function ExpiryField(props: { label: string; text: string; onText: (text:
         <TextField
             {...props}
             hint="such as 30s, 5m, 1h30m or 7d; empty: never"
-            error={is_wrong ? "Write a time such as 30s, 5m, 1h30m or 7d" : null}
+            error={is_wrong ? "Enter a duration such as 30s, 5m, 1h30m or 7d" : null}
         />
     );
 }
@@ -43,7 +43,7 @@ export function Expiry(props: {
                     <button
                         type="button"
                         class="quiet inline"
-                        aria-label="Change when it expires"
+                        aria-label="Change the expiry"
                         onClick={() => setText("")}
                     >
                         change

@@ -281,7 +281,7 @@ export function KeyList(props: {
     if (count === 0) {
         return props.filter === "" ? (
             <Empty title="No keys yet">
-                <p>They appear here as soon as a program, or you, set the first one.</p>
+                <p>Keys appear here as soon as they are created.</p>
             </Empty>
         ) : (
             <Empty title="No key matches">

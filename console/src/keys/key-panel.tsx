@@ -107,10 +107,10 @@ export function KeyPanel(props: {
                 {head}
                 {error.code === "NOKEY" ? (
                     <>
-                        <Empty title="This key is gone">
-                            <p>{is_gone && change.kind === "expired" ? "Its time had come." : "Somebody deleted it, or it expired."}</p>
+                        <Empty title="This key no longer exists">
+                            <p>{is_gone && change.kind === "expired" ? "It has expired." : "It was deleted or has expired."}</p>
                             <a data-focus href={link({ name: "keys", project })}>
-                                See the others
+                                Back to the list
                             </a>
                         </Empty>
                         {draft !== null && (

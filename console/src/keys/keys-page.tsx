@@ -91,7 +91,7 @@ function Tools(props: {
             <button type="button" aria-pressed={props.is_on} class="live" onClick={props.onSwitch}>
                 Live
             </button>
-            <button type="button" class="quiet square" aria-label="Read the keys again" onClick={props.onReload}>
+            <button type="button" class="quiet square" aria-label="Reload the keys" onClick={props.onReload}>
                 <Icon name="refresh" />
             </button>
         </div>

@@ -69,7 +69,7 @@ export function Export({ project, onClose }: { project: string; onClose: () => v
 }
 
 const STRATEGIES = [
-    ["merge", "Add to what is there", "Keys of the same name are overwritten"],
+    ["merge", "Merge with existing keys", "Keys of the same name are overwritten"],
     ["replace", "Replace everything", "Leaves exactly the keys of the file"],
 ] as const;
 
@@ -129,7 +129,7 @@ export function Import(props: { project: string; onClose: () => void; onDone: ()
                     )}
                 </Field>
                 <fieldset class="options">
-                    <legend>With the keys that are there</legend>
+                    <legend>Import strategy</legend>
                     {STRATEGIES.map(([value, label, hint]) => (
                         <label key={value}>
                             <input
@@ -145,7 +145,7 @@ export function Import(props: { project: string; onClose: () => void; onDone: ()
                     ))}
                 </fieldset>
                 {checked !== null && error === null && (
-                    <Notice tone="good" role="status" title="The file is in order">
+                    <Notice tone="good" role="status" title="The file is valid">
                         <p>
                             {plural(checked.keys, "key")}, {bytes(checked.bytes)}
                         </p>

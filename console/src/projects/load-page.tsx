@@ -34,7 +34,7 @@ function Hot({ project }: { project: string }): JSX.Element {
         return error === null ? <Waiting /> : <Failure error={error} />;
     }
     return data.keys.length === 0 ? (
-        <p class="hint">No key was asked in the last minute.</p>
+        <p class="hint">No keys were requested in the last minute.</p>
     ) : (
         <ol class="ranked">
             {data.keys.map((entry) => (
@@ -55,7 +55,7 @@ function Slow({ project }: { project: string }): JSX.Element {
         return error === null ? <Waiting /> : <Failure error={error} />;
     }
     return data.operations.length === 0 ? (
-        <p class="hint">None was slow since the nodes started.</p>
+        <p class="hint">No slow operations since the nodes started.</p>
     ) : (
         <ol class="ranked">
             {data.operations.map((operation) => (
@@ -122,7 +122,7 @@ function Large({ project }: { project: string }): JSX.Element {
             {failure !== null && <Failure error={asApiError(failure)} />}
             {!is_busy && looked.next !== null && (
                 <button type="button" class="start" onClick={() => setRound(round + 1)}>
-                    Look at more keys
+                    Scan more keys
                 </button>
             )}
         </>
@@ -137,7 +137,7 @@ export function LoadPage({ name, session }: { name: string; session: Session }):
             <ProjectHead name={name} project={data} session={session} page="load" />
             {error !== null && <Failure error={error} />}
             <section class="card" aria-labelledby="hot">
-                <h2 id="hot">Asked most</h2>
+                <h2 id="hot">Most requested keys</h2>
                 <Hot project={name} />
             </section>
             <section class="card" aria-labelledby="large">

@@ -13,9 +13,9 @@ const NAME_BYTES = 128;
 
 function wrongName(name: string): string | null {
     if (/\p{Cc}/u.test(name)) {
-        return "A name has no control characters";
+        return "A name cannot contain control characters";
     }
-    return new TextEncoder().encode(name).length > NAME_BYTES ? `A name has ${NAME_BYTES} bytes at most` : null;
+    return new TextEncoder().encode(name).length > NAME_BYTES ? `A name can have at most ${NAME_BYTES} bytes` : null;
 }
 
 export function QuotaField(props: {
@@ -26,7 +26,7 @@ export function QuotaField(props: {
 }): JSX.Element {
     const is_wrong = props.text.trim() !== "" && parseBytes(props.text) === null;
     return (
-        <TextField {...props} label={props.label ?? "Quota"} error={is_wrong ? "Write a size such as 512 MiB or 10 GiB" : null} />
+        <TextField {...props} label={props.label ?? "Quota"} error={is_wrong ? "Enter a size such as 512 MiB or 10 GiB" : null} />
     );
 }
 
@@ -58,7 +58,7 @@ export function NewProject({ onClose }: { onClose: () => void }): JSX.Element {
         });
     if (token !== null) {
         return (
-            <Dialog title={`${name} is there`} onClose={open}>
+            <Dialog title={`${name} was created`} onClose={open}>
                 <NewToken token={token} />
                 <div class="buttons">
                     <button type="button" class="primary" onClick={open}>
@@ -84,14 +84,14 @@ export function NewProject({ onClose }: { onClose: () => void }): JSX.Element {
                     onText={setName}
                     input={{ required: true, spellcheck: false }}
                 />
-                <QuotaField text={quota} hint="such as 512 MiB; empty: as the nodes have it" onText={setQuota} />
+                <QuotaField text={quota} hint="such as 512 MiB; empty: the default quota" onText={setQuota} />
                 <label class="check">
                     <input
                         type="checkbox"
                         checked={wants_token}
                         onChange={(event) => setWantsToken(event.currentTarget.checked)}
                     />
-                    <span>Make a token for it</span>
+                    <span>Also create a token</span>
                 </label>
                 {wants_token && (
                     <TokenFields access={access} expiry={expiry} onAccess={setAccess} onExpiry={setExpiry} />

@@ -190,8 +190,8 @@ export function ProjectsPage({ session }: { session: Session }): JSX.Element {
                 {list === null ? (
                     error === null && <Waiting lines={8} />
                 ) : list.projects.length === 0 ? (
-                    <Empty title={list.search === "" ? "No projects yet" : "No project has this in its name"}>
-                        {list.search === "" && <p>Make the first one, and give its token to a program.</p>}
+                    <Empty title={list.search === "" ? "No projects yet" : "No project name matches"}>
+                        {list.search === "" && <p>Create a project, and give its token to your application.</p>}
                     </Empty>
                 ) : (
                     <Lines key={list.search} list={list} more={more} />

@@ -29,10 +29,10 @@ function Quota({ project, onDone }: { project: Project; onDone: () => void }): J
                 });
             }}
         >
-            <QuotaField label="Keys and values take at most" text={text} hint={`in use: ${bytes(project.used_bytes)}`} onText={setText} />
+            <QuotaField label="Maximum size of keys and values" text={text} hint={`in use: ${bytes(project.used_bytes)}`} onText={setText} />
             {is_changed && quota_bytes < project.used_bytes && (
-                <Notice tone="warning" title="This is less than is in use">
-                    <p>Keys stay, but nothing can be added until enough of them are gone.</p>
+                <Notice tone="warning" title="This is below the current usage">
+                    <p>Existing keys are kept, but the project cannot grow until its usage is below the quota.</p>
                 </Notice>
             )}
             {error !== null && <Failure error={error} />}
@@ -57,7 +57,7 @@ function TokenRow(props: { project: string; token: Token; onDone: () => void }):
             <span class="code">{token.id}</span>
             <span>{token.access.toLowerCase() === "readonly" ? "read only" : "read and write"}</span>
             <span class="hint">
-                {token.expires_at_ms === null ? "does not end" : `ends ${dateAndTime(token.expires_at_ms)}`}
+                {token.expires_at_ms === null ? "never expires" : `expires ${dateAndTime(token.expires_at_ms)}`}
             </span>
             {is_sure ? (
                 <button type="button" class="danger" disabled={busy} onClick={() => void revoke()}>
@@ -95,7 +95,7 @@ function Tokens({ project }: { project: string }): JSX.Element {
             {made !== null && <NewToken token={made} />}
             {error !== null && <Failure error={error} retry={reload} />}
             {data === null && error === null && <Waiting />}
-            {data !== null && data.tokens.length === 0 && <p class="hint">No program can sign in to this project yet.</p>}
+            {data !== null && data.tokens.length === 0 && <p class="hint">This project has no tokens yet.</p>}
             {data !== null && data.tokens.length > 0 && (
                 <ul class="tokens">
                     {data.tokens.map((token) => (
@@ -115,7 +115,7 @@ function Tokens({ project }: { project: string }): JSX.Element {
                     {adding.error !== null && <Failure error={adding.error} />}
                     <div class="buttons">
                         <button type="submit" class="primary" disabled={adding.busy || expires_ms === undefined}>
-                            Make the token
+                            Create the token
                         </button>
                         <button type="button" onClick={() => setAdding(false)}>
                             Cancel
@@ -147,11 +147,10 @@ function Delete({ project, onClose }: { project: Project; onClose: () => void })
                 }}
             >
                 <p>
-                    Its {plural(project.keys, "key")} and all tokens are gone at once, and nothing but a backup brings
-                    them back.
+                    Its {plural(project.keys, "key")} and all tokens will be deleted immediately. Only a backup can restore them.
                 </p>
                 <TextField
-                    label="Type the project's name to go on"
+                    label="Type the project's name to confirm"
                     text={typed}
                     onText={setTyped}
                     input={{ spellcheck: false }}
@@ -201,7 +200,7 @@ export function SettingsPage({ name, session }: { name: string; session: Session
             {may.delete && data !== null && (
                 <section class="card" aria-labelledby="end">
                     <h2 id="end">Delete the project</h2>
-                    <p class="hint">With all keys and tokens, on all nodes.</p>
+                    <p class="hint">Deletes all of its keys and tokens on all nodes.</p>
                     <button type="button" class="danger start" onClick={() => setDeleting(true)}>
                         Delete the project…
                     </button>

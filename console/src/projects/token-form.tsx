@@ -20,7 +20,7 @@ export function TokenFields(props: {
     return (
         <>
             <fieldset class="choice">
-                <legend>The token may</legend>
+                <legend>Token access</legend>
                 {ACCESS.map(([value, label]) => (
                     <label key={value}>
                         <input
@@ -34,7 +34,7 @@ export function TokenFields(props: {
                     </label>
                 ))}
             </fieldset>
-            <ExpiryField label="It ends after" text={props.expiry} onText={props.onExpiry} />
+            <ExpiryField label="Token expires after" text={props.expiry} onText={props.onExpiry} />
         </>
     );
 }
@@ -42,7 +42,7 @@ export function TokenFields(props: {
 /** The cluster keeps a digest only: this is the one moment to take the token along. */
 export function NewToken({ token }: { token: string }): JSX.Element {
     return (
-        <Notice tone="warning" role="status" title="Copy the token now: it is shown this once" actions={<Copy text={token} />}>
+        <Notice tone="warning" role="status" title="Copy the token now: it is shown only once" actions={<Copy text={token} />}>
             <p class="code wraps secret">{token}</p>
         </Notice>
     );

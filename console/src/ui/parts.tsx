@@ -56,18 +56,18 @@ export function Notice(props: {
 /** What went wrong, in words that help: most messages of the server do already. */
 export function Failure({ error, retry }: { error: ApiError; retry?: () => void }): JSX.Element {
     const words: Record<string, [string, string]> = {
-        OFFLINE: ["No node answers", "The page tries again by itself. Are the nodes up, and is the network?"],
-        NOPERM: ["Your sign-in does not allow this", error.message],
+        OFFLINE: ["Cannot reach the cluster", "Check the nodes and the network. The console retries automatically."],
+        NOPERM: ["Permission denied", error.message],
         NOPROJECT: ["There is no such project", "It may have been deleted."],
-        NOLEADER: ["The project's shard has no leader", "A majority of its nodes must be up. " + error.message],
-        QUOTA: ["The project is full", error.message],
+        NOLEADER: ["A shard has no leader", "A quorum of its nodes must be up. " + error.message],
+        QUOTA: ["The project has reached its quota", error.message],
         NOSPACE: ["A disk is nearly full", error.message],
         BUSY: ["The node is busy", error.message],
         STALE: ["The node is catching up", error.message],
-        UNCERTAIN: ["Not known whether it was done", error.message],
-        CHANGED: ["Somebody else changed it meanwhile", error.message],
+        UNCERTAIN: ["The outcome is unknown", error.message],
+        CHANGED: ["Another client changed the key", error.message],
     };
-    const [title, text] = words[error.code] ?? ["That did not work", error.message];
+    const [title, text] = words[error.code] ?? ["The request failed", error.message];
     return (
         <Notice
             tone={error.code === "NOPERM" ? "plain" : "critical"}
