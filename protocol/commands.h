@@ -62,13 +62,13 @@
 /* Commands by name, each with the operations that are its own. */
 
 COMMAND("append", 3, VERB_WRITE | VERB_FAST, ONE_KEY, STRING, "key value",
-        "Appends to a value; answers its length", SUBMITS(APPEND, 0))
+        "Appends to a value; returns its length", SUBMITS(APPEND, 0))
 /* key, value, limit : length of the result */
 WRITE(APPEND, 7, GROWS, 0, "kvl", apply_append)
 COMMAND("asking", 1, VERB_FAST | VERB_CONNECTION, NO_KEYS, CONNECTION, "",
-        "Accepted and without effect", RUNS(verb_asking))
+        "Accepted and ignored", RUNS(verb_asking))
 COMMAND("atomic", -3, VERB_WRITE | VERB_OWN, SUB_KEY, TRANSACTIONS, "part [part ...]",
-        "Checks, reads and writes of several keys: all of them, or none", RUNS(verb_atomic))
+        "Checks, reads and writes several keys atomically", RUNS(verb_atomic))
 /* its parts, see node/machine/command.h : the number of the first check that does not hold, or an
  * array with an element for each other part: GET_VERSION's answer, or the version of the key that
  * was written, 0 when it is missing now */
@@ -82,7 +82,7 @@ READ(AUTHENTICATE, 82, ADMINISTERS | ALONE, 0, "nh", read_authenticate)
 COMMAND("browse", -2, VERB_READONLY | VERB_OWN, NO_KEYS, GENERIC,
         "prefix [DELIMITER text] [MATCH pattern] [FROM place] [TO place] [COUNT count] [REVERSE] "
         "[VALUES]",
-        "Keys in their order, as a tree, with size, milliseconds left and version",
+        "Lists keys in order as a tree, with size, time to live and version",
         RUNS(verb_browse))
 /* prefix, delimiter, pattern, place to begin at, count : array of the place to go on from, nil at
  * the end, and array of arrays: a folder alone, or a key, the bytes of its value, its milliseconds
@@ -107,13 +107,13 @@ COMMAND("client|list", -2, VERB_ADMIN, NO_KEYS, CONNECTION, "[TYPE type | ID id 
 COMMAND("client|no-evict", 3, VERB_FAST | VERB_CONNECTION, NO_KEYS, CONNECTION, "ON | OFF",
         "Accepted and without effect: connections are not evicted", RUNS(verb_client_no_evict))
 COMMAND("client|setinfo", 4, VERB_FAST | VERB_CONNECTION, NO_KEYS, CONNECTION,
-        "LIB-NAME name | LIB-VER version", "Accepted and without effect", RUNS(verb_client_setinfo))
+        "LIB-NAME name | LIB-VER version", "Accepted and ignored", RUNS(verb_client_setinfo))
 COMMAND("client|setname", 3, VERB_FAST | VERB_CONNECTION, NO_KEYS, CONNECTION, "name",
         "Names this connection", RUNS(verb_client_setname))
 COMMAND("cluster", -2, VERB_CONTAINER, NO_KEYS, SERVER, "subcommand", "About the cluster",
         NEEDS_SUBCOMMAND)
 COMMAND("cluster|add", 3, VERB_ADMIN | VERB_OWN, NO_KEYS, SERVER, "node-id",
-        "Makes a connected node a member of the cluster: first without a vote, then with one",
+        "Adds a connected node as a learner, then promotes it to a voter",
         RUNS(verb_cluster_add))
 COMMAND("cluster|archive", -3, VERB_ADMIN | VERB_OWN, NO_KEYS, SERVER,
         "STATE | READ shard index | REPORT writer age gaps place index [index ...]",
@@ -122,42 +122,42 @@ COMMAND("cluster|backup", -3, VERB_ADMIN | VERB_OWN, NO_KEYS, SERVER,
         "BEGIN shard | FILES shard | STATE ticket | READ ticket offset | END ticket | "
         "PROVED begun-s size duration-ms | PLAN newest-s next-s | "
         "TROUBLE BACKUP|ARCHIVE host reason | FORGET",
-        "A shard as one file or as its files, in pieces; what is known of backups", RUNS(verb_cluster_backup))
+        "Transfers a shard for a backup, and records the backup status", RUNS(verb_cluster_backup))
 COMMAND("cluster|drain", 3, VERB_ADMIN | VERB_OWN, NO_KEYS, SERVER, "node-id",
         "Moves a node's shards to the others, until it is added again", RUNS(verb_cluster_drain))
 COMMAND("cluster|health", 2, VERB_SERVICE | VERB_OWN, NO_KEYS, SERVER, "",
-        "What each node last said of itself and of the others", RUNS(verb_cluster_health))
+        "The latest health report of each node", RUNS(verb_cluster_health))
 COMMAND("cluster|help", 2, VERB_FAST, NO_KEYS, SERVER, "", "Lists the subcommands", RUNS(verb_help))
 COMMAND("cluster|history", -2, VERB_SERVICE | VERB_OWN, NO_KEYS, SERVER,
         "[NODE node-id] [FROM unix-ms] [TO unix-ms] [STEP milliseconds]",
-        "Figures of the last days, and what happened; an hour without FROM",
+        "Metrics and events of the last few days; the last hour without FROM",
         RUNS(verb_cluster_history))
 COMMAND("cluster|info", 2, 0, NO_KEYS, SERVER, "", "Whether the project's shard has a leader",
         RUNS(verb_cluster_info))
 COMMAND("cluster|isolate", 3, VERB_ADMIN | VERB_OWN | VERB_ONE_TIME, NO_KEYS, SERVER, "project",
-        "Begins to give a project's slot a shard of its own; answers its number",
+        "Starts moving a project's slot to a dedicated shard; returns its number",
         RUNS(verb_cluster_isolate))
 COMMAND("cluster|keyslot", 3, 0, NO_KEYS, SERVER, "key", "Slot of a key",
         RUNS(verb_cluster_keyslot))
 COMMAND("cluster|level", -2, VERB_ADMIN | VERB_OWN, NO_KEYS, SERVER,
         "[RAISE level | AFTER milliseconds | AFTER NEVER]",
-        "The feature level, and when the next one is used", RUNS(verb_cluster_level))
+        "Shows the feature level, or controls when an upgrade is finalized", RUNS(verb_cluster_level))
 COMMAND("cluster|members", 2, VERB_ADMIN | VERB_OWN, NO_KEYS, SERVER, "",
         "Nodes that this one knows, and each shard's members", RUNS(verb_cluster_members))
 COMMAND("cluster|myid", 2, 0, NO_KEYS, SERVER, "", "This node's id", RUNS(verb_cluster_myid))
 COMMAND("cluster|nodes", 2, 0, NO_KEYS, SERVER, "", "The project's nodes, a line each",
         RUNS(verb_cluster_nodes))
 COMMAND("cluster|plan", 2, VERB_SERVICE | VERB_OWN, NO_KEYS, SERVER, "",
-        "Which nodes have which shards, what moves, and why", RUNS(verb_cluster_plan))
+        "Replica placement and pending moves", RUNS(verb_cluster_plan))
 COMMAND("cluster|rebalance", 2, VERB_ADMIN | VERB_OWN, NO_KEYS, SERVER, "",
-        "Hands leaderships back to their preferred nodes", RUNS(verb_cluster_rebalance))
+        "Returns leaderships to their preferred nodes", RUNS(verb_cluster_rebalance))
 COMMAND("cluster|redirect", 3, VERB_FAST | VERB_OWN | VERB_CONNECTION, NO_KEYS, SERVER, "ON | OFF",
         "Sends this connection to the leader by -MOVED instead of forwarding",
         RUNS(verb_cluster_redirect))
 COMMAND("cluster|remove", 3, VERB_ADMIN | VERB_OWN, NO_KEYS, SERVER, "node-id",
-        "Takes a node out of the cluster for good", RUNS(verb_cluster_remove))
+        "Permanently removes a node", RUNS(verb_cluster_remove))
 COMMAND("cluster|replace", 3, VERB_ADMIN | VERB_OWN | VERB_ONE_TIME, NO_KEYS, SERVER, "node-id",
-        "Takes a node that lost its disk out of all shards, so that it can come back empty",
+        "Removes a node that lost its disk from all shards, so that it can rejoin empty",
         RUNS(verb_cluster_replace))
 COMMAND("cluster|shards", 2, 0, NO_KEYS, SERVER, "", "The project's nodes, with their state",
         RUNS(verb_cluster_shards))
@@ -166,13 +166,13 @@ COMMAND("cluster|slots", 2, 0, NO_KEYS, SERVER, "",
 COMMAND("cluster|slowlog", -2, VERB_SERVICE | VERB_OWN, NO_KEYS, SERVER, "[count]",
         "The newest slow commands of all projects", RUNS(verb_cluster_slowlog))
 COMMAND("cluster|split", 3, VERB_ADMIN | VERB_OWN | VERB_ONE_TIME, NO_KEYS, SERVER, "shard",
-        "Begins to give half of a shard to a new one; answers its number", RUNS(verb_cluster_split))
+        "Starts splitting a shard in two; returns the new shard's number", RUNS(verb_cluster_split))
 COMMAND("cluster|splits", 2, VERB_SERVICE | VERB_OWN, NO_KEYS, SERVER, "",
         "The shards that came from splits, with their slots", RUNS(verb_cluster_splits))
 COMMAND("cluster|topology", 2, VERB_OWN, NO_KEYS, SERVER, "",
         "Nodes, shards and leaders of the whole cluster", RUNS(verb_cluster_topology))
 COMMAND("cluster|transfer", -3, VERB_ADMIN | VERB_OWN, NO_KEYS, SERVER, "shard [node-id]",
-        "Hands leadership of a shard that this node leads to another", RUNS(verb_cluster_transfer))
+        "Transfers the leadership of a shard that this node leads", RUNS(verb_cluster_transfer))
 COMMAND("command", -1, VERB_CONTAINER, NO_KEYS, SERVER, "[subcommand]", "About commands",
         RUNS(verb_command))
 COMMAND("command|count", 2, VERB_FAST, NO_KEYS, SERVER, "", "Number of commands",
@@ -193,11 +193,11 @@ COMMAND("config|help", 2, VERB_FAST, NO_KEYS, SERVER, "", "Lists the subcommands
 COMMAND("config|resetstat", 2, VERB_ADMIN | VERB_ONE_TIME, NO_KEYS, SERVER, "",
         "Sets the counters of INFO stats to zero", RUNS(verb_config_resetstat))
 COMMAND("config|set", -4, VERB_ONE_TIME, NO_KEYS, SERVER, "parameter value [parameter value ...]",
-        "Accepts notify-keyspace-events for events that are told; settings are in the file",
+        "Accepts notify-keyspace-events for supported events; other settings are read-only",
         RUNS(verb_config_set))
 COMMAND("consistency", -1, VERB_FAST | VERB_SETTLED | VERB_OWN | VERB_CONNECTION, NO_KEYS,
         CONNECTION, "[LINEARIZABLE | SESSION [token] | EVENTUAL [MAXSTALE milliseconds]]",
-        "Sets or tells how fresh the reads of this connection must be", RUNS(verb_consistency))
+        "Sets or returns the read consistency of this connection", RUNS(verb_consistency))
 COMMAND("copy", -3, VERB_WRITE, TWO_KEYS, GENERIC, "source destination [DB 0] [REPLACE]",
         "Copies a key with its expiry", RUNS(verb_copy))
 /* key, new key : 1 or 0 */
@@ -211,16 +211,16 @@ COMMAND("decr", 2, VERB_WRITE | VERB_FAST, ONE_KEY, STRING, "key", "Subtracts 1 
 COMMAND("decrby", 3, VERB_WRITE | VERB_FAST, ONE_KEY, STRING, "key decrement",
         "Subtracts from a number", RUNS(verb_decrby))
 COMMAND("del", -2, VERB_WRITE, MANY_KEYS, GENERIC, "key [key ...]",
-        "Deletes keys; answers how many existed", SUBMITS(DELETE, 0))
+        "Deletes keys; returns how many existed", SUBMITS(DELETE, 0))
 /* key ... : number of keys that existed */
 WRITE(DELETE, 2, REPEATS | IN_MEMORY, 0, "k", apply_delete)
 COMMAND("delex", -2, VERB_WRITE | VERB_FAST | VERB_OWN, ONE_KEY, STRING,
-        "key [IFEQ value | IFVER version]", "Deletes a key if it is as it was", RUNS(verb_delex))
+        "key [IFEQ value | IFVER version]", "Deletes a key if its value or version matches", RUNS(verb_delex))
 /* key, condition : 1 or 0 */
 WRITE(DELETE_MATCHING, 16, 0, CONDITIONS, "k", apply_delete_matching)
 COMMAND("discard", 1, VERB_FAST | VERB_CONTROL | VERB_CONNECTION, NO_KEYS, TRANSACTIONS, "",
-        "Forgets what MULTI queued, and UNWATCHes", RUNS(verb_discard))
-COMMAND("echo", 2, VERB_FAST | VERB_QUEUED, NO_KEYS, CONNECTION, "message", "Answers the message",
+        "Discards the queued transaction and unwatches all keys", RUNS(verb_discard))
+COMMAND("echo", 2, VERB_FAST | VERB_QUEUED, NO_KEYS, CONNECTION, "message", "Returns the message",
         RUNS(verb_echo))
 COMMAND("eval", -3, VERB_WRITE | VERB_SCRIPT, NO_KEYS, SCRIPTING,
         "script numkeys [key [key ...]] [arg [arg ...]]", "Runs a script in Lua", RUNS(verb_eval))
@@ -232,13 +232,13 @@ COMMAND("eval_ro", -3, VERB_READONLY | VERB_SCRIPT, NO_KEYS, SCRIPTING,
 /* as EVAL, of a script that may not write: the node runs it that the client is connected to */
 READ(EVAL_RO, 86, ALONE, 0, "v", read_eval)
 COMMAND("evalsha", -3, VERB_WRITE | VERB_SCRIPT, NO_KEYS, SCRIPTING,
-        "sha1 numkeys [key [key ...]] [arg [arg ...]]", "Runs a script that is known",
+        "sha1 numkeys [key [key ...]] [arg [arg ...]]", "Runs a cached script",
         RUNS(verb_evalsha))
 COMMAND("evalsha_ro", -3, VERB_READONLY | VERB_SCRIPT, NO_KEYS, SCRIPTING,
         "sha1 numkeys [key [key ...]] [arg [arg ...]]",
-        "Runs a script that is known and does not write", RUNS(verb_evalsha_ro))
+        "Runs a cached script that does not write", RUNS(verb_evalsha_ro))
 COMMAND("exec", 1, VERB_CONTROL | VERB_CONNECTION, NO_KEYS, TRANSACTIONS, "",
-        "Carries out what MULTI queued, unless a watched key has changed", RUNS(verb_exec))
+        "Executes the queued transaction, unless a watched key has changed", RUNS(verb_exec))
 /* watches and commands, see node/machine/command.h : RESULT_RESULTS or nil */
 WRITE(TRANSACTION, 22, NESTS | ALONE, 0, "", apply_transaction)
 /* as TRANSACTION, of reads only */
@@ -269,12 +269,12 @@ COMMAND("get", 2, VERB_READONLY | VERB_FAST, ONE_KEY, STRING, "key", "Value of a
 /* key : value or nil */
 READ(GET, 64, IN_MEMORY, 0, "k", read_get)
 COMMAND("getdel", 2, VERB_WRITE | VERB_FAST, ONE_KEY, STRING, "key",
-        "Deletes a key and answers its value", SUBMITS(GETDEL, 0))
+        "Deletes a key and returns its value", SUBMITS(GETDEL, 0))
 /* key : old value or nil */
 WRITE(GETDEL, 9, ANSWERS_VALUE | IN_MEMORY, 0, "k", apply_getdel)
 COMMAND("getex", -2, VERB_WRITE | VERB_FAST, ONE_KEY, STRING,
         "key [EX seconds | PX milliseconds | EXAT unix-seconds | PXAT unix-milliseconds | PERSIST]",
-        "Value of a key, whose expiry changes", RUNS(verb_getex))
+        "Returns a key's value and changes its expiry", RUNS(verb_getex))
 /* key : value or nil; changes its expiry */
 WRITE(GETEX, 10, EXPIRES | ANSWERS_VALUE | IN_MEMORY, COMMAND_FLAG_PERSIST, "k", apply_getex)
 COMMAND("getrange", 4, VERB_READONLY, ONE_KEY, STRING, "key start end", "Part of a value",
@@ -282,13 +282,13 @@ COMMAND("getrange", 4, VERB_READONLY, ONE_KEY, STRING, "key start end", "Part of
 /* key, first, last (signed numbers) : part of the value */
 READ(GETRANGE, 71, 0, 0, "kii", read_getrange)
 COMMAND("getset", 3, VERB_WRITE | VERB_FAST, ONE_KEY, STRING, "key value",
-        "Sets a key's value and answers the old one", SUBMITS(SET, COMMAND_FLAG_GET))
+        "Sets a key's value and returns the old one", SUBMITS(SET, COMMAND_FLAG_GET))
 COMMAND("getver", 2, VERB_READONLY | VERB_FAST | VERB_OWN, ONE_KEY, STRING, "key",
         "Value of a key and its version", SUBMITS(GET_VERSION, 0))
 /* key : array of value and version, nil when missing */
 READ(GET_VERSION, 78, UNSTEADY | IN_MEMORY, 0, "k", read_version)
 COMMAND("hello", -1, VERB_FAST | VERB_NO_AUTH | VERB_CONNECTION, NO_KEYS, CONNECTION,
-        "[protover [AUTH project token] [SETNAME name]]", "Greets, and picks RESP 2 or 3",
+        "[protover [AUTH project token] [SETNAME name]]", "Performs the handshake and selects RESP 2 or 3",
         RUNS(verb_hello))
 COMMAND("incr", 2, VERB_WRITE | VERB_FAST, ONE_KEY, STRING, "key", "Adds 1 to a number",
         RUNS(verb_incr))
@@ -338,7 +338,7 @@ COMMAND("object|refcount", 3, VERB_READONLY, SUB_KEY, GENERIC, "key", "Always 1"
 READ(INSPECT, 77, 0, 0, "kn", read_inspect)
 COMMAND("once", -2, VERB_WRITE | VERB_CONTROL | VERB_OWN | VERB_CONNECTION, NO_KEYS, SERVER,
         "OPEN [TTL milliseconds] | CLOSE session | session number [DONE number] command [arg ...]",
-        "Carries out a write exactly once, however often it is sent", RUNS(verb_once))
+        "Executes an idempotent write, which takes effect once even if it is retried", RUNS(verb_once))
 /* session, lifetime in milliseconds : its id as text */
 WRITE(ONCE_OPEN, 23, GROWS | ALONE, 0, "sn", apply_once_open)
 /* session : 1 or 0 */
@@ -359,22 +359,22 @@ COMMAND("pexpireat", -3, VERB_WRITE | VERB_FAST, ONE_KEY, GENERIC,
 COMMAND("pexpiretime", 2, VERB_READONLY | VERB_FAST, ONE_KEY, GENERIC, "key",
         "When a key expires, Unix time in milliseconds", SUBMITS(EXPIRETIME, 0))
 COMMAND("ping", -1, VERB_FAST | VERB_QUEUED | VERB_SUBSCRIBED, NO_KEYS, CONNECTION, "[message]",
-        "Answers PONG or the message", RUNS(verb_ping))
+        "Returns PONG or the message", RUNS(verb_ping))
 COMMAND("project", -2, VERB_CONTAINER, NO_KEYS, SERVER, "subcommand", "About projects",
         NEEDS_SUBCOMMAND)
 COMMAND("project|create", -3, VERB_WRITE | VERB_SERVICE | VERB_OWN, NO_KEYS, SERVER,
         "name [QUOTA bytes] [TOKEN READWRITE | READONLY [EXPIRES milliseconds]]",
-        "Makes a project, and shows the token's text this one time", RUNS(verb_project_create))
+        "Creates a project; its token is shown only once", RUNS(verb_project_create))
 COMMAND("project|delete", 3, VERB_WRITE | VERB_ADMIN | VERB_OWN, NO_KEYS, SERVER, "name",
         "Deletes a project with its keys and tokens at once", RUNS(verb_project_delete))
 COMMAND("project|help", 2, VERB_FAST | VERB_OWN, NO_KEYS, SERVER, "", "Lists the subcommands",
         RUNS(verb_help))
 COMMAND("project|hotkeys", -2, VERB_OWN, NO_KEYS, SERVER, "[count]",
-        "Keys of this project that are asked most, of the last minute", RUNS(verb_project_hotkeys))
+        "The project's most requested keys in the last minute", RUNS(verb_project_hotkeys))
 COMMAND("project|info", -2, VERB_READONLY | VERB_OWN, NO_KEYS, SERVER, "[name [RATE]]",
         "Keys, bytes and quota of a project, and where it lives", RUNS(verb_project_info))
 COMMAND("project|list", -2, VERB_READONLY | VERB_SERVICE | VERB_SETTLED | VERB_OWN, NO_KEYS, SERVER,
-        "[CURSOR cursor] [COUNT count]", "Walks through the names of all projects",
+        "[CURSOR cursor] [COUNT count]", "Iterates over the names of all projects",
         RUNS(verb_project_list))
 COMMAND("project|set-quota", 4, VERB_WRITE | VERB_ADMIN | VERB_OWN, NO_KEYS, SERVER, "name bytes",
         "Sets how many bytes of keys and values a project may hold", RUNS(verb_project_set_quota))
@@ -382,10 +382,10 @@ COMMAND("project|slowlog", -2, VERB_OWN, NO_KEYS, SERVER, "[count]",
         "As SLOWLOG GET, with the node", RUNS(verb_project_slowlog))
 COMMAND("project|token", -4, VERB_WRITE | VERB_ADMIN | VERB_OWN, NO_KEYS, SERVER,
         "ADD name READWRITE | READONLY [EXPIRES milliseconds] | REVOKE name id | LIST name",
-        "Makes a token and shows its text this one time, ends one, or lists them",
+        "Creates, revokes or lists tokens; a new token is shown only once",
         RUNS(verb_project_token))
 COMMAND("project|use", 3, VERB_FAST | VERB_OWN | VERB_CONNECTION, NO_KEYS, SERVER, "name",
-        "Changes to a project whose token this connection has shown", RUNS(verb_project_use))
+        "Switches to a project for which this connection has authenticated", RUNS(verb_project_use))
 /* quota in bytes [, token] : OK */
 WRITE(PROJECT_CREATE, 17, GROWS | EXPIRES | ADMINISTERS | ALONE, COMMAND_FLAG_TOKEN, "n",
       apply_project_create)
@@ -420,7 +420,7 @@ COMMAND("punsubscribe", -1, VERB_SETTLED | VERB_SUBSCRIBED | VERB_CONNECTION, NO
 COMMAND("quit", -1, VERB_FAST | VERB_NO_AUTH | VERB_CONTROL | VERB_SUBSCRIBED | VERB_CONNECTION,
         NO_KEYS, CONNECTION, "", "Closes the connection", RUNS(verb_quit))
 COMMAND("randomkey", 1, VERB_READONLY | VERB_QUEUED, NO_KEYS, GENERIC, "",
-        "Some key of the project", RUNS(verb_randomkey))
+        "A random key of the project", RUNS(verb_randomkey))
 /* number to choose by : a key or nil */
 READ(RANDOM_KEY, 74, 0, 0, "n", read_random_key)
 COMMAND("readonly", 1, VERB_FAST | VERB_SETTLED | VERB_CONNECTION, NO_KEYS, CONNECTION, "",
@@ -435,24 +435,24 @@ COMMAND("renamenx", 3, VERB_WRITE | VERB_FAST, TWO_KEYS, GENERIC, "key newkey",
         "Renames a key if the new name is free", SUBMITS(RENAME, COMMAND_FLAG_NX))
 COMMAND("reset", 1,
         VERB_FAST | VERB_NO_AUTH | VERB_SETTLED | VERB_CONTROL | VERB_SUBSCRIBED | VERB_CONNECTION,
-        NO_KEYS, CONNECTION, "", "Makes this connection as it was when it began", RUNS(verb_reset))
+        NO_KEYS, CONNECTION, "", "Resets the connection to its initial state", RUNS(verb_reset))
 COMMAND("scan", -2, VERB_READONLY | VERB_QUEUED, NO_KEYS, GENERIC,
-        "cursor [MATCH pattern] [COUNT count] [TYPE type]", "Walks through the keys",
+        "cursor [MATCH pattern] [COUNT count] [TYPE type]", "Iterates over the keys",
         RUNS(verb_scan))
 /* cursor, count, pattern : array of next cursor and array of keys */
 READ(SCAN, 76, UNSTEADY, 0, "nnp", read_scan)
 COMMAND("script", -2, VERB_CONTAINER, NO_KEYS, SCRIPTING, "subcommand", "About scripts",
         NEEDS_SUBCOMMAND)
 COMMAND("script|exists", -3, VERB_READONLY, NO_KEYS, SCRIPTING, "sha1 [sha1 ...]",
-        "Which of the scripts are known", RUNS(verb_script_exists))
+        "Which of the scripts are cached", RUNS(verb_script_exists))
 COMMAND("script|flush", -2, VERB_WRITE | VERB_SETTLED, NO_KEYS, SCRIPTING, "[ASYNC | SYNC]",
-        "Forgets all scripts of the project", RUNS(verb_script_flush))
+        "Clears the project's script cache", RUNS(verb_script_flush))
 COMMAND("script|help", 2, VERB_FAST, NO_KEYS, SCRIPTING, "", "Lists the subcommands",
         RUNS(verb_help))
 COMMAND("script|kill", 2, VERB_WRITE | VERB_SETTLED, NO_KEYS, SCRIPTING, "",
-        "Ends the script of the project that runs", RUNS(verb_script_kill))
+        "Terminates the project's running script", RUNS(verb_script_kill))
 COMMAND("script|load", 3, VERB_WRITE | VERB_SCRIPT, NO_KEYS, SCRIPTING, "script",
-        "Keeps a script for EVALSHA; answers its SHA-1", RUNS(verb_script_load))
+        "Caches a script for EVALSHA; returns its SHA-1", RUNS(verb_script_load))
 COMMAND("select", 2, VERB_FAST | VERB_QUEUED | VERB_CONNECTION, NO_KEYS, CONNECTION, "index",
         "Accepts database 0, the only one", RUNS(verb_select))
 COMMAND("set", -3, VERB_WRITE, ONE_KEY, STRING,
@@ -477,8 +477,8 @@ COMMAND("slowlog", -2, VERB_CONTAINER, NO_KEYS, SERVER, "subcommand", "About slo
 COMMAND("slowlog|get", -2, 0, NO_KEYS, SERVER, "[count]",
         "The project's newest slow commands, 10 without a count; -1: all", RUNS(verb_slowlog_get))
 COMMAND("slowlog|help", 2, VERB_FAST, NO_KEYS, SERVER, "", "Lists the subcommands", RUNS(verb_help))
-COMMAND("slowlog|len", 2, 0, NO_KEYS, SERVER, "", "How many there are", RUNS(verb_slowlog_len))
-COMMAND("slowlog|reset", 2, VERB_WRITE, NO_KEYS, SERVER, "", "Forgets them",
+COMMAND("slowlog|len", 2, 0, NO_KEYS, SERVER, "", "Number of slow log entries", RUNS(verb_slowlog_len))
+COMMAND("slowlog|reset", 2, VERB_WRITE, NO_KEYS, SERVER, "", "Clears the slow log",
         RUNS(verb_slowlog_reset))
 COMMAND("strlen", 2, VERB_READONLY | VERB_FAST, ONE_KEY, STRING, "key", "Bytes of a value",
         SUBMITS(STRLEN, 0))
@@ -508,18 +508,18 @@ COMMAND("unsubscribe", -1, VERB_SETTLED | VERB_SUBSCRIBED | VERB_CONNECTION, NO_
 COMMAND("unwatch", 1, VERB_FAST | VERB_QUEUED | VERB_CONNECTION, NO_KEYS, TRANSACTIONS, "",
         "Forgets the watched keys", RUNS(verb_unwatch))
 COMMAND("unwatchkeys", 1, VERB_SETTLED | VERB_SUBSCRIBED | VERB_OWN | VERB_CONNECTION, NO_KEYS,
-        PUBSUB, "", "Ends WATCHKEYS; tells the index to resume from", RUNS(verb_unwatchkeys))
+        PUBSUB, "", "Ends WATCHKEYS; returns the index to resume from", RUNS(verb_unwatchkeys))
 COMMAND("watch", -2, VERB_READONLY | VERB_FAST | VERB_CONTROL | VERB_CONNECTION, MANY_KEYS,
-        TRANSACTIONS, "key [key ...]", "EXEC answers nil if one of the keys changes before",
+        TRANSACTIONS, "key [key ...]", "Makes EXEC return nil if one of the keys changes first",
         RUNS(verb_watch))
 /* key ... : integers, the versions of the keys, 0 when missing */
 READ(VERSIONS, 84, REPEATS | ALONE | IN_MEMORY, 0, "k", read_versions)
 COMMAND("watchkeys", -2, VERB_SETTLED | VERB_SUBSCRIBED | VERB_OWN | VERB_CONNECTION, NO_KEYS,
-        PUBSUB, "prefix [FROM index]", "Follows what happens to the keys with a prefix",
+        PUBSUB, "prefix [FROM index]", "Streams changes to the keys with a prefix",
         RUNS(verb_watchkeys))
 COMMAND("watchver", -3, VERB_READONLY | VERB_FAST | VERB_CONTROL | VERB_OWN | VERB_CONNECTION,
         KEY_VALUES, TRANSACTIONS, "key version [key version ...]",
-        "EXEC answers nil if a key has another version", RUNS(verb_watchver))
+        "Makes EXEC return nil if a key has a different version", RUNS(verb_watchver))
 
 /* Operations that no command gives. */
 

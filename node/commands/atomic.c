@@ -44,7 +44,7 @@ static const struct part_rule *find_rule(struct call *call, unsigned at) {
         return rule;
     }
     call_error(
-        call, "ERR", "'%.*s' is none of CHECK, EQUAL, GET, SET, SUM, DEL, EXPIRE and PERSIST",
+        call, "ERR", "'%.*s' is not one of CHECK, EQUAL, GET, SET, SUM, DEL, EXPIRE and PERSIST",
         (int)(word.size < 64 ? word.size : 64), word.size > 0 ? (const char *)word.data : "");
     return NULL;
 }

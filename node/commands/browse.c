@@ -66,7 +66,7 @@ static bool check_sizes(struct call *call, const struct browse_options *options)
     }
     if (call->argv[1].size > LIMIT_KEY_SIZE || options->delimiter.size > LIMIT_KEY_SIZE ||
         options->from.size > LIMIT_KEY_SIZE || options->to.size > LIMIT_KEY_SIZE) {
-        call_error(call, "TOOBIG", "keys have %d bytes at most", LIMIT_KEY_SIZE);
+        call_error(call, "TOOBIG", "a key must have at most %d bytes", LIMIT_KEY_SIZE);
         return false;
     }
     return true;

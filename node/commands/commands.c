@@ -162,7 +162,8 @@ static bool check_permission(struct call *call, const struct verb *verb) {
     case PERMISSION_NOPERM:
         break;
     }
-    call_error(call, "NOPERM", "this connection may not give the command '%s'", verb->name);
+    call_error(call, "NOPERM", "this connection is not permitted to run the command '%s'",
+               verb->name);
     return false;
 }
 

@@ -93,7 +93,7 @@ static void refuse_events(struct call *call, const char *why) {
 static bool check_events(struct call *call, struct slice flags) {
     for (size_t i = 0; i < flags.size; i++) {
         if (has_flag(silent_events, flags.data[i])) {
-            refuse_events(call, "new keys (n) and missed ones (m) are not told here");
+            refuse_events(call, "the event classes n (new key) and m (key miss) are not supported");
             return false;
         }
         if (!has_flag(told_events, flags.data[i]) && !has_flag(idle_events, flags.data[i])) {

@@ -49,7 +49,7 @@ static void subscribe(struct session *session, const struct feed_step *step, str
         struct slice name = reader_bytes(&reader);
         if (!subscriptions_add(session, step->is_pattern, name, step->since)) {
             resp_write_error(out, "BUSY",
-                             "the change feed has moved on too far meanwhile; try again");
+                             "the change feed has advanced too far in the meantime; try again");
             return;
         }
         write_change(session, out, step->is_pattern ? "psubscribe" : "subscribe", &name,
@@ -71,8 +71,8 @@ static void watch(struct session *session, const struct feed_step *step, struct 
         break;
     case WATCH_GONE:
         snprintf(text, sizeof text,
-                 "%llu is the oldest index to resume from here: the history here does not reach "
-                 "back to the one asked for; read the keys anew",
+                 "%llu is the oldest index to resume from here: the requested index is no longer "
+                 "in the history; reload the keys",
                  (unsigned long long)index);
         resp_write_error(out, "GONE", text);
         break;
@@ -164,7 +164,7 @@ static bool check_names(struct call *call, bool is_pattern) {
     if (!subscriptions_fit(call->session, call->argv + 1, call->argc - 1)) {
         call_error(call, "TOOBIG",
                    "a connection may have %d subscriptions, and %d bytes of their names; it has "
-                   "%u, and %u more were asked for",
+                   "%u, and %u more were requested",
                    SUBSCRIPTIONS_MAX, SUBSCRIPTIONS_BYTES, count_all(call->session),
                    call->argc - 1);
         return false;
@@ -216,7 +216,7 @@ void verb_watchkeys(struct call *call) {
         call_error(call, "TOOBIG", "prefix of %zu bytes exceeds the limit of %d bytes", size,
                    LIMIT_KEY_SIZE);
     } else if (subscriptions_is_watching(call->session)) {
-        call_error(call, "ERR", "this connection is watching already; UNWATCHKEYS ends that");
+        call_error(call, "ERR", "this connection is watching already; send UNWATCHKEYS first");
     } else if (session_limits_may_subscribe(call)) {
         ask_or_begin(call, &wanted, 1);
     }

@@ -18,7 +18,7 @@ static bool parse_session(struct call *call, struct slice text, uint8_t id[COMMA
         id[i] = (uint8_t)(16 * high + low);
     }
     if (!good) {
-        call_error(call, "ERR", "a session is named by the 32 digits that ONCE OPEN answered");
+        call_error(call, "ERR", "a session ID must be the 32 digits that ONCE OPEN returned");
     }
     return good;
 }
@@ -47,7 +47,7 @@ static bool parse_ttl(struct call *call, uint64_t *ttl_ms) {
     int64_t parsed;
     if (!number_parse_integer(call->argv[3], &parsed) || parsed < LIMIT_ONCE_TTL_MIN_MS ||
         parsed > LIMIT_ONCE_TTL_MAX_MS) {
-        call_error(call, "ERR", "TTL is from %d to %d milliseconds", LIMIT_ONCE_TTL_MIN_MS,
+        call_error(call, "ERR", "TTL must be from %d to %d milliseconds", LIMIT_ONCE_TTL_MIN_MS,
                    LIMIT_ONCE_TTL_MAX_MS);
         return false;
     }
@@ -113,7 +113,7 @@ static bool parse_prefix(struct call *call, struct once_prefix *prefix, unsigned
 }
 
 static void refuse_command(struct call *call, const char *name) {
-    call_error(call, "ERR", "ONCE is for commands that write keys; '%s' is none", name);
+    call_error(call, "ERR", "ONCE is for commands that write keys; '%s' does not", name);
 }
 
 /* EXEC itself refuses a transaction that does not write. */
@@ -130,7 +130,7 @@ static void run_numbered(struct call *call) {
     }
     const struct verb *verb = verb_find(call->argv[first]);
     if (call->session->transaction.is_open && (verb == NULL || verb->handler != verb_exec)) {
-        call_error(call, "ERR", "between MULTI and EXEC only EXEC can stand behind ONCE");
+        call_error(call, "ERR", "inside MULTI, ONCE can only be used with EXEC");
         return;
     }
     if (verb != NULL && !may_follow(verb)) {

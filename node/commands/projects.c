@@ -230,7 +230,8 @@ void verb_project_use(struct call *call) {
     struct error error;
     if (!session_access_find(&session->access, call->argv[2], &token)) {
         call_error(call, "NOPERM",
-                   "this connection has shown no token of project '%s'; AUTH with one first",
+                   "this connection has not authenticated for project '%s'; send AUTH with its "
+                   "token first",
                    project_label(call->argv[2]).text);
     } else if (session_limits_enter(session, call->argv[2], &error) != ERROR_NONE) {
         call_error(call, error_prefix(error.code), "%s", error.message);
@@ -311,7 +312,7 @@ void verb_project_info(struct call *call) {
         return;
     }
     if (!session_access_find(&session->access, name, &token)) {
-        call_error(call, "NOPERM", "this connection has shown no token of project '%s'",
+        call_error(call, "NOPERM", "this connection has not authenticated for project '%s'",
                    project_label(name).text);
         return;
     }
@@ -338,7 +339,7 @@ enum { CURSOR_TAG_SHIFT = 34, CURSOR_TAG_MAX = (1 << 13) - 1 };
 #define CURSOR_OF_CHILD ((uint64_t)1 << (CURSOR_PROJECT_BITS - 1))
 
 static const char split_is_unknown[] =
-    "a shard was split, and this node has yet to hear of it; try again";
+    "this node has not yet learned of a recent shard split; try again";
 
 struct list_step {
     struct call_step base;
@@ -562,8 +563,7 @@ static void revoke_token(struct call *call) {
         return;
     }
     if (!token_id_read(call->argv[4], &id)) {
-        call_error(call, "ERR", "a token's id has %d digits, as PROJECT TOKEN LIST shows it",
-                   TOKEN_ID_SIZE);
+        call_error(call, "ERR", "a token ID has %d digits; see PROJECT TOKEN LIST", TOKEN_ID_SIZE);
         return;
     }
     uint8_t number[8];

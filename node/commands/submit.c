@@ -19,7 +19,8 @@ static bool once_accepts(struct call *call, enum command_kind kind) {
     if (command_may_nest(COMMAND_ONCE, kind)) {
         return true;
     }
-    call_error(call, "ERR", "ONCE is for commands that write keys; '%s' is none", call->verb->name);
+    call_error(call, "ERR", "ONCE is for commands that write keys; '%s' does not",
+               call->verb->name);
     return false;
 }
 

@@ -92,9 +92,9 @@ bool verb_may_be_queued(const struct verb *verb) {
 
 static void refuse_to_queue(struct call *call, const struct verb *verb) {
     call_error(call, "ERR", "Command not allowed inside a transaction%s",
-               (verb->flags & VERB_SCRIPT) != 0
-                   ? ": a script is one by itself; let it give the other commands, without MULTI"
-                   : "");
+               (verb->flags & VERB_SCRIPT) != 0 ? ": a script is already atomic; run the other "
+                                                  "commands inside it instead of using MULTI"
+                                                : "");
 }
 
 /* The place to tell a client that it talks to the wrong node is the first command that it queues,
@@ -230,7 +230,7 @@ void verb_exec(struct call *call) {
     }
     if (transaction->n_watched > 0 &&
         !slice_equal(buffer_slice(&transaction->project), session_project(session))) {
-        discard_because(call, ": the watched keys are of another project.");
+        discard_because(call, ": the watched keys belong to another project.");
         return;
     }
     if (transaction->plan.results == 0 && transaction->n_watched == 0) {
@@ -251,7 +251,7 @@ static void on_versions(struct session *session, uint32_t first, struct result *
         result->data.size != transaction->versions.size - first * sizeof(uint64_t)) {
         transaction->watch_failed = true;
         if (result->kind != RESULT_ERROR) {
-            result_set_error(result, ERROR_INVALID, "the leader answered no versions");
+            result_set_error(result, ERROR_INVALID, "the leader returned no versions");
         }
         return;
     }
@@ -312,7 +312,8 @@ static bool watch_versions(struct call *call) {
             return false;
         }
         if (!number_parse_integer(call->argv[i + 1], &version) || version < 0) {
-            call_error(call, "ERR", "a version is a number of 0 or more, as GETVER tells it");
+            call_error(call, "ERR",
+                       "a version must be a non-negative integer, as returned by GETVER");
             return false;
         }
         if (transaction_watches(transaction, call->argv[i])) {

@@ -170,7 +170,7 @@ void connection_say_insecure(struct connection *connection, const char *reason) 
     if (listener->tls_complained_ms == 0 ||
         now_ms - listener->tls_complained_ms >= TLS_COMPLAINT_MS) {
         listener->tls_complained_ms = now_ms;
-        say_warn("connection closed over TLS", "peer=%s reason=%s total=%llu",
+        say_warn("connection closed because of a TLS error", "peer=%s reason=%s total=%llu",
                  session_peer(connection->session), reason,
                  (unsigned long long)listener->sessions->stats.insecure);
     }
@@ -223,7 +223,7 @@ void listener_limit_shaking(struct listener *listener) {
     while (listener->n_shaking > listener->options.max_handshakes && listener->n_shaking > 1) {
         struct list_node *oldest = list_first(&listener->shaking);
         struct connection *connection = LIST_ENTRY(oldest, struct connection, shake);
-        connection_say_insecure(connection, "too many handshakes that are not done");
+        connection_say_insecure(connection, "too many incomplete handshakes");
         connection_close(connection);
     }
 }
@@ -500,16 +500,16 @@ void connection_check_time(struct connection *connection, uint64_t now_ms) {
     enum bound bound;
     if (connection_is_too_slow(connection, now_ms)) {
         bound = BOUND_RECEIVE;
-        text = "closed in the middle of a command that came too slowly";
+        text = "closed: timed out receiving a command";
     } else if (connection_is_strange(connection, now_ms)) {
         bound = BOUND_RECEIVE;
-        text = "closed: it did not authenticate";
+        text = "closed: the client did not authenticate in time";
     } else if (connection_is_unread(connection, now_ms)) {
         bound = BOUND_SEND;
-        text = "closed: the client does not take its replies";
+        text = "closed: the client does not read its replies";
     } else if (connection_is_idle(connection, now_ms)) {
         bound = BOUND_IDLE;
-        text = "closed: it was idle";
+        text = "closed: idle timeout";
     } else {
         if (!connection->is_resting && is_over(now_ms, connection->input_ms, LISTENER_REST_MS)) {
             connection->is_resting = true;

@@ -11,7 +11,7 @@ static bool session_admit_size(struct call *call) {
     const struct resp_command *command = &call->session->pending;
     const struct session_limits *limits = &call->session->host->limits;
     if (command->too_many > 0) {
-        call_error(call, "TOOBIG", "%llu words exceed the limit of %u for a command",
+        call_error(call, "TOOBIG", "%llu arguments exceed the limit of %u for a command",
                    (unsigned long long)command->too_many, (unsigned)LIMIT_RESP_ARGS);
     } else if (command->oversized > 0) {
         call_error(call, "TOOBIG",

@@ -104,7 +104,7 @@ static void listener_close_shaking(struct listener *listener, uint64_t now_ms) {
         if (now_ms - connection->shaking_since_ms < listener->options.handshake_ms) {
             return;
         }
-        connection_say_insecure(connection, "the handshake was not done in time");
+        connection_say_insecure(connection, "the handshake timed out");
         connection_close(connection);
     }
 }

@@ -19,7 +19,7 @@ enum { HEX_DIGITS = 8 };
  * since the parser holds it in a place that the garbage collector does not know. */
 bool library_load(lua_State *lua, struct slice text, const char *name) {
     if (text.size > 0 && text.data[0] == LUA_SIGNATURE[0]) {
-        lua_pushliteral(lua, "compiled code is not taken");
+        lua_pushliteral(lua, "precompiled code is not allowed");
         return false;
     }
     lua_pushstring(lua, name);

@@ -260,15 +260,15 @@ static struct slice tell_time(struct stage *stage) {
 /* Why a script may not give the command, NULL: it may. */
 static const char *refusal_of(const struct stage *stage, const struct verb *leaf) {
     if (walks(leaf)) {
-        return "A script sees single keys, not all keys of the project: this command is not "
-               "allowed from script";
+        return "Scripts cannot operate on the whole keyspace: this command is not allowed from "
+               "script";
     }
     /* What changes the connection would change the next script's. */
     if ((leaf->first_key == 0 && !is_keyless(leaf)) || (leaf->flags & VERB_CONTROL) != 0) {
         return "This Redis command is not allowed from script";
     }
     if (leaf->handler == verb_atomic) { /* it tells versions, which the keys do not have yet */
-        return "A script is one step by itself: ATOMIC is not allowed from script";
+        return "A script is already atomic: ATOMIC is not allowed from script";
     }
     if (stage->is_read_only && (leaf->flags & VERB_WRITE) != 0) {
         return "Write commands are not allowed from read-only scripts.";

@@ -261,7 +261,7 @@ static enum added add_effects(struct line *line, struct run *run, struct slice b
                               struct effects *effects) {
     if (bytes.size > EFFECTS_MAX) {
         run_refuse(line, run, ERROR_TOOBIG,
-                   "what this script wrote is larger than a log entry; nothing was written");
+                   "this script's writes are larger than a log entry; nothing was written");
         return REFUSED;
     }
     if (effects->count > 0 && effects->batch.size + bytes.size > SCRIPTS_BATCH_BYTES) {
@@ -493,7 +493,7 @@ static void take_read(struct line *line, struct run *run) {
         answer(line, run, run->reply);
     } else if (++run->tries >= SCRIPTS_READ_TRIES) {
         run_refuse(line, run, ERROR_BUSY,
-                   "this script asks for other keys each time that it runs; name them in KEYS");
+                   "this script accesses different keys on every run; name them in KEYS");
     }
 }
 

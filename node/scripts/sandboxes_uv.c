@@ -215,7 +215,8 @@ static bool start(struct sandboxes *all, struct sandbox *sandbox) {
     sandbox->process.data = sandbox;
     int rc = uv_spawn(all->loop, &sandbox->process, &options);
     if (rc != 0) {
-        say_error("no process for scripts", "program=%s reason=%s", program[0], uv_strerror(rc));
+        say_error("cannot start a script process", "program=%s reason=%s", program[0],
+                  uv_strerror(rc));
         close_sandbox(sandbox);
         return false;
     }

@@ -161,8 +161,9 @@ static void add_run(struct line *line, struct run *run) {
     if ((run->call.flags & SCRIPT_CALL_KILL) != 0) {
         answer_kill(line, run);
     } else if (!fits) {
-        run_refuse(line, run, ERROR_BUSY,
-                   "too many scripts of this project wait at the leader of its shard; try again");
+        run_refuse(
+            line, run, ERROR_BUSY,
+            "too many scripts of this project are queued at the leader of its shard; try again");
     }
 }
 
@@ -440,8 +441,8 @@ static void blame(struct line *line, uint32_t number) {
                  "Script killed by user with SCRIPT KILL... Nothing was written");
     } else {
         snprintf(text, sizeof text,
-                 "this script was ended: it took more than %d ms of processor time, or %d ms in "
-                 "all; nothing was written",
+                 "this script was terminated: it took more than %d ms of processor time, or %d ms "
+                 "in total; nothing was written",
                  LIMIT_SCRIPT_MS, LIMIT_SCRIPT_WALL_MS);
     }
     line->not_before_ms = now(line->scripts) + LIMIT_SCRIPT_MS;
@@ -497,12 +498,10 @@ static void take_event(struct scripts *scripts, struct sandbox_event *event) {
     if (event->kind == SANDBOX_SAYS) {
         ended = take_frame(line, buffer_slice(&event->frame));
     } else if (event->kind == SANDBOX_DIED) {
-        on_died(line, "this script was ended: it took too much memory; nothing was written");
+        on_died(line, "this script was terminated: it took too much memory; nothing was written");
     } else {
-        refuse_batch(
-            line,
-            "no process for scripts has started: this server was built without Lua 5.1, or it may "
-            "start no process");
+        refuse_batch(line, "cannot start a script process: this server was built without Lua 5.1, "
+                           "or is not allowed to create processes");
     }
     if (!ended) {
         return;
@@ -530,11 +529,10 @@ static void refuse_late(struct line *line, uint64_t now_ms) {
             continue;
         }
         run_refuse(line, run, ERROR_BUSY,
-                   run->tries > 0
-                       ? "the keys of this script changed each time before it was done; nothing "
-                         "was written; try again"
-                       : "the scripts of this project that came before it took too long; it did "
-                         "not run; try again");
+                   run->tries > 0 ? "concurrent writes changed this script's keys on every "
+                                    "attempt; nothing was written; try again"
+                                  : "the script timed out behind earlier scripts of this project "
+                                    "and did not run; try again");
     }
 }
 

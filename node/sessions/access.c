@@ -92,8 +92,8 @@ enum error_code session_access_add(struct session_access *access, struct slice p
     struct known_project *known = find_known(access, project);
     if (known == NULL && access->n_known == SESSION_PROJECTS) {
         return error_set(error, ERROR_TOOBIG,
-                         "this connection has shown tokens of %d projects, which is the limit; use "
-                         "another connection",
+                         "this connection has authenticated for %d projects, which is the limit; "
+                         "use another connection",
                          SESSION_PROJECTS);
     }
     known = known != NULL ? known : append_known(access, project);

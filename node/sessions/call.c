@@ -268,7 +268,7 @@ static void check_exec(const struct reply_place *place, struct result *result) {
         result->kind == RESULT_ERROR || result->kind == RESULT_NIL ||
         (result->kind == RESULT_RESULTS && bytes_get_u32(result->data.data) == place->plan.results);
     if (!fits) {
-        result_set_error(result, ERROR_INVALID, "the answer does not fit the transaction");
+        result_set_error(result, ERROR_INVALID, "the reply does not match the transaction");
     }
 }
 
@@ -633,7 +633,7 @@ bool call_check_level(struct call *call, unsigned level) {
         return true;
     }
     if (session_status(call->session)->is_level_unsure) {
-        call_error(call, "NOLEADER", "this node has yet to hear the cluster's feature level");
+        call_error(call, "NOLEADER", "this node does not know the cluster's feature level yet");
     } else {
         struct error error;
         (void)REFUSE(&error, REASON_LEVEL_REQUIRED, .name = call->verb->name, .level = level);

@@ -33,7 +33,7 @@ static enum error_code take_secret(struct slice text, const char *key, const cha
     if (secret.size < CREDENTIAL_SIZE_MIN || secret.size > CREDENTIAL_SIZE_MAX) {
         code = error_set(error, ERROR_INVALID,
                          "%s = '%s': the file must hold one secret of %d to %d printable "
-                         "characters without blanks, such as `openssl rand -hex 32` makes",
+                         "characters without spaces, such as the output of `openssl rand -hex 32`",
                          key, path, CREDENTIAL_SIZE_MIN, CREDENTIAL_SIZE_MAX);
     } else {
         secret_digest(secret, digest);

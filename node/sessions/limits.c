@@ -138,8 +138,8 @@ static bool admit_project(struct call *call) {
     }
     if (!project_limits_may_begin(host->projects, session->project_key, bytes_of(call))) {
         call_error(call, "BUSY",
-                   "project '%.*s' has %u operations under way, its share of this node while that "
-                   "is nearly full (max_memory_inflight); try again",
+                   "project '%.*s' has %u operations in flight, its share of this node while the "
+                   "node is nearly full (max_memory_inflight); try again",
                    shown_size(project), (const char *)project.data,
                    project_limits_ops(host->projects, session->project_key));
         session_limits_reached(host, BOUND_INFLIGHT, session->peer, project, NULL);
@@ -194,7 +194,7 @@ enum error_code session_limits_memory(const struct session_host *host, bool is_w
         return ERROR_NONE;
     }
     return error_set(error, ERROR_BUSY,
-                     "this node uses %llu MiB of memory, near to its ceiling of %llu MiB "
+                     "this node uses %llu MiB of memory, close to its limit of %llu MiB "
                      "(max_memory); try again later",
                      (unsigned long long)(used / MIB), (unsigned long long)(max / MIB));
 }

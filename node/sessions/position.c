@@ -46,7 +46,7 @@ static bool parse_digits(struct slice text, uint8_t bytes[POSITION_BYTES]) {
 
 static enum error_code not_a_position(struct error *error) {
     return error_set(error, ERROR_SYNTAX,
-                     "this is not a session token: take it as TOKEN answered it");
+                     "this is not a session token: pass the exact reply of TOKEN");
 }
 
 enum error_code position_read(struct slice text, const char *cluster, uint64_t restored_id,
@@ -64,12 +64,12 @@ enum error_code position_read(struct slice text, const char *cluster, uint64_t r
         return not_a_position(error);
     }
     if (version != POSITION_VERSION) {
-        return error_set(error, ERROR_VERSION, "session token of format %u; this node knows %d",
+        return error_set(error, ERROR_VERSION, "session token of format %u; this node supports %d",
                          version, POSITION_VERSION);
     }
     if (mark != cluster_mark(cluster, restored_id, read_index)) {
         return error_set(error, ERROR_MISMATCH,
-                         "this session token is of another cluster than '%s'%s", cluster,
+                         "this session token belongs to another cluster than '%s'%s", cluster,
                          restored_id != 0 ? ", or was issued before the cluster was restored" : "");
     }
     *shard = read_shard;

@@ -84,10 +84,10 @@ static void watch_on_lost(void *data, enum feed_loss loss, uint64_t index) {
     struct watch *watch = data;
     struct session *session = watch->session;
     char text[256];
-    const char *why = loss == FEED_TOO_SLOW ? "the history here has moved past what was delivered"
-                                            : "this replica has skipped entries";
-    snprintf(text, sizeof text,
-             "%llu is the oldest index to resume from here: %s; read the keys anew",
+    const char *why = loss == FEED_TOO_SLOW
+                          ? "undelivered changes are no longer in this node's history"
+                          : "this replica has skipped entries";
+    snprintf(text, sizeof text, "%llu is the oldest index to resume from here: %s; reload the keys",
              (unsigned long long)index, why);
     if (session->closing) {
         watch_free(watch);

@@ -456,15 +456,15 @@ class OpenTest(ClusterTest):
         node.call("SET", "k", "old", project="p")
         for method, path, body, query, hint in (
             ("PUT", "key", {"value": "v", "ttl": 60000}, key, "did you mean 'ttl_ms'?"),
-            ("PUT", "key", {"value": "v", "nx": True}, key, "there are: value "),
-            ("PUT", "key", {"value": "v"}, {**key, "if_version": 0}, "stands in the body"),
-            ("PUT", "key", {"value": "v", "project": "q"}, key, "stands in the query"),
+            ("PUT", "key", {"value": "v", "nx": True}, key, "one of: value "),
+            ("PUT", "key", {"value": "v"}, {**key, "if_version": 0}, "belongs in the body"),
+            ("PUT", "key", {"value": "v", "project": "q"}, key, "belongs in the query"),
             ("PUT", "value", {"value": "v"}, {**key, "ttl": 60000}, "did you mean 'ttl_ms'?"),
             ("PATCH", "key", {"ttl_ms": 5, "ifVersion": 1}, key, "did you mean 'if_version'?"),
             ("DELETE", "key", None, {**key, "version": 1}, "did you mean 'if_version'?"),
-            ("DELETE", "key", {"if_version": 1}, key, "stands in the query"),
+            ("DELETE", "key", {"if_version": 1}, key, "belongs in the query"),
             ("GET", "keys", None, {"project": "p", "prefx": "a"}, "did you mean 'prefix'?"),
-            ("GET", "session", None, {"nodes": 1}, "there are none here"),
+            ("GET", "session", None, {"nodes": 1}, "accepts none"),
             ("POST", "import", {"a": 1}, {"project": "p", "dryrun": 1}, "did you mean 'dry_run'?"),
             (
                 "POST",

@@ -162,7 +162,7 @@ class ManyKeysTest(ClusterTest):
         gone = {"key": "stock", "type": "delete"}
         missing = [{"key": "none", "version": 0}]
         for writes, checks, expected, words in (
-            ([gone], [*missing, *checks], (409, "CHANGED"), "check 2 does not hold"),
+            ([gone], [*missing, *checks], (409, "CHANGED"), "check 2 failed"),
             ([gone, {**stock, "key": "order"}], missing, (400, "ERR"), "write 2: value is not an"),
             ([gone, {"key": "l", "value": "v" * 999}], missing, (507, "QUOTA"), "write 2: project"),
             ([gone, {"key": "", "value": "v"}], missing, (413, "TOOBIG"), "write 2: key of 0"),
@@ -170,7 +170,7 @@ class ManyKeysTest(ClusterTest):
             ([gone], [{"key": "k"}], (400, "ERR"), "element 1: a check takes either"),
             ([gone, {"key": "k"}], [], (400, "ERR"), "element 2: value is missing"),
             ([gone, {**gone, "number": 1}], [], (400, "ERR"), "element 2: this type of write"),
-            ([gone, {**stock, "number": 2**63}], [], (400, "ERR"), "number is no whole number"),
+            ([gone, {**stock, "number": 2**63}], [], (400, "ERR"), "number is not a 64-bit integer"),
             ([gone, {**stock, "type": "add"}], [], (400, "ERR"), "type is"),
             ([gone] * 600, missing * 600, (413, "TOOBIG"), "more than 1000 parts"),
         ):
@@ -224,18 +224,18 @@ class ManyKeysTest(ClusterTest):
         good = {"key": "k", "value": "v"}
         for path, body, words in (
             ("keys/read", {}, "keys is missing"),
-            ("keys/read", {"keys": "k"}, "no list"),
+            ("keys/read", {"keys": "k"}, "not an array"),
             ("keys/read", {"keys": []}, "1 to 1000"),
             ("keys/read", {"keys": ["k"] * 1001}, "not 1001"),
-            ("keys/read", {"keys": ["k", 7]}, "element 2: this is no string"),
-            ("keys/read", {"keys_base64": ["AA==", "A"]}, "element 2: this is no base64"),
+            ("keys/read", {"keys": ["k", 7]}, "element 2: this is not a valid string"),
+            ("keys/read", {"keys_base64": ["AA==", "A"]}, "element 2: this is not a valid base64"),
             ("keys/read", {"names": ["k"]}, "keys_base64"),
-            ("keys/delete", {"keys": ["k", ""]}, "element 2: a key has 1 to"),
-            ("keys/write", {"entries": [good, "k"]}, "element 2: this is no object"),
+            ("keys/delete", {"keys": ["k", ""]}, "element 2: a key must have 1 to"),
+            ("keys/write", {"entries": [good, "k"]}, "element 2: this is not an object"),
             ("keys/write", {"entries": [good, {"key": "k"}]}, "element 2: value is missing"),
             ("keys/write", {"entries": [good, {**good, "ttl": 5}]}, "did you mean 'ttl_ms'"),
             ("keys/write", {"entries": [good, {**good, "ttl_ms": 0}]}, "element 2: ttl_ms is"),
-            ("keys/write", {"entries": [good], "project": "q"}, "stands in the query"),
+            ("keys/write", {"entries": [good], "project": "q"}, "belongs in the query"),
         ):
             with self.subTest(path=path, body=str(body)[:80]):
                 status, answer = api("POST", path, body, project="p")

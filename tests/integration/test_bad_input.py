@@ -119,7 +119,7 @@ class BadInputTest(ClusterTest):
             reply = client.pipeline([("EXISTS", *["kept"] * 60000)])[0]
             self.assertEqual(reply, 60000)
             for command in (("DEL", *["kept"] * 70000), ("SET", "k", *["v"] * 2000000)):
-                with self.assertRaisesRegex(ReplyError, f"^TOOBIG {len(command)} words exceed the limit of 65536"):
+                with self.assertRaisesRegex(ReplyError, f"^TOOBIG {len(command)} arguments exceed the limit of 65536"):
                     client.call(*command)
             self.assertEqual(client.call("PING"), "PONG")
         self.assert_unharmed()

@@ -389,7 +389,7 @@ class ScriptTest(ClusterTest):
             # One text of 10 MB, thirty times.
             often = "local t = {} for i = 1, 30 do t[i] = ARGV[1] end return t"
             text = answer(client, "EVAL", often, 0, "a" * 10000000)
-            self.assertRegex(text, "reply has more than|in all")  # time may end first
+            self.assertRegex(text, "reply has more than|in total")  # time may end first
             values = "redis.call('set', KEYS[1], ARGV[1]) return #redis.call('get', KEYS[1])"
             for size in (60000, 70000, 900000, 5000000):
                 self.assertEqual(client.call("EVAL", values, 1, "large", "x" * size), size)
@@ -405,7 +405,7 @@ class ScriptTest(ClusterTest):
                 last = client.call("SCRIPT", "LOAD", "return 1 --" + letter * 400000)
             self.assertEqual(client.call("SCRIPT", "EXISTS", first, last), [0, 1])
             client.call("MULTI")
-            self.assertIn("let it give the other commands", answer(client, "EVAL", "return 1", 0))
+            self.assertIn("run the other commands", answer(client, "EVAL", "return 1", 0))
             self.assertIn("EXECABORT", answer(client, "EXEC"))
             script = ("EVAL", "return redis.call('incr', 'p')", 0)
             commands = [("SET", "p", 1), script, ("INCR", "p"), script, ("GET", "p")]
@@ -535,6 +535,6 @@ class ScriptTest(ClusterTest):
         os.kill(process, signal.SIGKILL)
         thread.join()
         leader.resume()
-        self.assertIn("was ended", replies[0])
+        self.assertIn("was terminated", replies[0])
         cluster.wait_ready()
         self.assertEqual(node.call("EVAL_RO", "return 1", 0), 1)

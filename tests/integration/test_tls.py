@@ -76,7 +76,7 @@ class ClientsTest(ClusterTest):
         with Client(self.node.port) as plain:
             plain.send("PING")
             self.assertEqual(plain.read_rest(), b"-ERR this port takes TLS connections only\r\n")
-        self.node.wait_for_log("connection closed over TLS.*does not speak TLS")
+        self.node.wait_for_log("connection closed because of a TLS error.*does not speak TLS")
 
         def distrust():
             with self.assertRaises(ConnectionLost):
@@ -128,7 +128,7 @@ class ClientsTest(ClusterTest):
         other = self.start_cluster(1, shards=1)
         with self.assertRaises((ssl.SSLError, ConnectionLost, ConnectionError)):
             Client(other[1].port, tls=trusting)
-        other[1].wait_for_log("connection closed over TLS.*the client speaks TLS")
+        other[1].wait_for_log("connection closed because of a TLS error.*the client speaks TLS")
         self.assertEqual(other[1].call("PING"), "PONG")
 
     @quick
@@ -229,7 +229,7 @@ class ClientsTest(ClusterTest):
                 each.sendall(hello)
             half_open.append(each)
             self.addCleanup(each.close)
-        self.node.wait_for_log("too many handshakes that are not done")
+        self.node.wait_for_log("too many incomplete handshakes")
 
         def closed():
             count = 0
@@ -246,7 +246,7 @@ class ClientsTest(ClusterTest):
         wait_for(lambda: closed() >= 150 - 64, "the oldest to be closed")
         self.assertEqual(self.node.call("PING"), "PONG")
         wait_for(lambda: closed() == 150, "the rest to be closed for their silence", 40)
-        self.node.wait_for_log("not done in time|TLS.*total=1[45][0-9]")
+        self.node.wait_for_log("handshake timed out|TLS.*total=1[45][0-9]")
         self.assertEqual(self.node.call("PING"), "PONG")
 
     @quick

@@ -70,7 +70,7 @@ function partAt(words, at) {
   const kind = upper(words[at]);
   const rule = RULES.get(kind);
   if (rule === undefined) {
-    throw refuse(`'${words[at].toString('utf8', 0, 64)}' is none of CHECK, EQUAL, GET, SET, SUM, DEL, EXPIRE and PERSIST`);
+    throw refuse(`'${words[at].toString('utf8', 0, 64)}' is not one of CHECK, EQUAL, GET, SET, SUM, DEL, EXPIRE and PERSIST`);
   }
   const wrong = () => refuse(`${kind} takes ${rule.syntax}`);
   if (words.length - at < rule.words) {

@@ -54,7 +54,7 @@ function rangeOf(words) {
   const [delimiter, pattern, from, to] = [...texts.values()];
   const prefix = words[1].toString('latin1');
   if ([prefix, delimiter, from, to].some((text) => text.length > KEY_MAX)) {
-    throw new Refusal('TOOBIG', `keys have ${KEY_MAX} bytes at most`);
+    throw new Refusal('TOOBIG', `a key must have at most ${KEY_MAX} bytes`);
   }
   return {
     prefix, delimiter, pattern, from: from < prefix ? prefix : from, to, isReverse: flags.REVERSE, hasValues: flags.VALUES,

@@ -100,7 +100,7 @@ bool api_fail_reply(struct exchange *exchange, struct slice text) {
     char line[1024];
     snprintf(line, sizeof line, "%.*s", (int)text.size, (const char *)text.data);
     if (reason_of(line) == REASON_PROJECT_EXISTS) {
-        return api_fail(exchange, 409, "EXISTS", "there is a project of this name already");
+        return api_fail(exchange, 409, "EXISTS", "a project with this name already exists");
     }
     return api_fail(exchange, status_of(code), code, "%.*s", (int)words.size,
                     words.size > 0 ? (const char *)words.data : "");
@@ -174,10 +174,10 @@ static bool take_pass(struct exchange *exchange, struct slice text) {
     *pass = (struct pass){.who = {.role = ROLE_NONE}};
     if (say == SESSION_IS_UNKNOWN && may_learn) {
         return api_fail(exchange, 503, "STALE",
-                        "this node has begun after the session, and has not heard from another one "
-                        "yet whether it has ended");
+                        "this node started after the session was created, and cannot yet confirm "
+                        "with its peers that it is still valid");
     }
-    return api_fail(exchange, 401, "NOAUTH", "the session is over: sign in");
+    return api_fail(exchange, 401, "NOAUTH", "the session has ended: sign in again");
 }
 
 static bool know(struct exchange *exchange) {
@@ -199,8 +199,8 @@ static bool know(struct exchange *exchange) {
 bool api_take(struct exchange *exchange, struct slice *reply) {
     if (!link_receive(&exchange->link, LINK_WAIT_MS, reply)) {
         return api_fail(exchange, 503, "BUSY",
-                        "this node serves no more connections now, or stops; whether a change was "
-                        "carried out is not known");
+                        "this node is stopping or at its connection limit; the change may or may "
+                        "not have been applied");
     }
     if (reply->data[0] == '-') {
         struct reply error = reply_next(reply);
@@ -380,9 +380,9 @@ static const struct api_route *find_route(struct exchange *exchange) {
     }
     if (is_there) {
         put_methods(exchange);
-        (void)api_fail(exchange, 405, "METHOD", "this path knows other methods");
+        (void)api_fail(exchange, 405, "METHOD", "this method is not allowed for this path");
     } else {
-        (void)api_fail(exchange, 404, "NOTFOUND", "there is nothing at this path of the API");
+        (void)api_fail(exchange, 404, "NOTFOUND", "no such API endpoint");
     }
     return NULL;
 }
@@ -438,7 +438,7 @@ bool api_is_service(struct exchange *exchange) {
     bool is_service =
         know(exchange) &&
         (exchange->pass.who.role != ROLE_NONE || exchange->login.size > 0 ||
-         api_fail(exchange, 401, "NOAUTH", "figures need the credential of service or admin")) &&
+         api_fail(exchange, 401, "NOAUTH", "metrics require the service or admin credential")) &&
         api_connect(exchange) && api_ask(exchange, 4, argv, &reply);
     forget(exchange);
     return is_service;

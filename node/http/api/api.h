@@ -93,10 +93,10 @@ const char *api_role_name(enum api_role role);
 extern const struct api_theme api_sessions, api_description, api_cluster, api_projects, api_keys,
     api_key, api_atomic, api_changes, api_files, api_history;
 
-#define API_PROJECT API_FIELD("project", TEXT, "its name; a token's holder need not name its own")
+#define API_PROJECT API_FIELD("project", TEXT, "project name; optional with a project token")
 #define API_IF_VERSION                                                                             \
     API_FIELD("if_version", NUMBER,                                                                \
-              "only while the key has this version; 0: only while there is no such key",           \
+              "apply only if the key has this version; 0: only if it does not exist",              \
               .most = INT64_MAX)
 
 /* --- what is asked: api_asked.c --- */

@@ -65,7 +65,7 @@ static bool check_name(struct exchange *exchange, bool is_member, struct slice n
         return true;
     }
     if (is_among(name, others)) {
-        return refuse(exchange, "'%.*s' stands in the %s of this request, not in the %s",
+        return refuse(exchange, "'%.*s' belongs in the %s of this request, not in the %s",
                       (int)name.size, (const char *)name.data, is_member ? "query" : "body",
                       is_member ? "body" : "query");
     }
@@ -79,10 +79,10 @@ static bool check_name(struct exchange *exchange, bool is_member, struct slice n
     const char *hint = nearest_hint(&nearest);
     if (hint[0] != '\0' || names->text[0] == '\0') {
         return refuse(exchange, "unknown %s '%.*s'%s", what, size, (const char *)name.data,
-                      hint[0] != '\0' ? hint : "; there are none here");
+                      hint[0] != '\0' ? hint : "; this request accepts none");
     }
-    return refuse(exchange, "unknown %s '%.*s'; there are: %s", what, size, (const char *)name.data,
-                  names->text);
+    return refuse(exchange, "unknown %s '%.*s'; expected one of: %s", what, size,
+                  (const char *)name.data, names->text);
 }
 
 static bool check_parameters(struct exchange *exchange) {
@@ -176,8 +176,9 @@ static bool take_place(struct exchange *exchange, struct api_value *value) {
         bytes[i / 2] = (uint8_t)(high * 16 + low); /* of no meaning in a bad one */
     }
     value->text.size /= 2;
-    return is_good || refuse(exchange, "the parameter %s takes what `next` of the page before said",
-                             value->field->name);
+    return is_good ||
+           refuse(exchange, "the parameter %s must be the `next` value of the previous page",
+                  value->field->name);
 }
 
 static bool take_number(const struct api_field *field, bool is_number, int64_t number,
@@ -197,11 +198,11 @@ static bool take_parameter(struct exchange *exchange, struct api_value *value) {
     if (field->type == API_NUMBER && value->is_given) {
         bool is_number = is_sound && number_parse_integer(value->text, &number);
         return take_number(field, is_number, number, &value->number) ||
-               refuse(exchange, "the parameter %s is no whole number from 0 to %" PRIu64,
+               refuse(exchange, "the parameter %s is not an integer from 0 to %" PRIu64,
                       field->name, field->most);
     }
     if (!is_sound) {
-        return refuse(exchange, "the parameter %s has a percent without two digits", field->name);
+        return refuse(exchange, "the parameter %s has an invalid percent escape", field->name);
     }
     if (field->is_needed && value->text.size == 0) {
         return refuse(exchange, "the parameter %s is missing or empty", field->name);
@@ -238,7 +239,7 @@ static bool take_text(struct exchange *exchange, struct slice object, struct api
     value->is_given = true;
     if (find_member(object, name, &raw)) {
         return (raw.data[0] == '"' && json_decode_string(raw, &value->bytes)) ||
-               refuse(exchange, "%s is no string", name);
+               refuse(exchange, "%s is not a string", name);
     }
     snprintf(other, sizeof other, "%s_base64", name);
     value->is_given = find_member(object, other, &raw);
@@ -248,7 +249,7 @@ static bool take_text(struct exchange *exchange, struct slice object, struct api
     bool is_good = raw.data[0] == '"' && json_decode_string(raw, &text) &&
                    base64_decode(buffer_slice(&text), &value->bytes);
     buffer_free(&text);
-    return is_good || refuse(exchange, "%s is no base64", other);
+    return is_good || refuse(exchange, "%s is not valid base64", other);
 }
 
 static bool take_members(struct exchange *exchange, struct slice object,
@@ -264,17 +265,16 @@ static bool take_raw(struct exchange *exchange, struct slice raw, struct api_val
     if (field->type == API_OBJECT) {
         return raw.data[0] == '{' ? check_members(exchange, raw, field->members) &&
                                         take_members(exchange, raw, field->members)
-                                  : refuse(exchange, "%s is no object", field->name);
+                                  : refuse(exchange, "%s is not an object", field->name);
     }
     bool is_number = json_decode_integer(raw, &number);
     if (!take_number(field, is_number, number, &value->number)) {
-        return field->may_be_negative
-                   ? refuse(exchange, "%s is no whole number of 64 bits", field->name)
-                   : refuse(exchange, "%s is no whole number from 0 to %" PRIu64, field->name,
-                            field->most);
+        return field->may_be_negative ? refuse(exchange, "%s is not a 64-bit integer", field->name)
+                                      : refuse(exchange, "%s is not an integer from 0 to %" PRIu64,
+                                               field->name, field->most);
     }
     return value->number >= field->least ||
-           refuse(exchange, "%s is at least %" PRIu64, field->name, field->least);
+           refuse(exchange, "%s must be at least %" PRIu64, field->name, field->least);
 }
 
 /* Its elements are looked at one by one: api_list_next(). */
@@ -292,15 +292,15 @@ static bool take_list(struct exchange *exchange, struct slice object, struct api
         return !field->is_needed || refuse(exchange, "%s is missing", field->name);
     }
     if (value->text.data[0] != '[') {
-        return refuse(exchange, "%s is no list", field->name);
+        return refuse(exchange, "%s is not an array", field->name);
     }
     struct json_cursor cursor = json_cursor_make(value->text, true);
     while (next_element(&cursor, &element)) {
         n++;
     }
     return (n >= field->least && n <= field->most) ||
-           refuse(exchange, "%s has %" PRIu64 " to %" PRIu64 " elements, not %" PRIu64, field->name,
-                  field->least, field->most, n);
+           refuse(exchange, "%s must have %" PRIu64 " to %" PRIu64 " elements, not %" PRIu64,
+                  field->name, field->least, field->most, n);
 }
 
 static bool take_member(struct exchange *exchange, struct slice object, struct api_value *value) {
@@ -400,14 +400,14 @@ static bool take_text_element(struct api_list *list, struct slice raw) {
     }
     buffer_free(&text);
     value->text = buffer_slice(&value->bytes);
-    return is_good ||
-           refuse(list->exchange, "this is no %s", list->list->is_base64 ? "base64" : "string");
+    return is_good || refuse(list->exchange, "this is not a valid %s",
+                             list->list->is_base64 ? "base64 string" : "string");
 }
 
 static bool take_object_element(struct api_list *list, struct slice raw) {
     const struct api_field *fields = list->list->field->members;
     bool is_good = raw.data[0] == '{' ? check_members(list->exchange, raw, fields)
-                                      : refuse(list->exchange, "this is no object");
+                                      : refuse(list->exchange, "this is not an object");
     for (unsigned i = 0; is_good && fields[i].name != NULL; i++) {
         list->values[i].field = &fields[i];
         list->values[i].number = fields[i].initial;
@@ -460,7 +460,7 @@ static bool take_object(struct exchange *exchange) {
     struct json_cursor cursor = json_cursor_make(exchange->body, true);
     json_skip_space(&cursor);
     return ((json_peek(&cursor) == '{' && json_is_value(exchange->body)) ||
-            refuse(exchange, "the body is no JSON object")) &&
+            refuse(exchange, "the body is not a JSON object")) &&
            check_members(exchange, exchange->body, route->members) &&
            take_members(exchange, exchange->body, route->members);
 }
@@ -484,12 +484,11 @@ bool api_take_asked(struct exchange *exchange) {
     add_values(exchange, route->members);
     if (has_condition(exchange->request) && !route->knows_tags) {
         return refuse(exchange,
-                      "If-Match and If-None-Match are not known here, but for changes of one key");
+                      "If-Match and If-None-Match are supported only for changes to a single key");
     }
     if (is_form(exchange->request->content_type)) {
-        return refuse(exchange,
-                      "the body is a form, as curl -F makes it; send what it holds alone, as "
-                      "with curl --data-binary @FILE");
+        return refuse(exchange, "the body is a form (curl -F), which is not supported; send the "
+                                "raw contents, as with curl --data-binary @FILE");
     }
     if (!check_parameters(exchange)) {
         return false;

@@ -148,7 +148,7 @@ static bool answer(struct exchange *exchange, struct slice reply) {
     struct reply first = reply_next(&reply);
     if (first.kind != REPLY_ARRAY) {
         return api_fail(exchange, 409, "CHANGED",
-                        "check %lld does not hold: read its key again; nothing was written",
+                        "check %lld failed: read its key again; nothing was written",
                         (long long)first.integer);
     }
     struct buffer *out = api_json(exchange);
@@ -173,8 +173,8 @@ static bool carry_out(struct exchange *exchange, const struct atomic_words *word
     mem_free(argv);
     if (!link_receive(&exchange->link, LINK_WAIT_MS, &reply)) {
         return api_fail(exchange, 503, "UNCERTAIN",
-                        "this node stops, or serves no more connections; whether all of it was "
-                        "written, or nothing, is not known");
+                        "this node is stopping or at its connection limit; the operation may or "
+                        "may not have been applied");
     }
     if (reply.data[0] == '-') {
         return refuse(exchange, reply_next(&reply).text, words->n_checks);
@@ -196,31 +196,34 @@ static bool write_atomic(struct exchange *exchange) {
 
 static const struct api_field check[] = {
     API_FIELD("key", TEXT, "the key", .is_needed = true),
-    API_FIELD("version", NUMBER, "that it has; 0: there is no such key", .most = INT64_MAX),
-    API_FIELD("value", TEXT, "or the value that it has"),
+    API_FIELD("version", NUMBER, "expected version; 0: the key must not exist", .most = INT64_MAX),
+    API_FIELD("value", TEXT, "expected value, instead of a version"),
     {.name = NULL}};
 static const struct api_field write_entry[] = {
     API_FIELD("key", TEXT, "the key", .is_needed = true),
-    API_FIELD("type", CHOICE, "what to do with it", .choices = WRITE_TYPES),
-    API_FIELD("value", TEXT, "of set: the new value"),
-    API_FIELD("number", NUMBER, "of sum: what is added, also below 0", .may_be_negative = true),
-    KEYS_TTL("of set and expire: time to live; null: for ever; left out: a key that is set keeps "
-             "its own",
-             .least = 1, .may_be_null = true),
+    API_FIELD("type", CHOICE, "the kind of write", .choices = WRITE_TYPES),
+    API_FIELD("value", TEXT, "for set: the new value"),
+    API_FIELD("number", NUMBER, "for sum: the increment, which may be negative",
+              .may_be_negative = true),
+    KEYS_TTL(
+        "for set and expire: time to live; null: no expiry; omitted: set keeps the current expiry",
+        .least = 1, .may_be_null = true),
     {.name = NULL}};
 static const struct api_field atomic_answer[] = {
-    API_FIELD("versions", NUMBERS, "of the keys, one for each write; 0: there is no such key now",
+    API_FIELD("versions", NUMBERS,
+              "the key's new version for each write; 0: the key no longer exists",
               .is_needed = true),
     {.name = NULL}};
 
 static const struct api_route routes[] = {
     {"POST", "/atomic", write_atomic, API_WRITER,
-     .help = "Checks and writes of several keys: all of them, or none", .answer = atomic_answer,
+     .help = "Checks and writes several keys atomically", .answer = atomic_answer,
      .query = {API_PROJECT},
-     .members = {API_FIELD("checks", LIST, "what has to hold", .members = check,
+     .members = {API_FIELD("checks", LIST, "conditions that must all be met", .members = check,
                            .most = LIMIT_ATOMIC_PARTS),
-                 API_FIELD("writes", LIST, "what happens then", .members = write_entry,
-                           .is_needed = true, .least = 1, .most = LIMIT_ATOMIC_PARTS)},
+                 API_FIELD("writes", LIST, "writes to apply if the checks pass",
+                           .members = write_entry, .is_needed = true, .least = 1,
+                           .most = LIMIT_ATOMIC_PARTS)},
      .body_max = KEYS_OBJECT_MAX},
 };
 

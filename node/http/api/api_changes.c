@@ -14,7 +14,7 @@ enum { SILENCE_MS = 15000 /* a watch tells its progress every few seconds */ };
 static bool take_last(struct exchange *exchange, uint64_t *index) {
     int64_t last = 0;
     if (!number_parse_integer(exchange->request->last_event_id, &last) || last < 0) {
-        return api_fail(exchange, 400, "ERR", "Last-Event-ID is no id of an event");
+        return api_fail(exchange, 400, "ERR", "Last-Event-ID is not a valid event ID");
     }
     *index = (uint64_t)(last - (last > 0));
     return true;
@@ -83,8 +83,8 @@ static bool become_stream(struct exchange *exchange) {
     name = name.size > 0 ? name : slice_make(who->project, who->project_size);
     return http_become_stream(exchange->connection, name) ||
            api_fail(exchange, 429, "BUSY",
-                    "as many streams as may be follow this project on this node; try "
-                    "again later, or another node");
+                    "this project has reached its limit of streams on this node; try again later "
+                    "or use another node");
 }
 
 /* The next event. A client that sends no more may still listen: what it is sent then tells. */
@@ -111,7 +111,7 @@ static bool follow_changes(struct exchange *exchange) {
     (void)reply_next(&reply);
     put_event(&out, reply_next(&reply).integer, slice_of("progress"), slice_of(""));
     if (is_gone) {
-        put_end(&out, slice_of("GONE some changes were missed: read the keys anew"));
+        put_end(&out, slice_of("GONE some changes were missed: reload the keys"));
     }
     exchange->reply.status = 200;
     exchange->reply.type = "text/event-stream";
@@ -129,12 +129,11 @@ static bool follow_changes(struct exchange *exchange) {
 
 static const struct api_route routes[] = {
     {"GET", "/changes", follow_changes, API_READER,
-     .help = "Follows the changes of keys: an event stream", .answer_type = "text/event-stream",
-     .query = {API_PROJECT, API_FIELD("prefix", TEXT, "how the keys begin"),
-               API_FIELD("from", NUMBER,
-                         "index from which on changes are told; left out: from now on",
+     .help = "Streams key changes as server-sent events", .answer_type = "text/event-stream",
+     .query = {API_PROJECT, API_FIELD("prefix", TEXT, "key prefix"),
+               API_FIELD("from", NUMBER, "index to resume from; omitted: start now",
                          .most = INT64_MAX),
-               API_FIELD("lastEventId", TEXT, "in the place of the header Last-Event-ID")}},
+               API_FIELD("lastEventId", TEXT, "alternative to the Last-Event-ID header")}},
 };
 
 const struct api_theme api_changes = API_THEME(routes);

@@ -403,7 +403,7 @@ static const struct api_field of_figures[] = {API_FIELD("", NUMBER, NULL, .may_b
 static const struct api_field of_node[] = {
     API_ALWAYS("id", API_NUMBER),
     API_FIELD("role", CHOICE, NULL, .choices = "voter reader", .is_needed = true),
-    API_FIELD("zone", TEXT, "if it names one", .is_needed = false),
+    API_FIELD("zone", TEXT, "present if configured", .is_needed = false),
     API_ALWAYS("address", API_TEXT),
     API_OR_NULL("url", API_TEXT),
     API_ALWAYS("up", API_FLAG),
@@ -413,20 +413,20 @@ static const struct api_field of_node[] = {
     API_FIELD("reason_codes", LIST, "the code of each reason", .is_needed = true),
     API_ALWAYS("version", API_TEXT),
     API_OR_NULL("requests_per_second", API_DECIMAL),
-    API_FIELD("errors_per_second", DECIMAL, "of these, answered with an error", .is_needed = true,
+    API_FIELD("errors_per_second", DECIMAL, "requests that returned an error", .is_needed = true,
               .may_be_null = true),
-    API_FIELD("unserved_per_second", DECIMAL, "of these, the cluster's fault", .is_needed = true,
-              .may_be_null = true),
+    API_FIELD("unserved_per_second", DECIMAL, "requests that failed because of the cluster",
+              .is_needed = true, .may_be_null = true),
     API_FIELD("certificates", LIST, NULL, .members = of_certificate, .is_needed = true),
     API_FIELD("leads", NUMBERS, "shards", .is_needed = true),
-    API_FIELD("figures", OBJECT, "when asked for", .members = of_figures),
-    API_FIELD("", NUMBER, "figures; null: not known", .may_be_null = true),
+    API_FIELD("figures", OBJECT, "present if requested", .members = of_figures),
+    API_FIELD("", NUMBER, "metrics; null: unknown", .may_be_null = true),
     {.name = NULL}};
 static const struct api_field of_replica[] = {
     API_ALWAYS("node", API_NUMBER),
     API_ALWAYS("role", API_TEXT),
     API_ALWAYS("votes", API_FLAG),
-    API_FIELD("copy", FLAG, "of shard 0, and stays without a vote", .is_needed = false),
+    API_FIELD("copy", FLAG, "a permanent non-voting replica of shard 0", .is_needed = false),
     API_OR_NULL("lag", API_NUMBER),
     {.name = NULL}};
 static const struct api_field of_shard[] = {
@@ -435,18 +435,20 @@ static const struct api_field of_shard[] = {
     API_ALWAYS("term", API_NUMBER),
     API_ALWAYS("keys", API_NUMBER),
     API_ALWAYS("used_bytes", API_NUMBER),
-    API_FIELD("replicas", LIST, "the nodes that have it", .members = of_replica, .is_needed = true),
+    API_FIELD("replicas", LIST, "the nodes that store the shard", .members = of_replica,
+              .is_needed = true),
     {.name = NULL}};
 static const struct api_field of_event[] = {
     API_ALWAYS("at_ms", API_NUMBER), API_ALWAYS("node", API_NUMBER), API_ALWAYS("level", API_TEXT),
     API_ALWAYS("event", API_TEXT),   API_ALWAYS("text", API_TEXT),   {.name = NULL}};
 static const struct api_field of_backups[] = {
-    API_FIELD("wanted", FLAG, "a schedule makes them, or tries to", .is_needed = true),
-    API_FIELD("newest_ms", NUMBER, "when the newest was begun, proved or not", .is_needed = true,
+    API_FIELD("wanted", FLAG, "whether backups are scheduled", .is_needed = true),
+    API_FIELD("newest_ms", NUMBER, "start of the newest backup, verified or not", .is_needed = true,
               .may_be_null = true),
-    API_FIELD("proved_ms", NUMBER, "when the newest proved one was begun", .is_needed = true,
+    API_FIELD("proved_ms", NUMBER, "start of the newest verified backup", .is_needed = true,
               .may_be_null = true),
-    API_FIELD("next_ms", NUMBER, "when one is due", .is_needed = true, .may_be_null = true),
+    API_FIELD("next_ms", NUMBER, "when the next backup is due", .is_needed = true,
+              .may_be_null = true),
     API_FIELD("archive_behind_ms", NUMBER, "null: there is no archive", .is_needed = true,
               .may_be_null = true),
     {.name = NULL}};
@@ -465,8 +467,8 @@ static const struct api_field answer[] = {
 
 static const struct api_route routes[] = {
     {"GET", "/cluster", get_cluster, API_SERVICE,
-     .help = "Nodes, shards, newest events, and problems, each with its cure",
-     .query = {API_FIELD("figures", FLAG, "also each node's figures, as INFO names them")},
+     .help = "Returns nodes, shards, recent events, and problems with their remedies",
+     .query = {API_FIELD("figures", FLAG, "include each node's metrics under their INFO names")},
      .answer = answer},
 };
 

@@ -208,12 +208,13 @@ static void put_parameter(struct buffer *out, const struct api_field *field, con
 
 static void put_parameters(struct buffer *out, const struct api_route *route) {
     static const struct api_field mark = API_FIELD(
-        "X-Invoke-KV", TEXT, "any value: pages of other sites cannot send it", .is_needed = true);
+        "X-Invoke-KV", TEXT, "any value; protects against cross-site requests", .is_needed = true);
     json_open(out, "parameters", '[');
-    static const struct api_field match = API_FIELD(
-        "If-Match", TEXT, "only while the key has a version that this names, or * any; else 412");
+    static const struct api_field match =
+        API_FIELD("If-Match", TEXT,
+                  "apply only if the key has one of these versions (* for any); otherwise 412");
     static const struct api_field none_match = API_FIELD(
-        "If-None-Match", TEXT, "to read: 304 while the key has this version; to write: * alone");
+        "If-None-Match", TEXT, "reads: 304 if the key has this version; writes: only * is allowed");
     bool is_read = strcmp(route->method, "GET") == 0;
     for (const struct api_field *field = route->query; field->name != NULL; field++) {
         put_parameter(out, field, "query");
@@ -326,11 +327,11 @@ static void put_components(struct buffer *out) {
     json_open(out, "components", '{');
     json_open(out, "securitySchemes", '{');
     put_scheme(out, "basic", "admin, service or a project, and its secret or token");
-    put_scheme(out, "bearer", "a session, as POST /session answers it");
+    put_scheme(out, "bearer", "a session token from POST /session");
     json_close(out, '}');
     json_open(out, "responses", '{');
     json_open(out, "Error", '{');
-    json_put_text(out, "description", "What is wrong; docs/api.md lists the codes");
+    json_put_text(out, "description", "An error; docs/api.md lists the codes");
     put_json_content(out, error, false);
     json_close(out, '}');
     json_close(out, '}');
@@ -370,8 +371,7 @@ static bool describe(struct exchange *exchange) {
 
 static const struct api_route routes[] = {
     {"GET", "/openapi.json", describe, API_ANYBODY,
-     .help = "These requests in the form of OpenAPI 3.1, with types, bounds and answers",
-     .answer_type = "application/json"},
+     .help = "Returns the OpenAPI 3.1 description of this API", .answer_type = "application/json"},
 };
 
 const struct api_theme api_description = API_THEME(routes);

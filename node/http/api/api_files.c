@@ -176,7 +176,7 @@ static bool fail_import(struct import *import, const char *words) {
         snprintf(stored, sizeof stored, "%" PRIu64 " keys of the file are stored", import->stored);
     }
     if (import->is_crowded) {
-        words = "too many large values are on their way, try again later";
+        words = "memory limit for large values reached; try again later";
     }
     return api_fail(import->exchange, import->is_crowded ? 429 : 400,
                     import->is_crowded ? "BUSY" : "ERR", "line %" PRIu64 ": %s; %s%s",
@@ -220,8 +220,8 @@ static bool fits(struct import *import, const struct entry *entry) {
     return !import->replaces ||
            (import->words <= REPLACE_WORDS && bytes <= import->exchange->http->max_value) ||
            api_fail(import->exchange, 413, "TOOBIG",
-                    "this is more than one transaction can replace; nothing was touched: merge it "
-                    "into an empty project");
+                    "the file is too large to replace in one transaction; nothing was touched: "
+                    "merge it into an empty project");
 }
 
 static bool store(struct import *import, const struct entry *entry) {
@@ -402,30 +402,30 @@ static const struct api_field import_answer[] = {
     API_ALWAYS("bytes", API_NUMBER),
     API_ALWAYS("stored", API_FLAG),
     API_FIELD("left_out_columns", LIST, NULL),
-    API_FIELD("converted", NUMBER, "values that held what JSON has no word for"),
+    API_FIELD("converted", NUMBER, "values with types that JSON lacks"),
     {.name = NULL}};
 
 static const struct api_route routes[] = {
-    {"GET", "/export", export_keys, API_READER, .help = "The keys of a project as a file",
+    {"GET", "/export", export_keys, API_READER, .help = "Exports a project's keys as a file",
      .answer_type = "*/*",
      .query = {API_PROJECT,
                {.name = "format",
                 .type = API_CHOICE,
                 .choices = "lines object csv", /* as export_forms */
-                .help = "form of the file"},
-               API_FIELD("prefix", TEXT, "how the keys begin")}},
+                .help = "file format"},
+               API_FIELD("prefix", TEXT, "key prefix")}},
     {"POST", "/import", import_keys, API_WRITER,
-     .help = "Sets the keys of a file, which is the body", .answer = import_answer,
+     .help = "Imports keys from the file in the request body", .answer = import_answer,
      .query = {API_PROJECT,
                API_FIELD("strategy", CHOICE, "merge: other keys stay; replace: they are deleted",
                          .choices = "merge replace"),
                {.name = "format",
                 .type = API_CHOICE,
                 .choices = "auto object lines csv copy sql mysql wrangler", /* as import_forms */
-                .help = "form of the file; auto: as it looks"},
-               API_FIELD("table", TEXT, "which of the file's tables"),
-               API_FIELD("encoding", TEXT, "of the file's text, such as latin1"),
-               API_FIELD("dry_run", FLAG, "reads the file, and changes nothing")},
+                .help = "file format; auto: detect it"},
+               API_FIELD("table", TEXT, "the table to read from an SQL dump"),
+               API_FIELD("encoding", TEXT, "character encoding, such as latin1"),
+               API_FIELD("dry_run", FLAG, "validate the file without changing anything")},
      .takes_bytes = true},
 };
 

@@ -337,9 +337,10 @@ static const struct api_field of_mark[] = {
               .choices = "started down up leads disk_full disk_has_room backup_failed "
                          "archive_failed level",
               .is_needed = true),
-    API_FIELD("text", TEXT, "version that started; why backups failed", .is_needed = true),
+    API_FIELD("text", TEXT, "the version that started, or why backups failed", .is_needed = true),
     API_FIELD("shards", NUMBERS,
-              "of leads: led by this node from then on; of more than 64, `text` has their number",
+              "for leads: the shards that the node began to lead; above 64 shards, `text` has "
+              "their count",
               .is_needed = true),
     {.name = NULL}};
 static const struct api_field answer[] = {
@@ -350,22 +351,22 @@ static const struct api_field answer[] = {
     {.name = NULL}};
 
 static const struct api_field of_operation[] = {
-    API_FIELD("id", NUMBER, "of this node's list", .is_needed = true),
+    API_FIELD("id", NUMBER, "ID in the node's slow log", .is_needed = true),
     API_ALWAYS("at_ms", API_NUMBER),
-    API_FIELD("node", NUMBER, "that the client talked to", .is_needed = true),
+    API_FIELD("node", NUMBER, "the node that the client was connected to", .is_needed = true),
     API_ALWAYS("project", API_TEXT),
     API_ALWAYS("duration_us", API_NUMBER),
-    API_FIELD("failed", FLAG, "it was answered with an error", .is_needed = true),
-    API_FIELD("client", TEXT, "its address", .is_needed = true),
-    API_FIELD("name", TEXT, "that the client gave itself", .is_needed = true),
-    API_FIELD("words", LIST, "the command; long ones are cut", .is_needed = true),
+    API_FIELD("failed", FLAG, "whether the reply was an error", .is_needed = true),
+    API_FIELD("client", TEXT, "the client's address", .is_needed = true),
+    API_FIELD("name", TEXT, "the name that the client set", .is_needed = true),
+    API_FIELD("words", LIST, "the command, truncated if long", .is_needed = true),
     {.name = NULL}};
 static const struct api_field slowlog_answer[] = {
     API_FIELD("operations", LIST, "the newest first", .members = of_operation, .is_needed = true),
     {.name = NULL}};
 static const struct api_field of_hot_key[] = {
     API_ALWAYS("key", API_TEXT),
-    API_FIELD("is_cut", FLAG, "the key is longer", .is_needed = true),
+    API_FIELD("is_cut", FLAG, "whether the key was truncated", .is_needed = true),
     API_ALWAYS("requests_per_second", API_DECIMAL),
     {.name = NULL}};
 static const struct api_field hot_keys_answer[] = {
@@ -379,7 +380,7 @@ static const struct api_field of_big_key[] = {API_ALWAYS("key", API_TEXT),
                                               {.name = NULL}};
 static const struct api_field big_keys_answer[] = {
     API_FIELD("keys", LIST, "the largest first", .members = of_big_key, .is_needed = true),
-    API_FIELD("seen", NUMBER, "keys that were looked at", .is_needed = true),
+    API_FIELD("seen", NUMBER, "number of keys examined", .is_needed = true),
     API_OR_NULL("next", API_PLACE),
     {.name = NULL}};
 
@@ -388,43 +389,45 @@ static const struct api_route routes[] = {
      .path = "/history",
      .handle = get_history,
      .role = API_SERVICE,
-     .help = "Figures of the last days, a point for each step, and what happened",
-     .query = {API_FIELD("node", NUMBER, "its id; 0: all", .most = UINT32_MAX),
+     .help = "Returns metrics and events of the last few days",
+     .query = {API_FIELD("node", NUMBER, "node ID; 0: all", .most = UINT32_MAX),
                API_FIELD("from", NUMBER, "Unix time in ms; 0: an hour before `to`",
                          .most = INT64_MAX),
                API_FIELD("to", NUMBER, "Unix time in ms; 0: now", .most = INT64_MAX),
-               API_FIELD("step", NUMBER, "at least so many ms from point to point",
+               API_FIELD("step", NUMBER, "minimum interval between points, in ms",
                          .most = INT64_MAX)},
      .answer = answer},
     {.method = "GET",
      .path = "/slowlog",
      .handle = get_slowlog,
      .role = API_READER,
-     .help = "The newest slow operations of a project, or of all",
-     .query = {API_PROJECT,
-               API_FIELD("limit", NUMBER, "operations at most", .most = 1000, .initial = 50)},
+     .help = "Lists recent slow operations of one or all projects",
+     .query = {API_PROJECT, API_FIELD("limit", NUMBER, "maximum number of operations", .most = 1000,
+                                      .initial = 50)},
      .answer = slowlog_answer},
     {.method = "DELETE",
      .path = "/slowlog",
      .handle = reset_slowlog,
      .role = API_WRITER,
-     .help = "Forgets the slow operations of a project",
+     .help = "Clears a project's slow log",
      .query = {API_PROJECT},
      .status = 204},
     {.method = "GET",
      .path = "/hotkeys",
      .handle = get_hot_keys,
      .role = API_READER,
-     .help = "The keys of a project that are asked most, from samples of the last minute",
-     .query = {API_PROJECT, API_FIELD("limit", NUMBER, "keys at most", .most = 32, .initial = 20)},
+     .help = "Lists a project's most requested keys, sampled over the last minute",
+     .query = {API_PROJECT,
+               API_FIELD("limit", NUMBER, "maximum number of keys", .most = 32, .initial = 20)},
      .answer = hot_keys_answer},
     {.method = "GET",
      .path = "/bigkeys",
      .handle = get_big_keys,
      .role = API_READER,
-     .help = "The largest keys of those that half a second is enough to look at",
-     .query = {API_PROJECT, API_FIELD("prefix", TEXT, "of the keys", .most = LIMIT_KEY_SIZE),
-               API_FIELD("after", PLACE, "`next` of the page before"),
-               API_FIELD("limit", NUMBER, "keys at most", .most = BIG_MAX, .initial = 20)},
+     .help = "Lists the largest keys found in a scan of half a second",
+     .query = {API_PROJECT, API_FIELD("prefix", TEXT, "key prefix", .most = LIMIT_KEY_SIZE),
+               API_FIELD("after", PLACE, "`next` from the previous page"),
+               API_FIELD("limit", NUMBER, "maximum number of keys", .most = BIG_MAX,
+                         .initial = 20)},
      .answer = big_keys_answer}};
 const struct api_theme api_history = API_THEME(routes);

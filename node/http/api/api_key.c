@@ -13,8 +13,8 @@ static bool refuse_changed(struct exchange *exchange, const struct key_change *c
     return api_fail(exchange, change->has_tags ? 412 : 409, "CHANGED",
                     change->must_exist ? "there is no such key"
                     : change->has_version && change->version == 0
-                        ? "there is such a key already"
-                        : "somebody else changed the key meanwhile: read it again");
+                        ? "the key already exists"
+                        : "another client changed the key: read it again");
 }
 
 /* --- reading ---------------------------------------------------------------------------------- */
@@ -116,7 +116,7 @@ static bool tell_key(struct exchange *exchange, struct slice key, struct key_fac
 static bool tell_value(struct exchange *exchange, struct slice key, struct key_facts *facts) {
     struct slice value = {0};
     if (!http_hold(exchange->connection, 2 * (uint64_t)facts->size)) {
-        return api_fail(exchange, 429, "BUSY", "too many large values are on their way");
+        return api_fail(exchange, 429, "BUSY", "memory limit for large values reached");
     }
     if (!read_key(exchange, key, &value, facts)) {
         return false;
@@ -215,20 +215,21 @@ static bool take_tags(struct exchange *exchange, struct key_change *change) {
     }
     if (change->has_version || (match.size > 0 && none_match.size > 0)) {
         return api_fail(exchange, 400, "ERR",
-                        "of If-Match, If-None-Match and if_version a change takes one");
+                        "use only one of If-Match, If-None-Match and if_version");
     }
     if (none_match.size > 0) {
         change->has_version = true;
         return tags_read(none_match) == TAGS_ANY ||
-               api_fail(exchange, 400, "ERR",
-                        "a change takes If-None-Match: *, for a key that must be new");
+               api_fail(
+                   exchange, 400, "ERR",
+                   "a write accepts only If-None-Match: *, which requires the key not to exist");
     }
     enum tags tags = tags_read(match);
     change->must_exist = tags == TAGS_ANY;
     if (tags != TAGS_LIST) {
         return tags == TAGS_ANY ||
                api_fail(exchange, 400, "ERR",
-                        "If-Match takes what the header ETag said, with its quotes, or *");
+                        "If-Match must be an ETag value, including its quotes, or *");
     }
     if (!key_look_at(exchange, change->key, &facts)) {
         return false;
@@ -238,7 +239,7 @@ static bool take_tags(struct exchange *exchange, struct key_change *change) {
     return (facts.version > 0 && tags_name(match, change->version, true)) ||
            api_fail(exchange, 412, "CHANGED", "the key has none of these versions%s",
                     memmem(match.data, match.size, "W/", 2) != NULL
-                        ? ", of which those with W/ never count for a change"
+                        ? "; weak tags (W/) never match for a write"
                         : "");
 }
 
@@ -352,29 +353,29 @@ static const struct api_field version_answer[] = {API_OR_NULL("version", API_NUM
 
 static const struct api_route routes[] = {
     {"GET", "/key", get_key, API_READER,
-     .help = "A key's value, size, version and time to live; values over 1 MiB are left out",
+     .help = "Returns a key's value, size, version and time to live; omits values over 1 MiB",
      .answer = key_answer, .query = {API_PROJECT, KEY}, .knows_tags = true},
     {"PUT", "/key", put_key_object, API_WRITER, .help = "Sets a key's value",
      .answer = version_answer, .query = {API_PROJECT, KEY},
      .members = {API_FIELD("value", TEXT, "the new value", .is_needed = true),
-                 KEYS_TTL("time to live; left out: the key keeps its own; null: for ever",
+                 KEYS_TTL("time to live; omitted: keep the current expiry; null: no expiry",
                           .least = 1, .may_be_null = true),
                  API_IF_VERSION},
      .knows_tags = true, .body_max = KEYS_OBJECT_MAX},
-    {"PATCH", "/key", patch_key, API_WRITER, .help = "Changes how long a key lives",
+    {"PATCH", "/key", patch_key, API_WRITER, .help = "Changes a key's time to live",
      .answer = key_answer, .query = {API_PROJECT, KEY},
-     .members = {KEYS_TTL("time to live; null: for ever", .least = 1, .is_needed = true,
+     .members = {KEYS_TTL("time to live; null: no expiry", .least = 1, .is_needed = true,
                           .may_be_null = true),
                  API_IF_VERSION},
      .knows_tags = true},
     {"DELETE", "/key", delete_key, API_WRITER, .help = "Deletes a key", .status = 204,
      .query = {API_PROJECT, KEY, API_IF_VERSION}, .knows_tags = true},
-    {"GET", "/value", get_value, API_READER, .help = "A key's value, its bytes as they are",
+    {"GET", "/value", get_value, API_READER, .help = "Returns a key's raw value",
      .answer_type = "application/octet-stream", .query = {API_PROJECT, KEY}, .knows_tags = true},
     {"PUT", "/value", put_value, API_WRITER, .help = "Sets a key's value to the bytes of the body",
      .answer = version_answer,
      .query = {API_PROJECT, KEY,
-               KEYS_TTL("time to live; left out: the key keeps its own; 0: for ever"),
+               KEYS_TTL("time to live; omitted: keep the current expiry; 0: no expiry"),
                API_IF_VERSION},
      .knows_tags = true, .takes_bytes = true},
 };

@@ -72,7 +72,7 @@ static bool browse(struct exchange *exchange, struct slice delimiter, bool has_k
 
 static bool hold(struct exchange *exchange, uint64_t size) {
     return size <= HOLD_FROM || http_hold(exchange->connection, size) ||
-           api_fail(exchange, 429, "BUSY", "too many values are on their way; try again later");
+           api_fail(exchange, 429, "BUSY", "memory limit for values reached; try again later");
 }
 
 static bool list_keys(struct exchange *exchange) {
@@ -203,8 +203,9 @@ static bool take_names(struct exchange *exchange, struct buffer *names) {
     while (api_list_next(&list)) {
         struct slice name = api_list_value(&list, NULL)->text;
         if (name.size == 0 || name.size > LIMIT_KEY_SIZE) {
-            list.is_bad = !api_fail(exchange, 413, "TOOBIG", "a key has 1 to %d bytes, not %zu",
-                                    LIMIT_KEY_SIZE, name.size);
+            list.is_bad =
+                !api_fail(exchange, 413, "TOOBIG", "a key must have 1 to %d bytes, not %zu",
+                          LIMIT_KEY_SIZE, name.size);
             break;
         }
         buffer_put_bytes(names, name);
@@ -363,9 +364,10 @@ static bool check_size(struct writing *writing, const struct key_change *change)
         change->value.size <= value_max) {
         return true;
     }
-    snprintf(error, sizeof error,
-             "TOOBIG a key has 1 to %d bytes, a value up to %llu (max_value), not %zu and %zu",
-             LIMIT_KEY_SIZE, (unsigned long long)value_max, change->key.size, change->value.size);
+    snprintf(
+        error, sizeof error,
+        "TOOBIG a key must have 1 to %d bytes, a value up to %llu (max_value), not %zu and %zu",
+        LIMIT_KEY_SIZE, (unsigned long long)value_max, change->key.size, change->value.size);
     fail_change(writing, change, slice_of(error));
     return false;
 }
@@ -404,7 +406,7 @@ static bool carry_out(struct writing *writing, unsigned n, struct slice *reply) 
             writing->error.size = 0;
             buffer_append_slice(
                 &writing->error,
-                slice_of("UNCERTAIN this node stops, or serves no more connections"));
+                slice_of("UNCERTAIN this node is stopping or at its connection limit"));
             return false;
         }
         if (reply->data[0] == '-' && writing->error.size == 0) {
@@ -485,15 +487,14 @@ static bool write_keys(struct exchange *exchange) {
 /* --- routes ----------------------------------------------------------------------------------- */
 
 #define OF_PAGE(limit_help)                                                                        \
-    API_PROJECT, API_FIELD("prefix", TEXT, "how the keys begin"),                                  \
+    API_PROJECT, API_FIELD("prefix", TEXT, "key prefix"),                                          \
         API_FIELD("match", TEXT, "pattern with * and ?", .is_needed = true, .least = 1),           \
-        API_FIELD("after", PLACE, "`next` of the answer before"),                                  \
+        API_FIELD("after", PLACE, "`next` from the previous response"),                            \
         API_FIELD("limit", NUMBER, limit_help, .most = PAGE_MAX, .initial = PAGE_MAX)
-#define NAMES                                                                                      \
-    API_FIELD("keys", LIST, "their names", .is_needed = true, .least = 1, .most = PAGE_MAX)
+#define NAMES API_FIELD("keys", LIST, "key names", .is_needed = true, .least = 1, .most = PAGE_MAX)
 #define NEXT API_FIELD("next", PLACE, NULL, .is_needed = true, .may_be_null = true)
 
-static const struct api_field entry_answer[] = {API_FIELD("prefix", TEXT, "of a folder"),
+static const struct api_field entry_answer[] = {API_FIELD("prefix", TEXT, "set for a folder"),
                                                 API_FIELD("key", TEXT, NULL),
                                                 API_FIELD("value", TEXT, "with `values`"),
                                                 KEYS_FACTS,
@@ -510,14 +511,15 @@ static const struct api_field named_answer[] = {API_ALWAYS("deleted", API_NUMBER
 
 static const struct api_field read_entry[] = {
     API_FIELD("key", TEXT, NULL, .is_needed = true),
-    API_FIELD("value", TEXT, "left out: over 1 MiB"),
+    API_FIELD("value", TEXT, "omitted if over 1 MiB"),
     API_FIELD("version", NUMBER, "0: there is no such key", .is_needed = true),
     API_FIELD("size", NUMBER, "bytes of the value"),
     API_FIELD("ttl_ms", NUMBER, NULL, .may_be_null = true),
     {.name = NULL}};
 static const struct api_field read_answer[] = {
     API_FIELD("entries", LIST, NULL, .members = read_entry, .is_needed = true),
-    API_FIELD("left", NUMBER, "so many of the last keys found no room: ask for them again",
+    API_FIELD("left", NUMBER,
+              "number of trailing keys that did not fit in the response; request them again",
               .is_needed = true),
     {.name = NULL}};
 
@@ -531,49 +533,48 @@ static const struct api_field written_answer[] = {
     API_ALWAYS("stored", API_NUMBER),
     API_FIELD("failed", LIST, "keys that are not stored, each with its reason",
               .members = failed_entry, .is_needed = true),
-    API_FIELD("left", NUMBER, "so many of the last entries were not tried: send them again",
+    API_FIELD("left", NUMBER, "number of trailing entries that were not attempted; send them again",
               .is_needed = true),
     {.name = NULL}};
 static const struct api_field written_entry[] = {
     API_FIELD("key", TEXT, "the key", .is_needed = true),
     API_FIELD("value", TEXT, "the new value", .is_needed = true),
-    KEYS_TTL("time to live; left out: the key keeps its own; null: for ever", .least = 1,
+    KEYS_TTL("time to live; omitted: keep the current expiry; null: no expiry", .least = 1,
              .may_be_null = true),
     API_IF_VERSION,
     {.name = NULL}};
 
 static const struct api_route routes[] = {
     {"GET", "/keys", list_keys, API_READER,
-     .help = "A page of keys in their order, as a tree where a delimiter is given",
+     .help = "Lists a page of keys in order, grouped into folders if a delimiter is given",
      .answer = keys_answer,
-     .query = {API_PROJECT, API_FIELD("prefix", TEXT, "how the keys begin"),
-               API_FIELD("delimiter", TEXT, "what ends the names of folders, such as :"),
+     .query = {API_PROJECT, API_FIELD("prefix", TEXT, "key prefix"),
+               API_FIELD("delimiter", TEXT, "folder separator, such as :"),
                API_FIELD("match", TEXT, "pattern with * and ?; then there are no folders"),
-               API_FIELD("folders_only", FLAG, "leaves out keys that are in no folder"),
-               API_FIELD("after", PLACE, "`next` of the page before"),
-               API_FIELD("limit", NUMBER, "entries of a page, which may have fewer",
-                         .most = PAGE_MAX, .initial = 100),
-               API_FIELD("values", FLAG, "with the keys' values; those over 1 MiB are left out")}},
+               API_FIELD("folders_only", FLAG, "omit keys that are not in a folder"),
+               API_FIELD("after", PLACE, "`next` from the previous page"),
+               API_FIELD("limit", NUMBER, "maximum entries per page", .most = PAGE_MAX,
+                         .initial = 100),
+               API_FIELD("values", FLAG, "include values of up to 1 MiB")}},
     {"PATCH", "/keys", patch_keys, API_WRITER,
-     .help = "Changes how long the next keys of those that match live, until `next` is null",
-     .answer = changed_answer, .query = {OF_PAGE("keys that one request changes at most")},
-     .members = {KEYS_TTL("time to live; null: for ever", .least = 1, .is_needed = true,
+     .help = "Changes the time to live of a batch of matching keys; repeat until `next` is null",
+     .answer = changed_answer, .query = {OF_PAGE("maximum keys to change per request")},
+     .members = {KEYS_TTL("time to live; null: no expiry", .least = 1, .is_needed = true,
                           .may_be_null = true)}},
     {"DELETE", "/keys", delete_keys, API_WRITER,
-     .help = "Deletes the next keys of those that match, until `next` is null",
-     .answer = deleted_answer, .query = {OF_PAGE("keys that one request deletes at most")}},
+     .help = "Deletes a batch of matching keys; repeat until `next` is null",
+     .answer = deleted_answer, .query = {OF_PAGE("maximum keys to delete per request")}},
     {"POST", "/keys/read", read_keys, API_READER,
-     .help = "Values, versions and times to live of up to 1,000 keys", .answer = read_answer,
-     .query = {API_PROJECT}, .members = {NAMES}, .body_max = NAMES_BYTES},
-    {"POST", "/keys/write", write_keys, API_WRITER,
-     .help = "Sets up to 1,000 keys, each for itself", .answer = written_answer,
-     .query = {API_PROJECT},
+     .help = "Returns values, versions and times to live of up to 1,000 keys",
+     .answer = read_answer, .query = {API_PROJECT}, .members = {NAMES}, .body_max = NAMES_BYTES},
+    {"POST", "/keys/write", write_keys, API_WRITER, .help = "Sets up to 1,000 keys independently",
+     .answer = written_answer, .query = {API_PROJECT},
      .members = {API_FIELD("entries", LIST, "keys with their values", .members = written_entry,
                            .is_needed = true, .least = 1, .most = PAGE_MAX)},
      .body_max = KEYS_OBJECT_MAX},
     {"POST", "/keys/delete", delete_named, API_WRITER,
-     .help = "Deletes up to 1,000 keys: all of them, or none", .answer = named_answer,
-     .query = {API_PROJECT}, .members = {NAMES}, .body_max = NAMES_BYTES},
+     .help = "Deletes up to 1,000 keys atomically", .answer = named_answer, .query = {API_PROJECT},
+     .members = {NAMES}, .body_max = NAMES_BYTES},
 };
 
 const struct api_theme api_keys = API_THEME(routes);

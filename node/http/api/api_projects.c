@@ -147,7 +147,7 @@ static bool put_found(struct exchange *exchange, const struct search *search) {
     for (uint64_t i = 0; i < n; i++) {
         struct slice reply;
         if (!link_receive(&exchange->link, LINK_WAIT_MS, &reply)) {
-            return api_fail(exchange, 503, "BUSY", "the node stops, or has too much to do");
+            return api_fail(exchange, 503, "BUSY", "the node is stopping or overloaded");
         }
         if (reply.data[0] != '-') {
             put_project(out, reply);
@@ -354,7 +354,7 @@ static bool revoke_token(struct exchange *exchange) {
 #define OF_TOKEN                                                                                   \
     API_FIELD("access", CHOICE, "what the token allows", .choices = "readwrite readonly",          \
               .is_needed = true),                                                                  \
-        API_FIELD("expires_ms", NUMBER, "how long it is good; null: until it is revoked",          \
+        API_FIELD("expires_ms", NUMBER, "token lifetime; null: until it is revoked",               \
                   .most = INT64_MAX, .may_be_null = true)
 
 static const struct api_field of_token[] = {OF_TOKEN, {.name = NULL}};
@@ -376,7 +376,7 @@ static const struct api_field projects_answer[] = {
     API_OR_NULL("next", API_TEXT),
     {.name = NULL}};
 static const struct api_field created_answer[] = {API_ALWAYS("name", API_TEXT),
-                                                  API_FIELD("id", TEXT, "of the token"),
+                                                  API_FIELD("id", TEXT, "token ID"),
                                                   API_FIELD("token", TEXT, NULL),
                                                   {.name = NULL}};
 static const struct api_field token_answer[] = {
@@ -394,34 +394,36 @@ static const struct api_field added_answer[] = {API_ALWAYS("project", API_TEXT),
 
 static const struct api_route routes[] = {
     {"GET", "/projects", list_projects, API_READER,
-     .help = "Projects by name; a token's holder sees its own", .answer = projects_answer,
-     .query = {API_FIELD("search", TEXT, "part of the name; capitals make no difference"),
-               API_FIELD("after", TEXT, "`next` of the page before"),
-               API_FIELD("limit", NUMBER, "projects of a page", .most = PAGE_MAX, .initial = 100)}},
+     .help = "Lists projects by name; a token sees only its own project", .answer = projects_answer,
+     .query = {API_FIELD("search", TEXT, "case-insensitive substring of the name"),
+               API_FIELD("after", TEXT, "`next` from the previous page"),
+               API_FIELD("limit", NUMBER, "maximum projects per page", .most = PAGE_MAX,
+                         .initial = 100)}},
     {"POST", "/projects", create_project, API_SERVICE,
-     .help = "Makes a project; the text of its token is shown this once", .status = 201,
+     .help = "Creates a project; its token is shown only once", .status = 201,
      .answer = created_answer,
-     .members = {API_FIELD("name", TEXT, "of the project", .is_needed = true, .least = 1),
-                 QUOTA("of keys and values; else default_quota of the configuration"),
-                 API_FIELD("token", OBJECT, "makes a first token", .may_be_null = true,
+     .members = {API_FIELD("name", TEXT, "project name", .is_needed = true, .least = 1),
+                 QUOTA("maximum size of keys and values; default: default_quota"),
+                 API_FIELD("token", OBJECT, "also create a token", .may_be_null = true,
                            .members = of_token)}},
     {"GET", "/project", get_project, API_READER,
-     .help = "A project's size, quota and rate of requests", .answer = project_answer,
-     .query = {API_FIELD("name", TEXT, "of the project; a token's holder need not tell")}},
+     .help = "Returns a project's size, quota and request rate", .answer = project_answer,
+     .query = {API_FIELD("name", TEXT, "project name; optional with a project token")}},
     {"PATCH", "/project", patch_project, API_ADMIN, .help = "Changes a project's quota",
      .answer = project_answer, .query = {NEEDED_NAME("name")},
-     .members = {QUOTA("of keys and values", .is_needed = true)}},
+     .members = {QUOTA("maximum size of keys and values", .is_needed = true)}},
     {"DELETE", "/project", delete_project, API_ADMIN,
      .help = "Deletes a project with all its keys and tokens", .status = 204,
      .query = {NEEDED_NAME("name")}},
-    {"GET", "/tokens", list_tokens, API_ADMIN, .help = "Tokens of a project, without their texts",
-     .answer = tokens_answer, .query = {NEEDED_NAME("project")}},
-    {"POST", "/tokens", add_token, API_ADMIN, .help = "Makes a token; its text is shown this once",
+    {"GET", "/tokens", list_tokens, API_ADMIN,
+     .help = "Lists a project's tokens without their secrets", .answer = tokens_answer,
+     .query = {NEEDED_NAME("project")}},
+    {"POST", "/tokens", add_token, API_ADMIN, .help = "Creates a token, which is shown only once",
      .status = 201, .answer = added_answer, .query = {NEEDED_NAME("project")},
      .members = {OF_TOKEN}},
     {"DELETE", "/tokens", revoke_token, API_ADMIN, .help = "Revokes a token", .status = 204,
      .query = {NEEDED_NAME("project"),
-               API_FIELD("id", TEXT, "of the token, as the list tells it", .is_needed = true)}},
+               API_FIELD("id", TEXT, "token ID from the token list", .is_needed = true)}},
 };
 
 const struct api_theme api_projects = API_THEME(routes);

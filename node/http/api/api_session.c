@@ -96,7 +96,7 @@ static bool begin(struct exchange *exchange) {
     pass->since_s = clock_wall_ms() / 1000;
     pass->until_s = pass->since_s + PASS_LASTS_S;
     return RAND_bytes(pass->id, sizeof pass->id) == 1 ||
-           api_fail(exchange, 503, "BUSY", "the system has no random numbers");
+           api_fail(exchange, 503, "BUSY", "cannot get random bytes");
 }
 
 static bool begin_session(struct exchange *exchange) {
@@ -143,7 +143,7 @@ static bool renew_session(struct exchange *exchange) {
         return api_fail(exchange, 400, "ERR", "there is no session to renew");
     }
     if (now_s >= pass->since_s + PASS_RENEWED_S) {
-        return api_fail(exchange, 401, "NOAUTH", "the session is over: sign in");
+        return api_fail(exchange, 401, "NOAUTH", "the session has ended: sign in again");
     }
     if (!is_valid(exchange)) {
         return false;
@@ -188,19 +188,20 @@ static const struct api_field session_answer[] = {
 
 static const struct api_route routes[] = {
     {"GET", "/session", get_session, API_ANYBODY,
-     .help = "Who asks, what that role may do, and where the other nodes serve the API",
+     .help = "Returns the caller's identity and role, and the API addresses of the other nodes",
      .answer = session_answer},
     {"POST", "/session", begin_session, API_ANYBODY,
-     .help = "Signs in: answers a session, which every node takes for ten minutes",
+     .help = "Signs in and returns a session that every node accepts for ten minutes",
      .members = {API_FIELD("user", TEXT, "admin, service or a project", .is_needed = true,
                            .least = 1, .missing = login_missing),
                  API_FIELD("secret", TEXT, "the user's secret, or a token of the project",
                            .is_needed = true, .missing = login_missing)},
      .takes_secrets = true, .answer = session_answer},
     {"DELETE", "/session", end_session, API_READER,
-     .help = "Ends the session: here at once, on other nodes within a second", .status = 204},
+     .help = "Ends the session immediately on this node, and within a second on the others",
+     .status = 204},
     {"POST", "/session/renew", renew_session, API_READER,
-     .help = "Another session, until 12 hours after the sign-in", .answer = session_answer},
+     .help = "Renews the session, for up to 12 hours after sign-in", .answer = session_answer},
 };
 
 const struct api_theme api_sessions = API_THEME(routes);

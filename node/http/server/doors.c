@@ -149,7 +149,7 @@ static enum door refuse_insecure(const struct doors *doors, char words[DOOR_WORD
         what = "set tls and its certificate (docs/security.md), or open it through "
                "`ssh -L 7301:127.0.0.1:7301 HOST`";
     }
-    snprintf(words, DOOR_WORDS, "from other hosts this needs authentication and TLS: %s", what);
+    snprintf(words, DOOR_WORDS, "remote access requires authentication and TLS: %s", what);
     return DOOR_INSECURE;
 }
 
@@ -162,16 +162,17 @@ enum door doors_try(const struct doors *doors, const struct visitor *visitor,
     }
     if (!knows_host(doors, host_of(request->host, &port))) {
         snprintf(words, DOOR_WORDS,
-                 "this node does not go by that name: use its address, a name of its `node` line, "
-                 "or one of its certificate");
+                 "unrecognized Host header: use the node's address, or a name from its `node` line "
+                 "or its certificate");
         return DOOR_HOST;
     }
     if (request->origin.data != NULL && !knows_origin(doors, request)) {
-        snprintf(words, DOOR_WORDS, "a page of another site asked; only this cluster's own may");
+        snprintf(words, DOOR_WORDS,
+                 "cross-origin requests are allowed only from this cluster's console");
         return DOOR_ORIGIN;
     }
     if (changes(request) && !request->has_mark) {
-        snprintf(words, DOOR_WORDS, "what changes something needs the header X-Invoke-KV: 1");
+        snprintf(words, DOOR_WORDS, "requests that change data require the header X-Invoke-KV: 1");
         return DOOR_MARK;
     }
     return DOOR_OPEN;

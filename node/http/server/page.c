@@ -57,7 +57,7 @@ void http_page_write_fixed(enum http_page page, struct http_reply *reply) {
         const char *text;
     } answers[] = {[HTTP_PAGE_LIVE] = {OK, "ok\n"},
                    [HTTP_PAGE_UNKNOWN] = {NOT_FOUND, "try /livez, /readyz or /metrics\n"},
-                   [HTTP_PAGE_NOT_ALLOWED] = {NOT_ALLOWED, "only GET is answered here\n"}};
+                   [HTTP_PAGE_NOT_ALLOWED] = {NOT_ALLOWED, "only GET is supported\n"}};
     ASSERT(page != HTTP_PAGE_READY && page != HTTP_PAGE_METRICS);
     reply->status = answers[page].status;
     reply->type = text_type;

@@ -132,13 +132,13 @@ static unsigned parse_version(struct slice version, struct http_request *request
     if (is_new || request->is_old) {
         return 0;
     }
-    *reason = "HTTP/1.1 and HTTP/1.0 are spoken here";
+    *reason = "only HTTP/1.1 and HTTP/1.0 are supported";
     return 505;
 }
 
 static unsigned parse_line(struct slice line, struct http_request *request, const char **reason) {
     struct slice target;
-    *reason = "the first line is no method, path and version";
+    *reason = "malformed request line";
     if (!cut(&line, ' ', &request->method) || !cut(&line, ' ', &target) ||
         !is_token(request->method) || target.size == 0 || target.data[0] != '/') {
         return 400;
@@ -236,16 +236,16 @@ static unsigned take_header(struct slice name, struct slice value, struct http_r
     for (size_t i = 0; i < sizeof texts / sizeof texts[0]; i++) {
         if (slice_equal_nocase(name, texts[i].name) && !take_text(value, texts[i].to) &&
             !texts[i].is_list) {
-            *reason = "a header stands there twice";
+            *reason = "duplicate header";
             return 400;
         }
     }
     if (slice_equal_nocase(name, "Content-Length") && !take_length(value, request)) {
-        *reason = "Content-Length is no number of bytes";
+        *reason = "invalid Content-Length";
         return 400;
     }
     if (slice_equal_nocase(name, "Transfer-Encoding")) {
-        *reason = "a body needs a Content-Length here";
+        *reason = "a request body requires Content-Length";
         return 411;
     }
     if (slice_equal_nocase(name, "Connection")) {
@@ -291,7 +291,7 @@ unsigned http_request_parse(struct slice head, struct http_request *request, con
     while (status == 0 && next_line(&head, request->is_bare, &line, &is_sound)) {
         struct slice name;
         if (!cut(&line, ':', &name) || !is_token(name) || !is_clean(line)) {
-            *reason = "a header is no name and value";
+            *reason = "malformed header";
             return 400;
         }
         status = take_header(name, trim(line), request, reason);

@@ -263,7 +263,7 @@ static bool ask_for_body(struct exchange *exchange) {
 /* Without a length there is no body: nobody means to store that. */
 static bool needs_length(struct exchange *exchange) {
     if (!exchange->request->has_length) {
-        exchange->http->api.refuse(exchange, 411, "ERR", "a body needs a Content-Length here");
+        exchange->http->api.refuse(exchange, 411, "ERR", "a request body requires Content-Length");
     }
     return exchange->request->has_length;
 }
@@ -302,7 +302,7 @@ bool http_take_body(struct exchange *exchange, uint64_t max) {
     }
     if (request->length > HEAD_SMALL && !http_hold(exchange->connection, request->length)) {
         exchange->http->api.refuse(exchange, 429, "BUSY",
-                                   "too many bodies are on their way; try again later");
+                                   "memory limit for request bodies reached; try again later");
         return false;
     }
     if (!ask_for_body(exchange)) {
@@ -310,7 +310,7 @@ bool http_take_body(struct exchange *exchange, uint64_t max) {
     }
     if (!receive_body(wire, request->length)) {
         exchange->http->api.refuse(exchange, 400, "ERR",
-                                   "the body ended too early, or came too slowly");
+                                   "the request body is truncated or timed out");
         return false;
     }
     exchange->body = slice_make(wire->input.data, (size_t)request->length);
@@ -429,7 +429,7 @@ static void answer_asset(struct exchange *exchange, const struct asset *asset) {
         return;
     }
     if (!http_accepts_gzip(request->accept_encoding)) {
-        refuse(exchange, 406, "these files are compressed: ask with Accept-Encoding: gzip");
+        refuse(exchange, 406, "these files are compressed: send Accept-Encoding: gzip");
         return;
     }
     reply->status = 200;
@@ -475,7 +475,7 @@ static void answer_guest(struct exchange *exchange, const struct asset *asset) {
         refuse(exchange, 400, "a line does not end in CR LF");
     } else if (!http_begin_request(exchange->connection)) {
         exchange->http->api.refuse(exchange, 429, "BUSY",
-                                   "this node answers as many requests as it can; try again");
+                                   "too many concurrent requests; try again");
     } else if (asset != NULL) {
         answer_asset(exchange, asset);
     } else {
@@ -491,7 +491,7 @@ static bool may_see(struct exchange *exchange, enum http_page page) {
         return true;
     }
     if (!visitor->has_tls) {
-        refuse(exchange, 403, "from other hosts this needs TLS: use https:// at the same port");
+        refuse(exchange, 403, "remote access requires TLS: use https:// at the same port");
         return false;
     }
     return page != HTTP_PAGE_METRICS || exchange->http->api.is_service(exchange);
@@ -537,7 +537,7 @@ static bool serve_one(struct http_connection *connection) {
                                 .http = connection->http,
                                 .request = &request,
                                 .link = {.fd = -1, .client_fd = -1}};
-    const char *reason = "the head of the request is too long";
+    const char *reason = "the request headers are too long";
     unsigned status;
     size_t size = receive_head(connection, &status);
     if (size == 0 && status == 0) {

@@ -60,7 +60,7 @@ TEST_WITH(a_node_that_catches_up_refuses_nothing_for_good, setup, session_fixtur
     t.status.is_level_unsure = true;
     feed("ATOMIC SUM n 1\r\n");
     assert_string_equal(sent(),
-                        "-NOLEADER this node has yet to hear the cluster's feature level\r\n");
+                        "-NOLEADER this node does not know the cluster's feature level yet\r\n");
     assert_int_equal(t.n_ops, 0);
 }
 

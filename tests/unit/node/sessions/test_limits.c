@@ -565,7 +565,7 @@ TEST(requests_per_second) {
 }
 
 #define PRESSED                                                                                    \
-    "-BUSY this node uses 900 MiB of memory, near to its ceiling of 1024 MiB (max_memory); try "   \
+    "-BUSY this node uses 900 MiB of memory, close to its limit of 1024 MiB (max_memory); try "    \
     "again later\r\n"
 
 TEST(refusals_under_pressure) {

@@ -440,7 +440,7 @@ TEST_WITH(consistency_is_set_and_told, setup, session_fixture_end) {
 TEST_WITH(consistency_refusals, setup, session_fixture_end) {
     const char *syntax = "-ERR syntax error\r\n";
     const char *range = "-ERR MAXSTALE takes 1 to 2147483647 milliseconds\r\n";
-    const char *token = "-BADTOKEN this is not a session token: take it as TOKEN answered it\r\n";
+    const char *token = "-BADTOKEN this is not a session token: pass the exact reply of TOKEN\r\n";
     assert_reply("CONSISTENCY STRONG\r\n", syntax);
     assert_reply("CONSISTENCY LINEARIZABLE x\r\n", syntax);
     assert_reply("CONSISTENCY EVENTUAL 100\r\n", syntax);

@@ -303,8 +303,9 @@ TEST_WITH(a_connection_knows_so_many_projects, setup_required, teardown) {
     unsigned at = t.n_ops;
     feed("AUTH more nonsense\r\n");
     complete_integer(at, COMMAND_ACCESS_READONLY);
-    assert_string_equal(sent(), "-TOOBIG this connection has shown tokens of 1024 projects, which "
-                                "is the limit; use another connection\r\n");
+    assert_string_equal(sent(),
+                        "-TOOBIG this connection has authenticated for 1024 projects, which "
+                        "is the limit; use another connection\r\n");
     authenticate("p7", 77);
     assert_reply("PROJECT USE p1023\r\n", "+OK\r\n");
     feed("GET k\r\n");

@@ -110,12 +110,12 @@ TEST_WITH(exec_says_what_became_of_it, setup, session_fixture_end) {
     feed("MULTI\r\nSET a 1\r\nPING\r\nEXEC\r\n");
     struct result results[] = {{.kind = RESULT_OK}, {.kind = RESULT_OK}};
     complete_with(1, results, 2);
-    assert_string_equal(sent(), "+OK\r\n+QUEUED\r\n+QUEUED\r\n-ERR the answer does not fit the "
+    assert_string_equal(sent(), "+OK\r\n+QUEUED\r\n+QUEUED\r\n-ERR the reply does not match the "
                                 "transaction\r\n");
     feed("MULTI\r\nSET a 1\r\nEXEC\r\n");
     complete(2, (struct result){.kind = RESULT_OK});
     assert_string_equal(sent(),
-                        "+OK\r\n+QUEUED\r\n-ERR the answer does not fit the transaction\r\n");
+                        "+OK\r\n+QUEUED\r\n-ERR the reply does not match the transaction\r\n");
 }
 
 TEST_WITH(reset_forgets_all_of_it, setup, session_fixture_end) {
@@ -192,11 +192,11 @@ TEST_WITH(a_watch_that_failed_aborts, setup, session_fixture_end) {
                                 "discarded because of previous errors.\r\n");
     feed("WATCH a\r\n");
     complete(1, (struct result){.kind = RESULT_OK});
-    assert_string_equal(sent(), "-ERR the leader answered no versions\r\n");
+    assert_string_equal(sent(), "-ERR the leader returned no versions\r\n");
     assert_reply("UNWATCH\r\n", "+OK\r\n");
     feed("WATCH a b\r\n");
     complete_versions(2, (uint64_t[]){7}, 1);
-    assert_string_equal(sent(), "-ERR the leader answered no versions\r\n");
+    assert_string_equal(sent(), "-ERR the leader returned no versions\r\n");
     assert_reply("UNWATCH\r\nMULTI\r\nEXEC\r\n", "+OK\r\n+OK\r\n*0\r\n");
 }
 

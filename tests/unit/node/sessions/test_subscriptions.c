@@ -231,8 +231,8 @@ TEST_WITH(setting_of_events, setup, teardown) {
     for (size_t i = 0; i < sizeof good / sizeof good[0]; i++) {
         assert_setting(good[i], "+OK ");
     }
-    assert_setting("KEAm", "new keys (n) and missed ones (m) are not told here");
-    assert_setting("En", "new keys (n) and missed ones (m) are not told here");
+    assert_setting("KEAm", "the event classes n (new key) and m (key miss) are not supported");
+    assert_setting("En", "the event classes n (new key) and m (key miss) are not supported");
     assert_setting("Eq", "Invalid event class character");
     assert_reply("CONFIG SET notify-keyspace-events\r\n",
                  "-ERR wrong number of arguments for 'config|set' command ");
@@ -307,7 +307,7 @@ TEST_WITH(watch, setup, teardown) {
                                 "*4 $5 event :6 $7 persist $6 user:2 "
                                 "*4 $5 event :6 $8 progress $0  ");
     assert_reply("WATCHKEYS b\r\n",
-                 "-ERR this connection is watching already; UNWATCHKEYS ends that ");
+                 "-ERR this connection is watching already; send UNWATCHKEYS first ");
     happen(MACHINE_EVENT_SET, "other");
     assert_reply("UNWATCHKEYS\r\n", "*3 $11 unwatchkeys $5 user: :7 ");
     assert_reply("UNWATCHKEYS\r\n", "*3 $11 unwatchkeys $-1 :0 ");
@@ -536,8 +536,8 @@ TEST_WITH(gap, setup, teardown) {
     happen(MACHINE_EVENT_SET, "a");
     assert_string_equal(sent(), ">3 $7 message $16 __keyspace@0__:a $3 set ");
     assert_reply("WATCHKEYS a FROM 49\r\n", "-GONE 50 is the oldest index to resume from here: the "
-                                            "history here does not reach back to the one "
-                                            "asked for; read the keys anew ");
+                                            "requested index is no longer in the "
+                                            "history; reload the keys ");
     assert_reply("WATCHKEYS a FROM 50\r\n",
                  ">3 $9 watchkeys $1 a :50 >4 $5 event :51 $3 set $1 a >4 $5 event :51 $8 progress "
                  "$0  ");
