@@ -307,7 +307,7 @@ enum error_code archive_writer_open(struct archive_writer *writer, struct store 
     snprintf(writer->dir, sizeof writer->dir, "%s", dir);
     do {
         if (RAND_bytes((uint8_t *)&writer->id, sizeof writer->id) != 1) {
-            return error_set(error, ERROR_IO, "the system gives no random bytes");
+            return error_set(error, ERROR_IO, "cannot get random bytes");
         }
         writer->id &= ~(uint32_t)WRITER_BITS;
     } while (writer->id == 0);

@@ -37,7 +37,7 @@ enum error_code backups_new_path(const char *cluster, int64_t now_ms, char path[
     struct tm parts;
     if (RAND_bytes(random, sizeof random) != 1 || gmtime_r(&now, &parts) == NULL ||
         strftime(when, sizeof when, "%Y%m%dT%H%M%SZ", &parts) != TIME_SIZE) {
-        return error_set(error, ERROR_IO, "the system gives no random bytes or no usable time");
+        return error_set(error, ERROR_IO, "cannot get random bytes or a valid system time");
     }
     snprintf(path, BACKUPS_PATH_SIZE, "%s%s/%s-%03d%05" PRIx32, folder, cluster, when,
              (int)(now_ms % 1000), bytes_get_u32(random) & 0xfffff);

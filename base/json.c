@@ -31,11 +31,11 @@ static enum json_status bad(struct json_cursor *cursor, const char *reason) {
 /* Where something else than `c` should stand. Quotes that a word processor or a programmer of other
  * languages would put there are no JSON's. */
 static enum json_status bad_text(struct json_cursor *cursor, uint8_t c, const char *reason) {
-    return bad(cursor, c == 0xE2 || c == '\'' ? "the quotes of JSON are \", no others" : reason);
+    return bad(cursor, c == 0xE2 || c == '\'' ? "JSON strings must use double quotes" : reason);
 }
 
 static enum json_status at_end(struct json_cursor *cursor) {
-    return cursor->is_whole ? bad(cursor, "it ends too early") : JSON_MORE;
+    return cursor->is_whole ? bad(cursor, "unexpected end of input") : JSON_MORE;
 }
 
 enum json_status json_expect(struct json_cursor *cursor, char wanted) {
@@ -335,7 +335,7 @@ static enum json_status skip_token(struct json_cursor *cursor, size_t *at, struc
     case EXPECT_COMMA_OR_END:
         (*at)++;
         *expected = in_object(nesting) ? EXPECT_KEY : EXPECT_VALUE;
-        return c == ',' ? JSON_OK : bad(cursor, "expected a comma, or the end of what is open");
+        return c == ',' ? JSON_OK : bad(cursor, "expected a comma or a closing bracket");
     case EXPECT_KEY:
     case EXPECT_KEY_OR_END:
         *expected = EXPECT_COLON;

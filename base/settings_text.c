@@ -67,7 +67,7 @@ enum error_code settings_text_decode(struct slice file, struct buffer *out, stru
         valid = decode_utf16(file, encoding, out);
     }
     if (!valid || (out->size > before && memchr(out->data + before, 0, out->size - before))) {
-        return error_set(error, ERROR_SYNTAX, "not a text; save it as UTF-8");
+        return error_set(error, ERROR_SYNTAX, "not a text file; save it as UTF-8");
     }
     return ERROR_NONE;
 }

@@ -141,7 +141,7 @@ static enum error_code use_key(struct tls_keys *keys, struct slice text, struct 
     bool fits = SSL_CTX_use_PrivateKey(keys->context, key) == 1 &&
                 SSL_CTX_check_private_key(keys->context) == 1;
     EVP_PKEY_free(key);
-    return fits ? ERROR_NONE : refuse(error, "the private key does not fit the certificate");
+    return fits ? ERROR_NONE : refuse(error, "the private key does not match the certificate");
 }
 
 static enum error_code use_authorities(struct tls_keys *keys, struct slice text,

@@ -161,7 +161,8 @@ static void break_with_openssl(struct tls_stream *stream) {
     stream->lacks_certificate =
         what == SSL_R_CERTIFICATE_VERIFY_FAILED || what == SSL_R_PEER_DID_NOT_RETURN_A_CERTIFICATE;
     if (stream->own_wire > TLS_OWN_WIRE_MAX) {
-        break_stream(stream, "the other side asks for answers without taking them");
+        break_stream(stream,
+                     "the other side keeps sending TLS requests without reading the replies");
     } else if (ERR_GET_REASON(code) == SSL_R_CERTIFICATE_VERIFY_FAILED && verified != X509_V_OK) {
         snprintf(stream->reason, sizeof stream->reason, "certificate refused: %s",
                  X509_verify_cert_error_string(verified));

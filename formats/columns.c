@@ -184,8 +184,8 @@ static bool find_ttl(struct columns *columns, const struct row *row, char reason
     }
     struct slice cell = settings_text_trim(row_cell(row, doubtful));
     snprintf(reason, COLUMNS_REASON,
-             "the column '%.*s' looks like an expiry, and does not tell its unit: name it ttl_ms, "
-             "with the milliseconds that are left, or take it out",
+             "the column '%.*s' looks like an expiry, but its unit is unknown: name it ttl_ms, "
+             "with the milliseconds that are left, or remove it",
              (int)(cell.size < 64 ? cell.size : 64), (const char *)cell.data);
     return false;
 }

@@ -45,7 +45,7 @@ static enum row_status read_quoted(struct slice text, bool is_whole, size_t *at,
         buffer_append(&row->text, start, end != NULL ? size : 0);
         *at += size + 1;
         if (end == NULL || (*at == text.size && !is_whole)) {
-            return is_whole ? bad(row, "a cell begins with a quote that nothing ends") : ROW_MORE;
+            return is_whole ? bad(row, "a quoted cell has no closing quote") : ROW_MORE;
         }
         if (*at == text.size || text.data[*at] != '"') {
             return ROW_OK;

@@ -46,7 +46,8 @@ static bool read_typed(struct slice raw, struct slice *type, struct slice *value
 }
 
 static bool put_bytes(struct deno *deno, struct slice raw) {
-    return field_decode_base64(raw, deno->out) || fail(deno, "bytes of Deno KV are no base64");
+    return field_decode_base64(raw, deno->out) ||
+           fail(deno, "a Deno KV byte array is not valid base64");
 }
 
 /* --- keys ------------------------------------------------------------------------------------- */
@@ -56,14 +57,13 @@ static bool put_part(struct deno *deno, struct slice type, struct slice raw) {
         return put_bytes(deno, raw);
     }
     if (raw.size == 0 || strchr("{[n", raw.data[0]) != NULL) {
-        return fail(deno, "a part of the key is no text, number or boolean");
+        return fail(deno, "a part of the key is not a string, number or boolean");
     }
     if (raw.data[0] != '"') {
         buffer_append_slice(deno->out, raw);
         return true;
     }
-    return json_decode_string(raw, deno->out) ||
-           fail(deno, "half of a surrogate pair is no character");
+    return json_decode_string(raw, deno->out) || fail(deno, "unpaired surrogate in a string");
 }
 
 bool deno_key_of_json(struct deno *deno, struct slice parts, bool *is_typed) {

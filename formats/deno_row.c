@@ -162,7 +162,7 @@ bool deno_key_of_row(struct deno *deno, struct slice packed) {
             buffer_put_u8(deno->out, ':');
         }
         if (!put_part(deno, &rest)) {
-            return fail(deno, "the key is none of Deno KV");
+            return fail(deno, "not a valid Deno KV key");
         }
     }
     return true;
@@ -190,7 +190,7 @@ struct v8 {
 static bool put_value(struct v8 *v8);
 
 static bool is_cut(struct v8 *v8) {
-    return fail(v8->deno, "a value of Deno KV ends too early");
+    return fail(v8->deno, "a Deno KV value is truncated");
 }
 
 static int peek(struct v8 *v8) {
@@ -293,7 +293,7 @@ static bool put_string(struct v8 *v8, int tag) {
     } else if (utf8_is_valid(bytes)) {
         buffer_append_slice(&text, bytes);
     } else {
-        return fail(v8->deno, "a text of Deno KV is not UTF-8");
+        return fail(v8->deno, "a Deno KV string is not UTF-8");
     }
     json_append_string(v8->out, buffer_slice(&text));
     buffer_free(&text);
@@ -303,7 +303,7 @@ static bool put_string(struct v8 *v8, int tag) {
 static bool put_tagged_string(struct v8 *v8) {
     int tag = peek(v8);
     if (tag != '"' && tag != 'c' && tag != 'S') {
-        return fail(v8->deno, "a value of Deno KV has no text where one belongs");
+        return fail(v8->deno, "expected a string in a Deno KV value");
     }
     pass(v8);
     return put_string(v8, tag);
@@ -628,7 +628,7 @@ static bool put_again(struct v8 *v8) {
         return false;
     }
     if (i >= v8->told.size / sizeof(struct told) || told_at(v8, i)->end == 0) {
-        return fail(v8->deno, "a value of Deno KV refers to itself, for which JSON has no form");
+        return fail(v8->deno, "a Deno KV value refers to itself, which JSON cannot represent");
     }
     struct told told = *told_at(v8, i);
     if (peek(v8) == 'V') {
@@ -724,7 +724,7 @@ static bool put_by_tag(struct v8 *v8, int tag) {
         return put_boxed(v8, tag);
     default:
         return fail(v8->deno,
-                    "a value of Deno KV holds what JSON has no form for, such as an Error");
+                    "a Deno KV value contains a type that JSON cannot represent, such as an Error");
     }
 }
 
@@ -763,7 +763,7 @@ static bool read_v8(struct deno *deno, struct slice value) {
     struct slice tag;
     if (peek(&v8) != 0xFF || !take(&v8, 1, &tag) || !take_number(&v8, &v8.version) ||
         v8.version < VERSION_LEAST || v8.version > VERSION_MOST) {
-        return fail(deno, "a value is none of Deno KV, or of a later release");
+        return fail(deno, "the value is not in a supported Deno KV format");
     }
     bool is_good = put_value(&v8);
     if (is_good) {
@@ -783,5 +783,5 @@ bool deno_value_of_row(struct deno *deno, struct slice value, int64_t encoding) 
         return true;
     }
     buffer_append_slice(deno->out, value);
-    return encoding == BYTES || fail(deno, "v_encoding is none of Deno KV");
+    return encoding == BYTES || fail(deno, "unknown Deno KV v_encoding");
 }

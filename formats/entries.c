@@ -78,13 +78,13 @@ static enum error_code finish_entry(struct entries *entries, struct entry *entry
     entries->window.resume = RESUME_NEXT_ENTRY;
     if (entry->key.size == 0 || entry->key.size > LIMIT_KEY_SIZE) {
         return error_set(error, ERROR_TOOBIG,
-                         "line %" PRIu64 ": a key has 1 to %d bytes, this one %zu",
+                         "line %" PRIu64 ": a key must have 1 to %d bytes, not %zu",
                          entries->window.line, LIMIT_KEY_SIZE, entry->key.size);
     }
     if (entry->value.size > LIMIT_VALUE_SIZE_MAX) {
         return error_set(error, ERROR_TOOBIG,
-                         "line %" PRIu64 ": the value of %s has %zu bytes, "
-                         "more than any server takes",
+                         "line %" PRIu64
+                         ": the value of %s has %zu bytes, more than any server accepts",
                          entries->window.line, entries_label(entry->key, label), entry->value.size);
     }
     entries->window.resume = RESUME_NEVER;
@@ -111,7 +111,7 @@ static enum json_status scan_member(struct entries *entries, struct json_cursor 
     }
     entries->key.size = 0;
     if (!json_decode_string(key, &entries->key)) {
-        cursor->reason = "a key holds half of a surrogate pair, which is no character";
+        cursor->reason = "a key contains an unpaired surrogate";
         return JSON_BAD;
     }
     entry->key = buffer_slice(&entries->key);
@@ -187,9 +187,9 @@ static enum error_code end_object(struct entries *entries, struct error *error) 
     if (code == ERROR_NONE && c >= 0) {
         return refuse(
             entries,
-            has_words ? "more JSON follows; import what each call printed by itself"
-                      : "something follows the object; for one object in each line say --format "
-                        "lines",
+            has_words
+                ? "more JSON follows; import the output of each call separately"
+                : "something follows the object; for one object in each line use --format lines",
             error);
     }
     entries->is_done = true;
@@ -267,7 +267,7 @@ static const char *take_text(struct slice raw, bool is_base64, struct buffer *ou
         return "key and value are strings; for any JSON as a value use the object form";
     }
     if (!is_base64) {
-        return json_decode_string(raw, out) ? NULL : "half of a surrogate pair is no character";
+        return json_decode_string(raw, out) ? NULL : "unpaired surrogate in a string";
     }
     return field_decode_base64(raw, out) ? NULL : "malformed base64";
 }
@@ -330,7 +330,7 @@ static const char *take_foreign(struct entries *entries, struct line *line, stru
 
 static const char *take_member(struct entries *entries, struct line *line, struct slice name,
                                struct slice value) {
-    static const char twice[] = "a member comes twice";
+    static const char twice[] = "duplicate member";
     bool is_known;
     /* Tools that treat the lines as a table fill absent members with null. A null "value" is kept
      * until value_base64 replaces it, because it is a valid value of Deno KV. */
@@ -430,11 +430,11 @@ static const char *read_line(struct entries *entries, struct slice text, struct 
     }
     json_skip_space(&cursor);
     if (cursor.at != text.size) {
-        return "something follows the object; each stands in a line of its own";
+        return "something follows the object; each object must be on its own line";
     }
     bool has_any = line->has_key || line->has_value || line->ttl_ms > 0;
     if (line->kind != LINE_ENTRY) {
-        return has_any ? "this member stands alone in its line" : NULL;
+        return has_any ? "this member must be alone on its line" : NULL;
     }
     if (!line->has_key || !line->has_value) {
         return "a key or a value is missing";
@@ -448,7 +448,7 @@ static enum error_code end_lines(struct entries *entries, const struct line *lin
     if (line->number < 0 || (uint64_t)line->number != entries->count + entries->n_refused) {
         return error_set(error, ERROR_INVALID,
                          "line %" PRIu64 ": the file says that it has %" PRId64
-                         " keys, but %" PRIu64 " came: a part of it is missing",
+                         " keys, but %" PRIu64 " were found: a part of it is missing",
                          entries->window.line, line->number, entries->count + entries->n_refused);
     }
     entries->is_done = true;
@@ -466,8 +466,7 @@ static enum error_code take_line(struct entries *entries, const struct line *lin
                           "written by a newer release, in a form that this one cannot read", error);
         }
         if (entries->count > 0 || entries->has_header) {
-            return refuse(entries, "a first line in the middle: were two files put together?",
-                          error);
+            return refuse(entries, "unexpected header line: were two files concatenated?", error);
         }
         entries->has_header = true;
         break;
@@ -492,7 +491,7 @@ static enum error_code expect_nothing(struct entries *entries, struct error *err
     int c;
     enum error_code code = skip_space(entries, &c, error);
     if (code == ERROR_NONE && c >= 0) {
-        return refuse(entries, "something follows the last line: were two files put together?",
+        return refuse(entries, "something follows the last line: were two files concatenated?",
                       error);
     }
     return code;
@@ -551,7 +550,7 @@ static enum error_code read_element(struct entries *entries, struct entry *entry
         const char *reason = read_line(entries, text, &line);
         if (reason != NULL || line.kind != LINE_ENTRY) {
             return refuse_entry(entries, cursor.at,
-                                reason != NULL ? reason : "this is no key and value", error);
+                                reason != NULL ? reason : "expected a key and a value", error);
         }
         return take_line(entries, &line, cursor.at, entry, found, error);
     }
@@ -682,8 +681,7 @@ static enum error_code detect(struct entries *entries, struct error *error) {
         return is_deno ? ERROR_NONE
                        : refuse(entries,
                                 "is this an entry, or an object with the keys 'key' and 'value'? "
-                                "Say --format "
-                                "lines or --format object",
+                                "Use --format lines or --format object",
                                 error);
     }
     if (entries->form == ENTRIES_OBJECT && c >= 0 &&
@@ -700,7 +698,7 @@ static enum error_code detect(struct entries *entries, struct error *error) {
                ? ERROR_NONE
                : refuse(entries,
                         "expected JSON, or a table whose first row is key,value; for a table "
-                        "without it say --format csv",
+                        "without it use --format csv",
                         error);
 }
 

@@ -67,9 +67,8 @@ const char *wrangler_take_value(struct entries *entries, struct entry *entry, bo
             bool is_value = slice_equal(name, slice_of("\"value\""));
             bool is_metadata = slice_equal(name, slice_of("\"metadata\""));
             if (!is_value && !is_metadata) {
-                return "this is nothing that `wrangler kv bulk get` prints; for any JSON as a "
-                       "value "
-                       "say --format object";
+                return "this is not output of `wrangler kv bulk get`; for any JSON as a value use "
+                       "--format object";
             }
             raw = is_value ? member : raw;
             if (is_metadata && !slice_equal(member, slice_of("null"))) {
@@ -85,7 +84,7 @@ const char *wrangler_take_value(struct entries *entries, struct entry *entry, bo
     if (raw.data[0] != '"') {
         buffer_append_slice(&entries->value, raw); /* --type json */
     } else if (!json_decode_string(raw, &entries->value)) {
-        return "half of a surrogate pair is no character";
+        return "unpaired surrogate in a string";
     }
     entries->n_lossy += memmem(raw.data, raw.size, "\xEF\xBF\xBD", 3) != NULL;
     entry->value = buffer_slice(&entries->value);

@@ -67,7 +67,7 @@ static enum row_status note_found(struct reading *reading, const struct table_na
     struct sql_dump *dump = reading->dump;
     if (dump->found && !slice_equal(buffer_slice(&dump->database), buffer_slice(&name->database))) {
         return sql_bad(&reading->text, "the dump has a table of this name in another database as "
-                                       "well; say --table DATABASE.TABLE");
+                                       "well; use --table DATABASE.TABLE");
     }
     if (!dump->found) {
         buffer_append_slice(&dump->database, buffer_slice(&name->database));
@@ -228,7 +228,7 @@ static enum row_status take_values_word(struct sql_text *text) {
     }
     return text->text.size - start < LONGEST && !text->is_whole
                ? ROW_MORE
-               : sql_bad(text, "a statement that dumps do not have");
+               : sql_bad(text, "unsupported SQL statement");
 }
 
 static enum row_status read_insert(struct reading *reading) {

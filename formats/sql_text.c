@@ -258,7 +258,7 @@ static enum sql_strings judge(struct slice raw, bool has_quote) {
 static enum row_status check_escapes(struct sql_text *text, struct slice raw) {
     for (size_t i = 0; i + 1 < raw.size; i++) {
         if (raw.data[i] == '\\' && raw.data[++i] != '\\' && raw.data[i] != '\'') {
-            return sql_bad(text, "an escape in E'' that dumps do not have");
+            return sql_bad(text, "unsupported escape in an E'' string");
         }
     }
     return ROW_OK;
@@ -274,8 +274,8 @@ static enum row_status judge_string(struct sql_text *text, size_t start, struct 
     }
     if (found == SQL_STRINGS_UNKNOWN && !writer->is_plain_else) {
         text->at = start;
-        return sql_bad(text, "a backslash, which MySQL reads in another way than others; say "
-                             "--format mysql if it wrote this, else --format sql");
+        return sql_bad(text, "a backslash is ambiguous; use --format mysql if MySQL wrote this "
+                             "dump, or else --format sql");
     }
     if (found != SQL_STRINGS_UNKNOWN) {
         writer->strings = found;

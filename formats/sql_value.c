@@ -9,7 +9,7 @@ static enum row_status put_hex(struct sql_text *text, struct slice digits, struc
         int high = number_hex_digit(digits.data[i]);
         int low = i + 1 < digits.size ? number_hex_digit(digits.data[i + 1]) : -1;
         if (high < 0 || low < 0) {
-            return sql_bad(text, "bytes in hexadecimal that are none");
+            return sql_bad(text, "invalid hexadecimal bytes");
         }
         buffer_put_u8(out, (uint8_t)(high << 4 | low));
     }
@@ -50,7 +50,7 @@ static enum row_status take_bare(struct sql_text *text, struct buffer *out, bool
     *is_null = slice_equal_nocase(word, "NULL") || slice_equal_nocase(word, "DEFAULT");
     if ((!*is_null && !is_number && !is_value_word(word)) ||
         (c != ',' && c != ')' && !isspace(c))) {
-        return sql_bad(text, "a value that is no text, number or NULL; for SQLite use instead: "
+        return sql_bad(text, "a value is not a string, number or NULL; for SQLite use instead: "
                              "sqlite3 -json FILE 'SELECT key, value FROM keyv'");
     }
     if (is_hex) {

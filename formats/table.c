@@ -38,7 +38,7 @@ static enum error_code take_order(struct table *table, const struct window *wind
     }
     return window_refuse(window,
                          "expected two columns, key and value, or a first row with these names; "
-                         "remove what stands above or beside the table",
+                         "remove any text above or beside the table",
                          error);
 }
 
@@ -166,7 +166,7 @@ static enum error_code take_row(struct table *table, const struct window *window
     }
     if (has_stray_blanks(table)) {
         return window_refuse(window,
-                             "blanks around a key or before a value; remove them, or put the cell "
+                             "spaces around a key or before a value; remove them, or put the cell "
                              "in quotes if they belong to it",
                              error);
     }
@@ -197,8 +197,8 @@ static enum error_code look_at(struct table *table, const struct window *window,
                                enum sql_names names, bool *is_entry, struct error *error) {
     bool is_first = !table->has_begun;
     if (are_late_names(table)) {
-        return window_refuse(
-            window, "the names of the columns come here: remove what stands above them", error);
+        return window_refuse(window, "the header row must come first: remove the lines above it",
+                             error);
     }
     bool are_names = names == SQL_IS_NAMES ||
                      (is_first && (table->form != TABLE_SQL || names == SQL_IS_CREATED) &&
@@ -231,9 +231,8 @@ static enum row_status find_separator(struct table *table, struct slice text, bo
     }
     table->separator = csv_separator(text);
     if (table->separator == 0) {
-        table->row.reason =
-            "which sign separates the columns? Put a row key,value above them, with "
-            "that sign for the comma";
+        table->row.reason = "cannot detect the column separator; add a header row key,value that "
+                            "uses the file's separator";
         return ROW_BAD;
     }
     return ROW_OK;

@@ -97,8 +97,9 @@ static enum error_code start(struct text_input *input) {
 static enum error_code refuse_byte(struct text_input *input) {
     unsigned byte = input->raw.data[0];
     if (input->converts) {
-        return error_set(&input->error, ERROR_INVALID, "line %" PRIu64 ": the byte 0x%02X is no %s",
-                         input->line, byte, input->encoding != NULL ? input->encoding : "UTF-16");
+        return error_set(&input->error, ERROR_INVALID,
+                         "line %" PRIu64 ": the byte 0x%02X is not valid %s", input->line, byte,
+                         input->encoding != NULL ? input->encoding : "UTF-16");
     }
     return error_set(&input->error, ERROR_INVALID,
                      "line %" PRIu64 ": the byte 0x%02X is not UTF-8. Save the file as UTF-8, or "

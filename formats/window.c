@@ -81,7 +81,7 @@ enum error_code window_more(struct window *window, struct error *error) {
     while (wanted > 0 && !window->ended) {
         ssize_t n = window->read(window->data, bytes->data + bytes->size, wanted);
         if (n < 0) {
-            return error_set(error, ERROR_IO, "cannot read on behind line %" PRIu64, window->line);
+            return error_set(error, ERROR_IO, "cannot read past line %" PRIu64, window->line);
         }
         window->ended = n == 0;
         bytes->size += (size_t)n;

@@ -64,7 +64,7 @@ enum error_code archive_next_entry(struct reader *entries, struct archive_entry 
     uint32_t crc = reader_u32(entries);
     entry->payload = reader_take(entries, size);
     if (entries->failed) {
-        return error_set(error, ERROR_CORRUPT, "an archived entry is cut off");
+        return error_set(error, ERROR_CORRUPT, "an archived entry is truncated");
     }
     if (crc32c(crc32c(0, checked.data, checked.size), entry->payload.data, size) != crc) {
         return error_set(error, ERROR_CORRUPT, "an archived entry is damaged");
@@ -119,16 +119,17 @@ static enum error_code read_head(struct reader *reader, struct archive_file *fil
     struct slice begin = reader_take(reader, MAGIC_SIZE);
     memset(file, 0, sizeof *file);
     if (reader->failed || memcmp(begin.data, magic, MAGIC_SIZE - 1) != 0) {
-        return damaged(error, "it does not begin as archived entries do");
+        return damaged(error, "it has no archive signature");
     }
     if (memcmp(begin.data, magic, MAGIC_SIZE) != 0) {
-        return error_set(error, ERROR_VERSION, "a newer release wrote this file: use that one");
+        return error_set(error, ERROR_VERSION,
+                         "a newer release wrote this file: use that release to read it");
     }
     file->cluster_id = reader_u64(reader);
     file->number = reader_u64(reader);
     file->n_shards = reader_u32(reader);
     if (reader->failed || file->n_shards == 0 || file->n_shards > LIMIT_SHARDS) {
-        return damaged(error, "it has no good number of shards");
+        return damaged(error, "its shard count is invalid");
     }
     bool is_sound = true;
     for (unsigned i = 0; i < file->n_shards; i++) {
@@ -143,7 +144,7 @@ static enum error_code read_head(struct reader *reader, struct archive_file *fil
     size_t size = all.size - reader->rest.size;
     uint32_t crc = reader_u32(reader);
     if (reader->failed || crc != crc32c(0, all.data, size) || !is_sound) {
-        return damaged(error, "its head is wrong");
+        return damaged(error, "its header is invalid");
     }
     return ERROR_NONE;
 }
@@ -161,6 +162,7 @@ enum error_code archive_read(struct slice bytes, struct archive_file *file, stru
         struct archive_part *part = &file->parts[i];
         part->entries = reader_take(&reader, part->size);
     }
-    return code == ERROR_NONE && !reader_done(&reader) ? damaged(error, "it has another size")
-                                                       : code;
+    return code == ERROR_NONE && !reader_done(&reader)
+               ? damaged(error, "its size does not match its header")
+               : code;
 }

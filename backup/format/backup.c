@@ -186,7 +186,7 @@ static enum error_code parse_shards(struct slice list, struct backup_manifest *m
         json_skip_space(&cursor);
         if (manifest->n_shards == LIMIT_SHARDS || json_skip_value(&cursor, &object) != JSON_OK ||
             !parse_shard(object, manifest->n_shards, &manifest->shards[manifest->n_shards])) {
-            return bad(error, "a shard is not described well");
+            return bad(error, "a shard's entry is invalid");
         }
         manifest->n_shards++;
     } while (json_expect(&cursor, ',') == JSON_OK);
@@ -199,12 +199,12 @@ enum error_code backup_parse_manifest(struct slice text, struct backup_manifest 
     struct slice shards;
     memset(manifest, 0, sizeof *manifest);
     if (!json_is_value(text) || !get_number(text, "format", &format)) {
-        return bad(error, "it is not the JSON of a backup");
+        return bad(error, "it is not a backup manifest");
     }
     if (format < 1 || format > BACKUP_FORMAT) {
         return error_set(error, ERROR_VERSION,
-                         "the backup has format %llu, this program knows formats up to %d: use the "
-                         "release that made it",
+                         "the backup has format %llu, but this program supports formats up to %d: "
+                         "use the release that made it",
                          (unsigned long long)format, BACKUP_FORMAT);
     }
     if (!get_text(text, "id", manifest->id, sizeof manifest->id) ||
@@ -213,7 +213,7 @@ enum error_code backup_parse_manifest(struct slice text, struct backup_manifest 
         !get_text(text, "created", manifest->created, sizeof manifest->created) ||
         !get_text(text, "release", manifest->release, sizeof manifest->release) ||
         !find_member(text, "shards", &shards)) {
-        return bad(error, "something is missing in it");
+        return bad(error, "a required field is missing");
     }
     return parse_shards(shards, manifest, error);
 }
@@ -225,8 +225,8 @@ enum error_code backup_read_manifest(const char *dir, struct backup_manifest *ma
     snprintf(path, sizeof path, "%s/%s", dir, BACKUP_MANIFEST);
     int file = open(path, O_RDONLY | O_CLOEXEC);
     if (file < 0) {
-        return error_set_errno(error, errno,
-                               "cannot open %s: a backup is complete when it is there", path);
+        return error_set_errno(error, errno, "cannot open %s: the backup is missing or incomplete",
+                               path);
     }
     buffer_reserve(&text, MANIFEST_SIZE_MAX);
     ssize_t size;
@@ -300,7 +300,7 @@ static enum error_code check_one(const char *dir, const char *file, uint64_t wan
     return strcmp(sha256, wanted_sha256) == 0
                ? ERROR_NONE
                : error_set(error, ERROR_CORRUPT,
-                           "%s is damaged: its SHA-256 is not that of the manifest", path);
+                           "%s is damaged: its SHA-256 does not match the manifest", path);
 }
 
 enum error_code backup_check_file(const char *dir, const struct backup_shard *shard,

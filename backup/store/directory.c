@@ -27,7 +27,7 @@ static bool look(const struct store *store, struct stat *status) {
 
 static enum error_code refuse_absent(const struct store *store, struct error *error) {
     return error_set(error, ERROR_IO,
-                     "there is no directory %s: is its disk mounted? If so, make the directory",
+                     "there is no directory %s: is its disk mounted? If so, create the directory",
                      store->place.path);
 }
 
@@ -51,10 +51,11 @@ static enum error_code check_directory(struct store *store, struct error *error)
     }
     bool is_same = look(store, &status) && store->directory.device == status.st_dev &&
                    store->directory.inode == status.st_ino;
-    return is_same ? ERROR_NONE
-                   : error_set(error, ERROR_IO,
-                               "%s is not the directory that it was: is its disk mounted?",
-                               store->place.path);
+    return is_same
+               ? ERROR_NONE
+               : error_set(error, ERROR_IO,
+                           "%s has been replaced by a different directory: is its disk mounted?",
+                           store->place.path);
 }
 
 /* --- putting ---------------------------------------------------------------------------------- */
@@ -115,8 +116,9 @@ static enum error_code put_at(const struct store *store, const char *path, struc
     buffer_append(&unfinished, "", 1);
     char *name = (char *)unfinished.data;
     int file = mkostemp(name, O_CLOEXEC); /* 0600 */
-    enum error_code code = file < 0 ? stream_error(error, errno, "write beside", path)
-                                    : write_unfinished(path, file, source, &store->pace, error);
+    enum error_code code = file < 0
+                               ? stream_error(error, errno, "create a temporary file for", path)
+                               : write_unfinished(path, file, source, &store->pace, error);
     if (code == ERROR_NONE) {
         give(store, name);
         code = fs_publish(file, name, path) == 0 ? code : stream_error(error, errno, "write", path);

@@ -5,9 +5,9 @@
 enum error_code store_http_open(struct http **http, const char *ca_file, struct error *error) {
     (void)http;
     (void)ca_file;
-    return error_set(error, ERROR_INVALID,
-                     "this program was built without libcurl: s3:// is not "
-                     "to be had; give a directory");
+    return error_set(
+        error, ERROR_INVALID,
+        "this program was built without libcurl: s3:// is not supported; use a directory");
 }
 
 void store_http_close(struct http *http) {

@@ -102,7 +102,7 @@ static enum error_code parse_parameters(const char *text, struct place *place,
         }
         *value = decode(text + name + 1, size - name - 1);
         if (*value == NULL || **value == '\0') {
-            return error_set(error, ERROR_INVALID, "'%.*s' in the URL says nothing usable",
+            return error_set(error, ERROR_INVALID, "'%.*s' in the URL has an invalid value",
                              (int)size, text);
         }
         text += size;
@@ -116,7 +116,7 @@ static enum error_code parse_parameters(const char *text, struct place *place,
 static enum error_code check_endpoint(struct place *place, struct error *error) {
     if (place->endpoint == NULL) {
         return error_set(error, ERROR_INVALID,
-                         "an s3:// URL must tell where the store is: s3://%s?endpoint=https://HOST",
+                         "an s3:// URL must specify the endpoint: s3://%s?endpoint=https://HOST",
                          place->bucket);
     }
     const char *host = strstr(place->endpoint, "://");
@@ -135,14 +135,14 @@ static enum error_code check_endpoint(struct place *place, struct error *error) 
 static enum error_code check_s3(struct place *place, struct error *error) {
     if (strlen(place->bucket) < 3 || !has_only(place->bucket, ".-_")) {
         return error_set(error, ERROR_INVALID,
-                         "'%s' is no name of a bucket: expected s3://BUCKET/PREFIX?endpoint=...",
+                         "'%s' is not a bucket name: expected s3://BUCKET/PREFIX?endpoint=...",
                          place->bucket);
     }
     if (place->region == NULL) {
         place->region = mem_strdup("us-east-1");
     }
     if (!has_only(place->region, "-_")) {
-        return error_set(error, ERROR_INVALID, "region=%s: not the name of one", place->region);
+        return error_set(error, ERROR_INVALID, "region=%s: not a valid region name", place->region);
     }
     return check_endpoint(place, error);
 }
@@ -189,7 +189,7 @@ static enum error_code parse_url(const char *text, struct place *place, struct e
     place->path = decode(rest, size);
     return place->path != NULL && place->path[0] == '/'
                ? ERROR_NONE
-               : error_set(error, ERROR_INVALID, "expected file:///PATH, an absolute one");
+               : error_set(error, ERROR_INVALID, "expected file:///PATH with an absolute path");
 }
 
 enum error_code place_parse(const char *text, struct place *place, struct error *error) {
@@ -198,9 +198,9 @@ enum error_code place_parse(const char *text, struct place *place, struct error 
         return parse_url(text, place, error);
     }
     if (text[0] == '\0' || strstr(text, "://") != NULL) {
-        return error_set(error, ERROR_INVALID,
-                         "'%s' is no place for backups: expected a directory, s3:// or file://",
-                         text);
+        return error_set(
+            error, ERROR_INVALID,
+            "'%s' is not a valid backup target: expected a directory, s3:// or file://", text);
     }
     place->path = mem_strdup(text);
     return ERROR_NONE;

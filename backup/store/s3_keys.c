@@ -35,11 +35,12 @@ bool s3_keys_equal(const struct s3_keys *a, const struct s3_keys *b) {
 /* What goes into a header must be one line of plain characters. */
 static enum error_code take(struct slice value, char **to, struct error *error) {
     if (*to != NULL) {
-        return error_set(error, ERROR_INVALID, "it has this key twice: leave one profile in it");
+        return error_set(error, ERROR_INVALID,
+                         "this key appears twice: the file must contain only one profile");
     }
     for (size_t i = 0; i < value.size; i++) {
         if (value.data[i] <= ' ' || value.data[i] >= 0x7F) {
-            return error_set(error, ERROR_INVALID, "a character cannot be part of a key");
+            return error_set(error, ERROR_INVALID, "the key contains an invalid character");
         }
     }
     if (value.size > 0) {

@@ -131,9 +131,9 @@ static void explain(const struct store *store, const struct error *error) {
     struct s3 *s3 = store->data;
     if (!has_rule(store)) {
         snprintf(s3->kept, sizeof s3->kept,
-                 "bucket %s keeps versions of what is removed, and they stay: allow "
-                 "s3:ListBucketVersions and s3:DeleteObjectVersion, or give the bucket a lifecycle "
-                 "rule with NoncurrentVersionExpiration (%.*s)",
+                 "bucket %s retains old versions of deleted files: allow s3:ListBucketVersions and "
+                 "s3:DeleteObjectVersion, or give the bucket a lifecycle rule with "
+                 "NoncurrentVersionExpiration (%.*s)",
                  store->place.bucket, 200, error->message);
     }
     s3->versions_stay = true;

@@ -168,7 +168,7 @@ enum error_code s3_refuse(const struct store *store, const struct s3_call *call,
         return error_set(error, ERROR_IO, "%s was replaced while it was read", call->name);
     }
     if (answer->status / 100 == 2 && is_cut(call, answer)) {
-        return error_set(error, ERROR_IO, "%s: the answer is cut off, or not that of an S3 store",
+        return error_set(error, ERROR_IO, "%s: the response is truncated, or not from an S3 store",
                          store->place.endpoint);
     }
     (void)xml_find(xml, "Code", &reason);
@@ -190,7 +190,7 @@ enum error_code s3_refuse(const struct store *store, const struct s3_call *call,
                     (int)reason.size, (const char *)reason.data, text.size > 0 ? ": " : "",
                     (int)text.size, (const char *)text.data,
                     is_expired && store->place.credentials == NULL
-                        ? "; keys that are replaced belong in a file (credentials)"
+                        ? "; put rotating access keys in a file (credentials)"
                         : "");
     buffer_free(&reason);
     buffer_free(&text);
@@ -292,7 +292,7 @@ enum error_code s3_ask(const struct store *store, const struct s3_call *wanted,
             trying = (struct trying){.since_ms = clock_monotonic_ms(), .pause_ms = PAUSE_MS};
         }
         if (code == ERROR_NONE && call.from > 0 && answer->status == 200) {
-            code = error_set(error, ERROR_IO, "the store cannot go on in the middle of a file");
+            code = error_set(error, ERROR_IO, "the store does not support resuming a download");
             break;
         }
     }

@@ -35,7 +35,7 @@ static enum error_code begin_upload(struct upload *upload, struct error *error) 
     struct buffer id = {0};
     uint8_t random[MARK_SIZE / 2];
     if (RAND_bytes(random, sizeof random) != 1) {
-        return error_set(error, ERROR_IO, "the system gives no random bytes");
+        return error_set(error, ERROR_IO, "cannot get random bytes");
     }
     for (size_t i = 0; i < sizeof random; i++) {
         snprintf(upload->mark + 2 * i, 3, "%02x", random[i]);
@@ -51,7 +51,8 @@ static enum error_code begin_upload(struct upload *upload, struct error *error) 
     buffer_free(&id);
     buffer_free(&answer.answer);
     return good ? code
-                : error_set(error, ERROR_IO, "the store begins no upload of %s", upload->name);
+                : error_set(error, ERROR_IO, "the store did not start the upload of %s",
+                            upload->name);
 }
 
 static enum error_code put_part(struct upload *upload, unsigned number, struct slice part,
@@ -107,7 +108,7 @@ static enum error_code join(const struct upload *upload, struct error *error) {
         struct buffer etag = {0};
         bool is_told = xml_find(buffer_slice(&answer.answer), "ETag", &etag);
         code = is_told ? code
-                       : error_set(error, ERROR_IO, "the store does not tell whether it has %s",
+                       : error_set(error, ERROR_IO, "the store did not confirm the upload of %s",
                                    upload->name);
         buffer_free(&etag);
         buffer_free(&answer.answer);

@@ -103,7 +103,7 @@ enum error_code seal_source_init(struct seal_source *seal, struct source *plain,
         .plain = plain,
         .plain_left = plain->size};
     if (RAND_bytes(salt, sizeof salt) != 1) {
-        return error_set(error, ERROR_IO, "the system gives no random bytes");
+        return error_set(error, ERROR_IO, "cannot get random bytes");
     }
     derive(secret, "invoke-kv check", salt, "", check);
     seal->cipher = make_cipher(secret, salt, name, true);
@@ -125,7 +125,7 @@ static enum error_code take_header(struct seal_sink *seal, struct error *error) 
     uint8_t check[KEY];
     const uint8_t *salt = seal->waiting.data + sizeof magic;
     if (!seal_is_sealed(buffer_slice(&seal->waiting))) {
-        return error_set(error, ERROR_MISMATCH, "it is not encrypted, and a key is given for it");
+        return error_set(error, ERROR_MISMATCH, "it is not encrypted, but a key is configured");
     }
     derive(seal->secret, "invoke-kv check", salt, "", check);
     if (CRYPTO_memcmp(check, salt + SEAL_SALT, SEAL_CHECK) != 0) {
@@ -150,8 +150,7 @@ static enum error_code open_chunk(struct seal_sink *seal, size_t size, bool is_l
         EVP_CIPHER_CTX_ctrl(seal->cipher, EVP_CTRL_GCM_SET_TAG, SEAL_TAG, sealed + size) == 1 &&
         EVP_DecryptFinal_ex(seal->cipher, plain + written, &rest) == 1;
     if (!good) {
-        return error_set(error, ERROR_CORRUPT,
-                         "it was altered or cut, or is another file under this name");
+        return error_set(error, ERROR_CORRUPT, "it was altered, truncated or renamed");
     }
     buffer_consume(&seal->waiting, size + SEAL_TAG);
     return seal->plain->write(seal->plain, slice_make(plain, size), error);
@@ -184,10 +183,10 @@ void seal_sink_init(struct seal_sink *seal, struct sink *plain, struct slice sec
 
 enum error_code seal_sink_finish(struct seal_sink *seal, struct error *error) {
     if (seal->cipher == NULL && !seal_is_sealed(buffer_slice(&seal->waiting))) {
-        return error_set(error, ERROR_MISMATCH, "it is not encrypted, and a key is given for it");
+        return error_set(error, ERROR_MISMATCH, "it is not encrypted, but a key is configured");
     }
     if (seal->cipher == NULL || seal->waiting.size < SEAL_TAG) {
-        return error_set(error, ERROR_CORRUPT, "it was cut");
+        return error_set(error, ERROR_CORRUPT, "it is truncated");
     }
     return open_chunk(seal, seal->waiting.size - SEAL_TAG, true, error);
 }

@@ -69,7 +69,7 @@ static enum error_code take_rate(struct slice value, uint64_t *to, struct error 
                 number < 1 << 20;
     *to = (uint64_t)number << (10 * (unit + 1));
     return good ? ERROR_NONE
-                : error_set(error, ERROR_INVALID, "expected bytes a second such as 32MiB");
+                : error_set(error, ERROR_INVALID, "expected bytes per second, such as 32MiB");
 }
 
 static unsigned digit(uint8_t c) {
@@ -106,7 +106,7 @@ static enum error_code take_time(struct slice value, unsigned *to, struct error 
         return ERROR_NONE;
     }
     if (!number_parse_integer(value, &number) || !parse_yaml_clock(number, to)) {
-        return error_set(error, ERROR_INVALID, "expected a time of the day such as 03:00 or 22:30");
+        return error_set(error, ERROR_INVALID, "expected a time of day such as 03:00 or 22:30");
     }
     unsigned hours = (unsigned)(number / 100);
     unsigned minutes = (unsigned)(number % 100);

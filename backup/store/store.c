@@ -64,8 +64,8 @@ static enum error_code read_key(struct store *store, struct error *error) {
         store->secret = settings_text_secret(buffer_slice(&file), &store->key);
         if (store->secret.size < SEAL_SECRET_MIN) {
             code = error_set(error, ERROR_INVALID,
-                             "%s holds no key: expected %d printable characters or more, such as "
-                             "`openssl rand -hex 32` makes",
+                             "%s contains no valid key: expected %d printable characters or more, "
+                             "such as the output of `openssl rand -hex 32`",
                              path, SEAL_SECRET_MIN);
         }
     }
@@ -136,7 +136,7 @@ static enum error_code check_name(const char *name, struct error *error) {
     do {
         size = strcspn(part, "/");
         if (!is_part(part, size)) {
-            return error_set(error, ERROR_INVALID, "a file cannot be called '%s'", name);
+            return error_set(error, ERROR_INVALID, "invalid file name '%s'", name);
         }
         part += size + 1;
     } while (part[-1] == '/');

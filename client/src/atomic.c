@@ -30,13 +30,13 @@ static int check_part(const ikv_part *part, size_t number) {
     bool has_ttl = part->type == IKV_PART_SET || part->type == IKV_PART_EXPIRE;
     int64_t least = part->type == IKV_PART_SET ? IKV_KEEP_TTL : 0;
     if (part->type < IKV_PART_CHECK || part->type > IKV_PART_EXPIRE) {
-        return refuse(number, IKV_ERR_INVALID, "there is no such type");
+        return refuse(number, IKV_ERR_INVALID, "invalid part type");
     }
     if (part->type == IKV_PART_CHECK && part->version > INT64_MAX) {
-        return refuse(number, IKV_ERR_INVALID, "no such version");
+        return refuse(number, IKV_ERR_INVALID, "invalid version");
     }
     if (has_ttl && part->ttl_ms < least) {
-        return refuse(number, IKV_ERR_INVALID, "no such time to live");
+        return refuse(number, IKV_ERR_INVALID, "invalid time to live");
     }
     int error = call_check_key(part->key);
     if (error != IKV_OK) {

@@ -178,7 +178,7 @@ int call_refuse(struct call *call, int error) {
 }
 
 int call_mismatch(struct call *call) {
-    static const char text[] = "the server's answer is not one to this command";
+    static const char text[] = "the server's reply does not match the command";
     reply_set_error(call->reply, IKV_ERR_PROTOCOL, text);
     return message_set(IKV_ERR_PROTOCOL, text);
 }
@@ -214,17 +214,17 @@ int call_request(ikv_client *client, struct request *request, struct call *call)
 int call_check_arguments(size_t argc, const ikv_bytes *argv) {
     size_t size = 0;
     if (argc < 1 || argv == NULL || argv[0].size == 0) {
-        return message_set(IKV_ERR_INVALID, "a command without a name");
+        return message_set(IKV_ERR_INVALID, "the command has no name");
     }
     if (argc > CLIENT_ARGUMENTS) {
-        return message_set(IKV_ERR_TOO_BIG, "a command with more than 65520 arguments");
+        return message_set(IKV_ERR_TOO_BIG, "the command has more than 65520 arguments");
     }
     for (size_t i = 0; i < argc; i++) {
         if (argv[i].data == NULL && argv[i].size > 0) {
-            return message_set(IKV_ERR_INVALID, "an argument at NULL that is not empty");
+            return message_set(IKV_ERR_INVALID, "an argument is NULL but has a non-zero size");
         }
         if (argv[i].size > CLIENT_REQUEST_SIZE - size) {
-            return message_set(IKV_ERR_TOO_BIG, "a request of more than 65 MiB");
+            return message_set(IKV_ERR_TOO_BIG, "the request exceeds 65 MiB");
         }
         size += argv[i].size;
     }
@@ -233,16 +233,16 @@ int call_check_arguments(size_t argc, const ikv_bytes *argv) {
 
 int call_check_key(ikv_bytes key) {
     if (key.size == 0 || key.data == NULL) {
-        return message_set(IKV_ERR_INVALID, "a key that is empty");
+        return message_set(IKV_ERR_INVALID, "the key is empty");
     }
     return key.size > CLIENT_KEY_SIZE
-               ? message_set(IKV_ERR_TOO_BIG, "a key of more than 65536 bytes")
+               ? message_set(IKV_ERR_TOO_BIG, "the key has more than 65536 bytes")
                : IKV_OK;
 }
 
 int call_command(ikv_project *project, const struct command *command, struct call *call) {
     if (project == NULL) {
-        return call_refuse(call, message_set(IKV_ERR_INVALID, "no project"));
+        return call_refuse(call, message_set(IKV_ERR_INVALID, "the project handle is NULL"));
     }
     if (client_is_forked(project->client)) {
         return call_refuse(call, message_set(IKV_ERR_FORKED, NULL));

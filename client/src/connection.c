@@ -63,7 +63,8 @@ static void begin(struct connection *connection) {
     if (status == RESOLVE_DONE) {
         connect_first(connection);
     } else if (status == RESOLVE_FAILED) {
-        connection_fail(connection, IKV_ERR_UNREACHABLE, "no thread to look the host up");
+        connection_fail(connection, IKV_ERR_UNREACHABLE,
+                        "cannot start a thread to resolve the host");
     }
 }
 
@@ -147,7 +148,7 @@ static void end(struct connection *connection, int error, const char *text) {
     list_push(&client->graveyard, &connection->link);
     if (error != IKV_ERR_CLOSED) { /* else it is nobody's fault */
         client_log(client, IKV_LOG_WARNING, "%s: %s connection to %s: %s",
-                   was_ready ? "lost" : "not made", purpose_of(connection), node->name,
+                   was_ready ? "lost" : "failed", purpose_of(connection), node->name,
                    connection->error_text);
         if (!was_ready || error == IKV_ERR_PROTOCOL) {
             node_penalise(node, error, connection->is_refused, connection->error_text);
@@ -338,7 +339,7 @@ static void choose_nearest(struct connection *connection) {
 static void ready(struct connection *connection) {
     ikv_client *client = connection->client;
     connection->state = CONNECTION_READY;
-    client_log(client, IKV_LOG_INFO, "made: %s connection to %s", purpose_of(connection),
+    client_log(client, IKV_LOG_INFO, "established: %s connection to %s", purpose_of(connection),
                connection->node->name);
     wheel_arm(&client->wheel, &connection->timer, client->now_ms + client->options.probe_ms);
     node_greeted(connection->node, connection->purpose);
@@ -355,9 +356,9 @@ static void answer_ping(struct connection *connection) {
     if (value_is_text(value, "PONG") || value_has_prefix(value, "NOAUTH")) {
         ready(connection);
     } else if (value->type == IKV_ERROR) {
-        fail_with_reply(connection, IKV_ERR_UNREACHABLE, "greeting refused");
+        fail_with_reply(connection, IKV_ERR_UNREACHABLE, "handshake refused");
     } else {
-        fail_with_reply(connection, IKV_ERR_PROTOCOL, "not an answer to PING");
+        fail_with_reply(connection, IKV_ERR_PROTOCOL, "unexpected reply to PING");
     }
 }
 
@@ -366,7 +367,7 @@ static void answer_greeting(struct connection *connection) {
         struct error_meaning meaning = error_meaning_of(&connection->builder.root);
         bool refused = meaning.error == IKV_ERR_AUTH || meaning.error == IKV_ERR_PERMISSION;
         fail_with_reply(connection, refused ? IKV_ERR_AUTH : IKV_ERR_UNREACHABLE,
-                        "greeting refused");
+                        "handshake refused");
     }
 }
 
@@ -477,7 +478,7 @@ static void tell_queue_error(struct connection *connection) {
 /* Takes the reply in the builder; returns the request that it answers, or NULL. */
 static struct request *take_reply(struct connection *connection) {
     if (connection->ring_head == connection->ring_tail) {
-        fail_with_reply(connection, IKV_ERR_PROTOCOL, "a reply that nobody asked for");
+        fail_with_reply(connection, IKV_ERR_PROTOCOL, "unsolicited reply");
         return NULL;
     }
     struct entry *entry = pipeline_entry(connection, connection->ring_head);
@@ -593,7 +594,7 @@ static bool read_reply(struct connection *connection) {
     case VALUE_MORE:
         if (reader->len - reader->pos > connection->client->options.max_reply) {
             connection_fail(connection, IKV_ERR_PROTOCOL,
-                            "a reply is larger than the client takes (IKV_OPTION_MAX_REPLY)");
+                            "a reply exceeds the client's limit (IKV_OPTION_MAX_REPLY)");
         }
         return false;
     case VALUE_BROKEN:
@@ -718,7 +719,7 @@ static void check_health(struct connection *connection, uint64_t now_ms) {
     wheel_arm(&client->wheel, &connection->timer, now_ms + client->options.probe_ms);
     if (owes && silence >= client->options.stall_ms) {
         char text[CLIENT_TEXT_SIZE];
-        snprintf(text, sizeof text, "%.120s owes answers for %llu ms", connection->node->name,
+        snprintf(text, sizeof text, "%.120s has not replied for %llu ms", connection->node->name,
                  (unsigned long long)silence);
         connection_fail(connection, IKV_ERR_TIMEOUT, text);
     } else if (owes && silence >= patience && connection->purpose != PURPOSE_CONTROL) {

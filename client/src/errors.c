@@ -50,7 +50,7 @@ const char *ikv_strerror(int error) {
     case IKV_ERR_NOMEM:
         return "out of memory";
     case IKV_ERR_BUSY:
-        return "too much is under way; try again later";
+        return "too many requests are in flight; try again later";
     case IKV_ERR_CLOSED:
         return "the client is closed";
     case IKV_ERR_DEADLOCK:
@@ -58,7 +58,7 @@ const char *ikv_strerror(int error) {
     case IKV_ERR_FORKED:
         return "the client belongs to the parent process";
     case IKV_ERR_TIMEOUT:
-        return "no answer in time; not carried out";
+        return "the request timed out and had no effect";
     case IKV_ERR_UNREACHABLE:
         return "no node could be reached";
     case IKV_ERR_TLS:

@@ -146,8 +146,8 @@ static void learn(void *data, ikv_reply *reply) {
         } else if (value->type == IKV_STRING && value->size >= 1 && value->size <= ID_SIZE) {
             take_session(shard, value, opening->project);
         } else {
-            client_note_failure(client, IKV_ERR_PROTOCOL, "the answer to ONCE OPEN is not one");
-            refuse_waiting(shard, NULL, IKV_ERR_PROTOCOL, "the answer to ONCE OPEN is not one");
+            client_note_failure(client, IKV_ERR_PROTOCOL, "unexpected reply to ONCE OPEN");
+            refuse_waiting(shard, NULL, IKV_ERR_PROTOCOL, "unexpected reply to ONCE OPEN");
         }
         list_take(&client->returned, &shard->waiting);
     }

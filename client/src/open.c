@@ -46,10 +46,9 @@ static int take_user(ikv_client *client, const struct url_seeds *seeds, char *me
     } else if (seeds->has_user) {
         const char *token = seeds->token[0] != '\0' ? seeds->token : NULL;
         if (!url_is_project_name(seeds->user)) {
-            return complain(
-                message, size, IKV_ERR_INVALID,
-                "the URL names a project that cannot be one: 1-128 characters of UTF-8, "
-                "no control characters");
+            return complain(message, size, IKV_ERR_INVALID,
+                            "invalid project name in the URL: expected 1-128 characters of UTF-8, "
+                            "no control characters");
         }
         if (!options_set_text(&client->default_name, seeds->user) ||
             !options_set_text(&client->default_token, token)) {
@@ -58,9 +57,9 @@ static int take_user(ikv_client *client, const struct url_seeds *seeds, char *me
     }
     if ((options->user == NULL) != (options->secret == NULL) ||
         (options->user != NULL && !is_credential(options->user))) {
-        return complain(message, size, IKV_ERR_INVALID,
-                        "IKV_OPTION_USER is \"service\" or \"admin\" and goes with "
-                        "IKV_OPTION_SECRET");
+        return complain(
+            message, size, IKV_ERR_INVALID,
+            "IKV_OPTION_USER must be \"service\" or \"admin\" and requires IKV_OPTION_SECRET");
     }
     return IKV_OK;
 }
@@ -205,7 +204,7 @@ static int open_client(const char *seeds, const ikv_options *options, ikv_client
                        char *message, size_t message_size) {
     if (client == NULL || seeds == NULL) {
         return complain(message, message_size, IKV_ERR_INVALID,
-                        "no seeds, or no place for a client");
+                        "seeds and client must not be NULL");
     }
     *client = NULL;
     ikv_client *made = make();
@@ -215,7 +214,7 @@ static int open_client(const char *seeds, const ikv_options *options, ikv_client
     int error = prepare(made, seeds, options, message, message_size);
     if (error == IKV_OK && made->options.thread != 0 &&
         !thread_start(&made->thread, loop_run, made)) {
-        error = complain(message, message_size, IKV_ERR_NOMEM, "no thread for a client");
+        error = complain(message, message_size, IKV_ERR_NOMEM, "cannot start the client's thread");
     }
     if (error != IKV_OK) {
         client_unref(made);
@@ -266,7 +265,7 @@ int ikv_descriptor(const ikv_client *client) {
 
 int ikv_dispatch(ikv_client *client) {
     if (client == NULL || client->options.thread != 0) {
-        return message_set(IKV_ERR_INVALID, "no client, or one with a thread");
+        return message_set(IKV_ERR_INVALID, "the client is NULL or has its own thread");
     }
     if (client_is_forked(client)) {
         return message_set(IKV_ERR_FORKED, NULL);

@@ -157,7 +157,7 @@ static int check_set(const ikv_set_options *options) {
     if (!known || !is_one_bit(options->flags & conditions) || options->ttl_ms < 0 ||
         (keeps && options->ttl_ms > 0) || options->version > INT64_MAX) {
         return message_set(IKV_ERR_INVALID,
-                           "options of a set that exclude each other, or are out of range");
+                           "the set options are mutually exclusive or out of range");
     }
     return IKV_OK;
 }
@@ -238,7 +238,7 @@ static int call_cas_delete(ikv_project *project, ikv_bytes key, uint64_t version
                            struct call *call) {
     struct words words = {.argc = 0};
     int error =
-        version > INT64_MAX ? message_set(IKV_ERR_INVALID, "no such version") : call_check_key(key);
+        version > INT64_MAX ? message_set(IKV_ERR_INVALID, "invalid version") : call_check_key(key);
     if (error != IKV_OK) {
         return call_refuse(call, error);
     }
@@ -307,7 +307,7 @@ int ikv_clear_async(ikv_project *project, uint32_t timeout_ms, ikv_callback call
 
 static int check_many(size_t n, const ikv_bytes *keys) {
     if (n < 1 || n > MANY_MAX || keys == NULL) {
-        return message_set(IKV_ERR_INVALID, "several keys are 1 to 32000");
+        return message_set(IKV_ERR_INVALID, "the number of keys must be 1 to 32000");
     }
     for (size_t i = 0; i < n; i++) {
         int error = call_check_key(keys[i]);
@@ -357,8 +357,9 @@ int ikv_get_many_async(ikv_project *project, size_t n, const ikv_bytes *keys, ui
 
 static int call_set_many(ikv_project *project, size_t n, const ikv_bytes *keys,
                          const ikv_bytes *values, struct call *call) {
-    return values == NULL ? call_refuse(call, message_set(IKV_ERR_INVALID, "no values"))
-                          : call_many(project, "MSET", n, keys, values, true, call);
+    return values == NULL
+               ? call_refuse(call, message_set(IKV_ERR_INVALID, "values must not be NULL"))
+               : call_many(project, "MSET", n, keys, values, true, call);
 }
 
 int ikv_set_many(ikv_project *project, size_t n, const ikv_bytes *keys, const ikv_bytes *values,
@@ -408,13 +409,11 @@ static int call_list(ikv_project *project, ikv_bytes prefix, uint64_t cursor, ui
     struct words words = {.argc = 0};
     if (count < 1 || count > COUNT_MAX || cursor > INT64_MAX ||
         (prefix.data == NULL && prefix.size > 0)) {
-        return call_refuse(
-            call,
-            message_set(IKV_ERR_INVALID, "a cursor or count that is none, or a prefix at NULL"));
+        return call_refuse(call, message_set(IKV_ERR_INVALID, "invalid cursor, count or prefix"));
     }
     if (prefix.size > PREFIX_MAX) {
         return call_refuse(call,
-                           message_set(IKV_ERR_TOO_BIG, "a prefix of more than 500 bytes to list"));
+                           message_set(IKV_ERR_TOO_BIG, "the list prefix has more than 500 bytes"));
     }
     add(&words, ikv_text("SCAN"));
     add_number(&words, (int64_t)cursor);
@@ -501,13 +500,14 @@ int ikv_get_usage_async(ikv_project *project, uint32_t timeout_ms, ikv_callback 
 /* --- any command ------------------------------------------------------------------------------ */
 
 static int refuse_verb(void) {
-    return message_set(IKV_ERR_INVALID,
-                       "a command that changes the connection, which others use as well");
+    return message_set(
+        IKV_ERR_INVALID,
+        "the command is not allowed because it changes the connection, which is shared");
 }
 
 static int call_any(ikv_project *project, size_t argc, const ikv_bytes *argv, struct call *call) {
     if (project == NULL) {
-        return call_refuse(call, message_set(IKV_ERR_INVALID, "no project"));
+        return call_refuse(call, message_set(IKV_ERR_INVALID, "the project handle is NULL"));
     }
     int error = call_check_arguments(argc, argv);
     if (error != IKV_OK) {
@@ -545,10 +545,10 @@ int ikv_command_async(ikv_project *project, size_t argc, const ikv_bytes *argv, 
 
 static int call_node(ikv_client *client, const char *node, size_t argc, const ikv_bytes *argv,
                      struct call *call) {
-    int error = client == NULL ? message_set(IKV_ERR_INVALID, "no client")
+    int error = client == NULL ? message_set(IKV_ERR_INVALID, "the client handle is NULL")
                                : call_check_arguments(argc, argv);
     if (error == IKV_OK && node != NULL && (*node == '\0' || strlen(node) >= CLIENT_NAME_SIZE)) {
-        error = message_set(IKV_ERR_INVALID, "a node's address is HOST:PORT");
+        error = message_set(IKV_ERR_INVALID, "a node's address must be HOST:PORT");
     }
     enum call_kind kind = error == IKV_OK ? call_kind_of(argc, argv) : CALL_REFUSED;
     if (kind == CALL_REFUSED) {
@@ -589,8 +589,9 @@ int ikv_topology(ikv_client *client, uint32_t timeout_ms, ikv_reply **reply) {
     ikv_bytes words[] = {ikv_text("TOPOLOGY")};
     struct call call = blocking(timeout_ms);
     if (client == NULL) {
-        return call_hand_out(&call, call_refuse(&call, message_set(IKV_ERR_INVALID, "no client")),
-                             reply);
+        return call_hand_out(
+            &call, call_refuse(&call, message_set(IKV_ERR_INVALID, "the client handle is NULL")),
+            reply);
     }
     if (client_is_forked(client)) {
         return call_hand_out(&call, call_refuse(&call, message_set(IKV_ERR_FORKED, NULL)), reply);

@@ -99,12 +99,12 @@ void ikv_options_free(ikv_options *options) {
 
 int ikv_options_set_number(ikv_options *options, enum ikv_option option, int64_t value) {
     if (options == NULL || (int)option < 1 || (int)option >= NUMBER_SPECS) {
-        return message_set(IKV_ERR_INVALID, "no options, or no option that is a number");
+        return message_set(IKV_ERR_INVALID, "options is NULL, or the option is not numeric");
     }
     const struct number_spec *spec = &number_specs[option];
     if (value < 0 || (uint64_t)value < spec->minimum || (uint64_t)value > spec->maximum) {
         char text[96];
-        snprintf(text, sizeof text, "option %d goes from %" PRIu64 " to %" PRIu64, (int)option,
+        snprintf(text, sizeof text, "option %d must be from %" PRIu64 " to %" PRIu64, (int)option,
                  spec->minimum, spec->maximum);
         return message_set(IKV_ERR_INVALID, text);
     }
@@ -115,7 +115,7 @@ int ikv_options_set_number(ikv_options *options, enum ikv_option option, int64_t
 int ikv_options_set_text(ikv_options *options, enum ikv_option option, const char *value) {
     size_t i = (size_t)option - IKV_OPTION_USER;
     if (options == NULL || (int)option < IKV_OPTION_USER || i >= TEXTS) {
-        return message_set(IKV_ERR_INVALID, "no options, or no option that is a text");
+        return message_set(IKV_ERR_INVALID, "options is NULL, or the option is not a string");
     }
     return message_set(options_set_text(text_at(options, i), value) ? IKV_OK : IKV_ERR_NOMEM, NULL);
 }

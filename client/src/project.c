@@ -146,11 +146,12 @@ bool project_shard(const struct ikv_project *project, unsigned *shard) {
 static int check(const ikv_client *client, const char *name, const char *token,
                  enum ikv_level level, uint32_t max_stale_ms) {
     if (!url_is_project_name(name)) {
-        return message_set(IKV_ERR_INVALID, "a project's name is 1 to 128 characters of UTF-8, no "
-                                            "control characters");
+        return message_set(
+            IKV_ERR_INVALID,
+            "a project's name must be 1 to 128 characters of UTF-8, no control characters");
     }
     if (token != NULL && (token[0] == '\0' || strlen(token) >= URL_TOKEN_SIZE)) {
-        return message_set(IKV_ERR_INVALID, "a token has 1 to 1024 bytes");
+        return message_set(IKV_ERR_INVALID, "a token must have 1 to 1024 bytes");
     }
     if (token != NULL && client->options.secret != NULL) {
         /* The node would take the credential away from the connection. */
@@ -158,10 +159,11 @@ static int check(const ikv_client *client, const char *name, const char *token,
                            "a client with a credential for all projects takes no tokens");
     }
     if (level != IKV_LINEARIZABLE && level != IKV_SESSION && level != IKV_EVENTUAL) {
-        return message_set(IKV_ERR_INVALID, "no such level");
+        return message_set(IKV_ERR_INVALID, "invalid consistency level");
     }
     if (max_stale_ms > INT32_MAX || (max_stale_ms > 0 && level != IKV_EVENTUAL)) {
-        return message_set(IKV_ERR_INVALID, "max_stale_ms is for IKV_EVENTUAL, up to 2147483647");
+        return message_set(IKV_ERR_INVALID,
+                           "max_stale_ms requires IKV_EVENTUAL and must not exceed 2147483647");
     }
     return IKV_OK;
 }
@@ -169,7 +171,7 @@ static int check(const ikv_client *client, const char *name, const char *token,
 int ikv_project_open(ikv_client *client, const char *name, const char *token, enum ikv_level level,
                      uint32_t max_stale_ms, ikv_project **project) {
     if (project == NULL || client == NULL) {
-        return message_set(IKV_ERR_INVALID, "no client, or no place for a project");
+        return message_set(IKV_ERR_INVALID, "client and project must not be NULL");
     }
     *project = NULL;
     if (client_is_forked(client)) {

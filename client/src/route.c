@@ -21,8 +21,8 @@ enum {
     LEADERLESS_WAIT_MS = 100
 };
 
-static const char without_leader[] = "the project's shard has no leader: a majority of the nodes "
-                                     "is missing, or one is being elected";
+static const char without_leader[] =
+    "the project's shard has no leader: quorum is lost, or an election is in progress";
 
 /* --- to a node -------------------------------------------------------------------------------- */
 
@@ -99,7 +99,7 @@ static void route_to_node(struct request *request) {
     if (node == NULL && !client->topology.known && !client->topology.unsupported) {
         topology_wait(request);
     } else if (node == NULL) {
-        request_end(request, IKV_ERR_INVALID, "the cluster has no node of that address");
+        request_end(request, IKV_ERR_INVALID, "the cluster has no node with that address");
     } else if (node_is_down(node)) {
         request_end(request, IKV_ERR_UNREACHABLE, node->cause);
     } else {
@@ -186,7 +186,7 @@ static void route(struct request *request) {
         return;
     case ONCE_UNKNOWN:
         request_end(request, IKV_ERR_UNKNOWN_OUTCOME,
-                    "the cluster no longer remembers the numbers of this client's writes");
+                    "the client's idempotency session has expired");
         return;
     }
 }
@@ -238,7 +238,7 @@ static void expire(struct request *request) {
         give_up(request, request->why, request->reply.message);
     } else if (client->last_error != IKV_OK) {
         node_tell_causes(client, causes);
-        snprintf(text, sizeof text, "no node could be used by the deadline: %s", causes);
+        snprintf(text, sizeof text, "no node was available by the deadline: %s", causes);
         give_up(request, client->last_error, text);
     } else if (request->why != IKV_OK) {
         give_up(request, request->why, request->reply.message);

@@ -60,7 +60,7 @@ enum socket_status socket_connect(struct connection *connection, struct socket_f
     const struct sockaddr_storage *address = &node->addresses[node->next_address];
     int fd = socket(address->ss_family, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
     if (fd < 0) {
-        return fail(connection, failure, IKV_ERR_UNREACHABLE, "no socket", errno);
+        return fail(connection, failure, IKV_ERR_UNREACHABLE, "cannot create a socket", errno);
     }
     set_options(fd);
     int result = connect(fd, (const struct sockaddr *)address, address_size(address));

@@ -164,17 +164,17 @@ static const char *find_authorities(void) {
 }
 
 static bool load_trust(SSL_CTX *ctx, const char *path, const struct complaint *complaint) {
-    static const char what[] = "the authorities' file";
+    static const char what[] = "the CA file";
     if (path == NULL) {
         path = find_authorities();
     }
     if (path == NULL) {
         return SSL_CTX_set_default_verify_paths(ctx) == 1 ||
-               complain(complaint, "the system's authorities cannot be loaded");
+               complain(complaint, "cannot load the system's CA certificates");
     }
     return can_read(path, what, complaint) &&
            (SSL_CTX_load_verify_locations(ctx, path, NULL) == 1 ||
-            complain(complaint, "%s %s: no certificate in PEM format there", what, path));
+            complain(complaint, "%s %s: no certificate in PEM format found", what, path));
 }
 
 static bool load_certificate(SSL_CTX *ctx, const struct ikv_options *options,
@@ -184,18 +184,17 @@ static bool load_certificate(SSL_CTX *ctx, const struct ikv_options *options,
     if (path == NULL) {
         return true;
     }
-    if (!can_read(path, "the certificate's file", complaint) ||
-        !can_read(key, "the private key's file", complaint)) {
+    if (!can_read(path, "the certificate file", complaint) ||
+        !can_read(key, "the private key file", complaint)) {
         return false;
     }
     if (SSL_CTX_use_certificate_chain_file(ctx, path) != 1) {
-        return complain(complaint, "the certificate's file %s: no certificate in PEM format there",
+        return complain(complaint, "the certificate file %s: no certificate in PEM format found",
                         path);
     }
     if (SSL_CTX_use_PrivateKey_file(ctx, key, SSL_FILETYPE_PEM) != 1 ||
         SSL_CTX_check_private_key(ctx) != 1) {
-        return complain(complaint,
-                        "the private key's file %s: no key in PEM format there that fits %s", key,
+        return complain(complaint, "the private key file %s: no key in PEM format matches %s", key,
                         path);
     }
     return true;

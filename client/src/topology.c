@@ -352,7 +352,7 @@ static void learn(void *data, ikv_reply *reply) {
     if (ikv_reply_error(reply) != IKV_OK) {
         learn_failure(client, reply);
     } else if (!topology_parse(ikv_reply_value(reply), &topology, nodes, &n_nodes)) {
-        client_note_failure(client, IKV_ERR_PROTOCOL, "the answer to CLUSTER TOPOLOGY is not one");
+        client_note_failure(client, IKV_ERR_PROTOCOL, "unexpected reply to CLUSTER TOPOLOGY");
         plan_next(client, false, REFRESH_MAX_MS);
     } else {
         take_over(client, &topology, nodes, n_nodes);

@@ -47,12 +47,12 @@ int ikv_transaction_add(ikv_transaction *transaction, size_t argc, const ikv_byt
     }
     enum call_kind kind = call_kind_of(argc, argv);
     if (kind != CALL_READS && kind != CALL_WRITES) {
-        return message_set(IKV_ERR_INVALID, "a transaction takes commands on keys only");
+        return message_set(IKV_ERR_INVALID, "a transaction accepts only key commands");
     }
     struct text *commands = &transaction->commands;
     size_t before = commands->size;
     if (transaction->n_commands == COMMANDS_MAX) {
-        return message_set(IKV_ERR_TOO_BIG, "a transaction of more than 10000 commands");
+        return message_set(IKV_ERR_TOO_BIG, "the transaction has more than 10000 commands");
     }
     if (!request_append_command(commands, argc, argv)) {
         commands->size = before;
@@ -60,7 +60,7 @@ int ikv_transaction_add(ikv_transaction *transaction, size_t argc, const ikv_byt
     }
     if (commands->size > CLIENT_REQUEST_SIZE) {
         commands->size = before;
-        return message_set(IKV_ERR_TOO_BIG, "a transaction of more than 65 MiB");
+        return message_set(IKV_ERR_TOO_BIG, "the transaction exceeds 65 MiB");
     }
     transaction->n_commands++;
     transaction->writes |= kind == CALL_WRITES;
@@ -70,14 +70,14 @@ int ikv_transaction_add(ikv_transaction *transaction, size_t argc, const ikv_byt
 int ikv_transaction_watch(ikv_transaction *transaction, ikv_bytes key, uint64_t version) {
     char number[24];
     int error =
-        version > INT64_MAX ? message_set(IKV_ERR_INVALID, "no such version") : call_check_key(key);
+        version > INT64_MAX ? message_set(IKV_ERR_INVALID, "invalid version") : call_check_key(key);
     if (error != IKV_OK) {
         return error;
     }
     struct text *watched = &transaction->watched;
     size_t before = watched->size;
     if (transaction->n_watched == WATCHED_MAX) {
-        return message_set(IKV_ERR_TOO_BIG, "a transaction that watches more than 1000 keys");
+        return message_set(IKV_ERR_TOO_BIG, "the transaction watches more than 1000 keys");
     }
     int size = snprintf(number, sizeof number, "%" PRIu64, version);
     if (!text_append_bulk(watched, key.data, key.size) ||
@@ -119,7 +119,7 @@ static struct request *make_request(const ikv_transaction *transaction) {
 
 static int run(ikv_transaction *transaction, struct call *call) {
     if (transaction == NULL || transaction->n_commands == 0) {
-        return call_refuse(call, message_set(IKV_ERR_INVALID, "a transaction without commands"));
+        return call_refuse(call, message_set(IKV_ERR_INVALID, "the transaction has no commands"));
     }
     ikv_client *client = transaction->project->client;
     return client_is_forked(client) ? call_refuse(call, message_set(IKV_ERR_FORKED, NULL))

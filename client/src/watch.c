@@ -155,7 +155,7 @@ static void take_start(struct ikv_watch *watch, const ikv_value *value) {
     if (value->type != IKV_ARRAY || value->size != 3 ||
         !value_is_text(&value->elements[0], "watchkeys") ||
         !value_number(&value->elements[2], &index) || index < 0) {
-        lose(watch, "the answer to WATCHKEYS is not one");
+        lose(watch, "unexpected reply to WATCHKEYS");
         return;
     }
     if (!watch->resumes) {
@@ -214,7 +214,7 @@ static void take_event(struct ikv_watch *watch, const ikv_value *value) {
         !value_is_text(&value->elements[0], "event") ||
         !value_number(&value->elements[1], &index) || index < 0 ||
         value->elements[2].type != IKV_STRING || value->elements[3].type != IKV_STRING) {
-        lose(watch, "an event of WATCHKEYS is not one");
+        lose(watch, "malformed WATCHKEYS event");
         return;
     }
     if (value_is_text(&value->elements[2], "progress")) {
@@ -272,7 +272,7 @@ static void take_reply(struct ikv_watch *watch, const ikv_value *value) {
         take_event(watch, value);
         return;
     default:
-        lose(watch, "a reply that nobody asked for");
+        lose(watch, "unsolicited reply");
         return;
     }
 }

@@ -56,11 +56,12 @@ int ikv_watch_open(ikv_project *project, ikv_bytes prefix, uint64_t from_index,
     }
     if (project == NULL || callback == NULL || watch == NULL ||
         (prefix.data == NULL && prefix.size > 0) || from_index > INT64_MAX) {
-        return message_set(IKV_ERR_INVALID, "a watch without project, callback or place for it, or "
-                                            "an index that is none");
+        return message_set(
+            IKV_ERR_INVALID,
+            "project, callback and watch must not be NULL, and the index must be valid");
     }
     if (prefix.size > CLIENT_KEY_SIZE) {
-        return message_set(IKV_ERR_TOO_BIG, "a prefix of more than 65536 bytes");
+        return message_set(IKV_ERR_TOO_BIG, "the prefix has more than 65536 bytes");
     }
     if (client_is_forked(project->client)) {
         return message_set(IKV_ERR_FORKED, NULL);

@@ -80,11 +80,11 @@ static void check_refusals(void) {
     refused(parts, 0, IKV_ERR_INVALID, "no parts");
     refused(parts, 1001, IKV_ERR_TOO_BIG, "1000 parts");
     parts[1].key = (ikv_bytes){0};
-    refused(parts, 2, IKV_ERR_INVALID, "part 2: a key that is empty");
+    refused(parts, 2, IKV_ERR_INVALID, "part 2: the key is empty");
     parts[1] = (ikv_part){.type = IKV_PART_EXPIRE, .key = a, .ttl_ms = IKV_KEEP_TTL};
-    refused(parts, 2, IKV_ERR_INVALID, "part 2: no such time");
+    refused(parts, 2, IKV_ERR_INVALID, "part 2: invalid time");
     parts[1].type = 0;
-    refused(parts, 2, IKV_ERR_INVALID, "part 2: there is no such type");
+    refused(parts, 2, IKV_ERR_INVALID, "part 2: invalid part type");
     CHECK_OK(ikv_has(project, a, 0, &exists));
     CHECK(exists);
 }

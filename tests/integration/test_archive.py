@@ -328,7 +328,7 @@ class ArchiveTest(Archives):
         archiver.wait_says("archiving cluster")
         self.wait_backups(place, 1)
         write(settings, "target = nowhere://\n")
-        archiver.wait_says("'nowhere://' is no place for backups")
+        archiver.wait_says("'nowhere://' is not a valid backup target")
         cluster[1].call("SET", "meanwhile", "1")
         self.wait_archived(cluster)
         write(client, f"server = {','.join(servers)}\n")

@@ -193,8 +193,8 @@ class BackupTest(Tools):
             (flipped, "damaged"),
             (missing, "cannot open"),
             (short, "bytes, not"),
-            (edited, "not described well"),
-            (unfinished, "complete when it is there"),
+            (edited, "entry is invalid"),
+            (unfinished, "missing or incomplete"),
             (newer, "format 3"),
         ]:
             with self.subTest(damage=damage.__name__):

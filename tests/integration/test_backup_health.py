@@ -60,7 +60,7 @@ class BackupHealthTest(Places):
         wait_for(lambda: self.figures(cluster[2]) == [True, 1, 0], "a node to remember")
 
         self.run_cli("backup", "--check", self.configure(at="noon", target=place), expect=USAGE)
-        self.assertIn("expected a time of the day", self.problems(cluster)[0])
+        self.assertIn("expected a time of day", self.problems(cluster)[0])
         os.mkdir(place)
         conf = self.configure(target=place, scratch=self.folder)
         self.run_cli("backup", "--check", conf)
@@ -111,7 +111,7 @@ class BackupHealthTest(Places):
         archiver = self.spawn("archive", conf)
         self.assertEqual(archiver.wait(60 * Options.slowdown()), USAGE)
         [problem] = self.problems(cluster)
-        self.assertIn("expected a time of the day", problem)
+        self.assertIn("expected a time of day", problem)
 
     def test_another_host_that_proves_one(self):
         """A failure counts until its host succeeds, or a newer backup was proved."""

@@ -213,7 +213,7 @@ class ClientLibraryTest(ClusterTest):
             node.kill()
         # At first it may be an election, through which nodes keep what they are asked.
         wait_for(lambda: self._ask(asking, "old")[:2] == no_leader, "the client to miss the leader")
-        self.assertIn("a majority of the nodes is missing", self._ask(asking, "old")[2])
+        self.assertIn("quorum is lost", self._ask(asking, "old")[2])
         wait_for(lambda: self._ask(asking, "new")[:2] == no_leader, "a new client to miss the leader")
         cluster[2].start()
         wait_for(lambda: self._ask(asking, "old")[:2] == done, "a leader")

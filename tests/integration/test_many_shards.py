@@ -206,7 +206,7 @@ class ManyShardsTest(Placed):
         node = self.start_cluster(1, shards=65)[1]
         code, message = set_with_old_library(node)
         self.assertNotEqual(code, 0)
-        self.assertIn("the answer to CLUSTER TOPOLOGY is not one", message)
+        self.assertIn("unexpected reply to CLUSTER TOPOLOGY", message)
         self.assertIsNone(node.call("GET", "k", project="old"))
 
     @big

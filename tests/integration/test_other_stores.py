@@ -247,9 +247,9 @@ class DenoTest(CliTest):
         self.assertIn("kv; name one with --table", err)
         for bad, words in (
             (row(packed("k"), made["self"]), "refers to itself"),
-            (row(packed("k"), made["values"][0][1][:-2]), "ends too early"),
-            (row(packed("k"), "ff6322"), "later release"),
-            (row("7f", made["bytes"]), "none of Deno KV"),
+            (row(packed("k"), made["values"][0][1][:-2]), "is truncated"),
+            (row(packed("k"), "ff6322"), "not in a supported"),
+            (row("7f", made["bytes"]), "not a valid Deno KV key"),
         ):
             file = self.path("bad.sql", DUMP % bad)
             self.assertIn(words, self.run_cli("import", "--table", "kv", file, expect=LOCAL).err)

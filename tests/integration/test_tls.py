@@ -198,7 +198,7 @@ class ClientsTest(ClusterTest):
         reload(self.node, "not reloaded.*tls_key.*chmod 600")
         os.chmod(key, 0o600)
         shutil.copy(cluster.certificate("client.key"), key)
-        reload(self.node, "not reloaded.*private key does not fit")
+        reload(self.node, "not reloaded.*private key does not match")
         with open(key, "w", encoding="ascii") as file:
             file.write("nonsense")
         reload(self.node, "not reloaded.*no PEM private key")

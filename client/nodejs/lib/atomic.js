@@ -81,7 +81,7 @@ class Atomic {
       ...(keepTtl ? [['KEEPTTL']] : []),
     ];
     if (lives.length > 1) {
-      throw new TypeError('a ttl, keepTtl and expiresAt exclude each other');
+      throw new TypeError('a ttl, keepTtl and expiresAt are mutually exclusive');
     }
     return this.#add('write', 'SET', key, this.#link.encode(value, key), ...lives.flat());
   }
@@ -92,7 +92,7 @@ class Atomic {
    * @param {number} by
    */
   sum(key, by) {
-    return this.#add('write', 'SUM', key, String(check.integer(by, 'what is added')));
+    return this.#add('write', 'SUM', key, String(check.integer(by, 'the increment')));
   }
 
   /** @param {string} key */

@@ -5,7 +5,7 @@
 /** @param {unknown} [cause] */
 function bundled(cause) {
   return new Error(
-    'invoke-kv: this program is a bundle, where the addon cannot be: leave the package out of it, with esbuild by ' +
+    'invoke-kv: the native addon cannot be bundled: mark the package as external, with esbuild by ' +
       "--external:invoke-kv, with webpack by externals: { 'invoke-kv': 'commonjs invoke-kv' }, with Next.js by " +
       "serverExternalPackages: ['invoke-kv'] in next.config.js",
     { cause },

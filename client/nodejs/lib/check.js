@@ -178,7 +178,7 @@ function ttl(value) {
 function life(value) {
   const ms = ttl(value);
   if (ms === 0) {
-    throw new RangeError(`expire() needs milliseconds, not ${value}: persist() has a key live for ever`);
+    throw new RangeError(`expire() needs milliseconds, not ${value}: use persist() to remove the expiry`);
   }
   return ms;
 }

@@ -195,7 +195,7 @@ class Kv {
       throw new TypeError('ifMissing excludes ifExists');
     }
     if ((ttl ? 1 : 0) + (keepTtl ? 1 : 0) + (expiresAt == null ? 0 : 1) > 1) {
-      throw new TypeError('a ttl, keepTtl and expiresAt exclude each other');
+      throw new TypeError('a ttl, keepTtl and expiresAt are mutually exclusive');
     }
     const decode = ifMissing || ifExists ? toStored : toNothing;
     if (expiresAt != null) {
@@ -389,7 +389,7 @@ class Kv {
       const began = now();
       left.timeout = deadline - began;
       if (left.timeout <= 2 * slowest) {
-        throw errorOf(10, `others, or the function, took all the time that update() had for ${JSON.stringify(key)}`);
+        throw errorOf(10, `update() timed out because of concurrent writes or a slow function, on the key ${JSON.stringify(key)}`);
       }
       if (await this.#replace(key, old?.version ?? 0, this.#encode(value, key), ttlMs, left)) {
         return value;
@@ -431,7 +431,7 @@ class Kv {
       if (Array.isArray(options)) {
         by = 1; // keys.map(kv.incr): its second argument is a place in that array
       }
-      check.integer(by, 'what is added');
+      check.integer(by, 'the increment');
       this.#request(Op.INCREMENT, key, '', by, 0, options, resolve, reject, toSame);
     });
     return this.#encode === rich.encode ? sum.catch((error) => this.#incrBigInt(key, by, options, error)) : sum;

@@ -61,7 +61,7 @@ function refuseUnknown(what, given, known) {
   const meant = nearest(unknown, known);
   let hint = meant === undefined ? `it has ${known.join(', ')}` : `the nearest is ${meant}`;
   if ((known === SET || known === WRITE) && TTL.test(unknown)) {
-    hint = 'the milliseconds to live stand before the options';
+    hint = 'pass the ttl in milliseconds before the options';
   }
   throw new TypeError(`${what} has no option ${unknown}; ${hint}`);
 }

@@ -42,11 +42,11 @@ const SetFlag = Object.freeze({ IF_MISSING: 1, IF_EXISTS: 2, KEEP_TTL: 16 });
 const ERRORS = new Map([
   [1, ['INVALID', false, 'invalid argument']],
   [2, ['NO_MEMORY', true, 'out of memory']],
-  [3, ['BUSY', true, 'too much is under way; try again later']],
+  [3, ['BUSY', true, 'too many requests are in flight; try again later']],
   [4, ['CLOSED', false, 'the client is closed']],
   [5, ['DEADLOCK', false, 'a blocking function was called from a callback']],
   [6, ['FORKED', false, 'the client belongs to the parent process']],
-  [10, ['TIMEOUT', true, 'no answer in time; not carried out']],
+  [10, ['TIMEOUT', true, 'the request timed out and had no effect']],
   [11, ['UNREACHABLE', true, 'no node could be reached']],
   [12, ['TLS', false, 'TLS failed']],
   [13, ['PROTOCOL', false, 'the server does not speak the protocol']],

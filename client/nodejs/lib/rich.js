@@ -247,7 +247,7 @@ function encode(value, key) {
 // --- reading -----------------------------------------------------------------------------------------------------
 
 /** @param {string} what */
-const malformed = (what) => new SyntaxError(`${what} is not as rich values have it`);
+const malformed = (what) => new SyntaxError(`${what} is not valid in a rich value`);
 
 /** @param {unknown} content */
 function textIn(content) {

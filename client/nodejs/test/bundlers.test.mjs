@@ -38,7 +38,7 @@ async function run(bundle) {
 // The package is part of the bundle: the error names the line that is missing.
 async function runWhole(bundle, line) {
   const failed = await run(bundle).catch((error) => error);
-  assert.match(failed.stderr, /is a bundle/);
+  assert.match(failed.stderr, /cannot be bundled/);
   assert.ok(failed.stderr.includes(line) && failed.stderr.includes("serverExternalPackages: ['invoke-kv']"));
 }
 

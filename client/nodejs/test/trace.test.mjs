@@ -48,7 +48,7 @@ test('DEBUG tells calls, times and what was sent again', async () => {
     const [, told] = /^\d{4}-\d\d-\d\dT[\d:.]+Z invoke-kv (.*)$/.exec(line) ?? [];
     return String(told).replace(/\d+\.\d\d ms/, 'T ms');
   });
-  const isConnection = (line) => /^(made|not made|lost): /.test(line);
+  const isConnection = (line) => /^(established|failed|lost): /.test(line);
   assert.match(lines.filter(isConnection).join('\n'), /^lost: read connection to 127[\d.:]+: .*closed the connection$/m);
   assert.deepEqual(lines.filter((line) => !isConnection(line)), [
     'command "PING": T ms',

@@ -61,7 +61,7 @@ TEST(not_a_text) {
         struct buffer decoded = {0};
         struct error error;
         assert_int_equal(settings_text_decode(bad[i], &decoded, &error), ERROR_SYNTAX);
-        assert_string_equal(error.message, "not a text; save it as UTF-8");
+        assert_string_equal(error.message, "not a text file; save it as UTF-8");
         buffer_free(&decoded);
     }
     struct buffer decoded = {0};

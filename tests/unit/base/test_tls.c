@@ -411,7 +411,7 @@ TEST(bad_keys) {
 
     struct tls_settings settings = tls_settings_of(&pair, &ours, TLS_VERIFY_REQUIRED);
     settings.key = buffer_slice(&other.key);
-    expect_bad(&settings, "key: the private key does not fit");
+    expect_bad(&settings, "key: the private key does not match");
     settings.key = slice_of("nonsense");
     expect_bad(&settings, "key: no PEM");
     settings = tls_settings_of(&pair, &ours, TLS_VERIFY_REQUIRED);

@@ -439,7 +439,7 @@ TEST(files) {
     read_file("", 0, NULL);
     read_file(text, sizeof text - 1, NULL);
     read_file(text, sizeof text - 2, ": line 2: the line is cut off");
-    read_file(BEGIN "{\n", sizeof BEGIN + 1, ": line 2: it ends too early");
+    read_file(BEGIN "{\n", sizeof BEGIN + 1, ": line 2: unexpected end of input");
     memset(large, ' ', sizeof large);
     memcpy(large, BEGIN, sizeof BEGIN - 1);
     read_file(large, sizeof large, ": line 2: longer than 65536 bytes");

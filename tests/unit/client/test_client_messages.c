@@ -26,7 +26,7 @@ TEST(the_last_call_says_why) {
     assert_non_null(strstr(ikv_last_message(), "answer"));
     assert_int_equal(sum, 0);
     assert_int_equal(ikv_get(fixture.project, ikv_text(""), 0, NULL), IKV_ERR_INVALID);
-    assert_string_equal(ikv_last_message(), "a key that is empty");
+    assert_string_equal(ikv_last_message(), "the key is empty");
     assert_int_equal(ikv_command(fixture.project, 1, multi, 0, NULL), IKV_ERR_INVALID);
     assert_non_null(strstr(ikv_last_message(), "changes the connection"));
     ikv_project *project = NULL;

@@ -287,7 +287,7 @@ static const char *refusal(const char *ca_file, const char *cert_file, const cha
 TEST(files_are_named) {
     SSL_CTX_free(make_context("IP:127.0.0.1", ca_path));
     assert_string_equal(refusal("/no/ca.pem", NULL, NULL),
-                        "the authorities' file /no/ca.pem: No such file or directory");
+                        "the CA file /no/ca.pem: No such file or directory");
     assert_non_null(strstr(refusal("/dev/null", NULL, NULL), "/dev/null: no certificate"));
     assert_non_null(strstr(refusal(ca_path, "/no/cert.pem", NULL), "/no/cert.pem: No such file"));
     assert_non_null(strstr(refusal(ca_path, ca_path, "/no/key.pem"), "/no/key.pem: No such file"));

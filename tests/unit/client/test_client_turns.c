@@ -309,7 +309,7 @@ TEST(log) {
     ikv_options *options = quick_options();
     ikv_options_set_log(options, note_line, NULL);
     lose_a_connection(options);
-    assert_non_null(strstr(lines, "1 made: read connection to 127.0.0.1:"));
+    assert_non_null(strstr(lines, "1 established: read connection to 127.0.0.1:"));
     assert_non_null(strstr(lines, "1 cluster "));
     assert_non_null(strstr(lines, "2 lost: read connection to 127.0.0.1:"));
 }

@@ -156,8 +156,10 @@ TEST(a_backslash_is_read_as_its_writer_meant_it) {
     check("INSERT INTO keyv VALUES('a','{\"x\":\"\\\"\\n\"}'),('b','\\n');\n", TABLE_NONE,
           "a={\"x\":\"\\\"\\n\"}@0;b=\\n@0;");
     check("INSERT INTO keyv VALUES('a','\\d+');\n", TABLE_NONE, "a=\\d+@0;");
-    check("\nINSERT INTO keyv VALUES('a','C:\\new');\n", TABLE_NONE, "line 2: a backslash, which");
-    check("INSERT INTO keyv VALUES('a','it\\'s');\n", TABLE_NONE, "line 1: a backslash, which");
+    check("\nINSERT INTO keyv VALUES('a','C:\\new');\n", TABLE_NONE,
+          "line 2: a backslash is ambiguous");
+    check("INSERT INTO keyv VALUES('a','it\\'s');\n", TABLE_NONE,
+          "line 1: a backslash is ambiguous");
 }
 
 TEST(columns_of_dumps) {

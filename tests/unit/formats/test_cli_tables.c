@@ -31,7 +31,7 @@ TEST(csv) {
 
 TEST(csv_that_is_refused) {
     check("My keys;\nkey;value\na;1\n", TABLE_CSV, "line 1: expected two columns");
-    check("My,keys\nkey,value\na,1\n", TABLE_CSV, "My=keys@0;line 2: the names of the columns");
+    check("My,keys\nkey,value\na,1\n", TABLE_CSV, "My=keys@0;line 2: the header row");
     check("a,1,x\n", TABLE_CSV, "line 1: expected two columns");
     check("name,value\na,1\n", TABLE_CSV, "line 1: if these are names of columns");
     check("key,ttl_ms\na,1\n", TABLE_CSV, "line 1: if these are names of columns");
@@ -40,15 +40,15 @@ TEST(csv_that_is_refused) {
     check("\"{\"\"value\"\":1}\",a\n", TABLE_CSV, "line 1: expected two columns");
     check("key,value\na,1,2\n", TABLE_NONE, "line 2: more columns");
     check("key,value\na\n", TABLE_NONE, "line 2: a key or a value is missing");
-    check("key,value\n,1\n", TABLE_NONE, "line 2: a key has 1 to 65536 bytes, this one 0");
-    check("key,value\na, 1\n", TABLE_NONE, "line 2: blanks around");
-    check("key,value\na ,1\n", TABLE_NONE, "line 2: blanks around");
+    check("key,value\n,1\n", TABLE_NONE, "line 2: a key must have 1 to 65536 bytes, not 0");
+    check("key,value\na, 1\n", TABLE_NONE, "line 2: spaces around");
+    check("key,value\na ,1\n", TABLE_NONE, "line 2: spaces around");
     check("key,value\na,{\"x\":1}\n", TABLE_NONE, "line 2: a quote within a cell");
     check("key,value\na,\"x\"y\n", TABLE_NONE, "line 2: something follows the quote");
-    check("key,value\n\n\na,\"x\n", TABLE_NONE, "line 4: a cell begins with a quote");
+    check("key,value\n\n\na,\"x\n", TABLE_NONE, "line 4: a quoted cell has no closing quote");
     check("key,value,ttl_ms\na,1,soon\n", TABLE_NONE, "line 2: the TTL must be");
-    check("a;1,5\n", TABLE_CSV, "line 1: which sign separates");
-    check("a\n", TABLE_CSV, "line 1: which sign separates");
+    check("a;1,5\n", TABLE_CSV, "line 1: cannot detect the column separator");
+    check("a\n", TABLE_CSV, "line 1: cannot detect the column separator");
     check("\n", TABLE_CSV, "line 2: the file is empty");
 }
 
@@ -69,7 +69,7 @@ TEST(arrays) {
     check("[]", TABLE_NONE, "line 1: expected an object of key to value");
     check("[{\"key\":\"a\",\"value\":\"1\"}\n", TABLE_NONE, "a=1@0;line 2: the file ends within");
     check("[{\"key\":\"a\",\"value\":{}}]", TABLE_NONE, "line 1: key and value are strings");
-    check("[{\"invoke_kv_end\":1}]", TABLE_NONE, "line 1: this is no key and value");
+    check("[{\"invoke_kv_end\":1}]", TABLE_NONE, "line 1: expected a key and a value");
 }
 
 TEST(entries_of_other_stores) {
@@ -77,14 +77,16 @@ TEST(entries_of_other_stores) {
         "[{\"key\":\"a\",\"base64\":true,\"value\":\"Yg==\",\"expiration_ttl\":5,\"metadata\":{}}]",
         TABLE_NONE, "a=b@5000;");
     check("[{\"name\":\"a\"}]", TABLE_NONE, "line 1: these are names alone");
-    check("[{\xE2\x80\x9Ckey\xE2\x80\x9D:1}]", TABLE_NONE, "line 1: the quotes of JSON");
-    check("[{\"key\":\"a\",\"value\":'b'}]", TABLE_NONE, "line 1: the quotes of JSON");
+    check("[{\xE2\x80\x9Ckey\xE2\x80\x9D:1}]", TABLE_NONE,
+          "line 1: JSON strings must use double quotes");
+    check("[{\"key\":\"a\",\"value\":'b'}]", TABLE_NONE,
+          "line 1: JSON strings must use double quotes");
     check("{\"key\":[\"a\",1],\"value\":{\"b\":\"c\"},\"versionstamp\":\"01\"}\n", TABLE_NONE,
           "a:1={\"b\":\"c\"}@0;");
     check(
         "{\"key\":[{\"type\":\"string\",\"value\":\"a\"}],\"value\":{\"type\":\"bigint\",\"value\":"
         "\"7\"}}\n{\"key\":[{\"type\":\"Uint8Array\",\"value\":7}],\"value\":1}",
-        TABLE_NONE, "a=7@0;line 2: bytes of Deno KV are no base64");
+        TABLE_NONE, "a=7@0;line 2: a Deno KV byte array is not valid base64");
     check("\xE2\x9B\x85 wrangler 4\n---\n{\"a\": \"b\",\n\"c\": {\"value\": null}}\nSuccess!\n",
           TABLE_NONE, "a=b@0;");
     check("\xE2\x9B\x85 wrangler 4\n{}\nSuccess!\n\xE2\x9B\x85 wrangler 4\n{\"b\": \"2\"}\n",
@@ -120,7 +122,8 @@ TEST(encodings) {
     check("\xEF\xBB\xBF{\"a\":1}", TABLE_NONE, "a=1@0;");
     check_bytes(slice_make(little, sizeof little - 1), way, "\xC3\xA4=\xF0\x9F\x98\x80@0;");
     check_bytes(slice_make(big, sizeof big - 1), way, "a=1@0;");
-    check_bytes(slice_make(little, sizeof little - 2), way, "line 2: the byte 0x3D is no UTF-16");
+    check_bytes(slice_make(little, sizeof little - 2), way,
+                "line 2: the byte 0x3D is not valid UTF-16");
     check("key,value\na,J\xFCrgen\n", TABLE_NONE,
           "line 2: the byte 0xFC is not UTF-8. Save the file as UTF-8, or name its encoding");
     way.encoding = "WINDOWS-1252";

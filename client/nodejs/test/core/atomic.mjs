@@ -69,7 +69,7 @@ export function atomic({ fresh, later }) {
     assert.throws(() => step.check({}, 1), { name: 'TypeError', message: 'check() takes a key and its version, or a lock' });
     assert.throws(() => step.set('', 1), { name: 'TypeError', message: 'a key must not be empty' });
     assert.throws(() => step.set('a', undefined), TypeError);
-    assert.throws(() => step.set('a', 1, 5, { keepTtl: true }), { message: 'a ttl, keepTtl and expiresAt exclude each other' });
+    assert.throws(() => step.set('a', 1, 5, { keepTtl: true }), { message: 'a ttl, keepTtl and expiresAt are mutually exclusive' });
     assert.throws(() => step.set('a', 1, null, { ifMissing: true }), { message: 'this call has no option ifMissing; it has expiresAt, keepTtl' });
     assert.throws(() => step.sum('a', 0.5), RangeError);
     assert.throws(() => step.expire('a', 0), RangeError);
@@ -113,7 +113,7 @@ export function atomic({ fresh, later }) {
       assert.deepEqual(seen, reverse ? [...names].reverse() : names);
     }
     assert.throws(() => kv.list('', { start: 5 }), { name: 'TypeError', message: 'a prefix must be a well-formed string, not 5' });
-    assert.throws(() => kv.list('', { start: 'a', cursor: '17' }), { message: 'a cursor must be one that a list has shown' });
+    assert.throws(() => kv.list('', { start: 'a', cursor: '17' }), { message: 'a cursor must come from an earlier list' });
   });
 
   test('a list in order with keys and values that are no text', async () => {

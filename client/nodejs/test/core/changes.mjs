@@ -87,7 +87,7 @@ export function changes({ fresh, later }) {
     if (error.code !== 'UNKNOWN_OUTCOME') { // a slow server may leave its last write without an answer
       assert.deepEqual([error.name, error.code, error.retryable], ['KvError', 'TIMEOUT', true]);
       // Its last read may be what the deadline ends.
-      assert.match(error.message, /^others, or the function, took all the time that update\(\) had for "key"$|^no answer from /);
+      assert.match(error.message, /^update\(\) timed out .*, on the key "key"$|^no answer from /);
       assert.equal(await kv.get('key'), n === 0 ? 'old' : n); // The deadline can pass during the first read.
     }
   });
@@ -104,8 +104,8 @@ export function changes({ fresh, later }) {
     }
     await kv.setText('most', String(2n ** 63n - 1n));
     await assert.rejects(kv.incr('most'), { code: 'REFUSED', message: 'ERR increment or decrement would overflow' });
-    await assert.rejects(kv.incr('n', 1.5), { name: 'RangeError', message: 'what is added must be a safe integer, not 1.5' });
-    await assert.rejects(kv.incr('n', '1'), { name: 'TypeError', message: 'what is added must be a number, not a value of type string' });
+    await assert.rejects(kv.incr('n', 1.5), { name: 'RangeError', message: 'the increment must be a safe integer, not 1.5' });
+    await assert.rejects(kv.incr('n', '1'), { name: 'TypeError', message: 'the increment must be a number, not a value of type string' });
   });
 
   test('signals and timeouts', async () => {

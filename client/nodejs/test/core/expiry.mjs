@@ -40,7 +40,7 @@ export function expiry({ fresh, later, isSimulated = false }) {
     await later(kv, 1);
     assert.equal(await kv.has('session'), false);
     for (const ttl of [0, null, undefined, Infinity]) {
-      const message = `expire() needs milliseconds, not ${ttl}: persist() has a key live for ever`;
+      const message = `expire() needs milliseconds, not ${ttl}: use persist() to remove the expiry`;
       await assert.rejects(kv.expire('key', ttl), { name: 'RangeError', message });
     }
     await assert.rejects(kv.expire('key', -1), RangeError);
@@ -113,7 +113,7 @@ export function expiry({ fresh, later, isSimulated = false }) {
     await assert.rejects(kv.set('key', 1, null, { expiresAt: '2030' }), TypeError);
     await assert.rejects(kv.set('key', 1, null, { expiresAt: new Date(NaN) }), RangeError);
     for (const both of [[5, { expiresAt: now }], [5, { keepTtl: true }], [null, { keepTtl: true, expiresAt: now }], [Infinity, { keepTtl: true }]]) {
-      const message = 'a ttl, keepTtl and expiresAt exclude each other';
+      const message = 'a ttl, keepTtl and expiresAt are mutually exclusive';
       await assert.rejects(kv.set('key', 1, ...both), { name: 'TypeError', message });
     }
   });

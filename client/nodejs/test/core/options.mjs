@@ -11,7 +11,7 @@ export function options({ fresh }) {
       [{ ifNotExists: true }, 'ifNotExists; the nearest is ifMissing$'],
       [{ nx: true }, 'nx; the nearest is ifMissing$'],
       [{ keepTTL: true }, 'keepTTL; the nearest is keepTtl$'],
-      [{ ttl: 60000 }, 'ttl; the milliseconds to live stand before the options$'],
+      [{ ttl: 60000 }, 'ttl; pass the ttl in milliseconds before the options$'],
       [{ somethingElse: undefined }, 'somethingElse; it has timeout, signal, expiresAt, ifMissing, ifExists, keepTtl$'],
     ]) {
       await assert.rejects(kv.set('lock', 'second', null, options), wrong(message));

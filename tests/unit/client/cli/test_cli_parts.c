@@ -304,12 +304,11 @@ TEST(object_form) {
     check_entries("{\"a\":1,}", ENTRIES_AUTO,
                   "a=1@0;line 1: expected a string, which begins with \"");
     check_entries("{\"a\":1,\n\n\"b\":x}", ENTRIES_AUTO, "a=1@0;line 3: expected a value");
-    check_entries("{\"\":1}", ENTRIES_AUTO, "line 1: a key has 1 to 65536 bytes, this one 0");
+    check_entries("{\"\":1}", ENTRIES_AUTO, "line 1: a key must have 1 to 65536 bytes, not 0");
     check_entries("{\"a\":1}\n{\"b\":1}\n", ENTRIES_AUTO,
-                  "a=1@0;line 2: something follows the object; for one object in each line say "
+                  "a=1@0;line 2: something follows the object; for one object in each line use "
                   "--format lines");
-    check_entries("{\"\\ud800\":1}", ENTRIES_AUTO,
-                  "line 1: a key holds half of a surrogate pair, which is no character");
+    check_entries("{\"\\ud800\":1}", ENTRIES_AUTO, "line 1: a key contains an unpaired surrogate");
 }
 
 TEST(lines_form) {
@@ -322,11 +321,12 @@ TEST(lines_form) {
     check_entries("", ENTRIES_LINES, "");
     check_entries("{\"invoke_kv_lines\":1}\n{\"key\":\"a\",\"value\":\"b\"}\n", ENTRIES_AUTO,
                   "a=b@0;line 3: the file ends without its last line: it was cut off");
-    check_entries("{\"invoke_kv_lines\":1}\n{\"invoke_kv_end\":1}\n", ENTRIES_AUTO,
-                  "line 2: the file says that it has 1 keys, but 0 came: a part of it is missing");
+    check_entries(
+        "{\"invoke_kv_lines\":1}\n{\"invoke_kv_end\":1}\n", ENTRIES_AUTO,
+        "line 2: the file says that it has 1 keys, but 0 were found: a part of it is missing");
     check_entries("{\"invoke_kv_lines\":1}\n{\"invoke_kv_end\":0}\n{\"key\":\"a\",\"value\":\"b\"}",
                   ENTRIES_AUTO,
-                  "line 3: something follows the last line: were two files put together?");
+                  "line 3: something follows the last line: were two files concatenated?");
     check_entries("{\"invoke_kv_lines\":2}\n", ENTRIES_AUTO,
                   "line 1: written by a newer release, in a form that this one cannot read");
     static const char *const wrong[][2] = {
@@ -334,7 +334,7 @@ TEST(lines_form) {
         {"{\"key\":\"a\",\"value\":[]}",
          "line 1: key and value are strings; for any JSON as a value "
          "use the object form"},
-        {"{\"key\":\"a\",\"key\":\"a\"}", "line 1: a member comes twice"},
+        {"{\"key\":\"a\",\"key\":\"a\"}", "line 1: duplicate member"},
         {"{\"key\":\"a\",\"value\":\"b\",\"x\":1}", "line 1: unknown member \"x\"; a line has key "
                                                     "or key_base64, value or value_base64, ttl_ms"},
         {"{\"key\":\"a\",\"value\":\"b\",\"ttl\":1}",
@@ -345,10 +345,10 @@ TEST(lines_form) {
          "line 1: ttl_ms must be a positive number of milliseconds, or null"},
         {"{\"key\":\"a\",\"value_base64\":\"Y\"}", "line 1: malformed base64"},
         {"{\"key\":\"a\",\"value\":\"b\"} x",
-         "line 1: something follows the object; each stands in a line of its own"},
-        {"{\"invoke_kv_end\":0,\"key\":\"a\"}", "line 1: this member stands alone in its line"},
+         "line 1: something follows the object; each object must be on its own line"},
+        {"{\"invoke_kv_end\":0,\"key\":\"a\"}", "line 1: this member must be alone on its line"},
         {"\n\n[]", "line 3: expected an object, which begins with {"},
-        {"{\"key\":\n\"a\"}", "line 1: it ends too early"}};
+        {"{\"key\":\n\"a\"}", "line 1: unexpected end of input"}};
     for (size_t i = 0; i < COUNT(wrong); i++) {
         check_entries(wrong[i][0], ENTRIES_LINES, wrong[i][1]);
     }
