@@ -296,8 +296,8 @@ enum error_code identity_read(const char *dir, struct identity *identity, struct
     enum error_code code =
         whole_file_load(dir, "identity", identity_magic, &bytes, &body, &found, error);
     if (code == ERROR_NONE && !found) {
-        code = error_set(error, ERROR_INVALID, "%s is no data directory: it has no identity file",
-                         dir);
+        code = error_set(error, ERROR_INVALID,
+                         "%s is not a data directory: it has no identity file", dir);
     }
     code = code == ERROR_NONE ? identity_parse(dir, &body, identity, error) : code;
     code = code == ERROR_NONE ? boot_load(dir, identity, error) : code;

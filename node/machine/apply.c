@@ -203,7 +203,7 @@ enum error_code apply_raise_level(const struct batch_context *batch, const struc
     if (level > machine->level_max) {
         return error_set(error, ERROR_VERSION,
                          "the cluster uses feature level %" PRIu64
-                         ", this release knows level %u: start the newer release again",
+                         ", but this release supports level %u: start the newer release again",
                          level, machine->level_max);
     }
     machine->state.level = (unsigned)level;

@@ -119,7 +119,7 @@ enum error_code machine_make_child(struct machine *parent, const char *path,
     struct slot_map told;
     ASSERT(!parent->is_committing && parent->committed.applied_index + 1 == entry->index);
     if (!machine_read_split(entry->payload, &told)) {
-        return error_set(error, ERROR_CORRUPT, "entry %llu is no split",
+        return error_set(error, ERROR_CORRUPT, "entry %llu is not a split",
                          (unsigned long long)entry->index);
     }
     char *unfinished = files_join(path, unfinished_suffix);

@@ -24,8 +24,7 @@
 
 enum error_code expiry_index_is_corrupt(const struct machine *machine, struct error *error) {
     return error_set(error, ERROR_CORRUPT,
-                     "%s: the list of what expires does not match the rows; rebuild it from its "
-                     "peers",
+                     "%s: the expiry index does not match the rows; rebuild it from its peers",
                      machine->tables.database.path);
 }
 

@@ -102,7 +102,7 @@ static enum error_code load_project(struct machine *machine, struct error *error
     /* They come in the order of their ids, which differ and are positive as signed numbers. */
     if (id == 0 || id > INT64_MAX || !projects_have_room(&machine->projects, name) ||
         name.size > PROJECT_NAME_MAX) {
-        return damaged(machine, error, "its list of projects cannot be");
+        return damaged(machine, error, "its list of projects is invalid");
     }
     struct project *project = projects_add(&machine->projects, name, id);
     project->epoch = tables_u64(tables, all, PROJECT_EPOCH);
@@ -122,7 +122,7 @@ static enum error_code load_projects(struct machine *machine, struct error *erro
         }
         if (!found) {
             return projects_have_twins(&machine->projects)
-                       ? damaged(machine, error, "its list of projects cannot be")
+                       ? damaged(machine, error, "its list of projects is invalid")
                        : ERROR_NONE;
         }
         code = load_project(machine, error);

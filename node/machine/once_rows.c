@@ -50,7 +50,7 @@ static enum error_code load_session(struct loading *loading, struct error *error
     if (reader.failed || reader.rest.size > LIMIT_PROJECT_NAME || expires_at_ms == 0 || low == 0 ||
         low > INT64_MAX || loading->count == ONCE_SESSIONS_MAX ||
         once_find(loading->once, id) != NULL) {
-        return damaged(loading->machine, error, "a session is not as it was written");
+        return damaged(loading->machine, error, "a session record is corrupt");
     }
     struct once_session *session =
         once_add(loading->once, id, tables_u64(tables, all, SESSION_TTL), expires_at_ms, low);
@@ -124,11 +124,11 @@ static enum error_code load_chunk(struct loading *loading, struct error *error) 
         chunk->row > loading->once->last_row ? chunk->row : loading->once->last_row;
     while (reader.rest.size > 0) {
         if (!load_result(loading->once, session, chunk, &reader)) {
-            return damaged(machine, error, "a kept result is not as it was written");
+            return damaged(machine, error, "a stored result is corrupt");
         }
     }
     if (chunk->count == 0) {
-        return damaged(machine, error, "a row of kept results holds none");
+        return damaged(machine, error, "a row of stored results is empty");
     }
     return ERROR_NONE;
 }

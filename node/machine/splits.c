@@ -22,7 +22,7 @@ enum error_code splits_load(struct machine *machine, struct error *error) {
     }
     if (!slot_map_decode(tables_bytes(tables, STATEMENT_SPLITS_GET, 0), &machine->slots)) {
         code = error_set(error, ERROR_CORRUPT,
-                         "%s is damaged: its list of splits cannot be; rebuild it from its peers",
+                         "%s is damaged: its list of splits is invalid; rebuild it from its peers",
                          tables->database.path);
     }
     tables_reset(tables, STATEMENT_SPLITS_GET);
@@ -111,7 +111,7 @@ static enum error_code read_list(const struct command *command, struct slot_map 
     struct reader args = reader_make(command->args);
     return slot_map_decode(command_next_arg(&args), told)
                ? ERROR_NONE
-               : error_set(error, ERROR_CORRUPT, "a list of splits that cannot be");
+               : error_set(error, ERROR_CORRUPT, "the list of splits is invalid");
 }
 
 /* It brings the whole list: after `recover` this shard may lack a plan that the parent has. */

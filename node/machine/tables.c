@@ -78,8 +78,8 @@ static void configure_sqlite(void) {
 static enum error_code refuse_version(const struct tables *tables, int64_t format, int64_t level,
                                       unsigned level_max, struct error *error) {
     return error_set(error, ERROR_VERSION,
-                     "%s has format %lld and feature level %lld, this release knows formats 2 to "
-                     "%d and levels up to %u; start the release that wrote it",
+                     "%s has format %lld and feature level %lld, but this release supports formats "
+                     "2 to %d and levels up to %u; start the release that wrote it",
                      tables->database.path, (long long)format, (long long)level,
                      FORMAT_WITH_CHECKSUM, level_max);
 }

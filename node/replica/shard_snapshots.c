@@ -258,8 +258,8 @@ void shard_on_rebased(struct shard *shard, const struct job *job) {
 static void install_done(struct job *job) {
     struct shard *shard = job->data;
     if (job->code != ERROR_NONE) {
-        assert_fatal("shard %u: cannot put the received snapshot in place: %s",
-                     shard->options.number, job->error.message);
+        assert_fatal("shard %u: cannot install the received snapshot: %s", shard->options.number,
+                     job->error.message);
     }
     shard_take_place(shard, job, buffer_slice(&shard->received_config));
     job_free(job);
@@ -274,7 +274,7 @@ static void say_discarded(const struct shard *shard, const char *fault) {
         say_info("received snapshot is not needed any more", "shard=%u number=%llu",
                  shard->options.number, number);
     } else {
-        say_warn("received snapshot is not sound", "shard=%u number=%llu reason=%s",
+        say_warn("received snapshot failed verification", "shard=%u number=%llu reason=%s",
                  shard->options.number, number, fault);
     }
 }
@@ -290,7 +290,7 @@ static void verify_done(struct job *job) {
     bool wanted = good && shard->next <= shard->received.index && shard->pins == 0;
     struct error error = job->error;
     if (job->code == ERROR_NONE) {
-        (void)error_set(&error, ERROR_MISMATCH, "it ends with another entry than was announced");
+        (void)error_set(&error, ERROR_MISMATCH, "its last entry differs from the announced one");
     }
     job_free(job);
     /* Jobs that apply entries may still be under way: the install job runs behind them, and nothing

@@ -131,7 +131,7 @@ static void born(struct job *job) {
                                 state->config_index, buffer_slice(&job->config), &job->error);
     }
     if (job->code != ERROR_NONE) {
-        assert_fatal("shard %u: cannot take up what a split has given it: %s",
+        assert_fatal("shard %u: cannot open the state created by a split: %s",
                      shard->options.number, job->error.message);
     }
     shard->receiving_job = false;
@@ -139,7 +139,7 @@ static void born(struct job *job) {
     if (shard->split.stands_first) {
         group_stand_first(shard->group, now_ms);
     }
-    say_info("has come from a split", "shard=%u index=%llu keys=%llu", shard->options.number,
+    say_info("shard created by a split", "shard=%u index=%llu keys=%llu", shard->options.number,
              (unsigned long long)state->applied_index, (unsigned long long)state->keys);
     shard_note_new_state(shard);
     job_free(job);

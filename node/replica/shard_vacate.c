@@ -49,7 +49,7 @@ static void state_is_gone(struct job *job) {
         assert_fatal("shard %u: cannot remove the replica: %s", shard->options.number,
                      job->error.message);
     }
-    say_info("has given a shard up", "shard=%u", shard->options.number);
+    say_info("replica removed", "shard=%u", shard->options.number);
     job_free(job);
 }
 

@@ -323,7 +323,7 @@ void router_submit(struct router *router, struct op *op) {
         struct result result = {0};
         router->stats.busy++;
         result_set_error(&result, ERROR_BUSY,
-                         "this node has %llu operations with %llu bytes under way (limits %d and "
+                         "this node has %llu operations with %llu bytes in flight (limits %d and "
                          "%llu); try again",
                          (unsigned long long)router->stats.inflight,
                          (unsigned long long)router->stats.inflight_bytes, ROUTER_SLOTS,

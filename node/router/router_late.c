@@ -13,8 +13,8 @@ static void fail_late(struct route *route, struct list_node *late) {
         } else if (op->state == OP_PARKED && route->window_ops >= ROUTER_WINDOW_OPS) {
             router->stats.busy++;
             router_fail(router, op, ERROR_BUSY,
-                        "the writes of this project's shard that came before it were not done in "
-                        "time; the request was not carried out; try again");
+                        "timed out behind earlier writes to this project's shard; the request was "
+                        "not carried out; try again");
         } else {
             router_fail(router, op, ERROR_NOLEADER,
                         "no leader answered for this project's shard in time; the request was "

@@ -441,10 +441,10 @@ static void fail_for_memory(struct route *route, uint64_t from, const struct for
                             const char *who) {
     struct result refusal = {0};
     route->router->stats.pressed++;
-    result_set_error(&refusal, ERROR_BUSY,
-                     "%s of this shard, node %llu, is near to its ceiling of memory "
-                     "(max_memory); try again later",
-                     who, (unsigned long long)route->router->options.self);
+    result_set_error(
+        &refusal, ERROR_BUSY,
+        "%s of this shard, node %llu, is close to its memory limit (max_memory); try again later",
+        who, (unsigned long long)route->router->options.self);
     fail_forwarded(route, from, forward, &refusal);
 }
 

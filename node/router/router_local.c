@@ -97,8 +97,8 @@ bool local_check_age(struct route *route, struct op *op, uint64_t age_ms) {
         return true;
     }
     snprintf(text, sizeof text,
-             "with the way to this node the nearest replica is %llu ms behind its leader, more "
-             "than the limit of %llu ms (MAXSTALE); ask another node",
+             "including network delay, the nearest replica is %llu ms behind its leader, more than "
+             "the limit of %llu ms (MAXSTALE); ask another node",
              (unsigned long long)age_ms, (unsigned long long)op->max_stale_ms);
     fail_stale(route, op, text);
     return false;
@@ -286,7 +286,7 @@ static void refuse_late(struct route *route, struct op *op) {
     }
     snprintf(text, sizeof text,
              "this replica has applied entry %llu of its shard, this session has seen entry %llu, "
-             "and the replica did not get there in time; ask another node",
+             "and the replica did not catch up in time; ask another node",
              (unsigned long long)route->shard->state.applied_index, (unsigned long long)op->index);
     fail_stale(route, op, text);
 }

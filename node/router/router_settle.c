@@ -44,8 +44,8 @@ static void fail_lost(struct route *route, struct op *op) {
         router_fail_uncertain(route->router, op);
     } else {
         router_fail(route->router, op, ERROR_NOSPACE,
-                    "this shard's leader had no space for it, on the disks of most replicas or in "
-                    "memory; nothing was written");
+                    "this shard's leader is out of memory, or most of its replicas are out of disk "
+                    "space; nothing was written");
     }
 }
 

@@ -230,7 +230,7 @@ static enum error_code write_old_form(struct job *job, const char *path) {
     uint64_t wanted = old_form_bytes(&job->committed);
     if (wanted > job->room_bytes) {
         return error_set(&job->error, ERROR_NOSPACE,
-                         "no room for a snapshot of about %llu bytes, %llu are free",
+                         "not enough space for a snapshot of about %llu bytes, %llu are free",
                          (unsigned long long)wanted, (unsigned long long)job->room_bytes);
     }
     return machine_export_write(job->export, path, &job->error);

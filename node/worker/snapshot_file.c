@@ -78,7 +78,7 @@ static enum error_code read_one(const struct snapshot_file *file, unsigned i, ui
 enum error_code snapshot_file_read(const struct snapshot_file *file, uint64_t offset,
                                    uint8_t *bytes, size_t size, struct error *error) {
     if (offset > file->size || size > file->size - offset) {
-        return error_set(error, ERROR_INVALID, "%s ends before what is to be read", file->path);
+        return error_set(error, ERROR_INVALID, "%s is truncated", file->path);
     }
     enum error_code code = ERROR_NONE;
     for (unsigned i = 0; i <= file->parts.n && size > 0 && code == ERROR_NONE; i++) {

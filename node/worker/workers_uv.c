@@ -165,7 +165,7 @@ static void run_on_thread(struct workers *workers, struct job *job) {
     struct error error = {0};
     if (*machine == NULL && job->kind != JOB_BIRTH &&
         machine_open(machine, options, &error) != ERROR_NONE) {
-        assert_fatal("shard %u: cannot begin a replica: %s", job->shard, error.message);
+        assert_fatal("shard %u: cannot create a replica: %s", job->shard, error.message);
     }
     if (job->kind == JOB_INSTALL) { /* see begin_install() */
         workers->jobs[job->shard].is_installing = true;

@@ -293,7 +293,7 @@ void group_step(struct group *group, struct raft_event *event) {
         bool refused =
             (event->type == RAFT_SUBMIT || event->type == RAFT_TRANSFER) && rv != RAFT_NOMEM;
         if (!refused) {
-            assert_fatal("shard %u: consensus cannot go on: %s (event %d, %s)",
+            assert_fatal("shard %u: consensus cannot continue: %s (event %d, %s)",
                          group->options.number, raft_errmsg(&group->raft), (int)event->type,
                          raft_strerror(rv));
         }

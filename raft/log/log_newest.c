@@ -97,8 +97,8 @@ enum error_code log_newest_load(const struct log_files *files, bool must_exist, 
     }
     if (*number == 0 && must_exist) {
         return error_set(error, ERROR_CORRUPT,
-                         "%s/%s, which names the newest log segment, is %s: nobody can tell "
-                         "whether that segment is still there; " LOG_REBUILD,
+                         "%s/%s, which names the newest log segment, is %s: that segment may be "
+                         "lost; " LOG_REBUILD,
                          files->dir, file_name, file < 0 ? "missing" : "damaged");
     }
     return ERROR_NONE;

@@ -499,7 +499,7 @@ static enum error_code recover_existing(struct recover *recover, const struct li
             char name[LOG_SEGMENT_NAME];
             log_segment_name(numbers[0] + k, name);
             return error_set(recover->error, ERROR_CORRUPT,
-                             "log segment %s/%s is missing, later ones are there; " LOG_REBUILD,
+                             "log segment %s/%s is missing, but later ones exist; " LOG_REBUILD,
                              recover->files->dir, name);
         }
         enum error_code code = recover_segment(recover, numbers[k], k == 0);

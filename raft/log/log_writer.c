@@ -306,8 +306,9 @@ static void segment_switch(struct log_writer *writer, uint64_t payload_size) {
         result = log_file_activate(&writer->files, &spare, number, writer->tail.sequence, size);
     }
     if (result != 0) {
-        assert_fatal("cannot start log segment %016" PRIx32 ".seg of %" PRIu64 " bytes in %s: %s; "
-                     "the process cannot go on without it: free space on that disk and start again",
+        assert_fatal("cannot start log segment %016" PRIx32 ".seg of %" PRIu64
+                     " bytes in %s: %s; the process cannot continue without it: free space on that "
+                     "disk and start again",
                      number, size, writer->files.dir, strerror(-result));
     }
     writer->tail.number = number;

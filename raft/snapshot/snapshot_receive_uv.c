@@ -146,7 +146,7 @@ static enum error_code finish_file(struct receiver *receiver) {
         return error_set(&receiver->error, ERROR_CORRUPT, "checksum of the whole file differs");
     }
     if (fs_truncate(receiver->fd, receiver->written_bytes) != 0) {
-        return error_set_errno(&receiver->error, errno, "cannot cut %s", receiver->path);
+        return error_set_errno(&receiver->error, errno, "cannot truncate %s", receiver->path);
     }
     enum error_code code = sync_staged(receiver);
     int fd = receiver->fd;
@@ -286,7 +286,7 @@ static void watch_silence(struct receiver *receiver) {
     if (receiver->job != JOB_NONE) {
         receiver->ack_due |= now_ms - receiver->told_ms > SNAPSHOT_ALIVE_MS;
     } else if (now_ms - receiver->heard_ms > SNAPSHOT_STALL_MS) {
-        receiver_abort(receiver, ERROR_IO, "the sender fell silent");
+        receiver_abort(receiver, ERROR_IO, "the sender timed out");
     }
 }
 
@@ -369,7 +369,7 @@ static const char *check_chunk(const struct receiver *receiver,
         return "a chunk has a wrong size";
     }
     if (receiver->n_arrived == SNAPSHOT_WINDOW) {
-        return "the sender does not keep to the window";
+        return "the sender exceeded the flow control window";
     }
     return NULL;
 }

@@ -195,7 +195,7 @@ static void watch_silence(struct sender *sender) {
     if (!answer_due || peers_bulk_queued(streams->peers, sender->to, sender->group) > 0) {
         sender->heard_ms = now_ms;
     } else if (now_ms - sender->heard_ms > SNAPSHOT_STALL_MS) {
-        sender_abort(sender, ERROR_IO, "the peer fell silent");
+        sender_abort(sender, ERROR_IO, "the peer timed out");
     }
 }
 
@@ -233,7 +233,7 @@ void sender_cancel(struct sender *sender) {
 
 static void on_ack(struct sender *sender, uint64_t offset) {
     if (offset < sender->acked_bytes || offset > sender->sent_bytes) {
-        sender_abort(sender, ERROR_CORRUPT, "the peer acknowledged what it cannot have");
+        sender_abort(sender, ERROR_CORRUPT, "the peer acknowledged data that was not sent");
         return;
     }
     sender->acked_bytes = offset;
@@ -266,7 +266,7 @@ void sender_receive(struct snapshot_streams *streams, uint64_t from, uint16_t gr
         sender->acked_bytes = sender->info.size;
         sender_end(sender, ERROR_NONE, "received and checked");
     } else {
-        sender_abort(sender, ERROR_CORRUPT, "the peer answered out of turn");
+        sender_abort(sender, ERROR_CORRUPT, "the peer sent an unexpected reply");
     }
 }
 

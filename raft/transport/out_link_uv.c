@@ -97,7 +97,7 @@ static void dial_failed(struct out_link *link, const char *what, int status) {
 }
 
 static void on_deadline(uv_timer_t *timer) {
-    dial_failed(timer->data, "no link within the time for a handshake", UV_ETIMEDOUT);
+    dial_failed(timer->data, "the handshake timed out", UV_ETIMEDOUT);
 }
 
 /* ---- handshake ---- */
@@ -105,7 +105,7 @@ static void on_deadline(uv_timer_t *timer) {
 /* This node does not want the link: a wrong answer, or a node that must not be spoken to. */
 static void reject(struct out_link *link, const struct error *error) {
     struct peer *peer = link->peer;
-    peers_log_limited(peer->peers, "node %llu at %s port %u: link given up: %s",
+    peers_log_limited(peer->peers, "node %llu at %s port %u: link closed: %s",
                       (unsigned long long)peer->address.id, peer->address.host,
                       (unsigned)peer->address.port, error->message);
     out_link_end(link, false);
@@ -165,7 +165,7 @@ static void on_greeting(struct out_link *link, struct slice input) {
         return;
     }
     if (status == WIRE_FOUND && input.size > 0) {
-        error_set(&error, ERROR_CORRUPT, "bytes behind the handshake");
+        error_set(&error, ERROR_CORRUPT, "unexpected bytes after the handshake");
         status = WIRE_BROKEN;
     }
     if (status == WIRE_BROKEN || check_welcome(link, &answer, &error) != ERROR_NONE) {

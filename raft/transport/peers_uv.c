@@ -46,8 +46,8 @@ void peers_log_limited(struct peers *peers, const char *format, ...) {
         return;
     }
     if (limit->suppressed > 0) {
-        peers_log(peers, PEERS_LOG_WARNING, "%u more lines about refused or damaged links left out",
-                  limit->suppressed);
+        peers_log(peers, PEERS_LOG_WARNING,
+                  "%u more lines about refused or damaged links suppressed", limit->suppressed);
     }
     limit->suppressed = 0;
     limit->next_ms = now_ms + LOG_LIMIT_MS;

@@ -338,7 +338,7 @@ class VerifyTest(Tools):
                 self.assertNotIn("rebuild", out)
         status, _, err = self.server("verify", os.path.join(cluster.directory, "nothing"))
         self.assertEqual(status, 1)
-        self.assertIn("no data directory", err)
+        self.assertIn("not a data directory", err)
         # It changed nothing that matters: the node starts.
         after = {name: os.path.getsize(os.path.join(node.data, "log", name)) for name in os.listdir(os.path.join(node.data, "log"))}
         self.assertEqual(after, before)

@@ -44,7 +44,7 @@ class ExportTest(ClusterTest):
             ((node.data, "x", target), "there is no shard x"),
             ((node.data, "0", f"{target}-0"), "already exists"),
             ((node.data, "0", os.path.join(target, "in", "nothing")), "in/nothing"),
-            ((cluster.directory, "0", target), "is no data directory"),
+            ((cluster.directory, "0", target), "is not a data directory"),
         ):
             with self.subTest(reason=reason):
                 status, _, err = run_server("export", *words)

@@ -156,7 +156,7 @@ class LifecycleTest(Archives):
         node = random.choice([node for node in cluster.nodes if votes[node] - {0}])
         operations.manage(cluster, "split", min(votes[node]))
         operations.drain(cluster, node)
-        self.assertIn("has given a shard up", node.log())
+        self.assertIn("replica removed", node.log())
         operations.manage(cluster, "add", node.id)
         operations.wait_while_up(cluster, lambda: operations.settle(cluster)[node], "a move back")
 

@@ -144,7 +144,7 @@ class ManyShardsTest(Placed):
         projects = [f"project-{i}" for i in range(2 * cluster.n_shards)]
         self.assertGreater(max(shard_of(name, cluster.n_shards) for name in projects), 64)
         self.wait_placed(cluster.start(PATIENCE_S))
-        self.assertNotIn("has given a shard up", cluster[1].log())
+        self.assertNotIn("replica removed", cluster[1].log())
         self.write(cluster[1], projects, "first")
         self.assert_has(cluster[2], projects, "first")
         self.check_summed_up(cluster, len(projects))

@@ -129,10 +129,10 @@ enum error_code rows_commit_write(struct rows *rows, struct error *error) {
     writer.change.run = ++rows->last_run;
     pthread_mutex_unlock(&rows->lock);
     if (has_doubt) {
-        return error_set(error, ERROR_BUSY, "%s: the list has to be committed first", rows->path);
+        return error_set(error, ERROR_BUSY, "%s: the manifest must be synced first", rows->path);
     }
     if (n_runs >= RUNS_MAX) {
-        return error_set(error, ERROR_BUSY, "%s: merges are behind", rows->path);
+        return error_set(error, ERROR_BUSY, "%s: compaction is behind", rows->path);
     }
     enum error_code code = write_rows(&writer, error);
     code = code == ERROR_NONE ? blob_writer_end(&writer.values, &writer.change, error) : code;

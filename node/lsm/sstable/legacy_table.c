@@ -55,7 +55,7 @@ static enum error_code read_rows(struct sorted_cursor *cursor, sqlite3_stmt *sta
                                ? ERROR_NONE
                                : database_error(&cursor->file->file, rc, error);
     if (!is_sound) {
-        code = error_set(error, ERROR_CORRUPT, "%s: the size of a value is not as it was written",
+        code = error_set(error, ERROR_CORRUPT, "%s: a value's size does not match its record",
                          cursor->file->file.path);
     }
     cursor->at = 0;

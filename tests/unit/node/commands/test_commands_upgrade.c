@@ -80,6 +80,6 @@ TEST_WITH(script_flush_waits, setup, session_fixture_end) {
     complete_integer(3, 0);
     resume();
     complete_error(4, ERROR_GENERIC, "scripts begin later");
-    assert_string_equal(sent(), "-ERR scripts begin later\r\n");
+    assert_string_equal(sent(), "-ERR scripts are available later\r\n");
     assert_int_equal(t.n_ops, 5);
 }

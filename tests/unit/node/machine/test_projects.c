@@ -591,7 +591,7 @@ TEST_WITH(two_projects_of_one_name_are_refused, setup, teardown) {
     set("q", "k", "v");
     damage("UPDATE projects SET name = CAST('p' AS BLOB)");
     assert_int_equal(machine_open(&f.machine, &f.options, &f.error), ERROR_CORRUPT);
-    assert_non_null(strstr(f.error.message, "its list of projects cannot be"));
+    assert_non_null(strstr(f.error.message, "its list of projects is invalid"));
 }
 
 TEST(the_rate_of_requests_follows_the_last_seconds) {
