@@ -10,12 +10,12 @@ argument_specs:
         type: str
         required: true
       invoke_kv_node_id: &node_id
-        description: Number of this host's node, different on every host. Never changes, is never used again.
+        description: Unique ID of this host's node. It must never be changed or reused.
         type: int
         required: true
       invoke_kv_role:
         description:
-          - A reader holds copies of all data and answers reads nearby, but never votes, and nobody waits for it.
+          - A reader is a read replica. It stores every shard, never votes and never delays writes.
           - To change it, remove the node, empty its data directory and add it again.
         type: str
         choices: [voter, reader]
@@ -52,7 +52,7 @@ argument_specs:
         type: str
         default: ""
       invoke_kv_repository:
-        description: Address of an apt repository with invoke-kv, which each host is told of. Empty means that none is added.
+        description: Address of an apt repository with invoke-kv, which is added to each host. Empty means that none is added.
         type: str
         default: ""
       invoke_kv_repository_suite:
@@ -72,17 +72,17 @@ argument_specs:
         type: bool
         default: true
       invoke_kv_shards:
-        description: Number of shards of the founding, 1 to 1024. Stays as it is when shards split.
+        description: Initial number of shards, 1 to 1024. Do not change it when shards split.
         type: int
         default: 8
       invoke_kv_replicas:
         description:
           - Nodes that vote in each shard, 3 to 9, the same for all hosts. With 0 every node has every shard.
-          - More than 16 nodes that are no readers need it. Releases from before placement refuse any other than 0.
+          - Required for more than 16 voting nodes. Releases without replica placement accept only 0.
         type: int
         default: 0
       invoke_kv_zone:
-        description: Of a host, what may fail together with it, such as a rack. A shard's replicas are put into several.
+        description: The host's failure domain, such as a rack. Each shard's replicas are spread across zones.
         type: str
         default: ""
       invoke_kv_settings:
@@ -95,7 +95,7 @@ argument_specs:
         default: {}
       invoke_kv_first_project:
         description:
-          - Project that a new cluster is handed over with. site.yml shows its token, once, and keeps it in
+          - Project to create in a new cluster. site.yml shows its token, once, and keeps it in
             invoke_kv_secrets_dir as PROJECT.token. Empty means none.
         type: str
         default: app
@@ -113,17 +113,17 @@ argument_specs:
       invoke_kv_pki_dir:
         description:
           - Where the controller has ca.pem and, for each node, node-ID.pem and node-ID.key.
-          - What is missing is made with ca.key, which is made as well when there is no ca.pem.
+          - Missing certificates are issued with ca.key. A new CA is created if there is no ca.pem.
         type: path
       invoke_kv_make_certs:
         description: The script that makes certificates.
         type: path
       invoke_kv_certificate_days:
-        description: How long certificates hold that are made.
+        description: Validity of new certificates, in days.
         type: int
         default: 825
       invoke_kv_certificate_renew_days:
-        description: Certificates that end within so many days are made anew, when the authority's key is there.
+        description: Certificates that expire within this many days are renewed if the CA key is available.
         type: int
         default: 30
       invoke_kv_certificate_names:
@@ -132,7 +132,7 @@ argument_specs:
         elements: str
         default: []
       invoke_kv_tls_clients:
-        description: Whether clients must show a certificate.
+        description: Whether clients must present a certificate.
         type: str
         choices: ["off", optional, required]
         default: "off"
@@ -143,7 +143,7 @@ argument_specs:
       invoke_kv_client_sources:
         description:
           - Addresses, networks and names of hosts whose clients may connect, besides the nodes. Empty means all.
-          - The rules hold the addresses that a name has when they are written; site.yml writes them anew.
+          - Names are resolved each time that site.yml writes the rules.
         type: list
         elements: str
         default: []
@@ -157,23 +157,23 @@ argument_specs:
         type: path
         default: /var/backups/invoke-kv
       invoke_kv_backup_keep:
-        description: How many backups stay.
+        description: Number of backups to retain.
         type: int
         default: 7
       invoke_kv_backup_fetch_dir:
-        description: Folder of the controller to which a new backup is copied. Empty means that it is not.
+        description: Folder of the controller to which a new backup is copied. Empty disables copying.
         type: str
         default: ""
       invoke_kv_backup_target:
         description:
-          - Where the nodes put backups by themselves, and what is written in between, so that restore.yml can bring any
-            moment back. A directory that all hosts share, or s3://BUCKET/PREFIX?endpoint=https://HOST&region=REGION.
-          - Empty means that they make none.
+          - Target for scheduled backups and the log archive, which restore.yml uses for point-in-time
+            recovery. A directory that all hosts share, or s3://BUCKET/PREFIX?endpoint=https://HOST&region=REGION.
+          - Empty disables scheduled backups.
         type: str
         default: ""
       invoke_kv_backup_key:
         description: >-
-          Encrypts these backups; 32 characters or more, such as openssl rand -hex 32 makes. Who loses it loses them.
+          Encryption key of at least 32 characters (openssl rand -hex 32). Backups cannot be restored without it.
           Empty means that they are not encrypted.
         type: str
         no_log: true
@@ -188,45 +188,45 @@ argument_specs:
         no_log: true
         default: ""
       invoke_kv_backup_at:
-        description: Time of the day, by the hosts' clocks, from which on the backup of the day is made, such as 22:30.
+        description: Local time on the hosts at which the daily backup becomes due, such as 22:30.
         type: str
         default: "03:00"
       invoke_kv_backup_keep_daily:
-        description: How many days keep a backup.
+        description: Number of daily backups to retain.
         type: int
         default: 7
       invoke_kv_backup_keep_weekly:
-        description: How many weeks keep one.
+        description: Number of weekly backups to retain.
         type: int
         default: 4
       invoke_kv_backup_keep_monthly:
-        description: How many months keep one.
+        description: Number of monthly backups to retain.
         type: int
         default: 12
       invoke_kv_backup_keep_archive_days:
-        description: How many days back any moment can be restored. 0 means back to the oldest backup.
+        description: Point-in-time recovery window in days. 0 means back to the oldest backup.
         type: int
         default: 0
       invoke_kv_backup_rate:
-        description: What backups take from nodes and target in a second, such as 32MiB, which is what empty means.
+        description: Bytes per second that backups may transfer. Empty means 32MiB.
         type: str
         default: ""
       invoke_kv_backup_scratch:
         description:
-          - Directory on each host with room for twice the data, where backups are made and proved. It is made where there
-            is none.
+          - Directory on each host with space for twice the data, where backups are created and verified. It is created if it
+            does not exist.
           - Empty means /var/cache/invoke-kv-backup.
         type: str
         default: ""
       invoke_kv_level_after:
         description:
-          - How long after the last node's upgrade the cluster uses the new feature level by itself, such as 12h or 7d, or
-            never. Until then each node can go back to the release before. invoke-kv cluster level uses it at once.
-          - Empty leaves it as it is, a day when nobody said otherwise.
+          - Delay from the last node's upgrade until the upgrade finalizes automatically, such as 12h or 7d, or
+            never. Until then you can roll back. invoke-kv cluster level LEVEL finalizes immediately.
+          - Empty keeps the current setting, which defaults to 24 hours.
         type: str
         default: ""
       invoke_kv_wait_s:
-        description: Seconds to wait for a cluster to be well.
+        description: Seconds to wait for a cluster to become healthy.
         type: int
         default: 180
       invoke_kv_drain_s:
