@@ -23,7 +23,7 @@ TEST(the_last_call_says_why) {
     assert_string_equal(ikv_last_message(), "");
     assert_int_equal(ikv_increment(fixture.project, ikv_text("key"), 1, PATIENCE_MS, &sum),
                      IKV_ERR_PROTOCOL);
-    assert_non_null(strstr(ikv_last_message(), "answer"));
+    assert_non_null(strstr(ikv_last_message(), "reply does not match"));
     assert_int_equal(sum, 0);
     assert_int_equal(ikv_get(fixture.project, ikv_text(""), 0, NULL), IKV_ERR_INVALID);
     assert_string_equal(ikv_last_message(), "the key is empty");

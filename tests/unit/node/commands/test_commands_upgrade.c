@@ -79,7 +79,7 @@ TEST_WITH(script_flush_waits, setup, session_fixture_end) {
     feed("SCRIPT FLUSH\r\n");
     complete_integer(3, 0);
     resume();
-    complete_error(4, ERROR_GENERIC, "scripts begin later");
+    complete_error(4, ERROR_GENERIC, "scripts are available later");
     assert_string_equal(sent(), "-ERR scripts are available later\r\n");
     assert_int_equal(t.n_ops, 5);
 }

@@ -641,8 +641,8 @@ TEST_WITH(silence_ends_both_sides, setup_test, teardown_test) {
     trouble_at = 3;
     assert_true(start(0, 30 * SNAPSHOT_CHUNK));
     assert_both_failed(0, ERROR_IO);
-    assert_non_null(strstr(nodes[0].groups[0].sent_reason, "fell silent"));
-    assert_non_null(strstr(nodes[1].groups[0].failed_reason, "fell silent"));
+    assert_non_null(strstr(nodes[0].groups[0].sent_reason, "timed out"));
+    assert_non_null(strstr(nodes[1].groups[0].failed_reason, "timed out"));
 }
 
 TEST_WITH(close_in_the_middle, setup_test, teardown_test) {
