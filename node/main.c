@@ -19,6 +19,7 @@
 #include "base/number.h"
 #include "node/config/config.h"
 #include "node/config/tls_files.h"
+#include "node/local/descriptors.h"
 #include "node/machine/page_memory.h"
 #include "node/offline/offline.h"
 #include "node/offline/owner.h"
@@ -28,7 +29,6 @@
 #include "node/process/short_turns.h"
 #include "node/sandbox/sandbox.h"
 #include "node/scripts/sandboxes_uv.h"
-#include "node/server/descriptors.h"
 #include "node/server/server.h"
 #include "node/sessions/credentials.h"
 

@@ -121,7 +121,7 @@ void call_authenticate(struct call *call, struct slice user, struct slice secret
 /* commands/connection.c: takes over the options and writes the greeting. */
 void hello_greet(struct session *session, const struct hello_rest *hello, struct buffer *out);
 
-/* For node/server/health.c. */
+/* For node/telemetry/health.c. */
 
 struct status;
 /* Appends the lines of a section of INFO: "Server", "Persistence", "Cluster" and so on. */

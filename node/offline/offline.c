@@ -12,6 +12,9 @@
 #include "base/assert.h"
 #include "base/mem.h"
 #include "base/prng.h"
+#include "node/cluster/join/initial_members.h"
+#include "node/cluster/join/restore_file.h"
+#include "node/cluster/upgrade/timer_file.h"
 #include "node/lsm/lsm.h"
 #include "node/machine/machine.h"
 #include "node/offline/log_tool.h"
@@ -21,10 +24,9 @@
 #include "node/offline/survivor.h"
 #include "node/offline/until.h"
 #include "node/process/release.h"
-#include "node/server/cluster.h"
-#include "node/server/parts.h"
-#include "node/server/places.h"
+#include "os/clock.h"
 #include "os/files.h"
+#include "raft/core/group.h"
 #include "raft/core/rescue.h"
 
 enum { PATH_SIZE = CONFIG_PATH_SIZE + 128, DONE = 0, NOT_DONE = 1, DAMAGED = 2, CACHE = 16 << 20 };
@@ -75,7 +77,7 @@ static struct shard_set share_of(const struct config *config) {
     struct shard_set share = {0};
     for (unsigned i = 0; i < config->shards; i++) {
         bool is_held;
-        payload_unref(server_restored_config(config, i, &is_held));
+        payload_unref(initial_members_placed(config, i, &is_held));
         if (is_held) {
             shard_set_add(&share, i);
         }
@@ -125,7 +127,7 @@ static enum error_code place_shard(const char *backup_dir, bool moves, const str
                                    const struct backup_shard *described, unsigned shard,
                                    struct error *error) {
     bool is_held;
-    struct payload *members = server_restored_config(config, shard, &is_held);
+    struct payload *members = initial_members_placed(config, shard, &is_held);
     char from[PATH_SIZE];
     char unfinished[PATH_SIZE];
     char path[PATH_SIZE];
@@ -154,7 +156,7 @@ static enum error_code place_shard(const char *backup_dir, bool moves, const str
 static uint64_t provisional_id(const struct backup_manifest *manifest, const struct config *config,
                                struct restore_floor floor) {
     bool is_held;
-    struct payload *members = server_restored_config(config, 0, &is_held);
+    struct payload *members = initial_members_placed(config, 0, &is_held);
     struct prng prng;
     uint64_t id = floor.index;
     for (const char *at = manifest->id; *at != '\0'; at++) {
@@ -169,7 +171,8 @@ static uint64_t provisional_id(const struct backup_manifest *manifest, const str
     return id != 0 ? id : 1;
 }
 
-/* The nodes choose their base index together when they first start: see node/server/restore.c. */
+/* The nodes choose their base index together when they first start: see
+ * node/cluster/join/restore.c. */
 static enum error_code mark_restoring(const struct config *config,
                                       const struct backup_manifest *manifest,
                                       struct restore_floor floor, struct identity *identity,
@@ -177,7 +180,7 @@ static enum error_code mark_restoring(const struct config *config,
     struct restore_record record = {.provisional_id = provisional_id(manifest, config, floor),
                                     .floor = floor};
     unsigned order[LIMIT_NODES];
-    record.poll.n_voters = server_order_founders(config, order);
+    record.poll.n_voters = initial_members_order(config, order);
     for (unsigned i = 0; i < record.poll.n_voters; i++) {
         record.poll.voters[i].id = config->nodes[order[i]].id;
     }
@@ -244,9 +247,10 @@ static enum error_code restore(const char *backup_dir, bool moves, const struct 
     code = code == ERROR_NONE ? mark_restoring(config, manifest, floor, &identity, error) : code;
     code = code == ERROR_NONE ? identity_boot(config->data_dir, &identity, error) : code;
     /* The new cluster has no older release to go back to. */
-    const struct level_word word = {.known_ms = LEVEL_FOR_EVER, .after_ms = LEVEL_AFTER_MS};
+    const struct upgrade_timer word = {.known_ms = UPGRADE_FOREVER,
+                                       .after_ms = UPGRADE_DEFAULT_AFTER_MS};
     return code == ERROR_NONE
-               ? level_word_save(config->data_dir, identity.boot, release_level(), &word, error)
+               ? upgrade_timer_save(config->data_dir, identity.boot, release_level(), &word, error)
                : code;
 }
 
@@ -348,7 +352,7 @@ static enum error_code take_over(const struct survivor *survivor, struct restore
                                  struct error *error) {
     const struct config *config = survivor->config;
     char address[CONFIG_HOST_SIZE + 8];
-    uint64_t wall_ms = server_wall(NULL);
+    uint64_t wall_ms = clock_wall_ms();
     uint64_t base = restore_base(floor, wall_ms);
     if (!restore_clock_is_plausible(floor, wall_ms)) {
         fputs("invoke-kvd: " RESTORE_CLOCK_WARNING "\n", stderr);

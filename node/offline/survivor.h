@@ -2,9 +2,9 @@
  * log counts as committed. */
 #pragma once
 
+#include "node/cluster/join/restore_base.h"
 #include "node/config/config.h"
 #include "node/offline/log_tool.h"
-#include "node/server/restore_base.h"
 #include "raft/identity.h"
 
 struct survivor {

@@ -10,10 +10,10 @@
 #include <unistd.h>
 
 #include "base/mem.h"
+#include "node/cluster/join/restore_file.h"
 #include "node/machine/machine.h"
 #include "node/offline/offline.h"
 #include "node/process/release.h"
-#include "node/server/restore_file.h"
 #include "os/files.h"
 #include "raft/identity.h"
 #include "raft/log/log_recover.h"

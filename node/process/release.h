@@ -3,7 +3,7 @@
  * The feature level is what nodes go by: it grows by one with each release that writes something
  * that the release before cannot read, into the log, the databases or between nodes. Neighbouring
  * levels work together, and others refuse the connection. What a level brings to the replicated
- * state is used from an entry of the log on, see node/server/level.c; between two nodes it may be
+ * state is used from an entry of the log on, see node/cluster/upgrade/; between two nodes it may be
  * used as soon as both know it. */
 #pragma once
 

@@ -1,29 +1,28 @@
-/* The end of a loop iteration. What its events brought about is carried out here, in one order, and
- * then leaves in one batch each: commands as one proposal per shard, log records as one write,
- * messages as one write per peer. Only shards are visited that have work. */
+/* The end of a loop iteration. It processes the iteration's events in a fixed order, and batches
+ * the output: one proposal per shard, one log write, and one socket write per peer. It visits only
+ * the shards that have work. */
+#include <inttypes.h>
+
 #include "node/connections/loop_phase_uv.h"
-#include "node/process/logging.h"
-#include "node/server/cluster.h"
-#include "node/server/parts.h"
-#include "node/server/places.h"
-#include "node/server/splits.h"
+#include "node/server/server_internal.h"
 
 enum {
-    ROUNDS_HERE = 4, /* in which the loop runs jobs of state machines itself */
+    ROUNDS_HERE = 4, /* rounds in which the loop may run state machine jobs itself */
     VOTERS_FIRST_MS = 5000
 };
 
-/* A shard sends one snapshot at a time, and to a reader far away that may take hours: it gives way
- * to whoever votes, or is to. */
-static bool has_turn(struct server *server, unsigned shard, uint64_t to, uint64_t now_ms) {
-    uint64_t *asked_ms = &server->members.voter_asked_ms[shard];
-    if (server_is_reader(server, to)) {
+/* A shard sends one snapshot at a time, and one for a distant read replica may take hours. Present
+ * and future voters therefore preempt read replicas. */
+static bool claim_snapshot_slot(struct server *server, unsigned shard, uint64_t to,
+                                uint64_t now_ms) {
+    uint64_t *asked_ms = &server->voter_asked_ms[shard];
+    if (registry_is_reader(server->registry, to)) {
         return *asked_ms == 0 || now_ms >= *asked_ms + VOTERS_FIRST_MS;
     }
     *asked_ms = now_ms;
-    for (unsigned i = 0; i < server->config->n_nodes; i++) {
-        uint64_t id = server->config->nodes[i].id;
-        if (server_is_reader(server, id)) {
+    for (unsigned i = 0; i < server->local.config->n_nodes; i++) {
+        uint64_t id = server->local.config->nodes[i].id;
+        if (registry_is_reader(server->registry, id)) {
             snapshot_streams_cancel(server->streams, id, (uint16_t)shard);
         }
     }
@@ -31,27 +30,28 @@ static bool has_turn(struct server *server, unsigned shard, uint64_t to, uint64_
 }
 
 static bool may_send_snapshot(struct server *server, unsigned shard, uint64_t to, uint64_t now_ms) {
-    if (server->closing || server->streams == NULL || !peers_is_up(server->peers, to) ||
-        !server_counts(server, shard, to)) {
+    if (server->local.is_closing || server->streams == NULL || !peers_is_up(server->peers, to) ||
+        !registry_recognizes(server->registry, shard, to)) {
         return false;
     }
-    if (!server_may_send_state(server, shard, server->shards[shard].state.applied_index)) {
-        server_tell_splits(server, to);
+    if (!splitter_may_send_snapshot(server->splitter, shard,
+                                    shards_get(server->shards, shard)->state.applied_index)) {
+        splitter_send(server->splitter, to);
         return false;
     }
-    return has_turn(server, shard, to, now_ms);
+    return claim_snapshot_slot(server, shard, to, now_ms);
 }
 
-/* Consensus decided something: shards hand commits to their state machines. */
+/* Passes Raft events to the replicas, which hand committed entries to their state machines. */
 static bool take_group_events(struct server *server, uint64_t now_ms) {
     bool any = false;
-    SHARD_SET_EACH (i, &server->stirred_groups) {
+    SHARD_SET_EACH (i, shards_awake(server->shards)) {
         struct group_event event;
-        while (group_take(server->groups[i], now_ms, &event)) {
+        while (group_take(shards_group(server->shards, i), now_ms, &event)) {
             any = true;
             if (event.kind != GROUP_SNAPSHOT_NEEDED ||
                 may_send_snapshot(server, i, event.node, now_ms)) {
-                shard_on_group(&server->shards[i], &event);
+                shard_on_group(shards_get(server->shards, i), &event);
             }
         }
     }
@@ -70,141 +70,86 @@ static const char *role_name(enum group_role role) {
     return "unknown";
 }
 
-/* What a deposed leader still sends nobody wants, and while it does it cannot receive one. */
+/* A deposed leader's snapshots are useless, and it cannot receive one while it sends them. */
 static void end_snapshots(struct server *server, unsigned shard) {
-    for (unsigned i = 0; i < server->config->n_nodes && !server->closing; i++) {
-        snapshot_streams_cancel(server->streams, server->config->nodes[i].id, (uint16_t)shard);
+    for (unsigned i = 0; i < server->local.config->n_nodes && !server->local.is_closing; i++) {
+        snapshot_streams_cancel(server->streams, server->local.config->nodes[i].id,
+                                (uint16_t)shard);
     }
 }
 
-static void note_role(struct server *server, unsigned shard) {
-    struct group *group = server->groups[shard];
+static void on_role_changed(struct server *server, unsigned shard) {
+    struct group *group = shards_group(server->shards, shard);
     bool leads = group_role(group) == GROUP_LEADER;
-    if (leads && server->members.leading_since_ms[shard] == 0) {
-        server->members.leading_since_ms[shard] = server_now(server);
-        say_info("leads", "shard=%u term=%llu", shard, (unsigned long long)group_term(group));
-    } else if (!leads && server->members.leading_since_ms[shard] != 0) {
-        server->members.leading_since_ms[shard] = 0;
+    if (leads && locator_leading_since(server->locator, shard) == 0) {
+        locator_set_leading_since(server->locator, shard, clock_monotonic_ms());
+        say_info("leads", "shard=%u term=%" PRIu64, shard, group_term(group));
+    } else if (!leads && locator_leading_since(server->locator, shard) != 0) {
+        locator_set_leading_since(server->locator, shard, 0);
         end_snapshots(server, shard);
-        say_info("leads no more", "shard=%u term=%llu role=%s leader=%llu", shard,
-                 (unsigned long long)group_term(group), role_name(group_role(group)),
-                 (unsigned long long)group_leader(group));
+        say_info("stepped down", "shard=%u term=%" PRIu64 " role=%s leader=%" PRIu64, shard,
+                 group_term(group), role_name(group_role(group)), group_leader(group));
     }
-    server_locate(server, shard);
-    server->health.told_ms = 0;
+    locator_locate(server->locator, shard);
+    registry_request_report(server->registry);
 }
 
-static void note_applied(struct server *server, unsigned shard, const struct shard_event *event) {
-    server_feed_applied(server, shard, event);
+static void on_applied(struct server *server, unsigned shard, const struct shard_event *event) {
+    relay_on_applied(server->relay, shard, event);
     if (event->job == NULL) {
-        server_note_restored_id(server);
+        server_update_restored_id(server);
         return;
     }
     if (event->job->digest.index > 0) {
-        server_on_digest(server, shard, event->job->digest);
+        digests_on_applied(server->digests, shard, event->job->digest);
     }
     job_free(event->job);
 }
 
-/* Entries were applied, or a role was taken up: clients' operations get results, or set out again.
- */
+/* After applied entries or a role change, operations complete or are sent again. */
 static void take_shard_events(struct server *server) {
-    SHARD_SET_EACH (i, &server->shards_with_events) {
+    SHARD_SET_EACH (i, shards_with_events(server->shards)) {
         struct shard_event event;
-        server_learn_splits(server, i);
-        while (shard_take(&server->shards[i], &event)) {
+        splitter_on_shard_event(server->splitter, i);
+        while (shard_take(shards_get(server->shards, i), &event)) {
             if (event.kind == SHARD_ROLE_CHANGED) {
-                note_role(server, i);
+                on_role_changed(server, i);
             }
             router_on_shard(server->router, i, &event);
             if (event.kind == SHARD_APPLIED) {
-                note_applied(server, i, &event);
+                on_applied(server, i, &event);
             }
         }
-        server_note_lead(server, i);
+        locator_on_shard_event(server->locator, i);
     }
-    server_note_births(server);
-    if (server->places.has_news) {
-        server_tell_leads(server);
-    }
+    splitter_start_children(server->splitter);
+    locator_flush(server->locator);
 }
 
 static void ask_for_reads(struct server *server, uint64_t now_ms) {
-    SHARD_SET_EACH (i, &server->stirred_groups) {
-        group_flush_reads(server->groups[i], now_ms);
+    SHARD_SET_EACH (i, shards_awake(server->shards)) {
+        group_flush_reads(shards_group(server->shards, i), now_ms);
     }
 }
 
-/* From the decisions of consensus to the answers of clients, and on to what these ask for next. A
- * node alone in its cluster decides that at once, so this goes on until nothing is left. Returns
- * when the next time is due at the latest. */
+/* Turns Raft decisions into replies, and new requests into proposals. A single-node cluster decides
+ * at once, so this repeats until no work is left. Returns when the router is due again. */
 static uint64_t settle(struct server *server, uint64_t now_ms) {
     uint64_t flush_ms = UINT64_MAX;
     unsigned round = 0;
     (void)take_group_events(server, now_ms);
     do {
-        workers_flush(server->workers, round++ < ROUNDS_HERE);
+        workers_flush(shards_workers(server->shards), round++ < ROUNDS_HERE);
         take_shard_events(server);
         router_hand_out(server->router);
         scripts_run(server->scripts);
-        if (server->started) {
+        if (server->local.is_started) {
             flush_ms = router_flush(server->router);
         }
         ask_for_reads(server, now_ms);
-    } while (take_group_events(server, now_ms) || workers_have_waiting(server->workers));
+    } while (take_group_events(server, now_ms) ||
+             workers_have_waiting(shards_workers(server->shards)));
     return flush_ms;
-}
-
-static unsigned count_blocks(const struct server *server) {
-    return (server->n_shards + SERVER_DUE_BLOCK - 1) / SERVER_DUE_BLOCK;
-}
-
-static unsigned end_of_block(const struct server *server, unsigned block) {
-    unsigned end = (block + 1) * SERVER_DUE_BLOCK;
-    return end < server->n_shards ? end : server->n_shards;
-}
-
-static uint64_t earliest(const uint64_t *times_ms, unsigned from, unsigned end) {
-    uint64_t first_ms = UINT64_MAX;
-    for (unsigned i = from; i < end; i++) {
-        first_ms = times_ms[i] < first_ms ? times_ms[i] : first_ms;
-    }
-    return first_ms;
-}
-
-static void stir_due_block(struct server *server, unsigned block, uint64_t now_ms) {
-    for (unsigned i = block * SERVER_DUE_BLOCK, end = end_of_block(server, block); i < end; i++) {
-        if (server->dues.group_ms[i] <= now_ms) {
-            shard_set_add(&server->stirred_groups, i);
-        }
-    }
-}
-
-static void stir_due_groups(struct server *server, uint64_t now_ms) {
-    for (unsigned block = 0, n = count_blocks(server); block < n; block++) {
-        if (server->dues.block_ms[block] <= now_ms) {
-            stir_due_block(server, block, now_ms);
-        }
-    }
-}
-
-/* Returns when the first of all groups is due again. */
-static uint64_t tick_groups(struct server *server, uint64_t now_ms) {
-    static_assert(LIMIT_SHARDS / SERVER_DUE_BLOCK <= 64, "a bit for each block");
-    struct server_dues *dues = &server->dues;
-    uint64_t blocks = 0;
-    SHARD_SET_EACH (i, &server->stirred_groups) {
-        group_heard_until(server->groups[i], server->heard_ms);
-        dues->group_ms[i] = group_tick(server->groups[i], now_ms);
-        shard_set_remove(&server->stirred_groups, i);
-        blocks |= UINT64_C(1) << i / SERVER_DUE_BLOCK;
-    }
-    for (; blocks != 0; blocks &= blocks - 1) {
-        unsigned block = (unsigned)__builtin_ctzll(blocks);
-        dues->block_ms[block] =
-            earliest(dues->group_ms, block * SERVER_DUE_BLOCK, end_of_block(server, block));
-    }
-    return earliest(dues->block_ms, 0, count_blocks(server));
 }
 
 static void on_wake(uv_timer_t *timer) {
@@ -212,20 +157,21 @@ static void on_wake(uv_timer_t *timer) {
 }
 
 void server_end_iteration(struct server *server) {
-    loop_phase_end(server->loop, "running timers");
-    uv_update_time(server->loop);
-    uint64_t now_ms = server_now(server);
-    log_collect(server->log);
-    stir_due_groups(server, now_ms);
+    loop_phase_end(server->local.loop, "running timers");
+    uv_update_time(server->local.loop);
+    uint64_t now_ms = clock_monotonic_ms();
+    log_collect(shards_log(server->shards));
+    shards_wake_due(server->shards, now_ms);
     uint64_t flush_ms = settle(server, now_ms);
-    uint64_t tick_ms = tick_groups(server, now_ms);
+    uint64_t tick_ms = shards_tick_groups(server->shards, now_ms, server->heard_ms);
     uint64_t next_ms = flush_ms < tick_ms ? flush_ms : tick_ms;
-    /* Messages first: a commit waits for the others' disks longer than for this one's, and the
-     * log's thread may take the processor from this one when it wakes up. */
+    /* Messages go first: a commit waits longer for the peers' disks than for the local one, and the
+     * log thread may preempt this thread when it wakes up. */
     if (server->peers != NULL) {
         peers_flush(server->peers);
     }
-    log_kick(server->log);
+    log_kick(shards_log(server->shards));
     uv_timer_start(&server->wake, on_wake, next_ms > now_ms ? next_ms - now_ms : 0, 0);
-    loop_phase_end(server->loop, "replicating, applying entries and delivering results and events");
+    loop_phase_end(server->local.loop,
+                   "replicating, applying entries and delivering results and events");
 }

@@ -1,25 +1,32 @@
-/* The ports of the node's parts: who tells whom. */
+/* Connects the ports of the Raft groups, the replicas, the router and the transport. */
+#include <inttypes.h>
 #include <stdio.h>
-#include <string.h>
 #include <unistd.h>
 
-#include "node/process/logging.h"
+#include "node/backup/unarchived.h"
+#include "node/disk/removal.h"
 #include "node/router/forward.h"
-#include "node/server/backups.h"
-#include "node/server/cluster.h"
-#include "node/server/disk.h"
-#include "node/server/parts.h"
-#include "node/server/places.h"
-#include "node/server/splits.h"
-#include "os/fs.h"
+#include "node/server/server_internal.h"
+#include "os/clock.h"
 #include "raft/core/messages.h"
 
-/* --- groups ----------------------------------------------------------------------------------- */
+uint64_t server_now(void *data) {
+    (void)data;
+    return clock_monotonic_ms();
+}
+
+uint64_t server_wall(void *data) {
+    (void)data;
+    return clock_wall_ms();
+}
+
+/* --- groups and replicas ---------------------------------------------------------------------- */
 
 static bool port_send(void *data, uint64_t to, enum peer_priority priority,
                       const struct peer_message *message) {
     struct server *server = data;
-    return server_may_tell(server, to, message) && peers_send(server->peers, to, priority, message);
+    return registry_may_send(server->registry, to, message) &&
+           peers_send(server->peers, to, priority, message);
 }
 
 static uint64_t port_queued_bytes(void *data, uint64_t to) {
@@ -33,19 +40,21 @@ static uint64_t port_bulk_queued(void *data, uint64_t to, uint16_t group) {
 }
 
 static bool port_disk_low(void *data, unsigned group) {
-    return server_disk_is_low(data, group);
+    const struct server *server = data;
+    (void)group;
+    return disk_usage(server->disk)->is_low || !log_has_space(shards_log(server->shards));
 }
 
 static bool port_claim_room(void *data, uint64_t bytes) {
-    return server_claim_room(data, bytes);
+    return disk_claim(((struct server *)data)->disk, bytes);
 }
 
 static void group_clock_port(void *data, unsigned group, struct group_clock *clock) {
     struct server *server = data;
-    shard_clock(&server->shards[group], clock);
+    shard_clock(shards_get(server->shards, group), clock);
 }
 
-struct group_port server_group_port(struct server *server) {
+static struct group_port group_port(struct server *server) {
     return (struct group_port){.data = server,
                                .send = port_send,
                                .queued_bytes = port_queued_bytes,
@@ -55,8 +64,6 @@ struct group_port server_group_port(struct server *server) {
                                .is_purge = machine_entry_purges,
                                .clock = group_clock_port};
 }
-
-/* --- shards ----------------------------------------------------------------------------------- */
 
 struct sending {
     uv_loop_t *loop;
@@ -70,7 +77,7 @@ static enum error_code read_snapshot(void *data, uint64_t offset, uint8_t *bytes
 
 static void close_snapshot(void *data) {
     struct sending *sending = data;
-    server_remove_snapshot(sending->loop, sending->file);
+    removal_of_snapshot(sending->loop, sending->file);
     mem_free(sending);
 }
 
@@ -78,39 +85,50 @@ static bool shard_send_snapshot(void *data, unsigned shard, uint64_t to,
                                 const struct snapshot_info *info, struct snapshot_file *file) {
     struct server *server = data;
     struct sending *sending = mem_alloc(sizeof *sending);
-    *sending = (struct sending){.loop = server->loop, .file = file};
+    *sending = (struct sending){.loop = server->local.loop, .file = file};
     struct snapshot_source source = {
         .data = sending, .read = read_snapshot, .close = close_snapshot};
-    bool moves = server->places.is_placed && server_is_mapped(server, shard, to) &&
-                 server_presence_of(server->groups[shard], to) == STANDBY;
-    source.bytes_per_s = moves ? server->config->move_rate : 0;
-    if (server->closing || !server_may_send_state(server, shard, info->index) ||
+    bool moves = locator_map(server->locator)->is_enabled &&
+                 placement_assigns(locator_map(server->locator), shard, to) &&
+                 member_presence(shards_group(server->shards, shard), to) == STANDBY;
+    source.bytes_per_s = moves ? server->local.config->move_rate : 0;
+    if (server->local.is_closing ||
+        !splitter_may_send_snapshot(server->splitter, shard, info->index) ||
         !snapshot_streams_send(server->streams, to, (uint16_t)shard, &source, info)) {
         mem_free(sending);
         return false;
     }
-    say_info("sending a snapshot", "shard=%u to=%llu index=%llu bytes=%llu", shard,
-             (unsigned long long)to, (unsigned long long)info->index,
-             (unsigned long long)info->size);
+    say_info("sending a snapshot", "shard=%u to=%" PRIu64 " index=%" PRIu64 " bytes=%" PRIu64,
+             shard, to, info->index, info->size);
     return true;
 }
 
 static void shard_drop_snapshot(void *data, struct snapshot_file *file) {
-    server_remove_snapshot(((struct server *)data)->loop, file);
+    removal_of_snapshot(((struct server *)data)->local.loop, file);
 }
 
 static void shard_discard(void *data, const char *path) {
-    server_remove_shard_files(((struct server *)data)->loop, path);
+    removal_of_shard(((struct server *)data)->local.loop, path);
 }
 
-/* Half of what writes are refused at stays free for the log. */
+/* Half of min_free_disk stays free for the log. */
 static uint64_t shard_room_bytes(void *data) {
     const struct server *server = data;
-    uint64_t reserve = server->config->min_free_disk / 2;
-    return server->disk.free > reserve ? server->disk.free - reserve : 0;
+    uint64_t reserve = server->local.config->min_free_disk / 2;
+    return disk_usage(server->disk)->free_bytes > reserve
+               ? disk_usage(server->disk)->free_bytes - reserve
+               : 0;
 }
 
-struct shard_port server_shard_port(struct server *server) {
+static char *child_path(void *data, struct slice entry, struct slice config) {
+    return splitter_child_path(((struct server *)data)->splitter, entry, config);
+}
+
+static bool splits_soon(void *data) {
+    return splitter_is_imminent(((struct server *)data)->splitter);
+}
+
+static struct shard_port shard_port(struct server *server) {
     return (struct shard_port){.data = server,
                                .now_ms = server_now,
                                .wall_ms = server_wall,
@@ -118,8 +136,31 @@ struct shard_port server_shard_port(struct server *server) {
                                .drop_snapshot = shard_drop_snapshot,
                                .room_bytes = shard_room_bytes,
                                .discard = shard_discard,
-                               .child_path = server_child_path,
-                               .splits_soon = server_splits_soon};
+                               .child_path = child_path,
+                               .splits_soon = splits_soon};
+}
+
+/* Splits do not raise the total size of the feeds beyond that of a few shards. */
+static size_t feed_of_each(const struct config *config, unsigned n_shards) {
+    enum { FEW = 8 };
+    uint64_t parts = config->shards > FEW ? config->shards : FEW;
+    uint64_t bytes = config->feed_history * parts / (n_shards > parts ? n_shards : parts);
+    uint64_t least = config->feed_history < 64 * KIB ? config->feed_history : 64 * KIB;
+    return (size_t)(bytes > least ? bytes : least);
+}
+
+static void on_shard_added(void *data, unsigned shard) {
+    const struct server *server = data;
+    feed_add_shard(server->feed, feed_of_each(server->local.config, shard + 1));
+    feed_restart(server->feed, shard, shards_get(server->shards, shard)->state.applied_index);
+    router_add_shard(server->router);
+    if (server->relay != NULL) { /* at startup, relay_new() finds the shard */
+        relay_add_shard(server->relay, shard);
+    }
+}
+
+struct shards_port server_shards_port(struct server *server) {
+    return (struct shards_port){group_port(server), shard_port(server), on_shard_added};
 }
 
 /* --- router ----------------------------------------------------------------------------------- */
@@ -131,21 +172,22 @@ static uint64_t router_link_epoch(void *data, uint64_t node) {
 
 static bool router_disk_low(void *data, unsigned shard) {
     struct server *server = data;
-    return server->disk.shard_low[shard];
+    (void)shard;
+    return disk_usage(server->disk)->is_low;
 }
 
 static bool router_replies_full(void *data) {
     struct server *server = data;
-    return server->sessions.reply_bytes > server->config->max_memory_inflight;
+    return server->sessions.reply_bytes > server->local.config->max_memory_inflight;
 }
 
 static enum memory_level router_memory(void *data) {
     uint64_t used, max;
-    return server_memory_level(data, &used, &max);
+    return memory_monitor_level(((struct server *)data)->memory_monitor, &used, &max);
 }
 
 static void router_on_split(void *data, unsigned child, uint64_t index) {
-    (void)server_learn_split(data, child, index);
+    (void)splitter_learn(((struct server *)data)->splitter, child, index);
 }
 
 struct router_port server_router_port(struct server *server) {
@@ -169,85 +211,83 @@ static void drop_message(struct peer_message *message) {
 }
 
 static void say_malformed(uint64_t from, const struct peer_message *message) {
-    say_warn("malformed message from a peer", "node=%llu type=%u shard=%u",
-             (unsigned long long)from, message->type, message->group);
+    say_warn("malformed message from a peer", "node=%" PRIu64 " type=%u shard=%u", from,
+             message->type, message->group);
 }
 
-/* What is neither consensus nor a snapshot. False: malformed. */
+/* Handles all but Raft and snapshot messages. Returns false if the message is malformed. */
 static bool receive_other(struct server *server, uint64_t from, struct peer_message *message) {
     switch (message->type) {
     case PEER_MESSAGE_DIGEST:
-        server_receive_digest(server, from, message);
+        digests_receive(server->digests, from, message);
         return true;
     case PEER_MESSAGE_CHANGE:
-        server_receive_change(server, from, message);
+        changes_receive(server->changes, from, message->header);
         return true;
     case PEER_MESSAGE_HEALTH:
-        return server_receive_health(server, from, message);
+        return server_receive_health(server, from, message->header);
     case PEER_MESSAGE_LOAD:
-        return server_receive_load(server, from, message);
+        return health_receive_load(server->health, from, message);
     case PEER_MESSAGE_LEADERS:
-        return server_receive_leads(server, from, message);
+        return !server->local.is_started || locator_receive(server->locator, from, message->header);
     case PEER_MESSAGE_SPLITS:
-        return server_receive_splits(server, message->header);
+        return splitter_receive(server->splitter, message->header);
     case PEER_MESSAGE_RESTORE:
-        return server_receive_restore(server, from, message->header);
+        return restore_receive(server->restore, from, message->header);
     case PEER_MESSAGE_FOLLOW:
     case PEER_MESSAGE_EVENTS:
-        return server_receive_feed(server, from, message);
+        return relay_receive(server->relay, from, message);
     default:
-        return !server->started || router_receive(server->router, from, message);
+        return !server->local.is_started || router_receive(server->router, from, message);
     }
 }
 
 static void peers_message(void *data, uint64_t from, struct peer_message *message) {
     struct server *server = data;
-    bool sound = true;
-    if (server->closing || message->group >= server->n_shards) {
+    bool is_valid = true;
+    if (server->local.is_closing || message->group >= shards_count(server->shards)) {
         drop_message(message);
         return;
     }
-    if (message->type <= PEER_MESSAGE_RAFT_LAST && !server_takes(server, from, message)) {
+    if (message->type <= PEER_MESSAGE_RAFT_LAST &&
+        !registry_may_receive(server->registry, from, message)) {
         drop_message(message);
         return;
     }
     if (message->type <= PEER_MESSAGE_RAFT_LAST) {
-        shard_set_add(&server->present, message->group);
-        sound = group_receive(server->groups[message->group], server_now(server), from, message);
+        shards_set_active(server->shards, message->group, true);
+        is_valid = group_receive(shards_group(server->shards, message->group), clock_monotonic_ms(),
+                                 from, message);
     } else if (message->type >= PEER_MESSAGE_SNAPSHOT_FIRST &&
                message->type <= PEER_MESSAGE_SNAPSHOT_LAST) {
         snapshot_streams_receive(server->streams, from, message);
     } else {
-        sound = receive_other(server, from, message);
+        is_valid = receive_other(server, from, message);
         drop_message(message);
     }
-    if (!sound) {
+    if (!is_valid) {
         say_malformed(from, message);
     }
 }
 
 static void peers_link_out(void *data, uint64_t node, bool up, uint64_t epoch) {
     struct server *server = data;
-    say_info(up ? "link up" : "link down", "to=%llu epoch=%llu", (unsigned long long)node,
-             (unsigned long long)epoch);
-    if (server->closing) {
+    say_info(up ? "link up" : "link down", "to=%" PRIu64 " epoch=%" PRIu64, node, epoch);
+    if (server->local.is_closing) {
         return;
     }
     if (!up) {
         snapshot_streams_link_lost(server->streams, node);
     } else {
-        server_note_refusal(server, node, "");
-        server->health.told_ms = 0;
-        server->places.has_news = server->started;
-        for (unsigned i = 0; i < server->config->n_nodes; i++) {
-            if (server->config->nodes[i].id == node) {
-                server->members.accepted[i] = true;
-            }
+        struct peer_record *peer = registry_edit(server->registry, node);
+        peer->was_connected = true;
+        peer_refusal_set(&peer->refuses, "");
+        registry_request_report(server->registry);
+        locator_on_connected(server->locator);
+        for (unsigned i = 0; i < shards_count(server->shards); i++) {
+            group_link_up(shards_group(server->shards, i), clock_monotonic_ms(), node);
         }
-        for (unsigned i = 0; i < server->n_shards; i++) {
-            group_link_up(server->groups[i], server_now(server), node);
-        }
-        server_try_start(server);
+        join_retry(server->join);
     }
     router_on_link(server->router, node, up);
 }
@@ -255,26 +295,28 @@ static void peers_link_out(void *data, uint64_t node, bool up, uint64_t epoch) {
 static void peers_link_in(void *data, uint64_t node, bool up, uint64_t epoch) {
     struct server *server = data;
     (void)epoch;
-    if (!up && !server->closing) {
-        server_forget_report(server, node);
+    if (!up && !server->local.is_closing) {
+        struct peer_record *peer = registry_edit(server->registry, node);
+        buffer_free(&peer->report);
+        peer->timer = (struct upgrade_timer){0};
         snapshot_streams_link_lost(server->streams, node);
     }
 }
 
 static void peers_gone(void *data, uint64_t node) {
     struct server *server = data;
-    for (unsigned i = 0; i < server->n_shards && !server->closing; i++) {
-        group_peer_gone(server->groups[i], server_now(server), node);
+    for (unsigned i = 0; i < shards_count(server->shards) && !server->local.is_closing; i++) {
+        group_peer_gone(shards_group(server->shards, i), clock_monotonic_ms(), node);
     }
 }
 
+static bool check_peer(void *data, uint64_t node, const struct peer_identity *identity,
+                       struct error *error) {
+    return admission_check(((struct server *)data)->admission, node, identity, error);
+}
+
 static void peers_refused(void *data, uint64_t node, const char *reason) {
-    struct server *server = data;
-    server_note_refusal(server, node, reason);
-    if (strncmp(server->members.refusal, reason, sizeof server->members.refusal - 1) != 0) {
-        snprintf(server->members.refusal, sizeof server->members.refusal, "%s", reason);
-        say_error("refused by a peer", "node=%llu reason=%s", (unsigned long long)node, reason);
-    }
+    collector_on_refused(((struct server *)data)->collector, node, reason);
 }
 
 static void peers_say(void *data, enum peers_log_level level, const char *text) {
@@ -292,60 +334,70 @@ struct peers_callbacks server_peers_callbacks(struct server *server) {
                                     .on_link_out = peers_link_out,
                                     .on_link_in = peers_link_in,
                                     .on_gone = peers_gone,
-                                    .check_peer = server_check_peer,
+                                    .check_peer = check_peer,
                                     .on_refused = peers_refused,
                                     .log = peers_say};
 }
 
 /* --- snapshots -------------------------------------------------------------------------------- */
 
+static bool waits_for_archiver(const struct server *server, unsigned shard) {
+    if (!locator_is_remote(server->locator, shard) || !archive_needs_log(server->archive, shard)) {
+        return false;
+    }
+    const struct cluster_view *view = observer_capture(server->observer);
+    const struct shard_set held = unarchived_delayed_snapshots(server->archive, view, view->self);
+    return shard_set_has(&held, shard);
+}
+
 static bool snapshot_offer(void *data, uint64_t from, uint16_t group,
                            const struct snapshot_info *info, char *path, size_t path_size) {
     struct server *server = data;
-    if (server->closing || !server->started || group >= server->n_shards ||
-        !shard_accepts_snapshot(&server->shards[group], info) ||
-        server_archive_delays_snapshot(server, group) ||
-        !server_has_room_for(server, group, info->size)) {
+    if (server->local.is_closing || !server->local.is_started ||
+        group >= shards_count(server->shards) ||
+        !shard_accepts_snapshot(shards_get(server->shards, group), info) ||
+        waits_for_archiver(server, group) ||
+        !disk_fits_snapshot(server->disk, info->size,
+                            shards_get(server->shards, group)->room.file_bytes)) {
         return false;
     }
-    int length = snprintf(path, path_size, "%s.incoming", server->db_paths[group]);
+    int length = snprintf(path, path_size, "%s.incoming", shards_path(server->shards, group).text);
     if (length < 0 || (size_t)length >= path_size) {
         return false;
     }
-    server_lend_reserve(server, group, path);
-    say_info("receiving a snapshot", "shard=%u from=%llu index=%llu bytes=%llu", group,
-             (unsigned long long)from, (unsigned long long)info->index,
-             (unsigned long long)info->size);
+    disk_lend_reserve(server->disk, group, path);
+    say_info("receiving a snapshot", "shard=%u from=%" PRIu64 " index=%" PRIu64 " bytes=%" PRIu64,
+             group, from, info->index, info->size);
     return true;
 }
 
 static void snapshot_received(void *data, uint64_t from, uint16_t group,
                               const struct snapshot_info *info, const char *path) {
     struct server *server = data;
-    if (server->closing) {
+    if (server->local.is_closing) {
         (void)fs_unlink(path);
         return;
     }
-    server->reserve.is_lent = false; /* the old database gives more */
-    shard_on_snapshot_received(&server->shards[group], from, info, path);
+    disk_on_snapshot_received(server->disk);
+    shard_on_snapshot_received(shards_get(server->shards, group), from, info, path);
 }
 
 static void snapshot_failed(void *data, uint64_t from, uint16_t group, const char *reason) {
     struct server *server = data;
-    server_return_reserve(server, group);
-    shard_on_snapshot_lost(&server->shards[group]);
-    say_warn("a snapshot did not arrive", "shard=%u from=%llu reason=%s", group,
-             (unsigned long long)from, reason);
+    disk_on_snapshot_lost(server->disk, group);
+    shard_on_snapshot_lost(shards_get(server->shards, group));
+    say_warn("a snapshot did not arrive", "shard=%u from=%" PRIu64 " reason=%s", group, from,
+             reason);
 }
 
 static void snapshot_sent(void *data, uint64_t to, uint16_t group, enum error_code code,
                           const char *reason) {
     struct server *server = data;
     if (code != ERROR_NONE) {
-        say_warn("a snapshot was not delivered", "shard=%u to=%llu reason=%s", group,
-                 (unsigned long long)to, reason);
+        say_warn("a snapshot was not delivered", "shard=%u to=%" PRIu64 " reason=%s", group, to,
+                 reason);
     }
-    shard_on_snapshot_sent(&server->shards[group], to, code);
+    shard_on_snapshot_sent(shards_get(server->shards, group), to, code);
 }
 
 struct snapshot_callbacks server_snapshot_callbacks(struct server *server) {

@@ -65,5 +65,5 @@ struct pace {
 
 /* Once a second. */
 void pace_note(struct pace *pace, const struct requests *requests, uint64_t now_ms);
-/* Appends lines for server/health.c; latencies are the upper bounds of buckets. */
+/* Appends lines for telemetry/health.c; latencies are the upper bounds of buckets. */
 void pace_write(const struct pace *pace, struct buffer *out);

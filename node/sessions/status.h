@@ -1,8 +1,8 @@
 /* What a node tells of itself: INFO (commands/info.c), /metrics (metrics.c) and the reports that
- * nodes send to each other (server/health.c) walk the table of its figures, figures.def; CLUSTER
+ * nodes send to each other (telemetry/health.c) walk the table of its figures, figures.def; CLUSTER
  * MEMBERS and its like (commands/cluster.c, topology.c) and /readyz (readiness.c) are other words
  * for this struct. node/server/status.c gathers it; what is counted in it at once says so, and
- * node/server/notices.c adds twice a second what takes longer.
+ * node/telemetry/collector.c adds twice a second what takes longer.
  *
  * Plain data but for `shards`: see status_copy(). Times are
  * milliseconds, sizes are bytes. */

@@ -1,7 +1,7 @@
 /* The log ranges in another node's health report: any input parses, and covers itself. */
 #include <stdlib.h>
 
-#include "node/server/log_ranges.h"
+#include "node/backup/log_ranges.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 

@@ -4,7 +4,7 @@
 #include <stdint.h>
 
 #include "base/assert.h"
-#include "node/server/restore_file.h"
+#include "node/cluster/join/restore_file.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 

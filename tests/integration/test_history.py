@@ -79,7 +79,7 @@ class HistoryTest(ClusterTest):
                 node, lambda answer: points(answer, 1, "memory_bytes"), "new points"
             )
             self.assertEqual(node.call("SET", "key", "value"), "OK")
-        node.wait_for_log("the history of the nodes could not be written")
+        node.wait_for_log("cannot save the metric history")
 
     @staticmethod
     def cut_in_half(path):

@@ -200,7 +200,7 @@ class LifecycleTest(Archives):
         counts = {
             **self.workload.counts,
             "splits": len(splits_of(self.cluster[1])),
-            "moves for a drain": logs.count("its node is drained"),
+            "moves for a drain": logs.count("its node is draining"),
             "moves for balance": logs.count("its node has more data or load"),
             "snapshots": logs.count("snapshot installed"),
         }

@@ -101,7 +101,7 @@ class ReadersTest(CommandLineTest):
         third.write_config()
         third.start()
         self.assertNotEqual(third.wait_exit(), 0)
-        self.assertIn("role = reader, and this node votes in shard 0", third.log())
+        self.assertIn("role = reader, but this node votes in shard 0", third.log())
         self.succeeds(cluster, "cluster", "remove", "3")
         shutil.rmtree(third.data)
         third.start()
@@ -114,7 +114,7 @@ class ReadersTest(CommandLineTest):
         cluster.write_configs()
         for node in cluster.nodes:
             node.start()
-        cluster[1].wait_for_log("node 4 is a reader, and waits until there is a cluster")
+        cluster[1].wait_for_log("node 4 is a read replica and cannot bootstrap")
         for node in cluster.nodes[:3]:
             node.kill()
             with open(node.config_path, encoding="utf-8") as file:

@@ -164,7 +164,7 @@ class SplitTest(Splits):
         node.write_config()
         node.start()
         self.assertNotEqual(node.wait_exit(), 0)
-        self.assertIn(f"role = reader, and this node votes in shard {child}", node.log())
+        self.assertIn(f"role = reader, but this node votes in shard {child}", node.log())
 
     def test_what_a_project_has_goes_along(self):
         node = self.begin()[2]
@@ -275,7 +275,7 @@ class SplitTest(Splits):
                 client.call("SET", "fill", b"x" * 300000)
         with node.client("large") as client:
             client.call("SET", "fill", b"x" * 5000000)
-        node.wait_for_log("one project is nearly all of it")
+        node.wait_for_log("one project dominates the shard")
 
         def sizes():
             shards = {}
@@ -292,12 +292,12 @@ class SplitTest(Splits):
         with node.client() as client:
             for start in range(0, 20000, 500):
                 client.pipeline([("PROJECT", "CREATE", f"p{i}") for i in range(start, start + 500)])
-        node.wait_for_log("splits a shard.*reason=projects")
+        node.wait_for_log("splitting a shard.*reason=projects")
         self.wait_done(1)
         self.check_keys()
 
     def test_by_load(self):
         node = self.begin(1, shard_split_load=200, shard_split_after="1s")[1]
         with self.counting():
-            node.wait_for_log("splits a shard.*reason=load")
+            node.wait_for_log("splitting a shard.*reason=load")
             wait_for(lambda: splits_of(node)[0]["state"] == b"done", "the split to be done")

@@ -120,12 +120,13 @@ BUGS: dict[str, tuple[str, ...]] = {
         "           !group_is_transferring(group) && !group_is_changing(group);\n"),
     "replaced-by-id": (
         "answers count by the node's id, whichever data directory the members' log names",
-        "node/server/directories.c",
-        "    return is_from_leader(message->type) || server_counts(server, "
+        "node/cluster/state/registry.c",
+        "    return is_from_leader(message->type) || registry_recognizes(registry, "
         "message->group, from);\n",
-        "    (void)server;\n    (void)from;\n    (void)message;\n    return true;\n"),
+        "    (void)registry;\n    (void)from;\n    (void)message;\n    return true;\n"),
     "replaced-for-ever": (
-        "who missed that a node was replaced goes on refusing it", "node/server/join.c",
+        "who missed that a node was replaced goes on refusing it",
+        "node/cluster/join/admission.c",
         "    if (identity->named) {\n", "    if (false && identity->named) {\n"),
     "members-behind-snapshot": (
         "the entry behind an installed snapshot is not looked at for a configuration",
@@ -134,8 +135,8 @@ BUGS: dict[str, tuple[str, ...]] = {
         "    group->commit_seen = group->install.index + 1;\n"),
     "leader-without-vote": (
         "a leader takes itself out, and goes on confirming its reads",
-        "scenario/change", "node/server/membership.c",
-        "    return leaving->id == view->self ? MEMBERSHIP_HAND_OVER : MEMBERSHIP_REMOVE;\n",
+        "scenario/change", "node/cluster/membership/steps.c",
+        "    return leaving->id == goal->self ? MEMBERSHIP_HAND_OVER : MEMBERSHIP_REMOVE;\n",
         "    return MEMBERSHIP_REMOVE;\n",
         "raft/core/group.c",
         "    if (!may_change(group) || !group_self_votes(group, payload_slice(config), false)) {\n",
@@ -156,8 +157,9 @@ BUGS: dict[str, tuple[str, ...]] = {
         "    if (!quorum_is_reached(answered, n_voters)) {\n",
         "    if (answered == 0 && n_voters > 0) {\n"),
     "wiped-node-votes": (
-        "a node that lost its disk is let in under its old identity", "node/server/join.c",
-        "    if (!met || server_may_forget(server, node)) {\n",
+        "a node that lost its disk is let in under its old identity",
+        "node/cluster/join/admission.c",
+        "    if (!met || may_forget(admission, node)) {\n",
         "    if (!met || known != 0) {\n"),
     "lost-clock": (
         "the shard's clock is lost with a restart and in snapshots",
@@ -242,12 +244,13 @@ BUGS: dict[str, tuple[str, ...]] = {
         "corruption in shard-N.db goes unnoticed", "node/machine/checksum.c",
         "code == ERROR_NONE && computed != stored", "false"),
     "restore-reuses-versions": (
-        "a restored cluster continues from the log indexes of its backup", "node/server/restore.c",
-        "job->base_index = server->restore.saved.chosen;",
-        "job->base_index = server->shards[i].state.applied_index;"),
+        "a restored cluster continues from the log indexes of its backup",
+        "node/cluster/join/restore.c",
+        "job->base_index = restore->saved.chosen;",
+        "job->base_index = shards_get(restore->shards, i)->state.applied_index;"),
     "partial-restore-starts": (
         "a node starts on the remains of an interrupted restore", "scenario/interrupted_restore",
-        "node/server/restore_file.c", "files_exists(dir, incomplete)", "false"),
+        "node/cluster/join/restore_file.c", "files_exists(dir, incomplete)", "false"),
     "recover-reuses-versions": (
         "a forced recovery continues from the log indexes of the surviving node",
         "node/offline/offline.c", "restore_base(floor, wall_ms);", "floor.index + 1;"),
@@ -284,11 +287,13 @@ BUGS: dict[str, tuple[str, ...]] = {
         "           now_ms == 0 && route->fresh_ms == 0;\n"),
     "level-too-soon": (
         "a new feature level is used a while after the first upgrade, not the last one",
-        "node/server/level.c",
-        "        least_ms = word.known_ms < least_ms ? word.known_ms : least_ms;\n",
-        "        least_ms = i == 0 || word.known_ms > least_ms ? word.known_ms : least_ms;\n"),
+        "node/cluster/upgrade/controller.c",
+        "        least_ms = timer->known_ms < least_ms ? timer->known_ms : least_ms;\n",
+        "        least_ms = least_ms == UPGRADE_FOREVER || timer->known_ms > least_ms"
+        " ? timer->known_ms : least_ms;\n"),
     "level-not-held": (
-        "a new feature level is used as soon as all members know it", "node/server/level.c",
+        "a new feature level is used as soon as all members know it",
+        "node/cluster/upgrade/controller.c",
         "    return level < newest;\n", "    return level <= newest;\n"),
     "retry-too-soon": (
         "a write is sent again before the outcome of its first attempt is known",
@@ -405,8 +410,9 @@ BUGS: dict[str, tuple[str, ...]] = {
         ".term = committed->applied_term", ".term = machine->state.applied_term"),
     "covers-what-it-lacks": (
         "a node that lags behind says that it has all for the archive",
-        "scenario/time_leaps", "node/server/archive.c",
-        "router_fresh_time_ms(server->router, shard)", "shard_time_ms(&server->shards[shard])"),
+        "scenario/time_leaps", "node/backup/archive.c",
+        "router_fresh_time_ms(archive->router, shard)",
+        "shard_time_ms(shards_get(archive->shards, shard))"),
     "covers-what-is-to-come": (
         "a file of the archive covers a moment although entries from before it are in the next one",
         "integration/ends_early", "client/cli/backup/command_archive.c",
@@ -451,8 +457,8 @@ BUGS: dict[str, tuple[str, ...]] = {
         "    group->refilling = false;\n"),
     "old-voter-goes-first": (
         "a shard that moves loses its old voter before the new one has its vote",
-        "scenario/a_drained_leader", "node/server/members.c",
-        ".can_wait = is_placed && is_of_use,", ".can_wait = !is_placed && is_of_use,"),
+        "scenario/a_drained_leader", "node/cluster/membership/controller.c",
+        ".can_wait = is_placed && is_usable,", ".can_wait = !is_placed && is_usable,"),
     "forgotten-is-not-done": (
         "a far node sends a write again of which the replicas remember nothing",
         "scenario/no_replica_remembers", "node/router/router_recall.c",
@@ -477,21 +483,21 @@ BUGS: dict[str, tuple[str, ...]] = {
         "        if (event.index <= had) {\n", "        if (event.index <= had && had == 0) {\n"),
     "reserve-stays-lent": (
         "blocks that were lent to a snapshot are not held again when that is lost",
-        "unit/reserve", "node/server/reserve.c",
-        "        server->reserve.is_lent = false;\n        hold_reserve(server);",
-        "        server->reserve.is_lent = false;\n"),
+        "unit/disk", "node/disk/disk.c",
+        "        disk->is_lent = false;\n        allocate_reserve(disk);",
+        "        disk->is_lent = false;\n"),
     "snapshot-behind-split": (
         "a parent sends a snapshot from behind a split whose child may be on one node only",
-        "scenario/the_only_node_with_the_child", "node/server/splits.c",
+        "scenario/the_only_node_with_the_child", "node/cluster/split/splitter.c",
         "split->index != 0 && index >= split->index) {\n", "split->index != 0 && index == 0) {\n"),
     "split-done-at-once": (
         "a split is taken for done before a majority has the child",
-        "scenario/the_only_node_with_the_child", "node/server/splits.c",
-        "group_commit(server->groups[child]) > split.index;",
-        "group_commit(server->groups[child]) >= split.index;"),
+        "scenario/the_only_node_with_the_child", "node/cluster/split/controller.c",
+        "child->commit > split->index",
+        "child->commit >= split->index"),
     "child-for-any-directory": (
         "a replaced node makes a child whose members name the directory that was lost",
-        "scenario/a_replaced_node_replays", "node/server/splits.c",
+        "scenario/a_replaced_node_replays", "node/cluster/split/splitter.c",
         "    return is_named;\n", "    return is_named || config.size > 0;\n"),
     "gate-opens-early": (
         "writes go to a child while older ones are still with its parent",

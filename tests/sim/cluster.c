@@ -7,9 +7,10 @@
 
 #include "base/assert.h"
 #include "base/threshold.h"
-#include "node/server/places.h"
 #include "node/server/server.h"
+#include "node/server/server_internal.h"
 #include "node/sessions/logins.h"
+#include "os/clock.h"
 #include "tests/sim/disk.h"
 #include "tests/sim/network.h"
 #include "tests/sim/places.h"
@@ -231,16 +232,16 @@ static void reread_file(void *data) {
 static bool has_read_files(const struct node *node) {
     unsigned n = 0;
     for (unsigned i = 1; i <= options.n_nodes; i++) {
-        bool known = config_find_node(node->server->config, i) != NULL;
+        bool known = config_find_node(node->server->local.config, i) != NULL;
         n += known != nodes[i].listed ? 1 : 0;
     }
-    return n == 0 && node->server->config->replicas == places_replicas();
+    return n == 0 && node->server->local.config->replicas == places_replicas();
 }
 
 void cluster_reread_files(void) {
     for (unsigned i = 1; i <= options.n_nodes; i++) {
         struct node *node = &nodes[i];
-        if (node->listed && node->server != NULL && node->server->started &&
+        if (node->listed && node->server != NULL && node->server->local.is_started &&
             !has_read_files(node)) {
             uv_loop_signal(node->process, reread_file, node);
         }
@@ -306,7 +307,7 @@ unsigned cluster_some_member(void) {
 }
 
 static bool serves(const struct server *server, unsigned shard) {
-    return server != NULL && server->started && shard < server->n_shards;
+    return server != NULL && server->local.is_started && shard < shards_count(server->shards);
 }
 
 unsigned cluster_leader(unsigned shard) {
@@ -314,7 +315,7 @@ unsigned cluster_leader(unsigned shard) {
     uint64_t term = 0;
     for (unsigned i = 1; i <= options.n_nodes; i++) {
         if (serves(nodes[i].server, shard)) {
-            const struct group *group = nodes[i].server->groups[shard];
+            const struct group *group = shards_group(nodes[i].server->shards, shard);
             if (group_role(group) == GROUP_LEADER && group_term(group) > term) {
                 leader = i;
                 term = group_term(group);
@@ -333,9 +334,9 @@ struct transfer {
 static void run_transfer(void *data) {
     struct transfer *transfer = data;
     struct server *server = nodes[transfer->node].server;
-    if (serves(server, transfer->shard) &&
-        group_role(server->groups[transfer->shard]) == GROUP_LEADER) {
-        if (group_transfer(server->groups[transfer->shard], server_now(server), transfer->to)) {
+    if (serves(server, transfer->shard) && shards_is_leader(server->shards, transfer->shard)) {
+        if (group_transfer(shards_group(server->shards, transfer->shard), clock_monotonic_ms(),
+                           transfer->to)) {
             cover("leadership transfer");
         }
     }
@@ -373,7 +374,8 @@ bool cluster_has_all_voters(void) {
     }
     for (unsigned i = 1; i <= options.n_nodes; i++) {
         for (unsigned k = 0; k < cluster_shards() && nodes[i].member; k++) {
-            if (!serves(nodes[i].server, k) || !are_members(nodes[i].server->groups[k])) {
+            if (!serves(nodes[i].server, k) ||
+                !are_members(shards_group(nodes[i].server->shards, k))) {
                 return false;
             }
         }
@@ -393,14 +395,14 @@ bool cluster_is_met_by_all(const struct node *node) {
 
 bool cluster_is_healthy(char *reason, size_t size) {
     for (unsigned i = 1; i <= options.n_nodes; i++) {
-        if (nodes[i].member && (nodes[i].server == NULL || !nodes[i].server->started)) {
+        if (nodes[i].member && (nodes[i].server == NULL || !nodes[i].server->local.is_started)) {
             snprintf(reason, size, "node %u is not up", i);
             return false;
         }
     }
     for (unsigned k = 0; k < cluster_shards(); k++) {
         unsigned leader = cluster_leader(k);
-        if (leader == 0 || !shard_is_ready(&nodes[leader].server->shards[k])) {
+        if (leader == 0 || !shard_is_ready(shards_get(nodes[leader].server->shards, k))) {
             snprintf(reason, size, "shard %u has no leader that is ready", k);
             return false;
         }
@@ -419,13 +421,13 @@ bool cluster_is_even(void) {
             if (!nodes[i].member) {
                 continue;
             }
-            if (nodes[i].server == NULL || k >= nodes[i].server->n_shards) {
+            if (nodes[i].server == NULL || k >= shards_count(nodes[i].server->shards)) {
                 return false;
             }
-            if (server_is_far(nodes[i].server, k)) {
+            if (locator_is_remote(nodes[i].server->locator, k)) {
                 continue;
             }
-            const struct machine_state *state = &nodes[i].server->shards[k].state;
+            const struct machine_state *state = &shards_get(nodes[i].server->shards, k)->state;
             if (first != NULL && state->applied_index != first->applied_index) {
                 return false;
             }

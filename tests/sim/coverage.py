@@ -28,7 +28,7 @@ UNIT_TESTS = ("bit_flips checksum file_layer identity log machine_file machine_s
 
 SOURCES = re.compile(
     r"(os|raft|node/(lsm|machine|worker|replica|router|feed|server|offline))/.*\.c")
-RECOVERY_FILES = re.compile(r"recover|rescue|remov|vacate|rewrite|rebase|survivor|server/restore")
+RECOVERY_FILES = re.compile(r"recover|rescue|remov|vacate|rewrite|rebase|survivor|join/restore")
 VERBS = ("remove|delete|unlink|detach|discard|drop|purge|abandon|vacate|truncate|cut|punch|rename|"
          "replace|overwrite|recycle|reuse|install|roll_back|recover|repair|restore|log_reset")
 DESTRUCTIVE = re.compile(rf"\b(?!list_|shard_set_|sqlite3_)(\w+_)?({VERBS})(_\w+)?\(")

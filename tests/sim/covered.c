@@ -6,8 +6,7 @@
 #include <string.h>
 
 #include "base/mem.h"
-#include "node/server/backups.h"
-#include "node/server/state.h"
+#include "node/server/server_internal.h"
 #include "tests/sim/cluster.h"
 
 #define ASK_EVERY_NS UINT64_C(20000000)
@@ -37,11 +36,11 @@ static void note_committed(struct acknowledged *shard, uint64_t commit, uint64_t
 
 /* Whoever has the newest commit first leads. */
 static void note_commits(const struct server *server) {
-    for (unsigned k = 0; k < server->n_shards; k++) {
-        uint64_t commit = group_commit(server->groups[k]);
+    for (unsigned k = 0; k < shards_count(server->shards); k++) {
+        uint64_t commit = group_commit(shards_group(server->shards, k));
         if (commit > shards[k].committed) {
             struct group_clock clock;
-            shard_clock(&server->shards[k], &clock);
+            shard_clock(shards_get(server->shards, k), &clock);
             /* A leader that has just started commits before it knows the time. */
             note_committed(&shards[k], commit, clock.anchored ? clock.time_ms : UINT64_MAX);
         }
@@ -72,7 +71,7 @@ static void ask(const struct node *node) {
     const struct archive_request request = {.kind = ARCHIVE_STATE, .incomplete = &incomplete};
     struct buffer reply = {0};
     struct error error = {0};
-    if (server_archive(node->server, &request, &reply, 2, &error) == ERROR_NONE) {
+    if (archive_command(node->server->archive, &request, &reply, 2, &error) == ERROR_NONE) {
         buffer_append(&reply, "", 1);
         char *at = strstr((char *)reply.data, "\r\nshards\r\n");
         uint64_t n = next_number(&at);
@@ -90,7 +89,7 @@ static void ask(const struct node *node) {
 }
 
 void covered_check(const struct node *node) {
-    if (!node->server->started) {
+    if (!node->server->local.is_started) {
         return;
     }
     note_commits(node->server);

@@ -8,7 +8,7 @@
 #include "backup/format/backup.h"
 #include "node/offline/offline.h"
 #include "node/server/server.h"
-#include "node/server/state.h"
+#include "node/server/server_internal.h"
 #include "os/fs.h"
 #include "tests/sim/scenario.h"
 #include "tests/sim/splits.h"
@@ -47,8 +47,8 @@ void disaster_prepare(uint64_t within_ns) {
 void disaster_note_versions(void) {
     for (unsigned i = 1; i <= cluster_options()->n_nodes; i++) {
         const struct server *server = cluster_node(i)->server;
-        for (unsigned k = 0; server != NULL && k < server->n_shards; k++) {
-            uint64_t index = server->shards[k].state.applied_index;
+        for (unsigned k = 0; server != NULL && k < shards_count(server->shards); k++) {
+            uint64_t index = shards_get(server->shards, k)->state.applied_index;
             highest_version = index > highest_version ? index : highest_version;
         }
     }
@@ -214,14 +214,16 @@ static bool restore_members(void) {
 /* Replaces the invariants of the old cluster. */
 static void check_new_cluster(struct process *process) {
     const struct server *server = process->node != NULL ? process->node->server : NULL;
-    for (unsigned k = 0; server != NULL && server->started && k < server->n_shards; k++) {
-        const struct machine_state *state = &server->shards[k].state;
+    for (unsigned k = 0;
+         server != NULL && server->local.is_started && k < shards_count(server->shards); k++) {
+        const struct machine_state *state = &shards_get(server->shards, k)->state;
         if (state->applied_index > 0 && state->applied_index < highest_version) {
             sim_fail("VERSIONS shard %u continues from %" PRIu64
                      ", but the old cluster reached %" PRIu64,
                      k, state->applied_index, highest_version);
         }
-        if (state->applied_index > 0 && state->applied_index == server->restore.saved.chosen) {
+        if (state->applied_index > 0 &&
+            state->applied_index == restore_saved_vote(server->restore)->chosen) {
             EXPECT(state->keys == manifest.shards[k].keys);
             EXPECT(state->used_bytes == manifest.shards[k].used_bytes);
         }
@@ -283,9 +285,11 @@ static void start_if_complete(void *data) {
         uint64_t missing = 0;
         for (unsigned k = 0; k < SIM_SHARDS; k++) {
             missing += manifest.shards[k].keys;
-            missing -= k < server->n_shards ? workers_initial_state(server->workers, k).keys : 0;
+            missing -= k < shards_count(server->shards)
+                           ? workers_initial_state(shards_workers(server->shards), k).keys
+                           : 0;
         }
-        EXPECT(missing == 0 && server->identity.standing == IDENTITY_RESTORING);
+        EXPECT(missing == 0 && server->local.identity.standing == IDENTITY_RESTORING);
     } else {
         EXPECT(strstr(error.message, "has not finished") != NULL);
     }

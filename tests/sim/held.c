@@ -2,7 +2,7 @@
 
 #include <string.h>
 
-#include "node/server/state.h"
+#include "node/server/server_internal.h"
 #include "tests/sim/scenario.h"
 #include "tests/sim/uv.h"
 
@@ -110,7 +110,7 @@ void __wrap_workers_submit(struct workers *workers, struct job *job) {
     }
     if ((held->failing >> job->kind & 1) != 0) {
         job->code = error_set(&job->error, ERROR_NOSPACE, "as the scenario wants");
-        job->state = process->node->server->shards[job->shard].state;
+        job->state = shards_get(process->node->server->shards, job->shard)->state;
         uv_loop_signal(process, end_job, job);
     } else if (is_delayed_compaction(held, job)) {
         uv_loop_signal(process, end_job, job); /* It reports that there is nothing to compact. */
@@ -130,7 +130,7 @@ static void release(void *data) {
     while (!list_empty(&jobs)) {
         struct job *job = LIST_ENTRY(list_first(&jobs), struct job, link);
         list_remove(&job->link);
-        __wrap_workers_submit(node->server->workers, job);
+        __wrap_workers_submit(shards_workers(node->server->shards), job);
     }
 }
 
@@ -156,7 +156,7 @@ void fill_disks(bool full) {
         disk->capacity = disk->used + (full ? 3 * MIB : GIB);
     }
     for (unsigned id = 1; id <= cluster_options()->n_nodes; id++) {
-        UNTIL(cluster_node(id)->server->disk.low == full);
+        UNTIL(disk_usage(cluster_node(id)->server->disk)->is_low == full);
     }
     run_for_ms(1000); /* until the others know */
 }

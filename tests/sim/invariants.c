@@ -4,7 +4,7 @@
 
 #include "base/assert.h"
 #include "base/crc32c.h"
-#include "node/server/state.h"
+#include "node/server/server_internal.h"
 #include "raft/core/group_internal.h"
 #include "tests/sim/client.h"
 #include "tests/sim/cluster.h"
@@ -227,8 +227,8 @@ static void check_change(struct shard_facts *facts, const struct node *node, uns
  * entry of its own term is committed: what an earlier leader proposed cannot come through then. */
 static void check_changing(struct node_facts *own, const struct node *node, unsigned k,
                            uint64_t commit) {
-    const struct group *group = node->server->groups[k];
-    const struct log *log = node->server->log;
+    const struct group *group = shards_group(node->server->shards, k);
+    const struct log *log = shards_log(node->server->shards);
     uint64_t changing = libraft_changing_configuration(&group->raft);
     uint64_t proposed_term = 0;
     uint64_t commit_term = 0;
@@ -261,7 +261,7 @@ static void check_changing(struct node_facts *own, const struct node *node, unsi
 /* A leader votes, and goes by the newest configuration. */
 static void check_leading(struct shard_facts *facts, const struct node *node, unsigned k,
                           uint64_t commit) {
-    const struct group *group = node->server->groups[k];
+    const struct group *group = shards_group(node->server->shards, k);
     struct members members = members_of(group);
     if ((members.voters >> node->id & 1) == 0) {
         sim_fail("MEMBERS shard %u: node %u leads without a vote", k, node->id);
@@ -287,15 +287,15 @@ static void check_leading(struct shard_facts *facts, const struct node *node, un
 
 /* What a leader commits most voters hold, and nobody else counts. */
 static void check_quorum(const struct node *node, unsigned k, uint64_t commit) {
-    const struct group *group = node->server->groups[k];
+    const struct group *group = shards_group(node->server->shards, k);
     uint64_t voters = members_of(group).voters;
     unsigned holders = 0;
     for (unsigned i = 1; i <= SIM_NODES; i++) {
         if ((voters >> i & 1) == 0) {
             continue;
         }
-        uint64_t held =
-            i == node->id ? log_state(node->server->log, k).last : group_match(group, i);
+        uint64_t held = i == node->id ? log_state(shards_log(node->server->shards), k).last
+                                      : group_match(group, i);
         holders += held >= commit ? 1 : 0;
     }
     if (holders <= count(voters) / 2) {
@@ -307,7 +307,7 @@ static void check_quorum(const struct node *node, unsigned k, uint64_t commit) {
 
 /* A read is answered when most voters have said, since it arrived, that they follow this leader. */
 static void check_reads(const struct node *node, unsigned k, uint64_t round) {
-    const struct group *group = node->server->groups[k];
+    const struct group *group = shards_group(node->server->shards, k);
     uint64_t voters = members_of(group).voters;
     unsigned n = (voters >> node->id & 1) != 0 ? 1 : 0;
     for (unsigned i = 0; i < group->reads.n_acks; i++) {
@@ -324,11 +324,12 @@ static void check_reads(const struct node *node, unsigned k, uint64_t round) {
 /* A child that has no state here yet has its parent's time. */
 static bool knows_time(const struct server *server, unsigned k) {
     const struct split *split = slot_map_split(splits_known(), k);
-    if (k < server->n_shards && server->shards[k].clock.anchored) {
+    if (k < shards_count(server->shards) && shards_get(server->shards, k)->clock.anchored) {
         return true;
     }
     return split != NULL && !split->is_settled &&
-           (k >= server->n_shards || server->shards[k].state.applied_index == 0) &&
+           (k >= shards_count(server->shards) ||
+            shards_get(server->shards, k)->state.applied_index == 0) &&
            knows_time(server, split->parent);
 }
 
@@ -342,7 +343,7 @@ static bool walls_may_decide(unsigned k) {
         bool votes = voters != 0 ? (voters >> i & 1) != 0 : node->member;
         const struct server *server = node->server;
         n_voters += votes ? 1 : 0;
-        n_know += votes && server != NULL && server->started && knows_time(server, k);
+        n_know += votes && server != NULL && server->local.is_started && knows_time(server, k);
     }
     return 2 * (n_voters - n_know) >= n_voters;
 }
@@ -361,7 +362,7 @@ bool invariants_walls_may_decide(void) {
 /* What one node knows as committed is so for all. */
 static void check_committed(struct shard_facts *facts, const struct node *node, unsigned k,
                             uint64_t index) {
-    const struct log *log = node->server->log;
+    const struct log *log = shards_log(node->server->shards);
     uint64_t term;
     enum log_entry_kind kind;
     struct log_entry cached;
@@ -402,7 +403,7 @@ static void check_complete(const struct shard_facts *facts, const struct node *n
     if (last < facts->committed) {
         sim_fail("INCOMPLETE shard %u: node %u leads term %llu with entries up to %llu, entry %llu "
                  "was committed",
-                 k, node->id, (unsigned long long)group_term(node->server->groups[k]),
+                 k, node->id, (unsigned long long)group_term(shards_group(node->server->shards, k)),
                  (unsigned long long)last, (unsigned long long)facts->committed);
     }
 }
@@ -429,7 +430,7 @@ static void check_digest(struct shard_facts *facts, const struct node *node, uns
 
 /* Who only reads takes part in no decision. */
 static void check_reader(const struct node *node, unsigned k) {
-    const struct group *group = node->server->groups[k];
+    const struct group *group = shards_group(node->server->shards, k);
     if (group_role(group) != GROUP_FOLLOWER || raft_voted_for(&group->raft) != 0 ||
         (members_of(group).voters >> node->id & 1) != 0) {
         sim_fail("READER shard %u: node %u takes part in decisions: role %d, its vote is for %llu",
@@ -464,7 +465,7 @@ static uint64_t committed_at(const struct shard_facts *facts, uint64_t at_ns) {
 static void check_fresh(const struct shard_facts *facts, struct node_facts *own,
                         const struct node *node, unsigned k) {
     enum { DRIFT_MS = 5 }; /* of two clocks, while a leader waits for answers */
-    const struct shard *shard = &node->server->shards[k];
+    const struct shard *shard = shards_get(node->server->shards, k);
     uint64_t fresh_ms = router_fresh_ms(node->server->router, k);
     uint64_t now_ms = host_monotonic_ns(node->host) / SIM_MS;
     if (fresh_ms == own->fresh_ms || fresh_ms == 0) {
@@ -507,8 +508,8 @@ void invariants_check_settled(unsigned child) {
 
 /* Versions are indexes: they go on from the parent's, and so does the clock. */
 static void check_child(const struct node *node, unsigned k, const struct split *split) {
-    const struct machine_state *state = &node->server->shards[k].state;
-    bool leads = group_role(node->server->groups[k]) == GROUP_LEADER;
+    const struct machine_state *state = &shards_get(node->server->shards, k)->state;
+    bool leads = shards_is_leader(node->server->shards, k);
     if ((leads || state->applied_index > 0) &&
         (state->applied_index < split->index || state->clock_ms < shards[k].born_ms)) {
         sim_fail("CHILD shard %u: node %u %s with entry %llu at the time %llu, and the split was "
@@ -522,7 +523,7 @@ static void check_child(const struct node *node, unsigned k, const struct split 
 /* ---- all of it ---- */
 
 static void check_clock(struct node_facts *own, const struct node *node, unsigned k) {
-    const struct machine_state *state = &node->server->shards[k].state;
+    const struct machine_state *state = &shards_get(node->server->shards, k)->state;
     if (own->applied > 0 && state->applied_index > 0 && state->clock_ms < own->clock_ms) {
         sim_fail("CLOCK shard %u: it goes back by %llu ms on node %u", k,
                  (unsigned long long)(own->clock_ms - state->clock_ms), node->id);
@@ -533,9 +534,9 @@ static void check_clock(struct node_facts *own, const struct node *node, unsigne
 static void check_shard(const struct node *node, unsigned k) {
     struct shard_facts *facts = &shards[k];
     struct node_facts *own = &node_facts[node->id][k];
-    const struct group *group = node->server->groups[k];
-    const struct shard *shard = &node->server->shards[k];
-    struct log_group_state state = log_state(node->server->log, k);
+    const struct group *group = shards_group(node->server->shards, k);
+    const struct shard *shard = shards_get(node->server->shards, k);
+    struct log_group_state state = log_state(shards_log(node->server->shards), k);
     bool is_vacated = !group_is_started(group);
     if (own->process != node->process->number || is_vacated) {
         own->process = node->process->number;
@@ -624,10 +625,10 @@ static void check_shard(const struct node *node, unsigned k) {
 }
 
 void invariants_check(struct node *node) {
-    if (!node->server->started) {
+    if (!node->server->local.is_started) {
         return;
     }
-    for (unsigned k = 0; k < node->server->n_shards; k++) {
+    for (unsigned k = 0; k < shards_count(node->server->shards); k++) {
         check_shard(node, k);
     }
 }

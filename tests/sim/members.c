@@ -1,7 +1,6 @@
 #include "tests/sim/members.h"
 
-#include "node/server/cluster.h"
-#include "node/server/state.h"
+#include "node/server/server_internal.h"
 #include "tests/sim/cluster.h"
 #include "tests/sim/disk.h"
 #include "tests/sim/nemesis.h"
@@ -50,7 +49,8 @@ static void give_change(void *data) {
     if (server == NULL || request.node != subject) {
         return;
     }
-    enum error_code code = server_change_members(server, request.kind, request.node, &error);
+    enum error_code code =
+        membership_change(server->membership, request.kind, request.node, &error);
     sim_log("n%u told to %s %u: %s", request.at, request.kind == CLUSTER_ADD ? "add" : "remove",
             request.node, code == ERROR_NONE ? "OK" : error.message);
     /* Given again now and then although it was taken: that is harmless. */
@@ -69,15 +69,15 @@ static void change_now_and_then(enum cluster_change kind) {
 }
 
 /* In the committed configurations of all shards, as their leaders see them. */
-static bool is_everywhere(enum server_presence presence) {
+static bool is_everywhere(enum presence presence) {
     for (unsigned k = 0; k < cluster_shards(); k++) {
         unsigned leader = cluster_leader(k);
         if (leader == 0) {
             return false;
         }
-        const struct group *group = cluster_node(leader)->server->groups[k];
-        if (group_is_changing(group) || server_presence_of(group, subject) != presence ||
-            !shard_is_ready(&cluster_node(leader)->server->shards[k])) {
+        const struct group *group = shards_group(cluster_node(leader)->server->shards, k);
+        if (group_is_changing(group) || member_presence(group, subject) != presence ||
+            !shard_is_ready(shards_get(cluster_node(leader)->server->shards, k))) {
             return false;
         }
     }
@@ -88,11 +88,12 @@ static bool is_everywhere(enum server_presence presence) {
 static bool is_added(void) {
     unsigned leader = cluster_leader(0);
     const struct server *server = leader != 0 ? cluster_node(leader)->server : NULL;
-    if (server == NULL || !server->places.is_placed) {
+    if (server == NULL || !locator_map(server->locator)->is_enabled) {
         return is_everywhere(VOTER);
     }
-    return !group_is_changing(server->groups[0]) && !server_is_leaving(server, subject) &&
-           server_directory_of(server->groups[0], subject) != 0;
+    return !group_is_changing(shards_group(server->shards, 0)) &&
+           !member_marks(shards_group(server->shards, 0), subject).is_leaving &&
+           member_marks(shards_group(server->shards, 0), subject).directory != 0;
 }
 
 /* ---- one change ---- */

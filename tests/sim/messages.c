@@ -3,7 +3,7 @@
 #include <stdio.h>
 
 #include "node/router/forward.h"
-#include "node/server/state.h"
+#include "node/server/server_internal.h"
 #include "raft/core/messages.h"
 #include "raft/log/log_internal.h"
 #include "tests/sim/cluster.h"
@@ -49,13 +49,14 @@ static void check_held(const struct node *node, unsigned shard, const struct raf
     if (node->server == NULL) {
         return;
     }
-    const struct group *group = node->server->groups[shard];
+    const struct group *group = shards_group(node->server->shards, shard);
     if (wire->kind != PEER_MESSAGE_APPEND_RESULT || wire->append_result.rejected != 0 ||
         wire->term != group_term(group) || group_is_installing(group)) {
         return;
     }
     uint64_t last = wire->append_result.last_index;
-    const struct log_index_entry *entry = log_index_get(node->server->log->index, shard, last);
+    const struct log_index_entry *entry =
+        log_index_get(shards_log(node->server->shards)->index, shard, last);
     if (entry != NULL && entry->pending) {
         sim_fail("HELD shard %u: node %u acknowledges entry %llu, which is not on its disk yet",
                  shard, node->id, (unsigned long long)last);

@@ -3,8 +3,7 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "node/server/cluster.h"
-#include "node/server/state.h"
+#include "node/server/server_internal.h"
 #include "raft/core/group_internal.h"
 #include "tests/sim/client.h"
 #include "tests/sim/cluster.h"
@@ -305,19 +304,20 @@ struct hunt {
 };
 
 static bool is_ahead_of_log(struct hunt *hunt, unsigned k) {
-    const struct group *group = hunt->node->server->groups[k];
+    const struct group *group = shards_group(hunt->node->server->shards, k);
     if (libraft_stored(&group->raft) >= hunt->given[k]) {
         hunt->given[k] = group_last(group);
     }
-    return hunt->node->server->shards[k].state.applied_index > hunt->given[k];
+    return shards_get(hunt->node->server->shards, k)->state.applied_index > hunt->given[k];
 }
 
 static void go_on_hunting(void *data) {
     struct hunt *hunt = data;
     struct node *node = hunt->node;
     bool over = healing || kernel_now() >= hunt->until || node->state != NODE_UP ||
-                damage_after_stop == node->id || node->server == NULL || !node->server->started;
-    for (unsigned k = 0; !over && k < node->server->n_shards; k++) {
+                damage_after_stop == node->id || node->server == NULL ||
+                !node->server->local.is_started;
+    for (unsigned k = 0; !over && k < shards_count(node->server->shards); k++) {
         if (is_ahead_of_log(hunt, k)) {
             cover("killed ahead of the log");
             kill_node(node, false);
@@ -376,7 +376,7 @@ static void bad_disk(struct node *node, enum fault fault) {
 
 /* Without `join = yes` a blank node starts when all others have let it in. */
 static bool is_let_in(const struct node *blank) {
-    return blank->server != NULL && blank->server->started &&
+    return blank->server != NULL && blank->server->local.is_started &&
            (!blank->joins || cluster_is_met_by_all(blank));
 }
 
@@ -388,8 +388,8 @@ static void tell_replace(void *data) {
     }
     /* It was let in, but those who knew that it was to be a member again have died meanwhile. */
     bool is_in = is_let_in(cluster_node(replaced));
-    enum error_code code = server_change_members(
-        node->server, is_in ? CLUSTER_ADD : CLUSTER_REPLACE, replaced, &error);
+    enum error_code code = membership_change(
+        node->server->membership, is_in ? CLUSTER_ADD : CLUSTER_REPLACE, replaced, &error);
     cover(is_in ? "nodes added by an operator" : "nodes replaced by an operator");
     sim_log("n%u told to %s %u: %s", node->id, is_in ? "add" : "replace", replaced,
             code == ERROR_NONE ? "OK" : error.message);
@@ -470,7 +470,7 @@ static void watch_replacement(void) {
     if (!replaced_is_blank) {
         if (node->refused && node->state == NODE_DOWN) {
             wipe(node);
-        } else if (node->server != NULL && node->server->started) {
+        } else if (node->server != NULL && node->server->local.is_started) {
             if (must_be_noticed) {
                 sim_fail("UNNOTICED node %u starts although a file of it was lost", node->id);
             }
@@ -481,7 +481,7 @@ static void watch_replacement(void) {
         }
         return;
     }
-    if (node->server != NULL && node->server->started && cluster_has_all_voters() &&
+    if (node->server != NULL && node->server->local.is_started && cluster_has_all_voters() &&
         cluster_is_met_by_all(node)) {
         sim_log("n%u is replaced", node->id);
         cover("replaced nodes");
@@ -491,7 +491,7 @@ static void watch_replacement(void) {
     }
     if (kernel_now() >= replace_again_at) {
         struct node *teller = cluster_node(cluster_some_member());
-        if (teller != node && teller->server != NULL && teller->server->started) {
+        if (teller != node && teller->server != NULL && teller->server->local.is_started) {
             replace_again_at = kernel_now() + SIM_S;
             uv_loop_signal(teller->process, tell_replace, teller);
         }

@@ -1,7 +1,7 @@
 #include "tests/sim/places.h"
 
-#include "node/server/cluster.h"
-#include "node/server/places.h"
+#include "node/cluster/placement/moves.h"
+#include "node/server/server_internal.h"
 #include "tests/sim/cluster.h"
 #include "tests/sim/nemesis.h"
 #include "tests/sim/uv.h"
@@ -29,14 +29,15 @@ unsigned places_zone_of(const struct node *node) {
 }
 
 static bool is_serving(const struct node *node) {
-    return node->server != NULL && node->server->started;
+    return node->server != NULL && node->server->local.is_started;
 }
 
 /* ---- what must hold ---- */
 
 bool places_have_map(void) {
     for (unsigned i = 1; i <= cluster_options()->n_nodes; i++) {
-        if (is_serving(cluster_node(i)) && cluster_node(i)->server->places.is_placed) {
+        if (is_serving(cluster_node(i)) &&
+            locator_map(cluster_node(i)->server->locator)->is_enabled) {
             return true;
         }
     }
@@ -50,7 +51,7 @@ static bool has_voters_of(const struct placement *map, unsigned shard) {
     }
     const struct server *server = cluster_node(leader)->server;
     struct group_server servers[LIMIT_NODES];
-    unsigned n = group_servers(server->groups[shard], servers);
+    unsigned n = group_servers(shards_group(server->shards, shard), servers);
     unsigned n_voters = 0;
     unsigned n_members = 0;
     bool is_on_all = true; /* that are not drained: then it may have fewer voters than wanted */
@@ -62,8 +63,9 @@ static bool has_voters_of(const struct placement *map, unsigned shard) {
         const struct node *node = cluster_node((unsigned)servers[i].id);
         const struct placement_node *placed = placement_find(map, node->id);
         bool is_to_vote = placed != NULL && shard_set_has(&placed->shards, shard);
-        bool is_itself = is_serving(node) && server_directory_of(server->groups[shard], node->id) ==
-                                                 node->server->identity.incarnation;
+        bool is_itself = is_serving(node) &&
+                         member_marks(shards_group(server->shards, shard), node->id).directory ==
+                             node->server->local.identity.incarnation;
         if (!node->reads && (servers[i].voter != is_to_vote || !node->member || !is_itself ||
                              (shard != 0 && !is_to_vote))) {
             return false;
@@ -72,22 +74,22 @@ static bool has_voters_of(const struct placement *map, unsigned shard) {
         n_members += !node->reads;
     }
     unsigned wanted = placement_wanted(map);
-    return !group_is_changing(server->groups[shard]) &&
+    return !group_is_changing(shards_group(server->shards, shard)) &&
            (n_voters == wanted || (n_voters < wanted && is_on_all)) &&
            (shard != 0 || n_members == cluster_count_members());
 }
 
 static bool has_its_share(const struct node *node, const struct placement *map) {
     const struct placement_node *placed = placement_find(map, node->id);
-    if (!is_serving(node) || !node->server->places.is_placed || placed == NULL ||
-        node->server->n_shards < map->n_shards || placed->health != PLACEMENT_UP ||
+    if (!is_serving(node) || !locator_map(node->server->locator)->is_enabled || placed == NULL ||
+        shards_count(node->server->shards) < map->n_shards || placed->health != PLACEMENT_UP ||
         placed->fate >= PLACEMENT_LEAVES) {
         return false;
     }
     for (unsigned k = 1; k < map->n_shards; k++) {
         bool is_to_have = shard_set_has(&placed->shards, k);
-        if (server_is_far(node->server, k) == is_to_have ||
-            shard_has_anything(&node->server->shards[k]) != is_to_have) {
+        if (locator_is_remote(node->server->locator, k) == is_to_have ||
+            shard_has_anything(shards_get(node->server->shards, k)) != is_to_have) {
             return false;
         }
     }
@@ -98,7 +100,8 @@ static bool has_its_share(const struct node *node, const struct placement *map) 
 static const struct placement *map_of_root(void) {
     unsigned leader = cluster_leader(0);
     const struct server *server = leader != 0 ? cluster_node(leader)->server : NULL;
-    return server != NULL && server->places.is_placed ? &server->places.map : NULL;
+    return server != NULL && locator_map(server->locator)->is_enabled ? locator_map(server->locator)
+                                                                      : NULL;
 }
 
 bool places_are_settled(void) {
@@ -183,14 +186,14 @@ static void drain_or_take_back(void *data) {
     struct server *server = ((struct node *)data)->server;
     unsigned subject = cluster_some_member();
     struct error error = {0};
-    if (server == NULL || !server->started || nemesis_is_replacing()) {
+    if (server == NULL || !server->local.is_started || nemesis_is_replacing()) {
         return;
     }
-    bool is_drained = server_is_drained(server, subject);
-    enum error_code code =
-        server_change_members(server, is_drained ? CLUSTER_ADD : CLUSTER_DRAIN, subject, &error);
-    sim_log("n%u told to %s %u: %s", server->config->node_id, is_drained ? "take back" : "drain",
-            subject, code == ERROR_NONE ? "OK" : error.message);
+    bool is_drained = member_marks(shards_group(server->shards, 0), subject).is_drained;
+    enum error_code code = membership_change(
+        server->membership, is_drained ? CLUSTER_ADD : CLUSTER_DRAIN, subject, &error);
+    sim_log("n%u told to %s %u: %s", server->local.id, is_drained ? "take back" : "drain", subject,
+            code == ERROR_NONE ? "OK" : error.message);
     if (code == ERROR_NONE) {
         cover(is_drained ? "drained nodes taken back" : "nodes drained");
     }

@@ -9,8 +9,8 @@
 #include <unistd.h>
 
 #include "base/assert.h"
-#include "node/server/cluster.h"
-#include "node/server/state.h"
+#include "node/server/server_internal.h"
+#include "os/clock.h"
 #include "tests/sim/line.h"
 #include "tests/sim/messages.h"
 #include "tests/sim/posix.h"
@@ -126,19 +126,19 @@ void settle_cluster(void) {
 }
 
 void settle_levels(void) {
-    UNTIL(server_level(cluster_node(1)->server) == MACHINE_LEVEL_MAX);
+    UNTIL(locator_level(cluster_node(1)->server->locator) == MACHINE_LEVEL_MAX);
     settle_cluster();
 }
 
 struct node *leader_of(unsigned shard) {
     unsigned leader;
     UNTIL((leader = cluster_leader(shard)) != 0 &&
-          shard_is_ready(&cluster_node(leader)->server->shards[shard]));
+          shard_is_ready(shards_get(cluster_node(leader)->server->shards, shard)));
     return cluster_node(leader);
 }
 
 struct group *group_of(const struct node *node, unsigned shard) {
-    return node->server->groups[shard];
+    return shards_group(node->server->shards, shard);
 }
 
 struct node *other_node(unsigned a, unsigned b) {
@@ -190,7 +190,8 @@ static void arrive(void *data) {
     struct buffer header = {0};
     raft_wire_encode(&header, arrival->wire);
     struct peer_message message = {.type = arrival->wire->kind, .header = buffer_slice(&header)};
-    EXPECT(group_receive(server->groups[0], server_now(server), arrival->from, &message));
+    EXPECT(group_receive(shards_group(server->shards, 0), clock_monotonic_ms(), arrival->from,
+                         &message));
     arrival->answer = *messages_last_of(arrival->to);
     buffer_free(&header);
 }

@@ -5,7 +5,7 @@
 #include "base/assert.h"
 #include "node/machine/apply.h"
 #include "node/machine/project_name.h"
-#include "node/server/state.h"
+#include "node/server/server_internal.h"
 #include "tests/sim/cluster.h"
 #include "tests/sim/nemesis.h"
 
@@ -80,12 +80,12 @@ static void check_list(const struct slot_map *slots, unsigned host, bool was_app
 
 /* What operations are routed by. */
 static void check_owners(const struct node *node) {
-    const struct slot_map *slots = &node->server->slots;
+    const struct slot_map *slots = shards_slots(node->server->shards);
     const struct slot_map plain = {
         .n_founded = slots->n_founded, .n_splits = slots->n_splits, .splits = slots->splits};
     for (unsigned slot = 0; slot < SLOT_COUNT; slot++) {
         unsigned owner = slot_map_owner(slots, slot);
-        if (owner != slot_map_owner(&plain, slot) || owner >= node->server->n_shards) {
+        if (owner != slot_map_owner(&plain, slot) || owner >= shards_count(node->server->shards)) {
             sim_fail("SLOTS node %u takes shard %u for the owner of slot %u", node->id, owner,
                      slot);
         }
@@ -94,7 +94,7 @@ static void check_owners(const struct node *node) {
 
 void splits_check(const struct node *node) {
     static unsigned steps[SIM_NODES + 1];
-    const struct slot_map *slots = &node->server->slots;
+    const struct slot_map *slots = shards_slots(node->server->shards);
     check_list(slots, node->id, false);
     if (steps[node->id] != slot_map_steps(slots)) {
         steps[node->id] = slot_map_steps(slots);
@@ -106,7 +106,8 @@ bool splits_are_done(void) {
     for (unsigned i = 1; i <= cluster_options()->n_nodes && known.n_splits > 0; i++) {
         const struct server *server = cluster_node(i)->server;
         if (cluster_node(i)->member &&
-            (server == NULL || server->shards[0].state.split_steps != 3 * known.n_splits)) {
+            (server == NULL ||
+             shards_get(server->shards, 0)->state.split_steps != 3 * known.n_splits)) {
             return false;
         }
     }

@@ -2,8 +2,7 @@
 
 #include "node/machine/machine.h"
 #include "node/process/release.h"
-#include "node/server/cluster.h"
-#include "node/server/state.h"
+#include "node/server/server_internal.h"
 #include "tests/sim/places.h"
 #include "tests/sim/uv.h"
 
@@ -70,7 +69,7 @@ static void give_order(void *data) {
     if (is_timed || kernel_random(2) == 0) {
         request = (struct level_request){.kind = LEVEL_AFTER, .after_ms = AFTER_MS};
     }
-    enum error_code code = server_order_level(node->server, &request, &reply, 2, &error);
+    enum error_code code = upgrade_command(node->server->upgrade, &request, &reply, 2, &error);
     buffer_free(&reply);
     sim_log("n%u told to use level %d %s: %s", node->id, NEW,
             request.kind == LEVEL_RAISE ? "now" : "later",
@@ -100,7 +99,7 @@ void upgrades_strike(void) {
 /* Who is still to be added, or was removed, holds nobody up. */
 static bool is_time(const struct node *node) {
     struct group_server servers[LIMIT_NODES];
-    unsigned n = group_servers(node->server->groups[0], servers);
+    unsigned n = group_servers(shards_group(node->server->shards, 0), servers);
     uint64_t newest = 0;
     for (unsigned i = 0; i < n; i++) {
         uint64_t at = upgraded_at[servers[i].id];
@@ -113,9 +112,9 @@ void upgrades_check(const struct node *node) {
     if (!enabled || is_ordered || has_been_time) {
         return;
     }
-    has_been_time = group_role(node->server->groups[0]) == GROUP_LEADER && is_time(node);
-    for (unsigned i = 0; i < node->server->n_shards; i++) {
-        if (node->server->shards[i].state.level == NEW && !is_time(node)) {
+    has_been_time = shards_is_leader(node->server->shards, 0) && is_time(node);
+    for (unsigned i = 0; i < shards_count(node->server->shards); i++) {
+        if (shards_get(node->server->shards, i)->state.level == NEW && !is_time(node)) {
             sim_fail("LEVEL node %u uses level %d of shard %u before its time", node->id, NEW, i);
         }
     }
@@ -126,7 +125,7 @@ void upgrades_heal(void) {
 }
 
 static bool uses_new(const struct node *node) {
-    return node->server != NULL && server_level(node->server) == NEW;
+    return node->server != NULL && locator_level(node->server->locator) == NEW;
 }
 
 /* `replicas` needs the level. A founder whose start was cut short before that was used may have run

@@ -1,6 +1,6 @@
 /* Sessions that ended before their time. The nodes tell each other which, in a line of the report
- * on how they are (server/health.c), and pass on what they were told: so it reaches those that were
- * away, and outlives the node that was asked. Pure.
+ * on how they are (telemetry/health.c), and pass on what they were told: so it reaches those that
+ * were away, and outlives the node that was asked. Pure.
  *
  * A node knows all sign-outs since a moment: its own start, or an earlier one once it has heard
  * from a node that knows more. A session that was made before may have ended unheard. */

@@ -2,7 +2,8 @@
  */
 #include <string.h>
 
-#include "node/server/state.h"
+#include "node/server/server_internal.h"
+#include "os/clock.h"
 #include "tests/sim/held.h"
 #include "tests/sim/scenario.h"
 
@@ -93,8 +94,8 @@ SCENARIO(an_append_at_the_edge_of_a_cut_log) {
     struct node *follower = other_node(leader->id, 0);
     write_entries(leader, 100, 1000);
     settle_cluster();
-    UNTIL(log_state(follower->server->log, 0).first > 10);
-    uint64_t edge = log_state(follower->server->log, 0).first - 1;
+    UNTIL(log_state(shards_log(follower->server->shards), 0).first > 10);
+    uint64_t edge = log_state(shards_log(follower->server->shards), 0).first - 1;
     uint64_t commit = group_commit(group_of(follower, 0));
     for (uint64_t prev = edge - 3; prev <= commit; prev++) {
         struct raft_wire wire = {.kind = PEER_MESSAGE_APPEND,
@@ -160,8 +161,8 @@ SCENARIO(late_words_are_no_fresh_contact) {
 /* Whenever a shard wrote last: those of all shards share writes and wake-ups. */
 static void look_at_next_heartbeat(void *data) {
     struct node *node = data;
-    uint64_t now_ms = server_now(node->server);
-    uint64_t next_ms = group_tick(node->server->groups[0], now_ms);
+    uint64_t now_ms = clock_monotonic_ms();
+    uint64_t next_ms = group_tick(shards_group(node->server->shards, 0), now_ms);
     EXPECT(next_ms % HEARTBEAT_MS == 0 && next_ms <= now_ms + HEARTBEAT_MS);
 }
 
@@ -289,7 +290,7 @@ SCENARIO(a_follower_without_room_for_a_small_state_is_seldom_offered_it) {
     found_cluster(three);
     struct node *leader = leader_of(0);
     struct disk *disk = other_node(leader->id, 0)->host->disk;
-    const struct shard *shard = &leader->server->shards[0];
+    const struct shard *shard = shards_get(leader->server->shards, 0);
     disk->capacity = disk->used / 2;
     run_for_ms(3000);
     write_entries(leader, 5, 100);
@@ -308,7 +309,7 @@ SCENARIO(a_slow_follower_is_fed_from_files) {
     struct node *follower = other_node(leader->id, 0);
     part_network(bit(follower));
     write_entries(leader, 1000, 1000);
-    EXPECT(log_state(leader->server->log, 0).first == 1);
+    EXPECT(log_state(shards_log(leader->server->shards), 0).first == 1);
     part_network(0);
     settle_cluster();
 }
@@ -371,7 +372,7 @@ SCENARIO_SEEDS(a_snapshot_where_the_log_was_cut, 3) {
     struct node *follower = other_node(leader->id, 0);
     part_network(bit(follower));
     write_entries(leader, 300, 1000);
-    UNTIL(log_state(leader->server->log, 0).first > 100);
+    UNTIL(log_state(shards_log(leader->server->shards), 0).first > 100);
     part_network(0);
     net_path(leader->id, follower->id)->latency_ns = 20 * SIM_MS;
     for (unsigned i = 0; i < 40; i++) {
@@ -388,7 +389,7 @@ SCENARIO_SEEDS(a_crash_while_a_snapshot_is_installed, 8) {
     struct node *follower = other_node(leader->id, 0);
     node_kill(follower, false); /* over a link that was cut, the entries may come after all */
     write_entries(leader, 200, 1000);
-    UNTIL(log_state(leader->server->log, 0).first > 100);
+    UNTIL(log_state(shards_log(leader->server->shards), 0).first > 100);
     node_start(follower);
     UNTIL(follower->server != NULL && group_is_installing(group_of(follower, 0)));
     follower->process->die_by_power = kernel_random(2) == 0;

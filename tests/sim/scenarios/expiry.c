@@ -1,11 +1,11 @@
 /* Reads of keys that have just expired, and the leader's purge steps. */
-#include "node/server/state.h"
+#include "node/server/server_internal.h"
 #include "tests/sim/disk.h"
 #include "tests/sim/held.h"
 #include "tests/sim/scenario.h"
 
 static struct shard *shard_of(const struct node *node) {
-    return &node->server->shards[0];
+    return shards_get(node->server->shards, 0);
 }
 
 static struct node *start(void) {
@@ -115,7 +115,7 @@ static void exhaust_disks(unsigned n_nodes) {
         disk->capacity = disk->used;
     }
     for (unsigned id = 1; id <= n_nodes; id++) {
-        UNTIL(cluster_node(id)->server->disk.full);
+        UNTIL(disk_usage(cluster_node(id)->server->disk)->is_full);
     }
 }
 
@@ -155,13 +155,13 @@ SCENARIO(expiry_is_exact_when_the_log_refuses_writes) {
     fail_jobs(leader, 1U << JOB_WRITE_COMMIT); /* so that no segment becomes free */
     exhaust_disks(1);
     host_get(leader->id)->disk->capacity = 0;
-    while (log_has_space(leader->server->log)) {
+    while (log_has_space(shards_log(leader->server->shards))) {
         talk_send(talk, "DEL %03000d", 0);
         (void)talk_answer(talk);
     }
     EXPECT_OF("v", talk, "GET k");
     run_for_ms(60000);
-    EXPECT(!log_has_space(leader->server->log));
+    EXPECT(!log_has_space(shards_log(leader->server->shards)));
     EXPECT_OF("nil", talk, "GET k");
     fail_jobs(leader, 0);
     fill_disks(false);

@@ -3,7 +3,8 @@
 #include <string.h>
 
 #include "node/machine/command.h"
-#include "node/server/state.h"
+#include "node/server/server_internal.h"
+#include "os/clock.h"
 #include "tests/sim/messages.h"
 #include "tests/sim/scenario.h"
 
@@ -44,9 +45,9 @@ SCENARIO(five_nodes_do_without_two) {
  * nothing, they are silent. */
 static void look_late(void *data) {
     struct node *node = data;
-    struct group *group = node->server->groups[0];
+    struct group *group = shards_group(node->server->shards, 0);
     enum group_role role = group_role(group);
-    uint64_t now_ms = server_now(node->server);
+    uint64_t now_ms = clock_monotonic_ms();
     for (unsigned i = 1; i <= 3; i++) {
         group_heard_until(group, now_ms);
         (void)group_tick(group, now_ms + 10 * ELECTION_MS + i);
@@ -153,7 +154,7 @@ SCENARIO(an_old_term_with_the_better_log_gets_elected) {
         struct node *leader = leader_of(0);
         node_kill(leader, true);
         node_start(leader);
-        UNTIL(leader->server != NULL && leader->server->started);
+        UNTIL(leader->server != NULL && leader->server->local.is_started);
     }
     node_kill(gone, true);
     node_start(good);
@@ -236,10 +237,10 @@ static uint64_t proposed;
 static void propose_nothing(void *data) {
     struct node *node = data;
     struct buffer batch = {0};
-    command_batch_begin(&batch, shard_time_ms(&node->server->shards[0]), 0);
+    command_batch_begin(&batch, shard_time_ms(shards_get(node->server->shards, 0)), 0);
     struct payload *payload = payload_copy(buffer_slice(&batch));
-    EXPECT(
-        group_propose(node->server->groups[0], server_now(node->server), &payload, 1, &proposed));
+    EXPECT(group_propose(shards_group(node->server->shards, 0), clock_monotonic_ms(), &payload, 1,
+                         &proposed));
     payload_unref(payload);
     buffer_free(&batch);
 }

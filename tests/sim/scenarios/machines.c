@@ -2,7 +2,7 @@
  * followers. */
 #include <stdio.h>
 
-#include "node/server/state.h"
+#include "node/server/server_internal.h"
 #include "tests/sim/held.h"
 #include "tests/sim/scenario.h"
 
@@ -11,11 +11,11 @@ static const struct cluster_options small = {
     .n_nodes = 3, .snapshot_log_bytes = 64 * KIB, .trailing_entries = 64};
 
 static struct shard *shard_of(const struct node *node) {
-    return &node->server->shards[0];
+    return shards_get(node->server->shards, 0);
 }
 
 static uint64_t first_of(const struct node *node) {
-    return log_state(node->server->log, 0).first;
+    return log_state(shards_log(node->server->shards), 0).first;
 }
 
 static void send_fill(struct talk *talk, unsigned i) {
@@ -43,7 +43,7 @@ SCENARIO(a_leader_catches_up_before_it_is_ready) {
     hold_jobs(next, true);
     EXPECT_ANSWER("OK", leader->id, "SET key value");
     EXPECT(cluster_transfer(0, next->id));
-    UNTIL(group_role(next->server->groups[0]) == GROUP_LEADER);
+    UNTIL(shards_is_leader(next->server->shards, 0));
     run_for_ms(300);
     EXPECT(!shard_is_ready(shard_of(next)));
     hold_jobs(next, false);
@@ -252,7 +252,7 @@ SCENARIO(a_snapshot_that_comes_to_nothing_is_let_go) {
     hold_jobs(backup.node, true);
     run_in_node(backup.node, need_snapshot, backup.node);
     part_network((uint64_t)1 << backup.node->id); /* it is deposed before it has the file */
-    UNTIL(group_role(backup.node->server->groups[0]) != GROUP_LEADER);
+    UNTIL(!shards_is_leader(backup.node->server->shards, 0));
     hold_jobs(backup.node, false);
     run_for_ms(100);
     EXPECT(shard_of(backup.node)->pins == 0);
@@ -272,9 +272,9 @@ SCENARIO(snapshots_that_are_not_wanted) {
     struct node *leader = leader_of(0);
     struct node *node = other_node(leader->id, 0);
     struct group_server servers[LIMIT_NODES];
-    unsigned n = group_servers(leader->server->groups[0], servers);
+    unsigned n = group_servers(shards_group(leader->server->shards, 0), servers);
     struct payload *config = group_encode_config(servers, n);
-    uint64_t term = group_term(leader->server->groups[0]);
+    uint64_t term = group_term(shards_group(leader->server->shards, 0));
     struct snapshot_info info = {
         .leader_term = term, .term = term, .config_index = 1, .config = payload_slice(config)};
     EXPECT(accepts(node, info, 100) && !accepts(node, info, 0) && !accepts(leader, info, 100));
@@ -318,7 +318,7 @@ SCENARIO(what_a_crash_repeats_is_bounded) {
     struct node *node = leader_of(0);
     const uint64_t *replay_us = &shard_of(node)->state.replay_us;
     struct talk *talk = talk_to(node->id);
-    node->server->replay.most_us = MOST_US;
+    shards_replay(node->server->shards)->most_us = MOST_US;
     for (unsigned kind = 0; kind < 3; kind++) {
         uint64_t largest_us = 0;
         unsigned commits = 0;
@@ -389,7 +389,7 @@ SCENARIO(garbage_is_collected_once_its_copy_fits) {
     found_cluster(
         (struct cluster_options){.snapshot_log_bytes = 16 * MIB, .shard_cache = 32 * MIB});
     const struct node *node = leader_of(0);
-    const struct machine_room *room = &node->server->shards[0].room;
+    const struct machine_room *room = &shards_get(node->server->shards, 0)->room;
     struct disk *disk = node->host->disk;
     struct talk *talk = talk_to(node->id);
     for (unsigned i = 0; i < 20; i++) {

@@ -2,8 +2,8 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "node/server/cluster.h"
-#include "node/server/state.h"
+#include "node/server/server_internal.h"
+#include "os/clock.h"
 #include "raft/core/group_internal.h"
 #include "tests/sim/scenario.h"
 
@@ -18,8 +18,8 @@ struct request {
 static void give(void *data) {
     const struct request *request = data;
     struct error error;
-    if (server_change_members(request->at->server, request->kind, request->subject, &error) !=
-        ERROR_NONE) {
+    if (membership_change(request->at->server->membership, request->kind, request->subject,
+                          &error) != ERROR_NONE) {
         sim_fail("EXPECTED the change to be taken: %s", error.message);
     }
 }
@@ -29,9 +29,8 @@ static void change_members(struct node *at, enum cluster_change kind, unsigned s
     run_in_node(at, give, &request);
 }
 
-static bool is_there(const struct node *seen_by, const struct node *node,
-                     enum server_presence presence) {
-    return server_presence_of(group_of(seen_by, 0), node->id) == presence;
+static bool is_there(const struct node *seen_by, const struct node *node, enum presence presence) {
+    return member_presence(group_of(seen_by, 0), node->id) == presence;
 }
 
 /* Starts another node, and has it let in. */
@@ -55,7 +54,8 @@ SCENARIO(a_promoted_standby_votes) {
     struct node *leader = leader_of(0);
     EXPECT_ANSWER("OK", leader->id, "SET a 1");
     struct node *other = add_node(2);
-    UNTIL(other->server != NULL && other->server->started && is_there(other, other, STANDBY));
+    UNTIL(other->server != NULL && other->server->local.is_started &&
+          is_there(other, other, STANDBY));
     net_path(leader->id, other->id)->latency_ns = 200 * SIM_MS;
     UNTIL(is_there(leader, other, VOTER));
     part_network(bit(other));
@@ -73,8 +73,8 @@ SCENARIO(a_promoted_standby_votes) {
 static void remove_unless_adding(void *data) {
     const struct request *request = data;
     struct error error;
-    enum error_code code =
-        server_change_members(request->at->server, CLUSTER_REMOVE, request->subject, &error);
+    enum error_code code = membership_change(request->at->server->membership, CLUSTER_REMOVE,
+                                             request->subject, &error);
     EXPECT(code == ERROR_NONE || strstr(error.message, "is being added") != NULL);
 }
 
@@ -101,7 +101,7 @@ SCENARIO_SEEDS(a_change_waits_for_an_entry_of_its_term, 4) {
 
 static void hand_over(void *data) {
     struct node *node = data;
-    EXPECT(group_transfer(node->server->groups[0], server_now(node->server), 0));
+    EXPECT(group_transfer(shards_group(node->server->shards, 0), clock_monotonic_ms(), 0));
 }
 
 /* The standby has the longest log of those that answer, but cannot lead. */
@@ -132,10 +132,11 @@ static void cut_first_entry(void *data) {
     struct server *server = node->server;
     struct group_server servers[LIMIT_NODES];
     struct payload *config =
-        group_encode_config(servers, group_servers(server->groups[0], servers));
-    group_cut(server->groups[0], server_now(server), 1, 1, payload_slice(config), 0);
+        group_encode_config(servers, group_servers(shards_group(server->shards, 0), servers));
+    group_cut(shards_group(server->shards, 0), clock_monotonic_ms(), 1, 1, payload_slice(config),
+              0);
     payload_unref(config);
-    EXPECT(log_state(server->log, 0).first == 1);
+    EXPECT(log_state(shards_log(server->shards), 0).first == 1);
 }
 
 SCENARIO(a_joining_node_needs_the_first_entry) {
@@ -153,7 +154,7 @@ SCENARIO(a_joining_node_needs_the_first_entry) {
 struct proposal {
     struct node *leader;
     unsigned id;
-    enum server_presence presence;
+    enum presence presence;
     bool taken;
 };
 
@@ -161,7 +162,7 @@ static void propose(void *data) {
     struct proposal *proposal = data;
     struct server *server = proposal->leader->server;
     struct group_server servers[LIMIT_NODES];
-    unsigned n = group_servers(server->groups[0], servers);
+    unsigned n = group_servers(shards_group(server->shards, 0), servers);
     unsigned at = 0;
     char address[32];
     snprintf(address, sizeof address, "10.0.0.%u:7201", proposal->id);
@@ -176,11 +177,11 @@ static void propose(void *data) {
         n = at == n ? n + 1 : n;
     }
     struct payload *config = group_encode_config(servers, n);
-    proposal->taken = group_change(server->groups[0], server_now(server), config);
+    proposal->taken = group_change(shards_group(server->shards, 0), clock_monotonic_ms(), config);
     payload_unref(config);
 }
 
-static bool is_taken(struct node *leader, unsigned id, enum server_presence presence) {
+static bool is_taken(struct node *leader, unsigned id, enum presence presence) {
     struct proposal proposal = {.leader = leader, .id = id, .presence = presence};
     run_in_node(leader, propose, &proposal);
     return proposal.taken;
@@ -226,7 +227,7 @@ SCENARIO(a_standby_keeps_its_leader) {
     struct node *leader = leader_of(0);
     struct node *other = other_node(leader->id, 0);
     struct node *standby = add_node(3);
-    UNTIL(standby->server != NULL && standby->server->started &&
+    UNTIL(standby->server != NULL && standby->server->local.is_started &&
           is_there(standby, standby, STANDBY) && group_leader(group_of(standby, 0)) == leader->id);
     struct raft_wire wire = {.kind = PEER_MESSAGE_VOTE,
                              .term = group_term(group_of(leader, 0)) + 1};
@@ -263,7 +264,8 @@ SCENARIO(a_replaced_node_does_not_take_itself_for_another) {
     UNTIL(peers_is_up(second->server->peers, first->id));
     change_members(second, CLUSTER_ADD, first->id);
     net_path(second->id, first->id)->latency_ns = 30 * SIM_MS;
-    UNTIL(first->server != NULL && first->server->started && is_there(first, first, VOTER));
+    UNTIL(first->server != NULL && first->server->local.is_started &&
+          is_there(first, first, VOTER));
     part_network(bit(first));
     run_for_ms(10 * ELECTION_MS);
     EXPECT(group_role(group_of(first, 0)) != GROUP_LEADER);

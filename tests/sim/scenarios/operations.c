@@ -6,7 +6,7 @@
 #include <string.h>
 
 #include "node/router/router_internal.h"
-#include "node/server/state.h"
+#include "node/server/server_internal.h"
 #include "raft/core/messages.h"
 #include "tests/sim/held.h"
 #include "tests/sim/scenario.h"
@@ -35,7 +35,7 @@ static struct node *next_leader(const struct node *old) {
 }
 
 static uint64_t last_of(const struct node *node) {
-    return group_last(node->server->groups[0]);
+    return group_last(shards_group(node->server->shards, 0));
 }
 
 static struct router_stats stats_of(const struct node *node) {
@@ -44,7 +44,7 @@ static struct router_stats stats_of(const struct node *node) {
 
 /* For less than a second: then the server looks itself. */
 static void refuse_growth(struct node *leader, bool refuses) {
-    leader->server->disk.shard_low[0] = refuses;
+    ((struct disk_usage *)disk_usage(leader->server->disk))->is_low = refuses;
 }
 
 SCENARIO(every_node_serves) {
@@ -144,7 +144,7 @@ SCENARIO(a_deposed_leader_settles_its_own) {
 SCENARIO(leadership_lost_and_regained) {
     found_cluster(three);
     struct node *leader = leader_of(0);
-    struct group *group = leader->server->groups[0];
+    struct group *group = shards_group(leader->server->shards, 0);
     uint64_t term = group_term(group);
     struct talk *talk = talk_to(leader->id);
     for (unsigned id = 1; id <= 3; id++) {
@@ -193,7 +193,7 @@ SCENARIO_SEEDS(a_link_breaks_under_writes, 6) {
     found_cluster(three);
     struct node *leader = leader_of(0);
     struct node *origin = other_node(leader->id, 0);
-    uint64_t term = group_term(leader->server->groups[0]);
+    uint64_t term = group_term(shards_group(leader->server->shards, 0));
     struct talk *talk = talk_to(origin->id);
     for (unsigned i = 0; i < MANY; i++) {
         talk_send(talk, "SET key-%u value NX", i);
@@ -203,7 +203,7 @@ SCENARIO_SEEDS(a_link_breaks_under_writes, 6) {
         }
     }
     expect_all_ok(talk, MANY);
-    EXPECT(group_term(leader->server->groups[0]) == term);
+    EXPECT(group_term(shards_group(leader->server->shards, 0)) == term);
     settle_cluster();
 }
 
@@ -392,7 +392,7 @@ SCENARIO(a_transfer_that_aborts) {
     found_cluster(three);
     struct node *leader = leader_of(0);
     struct node *to = other_node(leader->id, 0);
-    uint64_t term = group_term(leader->server->groups[0]);
+    uint64_t term = group_term(shards_group(leader->server->shards, 0));
     struct talk *talk = talk_to(other_node(leader->id, to->id)->id);
     process_pause(to->process, SIM_S);
     EXPECT_ANSWER("OK", leader->id, "SET before value"); /* so that `to` has to catch up first */
@@ -401,7 +401,7 @@ SCENARIO(a_transfer_that_aborts) {
     run_for_ms(20);
     EXPECT(talk_answers(talk) == 0);
     EXPECT_NEXT("OK", talk);
-    EXPECT(group_term(leader->server->groups[0]) == term);
+    EXPECT(group_term(shards_group(leader->server->shards, 0)) == term);
 }
 
 /* It waits for the next proposal when its time is over: it must not be called not carried out, and

@@ -3,8 +3,7 @@
 #include <string.h>
 
 #include "node/router/forward.h"
-#include "node/server/cluster.h"
-#include "node/server/places.h"
+#include "node/server/server_internal.h"
 #include "protocol/slot.h"
 #include "tests/sim/held.h"
 #include "tests/sim/places.h"
@@ -23,7 +22,7 @@ static void found_placed(struct cluster_options options) {
 }
 
 static bool votes(const struct node *node) {
-    return server_presence_of(group_of(leader_of(SHARD), SHARD), node->id) == VOTER;
+    return member_presence(group_of(leader_of(SHARD), SHARD), node->id) == VOTER;
 }
 
 /* A running one that is neither of these; 0 stands for nobody. */
@@ -87,14 +86,15 @@ SCENARIO(replicas_count_once_all_nodes_say_the_same) {
     found_cluster((struct cluster_options){.n_nodes = 4, .n_shards = 2});
     run_for_ms(3000);
     EXPECT(begins(ask(1, "CLUSTER DRAIN 2"), "ERR every node has every shard"));
-    cluster_node(1)->server->config->replicas = 3;
+    cluster_node(1)->server->local.config->replicas = 3;
     run_for_ms(5000);
     EXPECT(!places_have_map());
-    EXPECT(strstr(ask(1, "CLUSTER PLAN"), "waits until node 2 says the same") != NULL);
+    EXPECT(strstr(ask(1, "CLUSTER PLAN"), "waits until node 2 has the same setting") != NULL);
     places_set_replicas(3);
     UNTIL(places_are_done());
     order("DRAIN", cluster_node(2));
-    UNTIL(server_is_drained(cluster_node(1)->server, 2) && places_are_done());
+    UNTIL(member_marks(shards_group(cluster_node(1)->server->shards, 0), 2).is_drained &&
+          places_are_done());
     UNTIL(begins(ask(1, "CLUSTER DRAIN 3"), "ERR 2 nodes would be left for 3 replicas"));
     order("ADD", cluster_node(2));
     places_set_replicas(0);
@@ -110,7 +110,7 @@ SCENARIO_SEEDS(a_drained_leader_hands_its_shard_over_and_no_write_fails, 3) {
                             talk_in(find_node(false, far_node()->id, 0), SHARD)};
     unsigned n = 0;
     order("DRAIN", drained);
-    while (shard_has_anything(&drained->server->shards[SHARD])) {
+    while (shard_has_anything(shards_get(drained->server->shards, SHARD))) {
         for (unsigned i = 0; i < 3; i++) {
             talk_send(talks[i], "INCR a");
         }
@@ -133,7 +133,7 @@ SCENARIO(a_shard_with_a_short_log_moves_as_a_snapshot) {
     run_for_ms(30000);
     order("DRAIN", follower());
     UNTIL(votes(taker));
-    EXPECT(taker->server->shards[SHARD].stats.snapshots_installed == 1);
+    EXPECT(shards_get(taker->server->shards, SHARD)->stats.snapshots_installed == 1);
 }
 
 SCENARIO(a_drain_that_is_taken_back_before_it_began_is_not_carried_out) {
@@ -144,10 +144,10 @@ SCENARIO(a_drain_that_is_taken_back_before_it_began_is_not_carried_out) {
     part_network(bit(drained) | bit(teller));
     EXPECT_ANSWER("OK", teller->id, "CLUSTER DRAIN %u", drained->id);
     run_for_ms(50);
-    EXPECT(drained->server->members.change.kind == CLUSTER_DRAIN);
+    EXPECT(changes_current(drained->server->changes)->kind == CLUSTER_DRAIN);
     EXPECT_ANSWER("OK", teller->id, "CLUSTER ADD %u", drained->id);
     run_for_ms(50);
-    EXPECT(drained->server->members.change.kind != CLUSTER_DRAIN);
+    EXPECT(changes_current(drained->server->changes)->kind != CLUSTER_DRAIN);
 }
 
 SCENARIO_SEEDS(a_lost_zone_is_made_up_for_and_welcome_back, 2) {
@@ -221,7 +221,7 @@ SCENARIO_SEEDS(the_plan_is_without_a_node_as_soon_as_that_is_out, 3) {
     struct node *removed = follower();
     remove_by(drained, removed);
     UNTIL(plan_says(drained, "leaving"));
-    UNTIL(server_presence_of(group_of(drained, 0), removed->id) == ABSENT);
+    UNTIL(member_presence(group_of(drained, 0), removed->id) == ABSENT);
     EXPECT(!plan_says(drained, "leaving"));
 }
 
@@ -239,7 +239,8 @@ SCENARIO_SEEDS(a_drain_counts_the_one_just_before_it, 3) {
     found_placed((struct cluster_options){.n_nodes = 4});
     const struct node *teller = cluster_node(1);
     EXPECT_ANSWER("OK", teller->id, "CLUSTER DRAIN 2");
-    UNTIL(server_is_drained(teller->server, 2) && !group_is_changing(group_of(teller, 0)));
+    UNTIL(member_marks(shards_group(teller->server->shards, 0), 2).is_drained &&
+          !group_is_changing(group_of(teller, 0)));
     EXPECT(begins(ask(teller->id, "CLUSTER DRAIN 3"), "ERR 2 nodes would be left"));
 }
 
@@ -255,10 +256,10 @@ SCENARIO(a_removal_in_the_middle_of_a_drain_leaves_the_drained_node_its_vote) {
     starved = far_node()->id;
     lose_messages(is_for_the_taker);
     order("DRAIN", drained);
-    UNTIL(server_is_mapped(drained->server, SHARD, starved));
+    UNTIL(placement_assigns(locator_map(drained->server->locator), SHARD, starved));
     node_kill(dead, false);
     remove_by(drained, dead);
-    UNTIL(!server_is_mapped(drained->server, SHARD, dead->id));
+    UNTIL(!placement_assigns(locator_map(drained->server->locator), SHARD, dead->id));
     lose_messages(NULL);
     UNTIL(places_are_done());
     EXPECT(count_voters() == 3 && votes(drained));
@@ -273,10 +274,11 @@ SCENARIO(a_removal_that_waits_is_taken_back_while_its_node_leads_shard_0) {
     EXPECT_ANSWER("OK", teller->id, "CLUSTER ADD %u", away->id);
     UNTIL(strcmp(ask(teller->id, "CLUSTER REMOVE %u", leaving->id), "OK") == 0);
     run_for_ms(10000);
-    EXPECT(server_is_leaving(teller->server, leaving->id) && leader_of(0) == leaving);
+    EXPECT(member_marks(shards_group(teller->server->shards, 0), leaving->id).is_leaving &&
+           leader_of(0) == leaving);
     EXPECT(count_voters() == 3);
     EXPECT_ANSWER("OK", teller->id, "CLUSTER ADD %u", leaving->id);
-    UNTIL(!server_is_leaving(teller->server, leaving->id));
+    UNTIL(!member_marks(shards_group(teller->server->shards, 0), leaving->id).is_leaving);
     node_start(away);
     UNTIL(places_are_done());
 }
@@ -302,11 +304,11 @@ SCENARIO_SEEDS(an_emptied_replica_elects_nobody_who_lacks_what_it_had, 2) {
     struct node *last = find_node(false, 0, 0);
     EXPECT_OF("OK", talk_in(last, SHARD), "SET a 1");
     order("DRAIN", emptied);
-    UNTIL(!shard_has_anything(&emptied->server->shards[SHARD]));
+    UNTIL(!shard_has_anything(shards_get(emptied->server->shards, SHARD)));
     starved = emptied->id;
     lose_messages(is_later_entries);
     order("ADD", emptied);
-    UNTIL(!server_is_drained(leader_of(0)->server, emptied->id));
+    UNTIL(!member_marks(shards_group(leader_of(0)->server->shards, 0), emptied->id).is_drained);
     order("DRAIN", last);
     UNTIL(group_last(group_of(emptied, SHARD)) > 0);
     part_network(bit(old) | bit(emptied));
@@ -328,7 +330,7 @@ SCENARIO_SEEDS(power_fails_while_a_replica_is_given_up, 8) {
     found_placed((struct cluster_options){.n_nodes = 4});
     struct node *drained = follower();
     EXPECT_OF("OK", talk_in(drained, SHARD), "SET a 1");
-    UNTIL(drained->server->shards[SHARD].durable.keys == 1);
+    UNTIL(shards_get(drained->server->shards, SHARD)->durable.keys == 1);
     order("DRAIN", drained);
     UNTIL(!group_is_started(group_of(drained, SHARD)));
     drained->process->die_by_power = kernel_random(4) != 0;
@@ -336,13 +338,13 @@ SCENARIO_SEEDS(power_fails_while_a_replica_is_given_up, 8) {
     UNTIL(drained->state == NODE_DOWN);
     node_start(drained);
     /* What it has found may have been in memory only. */
-    UNTIL(drained->server != NULL && drained->server->started);
+    UNTIL(drained->server != NULL && drained->server->local.is_started);
     run_for_ms(20);
     node_kill(drained, true);
     node_start(drained);
     UNTIL(places_are_done());
     order("ADD", drained);
-    UNTIL(!server_is_drained(leader_of(0)->server, drained->id));
+    UNTIL(!member_marks(shards_group(leader_of(0)->server->shards, 0), drained->id).is_drained);
     order("DRAIN", find_node(true, 0, 0));
     UNTIL(votes(drained) && places_are_done() && cluster_is_even());
 }

@@ -3,8 +3,9 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "node/server/cluster.h"
-#include "node/server/state.h"
+#include "node/cluster/upgrade/controller.h"
+#include "node/server/server_internal.h"
+#include "os/clock.h"
 #include "tests/sim/scenario.h"
 
 enum { ELECTION_MS = 500, FAR_MS = 80 };
@@ -19,8 +20,8 @@ struct request {
 static void give(void *data) {
     struct request *request = data;
     struct error error;
-    request->taken = server_change_members(request->at->server, request->kind, request->subject,
-                                           &error) == ERROR_NONE;
+    request->taken = membership_change(request->at->server->membership, request->kind,
+                                       request->subject, &error) == ERROR_NONE;
 }
 
 static bool change_members(struct node *at, enum cluster_change kind, unsigned subject) {
@@ -29,8 +30,8 @@ static bool change_members(struct node *at, enum cluster_change kind, unsigned s
     return request.taken;
 }
 
-static enum server_presence presence_of(const struct node *seen_by, unsigned id) {
-    return server_presence_of(group_of(seen_by, 0), id);
+static enum presence presence_of(const struct node *seen_by, unsigned id) {
+    return member_presence(group_of(seen_by, 0), id);
 }
 
 static void set_distance(const struct node *reader, uint64_t ms) {
@@ -44,8 +45,9 @@ static void set_distance(const struct node *reader, uint64_t ms) {
 
 static bool has_all(const struct node *reader) {
     const struct node *leader = leader_of(0);
-    return reader->server != NULL && reader->server->started &&
-           reader->server->shards[0].state.applied_index >= group_commit(group_of(leader, 0));
+    return reader->server != NULL && reader->server->local.is_started &&
+           shards_get(reader->server->shards, 0)->state.applied_index >=
+               group_commit(group_of(leader, 0));
 }
 
 static struct node *add_reader(unsigned id) {
@@ -85,7 +87,7 @@ SCENARIO_SEEDS(a_reader_reads_and_never_votes, 3) {
     struct node *reader = add_reader(4);
     run_for_ms(5000);
     EXPECT(presence_of(leader_of(0), reader->id) == STANDBY);
-    EXPECT(server_is_reader(leader_of(0)->server, reader->id));
+    EXPECT(registry_is_reader(leader_of(0)->server->registry, reader->id));
 
     struct talk *near = read_at(reader, "EVENTUAL");
     uint64_t began_ns = kernel_now();
@@ -130,8 +132,8 @@ SCENARIO(a_reader_never_votes) {
 /* A wrong hint, which the others follow: they elect while the leader still waits for answers. */
 static void take_for_gone(void *data) {
     const struct node *node = data;
-    struct group *group = node->server->groups[0];
-    group_peer_gone(group, server_now(node->server), group_leader(group));
+    struct group *group = shards_group(node->server->shards, 0);
+    group_peer_gone(group, clock_monotonic_ms(), group_leader(group));
 }
 
 /* What a reader hears of a leader that was deposed without knowing it is not news. */
@@ -165,7 +167,7 @@ SCENARIO_SEEDS(a_reader_knows_how_old_it_is, 5) {
     part_network(bit(reader));
     node_kill(reader, false);
     node_start(reader);
-    UNTIL(reader->server != NULL && reader->server->started);
+    UNTIL(reader->server != NULL && reader->server->local.is_started);
     near = read_at(reader, "EVENTUAL MAXSTALE 3600000");
     talk_send(near, "GET a");
     EXPECT(begins(talk_answer(near), "STALE"));
@@ -179,7 +181,8 @@ struct patience {
 
 static void ask_patience(void *data) {
     struct patience *patience = data;
-    patience->waits = server_level_waits_for(patience->leader->server, patience->node);
+    patience->waits =
+        upgrade_waits_for(observer_capture(patience->leader->server->observer), patience->node);
 }
 
 static bool level_waits_for(struct node *leader, unsigned node) {
@@ -266,12 +269,12 @@ SCENARIO_SEEDS(a_slow_reader_gives_way, 2) {
     struct node *leader = leader_of(0);
     part_network(bit(reader));
     write_much(leader, 300);
-    UNTIL(log_state(leader->server->log, 0).first > 100);
+    UNTIL(log_state(shards_log(leader->server->shards), 0).first > 100);
     for (unsigned i = 1; i < 5; i++) {
         net_path(i, reader->id)->bytes_per_s = 20000;
     }
     part_network(0);
-    UNTIL(leader->server->status.shards[0].snapshot.sending);
+    UNTIL(collector_status(leader->server->collector)->shards[0].snapshot.sending);
 
     (void)add_voter(4, leader);
     EXPECT(!has_all(reader));

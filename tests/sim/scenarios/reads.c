@@ -4,7 +4,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "node/server/state.h"
+#include "node/server/server_internal.h"
 #include "tests/sim/held.h"
 #include "tests/sim/scenario.h"
 
@@ -70,7 +70,7 @@ SCENARIO(a_leader_that_is_cut_off_says_how_old_it_is) {
     expect_eventual(leader, 100, "old");
     part_network(bit(leader));
     run_for_ms(200);
-    EXPECT(group_role(leader->server->groups[0]) == GROUP_LEADER);
+    EXPECT(shards_is_leader(leader->server->shards, 0));
     expect_eventual(leader, 100, "STALE");
     expect_eventual(leader, 0, "old");
 }
@@ -103,7 +103,7 @@ SCENARIO(a_start_is_no_contact) {
     UNTIL(follower->state == NODE_DOWN);
     part_network(bit(follower));
     node_start(follower);
-    UNTIL(follower->server != NULL && follower->server->started);
+    UNTIL(follower->server != NULL && follower->server->local.is_started);
     expect_eventual(follower, 100000, "STALE");
     expect_eventual(follower, 0, "old");
 }
@@ -112,7 +112,7 @@ SCENARIO(a_start_is_no_contact) {
 SCENARIO(a_node_without_state_does_not_answer) {
     found_cluster(three);
     struct node *leader = leader_of(0);
-    uint64_t *applied = &leader->server->shards[0].state.applied_index;
+    uint64_t *applied = &shards_get(leader->server->shards, 0)->state.applied_index;
     uint64_t before = *applied;
     struct talk *talk = reader_at(leader, "EVENTUAL");
     *applied = 0;

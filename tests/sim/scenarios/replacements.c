@@ -1,7 +1,7 @@
 /* Faults while a file, a replica or a whole cluster is being replaced. */
 #include <string.h>
 
-#include "node/server/state.h"
+#include "node/server/server_internal.h"
 #include "os/fs.h"
 #include "tests/sim/disaster.h"
 #include "tests/sim/held.h"
@@ -49,10 +49,10 @@ SCENARIO(replacing_a_replica_is_retried_after_a_rejected_snapshot) {
     write_keys();
     node_start(node);
     fail_jobs(node, 1U << JOB_VERIFY);
-    UNTIL(node->server != NULL && node->server->shards[0].stats.snapshots_failed > 0);
-    EXPECT(node->server->shards[0].stats.snapshots_installed == 0);
+    UNTIL(node->server != NULL && shards_get(node->server->shards, 0)->stats.snapshots_failed > 0);
+    EXPECT(shards_get(node->server->shards, 0)->stats.snapshots_installed == 0);
     fail_jobs(node, 0);
-    UNTIL(node->server->shards[0].stats.snapshots_installed > 0);
+    UNTIL(shards_get(node->server->shards, 0)->stats.snapshots_installed > 0);
     settle_cluster();
 }
 

@@ -3,7 +3,7 @@
 
 #include <unistd.h>
 
-#include "node/server/state.h"
+#include "node/server/server_internal.h"
 #include "tests/sim/held.h"
 #include "tests/sim/scenario.h"
 #include "tests/sim/uv.h"
@@ -27,16 +27,16 @@ SCENARIO(slow_steps_are_counted) {
     uv_loop_signal(node->process, block, NULL);
     run_for_ms(2000);
     EXPECT(slow_steps_count(SLOW_STEP_LOOP) == on_loop + 1);
-    EXPECT(node->server->status.slow_loop_steps == on_loop + 1);
+    EXPECT(collector_status(node->server->collector)->slow_loop_steps == on_loop + 1);
     EXPECT(slow_steps_count(SLOW_STEP_WORKER) == on_worker);
 
     /* Only the last sync of a flush runs on the state machine's thread. */
     (void)hold_commit(node, true);
-    run_in_node(node, flush, &node->server->shards[0]);
+    run_in_node(node, flush, shards_get(node->server->shards, 0));
     UNTIL(hold_commit(node, true));
     node->host->disk->faults.holds = true;
     (void)hold_commit(node, false);
     run_for_ms(2 * (uint64_t)SLOW_STEP_MS);
     node->host->disk->faults.holds = false;
-    UNTIL(node->server->status.slow_worker_steps > on_worker);
+    UNTIL(collector_status(node->server->collector)->slow_worker_steps > on_worker);
 }

@@ -1,5 +1,6 @@
 /* Leadership goes where there is space on the disk. */
-#include "node/server/state.h"
+#include "node/server/server_internal.h"
+#include "os/clock.h"
 #include "tests/sim/scenario.h"
 
 static const struct cluster_options three = {.n_nodes = 3};
@@ -11,7 +12,7 @@ static void set_full(const struct node *node, bool full) {
 
 static bool may_lead(const struct node *seen_by, const struct node *node) {
     struct server *server = seen_by->server;
-    return space_may_lead(&server->disk.space, server->groups[0], node->id,
+    return space_may_lead(&server->space, shards_group(server->shards, 0), node->id,
                           host_monotonic_ns(seen_by->host) / SIM_MS);
 }
 
@@ -77,19 +78,19 @@ SCENARIO(leadership_does_not_go_to_and_fro) {
 
 static uint64_t try_at(struct node *node, uint64_t now_ms) {
     struct server *server = node->server;
-    return space_update(&server->disk.space, server->groups[0], 0, true, now_ms);
+    return space_update(&server->space, shards_group(server->shards, 0), 0, true, now_ms);
 }
 
 /* Nobody takes over: another one is tried, later and later. */
 static void try_in_vain(void *data) {
     struct node *node = data;
-    uint64_t now_ms = server_now(node->server);
+    uint64_t now_ms = clock_monotonic_ms();
     uint64_t first = try_at(node, now_ms);
     EXPECT(first != 0 && first != node->id);
     for (uint64_t ms = 20; ms < 400; ms += 20) {
         EXPECT(try_at(node, now_ms + ms) == 0);
     }
-    EXPECT(node->server->disk.space.shards[0].again_ms >= now_ms + SPACE_RETRY_MS);
+    EXPECT(node->server->space.shards[0].again_ms >= now_ms + SPACE_RETRY_MS);
     part_network((uint64_t)1 << first);
 }
 
@@ -107,12 +108,12 @@ SCENARIO(a_node_deletes_its_reserve_to_start_on_a_full_disk) {
     struct node *node = leader_of(0);
     struct disk *disk = node->host->disk;
     EXPECT_ANSWER("OK", 1, "SET a 1");
-    UNTIL(node->server->reserve.is_held);
+    UNTIL(disk_reserve_fits(node->server->disk, 0));
     node_kill(node, false);
     disk->capacity = disk->used;
     node_start(node);
     EXPECT_ANSWER("1", leader_of(0)->id, "GET a");
     EXPECT(disk_find(disk, "/data/reserve") == NULL);
     disk->capacity = 8 * GIB;
-    UNTIL(node->server->reserve.is_held);
+    UNTIL(disk_reserve_fits(node->server->disk, 0));
 }

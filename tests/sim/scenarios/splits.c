@@ -6,8 +6,7 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-#include "node/server/cluster.h"
-#include "node/server/places.h"
+#include "node/server/server_internal.h"
 #include "tests/sim/disaster.h"
 #include "tests/sim/held.h"
 #include "tests/sim/places.h"
@@ -50,6 +49,16 @@ static void write_much(const struct node *node, const char *project) {
 
 enum { LONG_LOG = 4096 };
 
+static bool voters_are_identified(const struct group *group) {
+    struct group_server members[LIMIT_NODES];
+    for (unsigned i = 0, n = group_servers(group, members); i < n; i++) {
+        if (members[i].voter && marks_directory(members[i].address) == 0) {
+            return false;
+        }
+    }
+    return !group_is_changing(group);
+}
+
 /* Without `trailing_entries` its log is cut all the time. */
 static void found_parent(struct cluster_options options) {
     if (options.trailing_entries == 0) {
@@ -61,8 +70,9 @@ static void found_parent(struct cluster_options options) {
     parent = child - 1;
     name_project(stays, "stays");
     name_project(goes, "goes");
-    UNTIL(server_level(cluster_node(1)->server) == MACHINE_LEVEL_MAX && places_are_done());
-    UNTIL(server_voters_are_identified(group_of(leader_of(parent), parent)));
+    UNTIL(locator_level(cluster_node(1)->server->locator) == MACHINE_LEVEL_MAX &&
+          places_are_done());
+    UNTIL(voters_are_identified(group_of(leader_of(parent), parent)));
     write_much(cluster_node(1), goes);
     EXPECT_OF("OK", talk_in(cluster_node(1), stays), "SET a stays");
     EXPECT_OF("OK", talk_in(cluster_node(1), goes), "SET a goes");
@@ -105,11 +115,11 @@ static void expect_done(void) {
 }
 
 static bool has_child(const struct node *node) {
-    return node->server != NULL && node->server->shards[child].state.applied_index > 0;
+    return node->server != NULL && shards_get(node->server->shards, child)->state.applied_index > 0;
 }
 
 static uint64_t snapshots_of(const struct node *node, unsigned shard) {
-    return node->server->shards[shard].stats.snapshots_installed;
+    return shards_get(node->server->shards, shard)->stats.snapshots_installed;
 }
 
 static struct node *follower(void) {
@@ -125,7 +135,7 @@ static void kill_for_long(struct node *node) {
 
 static void restart(struct node *node) {
     node_start(node);
-    UNTIL(node->server != NULL && node->server->started);
+    UNTIL(node->server != NULL && node->server->local.is_started);
 }
 
 static bool is_of_child(unsigned from, unsigned to, const struct peer_message *message) {
@@ -209,7 +219,7 @@ SCENARIO_SEEDS(pipelined_writes_of_far_nodes_keep_their_order_across_a_split, 3)
         .n_nodes = 5, .n_shards = 2, .replicas = 3, .trailing_entries = LONG_LOG});
     for (unsigned id = 1; id <= 5; id++) {
         net_path(id, leader_of(parent)->id)->distance_ns =
-            server_is_far(cluster_node(id)->server, parent) ? 80 * SIM_MS : 0;
+            locator_is_remote(cluster_node(id)->server->locator, parent) ? 80 * SIM_MS : 0;
     }
     count_across_split();
 }
@@ -250,7 +260,7 @@ SCENARIO(a_session_that_has_seen_the_parent_does_not_go_back_in_the_child) {
 }
 
 static bool reports_split_done(const struct node *node) {
-    const struct split *split = slot_map_split(&node->server->slots, child);
+    const struct split *split = slot_map_split(shards_slots(node->server->shards), child);
     return split != NULL && split->is_settled;
 }
 
@@ -345,7 +355,7 @@ static struct node *cut_off;
 static bool is_behind_entry(unsigned from, unsigned to, const struct peer_message *message) {
     bool is_lost = scenario_seed() % 2 == 0 ? from == cut_off->id : to == cut_off->id;
     return is_lost && message->group == parent &&
-           shard_has_proposed_split(&cut_off->server->shards[parent]);
+           shard_has_proposed_split(shards_get(cut_off->server->shards, parent));
 }
 
 /* In turn, nobody gets the entry, and the leader does not hear that all have it. */
@@ -354,7 +364,7 @@ SCENARIO_SEEDS(the_leader_changes_at_the_entry_of_a_split, 4) {
     cut_off = leader_of(parent);
     lose_messages(is_behind_entry);
     plan_split(cut_off);
-    UNTIL(shard_has_proposed_split(&cut_off->server->shards[parent]));
+    UNTIL(shard_has_proposed_split(shards_get(cut_off->server->shards, parent)));
     run_for_ms(20);
     part_network((uint64_t)1 << cut_off->id);
     EXPECT(cluster_shards() == child);
@@ -386,7 +396,7 @@ SCENARIO_SEEDS(a_snapshot_from_before_a_split_is_under_way, 4) {
     write_much(leader_of(parent), stays);
     restart(away);
     hold_jobs(away, true);
-    UNTIL(away->server->shards[parent].receiving_job);
+    UNTIL(shards_get(away->server->shards, parent)->receiving_job);
     plan_split(leader_of(parent));
     expect_keys(leader_of(parent));
     hold_jobs(away, false);
@@ -400,7 +410,7 @@ static void split_with_one_child(struct node *leader, struct node *acked, struct
     write_much(leader, stays);
     lose_messages(is_of_child);
     plan_split(leader);
-    UNTIL(acked->server->slots.n_splits > 0);
+    UNTIL(shards_slots(acked->server->shards)->n_splits > 0);
     hold_jobs(acked, true);
     UNTIL(has_child(leader));
     write_much(leader, stays);
@@ -469,7 +479,7 @@ SCENARIO(a_watch_follows_its_project_to_the_child_of_a_split_that_is_replayed) {
     node_kill(node, true);
     part_network((uint64_t)1 << node->id);
     restart(node);
-    EXPECT(node->server->n_shards == child);
+    EXPECT(shards_count(node->server->shards) == child);
     struct talk *watch = talk_in(node, goes);
     EXPECT_OF("OK", watch, "CONSISTENCY EVENTUAL");
     talk_send(watch, "WATCHKEYS b");
@@ -496,7 +506,8 @@ SCENARIO_SEEDS(a_replaced_node_replays_the_entry_of_a_split, 4) {
     cut_off = lost;
     lose_messages(is_of_child_and_to);
     replace(lost);
-    UNTIL(lost->server->shards[parent].state.applied_index >= splits_known()->splits[0].index);
+    UNTIL(shards_get(lost->server->shards, parent)->state.applied_index >=
+          splits_known()->splits[0].index);
     run_for_ms(3000);
     EXPECT(snapshots_of(lost, parent) == 0 && !has_child(lost));
     lose_messages(NULL);
@@ -542,7 +553,7 @@ SCENARIO_SEEDS(a_split_that_is_planned_needs_no_majority_of_shard_0, 3) {
     found_parent((struct cluster_options){.n_nodes = 3, .n_shards = 2});
     plan_split(cluster_node(1));
     for (unsigned id = 1; id <= 3; id++) {
-        UNTIL(cluster_node(id)->server->slots.n_splits > 0);
+        UNTIL(shards_slots(cluster_node(id)->server->shards)->n_splits > 0);
     }
     lose_messages(is_of_shard_0);
     expect_keys(cluster_node(2));
@@ -562,7 +573,7 @@ SCENARIO(files_are_opened_for_the_child_beside_a_merge) {
     found_parent((struct cluster_options){
         .trailing_entries = LONG_LOG, .snapshot_log_bytes = 4 * MIB, .shard_cache = 32 * MIB});
     const struct node *leader = leader_of(parent);
-    const struct shard *shard = &leader->server->shards[parent];
+    const struct shard *shard = shards_get(leader->server->shards, parent);
     struct talk *talk = talk_in(leader, stays);
     for (unsigned i = 0; !shard->is_merging || shard->room.file_bytes < 12 * MIB; i++) {
         char command[32];

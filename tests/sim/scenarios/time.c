@@ -3,7 +3,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "node/server/state.h"
+#include "node/server/server_internal.h"
 #include "raft/core/messages.h"
 #include "tests/sim/held.h"
 #include "tests/sim/scenario.h"
@@ -13,7 +13,7 @@
 static const struct cluster_options three = {.n_nodes = 3};
 
 static struct shard *shard_of(const struct node *node) {
-    return &node->server->shards[0];
+    return shards_get(node->server->shards, 0);
 }
 
 static uint64_t wall_ms_of(const struct node *node) {
@@ -128,7 +128,7 @@ static void expect_gone(const char *key) {
     lose_messages(is_early_batch);
     for (unsigned id = 1; id <= 3; id++) {
         if (cluster_node(id)->state == NODE_UP) {
-            UNTIL(cluster_node(id)->server != NULL && cluster_node(id)->server->started);
+            UNTIL(cluster_node(id)->server != NULL && cluster_node(id)->server->local.is_started);
             talks[id] = talk_to(id);
             talk_send(talks[id], "GET %s", key);
         }

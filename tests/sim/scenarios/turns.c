@@ -3,7 +3,7 @@
 #include <string.h>
 
 #include "node/router/router_internal.h"
-#include "node/server/state.h"
+#include "node/server/server_internal.h"
 #include "tests/sim/held.h"
 #include "tests/sim/scenario.h"
 #include "tests/sim/uv.h"

@@ -1,0 +1,487 @@
+#include "node/backup/archive.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+#include <string.h>
+#include <unistd.h>
+
+#include "backup/format/archive.h"
+#include "node/backup/log_ranges.h"
+#include "os/clock.h"
+#include "protocol/resp.h"
+
+enum {
+    PIECE = 1 << 20, /* bytes of an answer, unless a single entry is larger */
+    PIECE_ENTRIES = 1024,
+    FORGOTTEN_MS = 2000, /* a piece that is not fetched within this time may be replaced */
+    /* A follower's estimate of cluster time may be ahead of its leader's by this. */
+    CLOCK_SLACK_MS = 100,
+    ACTIVE_MS = 15000, /* an archiver counts as running for this long after a report */
+    /* An archiver is too old if it omits the same shard this many times, and for this long. */
+    OUTDATED_REPORTS = 3,
+    OUTDATED_MS = 10000,
+    /* A refusal expires, in case a current archiver was merely slow to learn of a split. */
+    REFUSAL_MS = 30000
+};
+
+/* Entries that are read from the disk, for one archiver at a time. */
+struct archive_piece {
+    unsigned shard;
+    uint64_t first; /* 0: none */
+    bool is_reading;
+    uint64_t since_ms; /* when the read completed */
+    enum error_code code;
+    struct buffer bytes;
+};
+
+struct archive {
+    const struct local_node *local;
+    struct shards *shards;
+    const struct locator *locator;
+    const struct disk_monitor *disk;
+    const struct router *router;
+    struct ledger *ledger;
+    struct log *log;
+    struct local_path marker; /* stores `place`, so that retention resumes after a restart */
+    bool is_enabled;
+    bool learns_from_peers;
+    uint64_t place;       /* identifies the backup target; 0: unknown */
+    uint64_t writer;      /* the archiver that reported last, or 0 */
+    uint64_t writer_gaps; /* as that archiver counts them */
+    uint64_t gaps;
+    uint64_t reported_ms;
+    uint64_t complete_ms; /* everything committed before this time is archived */
+    uint64_t waiting_bytes;
+    uint64_t archived[LIMIT_SHARDS];
+    bool is_abandoned[LIMIT_SHARDS]; /* unarchived entries are no longer retained */
+    struct archive_piece piece;
+};
+
+struct archive *archive_new(const struct local_node *local, struct shards *shards,
+                            const struct locator *locator, const struct disk_monitor *disk,
+                            const struct router *router, struct ledger *ledger) {
+    struct archive *archive = mem_zalloc(1, sizeof *archive);
+    archive->local = local;
+    archive->shards = shards;
+    archive->locator = locator;
+    archive->disk = disk;
+    archive->router = router;
+    archive->ledger = ledger;
+    archive->log = shards_log(shards);
+    archive->marker = local_path(local, "archived");
+    return archive;
+}
+
+void archive_free(struct archive *archive) {
+    buffer_free(&archive->piece.bytes);
+    mem_free(archive);
+}
+
+bool archive_is_active(const struct archive *archive) {
+    return archive->is_enabled && clock_monotonic_ms() < archive->reported_ms + ACTIVE_MS;
+}
+
+uint64_t archive_retained_bytes(const struct archive *archive) {
+    return archive->waiting_bytes;
+}
+
+/* --- reading ---------------------------------------------------------------------------------- */
+
+static void put_entry(struct buffer *out, uint64_t index, const struct log_entry *entry) {
+    struct archive_entry archived = {.index = index,
+                                     .term = entry->term,
+                                     .kind = (enum archive_kind)entry->kind,
+                                     .payload = payload_slice(entry->payload)};
+    archive_put_entry(out, &archived);
+    payload_unref(entry->payload);
+}
+
+/* Committed entries are identical on all replicas, so any node can serve them. */
+static uint64_t committed(const struct archive *archive, unsigned shard) {
+    uint64_t commit = group_commit(shards_group(archive->shards, shard));
+    uint64_t last = log_state(archive->log, shard).last;
+    return commit < last ? commit : last;
+}
+
+static bool retains(const struct archive *archive, unsigned shard) {
+    return archive_is_retaining(archive) && !archive->is_abandoned[shard];
+}
+
+static bool retains_unarchived(const struct archive *archive, unsigned shard) {
+    uint64_t last = committed(archive, shard);
+    return retains(archive, shard) && last > archive->archived[shard] &&
+           last >= log_state(archive->log, shard).first;
+}
+
+/* A former replica serves the entries that it retains: the new replicas may not have them. */
+static bool has_log(const struct archive *archive, unsigned shard) {
+    return !group_is_installing(shards_group(archive->shards, shard)) &&
+           (!locator_is_remote(archive->locator, shard) || retains_unarchived(archive, shard));
+}
+
+static void on_read(void *data, enum error_code code, uint64_t first, struct log_entry *entries,
+                    unsigned n) {
+    struct archive *archive = data;
+    struct archive_piece *piece = &archive->piece;
+    for (unsigned i = 0; i < n; i++) {
+        put_entry(&piece->bytes, first + i, &entries[i]);
+    }
+    piece->code = code;
+    piece->is_reading = false;
+    piece->since_ms = clock_monotonic_ms();
+}
+
+static void begin_reading(struct archive *archive, unsigned shard, uint64_t index) {
+    struct archive_piece *piece = &archive->piece;
+    uint64_t left = committed(archive, shard) - index + 1;
+    buffer_free(&piece->bytes);
+    piece->shard = shard;
+    piece->first = index;
+    piece->is_reading = true;
+    log_read(archive->log, shard, index, left < PIECE_ENTRIES ? (unsigned)left : PIECE_ENTRIES,
+             PIECE, on_read, archive);
+}
+
+/* Takes the entries that were read in the background. Returns false if they are not ready. */
+static bool take_piece(struct archive *archive, unsigned shard, uint64_t index, struct buffer *out,
+                       struct error *error) {
+    struct archive_piece *piece = &archive->piece;
+    uint64_t now_ms = clock_monotonic_ms();
+    if (piece->is_reading) {
+        return false;
+    }
+    if (piece->first != index || piece->shard != shard) {
+        if (piece->first == 0 || now_ms >= piece->since_ms + FORGOTTEN_MS) {
+            begin_reading(archive, shard, index);
+        }
+        return false;
+    }
+    if (piece->code != ERROR_NONE) {
+        (void)error_set(error, piece->code, "cannot read entry %" PRIu64 " of shard %u: %s", index,
+                        shard, error_describe(piece->code));
+    }
+    buffer_free(out);
+    *out = piece->bytes;
+    *piece = (struct archive_piece){.first = 0};
+    return true;
+}
+
+static void put_cached(const struct archive *archive, unsigned shard, uint64_t index,
+                       struct buffer *out) {
+    struct log_entry entry;
+    uint64_t last = committed(archive, shard);
+    for (; index <= last && out->size < PIECE && log_cached(archive->log, shard, index, &entry);
+         index++) {
+        put_entry(out, index, &entry);
+    }
+}
+
+static void read_entries(struct archive *archive, unsigned shard, uint64_t index,
+                         struct buffer *out, int version, struct error *error) {
+    if (shard >= shards_count(archive->shards) || !has_log(archive, shard)) {
+        (void)error_set(error, ERROR_INVALID, "this node has no replica of shard %u", shard);
+        return;
+    }
+    uint64_t first = log_state(archive->log, shard).first;
+    if (index < first || index > committed(archive, shard)) {
+        (void)error_set(error, ERROR_INVALID,
+                        "shard %u has entries %" PRIu64 " to %" PRIu64 " here, not %" PRIu64, shard,
+                        first, committed(archive, shard), index);
+        return;
+    }
+    struct buffer entries = {0};
+    put_cached(archive, shard, index, &entries);
+    if (entries.size > 0 || take_piece(archive, shard, index, &entries, error)) {
+        resp_write_bulk(out, buffer_slice(&entries));
+    } else {
+        resp_write_null(out, version);
+    }
+    buffer_free(&entries);
+}
+
+/* A partitioned leader keeps its role for up to two election timeouts, while another may be
+ * elected. The leader notices this from its quorum, but the followers that still hear it do not. */
+static uint64_t doubt_ms(const struct archive *archive, unsigned shard) {
+    return shards_is_leader(archive->shards, shard) ? 0 : 2 * archive->local->config->election_ms;
+}
+
+/* For how long this node may lack something that was committed elsewhere. */
+static uint64_t age_ms(const struct archive *archive, unsigned shard, uint64_t now_ms) {
+    uint64_t fresh_ms = router_fresh_ms(archive->router, shard);
+    return now_ms - (fresh_ms > 0 ? fresh_ms : archive->local->started_ms) +
+           doubt_ms(archive, shard);
+}
+
+/* This node has all writes that were acknowledged before the returned cluster time; 0: unknown. */
+static uint64_t covered_ms(const struct archive *archive, unsigned shard) {
+    uint64_t fresh_ms = router_fresh_time_ms(archive->router, shard);
+    uint64_t before_ms = doubt_ms(archive, shard) + CLOCK_SLACK_MS;
+    return fresh_ms > before_ms ? fresh_ms - before_ms : 0;
+}
+
+static void write_state(const struct archive *archive, struct buffer *out, int version) {
+    uint64_t now_ms = clock_monotonic_ms();
+    char id[17];
+    snprintf(id, sizeof id, "%016" PRIx64, archive->local->identity.cluster_id);
+    resp_write_map(out, 7, version);
+    resp_write_text_field(out, "cluster", archive->local->config->cluster);
+    resp_write_text_field(out, "cluster_id", id);
+    resp_write_number_field(out, "writer", archive->writer);
+    resp_write_number_field(out, "place", archive->place);
+    /* Without a report, the silence counts from the start of this process. */
+    uint64_t heard_ms =
+        archive->reported_ms > 0 ? archive->reported_ms : archive->local->started_ms;
+    resp_write_number_field(out, "silence_ms", now_ms - heard_ms);
+    resp_write_number_field(out, "checks_reports", 1);
+    resp_write_bulk(out, slice_of("shards"));
+    resp_write_array(out, shards_count(archive->shards));
+    for (unsigned i = 0; i < shards_count(archive->shards); i++) {
+        bool is_served = has_log(archive, i);
+        bool is_remote = locator_is_remote(archive->locator, i);
+        const struct split *split = slot_map_split(shards_slots(archive->shards), i);
+        resp_write_array(out, split != NULL ? 6 : 4);
+        resp_write_integer(out,
+                           is_remote && !is_served ? 1 : (int64_t)log_state(archive->log, i).first);
+        resp_write_integer(out, is_served ? (int64_t)committed(archive, i) : 0);
+        /* A former replica cannot know what has been committed since it left. */
+        resp_write_integer(out, is_served && !is_remote ? (int64_t)covered_ms(archive, i) : 0);
+        resp_write_integer(out, is_served && is_remote ? INT64_MAX
+                                                       : (int64_t)age_ms(archive, i, now_ms));
+        if (split != NULL) {
+            resp_write_integer(out, split->parent);
+            resp_write_integer(out, (int64_t)split->index);
+        }
+    }
+}
+
+/* --- retention -------------------------------------------------------------------------------- */
+
+bool archive_is_retaining(const struct archive *archive) {
+    return archive->is_enabled && archive->local->config->archive_log > 0;
+}
+
+bool archive_needs_log(const struct archive *archive, unsigned shard) {
+    const struct archive_piece *piece = &archive->piece;
+    return retains_unarchived(archive, shard) || (piece->is_reading && piece->shard == shard);
+}
+
+void archive_write_report(const struct archive *archive, struct buffer *out) {
+    if (!archive->local->is_started || !archive_is_retaining(archive)) {
+        return;
+    }
+    log_ranges_write_target(archive->place, out);
+    for (unsigned i = 0; i < shards_count(archive->shards); i++) {
+        if (retains(archive, i) && has_log(archive, i) && committed(archive, i) > 0) {
+            const struct log_range range = {.shard = i,
+                                            .archived = archive->archived[i],
+                                            .first = log_state(archive->log, i).first,
+                                            .last = locator_is_remote(archive->locator, i)
+                                                        ? committed(archive, i)
+                                                        : LOG_RANGE_OPEN};
+            log_ranges_write(&range, out);
+        }
+    }
+}
+
+void archive_open(struct archive *archive) {
+    archive->learns_from_peers = log_state(archive->log, 0).last == 0;
+    FILE *file = fopen(archive->marker.text, "re");
+    archive->is_enabled = file != NULL;
+    if (file != NULL) {
+        if (fscanf(file, "%" SCNu64, &archive->place) != 1) {
+            archive->place = 0; /* the next report sets it */
+        }
+        (void)fclose(file);
+    }
+    for (unsigned i = 0; i < shards_count(archive->shards); i++) {
+        shard_keep_for_archive(shards_get(archive->shards, i), archive_is_retaining(archive), 0);
+    }
+}
+
+/* The child's entries begin after the split. */
+void archive_add_child(struct archive *archive, unsigned child) {
+    archive->archived[child] = slot_map_split(shards_slots(archive->shards), child)->index;
+    shard_keep_for_archive(shards_get(archive->shards, child), archive_is_retaining(archive),
+                           archive->archived[child]);
+}
+
+static void enable(struct archive *archive, uint64_t place) {
+    int file = fs_create(archive->marker.text, 0600);
+    if (file >= 0) {
+        (void)dprintf(file, "%" PRIu64 "\n", place);
+        (void)close(file);
+    }
+    archive->is_enabled = true; /* if the file was not written, only until a restart */
+    archive->place = place;
+}
+
+/* A node that joins while no archiver runs must retain its log too. Only a new node believes its
+ * peers, so that a peer that missed `backup --forget` cannot enable retention everywhere again. */
+void archive_on_peer_report(struct archive *archive, struct slice report) {
+    uint64_t place;
+    if (archive->learns_from_peers && !archive->is_enabled && archive->local->is_started &&
+        log_ranges_read_target(report, &place)) {
+        enable(archive, place);
+    }
+}
+
+void archive_forget(struct archive *archive) {
+    (void)fs_unlink(archive->marker.text);
+    archive->is_enabled = false;
+    archive->learns_from_peers = false;
+    archive->place = 0;
+    archive->complete_ms = 0;
+}
+
+/* The bytes of log that are retained only because they are not archived. */
+static uint64_t waiting_bytes(const struct archive *archive, unsigned shard) {
+    uint64_t bytes = shard_log_cost(shards_get(archive->shards, shard), archive->archived[shard]);
+    bool has_left = locator_is_remote(archive->locator, shard) &&
+                    !placement_assigns(locator_map(archive->locator), shard, archive->local->id);
+    uint64_t usual = has_left ? 0 : archive->local->config->snapshot_log_bytes;
+    return bytes > usual && !archive->is_abandoned[shard] ? bytes - usual : 0;
+}
+
+static void abandon(struct archive *archive, unsigned shard, const char *why) {
+    if (archive->is_abandoned[shard]) {
+        return;
+    }
+    archive->is_abandoned[shard] = true;
+    say_warn("the log waits no longer to be archived", "shard=%u from=%" PRIu64 " reason=%s", shard,
+             archive->archived[shard] + 1, why);
+}
+
+/* This becomes true well before writes are refused. */
+static bool lacks_space(const struct archive *archive) {
+    const struct config *config = archive->local->config;
+    return disk_usage(archive->disk)->is_tight ||
+           disk_usage(archive->disk)->free_bytes <
+               2 * config->min_free_disk + 2 * config->segment_size;
+}
+
+void archive_update(struct archive *archive) {
+    uint64_t most = 0;
+    unsigned longest = 0;
+    archive->waiting_bytes = 0;
+    for (unsigned i = 0; i < shards_count(archive->shards) && archive_is_retaining(archive); i++) {
+        uint64_t bytes = waiting_bytes(archive, i);
+        archive->waiting_bytes += bytes;
+        longest = bytes > most ? i : longest;
+        most = bytes > most ? bytes : most;
+        if (bytes > 0 && lacks_space(archive)) {
+            abandon(archive, i, "the disk is nearly full");
+        }
+    }
+    /* Clients keep writing until the log is truncated, which takes a moment. */
+    if (archive->waiting_bytes > disk_usage(archive->disk)->free_bytes / 2) {
+        abandon(archive, longest, "the log uses a third of the available space");
+    } else if (archive->waiting_bytes > archive->local->config->archive_log) {
+        abandon(archive, longest, "archive_log is reached");
+    }
+    for (unsigned i = 0; i < shards_count(archive->shards); i++) {
+        shard_keep_for_archive(shards_get(archive->shards, i), retains(archive, i),
+                               archive->archived[i]);
+    }
+}
+
+void archive_fill_status(const struct archive *archive, struct status *to) {
+    uint64_t since_ms = archive->complete_ms > 0        ? archive->complete_ms
+                        : archive_is_retaining(archive) ? archive->local->started_ms
+                                                        : to->taken_ms;
+    to->archive_age_ms = to->taken_ms - since_ms;
+    to->archive_gaps = archive->gaps;
+    to->archive_waiting_bytes = archive->waiting_bytes;
+}
+
+/* --- the archiver's reports ------------------------------------------------------------------- */
+
+static void count_incomplete(struct incomplete_reports *reports, unsigned n_shards,
+                             uint64_t now_ms) {
+    if (reports->n_shards != n_shards) {
+        *reports = (struct incomplete_reports){.n_shards = n_shards, .first_ms = now_ms};
+    }
+    reports->count++;
+    reports->last_ms = now_ms;
+}
+
+/* Archivers send no version, so an archiver that predates splits is recognized by its reports. */
+static bool is_outdated(const struct incomplete_reports *reports, uint64_t now_ms) {
+    return reports->count >= OUTDATED_REPORTS &&
+           reports->last_ms >= reports->first_ms + OUTDATED_MS &&
+           now_ms < reports->last_ms + REFUSAL_MS;
+}
+
+/* Such an archiver ignores the replies to its reports. It logs an error for READ, and silently
+ * stands by after an error for STATE, which it gets once another archiver has taken over. */
+static enum error_code refuse_outdated(struct archive *archive,
+                                       const struct archive_request *request, struct error *error) {
+    static const char reason[] = "the archiver is too old: it ignores shards created by splits. "
+                                 "Upgrade invoke-kv and restart invoke-kv-archive";
+    const char *peer = request->peer;
+    const char *port = strrchr(peer, ':');
+    const struct backup_request failure = {
+        .kind = BACKUP_TROUBLE,
+        .task = BACKUP_TASK_ARCHIVE,
+        .host = port != NULL ? slice_make(peer, (size_t)(port - peer)) : slice_of(peer),
+        .reason = slice_of(reason)};
+    ledger_record_failure(archive->ledger, &failure, archive_is_active(archive));
+    bool is_replaced = archive->reported_ms > request->incomplete->first_ms;
+    bool is_refused =
+        request->kind == ARCHIVE_READ || (request->kind == ARCHIVE_STATE && is_replaced);
+    return is_refused ? error_set(error, ERROR_INVALID, "%s", reason) : ERROR_NONE;
+}
+
+static void take_report(struct archive *archive, const struct archive_request *request,
+                        struct error *error) {
+    uint64_t now_ms = clock_monotonic_ms();
+    /* A report that omits a shard is no sign of life, so that another archiver takes over. */
+    if (request->n < shards_count(archive->shards)) {
+        count_incomplete(request->incomplete, request->n, now_ms);
+        (void)error_set(error, ERROR_INVALID, "the cluster has %u shards, not %u",
+                        shards_count(archive->shards), request->n);
+        return;
+    }
+    *request->incomplete = (struct incomplete_reports){0};
+    uint64_t known = archive->writer == request->writer ? archive->writer_gaps : 0;
+    archive->gaps += request->gaps > known ? request->gaps - known : 0;
+    archive->writer = request->writer;
+    archive->writer_gaps = request->gaps;
+    archive->reported_ms = now_ms;
+    uint64_t complete_ms = now_ms > request->age_ms ? now_ms - request->age_ms : 1;
+    if (complete_ms > archive->complete_ms) {
+        archive->complete_ms = complete_ms;
+    }
+    for (unsigned i = 0; i < shards_count(archive->shards); i++) {
+        archive->archived[i] = request->archived[i];
+        archive->is_abandoned[i] =
+            archive->is_abandoned[i] && request->archived[i] + 1 < log_state(archive->log, i).first;
+    }
+    if (!archive->is_enabled || archive->place != request->place) {
+        enable(archive, request->place);
+    }
+    ledger_clear_failures(archive->ledger, BACKUP_TASK_ARCHIVE);
+}
+
+enum error_code archive_command(struct archive *archive, const struct archive_request *request,
+                                struct buffer *out, int version, struct error *error) {
+    if (!archive->local->is_started || archive->local->is_stopping) {
+        return error_set(error, ERROR_INVALID, "this node is starting or shutting down");
+    }
+    if (is_outdated(request->incomplete, clock_monotonic_ms()) &&
+        refuse_outdated(archive, request, error) != ERROR_NONE) {
+        return error->code;
+    }
+    switch (request->kind) {
+    case ARCHIVE_STATE:
+        write_state(archive, out, version);
+        break;
+    case ARCHIVE_READ:
+        read_entries(archive, request->shard, request->index, out, version, error);
+        break;
+    case ARCHIVE_REPORT:
+        take_report(archive, request, error);
+        resp_write_simple(out, "OK");
+        break;
+    }
+    return error->code;
+}

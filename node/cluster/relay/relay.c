@@ -1,0 +1,370 @@
+#include "node/cluster/relay/relay.h"
+
+#include "node/router/forward.h"
+#include "os/clock.h"
+
+/* FOLLOW: u64 sequence, u64 after.
+ * EVENTS: the same, u64 since, u64 index (see feed_import()), u16 newest shard, u64 index of the
+ * split that created it (or 0), and then the events, as an attachment if they are large. */
+enum {
+    ANSWER_MS = 500,        /* a poll is answered after this long, even without events */
+    PATIENCE_MS = 1500,     /* another replica is polled after this long without progress */
+    GIVE_UP_MS = 10000,     /* a new local replica takes over after this long, leaving a gap */
+    CHILD_WAIT_MS = 2000,   /* how long subscribers wait for the child of a split */
+    LINGER_MS = 30000,      /* polling outlasts the last subscriber, which may reconnect */
+    ANSWER_BYTES = 32 << 20 /* a larger answer is replaced by a gap */
+};
+
+struct feed_poll {
+    uint64_t node;
+    uint64_t sequence;
+    uint64_t after;
+    uint64_t asked_ms;
+};
+
+struct relay_shard {
+    uint64_t replica_index; /* applied by the local replica */
+    bool is_following;
+    bool is_current;          /* an answer has arrived */
+    struct list_node waiting; /* operations that wait for that */
+    uint64_t wanted_ms;       /* when there last were subscribers */
+    uint64_t sequence;        /* of the latest poll */
+    uint64_t asked_ms;
+    uint64_t progress_ms; /* when the feed last advanced or was up to date */
+    unsigned skip;        /* see router_replica() */
+    unsigned n_polls;
+    struct feed_poll polls[LIMIT_NODES]; /* from other nodes */
+};
+
+struct relay {
+    const struct local_node *local;
+    struct shards *shards;
+    struct registry *registry;
+    const struct locator *locator;
+    struct splitter *splitter;
+    struct router *router;
+    struct feed *feed;
+    unsigned n_fed; /* the subscribers of later shards are still with the parents */
+    struct relay_shard states[LIMIT_SHARDS];
+};
+
+struct relay *relay_new(const struct local_node *local, struct shards *shards,
+                        struct registry *registry, const struct locator *locator,
+                        struct splitter *splitter, struct router *router, struct feed *feed) {
+    struct relay *relay = mem_zalloc(1, sizeof *relay);
+    relay->local = local;
+    relay->shards = shards;
+    relay->registry = registry;
+    relay->locator = locator;
+    relay->splitter = splitter;
+    relay->router = router;
+    relay->feed = feed;
+    while (relay->n_fed < shards_count(shards)) {
+        relay_add_shard(relay, relay->n_fed++);
+    }
+    return relay;
+}
+
+void relay_add_shard(struct relay *relay, unsigned shard) {
+    list_init(&relay->states[shard].waiting);
+    relay->states[shard].replica_index = shards_get(relay->shards, shard)->state.applied_index;
+}
+
+void relay_on_replica_deleted(struct relay *relay, unsigned shard) {
+    relay->states[shard].replica_index = 0;
+}
+
+static void hand_over_all(struct relay *relay) {
+    while (relay->n_fed < shards_count(relay->shards)) {
+        feed_hand_over(relay->feed, shards_slots(relay->shards), relay->n_fed++);
+    }
+}
+
+/* Returns the split whose subscribers are still with the parent, or NULL. */
+static const struct split *unfed_split(const struct relay *relay) {
+    return relay->n_fed < shards_count(relay->shards)
+               ? slot_map_split(shards_slots(relay->shards), relay->n_fed)
+               : NULL;
+}
+
+/* A local replica of the parent first delivers the events from before the split. Without one,
+ * subscribers get those events from the child's replicas, which inherit them. */
+static void hand_over_due(struct relay *relay, uint64_t now_ms) {
+    const struct split *split = unfed_split(relay);
+    unsigned child = relay->n_fed;
+    if (split != NULL && (locator_is_remote(relay->locator, split->parent) ||
+                          child + 1 < shards_count(relay->shards) ||
+                          feed_index(relay->feed, split->parent) >= split->index ||
+                          now_ms >= splitter_split_ms(relay->splitter, child) + CHILD_WAIT_MS)) {
+        hand_over_all(relay);
+    }
+}
+
+/* Called before the shard's feed advances to `index`. */
+static void hand_over_before(struct relay *relay, unsigned shard, uint64_t index) {
+    const struct split *split = unfed_split(relay);
+    if (split != NULL && (shard >= relay->n_fed || relay->n_fed + 1 < shards_count(relay->shards) ||
+                          (shard == split->parent && index > split->index))) {
+        hand_over_all(relay);
+    }
+}
+
+/* New subscribers wait while this is true. */
+static bool is_being_created(const struct relay *relay, unsigned shard) {
+    bool is_young =
+        shard >= relay->local->config->shards &&
+        clock_monotonic_ms() < splitter_split_ms(relay->splitter, shard) + CHILD_WAIT_MS;
+    return shard >= relay->n_fed || (is_young && !locator_is_remote(relay->locator, shard) &&
+                                     !router_replica_is_whole(relay->router, shard));
+}
+
+/* --- serving a local replica's events --------------------------------------------------------- */
+
+static void answer(struct relay *relay, unsigned shard, const struct feed_poll *poll) {
+    struct buffer header = {0};
+    struct buffer events = {0};
+    struct payload *attachment = NULL;
+    struct peer_message message;
+    uint64_t index = feed_index(relay->feed, shard);
+    uint64_t since = feed_export(relay->feed, shard, poll->after, &events);
+    if (events.size > ANSWER_BYTES) {
+        events.size = 0;
+        since = index;
+    }
+    buffer_put_u64(&header, poll->sequence);
+    buffer_put_u64(&header, poll->after);
+    buffer_put_u64(&header, since);
+    buffer_put_u64(&header, index);
+    const struct split *newest =
+        slot_map_split(shards_slots(relay->shards), shards_count(relay->shards) - 1);
+    buffer_put_u16(&header, (uint16_t)(shards_count(relay->shards) - 1));
+    buffer_put_u64(&header, newest != NULL ? newest->index : 0);
+    enum peer_priority priority =
+        forward_put_body(PEER_MESSAGE_EVENTS, (uint16_t)shard, buffer_slice(&events), &header,
+                         &attachment, &message);
+    (void)peers_send(registry_peers(relay->registry), poll->node, priority, &message);
+    payload_unref(attachment);
+    buffer_free(&events);
+    buffer_free(&header);
+}
+
+static void answer_due(struct relay *relay, unsigned shard, uint64_t now_ms) {
+    struct relay_shard *state = &relay->states[shard];
+    for (unsigned i = state->n_polls; i-- > 0 && !relay->local->is_closing;) {
+        struct feed_poll *poll = &state->polls[i];
+        if (poll->after < feed_index(relay->feed, shard) || now_ms >= poll->asked_ms + ANSWER_MS) {
+            answer(relay, shard, poll);
+            *poll = state->polls[--state->n_polls];
+        }
+    }
+}
+
+static void receive_poll(struct relay *relay, unsigned shard, const struct feed_poll *poll) {
+    struct relay_shard *state = &relay->states[shard];
+    unsigned i = 0;
+    while (i < state->n_polls && state->polls[i].node != poll->node) {
+        i++;
+    }
+    if (i < LIMIT_NODES && feed_is_on(relay->feed) &&
+        router_replica_is_whole(relay->router, shard)) {
+        state->polls[i] = *poll;
+        state->n_polls += i == state->n_polls ? 1 : 0;
+        answer_due(relay, shard, poll->asked_ms);
+    }
+}
+
+void relay_on_applied(struct relay *relay, unsigned shard, const struct shard_event *event) {
+    struct relay_shard *state = &relay->states[shard];
+    uint64_t now_ms = clock_monotonic_ms();
+    uint64_t before = event->job != NULL ? event->job->entries[0].index - 1 : event->index;
+    state->replica_index = event->index;
+    hand_over_before(relay, shard, event->job != NULL ? event->index : event->index + 1);
+    if (!state->is_following) {
+        feed_restart(relay->feed, shard, before);
+    }
+    uint64_t has = feed_index(relay->feed, shard);
+    if (event->job != NULL && before <= has && has < event->index) {
+        feed_applied(relay->feed, shard, &event->job->events, event->index, now_ms);
+    }
+    hand_over_due(relay, now_ms);
+    if (state->n_polls > 0) {
+        answer_due(relay, shard, now_ms);
+    }
+}
+
+bool relay_must_wait(const struct relay *relay, unsigned shard) {
+    return feed_is_on(relay->feed) &&
+           (is_being_created(relay, shard) ||
+            (locator_is_remote(relay->locator, shard) && !relay->states[shard].is_current));
+}
+
+bool relay_is_serving(const struct relay *relay, unsigned shard) {
+    return relay->local->is_started && (locator_is_remote(relay->locator, shard)
+                                            ? !relay_must_wait(relay, shard)
+                                            : router_replica_is_whole(relay->router, shard));
+}
+
+/* --- following a remote replica --------------------------------------------------------------- */
+
+static void send_poll(struct relay *relay, unsigned shard, uint64_t now_ms) {
+    struct relay_shard *state = &relay->states[shard];
+    uint64_t source = router_replica(relay->router, shard, state->skip);
+    struct buffer header = {0};
+    buffer_put_u64(&header, ++state->sequence);
+    buffer_put_u64(&header, feed_index(relay->feed, shard));
+    const struct peer_message message = {
+        .type = PEER_MESSAGE_FOLLOW, .group = (uint16_t)shard, .header = buffer_slice(&header)};
+    bool is_sent = source != 0 && peers_send(registry_peers(relay->registry), source,
+                                             PEER_PRIORITY_NORMAL, &message);
+    state->asked_ms = is_sent ? now_ms : 0;
+    buffer_free(&header);
+}
+
+/* Without subscribers, the feed starts with the replica's whole history, so clients can resume. */
+static void begin_following(struct relay *relay, unsigned shard, uint64_t now_ms) {
+    struct relay_shard *state = &relay->states[shard];
+    if (!feed_has_readers(relay->feed, shard)) {
+        feed_forget(relay->feed, shard);
+    }
+    state->is_following = true;
+    state->wanted_ms = now_ms;
+    state->progress_ms = now_ms;
+    state->skip = 0;
+    send_poll(relay, shard, now_ms);
+}
+
+/* Submits the operations whose deadline is `until_ms` or earlier. */
+static void submit_waiting(struct relay *relay, unsigned shard, uint64_t until_ms) {
+    struct list_node *first;
+    while ((first = list_first(&relay->states[shard].waiting)) != NULL &&
+           LIST_ENTRY(first, struct op, link)->deadline_ms <= until_ms) {
+        list_remove(first);
+        router_submit(relay->router, LIST_ENTRY(first, struct op, link));
+    }
+}
+
+static void end_following(struct relay *relay, unsigned shard) {
+    struct relay_shard *state = &relay->states[shard];
+    state->is_following = false;
+    state->is_current = false;
+    if (locator_is_remote(relay->locator, shard)) {
+        feed_forget(relay->feed, shard);
+    }
+    submit_waiting(relay, shard, UINT64_MAX);
+}
+
+void relay_submit(struct relay *relay, struct op *op) {
+    struct relay_shard *state = &relay->states[op->shard];
+    uint64_t now_ms = clock_monotonic_ms();
+    if (!relay_must_wait(relay, op->shard)) {
+        router_submit(relay->router, op);
+        return;
+    }
+    op->deadline_ms = now_ms + relay->local->config->request_timeout_ms;
+    list_push(&state->waiting, &op->link);
+    if (!state->is_following && !is_being_created(relay, op->shard)) {
+        begin_following(relay, op->shard, now_ms);
+    }
+}
+
+void relay_close(struct relay *relay) {
+    for (unsigned i = 0; i < shards_count(relay->shards); i++) {
+        submit_waiting(relay, i, UINT64_MAX);
+    }
+}
+
+static void keep_following(struct relay *relay, unsigned shard, uint64_t now_ms) {
+    struct relay_shard *state = &relay->states[shard];
+    if (state->asked_ms != 0 && now_ms >= state->asked_ms + PATIENCE_MS) {
+        state->skip++;
+        send_poll(relay, shard, now_ms);
+    } else if (state->asked_ms == 0) {
+        send_poll(relay, shard, now_ms);
+    }
+    submit_waiting(relay, shard, now_ms);
+}
+
+static void update_feed(struct relay *relay, unsigned shard, uint64_t now_ms) {
+    struct relay_shard *state = &relay->states[shard];
+    bool is_remote = locator_is_remote(relay->locator, shard);
+    bool is_wanted = feed_has_readers(relay->feed, shard) || !list_empty(&state->waiting);
+    state->wanted_ms = is_wanted ? now_ms : state->wanted_ms;
+    bool ends = is_remote ? now_ms >= state->wanted_ms + LINGER_MS
+                          : feed_index(relay->feed, shard) >= state->replica_index ||
+                                now_ms >= state->progress_ms + GIVE_UP_MS;
+    if (state->is_following && ends) {
+        end_following(relay, shard);
+    } else if (state->is_following) {
+        keep_following(relay, shard, now_ms);
+    } else if (is_remote && is_wanted) {
+        begin_following(relay, shard, now_ms);
+    }
+    if (!state->is_following && !is_remote) {
+        feed_restart(relay->feed, shard, state->replica_index);
+        submit_waiting(relay, shard, UINT64_MAX);
+    }
+    answer_due(relay, shard, now_ms);
+}
+
+void relay_update(struct relay *relay, uint64_t now_ms) {
+    hand_over_due(relay, now_ms);
+    for (unsigned i = 1; i < shards_count(relay->shards) && feed_is_on(relay->feed); i++) {
+        if (!is_being_created(relay, i)) {
+            update_feed(relay, i, now_ms);
+        }
+    }
+}
+
+/* A replica that is cut off from its leader still answers, but has no new events. */
+static void note_progress(struct relay *relay, unsigned shard, uint64_t before, uint64_t now_ms) {
+    struct relay_shard *state = &relay->states[shard];
+    uint64_t index = feed_index(relay->feed, shard);
+    if (index > before || index >= locator_announcement(relay->locator, shard)->commit) {
+        state->progress_ms = now_ms;
+    } else if (now_ms >= state->progress_ms + PATIENCE_MS) {
+        state->skip++;
+    }
+}
+
+static bool receive_events(struct relay *relay, const struct peer_message *message,
+                           struct reader *reader, const struct feed_poll *asked) {
+    unsigned shard = message->group;
+    struct relay_shard *state = &relay->states[shard];
+    uint64_t before = feed_index(relay->feed, shard);
+    uint64_t since = reader_u64(reader);
+    uint64_t index = reader_u64(reader);
+    unsigned newest = reader_u16(reader);
+    uint64_t split_index = reader_u64(reader);
+    struct slice events;
+    if (reader->failed || !forward_take_body(message, reader, &events) ||
+        !machine_events_are_sound(events, index)) {
+        return false;
+    }
+    if (!state->is_following || asked->after > before ||
+        !splitter_learn(relay->splitter, newest, split_index)) {
+        return true;
+    }
+    hand_over_before(relay, shard, index);
+    feed_import(relay->feed, shard, since, events, index, asked->asked_ms);
+    note_progress(relay, shard, before, asked->asked_ms);
+    state->is_current = true;
+    submit_waiting(relay, shard, UINT64_MAX);
+    if (asked->sequence == state->sequence || index > before) {
+        send_poll(relay, shard, asked->asked_ms);
+    }
+    return true;
+}
+
+bool relay_receive(struct relay *relay, uint64_t from, const struct peer_message *message) {
+    struct reader reader = reader_make(message->header);
+    struct feed_poll poll = {.node = from, .asked_ms = clock_monotonic_ms()};
+    poll.sequence = reader_u64(&reader);
+    poll.after = reader_u64(&reader);
+    if (message->type == PEER_MESSAGE_EVENTS) {
+        return receive_events(relay, message, &reader, &poll);
+    }
+    if (reader_done(&reader) && relay->local->is_started) {
+        receive_poll(relay, message->group, &poll);
+    }
+    return reader_done(&reader);
+}

@@ -1,0 +1,100 @@
+#include "node/local/descriptors.h"
+
+#include <inttypes.h>
+#include <sys/resource.h>
+
+#include "base/threshold.h"
+#include "node/connections/acceptor_uv.h"
+#include "node/http/server/http.h"
+#include "node/process/logging.h"
+
+enum {
+    OF_PROCESS = 64, /* standard streams, the loop's own, data directory, log and its spares */
+    OF_HTTP = HTTP_CONNECTIONS - HTTP_STREAMS + 16, /* many streams take some of the clients' */
+    OF_SHARD = 16,        /* small database, first files with rows, a snapshot */
+    OF_FURTHER_SHARD = 8, /* of many, few have a snapshot or a merge at a time */
+    OF_NODE = 16,         /* links, queues and handshakes in both directions */
+    OF_SEGMENTS = 256,
+    CONNECTIONS_MIN = 16
+};
+
+enum {
+    OF_REPLICA =
+        5, /* outside the file cache: the metadata database, and a snapshot or legacy file */
+    OF_BACKGROUND = 64, /* one compaction and one export, which each open a file per sorted run */
+    FILE_CACHE_MIN = 32,
+    FILE_CACHE_MAX = 16384 /* a quarter of the mappings that Linux allows by default */
+};
+
+/* The descriptors that all shards may use together. Like the limit, this is per process. */
+static uint64_t available_to_shards = UINT64_MAX;
+
+static uint64_t reserve_of_shards(const struct config *config) {
+    uint64_t few = config->shards < LIMIT_FEW_SHARDS ? config->shards : LIMIT_FEW_SHARDS;
+    return OF_SHARD * few + OF_FURTHER_SHARD * (config->shards - few);
+}
+
+/* Connections that are refused or closed keep theirs until the end of a turn. */
+uint64_t descriptors_reserve(const struct config *config) {
+    return OF_PROCESS + OF_HTTP + OF_SEGMENTS + reserve_of_shards(config) +
+           (uint64_t)OF_NODE * config->n_nodes + ACCEPTOR_PER_ITERATION + 64;
+}
+
+unsigned descriptors_for_file_cache(unsigned n_replicas) {
+    uint64_t taken = OF_BACKGROUND + (uint64_t)OF_REPLICA * n_replicas;
+    uint64_t left =
+        available_to_shards > taken + FILE_CACHE_MIN ? available_to_shards - taken : FILE_CACHE_MIN;
+    uint64_t most = THRESHOLD(FILE_CACHE_MAX);
+    return (unsigned)(left < most ? left : most);
+}
+
+/* All that the process may have, since shards open more files the more rows they hold; where that
+ * is less than `needed`, more of it if it can be. */
+static rlim_t raise_limit(uint64_t needed) {
+    struct rlimit limit;
+    if (getrlimit(RLIMIT_NOFILE, &limit) != 0) {
+        return 0;
+    }
+    rlim_t most = limit.rlim_max > needed ? limit.rlim_max : (rlim_t)needed;
+    struct rlimit raised = {.rlim_cur = most, .rlim_max = most};
+    if (setrlimit(RLIMIT_NOFILE, &raised) == 0) {
+        return most;
+    }
+    raised = (struct rlimit){.rlim_cur = limit.rlim_max, .rlim_max = limit.rlim_max};
+    return setrlimit(RLIMIT_NOFILE, &raised) == 0 ? raised.rlim_cur : limit.rlim_cur;
+}
+
+void descriptors_raise(void) {
+    (void)raise_limit(0);
+}
+
+enum error_code descriptors_provide(struct config *config, struct error *error) {
+    uint64_t reserve = descriptors_reserve(config);
+    uint64_t needed = config->max_connections + reserve;
+    uint64_t given = raise_limit(needed);
+    available_to_shards = reserve_of_shards(config) + (given > needed ? given - needed : 0);
+    if (given >= needed) {
+        return ERROR_NONE;
+    }
+    uint64_t fits = given > reserve ? given - reserve : 0;
+    if (fits < CONNECTIONS_MIN) {
+        return error_set(error, ERROR_INVALID,
+                         "this process may have %" PRIu64 " files open and needs %" PRIu64
+                         " beside connections of clients; raise its limit (ulimit -n, or "
+                         "LimitNOFILE= in the unit) to %" PRIu64,
+                         given, reserve, needed);
+    }
+    if (config->is_set[CONFIG_KEY_max_connections]) {
+        return error_set(error, ERROR_INVALID,
+                         "max_connections = '%u': needs %" PRIu64
+                         " open files, and this process may have %" PRIu64
+                         "; raise its limit (ulimit -n, or LimitNOFILE= in the unit) or set "
+                         "max_connections to at most %" PRIu64,
+                         config->max_connections, needed, given, fits);
+    }
+    say_warn("fewer connections than by default: too few open files are allowed",
+             "max_connections=%" PRIu64 " open_files=%" PRIu64 " needed=%" PRIu64, fits, given,
+             needed);
+    config->max_connections = (unsigned)fits;
+    return ERROR_NONE;
+}

@@ -1,0 +1,382 @@
+#include "node/local/shards.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/prng.h"
+#include "node/local/descriptors.h"
+#include "node/lsm/file/file_cache.h"
+#include "node/process/memory_size.h"
+#include "node/process/release.h"
+#include "os/clock.h"
+#include "os/files.h"
+
+enum { DUE_BLOCK = 32 };
+
+struct shards {
+    const struct local_node *local;
+    struct shards_port port;
+    unsigned count;
+    struct slot_map slots;
+    struct log *log;
+    struct workers *workers;
+    struct prng prng; /* seeds the groups */
+    struct shard_set active;
+    struct shard_set awake;
+    struct shard_set with_events;
+    struct shard_replay replay;
+    struct row_budget rows_budget;
+    struct row_budget filters_budget;
+    struct file_cache *file_cache;
+    uint64_t due_block_ms[LIMIT_SHARDS / DUE_BLOCK]; /* the earliest of each block of groups */
+    uint64_t due_group_ms[LIMIT_SHARDS];
+    char *db_paths[LIMIT_SHARDS];
+    struct group *groups[LIMIT_SHARDS];
+    struct shard *replicas; /* the pages of unused entries are never touched */
+};
+
+unsigned shards_count(const struct shards *shards) {
+    return shards->count;
+}
+
+struct shard *shards_get(const struct shards *shards, unsigned shard) {
+    return &shards->replicas[shard];
+}
+
+struct group *shards_group(const struct shards *shards, unsigned shard) {
+    return shards->groups[shard];
+}
+
+bool shards_is_leader(const struct shards *shards, unsigned shard) {
+    return shard < shards->count && group_role(shards->groups[shard]) == GROUP_LEADER;
+}
+
+unsigned shards_count_led(const struct shards *shards) {
+    unsigned n = 0;
+    for (unsigned i = 0; i < shards->count; i++) {
+        n += shards_is_leader(shards, i);
+    }
+    return n;
+}
+
+struct log *shards_log(const struct shards *shards) {
+    return shards->log;
+}
+
+struct workers *shards_workers(const struct shards *shards) {
+    return shards->workers;
+}
+
+struct shard_replay *shards_replay(struct shards *shards) {
+    return &shards->replay;
+}
+
+struct slot_map *shards_slots(struct shards *shards) {
+    return &shards->slots;
+}
+
+struct local_path shards_path(const struct shards *shards, unsigned shard) {
+    char name[32];
+    snprintf(name, sizeof name, "shard-%u.db", shard);
+    return local_path(shards->local, name);
+}
+
+uint64_t shards_process_tag(const struct shards *shards) {
+    return shards->local->identity.incarnation + shards->local->identity.boot;
+}
+
+/* --- opening ---------------------------------------------------------------------------------- */
+
+static const char shard_prefix[] = "/shard-"; /* all files of a shard begin with this */
+
+/* Whether this is a hard link that machine_take_birth() did not get to remove. */
+static bool is_split_leftover(const char *path) {
+    const char *born = strstr(strrchr(path, '/'), ".db.born-");
+    if (born == NULL) {
+        return false;
+    }
+    char *database = mem_strdup(path);
+    database[born - path + 3] = '\0';
+    bool is_left = !machine_is_born(database);
+    mem_free(database);
+    return is_left;
+}
+
+/* Removes what an interrupted backup, split or snapshot transfer has left behind. */
+static enum error_code remove_temporary(void *data, const char *path, struct error *error) {
+    const char *name = strrchr(path, '/');
+    (void)data;
+    (void)error;
+    if (strstr(name, ".db.backup") != NULL || strstr(name, ".db.incoming") != NULL ||
+        strstr(name, ".db" SNAPSHOT_SUFFIX) != NULL || is_split_leftover(path)) {
+        (void)files_remove(path, "", NULL);
+    }
+    return ERROR_NONE;
+}
+
+struct shards *shards_new(const struct local_node *local, const struct shards_port *port) {
+    struct shards *shards = mem_zalloc(1, sizeof *shards);
+    shards->local = local;
+    shards->port = *port;
+    shards->count = local->config->shards;
+    shards->slots.n_founded = shards->count;
+    shards->active = shard_set_all(shards->count);
+    shards->replicas = mem_zalloc(LIMIT_SHARDS, sizeof *shards->replicas);
+    (void)files_visit(local->config->data_dir, shard_prefix, remove_temporary, NULL, NULL);
+    return shards;
+}
+
+enum error_code shards_open_log(struct shards *shards, struct error *error) {
+    const struct local_node *local = shards->local;
+    const struct local_path dir = local_path(local, "log");
+    struct log_options options = {.dir = dir.text,
+                                  .n_groups = shards->count,
+                                  .segment_size = local->config->segment_size,
+                                  .cache_size = local->config->log_cache,
+                                  .identity = local->identity.incarnation,
+                                  .must_exist = local->identity.boot > 0};
+    return log_open(&shards->log, local->loop, &options, error);
+}
+
+/* Half of each shard's cache holds rows, and the other half holds Bloom filters. */
+static uint64_t rows_of_cache(uint64_t cache_bytes) {
+    return cache_bytes / 2;
+}
+
+/* The row budget of all shards together, capped at a fraction of the node's memory. */
+static uint64_t rows_of_node(const struct config *config, unsigned n_shards) {
+    enum { MEMORY_SHARE = 8 };
+    uint64_t own = rows_of_cache(config->shard_cache);
+    uint64_t memory = memory_size("");
+    memory = config->max_memory != 0 && config->max_memory < memory ? config->max_memory : memory;
+    uint64_t most = memory / MEMORY_SHARE > own ? memory / MEMORY_SHARE : own;
+    return n_shards * own < most ? n_shards * own : most;
+}
+
+static enum error_code note_file(void *data, const char *path, struct error *error) {
+    unsigned long shard = strtoul(strrchr(path, '/') + strlen(shard_prefix), NULL, 10);
+    (void)error;
+    if (shard < LIMIT_SHARDS) {
+        shard_set_add(data, (unsigned)shard);
+    }
+    return ERROR_NONE;
+}
+
+/* With many shards, those that are not stored here get neither files nor descriptors. */
+static enum error_code open_workers(struct shards *shards, const struct machine_options *options,
+                                    struct error *error) {
+    const struct config *config = shards->local->config;
+    struct shard_set with_files = {0};
+    bool are_many = config->shards > LIMIT_FEW_SHARDS;
+    enum error_code code =
+        are_many ? files_visit(config->data_dir, shard_prefix, note_file, &with_files, error)
+                 : ERROR_NONE;
+    return code != ERROR_NONE
+               ? code
+               : workers_open(&shards->workers, shards->local->loop, config->workers, options,
+                              config->shards, are_many ? &with_files : NULL, error);
+}
+
+/* Filters are freed only with their files. Each shard is therefore guaranteed a quarter of its
+ * share, and the rest is pooled, so that the total never exceeds the sum of the shares. */
+static void share_memory(struct shards *shards, unsigned n_shards) {
+    uint64_t own = rows_of_cache(shards->local->config->shard_cache);
+    uint64_t all = rows_of_node(shards->local->config, n_shards);
+    shards->rows_budget.total_bytes = all;
+    shards->filters_budget.total_bytes = all - all / 4 > own ? all - all / 4 : own;
+}
+
+static struct machine_options prepare_machine(struct shards *shards, unsigned shard) {
+    uint64_t own = rows_of_cache(shards->local->config->shard_cache);
+    shards->db_paths[shard] = mem_strdup(shards_path(shards, shard).text);
+    return (struct machine_options){
+        .level_max = release_level(),
+        .path = shards->db_paths[shard],
+        .cluster = shards->local->config->cluster,
+        .shard = shard,
+        .filter_bytes = own / 4,
+        .rows_bytes = own,
+        .filters_budget = &shards->filters_budget,
+        .rows_budget = &shards->rows_budget,
+        .files = shards->file_cache,
+    };
+}
+
+static void open_shard(struct shards *shards, unsigned i) {
+    const struct config *config = shards->local->config;
+    struct group_options options = {.number = i,
+                                    .self = config->node_id,
+                                    .log = shards->log,
+                                    .heartbeat_ms = (unsigned)config->heartbeat_ms,
+                                    .election_ms = (unsigned)config->election_ms,
+                                    .reads_only = config->role == CONFIG_ROLE_READER,
+                                    .votes_blank = i >= config->shards,
+                                    .floor = shards->local->identity.floors[i],
+                                    .seed = prng_next(&shards->prng),
+                                    .port = shards->port.group,
+                                    .stirred = &shards->awake};
+    shards->groups[i] = group_new(&options);
+    struct shard_options shard = {.number = i,
+                                  .self = config->node_id,
+                                  .boot = shards_process_tag(shards),
+                                  .log = shards->log,
+                                  .group = shards->groups[i],
+                                  .workers = shards->workers,
+                                  .port = shards->port.shard,
+                                  .replay = &shards->replay,
+                                  .with_events = &shards->with_events,
+                                  .snapshot_log_bytes = config->snapshot_log_bytes,
+                                  .trailing_entries = (unsigned)config->trailing_entries,
+                                  .catch_up_log = config->catch_up_log,
+                                  .tick_ms = (unsigned)config->heartbeat_ms};
+    shard.feed_bytes = (size_t)config->feed_history;
+    struct machine_state state = workers_initial_state(shards->workers, i);
+    shard_init(&shards->replicas[i], &shard, state);
+}
+
+enum error_code shards_open(struct shards *shards, struct error *error) {
+    const struct identity *identity = &shards->local->identity;
+    struct machine_options *options = mem_alloc(shards->count * sizeof *options);
+    share_memory(shards, shards->count);
+    shards->file_cache = file_cache_new(descriptors_for_file_cache(shards->count));
+    for (unsigned i = 0; i < shards->count; i++) {
+        options[i] = prepare_machine(shards, i);
+    }
+    enum error_code code = open_workers(shards, options, error);
+    mem_free(options);
+    prng_seed(&shards->prng, identity->incarnation ^ identity->boot ^ clock_monotonic_ms());
+    shards->replay =
+        (struct shard_replay){.shards = shards->count, .most_us = SHARD_REPLAY_MOST_US};
+    for (unsigned i = 0; i < shards->count && code == ERROR_NONE; i++) {
+        open_shard(shards, i);
+    }
+    return code;
+}
+
+enum error_code shards_add(struct shards *shards, struct error *error) {
+    unsigned shard = shards->count;
+    const struct machine_options options = prepare_machine(shards, shard);
+    share_memory(shards, shard + 1);
+    enum error_code code = workers_add(shards->workers, &options, machine_exists(&options), error);
+    if (code != ERROR_NONE) {
+        return code;
+    }
+    log_add_groups(shards->log, ++shards->count);
+    open_shard(shards, shard);
+    shards->port.on_added(shards->port.shard.data, shard);
+    shard_set_add(&shards->active, shard);
+    shard_set_add(&shards->awake, shard);
+    return ERROR_NONE;
+}
+
+void shards_free(struct shards *shards) {
+    for (unsigned i = 0; i < shards->count; i++) {
+        shard_free(&shards->replicas[i]);
+        group_free(shards->groups[i]);
+        mem_free(shards->db_paths[i]);
+    }
+    slot_map_free(&shards->slots);
+    file_cache_free(shards->file_cache);
+    mem_free(shards->replicas);
+    mem_free(shards);
+}
+
+/* --- scheduling ------------------------------------------------------------------------------- */
+
+const struct shard_set *shards_active(const struct shards *shards) {
+    return &shards->active;
+}
+
+void shards_set_active(struct shards *shards, unsigned shard, bool is_active) {
+    if (is_active) {
+        shard_set_add(&shards->active, shard);
+    } else {
+        shard_set_remove(&shards->active, shard);
+    }
+}
+
+const struct shard_set *shards_awake(const struct shards *shards) {
+    return &shards->awake;
+}
+
+const struct shard_set *shards_with_events(const struct shards *shards) {
+    return &shards->with_events;
+}
+
+static unsigned count_blocks(const struct shards *shards) {
+    return (shards->count + DUE_BLOCK - 1) / DUE_BLOCK;
+}
+
+static unsigned end_of_block(const struct shards *shards, unsigned block) {
+    unsigned end = (block + 1) * DUE_BLOCK;
+    return end < shards->count ? end : shards->count;
+}
+
+static uint64_t earliest(const uint64_t *times_ms, unsigned from, unsigned end) {
+    uint64_t first_ms = UINT64_MAX;
+    for (unsigned i = from; i < end; i++) {
+        first_ms = times_ms[i] < first_ms ? times_ms[i] : first_ms;
+    }
+    return first_ms;
+}
+
+void shards_wake_due(struct shards *shards, uint64_t now_ms) {
+    for (unsigned block = 0, n = count_blocks(shards); block < n; block++) {
+        unsigned end = shards->due_block_ms[block] <= now_ms ? end_of_block(shards, block) : 0;
+        for (unsigned i = block * DUE_BLOCK; i < end; i++) {
+            if (shards->due_group_ms[i] <= now_ms) {
+                shard_set_add(&shards->awake, i);
+            }
+        }
+    }
+}
+
+uint64_t shards_tick_groups(struct shards *shards, uint64_t now_ms, uint64_t heard_ms) {
+    static_assert(LIMIT_SHARDS / DUE_BLOCK <= 64, "a bit for each block");
+    uint64_t blocks = 0;
+    SHARD_SET_EACH (i, &shards->awake) {
+        group_heard_until(shards->groups[i], heard_ms);
+        shards->due_group_ms[i] = group_tick(shards->groups[i], now_ms);
+        shard_set_remove(&shards->awake, i);
+        blocks |= UINT64_C(1) << i / DUE_BLOCK;
+    }
+    for (; blocks != 0; blocks &= blocks - 1) {
+        unsigned block = (unsigned)__builtin_ctzll(blocks);
+        shards->due_block_ms[block] =
+            earliest(shards->due_group_ms, block * DUE_BLOCK, end_of_block(shards, block));
+    }
+    return earliest(shards->due_block_ms, 0, count_blocks(shards));
+}
+
+void shards_tick(struct shards *shards, uint64_t now_ms) {
+    SHARD_SET_EACH (i, &shards->active) {
+        shard_set_add(&shards->awake, i); /* so that the group learns the time */
+        if (shards->local->is_started) {
+            shard_tick(&shards->replicas[i], now_ms);
+        }
+    }
+}
+
+void shards_update_budgets(struct shards *shards) {
+    shards->rows_budget.n_machines = shards->replay.shards;
+    shards->filters_budget.n_machines = shards->replay.shards;
+    file_cache_set_limit(shards->file_cache, descriptors_for_file_cache(shards->replay.shards));
+}
+
+void shards_reclaim_memory(struct shards *shards) {
+    if (row_budget_is_contested(&shards->rows_budget)) {
+        workers_tidy(shards->workers);
+    }
+}
+
+void shards_reclaim_log(struct shards *shards, uint64_t unarchived_bytes, bool is_disk_tight) {
+    unsigned group = 0;
+    uint64_t budget = shard_log_budget(&shards->replay, shards->local->config->snapshot_log_bytes);
+    unsigned max_segments = (unsigned)(2 + 2 * budget / shards->local->config->segment_size);
+    uint64_t kept = unarchived_bytes + 2 * shards->replay.missed_bytes;
+    max_segments += (unsigned)(kept / shards->local->config->segment_size);
+    if (log_pinned_by(shards->log, is_disk_tight ? 1 : max_segments, &group)) {
+        shard_want_cut(&shards->replicas[group]);
+    }
+}

@@ -1,0 +1,136 @@
+/* Connects client sessions to the modules that serve their commands. */
+#include <errno.h>
+#include <sys/random.h>
+
+#include "node/cluster/placement/plan.h"
+#include "node/server/server_internal.h"
+#include "os/clock.h"
+
+static uint64_t now_us(void *data) {
+    (void)data;
+    return clock_monotonic_us();
+}
+
+static void submit_op(void *data, struct op *op) {
+    struct server *server = data;
+    if (command_is(buffer_slice(&op->command), COMMAND_EVAL_RO)) {
+        scripts_submit(server->scripts, op);
+    } else if (op->needs_feed) {
+        relay_submit(server->relay, op);
+    } else {
+        router_submit(server->router, op);
+    }
+}
+
+static bool find_leader(void *data, unsigned shard, const char **host, uint16_t *port) {
+    const struct server *server = data;
+    uint64_t leader = locator_leader(server->locator, shard);
+    const struct config_node *node = config_find_node(server->local.config, (uint32_t)leader);
+    if (leader == server->local.id || node == NULL || !peers_is_up(server->peers, leader)) {
+        return false;
+    }
+    *host = node->client.host;
+    *port = node->client.port;
+    return true;
+}
+
+static enum error_code change_cluster(void *data, enum cluster_change change, uint64_t node,
+                                      unsigned shard, struct error *error) {
+    const struct server *server = data;
+    return change == CLUSTER_TRANSFER ? membership_transfer(server->membership, shard, node, error)
+                                      : membership_change(server->membership, change, node, error);
+}
+
+/* getrandom() fills 256 bytes in one go once the system has gathered entropy, and waits for that.
+ */
+static enum error_code draw_random(void *data, void *bytes, size_t size, struct error *error) {
+    (void)data;
+    ASSERT(size <= 256);
+    ssize_t filled;
+    do {
+        filled = getrandom(bytes, size, 0);
+    } while (filled < 0 && errno == EINTR);
+    return filled == (ssize_t)size
+               ? ERROR_NONE
+               : error_set_errno(error, errno, "cannot get random bytes from the system");
+}
+
+static enum error_code backup(void *data, const struct backup_request *request, struct buffer *out,
+                              int version, struct error *error) {
+    return exporter_command(((struct server *)data)->exporter, request, out, version, error);
+}
+
+static enum error_code archive(void *data, const struct archive_request *request,
+                               struct buffer *out, int version, struct error *error) {
+    return archive_command(((struct server *)data)->archive, request, out, version, error);
+}
+
+static enum error_code order_level(void *data, const struct level_request *request,
+                                   struct buffer *out, int version, struct error *error) {
+    return upgrade_command(((struct server *)data)->upgrade, request, out, version, error);
+}
+
+static void write_plan(void *data, struct buffer *out, int version) {
+    const struct server *server = data;
+    plan_write(observer_capture(server->observer), server->archive, out, version);
+}
+
+static void write_history(void *data, const struct history_question *question, struct buffer *out,
+                          int version) {
+    recorder_query(((struct server *)data)->recorder, question, out, version);
+}
+
+static bool replica_is_whole(void *data, unsigned shard) {
+    return relay_is_serving(((struct server *)data)->relay, shard);
+}
+
+static bool feed_is_far(void *data, unsigned shard) {
+    return relay_must_wait(((struct server *)data)->relay, shard);
+}
+
+static enum memory_level memory(void *data, uint64_t *used, uint64_t *max) {
+    return memory_monitor_level(((struct server *)data)->memory_monitor, used, max);
+}
+
+static void on_slow(void *data, const struct session_slow *slow) {
+    client_log_slow(((struct server *)data)->client_log, slow);
+}
+
+static void on_login_refused(void *data, const struct session_login *login) {
+    client_log_login(((struct server *)data)->client_log, login);
+}
+
+static void on_foreign(void *data, const char *peer) {
+    client_log_foreign(((struct server *)data)->client_log, peer);
+}
+
+static void on_bound(void *data, enum bound bound, const char *peer, struct slice project,
+                     const char *text) {
+    client_log_limit(((struct server *)data)->client_log, bound, peer, project, text);
+}
+
+struct session_port server_session_port(struct server *server) {
+    return (struct session_port){.data = server,
+                                 .submit = submit_op,
+                                 .now_ms = server_now,
+                                 .now_us = now_us,
+                                 .wall_ms = server_wall,
+                                 .status = server_status,
+                                 .random = draw_random,
+                                 .find_leader = find_leader,
+                                 .change_cluster = change_cluster,
+                                 .backup = backup,
+                                 .archive = archive,
+                                 .order_level = order_level,
+                                 .write_health = server_write_health,
+                                 .write_history = write_history,
+                                 .write_plan = write_plan,
+                                 .feed = server->feed,
+                                 .replica_is_whole = replica_is_whole,
+                                 .feed_is_far = feed_is_far,
+                                 .memory = memory,
+                                 .on_slow = on_slow,
+                                 .on_login_refused = on_login_refused,
+                                 .on_foreign = on_foreign,
+                                 .on_bound = on_bound};
+}
