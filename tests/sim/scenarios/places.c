@@ -85,7 +85,7 @@ SCENARIO(shards_are_spread_and_every_node_answers_for_all) {
 SCENARIO(replicas_count_once_all_nodes_say_the_same) {
     found_cluster((struct cluster_options){.n_nodes = 4, .n_shards = 2});
     run_for_ms(3000);
-    EXPECT(begins(ask(1, "CLUSTER DRAIN 2"), "ERR every node has every shard"));
+    EXPECT(begins(ask(1, "CLUSTER DRAIN 2"), "ERR cannot drain while every node has every shard"));
     cluster_node(1)->server->local.config->replicas = 3;
     run_for_ms(5000);
     EXPECT(!places_have_map());
@@ -95,7 +95,7 @@ SCENARIO(replicas_count_once_all_nodes_say_the_same) {
     order("DRAIN", cluster_node(2));
     UNTIL(member_marks(shards_group(cluster_node(1)->server->shards, 0), 2).is_drained &&
           places_are_done());
-    UNTIL(begins(ask(1, "CLUSTER DRAIN 3"), "ERR 2 nodes would be left for 3 replicas"));
+    UNTIL(begins(ask(1, "CLUSTER DRAIN 3"), "ERR only 2 nodes would be left for 3 replicas"));
     order("ADD", cluster_node(2));
     places_set_replicas(0);
     UNTIL(places_are_done());
@@ -241,7 +241,7 @@ SCENARIO_SEEDS(a_drain_counts_the_one_just_before_it, 3) {
     EXPECT_ANSWER("OK", teller->id, "CLUSTER DRAIN 2");
     UNTIL(member_marks(shards_group(teller->server->shards, 0), 2).is_drained &&
           !group_is_changing(group_of(teller, 0)));
-    EXPECT(begins(ask(teller->id, "CLUSTER DRAIN 3"), "ERR 2 nodes would be left"));
+    EXPECT(begins(ask(teller->id, "CLUSTER DRAIN 3"), "ERR only 2 nodes would be left"));
 }
 
 static bool is_for_the_taker(unsigned from, unsigned to, const struct peer_message *message) {
