@@ -25,6 +25,7 @@ TOOLS = Package(os.path.join(INSTALLED, "tools"), node_minimum=20)
 MODULES = os.path.join(TOOLS.directory, "node_modules")
 NODE = os.path.join(MODULES, "node22/bin/node")
 BUN = os.path.join(MODULES, "@oven/bun-linux-x64/bin/bun")
+MUSL_BUN = "@oven/bun-linux-x64-musl@1.5.0"
 YARN = f"{NODE} {MODULES}/@yarnpkg/cli-dist/bin/yarn.js"
 DENO = f"{MODULES}/@deno/linux-x64-glibc/deno run --allow-all"
 MANAGERS = {
@@ -35,7 +36,7 @@ MANAGERS = {
     "bun": f"{BUN} add",
 }
 RUNTIMES = ("node", NODE, f"{MODULES}/node24/bin/node", BUN, DENO)
-ALL = "linux-x64,linux-arm64"
+ALL = "linux-x64,linux-arm64,linux-x64-musl"
 ENTRIES = ["napi_register_module_v1", "node_api_module_get_api_version_v1"]
 README = "client/nodejs/README.md"
 PROGRAMS = ("first.mjs", "use.cjs", "use.mjs", "worker.cjs", "local.mjs")
@@ -195,6 +196,37 @@ class NodePackageInstalled(Installed):
             wrap=("unshare", "--mount"),
         )
         self.assertEqual(output, "TLS\n" + "fine\n" * len(RUNTIMES))
+
+    def install_musl_bun(self):
+        """Returns the command that runs Bun for musl. Node.js publishes no such build on npm."""
+        # `npm install` refuses a package for another C library.
+        fetched = PACKAGE.run_tool(
+            "npm", "pack", MUSL_BUN, "--pack-destination", self.folder, timeout_s=300
+        )
+        self.assertEqual(fetched.returncode, 0, fetched.stderr)
+        self.run_there(
+            f"cd {self.folder}",
+            "tar xzf oven-bun-*.tgz",
+            "imports=$(nm -D -u -j --without-symbol-versions package/bin/bun | sed 's/$/;/')",
+            'echo "{ global: $imports local: *; };" >exports',
+            f"musl-gcc -fPIC -shared -o libstdc++.so.6 {INSTALLED}/musl-libstdcxx.c"
+            " -Wl,--gc-sections,--version-script=exports"
+            " -Wl,--whole-archive $(gcc -print-file-name=libstdc++.a) -Wl,--no-whole-archive",
+        )
+        return f"LD_LIBRARY_PATH={self.folder} {self.folder}/package/bin/bun"
+
+    def test_a_runtime_with_musl(self):
+        bun = self.install_musl_bun()
+        self.run_there(f"npm install {pack(ALL)}")
+        output = self.run_alone(*(f"{bun} {name} 127.0.0.1:7101" for name in PROGRAMS))
+        self.assertRegex(output, GREETING)
+        self.assertEqual(output.count("fine\n"), 4, output)
+        cluster = self.make_cluster(1, shards=1)
+        cluster.use_tls(clients="required")
+        cluster.start()
+        connect = f"{bun} tls.mjs localhost:{cluster[1].port}"
+        output = self.run_there(connect, f"SSL_CERT_FILE={cluster.certificate('ca.pem')} {connect}")
+        self.assertEqual(output, "TLS\nfine\n")
 
     def test_where_no_built_addon_runs(self):
         """The message says how to build one, from the sources in the package."""

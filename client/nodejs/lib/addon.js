@@ -45,6 +45,19 @@ function build() {
   }
 }
 
+/** Checks the loader that the runtime's ELF header names, because a system can have both C libraries. */
+function usesMusl() {
+  const header = Buffer.alloc(4096);
+  try {
+    const file = fs.openSync(process.execPath, 'r');
+    fs.readSync(file, header);
+    fs.closeSync(file);
+  } catch {
+    // An unreadable runtime is assumed to use glibc.
+  }
+  return header.includes('/ld-musl-');
+}
+
 /** @returns {string} */
 function find() {
   // IKV_ADDON names another build of it, such as the one with sanitizers.
@@ -55,7 +68,7 @@ function find() {
     throw new Error(`invoke-kv: connect() needs the native addon, which runs only on Linux, not on ${process.platform}. createMemoryKv() works here.`);
   }
   if (!fs.existsSync(BUILT) && fs.existsSync(PREBUILT)) {
-    return path.join(PREBUILT, `${process.platform}-${process.arch}`, 'invoke_kv.node');
+    return path.join(PREBUILT, `${process.platform}-${process.arch}${usesMusl() ? '-musl' : ''}`, 'invoke_kv.node');
   }
   if (!fs.existsSync(BUILT)) {
     build();
@@ -71,7 +84,7 @@ function requireAddon() {
     const reason = error instanceof Error ? error.message.split('\n')[0] : error;
     throw new Error(
       `invoke-kv: ${file} cannot be loaded: ${reason}\n` +
-        'Built files are for Linux on x86-64 and ARM64 with glibc 2.34 or later. Elsewhere, build one:\n' +
+        'Built files are for Linux on x86-64 and ARM64 with glibc 2.34 or later, and x86-64 with musl. Elsewhere, build one:\n' +
         `  ${toolsToInstall()}\n  node ${BUILD}`,
       { cause: error },
     );

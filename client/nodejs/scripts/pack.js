@@ -2,7 +2,8 @@
 // built addon and a server for tests with its libraries and their loader. Needs what
 // `scripts/install-deps --npm` installs.
 //
-// IKV_PLATFORMS=linux-x64 packs for that one alone.
+// IKV_PLATFORMS=linux-x64 packs for that one alone. linux-x64-musl adds only an addon: it shares the licences and the
+// server of linux-x64, which brings its own C library.
 'use strict';
 
 const { execFileSync, spawnSync } = require('node:child_process');
@@ -23,6 +24,9 @@ const PLATFORMS = [
   { name: 'linux-x64', debian: 'amd64', triplet: 'x86_64-linux-gnu' },
   { name: 'linux-arm64', debian: 'arm64', triplet: 'aarch64-linux-gnu' },
 ];
+const MUSL = 'linux-x64-musl';
+const KNOWN = [...PLATFORMS.map(({ name }) => name), MUSL];
+const WANTED = process.env.IKV_PLATFORMS?.split(',') ?? KNOWN;
 
 /**
  * @param {string} reason
@@ -64,12 +68,11 @@ function writeVersion(version) {
 
 /** @returns {Platform[]} */
 function wantedPlatforms() {
-  const wanted = process.env.IKV_PLATFORMS?.split(',') ?? PLATFORMS.map(({ name }) => name);
-  const unknown = wanted.find((name) => !PLATFORMS.some((platform) => platform.name === name));
+  const unknown = WANTED.find((name) => !KNOWN.includes(name));
   if (unknown !== undefined) {
-    fail(`IKV_PLATFORMS has ${unknown}; known are ${PLATFORMS.map(({ name }) => name).join(' and ')}`);
+    fail(`IKV_PLATFORMS has ${unknown}; known are ${KNOWN.join(', ')}`);
   }
-  return PLATFORMS.filter(({ name }) => wanted.includes(name));
+  return PLATFORMS.filter(({ name }) => WANTED.some((wanted) => wanted.startsWith(name)));
 }
 
 /** What the server's build asks pkg-config for. */
@@ -100,6 +103,7 @@ function checkTools(platforms) {
     ...TOOLS.filter((tool) => !works(tool, ['--version'])),
     ...platforms
       .map(({ triplet }) => `${triplet}-gcc`)
+      .concat(WANTED.includes(MUSL) ? ['musl-gcc'] : [])
       .filter((compiler) => !works(compiler, ['-x', 'c', '-', '-o', '/dev/null'], program)),
     ...(findHeaders() === undefined ? ['node_api.h'] : []),
   ];
@@ -255,6 +259,9 @@ function addPlatform(platform, system) {
   const server = path.join(folder, 'server');
   fs.mkdirSync(server, { recursive: true });
   run('node', [path.join(PACKAGE, 'scripts/build.js'), '--output', folder], toolsOf(platform, system));
+  if (WANTED.includes(`${name}-musl`)) {
+    run('node', [path.join(PACKAGE, 'scripts/build-musl.js'), `${folder}-musl`, system]);
+  }
   const program = buildServer(platform, system);
   const libraries = librariesOf(program, system, triplet);
   for (const [asked, file] of libraries) {
