@@ -1,6 +1,7 @@
 // Checks, reads and writes of several keys: all of them happen, or none.
 'use strict';
 
+const { commitWithBigInts } = require('./atomic-bigint.js');
 const check = require('./check.js');
 const { holderOf } = require('./lock.js');
 const { CALL, optionsOf } = require('./options.js');
@@ -16,15 +17,16 @@ const SET = ['expiresAt', 'keepTtl'];
  * @property {(words: string[], options: object | undefined) => Promise<any>} ask
  * @property {(value: unknown, key: string) => string} encode
  * @property {(text: string, key: string) => unknown} decode
+ * @property {boolean} isRich
+ * @property {number} timeout the default of calls
  */
 
-/** @typedef {{ key: string, kind: 'check' | 'read' | 'write' }} Part */
+/** @typedef {{ key: string, kind: 'check' | 'read' | 'write', words: string[] }} Part */
 
 class Atomic {
   #link;
   /** @type {Part[]} */
   #parts = [];
-  #words = ['ATOMIC'];
 
   /** @param {Link} link */
   constructor(link) {
@@ -42,8 +44,7 @@ class Atomic {
     if (this.#parts.length === PARTS_MAX) {
       throw new RangeError(`an atomic step has at most ${PARTS_MAX} parts`);
     }
-    this.#parts.push({ key, kind });
-    this.#words.push(word, key, ...more);
+    this.#parts.push({ key, kind, words: [word, key, ...more] });
     return this;
   }
 
@@ -89,10 +90,10 @@ class Atomic {
   /**
    * Adds to a number, 0 when the key is missing.
    * @param {string} key
-   * @param {number} by
+   * @param {number | bigint} by
    */
   sum(key, by) {
-    return this.#add('write', 'SUM', key, String(check.integer(by, 'the increment')));
+    return this.#add('write', 'SUM', key, String(check.addend(by)));
   }
 
   /** @param {string} key */
@@ -124,7 +125,7 @@ class Atomic {
     const versions = new Map();
     /** @type {Map<string, any>} */
     const entries = new Map();
-    const answer = this.#parts.length === 0 ? [] : await this.#link.ask(this.#words, given);
+    const answer = this.#parts.length === 0 ? [] : await this.#send(given);
     if (!Array.isArray(answer)) {
       return { ok: false, failed: this.#parts[answer - 1].key, versions, entries };
     }
@@ -137,6 +138,15 @@ class Atomic {
       }
     });
     return { ok: true, versions, entries };
+  }
+
+  /** @param {{ timeout?: number, signal?: AbortSignal }} [options] */
+  #send(options) {
+    const { ask, isRich, timeout } = this.#link;
+    const parts = this.#parts.map(({ words }) => words);
+    return isRich
+      ? commitWithBigInts(ask, parts, check.timeout(options?.timeout) || timeout, options?.signal)
+      : ask(['ATOMIC', ...parts.flat()], options);
   }
 
   /**

@@ -41,6 +41,8 @@ class Batch {
     this.pending = 0;
     this.retained = new Map(); // the kv of each delayed request
     this.owners = []; // a WeakRef of each kv, by project number
+    this.firstUses = []; // by project number, for projects that are created on first use
+    this.retries = new Map(); // by request number, for requests to those projects
     // By number of the watch.
     this.watches = new Map();
     this.gate = new WatchGate((number) => {
@@ -145,12 +147,43 @@ class Batch {
     if (this.traced) {
       this.trace(id, op, project, size);
     }
+    if (project >= 0 && this.firstUses[project] !== undefined) {
+      this.keepForRetry(op, id, project, timeout, size, valueSize, number, extra);
+    }
     if (this.gate.blocks(this.projects[project])) {
       this.delay(op, id, project, timeout, size, valueSize, number, extra);
     } else {
       this.enqueue(op, id, project, timeout, size, valueSize, number, extra);
     }
     return id;
+  }
+
+  keepForRetry(op, id, project, timeout, ...rest) {
+    const bytes = Buffer.from(this.arena.subarray(this.mark, this.used));
+    this.retries.set(id, {
+      owner: this.owners[project].deref(), // keeps the project's handle open
+      recover: this.firstUses[project].begin(timeout || this.timeout),
+      send: (left) => {
+        this.bytes(bytes);
+        this.enqueue(op, id, project, left, ...rest);
+      },
+    });
+  }
+
+  // The request keeps its number while it waits, so that it can still be aborted.
+  async retry(id, error) {
+    const { recover, send } = this.retries.get(id);
+    try {
+      const left = await recover(error);
+      if (this.retries.has(id)) {
+        send(left);
+        return;
+      }
+    } catch (final) {
+      this.rejects[id](final);
+    }
+    this.release(id);
+    this.rest();
   }
 
   // Moves the request out of the arena until the gate lets it pass.
@@ -267,6 +300,7 @@ class Batch {
   // The caller of a request waits no longer; its answer will find nobody.
   abandon(id, reason) {
     this.calls.get(id)?.end(reason);
+    this.retries.delete(id);
     this.resolves[id] = forget;
     this.rejects[id] = forget;
     this.decodes[id] = forget;
@@ -278,6 +312,9 @@ class Batch {
     this.decodes[id] = undefined;
     this.free.push(id);
     this.pending--;
+    if (this.retries.size > 0) {
+      this.retries.delete(id);
+    }
     if (this.calls.size > 0) {
       this.calls.delete(id);
     }
@@ -299,6 +336,10 @@ class Batch {
       }
       if (kind === Kind.RESENT) {
         this.calls.get(id)?.resent(meta[at + 2]);
+        continue;
+      }
+      if (kind === Kind.ERROR && this.retries.has(id)) {
+        void this.retry(id, errorOf(meta[at + 2], extras[meta[at + 3]]));
         continue;
       }
       const resolve = this.resolves[id];

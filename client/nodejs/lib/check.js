@@ -153,14 +153,17 @@ function time(value) {
   if (typeof ms !== 'number') {
     throw new TypeError(`expiresAt must be a Date or a number of milliseconds, not ${describe(value)}`);
   }
-  if (!(ms <= TTL_MAX)) {
-    throw new RangeError(`expiresAt must be a valid time up to 2^52 milliseconds, not ${ms}`);
+  if (Number.isNaN(ms)) {
+    throw new RangeError(`expiresAt must be a valid time, not ${ms}`);
   }
-  return Math.max(1, Math.ceil(ms));
+  return Math.min(Math.max(1, Math.ceil(ms)), TTL_MAX);
 }
 
 // Whole milliseconds, 0 for no expiry. Fractions are rounded up: nothing expires early.
-function ttl(value) {
+// Decimal strings come from environment variables and query strings. TTL_MAX is over 100,000 years, so longer times are capped.
+function ttl(given) {
+  const isNumeric = typeof given === 'bigint' || (typeof given === 'string' && /^\d+(\.\d+)?$/.test(given));
+  const value = isNumeric ? Number(given) : given;
   if (value === undefined || value === null || value === 0 || value === Infinity) {
     return 0;
   }
@@ -168,10 +171,10 @@ function ttl(value) {
     const hint = typeof value === 'object' && Object.keys(value).length > 0 ? ': options come after it' : '';
     throw new TypeError(`a ttl must be a number of milliseconds, not ${describe(value)}${hint}`);
   }
-  if (!(value > 0) || value > TTL_MAX) {
-    throw new RangeError(`a ttl must be more than 0 and at most 2^52 milliseconds, not ${value}`);
+  if (!(value > 0)) {
+    throw new RangeError(`a ttl must be more than 0 milliseconds, not ${value}`);
   }
-  return Math.ceil(value);
+  return Math.min(Math.ceil(value), TTL_MAX);
 }
 
 // Of calls that change nothing but how long a key lives.
@@ -207,6 +210,30 @@ function integer(value, name) {
   return value;
 }
 
+function addend(value) {
+  if (typeof value !== 'bigint') {
+    return integer(value, 'the increment');
+  }
+  if (BigInt.asIntN(64, value) !== value) {
+    throw new RangeError(`the increment must fit in a signed 64-bit integer, not ${value}`);
+  }
+  return value;
+}
+
+function flag(value, name) {
+  if (typeof value !== 'boolean') {
+    throw new TypeError(`${name} must be true or false, not ${describe(value)}`);
+  }
+  return value;
+}
+
+function projectName(value) {
+  if (typeof value !== 'string' || value === '' || !value.isWellFormed()) {
+    throw new TypeError(`a project's name must be a well-formed string that is not empty, not ${describe(value)}`);
+  }
+  return value;
+}
+
 function version(value) {
   if (integer(value, 'a version') < 0) {
     throw new RangeError(`a version is at least 0, not ${value}`);
@@ -226,5 +253,6 @@ function signal(value) {
 }
 
 module.exports = {
-  bytes, describe, form, integer, json, key, keys, KEYS_MAX, life, prefix, signal, source, text, time, timeout, ttl, version,
+  addend, bytes, describe, flag, form, integer, json, key, keys, KEYS_MAX, life, prefix, projectName, signal, source, text,
+  time, timeout, ttl, version,
 };

@@ -1,4 +1,4 @@
-import type { Channel } from './host.js';
+import type { Channel, Port } from './host.js';
 import type { Kv, RichKv } from './index.js';
 
 export { KvError } from './index.js';
@@ -16,5 +16,6 @@ export interface GuestKv extends Kv {
 }
 
 /** Resolves to the `kv` that a host serves on the other end of the channel. */
+export function connectGuest(channel: Port, options?: GuestOptions & { values?: 'json' }): Promise<GuestKv>;
 export function connectGuest(channel: Channel, options: GuestOptions & { values: 'rich' }): Promise<RichKv & Pick<GuestKv, 'close'>>;
 export function connectGuest(channel: Channel, options?: GuestOptions): Promise<GuestKv>;

@@ -29,5 +29,7 @@ export interface Session {
   close(): Promise<void>;
 }
 
+/** Serves one project's keys to one untrusted guest over a port or an adapter. */
+export function serveKv(kv: Kv | RichKv, channel: Port, limits?: GuestLimits): Session;
 /** Serves one project's keys to one untrusted guest. */
 export function serveKv(kv: Kv | RichKv, channel: Channel, limits?: GuestLimits): Session;

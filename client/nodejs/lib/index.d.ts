@@ -103,7 +103,7 @@ export interface Atomic {
   get(key: string): this;
   set(key: string, value: unknown, ttl?: Ttl, options?: { expiresAt?: Date | number | null; keepTtl?: boolean }): this;
   /** Increments an integer. A missing key counts as 0. */
-  sum(key: string, by: number): this;
+  sum(key: string, by: number | bigint): this;
   delete(key: string): this;
   expire(key: string, ttl: number): this;
   persist(key: string): this;
@@ -279,7 +279,7 @@ export interface Kv {
   lock(name: string, options?: LockOptions): Promise<Lock>;
 
   /** Increments an integer and resolves to the result, a bigint from 2^53 on. A missing key counts as 0. */
-  incr(key: string, by?: number, options?: CallOptions): Promise<number | bigint>;
+  incr(key: string, by?: number | bigint, options?: CallOptions): Promise<number | bigint>;
   /** Value and version, for cas(); null when the key is missing. */
   getVersioned<T = any>(key: string, options?: CallOptions): Promise<Versioned<T> | null>;
   /** Compare-and-set: stores only if the key has `version` (0 for a missing key), and resolves to whether it did. */
@@ -328,7 +328,38 @@ export interface RichKv extends Omit<Kv, 'set' | 'cas' | 'update'> {
   ): Promise<R>;
 }
 
+export interface TokenInfo {
+  id: string;
+  readOnly: boolean;
+  /** Unix time in milliseconds. */
+  createdAt: number;
+  /** Unix time in milliseconds, or null if the token does not expire. */
+  expiresAt: number | null;
+}
+
+/** Project administration. The `service` credential can call create(), list() and usage(); the rest needs `admin`. */
+export interface Projects {
+  /**
+   * Creates the project unless it exists. An existing project keeps its quota. Resolves to false if the project existed,
+   * which can also happen when a failover made this call repeat its request.
+   */
+  create(name: string, options?: CallOptions & { quotaBytes?: number }): Promise<boolean>;
+  /** Deletes the project with its keys and tokens. Resolves to false if it did not exist. */
+  delete(name: string, options?: CallOptions): Promise<boolean>;
+  /** Yields the project names in no particular order. The timeout applies to each page. */
+  list(options?: CallOptions): AsyncIterableIterator<string>;
+  usage(name: string, options?: CallOptions): Promise<Usage>;
+  setQuota(name: string, bytes: number, options?: CallOptions): Promise<void>;
+  /** Creates a token, which cannot be retrieved later. It expires after `ttl` milliseconds, or never by default. */
+  addToken(name: string, options?: CallOptions & { readOnly?: boolean; ttl?: number }): Promise<{ id: string; token: string }>;
+  listTokens(name: string, options?: CallOptions): Promise<TokenInfo[]>;
+  /** Resolves to false if the token did not exist. */
+  revokeToken(name: string, id: string, options?: CallOptions): Promise<boolean>;
+}
+
 export interface ProjectOptions {
+  /** Creates the project with the default quota whenever a call finds it missing. Cannot be combined with `token`. */
+  create?: boolean;
   token?: string | null;
   /** Default: linearizable. */
   consistency?: 'linearizable' | 'session' | 'eventual';
@@ -373,6 +404,7 @@ export interface StoreEvents {
 }
 
 export interface Store {
+  readonly projects: Projects;
   readonly closed: boolean;
   /** Subscribes to events that occur after connect(), like an EventEmitter. */
   on<Name extends keyof StoreEvents>(name: Name, listener: (...event: StoreEvents[Name]) => void): this;

@@ -8,7 +8,7 @@ type Source =
   | { connection: ConnectOptions; store?: undefined };
 
 export type KeyvInvokeOptions = Source &
-  Pick<ProjectOptions, 'consistency' | 'timeout'> & {
+  Pick<ProjectOptions, 'consistency' | 'timeout' | 'create'> & {
     /** Whether Keyv namespaces map to key prefixes in one project (the default) or to projects. */
     namespaces?: 'prefixes' | 'projects';
     /** The project to use when namespaces are prefixes. Default: 'default'. */
@@ -41,7 +41,7 @@ export class KeyvInvoke extends EventEmitter {
 /** Creates a Keyv for the project `namespace` that shares its keys and values with that project's `kv`. */
 export function createKeyv(
   options: Source &
-    Pick<ProjectOptions, 'consistency' | 'timeout'> & {
+    Pick<ProjectOptions, 'consistency' | 'timeout' | 'create'> & {
       namespace: string;
       token?: string;
       tokens?: KeyvInvokeOptions['tokens'];

@@ -7,6 +7,7 @@
 
 require('./bundle.js');
 const { EventEmitter } = require('node:events');
+const check = require('./check.js');
 const { nearest, refuseUnknown } = require('./options.js');
 const { connect } = require('./store.js');
 
@@ -15,9 +16,9 @@ const EXPIRES = /,?"expires":(\d+|null)\}$/; // the end of what JSON serializers
 const KINDS = ['prefixes', 'projects'];
 const FORMATS = ['keyv', 'kv'];
 const OPTIONS = [
-  'store', 'connection', 'namespaces', 'project', 'token', 'tokens', 'format', 'consistency', 'timeout',
+  'store', 'connection', 'namespaces', 'project', 'token', 'tokens', 'format', 'consistency', 'timeout', 'create',
 ];
-const CREATE_OPTIONS = ['connection', 'namespace', 'token', 'tokens', 'consistency', 'timeout'];
+const CREATE_OPTIONS = ['connection', 'namespace', 'token', 'tokens', 'consistency', 'timeout', 'create'];
 
 // The cluster alone knows what has expired, whatever the clock here. Only where a test has put another Date in
 // the place of the real one, to move time on, its time counts as well.
@@ -80,7 +81,7 @@ class KeyvInvoke extends EventEmitter {
     refuseUnknown('KeyvInvoke', options ?? {}, OPTIONS);
     const {
       store, connection, namespaces = 'prefixes', project = 'default', token, tokens, format = 'keyv',
-      consistency, timeout,
+      consistency, timeout, create,
     } = options ?? {};
     if ((store === undefined) === (connection === undefined)) {
       throw new TypeError('KeyvInvoke needs either a store, from connect(), or options for connect() as connection');
@@ -88,7 +89,7 @@ class KeyvInvoke extends EventEmitter {
     if (!KINDS.includes(namespaces) || !FORMATS.includes(format)) {
       throw new TypeError(`namespaces must be one of ${KINDS.join(', ')}; format one of ${FORMATS.join(', ')}`);
     }
-    this.#options = { store, connection, namespaces, project, token, tokens, format, consistency, timeout };
+    this.#options = { store, connection, namespaces, project, token, tokens, format, consistency, timeout, create };
     // Keyv 5 offers its iterator only for the dialects that it knows.
     this.opts = { dialect: 'redis', url: '', namespaces, project, format };
   }
@@ -305,7 +306,7 @@ class KeyvInvoke extends EventEmitter {
       return 0;
     }
     if (!this.#direct) {
-      return limit;
+      return limit < 0 ? -1 : check.ttl(limit);
     }
     const left = limit - Date.now();
     return left > 0 ? left : -1;
@@ -328,9 +329,9 @@ class KeyvInvoke extends EventEmitter {
   }
 
   async #project(name) {
-    const { token, tokens, consistency, timeout } = this.#options;
+    const { token, tokens, consistency, timeout, create } = this.#options;
     const store = await this.#store();
-    const options = { consistency, timeout, token: tokens === undefined ? token : await tokens(name) };
+    const options = { consistency, timeout, create, token: tokens === undefined ? token : await tokens(name) };
     return store.project(name, options);
   }
 
@@ -381,7 +382,7 @@ class KeyvInvoke extends EventEmitter {
 
 // A Keyv over a project, as the execution service makes one for each: its values are those that the
 // global `kv` of the project's functions sees, and a write that fails is an error.
-function createKeyv({ store, connection, namespace, token, tokens, consistency, timeout, Keyv, ...options }) {
+function createKeyv({ store, connection, namespace, token, tokens, consistency, timeout, create, Keyv, ...options }) {
   // The others are Keyv's, and those of any class that takes its place.
   for (const name of Object.keys(options)) {
     const meant = nearest(name, CREATE_OPTIONS, 2);
@@ -394,7 +395,7 @@ function createKeyv({ store, connection, namespace, token, tokens, consistency, 
   }
   const Class = Keyv ?? require('keyv').Keyv;
   const adapter = new KeyvInvoke({
-    store, connection, token, tokens, consistency, timeout, namespaces: 'projects', format: 'kv',
+    store, connection, token, tokens, consistency, timeout, create, namespaces: 'projects', format: 'kv',
   });
   return new Class({
     throwOnErrors: true,

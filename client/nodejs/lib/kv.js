@@ -411,8 +411,9 @@ class Kv {
 
   // Several keys at once, all or nothing: what it is told, commit() does.
   atomic() {
-    const ask = (words, options) => this.#askNewer(Op.COMMAND, words, options);
-    return new Atomic({ ask, encode: this.#encode, decode: toJson });
+    const ask = (words, options) => (words[0] === 'ATOMIC' ? this : this.#leading()).#askNewer(Op.COMMAND, words, options);
+    const timeout = this.#timeout || this.#batch.timeout;
+    return new Atomic({ ask, encode: this.#encode, decode: toJson, isRich: this.#encode === rich.encode, timeout });
   }
 
   lock(name, options) {
@@ -431,7 +432,10 @@ class Kv {
       if (Array.isArray(options)) {
         by = 1; // keys.map(kv.incr): its second argument is a place in that array
       }
-      check.integer(by, 'the increment');
+      if (typeof check.addend(by) === 'bigint') {
+        this.#command(['INCRBY', key, String(by)], options, resolve, reject, toSame);
+        return;
+      }
       this.#request(Op.INCREMENT, key, '', by, 0, options, resolve, reject, toSame);
     });
     return this.#encode === rich.encode ? sum.catch((error) => this.#incrBigInt(key, by, options, error)) : sum;
@@ -640,4 +644,4 @@ function commandWords(words) {
   });
 }
 
-module.exports = { addAbortable, commandWords, Kv };
+module.exports = { addAbortable, commandWords, Kv, toUsage };

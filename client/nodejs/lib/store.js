@@ -6,9 +6,11 @@ const { EventEmitter } = require('node:events');
 const { Batch } = require('./batch.js');
 const check = require('./check.js');
 const { errorOf } = require('./errors.js');
+const { FirstUse } = require('./first-use.js');
 const { addAbortable, commandWords, Kv } = require('./kv.js');
 const { addon, Op, Option, StoreEvent } = require('./native.js');
 const { CALL, optionsOf, refuseUnknown } = require('./options.js');
+const { Projects } = require('./projects.js');
 const { isDebugged } = require('./trace.js');
 
 const DEFAULT_TIMEOUT = 5000; // the library's
@@ -18,7 +20,7 @@ const NUMBERS = [
   'maxBytes', 'maxReply',
 ];
 const KNOWN = ['nodes', 'user', 'secret', 'tls', 'exactlyOnce', ...NUMBERS];
-const PROJECT = ['token', 'consistency', 'maxStale', 'timeout', 'values'];
+const PROJECT = ['token', 'consistency', 'maxStale', 'timeout', 'values', 'create'];
 const COMMAND = [...CALL, 'node'];
 const TLS_FILES = ['ca', 'cert', 'key', 'servername'];
 
@@ -69,6 +71,8 @@ const EVENTS = new Map([
   [StoreEvent.LEADER, ['leader', (shard, node) => ({ shard, node: node || null })]],
 ]);
 
+const firstUseOf = (projects, name, mayLag) => new FirstUse((timeout) => projects.create(name, { timeout }), mayLag);
+
 class Store extends EventEmitter {
   #batch = new Batch();
   #closing = null;
@@ -91,6 +95,7 @@ class Store extends EventEmitter {
     };
     this.#batch.timeout = options.timeout ?? DEFAULT_TIMEOUT;
     this.#batch.open(seedsOf(options.nodes, options.tls), settingsOf(options));
+    this.projects = new Projects(this, this.#batch.timeout);
   }
 
   get closed() {
@@ -99,9 +104,10 @@ class Store extends EventEmitter {
 
   project(name, options) {
     refuseUnknown('project()', options ?? {}, PROJECT);
-    const { token = '', consistency = 'linearizable', maxStale = 0, timeout, values } = options ?? {};
-    if (typeof name !== 'string' || name === '' || !name.isWellFormed()) {
-      throw new TypeError(`a project's name must be a well-formed string that is not empty, not ${check.describe(name)}`);
+    const { token = '', consistency = 'linearizable', maxStale = 0, timeout, values, create = false } = options ?? {};
+    check.projectName(name);
+    if (check.flag(create, 'create') && token) {
+      throw new TypeError("create uses the store's credential and cannot be combined with a token");
     }
     text(token ?? '', 'token');
     if (!Object.hasOwn(LEVELS, consistency)) {
@@ -112,7 +118,7 @@ class Store extends EventEmitter {
       throw new RangeError(`maxStale must be from 0 to 4294967295 milliseconds, not ${maxStale}`);
     }
     const form = check.form(values);
-    const identity = JSON.stringify([name, token, consistency, maxStale, timeoutMs, form]);
+    const identity = JSON.stringify([name, token, consistency, maxStale, timeoutMs, form, create]);
     const known = this.#projects.get(identity)?.deref();
     if (known !== undefined) {
       return known;
@@ -126,6 +132,7 @@ class Store extends EventEmitter {
     }
     this.#batch.projects[number] = name;
     const isLeading = consistency === 'linearizable';
+    this.#batch.firstUses[number] = create ? firstUseOf(this.projects, name, !isLeading) : undefined;
     const leading = isLeading ? undefined : () => this.project(name, { ...options, consistency: 'linearizable', maxStale: 0 });
     const kv = new Kv(this.#batch, number, name, timeoutMs, { values: form, leading });
     this.#batch.owners[number] = new WeakRef(kv);

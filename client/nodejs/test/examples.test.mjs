@@ -2,6 +2,7 @@
 // unit/docs.test.mjs checks their results, and test_nodejs_installed.py runs the programs of the README.
 import assert from 'node:assert/strict';
 import { spawn } from 'node:child_process';
+import { EventEmitter } from 'node:events';
 import fs from 'node:fs';
 import { createRequire } from 'node:module';
 import path from 'node:path';
@@ -22,6 +23,7 @@ function examplesOf(page) {
 
 const examples = examplesOf('../../../docs/nodejs.md');
 const sandboxExamples = examplesOf('../../../docs/sandboxes.md');
+const platformExamples = examplesOf('../../../docs/platforms.md');
 
 // The names that examples use without defining them.
 const CONTEXT = `
@@ -33,13 +35,14 @@ const CONTEXT = `
     const store: import('invoke-kv').Store;
     const Keyv: typeof import('keyv').Keyv;
     const KeyvInvoke: typeof import('invoke-kv/keyv').KeyvInvoke, createKeyv: typeof import('invoke-kv/keyv').createKeyv;
+    const sandbox: import('node:events').EventEmitter, ipc: typeof sandbox;
     const token: string, projectId: string, item: string, tokens: (project: string) => string;
     const log: (...values: unknown[]) => void, show: typeof log, use: typeof log, refresh: typeof log, refreshAll: typeof log;
   }`;
 
 test('the examples compile as strict TypeScript', () => {
   assert.ok(examples.length > 10);
-  const sources = new Map([CONTEXT, ...examples, ...sandboxExamples, ...examplesOf('../README.md')].map((code, i) => [
+  const sources = new Map([CONTEXT, ...examples, ...sandboxExamples, ...platformExamples, ...examplesOf('../README.md')].map((code, i) => [
     path.join(import.meta.dirname, `example-${i}.mts`),
     code.replace(/const (.*) = require\((.*)\);/g, 'import $1 from $2;').replace('module.exports', 'handler'),
   ]));
@@ -72,6 +75,24 @@ test('the examples run on an empty project', async () => {
     const res = { status: () => res, json() {}, end() {} };
     await scope.module.exports?.({ method: 'GET', query: {}, ip: '::1' }, res);
   }
+});
+
+test('the steps of the platform guide run in order', async () => {
+  const store = await open({ timeout: 60000 });
+  const [sandbox, ipc] = [new EventEmitter(), new EventEmitter()];
+  sandbox.on('kv_to_guest', (message) => setImmediate(() => ipc.emit('kv_to_guest', message)));
+  ipc.on('kv_to_host', (message) => setImmediate(() => sandbox.emit('kv_to_host', message)));
+  const worker = /** @type {any} */ ({});
+  const scope = {
+    store, sandbox, ipc, projectId: projectName(), globalThis: worker,
+    require: (name) => (name === 'invoke-kv' ? { connect: () => store } : require(name)),
+  };
+  for (const code of platformExamples) {
+    await new AsyncFunction(...Object.keys(scope), `{\n${code}}`)(...Object.values(scope));
+  }
+  assert.equal(await worker.kv.incr('visits'), 1);
+  sandbox.emit('ready');
+  await assert.rejects(worker.kv.get('visits'), { code: 'CLOSED' });
 });
 
 test('the host example serves the guest example', async () => {

@@ -62,6 +62,26 @@ export function atomic({ fresh, later }) {
     assert.deepEqual(await kv.getMany(['from', 'to']), [80, 20]);
   });
 
+  test('sum and incr take a BigInt', async () => {
+    const kv = await fresh();
+    await kv.atomic().sum('n', 2n ** 60n + 1n).commit();
+    assert.equal(await kv.incr('n', 2n), 2n ** 60n + 3n);
+    assert.throws(() => kv.atomic().sum('n', 2n ** 63n), RangeError);
+    await assert.rejects(kv.incr('n', 2n ** 63n), RangeError);
+  });
+
+  test('sum adds to a stored BigInt', async () => {
+    const kv = await fresh({ values: 'rich' });
+    await kv.setMany([['big', 2n ** 70n, 3600000], ['text', 'x']]);
+    await Promise.all(Array.from({ length: 5 }, () => kv.atomic().sum('big', 3n).sum('plain', 1).sum('big', -1).commit()));
+    assert.equal((await kv.atomic().sum('big', 1).check('text', 0).commit()).failed, 'text');
+    await assert.rejects(kv.atomic().sum('big', 1).sum('text', 1).commit(), { code: 'REFUSED' });
+    assert.deepEqual(await kv.getMany(['big', 'plain']), [2n ** 70n + 10n, 5]);
+    assert.notEqual(await kv.ttl('big'), Infinity);
+    const { entries } = await kv.atomic().set('new', 1n).sum('new', 1).get('new').delete('big').sum('big', 7).commit();
+    assert.deepEqual([entries.get('new').value, await kv.get('big')], [2n, 7]);
+  });
+
   test('what a step refuses', async () => {
     const kv = await fresh();
     const step = kv.atomic();

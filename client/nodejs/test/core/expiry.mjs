@@ -44,7 +44,7 @@ export function expiry({ fresh, later, isSimulated = false }) {
       await assert.rejects(kv.expire('key', ttl), { name: 'RangeError', message });
     }
     await assert.rejects(kv.expire('key', -1), RangeError);
-    await assert.rejects(kv.expire('key', '5'), TypeError);
+    await assert.rejects(kv.expire('key', '5s'), TypeError);
   });
 
   test('a key expires, for every method', async () => {
@@ -73,14 +73,29 @@ export function expiry({ fresh, later, isSimulated = false }) {
     assert.ok(left > 2 ** 52 - 1e6 && left <= 2 ** 52, `${left}`);
   });
 
+  test('a TTL can be a decimal string, a BigInt or longer than the maximum', async () => {
+    const kv = await fresh();
+    for (const [ttl, ms] of /** @type {[any, number][]} */ ([['3600000', 3600000], [3600000n, 3600000], [Number.MAX_SAFE_INTEGER, 2 ** 52], [1e300, 2 ** 52]])) {
+      await kv.setMany([['many', 1, ttl], ['expire', 1]]);
+      await Promise.all([kv.set('set', 1, ttl), kv.expire('expire', ttl), kv.atomic().set('atomic', 1, ttl).commit()]);
+      for (const left of await Promise.all(['many', 'expire', 'set', 'atomic'].map(kv.ttl))) {
+        assert.ok(left > ms - 1e6 && left <= ms, `${ttl}: ${left}`);
+      }
+    }
+    await kv.set('set', 1, '0');
+    assert.equal(await kv.ttl('set'), Infinity);
+    await kv.set('set', 1, null, { expiresAt: Number.MAX_SAFE_INTEGER });
+    assert.equal(await kv.command(['PEXPIRETIME', 'set']), 2 ** 52);
+  });
+
   test('times that are none', async () => {
     const kv = await fresh();
     for (const [ttl, name, what] of [
       [-1, 'RangeError', '-1'], [NaN, 'RangeError', 'NaN'], [-Infinity, 'RangeError', '-Infinity'],
-      [1e300, 'RangeError', '1e+300'], ['1000', 'TypeError', 'a value of type string'], [[], 'TypeError', 'an array'],
-      [true, 'TypeError', 'true'], [5n, 'TypeError', 'a value of type bigint'], [{}, 'TypeError', 'a value of type object'],
+      ...['', ' ', '10s', '0x10', '-1'].map((text) => [text, 'TypeError', 'a value of type string']), [[], 'TypeError', 'an array'],
+      [true, 'TypeError', 'true'], [-5n, 'RangeError', '-5'], [{}, 'TypeError', 'a value of type object'],
     ]) {
-      const start = name === 'TypeError' ? 'a ttl must be a number of milliseconds' : 'a ttl must be more than 0 and at most 2^52 milliseconds';
+      const start = name === 'TypeError' ? 'a ttl must be a number of milliseconds' : 'a ttl must be more than 0 milliseconds';
       const expected = { name, message: `${start}, not ${what}` };
       await assert.rejects(kv.set('key', 1, ttl), expected);
       await assert.rejects(kv.set('key', 1, ttl, { ifMissing: true }), expected);

@@ -107,7 +107,7 @@ export function keys({ fresh }) {
       [kv.setMany([['x', 1], ['', 2]]), TypeError],
       [kv.setMany(null), TypeError],
       [kv.setMany(['ab']), TypeError],
-      [kv.setMany([['x', 1, '5']]), TypeError],
+      [kv.setMany([['x', 1, '5s']]), TypeError],
       [kv.getMany('ab'), TypeError],
       [kv.getMany(Array(32001).fill('k')), RangeError],
       [kv.deleteMany(Array(32001).fill('k')), RangeError],

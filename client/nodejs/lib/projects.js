@@ -1,0 +1,164 @@
+// Administration of projects, quotas and tokens. The server decides what the store's credential may do.
+'use strict';
+
+const check = require('./check.js');
+const { KvError } = require('./errors.js');
+const { toUsage } = require('./kv.js');
+const { CALL, optionsOf } = require('./options.js');
+
+const PAGE = 1000;
+const RETRY_PAUSE_MS = 50;
+
+// Captured before tests can install fake timers.
+const now = performance.now.bind(performance);
+const { setTimeout } = globalThis;
+
+/** @typedef {import('./index.js').CallOptions} CallOptions */
+
+/** @param {number} bytes */
+function checkQuota(bytes) {
+  if (check.integer(bytes, 'a quota') < 0 || bytes > 2 ** 50) {
+    throw new RangeError(`a quota must be from 0 to 2^50 bytes, not ${bytes}`);
+  }
+  return bytes;
+}
+
+/** @param {any[]} pairs names and values in turn */
+function toTokenInfo(pairs) {
+  const field = (/** @type {string} */ name) => pairs[pairs.indexOf(name) + 1];
+  return {
+    id: field('id'),
+    readOnly: field('access') === 'READONLY',
+    createdAt: field('created_ms'),
+    expiresAt: Number(field('expires_ms')) || null,
+  };
+}
+
+class Projects {
+  #store;
+  #timeout;
+
+  /**
+   * @param {Pick<import('./index.js').Store, 'command'>} store
+   * @param {number} timeout the store's default
+   */
+  constructor(store, timeout) {
+    this.#store = store;
+    this.#timeout = timeout;
+  }
+
+  /**
+   * @param {(string | number)[]} words
+   * @param {CallOptions} [options]
+   */
+  #run(words, options) {
+    return this.#store.command(['PROJECT', ...words], optionsOf(options, CALL) ?? undefined);
+  }
+
+  /**
+   * @param {string} name
+   * @param {CallOptions & { quotaBytes?: number }} [options]
+   */
+  async create(name, options) {
+    const { quotaBytes, timeout, signal } = optionsOf(options, ['quotaBytes', ...CALL]) ?? {};
+    const words = ['CREATE', check.projectName(name), ...(quotaBytes === undefined ? [] : ['QUOTA', checkQuota(quotaBytes)])];
+    const deadline = now() + (check.timeout(timeout) || this.#timeout);
+    let uncertain;
+    // The client library does not repeat administrative writes after a failover, but this one is safe to repeat.
+    do {
+      try {
+        await this.#run(words, { timeout: Math.max(1, Math.floor(deadline - now())), signal });
+        return true;
+      } catch (error) {
+        if (!(error instanceof KvError)) {
+          throw error;
+        }
+        if (error.reason === 'project_exists') {
+          return false;
+        }
+        if (error.outcome !== 'unknown') {
+          throw uncertain ?? error;
+        }
+        uncertain = error;
+      }
+      await new Promise((resolve) => setTimeout(resolve, RETRY_PAUSE_MS));
+    } while (now() < deadline);
+    throw uncertain;
+  }
+
+  /**
+   * @param {string} name
+   * @param {CallOptions} [options]
+   */
+  async delete(name, options) {
+    return (await this.#run(['DELETE', check.projectName(name)], options)) === 1;
+  }
+
+  /** @param {CallOptions} [options] */
+  async *list(options) {
+    let cursor = '0';
+    do {
+      const [next, names] = await this.#run(['LIST', 'CURSOR', cursor, 'COUNT', PAGE], options);
+      for (const name of names) {
+        check.signal(options?.signal);
+        yield name;
+      }
+      cursor = next;
+    } while (cursor !== '0');
+  }
+
+  /**
+   * @param {string} name
+   * @param {CallOptions} [options]
+   */
+  async usage(name, options) {
+    return toUsage(await this.#run(['INFO', check.projectName(name)], options));
+  }
+
+  /**
+   * @param {string} name
+   * @param {number} bytes
+   * @param {CallOptions} [options]
+   */
+  async setQuota(name, bytes, options) {
+    await this.#run(['SET-QUOTA', check.projectName(name), checkQuota(bytes)], options);
+  }
+
+  /**
+   * @param {string} name
+   * @param {CallOptions & { readOnly?: boolean, ttl?: number }} [options]
+   */
+  async addToken(name, options) {
+    const { readOnly = false, ttl = Infinity, ...call } = optionsOf(options, ['readOnly', 'ttl', ...CALL]) ?? {};
+    const access = check.flag(readOnly, 'readOnly') ? 'READONLY' : 'READWRITE';
+    const ttlMs = check.ttl(ttl);
+    // A computed lifetime of 0 must not produce a permanent token.
+    if (ttlMs === 0 && ttl !== Infinity) {
+      throw new RangeError(`a token's ttl must be more than 0 milliseconds, not ${ttl}`);
+    }
+    const token = await this.#run(['TOKEN', 'ADD', check.projectName(name), access, ...(ttlMs > 0 ? ['EXPIRES', ttlMs] : [])], call);
+    return { id: token.split('_')[1], token };
+  }
+
+  /**
+   * @param {string} name
+   * @param {CallOptions} [options]
+   */
+  async listTokens(name, options) {
+    return (await this.#run(['TOKEN', 'LIST', check.projectName(name)], options)).map(toTokenInfo);
+  }
+
+  /**
+   * @param {string} name
+   * @param {string} id
+   * @param {CallOptions} [options]
+   */
+  async revokeToken(name, id, options) {
+    if (typeof id !== 'string' || !/^[0-9a-f]{16}$/.test(id)) {
+      throw new TypeError('a token ID is a string of 16 hexadecimal digits, as addToken() and listTokens() return it');
+    }
+    return (await this.#run(['TOKEN', 'REVOKE', check.projectName(name), id], options)) === 1;
+  }
+}
+
+module.exports = { Projects };

@@ -1,0 +1,126 @@
+// Project administration and creation on first use, in a cluster that requires authentication.
+import assert from 'node:assert/strict';
+import { Readable } from 'node:stream';
+import { test } from 'node:test';
+import { MessageChannel } from 'node:worker_threads';
+import { connectGuest } from 'invoke-kv/guest';
+import { serveKv } from 'invoke-kv/host';
+import { createKeyv } from 'invoke-kv/keyv';
+import { kill, leader, open, projectName } from './lib/store.mjs';
+
+const ADMIN = { user: 'admin', secret: process.env.IKV_ADMIN, timeout: 60000 };
+const MISSING = { code: 'AUTH', reason: 'no_project', outcome: 'not-done' };
+const admin = await open(ADMIN);
+const anonymous = await open({ timeout: 60000 });
+const { projects } = admin;
+
+test('a project is created once, limited, listed and deleted', async () => {
+  const name = projectName();
+  const kv = admin.project(name);
+  await assert.rejects(kv.set('a', 1), MISSING);
+  assert.deepEqual([await projects.create(name, { quotaBytes: 0 }), await projects.create(name, { quotaBytes: 99 })], [true, false]);
+  await assert.rejects(kv.set('a', 1), { code: 'QUOTA' });
+  await projects.setQuota(name, 100);
+  await kv.set('a', 1);
+  const { keys, usedBytes, quotaBytes } = await projects.usage(name);
+  assert.deepEqual([keys, usedBytes, quotaBytes], [1, 2, 100]);
+  const others = Array.from({ length: 1000 }, projectName);
+  await Promise.all(others.map((other) => projects.create(other)));
+  assert.deepEqual(new Set(await Readable.from(projects.list()).toArray()), new Set([name, ...others]));
+  assert.deepEqual([await projects.delete(name), await projects.delete(name)], [true, false]);
+  const calls = [projects.usage(name), projects.setQuota(name, 1), projects.addToken(name), projects.listTokens(name)];
+  await Promise.all(calls.map((call) => assert.rejects(call, MISSING)));
+});
+
+test('tokens are added, listed and revoked', async () => {
+  const name = projectName();
+  await projects.create(name);
+  const writer = await projects.addToken(name);
+  const reader = await projects.addToken(name, { readOnly: true, ttl: 3600000 });
+  const kv = anonymous.project(name, { token: writer.token });
+  await kv.set('a', 1);
+  await assert.rejects(anonymous.project(name, { token: reader.token }).set('a', 2), { code: 'PERMISSION' });
+  await assert.rejects(anonymous.projects.delete(name), { code: /^(AUTH|PERMISSION)$/ });
+  const listed = (await projects.listTokens(name)).map(({ id, readOnly, createdAt, expiresAt }) => [id, readOnly, expiresAt && expiresAt - createdAt]);
+  assert.deepEqual(new Set(listed), new Set([[writer.id, false, null], [reader.id, true, 3600000]]));
+  assert.deepEqual([await projects.revokeToken(name, writer.id), await projects.revokeToken(name, writer.id)], [true, false]);
+  await assert.rejects(kv.get('a'), { code: 'AUTH' });
+});
+
+test('a client without a credential cannot tell which projects exist', async () => {
+  const [present, absent] = [projectName(), projectName()];
+  await projects.create(present);
+  const store = await open({ timeout: 60000 });
+  const errorsFor = (name) => Promise.all([
+    store.project(name, { token: 'wrong' }).get('a'), store.project(name, { create: true }).get('a'),
+    store.projects.usage(name), store.projects.create(name),
+  ].map((call) => call.catch(({ code, reason, message }) => [code, reason, message.replaceAll(name, '')])));
+  const errors = await errorsFor(present);
+  assert.deepEqual(await errorsFor(absent), errors);
+  assert.deepEqual(errors.map(([, reason]) => reason), ['wrong_credential', ...Array(3).fill('not_authenticated')]);
+  await assert.rejects(projects.usage(absent), MISSING);
+  await assert.rejects(open({ ...ADMIN, secret: 'wrong' }), { code: 'AUTH', reason: 'wrong_credential' });
+});
+
+test('invalid arguments are refused', async () => {
+  const untyped = /** @type {any} */ (projects);
+  await assert.rejects(untyped.delete(), TypeError);
+  await assert.rejects(untyped.create('a', { quota: 1 }), TypeError);
+  await assert.rejects(untyped.addToken('a', { readOnly: 'no' }), TypeError);
+  await assert.rejects(projects.addToken('a', { ttl: 0 }), RangeError);
+  await assert.rejects(projects.setQuota('a', -1), RangeError);
+  await assert.rejects(projects.revokeToken('a', 'ikv_secret'), TypeError);
+  await assert.rejects(projects.create('a', { signal: AbortSignal.abort() }), { name: 'AbortError' });
+  assert.throws(() => admin.project('a', { create: true, token: 't' }), TypeError);
+});
+
+test('any kind of call creates the project on first use, also after a deletion', async (context) => {
+  const kv = admin.project(projectName(), { create: true });
+  const { port1, port2 } = new MessageChannel();
+  context.after(() => port1.close());
+  serveKv(kv, port1);
+  const guest = await connectGuest(port2);
+  const watch = kv.watch();
+  await kv.set('first', 1);
+  assert.equal((await Readable.from(watch).find(({ type }) => type === 'change')).key, 'first');
+  for (const call of [
+    async () => assert.equal(await kv.get('first'), null),
+    async () => assert.equal(await guest.incr('n'), 1),
+    () => kv.setMany([['a', 1, 3600000]]),
+    () => kv.list().next(),
+    () => createKeyv({ store: admin, namespace: kv.name, create: true }).set('a', 1, '3600000'),
+  ]) {
+    assert.equal(await projects.delete(kv.name), true);
+    await call();
+  }
+  assert.ok(Number.isFinite(await kv.ttl('a')));
+  assert.equal(await admin.project(projectName(), { create: true, consistency: 'eventual' }).get('a'), null);
+});
+
+test('a call that ends while its project is being created is not sent again', async () => {
+  const store = await open(ADMIN);
+  const abort = new AbortController();
+  const create = store.projects.create.bind(store.projects);
+  const kv = store.project(projectName(), { create: true });
+  store.projects.create = (...call) => create(...call).finally(() => abort.abort());
+  await assert.rejects(kv.set('a', 1, null, { signal: abort.signal }), { name: 'AbortError' });
+  await kv.set('b', 1);
+  assert.equal(await kv.incr('a'), 1);
+  store.projects.create = (...call) => create(...call).finally(() => store.close());
+  await assert.rejects(store.project(projectName(), { create: true }).set('a', 1), { code: 'CLOSED', outcome: 'not-done' });
+});
+
+test('concurrent first calls take effect once while the leader is killed', async () => {
+  const stores = [await open(ADMIN), await open(ADMIN)];
+  const names = Array.from({ length: 20 }, projectName);
+  const victim = await leader();
+  const create = stores[0].projects.create.bind(stores[0].projects);
+  let killed;
+  stores[0].projects.create = (...call) => {
+    killed ??= new Promise((resolve) => setImmediate(resolve)).then(() => kill(victim));
+    return create(...call);
+  };
+  await Promise.all(names.flatMap((name) => [...stores, ...stores].map((store) => store.project(name, { create: true }).incr('n'))));
+  await killed;
+  assert.deepEqual(await Promise.all(names.map((name) => admin.project(name).get('n'))), names.map(() => 4));
+});
