@@ -89,6 +89,10 @@ enum error_code entries_next(struct entries *entries, struct entry *entry, bool 
 /* Bytes of the source that are passed. */
 uint64_t entries_passed(const struct entries *entries);
 
+/* The Node.js package keeps unfinished uploads and the tickets of lock waiters in temporary keys
+ * (client/nodejs/lib/internal-keys.js). They are not a project's data, so exports skip them. */
+bool entries_is_internal_key(struct slice key);
+
 /* ENTRIES_TABLE is CSV with a first row of names. */
 void entries_write_header(struct buffer *out, enum entries_form form);
 /* ERROR_INVALID: the form cannot hold it. */

@@ -29,6 +29,11 @@ static void write_mark(struct buffer *out, const char *name, uint64_t number) {
     json_append_text(out, "}\n");
 }
 
+bool entries_is_internal_key(struct slice key) {
+    static const char prefix[] = "\0stream:";
+    return key.size >= sizeof prefix - 1 && memcmp(key.data, prefix, sizeof prefix - 1) == 0;
+}
+
 void entries_write_header(struct buffer *out, enum entries_form form) {
     if (form == ENTRIES_LINES) {
         write_mark(out, ENTRIES_HEADER, 1);

@@ -184,15 +184,8 @@ static int export_batch(struct exporting *exporting) {
     return code;
 }
 
-/* The Node.js package keeps unfinished uploads and the tickets of lock waiters in temporary keys
- * with this prefix (client/nodejs/lib/internal-keys.js). They are not part of a project's data. */
-static bool is_internal_key(struct slice key) {
-    static const char prefix[] = "\0stream:";
-    return key.size >= sizeof prefix - 1 && memcmp(key.data, prefix, sizeof prefix - 1) == 0;
-}
-
 static int note_key(void *data, struct slice key) {
-    if (is_internal_key(key)) {
+    if (entries_is_internal_key(key)) {
         return EXIT_OK;
     }
     struct exporting *exporting = data;

@@ -6,6 +6,7 @@
 
 #include "base/mem.h"
 #include "client/cli/import_redis.h"
+#include "formats/quota_forecast.h"
 #include "os/clock.h"
 
 enum {
@@ -46,7 +47,7 @@ struct merge {
     struct queued *queue;
     size_t n_queued;
     struct buffer bytes;
-    struct key_set seen; /* in a dry run: target ID and key of the accepted rows */
+    struct quota_forecast forecast;
 };
 
 static size_t size_of(const struct queued *row) {
@@ -127,31 +128,18 @@ static int write_batch(struct merge *merge, ikv_project *project, const struct q
 
 /* --- dry run ---------------------------------------------------------------------------------- */
 
-/* A key that the file repeats is charged once, as long as the set of keys fits its memory limit. */
-static bool is_repeated(struct merge *merge, const struct queued *row) {
-    if (key_set_memory(&merge->seen) > SEEN_KEYS_BYTES) {
-        key_set_free(&merge->seen);
-    }
-    struct buffer name = {0};
-    buffer_put_u64(&name, row->target->id);
-    buffer_append(&name, merge->bytes.data + row->offset, row->key_size);
-    bool is_new = key_set_add(&merge->seen, buffer_slice(&name));
-    buffer_free(&name);
-    return !is_new;
-}
-
 /* `old_size` is the size of the key and value that the row would overwrite. */
 static int check_quota(struct merge *merge, const struct queued *row, uint64_t old_size) {
     struct import_usage *usage = &row->target->usage;
-    if (usage->quota_bytes != UINT64_MAX && !is_repeated(merge, row)) {
-        uint64_t used =
-            (usage->used_bytes > old_size ? usage->used_bytes - old_size : 0) + size_of(row);
-        if (used > usage->quota_bytes && used > usage->used_bytes) {
-            return import_file_refuse(merge->file, EXIT_REFUSED, row->line,
-                                      "project %s would exceed its quota of %" PRIu64 " bytes",
-                                      row->target->name, usage->quota_bytes);
-        }
-        usage->used_bytes = used;
+    const struct forecast_row sizes = {
+        .project = row->target->id,
+        .key = slice_make(merge->bytes.data + row->offset, row->key_size),
+        .size = size_of(row),
+        .old_size = old_size};
+    if (!quota_forecast_admit(&merge->forecast, &sizes, usage->quota_bytes, &usage->used_bytes)) {
+        return import_file_refuse(merge->file, EXIT_REFUSED, row->line,
+                                  "project %s would exceed its quota of %" PRIu64 " bytes",
+                                  row->target->name, usage->quota_bytes);
     }
     count_accepted(merge, row);
     return EXIT_OK;
@@ -302,7 +290,8 @@ static int enqueue(struct merge *merge, const struct entry *entry) {
 
 int import_merge(struct import_file *file, struct progress *progress, struct progress_state *state,
                  struct import_projects *projects) {
-    struct merge merge = {.file = file,
+    struct merge merge = {.forecast = {.memory_max = SEEN_KEYS_BYTES},
+                          .file = file,
                           .progress = progress,
                           .state = state,
                           .projects = projects,
@@ -331,7 +320,7 @@ int import_merge(struct import_file *file, struct progress *progress, struct pro
         mem_free(merge.targets[i]);
     }
     mem_free(merge.targets);
-    key_set_free(&merge.seen);
+    key_set_free(&merge.forecast.seen);
     buffer_free(&merge.bytes);
     mem_free(merge.queue);
     return code;

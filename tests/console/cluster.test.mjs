@@ -259,6 +259,18 @@ test("an export is imported again, and a broken file is refused", async () => {
     await sees(page, "k:");
     assert.equal((await ask("GET", "key", { project: "to", key: "k:2" })).value, MARKUP);
 
+    // A file that exceeds the quota when merged can still replace the project's keys.
+    await ask("POST", "projects", {}, { name: "full", quota_bytes: 1000 });
+    await set("full", "old", "x".repeat(995));
+    await page.goto(url(1, "#/projects/full"));
+    await button(page, "Import").click();
+    await page.getByLabel("File", { exact: true }).setInputFiles(path);
+    await sees(page, "rows that would be refused: 2");
+    await page.getByRole("dialog").getByRole("radio").last().check();
+    await button(page, "Delete all keys, then import").click();
+    await sees(page, "2 keys imported");
+    await button(page, "Done").click();
+
     writeFileSync(path, '{"invoke_kv_lines":1}\n{"key":');
     await button(page, "Import").click();
     await page.getByLabel("File", { exact: true }).setInputFiles(path);

@@ -24,6 +24,11 @@ def keyv(value, **members):
     return json.dumps({"value": value, **members}, separators=(",", ":"))
 
 
+def http_import(node, body, query):
+    status, _, answer = test_api.Api(node).raw("POST", f"/api/v1/import?project=web&{query}", body)
+    return status, json.loads(answer)
+
+
 def refused_lines(result):
     return sorted(int(line) for line in re.findall(r": line (\d+): ", result.err))
 
@@ -101,7 +106,7 @@ class ImportChecksTest(CliTest):
     @quick
     @asan
     def test_dry_run_continues_in_every_format(self):
-        self.start_node()
+        node = self.start_node()
         good = '{"key":"a","value":"1"}'
         bad_quotes = 'key,value\na,1"\nb,2\nc,"3"x\n'
         for text in (
@@ -114,8 +119,45 @@ class ImportChecksTest(CliTest):
         ):
             result = self.run_cli("import", "--dry-run", stdin=text.encode(), expect=LOCAL)
             self.assertEqual(refused_lines(result), [2, 4], text)
+            status, answer = http_import(node, text.encode(), "dry_run=1")
+            self.assertEqual(status, 400)
+            self.assertEqual([row["line"] for row in answer["refused"]], [2, 4], text)
         # After a stray quote, the following lines may be part of a value rather than rows.
         self.run_cli("import", "--skip-refused", stdin=bad_quotes.encode(), expect=LOCAL)
+
+    @quick
+    @asan
+    def test_http_dry_run_checks_the_limits_of_the_server(self):
+        node = self.start_node(max_value=1000)
+        node.call("PROJECT", "CREATE", "web", "QUOTA", 6500)
+        good = [("key", "value")] + [(f"{i:04}", "v") for i in range(1200)]
+        bad = [("over", "x" * 600), ("large", "x" * 1001), ("", "x"), ("fits", "x")]
+        # In the second round, overwritten keys must not count twice against the quota.
+        for stored in (0, 1200):
+            status, answer = http_import(node, table(good + bad), "dry_run=1")
+            rows = [(row["line"], row["code"]) for row in answer["refused"]]
+            self.assertEqual(rows, [(1202, "QUOTA"), (1203, "TOOBIG"), (1204, "ERR")])
+            self.assertEqual((status, answer["complete"]), (507, True))
+            self.assertEqual(http_import(node, table(good), "dry_run=1")[1]["keys"], 1200)
+            self.assertEqual(node.call("DBSIZE", project="web"), stored)
+            self.assertEqual(http_import(node, table(good), "dry_run=0")[0], 200)
+        for body, query, expected in (
+            (table(good[:1] + [("", "x")] * 1001), "", (400, 1000)),
+            (b'{"": 1,\n"a": ', "&format=object", (400, 2)),
+            (table(good), "&strategy=replace", (413, 1)),
+        ):
+            status, answer = http_import(node, body, "dry_run=1" + query)
+            self.assertEqual((status, len(answer["refused"])), expected)
+            self.assertFalse(answer["complete"])
+
+    @quick
+    def test_http_export_skips_unfinished_uploads(self):
+        node = self.start_node()
+        node.call("SET", b"\0stream:id:file", b"\xff")
+        for expected in ({}, {"a": 1}):
+            body = test_api.Api(node).raw("GET", "/api/v1/export?project=default&format=object")[2]
+            self.assertEqual(json.loads(body), expected)
+            node.call("SET", "a", "1")
 
     @quick
     def test_csv_has_no_formulas_and_imports_exactly(self):

@@ -81,13 +81,14 @@ export function Import(props: { project: string; onClose: () => void; onDone: ()
     const [done, setDone] = useState<Counted | null>(null);
     const { busy, error, run, clear } = useAction();
     const query = { project: props.project, strategy };
-    const check = (chosen: File | null): void => {
+    const check = (chosen: File | null, how = strategy): void => {
         setFile(chosen);
+        setStrategy(how);
         setChecked(null);
         clear();
         if (chosen !== null) {
             void run(async () => {
-                setChecked(await send<Counted>("POST", "import", { ...query, dry_run: "1" }, chosen));
+                setChecked(await send<Counted>("POST", "import", { ...query, strategy: how, dry_run: "1" }, chosen));
             });
         }
     };
@@ -136,7 +137,8 @@ export function Import(props: { project: string; onClose: () => void; onDone: ()
                                 type="radio"
                                 name="strategy"
                                 checked={strategy === value}
-                                onChange={() => setStrategy(value)}
+                                disabled={busy}
+                                onChange={() => check(file, value)}
                             />
                             <span>
                                 {label} <span class="hint">{hint}</span>

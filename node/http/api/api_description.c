@@ -322,8 +322,16 @@ static void put_components(struct buffer *out) {
     static const struct api_field of_error[] = {API_FIELD("code", TEXT, NULL, .is_needed = true),
                                                 API_FIELD("message", TEXT, NULL, .is_needed = true),
                                                 {.name = NULL}};
+    static const struct api_field of_row[] = {API_ALWAYS("line", API_NUMBER),
+                                              API_ALWAYS("code", API_TEXT),
+                                              API_ALWAYS("message", API_TEXT),
+                                              {.name = NULL}};
     static const struct api_field error[] = {
-        API_FIELD("error", OBJECT, NULL, .is_needed = true, .members = of_error), {.name = NULL}};
+        API_FIELD("error", OBJECT, NULL, .is_needed = true, .members = of_error),
+        API_FIELD("refused", LIST, "in a dry run, the rows that the import would refuse",
+                  .members = of_row),
+        API_FIELD("complete", FLAG, "whether the dry run checked the whole file"),
+        {.name = NULL}};
     json_open(out, "components", '{');
     json_open(out, "securitySchemes", '{');
     put_scheme(out, "basic", "admin, service or a project, and its secret or token");

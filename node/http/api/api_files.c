@@ -1,11 +1,13 @@
 /* /export and /import: a project's keys as a file, in the forms of docs/cli.md. */
 #include <inttypes.h>
 #include <stdio.h>
+#include <stdlib.h>
 
 #include "base/json.h"
 #include "formats/entries.h"
 #include "formats/keyv.h"
 #include "formats/text_input.h"
+#include "node/http/api/import_check.h"
 #include "node/http/api/keys.h"
 #include "os/clock.h"
 
@@ -82,7 +84,10 @@ static bool read_page(struct export *export) {
     for (int64_t n = reply_next(&reply).integer; n > 0; n--) {
         (void)reply_next(&reply);
         struct slice key = reply_next(&reply).text;
-        key_reading_add(&export->reading, key, (uint64_t)reply_next(&reply).integer);
+        uint64_t size = (uint64_t)reply_next(&reply).integer;
+        if (!entries_is_internal_key(key)) {
+            key_reading_add(&export->reading, key, size);
+        }
         reply_skip(&reply); /* time left */
         reply_skip(&reply); /* version */
     }
@@ -149,10 +154,12 @@ struct import {
     struct buffer encoding; /* the same */
     bool replaces;
     bool is_dry;
-    uint64_t n_batch; /* commands between MULTI and EXEC */
+    struct import_check check; /* of a dry run */
+    uint64_t n_batch;          /* commands between MULTI and EXEC */
     uint64_t batch_bytes;
     uint64_t words;
     uint64_t quota;
+    uint64_t used_bytes; /* by the project before the import */
     uint64_t stored;
     uint64_t bytes;
     bool is_crowded; /* no room for an entry of the file */
@@ -169,7 +176,7 @@ static ssize_t read_body(void *data, void *buffer, size_t size) {
 }
 
 /* Which keys came to be stored before something went wrong. */
-static bool fail_import(struct import *import, const char *words) {
+static bool fail_import(struct import *import, uint64_t line, const char *words) {
     const char *what = import->replaces ? "nothing was touched" : "";
     char stored[64] = "";
     if (!import->replaces && !import->is_dry) {
@@ -179,8 +186,8 @@ static bool fail_import(struct import *import, const char *words) {
         words = "memory limit for large values reached; try again later";
     }
     return api_fail(import->exchange, import->is_crowded ? 429 : 400,
-                    import->is_crowded ? "BUSY" : "ERR", "line %" PRIu64 ": %s; %s%s",
-                    import->entries.window.line, words, what, stored);
+                    import->is_crowded ? "BUSY" : "ERR", "line %" PRIu64 ": %s; %s%s", line, words,
+                    what, stored);
 }
 
 /* Carries out what is queued, and looks for errors among the answers. */
@@ -213,15 +220,16 @@ static void queue(struct import *import, unsigned argc, const struct slice *argv
     import->n_batch++;
 }
 
+static const char too_large_to_replace[] =
+    "the file is too large to replace in one transaction; nothing "
+    "was touched: merge it into an empty project";
+
 /* One transaction replaces all, so its bounds are those of a request. */
 static bool fits(struct import *import, const struct entry *entry) {
     uint64_t bytes = import->bytes + entry->key.size + entry->value.size;
     import->words += entry->ttl_ms > 0 ? 6 : 4;
     return !import->replaces ||
-           (import->words <= REPLACE_WORDS && bytes <= import->exchange->http->max_value) ||
-           api_fail(import->exchange, 413, "TOOBIG",
-                    "the file is too large to replace in one transaction; nothing was touched: "
-                    "merge it into an empty project");
+           (import->words <= REPLACE_WORDS && bytes <= import->exchange->http->max_value);
 }
 
 static bool store(struct import *import, const struct entry *entry) {
@@ -232,17 +240,29 @@ static bool store(struct import *import, const struct entry *entry) {
         slice_make(ttl, (size_t)snprintf(ttl, sizeof ttl, "%" PRId64, entry->ttl_ms))};
     bool is_full = import->n_batch == BATCH_KEYS ||
                    (import->n_batch > 0 && import->batch_bytes + size > BATCH_BYTES);
-    if (!fits(import, entry) || (is_full && !import->replaces && !run_batch(import))) {
+    if (!fits(import, entry)) {
+        return api_fail(import->exchange, 413, "TOOBIG", "%s", too_large_to_replace);
+    }
+    if (is_full && !import->replaces && !run_batch(import)) {
         return false;
     }
     import->bytes += size;
     import->batch_bytes += size;
-    if (!import->is_dry) {
-        queue(import, entry->ttl_ms > 0 ? 5 : 3, argv);
-    } else {
+    queue(import, entry->ttl_ms > 0 ? 5 : 3, argv);
+    return true;
+}
+
+static bool check_entry(struct import *import, const struct entry *entry) {
+    if (entry->value.size <= import->exchange->http->max_value) {
+        if (!fits(import, entry)) {
+            return import_check_refuse(&import->check, entry->line, "TOOBIG",
+                                       too_large_to_replace) &&
+                   import_check_finish(&import->check, false);
+        }
+        import->bytes += entry->key.size + entry->value.size;
         import->stored++;
     }
-    return true;
+    return import_check_row(&import->check, entry);
 }
 
 /* Rows of Keyv's tables expire when their values say so. */
@@ -254,7 +274,26 @@ static bool take_entry(struct import *import, struct entry *entry) {
     int64_t now_ms = (int64_t)clock_wall_ms();
     bool is_taken =
         entry_settle(entry, now_ms) && keyv_convert(&import->keyv, entry, now_ms) == KEYV_TAKEN;
-    return !is_taken || store(import, entry);
+    return !is_taken || (import->is_dry ? check_entry(import, entry) : store(import, entry));
+}
+
+/* Returns true if reading continues, which only a dry run does. */
+static bool report_parse_error(struct import *import, const struct error *error) {
+    bool is_text = error->code == ERROR_IO && import->text.error.code != ERROR_NONE;
+    const char *message = is_text ? import->text.error.message : error->message;
+    uint64_t line = import->entries.window.line;
+    /* The parsers begin most messages with the line where the row starts. */
+    if (strncmp(message, "line ", 5) == 0) {
+        char *end;
+        line = strtoull(message + 5, &end, 10);
+        message = end + strspn(end, ":, ");
+    }
+    if (!import->is_dry || import->is_crowded) {
+        return fail_import(import, line, message);
+    }
+    return import_check_refuse(&import->check, line, "ERR", message) &&
+           (import->entries.window.resume != RESUME_NEVER ||
+            import_check_finish(&import->check, false));
 }
 
 static bool read_entries(struct import *import) {
@@ -264,12 +303,13 @@ static bool read_entries(struct import *import) {
     bool is_good = true;
     while (is_good && found) {
         if (entries_next(&import->entries, &entry, &found, &error) != ERROR_NONE) {
-            bool is_text = error.code == ERROR_IO && import->text.error.code != ERROR_NONE;
-            return fail_import(import, is_text ? import->text.error.message : error.message);
+            is_good = report_parse_error(import, &error);
+            found = true; /* not the end of the file */
+        } else if (found) {
+            is_good = take_entry(import, &entry);
         }
-        is_good = !found || take_entry(import, &entry);
     }
-    return is_good;
+    return is_good && (!import->is_dry || import_check_finish(&import->check, true));
 }
 
 /* What the project may hold; asked first, since within the transaction the keys of before would go
@@ -286,6 +326,8 @@ static void learn_quota(struct import *import) {
         struct reply value = reply_next(&reply);
         if (slice_equal(name, slice_of("quota_bytes"))) {
             import->quota = (uint64_t)value.integer;
+        } else if (slice_equal(name, slice_of("used_bytes"))) {
+            import->used_bytes = (uint64_t)value.integer;
         }
     }
 }
@@ -293,9 +335,14 @@ static void learn_quota(struct import *import) {
 static void begin_replacement(struct import *import) {
     const struct slice flush[] = {slice_of("FLUSHDB")};
     learn_quota(import);
-    if (!import->is_dry) {
-        queue(import, 1, flush);
-    }
+    queue(import, 1, flush);
+}
+
+static void begin_dry_run(struct import *import) {
+    learn_quota(import);
+    /* A replacement is compared with the quota as a whole, at its end. */
+    import_check_init(&import->check, import->exchange,
+                      import->replaces ? UINT64_MAX : import->quota, import->used_bytes);
 }
 
 /* Nothing at all is what an export that failed leaves, and no reason to delete every key. */
@@ -324,7 +371,9 @@ static void put_left_out(const struct key_set *names, struct buffer *out) {
 }
 
 static bool run_import(struct import *import) {
-    if (import->replaces) {
+    if (import->is_dry) {
+        begin_dry_run(import);
+    } else if (import->replaces) {
         begin_replacement(import);
     }
     bool is_good =
@@ -388,6 +437,7 @@ static bool import_keys(struct exchange *exchange) {
                             .is_dry = api_asked(exchange, "dry_run")->number == 1};
     bool is_good = choose_source(exchange, &import) && api_enter(exchange) &&
                    http_begin_body(exchange) && run_import(&import);
+    import_check_free(&import.check);
     entries_free(&import.entries);
     text_input_free(&import.text);
     keyv_free(&import.keyv);
