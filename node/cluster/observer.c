@@ -85,7 +85,7 @@ static void capture_shard(const struct observer *observer, unsigned shard, struc
     to->is_ready = shard_is_ready(replica);
     to->is_changing = group_is_changing(replica->group);
     to->is_transferring = to->is_leader && group_is_transferring(replica->group);
-    to->is_flushing = replica->is_committing;
+    to->is_flushing = shard_is_flushing(replica);
     to->has_proposed_split = shard_has_proposed_split(replica);
     to->quorum_has_space = to->is_ready && group_quorum_has_space(replica->group);
     to->leading_since_ms = locator_leading_since(observer->locator, shard);

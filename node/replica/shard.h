@@ -1,8 +1,10 @@
-/* One shard on this node: its Raft group, its state machine and its clock, and how they hang
- * together. Committed entries go to the state machine; what it has durably applied lets the log be
- * cut; a follower that fell behind gets the database; a received database replaces this one.
+/* This node's replica of one shard, which connects a Raft group to a state machine.
  *
- * Does no I/O of its own. Threads: loop thread only. */
+ * The replica applies committed entries in log order, schedules flushes and compactions, truncates
+ * the log, and sends and installs snapshots. The log always contains every entry after the durable
+ * state, so a restart can replay them.
+ *
+ * All functions run on the event loop. I/O is delegated to the workers, the log and the port. */
 #pragma once
 
 #include "node/replica/cluster_time.h"
@@ -104,136 +106,38 @@ struct shard_stats {
     uint64_t snapshots_failed; /* to be sent, or to be received */
 };
 
-/* An entry that this node has proposed for the shard itself. */
-struct shard_asked {
-    uint64_t index; /* 0: none */
-    uint64_t term;
-};
-
-/* The leader's last look for followers that are stuck for lack of room. */
-struct shard_help {
-    uint64_t looked_ms;
-    uint64_t index;  /* what was durable here, ... */
-    uint64_t bytes;  /* ... and its size */
-    unsigned offers; /* of a snapshot, in a row */
-};
-
-/* shard_split.c */
-struct shard_split {
-    struct shard_asked asked;
-    struct job_entry entry; /* the next one to apply, which waits for its child; no payload: none */
-    bool is_making;
-    bool is_opening;            /* the spares */
-    struct rows_spares *spares; /* of the parent, until its child takes them; or NULL */
-    uint64_t spares_until_ms;
-    uint64_t retry_after_ms;
-    uint64_t passed;    /* the entry of this index need not wait any more */
-    bool stands_first;  /* of the child: this node led its parent */
-    struct buffer news; /* machine_slots(), encoded, when they have changed; the owner empties it */
-};
-
-/* shard_expiry.c */
-struct shard_expiry {
-    uint64_t search_term; /* in which the running search began; 0: none is running */
-    uint64_t index;       /* of the latest step's entry; 0: none in this leadership */
-    uint64_t began_ms;    /* when the latest step began, on the monotonic clock ... */
-    uint64_t time_ms;     /* ... and in cluster time */
-    uint64_t awaited_ms;  /* see shard_await_clock() */
-    bool must_restart;    /* see machine_plan_purge() */
-};
-
+/* Other modules may read the first group of fields, and write only where a comment says so. */
 struct shard {
     struct shard_options options;
     struct group *group;
     struct cluster_time clock;
-    bool stopped;               /* see shard_stop() */
-    struct machine_state state; /* as of the newest finished job */
-
-    /* Applying. */
-    uint64_t next;         /* next entry to hand to the state machine */
-    uint64_t applied_term; /* of the entry at state.applied_index */
-    uint64_t settled;      /* entries up to here were applied and their results handed out */
-    unsigned applies_out;  /* jobs under way */
-    uint64_t bytes_out;    /* of their entries */
-    bool fetching;         /* entries are being read from the log's files */
-    uint64_t fetch_epoch;
-    uint64_t paced_until_ms; /* no more before, so that merges catch up; 0: at once */
-    uint64_t last_applied_ms;
-    bool is_placed; /* set by the owner: some nodes have no replica, and replicas move */
-
-    /* Commits and merges. */
-    bool is_committing;
-    bool is_writing; /* the commit has set its rows aside, and writes them */
-    bool is_merging;
-    bool has_merged_all;     /* as of the last step, ... */
-    bool merged_idle;        /* ... which had time for more */
-    uint64_t merge_again_ms; /* when has_merged_all expires */
-    uint64_t commit_began_ms;
-    uint64_t throttle_ms;     /* of the commit under way */
-    uint64_t commit_after_ms; /* what was applied is to be committed then; 0: nothing is */
-    uint64_t retry_after_ms;  /* there was no room; 0: there was */
-    uint64_t quiet_until_ms;  /* that was logged */
-    struct machine_room room; /* as of the last of them */
-    bool is_short_of_room;    /* see shard_set_short_of_room() */
-
-    /* Cutting the log. */
-    struct machine_state durable; /* of the last commit */
+    struct machine_state state;   /* as of the newest finished job */
+    struct machine_state durable; /* as of the last flush */
     struct buffer durable_config;
-    uint64_t bytes_since_cut;
-    uint64_t entries_since_cut;
-    uint64_t pin_after_ms; /* no snapshot could be made: not before this time again */
-    struct shard_help help;
-    unsigned pins;           /* snapshots being written or sent */
-    uint64_t n_snapshots;    /* that were begun: each has names of its own */
-    struct job *waiting_pin; /* of one that waits for a commit ... */
-    uint64_t pin_index;      /* ... which has this entry */
-    uint64_t retain_for;     /* a follower that got a snapshot ... */
-    uint64_t retain_index;   /* ... up to here: keep the log behind that until it has it ... */
-    uint64_t retain_until_ms;
-    uint64_t installs_until_ms; /* it may be busy with it for so long, and gets no other */
-    struct {
-        uint64_t index;
-        uint64_t since_ms;
-        uint64_t retained_until_ms; /* for the one before, should this one be declined */
-    } sending;
-    bool keeps_for_archive; /* keep the log behind this as well */
-    uint64_t archived;
-    uint64_t missed_bytes; /* of log that is kept for a follower that is away */
-    bool cut_is_due;       /* what was kept for somebody may go, from this time on */
-    uint64_t cut_after_ms;
+    struct machine_room room; /* as of the last flush or compaction */
+    uint64_t settled;         /* The results of entries up to this index have been handed out. */
+    struct buffer new_slots;  /* machine_slots(), encoded, after a change; the owner empties it */
+    struct shard_stats stats;
+    bool stopped;      /* see shard_stop() */
+    bool is_replacing; /* A snapshot, a split or a removal is replacing the state. */
+    bool is_placed;    /* Set by the owner if some nodes have no replica, so replicas can move. */
 
-    /* Receiving a snapshot. */
-    bool receiving_job;     /* waiting for files to be at rest, verify or install is under way */
-    bool verify_is_waiting; /* ... the first of these */
-    struct snapshot_info received;
-    struct buffer received_config;
-    uint64_t received_from;
-    char *received_path;
-
-    /* Being emptied; `receiving_job` is set meanwhile. */
+    /* Shared by the parts of the replica. */
+    bool is_short_of_room;
+    uint64_t paced_until_ms; /* If not 0, entries wait until then for compaction to catch up. */
+    uint64_t n_snapshots;    /* gives the files of each snapshot unique names */
     struct log_request vacating;
 
-    /* Leading. */
-    uint64_t lead_term;     /* term for which the clock was opened, 0: none */
-    uint64_t inherited;     /* last index of the log when this leadership began */
-    uint64_t opening_index; /* of the batch that opened the clock, 0: not open yet */
-    /* Not ready before the state machine's clock has come so far; 0: does not wait for that. */
-    uint64_t opening_clock_ms;
-    unsigned level_asked; /* feature level that this node proposed last, 0: none */
-    struct shard_asked level_entry;
-    struct shard_expiry expiry;
-
-    struct shard_split split;
-    bool is_being_born; /* see shard_take_birth(); `receiving_job` is set as well */
-
-    struct shard_stats stats;
-
-    /* What shard_take() has yet to tell. */
-    struct list_node applied;     /* jobs */
-    struct shard_event installed; /* index 0: none */
-    bool role_is_due;
-    bool lead_was_lost;
-    bool reads_are_due;
+    /* Each part's state is private to one source file. See shard_internal.h. */
+    struct shard_events *events;
+    struct shard_applier *applier;
+    struct shard_lead *lead;
+    struct shard_expiry *expiry;
+    struct shard_flusher *flusher;
+    struct shard_retention *retention;
+    struct shard_sender *sender;
+    struct shard_install *install;
+    struct shard_split *split;
 };
 
 void shard_init(struct shard *shard, const struct shard_options *options,
@@ -256,6 +160,8 @@ void shard_tick(struct shard *shard, uint64_t now_ms);
 /* True when this node leads the shard, has applied everything that earlier leaders committed and
  * may put times into batches, and its clock has passed what expired before it led. */
 bool shard_is_ready(const struct shard *shard);
+/* Returns the term of this leadership, or 0 if this node does not lead. */
+uint64_t shard_lead_term(const struct shard *shard);
 /* Cluster time for the next batch. Only while shard_is_ready(). */
 uint64_t shard_time_ms(const struct shard *shard);
 /* Makes the leader advance state.clock_ms to `time_ms`, which must not be in the future, even if no
@@ -285,12 +191,17 @@ bool shard_has_proposed_split(const struct shard *shard);
 /* For a replica that has nothing: takes up the state that its parent has made, and starts the group
  * with it. False: not now. */
 bool shard_take_birth(struct shard *shard, struct shard *parent);
+bool shard_is_making_child(const struct shard *shard);
+bool shard_is_being_born(const struct shard *shard);
 
 /* Takes over the state after a JOB_REBASE. The Raft group must not have started. */
 void shard_on_rebased(struct shard *shard, const struct job *job);
 
 /* Commits what was applied, or hurries the commit that is under way. */
 void shard_commit(struct shard *shard);
+bool shard_is_flushing(const struct shard *shard);
+/* Whether the last flush or compaction failed, usually for lack of disk space. */
+bool shard_cannot_write_files(const struct shard *shard);
 
 /* Tells whether this node's disk is nearly full: what the shard holds and does not need is given
  * back then, down to the log that slow followers may want. */

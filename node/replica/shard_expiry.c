@@ -6,12 +6,29 @@
 #include "base/assert.h"
 #include "node/replica/shard_internal.h"
 
+struct shard_expiry {
+    uint64_t search_term; /* in which the running search began; 0: none is running */
+    uint64_t index;       /* of the latest step's entry; 0: none in this leadership */
+    uint64_t began_ms;    /* when the latest step began, on the monotonic clock ... */
+    uint64_t time_ms;     /* ... and in cluster time */
+    uint64_t awaited_ms;  /* see shard_await_clock() */
+    bool must_restart;    /* see machine_plan_purge() */
+};
+
+void shard_expiry_init(struct shard *shard) {
+    shard->expiry = mem_zalloc(1, sizeof *shard->expiry);
+}
+
+struct expiry_step shard_expiry_step(const struct shard *shard) {
+    return (struct expiry_step){.index = shard->expiry->index, .time_ms = shard->expiry->time_ms};
+}
+
 bool shard_has_expired(const struct shard *shard, uint64_t time_ms) {
     return shard->state.next_expiry_ms > 0 && shard->state.next_expiry_ms <= time_ms;
 }
 
 bool shard_propose_tick(struct shard *shard, uint64_t now_ms) {
-    struct shard_expiry *expiry = &shard->expiry;
+    struct shard_expiry *expiry = shard->expiry;
     struct buffer batch = {0};
     expiry->began_ms = now_ms;
     expiry->time_ms = shard_time_ms(shard);
@@ -20,8 +37,7 @@ bool shard_propose_tick(struct shard *shard, uint64_t now_ms) {
 }
 
 static bool clock_is_awaited(const struct shard *shard) {
-    return shard->state.clock_ms < shard->expiry.awaited_ms ||
-           shard->state.clock_ms < shard->opening_clock_ms;
+    return shard->state.clock_ms < shard->expiry->awaited_ms || shard_opening_awaits_clock(shard);
 }
 
 static bool tick_fits(const struct shard *shard) {
@@ -31,19 +47,19 @@ static bool tick_fits(const struct shard *shard) {
 /* A new leader serves nothing before its clock has advanced, so it may use the log's reserve. */
 static bool may_propose(const struct shard *shard) {
     return shard_has_opened(shard) && !group_is_transferring(shard->group) &&
-           (shard->state.clock_ms < shard->opening_clock_ms || tick_fits(shard));
+           (shard_opening_awaits_clock(shard) || tick_fits(shard));
 }
 
 static void search_done(struct job *job) {
     struct shard *shard = job->data;
-    struct shard_expiry *expiry = &shard->expiry;
+    struct shard_expiry *expiry = shard->expiry;
     uint64_t now_ms = shard_now_of(shard);
     if (job->code != ERROR_NONE) {
         assert_fatal("shard %u: cannot search for expired keys: %s", shard->options.number,
                      job->error.message);
     }
     shard_take_state(shard, job);
-    bool is_usable = expiry->search_term == shard->lead_term && may_propose(shard) &&
+    bool is_usable = expiry->search_term == shard_lead_term(shard) && may_propose(shard) &&
                      log_has_space(shard->options.log);
     expiry->search_term = 0;
     if (is_usable && job->purge.size > 0) {
@@ -59,11 +75,11 @@ static void search_done(struct job *job) {
 }
 
 static void begin_search(struct shard *shard, uint64_t now_ms) {
-    struct shard_expiry *expiry = &shard->expiry;
+    struct shard_expiry *expiry = shard->expiry;
     struct job *job = job_new(JOB_PLAN_PURGE, shard->options.number, search_done, shard);
     expiry->began_ms = now_ms;
     expiry->time_ms = shard_time_ms(shard);
-    expiry->search_term = shard->lead_term;
+    expiry->search_term = shard_lead_term(shard);
     job->time_ms = expiry->time_ms;
     job->restarts = expiry->must_restart;
     workers_submit(shard->options.workers, job);
@@ -71,7 +87,7 @@ static void begin_search(struct shard *shard, uint64_t now_ms) {
 
 /* Steps follow each other without a pause only while the previous one has left a backlog. */
 static bool step_is_due(const struct shard *shard, uint64_t now_ms) {
-    const struct shard_expiry *expiry = &shard->expiry;
+    const struct shard_expiry *expiry = shard->expiry;
     return clock_is_awaited(shard) || expiry->must_restart ||
            shard_has_expired(shard, expiry->time_ms) ||
            (now_ms >= expiry->began_ms + shard->options.tick_ms &&
@@ -79,11 +95,11 @@ static bool step_is_due(const struct shard *shard, uint64_t now_ms) {
 }
 
 static bool step_is_in_flight(const struct shard *shard) {
-    return shard->expiry.search_term != 0 || shard->state.applied_index < shard->expiry.index;
+    return shard->expiry->search_term != 0 || shard->state.applied_index < shard->expiry->index;
 }
 
 void shard_expire(struct shard *shard, uint64_t now_ms) {
-    if (shard->lead_term == 0 || step_is_in_flight(shard) || !step_is_due(shard, now_ms) ||
+    if (shard_lead_term(shard) == 0 || step_is_in_flight(shard) || !step_is_due(shard, now_ms) ||
         !may_propose(shard)) {
         return;
     }
@@ -95,13 +111,13 @@ void shard_expire(struct shard *shard, uint64_t now_ms) {
     } else if (expiry_is_exact(&shard->state)) {
         begin_search(shard, now_ms);
     } else {
-        shard->expiry.must_restart = false;
+        shard->expiry->must_restart = false;
         (void)shard_propose_tick(shard, now_ms);
     }
 }
 
 void shard_await_clock(struct shard *shard, uint64_t time_ms) {
-    shard->expiry.awaited_ms = time_ms;
+    shard->expiry->awaited_ms = time_ms;
     shard_expire(shard, shard_now_of(shard));
 }
 
@@ -109,14 +125,14 @@ void shard_await_clock(struct shard *shard, uint64_t time_ms) {
  * inferred from an entry that does not commit. */
 bool shard_clock_lacks_space(const struct shard *shard) {
     enum { COMMIT_WAIT_MS = 1000 };
-    const struct shard_expiry *expiry = &shard->expiry;
+    const struct shard_expiry *expiry = shard->expiry;
     return !tick_fits(shard) || (group_commit(shard->group) < expiry->index &&
                                  shard_now_of(shard) >= expiry->began_ms + COMMIT_WAIT_MS &&
                                  !group_quorum_has_space(shard->group));
 }
 
 void shard_abandon_expiry(struct shard *shard) {
-    struct shard_expiry *expiry = &shard->expiry;
+    struct shard_expiry *expiry = shard->expiry;
     /* Another leader may replace the last entry, whose keys the search has already passed. */
     expiry->must_restart = expiry_is_exact(&shard->state);
     expiry->index = 0;

@@ -1,7 +1,7 @@
-/* When the state machine commits what it has applied, and what its files need after that. A commit
- * writes all rows that were changed since the last one: the longer it waits, the more changes of a
- * row are one write, and the more entries are applied again after a crash. What is committed is
- * durable, so that the log can be cut: see shard_log.c. */
+/* Schedules flushes and compactions. At most one of each is in flight.
+ *
+ * The longer a flush waits, the more updates of a row it combines, and the more entries must be
+ * replayed after a crash. Once it is durable, shard_log.c can truncate the log. */
 #include "base/assert.h"
 #include "node/process/logging.h"
 #include "node/replica/shard_internal.h"
@@ -16,6 +16,44 @@ enum {
     PACE_MS = 5           /* from one job of entries to the next, while merges are behind */
 };
 
+struct shard_flusher {
+    bool is_flushing;
+    bool is_writing;      /* The flush has frozen the memtable and is writing it. */
+    uint64_t began_ms;    /* of the latest flush */
+    uint64_t throttle_ms; /* of the flush in flight */
+    uint64_t due_ms;      /* the deadline for the next flush; 0 if nothing is unflushed */
+    uint64_t last_applied_ms;
+
+    bool is_compacting;
+    bool has_compacted_all;    /* The last step found nothing to do. */
+    bool has_compacted_idle;   /* That step also applied the stricter rules for an idle shard. */
+    uint64_t compact_again_ms; /* when has_compacted_all expires */
+
+    uint64_t retry_after_ms; /* 0 unless the last job failed */
+    uint64_t quiet_until_ms; /* limits how often such a failure is logged */
+};
+
+void shard_flusher_init(struct shard *shard) {
+    shard->flusher = mem_zalloc(1, sizeof *shard->flusher);
+}
+
+void shard_flusher_reset(struct shard *shard) {
+    shard->flusher->due_ms = 0;
+    shard->flusher->retry_after_ms = 0;
+}
+
+bool shard_is_flushing(const struct shard *shard) {
+    return shard->flusher->is_flushing;
+}
+
+bool shard_is_compacting(const struct shard *shard) {
+    return shard->flusher->is_compacting;
+}
+
+bool shard_cannot_write_files(const struct shard *shard) {
+    return shard->flusher->retry_after_ms > 0;
+}
+
 static void submit(struct shard *shard, enum job_kind kind, void (*done)(struct job *job)) {
     workers_submit(shard->options.workers, job_new(kind, shard->options.number, done, shard));
 }
@@ -27,12 +65,12 @@ static bool has_worked(struct shard *shard, const struct job *job, const char *w
         assert_fatal("shard %u: cannot %s: %s", shard->options.number, what, job->error.message);
     }
     uint64_t now_ms = shard_now_of(shard);
-    if (job->code != ERROR_NONE && now_ms >= shard->quiet_until_ms) {
-        shard->quiet_until_ms = now_ms + QUIET_MS;
+    if (job->code != ERROR_NONE && now_ms >= shard->flusher->quiet_until_ms) {
+        shard->flusher->quiet_until_ms = now_ms + QUIET_MS;
         say_info("cannot write to the shard's files; retrying", "shard=%u reason=%s",
                  shard->options.number, job->error.message);
     }
-    shard->retry_after_ms = job->code != ERROR_NONE ? now_ms + RETRY_MS : 0;
+    shard->flusher->retry_after_ms = job->code != ERROR_NONE ? now_ms + RETRY_MS : 0;
     return job->code == ERROR_NONE;
 }
 
@@ -42,10 +80,13 @@ static void commit_ended(struct job *job) {
     struct shard *shard = job->data;
     shard_take_state(shard, job);
     shard->room = job->room;
-    shard->is_committing = false;
-    shard->has_merged_all = false;
+    shard->flusher->is_flushing = false;
+    shard->flusher->has_compacted_all = false;
     if (job->is_written && has_worked(shard, job, "commit")) {
-        shard_note_commit(shard, job);
+        shard_set_durable(shard, &job->committed, buffer_slice(&job->config));
+        shard->stats.checkpoints++;
+        shard->stats.checkpoint_ms += shard_now_of(shard) - shard->flusher->began_ms;
+        shard_cut_log(shard);
     }
     job_free(job);
     shard_go_on(shard);
@@ -55,7 +96,7 @@ static void commit_ended(struct job *job) {
 static void commit_written(struct job *job) {
     struct shard *shard = job->data;
     struct job *end = job_new(JOB_END_COMMIT, shard->options.number, commit_ended, shard);
-    shard->is_writing = false;
+    shard->flusher->is_writing = false;
     end->is_written = has_worked(shard, job, "write changed rows");
     job_free(job);
     workers_submit(shard->options.workers, end);
@@ -66,13 +107,13 @@ static void commit_begun(struct job *job) {
     shard_take_state(shard, job);
     bool has_begun = has_worked(shard, job, "begin a commit");
     job_free(job);
-    shard->is_writing = has_begun;
+    shard->flusher->is_writing = has_begun;
     if (has_begun) {
         struct job *write = job_new(JOB_WRITE_COMMIT, shard->options.number, commit_written, shard);
-        write->throttle_ms = shard->stopped ? 0 : shard->throttle_ms;
+        write->throttle_ms = shard->stopped ? 0 : shard->flusher->throttle_ms;
         workers_submit(shard->options.workers, write);
     } else {
-        shard->is_committing = false;
+        shard->flusher->is_flushing = false;
     }
 }
 
@@ -81,30 +122,30 @@ static bool is_committed(const struct shard *shard) {
 }
 
 static void begin_commit(struct shard *shard, uint64_t throttle_ms) {
-    if (shard->is_committing || shard->stopped || shard->receiving_job || is_committed(shard) ||
-        shard_now_of(shard) < shard->retry_after_ms) {
+    if (shard->flusher->is_flushing || shard->stopped || shard->is_replacing ||
+        is_committed(shard) || shard_now_of(shard) < shard->flusher->retry_after_ms) {
         return;
     }
-    shard->is_committing = true;
-    shard->throttle_ms = throttle_ms;
-    shard->commit_began_ms = shard_now_of(shard);
-    shard->commit_after_ms = 0;
+    shard->flusher->is_flushing = true;
+    shard->flusher->throttle_ms = throttle_ms;
+    shard->flusher->began_ms = shard_now_of(shard);
+    shard->flusher->due_ms = 0;
     submit(shard, JOB_BEGIN_COMMIT, commit_begun);
 }
 
 void shard_commit(struct shard *shard) {
-    if (shard->is_committing && shard->throttle_ms > 0) {
-        shard->throttle_ms = 0;
+    if (shard->flusher->is_flushing && shard->flusher->throttle_ms > 0) {
+        shard->flusher->throttle_ms = 0;
         workers_hurry(shard->options.workers);
     }
     begin_commit(shard, 0);
 }
 
 /* It may take a share of the time in which its rows came, unless the next ones come faster. */
-void shard_commit_at_leisure(struct shard *shard) {
+static void flush_in_background(struct shard *shard) {
     enum { SHARE = 3, MOST_MS = 5000 };
-    uint64_t ms = (shard_now_of(shard) - shard->commit_began_ms) / SHARE;
-    bool is_pressed = shard->is_writing && shard->state.has_many_rows;
+    uint64_t ms = (shard_now_of(shard) - shard->flusher->began_ms) / SHARE;
+    bool is_pressed = shard->flusher->is_writing && shard->state.has_many_rows;
     if (is_pressed || shard->state.is_full || shard->is_short_of_room) {
         shard_commit(shard);
     } else {
@@ -123,28 +164,45 @@ void shard_note_replay(struct shard *shard, const struct machine_state *state) {
     struct shard_replay *replay = shard->options.replay;
     replay->us = replay->us - shard->state.replay_us + state->replay_us;
     replay->change_us = replay->change_us - shard->state.change_us + state->change_us;
-    if (state->replay_us > 0 && shard->commit_after_ms == 0) {
-        shard->commit_after_ms = shard_now_of(shard) + COMMIT_MS;
+    if (state->replay_us > 0 && shard->flusher->due_ms == 0) {
+        shard->flusher->due_ms = shard_now_of(shard) + COMMIT_MS;
     }
 }
 
 void shard_note_applied(struct shard *shard) {
     uint64_t now_ms = shard_now_of(shard);
-    shard->last_applied_ms = now_ms;
+    shard->flusher->last_applied_ms = now_ms;
     shard->paced_until_ms = shard->room.is_behind ? now_ms + PACE_MS : 0;
     if (shard->state.has_many_rows || replays_much(shard)) {
-        shard_commit_at_leisure(shard);
+        flush_in_background(shard);
+    }
+}
+
+/* The cluster's time has moved away from this wall clock: a power failure must not forget it. */
+static bool offset_is_due(const struct shard *shard, uint64_t now_ms) {
+    enum { OFFSET_MS = 50, OFFSET_EVERY_MS = 1000 };
+    int64_t moved_ms = shard->state.wall_offset_ms - shard->durable.wall_offset_ms;
+    return (moved_ms >= OFFSET_MS || moved_ms <= -OFFSET_MS) &&
+           now_ms >= shard->flusher->began_ms + OFFSET_EVERY_MS;
+}
+
+void shard_want_cut(struct shard *shard) {
+    if (is_committed(shard) && !shard->flusher->is_flushing) {
+        shard_cut_log(shard);
+    } else {
+        flush_in_background(shard);
     }
 }
 
 void shard_commit_due(struct shard *shard, uint64_t now_ms) {
     /* What was deleted makes room only behind a commit. */
     uint64_t idle_ms = shard->is_short_of_room ? SHORT_MS : IDLE_MS;
-    bool is_due = shard->commit_after_ms > 0 &&
-                  (now_ms >= shard->commit_after_ms || now_ms >= shard->last_applied_ms + idle_ms);
+    bool is_due =
+        shard->flusher->due_ms > 0 &&
+        (now_ms >= shard->flusher->due_ms || now_ms >= shard->flusher->last_applied_ms + idle_ms);
     if (is_due || replays_much(shard) || shard->state.has_many_rows) {
-        shard_commit_at_leisure(shard);
-    } else if (shard_cut_is_due(shard, now_ms)) {
+        flush_in_background(shard);
+    } else if (shard_cut_is_due(shard) || offset_is_due(shard, now_ms)) {
         shard_want_cut(shard);
     } else {
         shard_cut_again(shard, now_ms);
@@ -157,7 +215,7 @@ static void merged_listed(struct job *job) {
     struct shard *shard = job->data;
     shard_take_state(shard, job);
     shard->room = job->room;
-    shard->is_merging = false;
+    shard->flusher->is_compacting = false;
     (void)has_worked(shard, job, "list merged files");
     job_free(job);
     shard_go_on(shard);
@@ -168,16 +226,16 @@ static void merged(struct job *job) {
     enum { RECHECK_SOON_MS = 1000, RECHECK_MS = 60000 };
     struct shard *shard = job->data;
     bool did = has_worked(shard, job, "merge files") && job->did;
-    shard->has_merged_all = job->code == ERROR_NONE && !job->did;
-    shard->merged_idle = shard->has_merged_all && job->is_idle;
+    shard->flusher->has_compacted_all = job->code == ERROR_NONE && !job->did;
+    shard->flusher->has_compacted_idle = shard->flusher->has_compacted_all && job->is_idle;
     /* A compaction may be waiting for space that another shard or program frees without notice. */
-    shard->merge_again_ms =
+    shard->flusher->compact_again_ms =
         shard_now_of(shard) + (shard->is_short_of_room ? RECHECK_SOON_MS : RECHECK_MS);
     job_free(job);
     if (did) {
         submit(shard, JOB_LIST_MERGED, merged_listed);
     } else {
-        shard->is_merging = false;
+        shard->flusher->is_compacting = false;
         shard_go_on(shard);
     }
 }
@@ -197,35 +255,19 @@ static uint64_t merge_pace(struct shard_replay *replay, uint64_t now_ms) {
 
 void shard_merge_due(struct shard *shard, uint64_t now_ms) {
     const struct shard_port *port = &shard->options.port;
-    bool is_idle = shard->is_short_of_room || now_ms >= shard->last_applied_ms + IDLE_MERGE_MS;
-    bool is_done =
-        shard->has_merged_all && (shard->merged_idle || !is_idle) && now_ms < shard->merge_again_ms;
-    if (shard->is_merging || is_done || shard->stopped || shard->receiving_job ||
-        now_ms < shard->retry_after_ms ||
+    bool is_idle =
+        shard->is_short_of_room || now_ms >= shard->flusher->last_applied_ms + IDLE_MERGE_MS;
+    bool is_done = shard->flusher->has_compacted_all &&
+                   (shard->flusher->has_compacted_idle || !is_idle) &&
+                   now_ms < shard->flusher->compact_again_ms;
+    if (shard->flusher->is_compacting || is_done || shard->stopped || shard->is_replacing ||
+        now_ms < shard->flusher->retry_after_ms ||
         (!shard->room.is_behind && port->splits_soon(port->data))) {
         return;
     }
     struct job *job = job_new(JOB_MERGE, shard->options.number, merged, shard);
     job->is_idle = is_idle;
     job->bytes_per_s = is_idle ? 0 : merge_pace(shard->options.replay, now_ms);
-    shard->is_merging = true;
+    shard->flusher->is_compacting = true;
     workers_submit(shard->options.workers, job);
-}
-
-/* ---- both ---- */
-
-bool shard_uses_files(const struct shard *shard) {
-    return shard->is_committing || shard->is_merging || shard->split.is_opening;
-}
-
-/* What waited until files are at rest, or until a commit was over. */
-void shard_go_on(struct shard *shard) {
-    if (shard->stopped) {
-        return;
-    }
-    shard_submit_waiting_pin(shard);
-    if (shard->verify_is_waiting && !shard_uses_files(shard)) {
-        shard->verify_is_waiting = false;
-        shard_verify_received(shard);
-    }
 }

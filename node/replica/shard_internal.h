@@ -1,28 +1,78 @@
-/* Shared by shard.c and the shard_*.c beside it. */
+/* The interfaces between the parts of a replica. The shard_*_reset() functions run after the
+ * replica's data has been removed from this node. */
 #pragma once
 
+#include "base/mem.h"
 #include "node/replica/shard.h"
 
+/* ---- shard.c ---- */
+
 uint64_t shard_now_of(const struct shard *shard);
-/* Takes over the state machine's state after a job. */
+/* Adopts the state machine's state after a job. */
 void shard_take_state(struct shard *shard, const struct job *job);
-/* Hands committed entries to the state machine, within bounds. */
+void shard_set_durable(struct shard *shard, const struct machine_state *state, struct slice config);
+/* Adopts a state that has replaced the previous one. shard_note_new_state() follows once the Raft
+ * group continues from it. */
+void shard_take_place(struct shard *shard, const struct job *job, struct slice config);
+void shard_note_new_state(struct shard *shard);
+/* These queue events for shard_take(). shard_note_results() takes ownership of the job. */
+void shard_note_results(struct shard *shard, struct job *job);
+void shard_note_reads(struct shard *shard);
+void shard_note_role(struct shard *shard);
+void shard_note_lead_lost(struct shard *shard);
+bool shard_has_results(const struct shard *shard);
+/* Whether a background job uses the files, which must not be replaced until it ends. */
+bool shard_uses_files(const struct shard *shard);
+/* Resumes the work that waited for such a job. */
+void shard_go_on(struct shard *shard);
+
+/* ---- shard_apply.c ---- */
+
+void shard_applier_init(struct shard *shard);
+/* Submits as many committed entries as the limits allow. */
 void shard_pump(struct shard *shard);
+void shard_apply_after(struct shard *shard, uint64_t index);
+bool shard_is_applying(const struct shard *shard);
+bool shard_is_fetching(const struct shard *shard);
+void shard_cancel_fetch(struct shard *shard);
 
-/* Proposes a command with this argument as an entry of its own. False: not now. */
-bool shard_ask(struct shard *shard, enum command_kind kind, struct slice arg,
-               struct shard_asked *asked);
-/* It may still be applied. */
-bool shard_is_asked(const struct shard *shard, const struct shard_asked *asked);
+/* ---- shard_lead.c ---- */
 
+/* An entry that this node has proposed for the shard itself. */
+struct shard_asked {
+    uint64_t index; /* 0: none */
+    uint64_t term;
+};
+
+void shard_lead_init(struct shard *shard);
+void shard_lead_reset(struct shard *shard);
+void shard_lead_tick(struct shard *shard, uint64_t now_ms);
+void shard_lead_on_applied(struct shard *shard);
+void shard_follow_role(struct shard *shard);
+void shard_take_clock(struct shard *shard, uint64_t from, const struct group_clock *clock);
+uint64_t shard_inherited_index(const struct shard *shard);
 /* Whether this node leads and may put times into batches. */
 bool shard_has_opened(const struct shard *shard);
+bool shard_opening_awaits_clock(const struct shard *shard);
+/* Proposes a command as an entry of its own. Returns false if that is not possible now. */
+bool shard_ask(struct shard *shard, enum command_kind kind, struct slice arg,
+               struct shard_asked *asked);
+/* Whether that entry may still be applied. */
+bool shard_is_asked(const struct shard *shard, const struct shard_asked *asked);
 /* Proposes the batch with the current cluster time, and frees it. Sets *index only on success. */
 bool shard_propose_batch(struct shard *shard, struct buffer *batch, uint64_t now_ms,
                          uint64_t *index);
 
-/* shard_expiry.c */
+/* ---- shard_expiry.c ---- */
 
+struct expiry_step {
+    uint64_t index;
+    uint64_t time_ms;
+};
+
+void shard_expiry_init(struct shard *shard);
+/* Returns the entry and the cluster time of the latest step. */
+struct expiry_step shard_expiry_step(const struct shard *shard);
 /* Whether something may have to be purged at this cluster time. */
 bool shard_has_expired(const struct shard *shard, uint64_t time_ms);
 /* Proposes an empty batch, which counts as the step in flight. */
@@ -32,53 +82,66 @@ void shard_expire(struct shard *shard, uint64_t now_ms);
 /* This node no longer leads. */
 void shard_abandon_expiry(struct shard *shard);
 
-/* shard_split.c */
-/* The next entry is a SPLIT. False: it waits until the child is made, and no other may pass. */
-bool shard_may_pass(struct shard *shard, const struct log_entry *entry);
-void shard_go_on_splitting(struct shard *shard);
-void shard_drop_old_spares(struct shard *shard, uint64_t now_ms);
-void shard_end_waiting(struct shard *shard);
+/* ---- shard_flush.c ---- */
 
-/* shard_flush.c */
-
-/* The state machine's new state says so much, while shard->state has what it said before. What is
- * not committed will be. */
+void shard_flusher_init(struct shard *shard);
+void shard_flusher_reset(struct shard *shard);
+/* Accounts for the replay cost of `state`. Call it before shard->state is replaced. */
 void shard_note_replay(struct shard *shard, const struct machine_state *state);
-/* Notes that entries were applied. */
 void shard_note_applied(struct shard *shard);
-/* Commits when it is time, and merges. */
+/* These start a flush or a compaction step if one is due. */
 void shard_commit_due(struct shard *shard, uint64_t now_ms);
 void shard_merge_due(struct shard *shard, uint64_t now_ms);
-/* Commits and merges under way have to end before files are replaced. */
-bool shard_uses_files(const struct shard *shard);
-/* shard_commit() for which nobody waits. */
-void shard_commit_at_leisure(struct shard *shard);
-/* Does what waited for them. */
-void shard_go_on(struct shard *shard);
+bool shard_is_compacting(const struct shard *shard);
 
-static inline void shard_note_event(const struct shard *shard) {
-    shard_set_add(shard->options.with_events, shard->options.number);
-}
+/* ---- shard_log.c ---- */
 
-/* shard_log.c */
-
-/* The job has committed: the log may be cut behind it. */
-void shard_note_commit(struct shard *shard, const struct job *job);
-/* What was kept for somebody may be wanted no more. That needs no commit. */
-void shard_cut_again(struct shard *shard, uint64_t now_ms);
-bool shard_cut_is_due(const struct shard *shard, uint64_t now_ms);
-/* It is cut behind that entry: what counts for its length begins there. */
+void shard_retention_init(struct shard *shard);
+void shard_retention_reset(struct shard *shard);
+void shard_count_entry(struct shard *shard, uint64_t size);
+/* Restarts that count after the given entry. */
 void shard_count_log_from(struct shard *shard, uint64_t durable_index);
+uint64_t shard_untruncated_bytes(const struct shard *shard);
+bool shard_cut_is_due(const struct shard *shard);
+void shard_cut_log(struct shard *shard);
+/* Removes retained entries that are no longer needed, which requires no flush. */
+void shard_cut_again(struct shard *shard, uint64_t now_ms);
 
-/* shard_snapshots.c */
+/* ---- shard_snapshots.c ---- */
 
+/* A follower that got a snapshot at `index` will need the entries after it. */
+struct log_hold {
+    uint64_t follower;
+    uint64_t index;
+    uint64_t until_ms;
+};
+
+void shard_sender_init(struct shard *shard);
+void shard_sender_reset(struct shard *shard);
+void shard_sender_free(struct shard *shard);
 void shard_send_snapshot(struct shard *shard, uint64_t to);
 void shard_help_full_followers(struct shard *shard, uint64_t now_ms);
-/* Goes on with a snapshot that had to wait for a commit. */
+/* Continues a snapshot that had to wait for a flush. */
 void shard_submit_waiting_pin(struct shard *shard);
-/* The job has put another state in place, which has this configuration; ... */
-void shard_take_place(struct shard *shard, const struct job *job, struct slice config);
-/* ... and the group goes on behind it. */
-void shard_note_new_state(struct shard *shard);
+unsigned shard_snapshot_pins(const struct shard *shard);
+struct log_hold shard_snapshot_hold(const struct shard *shard);
+
+/* ---- shard_install.c ---- */
+
+void shard_install_free(struct shard *shard);
+void shard_resume_install(struct shard *shard);
 void shard_end_installing(struct shard *shard);
-void shard_verify_received(struct shard *shard);
+
+/* ---- shard_split.c ---- */
+
+void shard_split_init(struct shard *shard);
+void shard_split_reset(struct shard *shard);
+void shard_split_free(struct shard *shard);
+/* Returns whether the next entry, a SPLIT, may be applied. Otherwise it blocks all entries until
+ * the child exists, and shard_awaits_child() is true. */
+bool shard_may_pass(struct shard *shard, const struct log_entry *entry);
+bool shard_awaits_child(const struct shard *shard);
+void shard_go_on_splitting(struct shard *shard);
+bool shard_is_opening_spares(const struct shard *shard);
+bool shard_has_spares(const struct shard *shard);
+void shard_drop_old_spares(struct shard *shard, uint64_t now_ms);

@@ -1,17 +1,45 @@
-/* When the log is cut: behind what the state machine has committed, but for what others still want.
- */
+/* Truncates the Raft log. It never removes an entry that has not been flushed, and retains older
+ * ones for followers and for the archive. */
 #include "base/assert.h"
 #include "base/threshold.h"
 #include "node/replica/shard_internal.h"
 
 enum {
-    CUT_AGAIN_MS = 1000,    /* while more is kept than is wanted for long */
-    LAG_CUTS = 8,           /* so many cuts behind, a follower that answers gets a snapshot */
-    OFFSET_MS = 50,         /* the offset from the wall clock is kept up to this ... */
-    OFFSET_EVERY_MS = 1000, /* ... after this time */
-    SHORT_BYTES = 1 << 20,  /* of log are worth a commit when room is short */
-    LARGE_BYTES = 16 << 20  /* a state that is worth keeping entries for those who are away */
+    CUT_AGAIN_MS = 1000,   /* while more is kept than is wanted for long */
+    LAG_CUTS = 8,          /* so many cuts behind, a follower that answers gets a snapshot */
+    SHORT_BYTES = 1 << 20, /* of log are worth a commit when room is short */
+    LARGE_BYTES = 16 << 20 /* a state that is worth keeping entries for those who are away */
 };
+
+struct shard_retention {
+    uint64_t bytes; /* of the entries that were applied since the last truncation */
+    uint64_t entries;
+    bool keeps_for_archive; /* Entries after `archived` are retained. */
+    uint64_t archived;
+    uint64_t missed_bytes; /* retained for an unreachable follower */
+    bool must_recheck;     /* Retained entries may have become unnecessary by `recheck_ms`. */
+    uint64_t recheck_ms;
+};
+
+void shard_retention_init(struct shard *shard) {
+    shard->retention = mem_zalloc(1, sizeof *shard->retention);
+}
+
+void shard_retention_reset(struct shard *shard) {
+    shard->retention->must_recheck = false;
+    shard_count_log_from(shard, 0);
+}
+
+void shard_count_entry(struct shard *shard, uint64_t size) {
+    shard->retention->bytes += size;
+    shard->options.replay->log_bytes += size;
+    shard->options.replay->inflow.bytes += size;
+    shard->retention->entries++;
+}
+
+uint64_t shard_untruncated_bytes(const struct shard *shard) {
+    return shard->retention->bytes;
+}
 
 static uint64_t log_share(const struct shard *shard) {
     const struct shard_replay *replay = shard->options.replay;
@@ -23,7 +51,7 @@ static uint64_t log_share(const struct shard *shard) {
 static uint64_t log_limit(const struct shard *shard) {
     const struct shard_replay *replay = shard->options.replay;
     uint64_t own = log_share(shard);
-    uint64_t others = replay->log_bytes - shard->bytes_since_cut;
+    uint64_t others = replay->log_bytes - shard->retention->bytes;
     uint64_t all = own * replay->shards;
     return others + own < all ? all - others : own;
 }
@@ -38,13 +66,13 @@ uint64_t shard_log_cost(const struct shard *shard, uint64_t index) {
 }
 
 void shard_count_log_from(struct shard *shard, uint64_t durable_index) {
-    uint64_t n = shard->entries_since_cut;
-    uint64_t mean_bytes = n > 0 ? shard->bytes_since_cut / n : 0;
-    uint64_t behind = shard->next - 1 - durable_index;
-    shard->entries_since_cut = behind < n ? behind : n;
-    shard->options.replay->log_bytes -= shard->bytes_since_cut;
-    shard->bytes_since_cut = shard->entries_since_cut * mean_bytes;
-    shard->options.replay->log_bytes += shard->bytes_since_cut;
+    uint64_t n = shard->retention->entries;
+    uint64_t mean_bytes = n > 0 ? shard->retention->bytes / n : 0;
+    uint64_t behind = shard_enqueued(shard) - durable_index;
+    shard->retention->entries = behind < n ? behind : n;
+    shard->options.replay->log_bytes -= shard->retention->bytes;
+    shard->retention->bytes = shard->retention->entries * mean_bytes;
+    shard->options.replay->log_bytes += shard->retention->bytes;
 }
 
 /* Entries that a follower lacks which keeps up otherwise: sending it the whole database because it
@@ -57,9 +85,10 @@ static uint64_t lacking(const struct shard *shard, uint64_t durable_index, uint6
 
 /* Entries that a follower will ask for which has just got the database, or is getting it. */
 static uint64_t retained_of(const struct shard *shard, uint64_t durable_index) {
-    uint64_t match = group_match(shard->group, shard->retain_for);
-    uint64_t from = match > shard->retain_index ? match : shard->retain_index;
-    bool is_wanted = shard_now_of(shard) < shard->retain_until_ms && from < durable_index;
+    const struct log_hold hold = shard_snapshot_hold(shard);
+    uint64_t match = group_match(shard->group, hold.follower);
+    uint64_t from = match > hold.index ? match : hold.index;
+    bool is_wanted = shard_now_of(shard) < hold.until_ms && from < durable_index;
     return is_wanted ? durable_index - from : 0;
 }
 
@@ -72,7 +101,7 @@ static uint64_t held_by_all(const struct shard *shard, uint64_t first) {
     uint64_t least = UINT64_MAX;
     for (unsigned i = 0; i < n; i++) {
         uint64_t match = group_match(shard->group, servers[i].id);
-        uint64_t held = match == 0 && first <= shard->inherited + 1 ? first : match;
+        uint64_t held = match == 0 && first <= shard_inherited_index(shard) + 1 ? first : match;
         if (servers[i].id != shard->options.self && held > 0 && held + 1 >= first && held < least) {
             least = held;
         }
@@ -85,14 +114,14 @@ static uint64_t held_by_all(const struct shard *shard, uint64_t first) {
 static uint64_t missed(struct shard *shard, uint64_t durable_index) {
     const struct shard_options *options = &shard->options;
     uint64_t held = held_by_all(shard, log_state(options->log, options->number).first);
-    uint64_t others = options->replay->missed_bytes - shard->missed_bytes;
+    uint64_t others = options->replay->missed_bytes - shard->retention->missed_bytes;
     uint64_t bytes = held < durable_index ? shard_log_cost(shard, held) : 0;
     bool keeps = bytes > 0 && shard->room.file_bytes >= THRESHOLD(LARGE_BYTES) &&
                  bytes <= shard->room.file_bytes && others + bytes <= options->catch_up_log &&
                  !shard->is_short_of_room &&
                  others + bytes <= options->port.room_bytes(options->port.data) / 4;
-    shard->missed_bytes = keeps ? bytes : 0;
-    options->replay->missed_bytes = others + shard->missed_bytes;
+    shard->retention->missed_bytes = keeps ? bytes : 0;
+    options->replay->missed_bytes = others + shard->retention->missed_bytes;
     return keeps ? durable_index - held + 1 : 0; /* the term of its last one is compared */
 }
 
@@ -102,8 +131,8 @@ static uint64_t missed(struct shard *shard, uint64_t durable_index) {
 static unsigned trailing_of(const struct shard *shard, uint64_t durable_index) {
     uint64_t trailing = shard->options.trailing_entries;
     uint64_t most_bytes = log_share(shard) / (shard->is_short_of_room ? 16 : 1);
-    if (shard->entries_since_cut > 0) {
-        uint64_t mean_bytes = shard->bytes_since_cut / shard->entries_since_cut + 1;
+    if (shard->retention->entries > 0) {
+        uint64_t mean_bytes = shard->retention->bytes / shard->retention->entries + 1;
         uint64_t fits = most_bytes / mean_bytes + 1;
         uint64_t lacks = lacking(shard, durable_index, LAG_CUTS * fits);
         trailing = fits < trailing ? fits : trailing;
@@ -116,9 +145,9 @@ static unsigned trailing_of(const struct shard *shard, uint64_t durable_index) {
     }
     uint64_t retained = retained_of(shard, durable_index);
     trailing = retained > trailing ? retained : trailing;
-    if (shard->keeps_for_archive && shard->archived < durable_index &&
-        durable_index - shard->archived > trailing) {
-        trailing = durable_index - shard->archived;
+    if (shard->retention->keeps_for_archive && shard->retention->archived < durable_index &&
+        durable_index - shard->retention->archived > trailing) {
+        trailing = durable_index - shard->retention->archived;
     }
     return trailing < UINT32_MAX ? (unsigned)trailing : UINT32_MAX;
 }
@@ -126,7 +155,7 @@ static unsigned trailing_of(const struct shard *shard, uint64_t durable_index) {
 /* Cuts the log behind what is durable. Once cut behind an entry it is not cut again before there
  * are others: so what is kept for somebody counts as if it was not durable, and may go a moment
  * later. */
-static void cut(struct shard *shard) {
+void shard_cut_log(struct shard *shard) {
     const struct machine_state *durable = &shard->durable;
     unsigned trailing = trailing_of(shard, durable->applied_index);
     uint64_t away = missed(shard, durable->applied_index);
@@ -139,56 +168,28 @@ static void cut(struct shard *shard) {
                   buffer_slice(&shard->durable_config), trailing < own ? trailing : own);
     }
     shard_count_log_from(shard, durable->applied_index);
-    shard->cut_is_due = kept > 0 || away > 0;
-    shard->cut_after_ms = shard_now_of(shard) + CUT_AGAIN_MS;
-}
-
-void shard_note_commit(struct shard *shard, const struct job *job) {
-    shard->durable = job->committed;
-    shard->durable_config.size = 0;
-    buffer_append_slice(&shard->durable_config, buffer_slice(&job->config));
-    shard->stats.checkpoints++;
-    shard->stats.checkpoint_ms += shard_now_of(shard) - shard->commit_began_ms;
-    cut(shard);
-}
-
-/* The cluster's time has moved away from this wall clock: a power failure must not forget it. */
-static bool offset_is_due(const struct shard *shard, uint64_t now_ms) {
-    int64_t moved_ms = shard->state.wall_offset_ms - shard->durable.wall_offset_ms;
-    return (moved_ms >= OFFSET_MS || moved_ms <= -OFFSET_MS) &&
-           now_ms >= shard->commit_began_ms + OFFSET_EVERY_MS;
+    shard->retention->must_recheck = kept > 0 || away > 0;
+    shard->retention->recheck_ms = shard_now_of(shard) + CUT_AGAIN_MS;
 }
 
 void shard_keep_for_archive(struct shard *shard, bool keeps, uint64_t archived) {
-    if (shard->keeps_for_archive && !keeps) {
-        shard->cut_is_due = true;
-        shard->cut_after_ms = 0;
+    if (shard->retention->keeps_for_archive && !keeps) {
+        shard->retention->must_recheck = true;
+        shard->retention->recheck_ms = 0;
     }
-    shard->keeps_for_archive = keeps;
-    shard->archived = archived;
-}
-
-void shard_want_cut(struct shard *shard) {
-    if (shard->state.committed_index == shard->state.applied_index && !shard->is_committing) {
-        cut(shard);
-    } else {
-        shard_commit_at_leisure(shard);
-    }
+    shard->retention->keeps_for_archive = keeps;
+    shard->retention->archived = archived;
 }
 
 void shard_cut_again(struct shard *shard, uint64_t now_ms) {
-    if (shard->cut_is_due && now_ms >= shard->cut_after_ms) {
-        cut(shard);
+    if (shard->retention->must_recheck && now_ms >= shard->retention->recheck_ms) {
+        shard_cut_log(shard);
     }
 }
 
-bool shard_cut_is_due(const struct shard *shard, uint64_t now_ms) {
-    return shard->bytes_since_cut >= log_limit(shard) ||
-           shard->entries_since_cut >= 16 * (uint64_t)shard->options.trailing_entries ||
-           offset_is_due(shard, now_ms) ||
-           (shard->is_short_of_room && shard->bytes_since_cut >= THRESHOLD(SHORT_BYTES));
-}
+bool shard_cut_is_due(const struct shard *shard) {
+    return shard->retention->bytes >= log_limit(shard) ||
+           shard->retention->entries >= 16 * (uint64_t)shard->options.trailing_entries ||
 
-void shard_set_short_of_room(struct shard *shard, bool is_short) {
-    shard->is_short_of_room = is_short;
+           (shard->is_short_of_room && shard->retention->bytes >= THRESHOLD(SHORT_BYTES));
 }

@@ -1,5 +1,5 @@
-/* A shard's state as a snapshot: made to be sent or backed up, and received in place of the own
- * one. */
+/* Takes snapshots for followers and for backups, one at a time. A snapshot contains every entry
+ * that was applied when it was requested, so it may first have to wait for a flush. */
 #include "base/assert.h"
 #include "base/mem.h"
 #include "base/threshold.h"
@@ -26,20 +26,67 @@ struct pin {
     bool wants_old_form;
 };
 
+/* The leader's last look for followers that are stuck for lack of room. */
+struct shard_help {
+    uint64_t looked_ms;
+    uint64_t index;  /* what was durable here, ... */
+    uint64_t bytes;  /* ... and its size */
+    unsigned offers; /* of a snapshot, in a row */
+};
+
+struct shard_sender {
+    unsigned pins;           /* snapshots that are being written or sent */
+    uint64_t pin_after_ms;   /* After a failure, the next attempt waits until this time. */
+    struct job *waiting_pin; /* waits for a flush that includes `pin_index` */
+    uint64_t pin_index;
+    struct log_hold hold;
+    uint64_t installs_until_ms; /* Until then, hold.follower gets no other snapshot. */
+    struct {
+        uint64_t index;
+        uint64_t since_ms;
+        uint64_t retained_until_ms; /* of the previous hold, in case this snapshot is declined */
+    } sending;
+    struct shard_help help;
+};
+
+void shard_sender_init(struct shard *shard) {
+    shard->sender = mem_zalloc(1, sizeof *shard->sender);
+}
+
+void shard_sender_reset(struct shard *shard) {
+    shard->sender->hold.until_ms = 0;
+}
+
+void shard_sender_free(struct shard *shard) {
+    if (shard->sender->waiting_pin != NULL) {
+        mem_free(shard->sender->waiting_pin->data);
+        job_free(shard->sender->waiting_pin);
+    }
+    mem_free(shard->sender);
+}
+
+unsigned shard_snapshot_pins(const struct shard *shard) {
+    return shard->sender->pins;
+}
+
+struct log_hold shard_snapshot_hold(const struct shard *shard) {
+    return shard->sender->hold;
+}
+
 static void release(struct shard *shard) {
-    ASSERT(shard->pins > 0);
-    shard->pins--;
+    ASSERT(shard->sender->pins > 0);
+    shard->sender->pins--;
 }
 
 static void note_sending(struct shard *shard, uint64_t to, uint64_t index) {
     uint64_t now_ms = shard_now_of(shard);
-    bool has_one = to == shard->retain_for && now_ms < shard->retain_until_ms;
-    shard->sending.index = index;
-    shard->sending.since_ms = now_ms;
-    shard->sending.retained_until_ms = has_one ? shard->retain_until_ms : 0;
-    shard->retain_for = to;
-    shard->retain_index = has_one ? shard->retain_index : index;
-    shard->retain_until_ms = UINT64_MAX; /* until the stream ends */
+    bool has_one = to == shard->sender->hold.follower && now_ms < shard->sender->hold.until_ms;
+    shard->sender->sending.index = index;
+    shard->sender->sending.since_ms = now_ms;
+    shard->sender->sending.retained_until_ms = has_one ? shard->sender->hold.until_ms : 0;
+    shard->sender->hold.follower = to;
+    shard->sender->hold.index = has_one ? shard->sender->hold.index : index;
+    shard->sender->hold.until_ms = UINT64_MAX; /* until the stream ends */
 }
 
 /* Sends the file to a follower, unless that has got on meanwhile. */
@@ -67,7 +114,7 @@ static void refuse(struct shard *shard, uint64_t to, const struct job *job) {
     say_warn("cannot make a snapshot", "shard=%u number=%llu reason=%s", shard->options.number,
              (unsigned long long)to, job->error.message);
     shard->stats.snapshots_failed++;
-    shard->pin_after_ms = shard_now_of(shard) + PIN_RETRY_MS;
+    shard->sender->pin_after_ms = shard_now_of(shard) + PIN_RETRY_MS;
     release(shard);
 }
 
@@ -119,32 +166,32 @@ static void submit_pin(struct shard *shard, struct pin pin) {
     struct pin *kept = mem_alloc(sizeof *kept);
     *kept = pin;
     kept->shard = shard;
-    shard->pins++;
-    shard->pin_index = shard->state.applied_index;
-    shard->waiting_pin = job_new(JOB_PIN, shard->options.number, pinned, kept);
+    shard->sender->pins++;
+    shard->sender->pin_index = shard->state.applied_index;
+    shard->sender->waiting_pin = job_new(JOB_PIN, shard->options.number, pinned, kept);
     shard_submit_waiting_pin(shard);
 }
 
 void shard_submit_waiting_pin(struct shard *shard) {
-    struct job *job = shard->waiting_pin;
+    struct job *job = shard->sender->waiting_pin;
     if (job == NULL) {
         return;
     }
-    if (shard->is_committing || shard->state.committed_index < shard->pin_index) {
+    if (shard_is_flushing(shard) || shard->state.committed_index < shard->sender->pin_index) {
         shard_commit(shard);
         return;
     }
-    shard->waiting_pin = NULL;
+    shard->sender->waiting_pin = NULL;
     workers_submit(shard->options.workers, job);
 }
 
 void shard_send_snapshot(struct shard *shard, uint64_t to) {
     uint64_t match = group_match(shard->group, to);
-    bool installs = to == shard->retain_for && match < shard->retain_index &&
-                    shard_now_of(shard) < shard->installs_until_ms;
+    bool installs = to == shard->sender->hold.follower && match < shard->sender->hold.index &&
+                    shard_now_of(shard) < shard->sender->installs_until_ms;
     /* One at a time per shard: the next follower's turn comes with libraft's next request. */
-    if (shard->stopped || shard->pins > 0 || shard->state.config_index == 0 || installs ||
-        shard_now_of(shard) < shard->pin_after_ms) {
+    if (shard->stopped || shard->sender->pins > 0 || shard->state.config_index == 0 || installs ||
+        shard_now_of(shard) < shard->sender->pin_after_ms) {
         return;
     }
     submit_pin(shard, (struct pin){.to = to, .match = match});
@@ -167,7 +214,7 @@ static uint64_t full_follower(const struct shard *shard, uint64_t index) {
  * for. Once little is left, a snapshot brings it all of them at once. It may have no room for that
  * either: offers become rare, unless the state has shrunk. */
 void shard_help_full_followers(struct shard *shard, uint64_t now_ms) {
-    struct shard_help *help = &shard->help;
+    struct shard_help *help = &shard->sender->help;
     uint64_t bytes = shard->room.data_bytes;
     unsigned offers = 2 * bytes < help->bytes ? 0 : help->offers;
     if (group_role(shard->group) != GROUP_LEADER || bytes > THRESHOLD(SMALL_BYTES) ||
@@ -185,7 +232,7 @@ void shard_help_full_followers(struct shard *shard, uint64_t now_ms) {
 
 bool shard_pin_backup(struct shard *shard, bool wants_old_form,
                       void (*held)(void *data, struct job *job), void *data) {
-    if (shard->stopped || shard->pins > 0 || shard->receiving_job ||
+    if (shard->stopped || shard->sender->pins > 0 || shard->is_replacing ||
         shard->state.config_index == 0) {
         return false;
     }
@@ -201,155 +248,16 @@ void shard_on_snapshot_sent(struct shard *shard, uint64_t to, enum error_code co
     uint64_t now_ms = shard_now_of(shard);
     release(shard);
     if (code == ERROR_NONE) {
-        shard->installs_until_ms =
-            now_ms + INSTALL_MS + INSTALL_TIMES * (now_ms - shard->sending.since_ms);
-        shard->retain_index = shard->sending.index;
-        shard->retain_until_ms = shard->installs_until_ms + RETAIN_MS;
+        shard->sender->installs_until_ms =
+            now_ms + INSTALL_MS + INSTALL_TIMES * (now_ms - shard->sender->sending.since_ms);
+        shard->sender->hold.index = shard->sender->sending.index;
+        shard->sender->hold.until_ms = shard->sender->installs_until_ms + RETAIN_MS;
         shard->stats.snapshots_sent++;
         say_info("snapshot sent", "shard=%u number=%llu", shard->options.number,
                  (unsigned long long)to);
     } else {
-        shard->retain_until_ms = shard->sending.retained_until_ms;
+        shard->sender->hold.until_ms = shard->sender->sending.retained_until_ms;
         shard->stats.snapshots_failed++;
-        shard->pin_after_ms = now_ms + PIN_RETRY_MS; /* it may have no room */
+        shard->sender->pin_after_ms = now_ms + PIN_RETRY_MS; /* it may have no room */
     }
-}
-
-void shard_on_snapshot_lost(struct shard *shard) {
-    shard->stats.snapshots_failed++;
-}
-
-/* A database that is being sent or backed up stays until that is over: another one would arrive in
- * vain. */
-bool shard_accepts_snapshot(const struct shard *shard, const struct snapshot_info *info) {
-    return !shard->stopped && shard->pins == 0 && group_role(shard->group) != GROUP_LEADER &&
-           !shard->receiving_job && !group_is_installing(shard->group) &&
-           info->index > shard->state.applied_index &&
-           info->leader_term >= group_term(shard->group) && group_config_is_valid(info->config);
-}
-
-static void end_receiving(struct shard *shard) {
-    shard->receiving_job = false;
-    mem_free(shard->received_path);
-    shard->received_path = NULL;
-    buffer_free(&shard->received_config);
-}
-
-void shard_take_place(struct shard *shard, const struct job *job, struct slice config) {
-    shard_take_state(shard, job);
-    shard->room = job->room;
-    if (job->state.applied_index > shard->settled) {
-        shard->settled = job->state.applied_index;
-    }
-    shard->next = job->state.applied_index + 1;
-    shard->durable = job->state;
-    shard->durable_config.size = 0;
-    buffer_append_slice(&shard->durable_config, config);
-    shard_count_log_from(shard, job->state.applied_index);
-    cluster_time_observe(&shard->clock, job->state.clock_ms, shard_now_of(shard));
-}
-
-void shard_on_rebased(struct shard *shard, const struct job *job) {
-    ASSERT(!group_is_started(shard->group));
-    shard_take_place(shard, job, buffer_slice(&job->config));
-    shard_note_new_state(shard);
-}
-
-static void install_done(struct job *job) {
-    struct shard *shard = job->data;
-    if (job->code != ERROR_NONE) {
-        assert_fatal("shard %u: cannot install the received snapshot: %s", shard->options.number,
-                     job->error.message);
-    }
-    shard_take_place(shard, job, buffer_slice(&shard->received_config));
-    job_free(job);
-    end_receiving(shard);
-    group_install(shard->group);
-}
-
-/* `fault`: NULL when nothing is wrong with it. */
-static void say_discarded(const struct shard *shard, const char *fault) {
-    unsigned long long number = shard->received.index;
-    if (fault == NULL) {
-        say_info("received snapshot is not needed any more", "shard=%u number=%llu",
-                 shard->options.number, number);
-    } else {
-        say_warn("received snapshot failed verification", "shard=%u number=%llu reason=%s",
-                 shard->options.number, number, fault);
-    }
-}
-
-static void verify_done(struct job *job) {
-    struct shard *shard = job->data;
-    struct shard_port *port = &shard->options.port;
-    uint64_t now_ms = shard_now_of(shard);
-    bool good = job->code == ERROR_NONE && job->state.applied_index == shard->received.index &&
-                job->state.applied_term == shard->received.term;
-    /* A database that is being sent, by a leader that was deposed meanwhile, stays until that is
-     * over; the leader offers its snapshot again. */
-    bool wanted = good && shard->next <= shard->received.index && shard->pins == 0;
-    struct error error = job->error;
-    if (job->code == ERROR_NONE) {
-        (void)error_set(&error, ERROR_MISMATCH, "its last entry differs from the announced one");
-    }
-    job_free(job);
-    /* Jobs that apply entries may still be under way: the install job runs behind them, and nothing
-     * new is submitted until it is done. */
-    if (!wanted ||
-        !group_offer_snapshot(shard->group, now_ms, shard->received_from, &shard->received)) {
-        shard->stats.snapshots_failed += good ? 0 : 1;
-        say_discarded(shard, good ? NULL : error.message);
-        port->discard(port->data, shard->received_path);
-        end_receiving(shard);
-        shard_pump(shard);
-        return;
-    }
-    shard->fetch_epoch++; /* entries being read belong to the log that is replaced */
-    shard->fetching = false;
-    struct job *install = job_new(JOB_INSTALL, shard->options.number, install_done, shard);
-    install->path = mem_strdup(shard->received_path);
-    workers_submit(shard->options.workers, install);
-}
-
-void shard_verify_received(struct shard *shard) {
-    struct job *verify = job_new(JOB_VERIFY, shard->options.number, verify_done, shard);
-    verify->path = mem_strdup(shard->received_path);
-    workers_submit(shard->options.workers, verify);
-}
-
-void shard_on_snapshot_received(struct shard *shard, uint64_t from,
-                                const struct snapshot_info *info, const char *path) {
-    struct shard_port *port = &shard->options.port;
-    if (!shard_accepts_snapshot(shard, info)) {
-        port->discard(port->data, path);
-        return;
-    }
-    shard->receiving_job = true;
-    shard->received = *info;
-    shard->received_from = from;
-    shard->received_path = mem_strdup(path);
-    buffer_free(&shard->received_config);
-    buffer_append_slice(&shard->received_config, info->config);
-    shard->received.config = buffer_slice(&shard->received_config);
-    /* Commits and merges work on the files that would be replaced. */
-    if (shard_uses_files(shard)) {
-        shard->verify_is_waiting = true;
-        shard_commit(shard); /* begins none now, but one under way rests no more */
-    } else {
-        shard_verify_received(shard);
-    }
-}
-
-void shard_end_installing(struct shard *shard) {
-    shard->stats.snapshots_installed++;
-    say_info("snapshot installed", "shard=%u number=%llu", shard->options.number,
-             (unsigned long long)shard->state.applied_index);
-    shard_note_new_state(shard);
-}
-
-void shard_note_new_state(struct shard *shard) {
-    shard->installed = (struct shard_event){
-        .kind = SHARD_APPLIED, .index = shard->state.applied_index, .term = shard->applied_term};
-    shard_note_event(shard);
-    shard_pump(shard);
 }

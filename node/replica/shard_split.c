@@ -11,65 +11,116 @@ enum {
     SPARES_MS = 30000 /* that they are kept: this node may never make the child */
 };
 
+struct shard_split {
+    /* As the parent. */
+    struct shard_asked asked;
+    struct job_entry entry; /* the SPLIT that waits for its child; no payload if there is none */
+    uint64_t passed;        /* the index of a SPLIT that no longer has to wait */
+    bool is_making;
+    uint64_t retry_after_ms;
+    bool is_opening;            /* `spares` is being prepared. */
+    struct rows_spares *spares; /* file metadata for the child, or NULL */
+    uint64_t spares_until_ms;
+    /* As the child. */
+    bool is_being_born;
+    bool stands_first; /* This node led the parent, so it campaigns at once. */
+};
+
+void shard_split_init(struct shard *shard) {
+    shard->split = mem_zalloc(1, sizeof *shard->split);
+}
+
+static void end_waiting(struct shard *shard) {
+    payload_unref(shard->split->entry.payload);
+    shard->split->entry = (struct job_entry){0};
+}
+
+void shard_split_reset(struct shard *shard) {
+    shard->split->asked = (struct shard_asked){0};
+    shard->split->passed = 0;
+    end_waiting(shard);
+}
+
+void shard_split_free(struct shard *shard) {
+    end_waiting(shard);
+    rows_spares_free(shard->split->spares);
+    mem_free(shard->split);
+}
+
+bool shard_awaits_child(const struct shard *shard) {
+    return shard->split->entry.payload != NULL;
+}
+
+bool shard_is_making_child(const struct shard *shard) {
+    return shard->split->is_making;
+}
+
+bool shard_is_being_born(const struct shard *shard) {
+    return shard->split->is_being_born;
+}
+
+bool shard_has_spares(const struct shard *shard) {
+    return shard->split->spares != NULL;
+}
+
+bool shard_is_opening_spares(const struct shard *shard) {
+    return shard->split->is_opening;
+}
+
 /* ---- the parent ---- */
 
 static void spares_opened(struct job *job) {
     struct shard *shard = job->data;
-    shard->split.is_opening = false;
-    shard->split.spares = job->spares;
-    shard->split.spares_until_ms = shard_now_of(shard) + SPARES_MS;
+    shard->split->is_opening = false;
+    shard->split->spares = job->spares;
+    shard->split->spares_until_ms = shard_now_of(shard) + SPARES_MS;
     job->spares = NULL;
     job_free(job);
     shard_go_on(shard);
 }
 
 void shard_open_spares(struct shard *shard) {
-    if (shard->split.spares == NULL && shard->state.applied_index > 0 && !shard->split.is_opening &&
-        !shard->stopped && !shard->receiving_job) {
-        shard->split.is_opening = true;
+    if (shard->split->spares == NULL && shard->state.applied_index > 0 &&
+        !shard->split->is_opening && !shard->stopped && !shard->is_replacing) {
+        shard->split->is_opening = true;
         workers_submit(shard->options.workers,
                        job_new(JOB_OPEN_SPARES, shard->options.number, spares_opened, shard));
     }
 }
 
 void shard_drop_old_spares(struct shard *shard, uint64_t now_ms) {
-    if (shard->split.spares != NULL && now_ms >= shard->split.spares_until_ms) {
-        rows_spares_free(shard->split.spares);
-        shard->split.spares = NULL;
+    if (shard_has_spares(shard) && now_ms >= shard->split->spares_until_ms) {
+        rows_spares_free(shard->split->spares);
+        shard->split->spares = NULL;
     }
 }
 
 void shard_propose_split(struct shard *shard, const struct slot_map *slots) {
     struct buffer list = {0};
-    if (!shard_is_ready(shard) || shard_is_asked(shard, &shard->split.asked)) {
+    if (!shard_is_ready(shard) || shard_is_asked(shard, &shard->split->asked)) {
         return;
     }
     slot_map_encode(slots, &list);
-    (void)shard_ask(shard, COMMAND_SPLIT, buffer_slice(&list), &shard->split.asked);
+    (void)shard_ask(shard, COMMAND_SPLIT, buffer_slice(&list), &shard->split->asked);
     buffer_free(&list);
 }
 
 bool shard_has_proposed_split(const struct shard *shard) {
-    return shard_is_asked(shard, &shard->split.asked);
-}
-
-void shard_end_waiting(struct shard *shard) {
-    payload_unref(shard->split.entry.payload);
-    shard->split.entry = (struct job_entry){0};
+    return shard_is_asked(shard, &shard->split->asked);
 }
 
 static void child_made(struct job *job) {
     struct shard *shard = job->data;
-    shard->split.is_making = false;
+    shard->split->is_making = false;
     if (job->code == ERROR_NOSPACE) {
         say_warn("cannot split a shard; retrying", "shard=%u reason=%s", shard->options.number,
                  job->error.message);
-        shard->split.retry_after_ms = shard_now_of(shard) + RETRY_MS;
+        shard->split->retry_after_ms = shard_now_of(shard) + RETRY_MS;
     } else if (job->code != ERROR_NONE) {
         assert_fatal("shard %u: cannot split: %s", shard->options.number, job->error.message);
     } else {
-        shard->split.passed = job->entries[0].index;
-        shard_end_waiting(shard);
+        shard->split->passed = job->entries[0].index;
+        end_waiting(shard);
     }
     job_free(job);
     shard_pump(shard);
@@ -77,18 +128,18 @@ static void child_made(struct job *job) {
 
 /* The child is a copy of the last commit, which so has to hold all entries before this one. */
 void shard_go_on_splitting(struct shard *shard) {
-    struct shard_split *split = &shard->split;
+    struct shard_split *split = shard->split;
     const struct shard_port *port = &shard->options.port;
     if (split->entry.payload == NULL || split->is_making || shard->stopped ||
-        shard->applies_out > 0 || shard->receiving_job ||
+        shard_is_applying(shard) || shard->is_replacing ||
         shard_now_of(shard) < split->retry_after_ms) {
         return;
     }
-    if (split->entry.index != shard->next) { /* a snapshot has taken its place */
-        shard_end_waiting(shard);
+    if (split->entry.index != shard_enqueued(shard) + 1) { /* a snapshot has taken its place */
+        end_waiting(shard);
         return;
     }
-    if (shard->is_committing || shard->state.committed_index != shard->state.applied_index) {
+    if (shard_is_flushing(shard) || shard->state.committed_index != shard->state.applied_index) {
         shard_commit(shard);
         return;
     }
@@ -96,7 +147,7 @@ void shard_go_on_splitting(struct shard *shard) {
                                   buffer_slice(&shard->durable_config));
     if (path == NULL) {
         split->passed = split->entry.index;
-        shard_end_waiting(shard);
+        end_waiting(shard);
         return;
     }
     struct job *job = job_new(JOB_MAKE_CHILD, shard->options.number, child_made, shard);
@@ -109,14 +160,14 @@ void shard_go_on_splitting(struct shard *shard) {
 }
 
 bool shard_may_pass(struct shard *shard, const struct log_entry *entry) {
-    if (shard->split.passed != shard->next) {
-        shard->split.entry = (struct job_entry){.index = shard->next,
-                                                .term = entry->term,
-                                                .kind = MACHINE_COMMANDS,
-                                                .payload = payload_ref(entry->payload)};
+    if (shard->split->passed != shard_enqueued(shard) + 1) {
+        shard->split->entry = (struct job_entry){.index = shard_enqueued(shard) + 1,
+                                                 .term = entry->term,
+                                                 .kind = MACHINE_COMMANDS,
+                                                 .payload = payload_ref(entry->payload)};
         shard_go_on_splitting(shard);
     }
-    return shard->split.passed == shard->next;
+    return shard->split->passed == shard_enqueued(shard) + 1;
 }
 
 /* ---- the child ---- */
@@ -134,9 +185,9 @@ static void born(struct job *job) {
         assert_fatal("shard %u: cannot open the state created by a split: %s",
                      shard->options.number, job->error.message);
     }
-    shard->receiving_job = false;
-    shard->is_being_born = false;
-    if (shard->split.stands_first) {
+    shard->is_replacing = false;
+    shard->split->is_being_born = false;
+    if (shard->split->stands_first) {
         group_stand_first(shard->group, now_ms);
     }
     say_info("shard created by a split", "shard=%u index=%llu keys=%llu", shard->options.number,
@@ -163,12 +214,12 @@ static void group_is_reset(struct log_request *request) {
 bool shard_take_birth(struct shard *shard, struct shard *parent) {
     const struct log_position no_floor = {0};
     bool has_begun = group_is_started(shard->group);
-    if (shard->receiving_job || (has_begun && !shard_may_vacate(shard, no_floor))) {
+    if (shard->is_replacing || (has_begun && !shard_may_vacate(shard, no_floor))) {
         return false;
     }
-    shard->receiving_job = true;
-    shard->is_being_born = true;
-    shard->split.stands_first = group_role(parent->group) == GROUP_LEADER;
+    shard->is_replacing = true;
+    shard->split->is_being_born = true;
+    shard->split->stands_first = group_role(parent->group) == GROUP_LEADER;
     if (shard_knows_time(parent)) {
         shard->clock = parent->clock;
     }
@@ -176,8 +227,8 @@ bool shard_take_birth(struct shard *shard, struct shard *parent) {
         shard->vacating = (struct log_request){.done = group_is_reset, .data = shard};
         group_vacate(shard->group, no_floor, &shard->vacating);
     } else {
-        take_birth(shard, parent->split.spares);
-        parent->split.spares = NULL;
+        take_birth(shard, parent->split->spares);
+        parent->split->spares = NULL;
     }
     return true;
 }

@@ -10,30 +10,26 @@ bool shard_has_anything(const struct shard *shard) {
 }
 
 bool shard_may_vacate(const struct shard *shard, struct log_position floor) {
-    bool applies = shard->applies_out > 0 || shard->fetching || !list_empty(&shard->applied) ||
-                   shard->installed.index > 0 || shard->split.is_making;
-    return !shard->stopped && !applies && !shard_uses_files(shard) && shard->pins == 0 &&
-           !shard->receiving_job && shard->lead_term == 0 && group_may_vacate(shard->group, floor);
+    bool applies = shard_is_applying(shard) || shard_is_fetching(shard) ||
+                   shard_has_results(shard) || shard_is_making_child(shard);
+    return !shard->stopped && !applies && !shard_uses_files(shard) &&
+           shard_snapshot_pins(shard) == 0 && !shard->is_replacing && shard_lead_term(shard) == 0 &&
+           group_may_vacate(shard->group, floor);
 }
 
 static void begin_anew(struct shard *shard, const struct job *job) {
     shard_take_state(shard, job);
     shard->room = job->room;
-    shard->next = 1;
     shard->settled = 0;
-    shard->durable = job->state;
-    shard->durable_config.size = 0;
-    shard->commit_after_ms = 0;
-    shard->retry_after_ms = 0;
-    shard->retain_until_ms = 0;
-    shard->cut_is_due = false;
-    shard->level_asked = 0;
-    shard->split.asked = (struct shard_asked){0};
-    shard->split.passed = 0;
-    shard_end_waiting(shard);
-    shard_count_log_from(shard, 0);
+    shard_apply_after(shard, 0);
+    shard_set_durable(shard, &job->state, (struct slice){0});
+    shard_flusher_reset(shard);
+    shard_sender_reset(shard);
+    shard_retention_reset(shard);
+    shard_lead_reset(shard);
+    shard_split_reset(shard);
     cluster_time_init(&shard->clock, 0, shard_now_of(shard));
-    shard->receiving_job = false;
+    shard->is_replacing = false;
 }
 
 static void state_is_gone(struct job *job) {
@@ -65,7 +61,7 @@ static void log_is_gone(struct log_request *request) {
 
 void shard_vacate(struct shard *shard, struct log_position floor) {
     ASSERT(shard_may_vacate(shard, floor));
-    shard->receiving_job = true;
+    shard->is_replacing = true;
     shard->vacating = (struct log_request){.done = log_is_gone, .data = shard};
     group_vacate(shard->group, floor, &shard->vacating);
 }

@@ -31,7 +31,7 @@ bool deferred_take(struct route *route, struct op *op, const struct job *job,
         (is_first || (deferred->streams[stream / 64] & bit) == 0)) {
         return false;
     }
-    if (!shard_is_ready(route->shard) || job->answer_term != route->shard->lead_term) {
+    if (!shard_is_ready(route->shard) || job->answer_term != shard_lead_term(route->shard)) {
         lead_return_read(route, op);
         return true;
     }

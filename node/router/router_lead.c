@@ -80,8 +80,8 @@ static bool refuses_growth(const struct route *route, bool grows) {
         return true;
     }
     return grows &&
-           (port->disk_is_low(port->data, route->number) || route->shard->retry_after_ms > 0 ||
-            !group_quorum_has_space(route->shard->group));
+           (port->disk_is_low(port->data, route->number) ||
+            shard_cannot_write_files(route->shard) || !group_quorum_has_space(route->shard->group));
 }
 
 /* Deletes and clears may still pass when space runs low, since they are how space is won back. */
@@ -533,7 +533,7 @@ void lead_on_applied(struct route *route, const struct job *job, uint64_t index)
         bool counted = job->entries[i].kind == MACHINE_COMMANDS &&
                        size > COMMAND_BATCH_HEADER_SIZE &&
                        !machine_entry_purges(payload_slice(job->entries[i].payload));
-        if (counted && job->entries[i].term == route->shard->lead_term) {
+        if (counted && job->entries[i].term == shard_lead_term(route->shard)) {
             route->uncommitted_bytes -=
                 size < route->uncommitted_bytes ? size : route->uncommitted_bytes;
         }
@@ -648,7 +648,7 @@ void lead_run_reads(struct route *route) {
         if (job == NULL) {
             job = job_new(JOB_READ, route->number, reads_done, route);
             job->time_ms = shard_time_ms(route->shard);
-            job->answer_term = route->shard->lead_term;
+            job->answer_term = shard_lead_term(route->shard);
         }
         job_add_read(job, buffer_slice(&op->command), op->index, op);
         list_remove(&op->link);

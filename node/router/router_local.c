@@ -17,7 +17,7 @@
 static bool mark_is_reached(const struct route *route) {
     const struct shard *shard = route->shard;
     return shard->state.applied_index >= route->mark.commit &&
-           shard->applied_term == group_term(shard->group);
+           shard->state.applied_term == group_term(shard->group);
 }
 
 /* Now, while the clock is that of the mark's term: a later leader's may leap ahead. */

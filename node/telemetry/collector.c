@@ -75,7 +75,7 @@ void collector_on_refused(struct collector *collector, uint64_t node, const char
 static enum shard_fault fault_of(const struct collector *collector, unsigned shard,
                                  const struct status_shard *status) {
     if (group_is_installing(shards_group(collector->shards, shard)) ||
-        shards_get(collector->shards, shard)->receiving_job || status->snapshot.receiving) {
+        shards_get(collector->shards, shard)->is_replacing || status->snapshot.receiving) {
         return SHARD_INSTALLING;
     }
     if (status->leader == 0 && status->successor == 0) {

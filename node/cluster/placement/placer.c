@@ -66,7 +66,7 @@ void placer_update(struct placer *placer) {
         struct shard *replica = shards_get(placer->shards, i);
         replica->is_placed = map->is_enabled && i != 0;
         locator_locate(placer->locator, i);
-        bool has_data = shard_has_anything(replica) || replica->receiving_job;
+        bool has_data = shard_has_anything(replica) || replica->is_replacing;
         shards_set_active(placer->shards, i, has_data || !locator_is_remote(placer->locator, i));
     }
     const struct cluster_view *view = observer_capture(placer->observer);

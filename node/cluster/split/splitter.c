@@ -152,12 +152,12 @@ bool splitter_receive(struct splitter *splitter, struct slice list) {
 void splitter_on_shard_event(struct splitter *splitter, unsigned shard) {
     struct shard *replica = shards_get(splitter->shards, shard);
     struct slot_map learned;
-    if (replica->split.news.size == 0 || splitter->local->is_closing) {
+    if (replica->new_slots.size == 0 || splitter->local->is_closing) {
         return;
     }
-    bool is_valid = slot_map_decode(buffer_slice(&replica->split.news), &learned);
+    bool is_valid = slot_map_decode(buffer_slice(&replica->new_slots), &learned);
     ASSERT(is_valid);
-    buffer_free(&replica->split.news);
+    buffer_free(&replica->new_slots);
     if (slot_map_join(splitter->slots, &learned)) {
         open_children(splitter);
     }
@@ -216,7 +216,7 @@ char *splitter_child_path(const struct splitter *splitter, struct slice entry,
     unsigned child = slot_map_newest(&learned);
     char *path = mem_strdup(shards_path(splitter->shards, child).text);
     bool is_opening = child < shards_count(splitter->shards) &&
-                      shards_get(splitter->shards, child)->is_being_born;
+                      shard_is_being_born(shards_get(splitter->shards, child));
     slot_map_free(&learned);
     if (is_opening || has_own_state(splitter, child) || machine_is_born(path) ||
         !names_this_node(splitter, config)) {
@@ -250,7 +250,7 @@ static bool try_start_child(struct splitter *splitter, unsigned child, uint64_t 
         shards_get(splitter->shards, slot_map_split(splitter->slots, child)->parent);
     const struct local_path file = shards_path(splitter->shards, child);
     const char *path = file.text;
-    if (shard->receiving_job || parent->split.is_making) {
+    if (shard->is_replacing || shard_is_making_child(parent)) {
         return false;
     }
     if (!has_own_state(splitter, child) && machine_is_born(path)) {

@@ -272,13 +272,14 @@ bool locator_receive(struct locator *locator, uint64_t from, struct slice bytes)
 static bool may_announce(const struct locator *locator, unsigned shard) {
     const struct shard *replica = shards_get(locator->shards, shard);
     return locator->map.is_enabled && shard != 0 && shard_is_ready(replica) &&
-           replica->applied_term == group_term(replica->group);
+           replica->state.applied_term == group_term(replica->group);
 }
 
 void locator_on_shard_event(struct locator *locator, unsigned shard) {
     const struct shard *replica = shards_get(locator->shards, shard);
-    uint64_t fresh =
-        may_announce(locator, shard) ? replica->applied_term + replica->state.config_index : 0;
+    uint64_t fresh = may_announce(locator, shard)
+                         ? replica->state.applied_term + replica->state.config_index
+                         : 0;
     if (fresh != locator->versions[shard]) {
         locator->versions[shard] = fresh;
         locator->has_news = true;

@@ -2,6 +2,7 @@
  * followers. */
 #include <stdio.h>
 
+#include "node/replica/shard_internal.h"
 #include "node/server/server_internal.h"
 #include "tests/sim/held.h"
 #include "tests/sim/scenario.h"
@@ -77,7 +78,7 @@ SCENARIO(a_commit_cuts_the_log) {
     for (unsigned id = 1; id <= 3; id++) {
         const struct node *node = cluster_node(id);
         EXPECT(durable_of(node) > 100);
-        EXPECT(shard_of(node)->bytes_since_cut < 2 * small.snapshot_log_bytes);
+        EXPECT(shard_untruncated_bytes(shard_of(node)) < 2 * small.snapshot_log_bytes);
         EXPECT(first_of(node) > 1 && first_of(node) <= durable_of(node));
     }
 }
@@ -146,8 +147,8 @@ SCENARIO(a_snapshot_to_a_follower) {
     part_network(0);
     UNTIL(shard_of(away)->stats.snapshots_installed == 1);
     settle_cluster();
-    EXPECT(shard_of(leader)->pins == 0);
-    uint64_t got = shard_of(leader)->retain_index;
+    EXPECT(shard_snapshot_pins(shard_of(leader)) == 0);
+    uint64_t got = shard_snapshot_hold(shard_of(leader)).index;
     fill(300);
     run_for_ms(200);
     EXPECT(first_of(leader) > got + 100); /* it has that */
@@ -169,13 +170,14 @@ SCENARIO(one_snapshot_does_for_a_follower_that_takes_its_time) {
     hold_jobs(away, true);
     part_network(0);
     UNTIL(shard_of(leader)->stats.snapshots_sent == 1);
-    uint64_t got = shard_of(leader)->retain_index;
+    uint64_t got = shard_snapshot_hold(shard_of(leader)).index;
     run_for_ms(900);
     EXPECT(shard_of(leader)->n_snapshots == 1);
     fill(1);
     UNTIL(shard_of(leader)->stats.snapshots_failed > 0);
-    UNTIL(shard_of(leader)->pins == 0);
-    EXPECT(shard_of(leader)->retain_index == got && shard_of(leader)->retain_until_ms > 0);
+    UNTIL(shard_snapshot_pins(shard_of(leader)) == 0);
+    EXPECT(shard_snapshot_hold(shard_of(leader)).index == got &&
+           shard_snapshot_hold(shard_of(leader)).until_ms > 0);
     hold_jobs(away, false);
     settle_cluster();
     EXPECT(shard_of(away)->stats.snapshots_installed == 1);
@@ -222,15 +224,15 @@ SCENARIO(a_snapshot_has_what_was_applied_before) {
     uint64_t applied = shard->state.applied_index;
     run_in_node(backup.node, begin_backup, &backup);
     run_for_ms(1000);
-    EXPECT(backup.code == ERROR_UNCERTAIN && shard->pins == 1);
+    EXPECT(backup.code == ERROR_UNCERTAIN && shard_snapshot_pins(shard) == 1);
     (void)hold_commit(backup.node, false);
     UNTIL(backup.code == ERROR_NONE);
     EXPECT(backup.index >= applied);
     run_in_node(backup.node, end_backup, backup.node);
-    UNTIL(shard->pins == 0);
+    UNTIL(shard_snapshot_pins(shard) == 0);
     run_in_node(backup.node, need_snapshot, backup.node);
-    UNTIL(shard->retain_for != 0); /* it was sent */
-    UNTIL(shard->pins == 0);
+    UNTIL(shard_snapshot_hold(shard).follower != 0); /* it was sent */
+    UNTIL(shard_snapshot_pins(shard) == 0);
 }
 
 static void expect_log_to_be_cut(const struct node *node) {
@@ -255,7 +257,7 @@ SCENARIO(a_snapshot_that_comes_to_nothing_is_let_go) {
     UNTIL(!shards_is_leader(backup.node->server->shards, 0));
     hold_jobs(backup.node, false);
     run_for_ms(100);
-    EXPECT(shard_of(backup.node)->pins == 0);
+    EXPECT(shard_snapshot_pins(shard_of(backup.node)) == 0);
     part_network(0);
     settle_cluster();
     expect_log_to_be_cut(backup.node);
@@ -278,14 +280,19 @@ SCENARIO(snapshots_that_are_not_wanted) {
     struct snapshot_info info = {
         .leader_term = term, .term = term, .config_index = 1, .config = payload_slice(config)};
     EXPECT(accepts(node, info, 100) && !accepts(node, info, 0) && !accepts(leader, info, 100));
-    shard_of(node)->pins++;
-    EXPECT(!accepts(node, info, 100));
-    shard_of(node)->pins--;
     info.leader_term--;
     EXPECT(!accepts(node, info, 100));
     info.leader_term++;
     info.config = slice_of("x");
     EXPECT(!accepts(node, info, 100));
+    info.config = payload_slice(config);
+    struct backup backup = {.node = node};
+    EXPECT(accepts(node, info, 100));
+    run_in_node(backup.node, begin_backup, &backup);
+    EXPECT(!accepts(node, info, 100));
+    UNTIL(backup.code == ERROR_NONE);
+    shard_unpin_backup(shard_of(node));
+    EXPECT(accepts(node, info, 100));
     payload_unref(config);
 }
 
@@ -368,7 +375,7 @@ static uint64_t longest_merge_ms(struct talk *talk, unsigned together, uint64_t 
             EXPECT_NEXT("OK", talk);
         }
         run_for_ms(rest_ms);
-        since = shard->is_merging && !shard->room.is_behind ? since : kernel_now();
+        since = shard_is_compacting(shard) && !shard->room.is_behind ? since : kernel_now();
         longest = kernel_now() - since > longest ? kernel_now() - since : longest;
     }
     return longest / SIM_MS;

@@ -6,6 +6,7 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
+#include "node/replica/shard_internal.h"
 #include "node/server/server_internal.h"
 #include "tests/sim/disaster.h"
 #include "tests/sim/held.h"
@@ -396,7 +397,7 @@ SCENARIO_SEEDS(a_snapshot_from_before_a_split_is_under_way, 4) {
     write_much(leader_of(parent), stays);
     restart(away);
     hold_jobs(away, true);
-    UNTIL(shards_get(away->server->shards, parent)->receiving_job);
+    UNTIL(shards_get(away->server->shards, parent)->is_replacing);
     plan_split(leader_of(parent));
     expect_keys(leader_of(parent));
     hold_jobs(away, false);
@@ -575,14 +576,14 @@ SCENARIO(files_are_opened_for_the_child_beside_a_merge) {
     const struct node *leader = leader_of(parent);
     const struct shard *shard = shards_get(leader->server->shards, parent);
     struct talk *talk = talk_in(leader, stays);
-    for (unsigned i = 0; !shard->is_merging || shard->room.file_bytes < 12 * MIB; i++) {
+    for (unsigned i = 0; !shard_is_compacting(shard) || shard->room.file_bytes < 12 * MIB; i++) {
         char command[32];
         snprintf(command, sizeof command, "SET fill-%u", i * 7919 % 100000);
         talk_send_value(talk, slice_make(value, sizeof value), command);
         EXPECT_NEXT("OK", talk);
     }
     plan_split(leader);
-    UNTIL(shard->split.spares != NULL);
-    EXPECT(shard->is_merging);
+    UNTIL(shard_has_spares(shard));
+    EXPECT(shard_is_compacting(shard));
     expect_done();
 }

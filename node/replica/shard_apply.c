@@ -1,0 +1,251 @@
+/* Passes committed entries to the state machine, in log order and with a bounded number of bytes in
+ * flight. Entries that have left the log's cache are read from its files first. */
+#include "base/assert.h"
+#include "base/threshold.h"
+#include "node/replica/shard_internal.h"
+
+enum {
+    APPLY_ENTRIES = 1024,      /* entries of one job */
+    APPLY_BYTES = 64 << 10,    /* bytes of one job, unless a single entry is larger */
+    APPLY_BYTES_OUT = 32 << 20 /* bytes of all jobs under way */
+};
+
+struct shard_applier {
+    uint64_t next; /* the index of the next entry to submit */
+    unsigned jobs_in_flight;
+    uint64_t bytes_in_flight;
+    bool is_fetching;     /* Entries are being read from the log's files. */
+    uint64_t fetch_epoch; /* The result of a read from an earlier epoch is discarded. */
+};
+
+void shard_applier_init(struct shard *shard) {
+    shard->applier = mem_zalloc(1, sizeof *shard->applier);
+    shard_apply_after(shard, shard->state.applied_index);
+}
+
+void shard_apply_after(struct shard *shard, uint64_t index) {
+    shard->applier->next = index + 1;
+}
+
+void shard_cancel_fetch(struct shard *shard) {
+    shard->applier->fetch_epoch++;
+    shard->applier->is_fetching = false;
+}
+
+bool shard_is_applying(const struct shard *shard) {
+    return shard->applier->jobs_in_flight > 0;
+}
+
+bool shard_is_fetching(const struct shard *shard) {
+    return shard->applier->is_fetching;
+}
+
+static enum machine_entry_kind machine_kind(enum log_entry_kind kind) {
+    switch (kind) {
+    case LOG_ENTRY_COMMAND:
+        return MACHINE_COMMANDS;
+    case LOG_ENTRY_BARRIER:
+        return MACHINE_BARRIER;
+    case LOG_ENTRY_CHANGE:
+        return MACHINE_CONFIG;
+    }
+    assert_fatal("an entry of unknown kind %d in the log", (int)kind);
+}
+
+static void apply_done(struct job *job) {
+    struct shard *shard = job->data;
+    uint64_t bytes = 0;
+    for (unsigned i = 0; i < job->n_entries; i++) {
+        bytes += job->entries[i].payload->size;
+    }
+    ASSERT(shard->applier->jobs_in_flight > 0);
+    shard->applier->jobs_in_flight--;
+    shard->applier->bytes_in_flight -= bytes;
+    if (job->code != ERROR_NONE) {
+        assert_fatal("shard %u: cannot apply entry %llu: %s", shard->options.number,
+                     (unsigned long long)job->entries[0].index, job->error.message);
+    }
+    shard_take_state(shard, job);
+    shard_note_applied(shard);
+    uint64_t last = job->state.applied_index;
+    if (last > shard->settled) {
+        uint64_t now_ms = shard_now_of(shard);
+        shard->settled = last;
+        if (job->batch_time_ms > 0) {
+            cluster_time_observe(&shard->clock, job->batch_time_ms, now_ms);
+        }
+        shard_note_results(shard, job);
+    } else {
+        job_free(job);
+    }
+    shard_lead_on_applied(shard);
+    shard_expire(shard, shard_now_of(shard));
+    shard_pump(shard);
+}
+
+/* Kept with what is applied: what the time is by this node's wall clock, once all were down. */
+static void tell_offset(const struct shard *shard, struct job *job) {
+    uint64_t wall_ms = shard->options.port.wall_ms(shard->options.port.data);
+    job->knows_time = shard_knows_time(shard);
+    job->wall_offset_ms = (int64_t)(shard_time_ms(shard) - wall_ms);
+}
+
+static void name_voters(const struct shard *shard, struct job *job) {
+    uint64_t voters[LIMIT_NODES];
+    unsigned n = group_voters(shard->group, voters);
+    for (unsigned i = 0; i < n && i < LIMIT_VOTERS; i++) {
+        job->voters.ids[i] = (uint32_t)voters[i];
+    }
+}
+
+static struct job *new_apply(struct shard *shard, unsigned capacity) {
+    struct job *job = job_new(JOB_APPLY, shard->options.number, apply_done, shard);
+    job->entries = mem_alloc(capacity * sizeof *job->entries);
+    job->self = (uint32_t)shard->options.self;
+    job->boot = shard->options.boot;
+    job->events.limit_bytes = shard->options.feed_bytes;
+    job->events.after = shard->settled;
+    job->settled = shard->settled;
+    job->answer_term = group_role(shard->group) == GROUP_LEADER ? group_term(shard->group) : 0;
+    job->keeps_outcomes = shard->is_placed;
+    if (job->keeps_outcomes) {
+        name_voters(shard, job);
+    }
+    tell_offset(shard, job);
+    return job;
+}
+
+/* Takes over the entry's reference. */
+static void add_entry(struct shard *shard, struct job *job, const struct log_entry *entry) {
+    struct job_entry *added = &job->entries[job->n_entries++];
+    added->index = shard->applier->next++;
+    added->term = entry->term;
+    added->kind = machine_kind(entry->kind);
+    added->payload = entry->payload;
+    shard->applier->bytes_in_flight += entry->payload->size;
+    shard_count_entry(shard, entry->payload->size);
+}
+
+static void submit_apply(struct shard *shard, struct job *job) {
+    shard->applier->jobs_in_flight++;
+    workers_submit(shard->options.workers, job);
+}
+
+/* It is a job of its own. */
+static bool splits(const struct log_entry *entry) {
+    return entry->kind == LOG_ENTRY_COMMAND && machine_entry_splits(payload_slice(entry->payload));
+}
+
+/* How many of these, from the next one on, are the next job. */
+static unsigned count_job(struct shard *shard, const struct log_entry *entries, unsigned n) {
+    unsigned taken = 0;
+    while (taken < n && !splits(&entries[taken])) {
+        taken++;
+    }
+    return taken == 0 && n > 0 && shard_may_pass(shard, entries) ? 1 : taken;
+}
+
+struct fetch {
+    struct shard *shard;
+    uint64_t epoch;
+};
+
+static void fetched(void *data, enum error_code code, uint64_t first, struct log_entry *entries,
+                    unsigned n) {
+    struct fetch *fetch = data;
+    struct shard *shard = fetch->shard;
+    bool current = fetch->epoch == shard->applier->fetch_epoch;
+    mem_free(fetch);
+    if (code == ERROR_CORRUPT) {
+        assert_fatal("shard %u: entry %llu cannot be read from the log: it is damaged; rebuild "
+                     "this node from its peers",
+                     shard->options.number, (unsigned long long)first);
+    }
+    if (current) {
+        shard->applier->is_fetching = false;
+    }
+    /* The log ends its reads after the state machine's threads have ended. */
+    bool takes = !shard->stopped && !group_is_installing(shard->group);
+    unsigned taken =
+        current && first == shard->applier->next && takes ? count_job(shard, entries, n) : 0;
+    while (n > taken) {
+        payload_unref(entries[--n].payload);
+    }
+    if (n == 0) {
+        shard_pump(shard);
+        return;
+    }
+    struct job *job = new_apply(shard, n);
+    for (unsigned i = 0; i < n; i++) {
+        add_entry(shard, job, &entries[i]);
+    }
+    submit_apply(shard, job);
+    shard_pump(shard);
+    shard_note_reads(shard);
+}
+
+static void fetch_entries(struct shard *shard, uint64_t last) {
+    struct fetch *fetch = mem_zalloc(1, sizeof *fetch);
+    uint64_t n = last - shard->applier->next + 1;
+    fetch->shard = shard;
+    fetch->epoch = shard->applier->fetch_epoch;
+    shard->applier->is_fetching = true;
+    log_read(shard->options.log, shard->options.number, shard->applier->next,
+             n < APPLY_ENTRIES ? (unsigned)n : APPLY_ENTRIES, THRESHOLD(APPLY_BYTES), fetched,
+             fetch);
+}
+
+static bool can_apply(const struct shard *shard, uint64_t commit) {
+    return !shard->stopped && shard->applier->next <= commit && !shard->applier->is_fetching &&
+           !shard->is_replacing && !shard_awaits_child(shard) && !shard->state.is_full &&
+           (shard->paced_until_ms == 0 || shard->applier->jobs_in_flight == 0) &&
+           shard_now_of(shard) >= shard->paced_until_ms && !group_is_installing(shard->group) &&
+           shard->applier->bytes_in_flight < THRESHOLD(APPLY_BYTES_OUT);
+}
+
+/* What is not applied here, or not held by a follower that keeps up, stays in memory. */
+static void keep_ahead(struct shard *shard) {
+    uint64_t held = group_held_by_followers(shard->group);
+    log_expect(shard->options.log, shard->options.number,
+               held < shard->applier->next ? held + 1 : shard->applier->next);
+}
+
+/* Of `entry`, whose reference it takes, and of those behind it that are in memory. */
+static void apply_cached(struct shard *shard, struct log_entry entry, uint64_t commit) {
+    uint64_t left = commit - shard->applier->next + 1;
+    struct job *job = new_apply(shard, left < APPLY_ENTRIES ? (unsigned)left : APPLY_ENTRIES);
+    uint64_t bytes = entry.payload->size;
+    bool is_alone = splits(&entry);
+    add_entry(shard, job, &entry);
+    while (!is_alone && shard->applier->next <= commit && job->n_entries < APPLY_ENTRIES &&
+           bytes < THRESHOLD(APPLY_BYTES) &&
+           log_cached(shard->options.log, shard->options.number, shard->applier->next, &entry)) {
+        if (splits(&entry)) {
+            payload_unref(entry.payload);
+            break;
+        }
+        bytes += entry.payload->size;
+        add_entry(shard, job, &entry);
+    }
+    submit_apply(shard, job);
+}
+
+void shard_pump(struct shard *shard) {
+    uint64_t commit = group_commit(shard->group);
+    keep_ahead(shard);
+    shard_go_on_splitting(shard);
+    while (can_apply(shard, commit)) {
+        struct log_entry entry;
+        if (!log_cached(shard->options.log, shard->options.number, shard->applier->next, &entry)) {
+            fetch_entries(shard, commit);
+        } else if (count_job(shard, &entry, 1) > 0) {
+            apply_cached(shard, entry, commit);
+        } else {
+            payload_unref(entry.payload);
+        }
+    }
+}
+
+uint64_t shard_enqueued(const struct shard *shard) {
+    return shard->applier->next - 1;
+}

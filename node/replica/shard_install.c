@@ -1,0 +1,134 @@
+/* Verifies a received snapshot and installs it in place of the replica's state. Meanwhile
+ * shard->is_replacing is set, so no entry is applied and no flush or compaction starts. */
+#include "base/assert.h"
+#include "node/process/logging.h"
+#include "node/replica/shard_internal.h"
+
+/* Exists from the arrival of a snapshot until it is installed or discarded. */
+struct shard_install {
+    struct snapshot_info info;
+    struct buffer config; /* info.config points into this */
+    uint64_t from;
+    char *path;
+    bool awaits_files; /* Verification starts when the flush and the compaction have ended. */
+};
+
+void shard_on_snapshot_lost(struct shard *shard) {
+    shard->stats.snapshots_failed++;
+}
+
+/* A database that is being sent or backed up stays until that is over: another one would arrive in
+ * vain. */
+bool shard_accepts_snapshot(const struct shard *shard, const struct snapshot_info *info) {
+    return !shard->stopped && shard_snapshot_pins(shard) == 0 &&
+           group_role(shard->group) != GROUP_LEADER && !shard->is_replacing &&
+           !group_is_installing(shard->group) && info->index > shard->state.applied_index &&
+           info->leader_term >= group_term(shard->group) && group_config_is_valid(info->config);
+}
+
+void shard_install_free(struct shard *shard) {
+    if (shard->install != NULL) {
+        mem_free(shard->install->path);
+        buffer_free(&shard->install->config);
+        mem_free(shard->install);
+    }
+    shard->install = NULL;
+    shard->is_replacing = false;
+}
+
+static void install_done(struct job *job) {
+    struct shard *shard = job->data;
+    if (job->code != ERROR_NONE) {
+        assert_fatal("shard %u: cannot install the received snapshot: %s", shard->options.number,
+                     job->error.message);
+    }
+    shard_take_place(shard, job, buffer_slice(&shard->install->config));
+    job_free(job);
+    shard_install_free(shard);
+    group_install(shard->group);
+}
+
+/* `fault`: NULL when nothing is wrong with it. */
+static void say_discarded(const struct shard *shard, const char *fault) {
+    unsigned long long number = shard->install->info.index;
+    if (fault == NULL) {
+        say_info("received snapshot is not needed any more", "shard=%u number=%llu",
+                 shard->options.number, number);
+    } else {
+        say_warn("received snapshot failed verification", "shard=%u number=%llu reason=%s",
+                 shard->options.number, number, fault);
+    }
+}
+
+static void verify_done(struct job *job) {
+    struct shard *shard = job->data;
+    struct shard_port *port = &shard->options.port;
+    uint64_t now_ms = shard_now_of(shard);
+    bool good = job->code == ERROR_NONE && job->state.applied_index == shard->install->info.index &&
+                job->state.applied_term == shard->install->info.term;
+    /* A database that is being sent, by a leader that was deposed meanwhile, stays until that is
+     * over; the leader offers its snapshot again. */
+    bool wanted = good && shard_enqueued(shard) < shard->install->info.index &&
+                  shard_snapshot_pins(shard) == 0;
+    struct error error = job->error;
+    if (job->code == ERROR_NONE) {
+        (void)error_set(&error, ERROR_MISMATCH, "its last entry differs from the announced one");
+    }
+    job_free(job);
+    /* Jobs that apply entries may still be under way: the install job runs behind them, and nothing
+     * new is submitted until it is done. */
+    if (!wanted ||
+        !group_offer_snapshot(shard->group, now_ms, shard->install->from, &shard->install->info)) {
+        shard->stats.snapshots_failed += good ? 0 : 1;
+        say_discarded(shard, good ? NULL : error.message);
+        port->discard(port->data, shard->install->path);
+        shard_install_free(shard);
+        shard_pump(shard);
+        return;
+    }
+    shard_cancel_fetch(shard); /* entries being read belong to the log that is replaced */
+    struct job *install = job_new(JOB_INSTALL, shard->options.number, install_done, shard);
+    install->path = mem_strdup(shard->install->path);
+    workers_submit(shard->options.workers, install);
+}
+
+static void verify_received(struct shard *shard) {
+    struct job *verify = job_new(JOB_VERIFY, shard->options.number, verify_done, shard);
+    verify->path = mem_strdup(shard->install->path);
+    workers_submit(shard->options.workers, verify);
+}
+
+void shard_resume_install(struct shard *shard) {
+    if (shard->install != NULL && shard->install->awaits_files && !shard_uses_files(shard)) {
+        shard->install->awaits_files = false;
+        verify_received(shard);
+    }
+}
+
+void shard_on_snapshot_received(struct shard *shard, uint64_t from,
+                                const struct snapshot_info *info, const char *path) {
+    struct shard_port *port = &shard->options.port;
+    if (!shard_accepts_snapshot(shard, info)) {
+        port->discard(port->data, path);
+        return;
+    }
+    shard->is_replacing = true;
+    shard->install = mem_alloc(sizeof *shard->install);
+    *shard->install = (struct shard_install){.info = *info, .from = from, .path = mem_strdup(path)};
+    buffer_append_slice(&shard->install->config, info->config);
+    shard->install->info.config = buffer_slice(&shard->install->config);
+    /* Commits and merges work on the files that would be replaced. */
+    if (shard_uses_files(shard)) {
+        shard->install->awaits_files = true;
+        shard_commit(shard); /* only ends the throttling of a flush in flight */
+    } else {
+        verify_received(shard);
+    }
+}
+
+void shard_end_installing(struct shard *shard) {
+    shard->stats.snapshots_installed++;
+    say_info("snapshot installed", "shard=%u number=%llu", shard->options.number,
+             (unsigned long long)shard->state.applied_index);
+    shard_note_new_state(shard);
+}

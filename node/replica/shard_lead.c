@@ -1,0 +1,213 @@
+/* Leadership: makes a new leader ready to serve, keeps cluster time, and proposes the shard's own
+ * entries. A leader assigns no time before it has applied every entry of earlier leaders. */
+#include "node/replica/shard_internal.h"
+
+struct shard_lead {
+    uint64_t term;             /* 0 unless this node leads */
+    uint64_t inherited_index;  /* the last index of the log when this leadership began */
+    uint64_t opening_index;    /* of the batch that opened the clock; 0 before that */
+    uint64_t opening_clock_ms; /* If not 0, the leader is not ready before the clock reaches it. */
+    unsigned level_asked;      /* the feature level that this node proposed last, or 0 */
+    struct shard_asked level_entry;
+};
+
+void shard_lead_init(struct shard *shard) {
+    shard->lead = mem_zalloc(1, sizeof *shard->lead);
+}
+
+void shard_lead_reset(struct shard *shard) {
+    shard->lead->level_asked = 0;
+}
+
+uint64_t shard_lead_term(const struct shard *shard) {
+    return shard->lead->term;
+}
+
+uint64_t shard_inherited_index(const struct shard *shard) {
+    return shard->lead->inherited_index;
+}
+
+bool shard_opening_awaits_clock(const struct shard *shard) {
+    return shard->state.clock_ms < shard->lead->opening_clock_ms;
+}
+
+bool shard_knows_time(const struct shard *shard) {
+    return shard->clock.anchored && !shard->clock.opening;
+}
+
+bool shard_has_opened(const struct shard *shard) {
+    return !shard->stopped && shard->lead->term != 0 && group_role(shard->group) == GROUP_LEADER &&
+           shard->lead->term == group_term(shard->group) && shard->lead->opening_index > 0;
+}
+
+bool shard_is_ready(const struct shard *shard) {
+    return shard_has_opened(shard) && shard->lead->opening_clock_ms == 0;
+}
+
+uint64_t shard_time_ms(const struct shard *shard) {
+    return cluster_time_estimate(&shard->clock, shard_now_of(shard));
+}
+
+static uint64_t time_by_wall(const struct shard *shard) {
+    return cluster_time_by_wall(shard->options.port.wall_ms(shard->options.port.data),
+                                shard->state.wall_offset_ms);
+}
+
+void shard_clock(const struct shard *shard, struct group_clock *clock) {
+    clock->time_ms = shard_time_ms(shard);
+    clock->wall_ms = time_by_wall(shard);
+    clock->anchored = shard_knows_time(shard);
+}
+
+bool shard_propose_batch(struct shard *shard, struct buffer *batch, uint64_t now_ms,
+                         uint64_t *index) {
+    struct payload *payload = payload_copy(buffer_slice(batch));
+    buffer_free(batch);
+    command_batch_set_time(payload, shard_time_ms(shard));
+    bool proposed = group_propose(shard->group, now_ms, &payload, 1, index);
+    payload_unref(payload);
+    return proposed;
+}
+
+/* Once its index is applied, or a later term, the entry was, too, or never will be. */
+bool shard_is_asked(const struct shard *shard, const struct shard_asked *asked) {
+    return shard->state.applied_index < asked->index && shard->state.applied_term <= asked->term;
+}
+
+bool shard_ask(struct shard *shard, enum command_kind kind, struct slice arg,
+               struct shard_asked *asked) {
+    const struct command head = {.kind = kind};
+    struct buffer command = {0};
+    struct buffer batch = {0};
+    command_encode(&command, &head, &arg, 1);
+    command_batch_begin(&batch, shard_time_ms(shard), LIMIT_QUOTA_DEFAULT);
+    command_batch_add(&batch, (struct command_origin){0}, buffer_slice(&command));
+    buffer_free(&command);
+    *asked = (struct shard_asked){.term = group_term(shard->group)};
+    return shard_propose_batch(shard, &batch, shard_now_of(shard), &asked->index);
+}
+
+unsigned shard_level_asked(const struct shard *shard) {
+    return shard_is_asked(shard, &shard->lead->level_entry) ? shard->lead->level_asked : 0;
+}
+
+void shard_raise_level(struct shard *shard, unsigned level) {
+    if (!shard_is_ready(shard) || shard_level_asked(shard) != 0) {
+        return;
+    }
+    /* The state machine accepts one step at a time, but the entries need not wait for each other.
+     */
+    for (unsigned next = shard->state.level + 1; next <= level; next++) {
+        uint8_t number[sizeof(uint64_t)];
+        struct shard_asked entry;
+        bytes_put_u64(number, next);
+        if (!shard_ask(shard, COMMAND_RAISE_LEVEL, slice_make(number, sizeof number), &entry)) {
+            return;
+        }
+        shard->lead->level_entry = entry;
+        shard->lead->level_asked = next;
+    }
+}
+
+/* Tries to make a new leader ready. First it applies all that it found in its log (libraft proposes
+ * a barrier when some of that is not committed): by then it has seen every time that was ever
+ * committed, so that its own cannot fall behind one. Then it opens its clock and tells the others
+ * by an empty batch: they carry the time on after it, and routers take this entry of the new term
+ * as the end of the older ones. */
+static void try_open(struct shard *shard, uint64_t now_ms) {
+    uint64_t voters[LIMIT_NODES];
+    if (shard->lead->term == 0 || shard->lead->opening_index > 0 ||
+        shard->state.applied_index < shard->lead->inherited_index ||
+        group_role(shard->group) != GROUP_LEADER || group_term(shard->group) != shard->lead->term) {
+        return;
+    }
+    if (!cluster_time_settle(&shard->clock, group_voters(shard->group, voters), now_ms)) {
+        return;
+    }
+    if (!shard_propose_tick(shard, now_ms)) {
+        return;
+    }
+    struct expiry_step step = shard_expiry_step(shard);
+    shard->lead->opening_index = step.index;
+    if (shard_has_expired(shard, step.time_ms)) {
+        shard->lead->opening_clock_ms = step.time_ms;
+    } else {
+        shard_note_role(shard);
+    }
+}
+
+/* While nobody led, perhaps for hours, the shard's clock stood still. Nothing is answered before
+ * it has caught up. */
+void shard_lead_on_applied(struct shard *shard) {
+    try_open(shard, shard_now_of(shard));
+    if (shard->lead->opening_clock_ms > 0 &&
+        shard->state.clock_ms >= shard->lead->opening_clock_ms) {
+        shard->lead->opening_clock_ms = 0;
+        shard_note_role(shard);
+    }
+}
+
+static void forget_opening(struct shard *shard) {
+    shard->lead->opening_index = 0;
+    shard->lead->opening_clock_ms = 0;
+}
+
+static void begin_leading(struct shard *shard) {
+    uint64_t now_ms = shard_now_of(shard);
+    struct cluster_time_sample own = {.node = shard->options.self,
+                                      .time_ms = shard_time_ms(shard),
+                                      .wall_ms = time_by_wall(shard),
+                                      .anchored = shard->clock.anchored};
+    shard->lead->term = group_term(shard->group);
+    shard->lead->inherited_index = group_last(shard->group);
+    forget_opening(shard);
+    cluster_time_open(&shard->clock, now_ms);
+    cluster_time_sample(&shard->clock, &own);
+    (void)group_read(shard->group); /* its probes bring the voters' clocks */
+    try_open(shard, now_ms);
+}
+
+/* Voters may have come up since the first probes: all their wall clocks count. */
+void shard_lead_tick(struct shard *shard, uint64_t now_ms) {
+    try_open(shard, now_ms);
+    if (shard->clock.opening && shard->lead->term != 0 &&
+        group_role(shard->group) == GROUP_LEADER) {
+        (void)group_read(shard->group);
+    }
+}
+
+/* Leads no more, even if it does again in a later term. */
+static void end_leading(struct shard *shard) {
+    shard->lead->term = 0;
+    forget_opening(shard);
+    shard_abandon_expiry(shard);
+    cluster_time_abandon(&shard->clock);
+    shard_note_lead_lost(shard);
+}
+
+void shard_follow_role(struct shard *shard) {
+    bool leads = group_role(shard->group) == GROUP_LEADER;
+    if (shard->lead->term != 0 && (!leads || shard->lead->term != group_term(shard->group))) {
+        end_leading(shard);
+    }
+    if (leads && shard->lead->term == 0) {
+        begin_leading(shard);
+    }
+    shard_note_role(shard);
+}
+
+void shard_take_clock(struct shard *shard, uint64_t from, const struct group_clock *clock) {
+    if (group_role(shard->group) != GROUP_LEADER) {
+        if (clock->anchored) {
+            cluster_time_follow(&shard->clock, clock->time_ms, clock->age_max_ms,
+                                shard_now_of(shard));
+        }
+        return;
+    }
+    struct cluster_time_sample sample = {.node = from,
+                                         .time_ms = clock->time_ms,
+                                         .wall_ms = clock->wall_ms,
+                                         .anchored = clock->anchored};
+    cluster_time_sample(&shard->clock, &sample);
+    try_open(shard, shard_now_of(shard));
+}
