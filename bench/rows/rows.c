@@ -26,7 +26,7 @@ static struct {
     uint32_t value_size;
     char path[600];
     sqlite3 *shard;
-    struct rows *rows;
+    struct lsm *rows;
     uint32_t *last; /* of each key: the SET that holds; 0: as loaded */
     struct prng prng;
     uint64_t peak_bytes;
@@ -113,10 +113,10 @@ static void *merge_on(void *unused) {
     while (!bench.must_stop) {
         bool did = false;
         struct error error = {0};
-        if (rows_merge(bench.rows, bench.is_idle, &did, &error) != ERROR_NONE) {
+        if (lsm_compact(bench.rows, bench.is_idle, &did, &error) != ERROR_NONE) {
             give_up("merge", &error);
         }
-        bench.has_rest = !did && !rows_wants_list(bench.rows);
+        bench.has_rest = !did && !lsm_manifest_is_stale(bench.rows);
         if (!did) {
             (void)usleep(1000);
         }
@@ -138,9 +138,9 @@ static void open_rows(void) {
         give_up(bench.path, NULL);
     }
     run_sql("PRAGMA journal_mode = WAL; PRAGMA synchronous = FULL");
-    struct rows_options options = {
+    struct lsm_options options = {
         .path = bench.path, .shard = bench.shard, .filter_bytes = 64 * MIB, .file_bytes = 64 * MIB};
-    if (rows_open(&bench.rows, &options, &error) != ERROR_NONE) {
+    if (lsm_open(&bench.rows, &options, &error) != ERROR_NONE) {
         give_up("open", &error);
     }
     bench.must_stop = false;
@@ -150,43 +150,43 @@ static void open_rows(void) {
 static void close_rows(void) {
     bench.must_stop = true;
     (void)pthread_join(bench.merger, NULL);
-    rows_close(bench.rows);
+    lsm_close(bench.rows);
     (void)sqlite3_close(bench.shard);
 }
 
-static void end_commit(void) {
+static void end_flush(void) {
     struct error error = {0};
     run_sql("BEGIN IMMEDIATE");
-    if (rows_commit_list(bench.rows, &error) != ERROR_NONE) {
+    if (lsm_manifest_write(bench.rows, &error) != ERROR_NONE) {
         give_up("list", &error);
     }
     run_sql("COMMIT");
-    rows_commit_end(bench.rows, true);
+    lsm_manifest_end(bench.rows, true);
     (void)look_at_files(false);
 }
 
-static void commit(void) {
+static void flush(void) {
     struct error error = {0};
-    rows_commit_begin(bench.rows);
-    if (rows_commit_write(bench.rows, &error) != ERROR_NONE) {
+    lsm_flush_begin(bench.rows);
+    if (lsm_flush_write(bench.rows, &error) != ERROR_NONE) {
         give_up("commit", &error);
     }
-    end_commit();
-    while (rows_are_behind(bench.rows)) {
+    end_flush();
+    while (lsm_compaction_is_behind(bench.rows)) {
         (void)usleep(1000);
-        if (rows_wants_list(bench.rows)) {
-            end_commit();
+        if (lsm_manifest_is_stale(bench.rows)) {
+            end_flush();
         }
     }
 }
 
-/* Lets merges end. */
+/* Lets compactions end. */
 static void rest(bool is_idle) {
     bench.is_idle = is_idle;
     bench.has_rest = false;
     while (!bench.has_rest) {
-        if (rows_wants_list(bench.rows)) {
-            end_commit();
+        if (lsm_manifest_is_stale(bench.rows)) {
+            end_flush();
         }
         (void)usleep(1000);
     }
@@ -211,7 +211,7 @@ static void set_row(uint64_t key, uint32_t set) {
     char text[KEY_SIZE + 1];
     struct slice value = value_of(key, set);
     struct row row = {.version = set, .hash = digest_bytes(key, value)};
-    rows_put(bench.rows, place_of(key, text), true, &row, value);
+    lsm_put(bench.rows, place_of(key, text), true, &row, value);
     bench.last[key] = set;
 }
 
@@ -223,7 +223,7 @@ static void load(void) {
     for (uint64_t key = 0; key < bench.n_rows; key++) {
         set_row(key, 0);
         if (key % bench.batch == bench.batch - 1 || key + 1 == bench.n_rows) {
-            commit();
+            flush();
         }
     }
     rest(true);
@@ -244,7 +244,7 @@ static void overwrite(void) {
         set_row(prng_below(&bench.prng, bench.n_rows), (uint32_t)i);
         if (i % bench.batch == 0 || i == bench.n_sets) {
             double paused = now_s();
-            commit();
+            flush();
             longest = now_s() - paused > longest ? now_s() - paused : longest;
         }
     }
@@ -272,9 +272,8 @@ static void get(const char *name, uint64_t first) {
         struct error error = {0};
         uint64_t key = prng_below(&bench.prng, bench.n_rows);
         value.size = 0;
-        if (rows_find(bench.rows, place_of(first + key, text), false, &kept, &error) !=
-                ERROR_NONE ||
-            (kept != NULL && rows_value(bench.rows, &kept, &value, &error) != ERROR_NONE)) {
+        if (lsm_get(bench.rows, place_of(first + key, text), false, &kept, &error) != ERROR_NONE ||
+            (kept != NULL && lsm_get_value(bench.rows, &kept, &value, &error) != ERROR_NONE)) {
             give_up(name, &error);
         }
         wrong += first > 0 ? kept != NULL
@@ -293,15 +292,15 @@ static void scan(void) {
     for (unsigned i = 0; i < SCANS; i++) {
         char text[KEY_SIZE + 1];
         uint64_t key = prng_below(&bench.prng, bench.n_rows - SCAN_ROWS);
-        struct rows_walk *walk = rows_walk_begin(bench.rows, place_of(key, text));
+        struct lsm_iterator *walk = lsm_iterator_begin(bench.rows, place_of(key, text));
         for (unsigned n = 0; n < SCAN_ROWS; n++, key++) {
             struct row_place place;
             struct row row;
             bool found = false;
-            (void)rows_walk_next(walk, &found, &place, &row, NULL);
+            (void)lsm_iterator_next(walk, &found, &place, &row, NULL);
             wrong += !found || row.version != bench.last[key];
         }
-        rows_walk_end(walk);
+        lsm_iterator_end(walk);
     }
     printf("%d scans of %d rows: %.2f s, %.2f s of processor, %u wrong\n", SCANS, SCAN_ROWS,
            now_s() - begun, cpu_s() - cpu, wrong);

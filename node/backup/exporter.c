@@ -196,7 +196,7 @@ static void on_pinned(void *data, struct job *job) {
         return;
     }
     release(backup);
-    backup->machine = job->committed;
+    backup->machine = job->flushed;
     backup->file = job->snapshot_file;
     backup->size = snapshot_file_size(backup->file);
     backup->crcs = mem_zalloc(snapshot_file_parts(backup->file)->n + 1, sizeof *backup->crcs);

@@ -57,7 +57,7 @@ const struct disk_usage *disk_usage(const struct disk_monitor *disk) {
 static uint64_t left_bytes(const struct disk_monitor *disk) {
     uint64_t left = disk->usage.free_bytes;
     for (unsigned i = 0; i < shards_count(disk->shards); i++) {
-        uint64_t grows = shards_get(disk->shards, i)->state.uncommitted_bytes;
+        uint64_t grows = shards_get(disk->shards, i)->state.unflushed_bytes;
         left -= grows < left ? grows : left;
     }
     return left;

@@ -14,8 +14,8 @@
 
 /* No row expires before *next_ms, except those that a sweep has reported. The result is 0 if none
  * expires at all. Reads files only in the first call after a change of the manifest or a rewind. */
-enum error_code rows_next_expiry(struct rows *rows, uint64_t purged_ms, uint64_t *next_ms,
-                                 struct error *error);
+enum error_code lsm_next_expiry(struct lsm *lsm, uint64_t purged_ms, uint64_t *next_ms,
+                                struct error *error);
 
 struct expired_row {
     uint64_t expires_at_ms;
@@ -25,8 +25,8 @@ struct expired_row {
 /* Finds the first row of the range by time, project and key, which is the same on every replica.
  * first->expires_at_ms is 0 if there is none. The key is valid until the next call. A search of all
  * projects must not follow a sweep without a rewind. */
-enum error_code rows_first_due(struct rows *rows, struct due_range range, struct expired_row *first,
-                               struct error *error);
+enum error_code lsm_first_expired(struct lsm *lsm, struct due_range range,
+                                  struct expired_row *first, struct error *error);
 
 struct due_sweep {
     /* Input. */
@@ -42,9 +42,9 @@ struct due_sweep {
 
 /* Reports some expired rows with a bounded amount of work. It may report none although more exist.
  * The next sweep continues after them, so the caller must either remove them or rewind. */
-enum error_code rows_sweep(struct rows *rows, struct due_sweep *sweep, struct error *error);
-void rows_rewind_sweep(struct rows *rows);
+enum error_code lsm_sweep(struct lsm *lsm, struct due_sweep *sweep, struct error *error);
+void lsm_rewind_sweep(struct lsm *lsm);
 void due_sweep_free(struct due_sweep *sweep);
 
 /* The work done in SSTables since they were opened, in units of about one row lookup. */
-uint64_t rows_expiry_work(const struct rows *rows);
+uint64_t lsm_expiry_work(const struct lsm *lsm);

@@ -5,106 +5,106 @@
 
 enum { PRIVATE_CACHE_FILES = 256 };
 
-/* A transaction that a loss of power undoes would leave a list of files that are gone. */
-static enum error_code check_shard(struct rows *rows, struct error *error) {
+/* If a power failure rolled a transaction back, the manifest would name deleted files. */
+static enum error_code check_shard(struct lsm *lsm, struct error *error) {
     enum { FULL = 2 };
-    sqlite3_stmt *get = sealed_prepare(&rows->shard, "PRAGMA synchronous", error);
+    sqlite3_stmt *get = immutable_db_prepare(&lsm->shard, "PRAGMA synchronous", error);
     bool is_full =
         get != NULL && sqlite3_step(get) == SQLITE_ROW && sqlite3_column_int(get, 0) >= FULL;
     sqlite3_finalize(get);
     return is_full ? ERROR_NONE
                    : error_set(error, ERROR_INVALID, "%s must be opened with synchronous = FULL",
-                               rows->shard.path);
+                               lsm->shard.path);
 }
 
-static enum error_code open_files(struct rows *rows, struct error *error) {
-    if (rows->options.only_reads) {
-        return list_table_load(rows, error);
+static enum error_code open_files(struct lsm *lsm, struct error *error) {
+    if (lsm->options.only_reads) {
+        return manifest_load(lsm, error);
     }
-    enum error_code code = check_shard(rows, error);
+    enum error_code code = check_shard(lsm, error);
     if (code == ERROR_NONE) {
-        code = list_table_load(rows, error);
+        code = manifest_load(lsm, error);
     }
     if (code == ERROR_NONE) {
         /* A killed process may have left its last transaction unsynced: files that it replaced may
          * go only once it is durable, as it is with the next one. */
-        code = database_execute(&rows->shard, "UPDATE row_numbers SET id = id", error);
+        code = database_execute(&lsm->shard, "UPDATE row_numbers SET id = id", error);
     }
-    return code == ERROR_NONE ? rows_remove_unlisted(rows, error) : code;
+    return code == ERROR_NONE ? lsm_remove_unlisted(lsm, error) : code;
 }
 
-enum error_code rows_open(struct rows **opened, const struct rows_options *options,
-                          struct error *error) {
-    struct rows *rows = mem_zalloc(1, sizeof *rows);
-    int rc = pthread_mutex_init(&rows->lock, NULL);
-    rc |= pthread_mutex_init(&rows->sorting, NULL);
+enum error_code lsm_open(struct lsm **opened, const struct lsm_options *options,
+                         struct error *error) {
+    struct lsm *lsm = mem_zalloc(1, sizeof *lsm);
+    int rc = pthread_mutex_init(&lsm->lock, NULL);
+    rc |= pthread_mutex_init(&lsm->sorting, NULL);
     ASSERT(rc == 0);
-    rows->path = mem_strdup(options->path != NULL ? options->path : "");
-    rows->options = *options;
+    lsm->path = mem_strdup(options->path != NULL ? options->path : "");
+    lsm->options = *options;
     if (options->files == NULL) {
-        rows->options.files = rows->own_files = file_cache_new(PRIVATE_CACHE_FILES);
+        lsm->options.files = lsm->own_files = file_cache_new(PRIVATE_CACHE_FILES);
     }
-    rows->shard.handle = options->shard;
-    rows->shard.path = mem_strdup(rows->path);
-    row_cache_init(&rows->cache);
-    rows->list = mem_zalloc(1, sizeof *rows->list);
-    rows->list->refs = 1;
-    row_list_settle(rows->list);
-    enum error_code code = options->path != NULL ? open_files(rows, error) : ERROR_NONE;
-    rows->may_lack_filters = options->defers_filters;
-    rows->options.defers_filters = false; /* not those of new files */
-    rows->options.spares = NULL;
+    lsm->shard.handle = options->shard;
+    lsm->shard.path = mem_strdup(lsm->path);
+    memtable_init(&lsm->memtable);
+    lsm->current = mem_zalloc(1, sizeof *lsm->current);
+    lsm->current->refs = 1;
+    version_finish(lsm->current);
+    enum error_code code = options->path != NULL ? open_files(lsm, error) : ERROR_NONE;
+    lsm->may_lack_filters = options->defers_filters;
+    lsm->options.defers_filters = false; /* not those of new files */
+    lsm->options.spares = NULL;
     if (code != ERROR_NONE) {
-        rows_close(rows);
-        rows = NULL;
+        lsm_close(lsm);
+        lsm = NULL;
     }
-    *opened = rows;
+    *opened = lsm;
     return code;
 }
 
-void rows_close(struct rows *rows) {
-    struct row_file *gone = NULL;
-    ASSERT(rows->next == NULL && rows->list->refs == 1);
-    blob_copy_free(rows->conversion);
-    rows_drop_change(rows, &rows->merged);
-    rows_drop_change(rows, &rows->written);
-    sorted_cursor_free(&rows->cursor);
-    sorted_cursor_free(&rows->due.reader.cursor);
-    list_change_free(&rows->doubtful, &gone); /* the next start removes them */
-    row_list_unref(rows->list, &gone);
-    rows_bury(rows, gone);
-    rows_close_gone(rows);
-    file_cache_free(rows->own_files);
-    rows_forget_removals(rows);
-    gaps_clear(&rows->gaps);
-    row_cache_free(&rows->cache);
-    buffer_free(&rows->flushed_values);
-    buffer_free(&rows->plans[0].since);
-    buffer_free(&rows->plans[1].since);
-    clears_free(&rows->cleared);
-    clears_free(&rows->clears);
-    clears_free(&rows->leaving_clears);
-    buffer_free(&rows->key);
-    for (unsigned i = 0; i < ROW_CACHE_FETCH_MAX; i++) {
-        buffer_free(&rows->wanted_keys[i]);
+void lsm_close(struct lsm *lsm) {
+    struct lsm_file *gone = NULL;
+    ASSERT(lsm->next == NULL && lsm->current->refs == 1);
+    blob_copy_free(lsm->conversion);
+    lsm_discard_edit(lsm, &lsm->compacted);
+    lsm_discard_edit(lsm, &lsm->written);
+    sstable_cursor_free(&lsm->cursor);
+    sstable_cursor_free(&lsm->due.reader.cursor);
+    version_edit_free(&lsm->doubtful, &gone); /* the next start removes them */
+    version_unref(lsm->current, &gone);
+    lsm_release_files(lsm, gone);
+    lsm_close_obsolete(lsm);
+    file_cache_free(lsm->own_files);
+    lsm_forget_removals(lsm);
+    gaps_clear(&lsm->gaps);
+    memtable_free(&lsm->memtable);
+    buffer_free(&lsm->flushed_values);
+    buffer_free(&lsm->plans[0].since);
+    buffer_free(&lsm->plans[1].since);
+    clears_free(&lsm->cleared);
+    clears_free(&lsm->clears);
+    clears_free(&lsm->frozen_clears);
+    buffer_free(&lsm->key);
+    for (unsigned i = 0; i < MEMTABLE_PREFETCH_MAX; i++) {
+        buffer_free(&lsm->wanted_keys[i]);
     }
-    buffer_free(&rows->due.key);
-    (void)pthread_mutex_destroy(&rows->lock);
-    (void)pthread_mutex_destroy(&rows->sorting);
-    mem_free(rows->shard.path);
-    mem_free(rows->path);
-    mem_free(rows);
+    buffer_free(&lsm->due.key);
+    (void)pthread_mutex_destroy(&lsm->lock);
+    (void)pthread_mutex_destroy(&lsm->sorting);
+    mem_free(lsm->shard.path);
+    mem_free(lsm->path);
+    mem_free(lsm);
 }
 
-enum error_code rows_open_old_form(struct rows **rows, const char *path, struct error *error) {
-    const struct rows_options options = {0};
-    enum error_code code = rows_open(rows, &options, error);
+enum error_code lsm_open_legacy(struct lsm **lsm, const char *path, struct error *error) {
+    const struct lsm_options options = {0};
+    enum error_code code = lsm_open(lsm, &options, error);
     if (code == ERROR_NONE) {
-        code = legacy_attach(*rows, path, error);
+        code = legacy_attach(*lsm, path, error);
     }
     if (code != ERROR_NONE) {
-        rows_close(*rows);
-        *rows = NULL;
+        lsm_close(*lsm);
+        *lsm = NULL;
     }
     return code;
 }

@@ -1,149 +1,149 @@
-/* Single rows. */
+/* Reads and writes single rows, on the owner's thread. */
 #include "base/assert.h"
 #include "base/threshold.h"
 #include "node/lsm/lsm_internal.h"
 
 /* ---- looking ---- */
 
-struct kept_row *rows_known(const struct rows *rows, struct row_place place) {
-    return row_cache_find(&rows->cache, place);
+struct kept_row *lsm_get_cached(const struct lsm *lsm, struct row_place place) {
+    return memtable_find(&lsm->memtable, place);
 }
 
 /* The newest run that knows the key tells; the cursor has its row. */
-static enum error_code find_in_files(struct rows *rows, struct row_place place, bool *found,
+static enum error_code find_in_files(struct lsm *lsm, struct row_place place, bool *found,
                                      struct error *error) {
     enum error_code code = ERROR_NONE;
     *found = false;
-    place_encode(&rows->key, place);
-    struct slice key = buffer_slice(&rows->key);
-    uint64_t hash = key_filter_hash(place);
-    struct row_stretch stretch = row_list_stretch(rows->list, key);
+    place_encode(&lsm->key, place);
+    struct slice key = buffer_slice(&lsm->key);
+    uint64_t hash = bloom_hash(place);
+    struct row_stretch stretch = version_stretch(lsm->current, key);
     for (unsigned i = 0; !*found && code == ERROR_NONE; i++) {
         i = row_stretch_next(stretch, i, key, hash);
         if (i == stretch.n_files) {
             break;
         }
-        sorted_cursor_turn(&rows->cursor, &stretch.files[i]->rows);
-        code = sorted_find(&rows->cursor, key, error);
-        *found = code == ERROR_NONE && rows->cursor.has_row;
+        sstable_cursor_set_file(&lsm->cursor, &stretch.files[i]->sstable);
+        code = sstable_find(&lsm->cursor, key, error);
+        *found = code == ERROR_NONE && lsm->cursor.has_row;
     }
     return code;
 }
 
-enum error_code rows_look(struct rows *rows, struct row_place place, struct row *row,
-                          struct error *error) {
-    const struct kept_row *kept = rows_known(rows, place);
+enum error_code lsm_peek(struct lsm *lsm, struct row_place place, struct row *row,
+                         struct error *error) {
+    const struct kept_row *kept = lsm_get_cached(lsm, place);
     bool found = false;
     if (kept != NULL) {
         *row = kept->row;
         return ERROR_NONE;
     }
-    enum error_code code = find_in_files(rows, place, &found, error);
-    *row = found ? rows->cursor.row.row : (struct row){0};
+    enum error_code code = find_in_files(lsm, place, &found, error);
+    *row = found ? lsm->cursor.row.row : (struct row){0};
     return code;
 }
 
-struct kept_row *rows_learn(struct rows *rows, struct row_place place, bool is_found) {
+struct kept_row *lsm_cache_result(struct lsm *lsm, struct row_place place, bool is_found) {
     static const struct packed_row none = {0};
-    const struct packed_row *packed = is_found ? &rows->cursor.row : &none;
-    return row_cache_learn(&rows->cache, place, &packed->row, packed->value);
+    const struct packed_row *packed = is_found ? &lsm->cursor.row : &none;
+    return memtable_cache(&lsm->memtable, place, &packed->row, packed->value);
 }
 
-enum error_code rows_find(struct rows *rows, struct row_place place, bool keeps_absence,
-                          struct kept_row **kept, struct error *error) {
-    struct kept_row *known = rows_known(rows, place);
+enum error_code lsm_get(struct lsm *lsm, struct row_place place, bool keeps_absence,
+                        struct kept_row **kept, struct error *error) {
+    struct kept_row *known = lsm_get_cached(lsm, place);
     bool found = false;
-    enum error_code code = known == NULL ? find_in_files(rows, place, &found, error) : ERROR_NONE;
-    found = found && rows->cursor.row.row.exists;
+    enum error_code code = known == NULL ? find_in_files(lsm, place, &found, error) : ERROR_NONE;
+    found = found && lsm->cursor.row.row.exists;
     if (known == NULL && code == ERROR_NONE && (found || keeps_absence)) {
-        known = rows_learn(rows, place, found);
+        known = lsm_cache_result(lsm, place, found);
     }
     *kept = known != NULL && known->row.exists ? known : NULL;
     return code;
 }
 
-bool rows_bring(struct rows *rows, struct row_place place, struct kept_row **kept) {
-    *kept = rows_known(rows, place);
+bool lsm_try_get(struct lsm *lsm, struct row_place place, struct kept_row **kept) {
+    *kept = lsm_get_cached(lsm, place);
     if (*kept == NULL) {
         struct kept_row *found;
-        rows->cursor.must_not_wait = true;
-        enum error_code code = rows_find(rows, place, true, &found, NULL);
-        rows->cursor.must_not_wait = false;
-        *kept = code == ERROR_NONE ? rows_known(rows, place) : NULL;
+        lsm->cursor.must_not_wait = true;
+        enum error_code code = lsm_get(lsm, place, true, &found, NULL);
+        lsm->cursor.must_not_wait = false;
+        *kept = code == ERROR_NONE ? lsm_get_cached(lsm, place) : NULL;
     }
     return *kept != NULL && (*kept)->has_value;
 }
 
-enum error_code rows_value(struct rows *rows, struct kept_row **kept, struct buffer *value,
-                           struct error *error) {
+enum error_code lsm_get_value(struct lsm *lsm, struct kept_row **kept, struct buffer *value,
+                              struct error *error) {
     if ((*kept)->has_value) {
         buffer_append_slice(value, kept_row_value(*kept));
         return ERROR_NONE;
     }
     size_t before = value->size;
-    enum error_code code = rows_read_apart(rows, (*kept)->row.large, value, error);
+    enum error_code code = lsm_read_blob(lsm, (*kept)->row.large, value, error);
     if (code == ERROR_NONE && !(*kept)->is_changed &&
         value->size - before <= THRESHOLD(ROW_KEPT_MAX) &&
         value->size - before == (*kept)->row.size) {
-        *kept = row_cache_learn_value(&rows->cache, *kept,
-                                      slice_make(value->data + before, value->size - before));
+        *kept = memtable_cache_value(&lsm->memtable, *kept,
+                                     slice_make(value->data + before, value->size - before));
     }
     return code;
 }
 
 /* ---- changing ---- */
 
-void rows_put(struct rows *rows, struct row_place place, bool is_stored, const struct row *row,
-              struct slice value) {
+void lsm_put(struct lsm *lsm, struct row_place place, bool is_stored, const struct row *row,
+             struct slice value) {
     struct row changed = *row;
     changed.exists = true;
     changed.size = value.size;
     changed.large = 0;
-    if (rows->gaps.n > 0) {
-        place_encode(&rows->key, place);
-        gaps_split(&rows->gaps, buffer_slice(&rows->key));
+    if (lsm->gaps.n > 0) {
+        place_encode(&lsm->key, place);
+        gaps_split(&lsm->gaps, buffer_slice(&lsm->key));
     }
-    (void)row_cache_change(&rows->cache, place, is_stored, &changed, value);
+    (void)memtable_put(&lsm->memtable, place, is_stored, &changed, value);
 }
 
-void rows_remove(struct rows *rows, struct row_place place, bool is_stored) {
-    (void)row_cache_change(&rows->cache, place, is_stored, &(struct row){0}, (struct slice){0});
+void lsm_delete(struct lsm *lsm, struct row_place place, bool is_stored) {
+    (void)memtable_put(&lsm->memtable, place, is_stored, &(struct row){0}, (struct slice){0});
 }
 
-void rows_touch(struct rows *rows, struct kept_row *kept, const struct row *row) {
+void lsm_touch(struct lsm *lsm, struct kept_row *kept, const struct row *row) {
     struct row changed = *row;
     changed.exists = true;
-    (void)row_cache_touch(&rows->cache, kept, &changed);
+    (void)memtable_touch(&lsm->memtable, kept, &changed);
 }
 
-void rows_clear(struct rows *rows, uint64_t project, uint64_t epoch, uint64_t bytes) {
-    clears_add(&rows->cleared, (struct clear){.project = project, .epoch = epoch, .bytes = bytes});
-    row_due_clear(&rows->cache.due, project, epoch);
+void lsm_clear(struct lsm *lsm, uint64_t project, uint64_t epoch, uint64_t bytes) {
+    clears_add(&lsm->cleared, (struct clear){.project = project, .epoch = epoch, .bytes = bytes});
+    expiry_heap_clear(&lsm->memtable.due, project, epoch);
 }
 
 /* ---- memory ---- */
 
-struct rows_memory rows_memory(const struct rows *rows) {
-    const struct row_cache *cache = &rows->cache;
-    return (struct rows_memory){.bytes = cache->bytes,
-                                .changed_bytes = cache->changed_bytes,
-                                .leaving_bytes = rows->is_committing ? cache->leaving_bytes : 0,
-                                .n_changed = cache->n_changed,
-                                .n_changed_stored = cache->n_changed_stored};
+struct lsm_memory lsm_memory(const struct lsm *lsm) {
+    const struct memtable *cache = &lsm->memtable;
+    return (struct lsm_memory){.bytes = cache->bytes,
+                               .changed_bytes = cache->changed_bytes,
+                               .frozen_bytes = lsm->is_flushing ? cache->frozen_bytes : 0,
+                               .n_changed = cache->n_changed,
+                               .n_changed_stored = cache->n_changed_stored};
 }
 
-void rows_forget(struct rows *rows, struct kept_row *kept) {
-    row_cache_forget(&rows->cache, kept);
+void lsm_evict(struct lsm *lsm, struct kept_row *kept) {
+    memtable_evict(&lsm->memtable, kept);
 }
 
-void rows_make_room(struct rows *rows, uint64_t most_bytes) {
-    row_cache_shrink(&rows->cache, most_bytes);
+void lsm_make_room(struct lsm *lsm, uint64_t most_bytes) {
+    memtable_shrink(&lsm->memtable, most_bytes);
 }
 
-void rows_shrink(struct rows *rows, uint64_t most_bytes) {
-    if (rows->cache.bytes <= most_bytes) { /* a few blocks may keep as many chunks from going */
-        row_stock_empty(&rows->cache.stock);
+void lsm_shrink(struct lsm *lsm, uint64_t most_bytes) {
+    if (lsm->memtable.bytes <= most_bytes) { /* a few blocks may keep as many chunks from going */
+        row_stock_empty(&lsm->memtable.stock);
     }
-    row_cache_shrink(&rows->cache, most_bytes);
-    row_cache_age(&rows->cache);
+    memtable_shrink(&lsm->memtable, most_bytes);
+    memtable_age(&lsm->memtable);
 }

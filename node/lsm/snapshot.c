@@ -1,4 +1,4 @@
-/* The rows of one commit, for whoever reads them while the shard goes on. */
+/* Exports, verifies and links the files of one version while the shard continues. */
 #include <sys/stat.h>
 #include <unistd.h>
 
@@ -8,11 +8,11 @@
 #include "os/files.h"
 #include "os/fs.h"
 
-/* Rows of the old form whose key and value are longer together have the value in `large`, so that
- * many rows fit into a page; short values stay. */
+/* Rows in the legacy format whose key and value are longer together have the value in `large`, so
+ * that many rows fit into a page; short values stay. */
 enum { INLINE_MAX = 700, LARGE_MIN = 64 };
 
-const char rows_old_form_schema[] =
+const char lsm_legacy_schema[] =
     "CREATE TABLE kv (project INTEGER NOT NULL, epoch INTEGER NOT NULL, key BLOB NOT NULL,"
     " version INTEGER NOT NULL, expires_at INTEGER NOT NULL, hash INTEGER NOT NULL,"
     " size INTEGER NOT NULL, large INTEGER NOT NULL, value BLOB,"
@@ -22,64 +22,64 @@ const char rows_old_form_schema[] =
     "CREATE TABLE garbage (project INTEGER NOT NULL, epoch INTEGER NOT NULL,"
     " PRIMARY KEY (project, epoch)) WITHOUT ROWID;";
 
-struct rows_snapshot {
-    struct rows *rows;
-    struct row_list *list;
+struct lsm_snapshot {
+    struct lsm *lsm;
+    struct lsm_version *version;
     struct clears clears;
-    struct value_file *values; /* one for each blob file of the list, opened on first use */
+    struct blob_file *values; /* one for each blob file of the version, opened on first use */
 };
 
-struct rows_snapshot *rows_snapshot_take(struct rows *rows) {
-    struct rows_snapshot *snapshot = mem_zalloc(1, sizeof *snapshot);
-    snapshot->rows = rows;
-    pthread_mutex_lock(&rows->lock);
-    snapshot->list = rows->list;
-    snapshot->list->refs++;
-    snapshot->clears = clears_copy(&rows->clears);
-    pthread_mutex_unlock(&rows->lock);
+struct lsm_snapshot *lsm_snapshot_take(struct lsm *lsm) {
+    struct lsm_snapshot *snapshot = mem_zalloc(1, sizeof *snapshot);
+    snapshot->lsm = lsm;
+    pthread_mutex_lock(&lsm->lock);
+    snapshot->version = lsm->current;
+    snapshot->version->refs++;
+    snapshot->clears = clears_copy(&lsm->clears);
+    pthread_mutex_unlock(&lsm->lock);
     return snapshot;
 }
 
-void rows_snapshot_release(struct rows_snapshot *snapshot) {
-    struct rows *rows = snapshot->rows;
-    struct row_file *gone = NULL;
-    for (unsigned i = 0; snapshot->values != NULL && i < snapshot->list->n_values; i++) {
-        value_close(&snapshot->values[i]);
+void lsm_snapshot_release(struct lsm_snapshot *snapshot) {
+    struct lsm *lsm = snapshot->lsm;
+    struct lsm_file *gone = NULL;
+    for (unsigned i = 0; snapshot->values != NULL && i < snapshot->version->n_values; i++) {
+        blob_file_close(&snapshot->values[i]);
     }
-    pthread_mutex_lock(&rows->lock);
-    row_list_unref(snapshot->list, &gone);
-    pthread_mutex_unlock(&rows->lock);
-    rows_bury(rows, gone);
+    pthread_mutex_lock(&lsm->lock);
+    version_unref(snapshot->version, &gone);
+    pthread_mutex_unlock(&lsm->lock);
+    lsm_release_files(lsm, gone);
     mem_free(snapshot->values);
     clears_free(&snapshot->clears);
     mem_free(snapshot);
 }
 
-static enum error_code read_value(struct rows_snapshot *snapshot, uint64_t number,
+static enum error_code read_value(struct lsm_snapshot *snapshot, uint64_t number,
                                   struct buffer *value, struct error *error) {
-    const struct row_list *list = snapshot->list;
-    unsigned at = row_list_value_index(list, number);
-    if (at == list->n_values) {
-        return error_set(error, ERROR_CORRUPT, "%s: no file has value %llu", snapshot->rows->path,
+    const struct lsm_version *version = snapshot->version;
+    unsigned at = version_blob_index(version, number);
+    if (at == version->n_values) {
+        return error_set(error, ERROR_CORRUPT, "%s: no file has value %llu", snapshot->lsm->path,
                          (unsigned long long)number);
     }
     if (snapshot->values == NULL) {
-        snapshot->values = mem_zalloc(list->n_values, sizeof *snapshot->values);
+        snapshot->values = mem_zalloc(version->n_values, sizeof *snapshot->values);
     }
-    struct value_file *file = &snapshot->values[at];
+    struct blob_file *file = &snapshot->values[at];
     if (file->file.path == NULL) {
-        char *path = rows_file_path(snapshot->rows, FILE_VALUES, list->values[at]->number);
-        enum error_code code = value_open(file, path, list->values[at]->values.salt, error);
+        char *path = lsm_file_path(snapshot->lsm, FILE_BLOB, version->values[at]->number);
+        enum error_code code = blob_file_open(file, path, version->values[at]->values.salt, error);
         mem_free(path);
         if (code != ERROR_NONE) {
             return code;
         }
-        value_use_cache(file, snapshot->rows->options.files);
+        blob_file_use_cache(file, snapshot->lsm->options.files);
     }
-    return value_read(file, number, value, error);
+    return blob_file_read(file, number, value, error);
 }
 
-/* ---- the old form ---- */
+/* ---- the legacy format ---- */
 
 struct exporter {
     struct database to;
@@ -94,7 +94,7 @@ static enum error_code export_result(struct exporter *exporter, struct slice key
                                      struct slice value, struct error *error) {
     uint64_t number = __builtin_bswap64(bytes_get_u64(key.data));
     exporter->n_large = number > exporter->n_large ? number : exporter->n_large;
-    return sealed_put(&exporter->to, exporter->put_large, number, value, error);
+    return immutable_db_put(&exporter->to, exporter->put_large, number, value, error);
 }
 
 static void write_back(struct exporter *exporter, uint64_t bytes) {
@@ -119,7 +119,7 @@ static enum error_code export_row(struct exporter *exporter, const struct packed
                                 row->hash,   row->size,    large};
     enum error_code code = ERROR_NONE;
     if (is_large) {
-        code = sealed_put(&exporter->to, exporter->put_large, large, value, error);
+        code = immutable_db_put(&exporter->to, exporter->put_large, large, value, error);
         (void)sqlite3_bind_null(put, 9);
     } else {
         (void)sqlite3_bind_blob64(put, 9, value.size > 0 ? (const void *)value.data : "",
@@ -128,50 +128,52 @@ static enum error_code export_row(struct exporter *exporter, const struct packed
     for (int i = 0; i < 6; i++) {
         (void)sqlite3_bind_int64(put, i + 3, (int64_t)numbers[i]);
     }
-    code =
-        code == ERROR_NONE ? sealed_put(&exporter->to, put, place.project, place.key, error) : code;
+    code = code == ERROR_NONE
+               ? immutable_db_put(&exporter->to, put, place.project, place.key, error)
+               : code;
     write_back(exporter, place.key.size + value.size);
     return code;
 }
 
-static enum error_code export_rows(struct rows_snapshot *snapshot, struct exporter *exporter,
+static enum error_code export_rows(struct lsm_snapshot *snapshot, struct exporter *exporter,
                                    struct error *error) {
-    struct join join = {.rows = snapshot->rows};
+    struct merging_iterator merger = {.lsm = snapshot->lsm};
     struct buffer apart = {0};
-    for (unsigned run = 0; run < snapshot->list->n_runs; run++) {
-        join_add_run(&join, snapshot->list, run);
+    for (unsigned run = 0; run < snapshot->version->n_runs; run++) {
+        merging_iterator_add_run(&merger, snapshot->version, run);
     }
-    enum error_code code = join_begin(&join, (struct slice){0}, false, error);
-    while (code == ERROR_NONE && join.row != NULL) {
-        const struct packed_row *row = join.row;
+    enum error_code code = merging_iterator_seek(&merger, (struct slice){0}, false, error);
+    while (code == ERROR_NONE && merger.row != NULL) {
+        const struct packed_row *row = merger.row;
         struct row_place place = place_decode(row->key);
         apart.size = 0;
         if (row->row.exists && !clears_have(&snapshot->clears, place.project, place.epoch)) {
-            bool is_apart = row->row.large != 0;
-            code = is_apart ? read_value(snapshot, row->row.large, &apart, error) : code;
-            code =
-                code == ERROR_NONE
-                    ? export_row(exporter, row, is_apart ? buffer_slice(&apart) : row->value, error)
-                    : code;
+            bool is_in_blob = row->row.large != 0;
+            code = is_in_blob ? read_value(snapshot, row->row.large, &apart, error) : code;
+            code = code == ERROR_NONE
+                       ? export_row(exporter, row, is_in_blob ? buffer_slice(&apart) : row->value,
+                                    error)
+                       : code;
         }
-        code = code == ERROR_NONE ? join_next(&join, error) : code;
+        code = code == ERROR_NONE ? merging_iterator_next(&merger, error) : code;
     }
     buffer_free(&apart);
-    join_free(&join);
+    merging_iterator_free(&merger);
     return code;
 }
 
-enum error_code rows_snapshot_export(struct rows_snapshot *snapshot, sqlite3 *to,
-                                     struct error *error) {
+enum error_code lsm_snapshot_export(struct lsm_snapshot *snapshot, sqlite3 *to,
+                                    struct error *error) {
     struct exporter exporter = {
         .to = {.handle = to, .path = (char *)(uintptr_t)sqlite3_db_filename(to, "main")}};
-    exporter.put_row = sealed_prepare(&exporter.to,
-                                      "INSERT INTO kv (project, key, epoch, version, expires_at, "
-                                      "hash, size, large, value) "
-                                      "VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8, ?9)",
-                                      error);
+    exporter.put_row =
+        immutable_db_prepare(&exporter.to,
+                             "INSERT INTO kv (project, key, epoch, version, expires_at, "
+                             "hash, size, large, value) "
+                             "VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8, ?9)",
+                             error);
     exporter.put_large =
-        sealed_prepare(&exporter.to, "INSERT INTO large (id, value) VALUES (?1, ?2)", error);
+        immutable_db_prepare(&exporter.to, "INSERT INTO large (id, value) VALUES (?1, ?2)", error);
     enum error_code code = exporter.put_row != NULL && exporter.put_large != NULL
                                ? export_rows(snapshot, &exporter, error)
                                : exporter.to.failed;
@@ -192,43 +194,43 @@ static bool has_part(const struct bundle_parts *parts, uint64_t number) {
 }
 
 /* Without sizes. */
-static void list_files(const struct row_list *list, struct bundle_parts *parts) {
-    for (unsigned i = 0; i < list->n_parts; i++) {
-        const struct row_file *file = list->parts[i].file;
-        bundle_parts_add(parts, (struct bundle_part){.kind = FILE_ROWS,
+static void list_files(const struct lsm_version *version, struct bundle_parts *parts) {
+    for (unsigned i = 0; i < version->n_parts; i++) {
+        const struct lsm_file *file = version->parts[i].file;
+        bundle_parts_add(parts, (struct bundle_part){.kind = FILE_SSTABLE,
                                                      .number = file->number,
-                                                     .salt = file->rows.about.salt});
+                                                     .salt = file->sstable.meta.salt});
     }
-    for (unsigned i = 0; i < list->n_values; i++) {
-        const struct row_file *file = list->values[i];
-        bundle_parts_add(parts, (struct bundle_part){.kind = FILE_VALUES,
+    for (unsigned i = 0; i < version->n_values; i++) {
+        const struct lsm_file *file = version->values[i];
+        bundle_parts_add(parts, (struct bundle_part){.kind = FILE_BLOB,
                                                      .number = file->number,
                                                      .salt = file->values.salt});
     }
 }
 
-bool rows_snapshot_has_legacy_file(const struct rows_snapshot *snapshot) {
+bool lsm_snapshot_has_legacy_file(const struct lsm_snapshot *snapshot) {
     struct bundle_parts parts = {0};
-    list_files(snapshot->list, &parts);
-    bool has_one = has_part(&parts, OLD_FORM);
+    list_files(snapshot->version, &parts);
+    bool has_one = has_part(&parts, LEGACY_FILE);
     bundle_parts_free(&parts);
     return has_one;
 }
 
 static enum error_code verify_file(const char *path, struct bundle_part part, struct error *error) {
-    if (part.kind == FILE_VALUES) {
-        return value_check(path, part.salt, error);
+    if (part.kind == FILE_BLOB) {
+        return blob_file_check(path, part.salt, error);
     }
-    return part.number == OLD_FORM ? old_table_check(path, &part.salt, error)
-                                   : sorted_check(path, part.salt, error);
+    return part.number == LEGACY_FILE ? legacy_table_check(path, &part.salt, error)
+                                      : sstable_check(path, part.salt, error);
 }
 
-enum error_code rows_snapshot_verify(struct rows_snapshot *snapshot, struct error *error) {
+enum error_code lsm_snapshot_verify(struct lsm_snapshot *snapshot, struct error *error) {
     struct bundle_parts parts = {0};
     enum error_code code = ERROR_NONE;
-    list_files(snapshot->list, &parts);
+    list_files(snapshot->version, &parts);
     for (unsigned i = 0; i < parts.n && code == ERROR_NONE; i++) {
-        char *path = rows_file_path(snapshot->rows, parts.items[i].kind, parts.items[i].number);
+        char *path = lsm_file_path(snapshot->lsm, parts.items[i].kind, parts.items[i].number);
         code = verify_file(path, parts.items[i], error);
         mem_free(path);
     }
@@ -236,9 +238,9 @@ enum error_code rows_snapshot_verify(struct rows_snapshot *snapshot, struct erro
     return code;
 }
 
-static bool link_part(const struct rows *rows, const char *path, struct bundle_part *part) {
+static bool link_part(const struct lsm *lsm, const char *path, struct bundle_part *part) {
     struct stat info = {0};
-    char *from = rows_file_path(rows, part->kind, part->number);
+    char *from = lsm_file_path(lsm, part->kind, part->number);
     char *to = bundle_path(path, part->kind, part->number);
     bool is_linked = fs_link(from, to) == 0 && stat(to, &info) == 0;
     part->size = (uint64_t)info.st_size;
@@ -247,12 +249,12 @@ static bool link_part(const struct rows *rows, const char *path, struct bundle_p
     return is_linked;
 }
 
-bool rows_snapshot_link(struct rows_snapshot *snapshot, const char *path,
-                        struct bundle_parts *parts) {
-    list_files(snapshot->list, parts);
-    bool is_linked = !has_part(parts, OLD_FORM);
+bool lsm_snapshot_link(struct lsm_snapshot *snapshot, const char *path,
+                       struct bundle_parts *parts) {
+    list_files(snapshot->version, parts);
+    bool is_linked = !has_part(parts, LEGACY_FILE);
     for (unsigned i = 0; i < parts->n && is_linked; i++) {
-        is_linked = link_part(snapshot->rows, path, &parts->items[i]);
+        is_linked = link_part(snapshot->lsm, path, &parts->items[i]);
     }
     if (!is_linked) {
         (void)files_remove_all(path, "-", NULL);
@@ -261,13 +263,13 @@ bool rows_snapshot_link(struct rows_snapshot *snapshot, const char *path,
     return is_linked;
 }
 
-enum error_code rows_snapshot_share(struct rows_snapshot *snapshot, const char *path,
-                                    struct error *error) {
+enum error_code lsm_snapshot_share(struct lsm_snapshot *snapshot, const char *path,
+                                   struct error *error) {
     struct bundle_parts parts = {0};
     enum error_code code = ERROR_NONE;
-    list_files(snapshot->list, &parts);
+    list_files(snapshot->version, &parts);
     for (unsigned i = 0; i < parts.n && code == ERROR_NONE; i++) {
-        char *from = rows_file_path(snapshot->rows, parts.items[i].kind, parts.items[i].number);
+        char *from = lsm_file_path(snapshot->lsm, parts.items[i].kind, parts.items[i].number);
         char *to = bundle_path(path, parts.items[i].kind, parts.items[i].number);
         code = files_share(from, to, error);
         mem_free(from);

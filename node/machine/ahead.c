@@ -45,7 +45,7 @@ void ahead_fetch(const struct machine *machine, const struct command *commands, 
                 (struct row_place){.project = project->id, .epoch = project->epoch, .key = key};
         }
     }
-    rows_fetch(machine->rows, places, seeds, n_places, may_wait);
+    lsm_prefetch(machine->lsm, places, seeds, n_places, may_wait);
 }
 
 enum error_code ahead_next(const struct machine *machine, struct command_batch *batch,

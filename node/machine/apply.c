@@ -157,7 +157,7 @@ void apply_drop_rows(const struct batch_context *batch, struct project *project)
     if (project->keys == 0) {
         return;
     }
-    rows_clear(machine->rows, project->id, project->epoch, project->used_bytes);
+    lsm_clear(machine->lsm, project->id, project->epoch, project->used_bytes);
     machine->state.keys -= project->keys;
     machine->state.used_bytes -= project->used_bytes;
     machine->state.digest -= project->digest;
@@ -363,7 +363,7 @@ enum error_code machine_apply(struct machine *machine, const struct machine_entr
         return code;
     }
     for (unsigned i = 0; i < n; i++) {
-        machine->uncommitted_bytes += entries[i].payload.size;
+        machine->unflushed_bytes += entries[i].payload.size;
     }
     machine_hold_to_limit(machine);
     ASSERT(machine->state.applied_index == entries[n - 1].index);

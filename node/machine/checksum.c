@@ -176,8 +176,9 @@ static enum error_code apply_difference(const struct database *database,
     return code == ERROR_NONE ? store(database, sum + transaction->difference, error) : code;
 }
 
-enum error_code checksum_commit(const struct database *database,
-                                struct checksum_transaction *transaction, struct error *error) {
+enum error_code checksum_end_transaction(const struct database *database,
+                                         struct checksum_transaction *transaction,
+                                         struct error *error) {
     (void)sqlite3_preupdate_hook(database->handle, NULL, NULL);
     enum error_code code =
         transaction->has_checksum ? apply_difference(database, transaction, error) : ERROR_NONE;

@@ -32,8 +32,9 @@ struct checksum_transaction {
  * caller rolls back or closes the connection. */
 enum error_code checksum_begin(const struct database *database,
                                struct checksum_transaction *transaction, struct error *error);
-enum error_code checksum_commit(const struct database *database,
-                                struct checksum_transaction *transaction, struct error *error);
+enum error_code checksum_end_transaction(const struct database *database,
+                                         struct checksum_transaction *transaction,
+                                         struct error *error);
 void checksum_roll_back(const struct database *database);
 
 /* Adds the checksum to a database that has none, as the last change of the open transaction. */

@@ -1,8 +1,9 @@
 /* The files of a shard that a split makes: a copy of its parent's small database, and a second name
- * for each file with rows, whatever their size. Merges drop the other's rows later, on both sides.
+ * for each file with rows, whatever their size. Compactions drop the other's rows later, on both
+ * sides.
  *
  * Clients wait for all this, so nothing is taken out of the copy: it holds the entry SPLIT in a
- * table `birth`, and whoever opens it applies that, until its first commit.
+ * table `birth`, and whoever opens it applies that, until its first flush.
  *
  *     | step                                          | a crash after it leaves                  |
  *     |-----------------------------------------------|------------------------------------------|
@@ -42,8 +43,8 @@ bool machine_read_split(struct slice payload, struct slot_map *told) {
 
 /* ---- making it ---- */
 
-struct rows_spares *machine_open_spares(struct machine *parent) {
-    return rows_open_spares(parent->rows);
+struct lsm_metadata *machine_open_spares(struct machine *parent) {
+    return lsm_copy_metadata(parent->lsm);
 }
 
 static enum error_code put_entry(const struct database *database, const struct machine_entry *entry,
@@ -81,7 +82,7 @@ static enum error_code mark(const struct machine_options *child, const struct ma
     code = code == ERROR_NONE ? checksum_begin(&database, &transaction, error) : code;
     code = code == ERROR_NONE ? database_execute(&database, sql, error) : code;
     code = code == ERROR_NONE ? put_entry(&database, entry, error) : code;
-    code = code == ERROR_NONE ? checksum_commit(&database, &transaction, error) : code;
+    code = code == ERROR_NONE ? checksum_end_transaction(&database, &transaction, error) : code;
     /* Closing does that too, but tells of no error. */
     code = code == ERROR_NONE
                ? database_execute(&database, "PRAGMA wal_checkpoint(TRUNCATE)", error)
@@ -91,9 +92,9 @@ static enum error_code mark(const struct machine_options *child, const struct ma
 }
 
 static enum error_code copy(struct machine *parent, const char *path, struct error *error) {
-    struct rows_snapshot *rows = rows_snapshot_take(parent->rows);
-    enum error_code code = rows_snapshot_share(rows, path, error);
-    rows_snapshot_release(rows);
+    struct lsm_snapshot *rows = lsm_snapshot_take(parent->lsm);
+    enum error_code code = lsm_snapshot_share(rows, path, error);
+    lsm_snapshot_release(rows);
     return code == ERROR_NONE ? tables_copy_whole(&parent->tables.database, path, error) : code;
 }
 
@@ -105,7 +106,7 @@ static enum error_code make(struct machine *parent, const struct machine_options
     code = code == ERROR_NONE ? copy(parent, child->path, error) : code;
     code = code == ERROR_NONE ? mark(child, entry, error) : code;
     code = code == ERROR_NONE ? files_sync(child->path, error) : code;
-    code = code == ERROR_NONE ? rows_move_files(child->path, born, error) : code;
+    code = code == ERROR_NONE ? lsm_move_files(child->path, born, error) : code;
     code = code == ERROR_NONE ? files_rename(child->path, born, error) : code;
     if (code != ERROR_NONE) {
         (void)files_remove_all(child->path, "", NULL);
@@ -117,7 +118,7 @@ static enum error_code make(struct machine *parent, const struct machine_options
 enum error_code machine_make_child(struct machine *parent, const char *path,
                                    const struct machine_entry *entry, struct error *error) {
     struct slot_map told;
-    ASSERT(!parent->is_committing && parent->committed.applied_index + 1 == entry->index);
+    ASSERT(!parent->is_flushing && parent->flushed.applied_index + 1 == entry->index);
     if (!machine_read_split(entry->payload, &told)) {
         return error_set(error, ERROR_CORRUPT, "entry %llu is not a split",
                          (unsigned long long)entry->index);
@@ -160,7 +161,7 @@ enum error_code machine_take_birth(const char *path, struct error *error) {
     enum error_code code = files_remove(path, "", error);
     code = code == ERROR_NONE ? files_sync_directory_of(path, error) : code;
     code = code == ERROR_NONE ? files_remove_all(path, "-", error) : code;
-    code = code == ERROR_NONE ? rows_share_files(born, path, error) : code;
+    code = code == ERROR_NONE ? lsm_share_files(born, path, error) : code;
     code = code == ERROR_NONE ? files_rename(born, path, error) : code;
     code = code == ERROR_NONE ? files_sync_directory_of(path, error) : code;
     mem_free(born);

@@ -52,7 +52,7 @@ static enum error_code purge_in_order(struct machine *machine, uint64_t now_ms, 
     enum error_code code = ERROR_NONE;
     for (unsigned n = 0; code == ERROR_NONE; n++) {
         struct expired_row first;
-        code = rows_first_due(machine->rows, range, &first, error);
+        code = lsm_first_expired(machine->lsm, range, &first, error);
         *left_ms = first.expires_at_ms;
         if (*left_ms == 0 || n == MACHINE_PURGE_STEP ||
             used_bytes - machine->state.used_bytes >= MACHINE_PURGE_BYTES) {
@@ -92,7 +92,7 @@ enum error_code expiry_advance(struct machine *machine, uint64_t now_ms, struct 
 enum error_code expiry_settle(struct machine *machine, struct error *error) {
     struct expiry *expiry = &machine->expiry;
     uint64_t row_ms = 0;
-    enum error_code code = rows_next_expiry(machine->rows, expiry->purged_ms, &row_ms, error);
+    enum error_code code = lsm_next_expiry(machine->lsm, expiry->purged_ms, &row_ms, error);
     uint64_t other_ms =
         expiry_earlier(once_next_expiry(&machine->once), tokens_next_expiry(machine));
     machine->state.next_expiry_ms = expiry_earlier(row_ms, other_ms);
@@ -114,7 +114,7 @@ enum error_code expiry_reclaim(struct machine *machine, const struct project *pr
     while (code == ERROR_NONE && range.purged_ms < range.until_ms &&
            used_bytes - project->used_bytes < bytes) {
         struct expired_row first;
-        code = rows_first_due(machine->rows, range, &first, error);
+        code = lsm_first_expired(machine->lsm, range, &first, error);
         if (first.expires_at_ms == 0) {
             break;
         }
@@ -141,7 +141,7 @@ enum error_code apply_purge(const struct batch_context *batch, const struct comm
             places[n] = (struct row_place){project->id, project->epoch, command_next_arg(&args)};
             seeds[n] = project->seed;
         }
-        rows_fetch(machine->rows, places, seeds, n, true);
+        lsm_prefetch(machine->lsm, places, seeds, n, true);
         for (unsigned i = 0; i < n && code == ERROR_NONE; i++) {
             code = row_purge(machine, project, places[i].key, machine->state.clock_ms, error);
         }

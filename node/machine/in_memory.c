@@ -10,7 +10,7 @@ static bool row_is_in_memory(const struct machine *machine, const struct project
                              struct slice key, const struct kept_row **kept) {
     struct row_place place = {.project = project->id, .epoch = project->epoch, .key = key};
     struct kept_row *known;
-    bool is_there = rows_bring(machine->rows, place, &known);
+    bool is_there = lsm_try_get(machine->lsm, place, &known);
     *kept = known;
     return is_there;
 }

@@ -28,7 +28,7 @@ void key_prefix_end(struct slice prefix, struct buffer *end) {
 
 void machine_allow_pauses(struct machine *machine, bool is_allowed) {
     machine->walks = (struct walk_step){.may_pause = is_allowed};
-    rows_allow_pauses(machine->rows, is_allowed);
+    lsm_allow_pauses(machine->lsm, is_allowed);
 }
 
 bool machine_read_has_paused(const struct machine *machine) {
@@ -46,7 +46,7 @@ static enum error_code admit(struct machine *machine, const struct project *proj
         return error_set(error, ERROR_BUSY, "the walk has paused");
     }
     if (!step->is_admitted) {
-        step->skipped_before = rows_tombstones_skipped(machine->rows);
+        step->skipped_before = lsm_tombstones_skipped(machine->lsm);
     }
     step->is_admitted = true;
     step->projects |= bit;
@@ -60,7 +60,7 @@ void key_walk_begin(struct key_walk *walk, struct machine *machine, const struct
     *walk = (struct key_walk){
         .machine = machine,
         .project = project,
-        .walk = rows_walk_range(machine->rows, place_of(project, from), end_of(project, end))};
+        .walk = lsm_iterator_range(machine->lsm, place_of(project, from), end_of(project, end))};
 }
 
 enum error_code key_walk_next(struct key_walk *walk, struct slice *key, bool *found,
@@ -70,9 +70,9 @@ enum error_code key_walk_next(struct key_walk *walk, struct slice *key, bool *fo
     machine_note_work(walk->machine, REPLAY_LOOK_US, 0);
     *found = false;
     enum error_code code = admit(walk->machine, walk->project, 1, error);
-    uint64_t skipped = rows_tombstones_skipped(walk->machine->rows);
-    code = code == ERROR_NONE ? rows_walk_next(walk->walk, found, &place, &row, error) : code;
-    walk->machine->walks.work += rows_tombstones_skipped(walk->machine->rows) - skipped;
+    uint64_t skipped = lsm_tombstones_skipped(walk->machine->lsm);
+    code = code == ERROR_NONE ? lsm_iterator_next(walk->walk, found, &place, &row, error) : code;
+    walk->machine->walks.work += lsm_tombstones_skipped(walk->machine->lsm) - skipped;
     if (*found) {
         *key = place.key;
         walk->expires_at_ms = row.expires_at_ms;
@@ -83,11 +83,11 @@ enum error_code key_walk_next(struct key_walk *walk, struct slice *key, bool *fo
 bool key_walk_should_stop(const struct machine *machine) {
     const struct walk_step *step = &machine->walks;
     return step->may_pause &&
-           rows_tombstones_skipped(machine->rows) - step->skipped_before >= PAGE_TOMBSTONES;
+           lsm_tombstones_skipped(machine->lsm) - step->skipped_before >= PAGE_TOMBSTONES;
 }
 
 void key_walk_end(struct key_walk *walk) {
-    rows_walk_end(walk->walk);
+    lsm_iterator_end(walk->walk);
 }
 
 enum error_code key_walk_last(struct machine *machine, const struct project *project,
@@ -96,15 +96,15 @@ enum error_code key_walk_last(struct machine *machine, const struct project *pro
     struct row_place place;
     struct row row;
     bool found = false;
-    struct rows_walk *walk =
-        rows_walk_range(machine->rows, end_of(project, end), place_of(project, from));
+    struct lsm_iterator *walk =
+        lsm_iterator_range(machine->lsm, end_of(project, end), place_of(project, from));
     enum error_code code = admit(machine, project, SEEK_WORK, error);
-    code = code == ERROR_NONE ? rows_walk_previous(walk, &found, &place, &row, error) : code;
+    code = code == ERROR_NONE ? lsm_iterator_previous(walk, &found, &place, &row, error) : code;
     out->size = 0;
     if (found) {
         buffer_append_slice(out, place.key);
         *expires_at_ms = row.expires_at_ms;
     }
-    rows_walk_end(walk);
+    lsm_iterator_end(walk);
     return code;
 }

@@ -178,8 +178,8 @@ enum error_code machine_load(struct machine *machine, struct error *error) {
         expiry_is_due(machine->state.next_expiry_ms, machine->state.clock_ms)) {
         code = damaged(machine, error, "it holds rows that have expired");
     }
-    machine->committed = machine->state;
-    machine->committed_config.size = 0;
-    buffer_append_slice(&machine->committed_config, buffer_slice(&machine->config));
+    machine->flushed = machine->state;
+    machine->flushed_config.size = 0;
+    buffer_append_slice(&machine->flushed_config, buffer_slice(&machine->config));
     return code;
 }

@@ -8,7 +8,7 @@
 #include "node/machine/machine_internal.h"
 #include "os/files.h"
 
-/* Of the files that commits and merges write: a merge needs the room of a few. */
+/* Of the files that flushes and compactions write: a compaction needs the room of a few. */
 #define FILE_BYTES (64 * MIB)
 
 /* Changed rows may always have so much. */
@@ -53,15 +53,15 @@ static enum error_code open_tables(struct machine *machine, const struct machine
 
 enum error_code machine_open_rows(struct machine *machine, const struct machine_options *options,
                                   struct error *error) {
-    const struct rows_options rows = {.path = options->is_in_memory ? NULL : options->path,
-                                      .shard = machine->tables.database.handle,
-                                      .filter_bytes = row_share_limit(&machine->filters),
-                                      .defers_filters = options->defers_filters,
-                                      .spares = options->spares,
-                                      .throttle = options->throttle,
-                                      .files = options->files,
-                                      .file_bytes = THRESHOLD(FILE_BYTES)};
-    enum error_code code = rows_open(&machine->rows, &rows, error);
+    const struct lsm_options rows = {.path = options->is_in_memory ? NULL : options->path,
+                                     .shard = machine->tables.database.handle,
+                                     .filter_bytes = row_share_limit(&machine->filters),
+                                     .defers_filters = options->defers_filters,
+                                     .spares = options->spares,
+                                     .throttle = options->throttle,
+                                     .files = options->files,
+                                     .file_bytes = THRESHOLD(FILE_BYTES)};
+    enum error_code code = lsm_open(&machine->lsm, &rows, error);
     if (code == ERROR_NONE) {
         machine_share_filters(machine);
     }
@@ -109,8 +109,8 @@ enum error_code machine_open(struct machine **machine, const struct machine_opti
 
 void machine_abandon(struct machine *machine) {
     machine->ownership = NULL; /* nobody else may use it any more */
-    if (machine->rows != NULL) {
-        rows_close(machine->rows);
+    if (machine->lsm != NULL) {
+        lsm_close(machine->lsm);
     }
     tables_close(&machine->tables);
     row_share_note(&machine->share, 0);
@@ -121,14 +121,14 @@ void machine_abandon(struct machine *machine) {
     tokens_free(&machine->tokens);
     scan_cursors_free(&machine->cursors);
     buffer_free(&machine->config);
-    buffer_free(&machine->commit_config);
-    buffer_free(&machine->committed_config);
+    buffer_free(&machine->flush_config);
+    buffer_free(&machine->flushed_config);
     mem_free(machine);
 }
 
 void machine_close(struct machine *machine) {
     if (machine != NULL) {
-        (void)machine_commit_all(machine, NULL); /* the log has what is lost otherwise */
+        (void)machine_flush_all(machine, NULL); /* the log has what is lost otherwise */
         machine_abandon(machine);
     }
 }
@@ -136,9 +136,9 @@ void machine_close(struct machine *machine) {
 enum error_code machine_check_files(struct machine *machine, struct error *error) {
     enum error_code code = database_check_pages(&machine->tables.database, error);
     if (code == ERROR_NONE && !machine->tables.is_old_form) {
-        struct rows_snapshot *rows = rows_snapshot_take(machine->rows);
-        code = rows_snapshot_verify(rows, error);
-        rows_snapshot_release(rows);
+        struct lsm_snapshot *rows = lsm_snapshot_take(machine->lsm);
+        code = lsm_snapshot_verify(rows, error);
+        lsm_snapshot_release(rows);
     }
     return code;
 }
@@ -155,26 +155,26 @@ void machine_set_wall_offset(struct machine *machine, int64_t offset_ms) {
 }
 
 uint64_t machine_change_us(const struct machine *machine) {
-    struct rows_memory memory = rows_memory(machine->rows);
+    struct lsm_memory memory = lsm_memory(machine->lsm);
     return memory.n_changed_stored * REPLAY_STORED_US +
            (memory.n_changed - memory.n_changed_stored) * REPLAY_NEW_US;
 }
 
 struct machine_state machine_state(const struct machine *machine) {
     struct machine_state state = machine->state;
-    struct rows_memory memory = rows_memory(machine->rows);
+    struct lsm_memory memory = lsm_memory(machine->lsm);
     uint64_t limit =
         machine->rows_limit > THRESHOLD(ROWS_LEAST) ? machine->rows_limit : THRESHOLD(ROWS_LEAST);
     state.unwritten = memory.n_changed;
-    /* What leaves and what changes meanwhile need their room side by side. A throttled commit
+    /* What leaves and what changes meanwhile need their room side by side. A throttled flush
      * takes a third of the time in which its rows came, and is hurried before memory is full. */
-    uint64_t both = memory.changed_bytes + memory.leaving_bytes;
+    uint64_t both = memory.changed_bytes + memory.frozen_bytes;
     state.has_many_rows = memory.changed_bytes > limit - limit / 4 || both > limit;
     state.is_full = both > limit + limit / 4;
-    state.committed_index = machine->committed.applied_index;
+    state.flushed_index = machine->flushed.applied_index;
     state.replay_us = machine->replay_us;
     state.change_us = machine_change_us(machine);
-    state.uncommitted_bytes = machine->uncommitted_bytes;
+    state.unflushed_bytes = machine->unflushed_bytes;
     state.projects = machine->projects.count;
     state.sessions = machine->once.count;
     state.session_bytes = machine->once.bytes;
@@ -206,43 +206,43 @@ static void follow_share(struct machine *machine, uint64_t bytes) {
  */
 void machine_hold_to_limit(struct machine *machine) {
     if (!machine->is_busy) {
-        (void)rows_settle(machine->rows);
-        follow_share(machine, rows_memory(machine->rows).bytes);
-        rows_shrink(machine->rows, machine->rows_limit);
+        (void)lsm_settle(machine->lsm);
+        follow_share(machine, lsm_memory(machine->lsm).bytes);
+        lsm_shrink(machine->lsm, machine->rows_limit);
     }
 }
 
 /* Not on the loop, which has made sure that the rows of all its commands are in memory. */
 void machine_make_room(struct machine *machine) {
     if (!machine->is_busy && !ownership_is_lent(machine->ownership)) {
-        rows_make_room(machine->rows, machine->rows_limit);
+        lsm_make_room(machine->lsm, machine->rows_limit);
     }
 }
 
 void machine_share_filters(struct machine *machine) {
-    struct rows_figures figures;
-    rows_figures(machine->rows, &figures);
+    struct lsm_stats figures;
+    lsm_stats(machine->lsm, &figures);
     row_share_note(&machine->filters, figures.filter_bytes);
-    rows_allow_filters(machine->rows, row_share_limit(&machine->filters));
+    lsm_allow_filters(machine->lsm, row_share_limit(&machine->filters));
 }
 
 bool machine_tidy(struct machine *machine) {
-    if (rows_load_filter(machine->rows)) {
+    if (lsm_load_filter(machine->lsm)) {
         machine_share_filters(machine);
         return true;
     }
-    uint64_t before = rows_memory(machine->rows).bytes;
-    bool settles = rows_settle(machine->rows);
+    uint64_t before = lsm_memory(machine->lsm).bytes;
+    bool settles = lsm_settle(machine->lsm);
     machine_hold_to_limit(machine);
-    return settles || rows_memory(machine->rows).bytes < before;
+    return settles || lsm_memory(machine->lsm).bytes < before;
 }
 
 struct machine_room machine_room(const struct machine *machine) {
-    struct rows_figures figures;
-    rows_figures(machine->rows, &figures);
+    struct lsm_stats figures;
+    lsm_stats(machine->lsm, &figures);
     return (struct machine_room){
         .file_bytes = figures.file_bytes + database_file_bytes(&machine->tables.database),
         .wal_bytes = machine->is_in_memory ? 0 : tables_wal_bytes(&machine->tables),
         .data_bytes = machine->state.used_bytes,
-        .is_behind = !machine->is_in_memory && rows_are_behind(machine->rows)};
+        .is_behind = !machine->is_in_memory && lsm_compaction_is_behind(machine->lsm)};
 }

@@ -2,9 +2,9 @@
  * and the Raft configuration as of that index. It knows nothing of sockets or Raft, reads no clock
  * and draws no random numbers, so that the same entries give the same state on every replica.
  *
- * All changes happen in memory. A commit brings them to disk: rows into files that never change
+ * All changes happen in memory. A flush brings them to disk: rows into files that never change
  * (node/lsm/lsm.h), everything else into a small SQLite database that also has the list of these
- * files (tables.h). What was not committed when the process ends, the log replays.
+ * files (tables.h). What was not flushed when the process ends, the log replays.
  *
  * Time: a batch carries the leader's cluster time, which advances the shard's clock. The clock
  * never moves back, and it alone decides which keys have expired (expiry.c).
@@ -35,7 +35,7 @@
 #include "protocol/slot_map.h"
 
 struct file_cache;
-struct rows_spares;
+struct lsm_metadata;
 
 enum {
     MACHINE_LEVEL_2 = 2,
@@ -60,15 +60,15 @@ struct machine_options {
     uint64_t filter_bytes; /* and for filters, which tell that a file does not have a key */
     unsigned level_max;    /* highest feature level that may be applied, 0: MACHINE_LEVEL_MAX */
     bool defers_filters;   /* machine_tidy() loads them: opening takes no longer for many rows */
-    bool is_in_memory;     /* there are no files, nor commits */
+    bool is_in_memory;     /* there are no files, nor flushes */
     /* NULL, or with `defers_filters` the parent's files: see machine_open_spares(). */
-    struct rows_spares *spares;
+    struct lsm_metadata *spares;
     /* NULL, or rows may take what other machines leave of this. */
     struct row_budget *rows_budget;
     struct row_budget *filters_budget; /* the same for filters */
     struct file_cache *files;          /* shared by the shards of a node; may be NULL */
     struct ownership *ownership; /* NULL, or where others ask whether they may use the machine */
-    struct throttle *throttle;   /* of machine_write_commit(); may be NULL */
+    struct throttle *throttle;   /* of machine_write_flush(); may be NULL */
 };
 
 struct machine_state {
@@ -76,23 +76,23 @@ struct machine_state {
     uint64_t applied_term;
     uint64_t config_index; /* index of the entry that `config` came from, 0 when none */
     uint64_t clock_ms;
-    unsigned level;             /* feature level */
-    unsigned split_steps;       /* slot_map_steps() of machine_slots() */
-    uint64_t digest;            /* order-independent digest of all live rows and projects */
-    uint64_t next_expiry_ms;    /* this replica's lower bound; 0 when nothing expires */
-    uint64_t keys;              /* of all projects, until they are purged */
-    uint64_t used_bytes;        /* key bytes + value bytes of those */
-    uint64_t projects;          /* with those that hold scripts */
-    uint64_t sessions;          /* of exactly-once writes */
-    uint64_t session_bytes;     /* what they keep, as counted for their bound */
-    uint64_t unwritten;         /* rows that the next commit writes */
-    bool has_many_rows;         /* they take much of the memory that there is for rows */
-    bool is_full;               /* so much that entries should wait for the commit under way */
-    uint64_t committed_index;   /* of the last commit */
-    uint64_t replay_us;         /* see machine_apply() */
-    uint64_t change_us;         /* it grows by that when all unwritten rows change once more */
-    uint64_t uncommitted_bytes; /* of entries since the last commit: files will grow by them */
-    int64_t wall_offset_ms;     /* what machine_set_wall_offset() set last; this replica's own */
+    unsigned level;           /* feature level */
+    unsigned split_steps;     /* slot_map_steps() of machine_slots() */
+    uint64_t digest;          /* order-independent digest of all live rows and projects */
+    uint64_t next_expiry_ms;  /* this replica's lower bound; 0 when nothing expires */
+    uint64_t keys;            /* of all projects, until they are purged */
+    uint64_t used_bytes;      /* key bytes + value bytes of those */
+    uint64_t projects;        /* with those that hold scripts */
+    uint64_t sessions;        /* of exactly-once writes */
+    uint64_t session_bytes;   /* what they keep, as counted for their bound */
+    uint64_t unwritten;       /* rows that the next flush writes */
+    bool has_many_rows;       /* they take much of the memory that there is for rows */
+    bool is_full;             /* so much that entries should wait for the flush under way */
+    uint64_t flushed_index;   /* of the last flush */
+    uint64_t replay_us;       /* see machine_apply() */
+    uint64_t change_us;       /* it grows by that when all unwritten rows change once more */
+    uint64_t unflushed_bytes; /* of entries since the last flush: files will grow by them */
+    int64_t wall_offset_ms;   /* what machine_set_wall_offset() set last; this replica's own */
 };
 
 enum machine_entry_kind {
@@ -121,7 +121,7 @@ enum error_code machine_open(struct machine **machine, const struct machine_opti
 /* False: machine_open() would create it. */
 bool machine_exists(const struct machine_options *options);
 void machine_close(struct machine *machine);
-/* Closes it without a commit: the log has what is lost. */
+/* Closes it without a flush: the log has what is lost. */
 void machine_abandon(struct machine *machine);
 
 struct machine_state machine_state(const struct machine *machine);
@@ -129,13 +129,13 @@ struct machine_state machine_state(const struct machine *machine);
 struct slice machine_config(const struct machine *machine);
 
 /* Applies consecutive entries. The first index must be applied_index + 1. What they did is seen by
- * everything that follows, and becomes durable with the next commit.
+ * everything that follows, and becomes durable with the next flush.
  *
  * On error (ERROR_IO, ERROR_CORRUPT: a file cannot be read) the machine must be closed without
  * another call: see machine_abandon().
  *
  * state.replay_us is what a crash would cost: the time that applying everything since the last
- * commit again takes a slow processor, counted from rows and bytes, not measured. */
+ * flush again takes a slow processor, counted from rows and bytes, not measured. */
 enum error_code machine_apply(struct machine *machine, const struct machine_entry *entries,
                               unsigned n, machine_result_cb on_result, void *data,
                               struct error *error);
@@ -153,27 +153,27 @@ enum error_code machine_plan_purge(struct machine *machine, uint64_t now_ms, boo
                                    struct buffer *batch, struct error *error);
 bool machine_entry_purges(struct slice payload);
 
-/* A commit: holds the state as it is when it begins, while entries are applied. Its second part is
+/* A flush: holds the state as it is when it begins, while entries are applied. Its second part is
  * for any thread, beside all other calls. After an error (ERROR_NOSPACE) nothing is lost, and the
- * next commit has all of it. */
-void machine_begin_commit(struct machine *machine);
-enum error_code machine_write_commit(struct machine *machine, struct error *error);
-enum error_code machine_end_commit(struct machine *machine, bool is_written, struct error *error);
-bool machine_is_committing(const struct machine *machine);
-/* All parts at once, and what merges have done; nothing when all is committed. machine_recount()
+ * next flush has all of it. */
+void machine_begin_flush(struct machine *machine);
+enum error_code machine_write_flush(struct machine *machine, struct error *error);
+enum error_code machine_end_flush(struct machine *machine, bool is_written, struct error *error);
+bool machine_is_flushing(const struct machine *machine);
+/* All parts at once, and what compactions have done; nothing when all is flushed. machine_recount()
  * and machine_close() do it first. */
-enum error_code machine_commit(struct machine *machine, struct error *error);
-/* The state as of the last commit, which is durable, and its Raft configuration. */
-struct machine_state machine_committed(const struct machine *machine);
-struct slice machine_committed_config(const struct machine *machine);
+enum error_code machine_flush(struct machine *machine, struct error *error);
+/* The state as of the last flush, which is durable, and its Raft configuration. */
+struct machine_state machine_flushed(const struct machine *machine);
+struct slice machine_flushed_config(const struct machine *machine);
 
 /* Does one step of what there is to do for files, on any thread, beside all other calls: see
- * rows_merge(). Its outcome waits for the next commit, or for machine_list_merged(). */
-enum error_code machine_merge(struct machine *machine, bool is_idle, bool *did,
-                              struct error *error);
-void machine_pace_merges(struct machine *machine, uint64_t bytes_per_s);
-bool machine_wants_list(const struct machine *machine);
-enum error_code machine_list_merged(struct machine *machine, struct error *error);
+ * lsm_compact(). Its outcome waits for the next flush, or for machine_save_manifest(). */
+enum error_code machine_compact(struct machine *machine, bool is_idle, bool *did,
+                                struct error *error);
+void machine_set_compaction_rate(struct machine *machine, uint64_t bytes_per_s);
+bool machine_manifest_is_stale(const struct machine *machine);
+enum error_code machine_save_manifest(struct machine *machine, struct error *error);
 
 /* From now on machine_apply() records in `events`, until NULL is set; `events` must stay valid as
  * long as it is set. */
@@ -216,8 +216,8 @@ bool machine_reads_memory_only(const struct machine *machine, const struct slice
                                unsigned n);
 bool machine_changes_memory_only(const struct machine *machine, struct slice batch);
 
-/* Snapshots: the state of the last commit. Beginning takes no time and holds the files of that
- * commit; it is written or linked once, on any thread.
+/* Snapshots: the state of the last flush. Beginning takes no time and holds the files of that
+ * flush; it is written or linked once, on any thread.
  * machine_export_end() on any thread too, before the machine is closed; harmless on NULL. */
 struct machine_snapshot {
     uint64_t index;
@@ -240,7 +240,7 @@ enum error_code machine_export_link(struct machine_export *export, const char *p
                                     struct bundle_parts *parts, bool *is_linked,
                                     struct error *error);
 void machine_export_end(struct machine_export *export);
-/* Commits, and writes a snapshot. */
+/* Flushes, and writes a snapshot. */
 enum error_code machine_export(struct machine *machine, const char *path, struct error *error);
 
 /* The same, and closes the machine, whose files go: only `path`, the machine's own or another, is
@@ -275,9 +275,9 @@ enum error_code machine_read_slots(const struct machine_options *options, struct
 /* Whether a batch is a SPLIT; and its list, which the caller frees, with the split as the last. */
 bool machine_entry_splits(struct slice payload);
 bool machine_read_split(struct slice payload, struct slot_map *told);
-/* Copies the metadata of the parent's SSTables for its child. Thread-safe; rows_spares_free(). */
-struct rows_spares *machine_open_spares(struct machine *parent);
-/* Before the parent applies that entry, with all before it committed: makes the state of the child,
+/* Copies the metadata of the parent's SSTables for its child. Thread-safe; lsm_metadata_free(). */
+struct lsm_metadata *machine_open_spares(struct machine *parent);
+/* Before the parent applies that entry, with all before it flushed: makes the state of the child,
  * whose database is to be `path`, beside that. It is *born* then, durably, unless the entry has no
  * effect. Takes no longer for many rows. On error nothing is left of it. */
 enum error_code machine_make_child(struct machine *parent, const char *path,
@@ -301,7 +301,7 @@ enum error_code machine_adopt(const struct machine_options *options, struct slic
 enum error_code machine_rebase(struct machine *machine, uint64_t index, struct error *error);
 /* Copies the projects of `from` that belong to this one of `n_shards` shards into a machine that
  * has applied no entry and has none of them: keys with their versions and expiries, scripts, quotas
- * and tokens, but no open sessions. Commits, and leaves nothing in the WAL. After an error the
+ * and tokens, but no open sessions. Flushes, and leaves nothing in the WAL. After an error the
  * machine is of no use. */
 enum error_code machine_take_projects(struct machine *machine, struct machine *from, unsigned shard,
                                       unsigned n_shards, struct error *error);
@@ -313,7 +313,7 @@ struct machine_room {
     uint64_t file_bytes; /* of all of them */
     uint64_t wal_bytes;  /* of the small database's write-ahead log */
     uint64_t data_bytes; /* of keys and values */
-    bool is_behind;      /* commits should wait for merges: see rows_are_behind() */
+    bool is_behind;      /* flushes should wait for compactions: see lsm_compaction_is_behind() */
 };
 struct machine_room machine_room(const struct machine *machine);
 /* Gives back a little of the memory that others want, or loads a filter that was deferred; true

@@ -15,8 +15,8 @@
 #include "node/machine/tables.h"
 #include "node/machine/token_table.h"
 
-/* What a commit holds: the state as of the entry that was the newest when it began. */
-struct commit {
+/* What a flush holds: the state as of the entry that was the newest when it began. */
+struct flush {
     struct machine_state state;
     uint64_t replay_us; /* of the machine, as they were there */
     uint64_t bytes;
@@ -40,7 +40,7 @@ struct walk_step {
     uint64_t key_bytes; /* of the multi-key reads in this step */
     bool has_paused;
     bool is_admitted;        /* The current command has begun to walk. */
-    uint64_t skipped_before; /* rows_tombstones_skipped() at that point */
+    uint64_t skipped_before; /* lsm_tombstones_skipped() at that point */
     uint64_t work;
     uint64_t projects; /* one bit, chosen by ID, for each project that has walked */
 };
@@ -49,7 +49,7 @@ struct machine {
     unsigned shard;
     struct slot_map slots; /* without splits it tells nothing */
     struct tables tables;
-    struct rows *rows;
+    struct lsm *lsm;
     struct projects projects;
     struct ownership *ownership;
     struct row_share share; /* memory that rows may take between two calls, ... */
@@ -62,14 +62,14 @@ struct machine {
     struct row_share filters;
     bool only_reads; /* nothing on disk changes */
     bool is_in_memory;
-    bool is_committing;
-    bool is_busy;                   /* somebody writes the tables: see ownership.h */
-    struct commit commit;           /* the one under way */
-    struct machine_state committed; /* of the last one */
-    struct buffer committed_config;
-    struct buffer commit_config; /* of the one under way */
-    uint64_t replay_us;          /* see machine_apply() */
-    uint64_t uncommitted_bytes;  /* of entries since the last commit */
+    bool is_flushing;
+    bool is_busy;                 /* somebody writes the tables: see ownership.h */
+    struct flush flush;           /* the one under way */
+    struct machine_state flushed; /* of the last one */
+    struct buffer flushed_config;
+    struct buffer flush_config; /* of the one under way */
+    uint64_t replay_us;         /* see machine_apply() */
+    uint64_t unflushed_bytes;   /* of entries since the last flush */
     struct buffer config;
     unsigned level_max;    /* see machine_options */
     uint64_t read_time_ms; /* see machine_set_read_time() */
@@ -104,12 +104,12 @@ enum {
     REPLAY_NEW_US = 2
 };
 
-/* A commit without merges; none is under way. */
-enum error_code machine_commit_at_once(struct machine *machine, struct error *error);
-/* The same with what merges have done, unless all is committed. */
-enum error_code machine_commit_all(struct machine *machine, struct error *error);
-/* machine_commit() of changes that no entry has made. */
-enum error_code machine_commit_anyway(struct machine *machine, struct error *error);
+/* A flush without compactions; none is under way. */
+enum error_code machine_flush_at_once(struct machine *machine, struct error *error);
+/* The same with what compactions have done, unless all is flushed. */
+enum error_code machine_flush_all(struct machine *machine, struct error *error);
+/* machine_flush() of changes that no entry has made. */
+enum error_code machine_flush_anyway(struct machine *machine, struct error *error);
 
 /* Of all changed rows. */
 uint64_t machine_change_us(const struct machine *machine);
@@ -132,8 +132,8 @@ void machine_share_filters(struct machine *machine);
 /* old_form.c */
 
 /* Has the database at options->path, which no connection has open, become one of today's form. Its
- * rows stay where they are: merges replace them in time. A crash leaves the old database or the new
- * one, whole. */
+ * rows stay where they are: compactions replace them in time. A crash leaves the old database or
+ * the new one, whole. */
 enum error_code old_form_convert(const struct machine_options *options, struct error *error);
 /* Loads a machine that only reads such a file, whose tables are open. */
 enum error_code old_form_load(struct machine *machine, const char *path, struct error *error);
@@ -146,7 +146,7 @@ enum error_code machine_load(struct machine *machine, struct error *error);
 enum error_code machine_check_identity(struct machine *machine,
                                        const struct machine_options *options, struct error *error);
 
-/* child.c: behind loading. A child that has yet to commit applies its split. */
+/* child.c: behind loading. A child that has yet to flush applies its split. */
 
 enum error_code child_apply_birth(struct machine *machine, struct error *error);
 
@@ -205,7 +205,7 @@ void ahead_fetch(const struct machine *machine, const struct command *commands, 
 struct key_walk {
     struct machine *machine;
     const struct project *project;
-    struct rows_walk *walk;
+    struct lsm_iterator *walk;
     uint64_t expires_at_ms; /* of the current key */
 };
 
@@ -302,7 +302,7 @@ void once_take_tombstones(struct machine *machine, const struct machine *from);
 
 /* Reads all of them into `once`, which may hold others before. */
 enum error_code once_load(struct machine *machine, struct once *once, struct error *error);
-/* Notes what has changed for the next commit. */
+/* Notes what has changed for the next flush. */
 void once_save(struct machine *machine);
 /* Counts the sessions in the shard's digest, after entries were applied. */
 void once_settle(struct machine *machine);

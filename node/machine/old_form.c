@@ -14,8 +14,8 @@ static enum error_code clear_garbage(struct machine *machine, const struct datab
     sqlite3_stmt *get = NULL;
     int rc = sqlite3_prepare_v2(old->handle, "SELECT project, epoch FROM garbage", -1, &get, NULL);
     while (rc == SQLITE_OK && (rc = sqlite3_step(get)) == SQLITE_ROW) {
-        rows_clear(machine->rows, (uint64_t)sqlite3_column_int64(get, 0),
-                   (uint64_t)sqlite3_column_int64(get, 1), 1);
+        lsm_clear(machine->lsm, (uint64_t)sqlite3_column_int64(get, 0),
+                  (uint64_t)sqlite3_column_int64(get, 1), 1);
         rc = SQLITE_OK;
     }
     sqlite3_finalize(get);
@@ -23,7 +23,7 @@ static enum error_code clear_garbage(struct machine *machine, const struct datab
 }
 
 enum error_code old_form_load(struct machine *machine, const char *path, struct error *error) {
-    enum error_code code = rows_open_old_form(&machine->rows, path, error);
+    enum error_code code = lsm_open_legacy(&machine->lsm, path, error);
     if (code == ERROR_NONE) {
         code = clear_garbage(machine, &machine->tables.database, error);
     }
@@ -59,15 +59,15 @@ static enum error_code fill(struct machine *machine, const struct machine_option
     enum error_code code = tables_open(&machine->tables, &tables, error);
     code = code == ERROR_NONE ? copy(machine, old, error) : code;
     code = code == ERROR_NONE ? machine_open_rows(machine, options, error) : code;
-    code = code == ERROR_NONE ? rows_adopt(machine->rows, options->path, error) : code;
-    code = code == ERROR_NONE ? machine_list_merged(machine, error) : code;
+    code = code == ERROR_NONE ? lsm_adopt(machine->lsm, options->path, error) : code;
+    code = code == ERROR_NONE ? machine_save_manifest(machine, error) : code;
     code = code == ERROR_NONE ? clear_garbage(machine, old, error) : code;
     code = code == ERROR_NONE ? machine_load(machine, error) : code;
     if (code != ERROR_NONE) {
         return code;
     }
     once_adopt_large(machine);
-    code = machine_commit_at_once(machine, error);
+    code = machine_flush_at_once(machine, error);
     return code == ERROR_NONE ? tables_empty_wal(&machine->tables, error) : code;
 }
 

@@ -263,7 +263,7 @@ void once_keep(struct machine *machine, struct once_session *session, uint64_t s
     uint8_t key[sizeof large];
     if (encoded.size > ONCE_APART_MAX) {
         large = ++machine->once.last_large;
-        rows_put(machine->rows, place_of_large(&large, key), false, &(struct row){0}, encoded);
+        lsm_put(machine->lsm, place_of_large(&large, key), false, &(struct row){0}, encoded);
     }
     struct once_chunk *chunk = once_make_chunk(&machine->once, session, sequence / ONCE_CHUNK);
     once_put(&machine->once, session, chunk, (unsigned)(sequence % ONCE_CHUNK),
@@ -276,9 +276,8 @@ static enum error_code read_large(struct machine *machine, uint64_t large, struc
                                   struct error *error) {
     uint8_t key[sizeof large];
     struct kept_row *kept;
-    enum error_code code =
-        rows_find(machine->rows, place_of_large(&large, key), false, &kept, error);
-    return code == ERROR_NONE && kept != NULL ? rows_value(machine->rows, &kept, encoded, error)
+    enum error_code code = lsm_get(machine->lsm, place_of_large(&large, key), false, &kept, error);
+    return code == ERROR_NONE && kept != NULL ? lsm_get_value(machine->lsm, &kept, encoded, error)
                                               : code;
 }
 
@@ -303,7 +302,7 @@ static void forget_result(struct machine *machine, struct once_session *session,
     const struct once_result *result = &chunk->results[place];
     uint8_t key[sizeof(uint64_t)];
     if (once_is_large(result)) {
-        rows_remove(machine->rows, place_of_large(&result->at.large, key), true);
+        lsm_delete(machine->lsm, place_of_large(&result->at.large, key), true);
     }
     once_clear(&machine->once, session, chunk, place);
 }
@@ -358,8 +357,8 @@ void once_adopt_large(struct machine *machine) {
                 &session->chunks[i / ONCE_CHUNK]->results[i % ONCE_CHUNK];
             uint8_t key[sizeof(uint64_t)];
             if (once_is_large(result)) {
-                rows_adopt_value(machine->rows, place_of_large(&result->at.large, key),
-                                 result->at.large, result->size);
+                lsm_adopt_value(machine->lsm, place_of_large(&result->at.large, key),
+                                result->at.large, result->size);
             }
         }
     }

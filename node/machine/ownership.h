@@ -1,5 +1,5 @@
 /* Who may use a machine. It belongs to a thread, which may wait for the disk; the event loop
- * borrows it for what takes less time than waking that thread. While the thread commits it uses
+ * borrows it for what takes less time than waking that thread. While the thread flushes it uses
  * nothing but the database: the loop then goes on with what needs memory alone, so that clients do
  * not wait for the disk. */
 #pragma once

@@ -87,12 +87,12 @@ enum error_code machine_plan_purge(struct machine *machine, uint64_t now_ms, boo
     struct expiry *expiry = &machine->expiry;
     struct due_sweep sweep = {
         .purged_ms = expiry->purged_ms, .until_ms = now_ms, .max_rows = step_rows(expiry)};
-    uint64_t work = rows_expiry_work(machine->rows);
+    uint64_t work = lsm_expiry_work(machine->lsm);
     if (restarts) {
-        rows_rewind_sweep(machine->rows);
+        lsm_rewind_sweep(machine->lsm);
     }
-    enum error_code code = rows_sweep(machine->rows, &sweep, error);
-    expiry->unlogged_work += rows_expiry_work(machine->rows) - work;
+    enum error_code code = lsm_sweep(machine->lsm, &sweep, error);
+    expiry->unlogged_work += lsm_expiry_work(machine->lsm) - work;
     expiry->has_backlog = sweep.complete_ms < now_ms;
     expiry->n_written = 0;
     if (code == ERROR_NONE && is_worth_an_entry(machine, &sweep)) {

@@ -17,5 +17,5 @@ enum error_code machine_rebase(struct machine *machine, uint64_t index, struct e
     state->applied_index = index;
     state->config_index = index;
     enum error_code code = expiry_settle(machine, error);
-    return code == ERROR_NONE ? machine_commit_at_once(machine, error) : code;
+    return code == ERROR_NONE ? machine_flush_at_once(machine, error) : code;
 }

@@ -42,7 +42,7 @@ static enum error_code count_expiry(struct recount *recount, const struct row *r
 /* Memory, where it knows the row, has it the same. */
 static enum error_code compare_kept(const struct recount *recount, struct row_place place,
                                     const struct row *row, struct error *error) {
-    const struct kept_row *kept = rows_known(recount->machine->rows, place);
+    const struct kept_row *kept = lsm_get_cached(recount->machine->lsm, place);
     return kept == NULL || (kept->row.exists && kept->row.hash == row->hash)
                ? ERROR_NONE
                : differs(recount, error, "a row in memory", row->hash, kept->row.hash);
@@ -75,15 +75,15 @@ static enum error_code count_row(struct recount *recount, struct row_place place
 }
 
 static enum error_code count_rows(struct recount *recount, struct error *error) {
-    struct rows_walk *walk = rows_walk_begin(recount->machine->rows, (struct row_place){0});
+    struct lsm_iterator *walk = lsm_iterator_begin(recount->machine->lsm, (struct row_place){0});
     struct buffer value = {0};
     struct row_place place;
     struct row row;
     bool found;
     enum error_code code;
-    while ((code = rows_walk_next(walk, &found, &place, &row, error)) == ERROR_NONE && found) {
+    while ((code = lsm_iterator_next(walk, &found, &place, &row, error)) == ERROR_NONE && found) {
         value.size = 0;
-        code = rows_walk_value(walk, &value, error);
+        code = lsm_iterator_value(walk, &value, error);
         code = code == ERROR_NONE ? count_row(recount, place, &row, buffer_slice(&value), error)
                                   : code;
         if (code != ERROR_NONE) {
@@ -91,7 +91,7 @@ static enum error_code count_rows(struct recount *recount, struct error *error) 
         }
     }
     buffer_free(&value);
-    rows_walk_end(walk);
+    lsm_iterator_end(walk);
     return code;
 }
 
@@ -135,7 +135,7 @@ static enum error_code compare_expiry(const struct recount *recount, struct erro
     enum error_code code = tokens_recount(machine, &token_expiry_ms, error);
     uint64_t next_ms = expiry_earlier(
         recount->next_expiry_ms, expiry_earlier(once_next_expiry(&machine->once), token_expiry_ms));
-    rows_rewind_sweep(machine->rows);
+    lsm_rewind_sweep(machine->lsm);
     code = code == ERROR_NONE ? expiry_settle(machine, error) : code;
     return code != ERROR_NONE || next_ms == 0 ||
                    expiry_is_due(machine->state.next_expiry_ms, next_ms)
@@ -152,7 +152,7 @@ static enum error_code compare_results(const struct recount *recount, struct err
 }
 
 enum error_code machine_recount(struct machine *machine, struct error *error) {
-    enum error_code code = machine_commit(machine, error);
+    enum error_code code = machine_flush(machine, error);
     if (code != ERROR_NONE) {
         return code;
     }

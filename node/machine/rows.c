@@ -32,12 +32,12 @@ static inline enum error_code find_stored(struct machine *machine, const struct 
     }
     machine_note_work(machine, REPLAY_LOOK_US, 0);
     enum error_code code =
-        rows_find(machine->rows, place_of(project, key), !machine->is_applying, kept, error);
+        lsm_get(machine->lsm, place_of(project, key), !machine->is_applying, kept, error);
     if (*kept == NULL || !(*kept)->is_unchecked) {
         return code;
     }
     if (!is_sound(project, key, &(*kept)->row, kept_row_value(*kept))) {
-        rows_forget(machine->rows, *kept);
+        lsm_evict(machine->lsm, *kept);
         return damaged_value(project, key, error);
     }
     (*kept)->is_unchecked = false;
@@ -81,7 +81,7 @@ enum error_code row_get(struct machine *machine, const struct project *project, 
         buffer_append_slice(value, kept_row_value(kept));
         return ERROR_NONE;
     }
-    code = rows_value(machine->rows, &kept, value, error);
+    code = lsm_get_value(machine->lsm, &kept, value, error);
     return code != ERROR_NONE || is_sound(project, key, row, buffer_slice(value))
                ? code
                : damaged_value(project, key, error);
@@ -115,7 +115,7 @@ enum error_code row_put(struct machine *machine, struct project *project, struct
     (void)error;
     machine_note_work(machine, 0, value.size);
     machine->expiry.n_written += expires_at_ms != 0;
-    rows_put(machine->rows, place_of(project, key), old->exists, &row, value);
+    lsm_put(machine->lsm, place_of(project, key), old->exists, &row, value);
     if (old->exists) {
         count_row(machine, project, key, old, -1);
     }
@@ -139,7 +139,7 @@ enum error_code row_touch(struct machine *machine, struct project *project, stru
     row.version = version;
     row.hash = digest_row_moved(old->hash, old->expires_at_ms, expires_at_ms);
     machine->expiry.n_written += expires_at_ms != 0;
-    rows_touch(machine->rows, kept, &row);
+    lsm_touch(machine->lsm, kept, &row);
     count_row(machine, project, key, old, -1);
     count_row(machine, project, key, &row, 1);
     machine_event_record(machine->events, project,
@@ -151,18 +151,19 @@ void machine_set_version(struct machine *machine, struct slice project, struct s
                          uint64_t version) {
     ASSERT(machine->is_in_memory);
     const struct project *found = projects_find(&machine->projects, project);
-    struct kept_row *kept = found != NULL ? rows_known(machine->rows, place_of(found, key)) : NULL;
+    struct kept_row *kept =
+        found != NULL ? lsm_get_cached(machine->lsm, place_of(found, key)) : NULL;
     if (kept != NULL && kept->row.exists) {
         struct row row = kept->row;
         row.version = version;
-        rows_touch(machine->rows, kept, &row);
+        lsm_touch(machine->lsm, kept, &row);
     }
 }
 
 static void drop_row(struct machine *machine, struct project *project, struct slice key,
                      const struct row *old, enum machine_event_kind why) {
     ASSERT(old->exists && project->keys > 0);
-    rows_remove(machine->rows, place_of(project, key), true);
+    lsm_delete(machine->lsm, place_of(project, key), true);
     count_row(machine, project, key, old, -1);
     machine_event_record(machine->events, project, why, key);
 }

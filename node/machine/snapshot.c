@@ -14,23 +14,23 @@ struct machine_export {
     struct machine_snapshot about;
     struct machine_state state;
     struct database tables; /* reads the small tables as they were */
-    struct rows_snapshot *rows;
+    struct lsm_snapshot *rows;
     unsigned level_max;
 };
 
 enum error_code machine_export_begin(struct machine *machine, struct machine_export **out,
                                      struct error *error) {
     struct machine_export *export = mem_zalloc(1, sizeof *export);
-    const struct machine_state *committed = &machine->committed;
+    const struct machine_state *flushed = &machine->flushed;
     struct database *tables = &export->tables;
     int64_t n = 0;
     ASSERT(!machine->is_in_memory);
-    export->about = (struct machine_snapshot){.index = committed->applied_index,
-                                              .term = committed->applied_term,
-                                              .config_index = committed->config_index};
-    export->state = *committed;
+    export->about = (struct machine_snapshot){.index = flushed->applied_index,
+                                              .term = flushed->applied_term,
+                                              .config_index = flushed->config_index};
+    export->state = *flushed;
     export->level_max = machine->level_max;
-    export->rows = rows_snapshot_take(machine->rows);
+    export->rows = lsm_snapshot_take(machine->lsm);
     tables->path = mem_strdup(machine->tables.database.path);
     int rc =
         sqlite3_open_v2(tables->path, &tables->handle,
@@ -61,7 +61,7 @@ static enum error_code fill(struct machine_export *export, const struct database
     char level[64];
     snprintf(level, sizeof level, "PRAGMA user_version = %u", export->state.level + 1);
     enum error_code code = tables_create(to, "", 0, error);
-    code = code == ERROR_NONE ? database_execute(to, rows_old_form_schema, error) : code;
+    code = code == ERROR_NONE ? database_execute(to, lsm_legacy_schema, error) : code;
     code = code == ERROR_NONE ? database_execute(to, level, error) : code;
     code = code == ERROR_NONE ? tables_copy(&export->tables, to, error) : code;
     if (code == ERROR_NONE && export->state.level >= CHECKSUM_LEVEL) {
@@ -69,7 +69,7 @@ static enum error_code fill(struct machine_export *export, const struct database
         code = code == ERROR_NONE ? checksum_create(to, error) : code;
     }
     database_close(&export->tables); /* the WAL grows as long as somebody reads it as it was */
-    return code == ERROR_NONE ? rows_snapshot_export(export->rows, to->handle, error) : code;
+    return code == ERROR_NONE ? lsm_snapshot_export(export->rows, to->handle, error) : code;
 }
 
 /* Rows that come from SSTables and blob files are verified as they are read. Rows that come from a
@@ -78,7 +78,7 @@ static enum error_code verify_legacy_rows(struct machine_export *export, const c
                                           struct error *error) {
     struct machine *copy = machine_new(&(struct machine_options){.level_max = export->level_max});
     copy->only_reads = true;
-    enum error_code code = rows_snapshot_verify(export->rows, error);
+    enum error_code code = lsm_snapshot_verify(export->rows, error);
     code = code == ERROR_NONE ? tables_open_to_read(&copy->tables, path, copy->level_max, error)
                               : code;
     code = code == ERROR_NONE ? old_form_load(copy, path, error) : code;
@@ -95,18 +95,19 @@ enum error_code machine_export_write(struct machine_export *export, const char *
     struct database to;
     uint64_t size;
     enum error_code code = files_remove(path, "", error);
-    code = code == ERROR_NONE ? sealed_create(&to, path, "PRAGMA auto_vacuum = INCREMENTAL", error)
-                              : code;
+    code = code == ERROR_NONE
+               ? immutable_db_create(&to, path, "PRAGMA auto_vacuum = INCREMENTAL", error)
+               : code;
     if (code != ERROR_NONE) {
         return code;
     }
     code = fill(export, &to, error);
     if (code != ERROR_NONE) {
-        sealed_abandon(&to);
+        immutable_db_abandon(&to);
         return code;
     }
-    code = sealed_finish(&to, &size, error);
-    return code == ERROR_NONE && rows_snapshot_has_legacy_file(export->rows)
+    code = immutable_db_finish(&to, &size, error);
+    return code == ERROR_NONE && lsm_snapshot_has_legacy_file(export->rows)
                ? verify_legacy_rows(export, path, error)
                : code;
 }
@@ -116,7 +117,7 @@ enum error_code machine_export_link(struct machine_export *export, const char *p
                                     struct error *error) {
     /* A node of the release before could be the one who gets it. */
     *is_linked =
-        export->state.level >= MACHINE_LEVEL_3 && rows_snapshot_link(export->rows, path, parts);
+        export->state.level >= MACHINE_LEVEL_3 && lsm_snapshot_link(export->rows, path, parts);
     if (!*is_linked) {
         return ERROR_NONE;
     }
@@ -126,7 +127,7 @@ enum error_code machine_export_link(struct machine_export *export, const char *p
     struct tables copy = {0};
     code = code == ERROR_NONE ? tables_open_to_read(&copy, path, export->level_max, error) : code;
     tables_close(&copy);
-    code = code == ERROR_NONE ? rows_snapshot_verify(export->rows, error) : code;
+    code = code == ERROR_NONE ? lsm_snapshot_verify(export->rows, error) : code;
     if (code != ERROR_NONE) {
         (void)files_remove(path, "", NULL);
         (void)files_remove_all(path, "-", NULL);
@@ -137,7 +138,7 @@ enum error_code machine_export_link(struct machine_export *export, const char *p
 
 void machine_export_end(struct machine_export *export) {
     if (export != NULL) {
-        rows_snapshot_release(export->rows);
+        lsm_snapshot_release(export->rows);
         database_close(&export->tables);
         mem_free(export);
     }
@@ -145,7 +146,7 @@ void machine_export_end(struct machine_export *export) {
 
 enum error_code machine_export(struct machine *machine, const char *path, struct error *error) {
     struct machine_export *export = NULL;
-    enum error_code code = machine_commit(machine, error);
+    enum error_code code = machine_flush(machine, error);
     code = code == ERROR_NONE ? machine_export_begin(machine, &export, error) : code;
     code = code == ERROR_NONE ? machine_export_write(export, path, error) : code;
     machine_export_end(export);
@@ -160,7 +161,7 @@ enum error_code machine_close_to_file(struct machine *machine, const char *path,
     enum error_code code = machine_export(machine, written, error);
     machine_close(machine);
     code = code == ERROR_NONE ? machine_replace(&options, written, error) : code;
-    code = code == ERROR_NONE ? rows_remove_files(own, error) : code;
+    code = code == ERROR_NONE ? lsm_remove_files(own, error) : code;
     if (code == ERROR_NONE && strcmp(own, path) != 0) {
         code = files_remove(own, "", error);
     }
@@ -179,12 +180,12 @@ static enum error_code load_to_read(struct machine *machine, const struct machin
     if (code != ERROR_NONE || machine->tables.is_old_form) {
         return code == ERROR_NONE ? old_form_load(machine, options->path, error) : code;
     }
-    const struct rows_options rows = {.path = options->path,
-                                      .shard = machine->tables.database.handle,
-                                      .filter_bytes = options->filter_bytes,
-                                      .files = options->files,
-                                      .only_reads = true};
-    code = rows_open(&machine->rows, &rows, error);
+    const struct lsm_options rows = {.path = options->path,
+                                     .shard = machine->tables.database.handle,
+                                     .filter_bytes = options->filter_bytes,
+                                     .files = options->files,
+                                     .only_reads = true};
+    code = lsm_open(&machine->lsm, &rows, error);
     return code == ERROR_NONE ? machine_load(machine, error) : code;
 }
 
@@ -266,12 +267,12 @@ static enum error_code remove_journals(const char *path, struct error *error) {
 static enum error_code put_in_place(const char *received, const char *path, struct error *error) {
     enum error_code code = ERROR_NONE;
     if (files_exists(path, "")) {
-        code = rows_remove_files(path, error);
+        code = lsm_remove_files(path, error);
         code = code == ERROR_NONE ? files_sync_directory_of(path, error) : code;
         code = code == ERROR_NONE ? remove_durably(path, "", error) : code;
     }
     code = code == ERROR_NONE ? remove_journals(path, error) : code;
-    code = code == ERROR_NONE ? rows_move_files(received, path, error) : code;
+    code = code == ERROR_NONE ? lsm_move_files(received, path, error) : code;
     return code == ERROR_NONE ? rename_durably(received, path, error) : code;
 }
 
@@ -279,7 +280,7 @@ enum error_code machine_replace(const struct machine_options *options, const cha
                                 struct error *error) {
     char *received = files_join(options->path, received_suffix);
     enum error_code code = files_sync(staged, error);
-    code = code == ERROR_NONE ? rows_move_files(staged, received, error) : code;
+    code = code == ERROR_NONE ? lsm_move_files(staged, received, error) : code;
     if (code == ERROR_NONE) {
         code = rename_durably(staged, received, error);
     }
@@ -341,7 +342,7 @@ enum error_code machine_finish_replacement(const struct machine_options *options
                          : put_in_place(received, options->path, error);
         }
     }
-    code = code == ERROR_NONE ? rows_remove_files(received, error) : code;
+    code = code == ERROR_NONE ? lsm_remove_files(received, error) : code;
     mem_free(received);
     return code;
 }
@@ -352,7 +353,7 @@ enum error_code machine_remove(const struct machine_options *options, const char
                                struct error *error) {
     enum error_code code = remove_durably(options->path, "", error);
     code = code == ERROR_NONE ? remove_journals(options->path, error) : code;
-    return code == ERROR_NONE ? rows_move_files(options->path, leftovers, error) : code;
+    return code == ERROR_NONE ? lsm_move_files(options->path, leftovers, error) : code;
 }
 
 /* ---- the beginning of another cluster ---- */
@@ -379,7 +380,7 @@ enum error_code machine_adopt(const struct machine_options *options, struct slic
         rc = rc == SQLITE_OK ? sqlite3_step(put) : rc;
         code = rc == SQLITE_DONE ? ERROR_NONE : database_error(&database, rc, error);
     }
-    code = code == ERROR_NONE ? checksum_commit(&database, &transaction, error) : code;
+    code = code == ERROR_NONE ? checksum_end_transaction(&database, &transaction, error) : code;
     database_close(&database);
     code = code == ERROR_NONE ? files_sync(options->path, error) : code;
     return code == ERROR_NONE ? files_sync_directory_of(options->path, error) : code;

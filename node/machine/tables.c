@@ -214,7 +214,7 @@ enum error_code tables_empty_wal(const struct tables *tables, struct error *erro
 
 void tables_close(struct tables *tables) {
     buffer_free(&tables->noted);
-    buffer_free(&tables->leaving);
+    buffer_free(&tables->frozen);
     database_close(&tables->database);
     *tables = (struct tables){0};
 }
@@ -324,10 +324,10 @@ void tables_note(struct tables *tables, enum statement statement) {
     tables->n_values = 0;
 }
 
-void tables_leave(struct tables *tables) {
-    ASSERT(tables->leaving.size == 0);
-    buffer_free(&tables->leaving);
-    tables->leaving = tables->noted;
+void tables_freeze(struct tables *tables) {
+    ASSERT(tables->frozen.size == 0);
+    buffer_free(&tables->frozen);
+    tables->frozen = tables->noted;
     tables->noted = (struct buffer){0};
 }
 
@@ -357,7 +357,7 @@ static void bind_next(sqlite3_stmt *statement, int at, struct reader *noted) {
 }
 
 enum error_code tables_write(struct tables *tables, struct error *error) {
-    struct reader noted = reader_make(buffer_slice(&tables->leaving));
+    struct reader noted = reader_make(buffer_slice(&tables->frozen));
     enum error_code code = checksum_begin(&tables->database, &tables->transaction, error);
     while (code == ERROR_NONE && noted.rest.size > 0) {
         sqlite3_stmt *statement;
@@ -385,24 +385,25 @@ static enum error_code add_checksum_if_due(const struct database *database, stru
     return code == ERROR_NONE ? checksum_create(database, error) : code;
 }
 
-enum error_code tables_commit(struct tables *tables, struct error *error) {
+enum error_code tables_end_transaction(struct tables *tables, struct error *error) {
     enum error_code code = tables->transaction.has_checksum
                                ? ERROR_NONE
                                : add_checksum_if_due(&tables->database, error);
-    code =
-        code == ERROR_NONE ? checksum_commit(&tables->database, &tables->transaction, error) : code;
+    code = code == ERROR_NONE
+               ? checksum_end_transaction(&tables->database, &tables->transaction, error)
+               : code;
     if (code == ERROR_NONE) {
-        buffer_free(&tables->leaving);
+        buffer_free(&tables->frozen);
     }
     return code;
 }
 
 void tables_take_back(struct tables *tables) {
     checksum_roll_back(&tables->database);
-    buffer_append_slice(&tables->leaving, buffer_slice(&tables->noted));
+    buffer_append_slice(&tables->frozen, buffer_slice(&tables->noted));
     buffer_free(&tables->noted);
-    tables->noted = tables->leaving;
-    tables->leaving = (struct buffer){0};
+    tables->noted = tables->frozen;
+    tables->frozen = (struct buffer){0};
 }
 
 /* ---- reading ---- */

@@ -1,7 +1,7 @@
 /* The small tables of a shard: all that it holds besides rows, and the list of their files
  * (node/lsm/manifest/manifest.c).
  *
- * What entries change stands in memory. They note what is to be written, and a commit carries that
+ * What entries change stands in memory. They note what is to be written, and a flush carries that
  * out: so applying an entry never waits for this file, and after a COMMIT that failed the next one
  * has all of it.
  *
@@ -77,8 +77,8 @@ struct tables {
     unsigned level;                                    /* when it was opened */
     struct tables_value values[TABLES_PARAMETERS_MAX]; /* for the next statement that is noted */
     unsigned n_values;
-    struct buffer noted;   /* statements that the next commit carries out, ... */
-    struct buffer leaving; /* ... and those of the commit under way */
+    struct buffer noted;  /* statements that the next flush carries out, ... */
+    struct buffer frozen; /* ... and those of the flush under way */
 };
 
 struct tables_options {
@@ -106,14 +106,14 @@ void tables_close(struct tables *tables);
  * noted. */
 void tables_u64_is(struct tables *tables, uint64_t value);
 void tables_bytes_are(struct tables *tables, struct slice bytes);
-/* Has the next commit carry out the statement. */
+/* Has the next flush carry out the statement. */
 void tables_note(struct tables *tables, enum statement statement);
 
-/* A commit: carries out what was noted up to tables_leave(), in a transaction to which others may
- * add until tables_commit(). After an error, tables_take_back(). */
-void tables_leave(struct tables *tables);
+/* A flush: carries out what was noted up to tables_freeze(), in a transaction to which others may
+ * add until tables_end_transaction(). After an error, tables_take_back(). */
+void tables_freeze(struct tables *tables);
 enum error_code tables_write(struct tables *tables, struct error *error);
-enum error_code tables_commit(struct tables *tables, struct error *error);
+enum error_code tables_end_transaction(struct tables *tables, struct error *error);
 void tables_take_back(struct tables *tables);
 
 /* One step of a statement that reads: *has_row is false at the end, and it is reset then and on

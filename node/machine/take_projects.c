@@ -32,7 +32,7 @@ static enum error_code take_row(struct machine *machine, struct project *project
     enum error_code code = row_put(machine, project, key, &(struct row){0}, value,
                                    row->expires_at_ms, row->version, MACHINE_EVENT_SET, error);
     if (code == ERROR_NONE && machine_state(machine).has_many_rows) {
-        code = machine_commit_anyway(machine, error);
+        code = machine_flush_anyway(machine, error);
         machine_hold_to_limit(machine);
     }
     return code;
@@ -41,15 +41,15 @@ static enum error_code take_row(struct machine *machine, struct project *project
 static enum error_code take_rows(struct machine *machine, struct project *project,
                                  struct machine *from, const struct project *original,
                                  uint64_t *expired_digest, struct error *error) {
-    struct rows_walk *walk = rows_walk_begin(
-        from->rows, (struct row_place){.project = original->id, .epoch = original->epoch});
+    struct lsm_iterator *walk = lsm_iterator_begin(
+        from->lsm, (struct row_place){.project = original->id, .epoch = original->epoch});
     struct buffer value = {0};
     enum error_code code = ERROR_NONE;
     while (code == ERROR_NONE) {
         struct row_place place;
         struct row row;
         bool found;
-        code = rows_walk_next(walk, &found, &place, &row, error);
+        code = lsm_iterator_next(walk, &found, &place, &row, error);
         if (code != ERROR_NONE || !found || place.project != original->id) {
             break;
         }
@@ -58,13 +58,13 @@ static enum error_code take_rows(struct machine *machine, struct project *projec
             continue;
         }
         value.size = 0;
-        code = rows_walk_value(walk, &value, error);
+        code = lsm_iterator_value(walk, &value, error);
         code = code == ERROR_NONE
                    ? take_row(machine, project, place.key, &row, buffer_slice(&value), error)
                    : code;
     }
     buffer_free(&value);
-    rows_walk_end(walk);
+    lsm_iterator_end(walk);
     return code;
 }
 
@@ -105,7 +105,7 @@ enum error_code machine_take_projects(struct machine *machine, struct machine *f
             code = take_project(machine, from, project, error);
         }
     }
-    code = code == ERROR_NONE ? machine_commit_anyway(machine, error) : code;
+    code = code == ERROR_NONE ? machine_flush_anyway(machine, error) : code;
     /* Closing would do so too, but tell nobody of a full disk. */
     return code == ERROR_NONE ? tables_empty_wal(&machine->tables, error) : code;
 }

@@ -140,7 +140,7 @@ static enum error_code place_shard(const char *backup_dir, bool moves, const str
                                       .shard = shard,
                                       .filter_bytes = CACHE,
                                       .level_max = release_level()};
-    enum error_code code = moves ? rows_move_files(from, path, error)
+    enum error_code code = moves ? lsm_move_files(from, path, error)
                                  : copy_parts(backup_dir, config, described, error);
     if (code == ERROR_NONE) {
         code = moves ? files_rename(from, unfinished, error) : files_copy(from, unfinished, error);
@@ -400,7 +400,7 @@ static enum error_code recover(const struct config *config, uint64_t versions_ab
     if (config->role == CONFIG_ROLE_READER) {
         return error_set(error, ERROR_INVALID,
                          "node %" PRIu32 " is a reader, but recovery requires a voter: remove "
-                                         "`reader` from its configuration first",
+                         "`reader` from its configuration first",
                          config->node_id);
     }
     enum error_code code = restore_check_complete(config->data_dir, error);

@@ -27,7 +27,7 @@ int offline_verify(const char *dir);
 /* Those of the founding, and up to the last child that has a state in the directory. */
 unsigned offline_count_shards(const char *dir, unsigned n_founded);
 
-/* Writes a shard's rows and tables to a new file, an SQLite database. As of the last commit, which
+/* Writes a shard's rows and tables to a new file, an SQLite database. As of the last flush, which
  * a node that was stopped in order has all in. */
 int offline_export(const char *dir, const char *shard, const char *file);
 

@@ -29,7 +29,7 @@ struct replayed {
     uint64_t applied;
     uint64_t time_ms;    /* of the newest entry that has one */
     uint64_t covered_ms; /* what was acknowledged before this is there */
-    uint64_t uncommitted_bytes;
+    uint64_t unflushed_bytes;
     uint64_t omitted_ms; /* the latest time covered by a file that omits this shard */
     bool is_unlisted;    /* a replayed split created it, and no file has listed it since */
     bool is_done;        /* entries of a later time follow */
@@ -101,7 +101,7 @@ static enum error_code make_child(struct replaying *all, struct replayed *parent
     struct backup_manifest *manifest = all->manifest;
     char path[PATH_MAX];
     path_of(all, child, path);
-    enum error_code code = machine_commit(parent->machine, error);
+    enum error_code code = machine_flush(parent->machine, error);
     if (code == ERROR_NONE) {
         code = machine_make_child(parent->machine, path, entry, error);
     }
@@ -132,7 +132,7 @@ static enum error_code apply_batch(struct replaying *all, struct replayed *shard
     enum error_code code = machine_apply(shard->machine, all->batch, n, NULL, NULL, error);
     shard->applied = code == ERROR_NONE ? all->batch[n - 1].index : shard->applied;
     if (code == ERROR_NONE && machine_state(shard->machine).has_many_rows) {
-        code = machine_commit(shard->machine, error);
+        code = machine_flush(shard->machine, error);
     }
     return code;
 }
@@ -188,7 +188,7 @@ static enum error_code apply_part(struct replaying *all, struct replayed *shard,
             break;
         }
         shard->time_ms = time_ms > shard->time_ms ? time_ms : shard->time_ms;
-        shard->uncommitted_bytes += entry.payload.size;
+        shard->unflushed_bytes += entry.payload.size;
         next++;
         code = code == ERROR_NONE ? add_entry(all, shard, &entry, error) : code;
     }

@@ -220,7 +220,7 @@ static enum error_code write_old(const struct machine_options *options, struct e
     if (is_old(options)) {
         /* Remove what a crash may have left. */
         enum error_code code = files_remove_all(options->path, ".converted", error);
-        return code == ERROR_NONE ? rows_remove_files(options->path, error) : code;
+        return code == ERROR_NONE ? lsm_remove_files(options->path, error) : code;
     }
     enum error_code code = machine_open(&machine, options, error);
     return code == ERROR_NONE ? machine_close_to_file(machine, options->path, error) : code;

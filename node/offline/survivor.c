@@ -109,7 +109,7 @@ static enum error_code note_split(void *data, const struct machine_entry *entry,
 static enum error_code look_at_state(struct gathering *all, struct error *error) {
     const struct survivor *survivor = all->survivor;
     struct machine_state state = machine_state(all->machine);
-    enum error_code code = machine_commit(all->machine, error); /* the log may be reset behind it */
+    enum error_code code = machine_flush(all->machine, error); /* the log may be reset behind it */
     if (code != ERROR_NONE) {
         return code;
     }
@@ -165,7 +165,7 @@ static enum error_code make_child(struct gathering *all, const char *path,
                                   const struct machine_entry *entry, struct error *error) {
     const struct config *config = all->survivor->config;
     const struct owner owner = owner_of(config->data_dir);
-    enum error_code code = machine_commit(all->machine, error);
+    enum error_code code = machine_flush(all->machine, error);
     if (code == ERROR_NONE && !owner_give(&owner, config->data_dir)) {
         code = error_set(error, ERROR_IO, "shard %u cannot be split", all->shard);
     }
@@ -181,7 +181,7 @@ static enum error_code apply(void *data, const struct machine_entry *entry, stru
     if (all->found[child].lacks_state && !machine_is_born(path)) {
         code = make_child(all, path, entry, error);
     } else if (machine_state(all->machine).has_many_rows) {
-        code = machine_commit(all->machine, error);
+        code = machine_flush(all->machine, error);
     }
     return code == ERROR_NONE ? machine_apply(all->machine, entry, 1, NULL, NULL, error) : code;
 }

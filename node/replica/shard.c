@@ -205,9 +205,9 @@ bool shard_take(struct shard *shard, struct shard_event *event) {
 void shard_tick(struct shard *shard, uint64_t now_ms) {
     shard_lead_tick(shard, now_ms);
     shard_expire(shard, now_ms);
-    shard_commit_due(shard, now_ms);
+    shard_flush_due(shard, now_ms);
     if (shard->state.applied_index > 0) { /* else there may be no machine */
-        shard_merge_due(shard, now_ms);
+        shard_compaction_due(shard, now_ms);
     }
     shard_drop_old_spares(shard, now_ms);
     shard_help_full_followers(shard, now_ms);

@@ -30,7 +30,7 @@ struct shard_port {
     /* Where the database of the child is to be, which this entry SPLIT makes, for mem_free(); NULL:
      * this node wants none from here. `config` is the one that the child begins with. */
     char *(*child_path)(void *data, struct slice entry, struct slice config);
-    /* Clients are about to wait for a split, which merges would make longer. */
+    /* Clients are about to wait for a split, which compactions would make longer. */
     bool (*splits_soon)(void *data);
 };
 
@@ -53,16 +53,16 @@ struct shard_event {
     bool lead_was_lost;
 };
 
-/* What the shards of a node have not committed, and would apply again after a crash. One for all of
+/* What the shards of a node have not flushed, and would apply again after a crash. One for all of
  * them, which share processors and disk in a restart. */
 struct shard_replay {
     unsigned shards;       /* that the node has replicas of, 1 at least */
     uint64_t us;           /* the sum of their machine_state.replay_us */
     uint64_t change_us;    /* and of their change_us */
-    uint64_t most_us;      /* stays below this: shards commit in time */
+    uint64_t most_us;      /* stays below this: shards flush in time */
     uint64_t log_bytes;    /* the sum of their bytes_since_cut */
     uint64_t missed_bytes; /* and of theirs */
-    /* Entries that they have applied, which merges keep up with. */
+    /* Entries that they have applied, which compactions keep up with. */
     struct {
         uint64_t bytes_per_s; /* until ... */
         uint64_t since_ms;    /* ... this time, after which there were ... */
@@ -99,7 +99,7 @@ struct shard_options {
 
 /* Since the start of the process. */
 struct shard_stats {
-    uint64_t checkpoints; /* commits that made entries durable */
+    uint64_t checkpoints; /* flushes that made entries durable */
     uint64_t checkpoint_ms;
     uint64_t snapshots_sent;
     uint64_t snapshots_installed;
@@ -197,8 +197,8 @@ bool shard_is_being_born(const struct shard *shard);
 /* Takes over the state after a JOB_REBASE. The Raft group must not have started. */
 void shard_on_rebased(struct shard *shard, const struct job *job);
 
-/* Commits what was applied, or hurries the commit that is under way. */
-void shard_commit(struct shard *shard);
+/* Flushes what was applied, or stops throttling the flush in flight. */
+void shard_flush(struct shard *shard);
 bool shard_is_flushing(const struct shard *shard);
 /* Whether the last flush or compaction failed, usually for lack of disk space. */
 bool shard_cannot_write_files(const struct shard *shard);

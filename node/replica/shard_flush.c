@@ -7,13 +7,13 @@
 #include "node/replica/shard_internal.h"
 
 enum {
-    IDLE_MS = 10000,      /* without new entries: what comes in bursts is one commit */
-    SHORT_MS = 200,       /* the same where room is short */
-    COMMIT_MS = 30000,    /* after the first entry, at the latest */
-    RETRY_MS = 500,       /* after there was no room */
-    QUIET_MS = 60000,     /* between two lines about that */
-    IDLE_MERGE_MS = 5000, /* without entries: merges have time to leave little unused */
-    PACE_MS = 5           /* from one job of entries to the next, while merges are behind */
+    IDLE_MS = 10000,           /* without new entries: what comes in bursts is one flush */
+    SHORT_MS = 200,            /* the same where room is short */
+    FLUSH_MS = 30000,          /* after the first entry, at the latest */
+    RETRY_MS = 500,            /* after there was no room */
+    QUIET_MS = 60000,          /* between two lines about that */
+    IDLE_COMPACTION_MS = 5000, /* without entries: compactions have time to leave little unused */
+    PACE_MS = 5 /* from one job of entries to the next, while compactions are behind */
 };
 
 struct shard_flusher {
@@ -74,16 +74,16 @@ static bool has_worked(struct shard *shard, const struct job *job, const char *w
     return job->code == ERROR_NONE;
 }
 
-/* ---- commits ---- */
+/* ---- flushes ---- */
 
-static void commit_ended(struct job *job) {
+static void flush_ended(struct job *job) {
     struct shard *shard = job->data;
     shard_take_state(shard, job);
     shard->room = job->room;
     shard->flusher->is_flushing = false;
     shard->flusher->has_compacted_all = false;
-    if (job->is_written && has_worked(shard, job, "commit")) {
-        shard_set_durable(shard, &job->committed, buffer_slice(&job->config));
+    if (job->is_written && has_worked(shard, job, "flush")) {
+        shard_set_durable(shard, &job->flushed, buffer_slice(&job->config));
         shard->stats.checkpoints++;
         shard->stats.checkpoint_ms += shard_now_of(shard) - shard->flusher->began_ms;
         shard_cut_log(shard);
@@ -93,23 +93,23 @@ static void commit_ended(struct job *job) {
     shard_pump(shard); /* which may have waited for this */
 }
 
-static void commit_written(struct job *job) {
+static void flush_written(struct job *job) {
     struct shard *shard = job->data;
-    struct job *end = job_new(JOB_END_COMMIT, shard->options.number, commit_ended, shard);
+    struct job *end = job_new(JOB_END_FLUSH, shard->options.number, flush_ended, shard);
     shard->flusher->is_writing = false;
     end->is_written = has_worked(shard, job, "write changed rows");
     job_free(job);
     workers_submit(shard->options.workers, end);
 }
 
-static void commit_begun(struct job *job) {
+static void flush_begun(struct job *job) {
     struct shard *shard = job->data;
     shard_take_state(shard, job);
-    bool has_begun = has_worked(shard, job, "begin a commit");
+    bool has_begun = has_worked(shard, job, "begin a flush");
     job_free(job);
     shard->flusher->is_writing = has_begun;
     if (has_begun) {
-        struct job *write = job_new(JOB_WRITE_COMMIT, shard->options.number, commit_written, shard);
+        struct job *write = job_new(JOB_WRITE_FLUSH, shard->options.number, flush_written, shard);
         write->throttle_ms = shard->stopped ? 0 : shard->flusher->throttle_ms;
         workers_submit(shard->options.workers, write);
     } else {
@@ -117,28 +117,28 @@ static void commit_begun(struct job *job) {
     }
 }
 
-static bool is_committed(const struct shard *shard) {
-    return shard->state.committed_index == shard->state.applied_index;
+static bool is_flushed(const struct shard *shard) {
+    return shard->state.flushed_index == shard->state.applied_index;
 }
 
-static void begin_commit(struct shard *shard, uint64_t throttle_ms) {
-    if (shard->flusher->is_flushing || shard->stopped || shard->is_replacing ||
-        is_committed(shard) || shard_now_of(shard) < shard->flusher->retry_after_ms) {
+static void begin_flush(struct shard *shard, uint64_t throttle_ms) {
+    if (shard->flusher->is_flushing || shard->stopped || shard->is_replacing || is_flushed(shard) ||
+        shard_now_of(shard) < shard->flusher->retry_after_ms) {
         return;
     }
     shard->flusher->is_flushing = true;
     shard->flusher->throttle_ms = throttle_ms;
     shard->flusher->began_ms = shard_now_of(shard);
     shard->flusher->due_ms = 0;
-    submit(shard, JOB_BEGIN_COMMIT, commit_begun);
+    submit(shard, JOB_BEGIN_FLUSH, flush_begun);
 }
 
-void shard_commit(struct shard *shard) {
+void shard_flush(struct shard *shard) {
     if (shard->flusher->is_flushing && shard->flusher->throttle_ms > 0) {
         shard->flusher->throttle_ms = 0;
         workers_hurry(shard->options.workers);
     }
-    begin_commit(shard, 0);
+    begin_flush(shard, 0);
 }
 
 /* It may take a share of the time in which its rows came, unless the next ones come faster. */
@@ -147,13 +147,13 @@ static void flush_in_background(struct shard *shard) {
     uint64_t ms = (shard_now_of(shard) - shard->flusher->began_ms) / SHARE;
     bool is_pressed = shard->flusher->is_writing && shard->state.has_many_rows;
     if (is_pressed || shard->state.is_full || shard->is_short_of_room) {
-        shard_commit(shard);
+        shard_flush(shard);
     } else {
-        begin_commit(shard, ms < MOST_MS ? ms : MOST_MS);
+        begin_flush(shard, ms < MOST_MS ? ms : MOST_MS);
     }
 }
 
-/* Among shards that go on together, those commit that have their share of the whole or more. */
+/* Among shards that go on together, those flush that have their share of the whole or more. */
 static bool replays_much(const struct shard *shard) {
     const struct shard_replay *replay = shard->options.replay;
     return replay->us + replay->change_us >= replay->most_us &&
@@ -165,7 +165,7 @@ void shard_note_replay(struct shard *shard, const struct machine_state *state) {
     replay->us = replay->us - shard->state.replay_us + state->replay_us;
     replay->change_us = replay->change_us - shard->state.change_us + state->change_us;
     if (state->replay_us > 0 && shard->flusher->due_ms == 0) {
-        shard->flusher->due_ms = shard_now_of(shard) + COMMIT_MS;
+        shard->flusher->due_ms = shard_now_of(shard) + FLUSH_MS;
     }
 }
 
@@ -187,15 +187,15 @@ static bool offset_is_due(const struct shard *shard, uint64_t now_ms) {
 }
 
 void shard_want_cut(struct shard *shard) {
-    if (is_committed(shard) && !shard->flusher->is_flushing) {
+    if (is_flushed(shard) && !shard->flusher->is_flushing) {
         shard_cut_log(shard);
     } else {
         flush_in_background(shard);
     }
 }
 
-void shard_commit_due(struct shard *shard, uint64_t now_ms) {
-    /* What was deleted makes room only behind a commit. */
+void shard_flush_due(struct shard *shard, uint64_t now_ms) {
+    /* What was deleted makes room only behind a flush. */
     uint64_t idle_ms = shard->is_short_of_room ? SHORT_MS : IDLE_MS;
     bool is_due =
         shard->flusher->due_ms > 0 &&
@@ -209,23 +209,23 @@ void shard_commit_due(struct shard *shard, uint64_t now_ms) {
     }
 }
 
-/* ---- merges ---- */
+/* ---- compactions ---- */
 
-static void merged_listed(struct job *job) {
+static void manifest_saved(struct job *job) {
     struct shard *shard = job->data;
     shard_take_state(shard, job);
     shard->room = job->room;
     shard->flusher->is_compacting = false;
-    (void)has_worked(shard, job, "list merged files");
+    (void)has_worked(shard, job, "save the manifest");
     job_free(job);
     shard_go_on(shard);
-    shard_merge_due(shard, shard_now_of(shard)); /* the next step */
+    shard_compaction_due(shard, shard_now_of(shard)); /* the next step */
 }
 
-static void merged(struct job *job) {
+static void compacted(struct job *job) {
     enum { RECHECK_SOON_MS = 1000, RECHECK_MS = 60000 };
     struct shard *shard = job->data;
-    bool did = has_worked(shard, job, "merge files") && job->did;
+    bool did = has_worked(shard, job, "compact files") && job->did;
     shard->flusher->has_compacted_all = job->code == ERROR_NONE && !job->did;
     shard->flusher->has_compacted_idle = shard->flusher->has_compacted_all && job->is_idle;
     /* A compaction may be waiting for space that another shard or program frees without notice. */
@@ -233,16 +233,17 @@ static void merged(struct job *job) {
         shard_now_of(shard) + (shard->is_short_of_room ? RECHECK_SOON_MS : RECHECK_MS);
     job_free(job);
     if (did) {
-        submit(shard, JOB_LIST_MERGED, merged_listed);
+        submit(shard, JOB_SAVE_MANIFEST, manifest_saved);
     } else {
         shard->flusher->is_compacting = false;
         shard_go_on(shard);
     }
 }
 
-/* A merge at full speed takes the processors and the disk from clients for as long as it lasts,
- * and on all replicas at once. Each byte is merged up to four times: this leaves room for more. */
-static uint64_t merge_pace(struct shard_replay *replay, uint64_t now_ms) {
+/* A compaction at full speed takes the processors and the disk from clients for as long as it
+ * lasts, and on all replicas at once. Each byte is merged up to four times: this leaves room for
+ * more. */
+static uint64_t compaction_rate(struct shard_replay *replay, uint64_t now_ms) {
     enum { TIMES = 12, SAMPLE_MS = 1000 };
     uint64_t passed_ms = now_ms - replay->inflow.since_ms;
     if (passed_ms >= SAMPLE_MS) {
@@ -253,10 +254,10 @@ static uint64_t merge_pace(struct shard_replay *replay, uint64_t now_ms) {
     return TIMES * replay->inflow.bytes_per_s + 1;
 }
 
-void shard_merge_due(struct shard *shard, uint64_t now_ms) {
+void shard_compaction_due(struct shard *shard, uint64_t now_ms) {
     const struct shard_port *port = &shard->options.port;
     bool is_idle =
-        shard->is_short_of_room || now_ms >= shard->flusher->last_applied_ms + IDLE_MERGE_MS;
+        shard->is_short_of_room || now_ms >= shard->flusher->last_applied_ms + IDLE_COMPACTION_MS;
     bool is_done = shard->flusher->has_compacted_all &&
                    (shard->flusher->has_compacted_idle || !is_idle) &&
                    now_ms < shard->flusher->compact_again_ms;
@@ -265,9 +266,9 @@ void shard_merge_due(struct shard *shard, uint64_t now_ms) {
         (!shard->room.is_behind && port->splits_soon(port->data))) {
         return;
     }
-    struct job *job = job_new(JOB_MERGE, shard->options.number, merged, shard);
+    struct job *job = job_new(JOB_COMPACT, shard->options.number, compacted, shard);
     job->is_idle = is_idle;
-    job->bytes_per_s = is_idle ? 0 : merge_pace(shard->options.replay, now_ms);
+    job->bytes_per_s = is_idle ? 0 : compaction_rate(shard->options.replay, now_ms);
     shard->flusher->is_compacting = true;
     workers_submit(shard->options.workers, job);
 }

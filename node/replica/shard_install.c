@@ -117,10 +117,10 @@ void shard_on_snapshot_received(struct shard *shard, uint64_t from,
     *shard->install = (struct shard_install){.info = *info, .from = from, .path = mem_strdup(path)};
     buffer_append_slice(&shard->install->config, info->config);
     shard->install->info.config = buffer_slice(&shard->install->config);
-    /* Commits and merges work on the files that would be replaced. */
+    /* Flushes and compactions work on the files that would be replaced. */
     if (shard_uses_files(shard)) {
         shard->install->awaits_files = true;
-        shard_commit(shard); /* only ends the throttling of a flush in flight */
+        shard_flush(shard); /* only ends the throttling of a flush in flight */
     } else {
         verify_received(shard);
     }

@@ -90,8 +90,8 @@ void shard_flusher_reset(struct shard *shard);
 void shard_note_replay(struct shard *shard, const struct machine_state *state);
 void shard_note_applied(struct shard *shard);
 /* These start a flush or a compaction step if one is due. */
-void shard_commit_due(struct shard *shard, uint64_t now_ms);
-void shard_merge_due(struct shard *shard, uint64_t now_ms);
+void shard_flush_due(struct shard *shard, uint64_t now_ms);
+void shard_compaction_due(struct shard *shard, uint64_t now_ms);
 bool shard_is_compacting(const struct shard *shard);
 
 /* ---- shard_log.c ---- */

@@ -7,7 +7,7 @@
 enum {
     CUT_AGAIN_MS = 1000,   /* while more is kept than is wanted for long */
     LAG_CUTS = 8,          /* so many cuts behind, a follower that answers gets a snapshot */
-    SHORT_BYTES = 1 << 20, /* of log are worth a commit when room is short */
+    SHORT_BYTES = 1 << 20, /* of log are worth a flush when room is short */
     LARGE_BYTES = 16 << 20 /* a state that is worth keeping entries for those who are away */
 };
 
@@ -46,7 +46,7 @@ static uint64_t log_share(const struct shard *shard) {
     return shard_log_budget(replay, shard->options.snapshot_log_bytes) / replay->shards;
 }
 
-/* Bytes of entries that a commit may cover. Each costs about the same, however often a row has
+/* Bytes of entries that a flush may cover. Each costs about the same, however often a row has
  * changed. So a busy shard also takes what the others leave of the log. */
 static uint64_t log_limit(const struct shard *shard) {
     const struct shard_replay *replay = shard->options.replay;
@@ -125,7 +125,7 @@ static uint64_t missed(struct shard *shard, uint64_t durable_index) {
     return keeps ? durable_index - held + 1 : 0; /* the term of its last one is compared */
 }
 
-/* Entries to keep behind the commit: at most as many bytes as one covers, or some
+/* Entries to keep behind the flush: at most as many bytes as one covers, or some
  * times that for followers that answer, so that the log's size stays bounded whatever the size of
  * its entries. */
 static unsigned trailing_of(const struct shard *shard, uint64_t durable_index) {

@@ -11,7 +11,7 @@ enum {
     PIN_RETRY_MS = 1000,  /* after a snapshot could not be made */
     INSTALL_MS = 1000,    /* that a follower may take to put one in place, and ... */
     INSTALL_TIMES = 4,    /* ... so many times what the way took */
-    STUCK_MS = 1000,      /* after a commit: who does not have its entries is not merely slow */
+    STUCK_MS = 1000,      /* after a flush: who does not have its entries is not merely slow */
     DOUBLINGS = 4,        /* of that time, from one offer of a snapshot to the next */
     SMALL_BYTES = 4 << 20 /* a state that is sent rather than entries */
 };
@@ -94,11 +94,11 @@ static void send(const struct pin *pin, struct job *job) {
     struct shard *shard = pin->shard;
     uint64_t to = pin->to;
     struct shard_port *port = &shard->options.port;
-    const struct machine_state *committed = &job->committed;
+    const struct machine_state *flushed = &job->flushed;
     struct snapshot_info info = {.leader_term = group_term(shard->group),
-                                 .index = committed->applied_index,
-                                 .term = committed->applied_term,
-                                 .config_index = committed->config_index,
+                                 .index = flushed->applied_index,
+                                 .term = flushed->applied_term,
+                                 .config_index = flushed->config_index,
                                  .config = buffer_slice(&job->config),
                                  .size = snapshot_file_size(job->snapshot_file)};
     if (group_role(shard->group) == GROUP_LEADER && group_match(shard->group, to) <= pin->match &&
@@ -153,7 +153,7 @@ static void pinned(struct job *job) {
     write->wants_old_form = pin->wants_old_form;
     write->export = job->export;
     write->room = job->room;
-    write->committed = job->committed;
+    write->flushed = job->flushed;
     write->config = job->config;
     job->export = NULL;
     job->config = (struct buffer){0};
@@ -177,8 +177,8 @@ void shard_submit_waiting_pin(struct shard *shard) {
     if (job == NULL) {
         return;
     }
-    if (shard_is_flushing(shard) || shard->state.committed_index < shard->sender->pin_index) {
-        shard_commit(shard);
+    if (shard_is_flushing(shard) || shard->state.flushed_index < shard->sender->pin_index) {
+        shard_flush(shard);
         return;
     }
     shard->sender->waiting_pin = NULL;

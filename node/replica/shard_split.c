@@ -18,8 +18,8 @@ struct shard_split {
     uint64_t passed;        /* the index of a SPLIT that no longer has to wait */
     bool is_making;
     uint64_t retry_after_ms;
-    bool is_opening;            /* `spares` is being prepared. */
-    struct rows_spares *spares; /* file metadata for the child, or NULL */
+    bool is_opening;             /* `spares` is being prepared. */
+    struct lsm_metadata *spares; /* file metadata for the child, or NULL */
     uint64_t spares_until_ms;
     /* As the child. */
     bool is_being_born;
@@ -43,7 +43,7 @@ void shard_split_reset(struct shard *shard) {
 
 void shard_split_free(struct shard *shard) {
     end_waiting(shard);
-    rows_spares_free(shard->split->spares);
+    lsm_metadata_free(shard->split->spares);
     mem_free(shard->split);
 }
 
@@ -90,7 +90,7 @@ void shard_open_spares(struct shard *shard) {
 
 void shard_drop_old_spares(struct shard *shard, uint64_t now_ms) {
     if (shard_has_spares(shard) && now_ms >= shard->split->spares_until_ms) {
-        rows_spares_free(shard->split->spares);
+        lsm_metadata_free(shard->split->spares);
         shard->split->spares = NULL;
     }
 }
@@ -126,7 +126,7 @@ static void child_made(struct job *job) {
     shard_pump(shard);
 }
 
-/* The child is a copy of the last commit, which so has to hold all entries before this one. */
+/* The child is a copy of the last flush, which so has to hold all entries before this one. */
 void shard_go_on_splitting(struct shard *shard) {
     struct shard_split *split = shard->split;
     const struct shard_port *port = &shard->options.port;
@@ -139,8 +139,8 @@ void shard_go_on_splitting(struct shard *shard) {
         end_waiting(shard);
         return;
     }
-    if (shard_is_flushing(shard) || shard->state.committed_index != shard->state.applied_index) {
-        shard_commit(shard);
+    if (shard_is_flushing(shard) || shard->state.flushed_index != shard->state.applied_index) {
+        shard_flush(shard);
         return;
     }
     char *path = port->child_path(port->data, payload_slice(split->entry.payload),
@@ -196,7 +196,7 @@ static void born(struct job *job) {
     job_free(job);
 }
 
-static void take_birth(struct shard *shard, struct rows_spares *spares) {
+static void take_birth(struct shard *shard, struct lsm_metadata *spares) {
     struct job *job = job_new(JOB_BIRTH, shard->options.number, born, shard);
     job->spares = spares;
     if (shard->stopped) {

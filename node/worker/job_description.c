@@ -18,15 +18,15 @@ static const char *activity_of(enum job_kind kind) {
         return "reading";
     case JOB_PLAN_PURGE:
         return "searching for expired keys";
-    case JOB_BEGIN_COMMIT:
+    case JOB_BEGIN_FLUSH:
         return "starting a flush";
-    case JOB_WRITE_COMMIT:
+    case JOB_WRITE_FLUSH:
         return "flushing";
-    case JOB_END_COMMIT:
+    case JOB_END_FLUSH:
         return "syncing the manifest after a flush";
-    case JOB_MERGE:
+    case JOB_COMPACT:
         return "compacting";
-    case JOB_LIST_MERGED:
+    case JOB_SAVE_MANIFEST:
         return "syncing the manifest after a compaction";
     case JOB_PIN:
         return "starting a snapshot";

@@ -39,7 +39,7 @@ void job_free(struct job *job) {
     mem_free(job->top);
     snapshot_file_close(job->snapshot_file);
     machine_export_end(job->export);
-    rows_spares_free(job->spares);
+    lsm_metadata_free(job->spares);
     buffer_free(&job->purge);
     buffer_free(&job->config);
     buffer_free(&job->splits);
@@ -198,11 +198,11 @@ static void run_read(struct job *job, struct machine *machine) {
     machine_set_read_time(machine, 0); /* entries know no other time than theirs */
 }
 
-static void run_end_commit(struct job *job, struct machine *machine) {
-    job->code = machine_end_commit(machine, job->is_written, &job->error);
+static void run_end_flush(struct job *job, struct machine *machine) {
+    job->code = machine_end_flush(machine, job->is_written, &job->error);
     if (job->code == ERROR_NONE && job->is_written) {
-        job->committed = machine_committed(machine);
-        buffer_append_slice(&job->config, machine_committed_config(machine));
+        job->flushed = machine_flushed(machine);
+        buffer_append_slice(&job->config, machine_flushed_config(machine));
     }
 }
 
@@ -210,8 +210,8 @@ static void run_pin(struct job *job, struct machine *machine) {
     job->code = machine_export_begin(machine, &job->export, &job->error);
     if (job->code == ERROR_NONE) {
         job->room = machine_room(machine);
-        job->committed = machine_committed(machine);
-        buffer_append_slice(&job->config, machine_committed_config(machine));
+        job->flushed = machine_flushed(machine);
+        buffer_append_slice(&job->config, machine_flushed_config(machine));
     }
 }
 
@@ -220,14 +220,15 @@ static uint64_t old_form_bytes(const struct machine_state *state) {
     return state->used_bytes + state->keys * ROW_BYTES;
 }
 
-/* Files hold what was deleted until merges have come to it, and a full disk waits for just that. */
+/* Files hold what was deleted until compactions have come to it, and a full disk waits for just
+ * that. */
 static bool is_mostly_deleted(const struct job *job) {
-    uint64_t live = old_form_bytes(&job->committed);
+    uint64_t live = old_form_bytes(&job->flushed);
     return job->room.file_bytes > 3 * live + MIB && live <= job->room_bytes;
 }
 
 static enum error_code write_old_form(struct job *job, const char *path) {
-    uint64_t wanted = old_form_bytes(&job->committed);
+    uint64_t wanted = old_form_bytes(&job->flushed);
     if (wanted > job->room_bytes) {
         return error_set(&job->error, ERROR_NOSPACE,
                          "not enough space for a snapshot of about %llu bytes, %llu are free",
@@ -315,19 +316,19 @@ static void run_birth(struct job *job, struct machine **machine,
 }
 
 bool job_runs_beside(enum job_kind kind) {
-    return kind == JOB_WRITE_COMMIT || kind == JOB_MERGE || kind == JOB_EXPORT ||
+    return kind == JOB_WRITE_FLUSH || kind == JOB_COMPACT || kind == JOB_EXPORT ||
            kind == JOB_VERIFY || kind == JOB_OPEN_SPARES;
 }
 
 static void run_beside(struct job *job, struct machine *machine,
                        const struct machine_options *options) {
     switch (job->kind) {
-    case JOB_WRITE_COMMIT:
-        job->code = machine_write_commit(machine, &job->error);
+    case JOB_WRITE_FLUSH:
+        job->code = machine_write_flush(machine, &job->error);
         break;
-    case JOB_MERGE:
-        machine_pace_merges(machine, job->bytes_per_s);
-        job->code = machine_merge(machine, job->is_idle, &job->did, &job->error);
+    case JOB_COMPACT:
+        machine_set_compaction_rate(machine, job->bytes_per_s);
+        job->code = machine_compact(machine, job->is_idle, &job->did, &job->error);
         break;
     case JOB_OPEN_SPARES:
         job->spares = machine_open_spares(machine);
@@ -355,17 +356,17 @@ static void run(struct job *job, struct machine **machine, const struct machine_
         job->code =
             machine_plan_purge(*machine, job->time_ms, job->restarts, &job->purge, &job->error);
         break;
-    case JOB_BEGIN_COMMIT:
-        job->code = machine_list_merged(*machine, &job->error);
+    case JOB_BEGIN_FLUSH:
+        job->code = machine_save_manifest(*machine, &job->error);
         if (job->code == ERROR_NONE) {
-            machine_begin_commit(*machine);
+            machine_begin_flush(*machine);
         }
         break;
-    case JOB_END_COMMIT:
-        run_end_commit(job, *machine);
+    case JOB_END_FLUSH:
+        run_end_flush(job, *machine);
         break;
-    case JOB_LIST_MERGED:
-        job->code = machine_list_merged(*machine, &job->error);
+    case JOB_SAVE_MANIFEST:
+        job->code = machine_save_manifest(*machine, &job->error);
         break;
     case JOB_PIN:
         run_pin(job, *machine);
@@ -402,7 +403,7 @@ void job_run(struct job *job, struct machine **machine, const struct machine_opt
         if (job->state.split_steps > steps) {
             slot_map_encode(machine_slots(*machine), &job->splits);
         }
-        if (job->kind == JOB_END_COMMIT || job->kind == JOB_LIST_MERGED ||
+        if (job->kind == JOB_END_FLUSH || job->kind == JOB_SAVE_MANIFEST ||
             job->kind == JOB_INSTALL || job->kind == JOB_VACATE || job->kind == JOB_BIRTH) {
             job->room = machine_room(*machine);
         }

@@ -13,24 +13,24 @@
 #include "node/worker/snapshot_file.h"
 
 enum job_kind {
-    JOB_APPLY,        /* committed entries to the state machine */
-    JOB_READ,         /* read commands */
-    JOB_PLAN_PURGE,   /* see machine_plan_purge() */
-    JOB_BEGIN_COMMIT, /* the three parts of a commit, see machine_begin_commit(); ... */
-    JOB_WRITE_COMMIT, /* ... this one beside other jobs */
-    JOB_END_COMMIT,
-    JOB_MERGE,       /* a step of what files need, beside other jobs: see machine_merge() */
-    JOB_LIST_MERGED, /* makes its outcome count */
-    JOB_PIN,         /* holds the state of the last commit, ... */
-    JOB_EXPORT,      /* ... and makes a snapshot of it, beside other jobs */
-    JOB_TOP,         /* the projects that use most: a step of the walk, see machine_top_step() */
-    JOB_REBASE,      /* completes a restore: see machine_rebase() */
-    JOB_VERIFY,      /* unpacks and checks a received one before Raft hears of it, likewise */
-    JOB_INSTALL,     /* replaces the state by it, in order but in libuv's pool */
-    JOB_VACATE,      /* ... or by an empty one, ... */
-    JOB_BIRTH,       /* ... or by the one that a split has made */
-    JOB_OPEN_SPARES, /* copies file metadata for it, beside other jobs */
-    JOB_MAKE_CHILD   /* makes it: see machine_make_child() */
+    JOB_APPLY,       /* committed entries to the state machine */
+    JOB_READ,        /* read commands */
+    JOB_PLAN_PURGE,  /* see machine_plan_purge() */
+    JOB_BEGIN_FLUSH, /* the three parts of a flush, see machine_begin_flush(); ... */
+    JOB_WRITE_FLUSH, /* ... this one beside other jobs */
+    JOB_END_FLUSH,
+    JOB_COMPACT,       /* a step of what files need, beside other jobs: see machine_compact() */
+    JOB_SAVE_MANIFEST, /* makes its outcome count */
+    JOB_PIN,           /* holds the state of the last flush, ... */
+    JOB_EXPORT,        /* ... and makes a snapshot of it, beside other jobs */
+    JOB_TOP,           /* the projects that use most: a step of the walk, see machine_top_step() */
+    JOB_REBASE,        /* completes a restore: see machine_rebase() */
+    JOB_VERIFY,        /* unpacks and checks a received one before Raft hears of it, likewise */
+    JOB_INSTALL,       /* replaces the state by it, in order but in libuv's pool */
+    JOB_VACATE,        /* ... or by an empty one, ... */
+    JOB_BIRTH,         /* ... or by the one that a split has made */
+    JOB_OPEN_SPARES,   /* copies file metadata for it, beside other jobs */
+    JOB_MAKE_CHILD     /* makes it: see machine_make_child() */
 };
 
 struct job_entry {
@@ -122,13 +122,13 @@ struct job {
     bool restarts;
     struct buffer purge;
 
-    /* JOB_END_COMMIT in: how writing it ended. */
+    /* JOB_END_FLUSH in: how writing it ended. */
     bool is_written;
 
-    /* JOB_WRITE_COMMIT in: for so long it may go slowly. */
+    /* JOB_WRITE_FLUSH in: for so long it may go slowly. */
     uint64_t throttle_ms;
 
-    /* JOB_MERGE in: there is time for more, and its pace; out: there was something to do. */
+    /* JOB_COMPACT in: there is time for more, and its pace; out: there was something to do. */
     bool is_idle;
     uint64_t bytes_per_s;
     bool did;
@@ -144,7 +144,7 @@ struct job {
     char *path;
 
     /* JOB_OPEN_SPARES out, JOB_BIRTH in; owned by the job. */
-    struct rows_spares *spares;
+    struct lsm_metadata *spares;
 
     /* JOB_PIN out, JOB_EXPORT in: owned by the job. */
     struct machine_export *export;
@@ -160,10 +160,10 @@ struct job {
     struct error error;
     struct machine_state state; /* of the machine after the job; JOB_VERIFY: of the staged file */
     struct buffer splits;       /* machine_slots(), encoded, when the job has changed them */
-    struct machine_room room;   /* JOB_END_COMMIT, JOB_LIST_MERGED, JOB_INSTALL, JOB_PIN */
-    /* JOB_END_COMMIT: the state that is durable by now; JOB_PIN, JOB_EXPORT: what the snapshot has;
+    struct machine_room room;   /* JOB_END_FLUSH, JOB_SAVE_MANIFEST, JOB_INSTALL, JOB_PIN */
+    /* JOB_END_FLUSH: the state that is durable by now; JOB_PIN, JOB_EXPORT: what the snapshot has;
      * with its configuration, which JOB_BIRTH tells too. */
-    struct machine_state committed;
+    struct machine_state flushed;
     struct buffer config;
 };
 

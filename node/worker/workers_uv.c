@@ -55,7 +55,7 @@ struct lane {
     uv_work_t work;
 };
 
-enum { LANE_COMMITS, LANE_MERGES, LANE_SNAPSHOTS, LANES };
+enum { LANE_FLUSHES, LANE_COMPACTIONS, LANE_SNAPSHOTS, LANES };
 
 struct workers {
     struct worker *threads;
@@ -71,7 +71,7 @@ struct workers {
     uv_loop_t *loop;
     struct waker *waker;
     struct lane lanes[LANES];
-    struct throttle throttle; /* of LANE_COMMITS */
+    struct throttle throttle; /* of LANE_FLUSHES */
     pthread_mutex_t done_mutex;
     struct list_node done; /* under done_mutex */
     uint64_t outstanding;  /* loop thread */
@@ -203,7 +203,7 @@ static void *worker_main(void *data) {
             run_on_thread(workers, job);
             report_if_slow(job, began_ms);
             /* The one leaves rows that may go, the other filters to load. */
-            untidy = job->kind == JOB_END_COMMIT || job->kind == JOB_BIRTH;
+            untidy = job->kind == JOB_END_FLUSH || job->kind == JOB_BIRTH;
             hand_back(workers, job);
         }
         if (untidy) {
@@ -284,7 +284,7 @@ static void begin_next(struct workers *workers, struct lane *lane);
  * which would stall the other shards of its thread. The job passes through that thread only to wait
  * for earlier jobs. It then runs between two compaction steps, which are shorter than an export. */
 static void begin_install(struct workers *workers, struct job *job) {
-    struct lane *lane = &workers->lanes[LANE_MERGES];
+    struct lane *lane = &workers->lanes[LANE_COMPACTIONS];
     list_insert_before(lane->waiting.next, &job->link);
     begin_next(workers, lane);
 }
@@ -412,12 +412,12 @@ struct machine_room workers_initial_room(const struct workers *workers, unsigned
     return machine != NULL ? machine_room(machine) : (struct machine_room){0};
 }
 
-/* Spares are of use only until their split begins: they must not wait for a merge's step. */
+/* Spares are of use only until their split begins: they must not wait for a compaction's step. */
 static struct lane *lane_of(struct workers *workers, const struct job *job) {
-    bool is_short = job->kind == JOB_WRITE_COMMIT || job->kind == JOB_OPEN_SPARES;
-    return &workers->lanes[is_short                 ? LANE_COMMITS
-                           : job->kind == JOB_MERGE ? LANE_MERGES
-                                                    : LANE_SNAPSHOTS];
+    bool is_short = job->kind == JOB_WRITE_FLUSH || job->kind == JOB_OPEN_SPARES;
+    return &workers->lanes[is_short                   ? LANE_FLUSHES
+                           : job->kind == JOB_COMPACT ? LANE_COMPACTIONS
+                                                      : LANE_SNAPSHOTS];
 }
 
 static void run_in_lane(uv_work_t *work) {
@@ -497,7 +497,7 @@ void workers_submit(struct workers *workers, struct job *job) {
     workers->outstanding++;
     if (job_runs_beside(job->kind)) {
         struct lane *lane = lane_of(workers, job);
-        if (lane == &workers->lanes[LANE_COMMITS]) {
+        if (lane == &workers->lanes[LANE_FLUSHES]) {
             (lane->running == NULL ? throttle_enable : throttle_shorten)(&workers->throttle,
                                                                          job->throttle_ms);
         }

@@ -39,7 +39,7 @@ void workers_flush(struct workers *workers, bool may_run_here);
 /* Something was submitted since then. */
 bool workers_have_waiting(const struct workers *workers);
 
-/* Somebody waits for a commit: those that were submitted go at full speed. */
+/* Somebody waits for a flush: those that were submitted go at full speed. */
 void workers_hurry(struct workers *workers);
 
 /* Has the threads look for what their machines do not need, once they have nothing else to do. */

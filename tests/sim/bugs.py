@@ -166,7 +166,7 @@ BUGS: dict[str, tuple[str, ...]] = {
         "scenario/all_were_down", "node/machine/load.c",
         "        .clock_ms = tables_u64(tables, get, META_CLOCK),\n", ""),
     "commit-without-sync": (
-        "the log is cut behind a commit that is not on disk",
+        "the log is cut behind a flush that is not on disk",
         "scenario/a_machine_keeps", "node/lsm/open.c",
         '"UPDATE row_numbers SET id = id"',
         '"UPDATE row_numbers SET id = id; PRAGMA synchronous = OFF"'),
@@ -176,7 +176,7 @@ BUGS: dict[str, tuple[str, ...]] = {
         "    const struct machine_state *durable = &shard->durable;\n",
         "    const struct machine_state *durable = &shard->state;\n"),
     "listed-before-sync": (
-        "a commit lists files that are not on disk yet",
+        "a flush lists files that are not on disk yet",
         "scenario/rows_survive", "node/lsm/file/page_writer.c",
         "        files_sync_data(writer->fd, writer->path);\n", ""),
     "marks-dropped-early": (
@@ -185,29 +185,29 @@ BUGS: dict[str, tuple[str, ...]] = {
         "    return row->row.exists || !step->writer.is_oldest\n",
         "    return row->row.exists\n"),
     "changed-meanwhile": (
-        "rows that change while a commit writes them count as written",
+        "rows that change while a flush writes them count as written",
         "scenario/rows_survive", "node/lsm/memtable/memtable.c",
-        "    if (kept->is_replaced) {\n        drop_row(cache, kept);\n"
+        "    if (kept->is_replaced) {\n        drop_row(memtable, kept);\n"
         "    } else if (!is_written) {\n",
-        "    if (kept->is_replaced) {\n        struct kept_row *newer = row_cache_find(cache, "
+        "    if (kept->is_replaced) {\n        struct kept_row *newer = memtable_find(memtable, "
         "kept_row_place(kept));\n"
         "        if (is_written && newer != NULL && newer->is_changed) {\n"
-        "            take_out(cache, newer);\n            mark_clean(cache, newer);\n        }\n"
-        "        drop_row(cache, kept);\n    } else if (!is_written) {\n"),
+        "            take_out(memtable, newer);\n            mark_clean(memtable, newer);\n        }\n"
+        "        drop_row(memtable, kept);\n    } else if (!is_written) {\n"),
     "failed-commit-forgotten": (
-        "rows that a commit had no room for are not in the next one",
+        "rows that a flush had no room for are not in the next one",
         "scenario/a_full_disk", "node/lsm/flush/flush.c",
-        "    while (row_cache_settle(&rows->cache, false)) {\n",
-        "    while (row_cache_settle(&rows->cache, true)) {\n"),
+        "    while (memtable_settle(&lsm->memtable, false)) {\n",
+        "    while (memtable_settle(&lsm->memtable, true)) {\n"),
     "failed-tables-forgotten": (
-        "sessions and projects of a commit that failed are not in the next one",
+        "sessions and projects of a flush that failed are not in the next one",
         "scenario/sessions_survive", "node/machine/tables.c",
-        "    tables->noted = tables->leaving;\n    tables->leaving = (struct buffer){0};\n",
-        "    buffer_free(&tables->leaving);\n"),
+        "    tables->noted = tables->frozen;\n    tables->frozen = (struct buffer){0};\n",
+        "    buffer_free(&tables->frozen);\n"),
     "index-of-later-rows": (
-        "a commit has the applied index of a later state than its rows",
-        "scenario/a_machine_keeps", "node/machine/commit.c",
-        "    code = code == ERROR_NONE ? rows_commit_list(machine->rows, error) : code;\n",
+        "a flush has the applied index of a later state than its rows",
+        "scenario/a_machine_keeps", "node/machine/flush.c",
+        "    code = code == ERROR_NONE ? lsm_manifest_write(machine->lsm, error) : code;\n",
         "    char later[64];\n"
         "    (void)sqlite3_snprintf(sizeof later, later, \"UPDATE meta SET"
         " applied_index = %lld\",\n"
@@ -215,7 +215,7 @@ BUGS: dict[str, tuple[str, ...]] = {
         "    code = code == ERROR_NONE ?"
         " database_execute(&machine->tables.database, later, error)\n"
         "                              : code;\n"
-        "    code = code == ERROR_NONE ? rows_commit_list(machine->rows, error) : code;\n"),
+        "    code = code == ERROR_NONE ? lsm_manifest_write(machine->lsm, error) : code;\n"),
     "merged-file-goes": (
         "a file that was merged goes although a snapshot reads it",
         "scenario/a_snapshot_stays", "node/lsm/flush/flush.c",
@@ -226,13 +226,13 @@ BUGS: dict[str, tuple[str, ...]] = {
         "        next->values[i]->is_dropped = false;\n    }\n"
         "    for (unsigned i = 0; i < old->n_parts; i++) {\n"
         "        if (old->parts[i].file->is_dropped) {\n"
-        "            (void)files_remove(old->parts[i].file->rows.file.path, \"\", NULL);\n"
+        "            (void)files_remove(old->parts[i].file->sstable.file.path, \"\", NULL);\n"
         "        }\n    }\n"),
     "received-rows-go": (
         "a start that goes on with a snapshot takes its files for the old ones",
         "scenario/files_are_put_in_place", "node/machine/snapshot.c",
-        '    if (files_exists(path, "")) {\n        code = rows_remove_files',
-        "    if (path != NULL) {\n        code = rows_remove_files"),
+        '    if (files_exists(path, "")) {\n        code = lsm_remove_files',
+        "    if (path != NULL) {\n        code = lsm_remove_files"),
     "snapshot-cuts-rows": (
         "the end of a snapshot shortens files that the shard still has",
         "unit/snapshot_file", "os/fs.c",
@@ -262,7 +262,10 @@ BUGS: dict[str, tuple[str, ...]] = {
         "after a failed sync a start believes the end of the log that is in memory only",
         "raft/log/log_recover.c",
         "    int result = write_last_batch(recover, newest->file);\n",
-        "    int result = remains.same ? write_last_batch(recover, newest->file) : 0;\n"),
+        "    int result = 0;\n",
+        "        replace_torn_batch(recover, newest->number);\n",
+        "        replace_torn_batch(recover, newest->number);\n"
+        "        (void)write_last_batch(recover, newest->file);\n"),
     "wal-from-cache": (
         "after a failed sync a start relies on a WAL that is in memory only",
         "scenario/a_machine_keeps", "node/machine/tables.c",
@@ -402,12 +405,12 @@ BUGS: dict[str, tuple[str, ...]] = {
     "rows-go-meanwhile": (
         "rows leave the memory while only that can be read",
         "scenario/a_loop_goes_on", "node/machine/machine.c",
-        "    if (!machine->is_busy) {\n        (void)rows_settle",
-        "    if (machine != NULL) {\n        (void)rows_settle"),
+        "    if (!machine->is_busy) {\n        (void)lsm_settle",
+        "    if (machine != NULL) {\n        (void)lsm_settle"),
     "snapshot-of-now": (
         "a snapshot is named after the newest term, not after its own",
         "scenario/a_snapshot_stays", "node/machine/snapshot.c",
-        ".term = committed->applied_term", ".term = machine->state.applied_term"),
+        ".term = flushed->applied_term", ".term = machine->state.applied_term"),
     "covers-what-it-lacks": (
         "a node that lags behind says that it has all for the archive",
         "scenario/time_leaps", "node/backup/archive.c",
@@ -511,7 +514,7 @@ BUGS: dict[str, tuple[str, ...]] = {
     "merges-hurry": (
         "merges run at full speed beside a few writes",
         "scenario/merges_take_their_time", "node/worker/jobs.c",
-        "        machine_pace_merges(machine, job->bytes_per_s);\n", ""),
+        "        machine_set_compaction_rate(machine, job->bytes_per_s);\n", ""),
     "parent-keeps-writing": (
         "a parent carries out writes for projects that it has given away",
         "scenario/pipelined_writes_keep", "node/machine/splits.c",
@@ -521,7 +524,7 @@ BUGS: dict[str, tuple[str, ...]] = {
     "birth-moves-rows": (
         "the rows of a child lose their old names before its database has its new one",
         "scenario/a_lone_node_loses_power", "node/machine/child.c",
-        "rows_share_files(born, path, error)", "rows_move_files(born, path, error)"),
+        "lsm_share_files(born, path, error)", "lsm_move_files(born, path, error)"),
 }
 
 

@@ -12,8 +12,8 @@ static struct held {
     bool is_held;
     bool holds_entries;
     unsigned failing;
-    bool holds_commit;
-    struct job *commit;            /* is written, ... */
+    bool holds_flush;
+    struct job *flush;             /* is written, ... */
     void (*done)(struct job *job); /* ... and would call this */
     uint64_t compacts_after_ns;
     unsigned flushes[SIM_SHARDS]; /* since the delay began */
@@ -49,22 +49,22 @@ static void end_job(void *data) {
     job->done(job);
 }
 
-static void end_commit(struct job *job) {
+static void end_flush(struct job *job) {
     struct held *held = held_of(process_current()->node);
-    if (held->holds_commit) {
-        held->commit = job;
+    if (held->holds_flush) {
+        held->flush = job;
     } else {
         held->done(job);
     }
 }
 
-bool hold_commit(struct node *node, bool is_held) {
+bool hold_flush(struct node *node, bool is_held) {
     struct held *held = held_of(node);
-    struct job *job = held->commit;
-    held->holds_commit = is_held;
+    struct job *job = held->flush;
+    held->holds_flush = is_held;
     if (!is_held && job != NULL) {
         job->done = held->done;
-        held->commit = NULL;
+        held->flush = NULL;
         uv_loop_signal(node->process, end_job, job);
     }
     return job != NULL;
@@ -88,8 +88,8 @@ static bool is_delayed_compaction(struct held *held, const struct job *job) {
     if (kernel_now() >= held->compacts_after_ns) {
         return false;
     }
-    held->flushes[job->shard] += job->kind == JOB_WRITE_COMMIT;
-    return job->kind == JOB_MERGE && held->flushes[job->shard] < FLUSHES_MAX;
+    held->flushes[job->shard] += job->kind == JOB_WRITE_FLUSH;
+    return job->kind == JOB_COMPACT && held->flushes[job->shard] < FLUSHES_MAX;
 }
 
 /* The linker calls this instead of workers_submit(). */
@@ -100,13 +100,13 @@ void __wrap_workers_submit(struct workers *workers, struct job *job) {
         return;
     }
     struct held *held = held_of(process->node);
-    if (job->kind == JOB_WRITE_COMMIT || job->kind == JOB_LIST_MERGED) {
-        cover(job->kind == JOB_WRITE_COMMIT ? "commits beside the state machine"
-                                            : "steps of merges");
+    if (job->kind == JOB_WRITE_FLUSH || job->kind == JOB_SAVE_MANIFEST) {
+        cover(job->kind == JOB_WRITE_FLUSH ? "commits beside the state machine"
+                                           : "steps of merges");
     }
-    if (held->holds_commit && job->kind == JOB_WRITE_COMMIT) {
+    if (held->holds_flush && job->kind == JOB_WRITE_FLUSH) {
         held->done = job->done;
-        job->done = end_commit;
+        job->done = end_flush;
     }
     if ((held->failing >> job->kind & 1) != 0) {
         job->code = error_set(&job->error, ERROR_NOSPACE, "as the scenario wants");

@@ -9,9 +9,9 @@
 void hold_jobs(struct node *node, bool held);
 /* The same for entries alone. */
 void hold_entries(struct node *node, bool held);
-/* To write the rows of a commit takes long: the node hears of its end when this is false again.
+/* To write the rows of a flush takes long: the node hears of its end when this is false again.
  * True: one is waiting for that. */
-bool hold_commit(struct node *node, bool held);
+bool hold_flush(struct node *node, bool held);
 /* Jobs of these kinds fail for lack of space: bits by enum job_kind. */
 void fail_jobs(struct node *node, unsigned kinds);
 

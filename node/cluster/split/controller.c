@@ -43,7 +43,7 @@ enum split_step split_next_step(const struct cluster_view *view, uint64_t planne
         return child->commit > split->index ? SPLIT_SETTLE : SPLIT_WAIT;
     }
     const struct view_shard *parent = &view->shards[split->parent];
-    bool needs_flush = parent->state->uncommitted_bytes >= THRESHOLD(AHEAD_BYTES);
+    bool needs_flush = parent->state->unflushed_bytes >= THRESHOLD(AHEAD_BYTES);
     bool is_slow =
         needs_flush || parent->is_flushing || parent->file_bytes >= THRESHOLD(MANY_FILES_BYTES);
     uint64_t wait_ms = is_slow ? SPLIT_PREPARE_MAX_MS : PREPARE_MIN_MS;

@@ -166,7 +166,7 @@ void splitter_on_shard_event(struct splitter *splitter, unsigned shard) {
         shard_set_add(&splitter->pending, slot_map_newest(&learned));
     }
     if (shard == 0 && last != NULL && last->is_settled) {
-        shard_commit(replica);
+        shard_flush(replica);
     }
     slot_map_free(&learned);
 }
@@ -329,7 +329,7 @@ static void advance(struct splitter *splitter, struct split split, uint64_t now_
         split_next_step(observer_capture(splitter->observer), splitter->planned_ms);
     split.is_settled = step == SPLIT_SETTLE;
     if (step == SPLIT_FLUSH) {
-        shard_commit(parent);
+        shard_flush(parent);
     } else if (step == SPLIT_PROPOSE) {
         shard_propose_split(parent, splitter->slots);
     } else if (step == SPLIT_SETTLE && slot_map_note(splitter->slots, child, split)) {

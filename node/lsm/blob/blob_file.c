@@ -11,95 +11,95 @@ static uint32_t checksum(uint64_t salt, uint64_t number, struct slice value) {
     return crc32c(crc32c(0, place, sizeof place), value.data, value.size);
 }
 
-enum error_code value_writer_begin(struct value_writer *writer, const char *path,
-                                   struct error *error) {
-    *writer = (struct value_writer){0};
+enum error_code blob_file_writer_begin(struct blob_file_writer *writer, const char *path,
+                                       struct error *error) {
+    *writer = (struct blob_file_writer){0};
     do {
-        sqlite3_randomness(sizeof writer->about.salt, &writer->about.salt);
-    } while (writer->about.salt == 0);
-    return table_writer_begin(&writer->file, path, error);
+        sqlite3_randomness(sizeof writer->meta.salt, &writer->meta.salt);
+    } while (writer->meta.salt == 0);
+    return btree_writer_begin(&writer->file, path, error);
 }
 
-enum error_code value_writer_add(struct value_writer *writer, uint64_t number, struct slice value,
-                                 struct error *error) {
-    struct value_about *about = &writer->about;
-    ASSERT(number > about->last);
-    about->first = about->first == 0 ? number : about->first;
-    about->last = number;
-    about->value_bytes += value.size;
+enum error_code blob_file_writer_add(struct blob_file_writer *writer, uint64_t number,
+                                     struct slice value, struct error *error) {
+    struct blob_file_meta *meta = &writer->meta;
+    ASSERT(number > meta->last);
+    meta->first = meta->first == 0 ? number : meta->first;
+    meta->last = number;
+    meta->value_bytes += value.size;
     const struct column columns[] = {
         {.kind = COLUMN_NULL},
         {.kind = COLUMN_BLOB, .bytes = value},
-        {.kind = COLUMN_INTEGER, .integer = checksum(about->salt, number, value)}};
+        {.kind = COLUMN_INTEGER, .integer = checksum(meta->salt, number, value)}};
     /* A 6 KiB value would take two whole pages. Small pages waste less but are slower to read, so
      * a file uses them only if its first value needs them. */
-    if (number == about->first &&
+    if (number == meta->first &&
         table_row_space(number, columns, 3) > value.size + value.size / VALUE_OVERHEAD_SHARE) {
-        table_writer_use_small_pages(&writer->file);
+        btree_writer_use_small_pages(&writer->file);
     }
-    table_writer_add(&writer->file, number, columns, 3);
+    btree_writer_add(&writer->file, number, columns, 3);
     return page_writer_check(&writer->file.pages, error);
 }
 
-enum error_code value_writer_end(struct value_writer *writer, struct value_about *about,
-                                 struct error *error) {
+enum error_code blob_file_writer_end(struct blob_file_writer *writer, struct blob_file_meta *meta,
+                                     struct error *error) {
     uint64_t bytes;
-    *about = writer->about;
-    table_writer_end_table(&writer->file, "large",
+    *meta = writer->meta;
+    btree_writer_end_table(&writer->file, "large",
                            "(id INTEGER PRIMARY KEY, value BLOB NOT NULL, sum INTEGER NOT NULL)");
-    return table_writer_end(&writer->file, &bytes, error);
+    return btree_writer_end(&writer->file, &bytes, error);
 }
 
-void value_writer_abandon(struct value_writer *writer) {
-    table_writer_abandon(&writer->file);
+void blob_file_writer_abandon(struct blob_file_writer *writer) {
+    btree_writer_abandon(&writer->file);
 }
 
-static enum error_code prepare(struct value_file *file, struct error *error) {
-    file->get = sealed_prepare(&file->file,
-                               file->salt != 0 ? "SELECT value, sum FROM large WHERE id = ?1"
-                                               : "SELECT value, 0 FROM large WHERE id = ?1",
-                               error);
-    file->next = sealed_prepare(&file->file,
-                                "SELECT id FROM large WHERE id >= ?1 ORDER BY id LIMIT 1", error);
+static enum error_code prepare(struct blob_file *file, struct error *error) {
+    file->get = immutable_db_prepare(&file->file,
+                                     file->salt != 0 ? "SELECT value, sum FROM large WHERE id = ?1"
+                                                     : "SELECT value, 0 FROM large WHERE id = ?1",
+                                     error);
+    file->next = immutable_db_prepare(
+        &file->file, "SELECT id FROM large WHERE id >= ?1 ORDER BY id LIMIT 1", error);
     return file->get != NULL && file->next != NULL ? ERROR_NONE : file->file.failed;
 }
 
-enum error_code value_open(struct value_file *file, const char *path, uint64_t salt,
-                           struct error *error) {
-    *file = (struct value_file){.file.path = salt != 0 ? mem_strdup(path) : NULL, .salt = salt};
-    enum error_code code = salt != 0 ? sealed_connect(&file->file, error)
+enum error_code blob_file_open(struct blob_file *file, const char *path, uint64_t salt,
+                               struct error *error) {
+    *file = (struct blob_file){.file.path = salt != 0 ? mem_strdup(path) : NULL, .salt = salt};
+    enum error_code code = salt != 0 ? immutable_db_connect(&file->file, error)
                                      : database_open_as_it_is(&file->file, path, NULL, error);
     code = code == ERROR_NONE ? prepare(file, error) : code;
     if (code != ERROR_NONE) {
-        value_close(file);
+        blob_file_close(file);
     }
     return code;
 }
 
 static void disconnect_file(struct cached_file *entry) {
-    database_disconnect(&LIST_ENTRY(entry, struct value_file, cached)->file);
+    database_disconnect(&LIST_ENTRY(entry, struct blob_file, cached)->file);
 }
 
-void value_use_cache(struct value_file *file, struct file_cache *cache) {
+void blob_file_use_cache(struct blob_file *file, struct file_cache *cache) {
     if (file->salt != 0) {
         file_cache_add(cache, &file->cached, disconnect_file, file->file.handle != NULL);
     }
 }
 
-void value_open_lazily(struct value_file *file, const char *path, uint64_t salt,
-                       struct file_cache *cache) {
+void blob_file_open_lazily(struct blob_file *file, const char *path, uint64_t salt,
+                           struct file_cache *cache) {
     ASSERT(salt != 0);
-    *file = (struct value_file){.file.path = mem_strdup(path), .salt = salt};
-    value_use_cache(file, cache);
+    *file = (struct blob_file){.file.path = mem_strdup(path), .salt = salt};
+    blob_file_use_cache(file, cache);
 }
 
 /* Pins file->cached on success. */
-static enum error_code pin_connection(struct value_file *file, struct error *error) {
+static enum error_code pin_connection(struct blob_file *file, struct error *error) {
     if (cached_file_try_pin(&file->cached)) {
         return ERROR_NONE;
     }
     cached_file_admit(&file->cached);
-    enum error_code code = sealed_connect(&file->file, error);
+    enum error_code code = immutable_db_connect(&file->file, error);
     code = code == ERROR_NONE ? prepare(file, error) : code;
     if (code != ERROR_NONE) {
         cached_file_close(&file->cached);
@@ -107,22 +107,22 @@ static enum error_code pin_connection(struct value_file *file, struct error *err
     return code;
 }
 
-void value_close(struct value_file *file) {
+void blob_file_close(struct blob_file *file) {
     cached_file_close(&file->cached);
     database_close(&file->file);
-    *file = (struct value_file){0};
+    *file = (struct blob_file){0};
 }
 
-static enum error_code read_pinned(struct value_file *file, uint64_t number, struct buffer *value,
+static enum error_code read_pinned(struct blob_file *file, uint64_t number, struct buffer *value,
                                    struct error *error) {
     struct slice data;
-    enum error_code code = sealed_get(&file->file, file->get, number, &data, error);
+    enum error_code code = immutable_db_get(&file->file, file->get, number, &data, error);
     if (code != ERROR_NONE) {
         return code;
     }
     uint32_t sum = (uint32_t)sqlite3_column_int64(file->get, 1);
     if (file->salt != 0 && checksum(file->salt, number, data) != sum) {
-        code = sealed_damaged(&file->file, "value", number, error);
+        code = immutable_db_damaged(&file->file, "value", number, error);
     } else {
         buffer_append_slice(value, data);
     }
@@ -130,8 +130,8 @@ static enum error_code read_pinned(struct value_file *file, uint64_t number, str
     return code;
 }
 
-enum error_code value_read(struct value_file *file, uint64_t number, struct buffer *value,
-                           struct error *error) {
+enum error_code blob_file_read(struct blob_file *file, uint64_t number, struct buffer *value,
+                               struct error *error) {
     enum error_code code = pin_connection(file, error);
     if (code == ERROR_NONE) {
         code = read_pinned(file, number, value, error);
@@ -140,7 +140,7 @@ enum error_code value_read(struct value_file *file, uint64_t number, struct buff
     return code;
 }
 
-enum error_code value_next(struct value_file *file, uint64_t *number, struct error *error) {
+enum error_code blob_file_next(struct blob_file *file, uint64_t *number, struct error *error) {
     enum error_code code = pin_connection(file, error);
     if (code != ERROR_NONE) {
         return code;
@@ -155,21 +155,21 @@ enum error_code value_next(struct value_file *file, uint64_t *number, struct err
     return code;
 }
 
-enum error_code value_check(const char *path, uint64_t salt, struct error *error) {
-    struct value_file file;
+enum error_code blob_file_check(const char *path, uint64_t salt, struct error *error) {
+    struct blob_file file;
     struct buffer value = {0};
     uint64_t number = 1;
-    enum error_code code = value_open(&file, path, salt, error);
+    enum error_code code = blob_file_open(&file, path, salt, error);
     if (code == ERROR_NONE && salt != 0) { /* Most pages of a legacy file are obsolete rows. */
         code = database_check_pages(&file.file, error);
     }
-    code = code == ERROR_NONE ? value_next(&file, &number, error) : code;
+    code = code == ERROR_NONE ? blob_file_next(&file, &number, error) : code;
     while (code == ERROR_NONE && number != 0) {
         value.size = 0;
-        code = value_read(&file, number++, &value, error);
-        code = code == ERROR_NONE ? value_next(&file, &number, error) : code;
+        code = blob_file_read(&file, number++, &value, error);
+        code = code == ERROR_NONE ? blob_file_next(&file, &number, error) : code;
     }
     buffer_free(&value);
-    value_close(&file);
+    blob_file_close(&file);
     return code;
 }

@@ -4,8 +4,8 @@
  * 2. joins small adjacent files, or
  * 3. continues to convert a legacy or oversized file into regular ones.
  *
- * A value becomes garbage when SSTable compaction drops its row (merge.c). The garbage of a file
- * changes only as the result of a compaction step, so a step reads it without the lock. */
+ * A value becomes garbage when SSTable compaction drops its row (compaction.c). The garbage of a
+ * file changes only as the result of a compaction step, so a step reads it without the lock. */
 #include <sys/stat.h>
 
 #include "base/threshold.h"
@@ -30,12 +30,12 @@ enum { SPARE_FILES = 4 };
 enum { ALLOWED_PERCENT = 145, DEBT_SHARE = 16 };
 
 struct blob_step {
-    struct rows *rows;
-    struct row_list *list;
+    struct lsm *lsm;
+    struct lsm_version *version;
     bool is_idle;
     uint64_t file_bytes;
     uint64_t free_bytes;
-    struct list_change result;
+    struct version_edit result;
 };
 
 static uint64_t smaller(uint64_t a, uint64_t b) {
@@ -46,30 +46,30 @@ static uint64_t with_page_overhead(uint64_t value_bytes) {
     return value_bytes + value_bytes / VALUE_OVERHEAD_SHARE;
 }
 
-static bool has_garbage(const struct row_file *file, unsigned percent) {
+static bool has_garbage(const struct lsm_file *file, unsigned percent) {
     return file->dead_bytes * 100 > file->values.value_bytes * percent;
 }
 
 /* A legacy file prevents incremental backups. An oversized file, as earlier releases wrote them,
  * could not be collected on a nearly full disk. */
-static bool needs_conversion(const struct row_file *file, uint64_t file_bytes) {
-    return file->number == OLD_FORM ||
+static bool needs_conversion(const struct lsm_file *file, uint64_t file_bytes) {
+    return file->number == LEGACY_FILE ||
            (file->values.value_bytes > 2 * file_bytes && file->values.first != file->values.last);
 }
 
 /* The size limit can grow during a conversion, whose source must still be left alone. */
-static bool is_regular(const struct blob_step *step, const struct row_file *file) {
-    const struct blob_copy *conversion = step->rows->conversion;
+static bool is_regular(const struct blob_step *step, const struct lsm_file *file) {
+    const struct blob_copy *conversion = step->lsm->conversion;
     return !needs_conversion(file, step->file_bytes) &&
            (conversion == NULL || conversion->range.first != file->values.first);
 }
 
-static struct blob_totals regular_totals(const struct row_list *list, uint64_t file_bytes) {
+static struct blob_totals regular_totals(const struct lsm_version *version, uint64_t file_bytes) {
     struct blob_totals totals = {0};
-    for (unsigned i = 0; i < list->n_values; i++) {
-        if (!needs_conversion(list->values[i], file_bytes)) {
-            totals.bytes += list->values[i]->values.value_bytes;
-            totals.live_bytes += blob_live_bytes(list->values[i]);
+    for (unsigned i = 0; i < version->n_values; i++) {
+        if (!needs_conversion(version->values[i], file_bytes)) {
+            totals.bytes += version->values[i]->values.value_bytes;
+            totals.live_bytes += blob_live_bytes(version->values[i]);
         }
     }
     return totals;
@@ -77,10 +77,10 @@ static struct blob_totals regular_totals(const struct row_list *list, uint64_t f
 
 /* Returns an upper bound for the live values. Unlike the sizes in the manifest, it does not include
  * the rows of a legacy file. */
-static uint64_t referenced_bytes(const struct row_list *list) {
+static uint64_t referenced_bytes(const struct lsm_version *version) {
     uint64_t bytes = 0;
-    for (unsigned i = 0; i < list->n_parts; i++) {
-        bytes += list->parts[i].file->rows.about.apart_bytes;
+    for (unsigned i = 0; i < version->n_parts; i++) {
+        bytes += version->parts[i].file->sstable.meta.blob_bytes;
     }
     return bytes;
 }
@@ -92,9 +92,9 @@ static bool exceeds_garbage_budget(struct blob_totals totals) {
 static enum error_code copy_files(struct blob_step *step, unsigned from, unsigned to,
                                   struct error *error) {
     bool is_done;
-    struct blob_copy *copy = blob_copy_begin(step->rows, step->list, from, to);
+    struct blob_copy *copy = blob_copy_begin(step->lsm, step->version, from, to);
     enum error_code code =
-        blob_copy_step(copy, step->list, UINT64_MAX, &step->result, &is_done, error);
+        blob_copy_step(copy, step->version, UINT64_MAX, &step->result, &is_done, error);
     blob_copy_free(copy);
     return code;
 }
@@ -104,37 +104,38 @@ static enum error_code copy_files(struct blob_step *step, unsigned from, unsigne
 /* Known garbage and new values, which may hide more, share one allowance. It exceeds the sum of the
  * thresholds for collection and for SSTable compaction, so one of these is due when it is used up.
  */
-static bool exceeds_allowance(const struct rows *rows) {
-    const struct row_list *list = rows->list;
-    struct blob_totals regular = regular_totals(list, blob_file_bytes(rows));
+static bool exceeds_allowance(const struct lsm *lsm) {
+    const struct lsm_version *version = lsm->current;
+    struct blob_totals regular = regular_totals(version, blob_file_bytes(lsm));
     uint64_t dead = regular.bytes - regular.live_bytes;
-    if (dead == 0 || list->n_runs == 0) {
+    if (dead == 0 || version->n_runs == 0) {
         return false;
     }
     uint64_t allowed = 0;
-    for (unsigned i = list->runs[list->n_runs - 1]; i < list->n_parts; i++) {
-        const struct sorted_about *about = &list->parts[i].file->rows.about;
-        allowed += about->bytes + about->apart_bytes * ALLOWED_PERCENT / 100;
+    for (unsigned i = version->runs[version->n_runs - 1]; i < version->n_parts; i++) {
+        const struct sstable_meta *meta = &version->parts[i].file->sstable.meta;
+        allowed += meta->bytes + meta->blob_bytes * ALLOWED_PERCENT / 100;
     }
-    return dead + smaller(row_list_blob_totals(list).live_bytes, referenced_bytes(list)) > allowed;
+    return dead + smaller(version_blob_totals(version).live_bytes, referenced_bytes(version)) >
+           allowed;
 }
 
 /* Only growth counts, because a mass deletion must not slow down other clients. */
-void value_merge_note_manifest(struct rows *rows, uint64_t previous_bytes) {
-    uint64_t debt = rows->blob_debt_bytes + row_list_blob_totals(rows->list).bytes;
-    rows->blob_debt_bytes = exceeds_allowance(rows) ? debt - smaller(debt, previous_bytes) : 0;
+void blob_compaction_note_manifest(struct lsm *lsm, uint64_t previous_bytes) {
+    uint64_t debt = lsm->blob_debt_bytes + version_blob_totals(lsm->current).bytes;
+    lsm->blob_debt_bytes = exceeds_allowance(lsm) ? debt - smaller(debt, previous_bytes) : 0;
 }
 
-bool value_merge_is_behind(const struct rows *rows) {
-    return rows->blob_debt_bytes > rows->options.file_bytes / 2 &&
-           rows->blob_debt_bytes > row_list_blob_totals(rows->list).bytes / DEBT_SHARE;
+bool blob_compaction_is_behind(const struct lsm *lsm) {
+    return lsm->blob_debt_bytes > lsm->options.file_bytes / 2 &&
+           lsm->blob_debt_bytes > version_blob_totals(lsm->current).bytes / DEBT_SHARE;
 }
 
 /* ---- collecting garbage ---- */
 
-static bool is_shared(const struct rows *rows, const struct row_file *file) {
+static bool is_shared(const struct lsm *lsm, const struct lsm_file *file) {
     struct stat info;
-    char *path = rows_file_path(rows, FILE_VALUES, file->number);
+    char *path = lsm_file_path(lsm, FILE_BLOB, file->number);
     bool has_other_name = stat(path, &info) == 0 && info.st_nlink > 1;
     mem_free(path);
     return has_other_name;
@@ -145,13 +146,13 @@ static bool is_shared(const struct rows *rows, const struct row_file *file) {
  * After a split, a file is freed only when both shards have copied their parts of it. If space is
  * scarce, both parts must therefore fit, and both shards take shared files last and oldest first.
  */
-static uint64_t collection_priority(const struct blob_step *step, const struct row_file *file) {
+static uint64_t collection_priority(const struct blob_step *step, const struct lsm_file *file) {
     enum { LOWEST = 1, SCALE = 1000 };
     if (with_page_overhead(blob_live_bytes(file)) > step->free_bytes) {
         return 0;
     }
     if (step->free_bytes / SCARCE_FILES < step->file_bytes && blob_live_bytes(file) > 0 &&
-        is_shared(step->rows, file)) {
+        is_shared(step->lsm, file)) {
         return with_page_overhead(file->values.value_bytes) <= step->free_bytes ? LOWEST : 0;
     }
     return LOWEST + file->dead_bytes * SCALE / (file->values.value_bytes + 1);
@@ -163,10 +164,10 @@ static bool choose_to_collect(const struct blob_step *step, struct blob_totals t
                        : exceeds_garbage_budget(totals) ? BUSY_PERCENT
                                                         : ALWAYS_PERCENT;
     uint64_t highest = 0;
-    for (unsigned i = 0; i < step->list->n_values; i++) {
-        const struct row_file *file = step->list->values[i];
+    for (unsigned i = 0; i < step->version->n_values; i++) {
+        const struct lsm_file *file = step->version->values[i];
         bool is_due = is_regular(step, file) && has_garbage(file, percent) &&
-                      !list_change_replaces(&step->result, file);
+                      !version_edit_replaces(&step->result, file);
         uint64_t priority = is_due ? collection_priority(step, file) : 0;
         if (priority > highest) {
             highest = priority;
@@ -179,7 +180,7 @@ static bool choose_to_collect(const struct blob_step *step, struct blob_totals t
 /* The manifest cannot change during a flush, so under heavy writes there may be only one step per
  * flush. A step therefore collects several files, unless space is scarce. */
 static enum error_code collect(struct blob_step *step, bool *did, struct error *error) {
-    struct blob_totals totals = regular_totals(step->list, step->file_bytes);
+    struct blob_totals totals = regular_totals(step->version, step->file_bytes);
     uint64_t most_bytes = smaller(smaller(totals.bytes, step->free_bytes) / STEP_SHARE,
                                   STEP_FILES * step->file_bytes);
     uint64_t copied_bytes = 0;
@@ -190,10 +191,10 @@ static enum error_code collect(struct blob_step *step, bool *did, struct error *
          code == ERROR_NONE && n < THRESHOLD(STEP_SOURCES) && copied_bytes <= most_bytes &&
          n_dead < THRESHOLD(STEP_DEAD_VALUES) && choose_to_collect(step, totals, &at);
          n++) {
-        struct row_file *file = step->list->values[at];
+        struct lsm_file *file = step->version->values[at];
         uint64_t assumed_bytes = file->dead_bytes;
         *did = true;
-        code = blob_recount_garbage(step->rows, file, error);
+        code = blob_recount_garbage(step->lsm, file, error);
         if (code != ERROR_NONE || file->dead_bytes != assumed_bytes) {
             totals.live_bytes += assumed_bytes - file->dead_bytes;
             continue;
@@ -210,16 +211,16 @@ static enum error_code collect(struct blob_step *step, bool *did, struct error *
 /* ---- joining ---- */
 
 static bool choose_to_join(const struct blob_step *step, unsigned *from, unsigned *to) {
-    unsigned n = step->list->n_values;
+    unsigned n = step->version->n_values;
     uint64_t most = smaller(step->file_bytes, step->free_bytes / JOIN_SPACE_SHARE);
     uint64_t *newest_first = mem_zalloc(n + 1, sizeof *newest_first);
     unsigned begin = 0;
     unsigned end = 0;
     for (unsigned i = 0; i < n; i++) {
-        const struct row_file *file = step->list->values[i];
+        const struct lsm_file *file = step->version->values[i];
         newest_first[n - 1 - i] = is_regular(step, file) ? file->values.value_bytes : most + 1;
     }
-    bool found = row_list_alike(
+    bool found = pick_similar_sizes(
         newest_first, n, n > THRESHOLD(BLOB_FILES_TARGET) ? 2 : (unsigned)THRESHOLD(JOINED_FILES),
         most, &begin, &end);
     mem_free(newest_first);
@@ -230,32 +231,33 @@ static bool choose_to_join(const struct blob_step *step, unsigned *from, unsigne
 
 /* ---- converting ---- */
 
-static bool frees_space(const struct blob_step *step, const struct row_file *file) {
+static bool frees_space(const struct blob_step *step, const struct lsm_file *file) {
     return has_garbage(file, step->is_idle ? IDLE_PERCENT : BUSY_PERCENT);
 }
 
 /* Returns the free space that the conversion must leave to clients. */
-static uint64_t spare_bytes(const struct blob_step *step, const struct row_file *file) {
+static uint64_t spare_bytes(const struct blob_step *step, const struct lsm_file *file) {
     return frees_space(step, file)
                ? 0
                : SPARE_FILES * smaller(step->file_bytes, file->values.value_bytes);
 }
 
-static bool should_convert(const struct blob_step *step, const struct row_file *file) {
+static bool should_convert(const struct blob_step *step, const struct lsm_file *file) {
     if (!needs_conversion(file, step->file_bytes) ||
-        !(step->is_idle || file->number == OLD_FORM || frees_space(step, file))) {
+        !(step->is_idle || file->number == LEGACY_FILE || frees_space(step, file))) {
         return false;
     }
-    uint64_t live = smaller(blob_live_bytes(file), referenced_bytes(step->list));
+    uint64_t live = smaller(blob_live_bytes(file), referenced_bytes(step->version));
     uint64_t needed = with_page_overhead(live) + spare_bytes(step, file);
-    return needed + smaller(needed, step->rows->conversion_margin_bytes) <= step->free_bytes;
+    return needed + smaller(needed, step->lsm->conversion_margin_bytes) <= step->free_bytes;
 }
 
 /* The garbage in a legacy file is known only after its rows have been compacted. */
 static struct blob_copy *begin_conversion(const struct blob_step *step) {
-    for (unsigned i = 0; i < step->list->n_values && !row_list_has_legacy_rows(step->list); i++) {
-        if (should_convert(step, step->list->values[i])) {
-            return blob_copy_begin(step->rows, step->list, i, i);
+    for (unsigned i = 0; i < step->version->n_values && !version_has_legacy_rows(step->version);
+         i++) {
+        if (should_convert(step, step->version->values[i])) {
+            return blob_copy_begin(step->lsm, step->version, i, i);
         }
     }
     return NULL;
@@ -264,20 +266,20 @@ static struct blob_copy *begin_conversion(const struct blob_step *step) {
 /* Clients or other shards may use up the space meanwhile. The conversion then releases its output,
  * and the next attempt needs more free space, so that shards do not keep displacing each other. */
 static enum error_code convert(struct blob_step *step, struct error *error) {
-    struct rows *rows = step->rows;
-    struct blob_copy *copy = rows->conversion;
-    const struct row_file *source = row_list_value_file(step->list, copy->range.first);
+    struct lsm *lsm = step->lsm;
+    struct blob_copy *copy = lsm->conversion;
+    const struct lsm_file *source = version_blob_file(step->version, copy->range.first);
     bool has_space = step->free_bytes >= spare_bytes(step, source);
     bool is_done = false;
-    enum error_code code = has_space ? blob_copy_step(copy, step->list, step->file_bytes,
+    enum error_code code = has_space ? blob_copy_step(copy, step->version, step->file_bytes,
                                                       &step->result, &is_done, error)
                                      : ERROR_NONE;
     bool has_failed = !has_space || code != ERROR_NONE;
     if (is_done || has_failed) {
-        rows->conversion_margin_bytes =
-            has_failed ? rows->conversion_margin_bytes + copy->copied_bytes : 0;
+        lsm->conversion_margin_bytes =
+            has_failed ? lsm->conversion_margin_bytes + copy->copied_bytes : 0;
         blob_copy_free(copy);
-        rows->conversion = NULL;
+        lsm->conversion = NULL;
     }
     return code;
 }
@@ -285,7 +287,7 @@ static enum error_code convert(struct blob_step *step, struct error *error) {
 /* ---- a step ---- */
 
 static enum error_code run_step(struct blob_step *step, bool *did, struct error *error) {
-    struct rows *rows = step->rows;
+    struct lsm *lsm = step->lsm;
     unsigned from = 0;
     unsigned to = 0;
     *did = false;
@@ -297,31 +299,31 @@ static enum error_code run_step(struct blob_step *step, bool *did, struct error 
     if (*did) {
         return copy_files(step, from, to, error);
     }
-    rows->conversion = rows->conversion != NULL ? rows->conversion : begin_conversion(step);
-    *did = rows->conversion != NULL;
+    lsm->conversion = lsm->conversion != NULL ? lsm->conversion : begin_conversion(step);
+    *did = lsm->conversion != NULL;
     return *did ? convert(step, error) : ERROR_NONE;
 }
 
-enum error_code value_merge(struct rows *rows, bool is_idle, bool *did, struct error *error) {
-    struct row_file *gone = NULL;
+enum error_code blob_compact(struct lsm *lsm, bool is_idle, bool *did, struct error *error) {
+    struct lsm_file *gone = NULL;
     struct blob_step step = {
-        .rows = rows, .is_idle = is_idle, .free_bytes = fs_free_bytes(rows->path)};
-    pthread_mutex_lock(&rows->lock);
-    step.list = rows->list;
-    step.list->refs++;
-    step.file_bytes = blob_file_bytes(rows);
-    pthread_mutex_unlock(&rows->lock);
+        .lsm = lsm, .is_idle = is_idle, .free_bytes = fs_free_bytes(lsm->path)};
+    pthread_mutex_lock(&lsm->lock);
+    step.version = lsm->current;
+    step.version->refs++;
+    step.file_bytes = blob_file_bytes(lsm);
+    pthread_mutex_unlock(&lsm->lock);
     enum error_code code = run_step(&step, did, error);
     if (code != ERROR_NONE) {
-        rows_drop_change(rows, &step.result);
+        lsm_discard_edit(lsm, &step.result);
     }
-    pthread_mutex_lock(&rows->lock);
+    pthread_mutex_lock(&lsm->lock);
     if (step.result.n_replaced > 0) {
-        rows->merged = step.result;
-        rows->has_merged = true;
+        lsm->compacted = step.result;
+        lsm->has_compacted = true;
     }
-    row_list_unref(step.list, &gone);
-    pthread_mutex_unlock(&rows->lock);
-    rows_bury(rows, gone);
+    version_unref(step.version, &gone);
+    pthread_mutex_unlock(&lsm->lock);
+    lsm_release_files(lsm, gone);
     return code;
 }

@@ -13,25 +13,25 @@
 struct blob_copy {
     struct blob_writer writer;
     struct value_range range;
-    struct list_change output;
+    struct version_edit output;
     struct buffer dead; /* struct dead_value, sorted, as of the beginning of the copy */
     uint64_t next;      /* the number of the next value to consider */
     uint64_t copied_bytes;
     struct legacy_check legacy;
 };
 
-/* Begins to copy list->values[from] to list->values[to], inclusive. */
-struct blob_copy *blob_copy_begin(struct rows *rows, const struct row_list *list, unsigned from,
+/* Begins to copy version->values[from] to version->values[to], inclusive. */
+struct blob_copy *blob_copy_begin(struct lsm *lsm, const struct lsm_version *version, unsigned from,
                                   unsigned to);
-/* Continues for about `most_bytes`, where `list` is the current manifest. Only the copy of a single
- * file may take more than one step. The last step sets *is_done and adds the replacement to
+/* Continues for about `most_bytes`, where `version` is the current manifest. Only the copy of a
+ * single file may take more than one step. The last step sets *is_done and adds the replacement to
  * `result`. The caller then frees the copy, as it does after an error. */
-enum error_code blob_copy_step(struct blob_copy *copy, const struct row_list *list,
-                               uint64_t most_bytes, struct list_change *result, bool *is_done,
+enum error_code blob_copy_step(struct blob_copy *copy, const struct lsm_version *version,
+                               uint64_t most_bytes, struct version_edit *result, bool *is_done,
                                struct error *error);
 /* Removes the output of an unfinished copy. Accepts NULL. */
 void blob_copy_free(struct blob_copy *copy);
 
 /* Rows in several runs can refer to one value, so a value may be reported as dead again after it
  * has been collected. This function removes such reports from the garbage of `file`. */
-enum error_code blob_recount_garbage(struct rows *rows, struct row_file *file, struct error *error);
+enum error_code blob_recount_garbage(struct lsm *lsm, struct lsm_file *file, struct error *error);

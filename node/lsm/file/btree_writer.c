@@ -105,7 +105,7 @@ static void write_overflow(struct page_writer *pages, struct record *record) {
 
 /* ---- pages: a head and the places of their cells, then room, then the cells ---- */
 
-static void page_begin(const struct table_writer *writer, struct tree_page *page, unsigned kind) {
+static void page_begin(const struct btree_writer *writer, struct tree_page *page, unsigned kind) {
     page->kind = (uint8_t)kind;
     page->n_cells = 0;
     page->cells_at = writer->pages.page_bytes;
@@ -147,7 +147,7 @@ static void page_end(struct tree_page *page) {
 
 /* ---- trees ---- */
 
-static uint32_t write_page(struct table_writer *writer) {
+static uint32_t write_page(struct btree_writer *writer) {
     uint32_t number;
     page_end(&writer->page);
     memcpy(page_writer_add(&writer->pages, &number), writer->page.bytes, writer->pages.page_bytes);
@@ -157,7 +157,7 @@ static uint32_t write_page(struct table_writer *writer) {
 
 /* Writes a page that is full. The level above gets its last id, or takes its last cell, whose child
  * becomes the page's rightmost one. */
-static void divide(struct table_writer *writer) {
+static void divide(struct btree_writer *writer) {
     struct tree_page *page = &writer->page;
     uint8_t id[VARINT_MAX];
     uint8_t child[POINTER];
@@ -175,7 +175,7 @@ static void divide(struct table_writer *writer) {
     (void)write_page(writer);
 }
 
-static uint8_t *add_cell(struct table_writer *writer, struct tree_page *page, size_t size) {
+static uint8_t *add_cell(struct btree_writer *writer, struct tree_page *page, size_t size) {
     if (!page_has_room(page, size)) {
         ASSERT(page == &writer->page); /* the schema has one page */
         divide(writer);
@@ -183,7 +183,7 @@ static uint8_t *add_cell(struct table_writer *writer, struct tree_page *page, si
     return page_add(page, size);
 }
 
-static void add_row(struct table_writer *writer, struct tree_page *leaf, uint64_t id,
+static void add_row(struct btree_writer *writer, struct tree_page *leaf, uint64_t id,
                     const struct column *columns, unsigned n) {
     bool has_id = leaf->kind == (WITH_IDS | LEAF);
     struct record record;
@@ -202,7 +202,7 @@ static void add_row(struct table_writer *writer, struct tree_page *leaf, uint64_
 }
 
 /* Above the level that ends with the page `last`. Returns its own last one. */
-static uint32_t write_level(struct table_writer *writer, uint32_t last) {
+static uint32_t write_level(struct btree_writer *writer, uint32_t last) {
     struct buffer dividers = writer->dividers;
     struct reader cells = reader_make(buffer_slice(&dividers));
     writer->dividers = (struct buffer){0};
@@ -217,16 +217,16 @@ static uint32_t write_level(struct table_writer *writer, uint32_t last) {
 
 /* ---- tables ---- */
 
-enum error_code table_writer_begin(struct table_writer *writer, const char *path,
+enum error_code btree_writer_begin(struct btree_writer *writer, const char *path,
                                    struct error *error) {
-    *writer = (struct table_writer){.schema.head_at = FILE_HEAD};
+    *writer = (struct btree_writer){.schema.head_at = FILE_HEAD};
     enum error_code code = page_writer_begin(&writer->pages, path, error);
     page_begin(writer, &writer->schema, WITH_IDS | LEAF);
     page_begin(writer, &writer->page, WITH_IDS | LEAF);
     return code;
 }
 
-void table_writer_use_small_pages(struct table_writer *writer) {
+void btree_writer_use_small_pages(struct btree_writer *writer) {
     ASSERT(writer->page.n_cells == 0);
     page_writer_use_small_pages(&writer->pages);
     page_begin(writer, &writer->schema, WITH_IDS | LEAF);
@@ -245,19 +245,19 @@ size_t table_row_space(uint64_t id, const struct column *columns, unsigned n) {
     return overflow_pages * PAGE_BYTES + PAGE_BYTES / ((PAGE_BYTES - LEAF_HEAD) / cell);
 }
 
-void table_writer_add(struct table_writer *writer, uint64_t id, const struct column *columns,
+void btree_writer_add(struct btree_writer *writer, uint64_t id, const struct column *columns,
                       unsigned n) {
     ASSERT(writer->page.n_cells == 0 || id > writer->last_id);
     add_row(writer, &writer->page, id, columns, n);
     writer->last_id = id;
 }
 
-void table_writer_add_keyed(struct table_writer *writer, const struct column *columns, unsigned n) {
+void btree_writer_add_keyed(struct btree_writer *writer, const struct column *columns, unsigned n) {
     writer->page.kind = KEYED | LEAF;
     add_row(writer, &writer->page, 0, columns, n);
 }
 
-void table_writer_end_table(struct table_writer *writer, const char *name, const char *definition) {
+void btree_writer_end_table(struct btree_writer *writer, const char *name, const char *definition) {
     struct buffer sql = {0};
     uint32_t root = write_page(writer);
     while (writer->dividers.size > 0) {
@@ -292,7 +292,7 @@ static void put_file_head(uint8_t *head, unsigned page_bytes, uint32_t n_pages) 
     put_number(head + 96, 4, SQLITE_VERSION_NUMBER);
 }
 
-enum error_code table_writer_end(struct table_writer *writer, uint64_t *bytes,
+enum error_code btree_writer_end(struct btree_writer *writer, uint64_t *bytes,
                                  struct error *error) {
     uint32_t n_pages = page_writer_count(&writer->pages);
     ASSERT(writer->page.n_cells == 0 && writer->dividers.data == NULL);
@@ -302,7 +302,7 @@ enum error_code table_writer_end(struct table_writer *writer, uint64_t *bytes,
     return page_writer_end(&writer->pages, writer->schema.bytes, error);
 }
 
-void table_writer_abandon(struct table_writer *writer) {
+void btree_writer_abandon(struct btree_writer *writer) {
     page_writer_abandon(&writer->pages);
     buffer_free(&writer->dividers);
 }

@@ -25,7 +25,7 @@ struct tree_page {
     uint8_t bytes[PAGE_BYTES];
 };
 
-struct table_writer {
+struct btree_writer {
     struct page_writer pages;
     struct tree_page schema;
     struct tree_page page;
@@ -34,19 +34,19 @@ struct table_writer {
 };
 
 /* Creates the file, or overwrites it. On error there is no file. */
-enum error_code table_writer_begin(struct table_writer *writer, const char *path,
+enum error_code btree_writer_begin(struct btree_writer *writer, const char *path,
                                    struct error *error);
 /* Switches to SMALL_PAGE_BYTES. Must be called before the first row is added. */
-void table_writer_use_small_pages(struct table_writer *writer);
+void btree_writer_use_small_pages(struct btree_writer *writer);
 /* Returns the space per row of a table with ids and regular pages whose rows are like this one. */
 size_t table_row_space(uint64_t id, const struct column *columns, unsigned n);
 /* Ids ascend, and have less than 56 bits. Errors show in page_writer_check(), and at the end. */
-void table_writer_add(struct table_writer *writer, uint64_t id, const struct column *columns,
+void btree_writer_add(struct btree_writer *writer, uint64_t id, const struct column *columns,
                       unsigned n);
 /* For a table WITHOUT ROWID, which must get a row. Its key comes first, and ascends. */
-void table_writer_add_keyed(struct table_writer *writer, const struct column *columns, unsigned n);
+void btree_writer_add_keyed(struct btree_writer *writer, const struct column *columns, unsigned n);
 /* The rows since the last call are a table. `definition` follows its name in CREATE TABLE. */
-void table_writer_end_table(struct table_writer *writer, const char *name, const char *definition);
+void btree_writer_end_table(struct btree_writer *writer, const char *name, const char *definition);
 /* The file is synced, its name is not. On error there is no file. */
-enum error_code table_writer_end(struct table_writer *writer, uint64_t *bytes, struct error *error);
-void table_writer_abandon(struct table_writer *writer);
+enum error_code btree_writer_end(struct btree_writer *writer, uint64_t *bytes, struct error *error);
+void btree_writer_abandon(struct btree_writer *writer);

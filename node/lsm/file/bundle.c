@@ -26,7 +26,7 @@ void bundle_parts_free(struct bundle_parts *parts) {
 
 char *bundle_path(const char *path, enum file_kind kind, uint64_t number) {
     struct buffer name = {0};
-    buffer_printf(&name, "%s-%s-%llu", path, kind == FILE_ROWS ? "rows" : "values",
+    buffer_printf(&name, "%s-%s-%llu", path, kind == FILE_SSTABLE ? "rows" : "values",
                   (unsigned long long)number);
     buffer_put_u8(&name, 0);
     return (char *)name.data;
@@ -76,10 +76,10 @@ static enum error_code take_list(struct unpacking *bundle, struct bundle_parts *
     }
     while (code == ERROR_NONE && parts->n < n) {
         code = take_bytes(bundle, bytes, ENTRY, error);
-        bundle_parts_add(
-            parts, (struct bundle_part){.kind = bytes_get_u64(bytes) == 0 ? FILE_ROWS : FILE_VALUES,
-                                        .number = bytes_get_u64(bytes + 8),
-                                        .size = bytes_get_u64(bytes + 24)});
+        bundle_parts_add(parts, (struct bundle_part){
+                                    .kind = bytes_get_u64(bytes) == 0 ? FILE_SSTABLE : FILE_BLOB,
+                                    .number = bytes_get_u64(bytes + 8),
+                                    .size = bytes_get_u64(bytes + 24)});
     }
     return code;
 }

@@ -1,4 +1,4 @@
-/* A shard's small database and the files that it lists, one behind the other: how they travel.
+/* A bundle concatenates a shard's database and the files of its manifest, for a transfer.
  *
  *     | bytes |                                                                     |
  *     |-------|---------------------------------------------------------------------|
@@ -14,7 +14,7 @@
 #include "base/bytes.h"
 #include "base/error.h"
 
-enum file_kind { FILE_ROWS, FILE_VALUES };
+enum file_kind { FILE_SSTABLE, FILE_BLOB };
 
 /* A file that never changes. Two with the same salt are the same one. */
 struct bundle_part {

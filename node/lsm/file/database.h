@@ -1,4 +1,4 @@
-/* What every SQLite file of a shard needs: a connection and its errors in the project's terms. */
+/* An SQLite connection, with SQLite's errors translated to ours. For one thread at a time. */
 #pragma once
 
 #include <sqlite3.h>
@@ -11,7 +11,8 @@
 struct database {
     sqlite3 *handle;
     char *path;
-    enum error_code failed; /* why the last statement could not be prepared: see sealed_prepare() */
+    enum error_code
+        failed; /* why the last statement could not be prepared: see immutable_db_prepare() */
 };
 
 /* For the file as it is, which nobody changes: without a WAL, a journal and locks. */

@@ -25,8 +25,8 @@ static enum error_code open_file(struct database *file, const char *path, int fl
     return rc == SQLITE_OK ? ERROR_NONE : database_error(file, rc, error);
 }
 
-enum error_code sealed_create(struct database *file, const char *path, const char *schema,
-                              struct error *error) {
+enum error_code immutable_db_create(struct database *file, const char *path, const char *schema,
+                                    struct error *error) {
     enum error_code code =
         open_file(file, path, SQLITE_OPEN_READWRITE | SQLITE_OPEN_CREATE,
                   "PRAGMA page_size = 4096; PRAGMA locking_mode = EXCLUSIVE;"
@@ -39,7 +39,7 @@ enum error_code sealed_create(struct database *file, const char *path, const cha
         code = database_execute(file, "BEGIN", error);
     }
     if (code != ERROR_NONE) {
-        sealed_abandon(file);
+        immutable_db_abandon(file);
     }
     return code;
 }
@@ -63,17 +63,17 @@ static enum error_code finish(struct database *file, uint64_t *bytes, struct err
     return ERROR_NONE;
 }
 
-enum error_code sealed_finish(struct database *file, uint64_t *bytes, struct error *error) {
+enum error_code immutable_db_finish(struct database *file, uint64_t *bytes, struct error *error) {
     enum error_code code = finish(file, bytes, error);
     if (code != ERROR_NONE) {
-        sealed_abandon(file);
+        immutable_db_abandon(file);
     } else {
         database_close(file);
     }
     return code;
 }
 
-void sealed_abandon(struct database *file) {
+void immutable_db_abandon(struct database *file) {
     char *path = mem_strdup(file->path);
     database_close(file);
     (void)files_remove(path, "", NULL);
@@ -82,12 +82,12 @@ void sealed_abandon(struct database *file) {
 
 /* The connection takes no locks. While any connection holds a lock on a file, SQLite keeps the
  * descriptors of closed connections to that file open, and the file cache could not count them. */
-enum error_code sealed_connect(struct database *file, struct error *error) {
+enum error_code immutable_db_connect(struct database *file, struct error *error) {
     return database_connect_as_it_is(
         file, NULL, "PRAGMA cache_size = -256; PRAGMA mmap_size = 1099511627776", error);
 }
 
-sqlite3_stmt *sealed_prepare(struct database *file, const char *sql, struct error *error) {
+sqlite3_stmt *immutable_db_prepare(struct database *file, const char *sql, struct error *error) {
     sqlite3_stmt *statement = NULL;
     int rc = sqlite3_prepare_v3(file->handle, sql, -1, SQLITE_PREPARE_PERSISTENT, &statement, NULL);
     if (rc != SQLITE_OK) {
@@ -96,29 +96,30 @@ sqlite3_stmt *sealed_prepare(struct database *file, const char *sql, struct erro
     return statement;
 }
 
-enum error_code sealed_run(struct database *file, sqlite3_stmt *statement, struct error *error) {
+enum error_code immutable_db_run(struct database *file, sqlite3_stmt *statement,
+                                 struct error *error) {
     int rc = sqlite3_step(statement);
     enum error_code code = rc == SQLITE_DONE ? ERROR_NONE : database_error(file, rc, error);
     (void)sqlite3_reset(statement);
     return code;
 }
 
-enum error_code sealed_put(struct database *file, sqlite3_stmt *statement, uint64_t number,
-                           struct slice bytes, struct error *error) {
+enum error_code immutable_db_put(struct database *file, sqlite3_stmt *statement, uint64_t number,
+                                 struct slice bytes, struct error *error) {
     (void)sqlite3_bind_int64(statement, 1, (int64_t)number);
     (void)sqlite3_bind_blob64(statement, 2, bytes.size > 0 ? (const void *)bytes.data : "",
                               bytes.size, SQLITE_STATIC);
-    return sealed_run(file, statement, error);
+    return immutable_db_run(file, statement, error);
 }
 
-enum error_code sealed_get(struct database *file, sqlite3_stmt *statement, uint64_t number,
-                           struct slice *bytes, struct error *error) {
+enum error_code immutable_db_get(struct database *file, sqlite3_stmt *statement, uint64_t number,
+                                 struct slice *bytes, struct error *error) {
     (void)sqlite3_bind_int64(statement, 1, (int64_t)number);
-    return sealed_next(file, statement, number, bytes, error);
+    return immutable_db_next(file, statement, number, bytes, error);
 }
 
-enum error_code sealed_next(struct database *file, sqlite3_stmt *statement, uint64_t number,
-                            struct slice *bytes, struct error *error) {
+enum error_code immutable_db_next(struct database *file, sqlite3_stmt *statement, uint64_t number,
+                                  struct slice *bytes, struct error *error) {
     int rc = sqlite3_step(statement);
     if (rc == SQLITE_ROW) {
         const void *data = sqlite3_column_blob(statement, 0);
@@ -127,12 +128,12 @@ enum error_code sealed_next(struct database *file, sqlite3_stmt *statement, uint
         return ERROR_NONE;
     }
     (void)sqlite3_reset(statement);
-    return rc == SQLITE_DONE ? sealed_damaged(file, "part", number, error)
+    return rc == SQLITE_DONE ? immutable_db_damaged(file, "part", number, error)
                              : database_error(file, rc, error);
 }
 
-enum error_code sealed_damaged(const struct database *file, const char *what, uint64_t number,
-                               struct error *error) {
+enum error_code immutable_db_damaged(const struct database *file, const char *what, uint64_t number,
+                                     struct error *error) {
     return error_set(error, ERROR_CORRUPT,
                      "%s is damaged: %s %llu does not match its checksum or is missing; rebuild "
                      "this shard from its peers",

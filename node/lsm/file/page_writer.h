@@ -1,10 +1,8 @@
-/* The pages of an SQLite file that is written once, in their order; only the first comes last.
+/* Writes the pages of a new SQLite file sequentially, and the header page last. A recycled file
+ * is overwritten and then truncated.
  *
- * They go to the kernel in pieces as large as a huge page. It keeps each piece as one, where the
- * file system can: a map of the file then needs a page fault, and a place among the addresses that
- * the processor remembers, for each 2 MiB.
- *
- * What the file had before counts for nothing: it is overwritten, and the rest cut off. */
+ * Writes are as large as a huge page. Where the file system supports that, a mapping of the file
+ * then needs one page fault and one TLB entry per 2 MiB. For one thread at a time. */
 #pragma once
 
 #include "base/bytes.h"
@@ -20,7 +18,7 @@ struct page_writer {
     uint64_t at;         /* ... to here */
     size_t most_bytes;   /* of one write */
     int failure;         /* errno of a write: the file has a hole */
-    bool is_throttled;   /* rests for as long as the disk took; set after the beginning */
+    bool is_throttled;   /* pauses for as long as each write-back took */
 };
 
 /* ERROR_LOCKED when somebody reads the file with SQLite. On error there is no file. */

@@ -1,4 +1,6 @@
-/* Commits: from rows in memory to a list that has them. */
+/* Writes the frozen memtable as a new run, and installs the version that results from a flush or
+ * a compaction. Rows stay frozen until the manifest is durable, so a failure loses nothing. See
+ * lsm.h for the steps and their threads. */
 #include "base/assert.h"
 #include "base/threshold.h"
 #include "node/lsm/output/blob_writer.h"
@@ -6,40 +8,40 @@
 
 /* ---- beginning ---- */
 
-void rows_commit_begin(struct rows *rows) {
-    ASSERT(!rows->is_committing && rows->next == NULL);
-    while (rows_settle(rows)) {
+void lsm_flush_begin(struct lsm *lsm) {
+    ASSERT(!lsm->is_flushing && lsm->next == NULL);
+    while (lsm_settle(lsm)) {
     }
-    row_cache_leave(&rows->cache);
-    rows->is_sorting = false;
-    rows->is_sorted = false;
-    rows->is_committing = true;
-    pthread_mutex_lock(&rows->lock);
-    rows->cleared.number = rows->clears.number + (rows->cleared.n > 0);
-    for (size_t i = 0; i < rows->cleared.n; i++) {
-        rows->cleared.items[i].number = rows->cleared.number;
+    memtable_freeze(&lsm->memtable);
+    lsm->is_sorting = false;
+    lsm->is_sorted = false;
+    lsm->is_flushing = true;
+    pthread_mutex_lock(&lsm->lock);
+    lsm->cleared.number = lsm->clears.number + (lsm->cleared.n > 0);
+    for (size_t i = 0; i < lsm->cleared.n; i++) {
+        lsm->cleared.items[i].number = lsm->cleared.number;
     }
-    clears_take(&rows->leaving_clears, &rows->cleared);
-    pthread_mutex_unlock(&rows->lock);
+    clears_take(&lsm->frozen_clears, &lsm->cleared);
+    pthread_mutex_unlock(&lsm->lock);
 }
 
 /* ---- writing: on any thread ---- */
 
-static const struct row_order *sort_leaving(struct rows *rows, const struct throttle *throttle) {
-    rows->is_sorting = true;
-    pthread_mutex_lock(&rows->sorting);
-    row_order_tidy(&rows->cache.leaving, throttle);
-    rows->is_sorted = true;
-    pthread_mutex_unlock(&rows->sorting);
-    return &rows->cache.leaving;
+static const struct row_order *sort_frozen(struct lsm *lsm, const struct throttle *throttle) {
+    lsm->is_sorting = true;
+    pthread_mutex_lock(&lsm->sorting);
+    row_order_tidy(&lsm->memtable.frozen, throttle);
+    lsm->is_sorted = true;
+    pthread_mutex_unlock(&lsm->sorting);
+    return &lsm->memtable.frozen;
 }
 
-struct commit_writer {
-    struct rows *rows;
+struct flush_writer {
+    struct lsm *lsm;
     struct run_writer run;
     struct blob_writer values;
-    bool keeps_marks;
-    struct list_change change;
+    bool keeps_tombstones;
+    struct version_edit edit;
 };
 
 /* A cached row must learn the number of its value, or a change of its expiry would write the value
@@ -49,27 +51,27 @@ struct flushed_value {
     uint64_t number;
 };
 
-static enum error_code put_apart(struct commit_writer *writer, struct kept_row *kept,
-                                 struct packed_row *row, struct error *error) {
-    struct rows *rows = writer->rows;
-    pthread_mutex_lock(&rows->lock);
-    row->row.large = ++rows->last_value;
-    pthread_mutex_unlock(&rows->lock);
+static enum error_code put_blob(struct flush_writer *writer, struct kept_row *kept,
+                                struct packed_row *row, struct error *error) {
+    struct lsm *lsm = writer->lsm;
+    pthread_mutex_lock(&lsm->lock);
+    row->row.large = ++lsm->last_value;
+    pthread_mutex_unlock(&lsm->lock);
     const struct flushed_value flushed = {.kept = kept, .number = row->row.large};
-    buffer_append(&rows->flushed_values, &flushed, sizeof flushed);
+    buffer_append(&lsm->flushed_values, &flushed, sizeof flushed);
     enum error_code code =
-        blob_writer_add(&writer->values, row->row.large, row->value, &writer->change, error);
+        blob_writer_add(&writer->values, row->row.large, row->value, &writer->edit, error);
     row->value = (struct slice){0};
     return code;
 }
 
-static enum error_code write_row(struct commit_writer *writer, struct kept_row *kept,
+static enum error_code write_row(struct flush_writer *writer, struct kept_row *kept,
                                  struct buffer *key, struct error *error) {
-    struct rows *rows = writer->rows;
+    struct lsm *lsm = writer->lsm;
     enum error_code code = ERROR_NONE;
-    if (clears_have(&rows->leaving_clears, kept->project, kept->epoch) ||
-        clears_have(&rows->clears, kept->project, kept->epoch) ||
-        (!kept->row.exists && !writer->keeps_marks)) {
+    if (clears_have(&lsm->frozen_clears, kept->project, kept->epoch) ||
+        clears_have(&lsm->clears, kept->project, kept->epoch) ||
+        (!kept->row.exists && !writer->keeps_tombstones)) {
         return code;
     }
     place_encode(key, kept_row_place(kept));
@@ -78,21 +80,21 @@ static enum error_code write_row(struct commit_writer *writer, struct kept_row *
     if (row.row.large != 0) {
         row.value = (struct slice){0};
     } else if (row.value.size > THRESHOLD(ROW_PACKED_MAX)) {
-        code = put_apart(writer, kept, &row, error);
+        code = put_blob(writer, kept, &row, error);
     }
-    return code == ERROR_NONE ? run_writer_add(&writer->run, &row, &writer->change, error) : code;
+    return code == ERROR_NONE ? run_writer_add(&writer->run, &row, &writer->edit, error) : code;
 }
 
-static enum error_code write_rows(struct commit_writer *writer, struct error *error) {
-    const struct throttle *throttle = writer->rows->options.throttle;
+static enum error_code write_rows(struct flush_writer *writer, struct error *error) {
+    const struct throttle *throttle = writer->lsm->options.throttle;
     struct row_cursor at =
-        row_order_from(sort_leaving(writer->rows, throttle), (struct row_place){0});
+        row_order_from(sort_frozen(writer->lsm, throttle), (struct row_place){0});
     struct buffer key = {0};
     enum error_code code = ERROR_NONE;
     while (at.row != NULL && code == ERROR_NONE) {
-        struct kept_row *next[ROW_CACHE_FETCH_MAX];
+        struct kept_row *next[MEMTABLE_PREFETCH_MAX];
         unsigned n = 0;
-        for (; at.row != NULL && n < ROW_CACHE_FETCH_MAX; row_cursor_next(&at)) {
+        for (; at.row != NULL && n < MEMTABLE_PREFETCH_MAX; row_cursor_next(&at)) {
             next[n++] = at.row;
         }
         if (at.row != NULL) {
@@ -107,79 +109,79 @@ static enum error_code write_rows(struct commit_writer *writer, struct error *er
     return code;
 }
 
-static void abandon(struct commit_writer *writer) {
+static void abandon(struct flush_writer *writer) {
     run_writer_abandon(&writer->run);
     blob_writer_abandon(&writer->values);
-    rows_drop_change(writer->rows, &writer->change);
+    lsm_discard_edit(writer->lsm, &writer->edit);
 }
 
-enum error_code rows_commit_write(struct rows *rows, struct error *error) {
-    struct commit_writer writer = {.rows = rows,
-                                   .values = {.rows = rows},
-                                   .run = {.rows = rows,
-                                           .clears = rows->leaving_clears.number,
-                                           .expected_bytes = rows->cache.leaving_data_bytes}};
-    rows_close_gone(rows);
-    pthread_mutex_lock(&rows->lock);
-    writer.keeps_marks = rows->list->n_parts > 0;
-    writer.run.file_bytes = run_file_bytes(rows);
-    writer.values.file_bytes = blob_file_bytes(rows);
-    unsigned n_runs = rows->list->n_runs;
-    bool has_doubt = rows->has_doubt;
-    writer.change.run = ++rows->last_run;
-    pthread_mutex_unlock(&rows->lock);
+enum error_code lsm_flush_write(struct lsm *lsm, struct error *error) {
+    struct flush_writer writer = {.lsm = lsm,
+                                  .values = {.lsm = lsm},
+                                  .run = {.lsm = lsm,
+                                          .clears = lsm->frozen_clears.number,
+                                          .expected_bytes = lsm->memtable.frozen_data_bytes}};
+    lsm_close_obsolete(lsm);
+    pthread_mutex_lock(&lsm->lock);
+    writer.keeps_tombstones = lsm->current->n_parts > 0;
+    writer.run.file_bytes = run_file_bytes(lsm);
+    writer.values.file_bytes = blob_file_bytes(lsm);
+    unsigned n_runs = lsm->current->n_runs;
+    bool has_doubt = lsm->has_doubt;
+    writer.edit.run = ++lsm->last_run;
+    pthread_mutex_unlock(&lsm->lock);
     if (has_doubt) {
-        return error_set(error, ERROR_BUSY, "%s: the manifest must be synced first", rows->path);
+        return error_set(error, ERROR_BUSY, "%s: the manifest must be synced first", lsm->path);
     }
     if (n_runs >= RUNS_MAX) {
-        return error_set(error, ERROR_BUSY, "%s: compaction is behind", rows->path);
+        return error_set(error, ERROR_BUSY, "%s: compaction is behind", lsm->path);
     }
     enum error_code code = write_rows(&writer, error);
-    code = code == ERROR_NONE ? blob_writer_end(&writer.values, &writer.change, error) : code;
-    code = code == ERROR_NONE ? run_writer_end(&writer.run, &writer.change, error) : code;
+    code = code == ERROR_NONE ? blob_writer_end(&writer.values, &writer.edit, error) : code;
+    code = code == ERROR_NONE ? run_writer_end(&writer.run, &writer.edit, error) : code;
     if (code != ERROR_NONE) {
         abandon(&writer);
         return code;
     }
-    pthread_mutex_lock(&rows->lock);
-    rows->written = writer.change;
-    rows->has_written = true;
-    pthread_mutex_unlock(&rows->lock);
+    pthread_mutex_lock(&lsm->lock);
+    lsm->written = writer.edit;
+    lsm->has_written = true;
+    pthread_mutex_unlock(&lsm->lock);
     return ERROR_NONE;
 }
 
-/* ---- the list ---- */
+/* ---- installing the next version ---- */
 
-enum error_code rows_commit_list(struct rows *rows, struct error *error) {
-    struct row_file *gone = NULL;
-    ASSERT(rows->next == NULL && (!rows->is_committing || rows->has_written));
-    pthread_mutex_lock(&rows->lock);
-    struct row_list *next = row_list_change(rows->list, &rows->written);
-    rows->takes_merged = rows->has_merged;
-    if (rows->takes_merged) {
-        struct row_list *before = next;
-        next = row_list_change(before, &rows->merged);
-        row_list_unref(before, &gone);
+enum error_code lsm_manifest_write(struct lsm *lsm, struct error *error) {
+    struct lsm_file *gone = NULL;
+    ASSERT(lsm->next == NULL && (!lsm->is_flushing || lsm->has_written));
+    pthread_mutex_lock(&lsm->lock);
+    struct lsm_version *next = version_apply(lsm->current, &lsm->written);
+    lsm->takes_compacted = lsm->has_compacted;
+    if (lsm->takes_compacted) {
+        struct lsm_version *before = next;
+        next = version_apply(before, &lsm->compacted);
+        version_unref(before, &gone);
         ASSERT(gone == NULL);
     }
-    pthread_mutex_unlock(&rows->lock);
-    rows->next = next;
-    return list_table_save(rows, next, rows->takes_merged ? &rows->merged : NULL, error);
+    pthread_mutex_unlock(&lsm->lock);
+    lsm->next = next;
+    return manifest_save(lsm, next, lsm->takes_compacted ? &lsm->compacted : NULL, error);
 }
 
-/* Values that a merge found dead count for their files. */
-static void note_dead(const struct row_list *list, const struct list_change *change) {
-    for (size_t i = 0; i < dead_count(&change->dead); i++) {
-        row_list_add_dead(list, dead_values(&change->dead)[i]);
+/* Values that a compaction found dead count for their files. */
+static void note_dead(const struct lsm_version *version, const struct version_edit *edit) {
+    for (size_t i = 0; i < dead_count(&edit->dead); i++) {
+        version_add_dead(version, dead_values(&edit->dead)[i]);
     }
 }
 
 /* Clears that no file has rows of, nor memory. */
-static void forget_clears(struct rows *rows) {
-    rows->clears_changed = clears_forget(&rows->clears, rows_clears_done(rows->list));
+static void forget_clears(struct lsm *lsm) {
+    lsm->clears_changed = clears_forget(&lsm->clears, lsm_clears_done(lsm->current));
 }
 
-static void drop_files(const struct row_list *old, const struct row_list *next) {
+static void drop_files(const struct lsm_version *old, const struct lsm_version *next) {
     for (unsigned i = 0; i < old->n_parts; i++) {
         old->parts[i].file->is_dropped = true;
     }
@@ -194,142 +196,141 @@ static void drop_files(const struct row_list *old, const struct row_list *next) 
     }
 }
 
-static void keep_doubtful(struct rows *rows, bool was_listed) {
-    if (was_listed && rows->has_written) {
-        ASSERT(!rows->has_doubt);
-        pthread_mutex_lock(&rows->lock);
-        rows->doubtful = rows->written;
-        rows->has_doubt = true;
-        rows->written = (struct list_change){0};
-        pthread_mutex_unlock(&rows->lock);
+static void keep_doubtful(struct lsm *lsm, bool was_listed) {
+    if (was_listed && lsm->has_written) {
+        ASSERT(!lsm->has_doubt);
+        pthread_mutex_lock(&lsm->lock);
+        lsm->doubtful = lsm->written;
+        lsm->has_doubt = true;
+        lsm->written = (struct version_edit){0};
+        pthread_mutex_unlock(&lsm->lock);
     }
 }
 
-static void drop_doubtful(struct rows *rows) {
-    struct list_change *change = &rows->doubtful;
-    for (unsigned i = 0; i < change->n_files; i++) {
-        change->files[i]->is_dropped = true;
+static void drop_doubtful(struct lsm *lsm) {
+    struct version_edit *edit = &lsm->doubtful;
+    for (unsigned i = 0; i < edit->n_files; i++) {
+        edit->files[i]->is_dropped = true;
     }
-    for (unsigned i = 0; i < change->n_values; i++) {
-        change->values[i]->is_dropped = true;
+    for (unsigned i = 0; i < edit->n_values; i++) {
+        edit->values[i]->is_dropped = true;
     }
-    list_change_free(change, &rows->gone);
-    rows->has_doubt = false;
+    version_edit_free(edit, &lsm->gone);
+    lsm->has_doubt = false;
 }
 
-/* The new list is the one that counts. */
-static void settle(struct rows *rows) {
-    pthread_mutex_lock(&rows->lock);
-    struct row_list *old = rows->list;
-    rows->list = rows->next;
-    drop_files(old, rows->list);
-    uint64_t old_blob_bytes = row_list_blob_totals(old).bytes;
-    if (old->tombstones > 0 && rows->list->tombstones == 0) {
-        gaps_clear(&rows->gaps); /* Every write would still have to search them. */
+/* Makes lsm->next the current version. */
+static void settle(struct lsm *lsm) {
+    pthread_mutex_lock(&lsm->lock);
+    struct lsm_version *old = lsm->current;
+    lsm->current = lsm->next;
+    drop_files(old, lsm->current);
+    uint64_t old_blob_bytes = version_blob_totals(old).bytes;
+    if (old->tombstones > 0 && lsm->current->tombstones == 0) {
+        gaps_clear(&lsm->gaps); /* Every write would still have to search them. */
     }
-    row_list_unref(old, &rows->gone);
-    if (rows->takes_merged) {
-        note_dead(rows->list, &rows->merged);
-        list_change_free(&rows->merged, &rows->gone);
-        rows->has_merged = false;
+    version_unref(old, &lsm->gone);
+    if (lsm->takes_compacted) {
+        note_dead(lsm->current, &lsm->compacted);
+        version_edit_free(&lsm->compacted, &lsm->gone);
+        lsm->has_compacted = false;
     }
-    value_merge_note_manifest(rows, old_blob_bytes);
-    list_change_free(&rows->written, &rows->gone);
-    drop_doubtful(rows);
-    rows->has_written = false;
-    if (rows->is_committing) {
-        clears_take(&rows->clears, &rows->leaving_clears);
-        rows->shrunk_bytes += rows->cache.leaving_shrunk_bytes;
-        rows->is_committing = false;
-        rows->is_settling = true;
-        rows->settled_for = rows->cache.n_changed;
+    blob_compaction_note_manifest(lsm, old_blob_bytes);
+    version_edit_free(&lsm->written, &lsm->gone);
+    drop_doubtful(lsm);
+    lsm->has_written = false;
+    if (lsm->is_flushing) {
+        clears_take(&lsm->clears, &lsm->frozen_clears);
+        lsm->shrunk_bytes += lsm->memtable.frozen_shrunk_bytes;
+        lsm->is_flushing = false;
+        lsm->is_settling = true;
+        lsm->settled_for = lsm->memtable.n_changed;
     }
-    if (!rows->is_settling) {
-        forget_clears(rows);
+    if (!lsm->is_settling) {
+        forget_clears(lsm);
     }
-    rows->due.stored_ms = 0;
-    rows->cursor.file = NULL; /* it may go */
-    rows->due.reader.cursor.file = NULL;
-    rows->due.reader.piece_file = NULL;
-    pthread_mutex_unlock(&rows->lock);
+    lsm->due.stored_ms = 0;
+    lsm->cursor.file = NULL; /* it may go */
+    lsm->due.reader.cursor.file = NULL;
+    lsm->due.reader.piece_file = NULL;
+    pthread_mutex_unlock(&lsm->lock);
 }
 
-/* Rows that the commit did not write are changed as before, but for those that changed since. */
-static void take_back(struct rows *rows) {
-    buffer_free(&rows->flushed_values);
-    while (row_cache_settle(&rows->cache, false)) {
+/* Rows that the flush did not write are changed as before, but for those that changed since. */
+static void take_back(struct lsm *lsm) {
+    buffer_free(&lsm->flushed_values);
+    while (memtable_settle(&lsm->memtable, false)) {
     }
-    rows->is_committing = false;
-    pthread_mutex_lock(&rows->lock);
-    clears_take(&rows->cleared, &rows->leaving_clears);
-    pthread_mutex_unlock(&rows->lock);
+    lsm->is_flushing = false;
+    pthread_mutex_lock(&lsm->lock);
+    clears_take(&lsm->cleared, &lsm->frozen_clears);
+    pthread_mutex_unlock(&lsm->lock);
 }
 
 /* Returns true once all rows have their numbers. Until then, no row may be settled and freed. */
-static bool number_flushed_rows(struct rows *rows) {
-    struct buffer *values = &rows->flushed_values;
+static bool number_flushed_rows(struct lsm *lsm) {
+    struct buffer *values = &lsm->flushed_values;
     for (unsigned n = 0; n < ROW_RUN_MAX && values->size > 0; n++) {
         struct flushed_value flushed;
         values->size -= sizeof flushed;
         memcpy(&flushed, values->data + values->size, sizeof flushed);
-        row_cache_set_value_number(&rows->cache, flushed.kept, flushed.number);
+        memtable_set_value_number(&lsm->memtable, flushed.kept, flushed.number);
     }
     return values->size == 0;
 }
 
 /* Returns whether rows remain. */
-static bool settle_batch(struct rows *rows) {
-    return !number_flushed_rows(rows) || row_cache_settle(&rows->cache, true);
+static bool settle_batch(struct lsm *lsm) {
+    return !number_flushed_rows(lsm) || memtable_settle(&lsm->memtable, true);
 }
 
 /* Settling outpaces new changes, so that the next flush does not find a backlog when it begins. */
-static bool settle_some(struct rows *rows) {
-    bool has_more = settle_batch(rows);
-    for (; has_more && rows->settled_for + ROW_RUN_MAX < rows->cache.n_changed;
-         rows->settled_for += ROW_RUN_MAX / 2) {
-        has_more = settle_batch(rows);
+static bool settle_some(struct lsm *lsm) {
+    bool has_more = settle_batch(lsm);
+    for (; has_more && lsm->settled_for + ROW_RUN_MAX < lsm->memtable.n_changed;
+         lsm->settled_for += ROW_RUN_MAX / 2) {
+        has_more = settle_batch(lsm);
     }
     return has_more;
 }
 
-bool rows_settle(struct rows *rows) {
-    if (rows->is_settling && !settle_some(rows)) {
-        rows->is_settling = false;
-        pthread_mutex_lock(&rows->lock);
-        forget_clears(rows);
-        pthread_mutex_unlock(&rows->lock);
+bool lsm_settle(struct lsm *lsm) {
+    if (lsm->is_settling && !settle_some(lsm)) {
+        lsm->is_settling = false;
+        pthread_mutex_lock(&lsm->lock);
+        forget_clears(lsm);
+        pthread_mutex_unlock(&lsm->lock);
     }
-    return rows->is_settling;
+    return lsm->is_settling;
 }
 
-void rows_commit_end(struct rows *rows, bool is_committed) {
-    struct row_file *gone = NULL;
-    if (is_committed) {
-        ASSERT(rows->next != NULL);
-        settle(rows);
-        rows->next = NULL;
+void lsm_manifest_end(struct lsm *lsm, bool is_durable) {
+    struct lsm_file *gone = NULL;
+    if (is_durable) {
+        ASSERT(lsm->next != NULL);
+        settle(lsm);
+        lsm->next = NULL;
         return;
     }
-    bool was_listed = rows->next != NULL;
-    pthread_mutex_lock(&rows->lock);
-    if (rows->next != NULL) {
-        row_list_unref(rows->next, &gone);
-        rows->next = NULL;
+    bool was_listed = lsm->next != NULL;
+    pthread_mutex_lock(&lsm->lock);
+    if (lsm->next != NULL) {
+        version_unref(lsm->next, &gone);
+        lsm->next = NULL;
     }
-    pthread_mutex_unlock(&rows->lock);
-    keep_doubtful(rows, was_listed);
-    /* What the commit wrote is alone without its list; what a merge wrote waits for the next
-     * one. */
-    rows_drop_change(rows, &rows->written);
-    rows->has_written = false;
-    if (rows->is_committing) {
-        take_back(rows);
+    pthread_mutex_unlock(&lsm->lock);
+    keep_doubtful(lsm, was_listed);
+    /* The flush's output is discarded. A compaction's output waits for the next manifest update. */
+    lsm_discard_edit(lsm, &lsm->written);
+    lsm->has_written = false;
+    if (lsm->is_flushing) {
+        take_back(lsm);
     }
 }
 
-bool rows_wants_list(struct rows *rows) {
-    pthread_mutex_lock(&rows->lock);
-    bool wants = rows->has_merged || rows->has_doubt;
-    pthread_mutex_unlock(&rows->lock);
+bool lsm_manifest_is_stale(struct lsm *lsm) {
+    pthread_mutex_lock(&lsm->lock);
+    bool wants = lsm->has_compacted || lsm->has_doubt;
+    pthread_mutex_unlock(&lsm->lock);
     return wants;
 }

@@ -1,5 +1,6 @@
-/* A cache of gaps: key ranges in which a walk found many tombstones and no row. Later walks seek
- * over a gap, so they do not pay for the same tombstones again while compaction is pending.
+/* A cache of gaps: key ranges in which an iterator found many tombstones and no row. Later
+ * iterators seek over a gap, so they do not pay for the same tombstones again while compaction is
+ * pending.
  *
  * A gap is a fact about the keys, not about the files. It stays true across flushes and
  * compactions, until a key is written into it. Losing a gap costs time but never changes a result.

@@ -1,8 +1,9 @@
 /* Iterators over the memtable and the SSTables.
  *
- * Two costs of a walk depend on the shard's history instead of the request: sorting the memtable,
- * and skipping tombstones. Both leave their progress behind (row_order.h, gaps.h), so a walk that
- * has used up its budget can pause, and simply start again after other work has run. */
+ * Two costs of an iterator depend on the shard's history instead of the request: sorting the
+ * memtable, and skipping tombstones. Both leave their progress behind (row_order.h, gaps.h), so an
+ * iterator that has used up its budget can pause, and simply start again after other work has run.
+ */
 #include "base/assert.h"
 #include "base/threshold.h"
 #include "node/lsm/iterator/merging_iterator.h"
@@ -19,8 +20,8 @@ enum {
     DOUBLINGS_MAX = 32
 };
 
-struct rows_walk {
-    struct join join;
+struct lsm_iterator {
+    struct merging_iterator merger;
     struct buffer from;
     struct buffer limit; /* empty if the walk covers all projects */
     bool has_begun;
@@ -30,21 +31,21 @@ struct rows_walk {
 
 /* ---- the budget ---- */
 
-void rows_allow_pauses(struct rows *rows, bool is_allowed) {
-    rows->walks.may_pause = is_allowed;
-    rows->walks.has_budget = false;
+void lsm_allow_pauses(struct lsm *lsm, bool is_allowed) {
+    lsm->walks.may_pause = is_allowed;
+    lsm->walks.has_budget = false;
 }
 
-uint64_t rows_tombstones_skipped(const struct rows *rows) {
-    return rows->walks.skipped;
+uint64_t lsm_tombstones_skipped(const struct lsm *lsm) {
+    return lsm->walks.skipped;
 }
 
-static void grant_budget(struct rows *rows) {
-    struct walk_budget *walks = &rows->walks;
+static void grant_budget(struct lsm *lsm) {
+    struct iterator_budget *walks = &lsm->walks;
     if (walks->has_budget) {
         return;
     }
-    if (++rows->gaps.step - walks->paused_step > GAP_RECENT_STEPS) {
+    if (++lsm->gaps.step - walks->paused_step > GAP_RECENT_STEPS) {
         walks->pauses = 0;
     }
     unsigned doublings = walks->pauses / PAUSES_PER_DOUBLING;
@@ -53,83 +54,82 @@ static void grant_budget(struct rows *rows) {
     walks->has_budget = true;
 }
 
-static void spend(struct rows *rows, uint64_t work) {
-    rows->walks.left -= work < rows->walks.left ? work : rows->walks.left;
+static void spend(struct lsm *lsm, uint64_t work) {
+    lsm->walks.left -= work < lsm->walks.left ? work : lsm->walks.left;
 }
 
 static uint64_t slice_work(void) {
     return THRESHOLD(WALK_STEP_WORK) / STEP_SLICES + THRESHOLD(GAP_TOMBSTONES_MIN);
 }
 
-static enum error_code pause_walk(struct rows *rows, struct error *error) {
-    struct walk_budget *walks = &rows->walks;
-    walks->pauses += walks->left == 0 && walks->paused_step != rows->gaps.step;
-    walks->paused_step = rows->gaps.step;
+static enum error_code pause_walk(struct lsm *lsm, struct error *error) {
+    struct iterator_budget *walks = &lsm->walks;
+    walks->pauses += walks->left == 0 && walks->paused_step != lsm->gaps.step;
+    walks->paused_step = lsm->gaps.step;
     return error_set(error, ERROR_BUSY, "the walk has paused");
 }
 
 /* ---- the memtable ---- */
 
 /* Returns false if unsorted rows remain. */
-static bool sort_within_budget(struct rows *rows, struct row_order *order) {
+static bool sort_within_budget(struct lsm *lsm, struct row_order *order) {
     size_t before = order->loose.count;
-    row_order_tidy_some(order, rows->walks.may_pause
-                                   ? (rows->walks.left + slice_work()) / SORT_WORK + 1
-                                   : SIZE_MAX);
-    rows->walks.visited += before - order->loose.count;
-    spend(rows, (before - order->loose.count) * SORT_WORK);
+    row_order_tidy_some(
+        order, lsm->walks.may_pause ? (lsm->walks.left + slice_work()) / SORT_WORK + 1 : SIZE_MAX);
+    lsm->walks.visited += before - order->loose.count;
+    spend(lsm, (before - order->loose.count) * SORT_WORK);
     return order->loose.count == 0;
 }
 
 /* The same for the rows that are being flushed, which the flush may be sorting right now. */
-static bool sort_flushing(struct rows *rows) {
-    if (rows->is_sorted) {
+static bool sort_flushing(struct lsm *lsm) {
+    if (lsm->is_sorted) {
         return true;
     }
-    throttle_shorten(rows->options.throttle, 0);
-    if (rows->is_sorting && rows->walks.may_pause &&
-        rows->cache.leaving.count > THRESHOLD(WALK_STEP_WORK)) {
+    throttle_shorten(lsm->options.throttle, 0);
+    if (lsm->is_sorting && lsm->walks.may_pause &&
+        lsm->memtable.frozen.count > THRESHOLD(WALK_STEP_WORK)) {
         return false;
     }
-    pthread_mutex_lock(&rows->sorting);
-    rows->is_sorted = sort_within_budget(rows, &rows->cache.leaving);
-    pthread_mutex_unlock(&rows->sorting);
-    return rows->is_sorted;
+    pthread_mutex_lock(&lsm->sorting);
+    lsm->is_sorted = sort_within_budget(lsm, &lsm->memtable.frozen);
+    pthread_mutex_unlock(&lsm->sorting);
+    return lsm->is_sorted;
 }
 
-static enum error_code start(struct rows_walk *walk, bool goes_back, struct error *error) {
-    struct rows *rows = walk->join.rows;
-    struct slice from = buffer_slice(&walk->from);
+static enum error_code start(struct lsm_iterator *iterator, bool goes_back, struct error *error) {
+    struct lsm *lsm = iterator->merger.lsm;
+    struct slice from = buffer_slice(&iterator->from);
     uint64_t projects =
-        walk->limit.size > 0 ? row_order_bit(place_decode(from).project) : UINT64_MAX;
-    bool needs_sort = (rows->cache.changed.loose_projects & projects) != 0;
-    bool needs_flushing = rows->is_committing && (rows->cache.leaving.projects & projects) != 0;
-    grant_budget(rows);
-    if ((needs_sort && !sort_within_budget(rows, &rows->cache.changed)) ||
-        (needs_flushing && !sort_flushing(rows))) {
-        return pause_walk(rows, error);
+        iterator->limit.size > 0 ? row_order_bit(place_decode(from).project) : UINT64_MAX;
+    bool needs_sort = (lsm->memtable.changed.loose_projects & projects) != 0;
+    bool needs_flushing = lsm->is_flushing && (lsm->memtable.frozen.projects & projects) != 0;
+    grant_budget(lsm);
+    if ((needs_sort && !sort_within_budget(lsm, &lsm->memtable.changed)) ||
+        (needs_flushing && !sort_flushing(lsm))) {
+        return pause_walk(lsm, error);
     }
-    join_add_order(&walk->join, &rows->cache.changed);
+    merging_iterator_add_memtable(&iterator->merger, &lsm->memtable.changed);
     if (needs_flushing) {
-        join_add_order(&walk->join, &rows->cache.leaving);
+        merging_iterator_add_memtable(&iterator->merger, &lsm->memtable.frozen);
     }
-    for (unsigned run = 0; run < rows->list->n_runs; run++) {
-        join_add_run(&walk->join, rows->list, run);
+    for (unsigned run = 0; run < lsm->current->n_runs; run++) {
+        merging_iterator_add_run(&iterator->merger, lsm->current, run);
     }
-    walk->has_begun = true;
-    return join_begin(&walk->join, from, goes_back, error);
+    iterator->has_begun = true;
+    return merging_iterator_seek(&iterator->merger, from, goes_back, error);
 }
 
 /* ---- tombstones ---- */
 
-static void widen_gap(struct rows_walk *walk, struct slice key) {
-    struct gap *gap = &walk->gap;
+static void widen_gap(struct lsm_iterator *iterator, struct slice key) {
+    struct gap *gap = &iterator->gap;
     bool is_first = gap->low.size == 0;
-    if (is_first || walk->join.goes_back) {
+    if (is_first || iterator->merger.goes_back) {
         gap->low.size = 0;
         buffer_append_slice(&gap->low, key);
     }
-    if (is_first || !walk->join.goes_back) {
+    if (is_first || !iterator->merger.goes_back) {
         gap->high.size = 0;
         buffer_append_slice(&gap->high, key);
         buffer_put_u8(&gap->high, 0);
@@ -137,113 +137,118 @@ static void widen_gap(struct rows_walk *walk, struct slice key) {
 }
 
 /* Only recorded tombstones count against the budget, because a pause would not save the others. */
-static enum error_code record_gap(struct rows_walk *walk, struct error *error) {
-    struct rows *rows = walk->join.rows;
-    struct gap *gap = &walk->gap;
+static enum error_code record_gap(struct lsm_iterator *iterator, struct error *error) {
+    struct lsm *lsm = iterator->merger.lsm;
+    struct gap *gap = &iterator->gap;
     bool is_long = gap->tombstones >= THRESHOLD(GAP_TOMBSTONES_MIN);
-    if (!is_long && !walk->extends_gap) {
+    if (!is_long && !iterator->extends_gap) {
         return ERROR_NONE;
     }
     uint64_t progress =
-        gaps_add(&rows->gaps, buffer_slice(&gap->low), buffer_slice(&gap->high), gap->tombstones);
+        gaps_add(&lsm->gaps, buffer_slice(&gap->low), buffer_slice(&gap->high), gap->tombstones);
     if (progress == 0) {
         return ERROR_NONE;
     }
     gap->tombstones = 0;
-    walk->extends_gap = true;
-    spend(rows, progress);
-    return is_long && rows->walks.may_pause && rows->walks.left == 0 ? pause_walk(rows, error)
-                                                                     : ERROR_NONE;
+    iterator->extends_gap = true;
+    spend(lsm, progress);
+    return is_long && lsm->walks.may_pause && lsm->walks.left == 0 ? pause_walk(lsm, error)
+                                                                   : ERROR_NONE;
 }
 
-static enum error_code skip_tombstone(struct rows_walk *walk, struct error *error) {
-    struct join *join = &walk->join;
-    const struct gap *known = gaps_find(&join->rows->gaps, join->row->key);
-    widen_gap(walk, join->row->key);
+static enum error_code skip_tombstone(struct lsm_iterator *iterator, struct error *error) {
+    struct merging_iterator *merger = &iterator->merger;
+    const struct gap *known = gaps_find(&merger->lsm->gaps, merger->row->key);
+    widen_gap(iterator, merger->row->key);
     if (known != NULL) {
-        walk->extends_gap = true;
-        return join_begin(join, buffer_slice(join->goes_back ? &known->low : &known->high),
-                          join->goes_back, error);
+        iterator->extends_gap = true;
+        return merging_iterator_seek(merger,
+                                     buffer_slice(merger->goes_back ? &known->low : &known->high),
+                                     merger->goes_back, error);
     }
-    join->rows->walks.skipped++;
+    merger->lsm->walks.skipped++;
     enum error_code code =
-        ++walk->gap.tombstones % slice_work() == 0 ? record_gap(walk, error) : ERROR_NONE;
-    return code == ERROR_NONE ? join_next(join, error) : code;
+        ++iterator->gap.tombstones % slice_work() == 0 ? record_gap(iterator, error) : ERROR_NONE;
+    return code == ERROR_NONE ? merging_iterator_next(merger, error) : code;
 }
 
 /* ---- walking ---- */
 
-struct rows_walk *rows_walk_begin(struct rows *rows, struct row_place from) {
-    struct rows_walk *walk = mem_zalloc(1, sizeof *walk);
-    walk->join = (struct join){.rows = rows, .is_owner = true};
-    place_encode(&walk->from, from);
-    return walk;
+struct lsm_iterator *lsm_iterator_begin(struct lsm *lsm, struct row_place from) {
+    struct lsm_iterator *iterator = mem_zalloc(1, sizeof *iterator);
+    iterator->merger = (struct merging_iterator){.lsm = lsm, .is_owner = true};
+    place_encode(&iterator->from, from);
+    return iterator;
 }
 
-struct rows_walk *rows_walk_range(struct rows *rows, struct row_place from,
-                                  struct row_place limit) {
+struct lsm_iterator *lsm_iterator_range(struct lsm *lsm, struct row_place from,
+                                        struct row_place limit) {
     ASSERT(from.project == limit.project);
-    struct rows_walk *walk = rows_walk_begin(rows, from);
-    place_encode(&walk->limit, limit);
-    return walk;
+    struct lsm_iterator *iterator = lsm_iterator_begin(lsm, from);
+    place_encode(&iterator->limit, limit);
+    return iterator;
 }
 
-static bool is_in_range(const struct rows_walk *walk) {
-    const struct join *join = &walk->join;
-    return join->row != NULL &&
-           (walk->limit.size == 0 ||
-            (key_compare(join->row->key, buffer_slice(&walk->limit)) < 0) != join->goes_back);
+static bool is_in_range(const struct lsm_iterator *iterator) {
+    const struct merging_iterator *merger = &iterator->merger;
+    return merger->row != NULL && (iterator->limit.size == 0 ||
+                                   (key_compare(merger->row->key, buffer_slice(&iterator->limit)) <
+                                    0) != merger->goes_back);
 }
 
-static enum error_code step(struct rows_walk *walk, bool goes_back, bool *found,
+static enum error_code step(struct lsm_iterator *iterator, bool goes_back, bool *found,
                             struct row_place *place, struct row *row, struct error *error) {
-    struct join *join = &walk->join;
-    ASSERT(!walk->has_begun || join->goes_back == goes_back);
-    enum error_code code = walk->has_begun ? join_next(join, error) : start(walk, goes_back, error);
-    walk->gap.low.size = 0;
-    walk->gap.tombstones = 0;
-    walk->extends_gap = false;
-    while (code == ERROR_NONE && is_in_range(walk)) {
-        *place = place_decode(join->row->key);
-        *row = join->row->row;
-        join->rows->walks.visited++;
-        if (row->exists && !rows_is_cleared(join->rows, place->project, place->epoch)) {
-            join->rows->walks.left += ROW_CREDIT;
+    struct merging_iterator *merger = &iterator->merger;
+    ASSERT(!iterator->has_begun || merger->goes_back == goes_back);
+    enum error_code code = iterator->has_begun ? merging_iterator_next(merger, error)
+                                               : start(iterator, goes_back, error);
+    iterator->gap.low.size = 0;
+    iterator->gap.tombstones = 0;
+    iterator->extends_gap = false;
+    while (code == ERROR_NONE && is_in_range(iterator)) {
+        *place = place_decode(merger->row->key);
+        *row = merger->row->row;
+        merger->lsm->walks.visited++;
+        if (row->exists && !lsm_is_cleared(merger->lsm, place->project, place->epoch)) {
+            merger->lsm->walks.left += ROW_CREDIT;
             break;
         }
-        /* A recount walks all projects, and must not rely on a cache. */
-        code = walk->limit.size > 0 ? skip_tombstone(walk, error) : join_next(join, error);
+        /* A recount iterators all projects, and must not rely on a cache. */
+        code = iterator->limit.size > 0 ? skip_tombstone(iterator, error)
+                                        : merging_iterator_next(merger, error);
     }
-    code = code == ERROR_NONE ? record_gap(walk, error) : code;
-    *found = code == ERROR_NONE && is_in_range(walk);
+    code = code == ERROR_NONE ? record_gap(iterator, error) : code;
+    *found = code == ERROR_NONE && is_in_range(iterator);
     return code;
 }
 
-enum error_code rows_walk_next(struct rows_walk *walk, bool *found, struct row_place *place,
-                               struct row *row, struct error *error) {
-    return step(walk, false, found, place, row, error);
+enum error_code lsm_iterator_next(struct lsm_iterator *iterator, bool *found,
+                                  struct row_place *place, struct row *row, struct error *error) {
+    return step(iterator, false, found, place, row, error);
 }
 
-enum error_code rows_walk_previous(struct rows_walk *walk, bool *found, struct row_place *place,
-                                   struct row *row, struct error *error) {
-    return step(walk, true, found, place, row, error);
+enum error_code lsm_iterator_previous(struct lsm_iterator *iterator, bool *found,
+                                      struct row_place *place, struct row *row,
+                                      struct error *error) {
+    return step(iterator, true, found, place, row, error);
 }
 
-enum error_code rows_walk_value(struct rows_walk *walk, struct buffer *value, struct error *error) {
-    const struct packed_row *row = walk->join.row;
+enum error_code lsm_iterator_value(struct lsm_iterator *iterator, struct buffer *value,
+                                   struct error *error) {
+    const struct packed_row *row = iterator->merger.row;
     ASSERT(row->row.exists);
     if (row->row.large == 0) {
         buffer_append_slice(value, row->value);
         return ERROR_NONE;
     }
-    return rows_read_apart(walk->join.rows, row->row.large, value, error);
+    return lsm_read_blob(iterator->merger.lsm, row->row.large, value, error);
 }
 
-void rows_walk_end(struct rows_walk *walk) {
-    join_free(&walk->join);
-    buffer_free(&walk->from);
-    buffer_free(&walk->limit);
-    buffer_free(&walk->gap.low);
-    buffer_free(&walk->gap.high);
-    mem_free(walk);
+void lsm_iterator_end(struct lsm_iterator *iterator) {
+    merging_iterator_free(&iterator->merger);
+    buffer_free(&iterator->from);
+    buffer_free(&iterator->limit);
+    buffer_free(&iterator->gap.low);
+    buffer_free(&iterator->gap.high);
+    mem_free(iterator);
 }

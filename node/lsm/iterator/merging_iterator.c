@@ -3,20 +3,20 @@
 #include "base/assert.h"
 #include "node/lsm/row/key_prefix.h"
 
-struct join_source {
+struct merging_source {
     const struct row_order *order; /* of rows in memory; NULL: a run */
     struct row_cursor kept;
 
-    const struct row_list *list;
+    const struct lsm_version *version;
     unsigned run;
     unsigned part;
-    struct sorted_file own;
+    struct sstable own;
     bool has_own;
     bool begins_part;
 
-    struct sorted_cursor cursor; /* has the row of either */
-    uint64_t head;               /* of its key, behind what all in the queue have in common */
-    unsigned age;                /* 0: the newest */
+    struct sstable_cursor cursor; /* has the row of either */
+    uint64_t head;                /* of its key, behind what all in the queue have in common */
+    unsigned age;                 /* 0: the newest */
     bool has_row;
     bool is_hidden; /* the one before it in the queue has the same key */
 };
@@ -28,31 +28,32 @@ void dead_add(struct buffer *dead, const struct row *row) {
     }
 }
 
-static struct join_source *add_source(struct join *join) {
-    join->sources = mem_realloc(join->sources, (join->n + 1) * sizeof join->sources[0]);
-    struct join_source *source = mem_zalloc(1, sizeof *source);
-    source->age = join->n;
-    join->sources[join->n++] = source;
+static struct merging_source *add_source(struct merging_iterator *merger) {
+    merger->sources = mem_realloc(merger->sources, (merger->n + 1) * sizeof merger->sources[0]);
+    struct merging_source *source = mem_zalloc(1, sizeof *source);
+    source->age = merger->n;
+    merger->sources[merger->n++] = source;
     return source;
 }
 
-void join_add_order(struct join *join, const struct row_order *order) {
+void merging_iterator_add_memtable(struct merging_iterator *merger, const struct row_order *order) {
     if (order->n_runs > 0) {
-        add_source(join)->order = order;
+        add_source(merger)->order = order;
     }
 }
 
-void join_add_run(struct join *join, const struct row_list *list, unsigned run) {
-    struct join_source *source = add_source(join);
-    source->list = list;
+void merging_iterator_add_run(struct merging_iterator *merger, const struct lsm_version *version,
+                              unsigned run) {
+    struct merging_source *source = add_source(merger);
+    source->version = version;
     source->run = run;
 }
 
 /* ---- rows in memory ---- */
 
-static void take_kept(struct join_source *source) {
+static void take_kept(struct merging_source *source) {
     const struct kept_row *kept = source->kept.row;
-    struct sorted_cursor *cursor = &source->cursor;
+    struct sstable_cursor *cursor = &source->cursor;
     source->has_row = kept != NULL;
     if (kept == NULL) {
         return;
@@ -63,62 +64,63 @@ static void take_kept(struct join_source *source) {
     cursor->row.row.large = kept->has_value ? 0 : kept->row.large;
 }
 
-static void seek_order(const struct join *join, struct join_source *source, struct slice key) {
+static void seek_order(const struct merging_iterator *merger, struct merging_source *source,
+                       struct slice key) {
     static const struct row_place end = {.project = UINT64_MAX, .epoch = UINT64_MAX};
     const struct row_order *order = source->order;
     struct row_place place = key.size > 0 ? place_decode(key) : (struct row_place){0};
-    source->kept = join->goes_back ? row_order_before(order, key.size > 0 ? place : end)
-                                   : row_order_from(order, place);
+    source->kept = merger->goes_back ? row_order_before(order, key.size > 0 ? place : end)
+                                     : row_order_from(order, place);
     take_kept(source);
 }
 
 /* ---- runs ---- */
 
-static void close_part(struct join_source *source) {
-    sorted_cursor_free(&source->cursor);
+static void close_part(struct merging_source *source) {
+    sstable_cursor_free(&source->cursor);
     if (source->has_own) {
-        sorted_close(&source->own);
+        sstable_close(&source->own);
         source->has_own = false;
     }
 }
 
-static enum error_code open_part(const struct join *join, struct join_source *source,
-                                 struct error *error) {
-    struct row_file *file = source->list->parts[source->part].file;
+static enum error_code open_part(const struct merging_iterator *merger,
+                                 struct merging_source *source, struct error *error) {
+    struct lsm_file *file = source->version->parts[source->part].file;
     close_part(source);
-    if (join->is_owner) {
-        source->cursor.file = &file->rows;
+    if (merger->is_owner) {
+        source->cursor.file = &file->sstable;
         return ERROR_NONE;
     }
-    char *path = rows_file_path(join->rows, FILE_ROWS, file->number);
-    enum error_code code = file->number == OLD_FORM
-                               ? old_table_open(&source->own, path, error)
-                               : sorted_open(&source->own, path, file->rows.about.salt,
-                                             (struct sorted_room){0}, error);
+    char *path = lsm_file_path(merger->lsm, FILE_SSTABLE, file->number);
+    enum error_code code = file->number == LEGACY_FILE
+                               ? legacy_table_open(&source->own, path, error)
+                               : sstable_open(&source->own, path, file->sstable.meta.salt,
+                                              (struct sstable_budget){0}, error);
     mem_free(path);
     source->has_own = code == ERROR_NONE;
     source->cursor.file = &source->own;
     return code;
 }
 
-static void take_cursor(struct join_source *source) {
-    const struct row_part *part = &source->list->parts[source->part];
+static void take_cursor(struct merging_source *source) {
+    const struct run_part *part = &source->version->parts[source->part];
     source->has_row = source->cursor.has_row &&
                       slice_compare(source->cursor.row.key, buffer_slice(&part->from)) >= 0;
 }
 
 /* The first row of the parts from this one on that is not before the key. */
-static enum error_code go_on(const struct join *join, struct join_source *source, unsigned part,
-                             struct slice key, struct error *error) {
+static enum error_code go_on(const struct merging_iterator *merger, struct merging_source *source,
+                             unsigned part, struct slice key, struct error *error) {
     enum error_code code = ERROR_NONE;
     source->has_row = false;
-    for (; part < source->list->runs[source->run + 1] && !source->has_row && code == ERROR_NONE;
+    for (; part < source->version->runs[source->run + 1] && !source->has_row && code == ERROR_NONE;
          part++) {
-        struct slice from = buffer_slice(&source->list->parts[part].from);
+        struct slice from = buffer_slice(&source->version->parts[part].from);
         source->part = part;
-        code = open_part(join, source, error);
+        code = open_part(merger, source, error);
         if (code == ERROR_NONE) {
-            code = sorted_seek(&source->cursor, slice_compare(key, from) > 0 ? key : from, error);
+            code = sstable_seek(&source->cursor, slice_compare(key, from) > 0 ? key : from, error);
         }
         if (code == ERROR_NONE) {
             take_cursor(source);
@@ -129,21 +131,21 @@ static enum error_code go_on(const struct join *join, struct join_source *source
 }
 
 /* The last row before the key, or the last one if it is empty, of the parts before `part`. */
-static enum error_code go_back(const struct join *join, struct join_source *source, unsigned part,
-                               struct slice key, struct error *error) {
+static enum error_code go_back(const struct merging_iterator *merger, struct merging_source *source,
+                               unsigned part, struct slice key, struct error *error) {
     enum error_code code = ERROR_NONE;
     source->has_row = false;
-    while (part > source->list->runs[source->run] && !source->has_row && code == ERROR_NONE) {
+    while (part > source->version->runs[source->run] && !source->has_row && code == ERROR_NONE) {
         source->part = --part;
-        const struct row_file *file = source->list->parts[part].file;
-        struct slice last = buffer_slice(&file->rows.about.last);
+        const struct lsm_file *file = source->version->parts[part].file;
+        struct slice last = buffer_slice(&file->sstable.meta.last);
         bool is_within = key.size > 0 && slice_compare(key, last) <= 0;
-        code = open_part(join, source, error);
+        code = open_part(merger, source, error);
         if (code == ERROR_NONE) {
-            code = sorted_seek(&source->cursor, is_within ? key : last, error);
+            code = sstable_seek(&source->cursor, is_within ? key : last, error);
         }
         if (code == ERROR_NONE && is_within) {
-            code = sorted_previous(&source->cursor, error);
+            code = sstable_previous(&source->cursor, error);
         }
         if (code == ERROR_NONE) {
             take_cursor(source);
@@ -152,78 +154,79 @@ static enum error_code go_back(const struct join *join, struct join_source *sour
     return code;
 }
 
-static enum error_code seek_run(const struct join *join, struct join_source *source,
-                                struct slice key, struct error *error) {
-    const struct row_list *list = source->list;
-    if (!join->goes_back) {
-        return go_on(join, source, row_list_seek(list, source->run, key), key, error);
+static enum error_code seek_run(const struct merging_iterator *merger,
+                                struct merging_source *source, struct slice key,
+                                struct error *error) {
+    const struct lsm_version *version = source->version;
+    if (!merger->goes_back) {
+        return go_on(merger, source, version_seek(version, source->run, key), key, error);
     }
-    unsigned end = list->runs[source->run + 1];
-    unsigned at = key.size > 0 ? row_list_seek(list, source->run, key) : end;
+    unsigned end = version->runs[source->run + 1];
+    unsigned at = key.size > 0 ? version_seek(version, source->run, key) : end;
     if (at < end) {
-        end = slice_compare(buffer_slice(&list->parts[at].from), key) < 0 ? at + 1 : at;
+        end = slice_compare(buffer_slice(&version->parts[at].from), key) < 0 ? at + 1 : at;
     }
-    return go_back(join, source, end, key, error);
+    return go_back(merger, source, end, key, error);
 }
 
 /* ---- all ---- */
 
-static enum error_code advance(const struct join *join, struct join_source *source,
+static enum error_code advance(const struct merging_iterator *merger, struct merging_source *source,
                                struct error *error) {
     if (source->order != NULL) {
-        (join->goes_back ? row_cursor_previous : row_cursor_next)(&source->kept);
+        (merger->goes_back ? row_cursor_previous : row_cursor_next)(&source->kept);
         take_kept(source);
         return ERROR_NONE;
     }
-    enum error_code code = join->goes_back ? sorted_previous(&source->cursor, error)
-                                           : sorted_next(&source->cursor, error);
+    enum error_code code = merger->goes_back ? sstable_previous(&source->cursor, error)
+                                             : sstable_next(&source->cursor, error);
     if (code != ERROR_NONE) {
         return code;
     }
     source->has_row = source->cursor.has_row;
-    if (join->goes_back) {
+    if (merger->goes_back) {
         take_cursor(source);
     }
     source->begins_part = false;
     if (source->has_row) {
         return ERROR_NONE;
     }
-    return join->goes_back ? go_back(join, source, source->part, (struct slice){0}, error)
-                           : go_on(join, source, source->part + 1, (struct slice){0}, error);
+    return merger->goes_back ? go_back(merger, source, source->part, (struct slice){0}, error)
+                             : go_on(merger, source, source->part + 1, (struct slice){0}, error);
 }
 
-static int compare(const struct join *join, const struct join_source *a,
-                   const struct join_source *b) {
+static int compare(const struct merging_iterator *merger, const struct merging_source *a,
+                   const struct merging_source *b) {
     int order = a->head != b->head ? (a->head > b->head) - (a->head < b->head)
                                    : key_compare(a->cursor.row.key, b->cursor.row.key);
-    return join->goes_back ? -order : order;
+    return merger->goes_back ? -order : order;
 }
 
 /* Of the source at `at`, and of those behind it if they have less in common by it. Those before it
  * are about to go on. */
-static void take_head(struct join *join, unsigned at) {
-    struct join_source **queue = join->queue;
+static void take_head(struct merging_iterator *merger, unsigned at) {
+    struct merging_source **queue = merger->queue;
     size_t common =
-        key_common(queue[at]->cursor.row.key, queue[join->n_queued - 1]->cursor.row.key);
-    unsigned end = common < join->common ? join->n_queued : at + 1;
-    join->common = common < join->common ? common : join->common;
+        key_common(queue[at]->cursor.row.key, queue[merger->n_queued - 1]->cursor.row.key);
+    unsigned end = common < merger->common ? merger->n_queued : at + 1;
+    merger->common = common < merger->common ? common : merger->common;
     for (; at < end; at++) {
-        queue[at]->head = key_head(queue[at]->cursor.row.key, join->common);
+        queue[at]->head = key_head(queue[at]->cursor.row.key, merger->common);
     }
 }
 
 /* The source at `at` of the queue has gone on: it falls back to its new place, or out. One run
  * mostly has more rows than all others, and stays in front at the price of one comparison. */
-static void fall_back(struct join *join, unsigned at) {
-    struct join_source **queue = join->queue;
-    struct join_source *source = queue[at];
+static void fall_back(struct merging_iterator *merger, unsigned at) {
+    struct merging_source **queue = merger->queue;
+    struct merging_source *source = queue[at];
     source->is_hidden = false;
     if (source->has_row) {
-        take_head(join, at);
+        take_head(merger, at);
     }
-    for (; at + 1 < join->n_queued; at++) {
-        struct join_source *next = queue[at + 1];
-        int order = source->has_row ? compare(join, source, next) : 1;
+    for (; at + 1 < merger->n_queued; at++) {
+        struct merging_source *next = queue[at + 1];
+        int order = source->has_row ? compare(merger, source, next) : 1;
         if (order < 0 || (order == 0 && source->age < next->age)) {
             next->is_hidden = order == 0;
             break;
@@ -232,83 +235,83 @@ static void fall_back(struct join *join, unsigned at) {
         queue[at] = next;
     }
     queue[at] = source;
-    join->n_queued -= source->has_row ? 0 : 1;
+    merger->n_queued -= source->has_row ? 0 : 1;
 }
 
 /* How many sources have the first key. */
-static unsigned count_first(const struct join *join) {
-    unsigned n = join->n_queued > 0 ? 1 : 0;
-    while (n < join->n_queued && join->queue[n]->is_hidden) {
+static unsigned count_first(const struct merging_iterator *merger) {
+    unsigned n = merger->n_queued > 0 ? 1 : 0;
+    while (n < merger->n_queued && merger->queue[n]->is_hidden) {
         n++;
     }
     return n;
 }
 
 /* Values of rows that the chosen one hides have no row any more. */
-static void choose(struct join *join) {
-    join->row = join->n_queued > 0 ? &join->queue[0]->cursor.row : NULL;
-    for (unsigned i = count_first(join); i > 1; i--) {
-        const struct row *hidden = &join->queue[i - 1]->cursor.row.row;
-        if (hidden->large != join->queue[0]->cursor.row.row.large) {
-            dead_add(join->dead, hidden);
+static void choose(struct merging_iterator *merger) {
+    merger->row = merger->n_queued > 0 ? &merger->queue[0]->cursor.row : NULL;
+    for (unsigned i = count_first(merger); i > 1; i--) {
+        const struct row *hidden = &merger->queue[i - 1]->cursor.row.row;
+        if (hidden->large != merger->queue[0]->cursor.row.row.large) {
+            dead_add(merger->dead, hidden);
         }
     }
 }
 
-static enum error_code give_up(struct join *join, enum error_code code) {
-    join->n_queued = 0;
-    join->row = NULL;
+static enum error_code give_up(struct merging_iterator *merger, enum error_code code) {
+    merger->n_queued = 0;
+    merger->row = NULL;
     return code;
 }
 
-enum error_code join_begin(struct join *join, struct slice key, bool goes_back,
-                           struct error *error) {
-    join->goes_back = goes_back;
-    mem_free(join->queue);
-    join->queue = mem_dup(join->sources, join->n * sizeof join->queue[0]);
-    join->n_queued = join->n;
-    join->common = SIZE_MAX;
-    for (unsigned i = join->n; i > 0; i--) {
-        struct join_source *source = join->sources[i - 1];
+enum error_code merging_iterator_seek(struct merging_iterator *merger, struct slice key,
+                                      bool goes_back, struct error *error) {
+    merger->goes_back = goes_back;
+    mem_free(merger->queue);
+    merger->queue = mem_dup(merger->sources, merger->n * sizeof merger->queue[0]);
+    merger->n_queued = merger->n;
+    merger->common = SIZE_MAX;
+    for (unsigned i = merger->n; i > 0; i--) {
+        struct merging_source *source = merger->sources[i - 1];
         enum error_code code = ERROR_NONE;
         if (source->order != NULL) {
-            seek_order(join, source, key);
+            seek_order(merger, source, key);
         } else {
-            code = seek_run(join, source, key, error);
+            code = seek_run(merger, source, key, error);
         }
         if (code != ERROR_NONE) {
-            return give_up(join, code);
+            return give_up(merger, code);
         }
-        fall_back(join, i - 1);
+        fall_back(merger, i - 1);
     }
-    choose(join);
+    choose(merger);
     return ERROR_NONE;
 }
 
-enum error_code join_next(struct join *join, struct error *error) {
-    for (unsigned i = count_first(join); i > 0; i--) {
-        enum error_code code = advance(join, join->queue[i - 1], error);
+enum error_code merging_iterator_next(struct merging_iterator *merger, struct error *error) {
+    for (unsigned i = count_first(merger); i > 0; i--) {
+        enum error_code code = advance(merger, merger->queue[i - 1], error);
         if (code != ERROR_NONE) {
-            return give_up(join, code);
+            return give_up(merger, code);
         }
-        fall_back(join, i - 1);
+        fall_back(merger, i - 1);
     }
-    choose(join);
+    choose(merger);
     return ERROR_NONE;
 }
 
-bool join_is_through(const struct join *join) {
-    return join->n_queued == 1 && join->n > 1 && join->queue[0]->age == join->n - 1 &&
-           join->queue[0]->begins_part;
+bool merging_iterator_is_through(const struct merging_iterator *merger) {
+    return merger->n_queued == 1 && merger->n > 1 && merger->queue[0]->age == merger->n - 1 &&
+           merger->queue[0]->begins_part;
 }
 
-void join_free(struct join *join) {
-    for (unsigned i = 0; i < join->n; i++) {
-        struct join_source *source = join->sources[i];
+void merging_iterator_free(struct merging_iterator *merger) {
+    for (unsigned i = 0; i < merger->n; i++) {
+        struct merging_source *source = merger->sources[i];
         close_part(source);
         mem_free(source);
     }
-    mem_free(join->sources);
-    mem_free(join->queue);
-    *join = (struct join){0};
+    mem_free(merger->sources);
+    mem_free(merger->queue);
+    *merger = (struct merging_iterator){0};
 }

@@ -1,4 +1,4 @@
-/* Rows of the old form as the oldest run. */
+/* Rows in the legacy format as the oldest run. */
 #include "base/assert.h"
 #include "node/lsm/lsm_internal.h"
 #include "os/files.h"
@@ -6,21 +6,21 @@
 
 /* The file gets two names more, which go when the last of its rows and the last of its values has:
  * so each half is like any other file. */
-static enum error_code link_old(struct rows *rows, const char *old, struct error *error) {
+static enum error_code link_old(struct lsm *lsm, const char *old, struct error *error) {
     enum error_code code = ERROR_NONE;
-    for (enum file_kind kind = FILE_ROWS; kind <= FILE_VALUES && code == ERROR_NONE; kind++) {
-        char *path = rows_file_path(rows, kind, OLD_FORM);
+    for (enum file_kind kind = FILE_SSTABLE; kind <= FILE_BLOB && code == ERROR_NONE; kind++) {
+        char *path = lsm_file_path(lsm, kind, LEGACY_FILE);
         code = files_remove(path, "", error);
         code = code == ERROR_NONE ? files_share(old, path, error) : code;
         mem_free(path);
     }
-    return code == ERROR_NONE ? files_sync_directory_of(rows->path, error) : code;
+    return code == ERROR_NONE ? files_sync_directory_of(lsm->path, error) : code;
 }
 
-static enum error_code find_last_value(struct value_file *file, uint64_t *last,
+static enum error_code find_last_value(struct blob_file *file, uint64_t *last,
                                        struct error *error) {
     sqlite3_stmt *get =
-        sealed_prepare(&file->file, "SELECT coalesce(max(id), 0) FROM large", error);
+        immutable_db_prepare(&file->file, "SELECT coalesce(max(id), 0) FROM large", error);
     int rc = get != NULL ? sqlite3_step(get) : SQLITE_ERROR;
     *last = rc == SQLITE_ROW ? (uint64_t)sqlite3_column_int64(get, 0) : 0;
     sqlite3_finalize(get);
@@ -28,33 +28,33 @@ static enum error_code find_last_value(struct value_file *file, uint64_t *last,
 }
 
 /* The half with the values; *file is NULL when there are none. */
-static enum error_code open_values(const char *path, struct row_file **file, struct error *error) {
-    struct value_file opened;
-    struct value_about about = {.first = 1};
-    enum error_code code = value_open(&opened, path, about.salt, error);
+static enum error_code open_values(const char *path, struct lsm_file **file, struct error *error) {
+    struct blob_file opened;
+    struct blob_file_meta meta = {.first = 1};
+    enum error_code code = blob_file_open(&opened, path, meta.salt, error);
     *file = NULL;
     if (code != ERROR_NONE) {
         return code;
     }
-    code = find_last_value(&opened, &about.last, error);
-    about.value_bytes = database_file_bytes(&opened.file);
-    if (code != ERROR_NONE || about.last == 0) {
-        value_close(&opened);
+    code = find_last_value(&opened, &meta.last, error);
+    meta.value_bytes = database_file_bytes(&opened.file);
+    if (code != ERROR_NONE || meta.last == 0) {
+        blob_file_close(&opened);
         return code;
     }
-    *file = rows_value_file_new(OLD_FORM, about);
-    (*file)->value_file = opened;
+    *file = lsm_blob_file_new(LEGACY_FILE, meta);
+    (*file)->blob_file = opened;
     return code;
 }
 
-static enum error_code adopt_values(struct rows *rows, struct list_change *change,
+static enum error_code adopt_values(struct lsm *lsm, struct version_edit *edit,
                                     struct error *error) {
-    char *path = rows_file_path(rows, FILE_VALUES, OLD_FORM);
-    struct row_file *file;
+    char *path = lsm_file_path(lsm, FILE_BLOB, LEGACY_FILE);
+    struct lsm_file *file;
     enum error_code code = open_values(path, &file, error);
     if (file != NULL) {
-        list_change_add_values(change, file);
-        rows->last_value = file->values.last;
+        version_edit_add_blob_file(edit, file);
+        lsm->last_value = file->values.last;
     } else {
         (void)fs_unlink(path);
     }
@@ -62,58 +62,58 @@ static enum error_code adopt_values(struct rows *rows, struct list_change *chang
     return code;
 }
 
-enum error_code rows_adopt(struct rows *rows, const char *old, struct error *error) {
-    struct row_file *file = NULL;
-    struct list_change change = {.run = ++rows->last_run};
-    ASSERT(rows->list->n_parts == 0 && !rows->has_merged && rows->cache.n_changed == 0);
-    enum error_code code = link_old(rows, old, error);
+enum error_code lsm_adopt(struct lsm *lsm, const char *old, struct error *error) {
+    struct lsm_file *file = NULL;
+    struct version_edit edit = {.run = ++lsm->last_run};
+    ASSERT(lsm->current->n_parts == 0 && !lsm->has_compacted && lsm->memtable.n_changed == 0);
+    enum error_code code = link_old(lsm, old, error);
     if (code == ERROR_NONE) {
-        code = adopt_values(rows, &change, error);
+        code = adopt_values(lsm, &edit, error);
     }
     if (code == ERROR_NONE) {
-        code = rows_open_file(rows, OLD_FORM, 0, true, &file, error);
+        code = lsm_open_sstable(lsm, LEGACY_FILE, 0, true, &file, error);
     }
     if (code != ERROR_NONE) {
-        rows_drop_change(rows, &change);
+        lsm_discard_edit(lsm, &edit);
         return code;
     }
-    if (file->rows.about.last.size > 0) {
-        list_change_add_file(&change, file);
+    if (file->sstable.meta.last.size > 0) {
+        version_edit_add_sstable(&edit, file);
     } else {
-        struct row_file *gone = file;
+        struct lsm_file *gone = file;
         file->refs = 0;
         file->is_dropped = true;
-        rows_bury(rows, gone);
+        lsm_release_files(lsm, gone);
     }
-    pthread_mutex_lock(&rows->lock);
-    rows->merged = change;
-    rows->has_merged = true;
-    pthread_mutex_unlock(&rows->lock);
+    pthread_mutex_lock(&lsm->lock);
+    lsm->compacted = edit;
+    lsm->has_compacted = true;
+    pthread_mutex_unlock(&lsm->lock);
     return ERROR_NONE;
 }
 
-void rows_adopt_value(struct rows *rows, struct row_place place, uint64_t number, uint64_t size) {
+void lsm_adopt_value(struct lsm *lsm, struct row_place place, uint64_t number, uint64_t size) {
     const struct row row = {.exists = true, .size = size, .large = number};
     ASSERT(size > 0);
-    (void)row_cache_change(&rows->cache, place, true, &row, (struct slice){0});
+    (void)memtable_put(&lsm->memtable, place, true, &row, (struct slice){0});
 }
 
-enum error_code legacy_attach(struct rows *rows, const char *path, struct error *error) {
-    struct row_file *values;
-    struct row_file *file = mem_zalloc(1, sizeof *file);
-    struct row_list *list = rows->list;
-    enum error_code code = old_table_open(&file->rows, path, error);
-    file->number = OLD_FORM;
+enum error_code legacy_attach(struct lsm *lsm, const char *path, struct error *error) {
+    struct lsm_file *values;
+    struct lsm_file *file = mem_zalloc(1, sizeof *file);
+    struct lsm_version *version = lsm->current;
+    enum error_code code = legacy_table_open(&file->sstable, path, error);
+    file->number = LEGACY_FILE;
     file->refs = 1;
     if (code != ERROR_NONE) {
         mem_free(file);
         return code;
     }
-    row_list_add_part(list, file, 1, (struct slice){0});
+    version_add_part(version, file, 1, (struct slice){0});
     code = open_values(path, &values, error);
     if (values != NULL) {
-        row_list_add_values(list, values);
+        version_add_blob_file(version, values);
     }
-    row_list_settle(list);
+    version_finish(version);
     return code;
 }

@@ -28,7 +28,7 @@ static enum error_code begin(struct legacy_check *check, const char *path, struc
     if (code != ERROR_NONE) {
         return code;
     }
-    check->rows = sealed_prepare(&check->file, QUERY, error);
+    check->rows = immutable_db_prepare(&check->file, QUERY, error);
     return check->rows != NULL ? ERROR_NONE : check->file.failed;
 }
 
@@ -43,7 +43,8 @@ enum error_code legacy_check_step(struct legacy_check *check, const char *path, 
             return *is_done ? ERROR_NONE : database_error(&check->file, rc, error);
         }
         if (is_corrupt(check->rows)) {
-            code = sealed_damaged(&check->file, "value", number_at(check->rows, NUMBER), error);
+            code =
+                immutable_db_damaged(&check->file, "value", number_at(check->rows, NUMBER), error);
         }
         work += ROW_WORK + number_at(check->rows, SIZE);
     }

@@ -1,5 +1,5 @@
-/* Epochs that were cleared, and whose rows may still stand in files: of each project all up to one.
- * Pure. */
+/* Range tombstones for cleared projects. Each covers all epochs of a project up to a given one,
+ * and is kept until no file has such rows. No I/O; the caller synchronizes. */
 #pragma once
 
 #include <stdbool.h>
@@ -9,7 +9,7 @@
 struct clear {
     uint64_t project;
     uint64_t epoch;
-    uint64_t number; /* of the commit that has it: see struct row_file */
+    uint64_t number; /* of the flush that has it: see struct lsm_file */
     uint64_t bytes;  /* that its rows take, about */
 };
 

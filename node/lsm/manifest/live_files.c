@@ -1,4 +1,4 @@
-/* The files of the rows: their names, which are open, and how they go. */
+/* Names, opens and releases the SSTables and blob files of a tree. */
 #include <stdlib.h>
 #include <string.h>
 
@@ -6,16 +6,16 @@
 #include "node/lsm/lsm_internal.h"
 #include "os/files.h"
 
-static const char *const kind_names[] = {[FILE_ROWS] = "-rows-", [FILE_VALUES] = "-values-"};
+static const char *const kind_names[] = {[FILE_SSTABLE] = "-rows-", [FILE_BLOB] = "-values-"};
 
-char *rows_file_path(const struct rows *rows, enum file_kind kind, uint64_t number) {
-    return bundle_path(rows->path, kind, number);
+char *lsm_file_path(const struct lsm *lsm, enum file_kind kind, uint64_t number) {
+    return bundle_path(lsm->path, kind, number);
 }
 
-uint64_t rows_next_file(struct rows *rows) {
-    pthread_mutex_lock(&rows->lock);
-    uint64_t number = ++rows->last_file;
-    pthread_mutex_unlock(&rows->lock);
+uint64_t lsm_next_file(struct lsm *lsm) {
+    pthread_mutex_lock(&lsm->lock);
+    uint64_t number = ++lsm->last_file;
+    pthread_mutex_unlock(&lsm->lock);
     return number;
 }
 
@@ -25,49 +25,50 @@ static uint64_t left_of(uint64_t most, uint64_t taken) {
 
 /* Files keep what they got. The oldest run leaves room for the newer ones, which are asked first
  * and mostly in vain; its own filters spare only looks for keys that are nowhere. */
-static struct sorted_room room_of(struct rows *rows, bool is_oldest) {
-    pthread_mutex_lock(&rows->lock);
-    uint64_t most = rows->options.filter_bytes;
-    uint64_t taken = rows->filter_bytes;
-    pthread_mutex_unlock(&rows->lock);
-    return (struct sorted_room){.index_bytes = left_of(is_oldest ? most - most / 8 : most, taken),
-                                .all_bytes = left_of(is_oldest ? most / 2 : most, taken)};
+static struct sstable_budget room_of(struct lsm *lsm, bool is_oldest) {
+    pthread_mutex_lock(&lsm->lock);
+    uint64_t most = lsm->options.filter_bytes;
+    uint64_t taken = lsm->filter_bytes;
+    pthread_mutex_unlock(&lsm->lock);
+    return (struct sstable_budget){.index_bytes =
+                                       left_of(is_oldest ? most - most / 8 : most, taken),
+                                   .all_bytes = left_of(is_oldest ? most / 2 : most, taken)};
 }
 
-void rows_allow_filters(struct rows *rows, uint64_t bytes) {
-    pthread_mutex_lock(&rows->lock);
-    rows->options.filter_bytes = bytes;
-    pthread_mutex_unlock(&rows->lock);
+void lsm_allow_filters(struct lsm *lsm, uint64_t bytes) {
+    pthread_mutex_lock(&lsm->lock);
+    lsm->options.filter_bytes = bytes;
+    pthread_mutex_unlock(&lsm->lock);
 }
 
-static enum error_code open_legacy(const struct rows *rows, const char *path, uint64_t checksum,
-                                   struct sorted_file *file, struct error *error) {
-    enum error_code code = old_table_open(file, path, error);
+static enum error_code open_legacy(const struct lsm *lsm, const char *path, uint64_t checksum,
+                                   struct sstable *file, struct error *error) {
+    enum error_code code = legacy_table_open(file, path, error);
     /* Clients wait while the child of a split opens, and its parent has checked the same file. */
-    if (code == ERROR_NONE && !rows->options.defers_filters) {
-        code = old_table_check(path, &checksum, error);
+    if (code == ERROR_NONE && !lsm->options.defers_filters) {
+        code = legacy_table_check(path, &checksum, error);
     }
-    file->about.salt = checksum;
+    file->meta.salt = checksum;
     if (code != ERROR_NONE) {
-        sorted_close(file);
+        sstable_close(file);
     }
     return code;
 }
 
-enum error_code rows_open_file(struct rows *rows, uint64_t number, uint64_t salt, bool is_oldest,
-                               struct row_file **file, struct error *error) {
-    char *path = rows_file_path(rows, FILE_ROWS, number);
-    struct row_file *opened = mem_zalloc(1, sizeof *opened);
+enum error_code lsm_open_sstable(struct lsm *lsm, uint64_t number, uint64_t salt, bool is_oldest,
+                                 struct lsm_file **file, struct error *error) {
+    char *path = lsm_file_path(lsm, FILE_SSTABLE, number);
+    struct lsm_file *opened = mem_zalloc(1, sizeof *opened);
     opened->number = number;
     opened->refs = 1;
-    opened->lacks_filter = rows->options.defers_filters && number != OLD_FORM;
-    const struct sorted_room none = {0};
-    const struct sorted_room room = opened->lacks_filter ? none : room_of(rows, is_oldest);
+    opened->lacks_filter = lsm->options.defers_filters && number != LEGACY_FILE;
+    const struct sstable_budget none = {0};
+    const struct sstable_budget room = opened->lacks_filter ? none : room_of(lsm, is_oldest);
     enum error_code code = ERROR_NONE;
-    if (number == OLD_FORM) {
-        code = open_legacy(rows, path, salt, &opened->rows, error);
-    } else if (!rows_take_spare(rows, path, salt, &opened->rows)) {
-        code = sorted_open(&opened->rows, path, salt, room, error);
+    if (number == LEGACY_FILE) {
+        code = open_legacy(lsm, path, salt, &opened->sstable, error);
+    } else if (!lsm_take_metadata(lsm, path, salt, &opened->sstable)) {
+        code = sstable_open(&opened->sstable, path, salt, room, error);
     }
     mem_free(path);
     *file = NULL;
@@ -75,58 +76,59 @@ enum error_code rows_open_file(struct rows *rows, uint64_t number, uint64_t salt
         mem_free(opened);
         return code;
     }
-    if (number != OLD_FORM) {
-        sorted_use_cache(&opened->rows, rows->options.files);
+    if (number != LEGACY_FILE) {
+        sstable_use_cache(&opened->sstable, lsm->options.files);
     }
-    pthread_mutex_lock(&rows->lock);
-    rows->filter_bytes += sorted_memory(&opened->rows);
-    pthread_mutex_unlock(&rows->lock);
+    pthread_mutex_lock(&lsm->lock);
+    lsm->filter_bytes += sstable_memory(&opened->sstable);
+    pthread_mutex_unlock(&lsm->lock);
     *file = opened;
     return ERROR_NONE;
 }
 
 /* Damage is left to be found by who reads there. */
-bool rows_load_filter(struct rows *rows) {
-    const struct row_list *list = rows->list;
-    unsigned i = rows->may_lack_filters ? 0 : list->n_parts;
-    while (i < list->n_parts && !list->parts[i].file->lacks_filter) {
+bool lsm_load_filter(struct lsm *lsm) {
+    const struct lsm_version *version = lsm->current;
+    unsigned i = lsm->may_lack_filters ? 0 : version->n_parts;
+    while (i < version->n_parts && !version->parts[i].file->lacks_filter) {
         i++;
     }
-    if (i == list->n_parts) {
-        rows->may_lack_filters = false;
+    if (i == version->n_parts) {
+        lsm->may_lack_filters = false;
         return false;
     }
-    struct row_file *file = list->parts[i].file;
+    struct lsm_file *file = version->parts[i].file;
     file->lacks_filter = false;
-    (void)sorted_load_filter(&file->rows, room_of(rows, i >= list->runs[list->n_runs - 1]), NULL);
-    pthread_mutex_lock(&rows->lock);
-    rows->filter_bytes += sorted_memory(&file->rows);
-    pthread_mutex_unlock(&rows->lock);
+    (void)sstable_load_filter(&file->sstable, room_of(lsm, i >= version->runs[version->n_runs - 1]),
+                              NULL);
+    pthread_mutex_lock(&lsm->lock);
+    lsm->filter_bytes += sstable_memory(&file->sstable);
+    pthread_mutex_unlock(&lsm->lock);
     return true;
 }
 
-void rows_note_written(struct rows *rows, uint64_t bytes) {
-    pthread_mutex_lock(&rows->lock);
-    rows->written_bytes += bytes;
-    pthread_mutex_unlock(&rows->lock);
+void lsm_note_written(struct lsm *lsm, uint64_t bytes) {
+    pthread_mutex_lock(&lsm->lock);
+    lsm->written_bytes += bytes;
+    pthread_mutex_unlock(&lsm->lock);
 }
 
-struct row_file *rows_value_file_new(uint64_t number, struct value_about about) {
-    struct row_file *file = mem_zalloc(1, sizeof *file);
+struct lsm_file *lsm_blob_file_new(uint64_t number, struct blob_file_meta meta) {
+    struct lsm_file *file = mem_zalloc(1, sizeof *file);
     file->number = number;
     file->refs = 1;
-    file->values = about;
+    file->values = meta;
     return file;
 }
 
-enum error_code rows_open_values(struct rows *rows, struct row_file *file, struct error *error) {
-    char *path = rows_file_path(rows, FILE_VALUES, file->number);
+enum error_code lsm_open_blob_file(struct lsm *lsm, struct lsm_file *file, struct error *error) {
+    char *path = lsm_file_path(lsm, FILE_BLOB, file->number);
     enum error_code code = ERROR_NONE;
-    if (rows->options.defers_filters && file->number != OLD_FORM) {
-        value_open_lazily(&file->value_file, path, file->values.salt, rows->options.files);
-    } else if ((code = value_open(&file->value_file, path, file->values.salt, error)) ==
+    if (lsm->options.defers_filters && file->number != LEGACY_FILE) {
+        blob_file_open_lazily(&file->blob_file, path, file->values.salt, lsm->options.files);
+    } else if ((code = blob_file_open(&file->blob_file, path, file->values.salt, error)) ==
                ERROR_NONE) {
-        value_use_cache(&file->value_file, rows->options.files);
+        blob_file_use_cache(&file->blob_file, lsm->options.files);
     }
     mem_free(path);
     return code;
@@ -134,64 +136,64 @@ enum error_code rows_open_values(struct rows *rows, struct row_file *file, struc
 
 /* ---- removing ---- */
 
-static void bury_one(struct rows *rows, struct row_file *file) {
-    enum file_kind kind = file->values.last != 0 ? FILE_VALUES : FILE_ROWS;
+static void bury_one(struct lsm *lsm, struct lsm_file *file) {
+    enum file_kind kind = file->values.last != 0 ? FILE_BLOB : FILE_SSTABLE;
     ASSERT(file->refs == 0);
-    bool is_reusable = kind == FILE_ROWS && file->number != OLD_FORM;
-    uint64_t reusable_bytes = is_reusable ? file->rows.about.bytes : 0;
-    pthread_mutex_lock(&rows->lock);
-    rows->filter_bytes -= sorted_memory(&file->rows);
-    pthread_mutex_unlock(&rows->lock);
-    sorted_close(&file->rows);
-    value_close(&file->value_file);
+    bool is_reusable = kind == FILE_SSTABLE && file->number != LEGACY_FILE;
+    uint64_t reusable_bytes = is_reusable ? file->sstable.meta.bytes : 0;
+    pthread_mutex_lock(&lsm->lock);
+    lsm->filter_bytes -= sstable_memory(&file->sstable);
+    pthread_mutex_unlock(&lsm->lock);
+    sstable_close(&file->sstable);
+    blob_file_close(&file->blob_file);
     /* The file must be unmapped first: another thread may truncate or recycle it at once. */
     if (file->is_dropped) {
-        rows_remove_later(rows, rows_file_path(rows, kind, file->number), reusable_bytes);
+        lsm_remove_later(lsm, lsm_file_path(lsm, kind, file->number), reusable_bytes);
     }
     buffer_free(&file->dead);
     due_positions_free(&file->due);
     mem_free(file);
 }
 
-void rows_bury(struct rows *rows, struct row_file *gone) {
+void lsm_release_files(struct lsm *lsm, struct lsm_file *gone) {
     while (gone != NULL) {
-        struct row_file *next = gone->next;
-        bury_one(rows, gone);
+        struct lsm_file *next = gone->next;
+        bury_one(lsm, gone);
         gone = next;
     }
 }
 
-void rows_drop_change(struct rows *rows, struct list_change *change) {
-    struct row_file *gone = NULL;
-    for (unsigned i = 0; i < change->n_files; i++) {
-        change->files[i]->is_dropped = true;
+void lsm_discard_edit(struct lsm *lsm, struct version_edit *edit) {
+    struct lsm_file *gone = NULL;
+    for (unsigned i = 0; i < edit->n_files; i++) {
+        edit->files[i]->is_dropped = true;
     }
-    for (unsigned i = 0; i < change->n_values; i++) {
-        change->values[i]->is_dropped = true;
+    for (unsigned i = 0; i < edit->n_values; i++) {
+        edit->values[i]->is_dropped = true;
     }
-    pthread_mutex_lock(&rows->lock);
-    list_change_free(change, &gone);
-    pthread_mutex_unlock(&rows->lock);
-    rows_bury(rows, gone);
+    pthread_mutex_lock(&lsm->lock);
+    version_edit_free(edit, &gone);
+    pthread_mutex_unlock(&lsm->lock);
+    lsm_release_files(lsm, gone);
 }
 
-void rows_close_gone(struct rows *rows) {
-    pthread_mutex_lock(&rows->lock);
-    struct row_file *gone = rows->gone;
-    rows->gone = NULL;
-    pthread_mutex_unlock(&rows->lock);
-    rows_bury(rows, gone);
+void lsm_close_obsolete(struct lsm *lsm) {
+    pthread_mutex_lock(&lsm->lock);
+    struct lsm_file *gone = lsm->gone;
+    lsm->gone = NULL;
+    pthread_mutex_unlock(&lsm->lock);
+    lsm_release_files(lsm, gone);
 }
 
 /* The files of the manifest, for binary search. */
 struct listed_files {
-    struct rows *rows;
+    struct lsm *lsm;
     uint64_t *ids;
     size_t n;
 };
 
 static uint64_t id_of(enum file_kind kind, uint64_t number) {
-    return number << 1 | (kind == FILE_VALUES);
+    return number << 1 | (kind == FILE_BLOB);
 }
 
 static int compare_ids(const void *a, const void *b) {
@@ -207,7 +209,7 @@ static bool is_listed(const struct listed_files *listed, enum file_kind kind, ui
 
 /* False: no file with rows or values has such a name. */
 static bool parse_name(const char *suffix, enum file_kind *kind, uint64_t *number) {
-    for (*kind = FILE_ROWS; *kind <= FILE_VALUES; (*kind)++) {
+    for (*kind = FILE_SSTABLE; *kind <= FILE_BLOB; (*kind)++) {
         size_t size = strlen(kind_names[*kind]);
         if (strncmp(suffix, kind_names[*kind], size) == 0 && suffix[size] != '\0') {
             *number = strtoull(suffix + size, NULL, 10);
@@ -219,67 +221,67 @@ static bool parse_name(const char *suffix, enum file_kind *kind, uint64_t *numbe
 
 static enum error_code check_name(void *data, const char *path, struct error *error) {
     const struct listed_files *listed = data;
-    struct rows *rows = listed->rows;
+    struct lsm *lsm = listed->lsm;
     enum file_kind kind;
     uint64_t number;
     (void)error;
-    if (!parse_name(path + strlen(rows->path), &kind, &number)) {
+    if (!parse_name(path + strlen(lsm->path), &kind, &number)) {
         return ERROR_NONE;
     }
-    rows->last_file = number > rows->last_file ? number : rows->last_file;
+    lsm->last_file = number > lsm->last_file ? number : lsm->last_file;
     if (is_listed(listed, kind, number)) {
         return ERROR_NONE;
     }
-    if (number == OLD_FORM) {
+    if (number == LEGACY_FILE) {
         (void)files_remove(path, "", NULL); /* another one may take the name soon */
     } else {
-        rows_remove_later(rows, mem_strdup(path), 0);
+        lsm_remove_later(lsm, mem_strdup(path), 0);
     }
     return ERROR_NONE;
 }
 
-void rows_figures(struct rows *rows, struct rows_figures *figures) {
-    pthread_mutex_lock(&rows->lock);
-    const struct row_list *list = rows->list;
-    *figures = (struct rows_figures){.runs = list->n_runs,
-                                     .files = list->n_parts + list->n_values,
-                                     .filter_bytes = rows->filter_bytes,
-                                     .written_bytes = rows->written_bytes};
-    for (unsigned i = 0; i < list->n_parts; i++) {
-        figures->file_bytes += list->parts[i].file->rows.about.bytes;
+void lsm_stats(struct lsm *lsm, struct lsm_stats *figures) {
+    pthread_mutex_lock(&lsm->lock);
+    const struct lsm_version *version = lsm->current;
+    *figures = (struct lsm_stats){.runs = version->n_runs,
+                                  .files = version->n_parts + version->n_values,
+                                  .filter_bytes = lsm->filter_bytes,
+                                  .written_bytes = lsm->written_bytes};
+    for (unsigned i = 0; i < version->n_parts; i++) {
+        figures->file_bytes += version->parts[i].file->sstable.meta.bytes;
     }
-    for (unsigned i = 0; i < list->n_values; i++) {
-        figures->file_bytes += list->values[i]->values.value_bytes;
+    for (unsigned i = 0; i < version->n_values; i++) {
+        figures->file_bytes += version->values[i]->values.value_bytes;
     }
-    pthread_mutex_unlock(&rows->lock);
+    pthread_mutex_unlock(&lsm->lock);
 }
 
-enum error_code rows_remove_unlisted(struct rows *rows, struct error *error) {
-    const struct row_list *list = rows->list;
-    struct listed_files listed = {.rows = rows};
-    listed.ids = mem_zalloc(list->n_parts + list->n_values + 1, sizeof *listed.ids);
-    for (unsigned i = 0; i < list->n_parts; i++) {
-        listed.ids[listed.n++] = id_of(FILE_ROWS, list->parts[i].file->number);
+enum error_code lsm_remove_unlisted(struct lsm *lsm, struct error *error) {
+    const struct lsm_version *version = lsm->current;
+    struct listed_files listed = {.lsm = lsm};
+    listed.ids = mem_zalloc(version->n_parts + version->n_values + 1, sizeof *listed.ids);
+    for (unsigned i = 0; i < version->n_parts; i++) {
+        listed.ids[listed.n++] = id_of(FILE_SSTABLE, version->parts[i].file->number);
     }
-    for (unsigned i = 0; i < list->n_values; i++) {
-        listed.ids[listed.n++] = id_of(FILE_VALUES, list->values[i]->number);
+    for (unsigned i = 0; i < version->n_values; i++) {
+        listed.ids[listed.n++] = id_of(FILE_BLOB, version->values[i]->number);
     }
     qsort(listed.ids, listed.n, sizeof *listed.ids, compare_ids);
-    enum error_code code = files_visit(rows->path, "-", check_name, &listed, error);
+    enum error_code code = files_visit(lsm->path, "-", check_name, &listed, error);
     mem_free(listed.ids);
     return code;
 }
 
-enum error_code rows_remove_files(const char *path, struct error *error) {
-    struct row_list none = {0};
-    struct rows rows = {.path = mem_strdup(path), .list = &none};
-    int rc = pthread_mutex_init(&rows.lock, NULL);
+enum error_code lsm_remove_files(const char *path, struct error *error) {
+    struct lsm_version none = {0};
+    struct lsm lsm = {.path = mem_strdup(path), .current = &none};
+    int rc = pthread_mutex_init(&lsm.lock, NULL);
     ASSERT(rc == 0);
-    enum error_code code = rows_remove_unlisted(&rows, error);
-    while (rows_remove_piece(&rows, 0)) {
+    enum error_code code = lsm_remove_unlisted(&lsm, error);
+    while (lsm_remove_piece(&lsm, 0)) {
     }
-    (void)pthread_mutex_destroy(&rows.lock);
-    mem_free(rows.path);
+    (void)pthread_mutex_destroy(&lsm.lock);
+    mem_free(lsm.path);
     return code;
 }
 
@@ -307,25 +309,25 @@ static enum error_code move_all(struct move move, struct error *error) {
     return code == ERROR_NONE ? files_sync_directory_of(move.to, error) : code;
 }
 
-enum error_code rows_move_files(const char *from, const char *to, struct error *error) {
+enum error_code lsm_move_files(const char *from, const char *to, struct error *error) {
     return move_all((struct move){.from = from, .to = to, .how = files_rename}, error);
 }
 
-enum error_code rows_share_files(const char *from, const char *to, struct error *error) {
+enum error_code lsm_share_files(const char *from, const char *to, struct error *error) {
     return move_all((struct move){.from = from, .to = to, .how = files_share}, error);
 }
 
-enum error_code rows_read_apart(struct rows *rows, uint64_t number, struct buffer *value,
-                                struct error *error) {
-    struct row_file *file = row_list_value_file(rows->list, number);
-    return file != NULL ? value_read(&file->value_file, number, value, error)
+enum error_code lsm_read_blob(struct lsm *lsm, uint64_t number, struct buffer *value,
+                              struct error *error) {
+    struct lsm_file *file = version_blob_file(lsm->current, number);
+    return file != NULL ? blob_file_read(&file->blob_file, number, value, error)
                         : error_set(error, ERROR_CORRUPT,
                                     "%s: no file has value %llu; rebuild this shard from its peers",
-                                    rows->path, (unsigned long long)number);
+                                    lsm->path, (unsigned long long)number);
 }
 
-bool rows_is_cleared(const struct rows *rows, uint64_t project, uint64_t epoch) {
-    return clears_have(&rows->cleared, project, epoch) ||
-           clears_have(&rows->leaving_clears, project, epoch) ||
-           clears_have(&rows->clears, project, epoch);
+bool lsm_is_cleared(const struct lsm *lsm, uint64_t project, uint64_t epoch) {
+    return clears_have(&lsm->cleared, project, epoch) ||
+           clears_have(&lsm->frozen_clears, project, epoch) ||
+           clears_have(&lsm->clears, project, epoch);
 }

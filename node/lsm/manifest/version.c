@@ -8,27 +8,27 @@
 
 /* ---- changes ---- */
 
-static void add_pointer(struct row_file ***files, unsigned *n, struct row_file *file) {
+static void add_pointer(struct lsm_file ***files, unsigned *n, struct lsm_file *file) {
     *files = mem_realloc(*files, (*n + 1) * sizeof **files);
     (*files)[(*n)++] = file;
 }
 
-void list_change_add_file(struct list_change *change, struct row_file *file) {
-    add_pointer(&change->files, &change->n_files, file);
+void version_edit_add_sstable(struct version_edit *edit, struct lsm_file *file) {
+    add_pointer(&edit->files, &edit->n_files, file);
 }
 
-void list_change_add_values(struct list_change *change, struct row_file *file) {
-    add_pointer(&change->values, &change->n_values, file);
+void version_edit_add_blob_file(struct version_edit *edit, struct lsm_file *file) {
+    add_pointer(&edit->values, &edit->n_values, file);
 }
 
-void list_change_replace_values(struct list_change *change, struct value_range range) {
-    change->replaced = mem_realloc(change->replaced, (change->n_replaced + 1) * sizeof range);
-    change->replaced[change->n_replaced++] = range;
+void version_edit_replace_blobs(struct version_edit *edit, struct value_range range) {
+    edit->replaced = mem_realloc(edit->replaced, (edit->n_replaced + 1) * sizeof range);
+    edit->replaced[edit->n_replaced++] = range;
 }
 
-bool list_change_replaces(const struct list_change *change, const struct row_file *file) {
-    for (unsigned i = 0; i < change->n_replaced; i++) {
-        const struct value_range *range = &change->replaced[i];
+bool version_edit_replaces(const struct version_edit *edit, const struct lsm_file *file) {
+    for (unsigned i = 0; i < edit->n_replaced; i++) {
+        const struct value_range *range = &edit->replaced[i];
         if (file->values.first >= range->first && file->values.first <= range->last) {
             return true;
         }
@@ -36,46 +36,46 @@ bool list_change_replaces(const struct list_change *change, const struct row_fil
     return false;
 }
 
-void list_change_free(struct list_change *change, struct row_file **gone) {
-    for (unsigned i = 0; i < change->n_files; i++) {
-        row_file_unref(change->files[i], gone);
+void version_edit_free(struct version_edit *edit, struct lsm_file **gone) {
+    for (unsigned i = 0; i < edit->n_files; i++) {
+        lsm_file_unref(edit->files[i], gone);
     }
-    for (unsigned i = 0; i < change->n_values; i++) {
-        row_file_unref(change->values[i], gone);
+    for (unsigned i = 0; i < edit->n_values; i++) {
+        lsm_file_unref(edit->values[i], gone);
     }
-    buffer_free(&change->until);
-    buffer_free(&change->since);
-    buffer_free(&change->dead);
-    mem_free(change->replaced);
-    mem_free(change->files);
-    mem_free(change->values);
-    *change = (struct list_change){0};
+    buffer_free(&edit->until);
+    buffer_free(&edit->since);
+    buffer_free(&edit->dead);
+    mem_free(edit->replaced);
+    mem_free(edit->files);
+    mem_free(edit->values);
+    *edit = (struct version_edit){0};
 }
 
-/* ---- making lists ---- */
+/* ---- building versions ---- */
 
-void row_list_add_part(struct row_list *list, struct row_file *file, uint64_t run,
-                       struct slice from) {
-    list->parts = mem_realloc(list->parts, (list->n_parts + 1) * sizeof *list->parts);
-    struct row_part *part = &list->parts[list->n_parts++];
-    *part = (struct row_part){.file = file, .run = run};
+void version_add_part(struct lsm_version *version, struct lsm_file *file, uint64_t run,
+                      struct slice from) {
+    version->parts = mem_realloc(version->parts, (version->n_parts + 1) * sizeof *version->parts);
+    struct run_part *part = &version->parts[version->n_parts++];
+    *part = (struct run_part){.file = file, .run = run};
     buffer_append_slice(&part->from, from);
 }
 
-void row_list_add_values(struct row_list *list, struct row_file *file) {
-    add_pointer(&list->values, &list->n_values, file);
+void version_add_blob_file(struct lsm_version *version, struct lsm_file *file) {
+    add_pointer(&version->values, &version->n_values, file);
 }
 
-int row_part_compare(const void *a, const void *b) {
-    const struct row_part *x = a;
-    const struct row_part *y = b;
+int run_part_compare(const void *a, const void *b) {
+    const struct run_part *x = a;
+    const struct run_part *y = b;
     return x->run != y->run ? (x->run < y->run) - (x->run > y->run)
                             : slice_compare(buffer_slice(&x->from), buffer_slice(&y->from));
 }
 
 static int compare_values(const void *a, const void *b) {
-    const struct row_file *x = *(struct row_file *const *)a;
-    const struct row_file *y = *(struct row_file *const *)b;
+    const struct lsm_file *x = *(struct lsm_file *const *)a;
+    const struct lsm_file *y = *(struct lsm_file *const *)b;
     return (x->values.first > y->values.first) - (x->values.first < y->values.first);
 }
 
@@ -85,21 +85,21 @@ static int compare_stretches(const void *a, const void *b) {
     return slice_compare(x->from, y->from);
 }
 
-static void make_stretches(struct row_list *list) {
-    size_t n = list->n_parts;
-    list->stretches = mem_realloc(list->stretches, n * sizeof *list->stretches);
-    list->stretch_files =
-        mem_realloc(list->stretch_files, n * list->n_runs * sizeof *list->stretch_files);
+static void make_stretches(struct lsm_version *version) {
+    size_t n = version->n_parts;
+    version->stretches = mem_realloc(version->stretches, n * sizeof *version->stretches);
+    version->stretch_files =
+        mem_realloc(version->stretch_files, n * version->n_runs * sizeof *version->stretch_files);
     for (size_t i = 0; i < n; i++) {
-        list->stretches[i] = (struct row_stretch){.from = buffer_slice(&list->parts[i].from)};
+        version->stretches[i] = (struct row_stretch){.from = buffer_slice(&version->parts[i].from)};
     }
-    qsort(list->stretches, n, sizeof *list->stretches, compare_stretches);
+    qsort(version->stretches, n, sizeof *version->stretches, compare_stretches);
     for (size_t i = 0; i < n; i++) {
-        struct row_stretch *stretch = &list->stretches[i];
-        struct row_file **files = &list->stretch_files[i * list->n_runs];
+        struct row_stretch *stretch = &version->stretches[i];
+        struct lsm_file **files = &version->stretch_files[i * version->n_runs];
         stretch->files = files;
-        for (unsigned run = 0; run < list->n_runs; run++) {
-            const struct row_part *part = row_list_find(list, run, stretch->from);
+        for (unsigned run = 0; run < version->n_runs; run++) {
+            const struct run_part *part = version_find(version, run, stretch->from);
             if (part != NULL) {
                 files[stretch->n_files++] = part->file;
             }
@@ -107,97 +107,98 @@ static void make_stretches(struct row_list *list) {
     }
 }
 
-static void make_heads(struct row_list *list) {
-    size_t n = list->n_parts;
-    list->common = list->stretches[0].from;
-    list->common.size = key_common(list->common, list->stretches[n - 1].from);
-    list->heads = mem_realloc(list->heads, n * sizeof *list->heads);
+static void make_heads(struct lsm_version *version) {
+    size_t n = version->n_parts;
+    version->common = version->stretches[0].from;
+    version->common.size = key_common(version->common, version->stretches[n - 1].from);
+    version->heads = mem_realloc(version->heads, n * sizeof *version->heads);
     for (size_t i = 0; i < n; i++) {
-        list->heads[i] = key_head(list->stretches[i].from, list->common.size);
+        version->heads[i] = key_head(version->stretches[i].from, version->common.size);
     }
 }
 
-void row_list_settle(struct row_list *list) {
-    list->runs = mem_realloc(list->runs, (list->n_parts + 1) * sizeof *list->runs);
-    list->n_runs = 0;
-    list->tombstones = 0;
-    if (list->n_parts > 0) {
-        qsort(list->parts, list->n_parts, sizeof *list->parts, row_part_compare);
+void version_finish(struct lsm_version *version) {
+    version->runs = mem_realloc(version->runs, (version->n_parts + 1) * sizeof *version->runs);
+    version->n_runs = 0;
+    version->tombstones = 0;
+    if (version->n_parts > 0) {
+        qsort(version->parts, version->n_parts, sizeof *version->parts, run_part_compare);
     }
-    if (list->n_values > 0) {
-        qsort(list->values, list->n_values, sizeof *list->values, compare_values);
+    if (version->n_values > 0) {
+        qsort(version->values, version->n_values, sizeof *version->values, compare_values);
     }
-    for (unsigned i = 0; i < list->n_parts; i++) {
-        list->tombstones += list->parts[i].file->rows.about.marks;
-        if (i == 0 || list->parts[i].run != list->parts[i - 1].run) {
-            list->runs[list->n_runs++] = i;
+    for (unsigned i = 0; i < version->n_parts; i++) {
+        version->tombstones += version->parts[i].file->sstable.meta.tombstones;
+        if (i == 0 || version->parts[i].run != version->parts[i - 1].run) {
+            version->runs[version->n_runs++] = i;
         }
     }
-    list->runs[list->n_runs] = list->n_parts;
-    if (list->n_parts > 0) {
-        make_stretches(list);
-        make_heads(list);
+    version->runs[version->n_runs] = version->n_parts;
+    if (version->n_parts > 0) {
+        make_stretches(version);
+        make_heads(version);
     }
 }
 
-static void share_part(struct row_list *list, struct row_file *file, uint64_t run,
+static void share_part(struct lsm_version *version, struct lsm_file *file, uint64_t run,
                        struct slice from) {
     file->refs++;
-    row_list_add_part(list, file, run, from);
+    version_add_part(version, file, run, from);
 }
 
-static void share_values(struct row_list *list, struct row_file *file) {
+static void share_values(struct lsm_version *version, struct lsm_file *file) {
     file->refs++;
-    row_list_add_values(list, file);
+    version_add_blob_file(version, file);
 }
 
-/* A part of a merged run, as far as the merge has left it. */
-static void keep_rest(struct row_list *list, const struct row_part *part,
-                      const struct list_change *change) {
-    struct slice until = buffer_slice(&change->until);
+/* A part of a merged run, as far as the compaction has left it. */
+static void keep_rest(struct lsm_version *version, const struct run_part *part,
+                      const struct version_edit *edit) {
+    struct slice until = buffer_slice(&edit->until);
     struct slice from = buffer_slice(&part->from);
-    struct slice since = buffer_slice(&change->since);
-    struct slice last = buffer_slice(&part->file->rows.about.last);
+    struct slice since = buffer_slice(&edit->since);
+    struct slice last = buffer_slice(&part->file->sstable.meta.last);
     if (slice_compare(last, since) < 0) {
-        share_part(list, part->file, part->run, from);
+        share_part(version, part->file, part->run, from);
         return;
     }
     ASSERT(slice_compare(from, since) >= 0);
-    if (change->is_whole || slice_compare(last, until) < 0) {
+    if (edit->is_whole || slice_compare(last, until) < 0) {
         return;
     }
-    share_part(list, part->file, part->run, slice_compare(from, until) < 0 ? until : from);
+    share_part(version, part->file, part->run, slice_compare(from, until) < 0 ? until : from);
 }
 
-struct row_list *row_list_change(const struct row_list *list, const struct list_change *change) {
-    struct row_list *next = mem_zalloc(1, sizeof *next);
+struct lsm_version *version_apply(const struct lsm_version *version,
+                                  const struct version_edit *edit) {
+    struct lsm_version *next = mem_zalloc(1, sizeof *next);
     next->refs = 1;
-    for (unsigned i = 0; i < list->n_parts; i++) {
-        const struct row_part *part = &list->parts[i];
-        if (change->has_merged && part->run <= change->newest && part->run >= change->oldest) {
-            keep_rest(next, part, change);
+    for (unsigned i = 0; i < version->n_parts; i++) {
+        const struct run_part *part = &version->parts[i];
+        if (edit->has_compacted && part->run <= edit->newest && part->run >= edit->oldest) {
+            keep_rest(next, part, edit);
         } else {
             share_part(next, part->file, part->run, buffer_slice(&part->from));
         }
     }
-    for (unsigned i = 0; i < change->n_files; i++) {
-        struct row_file *file = change->files[i];
-        share_part(next, file, change->run, buffer_slice(&file->rows.about.first));
+    for (unsigned i = 0; i < edit->n_files; i++) {
+        struct lsm_file *file = edit->files[i];
+        share_part(next, file, edit->run, buffer_slice(&file->sstable.meta.first));
     }
-    for (unsigned i = 0; i < list->n_values; i++) {
-        struct row_file *file = list->values[i];
-        if (!list_change_replaces(change, file)) {
+    for (unsigned i = 0; i < version->n_values; i++) {
+        struct lsm_file *file = version->values[i];
+        if (!version_edit_replaces(edit, file)) {
             share_values(next, file);
         }
     }
-    for (unsigned i = 0; i < change->n_values; i++) {
-        share_values(next, change->values[i]);
+    for (unsigned i = 0; i < edit->n_values; i++) {
+        share_values(next, edit->values[i]);
     }
-    row_list_settle(next);
+    version_finish(next);
     return next;
 }
 
-void row_file_unref(struct row_file *file, struct row_file **gone) {
+void lsm_file_unref(struct lsm_file *file, struct lsm_file **gone) {
     ASSERT(file->refs > 0);
     if (--file->refs == 0) {
         file->next = *gone;
@@ -205,31 +206,31 @@ void row_file_unref(struct row_file *file, struct row_file **gone) {
     }
 }
 
-void row_list_unref(struct row_list *list, struct row_file **gone) {
-    ASSERT(list->refs > 0);
-    if (--list->refs > 0) {
+void version_unref(struct lsm_version *version, struct lsm_file **gone) {
+    ASSERT(version->refs > 0);
+    if (--version->refs > 0) {
         return;
     }
-    for (unsigned i = 0; i < list->n_parts; i++) {
-        buffer_free(&list->parts[i].from);
-        row_file_unref(list->parts[i].file, gone);
+    for (unsigned i = 0; i < version->n_parts; i++) {
+        buffer_free(&version->parts[i].from);
+        lsm_file_unref(version->parts[i].file, gone);
     }
-    for (unsigned i = 0; i < list->n_values; i++) {
-        row_file_unref(list->values[i], gone);
+    for (unsigned i = 0; i < version->n_values; i++) {
+        lsm_file_unref(version->values[i], gone);
     }
-    mem_free(list->parts);
-    mem_free(list->values);
-    mem_free(list->runs);
-    mem_free(list->stretches);
-    mem_free(list->stretch_files);
-    mem_free(list->heads);
-    mem_free(list);
+    mem_free(version->parts);
+    mem_free(version->values);
+    mem_free(version->runs);
+    mem_free(version->stretches);
+    mem_free(version->stretch_files);
+    mem_free(version->heads);
+    mem_free(version);
 }
 
 /* ---- searching ---- */
 
-bool row_list_alike(const uint64_t *weights, unsigned n, unsigned least, uint64_t most,
-                    unsigned *from, unsigned *to) {
+bool pick_similar_sizes(const uint64_t *weights, unsigned n, unsigned least, uint64_t most,
+                        unsigned *from, unsigned *to) {
     for (*from = 0; *from + least <= n; (*from)++) {
         uint64_t largest = weights[*from];
         uint64_t sum = largest;
@@ -245,33 +246,33 @@ bool row_list_alike(const uint64_t *weights, unsigned n, unsigned least, uint64_
     return false;
 }
 
-struct row_stretch row_list_stretch(const struct row_list *list, struct slice key) {
-    struct head_search search = {.heads = list->heads,
-                                 .n = list->n_parts,
-                                 .head = key_head(key, list->common.size),
-                                 .up_to = list->n_parts};
-    if (search.n > 0 && key_common(list->common, key) == list->common.size) {
+struct row_stretch version_stretch(const struct lsm_version *version, struct slice key) {
+    struct head_search search = {.heads = version->heads,
+                                 .n = version->n_parts,
+                                 .head = key_head(key, version->common.size),
+                                 .up_to = version->n_parts};
+    if (search.n > 0 && key_common(version->common, key) == version->common.size) {
         head_search_all(&search, 1);
     }
     uint64_t low = search.below;
     uint64_t high = search.up_to;
     while (low < high) {
         uint64_t middle = low + (high - low) / 2;
-        if (key_compare(list->stretches[middle].from, key) <= 0) {
+        if (key_compare(version->stretches[middle].from, key) <= 0) {
             low = middle + 1;
         } else {
             high = middle;
         }
     }
-    return low > 0 ? list->stretches[low - 1] : (struct row_stretch){0};
+    return low > 0 ? version->stretches[low - 1] : (struct row_stretch){0};
 }
 
 unsigned row_stretch_next(struct row_stretch stretch, unsigned at, struct slice key,
                           uint64_t hash) {
     for (; at < stretch.n_files; at++) {
-        const struct sorted_file *file = &stretch.files[at]->rows;
-        if (key_filter_may_have(&file->filter, hash) &&
-            key_compare(key, buffer_slice(&file->about.last)) <= 0) {
+        const struct sstable *file = &stretch.files[at]->sstable;
+        if (bloom_may_have(&file->filter, hash) &&
+            key_compare(key, buffer_slice(&file->meta.last)) <= 0) {
             break;
         }
     }
@@ -279,79 +280,81 @@ unsigned row_stretch_next(struct row_stretch stretch, unsigned at, struct slice 
 }
 
 /* How many parts of the run begin at or before the key. */
-static unsigned count_before(const struct row_list *list, unsigned run, struct slice key) {
-    unsigned low = list->runs[run];
-    unsigned high = list->runs[run + 1];
+static unsigned count_before(const struct lsm_version *version, unsigned run, struct slice key) {
+    unsigned low = version->runs[run];
+    unsigned high = version->runs[run + 1];
     while (low < high) {
         unsigned middle = low + (high - low) / 2;
-        if (slice_compare(buffer_slice(&list->parts[middle].from), key) <= 0) {
+        if (slice_compare(buffer_slice(&version->parts[middle].from), key) <= 0) {
             low = middle + 1;
         } else {
             high = middle;
         }
     }
-    return low - list->runs[run];
+    return low - version->runs[run];
 }
 
-const struct row_part *row_list_find(const struct row_list *list, unsigned run, struct slice key) {
-    unsigned n = count_before(list, run, key);
-    const struct row_part *part = n > 0 ? &list->parts[list->runs[run] + n - 1] : NULL;
-    return part != NULL && slice_compare(key, buffer_slice(&part->file->rows.about.last)) <= 0
+const struct run_part *version_find(const struct lsm_version *version, unsigned run,
+                                    struct slice key) {
+    unsigned n = count_before(version, run, key);
+    const struct run_part *part = n > 0 ? &version->parts[version->runs[run] + n - 1] : NULL;
+    return part != NULL && slice_compare(key, buffer_slice(&part->file->sstable.meta.last)) <= 0
                ? part
                : NULL;
 }
 
-unsigned row_list_seek(const struct row_list *list, unsigned run, struct slice key) {
-    unsigned n = count_before(list, run, key);
-    unsigned at = list->runs[run] + n;
+unsigned version_seek(const struct lsm_version *version, unsigned run, struct slice key) {
+    unsigned n = count_before(version, run, key);
+    unsigned at = version->runs[run] + n;
     bool is_within =
-        n > 0 && slice_compare(key, buffer_slice(&list->parts[at - 1].file->rows.about.last)) <= 0;
+        n > 0 &&
+        slice_compare(key, buffer_slice(&version->parts[at - 1].file->sstable.meta.last)) <= 0;
     return is_within ? at - 1 : at;
 }
 
-unsigned row_list_value_index(const struct row_list *list, uint64_t number) {
+unsigned version_blob_index(const struct lsm_version *version, uint64_t number) {
     unsigned low = 0;
-    unsigned high = list->n_values;
+    unsigned high = version->n_values;
     while (low < high) {
         unsigned middle = low + (high - low) / 2;
-        if (list->values[middle]->values.first <= number) {
+        if (version->values[middle]->values.first <= number) {
             low = middle + 1;
         } else {
             high = middle;
         }
     }
-    return low > 0 && number <= list->values[low - 1]->values.last ? low - 1 : list->n_values;
+    return low > 0 && number <= version->values[low - 1]->values.last ? low - 1 : version->n_values;
 }
 
-struct row_file *row_list_value_file(const struct row_list *list, uint64_t number) {
-    unsigned at = row_list_value_index(list, number);
-    return at < list->n_values ? list->values[at] : NULL;
+struct lsm_file *version_blob_file(const struct lsm_version *version, uint64_t number) {
+    unsigned at = version_blob_index(version, number);
+    return at < version->n_values ? version->values[at] : NULL;
 }
 
-bool row_list_has_legacy_rows(const struct row_list *list) {
-    return list->n_parts > 0 && list->parts[list->n_parts - 1].file->number == OLD_FORM;
+bool version_has_legacy_rows(const struct lsm_version *version) {
+    return version->n_parts > 0 && version->parts[version->n_parts - 1].file->number == LEGACY_FILE;
 }
 
 /* ---- garbage in blob files ---- */
 
-void row_list_add_dead(const struct row_list *list, struct dead_value value) {
-    struct row_file *file = row_list_value_file(list, value.number);
+void version_add_dead(const struct lsm_version *version, struct dead_value value) {
+    struct lsm_file *file = version_blob_file(version, value.number);
     if (file != NULL) {
         buffer_append(&file->dead, &value, sizeof value);
         file->dead_bytes += value.bytes;
     }
 }
 
-uint64_t blob_live_bytes(const struct row_file *file) {
+uint64_t blob_live_bytes(const struct lsm_file *file) {
     uint64_t bytes = file->values.value_bytes;
     return bytes > file->dead_bytes ? bytes - file->dead_bytes : 0;
 }
 
-struct blob_totals row_list_blob_totals(const struct row_list *list) {
+struct blob_totals version_blob_totals(const struct lsm_version *version) {
     struct blob_totals totals = {0};
-    for (unsigned i = 0; i < list->n_values; i++) {
-        totals.bytes += list->values[i]->values.value_bytes;
-        totals.live_bytes += blob_live_bytes(list->values[i]);
+    for (unsigned i = 0; i < version->n_values; i++) {
+        totals.bytes += version->values[i]->values.value_bytes;
+        totals.live_bytes += blob_live_bytes(version->values[i]);
     }
     return totals;
 }

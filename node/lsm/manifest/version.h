@@ -1,37 +1,38 @@
-/* Lists of the files that rows stand in. A list does not change: a commit or a merge makes a new
- * one, and whoever reads keeps the list that it began with, and so its files.
+/* A version is the set of live SSTables and blob files, as the manifest records it.
  *
- * References are counted under the lock of struct rows. Pure: knows no disk. */
+ * Versions are immutable. A flush or a compaction produces an edit, and applying the edit
+ * creates a new version. A reader holds a reference to its version, which keeps the files alive.
+ * The lock of struct lsm protects all reference counts. This module does no I/O. */
 #pragma once
 
 #include "node/lsm/blob/blob_file.h"
 #include "node/lsm/sstable/expiry_position.h"
 #include "node/lsm/sstable/sstable.h"
 
-/* The number of a database of the old form, which is a file of rows and one of values at once. */
-enum { OLD_FORM = 0 };
+/* The file number of a legacy database, which acts as both an SSTable and a blob file. */
+enum { LEGACY_FILE = 0 };
 
-/* A file with rows, or with values that stand apart. */
-struct row_file {
+/* An SSTable or a blob file. */
+struct lsm_file {
     uint64_t number;
     unsigned refs;
-    bool is_dropped;         /* no list on disk names it: it goes with the last reference */
-    struct row_file *next;   /* of those that go */
-    struct sorted_file rows; /* open for the owner; `about` never changes and is for all */
-    bool lacks_filter;       /* see rows_load_filter(); the owner's */
-    uint64_t clears;         /* clears up to this number have no rows in it */
+    bool is_dropped;        /* not in the manifest; deleted with its last reference */
+    struct lsm_file *next;  /* in a list of unreferenced files */
+    struct sstable sstable; /* open for the owner; `meta` never changes and is for all */
+    bool lacks_filter;      /* see lsm_load_filter(); the owner's */
+    uint64_t clears;        /* clears up to this number have no rows in it */
 
     struct due_positions due;
 
-    struct value_about values;    /* never changes */
-    struct value_file value_file; /* open for the owner, once it wants a value */
+    struct blob_file_meta values; /* never changes */
+    struct blob_file blob_file;   /* open for the owner, once it wants a value */
     struct buffer dead;           /* struct dead_value; changed under the lock */
     uint64_t dead_bytes;
 };
 
-/* A file of a run, whose rows count from the key `from` on. */
-struct row_part {
-    struct row_file *file;
+/* An SSTable of a run. Its keys before `from` have already been compacted into other files. */
+struct run_part {
+    struct lsm_file *file;
     uint64_t run;
     struct buffer from;
 };
@@ -39,21 +40,21 @@ struct row_part {
 /* The keys from where a part begins to where the next one does, of whichever run. */
 struct row_stretch {
     struct slice from;
-    struct row_file *const *files; /* that may have such keys, the newest first; ... */
+    struct lsm_file *const *files; /* that may have such keys, the newest first; ... */
     unsigned n_files;              /* ... but they may end amid the stretch */
 };
 
-struct row_list {
+struct lsm_version {
     unsigned refs;
     unsigned n_parts;
     unsigned n_values;
     unsigned n_runs;
     uint64_t tombstones;           /* in all files */
-    struct row_part *parts;        /* the newest run first; in a run by key */
-    struct row_file **values;      /* by numbers of their values */
+    struct run_part *parts;        /* the newest run first; in a run by key */
+    struct lsm_file **values;      /* by numbers of their values */
     unsigned *runs;                /* where each begins among the parts, and behind the last one */
     struct row_stretch *stretches; /* one for each part, by key */
-    struct row_file **stretch_files; /* what they point into */
+    struct lsm_file **stretch_files; /* what they point into */
     struct slice common;             /* what the first keys of all stretches begin with, ... */
     uint64_t *heads;                 /* ... and how they go on */
 };
@@ -64,20 +65,20 @@ struct value_range {
     uint64_t last;
 };
 
-/* What a commit or a merge makes of a list. Zeroed: nothing. */
-struct list_change {
-    bool has_merged; /* these runs ... */
+/* The result of a flush or a compaction step. A zero-initialized edit changes nothing. */
+struct version_edit {
+    bool has_compacted; /* The runs from `newest` to `oldest` are replaced. */
     uint64_t newest;
     uint64_t oldest;
-    bool is_whole;       /* ... wholly, or ... */
-    struct buffer until; /* ... up to this key; ... */
-    struct buffer since; /* but what the oldest has before this one stays as it is */
+    bool is_whole;       /* `until` does not apply. */
+    struct buffer until; /* The inputs remain live from this key on. */
+    struct buffer since; /* The oldest run remains live before this key. */
     uint64_t run;        /* of the new files */
-    struct row_file **files;
+    struct lsm_file **files;
     unsigned n_files;
     struct value_range *replaced; /* The blob files in these ranges are dropped. */
     unsigned n_replaced;
-    struct row_file **values;
+    struct lsm_file **values;
     unsigned n_values;
     struct buffer dead; /* struct dead_value of each that lost its row */
 };
@@ -95,55 +96,57 @@ static inline size_t dead_count(const struct buffer *dead) {
     return dead->size / sizeof(struct dead_value);
 }
 
-void list_change_replace_values(struct list_change *change, struct value_range range);
-bool list_change_replaces(const struct list_change *change, const struct row_file *file);
-void list_change_add_file(struct list_change *change, struct row_file *file);
-void list_change_add_values(struct list_change *change, struct row_file *file);
-/* The change has a reference to each of its files, which goes here; as with row_list_unref(). */
-void list_change_free(struct list_change *change, struct row_file **gone);
+void version_edit_replace_blobs(struct version_edit *edit, struct value_range range);
+bool version_edit_replaces(const struct version_edit *edit, const struct lsm_file *file);
+void version_edit_add_sstable(struct version_edit *edit, struct lsm_file *file);
+void version_edit_add_blob_file(struct version_edit *edit, struct lsm_file *file);
+/* Drops the edit's references to its files, like version_unref(). */
+void version_edit_free(struct version_edit *edit, struct lsm_file **gone);
 
-/* A new list with one reference; it has references to its files. */
-struct row_list *row_list_change(const struct row_list *list, const struct list_change *change);
-/* For who reads a list from disk: the list takes over the file's first reference. */
-void row_list_add_part(struct row_list *list, struct row_file *file, uint64_t run,
-                       struct slice from);
-void row_list_add_values(struct row_list *list, struct row_file *file);
-/* The order of list->parts, for qsort() and bsearch(). */
-int row_part_compare(const void *a, const void *b);
-/* Ends adding. */
-void row_list_settle(struct row_list *list);
+/* Returns a new version with one reference. */
+struct lsm_version *version_apply(const struct lsm_version *version,
+                                  const struct version_edit *edit);
+/* These build a version from the manifest. It takes over the file's first reference. */
+void version_add_part(struct lsm_version *version, struct lsm_file *file, uint64_t run,
+                      struct slice from);
+void version_add_blob_file(struct lsm_version *version, struct lsm_file *file);
+/* The order of version->parts, for qsort() and bsearch(). */
+int run_part_compare(const void *a, const void *b);
+/* Builds the search structures after the last file has been added. */
+void version_finish(struct lsm_version *version);
 /* Drops a reference. Files without any are put before *gone. */
-void row_list_unref(struct row_list *list, struct row_file **gone);
-void row_file_unref(struct row_file *file, struct row_file **gone);
+void version_unref(struct lsm_version *version, struct lsm_file **gone);
+void lsm_file_unref(struct lsm_file *file, struct lsm_file **gone);
 
-/* Neighbours to merge: at least `least` of them whose weights are not far apart, and at most `most`
- * together. The weights go from the newest to the oldest. */
-bool row_list_alike(const uint64_t *weights, unsigned n, unsigned least, uint64_t most,
-                    unsigned *from, unsigned *to);
+/* Picks at least `least` adjacent inputs of similar weight that total at most `most`. The
+ * weights are ordered from newest to oldest. */
+bool pick_similar_sizes(const uint64_t *weights, unsigned n, unsigned least, uint64_t most,
+                        unsigned *from, unsigned *to);
 
 /* One search for all runs. */
-struct row_stretch row_list_stretch(const struct row_list *list, struct slice key);
+struct row_stretch version_stretch(const struct lsm_version *version, struct slice key);
 /* The first of its files from `at` on that may have the key, or their number; `hash` is that of
- * key_filter_hash(). */
+ * bloom_hash(). */
 unsigned row_stretch_next(struct row_stretch stretch, unsigned at, struct slice key, uint64_t hash);
 /* The part of a run that may have the key; NULL when none does. */
-const struct row_part *row_list_find(const struct row_list *list, unsigned run, struct slice key);
+const struct run_part *version_find(const struct lsm_version *version, unsigned run,
+                                    struct slice key);
 /* The first part of a run whose rows may be at or behind the key; the run's end when there is
  * none. */
-unsigned row_list_seek(const struct row_list *list, unsigned run, struct slice key);
+unsigned version_seek(const struct lsm_version *version, unsigned run, struct slice key);
 /* The file that a value belongs to; NULL: none. */
-struct row_file *row_list_value_file(const struct row_list *list, uint64_t number);
-/* Returns the position of that file in list->values, or list->n_values. */
-unsigned row_list_value_index(const struct row_list *list, uint64_t number);
-bool row_list_has_legacy_rows(const struct row_list *list);
+struct lsm_file *version_blob_file(const struct lsm_version *version, uint64_t number);
+/* Returns the position of that file in version->values, or version->n_values. */
+unsigned version_blob_index(const struct lsm_version *version, uint64_t number);
+bool version_has_legacy_rows(const struct lsm_version *version);
 
 /* Counts a value as garbage in its blob file, if there is one. */
-void row_list_add_dead(const struct row_list *list, struct dead_value value);
+void version_add_dead(const struct lsm_version *version, struct dead_value value);
 /* Returns the size of the file's values that are not known to be dead. */
-uint64_t blob_live_bytes(const struct row_file *file);
+uint64_t blob_live_bytes(const struct lsm_file *file);
 
 struct blob_totals {
     uint64_t bytes;
     uint64_t live_bytes;
 };
-struct blob_totals row_list_blob_totals(const struct row_list *list);
+struct blob_totals version_blob_totals(const struct lsm_version *version);

@@ -91,7 +91,7 @@ static void heap_remove(struct due_heap *heap, uint32_t *position) {
 /* ---- groups ---- */
 
 /* Returns the link that points to the group, or the end of its bucket. */
-static struct due_group **link_to(const struct row_due *due, uint64_t project, uint64_t epoch) {
+static struct due_group **link_to(const struct expiry_heap *due, uint64_t project, uint64_t epoch) {
     struct due_group **link =
         &due->buckets[digest_mix(project ^ (epoch << 32)) & (due->n_buckets - 1)];
     while (*link != NULL && ((*link)->project != project || (*link)->epoch != epoch)) {
@@ -100,11 +100,12 @@ static struct due_group **link_to(const struct row_due *due, uint64_t project, u
     return link;
 }
 
-static struct due_group *find_group(const struct row_due *due, uint64_t project, uint64_t epoch) {
+static struct due_group *find_group(const struct expiry_heap *due, uint64_t project,
+                                    uint64_t epoch) {
     return due->n_groups > 0 ? *link_to(due, project, epoch) : NULL;
 }
 
-static void grow_buckets(struct row_due *due) {
+static void grow_buckets(struct expiry_heap *due) {
     struct due_group **old = due->buckets;
     size_t n_old = due->n_buckets;
     due->n_buckets = n_old == 0 ? BUCKETS_MIN : 2 * n_old;
@@ -120,7 +121,7 @@ static void grow_buckets(struct row_due *due) {
     mem_free(old);
 }
 
-static struct due_group *add_group(struct row_due *due, uint64_t project, uint64_t epoch) {
+static struct due_group *add_group(struct expiry_heap *due, uint64_t project, uint64_t epoch) {
     if (due->n_groups++ == due->n_buckets) {
         grow_buckets(due);
     }
@@ -132,7 +133,7 @@ static struct due_group *add_group(struct row_due *due, uint64_t project, uint64
     return group;
 }
 
-static void free_group(struct row_due *due, struct due_group **link) {
+static void free_group(struct expiry_heap *due, struct due_group **link) {
     struct due_group *group = *link;
     ASSERT(group != NULL);
     *link = group->next_in_bucket;
@@ -142,7 +143,7 @@ static void free_group(struct row_due *due, struct due_group **link) {
 }
 
 /* Restores the order of the groups after this one has changed, and frees it if it is empty. */
-static void reorder_group(struct row_due *due, struct due_group *group) {
+static void reorder_group(struct expiry_heap *due, struct due_group *group) {
     if (group->rows.count > 0 && !group->is_cleared) {
         uint64_t first_ms = group->rows.entries[0].expires_at_ms;
         heap_put(&due->groups, (struct due_heap_entry){.expires_at_ms = first_ms, .group = group});
@@ -156,7 +157,7 @@ static void reorder_group(struct row_due *due, struct due_group *group) {
 
 /* ---- the index ---- */
 
-void row_due_free(struct row_due *due) {
+void expiry_heap_free(struct expiry_heap *due) {
     for (size_t i = 0; i < due->n_buckets; i++) {
         while (due->buckets[i] != NULL) {
             free_group(due, &due->buckets[i]);
@@ -164,10 +165,10 @@ void row_due_free(struct row_due *due) {
     }
     mem_free(due->buckets);
     mem_free(due->groups.entries);
-    *due = (struct row_due){0};
+    *due = (struct expiry_heap){0};
 }
 
-void row_due_remove(struct row_due *due, struct kept_row *row) {
+void expiry_heap_remove(struct expiry_heap *due, struct kept_row *row) {
     if (row->due_at == 0) {
         return;
     }
@@ -180,9 +181,9 @@ void row_due_remove(struct row_due *due, struct kept_row *row) {
     }
 }
 
-void row_due_update(struct row_due *due, struct kept_row *row) {
+void expiry_heap_update(struct expiry_heap *due, struct kept_row *row) {
     if (!row->row.exists || row->row.expires_at_ms == 0) {
-        row_due_remove(due, row);
+        expiry_heap_remove(due, row);
         return;
     }
     struct due_group *group = find_group(due, row->project, row->epoch);
@@ -195,7 +196,7 @@ void row_due_update(struct row_due *due, struct kept_row *row) {
     }
 }
 
-void row_due_clear(struct row_due *due, uint64_t project, uint64_t epoch) {
+void expiry_heap_clear(struct expiry_heap *due, uint64_t project, uint64_t epoch) {
     struct due_group *group = find_group(due, project, epoch);
     if (group != NULL) {
         group->is_cleared = true;
@@ -203,11 +204,12 @@ void row_due_clear(struct row_due *due, uint64_t project, uint64_t epoch) {
     }
 }
 
-struct kept_row *row_due_first(const struct row_due *due) {
+struct kept_row *expiry_heap_first(const struct expiry_heap *due) {
     return due->groups.count > 0 ? due->groups.entries[0].group->rows.entries[0].row : NULL;
 }
 
-struct kept_row *row_due_first_of(const struct row_due *due, uint64_t project, uint64_t epoch) {
+struct kept_row *expiry_heap_first_of(const struct expiry_heap *due, uint64_t project,
+                                      uint64_t epoch) {
     const struct due_group *group = find_group(due, project, epoch);
     return group != NULL ? group->rows.entries[0].row : NULL;
 }
@@ -235,8 +237,8 @@ static void collect(const struct due_heap *heap, size_t at, struct collector *co
     }
 }
 
-size_t row_due_collect(const struct row_due *due, uint64_t until_ms, struct kept_row **rows,
-                       size_t max) {
+size_t expiry_heap_collect(const struct expiry_heap *due, uint64_t until_ms, struct kept_row **rows,
+                           size_t max) {
     struct collector collector = {.until_ms = until_ms, .rows = rows, .max = max};
     collect(&due->groups, 0, &collector);
     return collector.n;

@@ -19,26 +19,27 @@ struct due_heap {
 };
 
 /* A zero-initialized index is empty. */
-struct row_due {
+struct expiry_heap {
     struct due_heap groups;     /* all that have not been cleared */
     struct due_group **buckets; /* all, by project and epoch */
     size_t n_buckets;
     size_t n_groups;
 };
 
-void row_due_free(struct row_due *due);
+void expiry_heap_free(struct expiry_heap *due);
 
 /* Inserts or moves the row. A tombstone or a row without an expiry is removed instead. */
-void row_due_update(struct row_due *due, struct kept_row *row);
-void row_due_remove(struct row_due *due, struct kept_row *row);
-/* Hides the rows of an epoch from row_due_first() and row_due_collect(). */
-void row_due_clear(struct row_due *due, uint64_t project, uint64_t epoch);
+void expiry_heap_update(struct expiry_heap *due, struct kept_row *row);
+void expiry_heap_remove(struct expiry_heap *due, struct kept_row *row);
+/* Hides the rows of an epoch from expiry_heap_first() and expiry_heap_collect(). */
+void expiry_heap_clear(struct expiry_heap *due, uint64_t project, uint64_t epoch);
 
 /* These return NULL if there is no row. */
-struct kept_row *row_due_first(const struct row_due *due);
-struct kept_row *row_due_first_of(const struct row_due *due, uint64_t project, uint64_t epoch);
+struct kept_row *expiry_heap_first(const struct expiry_heap *due);
+struct kept_row *expiry_heap_first_of(const struct expiry_heap *due, uint64_t project,
+                                      uint64_t epoch);
 
 /* Stores up to `max` rows that expire at or before `until_ms`, in no particular order, and returns
  * their number. The rows stay in the index. */
-size_t row_due_collect(const struct row_due *due, uint64_t until_ms, struct kept_row **rows,
-                       size_t max);
+size_t expiry_heap_collect(const struct expiry_heap *due, uint64_t until_ms, struct kept_row **rows,
+                           size_t max);

@@ -1,13 +1,11 @@
-/* Rows of a shard in memory, in front of its files: what was read or written lately.
+/* The memtable, which also serves as the row cache. Each row is in one of three states:
  *
- * A row is clean when files have it so; or changed. Where no file has a row of a key, that may be
- * known as well. Clean rows go when room is wanted, first those that were not used lately.
+ *     changed   written since the last flush began
+ *     frozen    being flushed; a write creates a new row instead of modifying it
+ *     clean     equal to what the files contain, which may be that the key is absent
  *
- * A commit writes all rows that are changed when it begins: row_cache_leave() sets them aside as
- * they are, at once, however many they are. While they leave they are still found, and another
- * thread may sort and read them. Who changes one makes another row, which takes its place.
- *
- * Pure: knows rows, not files. */
+ * Only clean rows are evicted. Freezing takes constant time. One thread owns the memtable, but
+ * the flush thread may sort and read the frozen rows. This module does no I/O. */
 #pragma once
 
 #include <stddef.h>
@@ -17,13 +15,13 @@
 #include "node/lsm/memtable/row_order.h"
 #include "node/lsm/row/row.h"
 
-enum { ROW_CACHE_FETCH_MAX = 32 };
+enum { MEMTABLE_PREFETCH_MAX = 32 };
 
 /* Larger values are not kept once files have them. */
 enum { ROW_KEPT_MAX = 64 << 10 };
 
-/* Must stay where it is from row_cache_init() to row_cache_free(). */
-struct row_cache {
+/* Must stay where it is from memtable_init() to memtable_free(). */
+struct memtable {
     struct kept_row **buckets; /* grow one at a time: linear hashing (Litwin, 1980) */
     size_t n_buckets;
     size_t round; /* buckets when the round of splitting began, a power of two */
@@ -31,61 +29,60 @@ struct row_cache {
     struct row_bag clean; /* the first goes next, unless it was used (Corbató's clock) */
     struct row_stock stock;
     struct row_order changed; /* in the order in which they are written */
-    struct row_order leaving; /* changed before, and set aside */
-    struct row_due due;       /* changed rows that expire, those that leave among them */
-    uint32_t turn;            /* see row_is_leaving() */
-    uint8_t age;              /* counts row_cache_age(), from 1 to 255 and again */
+    struct row_order frozen;  /* being flushed */
+    struct expiry_heap due;   /* changed and frozen rows that have an expiry */
+    uint32_t turn;            /* see row_is_frozen() */
+    uint8_t age;              /* counts memtable_age(), from 1 to 255 and again */
     size_t n_changed;
     size_t n_changed_stored; /* files have a row of the same key */
     uint64_t bytes;          /* of all rows */
     uint64_t changed_bytes;
-    uint64_t leaving_bytes;
-    uint64_t leaving_data_bytes; /* what their keys and values have of that */
+    uint64_t frozen_bytes;
+    uint64_t frozen_data_bytes; /* what their keys and values have of that */
     /* By so much changes have made rows smaller that files have, all in all. */
     int64_t shrunk_bytes;
-    int64_t leaving_shrunk_bytes;
+    int64_t frozen_shrunk_bytes;
 };
 
-void row_cache_init(struct row_cache *cache);
-void row_cache_free(struct row_cache *cache);
+void memtable_init(struct memtable *memtable);
+void memtable_free(struct memtable *memtable);
 
-/* NULL when nothing is known. The row stays where it is until it is changed or evicted. */
-struct kept_row *row_cache_find(const struct row_cache *cache, struct row_place place);
+/* Returns NULL on a miss. The pointer is valid until the row is changed or evicted. */
+struct kept_row *memtable_find(const struct memtable *memtable, struct row_place place);
 
-/* Has the processor bring these rows near, up to ROW_CACHE_FETCH_MAX, and tells which are known. */
-void row_cache_fetch(const struct row_cache *cache, const struct row_place *places, unsigned n,
-                     bool *is_known);
+/* Prefetches up to MEMTABLE_PREFETCH_MAX rows into the CPU cache, and reports the hits. */
+void memtable_prefetch(const struct memtable *memtable, const struct row_place *places, unsigned n,
+                       bool *is_known);
 
-/* Notes what files have, or that they have no such row. The place must not be known yet. A value
- * that stands apart may be left out. */
-struct kept_row *row_cache_learn(struct row_cache *cache, struct row_place place,
-                                 const struct row *row, struct slice value);
+/* Inserts a clean row or an absent key after a miss. A value in a blob file may be omitted. */
+struct kept_row *memtable_cache(struct memtable *memtable, struct row_place place,
+                                const struct row *row, struct slice value);
 /* Adds the value that was left out of a clean row; the row may move. */
-struct kept_row *row_cache_learn_value(struct row_cache *cache, struct kept_row *kept,
-                                       struct slice value);
-/* Notes what a command made of the row. `is_stored`: files have one of this key, as far as nothing
- * else is known here. */
-struct kept_row *row_cache_change(struct row_cache *cache, struct row_place place, bool is_stored,
-                                  const struct row *row, struct slice value);
+struct kept_row *memtable_cache_value(struct memtable *memtable, struct kept_row *kept,
+                                      struct slice value);
+/* Writes a row or a tombstone. `is_stored` tells whether the files contain the key, and is used
+ * only if the memtable does not know. */
+struct kept_row *memtable_put(struct memtable *memtable, struct row_place place, bool is_stored,
+                              const struct row *row, struct slice value);
 /* The same where the value stays as it is. The row may move. */
-struct kept_row *row_cache_touch(struct row_cache *cache, struct kept_row *kept,
-                                 const struct row *row);
+struct kept_row *memtable_touch(struct memtable *memtable, struct kept_row *kept,
+                                const struct row *row);
 
-static inline bool row_is_leaving(const struct row_cache *cache, const struct kept_row *kept) {
-    return kept->is_changed && kept->turn != cache->turn;
+static inline bool row_is_frozen(const struct memtable *memtable, const struct kept_row *kept) {
+    return kept->is_changed && kept->turn != memtable->turn;
 }
-/* Sets all changed rows aside. None may be leaving. */
-void row_cache_leave(struct row_cache *cache);
-/* Records the number under which a flush has stored the value of a leaving row. */
-void row_cache_set_value_number(const struct row_cache *cache, struct kept_row *kept,
-                                uint64_t number);
-/* Ends the leaving, a few rows at a time: they are clean now, or changed as before unless they were
- * written. False when none leaves any more. */
-bool row_cache_settle(struct row_cache *cache, bool is_written);
+/* Freezes all changed rows. No row may be frozen already. */
+void memtable_freeze(struct memtable *memtable);
+/* Records the number under which a flush has stored the value of a frozen row. */
+void memtable_set_value_number(const struct memtable *memtable, struct kept_row *kept,
+                               uint64_t number);
+/* Unfreezes a few rows, which become clean if `is_written` and changed otherwise. Returns false
+ * once no frozen row remains. */
+bool memtable_settle(struct memtable *memtable, bool is_written);
 
-/* Lets clean rows go until all take `most_bytes`, or none are left. */
-void row_cache_shrink(struct row_cache *cache, uint64_t most_bytes);
-/* From now on a look at a row that was learnt so far says that it is wanted again. */
-void row_cache_age(struct row_cache *cache);
+/* Evicts clean rows until the memtable fits in `most_bytes` or has no clean row left. */
+void memtable_shrink(struct memtable *memtable, uint64_t most_bytes);
+/* Makes later reads of the rows that are cached now count as reuse. */
+void memtable_age(struct memtable *memtable);
 /* Forgets a clean row. */
-void row_cache_forget(struct row_cache *cache, struct kept_row *kept);
+void memtable_evict(struct memtable *memtable, struct kept_row *kept);

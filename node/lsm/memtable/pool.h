@@ -1,8 +1,6 @@
-/* Memory for many blocks of one size. From malloc() each new one would cost a page fault, and a
- * system call while the heap's lock is held. Here they are cut from chunks of 2 MiB, for which the
- * kernel has huge pages: it provides one at once, and the processor finds what lies there faster.
- *
- * Threads: one at a time. */
+/* A slab allocator for blocks of one size. It carves them from 2 MiB chunks that can use huge
+ * pages, which avoids page faults, TLB misses and system calls under malloc's lock. Not
+ * thread-safe. */
 #pragma once
 
 #include <stddef.h>

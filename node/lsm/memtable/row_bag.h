@@ -1,5 +1,5 @@
-/* Rows about in the order in which they came. Unlike a list it tells which come next without a look
- * at any, so that waits for the memory can overlap. A row is in one bag at most. */
+/* An array of rows in approximate insertion order. Unlike a linked list, it allows the next rows
+ * to be prefetched. A row is in at most one bag. Not thread-safe. */
 #pragma once
 
 #include <string.h>

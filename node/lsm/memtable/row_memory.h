@@ -1,5 +1,5 @@
-/* Where rows in memory have their room from: all machines of the process share it, so that what one
- * gives back serves the others. See pool.h. */
+/* Allocates memtable rows from pools that all shards share. Thread-safe, except that a struct
+ * row_stock belongs to one thread. */
 #pragma once
 
 #include <stddef.h>

@@ -1,12 +1,9 @@
-/* Rows in the order of their projects, epochs and keys.
+/* The memtable's ordered index, by project, epoch and key.
  *
- * They stand in sorted runs, and these in a sorted array. A row is somewhere in memory, and to look
- * at it costs more than all else: so the array has the beginning of each run's first key, and each
- * run a few bytes of every key beside its rows, those in which its keys differ first. Most searches
- * look at one or two rows.
- *
- * Few ever ask for the order, and to sort many rows at once costs a fraction of finding the place
- * of each. So new rows lie loose until somebody asks. */
+ * It is a sorted array of short sorted runs. Reading a row is usually a CPU cache miss, so both
+ * levels store a few distinguishing bytes of each key, and most searches read one or two rows.
+ * New rows stay unsorted ("loose") until an iterator or a flush needs the order, because sorting
+ * in bulk is much cheaper than inserting. Not thread-safe. */
 #pragma once
 
 #include <stddef.h>

@@ -1,5 +1,5 @@
-/* Sorting rows by project, epoch and key. A look at a row costs more than all else, so eight bytes
- * of each are taken, the first in which they differ, and these are sorted by their digits. */
+/* Radix sort of rows by project, epoch and key. It extracts the first eight distinguishing bytes
+ * of each key, to avoid reading the rows repeatedly. */
 #pragma once
 
 #include "node/lsm/row/row.h"

@@ -6,9 +6,9 @@
 
 /* A file takes its room until all of it is merged, which counts while there are few. Among many it
  * is their descriptors that do. */
-uint64_t run_file_bytes(const struct rows *rows) {
+uint64_t run_file_bytes(const struct lsm *lsm) {
     enum { FEW_FILES = 128 };
-    return rows->options.file_bytes / (rows->list->n_parts < THRESHOLD(FEW_FILES) ? 2 : 1);
+    return lsm->options.file_bytes / (lsm->current->n_parts < THRESHOLD(FEW_FILES) ? 2 : 1);
 }
 
 static uint64_t next_bytes(const struct run_writer *writer) {
@@ -19,7 +19,7 @@ static uint64_t next_bytes(const struct run_writer *writer) {
 }
 
 /* An old file keeps its size, unless it is small or little would be left for the next one. Were it
- * made longer by each merge, each commit would cut it again. */
+ * made longer by each compaction, each flush would cut it again. */
 static uint64_t most_bytes(const struct run_writer *writer, uint64_t old_bytes) {
     uint64_t most = writer->file_bytes;
     bool keeps_size = old_bytes >= most / 2 && old_bytes < most && next_bytes(writer) == most;
@@ -27,14 +27,14 @@ static uint64_t most_bytes(const struct run_writer *writer, uint64_t old_bytes) 
 }
 
 static enum error_code begin(struct run_writer *writer, struct error *error) {
-    uint64_t number = rows_next_file(writer->rows);
-    char *path = rows_file_path(writer->rows, FILE_ROWS, number);
-    uint64_t old_bytes = rows_reuse_file(writer->rows, path, next_bytes(writer));
+    uint64_t number = lsm_next_file(writer->lsm);
+    char *path = lsm_file_path(writer->lsm, FILE_SSTABLE, number);
+    uint64_t old_bytes = lsm_reuse_file(writer->lsm, path, next_bytes(writer));
     /* Somebody from outside may still be reading the old one. */
     bool is_reused =
-        old_bytes > 0 && sorted_writer_begin(&writer->writer, path, NULL) == ERROR_NONE;
+        old_bytes > 0 && sstable_writer_begin(&writer->writer, path, NULL) == ERROR_NONE;
     enum error_code code =
-        is_reused ? ERROR_NONE : sorted_writer_begin(&writer->writer, path, error);
+        is_reused ? ERROR_NONE : sstable_writer_begin(&writer->writer, path, error);
     mem_free(path);
     writer->number = code == ERROR_NONE ? number : 0;
     writer->most_bytes = most_bytes(writer, is_reused ? old_bytes : 0);
@@ -44,55 +44,55 @@ static enum error_code begin(struct run_writer *writer, struct error *error) {
     return code;
 }
 
-static enum error_code end_file(struct run_writer *writer, struct list_change *change,
+static enum error_code end_file(struct run_writer *writer, struct version_edit *edit,
                                 struct error *error) {
-    struct sorted_about about;
-    struct row_file *file = NULL;
+    struct sstable_meta meta;
+    struct lsm_file *file = NULL;
     uint64_t number = writer->number;
     writer->number = 0;
-    enum error_code code = sorted_writer_end(&writer->writer, &about, error);
+    enum error_code code = sstable_writer_end(&writer->writer, &meta, error);
     if (code != ERROR_NONE) {
         return code;
     }
-    writer->bytes += about.bytes;
-    code = rows_open_file(writer->rows, number, about.salt, writer->is_oldest, &file, error);
-    sorted_about_free(&about);
+    writer->bytes += meta.bytes;
+    code = lsm_open_sstable(writer->lsm, number, meta.salt, writer->is_oldest, &file, error);
+    sstable_meta_free(&meta);
     if (code == ERROR_NONE) {
         file->clears = writer->clears;
-        list_change_add_file(change, file);
+        version_edit_add_sstable(edit, file);
     }
     return code;
 }
 
 enum error_code run_writer_add(struct run_writer *writer, const struct packed_row *row,
-                               struct list_change *change, struct error *error) {
+                               struct version_edit *edit, struct error *error) {
     enum error_code code = ERROR_NONE;
     if (run_writer_is_full(writer)) {
-        code = end_file(writer, change, error);
+        code = end_file(writer, edit, error);
     }
     if (code == ERROR_NONE && writer->number == 0) {
         code = begin(writer, error);
     }
-    return code == ERROR_NONE ? sorted_writer_add(&writer->writer, row, error) : code;
+    return code == ERROR_NONE ? sstable_writer_add(&writer->writer, row, error) : code;
 }
 
 bool run_writer_is_full(const struct run_writer *writer) {
-    return writer->number != 0 && writer->writer.about.bytes >= writer->most_bytes;
+    return writer->number != 0 && writer->writer.meta.bytes >= writer->most_bytes;
 }
 
-enum error_code run_writer_end(struct run_writer *writer, struct list_change *change,
+enum error_code run_writer_end(struct run_writer *writer, struct version_edit *edit,
                                struct error *error) {
-    enum error_code code = writer->number != 0 ? end_file(writer, change, error) : ERROR_NONE;
-    if (code == ERROR_NONE && change->n_files + change->n_values > 0) {
-        code = files_sync_directory_of(writer->rows->path, error);
+    enum error_code code = writer->number != 0 ? end_file(writer, edit, error) : ERROR_NONE;
+    if (code == ERROR_NONE && edit->n_files + edit->n_values > 0) {
+        code = files_sync_directory_of(writer->lsm->path, error);
     }
-    rows_note_written(writer->rows, writer->bytes);
+    lsm_note_written(writer->lsm, writer->bytes);
     return code;
 }
 
 void run_writer_abandon(struct run_writer *writer) {
     if (writer->number != 0) {
-        sorted_writer_abandon(&writer->writer);
+        sstable_writer_abandon(&writer->writer);
         writer->number = 0;
     }
 }

@@ -1,5 +1,5 @@
-/* Searches in sorted heads of keys (key_prefix.h). Several go step by step side by side, so that
- * their waits for the memory overlap. */
+/* Binary searches in sorted key heads (key_prefix.h). Several searches are interleaved, so that
+ * their CPU cache misses overlap. */
 #pragma once
 
 #include <stdint.h>

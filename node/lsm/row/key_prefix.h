@@ -1,5 +1,5 @@
-/* Keys that stand together in order mostly begin alike. They are told apart by the bytes behind
- * what they have in common, their heads, which compare as numbers. */
+/* Adjacent keys usually share a prefix. The eight bytes after it are the key's head, which can
+ * be compared as one integer. */
 #pragma once
 
 #include <string.h>

@@ -1,4 +1,4 @@
-/* Has the processor bring memory near while it goes on. It need not be there. */
+/* Loads memory into the CPU cache ahead of its use. */
 #pragma once
 
 #include <stddef.h>

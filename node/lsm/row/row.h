@@ -1,4 +1,4 @@
-/* One row of a project as it stands in memory. See memtable.h. */
+/* A row is a key with its value and metadata. struct kept_row is its memtable entry. */
 #pragma once
 
 #include <stdbool.h>
@@ -14,7 +14,7 @@ struct row {
     uint64_t hash;
     uint64_t size;    /* bytes of the value */
     uint64_t version; /* index of the entry that wrote it last, value or expiry */
-    uint64_t large;   /* number of the value where that stands apart in a file, 0: it does not */
+    uint64_t large;   /* number of the value where that is in a blob file, 0: it does not */
 };
 
 struct row_place {
@@ -37,9 +37,9 @@ struct kept_row {
     uint32_t turn;     /* while it is changed: that of the table when it changed first */
     struct row row;    /* row.exists is false: it is known that there is none */
     bool is_changed;   /* no file has it so */
-    bool is_replaced;  /* it leaves, and was changed since: the table has another one */
+    bool is_replaced;  /* frozen, and superseded by a newer entry */
     bool is_stored;    /* files have a row of this key, or will */
-    bool has_value;    /* in memory; if not, it stands apart in a file */
+    bool has_value;    /* in memory; if not, it is in a blob file */
     bool is_unchecked; /* its value came from a file, and nobody has compared it with row.hash */
     bool shares_value; /* It replaced a row that was being flushed, and has the same value. */
     bool is_used;      /* since it was last looked at for eviction */
@@ -64,7 +64,8 @@ static inline void kept_rows_touch(struct kept_row *const *rows, size_t n) {
     }
 }
 
-/* ... or all of each with up to so much of its data. They read only what stays while it leaves. */
+/* ... or all of each with up to so much of its data. They read only what a frozen row never
+ * changes. */
 static inline void kept_rows_fetch(struct kept_row *const *rows, size_t n, size_t data_size) {
     kept_rows_touch(rows, n);
     for (size_t i = 0; i < n; i++) {

@@ -6,7 +6,7 @@
 #include "node/lsm/row/digest.h"
 #include "node/lsm/row/key_prefix.h"
 
-enum { HAS_VALUE = 1, IS_APART = 2, EXPIRES = 4, KINDS = 8 };
+enum { HAS_VALUE = 1, IS_IN_BLOB = 2, EXPIRES = 4, KINDS = 8 };
 enum { HEADER = 6, VARINT_MAX = 10, OFFSET_SIZE = 2 };
 
 /* ---- places and numbers ---- */
@@ -130,7 +130,7 @@ bool block_add(struct block_writer *block, const struct packed_row *packed, uint
         block->n == 0 ? packed->key.size
                       : key_common(slice_make(block_first(block).data, block->common), packed->key);
     unsigned kind = !row->exists ? 0
-                                 : HAS_VALUE | (row->large != 0 ? IS_APART : 0) |
+                                 : HAS_VALUE | (row->large != 0 ? IS_IN_BLOB : 0) |
                                        (row->expires_at_ms != 0 ? EXPIRES : 0);
     ASSERT(!row->exists || row->large != 0 || row->size == packed->value.size);
     buffer_reserve(&block->rows, packed->key.size + packed->value.size + 64);
@@ -257,7 +257,7 @@ static inline bool read_body(struct reader *reader, unsigned kind, uint64_t mixe
     row->version = get_varint(reader);
     row->hash = mix_hash(reader_u64(reader), mixed_epoch, row->version);
     row->expires_at_ms = (kind & EXPIRES) != 0 ? reader_u64(reader) : 0;
-    if ((kind & IS_APART) != 0) {
+    if ((kind & IS_IN_BLOB) != 0) {
         row->size = get_varint(reader);
         row->large = get_varint(reader);
         return reader_done(reader);

@@ -1,4 +1,4 @@
-/* A block of rows as sorted files have it, and the order of rows.
+/* Encodes and decodes the data blocks of an SSTable.
  *
  *     | bytes  |                                                                        |
  *     |--------|------------------------------------------------------------------------|
@@ -8,11 +8,11 @@
  *     | 2 n    | where each begins, counted from the first                              |
  *     | v      | size of what all keys begin with, and that                             |
  *     | rows   | kind; v: size of the rest of the key, and that; version v, hash 8,     |
- *     |        | expiry 8 if it has one, size v and number v of a value that stands     |
- *     |        | apart, else the value                                                  |
+ *     |        | expiry 8 if it has one, size v and number v of a value in a blob       |
+ *     |        | file, else the value                                                   |
  *
  * v: seven bits a byte, the lowest first; all but the last have the highest bit set. A key is that
- * of place_encode(). A mark of a deleted row has no more than its key.
+ * of place_encode(). A tombstone has only a key.
  *
  * A row's hash covers key, value and expiry (digest_row()). It is stored mixed with project, epoch,
  * version and the file's salt, and so vouches for these too: a row can be found by its tag and
@@ -35,14 +35,14 @@ void place_encode(struct buffer *bytes, struct row_place place);
 /* Points into the bytes, which have at least PLACE_PREFIX. */
 struct row_place place_decode(struct slice bytes);
 
-/* A row, or the mark of a deleted one (row.exists is false). */
+/* A row, or a tombstone (row.exists is false). */
 struct packed_row {
     struct slice key; /* encoded place */
-    struct row row;   /* row.large: number of the value where that stands apart, else 0 */
+    struct row row;   /* row.large: number of the value where that is in a blob file, else 0 */
     struct slice value;
 };
 
-/* From key_filter_hash(), bits that the filter does not use. */
+/* From bloom_hash(), bits that the filter does not use. */
 static inline uint8_t block_tag(uint64_t key_hash) {
     return (uint8_t)(key_hash >> 24);
 }

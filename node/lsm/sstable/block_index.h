@@ -1,11 +1,9 @@
-/* Where the blocks of a file of rows stand in it, in memory: so a row is found with a look at one
- * page, which may be read past SQLite, and without waiting where the kernel has it.
+/* The in-memory index from keys to the blocks of an SSTable. With it, a lookup reads one page
+ * and bypasses SQLite.
  *
- * Blocks come in groups. Of the first key of a group all is kept; of that of a block a head: the
- * eight bytes behind those that all keys of its group begin with, as a number of the same order.
- *
- * Pages are those of SQLite's file format (sqlite.org/fileformat2.html): leaves of the table
- * `blocks` hold a block or a few each, by their numbers. */
+ * The index keeps the first key of each group of blocks, and only the head (key_prefix.h) of
+ * each block's first key. The pages are leaves of the table `blocks`
+ * (sqlite.org/fileformat2.html). One thread uses an index at a time. */
 #pragma once
 
 #include <stdbool.h>

@@ -7,26 +7,26 @@ enum { WORD_BITS_LOG = 6 };
 
 /* The same in each process, so that a simulation can be repeated. Clients who choose keys with the
  * same bits gain nothing: these are looked for in the database. */
-uint64_t key_filter_hash(struct row_place place) {
+uint64_t bloom_hash(struct row_place place) {
     return digest_bytes(digest_mix(place.project ^ (place.epoch << 32)), place.key);
 }
 
-void key_filter_make(struct key_filter *filter, const uint64_t *hashes, size_t n,
-                     unsigned bits_for_each) {
+void bloom_make(struct bloom_filter *filter, const uint64_t *hashes, size_t n,
+                unsigned bits_for_each) {
     filter->n_words = (n * bits_for_each >> WORD_BITS_LOG) + 1;
     filter->words = mem_zalloc(filter->n_words, sizeof filter->words[0]);
     for (size_t i = 0; i < n; i++) {
-        filter->words[key_filter_at(filter, hashes[i])] |= key_filter_bits(hashes[i]);
+        filter->words[bloom_at(filter, hashes[i])] |= bloom_bits(hashes[i]);
     }
 }
 
-void key_filter_copy(struct key_filter *filter, struct slice bytes) {
+void bloom_copy(struct bloom_filter *filter, struct slice bytes) {
     filter->n_words = bytes.size / sizeof filter->words[0];
     filter->words = mem_alloc(bytes.size);
     memcpy(filter->words, bytes.data, bytes.size);
 }
 
-void key_filter_free(struct key_filter *filter) {
+void bloom_free(struct bloom_filter *filter) {
     mem_free(filter->words);
-    *filter = (struct key_filter){0};
+    *filter = (struct bloom_filter){0};
 }

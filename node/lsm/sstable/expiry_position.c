@@ -35,32 +35,31 @@ static struct due_position *position_of_project(struct due_positions *positions,
     return &positions->projects[at];
 }
 
-struct due_position *due_position_of(struct due_positions *positions,
-                                     const struct sorted_file *file,
+struct due_position *due_position_of(struct due_positions *positions, const struct sstable *file,
                                      const struct due_range *range) {
-    const struct sorted_about *about = &file->about;
-    if (file->is_old_table ? about->first.size == 0 : about->n_due == 0) {
+    const struct sstable_meta *meta = &file->meta;
+    if (file->is_legacy ? meta->first.size == 0 : meta->n_due == 0) {
         return NULL;
     }
     if (range->project == 0) {
         return &positions->all;
     }
-    bool overlaps = place_decode(buffer_slice(&about->first)).project <= range->project &&
-                    place_decode(buffer_slice(&about->last)).project >= range->project;
+    bool overlaps = place_decode(buffer_slice(&meta->first)).project <= range->project &&
+                    place_decode(buffer_slice(&meta->last)).project >= range->project;
     return overlaps ? position_of_project(positions, range->project, range->epoch) : NULL;
 }
 
 /* ---- entries ---- */
 
-static enum error_code go_to_entry(struct due_reader *reader, struct sorted_file *file,
+static enum error_code go_to_entry(struct due_reader *reader, struct sstable *file,
                                    struct due_position *position, uint64_t entry,
                                    struct error *error) {
     struct due_piece *piece = &reader->piece;
-    bool is_end = entry == file->about.n_due;
+    bool is_end = entry == file->meta.n_due;
     if (!is_end && (reader->piece_file != file || piece->number != entry / DUE_PIECE)) {
         reader->piece_file = NULL;
         reader->work++;
-        enum error_code code = sorted_due(file, entry / DUE_PIECE, piece, error);
+        enum error_code code = sstable_due(file, entry / DUE_PIECE, piece, error);
         if (code != ERROR_NONE) {
             position->ms = 0;
             return code;
@@ -76,11 +75,11 @@ static enum error_code go_to_entry(struct due_reader *reader, struct sorted_file
 }
 
 /* Goes to the first entry after `purged_ms`. In a new file, that is usually the very first one. */
-static enum error_code seek(struct due_reader *reader, struct sorted_file *file,
+static enum error_code seek(struct due_reader *reader, struct sstable *file,
                             struct due_position *position, uint64_t purged_ms,
                             struct error *error) {
     uint64_t low = position->ms == 0 ? 0 : position->entry + 1;
-    uint64_t high = file->about.n_due;
+    uint64_t high = file->meta.n_due;
     for (uint64_t probe = low; low < high; probe = low + (high - low) / 2) {
         enum error_code code = go_to_entry(reader, file, position, probe, error);
         if (code != ERROR_NONE) {
@@ -105,7 +104,7 @@ static enum error_code find_blocks(struct due_reader *reader, struct due_positio
         const struct row_place start = {.project = position->project, .epoch = position->epoch + i};
         place_encode(&position->key, start);
         reader->work++;
-        enum error_code code = sorted_seek(&reader->cursor, buffer_slice(&position->key), error);
+        enum error_code code = sstable_seek(&reader->cursor, buffer_slice(&position->key), error);
         if (code != ERROR_NONE) {
             return code;
         }
@@ -130,11 +129,11 @@ static bool covers_key(const struct due_position *position, struct slice key) {
 /* Looks for the next row of the current entry in its block. */
 static enum error_code find_row(struct due_reader *reader, struct due_position *position,
                                 struct error *error) {
-    struct sorted_cursor *cursor = &reader->cursor;
+    struct sstable_cursor *cursor = &reader->cursor;
     reader->work += cursor->number != position->block;
     for (;; position->row++) {
         enum error_code code =
-            sorted_go_expiring(cursor, position->block, position->row, position->ms, error);
+            sstable_go_expiring(cursor, position->block, position->row, position->ms, error);
         if (code != ERROR_NONE || !cursor->has_row) {
             return code;
         }
@@ -149,7 +148,7 @@ static enum error_code find_row(struct due_reader *reader, struct due_position *
 }
 
 /* A legacy file has an SQLite index in place of the list. */
-static enum error_code load_legacy(struct due_reader *reader, struct sorted_file *file,
+static enum error_code load_legacy(struct due_reader *reader, struct sstable *file,
                                    struct due_position *position, const struct due_range *range,
                                    struct error *error) {
     if (position->ms <= range->purged_ms) {
@@ -163,16 +162,16 @@ static enum error_code load_legacy(struct due_reader *reader, struct sorted_file
     }
     const struct row_place only = {.project = position->project, .epoch = position->epoch};
     enum error_code code =
-        old_table_due(file, only, &position->ms, &position->key, &reader->work, error);
+        legacy_table_due(file, only, &position->ms, &position->key, &reader->work, error);
     position->ms = code == ERROR_NONE ? position->ms : 0;
     position->has_key = code == ERROR_NONE && position->ms != UINT64_MAX;
     return code;
 }
 
-enum error_code due_position_load(struct due_reader *reader, struct sorted_file *file,
+enum error_code due_position_load(struct due_reader *reader, struct sstable *file,
                                   struct due_position *position, const struct due_range *range,
                                   uint64_t work_limit, struct error *error) {
-    if (file->is_old_table) {
+    if (file->is_legacy) {
         return load_legacy(reader, file, position, range, error);
     }
     enum error_code code = position->ms <= range->purged_ms
@@ -180,7 +179,7 @@ enum error_code due_position_load(struct due_reader *reader, struct sorted_file 
                                : ERROR_NONE;
     while (code == ERROR_NONE && !position->has_key && position->ms <= range->until_ms &&
            reader->work < work_limit) {
-        sorted_cursor_turn(&reader->cursor, file);
+        sstable_cursor_set_file(&reader->cursor, file);
         if (position->project != 0 && position->first_block == 0) {
             code = find_blocks(reader, position, error);
         }

@@ -1,4 +1,4 @@
-/* Positions in the expiry list of one SSTable. See due.h. */
+/* Positions in the expiry list of one SSTable. See expiry_index.h. */
 #pragma once
 
 #include "node/lsm/sstable/sstable.h"
@@ -33,22 +33,22 @@ struct due_positions {
 
 /* What all positions of a shard share. */
 struct due_reader {
-    struct sorted_cursor cursor;
-    const struct sorted_file *piece_file; /* NULL: `piece` is empty */
+    struct sstable_cursor cursor;
+    const struct sstable *piece_file; /* NULL: `piece` is empty */
     struct due_piece piece;
-    uint64_t work; /* see rows_expiry_work() */
+    uint64_t work; /* see lsm_expiry_work() */
 };
 
 void due_positions_free(struct due_positions *positions);
 
 /* Returns the position for the range's project, or NULL if the file cannot have a matching row. The
  * pointer is valid until the next call for this file. */
-struct due_position *due_position_of(struct due_positions *positions,
-                                     const struct sorted_file *file, const struct due_range *range);
+struct due_position *due_position_of(struct due_positions *positions, const struct sstable *file,
+                                     const struct due_range *range);
 
 /* Moves forward until the position has a key, lies after the range, or reader->work has reached
  * `work_limit`. In any case, the position ends up after range->purged_ms. */
-enum error_code due_position_load(struct due_reader *reader, struct sorted_file *file,
+enum error_code due_position_load(struct due_reader *reader, struct sstable *file,
                                   struct due_position *position, const struct due_range *range,
                                   uint64_t work_limit, struct error *error);
 

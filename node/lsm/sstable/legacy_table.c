@@ -1,4 +1,4 @@
-/* The table `kv` of a database of the old form, read as a sorted file. */
+/* The table `kv` of a database in the legacy format, read as an SSTable. */
 #include "node/lsm/sstable/sstable.h"
 
 #include <errno.h>
@@ -27,7 +27,7 @@ static uint64_t column(sqlite3_stmt *statement, int at) {
 }
 
 /* Packs the rows that the statement answers, as far as they fit into a block, and resets it. */
-static enum error_code read_rows(struct sorted_cursor *cursor, sqlite3_stmt *statement,
+static enum error_code read_rows(struct sstable_cursor *cursor, sqlite3_stmt *statement,
                                  struct error *error) {
     struct block_writer writer = {0};
     struct buffer packed = {0};
@@ -73,7 +73,7 @@ static enum error_code read_rows(struct sorted_cursor *cursor, sqlite3_stmt *sta
 }
 
 /* Without a row the cursor's key says where it stands. */
-static void take_row(struct sorted_cursor *cursor) {
+static void take_row(struct sstable_cursor *cursor) {
     cursor->has_row = cursor->at < cursor->block.n;
     if (cursor->has_row) {
         bool is_whole = block_row(&cursor->block, cursor->at, &cursor->key, &cursor->row);
@@ -81,7 +81,7 @@ static void take_row(struct sorted_cursor *cursor) {
     }
 }
 
-static enum error_code seek(struct sorted_cursor *cursor, struct error *error) {
+static enum error_code seek(struct sstable_cursor *cursor, struct error *error) {
     sqlite3_stmt *from = cursor->file->find;
     bind_place(from, place_decode(buffer_slice(&cursor->key)));
     enum error_code code = read_rows(cursor, from, error);
@@ -89,8 +89,8 @@ static enum error_code seek(struct sorted_cursor *cursor, struct error *error) {
     return code;
 }
 
-enum error_code old_table_seek(struct sorted_cursor *cursor, struct slice key,
-                               struct error *error) {
+enum error_code legacy_table_seek(struct sstable_cursor *cursor, struct slice key,
+                                  struct error *error) {
     static const uint8_t first[PLACE_PREFIX];
     struct buffer sought = {0}; /* the key may be the cursor's own */
     buffer_append_slice(&sought, key.size > 0 ? key : slice_make(first, sizeof first));
@@ -99,7 +99,7 @@ enum error_code old_table_seek(struct sorted_cursor *cursor, struct slice key,
     return seek(cursor, error);
 }
 
-enum error_code old_table_next(struct sorted_cursor *cursor, struct error *error) {
+enum error_code legacy_table_next(struct sstable_cursor *cursor, struct error *error) {
     if (cursor->at + 1 < cursor->block.n) {
         cursor->at++;
         take_row(cursor);
@@ -109,7 +109,7 @@ enum error_code old_table_next(struct sorted_cursor *cursor, struct error *error
     return seek(cursor, error);
 }
 
-enum error_code old_table_previous(struct sorted_cursor *cursor, struct error *error) {
+enum error_code legacy_table_previous(struct sstable_cursor *cursor, struct error *error) {
     sqlite3_stmt *before = cursor->file->get_block;
     bind_place(before, place_decode(buffer_slice(&cursor->key)));
     enum error_code code = read_rows(cursor, before, error);
@@ -125,7 +125,7 @@ struct due_place {
 };
 
 /* Offers the first row of one epoch that expires behind `after`. */
-static enum error_code look_in_epoch(struct sorted_file *file, struct row_place epoch,
+static enum error_code look_in_epoch(struct sstable *file, struct row_place epoch,
                                      const struct due_place *after, struct due_place *first,
                                      struct error *error) {
     struct row_place place = place_decode(buffer_slice(&after->key));
@@ -159,9 +159,9 @@ static enum error_code look_in_epoch(struct sorted_file *file, struct row_place 
                                                  : database_error(&file->file, rc, error);
 }
 
-enum error_code old_table_due(struct sorted_file *file, struct row_place only,
-                              uint64_t *expires_at_ms, struct buffer *key, uint64_t *lookups,
-                              struct error *error) {
+enum error_code legacy_table_due(struct sstable *file, struct row_place only,
+                                 uint64_t *expires_at_ms, struct buffer *key, uint64_t *lookups,
+                                 struct error *error) {
     struct due_place after = {.ms = *expires_at_ms, .key = *key};
     struct due_place first = {.ms = UINT64_MAX};
     struct row_place epoch = {0};
@@ -191,7 +191,7 @@ enum error_code old_table_due(struct sorted_file *file, struct row_place only,
 
 /* ---- the checksum of the whole file ---- */
 
-enum error_code old_table_check(const char *path, uint64_t *checksum, struct error *error) {
+enum error_code legacy_table_check(const char *path, uint64_t *checksum, struct error *error) {
     enum { PIECE_BYTES = 128 << 10 };
     int fd = open(path, O_RDONLY | O_CLOEXEC);
     if (fd < 0) {
@@ -219,50 +219,50 @@ enum error_code old_table_check(const char *path, uint64_t *checksum, struct err
 
 /* ---- opening ---- */
 
-static enum error_code read_bounds(struct sorted_file *file, struct error *error) {
-    struct sorted_about *about = &file->about;
-    struct sorted_cursor cursor = {.file = file};
-    enum error_code code = old_table_seek(&cursor, (struct slice){0}, error);
+static enum error_code read_bounds(struct sstable *file, struct error *error) {
+    struct sstable_meta *meta = &file->meta;
+    struct sstable_cursor cursor = {.file = file};
+    enum error_code code = legacy_table_seek(&cursor, (struct slice){0}, error);
     if (code == ERROR_NONE && cursor.has_row) {
-        buffer_append_slice(&about->first, cursor.row.key);
+        buffer_append_slice(&meta->first, cursor.row.key);
         place_encode(&cursor.key, (struct row_place){.project = INT64_MAX});
-        code = old_table_previous(&cursor, error);
-        buffer_append_slice(&about->last, cursor.row.key);
+        code = legacy_table_previous(&cursor, error);
+        buffer_append_slice(&meta->last, cursor.row.key);
     }
-    about->bytes = database_file_bytes(&file->file);
-    about->rows = about->bytes / ROW_BYTES;
-    sorted_cursor_free(&cursor);
+    meta->bytes = database_file_bytes(&file->file);
+    meta->rows = meta->bytes / ROW_BYTES;
+    sstable_cursor_free(&cursor);
     return code;
 }
 
-enum error_code old_table_open(struct sorted_file *file, const char *path, struct error *error) {
-    *file = (struct sorted_file){.is_old_table = true};
+enum error_code legacy_table_open(struct sstable *file, const char *path, struct error *error) {
+    *file = (struct sstable){.is_legacy = true};
     enum error_code code = database_open_as_it_is(&file->file, path, NULL, error);
     if (code != ERROR_NONE) {
         return code;
     }
-    file->find = sealed_prepare(
+    file->find = immutable_db_prepare(
         &file->file, COLUMNS "WHERE (project, epoch, key) >= (?1, ?2, ?3) " ORDERED "LIMIT 32",
         error);
-    file->get_block = sealed_prepare(
+    file->get_block = immutable_db_prepare(
         &file->file, COLUMNS "WHERE (project, epoch, key) < (?1, ?2, ?3) " BACKWARDS "LIMIT 1",
         error);
     file->next_epoch =
-        sealed_prepare(&file->file,
-                       "SELECT project, epoch FROM kv WHERE (project, epoch) > (?1, ?2) "
-                       "AND ?3 IS NOT NULL " ORDERED "LIMIT 1",
-                       error);
-    file->get_due = sealed_prepare(&file->file,
-                                   "SELECT expires_at, key FROM kv INDEXED BY kv_expiry "
-                                   "WHERE project = ?1 AND epoch = ?2 AND "
-                                   "(expires_at, key) >= (?4, ?3) AND expires_at > 0 "
-                                   "ORDER BY expires_at, key LIMIT 1",
-                                   error);
+        immutable_db_prepare(&file->file,
+                             "SELECT project, epoch FROM kv WHERE (project, epoch) > (?1, ?2) "
+                             "AND ?3 IS NOT NULL " ORDERED "LIMIT 1",
+                             error);
+    file->get_due = immutable_db_prepare(&file->file,
+                                         "SELECT expires_at, key FROM kv INDEXED BY kv_expiry "
+                                         "WHERE project = ?1 AND epoch = ?2 AND "
+                                         "(expires_at, key) >= (?4, ?3) AND expires_at > 0 "
+                                         "ORDER BY expires_at, key LIMIT 1",
+                                         error);
     bool is_prepared = file->find != NULL && file->get_block != NULL && file->next_epoch != NULL &&
                        file->get_due != NULL;
     code = is_prepared ? read_bounds(file, error) : file->file.failed;
     if (code != ERROR_NONE) {
-        sorted_close(file);
+        sstable_close(file);
     }
     return code;
 }

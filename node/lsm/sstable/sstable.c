@@ -1,4 +1,4 @@
-/* Reading a file of rows. */
+/* Reading an SSTable. */
 #include "node/lsm/sstable/sstable.h"
 
 #include "base/assert.h"
@@ -9,66 +9,67 @@ enum { READ_AHEAD = 16 }; /* blocks, for who goes from row to row */
 /* ---- the file ---- */
 
 /* False when it is damaged, or another file. */
-static bool read_about(struct sorted_about *about, uint64_t salt, struct slice bytes,
+static bool read_about(struct sstable_meta *meta, uint64_t salt, struct slice bytes,
                        uint64_t *filter_bytes, uint32_t *filter_sum) {
     struct reader reader = reader_make(bytes);
     uint32_t sum = reader_u32(&reader);
-    if (reader.failed || sum != sorted_sum(salt, 0, bytes)) {
+    if (reader.failed || sum != sstable_checksum(salt, 0, bytes)) {
         return false;
     }
-    about->salt = reader_u64(&reader);
-    about->blocks = reader_u64(&reader);
-    about->rows = reader_u64(&reader);
-    about->marks = reader_u64(&reader);
-    about->n_due = reader_u64(&reader);
-    about->apart_bytes = reader_u64(&reader);
+    meta->salt = reader_u64(&reader);
+    meta->blocks = reader_u64(&reader);
+    meta->rows = reader_u64(&reader);
+    meta->tombstones = reader_u64(&reader);
+    meta->n_due = reader_u64(&reader);
+    meta->blob_bytes = reader_u64(&reader);
     *filter_bytes = reader_u64(&reader);
     *filter_sum = reader_u32(&reader);
-    buffer_append_slice(&about->first, reader_bytes(&reader));
-    buffer_append_slice(&about->last, reader_bytes(&reader));
-    return reader_done(&reader) && about->blocks > 0;
+    buffer_append_slice(&meta->first, reader_bytes(&reader));
+    buffer_append_slice(&meta->last, reader_bytes(&reader));
+    return reader_done(&reader) && meta->blocks > 0;
 }
 
-static enum error_code read_filter(struct sorted_file *file, uint64_t bytes, uint32_t sum,
+static enum error_code read_filter(struct sstable *file, uint64_t bytes, uint32_t sum,
                                    struct error *error) {
-    sqlite3_stmt *get = sealed_prepare(&file->file, "SELECT data FROM filter WHERE id = ?1", error);
+    sqlite3_stmt *get =
+        immutable_db_prepare(&file->file, "SELECT data FROM filter WHERE id = ?1", error);
     struct slice data = {0};
     enum error_code code =
-        get != NULL ? sealed_get(&file->file, get, 0, &data, error) : file->file.failed;
+        get != NULL ? immutable_db_get(&file->file, get, 0, &data, error) : file->file.failed;
     if (code != ERROR_NONE) {
         return code;
     }
     if (data.data == NULL || data.size != bytes || bytes % 8 != 0 ||
         crc32c(0, data.data, data.size) != sum) {
-        return sealed_damaged(&file->file, "filter", 0, error);
+        return immutable_db_damaged(&file->file, "filter", 0, error);
     }
-    key_filter_copy(&file->filter, data);
+    bloom_copy(&file->filter, data);
     sqlite3_finalize(get);
     return ERROR_NONE;
 }
 
-static enum error_code connect_file(struct sorted_file *file, struct error *error) {
-    enum error_code code = sealed_connect(&file->file, error);
+static enum error_code connect_file(struct sstable *file, struct error *error) {
+    enum error_code code = immutable_db_connect(&file->file, error);
     if (code != ERROR_NONE) {
         return code;
     }
     file->next_block = 0;
-    file->find = sealed_prepare(
+    file->find = immutable_db_prepare(
         &file->file, "SELECT block FROM firsts WHERE key <= ?1 ORDER BY key DESC LIMIT 1", error);
-    file->get_block =
-        sealed_prepare(&file->file, "SELECT data FROM blocks WHERE id >= ?1 ORDER BY id", error);
-    file->get_due = sealed_prepare(&file->file, "SELECT data FROM due WHERE id = ?1", error);
+    file->get_block = immutable_db_prepare(
+        &file->file, "SELECT data FROM blocks WHERE id >= ?1 ORDER BY id", error);
+    file->get_due = immutable_db_prepare(&file->file, "SELECT data FROM due WHERE id = ?1", error);
     bool is_prepared = file->find != NULL && file->get_block != NULL && file->get_due != NULL;
     return is_prepared ? ERROR_NONE : file->file.failed;
 }
 
 static void disconnect_file(struct cached_file *entry) {
-    database_disconnect(&LIST_ENTRY(entry, struct sorted_file, cached)->file);
+    database_disconnect(&LIST_ENTRY(entry, struct sstable, cached)->file);
 }
 
 /* Pins file->cached on success. Every checksum includes the salt, so a different file under the
  * same name is detected by the read that follows. */
-static enum error_code pin_connection(struct sorted_file *file, struct error *error) {
+static enum error_code pin_connection(struct sstable *file, struct error *error) {
     if (cached_file_try_pin(&file->cached)) {
         return ERROR_NONE;
     }
@@ -81,57 +82,58 @@ static enum error_code pin_connection(struct sorted_file *file, struct error *er
 }
 
 /* Most reads of an indexed file bypass SQLite, so its connection would only occupy the cache. */
-static void cache_index(struct sorted_file *file) {
+static void cache_index(struct sstable *file) {
     if (file->cached.cache != NULL && file->index.n > 0) {
         cached_file_close(&file->cached);
         block_index_use_cache(&file->index, file->cached.cache);
     }
 }
 
-void sorted_use_cache(struct sorted_file *file, struct file_cache *cache) {
-    ASSERT(!file->is_old_table);
+void sstable_use_cache(struct sstable *file, struct file_cache *cache) {
+    ASSERT(!file->is_legacy);
     file_cache_add(cache, &file->cached, disconnect_file, file->file.handle != NULL);
     cache_index(file);
 }
 
-struct sorted_file sorted_copy_metadata(const struct sorted_file *from) {
-    struct sorted_file file = {
-        .about = from->about, .filter_size = from->filter_size, .filter_sum = from->filter_sum};
-    file.about.first = file.about.last = (struct buffer){0};
-    buffer_append_slice(&file.about.first, buffer_slice(&from->about.first));
-    buffer_append_slice(&file.about.last, buffer_slice(&from->about.last));
+struct sstable sstable_copy_metadata(const struct sstable *from) {
+    struct sstable file = {
+        .meta = from->meta, .filter_size = from->filter_size, .filter_sum = from->filter_sum};
+    file.meta.first = file.meta.last = (struct buffer){0};
+    buffer_append_slice(&file.meta.first, buffer_slice(&from->meta.first));
+    buffer_append_slice(&file.meta.last, buffer_slice(&from->meta.last));
     return file;
 }
 
-static enum error_code load_metadata(struct sorted_file *file, uint64_t salt, struct error *error) {
-    sqlite3_stmt *get = sealed_prepare(&file->file, "SELECT data FROM about WHERE id = ?1", error);
+static enum error_code load_metadata(struct sstable *file, uint64_t salt, struct error *error) {
+    sqlite3_stmt *get =
+        immutable_db_prepare(&file->file, "SELECT data FROM about WHERE id = ?1", error);
     if (get == NULL) {
         return file->file.failed;
     }
     struct slice data = {0};
-    enum error_code code = sealed_get(&file->file, get, 0, &data, error);
+    enum error_code code = immutable_db_get(&file->file, get, 0, &data, error);
     if (code == ERROR_NONE &&
-        !read_about(&file->about, salt, data, &file->filter_size, &file->filter_sum)) {
-        code = sealed_damaged(&file->file, "head", 0, error);
+        !read_about(&file->meta, salt, data, &file->filter_size, &file->filter_sum)) {
+        code = immutable_db_damaged(&file->file, "head", 0, error);
     }
     sqlite3_finalize(get);
-    file->about.bytes = database_file_bytes(&file->file);
+    file->meta.bytes = database_file_bytes(&file->file);
     return code;
 }
 
-enum error_code sorted_load_filter(struct sorted_file *file, struct sorted_room room,
-                                   struct error *error) {
+enum error_code sstable_load_filter(struct sstable *file, struct sstable_budget room,
+                                    struct error *error) {
     enum error_code code = pin_connection(file, error);
     if (code != ERROR_NONE) {
         return code;
     }
-    uint64_t index_bytes = file->about.blocks * BLOCK_INDEX_BYTES;
+    uint64_t index_bytes = file->meta.blocks * BLOCK_INDEX_BYTES;
     if (file->filter_size + index_bytes <= room.all_bytes) {
         code = read_filter(file, file->filter_size, file->filter_sum, error);
     }
     if (code == ERROR_NONE && index_bytes <= room.index_bytes) {
-        code = block_index_open(&file->index, &file->file, file->about.blocks,
-                                buffer_slice(&file->about.first), buffer_slice(&file->about.last),
+        code = block_index_open(&file->index, &file->file, file->meta.blocks,
+                                buffer_slice(&file->meta.first), buffer_slice(&file->meta.last),
                                 error);
     }
     if (block_index_memory(&file->index) > room.index_bytes) { /* its keys are long */
@@ -142,49 +144,49 @@ enum error_code sorted_load_filter(struct sorted_file *file, struct sorted_room 
     return code;
 }
 
-enum error_code sorted_open(struct sorted_file *file, const char *path, uint64_t salt,
-                            struct sorted_room room, struct error *error) {
-    *file = (struct sorted_file){.file.path = mem_strdup(path)};
+enum error_code sstable_open(struct sstable *file, const char *path, uint64_t salt,
+                             struct sstable_budget room, struct error *error) {
+    *file = (struct sstable){.file.path = mem_strdup(path)};
     enum error_code code = connect_file(file, error);
     code = code == ERROR_NONE ? load_metadata(file, salt, error) : code;
-    code = code == ERROR_NONE ? sorted_load_filter(file, room, error) : code;
+    code = code == ERROR_NONE ? sstable_load_filter(file, room, error) : code;
     if (code != ERROR_NONE) {
-        sorted_close(file);
+        sstable_close(file);
     }
     return code;
 }
 
-uint64_t sorted_memory(const struct sorted_file *file) {
+uint64_t sstable_memory(const struct sstable *file) {
     return file->filter.n_words * sizeof(uint64_t) + block_index_memory(&file->index);
 }
 
-void sorted_close(struct sorted_file *file) {
+void sstable_close(struct sstable *file) {
     block_index_close(&file->index);
     cached_file_close(&file->cached);
     database_close(&file->file);
-    key_filter_free(&file->filter);
-    sorted_about_free(&file->about);
-    *file = (struct sorted_file){0};
+    bloom_free(&file->filter);
+    sstable_meta_free(&file->meta);
+    *file = (struct sstable){0};
 }
 
-enum error_code sorted_due(struct sorted_file *file, uint64_t number, struct due_piece *piece,
-                           struct error *error) {
+enum error_code sstable_due(struct sstable *file, uint64_t number, struct due_piece *piece,
+                            struct error *error) {
     struct slice data = {0};
-    ASSERT(number * DUE_PIECE < file->about.n_due);
-    uint64_t left = file->about.n_due - number * DUE_PIECE;
+    ASSERT(number * DUE_PIECE < file->meta.n_due);
+    uint64_t left = file->meta.n_due - number * DUE_PIECE;
     size_t n = left < DUE_PIECE ? (size_t)left : DUE_PIECE;
     enum error_code code = pin_connection(file, error);
     if (code != ERROR_NONE) {
         return code;
     }
-    code = sealed_get(&file->file, file->get_due, number, &data, error);
+    code = immutable_db_get(&file->file, file->get_due, number, &data, error);
     if (code != ERROR_NONE) {
         cached_file_unpin(&file->cached);
         return code;
     }
     if (data.size < 4 + n * DUE_ENTRY ||
-        bytes_get_u32(data.data) != sorted_sum(file->about.salt, number, data)) {
-        code = sealed_damaged(&file->file, "piece of the list of expiries", number, error);
+        bytes_get_u32(data.data) != sstable_checksum(file->meta.salt, number, data)) {
+        code = immutable_db_damaged(&file->file, "piece of the list of expiries", number, error);
         n = 0;
     }
     piece->number = number;
@@ -199,38 +201,37 @@ enum error_code sorted_due(struct sorted_file *file, uint64_t number, struct due
 
 /* ---- places in it ---- */
 
-static enum error_code damaged_block(const struct sorted_cursor *cursor, uint64_t number,
+static enum error_code damaged_block(const struct sstable_cursor *cursor, uint64_t number,
                                      struct error *error) {
-    return sealed_damaged(&cursor->file->file, "block", number, error);
+    return immutable_db_damaged(&cursor->file->file, "block", number, error);
 }
 
 static enum error_code would_wait(struct error *error) {
     return error_set(error, ERROR_BUSY, "the disk has to be read");
 }
 
-/* The statement stays where it is: merges read block after block. That it has answered the right
- * one is told by the checksum. */
-static enum error_code select_block(struct sorted_file *file, uint64_t number, struct slice *data,
+/* The statement stays where it is: compactions read block after block. That it has answered the
+ * right one is told by the checksum. */
+static enum error_code select_block(struct sstable *file, uint64_t number, struct slice *data,
                                     struct error *error) {
     if (file->next_block == 0 || number != file->next_block) {
         (void)sqlite3_reset(file->get_block);
         (void)sqlite3_bind_int64(file->get_block, 1, (int64_t)number);
     }
-    enum error_code code = sealed_next(&file->file, file->get_block, number, data, error);
+    enum error_code code = immutable_db_next(&file->file, file->get_block, number, data, error);
     file->next_block = code == ERROR_NONE ? number + 1 : 0;
     return code;
 }
 
-static enum error_code copy_block(struct sorted_cursor *cursor, uint64_t number, struct slice data,
+static enum error_code copy_block(struct sstable_cursor *cursor, uint64_t number, struct slice data,
                                   struct error *error) {
-    cursor->number =
-        block_read(&cursor->block, cursor->file->about.salt, number, data) ? number : 0;
+    cursor->number = block_read(&cursor->block, cursor->file->meta.salt, number, data) ? number : 0;
     return cursor->number != 0 ? ERROR_NONE : damaged_block(cursor, number, error);
 }
 
-static enum error_code read_block(struct sorted_cursor *cursor, uint64_t number,
+static enum error_code read_block(struct sstable_cursor *cursor, uint64_t number,
                                   struct error *error) {
-    struct sorted_file *file = cursor->file;
+    struct sstable *file = cursor->file;
     struct slice data = {0};
     uint8_t page[BLOCK_PAGE];
     if (cursor->number == number) {
@@ -257,21 +258,21 @@ static enum error_code read_block(struct sorted_cursor *cursor, uint64_t number,
 }
 
 /* Reads the row at the cursor's place. */
-static enum error_code take_row(struct sorted_cursor *cursor, struct error *error) {
+static enum error_code take_row(struct sstable_cursor *cursor, struct error *error) {
     cursor->has_row = block_row(&cursor->block, cursor->at, &cursor->key, &cursor->row);
     return cursor->has_row ? ERROR_NONE : damaged_block(cursor, cursor->number, error);
 }
 
 /* Where heads are the same, the blocks themselves tell. */
-static enum error_code find_by_index(struct sorted_cursor *cursor, struct slice key,
+static enum error_code find_by_index(struct sstable_cursor *cursor, struct slice key,
                                      uint64_t *number, struct error *error) {
-    const struct sorted_file *file = cursor->file;
-    if (slice_compare(key, buffer_slice(&file->about.first)) < 0) {
+    const struct sstable *file = cursor->file;
+    if (slice_compare(key, buffer_slice(&file->meta.first)) < 0) {
         *number = 0;
         return ERROR_NONE;
     }
-    if (slice_compare(key, buffer_slice(&file->about.last)) >= 0) {
-        *number = file->about.blocks;
+    if (slice_compare(key, buffer_slice(&file->meta.last)) >= 0) {
+        *number = file->meta.blocks;
         return ERROR_NONE;
     }
     struct block_search search = {.index = &file->index, .key = key};
@@ -279,7 +280,7 @@ static enum error_code find_by_index(struct sorted_cursor *cursor, struct slice 
     struct block_range range = search.found;
     while (range.low < range.high) {
         uint64_t middle = range.high - (range.high - range.low) / 2;
-        enum error_code code = sorted_go(cursor, middle, 0, error);
+        enum error_code code = sstable_go(cursor, middle, 0, error);
         if (code != ERROR_NONE) {
             return code;
         }
@@ -294,9 +295,9 @@ static enum error_code find_by_index(struct sorted_cursor *cursor, struct slice 
 }
 
 /* The last block that begins at or before the key; 0: none does. */
-static enum error_code find_block(struct sorted_cursor *cursor, struct slice key, uint64_t *number,
+static enum error_code find_block(struct sstable_cursor *cursor, struct slice key, uint64_t *number,
                                   struct error *error) {
-    struct sorted_file *file = cursor->file;
+    struct sstable *file = cursor->file;
     if (file->index.n > 0) {
         return find_by_index(cursor, key, number, error);
     }
@@ -316,7 +317,7 @@ static enum error_code find_block(struct sorted_cursor *cursor, struct slice key
 
 /* To the beginning of the block behind those that cannot have the key. Its first row tells whether
  * the search went there rightly. */
-static enum error_code seek_behind(struct sorted_cursor *cursor, struct slice key, uint64_t number,
+static enum error_code seek_behind(struct sstable_cursor *cursor, struct slice key, uint64_t number,
                                    struct error *error) {
     enum error_code code = read_block(cursor, number, error);
     cursor->at = 0;
@@ -329,18 +330,18 @@ static enum error_code seek_behind(struct sorted_cursor *cursor, struct slice ke
     return code;
 }
 
-void sorted_cursor_turn(struct sorted_cursor *cursor, struct sorted_file *file) {
+void sstable_cursor_set_file(struct sstable_cursor *cursor, struct sstable *file) {
     if (cursor->file != file) {
         cursor->file = file;
         cursor->number = 0;
     }
 }
 
-enum error_code sorted_seek(struct sorted_cursor *cursor, struct slice key, struct error *error) {
+enum error_code sstable_seek(struct sstable_cursor *cursor, struct slice key, struct error *error) {
     uint64_t number = 0;
     bool is_equal;
-    if (cursor->file->is_old_table) {
-        return cursor->must_not_wait ? would_wait(error) : old_table_seek(cursor, key, error);
+    if (cursor->file->is_legacy) {
+        return cursor->must_not_wait ? would_wait(error) : legacy_table_seek(cursor, key, error);
     }
     enum error_code code = find_block(cursor, key, &number, error);
     cursor->has_row = false;
@@ -358,45 +359,45 @@ enum error_code sorted_seek(struct sorted_cursor *cursor, struct slice key, stru
     if (cursor->at < cursor->block.n) {
         return take_row(cursor, error);
     }
-    return number < cursor->file->about.blocks ? seek_behind(cursor, key, number + 1, error)
-                                               : ERROR_NONE;
+    return number < cursor->file->meta.blocks ? seek_behind(cursor, key, number + 1, error)
+                                              : ERROR_NONE;
 }
 
-enum error_code sorted_find(struct sorted_cursor *cursor, struct slice key, struct error *error) {
-    enum error_code code = sorted_seek(cursor, key, error);
+enum error_code sstable_find(struct sstable_cursor *cursor, struct slice key, struct error *error) {
+    enum error_code code = sstable_seek(cursor, key, error);
     cursor->has_row = code == ERROR_NONE && cursor->has_row && slice_equal(cursor->row.key, key);
     return code;
 }
 
-enum error_code sorted_go(struct sorted_cursor *cursor, uint64_t block, unsigned at,
-                          struct error *error) {
+enum error_code sstable_go(struct sstable_cursor *cursor, uint64_t block, unsigned at,
+                           struct error *error) {
     cursor->has_row = false;
     enum error_code code = read_block(cursor, block, error);
     cursor->at = at;
     return code == ERROR_NONE && at < cursor->block.n ? take_row(cursor, error) : code;
 }
 
-enum error_code sorted_go_expiring(struct sorted_cursor *cursor, uint64_t block, unsigned at,
-                                   uint64_t expires_at_ms, struct error *error) {
+enum error_code sstable_go_expiring(struct sstable_cursor *cursor, uint64_t block, unsigned at,
+                                    uint64_t expires_at_ms, struct error *error) {
     cursor->has_row = false;
     enum error_code code = read_block(cursor, block, error);
     return code == ERROR_NONE
-               ? sorted_go(cursor, block, block_find_expiring(&cursor->block, at, expires_at_ms),
-                           error)
+               ? sstable_go(cursor, block, block_find_expiring(&cursor->block, at, expires_at_ms),
+                            error)
                : code;
 }
 
-enum error_code sorted_next(struct sorted_cursor *cursor, struct error *error) {
+enum error_code sstable_next(struct sstable_cursor *cursor, struct error *error) {
     ASSERT(cursor->has_row);
-    if (cursor->file->is_old_table) {
-        return old_table_next(cursor, error);
+    if (cursor->file->is_legacy) {
+        return legacy_table_next(cursor, error);
     }
     if (cursor->at + 1 < cursor->block.n) {
         cursor->has_row = block_other_row(&cursor->block, ++cursor->at, &cursor->key, &cursor->row);
         return cursor->has_row ? ERROR_NONE : damaged_block(cursor, cursor->number, error);
     }
     cursor->has_row = false;
-    if (cursor->number == cursor->file->about.blocks) {
+    if (cursor->number == cursor->file->meta.blocks) {
         cursor->at++;
         return ERROR_NONE;
     }
@@ -405,12 +406,12 @@ enum error_code sorted_next(struct sorted_cursor *cursor, struct error *error) {
         block_index_read_ahead(index, cursor->number + 1, 2 * READ_AHEAD);
         cached_file_unpin(&index->cached);
     }
-    return sorted_go(cursor, cursor->number + 1, 0, error);
+    return sstable_go(cursor, cursor->number + 1, 0, error);
 }
 
-enum error_code sorted_previous(struct sorted_cursor *cursor, struct error *error) {
-    if (cursor->file->is_old_table) {
-        return old_table_previous(cursor, error);
+enum error_code sstable_previous(struct sstable_cursor *cursor, struct error *error) {
+    if (cursor->file->is_legacy) {
+        return legacy_table_previous(cursor, error);
     }
     cursor->has_row = false;
     if (cursor->at > 0) {
@@ -425,22 +426,22 @@ enum error_code sorted_previous(struct sorted_cursor *cursor, struct error *erro
     return code == ERROR_NONE ? take_row(cursor, error) : code;
 }
 
-void sorted_cursor_free(struct sorted_cursor *cursor) {
+void sstable_cursor_free(struct sstable_cursor *cursor) {
     buffer_free(&cursor->block.bytes);
     buffer_free(&cursor->key);
-    *cursor = (struct sorted_cursor){0};
+    *cursor = (struct sstable_cursor){0};
 }
 
 /* ---- checking ---- */
 
 /* Each block, and the key that leads to it. */
-static enum error_code check_blocks(struct sorted_cursor *cursor, struct error *error) {
-    struct sorted_file *file = cursor->file;
+static enum error_code check_blocks(struct sstable_cursor *cursor, struct error *error) {
+    struct sstable *file = cursor->file;
     sqlite3_stmt *firsts =
-        sealed_prepare(&file->file, "SELECT key, block FROM firsts ORDER BY key", error);
+        immutable_db_prepare(&file->file, "SELECT key, block FROM firsts ORDER BY key", error);
     enum error_code code = firsts != NULL ? ERROR_NONE : file->file.failed;
-    for (uint64_t number = 1; number <= file->about.blocks && code == ERROR_NONE; number++) {
-        code = sorted_go(cursor, number, 0, error);
+    for (uint64_t number = 1; number <= file->meta.blocks && code == ERROR_NONE; number++) {
+        code = sstable_go(cursor, number, 0, error);
         const void *key =
             sqlite3_step(firsts) == SQLITE_ROW ? sqlite3_column_blob(firsts, 0) : NULL;
         bool is_right =
@@ -452,23 +453,23 @@ static enum error_code check_blocks(struct sorted_cursor *cursor, struct error *
     return code;
 }
 
-enum error_code sorted_check(const char *path, uint64_t salt, struct error *error) {
-    struct sorted_file file;
-    struct sorted_cursor cursor = {.file = &file};
+enum error_code sstable_check(const char *path, uint64_t salt, struct error *error) {
+    struct sstable file;
+    struct sstable_cursor cursor = {.file = &file};
     /* Without an index, through whose map the kernel would read one page at a time. */
-    const struct sorted_room room = {.all_bytes = UINT64_MAX, .index_bytes = 0};
-    enum error_code code = sorted_open(&file, path, salt, room, error);
+    const struct sstable_budget room = {.all_bytes = UINT64_MAX, .index_bytes = 0};
+    enum error_code code = sstable_open(&file, path, salt, room, error);
     if (code != ERROR_NONE) {
         return code;
     }
     /* A scan does not use the keys in the interior pages of a B-tree, but a point lookup does. */
     code = database_check_pages(&file.file, error);
     code = code == ERROR_NONE ? check_blocks(&cursor, error) : code;
-    for (uint64_t at = 0; at < file.about.n_due && code == ERROR_NONE; at += DUE_PIECE) {
+    for (uint64_t at = 0; at < file.meta.n_due && code == ERROR_NONE; at += DUE_PIECE) {
         struct due_piece piece;
-        code = sorted_due(&file, at / DUE_PIECE, &piece, error);
+        code = sstable_due(&file, at / DUE_PIECE, &piece, error);
     }
-    sorted_cursor_free(&cursor);
-    sorted_close(&file);
+    sstable_cursor_free(&cursor);
+    sstable_close(&file);
     return code;
 }

@@ -1,4 +1,4 @@
-/* What writing and reading a file of rows share. */
+/* What writing and reading an SSTable share. */
 #pragma once
 
 #include "base/crc32c.h"
@@ -7,7 +7,7 @@
 enum { DUE_ENTRY = 12 }; /* bytes */
 
 /* Of bytes that begin with room for it. */
-static inline uint32_t sorted_sum(uint64_t salt, uint64_t number, struct slice bytes) {
+static inline uint32_t sstable_checksum(uint64_t salt, uint64_t number, struct slice bytes) {
     uint8_t place[16];
     bytes_put_u64(place, salt);
     bytes_put_u64(place + 8, number);

@@ -1,4 +1,4 @@
-/* Writing a file of rows. */
+/* Writing an SSTable. */
 #include <stdlib.h>
 
 #include "base/assert.h"
@@ -11,64 +11,64 @@
 enum { FILTER_BITS = 16, OLDEST_FILTER_BITS = 10 };
 /* After so many blocks, whoever waits for this processor gets it. A write passes through several
  * threads on each node, and would wait for a whole turn of the scheduler at each of them. */
-enum { TURN_BLOCKS = SORTED_TURN_BYTES / BLOCK_PAGE };
+enum { TURN_BLOCKS = SSTABLE_SLICE_BYTES / BLOCK_PAGE };
 
 static const char numbered[] = "(id INTEGER PRIMARY KEY, data BLOB NOT NULL)";
 
-void sorted_about_free(struct sorted_about *about) {
-    buffer_free(&about->first);
-    buffer_free(&about->last);
+void sstable_meta_free(struct sstable_meta *meta) {
+    buffer_free(&meta->first);
+    buffer_free(&meta->last);
 }
 
-enum error_code sorted_writer_begin(struct sorted_writer *writer, const char *path,
-                                    struct error *error) {
-    *writer = (struct sorted_writer){0};
-    sqlite3_randomness(sizeof writer->about.salt, &writer->about.salt);
-    writer->block.salt = writer->about.salt;
-    return table_writer_begin(&writer->file, path, error);
+enum error_code sstable_writer_begin(struct sstable_writer *writer, const char *path,
+                                     struct error *error) {
+    *writer = (struct sstable_writer){0};
+    sqlite3_randomness(sizeof writer->meta.salt, &writer->meta.salt);
+    writer->block.salt = writer->meta.salt;
+    return btree_writer_begin(&writer->file, path, error);
 }
 
-static void put_numbered(struct sorted_writer *writer, uint64_t id, struct slice data) {
+static void put_numbered(struct sstable_writer *writer, uint64_t id, struct slice data) {
     const struct column columns[] = {{.kind = COLUMN_NULL}, {.kind = COLUMN_BLOB, .bytes = data}};
-    table_writer_add(&writer->file, id, columns, 2);
+    btree_writer_add(&writer->file, id, columns, 2);
 }
 
-static unsigned filter_bits(const struct sorted_writer *writer) {
+static unsigned filter_bits(const struct sstable_writer *writer) {
     return writer->is_oldest ? OLDEST_FILTER_BITS : FILTER_BITS;
 }
 
-static uint64_t expected_bytes(const struct sorted_writer *writer) {
+static uint64_t expected_bytes(const struct sstable_writer *writer) {
     enum { FIRST_EXTRA = 16 }; /* what the trees take for a block */
     return (uint64_t)page_writer_count(&writer->file.pages) * PAGE_BYTES + writer->firsts.size +
-           writer->about.blocks * FIRST_EXTRA + writer->about.rows * filter_bits(writer) / 8 +
+           writer->meta.blocks * FIRST_EXTRA + writer->meta.rows * filter_bits(writer) / 8 +
            writer->due.size / (2 * sizeof(uint64_t)) * DUE_ENTRY;
 }
 
-static void end_block(struct sorted_writer *writer) {
-    uint64_t number = ++writer->about.blocks;
+static void end_block(struct sstable_writer *writer) {
+    uint64_t number = ++writer->meta.blocks;
     buffer_put_bytes(&writer->firsts, block_first(&writer->block));
-    writer->about.last.size = 0;
-    buffer_append_slice(&writer->about.last, block_last(&writer->block));
+    writer->meta.last.size = 0;
+    buffer_append_slice(&writer->meta.last, block_last(&writer->block));
     writer->packed.size = 0;
     block_finish(&writer->block, number, &writer->packed);
     put_numbered(writer, number, buffer_slice(&writer->packed));
-    writer->about.bytes = expected_bytes(writer);
+    writer->meta.bytes = expected_bytes(writer);
     if (number % THRESHOLD(TURN_BLOCKS) == 0) {
         throttle_pause(writer->pause_us);
     }
 }
 
-static void note_due(struct sorted_writer *writer, const struct row *row) {
+static void note_due(struct sstable_writer *writer, const struct row *row) {
     if (row->expires_at_ms != 0) {
-        uint64_t entry[2] = {row->expires_at_ms, writer->about.blocks + 1};
+        uint64_t entry[2] = {row->expires_at_ms, writer->meta.blocks + 1};
         buffer_append(&writer->due, entry, sizeof entry);
     }
 }
 
-enum error_code sorted_writer_add(struct sorted_writer *writer, const struct packed_row *row,
-                                  struct error *error) {
+enum error_code sstable_writer_add(struct sstable_writer *writer, const struct packed_row *row,
+                                   struct error *error) {
     enum error_code code = ERROR_NONE;
-    uint64_t hash = key_filter_hash(place_decode(row->key));
+    uint64_t hash = bloom_hash(place_decode(row->key));
     buffer_append(&writer->hashes, &hash, sizeof hash);
     if (!block_add(&writer->block, row, block_tag(hash))) {
         end_block(writer);
@@ -76,24 +76,24 @@ enum error_code sorted_writer_add(struct sorted_writer *writer, const struct pac
         bool is_first = block_add(&writer->block, row, block_tag(hash));
         ASSERT(is_first);
     }
-    struct sorted_about *about = &writer->about;
-    if (about->rows++ == 0) {
-        buffer_append_slice(&about->first, row->key);
+    struct sstable_meta *meta = &writer->meta;
+    if (meta->rows++ == 0) {
+        buffer_append_slice(&meta->first, row->key);
     }
-    about->apart_bytes += row->row.large != 0 ? row->row.size : 0;
-    about->marks += !row->row.exists;
+    meta->blob_bytes += row->row.large != 0 ? row->row.size : 0;
+    meta->tombstones += !row->row.exists;
     note_due(writer, &row->row);
     return code;
 }
 
-static void put_firsts(struct sorted_writer *writer) {
+static void put_firsts(struct sstable_writer *writer) {
     struct reader firsts = reader_make(buffer_slice(&writer->firsts));
     for (uint32_t number = 1; !reader_done(&firsts); number++) {
         const struct column columns[] = {{.kind = COLUMN_BLOB, .bytes = reader_bytes(&firsts)},
                                          {.kind = COLUMN_INTEGER, .integer = number}};
-        table_writer_add_keyed(&writer->file, columns, 2);
+        btree_writer_add_keyed(&writer->file, columns, 2);
     }
-    table_writer_end_table(&writer->file, "firsts",
+    btree_writer_end_table(&writer->file, "firsts",
                            "(key BLOB PRIMARY KEY, block INTEGER NOT NULL) WITHOUT ROWID");
 }
 
@@ -119,7 +119,7 @@ static uint64_t sort_due(struct buffer *due) {
     return kept;
 }
 
-static void put_due(struct sorted_writer *writer) {
+static void put_due(struct sstable_writer *writer) {
     uint64_t n = sort_due(&writer->due);
     const uint64_t *entry = (const uint64_t *)(const void *)writer->due.data;
     for (uint64_t i = 0; i < n;) {
@@ -131,46 +131,46 @@ static void put_due(struct sorted_writer *writer) {
             buffer_put_u32(&writer->packed, (uint32_t)entry[2 * i + 1]);
         } while (++i < n && i % DUE_PIECE != 0);
         bytes_put_u32(writer->packed.data,
-                      sorted_sum(writer->about.salt, piece, buffer_slice(&writer->packed)));
+                      sstable_checksum(writer->meta.salt, piece, buffer_slice(&writer->packed)));
         put_numbered(writer, piece, buffer_slice(&writer->packed));
     }
-    writer->about.n_due = n;
-    table_writer_end_table(&writer->file, "due", numbered);
+    writer->meta.n_due = n;
+    btree_writer_end_table(&writer->file, "due", numbered);
 }
 
-static void put_about(struct sorted_writer *writer, struct slice filter) {
-    const struct sorted_about *about = &writer->about;
+static void put_about(struct sstable_writer *writer, struct slice filter) {
+    const struct sstable_meta *meta = &writer->meta;
     struct buffer *out = &writer->packed;
     out->size = 0;
     buffer_put_u32(out, 0);
-    buffer_put_u64(out, about->salt);
-    buffer_put_u64(out, about->blocks);
-    buffer_put_u64(out, about->rows);
-    buffer_put_u64(out, about->marks);
-    buffer_put_u64(out, about->n_due);
-    buffer_put_u64(out, about->apart_bytes);
+    buffer_put_u64(out, meta->salt);
+    buffer_put_u64(out, meta->blocks);
+    buffer_put_u64(out, meta->rows);
+    buffer_put_u64(out, meta->tombstones);
+    buffer_put_u64(out, meta->n_due);
+    buffer_put_u64(out, meta->blob_bytes);
     buffer_put_u64(out, filter.size);
     buffer_put_u32(out, crc32c(0, filter.data, filter.size));
-    buffer_put_bytes(out, buffer_slice(&about->first));
-    buffer_put_bytes(out, buffer_slice(&about->last));
-    bytes_put_u32(out->data, sorted_sum(about->salt, 0, buffer_slice(out)));
+    buffer_put_bytes(out, buffer_slice(&meta->first));
+    buffer_put_bytes(out, buffer_slice(&meta->last));
+    bytes_put_u32(out->data, sstable_checksum(meta->salt, 0, buffer_slice(out)));
     put_numbered(writer, 0, buffer_slice(out));
-    table_writer_end_table(&writer->file, "about", numbered);
+    btree_writer_end_table(&writer->file, "about", numbered);
 }
 
-static void put_filter_and_about(struct sorted_writer *writer) {
-    struct key_filter filter;
-    key_filter_make(&filter, (const uint64_t *)(const void *)writer->hashes.data,
-                    writer->about.rows, filter_bits(writer));
+static void put_filter_and_about(struct sstable_writer *writer) {
+    struct bloom_filter filter;
+    bloom_make(&filter, (const uint64_t *)(const void *)writer->hashes.data, writer->meta.rows,
+               filter_bits(writer));
     struct slice bytes = slice_make(filter.words, filter.n_words * sizeof filter.words[0]);
     put_numbered(writer, 0, bytes);
-    table_writer_end_table(&writer->file, "filter", numbered);
+    btree_writer_end_table(&writer->file, "filter", numbered);
     put_about(writer, bytes);
-    key_filter_free(&filter);
+    bloom_free(&filter);
 }
 
 /* All but the file and what is known about it. */
-static void free_writer(struct sorted_writer *writer) {
+static void free_writer(struct sstable_writer *writer) {
     block_writer_free(&writer->block);
     buffer_free(&writer->packed);
     buffer_free(&writer->firsts);
@@ -178,26 +178,26 @@ static void free_writer(struct sorted_writer *writer) {
     buffer_free(&writer->hashes);
 }
 
-enum error_code sorted_writer_end(struct sorted_writer *writer, struct sorted_about *about,
-                                  struct error *error) {
-    ASSERT(writer->about.rows > 0);
+enum error_code sstable_writer_end(struct sstable_writer *writer, struct sstable_meta *meta,
+                                   struct error *error) {
+    ASSERT(writer->meta.rows > 0);
     end_block(writer);
-    table_writer_end_table(&writer->file, "blocks", numbered);
+    btree_writer_end_table(&writer->file, "blocks", numbered);
     put_firsts(writer);
     put_due(writer);
     put_filter_and_about(writer);
-    enum error_code code = table_writer_end(&writer->file, &writer->about.bytes, error);
+    enum error_code code = btree_writer_end(&writer->file, &writer->meta.bytes, error);
     free_writer(writer);
     if (code == ERROR_NONE) {
-        *about = writer->about;
+        *meta = writer->meta;
     } else {
-        sorted_about_free(&writer->about);
+        sstable_meta_free(&writer->meta);
     }
     return code;
 }
 
-void sorted_writer_abandon(struct sorted_writer *writer) {
-    table_writer_abandon(&writer->file);
+void sstable_writer_abandon(struct sstable_writer *writer) {
+    btree_writer_abandon(&writer->file);
     free_writer(writer);
-    sorted_about_free(&writer->about);
+    sstable_meta_free(&writer->meta);
 }

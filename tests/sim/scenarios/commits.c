@@ -106,12 +106,12 @@ static void run_quietly(enum job_kind kind) {
 
 /* All parts of a commit but the last. */
 static void write_commit(void) {
-    run_quietly(JOB_BEGIN_COMMIT);
-    run_quietly(JOB_WRITE_COMMIT);
+    run_quietly(JOB_BEGIN_FLUSH);
+    run_quietly(JOB_WRITE_FLUSH);
 }
 
 static void submit_end(void) {
-    struct job *end = job_new(JOB_END_COMMIT, 0, note_end, "C");
+    struct job *end = job_new(JOB_END_FLUSH, 0, note_end, "C");
     end->is_written = true;
     workers_submit(workers, end);
 }

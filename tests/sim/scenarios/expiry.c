@@ -24,7 +24,7 @@ static bool carries_entries(unsigned from, unsigned to, const struct peer_messag
 }
 
 static void flush(void *shard) {
-    shard_commit(shard);
+    shard_flush(shard);
 }
 
 SCENARIO(expiry_is_exact_for_every_kind_of_read) {
@@ -82,7 +82,7 @@ SCENARIO_SEEDS(expiry_resumes_after_a_purge_entry_is_lost, 3) {
     EXPECT_ANSWER("OK", leader->id, "SET k v PX 1000");
     run_in_node(leader, flush, shard_of(leader));
     run_for_ms(900);
-    EXPECT(shard_of(leader)->state.committed_index == shard_of(leader)->state.applied_index);
+    EXPECT(shard_of(leader)->state.flushed_index == shard_of(leader)->state.applied_index);
     uint64_t last = group_last(group_of(leader, 0));
     lose_messages(carries_entries);
     UNTIL(group_last(group_of(leader, 0)) > last);
@@ -152,7 +152,7 @@ SCENARIO(expiry_is_exact_when_the_log_refuses_writes) {
     struct node *leader = leader_of(0);
     struct talk *talk = talk_to(leader->id);
     EXPECT_OF("OK", talk, "SET k v PX 60000");
-    fail_jobs(leader, 1U << JOB_WRITE_COMMIT); /* so that no segment becomes free */
+    fail_jobs(leader, 1U << JOB_WRITE_FLUSH); /* so that no segment becomes free */
     exhaust_disks(1);
     host_get(leader->id)->disk->capacity = 0;
     while (log_has_space(shards_log(leader->server->shards))) {

@@ -1,6 +1,6 @@
 /* State machines on a disk that loses power at any of its calls, fails to sync or runs full, in
- * processes that are killed: during commits, merges and exports, while a file of the old form is
- * converted or written, and while a snapshot takes the place of a shard.
+ * processes that are killed: during flushes, compactions and exports, while a file of the old form
+ * is converted or written, and while a snapshot takes the place of a shard.
  *
  * Entry number i is the same in every process, so that the digest of a machine that was never
  * disturbed tells what every other one must hold at the same index. */
@@ -17,7 +17,7 @@ static uint64_t digests[ENTRIES + 1];
 /* What the processes so far have done, as indexes of entries. */
 static struct {
     uint64_t applied;
-    uint64_t committed; /* stays, whatever happens */
+    uint64_t flushed; /* stays, whatever happens */
 } had;
 
 /* ---- the entries ---- */
@@ -135,25 +135,25 @@ static uint64_t lost;
 /* What was promised is there, and it is a whole number of entries. */
 static void open_again(void) {
     open_machine();
-    EXPECT(applied_index() >= had.committed && applied_index() <= had.applied);
-    kept += applied_index() - had.committed;
+    EXPECT(applied_index() >= had.flushed && applied_index() <= had.applied);
+    kept += applied_index() - had.flushed;
     lost += had.applied - applied_index();
     had.applied = applied_index();
-    had.committed = applied_index();
+    had.flushed = applied_index();
     check();
 }
 
 /* Entries go on beside it. */
-static enum error_code try_commit(void) {
+static enum error_code try_flush(void) {
     uint64_t index = applied_index();
-    machine_begin_commit(f.machine);
+    machine_begin_flush(f.machine);
     if (index + GROUP_MAX <= ENTRIES && kernel_random(2) == 0) {
         apply_up_to(index + kernel_random(GROUP_MAX));
     }
-    enum error_code code = machine_write_commit(f.machine, &f.error);
-    enum error_code ended = machine_end_commit(f.machine, code == ERROR_NONE, &f.error);
+    enum error_code code = machine_write_flush(f.machine, &f.error);
+    enum error_code ended = machine_end_flush(f.machine, code == ERROR_NONE, &f.error);
     code = code == ERROR_NONE ? ended : code;
-    had.committed = code == ERROR_NONE ? index : had.committed;
+    had.flushed = code == ERROR_NONE ? index : had.flushed;
     return code;
 }
 
@@ -162,8 +162,8 @@ static enum error_code try_merge(void) {
     bool did = true;
     enum error_code code = ERROR_NONE;
     while (did && code == ERROR_NONE) {
-        code = machine_merge(f.machine, is_idle, &did, &f.error);
-        code = code == ERROR_NONE ? machine_list_merged(f.machine, &f.error) : code;
+        code = machine_compact(f.machine, is_idle, &did, &f.error);
+        code = code == ERROR_NONE ? machine_save_manifest(f.machine, &f.error) : code;
     }
     return code;
 }
@@ -183,7 +183,7 @@ static enum error_code try_export(void) {
     uint64_t index = applied_index();
     enum error_code code = machine_export(f.machine, "/exported", &f.error);
     if (code == ERROR_NONE) {
-        had.committed = index;
+        had.flushed = index;
         check_file("/exported", index);
     }
     return code;
@@ -193,7 +193,7 @@ static enum error_code try_export(void) {
 static void change_form(void) {
     uint64_t index = applied_index();
     must_work(machine_close_to_file(f.machine, f.path, &f.error));
-    had.committed = index;
+    had.flushed = index;
     check_file(f.path, index);
     fixture_open(&f);
     EXPECT(applied_index() == index);
@@ -205,7 +205,7 @@ static void stage(void) {
     struct bundle_parts parts = {0};
     bool is_linked = false;
     must_work(files_remove_all("/staged", "", &f.error));
-    must_work(machine_commit(f.machine, &f.error));
+    must_work(machine_flush(f.machine, &f.error));
     must_work(machine_export_begin(f.machine, &export, &f.error));
     if (kernel_random(3) != 0) {
         must_work(machine_export_link(export, "/staged", &parts, &is_linked, &f.error));
@@ -234,7 +234,7 @@ static void install(void) {
         machine_close(own);
         had.applied = last; /* the peer may have come so far in an earlier life */
         must_work(machine_replace(&f.options, "/staged", &f.error));
-        had.committed = last;
+        had.flushed = last;
         fixture_open(&f);
         EXPECT(applied_index() == last);
     }
@@ -243,7 +243,7 @@ static void install(void) {
 static void work_on_files(void) {
     uint64_t pick = kernel_random(60);
     if (pick < 20) {
-        must_work(try_commit());
+        must_work(try_flush());
     } else if (pick < 40) {
         must_work(try_merge());
     } else if (pick < 42) {
@@ -351,7 +351,7 @@ static void make_shard_and_snapshot(void *data) {
         fixture_open(&f);
         while (applied_index() < last) {
             apply_up_to(applied_index() + 20);
-            must_work(machine_commit(f.machine, &f.error));
+            must_work(machine_flush(f.machine, &f.error));
         }
         if (last == 120) {
             stage();
@@ -414,14 +414,14 @@ static unsigned try_until_it_works(enum error_code (*work)(void)) {
         }
         EXPECT(code == ERROR_NOSPACE || code == ERROR_BUSY);
         if (refused % 4 == 0) {
-            check(); /* which commits */
+            check(); /* which flushes */
             apply_up_to(applied_index() + 1);
         }
     }
 }
 
 static void work_on_full_disk(void *data) {
-    static enum error_code (*const works[])(void) = {try_commit, try_merge, try_export};
+    static enum error_code (*const works[])(void) = {try_flush, try_merge, try_export};
     unsigned refused[3] = {0};
     (void)data;
     open_machine();
@@ -436,7 +436,7 @@ static void work_on_full_disk(void *data) {
     fixture_end(&f);
 }
 
-/* What a commit, a merge or an export had no room for comes again, and is whole then. */
+/* What a flush, a compaction or an export had no room for comes again, and is whole then. */
 SCENARIO(a_full_disk_loses_nothing) {
     begin_with_digests();
     run_whole(work_on_full_disk, NULL);
@@ -449,10 +449,10 @@ static void write_small_files_on_full_disk(void *data) {
     for (uint64_t writes = 0; writes < 40; writes++) {
         apply_up_to(applied_index() + 2);
         fill_after(writes, true);
-        enum error_code code = machine_commit(f.machine, &f.error);
+        enum error_code code = machine_flush(f.machine, &f.error);
         EXPECT(code == ERROR_NONE || code == ERROR_NOSPACE);
         make_room();
-        must_work(machine_commit(f.machine, &f.error));
+        must_work(machine_flush(f.machine, &f.error));
         fill_after(writes / 2, true);
         code = try_merge();
         EXPECT(code == ERROR_NONE || code == ERROR_NOSPACE);
@@ -524,12 +524,12 @@ SCENARIO(a_disk_is_full_while_a_machine_opens_or_changes_its_form) {
 
 /* ---- snapshots ---- */
 
-static void commit_and_merge_all(void) {
+static void flush_and_merge_all(void) {
     bool did = true;
-    must_work(machine_commit(f.machine, &f.error));
+    must_work(machine_flush(f.machine, &f.error));
     while (did) {
-        must_work(machine_merge(f.machine, true, &did, &f.error));
-        must_work(machine_list_merged(f.machine, &f.error));
+        must_work(machine_compact(f.machine, true, &did, &f.error));
+        must_work(machine_save_manifest(f.machine, &f.error));
     }
 }
 
@@ -538,12 +538,12 @@ static void read_old_files(void *data) {
     (void)data;
     open_machine();
     apply_up_to(300);
-    must_work(machine_commit(f.machine, &f.error));
+    must_work(machine_flush(f.machine, &f.error));
     apply_up_to(400);
     must_work(machine_export_begin(f.machine, &export, &f.error));
     for (uint64_t last = 400; last <= 1200; last += 100) {
         apply_up_to(last);
-        commit_and_merge_all();
+        flush_and_merge_all();
     }
     EXPECT(machine_export_about(export).index == 300);
     EXPECT(machine_export_about(export).term == term_of(300));
@@ -587,7 +587,7 @@ static void write_numbered_on_full_disk(void *data) {
         enum error_code code = ERROR_NOSPACE;
         for (uint64_t writes = 0; code != ERROR_NONE; writes++) {
             fill_after(writes, round % 2 == 0);
-            code = machine_commit(f.machine, &f.error);
+            code = machine_flush(f.machine, &f.error);
             make_room();
             EXPECT(code == ERROR_NONE || code == ERROR_NOSPACE);
             EXPECT(machine_state(f.machine).digest == before.digest);
@@ -604,7 +604,7 @@ static void write_numbered_on_full_disk(void *data) {
 }
 
 /* Every write to the disk fails in turn; what sessions remember is whole in the end. */
-SCENARIO(sessions_survive_failed_commits) {
+SCENARIO(sessions_survive_failed_flushes) {
     run_whole(write_numbered_on_full_disk, NULL);
 }
 
@@ -619,7 +619,7 @@ static void expire_sessions_on_full_disk(void *data) {
     add_swap(1, 1, "k", 3000, 'a');
     add_swap(1, 2, "k", 3000, 'b');
     fixture_apply_only(&f);
-    must_work(machine_commit(f.machine, &f.error));
+    must_work(machine_flush(f.machine, &f.error));
     now_ms += 2 * (uint64_t)TTL_MS;
     for (unsigned step = 0; step < 2; step++) {
         EXPECT(machine_state(f.machine).sessions > 0);
@@ -627,7 +627,7 @@ static void expire_sessions_on_full_disk(void *data) {
         fixture_apply_only(&f);
         uint64_t digest = machine_state(f.machine).digest;
         fill_after(0, true);
-        EXPECT(machine_commit(f.machine, &f.error) == ERROR_NOSPACE);
+        EXPECT(machine_flush(f.machine, &f.error) == ERROR_NOSPACE);
         make_room();
         fixture_reopen(&f);
         fixture_recount(&f);
@@ -652,14 +652,14 @@ static void compact_one_overwritten_key(void *data) {
         batch_set(&f.batch, "p", slice_of("k"), slice_of("a value in a blob file"), 0,
                   COMMAND_EXPIRY_NONE, 0);
         fixture_apply_only(&f);
-        machine_begin_commit(f.machine);
-        must_work(machine_write_commit(f.machine, &f.error));
-        must_work(machine_end_commit(f.machine, true, &f.error));
+        machine_begin_flush(f.machine);
+        must_work(machine_write_flush(f.machine, &f.error));
+        must_work(machine_end_flush(f.machine, true, &f.error));
     }
     for (unsigned steps = 0; did; steps++) {
         EXPECT(steps < STEPS_MAX);
-        must_work(machine_merge(f.machine, true, &did, &f.error));
-        must_work(machine_list_merged(f.machine, &f.error));
+        must_work(machine_compact(f.machine, true, &did, &f.error));
+        must_work(machine_save_manifest(f.machine, &f.error));
     }
     fixture_recount(&f);
     fixture_end(&f);

@@ -102,7 +102,7 @@ SCENARIO(a_commit_without_room_comes_again) {
     struct node *node = leader_of(0);
     run_for_ms(12000); /* what came before is committed */
     uint64_t durable = durable_of(node);
-    fail_jobs(node, 1u << JOB_WRITE_COMMIT);
+    fail_jobs(node, 1u << JOB_WRITE_FLUSH);
     fill(40);
     run_for_ms(12000);
     EXPECT(durable_of(node) == durable && first_of(node) <= durable + 1);
@@ -120,11 +120,11 @@ SCENARIO(the_log_waits_for_a_commit) {
     struct node *node = leader_of(0);
     run_for_ms(12000); /* what came before is committed */
     uint64_t durable = durable_of(node);
-    (void)hold_commit(node, true);
+    (void)hold_flush(node, true);
     fill(300);
-    UNTIL(hold_commit(node, true));
+    UNTIL(hold_flush(node, true));
     EXPECT(durable_of(node) == durable && first_of(node) <= durable + 1);
-    (void)hold_commit(node, false);
+    (void)hold_flush(node, false);
     UNTIL(durable_of(node) > durable);
     node_kill(node, true);
     node_start(node);
@@ -192,7 +192,7 @@ struct backup {
 static void note_backup(void *data, struct job *job) {
     struct backup *backup = data;
     backup->code = job->code;
-    backup->index = job->committed.applied_index;
+    backup->index = job->flushed.applied_index;
 }
 
 static void begin_backup(void *data) {
@@ -217,15 +217,15 @@ SCENARIO(a_snapshot_has_what_was_applied_before) {
     found_cluster((struct cluster_options){.n_nodes = 3});
     struct backup backup = {.node = leader_of(0)};
     struct shard *shard = shard_of(backup.node);
-    (void)hold_commit(backup.node, true);
+    (void)hold_flush(backup.node, true);
     fill(5);
-    UNTIL(hold_commit(backup.node, true));
+    UNTIL(hold_flush(backup.node, true));
     fill(20);
     uint64_t applied = shard->state.applied_index;
     run_in_node(backup.node, begin_backup, &backup);
     run_for_ms(1000);
     EXPECT(backup.code == ERROR_UNCERTAIN && shard_snapshot_pins(shard) == 1);
-    (void)hold_commit(backup.node, false);
+    (void)hold_flush(backup.node, false);
     UNTIL(backup.code == ERROR_NONE);
     EXPECT(backup.index >= applied);
     run_in_node(backup.node, end_backup, backup.node);
@@ -347,7 +347,7 @@ SCENARIO(a_full_cache_is_committed_early) {
     const struct shard *shard = shard_of(leader_of(0));
     struct talk *talk = talk_to(leader_of(0)->id);
     run_for_ms(12000); /* what came before is committed */
-    uint64_t committed = shard->state.committed_index;
+    uint64_t committed = shard->state.flushed_index;
     uint64_t began = kernel_now();
     for (unsigned i = 0; i < 3000; i++) {
         send_fill(talk, i);
@@ -357,7 +357,7 @@ SCENARIO(a_full_cache_is_committed_early) {
         kernel_run_until(kernel_now() + 100 * SIM_US);
     }
     EXPECT(kernel_now() < began + 900 * SIM_MS);
-    EXPECT(shard->state.committed_index > committed + 500);
+    EXPECT(shard->state.flushed_index > committed + 500);
 }
 
 /* Sets the same keys again and again, resting so long after each; returns the longest step of a

@@ -1,5 +1,5 @@
 /* Rows in sorted files on a disk that loses power at any write, sync and change of a name, and that
- * runs full: what a commit promised is there afterwards, and nothing of what it did not. */
+ * runs full: what a flush promised is there afterwards, and nothing of what it did not. */
 #include <fcntl.h>
 #include <pthread.h>
 #include <stdlib.h>
@@ -18,8 +18,8 @@ static const char path[] = "/data/shard.db";
 
 /* What survives the process; its memory does not. */
 static struct model_test test;
-static struct model committed;
-static struct model uncertain; /* of a commit that may or may not have happened */
+static struct model flushed;
+static struct model uncertain; /* of a flush that may or may not have happened */
 static bool must_stop;
 
 static void process_has_ended(struct process *process) {
@@ -31,7 +31,7 @@ static void *merge_on(void *unused) {
     while (!must_stop) {
         bool did = false;
         struct error error = {0};
-        enum error_code code = rows_merge(test.rows, kernel_random(2) == 0, &did, &error);
+        enum error_code code = lsm_compact(test.rows, kernel_random(2) == 0, &did, &error);
         CHECK(code == ERROR_NONE || code == ERROR_NOSPACE);
         if (code == ERROR_NOSPACE) {
             cover("rows: a full disk stops a merge");
@@ -43,23 +43,23 @@ static void *merge_on(void *unused) {
     return NULL;
 }
 
-static void commit(void) {
+static void flush(void) {
     struct error error = {0};
     struct model point = test.now;
-    rows_commit_begin(test.rows);
+    lsm_flush_begin(test.rows);
     for (uint64_t n = kernel_random(10); n > 0; n--) {
         model_change(&test);
     }
-    enum error_code code = rows_commit_write(test.rows, &error);
+    enum error_code code = lsm_flush_write(test.rows, &error);
     CHECK(code == ERROR_NONE || code == ERROR_NOSPACE || code == ERROR_BUSY);
     if (code != ERROR_NONE) {
         cover("rows: a commit waits for room");
-        rows_commit_end(test.rows, false);
+        lsm_manifest_end(test.rows, false);
         return;
     }
     uncertain = point;
-    if (model_end_commit(&test, point.entry)) {
-        committed = point;
+    if (model_end_flush(&test, point.entry)) {
+        flushed = point;
         cover("rows: commits");
     }
 }
@@ -69,11 +69,10 @@ static void take_applied(void) {
     CHECK(sqlite3_prepare_v2(test.shard, "SELECT entry FROM applied", -1, &get, NULL) == SQLITE_OK);
     uint64_t applied = sqlite3_step(get) == SQLITE_ROW ? (uint64_t)sqlite3_column_int64(get, 0) : 0;
     sqlite3_finalize(get);
-    CHECK(applied == committed.entry || applied == uncertain.entry);
-    cover(applied == committed.entry ? "rows: the last commit"
-                                     : "rows: a commit before its answer");
-    committed = applied == committed.entry ? committed : uncertain;
-    test.now = committed;
+    CHECK(applied == flushed.entry || applied == uncertain.entry);
+    cover(applied == flushed.entry ? "rows: the last commit" : "rows: a commit before its answer");
+    flushed = applied == flushed.entry ? flushed : uncertain;
+    test.now = flushed;
 }
 
 static void run_process(void *data) {
@@ -99,10 +98,10 @@ static void run_process(void *data) {
             disk->capacity = disk->used + kernel_random(200000);
         } else if (pick < 980) {
             disk->capacity = capacity;
-        } else if (rows_wants_list(test.rows)) {
-            cover(model_end_commit(&test, 0) ? "rows: a merge is listed" : "rows: a merge waits");
+        } else if (lsm_manifest_is_stale(test.rows)) {
+            cover(model_end_flush(&test, 0) ? "rows: a merge is listed" : "rows: a merge waits");
         } else {
-            commit();
+            flush();
         }
     }
     disk->capacity = capacity;

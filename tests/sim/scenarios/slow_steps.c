@@ -14,7 +14,7 @@ static void block(void *data) {
 }
 
 static void flush(void *shard) {
-    shard_commit(shard);
+    shard_flush(shard);
 }
 
 SCENARIO(slow_steps_are_counted) {
@@ -31,11 +31,11 @@ SCENARIO(slow_steps_are_counted) {
     EXPECT(slow_steps_count(SLOW_STEP_WORKER) == on_worker);
 
     /* Only the last sync of a flush runs on the state machine's thread. */
-    (void)hold_commit(node, true);
+    (void)hold_flush(node, true);
     run_in_node(node, flush, shards_get(node->server->shards, 0));
-    UNTIL(hold_commit(node, true));
+    UNTIL(hold_flush(node, true));
     node->host->disk->faults.holds = true;
-    (void)hold_commit(node, false);
+    (void)hold_flush(node, false);
     run_for_ms(2 * (uint64_t)SLOW_STEP_MS);
     node->host->disk->faults.holds = false;
     UNTIL(collector_status(node->server->collector)->slow_worker_steps > on_worker);

@@ -327,7 +327,7 @@ TEST(a_split_needs_space_and_freezes_the_members) {
         bool may_split = count(1, 3, FULL) <= 1 && !is(2, WIPED);
         CHECK(split_next_step(&view, NOW_MS) == SPLIT_WAIT);
         CHECK(split_next_step(&view, NOW_MS - 500) == (may_split ? SPLIT_PROPOSE : SPLIT_WAIT));
-        states[1].uncommitted_bytes = 2 * MIB;
+        states[1].unflushed_bytes = 2 * MIB;
         CHECK(split_next_step(&view, NOW_MS - 500) == SPLIT_FLUSH);
 
         split.index = view.shards[SHARDS].commit = COMMIT;

@@ -110,10 +110,10 @@ TEST_WITH(a_new_replica_needs_the_reserve_beside_it, setup, teardown) {
 }
 
 TEST_WITH(what_is_applied_and_not_committed_takes_room, setup, teardown) {
-    shards_get(shards, 0)->state.uncommitted_bytes = MIB;
+    shards_get(shards, 0)->state.unflushed_bytes = MIB;
     assert_true(has_room(38, 0, 20));
     assert_false(has_room(36, 0, 20));
-    shards_get(shards, 0)->state.uncommitted_bytes = 0;
+    shards_get(shards, 0)->state.unflushed_bytes = 0;
 }
 
 TEST_WITH(a_smaller_database_only_has_to_fit, setup, teardown) {

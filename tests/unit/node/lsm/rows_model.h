@@ -32,7 +32,7 @@ struct model {
 
 struct model_test {
     sqlite3 *shard;
-    struct rows *rows;
+    struct lsm *rows;
     struct file_cache *files; /* may be NULL */
     struct prng prng;
     uint32_t most_value;
@@ -57,21 +57,21 @@ static inline void model_open(struct model_test *test, const char *path) {
     CHECK(sqlite3_open(path, &test->shard) == SQLITE_OK);
     model_sql(test, "PRAGMA journal_mode = WAL; PRAGMA synchronous = FULL;"
                     "CREATE TABLE IF NOT EXISTS applied (id INTEGER PRIMARY KEY, entry INTEGER)");
-    struct rows_options options = {.path = path,
-                                   .shard = test->shard,
-                                   .filter_bytes = 100 * KIB,
-                                   .file_bytes = 64 * KIB,
-                                   .files = test->files};
-    model_check_code(rows_open(&test->rows, &options, &error), &error);
+    struct lsm_options options = {.path = path,
+                                  .shard = test->shard,
+                                  .filter_bytes = 100 * KIB,
+                                  .file_bytes = 64 * KIB,
+                                  .files = test->files};
+    model_check_code(lsm_open(&test->rows, &options, &error), &error);
 }
 
 static inline void model_close(struct model_test *test) {
-    rows_close(test->rows);
+    lsm_close(test->rows);
     CHECK(sqlite3_close(test->shard) == SQLITE_OK);
 }
 
-/* The last steps of a commit; of a merge, when none was begun. False when the disk is full. */
-static inline bool model_end_commit(struct model_test *test, uint64_t entry) {
+/* The last steps of a flush; of a compaction, when none was begun. False when the disk is full. */
+static inline bool model_end_flush(struct model_test *test, uint64_t entry) {
     char sql[100];
     struct error error = {0};
     snprintf(sql, sizeof sql, "BEGIN IMMEDIATE; INSERT OR REPLACE INTO applied VALUES (1, %llu)",
@@ -79,33 +79,33 @@ static inline bool model_end_commit(struct model_test *test, uint64_t entry) {
     int rc = sqlite3_exec(test->shard, entry != 0 ? sql : "BEGIN IMMEDIATE", NULL, NULL, NULL);
     enum error_code code = ERROR_NOSPACE;
     if (rc == SQLITE_OK) {
-        code = rows_commit_list(test->rows, &error);
+        code = lsm_manifest_write(test->rows, &error);
         rc = code == ERROR_NONE ? sqlite3_exec(test->shard, "COMMIT", NULL, NULL, NULL) : rc;
     }
-    bool is_committed = rc == SQLITE_OK && code == ERROR_NONE;
-    CHECK(is_committed || code == ERROR_NOSPACE || rc == SQLITE_FULL);
-    if (!is_committed) {
+    bool is_flushed = rc == SQLITE_OK && code == ERROR_NONE;
+    CHECK(is_flushed || code == ERROR_NOSPACE || rc == SQLITE_FULL);
+    if (!is_flushed) {
         (void)sqlite3_exec(test->shard, "ROLLBACK", NULL, NULL, NULL);
     }
-    rows_commit_end(test->rows, is_committed);
-    return is_committed;
+    lsm_manifest_end(test->rows, is_flushed);
+    return is_flushed;
 }
 
 /* Flushes the memtable and empties the row cache. */
 static inline void model_flush(struct model_test *test) {
-    rows_commit_begin(test->rows);
-    CHECK(rows_commit_write(test->rows, NULL) == ERROR_NONE);
-    CHECK(model_end_commit(test, test->now.entry));
-    while (rows_settle(test->rows)) {
+    lsm_flush_begin(test->rows);
+    CHECK(lsm_flush_write(test->rows, NULL) == ERROR_NONE);
+    CHECK(model_end_flush(test, test->now.entry));
+    while (lsm_settle(test->rows)) {
     }
-    rows_shrink(test->rows, 0);
+    lsm_shrink(test->rows, 0);
 }
 
 /* Runs all compactions that are due. */
 static inline void model_compact(struct model_test *test, bool is_idle) {
     for (bool did = true; did;) {
-        CHECK(rows_merge(test->rows, is_idle, &did, NULL) == ERROR_NONE);
-        CHECK(!rows_wants_list(test->rows) || model_end_commit(test, 0));
+        CHECK(lsm_compact(test->rows, is_idle, &did, NULL) == ERROR_NONE);
+        CHECK(!lsm_manifest_is_stale(test->rows) || model_end_flush(test, 0));
     }
 }
 
@@ -163,7 +163,7 @@ static inline void model_look(struct model_test *test, struct row_place place,
                               const struct model_row *row) {
     struct kept_row *kept;
     if (row->size > 200 || prng_below(&test->prng, 4) > 0) {
-        CHECK(rows_find(test->rows, place, false, &kept, NULL) == ERROR_NONE);
+        CHECK(lsm_get(test->rows, place, false, &kept, NULL) == ERROR_NONE);
     }
 }
 
@@ -176,7 +176,7 @@ static inline uint64_t model_bytes(const struct model *model, unsigned project) 
 }
 
 static inline void model_change(struct model_test *test) {
-    struct rows *rows = test->rows;
+    struct lsm *rows = test->rows;
     char text[MODEL_KEY_SIZE];
     unsigned project = (unsigned)prng_below(&test->prng, MODEL_PROJECTS);
     unsigned i = (unsigned)prng_below(&test->prng, MODEL_KEYS);
@@ -186,11 +186,11 @@ static inline void model_change(struct model_test *test) {
     uint64_t version = ++test->now.entry;
     model_look(test, place, row);
     if (pick < 3) {
-        rows_clear(rows, place.project, place.epoch, 1 + model_bytes(&test->now, project));
+        lsm_clear(rows, place.project, place.epoch, 1 + model_bytes(&test->now, project));
         test->now.epochs[project]++;
         memset(test->now.rows[project], 0, sizeof test->now.rows[project]);
     } else if (pick < 200) {
-        rows_remove(rows, place, true);
+        lsm_delete(rows, place, true);
         *row = (struct model_row){0};
     } else if (pick < 300 && row->exists) {
         row->version = version;
@@ -198,8 +198,8 @@ static inline void model_change(struct model_test *test) {
         row->hash = digest_row(project, place.key, model_value(test, row), row->expires_at_ms);
         struct row changed = model_row_as_stored(row);
         struct kept_row *kept;
-        CHECK(rows_find(rows, place, false, &kept, NULL) == ERROR_NONE && kept != NULL);
-        rows_touch(rows, kept, &changed);
+        CHECK(lsm_get(rows, place, false, &kept, NULL) == ERROR_NONE && kept != NULL);
+        lsm_touch(rows, kept, &changed);
     } else {
         *row = (struct model_row){.exists = true,
                                   .version = version,
@@ -208,7 +208,7 @@ static inline void model_change(struct model_test *test) {
                                   .expires_at_ms = model_random_expiry(test)};
         row->hash = digest_row(project, place.key, model_value(test, row), row->expires_at_ms);
         struct row put = model_row_as_stored(row);
-        rows_put(rows, place, true, &put, model_value(test, row));
+        lsm_put(rows, place, true, &put, model_value(test, row));
     }
 }
 
@@ -223,7 +223,7 @@ static inline void model_fetch(struct model_test *test, unsigned project, unsign
             model_place(&test->now, project, (i + k % (FETCHED - 1)) % MODEL_KEYS, texts[k]);
         seeds[k] = project;
     }
-    rows_fetch(test->rows, places, seeds, FETCHED, prng_below(&test->prng, 2) == 0);
+    lsm_prefetch(test->rows, places, seeds, FETCHED, prng_below(&test->prng, 2) == 0);
 }
 
 static inline void model_check_one(struct model_test *test, unsigned project, unsigned i) {
@@ -235,16 +235,16 @@ static inline void model_check_one(struct model_test *test, unsigned project, un
     struct row_place place = model_place(&test->now, project, i, text);
     bool keeps_absence = prng_below(&test->prng, 2) == 0;
     if (prng_below(&test->prng, 16) == 0) { /* then files are read again */
-        (void)rows_settle(test->rows);
-        rows_shrink(test->rows, prng_below(&test->prng, 2) * 64 * KIB);
+        (void)lsm_settle(test->rows);
+        lsm_shrink(test->rows, prng_below(&test->prng, 2) * 64 * KIB);
     }
     if (prng_below(&test->prng, 8) == 0) {
         model_fetch(test, project, i);
     }
-    model_check_code(rows_find(test->rows, place, keeps_absence, &kept, &error), &error);
+    model_check_code(lsm_get(test->rows, place, keeps_absence, &kept, &error), &error);
     model_assert_row(wanted, kept != NULL ? &kept->row : &(struct row){0});
     if (wanted->exists) {
-        model_check_code(rows_value(test->rows, &kept, &value, &error), &error);
+        model_check_code(lsm_get_value(test->rows, &kept, &value, &error), &error);
         CHECK(slice_equal(buffer_slice(&value), model_value(test, wanted)));
     }
     buffer_free(&value);
@@ -266,8 +266,8 @@ static inline void model_check_walk(struct model_test *test) {
     bool goes_back = prng_below(&test->prng, 2) == 0;
     struct row_place from = model_place(&test->now, project, (unsigned)i, text);
     struct row_place limit = {.project = from.project, .epoch = from.epoch + !goes_back};
-    struct rows_walk *walk =
-        i % 4 == 0 ? rows_walk_begin(test->rows, from) : rows_walk_range(test->rows, from, limit);
+    struct lsm_iterator *walk = i % 4 == 0 ? lsm_iterator_begin(test->rows, from)
+                                           : lsm_iterator_range(test->rows, from, limit);
     i -= goes_back;
     for (uint64_t n = prng_below(&test->prng, 30); n > 0; n--) {
         bool found;
@@ -276,8 +276,8 @@ static inline void model_check_walk(struct model_test *test) {
         while (i >= 0 && i < MODEL_KEYS && !test->now.rows[project][i].exists) {
             i += goes_back ? -1 : 1;
         }
-        enum error_code code = goes_back ? rows_walk_previous(walk, &found, &place, &row, NULL)
-                                         : rows_walk_next(walk, &found, &place, &row, NULL);
+        enum error_code code = goes_back ? lsm_iterator_previous(walk, &found, &place, &row, NULL)
+                                         : lsm_iterator_next(walk, &found, &place, &row, NULL);
         CHECK(code == ERROR_NONE);
         if (i < 0 || i >= MODEL_KEYS) {
             CHECK(!found || place.project != project + 1);
@@ -290,7 +290,7 @@ static inline void model_check_walk(struct model_test *test) {
         model_assert_row(&test->now.rows[project][i], &row);
         i += goes_back ? -1 : 1;
     }
-    rows_walk_end(walk);
+    lsm_iterator_end(walk);
 }
 
 /* The clock moves on, and rows go in the order in which they expire. */
@@ -313,8 +313,8 @@ static inline void model_expire(struct model_test *test) {
         struct expired_row due;
         uint64_t next_ms;
         char text[MODEL_KEY_SIZE];
-        CHECK(rows_first_due(test->rows, range, &due, NULL) == ERROR_NONE);
-        CHECK(rows_next_expiry(test->rows, range.purged_ms, &next_ms, NULL) == ERROR_NONE);
+        CHECK(lsm_first_expired(test->rows, range, &due, NULL) == ERROR_NONE);
+        CHECK(lsm_next_expiry(test->rows, range.purged_ms, &next_ms, NULL) == ERROR_NONE);
         CHECK(first == NULL || (next_ms != 0 && next_ms <= first->expires_at_ms));
         if (first == NULL || first->expires_at_ms > until_ms) {
             CHECK(due.expires_at_ms == 0 && (next_ms == 0 || next_ms > until_ms));
@@ -325,7 +325,7 @@ static inline void model_expire(struct model_test *test) {
         CHECK(slice_equal(due.place.key, model_key(first_key, text)));
         struct row_place place = model_place(&test->now, first_project, first_key, text);
         model_look(test, place, first);
-        rows_remove(test->rows, place, true);
+        lsm_delete(test->rows, place, true);
         test->now.rows[first_project][first_key] = (struct model_row){0};
     }
     test->now.clock_ms = until_ms;

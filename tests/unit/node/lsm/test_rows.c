@@ -1,5 +1,5 @@
-/* Rows in sorted files against a plain map, with commits, merges, snapshots and new starts between
- * the operations. Run it with a seed as its argument to repeat a failure. */
+/* Rows in sorted files against a plain map, with flushes, compactions, snapshots and new starts
+ * between the operations. Run it with a seed as its argument to repeat a failure. */
 #include <stdlib.h>
 #include <unistd.h>
 
@@ -11,10 +11,10 @@
 static char dir[64];
 static char path[80];
 static struct model_test test;
-static struct model committed;
+static struct model flushed;
 
 static struct {
-    struct rows_snapshot *snapshot;
+    struct lsm_snapshot *snapshot;
     struct model model;
 } pinned;
 
@@ -36,46 +36,46 @@ static void merge_some(void) {
     for (uint64_t n = prng_below(&test.prng, 6); n > 0; n--) {
         bool did;
         struct error error = {0};
-        model_check_code(rows_merge(test.rows, prng_below(&test.prng, 2) == 0, &did, &error),
+        model_check_code(lsm_compact(test.rows, prng_below(&test.prng, 2) == 0, &did, &error),
                          &error);
-        if (rows_wants_list(test.rows) && prng_below(&test.prng, 3) > 0) {
-            CHECK(model_end_commit(&test, 0));
+        if (lsm_manifest_is_stale(test.rows) && prng_below(&test.prng, 3) > 0) {
+            CHECK(model_end_flush(&test, 0));
         }
     }
 }
 
-/* Operations go on while the commit is written. */
-static void commit(void) {
+/* Operations go on while the flush is written. */
+static void flush(void) {
     struct model point = test.now;
-    rows_commit_begin(test.rows);
+    lsm_flush_begin(test.rows);
     for (uint64_t n = prng_below(&test.prng, 40); n > 0; n--) {
         model_change(&test);
         model_check_walk(&test);
     }
     model_expire(&test);
     if (prng_below(&test.prng, 4) == 0) {
-        rows_commit_end(test.rows, false);
+        lsm_manifest_end(test.rows, false);
         return;
     }
-    assert_int_equal(rows_commit_write(test.rows, NULL), ERROR_NONE);
+    assert_int_equal(lsm_flush_write(test.rows, NULL), ERROR_NONE);
     model_change(&test);
     if (prng_below(&test.prng, 4) == 0) {
         model_sql(&test, "BEGIN IMMEDIATE");
-        assert_int_equal(rows_commit_list(test.rows, NULL), ERROR_NONE);
+        assert_int_equal(lsm_manifest_write(test.rows, NULL), ERROR_NONE);
         model_sql(&test, "ROLLBACK");
-        rows_commit_end(test.rows, false);
-        CHECK(model_end_commit(&test, 0));
+        lsm_manifest_end(test.rows, false);
+        CHECK(model_end_flush(&test, 0));
         return;
     }
-    CHECK(model_end_commit(&test, point.entry));
-    committed = point;
+    CHECK(model_end_flush(&test, point.entry));
+    flushed = point;
 }
 
 static void reopen(void) {
     if (pinned.snapshot == NULL) {
         model_close(&test);
         model_open(&test, path);
-        test.now = committed;
+        test.now = flushed;
     }
 }
 
@@ -131,41 +131,41 @@ static void check_exported(sqlite3 *old, const struct model *model) {
 /* Takes a snapshot, or looks whether the one that was taken still says what it did. */
 static void use_snapshot(void) {
     if (pinned.snapshot == NULL) {
-        pinned.snapshot = rows_snapshot_take(test.rows);
-        pinned.model = committed;
+        pinned.snapshot = lsm_snapshot_take(test.rows);
+        pinned.model = flushed;
         return;
     }
     struct error error = {0};
     sqlite3 *old = open_old_form(":memory:");
-    model_check_code(rows_snapshot_export(pinned.snapshot, old, &error), &error);
+    model_check_code(lsm_snapshot_export(pinned.snapshot, old, &error), &error);
     check_exported(old, &pinned.model);
     assert_int_equal(sqlite3_close(old), SQLITE_OK);
-    rows_snapshot_release(pinned.snapshot);
+    lsm_snapshot_release(pinned.snapshot);
     pinned.snapshot = NULL;
 }
 
-static void commit_all(void) {
-    rows_commit_begin(test.rows);
-    CHECK(rows_commit_write(test.rows, NULL) == ERROR_NONE);
-    CHECK(model_end_commit(&test, test.now.entry));
-    committed = test.now;
+static void flush_all(void) {
+    lsm_flush_begin(test.rows);
+    CHECK(lsm_flush_write(test.rows, NULL) == ERROR_NONE);
+    CHECK(model_end_flush(&test, test.now.entry));
+    flushed = test.now;
 }
 
-/* Once merges are through, little is left of what was written over, deleted or cleared. */
+/* Once compactions are through, little is left of what was written over, deleted or cleared. */
 static void check_room(void) {
     uint64_t bytes = 0;
-    struct rows_figures figures;
+    struct lsm_stats figures;
     bool did = true;
-    commit_all();
-    while (did || rows_wants_list(test.rows)) {
-        CHECK(rows_merge(test.rows, true, &did, NULL) == ERROR_NONE);
-        CHECK(!rows_wants_list(test.rows) || model_end_commit(&test, 0));
+    flush_all();
+    while (did || lsm_manifest_is_stale(test.rows)) {
+        CHECK(lsm_compact(test.rows, true, &did, NULL) == ERROR_NONE);
+        CHECK(!lsm_manifest_is_stale(test.rows) || model_end_flush(&test, 0));
     }
     for (unsigned i = 0; i < MODEL_PROJECTS * MODEL_KEYS; i++) {
         const struct model_row *row = &test.now.rows[i / MODEL_KEYS][i % MODEL_KEYS];
         bytes += row->exists ? row->size + 30 : 0;
     }
-    rows_figures(test.rows, &figures);
+    lsm_stats(test.rows, &figures);
     print_message("%u runs, %u files, %llu KB for %llu KB\n", figures.runs, figures.files,
                   (unsigned long long)figures.file_bytes / 1000, (unsigned long long)bytes / 1000);
     assert_true(figures.file_bytes < bytes / 10 * 13 + 400000);
@@ -181,7 +181,7 @@ static void operate(unsigned n) {
         } else if (pick < 9500) {
             model_expire(&test);
         } else if (pick < 9700) {
-            commit();
+            flush();
         } else if (pick < 9900) {
             merge_some();
         } else if (pick < 9940) {
@@ -204,7 +204,7 @@ static bool has_tiny_cache(uint64_t seed) {
 
 static void begin(uint64_t seed) {
     memset(&test.now, 0, sizeof test.now);
-    memset(&committed, 0, sizeof committed);
+    memset(&flushed, 0, sizeof flushed);
     prng_seed(&test.prng, seed);
     make_dir();
     test.files = file_cache_new(has_tiny_cache(seed) ? 2 + (unsigned)(seed % 8) : 1000);
@@ -234,19 +234,19 @@ static void go_through_old_form(void) {
     char old_path[100];
     struct error error = {0};
     snprintf(old_path, sizeof old_path, "%s-old", path);
-    commit_all();
-    struct rows_snapshot *snapshot = rows_snapshot_take(test.rows);
+    flush_all();
+    struct lsm_snapshot *snapshot = lsm_snapshot_take(test.rows);
     sqlite3 *old = open_old_form(old_path);
-    model_check_code(rows_snapshot_export(snapshot, old, &error), &error);
-    rows_snapshot_release(snapshot);
+    model_check_code(lsm_snapshot_export(snapshot, old, &error), &error);
+    lsm_snapshot_release(snapshot);
     assert_int_equal(sqlite3_close(old), SQLITE_OK);
     model_close(&test);
     assert_int_equal(unlink(path), 0);
     model_open(&test, path);
-    model_check_code(rows_adopt(test.rows, old_path, &error), &error);
-    CHECK(model_end_commit(&test, test.now.entry));
+    model_check_code(lsm_adopt(test.rows, old_path, &error), &error);
+    CHECK(model_end_flush(&test, test.now.entry));
     assert_int_equal(unlink(old_path), 0);
-    committed = test.now;
+    flushed = test.now;
 }
 
 TEST(rows_of_the_old_form_are_the_oldest) {
@@ -263,8 +263,8 @@ TEST(rows_of_the_old_form_are_the_oldest) {
 
 /* Sixteen values of 1 MiB and one of 16, while small rows are merged again and again. */
 TEST(merges_leave_large_values_where_they_are) {
-    enum { LARGE = 16, COMMITS = 60 };
-    struct rows_figures figures;
+    enum { LARGE = 16, FLUSHES = 60 };
+    struct lsm_stats figures;
     begin(1);
     for (unsigned i = 0; i <= LARGE; i++) {
         struct model_row *row = &test.now.rows[0][i * 20];
@@ -272,25 +272,25 @@ TEST(merges_leave_large_values_where_they_are) {
         *row = (struct model_row){
             .exists = true, .size = i < LARGE ? 1 * MIB : 16 * MIB, .version = i, .seed = i};
         struct row put = model_row_as_stored(row);
-        rows_put(test.rows, model_place(&test.now, 0, i * 20, text), true, &put,
-                 model_value(&test, row));
+        lsm_put(test.rows, model_place(&test.now, 0, i * 20, text), true, &put,
+                model_value(&test, row));
     }
-    commit_all();
+    flush_all();
     test.most_value = 300;
-    for (unsigned i = 0; i < COMMITS; i++) {
+    for (unsigned i = 0; i < FLUSHES; i++) {
         for (unsigned k = 0; k < 100; k++) {
             struct model_row *row = &test.now.rows[1][prng_below(&test.prng, MODEL_KEYS)];
             char text[MODEL_KEY_SIZE];
             *row = (struct model_row){.exists = true, .size = 200, .version = ++test.now.entry};
             struct row put = model_row_as_stored(row);
             unsigned at = (unsigned)(row - test.now.rows[1]);
-            rows_put(test.rows, model_place(&test.now, 1, at, text), true, &put,
-                     model_value(&test, row));
+            lsm_put(test.rows, model_place(&test.now, 1, at, text), true, &put,
+                    model_value(&test, row));
         }
-        commit_all();
+        flush_all();
         merge_some();
     }
-    rows_figures(test.rows, &figures);
+    lsm_stats(test.rows, &figures);
     assert_true(figures.written_bytes > 32 * MIB);
     assert_true(figures.written_bytes < 40 * MIB);
     end();

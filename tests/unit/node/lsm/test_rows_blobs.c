@@ -48,8 +48,8 @@ static void leave_free(uint64_t bytes) {
 }
 
 static uint64_t written_bytes(void) {
-    struct rows_figures figures;
-    rows_figures(test.rows, &figures);
+    struct lsm_stats figures;
+    lsm_stats(test.rows, &figures);
     return figures.written_bytes;
 }
 
@@ -72,7 +72,7 @@ static struct target find(unsigned at) {
     struct target target = {.row = &test.now.rows[at / MODEL_KEYS][at % MODEL_KEYS],
                             .place =
                                 model_place(&test.now, at / MODEL_KEYS, at % MODEL_KEYS, text)};
-    CHECK(rows_find(test.rows, target.place, false, &target.kept, NULL) == ERROR_NONE);
+    CHECK(lsm_get(test.rows, target.place, false, &target.kept, NULL) == ERROR_NONE);
     return target;
 }
 
@@ -80,20 +80,20 @@ static void put(unsigned at, uint32_t size) {
     struct target target = find(at);
     *target.row = (struct model_row){.exists = true, .size = size, .seed = ++test.now.entry};
     struct row stored = model_row_as_stored(target.row);
-    rows_put(test.rows, target.place, target.kept != NULL, &stored, model_value(&test, target.row));
+    lsm_put(test.rows, target.place, target.kept != NULL, &stored, model_value(&test, target.row));
 }
 
 static void renew(unsigned at) {
     struct target target = find(at);
     target.row->expires_at_ms = ++test.now.entry;
     struct row stored = model_row_as_stored(target.row);
-    rows_touch(test.rows, target.kept, &stored);
+    lsm_touch(test.rows, target.kept, &stored);
 }
 
 static void erase(unsigned at) {
     struct target target = find(at);
     *target.row = (struct model_row){0};
-    rows_remove(test.rows, target.place, true);
+    lsm_delete(test.rows, target.place, true);
 }
 
 static void for_every(unsigned stride, void (*operation)(unsigned at)) {
@@ -109,24 +109,24 @@ static void put_all(uint32_t size) {
 }
 
 static void begin_flush(void) {
-    rows_commit_begin(test.rows);
-    CHECK(rows_commit_write(test.rows, NULL) == ERROR_NONE);
+    lsm_flush_begin(test.rows);
+    CHECK(lsm_flush_write(test.rows, NULL) == ERROR_NONE);
 }
 
 static void flush(void) {
     begin_flush();
-    CHECK(model_end_commit(&test, test.now.entry));
-    while (rows_settle(test.rows)) {
+    CHECK(model_end_flush(&test, test.now.entry));
+    while (lsm_settle(test.rows)) {
     }
 }
 
 static bool step(bool is_idle) {
     bool did;
     struct error error = {0};
-    model_check_code(rows_merge(test.rows, is_idle, &did, &error), &error);
-    if (rows_wants_list(test.rows)) {
+    model_check_code(lsm_compact(test.rows, is_idle, &did, &error), &error);
+    if (lsm_manifest_is_stale(test.rows)) {
         (void)used_bytes();
-        CHECK(model_end_commit(&test, 0));
+        CHECK(model_end_flush(&test, 0));
     }
     return did;
 }
@@ -199,8 +199,8 @@ TEST_WITH(renewing_a_value_during_its_flush_does_not_rewrite_it, setup, teardown
     put(0, SIZE); /* These two rows must not inherit the flushed value. */
     put(1, SIZE);
     renew(1);
-    CHECK(model_end_commit(&test, test.now.entry));
-    CHECK(rows_settle(test.rows));
+    CHECK(model_end_flush(&test, test.now.entry));
+    CHECK(lsm_settle(test.rows));
     for_every(3, renew);
     assert_flush_writes_no_values();
 }
@@ -209,7 +209,7 @@ TEST_WITH(rows_do_not_refer_to_the_values_of_a_failed_flush, setup, teardown) {
     put_all(SIZE);
     begin_flush();
     for_every(2, renew);
-    rows_commit_end(test.rows, false);
+    lsm_manifest_end(test.rows, false);
     flush();
     for_every(1, renew);
     assert_flush_writes_no_values();
@@ -232,7 +232,7 @@ TEST_WITH(a_renewed_value_counts_as_garbage_once, setup, teardown) {
     }
     for_every(12, erase);
     assert_flush_writes_no_values();
-    assert_int_equal(row_list_blob_totals(test.rows->list).live_bytes, DATA - DATA / 12);
+    assert_int_equal(version_blob_totals(test.rows->current).live_bytes, DATA - DATA / 12);
 }
 
 /* Compacting the newer runs reports the value, and compacting the oldest run reports it again. */
@@ -247,13 +247,13 @@ TEST_WITH(a_collected_value_does_not_cause_another_collection, setup, teardown) 
         flush();
     }
     compact(true);
-    assert_int_equal(test.rows->list->n_runs, 2);
+    assert_int_equal(test.rows->current->n_runs, 2);
     assert_int_equal(query("SELECT sum(bytes) FROM row_values"), 2 * SIZE);
     int64_t file = query("SELECT file FROM row_values");
     for_every(2, renew);
     flush();
     compact(true);
-    assert_int_equal(test.rows->list->n_runs, 1);
+    assert_int_equal(test.rows->current->n_runs, 1);
     assert_int_equal(query("SELECT file FROM row_values"), file);
 }
 
@@ -267,7 +267,8 @@ TEST_WITH(pages_waste_little_space_at_any_value_size, setup, teardown) {
             put(at, size);
         }
         flush();
-        uint64_t bytes = used_bytes() - before - test.rows->list->parts[0].file->rows.about.bytes;
+        uint64_t bytes =
+            used_bytes() - before - test.rows->current->parts[0].file->sstable.meta.bytes;
         assert_in_range(bytes, N * size, N * (size + size / VALUE_OVERHEAD_SHARE) + 3 * PAGE_BYTES);
     }
 }
@@ -299,7 +300,7 @@ TEST_WITH(backpressure_alone_keeps_overwrites_below_twice_the_data, setup, teard
     flush();
     for (unsigned i = 0; i < 48; i++) {
         overwrite_some();
-        while (rows_are_behind(test.rows)) {
+        while (lsm_compaction_is_behind(test.rows)) {
             CHECK(step(false));
         }
     }
@@ -315,7 +316,7 @@ TEST_WITH(deletes_free_space_on_a_full_disk_without_backpressure, setup, teardow
     flush();
     leave_free(BLOB_FILE);
     while (step(true)) {
-        assert_false(rows_are_behind(test.rows));
+        assert_false(lsm_compaction_is_behind(test.rows));
     }
     assert_in_range(peak_bytes, DATA, disk_bytes);
     assert_in_range(used_bytes(), DATA / 2, DATA / 10 * 6);
@@ -333,7 +334,7 @@ TEST_WITH(two_shards_free_their_shared_files_on_a_full_disk, setup, teardown) {
     snprintf(child, sizeof child, "%s/shard-child.db", dir);
     snprintf(sql, sizeof sql, "VACUUM INTO '%s'", child);
     model_sql(&test, sql);
-    assert_int_equal(rows_share_files(path, child, NULL), ERROR_NONE);
+    assert_int_equal(lsm_share_files(path, child, NULL), ERROR_NONE);
     leave_free(3 * (uint64_t)BLOB_FILE);
     for (unsigned turn = 0; turn < 8; turn++) {
         reopen(turn % 2 == 0 ? path : child);
@@ -348,11 +349,11 @@ TEST_WITH(a_step_changes_a_bounded_part_of_the_manifest, setup, teardown) {
     const uint32_t n = STEP_DEAD_VALUES + 2000;
     test.rows->options.file_bytes = 4 * MIB;
     for (uint32_t i = 0; i < n; i++) {
-        rows_put(test.rows, (struct row_place){.project = 9, .key = slice_make(&i, sizeof i)},
-                 false, &(struct row){0}, slice_make(value, sizeof value));
+        lsm_put(test.rows, (struct row_place){.project = 9, .key = slice_make(&i, sizeof i)}, false,
+                &(struct row){0}, slice_make(value, sizeof value));
     }
     flush();
-    rows_clear(test.rows, 9, 0, n * sizeof value);
+    lsm_clear(test.rows, 9, 0, n * sizeof value);
     int changes = sqlite3_total_changes(test.shard);
     uint64_t written = written_bytes();
     flush();
@@ -369,15 +370,15 @@ TEST_WITH(a_step_changes_a_bounded_part_of_the_manifest, setup, teardown) {
 
 static void export_to(const char *file) {
     sqlite3 *legacy;
-    struct rows_snapshot *snapshot = rows_snapshot_take(test.rows);
+    struct lsm_snapshot *snapshot = lsm_snapshot_take(test.rows);
     CHECK(sqlite3_open(file, &legacy) == SQLITE_OK);
     CHECK(sqlite3_exec(legacy, "BEGIN", NULL, NULL, NULL) == SQLITE_OK);
-    CHECK(sqlite3_exec(legacy, rows_old_form_schema, NULL, NULL, NULL) == SQLITE_OK);
-    CHECK(rows_snapshot_export(snapshot, legacy, NULL) == ERROR_NONE);
+    CHECK(sqlite3_exec(legacy, lsm_legacy_schema, NULL, NULL, NULL) == SQLITE_OK);
+    CHECK(lsm_snapshot_export(snapshot, legacy, NULL) == ERROR_NONE);
     CHECK(sqlite3_exec(legacy, "CREATE TABLE projects (id, name, epoch); COMMIT", NULL, NULL,
                        NULL) == SQLITE_OK);
     CHECK(sqlite3_close(legacy) == SQLITE_OK);
-    rows_snapshot_release(snapshot);
+    lsm_snapshot_release(snapshot);
 }
 
 static void restore_legacy_file(void) {
@@ -386,10 +387,10 @@ static void restore_legacy_file(void) {
     flush();
     export_to(legacy);
     model_close(&test);
-    CHECK(rows_remove_files(path, NULL) == ERROR_NONE && unlink(path) == 0);
+    CHECK(lsm_remove_files(path, NULL) == ERROR_NONE && unlink(path) == 0);
     open_rows(path);
-    CHECK(rows_adopt(test.rows, legacy, NULL) == ERROR_NONE);
-    CHECK(model_end_commit(&test, test.now.entry) && unlink(legacy) == 0);
+    CHECK(lsm_adopt(test.rows, legacy, NULL) == ERROR_NONE);
+    CHECK(model_end_flush(&test, test.now.entry) && unlink(legacy) == 0);
     mem_free(legacy);
 }
 

@@ -46,21 +46,21 @@ static void store(unsigned keys) {
     for (unsigned at = 0; at < PROJECTS * n_keys; at++) {
         struct model_row model = model_of(at);
         struct row row = model_row_as_stored(&model);
-        rows_put(test.rows, place_of(at, text), false, &row, model_value(&test, &model));
+        lsm_put(test.rows, place_of(at, text), false, &row, model_value(&test, &model));
     }
-    rows_commit_begin(test.rows);
-    assert_int_equal(rows_commit_write(test.rows, NULL), ERROR_NONE);
-    assert_true(model_end_commit(&test, 1));
-    while (rows_settle(test.rows)) {
+    lsm_flush_begin(test.rows);
+    assert_int_equal(lsm_flush_write(test.rows, NULL), ERROR_NONE);
+    assert_true(model_end_flush(&test, 1));
+    while (lsm_settle(test.rows)) {
     }
-    rows_shrink(test.rows, 0);
-    assert_int_equal(test.rows->list->n_parts, 1);
+    lsm_shrink(test.rows, 0);
+    assert_int_equal(test.rows->current->n_parts, 1);
 }
 
 static void discard(void) {
     model_close(&test);
     buffer_free(&test.value);
-    assert_int_equal(rows_remove_files(path, NULL), ERROR_NONE);
+    assert_int_equal(lsm_remove_files(path, NULL), ERROR_NONE);
     assert_int_equal(unlink(path), 0);
     assert_int_equal(rmdir(directory), 0);
 }
@@ -70,8 +70,8 @@ static bool fetch(unsigned at) {
     char text[KEY_SIZE];
     struct row_place place = place_of(at, text);
     struct model_row wanted = model_of(at);
-    rows_fetch(test.rows, &place, &(uint64_t){7}, 1, true);
-    const struct kept_row *kept = rows_known(test.rows, place);
+    lsm_prefetch(test.rows, &place, &(uint64_t){7}, 1, true);
+    const struct kept_row *kept = lsm_get_cached(test.rows, place);
     if (kept != NULL) {
         model_assert_row(&wanted, &kept->row);
         assert_true(slice_equal(kept_row_value(kept), model_value(&test, &wanted)));
@@ -82,7 +82,7 @@ static bool fetch(unsigned at) {
 /* What asks SQLite is not for the event loop. */
 TEST(keys_that_begin_alike_are_found_by_the_index) {
     store(4000);
-    const struct sorted_file *file = &test.rows->list->parts[0].file->rows;
+    const struct sstable *file = &test.rows->current->parts[0].file->sstable;
     assert_true(file->index.n_groups > 10);
     for (unsigned at = 0; at < PROJECTS * n_keys; at++) {
         assert_true(fetch(at));
@@ -92,7 +92,7 @@ TEST(keys_that_begin_alike_are_found_by_the_index) {
 }
 
 TEST(a_row_that_is_wanted_twice_is_kept_once) {
-    enum { N = ROW_CACHE_FETCH_MAX, DIFFERENT = 20 };
+    enum { N = MEMTABLE_PREFETCH_MAX, DIFFERENT = 20 };
     char texts[N][KEY_SIZE];
     struct row_place places[N];
     uint64_t seeds[N];
@@ -101,15 +101,15 @@ TEST(a_row_that_is_wanted_twice_is_kept_once) {
         places[i] = place_of(i % DIFFERENT, texts[i]);
         seeds[i] = 7;
     }
-    rows_fetch(test.rows, places, seeds, N, true);
-    assert_int_equal(test.rows->cache.count, DIFFERENT);
+    lsm_prefetch(test.rows, places, seeds, N, true);
+    assert_int_equal(test.rows->memtable.count, DIFFERENT);
     discard();
 }
 
 /* Whether a page that was not read may be looked at without asking, behind reads of its neighbours.
  * Several pairs of them, since what is known of the kernel's cache ends every few seconds. */
 static bool is_ready_beside_neighbours(void) {
-    struct block_index *index = &test.rows->list->parts[0].file->rows.index;
+    struct block_index *index = &test.rows->current->parts[0].file->sstable.index;
     uint8_t page[BLOCK_PAGE];
     struct slice block;
     bool is_ready = false;
@@ -132,7 +132,7 @@ TEST(a_page_that_the_kernel_lacks_is_not_taken_for_its_neighbours) {
     static uint8_t first[12 * BLOCK_PAGE];
     unsigned char has = 0;
     store(4000);
-    const struct block_index *index = &test.rows->list->parts[0].file->rows.index;
+    const struct block_index *index = &test.rows->current->parts[0].file->sstable.index;
     assert_int_equal(posix_fadvise(index->fd, 0, 0, POSIX_FADV_RANDOM), 0);
     assert_int_equal(posix_fadvise(index->fd, 0, 0, POSIX_FADV_DONTNEED), 0);
     assert_int_equal(pread(index->fd, first, sizeof first, 0), sizeof first);
@@ -156,8 +156,8 @@ TEST(no_damaged_byte_of_a_block_gives_a_wrong_row) {
     unsigned n_left_out = 0;
     unsigned n_found = 0;
     store(5);
-    const struct sorted_file *file = &test.rows->list->parts[0].file->rows;
-    assert_int_equal(file->about.blocks, 1);
+    const struct sstable *file = &test.rows->current->parts[0].file->sstable;
+    assert_int_equal(file->meta.blocks, 1);
     assert_true(block_index_mapped(&file->index, 1, true, &block));
     int fd = open(file->file.path, O_RDWR | O_CLOEXEC);
     for (size_t i = 0; i < 8 * block.size; i++) {
@@ -167,7 +167,7 @@ TEST(no_damaged_byte_of_a_block_gives_a_wrong_row) {
         for (unsigned row = 0; row < PROJECTS * n_keys; row++) {
             *(fetch(row) ? &n_found : &n_left_out) += 1;
         }
-        rows_shrink(test.rows, 0);
+        lsm_shrink(test.rows, 0);
         flip(fd, at, (uint8_t)(1 << i % 8));
     }
     assert_true(n_left_out > 7 * block.size); /* nearly each bit belongs to a row, ... */

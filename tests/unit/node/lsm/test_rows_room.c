@@ -1,4 +1,5 @@
-/* The room that rows take on the disk: what merges give back, and files that are used again. */
+/* The room that rows take on the disk: what compactions give back, and files that are used again.
+ */
 #include <fcntl.h>
 #include <glob.h>
 #include <stdlib.h>
@@ -13,7 +14,7 @@
 #define CHECK(condition) assert_true(condition)
 #include "tests/unit/node/lsm/rows_model.h"
 
-enum { ROWS = MODEL_PROJECTS * MODEL_KEYS, SIZE = 1000, ROWS_OF_COMMIT = 40, HELD_MAX = 1000 };
+enum { ROWS = MODEL_PROJECTS * MODEL_KEYS, SIZE = 1000, ROWS_OF_FLUSH = 40, HELD_MAX = 1000 };
 
 static char dir[64];
 static char path[80];
@@ -42,7 +43,7 @@ static void put(unsigned at, uint32_t size) {
     *row = (struct model_row){
         .exists = true, .size = size, .version = test.now.entry, .seed = test.now.entry};
     struct row stored = model_row_as_stored(row);
-    rows_put(test.rows, place, true, &stored, model_value(&test, row));
+    lsm_put(test.rows, place, true, &stored, model_value(&test, row));
 }
 
 static void hold(const char *file, ino_t inode) {
@@ -78,36 +79,36 @@ static uint64_t room(void) {
 }
 
 static uint64_t listed_bytes(void) {
-    struct rows_figures figures;
-    rows_figures(test.rows, &figures);
+    struct lsm_stats figures;
+    lsm_stats(test.rows, &figures);
     return figures.file_bytes;
 }
 
-static void commit(void) {
-    rows_commit_begin(test.rows);
-    CHECK(rows_commit_write(test.rows, NULL) == ERROR_NONE);
-    CHECK(model_end_commit(&test, test.now.entry));
+static void flush(void) {
+    lsm_flush_begin(test.rows);
+    CHECK(lsm_flush_write(test.rows, NULL) == ERROR_NONE);
+    CHECK(model_end_flush(&test, test.now.entry));
 }
 
 /* Returns the most room that files took. */
 static uint64_t merge(bool is_idle) {
     uint64_t most = room();
     for (bool did = true; did;) {
-        CHECK(rows_merge(test.rows, is_idle, &did, NULL) == ERROR_NONE);
+        CHECK(lsm_compact(test.rows, is_idle, &did, NULL) == ERROR_NONE);
         uint64_t now = room();
         most = now > most ? now : most;
-        CHECK(!rows_wants_list(test.rows) || model_end_commit(&test, 0));
+        CHECK(!lsm_manifest_is_stale(test.rows) || model_end_flush(&test, 0));
     }
     return most;
 }
 
-static uint64_t overwrite(unsigned commits) {
+static uint64_t overwrite(unsigned flushes) {
     uint64_t most = 0;
-    for (unsigned i = 0; i < commits; i++) {
-        for (unsigned k = 0; k < ROWS_OF_COMMIT; k++) {
+    for (unsigned i = 0; i < flushes; i++) {
+        for (unsigned k = 0; k < ROWS_OF_FLUSH; k++) {
             put((unsigned)prng_below(&test.prng, ROWS), SIZE);
         }
-        commit();
+        flush();
         uint64_t now = merge(false);
         most = now > most ? now : most;
     }
@@ -127,13 +128,13 @@ static int setup(void **state) {
     for (unsigned at = 0; at < ROWS; at++) {
         put(at, SIZE);
     }
-    commit();
+    flush();
     return 0;
 }
 
 static int teardown(void **state) {
     (void)state;
-    rows_shrink(test.rows, 0);
+    lsm_shrink(test.rows, 0);
     model_check_all(&test);
     model_close(&test);
     while (held.n > 0) {
@@ -148,13 +149,13 @@ TEST_WITH(a_few_large_values_that_become_small_give_their_room_back, setup, tear
     for (unsigned at = 0; at < 4; at++) {
         put(at, 2 * MIB);
     }
-    commit();
+    flush();
     (void)merge(true);
     assert_true(room() > small + 8 * MIB);
     for (unsigned at = 0; at < 4; at++) {
         put(at, 10);
     }
-    commit();
+    flush();
     model_close(&test);
     model_open(&test, path);
     (void)merge(false);
@@ -165,7 +166,7 @@ TEST_WITH(files_of_values_are_joined_only_where_the_disk_has_room, setup, teardo
     test.rows->options.file_bytes = 16 * MIB;
     for (unsigned at = 0; at < 8; at++) {
         put(at, MIB);
-        commit();
+        flush();
     }
     uint64_t before = room();
     free_bytes = 10 * MIB;
@@ -179,13 +180,13 @@ TEST_WITH(values_whose_copy_does_not_fit_let_others_give_room_back, setup, teard
     for (unsigned at = 0; at < 10; at++) {
         put(at, MIB);
         if (at == 7 || at == 9) {
-            commit();
+            flush();
         }
     }
     for (unsigned at = 5; at < 10; at++) {
         put(at, 10);
     }
-    commit();
+    flush();
     uint64_t before = room();
     free_bytes = 3 * MIB;
     assert_in_range(merge(true), before, before + free_bytes);
@@ -199,7 +200,7 @@ TEST_WITH(the_steps_of_a_merge_are_as_short_as_a_full_disk_needs_them, setup, te
     for (unsigned at = 0; at < ROWS; at++) {
         put(at, SIZE);
     }
-    commit();
+    flush();
     uint64_t before = room();
     free_bytes = 112 * KIB;
     assert_in_range(merge(true), before, before + free_bytes);
@@ -211,19 +212,19 @@ TEST_WITH(a_value_that_shrinks_and_grows_has_nothing_merged, setup, teardown) {
     for (unsigned i = 0; i < 10000; i++) {
         put(7, i % 2 == 0 ? 10 : SIZE);
     }
-    commit();
+    flush();
     assert_true(merge(true) < before + 64 * KIB);
 }
 
 TEST_WITH(files_are_used_again_while_rows_change_and_go_at_rest, setup, teardown) {
-    struct rows_figures before;
-    struct rows_figures after;
+    struct lsm_stats before;
+    struct lsm_stats after;
     uint64_t at_rest = room();
     (void)overwrite(40);
     unsigned n_files = held.n;
-    rows_figures(test.rows, &before);
+    lsm_stats(test.rows, &before);
     assert_true(overwrite(100) < 2 * at_rest);
-    rows_figures(test.rows, &after);
+    lsm_stats(test.rows, &after);
     uint64_t n_written = (after.written_bytes - before.written_bytes) / (100 * KIB);
     print_message("%u new files, %llu written\n", held.n - n_files, (unsigned long long)n_written);
     assert_true(held.n - n_files < n_written / 2);
@@ -235,46 +236,46 @@ TEST_WITH(writes_that_heed_only_the_brake_leave_less_than_twice_the_room, setup,
     uint64_t at_rest = room();
     uint64_t most = 0;
     for (unsigned i = 0; i < 100; i++) {
-        for (unsigned k = 0; k < ROWS_OF_COMMIT; k++) {
+        for (unsigned k = 0; k < ROWS_OF_FLUSH; k++) {
             put((unsigned)prng_below(&test.prng, ROWS), SIZE);
         }
-        commit();
+        flush();
         most = listed_bytes() > most ? listed_bytes() : most;
-        while (rows_are_behind(test.rows)) {
+        while (lsm_compaction_is_behind(test.rows)) {
             bool did;
-            CHECK(rows_merge(test.rows, false, &did, NULL) == ERROR_NONE && did);
-            CHECK(!rows_wants_list(test.rows) || model_end_commit(&test, 0));
+            CHECK(lsm_compact(test.rows, false, &did, NULL) == ERROR_NONE && did);
+            CHECK(!lsm_manifest_is_stale(test.rows) || model_end_flush(&test, 0));
         }
     }
     print_message("%u %% of the room at rest\n", (unsigned)(most * 100 / at_rest));
     assert_in_range(most * 100 / at_rest, 150, 199);
 }
 
-/* Commits so many hundredths of the rows at a time, until a merge. Returns the runs that it
+/* Flushes so many hundredths of the rows at a time, until a compaction. Returns the runs that it
  * leaves. */
-static unsigned runs_after_first_merge(unsigned percent, unsigned *commits) {
-    struct rows_figures figures = {.runs = 1};
-    for (*commits = 0; figures.runs == *commits + 1; ++*commits) {
+static unsigned runs_after_first_merge(unsigned percent, unsigned *flushes) {
+    struct lsm_stats figures = {.runs = 1};
+    for (*flushes = 0; figures.runs == *flushes + 1; ++*flushes) {
         for (unsigned k = 0; k < ROWS * percent / 100; k++) {
             put(k * 100 / percent, SIZE);
         }
-        commit();
+        flush();
         (void)merge(false);
-        rows_figures(test.rows, &figures);
+        lsm_stats(test.rows, &figures);
     }
     return figures.runs;
 }
 
 TEST_WITH(eight_small_runs_become_one, setup, teardown) {
-    unsigned commits;
-    assert_int_equal(runs_after_first_merge(1, &commits), 2);
-    assert_int_equal(commits, 8);
+    unsigned flushes;
+    assert_int_equal(runs_after_first_merge(1, &flushes), 2);
+    assert_int_equal(flushes, 8);
 }
 
 TEST_WITH(runs_wait_for_the_merge_of_all_when_that_is_near, setup, teardown) {
-    unsigned commits;
-    assert_int_equal(runs_after_first_merge(5, &commits), 1);
-    assert_in_range(commits, 9, 14);
+    unsigned flushes;
+    assert_int_equal(runs_after_first_merge(5, &flushes), 1);
+    assert_in_range(flushes, 9, 14);
 }
 
 /* Such a shard never rests. */
@@ -284,7 +285,7 @@ TEST_WITH(files_do_not_wait_for_ever_beside_a_trickle_of_writes, setup, teardown
     }
     for (unsigned i = 0; i < 5; i++) {
         put(0, SIZE);
-        commit();
+        flush();
         (void)merge(false);
     }
     assert_true(room() < listed_bytes() + 200 * KIB);
@@ -326,7 +327,7 @@ static int count_blocks(sqlite3 *reader) {
     return n;
 }
 
-TEST_WITH(a_reader_from_outside_holds_up_no_commit_or_merge, setup, teardown) {
+TEST_WITH(a_reader_from_outside_holds_up_no_flush_or_merge, setup, teardown) {
     enum { READERS = 8 };
     sqlite3 *readers[READERS];
     glob_t found = files_of_rows();

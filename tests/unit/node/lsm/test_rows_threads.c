@@ -13,7 +13,7 @@
 #define CHECK(condition) assert_true(condition)
 #include "tests/unit/node/lsm/rows_model.h"
 
-enum { COMMITS = 150, KILLS = 40 };
+enum { FLUSHES = 150, KILLS = 40 };
 
 static char dir[64];
 static char path[80];
@@ -22,8 +22,8 @@ static atomic_bool must_stop;
 
 /* What a killed process leaves to the one that looks after it. */
 static struct {
-    struct model states[2]; /* the other is of a commit that may not have happened, or is torn */
-    atomic_uint committed;
+    struct model states[2]; /* the other is of a flush that may not have happened, or is torn */
+    atomic_uint flushed;
 } * shared;
 
 static void make_dir(void) {
@@ -43,7 +43,7 @@ static void *merge_on(void *unused) {
     while (!must_stop) {
         bool did;
         struct error error = {0};
-        model_check_code(rows_merge(test.rows, false, &did, &error), &error);
+        model_check_code(lsm_compact(test.rows, false, &did, &error), &error);
         if (!did) {
             (void)usleep(100);
         }
@@ -54,44 +54,44 @@ static void *merge_on(void *unused) {
 static void *read_snapshots(void *unused) {
     while (!must_stop) {
         struct error error = {0};
-        struct rows_snapshot *snapshot = rows_snapshot_take(test.rows);
-        model_check_code(rows_snapshot_verify(snapshot, &error), &error);
-        rows_snapshot_release(snapshot);
+        struct lsm_snapshot *snapshot = lsm_snapshot_take(test.rows);
+        model_check_code(lsm_snapshot_verify(snapshot, &error), &error);
+        lsm_snapshot_release(snapshot);
     }
     return unused;
 }
 
-static void *write_commit(void *unused) {
+static void *write_flush(void *unused) {
     struct error error = {0};
-    model_check_code(rows_commit_write(test.rows, &error), &error);
+    model_check_code(lsm_flush_write(test.rows, &error), &error);
     return unused;
 }
 
-static void commit_beside(unsigned n_changes) {
+static void flush_beside(unsigned n_changes) {
     pthread_t writer;
     struct model point = test.now;
-    rows_commit_begin(test.rows);
-    CHECK(pthread_create(&writer, NULL, write_commit, NULL) == 0);
+    lsm_flush_begin(test.rows);
+    CHECK(pthread_create(&writer, NULL, write_flush, NULL) == 0);
     while (n_changes-- > 0) {
         model_change(&test);
         model_check_walk(&test);
     }
     model_expire(&test);
     CHECK(pthread_join(writer, NULL) == 0);
-    shared->states[!shared->committed] = point;
-    CHECK(model_end_commit(&test, point.entry));
-    shared->committed = !shared->committed;
+    shared->states[!shared->flushed] = point;
+    CHECK(model_end_flush(&test, point.entry));
+    shared->flushed = !shared->flushed;
 }
 
-static void work(unsigned n_commits) {
+static void work(unsigned n_flushes) {
     pthread_t merger;
     CHECK(pthread_create(&merger, NULL, merge_on, NULL) == 0);
-    while (n_commits-- > 0) {
+    while (n_flushes-- > 0) {
         for (unsigned i = 0; i < 200; i++) {
             model_change(&test);
         }
-        commit_beside(20);
-        CHECK(!rows_wants_list(test.rows) || model_end_commit(&test, 0));
+        flush_beside(20);
+        CHECK(!lsm_manifest_is_stale(test.rows) || model_end_flush(&test, 0));
     }
     must_stop = true;
     CHECK(pthread_join(merger, NULL) == 0);
@@ -113,7 +113,7 @@ TEST(threads_share_the_rows) {
     begin(1);
     model_open(&test, path);
     CHECK(pthread_create(&reader, NULL, read_snapshots, NULL) == 0);
-    work(COMMITS);
+    work(FLUSHES);
     CHECK(pthread_join(reader, NULL) == 0);
     model_check_all(&test);
     model_close(&test);
@@ -121,26 +121,26 @@ TEST(threads_share_the_rows) {
     remove_dir();
 }
 
-/* The state is that of the last commit, or of one that was under way. */
+/* The state is that of the last flush, or of one that was under way. */
 static void open_and_check(void) {
     sqlite3_stmt *get;
     model_open(&test, path);
     CHECK(sqlite3_prepare_v2(test.shard, "SELECT entry FROM applied", -1, &get, NULL) == SQLITE_OK);
     uint64_t applied = sqlite3_step(get) == SQLITE_ROW ? (uint64_t)sqlite3_column_int64(get, 0) : 0;
     sqlite3_finalize(get);
-    if (applied != shared->states[shared->committed].entry) {
-        shared->committed = !shared->committed;
+    if (applied != shared->states[shared->flushed].entry) {
+        shared->flushed = !shared->flushed;
     }
-    test.now = shared->states[shared->committed];
+    test.now = shared->states[shared->flushed];
     CHECK(applied == test.now.entry);
     model_check_all(&test);
 }
 
-TEST(a_killed_process_leaves_its_last_commit) {
+TEST(a_killed_process_leaves_its_last_flush) {
     const char *wanted = getenv("KILLS");
     unsigned kills = wanted != NULL ? (unsigned)strtoul(wanted, NULL, 10) : KILLS;
     begin(2);
-    uint64_t longest_us = 200000; /* grows where that is too short for a commit */
+    uint64_t longest_us = 200000; /* grows where that is too short for a flush */
     struct prng moments;
     prng_seed(&moments, 3);
     for (unsigned i = 0; i < kills; i++) {
@@ -152,13 +152,13 @@ TEST(a_killed_process_leaves_its_last_commit) {
             work(UINT32_MAX);
         }
         int status;
-        uint64_t entry = shared->states[shared->committed].entry;
+        uint64_t entry = shared->states[shared->flushed].entry;
         (void)usleep((useconds_t)prng_below(&moments, longest_us));
         assert_int_equal(kill(pid, SIGKILL), 0);
         assert_int_equal(waitpid(pid, &status, 0), pid);
         assert_true(WIFSIGNALED(status) && WTERMSIG(status) == SIGKILL);
-        bool has_committed = shared->states[shared->committed].entry != entry;
-        longest_us = has_committed || longest_us > 10000000 ? 200000 : 2 * longest_us;
+        bool has_flushed = shared->states[shared->flushed].entry != entry;
+        longest_us = has_flushed || longest_us > 10000000 ? 200000 : 2 * longest_us;
     }
     open_and_check();
     assert_true(test.now.entry > 0);

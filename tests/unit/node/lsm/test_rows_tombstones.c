@@ -30,15 +30,15 @@ static struct row_place place_of(unsigned project, unsigned key, char text[KEY_S
 static void put(unsigned project, unsigned from, unsigned to) {
     char text[KEY_SIZE];
     for (unsigned i = from; i < to; i++) {
-        rows_put(test.rows, place_of(project, i, text), true, &(struct row){.version = i},
-                 slice_of("v"));
+        lsm_put(test.rows, place_of(project, i, text), true, &(struct row){.version = i},
+                slice_of("v"));
     }
 }
 
 static void erase(unsigned from, unsigned to) {
     char text[KEY_SIZE];
     for (unsigned i = from; i < to; i++) {
-        rows_remove(test.rows, place_of(QUEUE, i, text), true);
+        lsm_delete(test.rows, place_of(QUEUE, i, text), true);
     }
 }
 
@@ -49,14 +49,15 @@ static bool try_list(unsigned project, unsigned from, unsigned to, unsigned most
     struct row row = {0};
     enum error_code code = ERROR_NONE;
     bool found = true;
-    rows_allow_pauses(test.rows, true);
-    struct rows_walk *walk = rows_walk_range(test.rows, place_of(project, from, texts[0]),
-                                             place_of(project, to, texts[1]));
+    lsm_allow_pauses(test.rows, true);
+    struct lsm_iterator *walk = lsm_iterator_range(test.rows, place_of(project, from, texts[0]),
+                                                   place_of(project, to, texts[1]));
     for (listed.n = 0; found && listed.n < most; listed.n += found) {
-        code = (to < from ? rows_walk_previous : rows_walk_next)(walk, &found, &place, &row, NULL);
+        code = (to < from ? lsm_iterator_previous : lsm_iterator_next)(walk, &found, &place, &row,
+                                                                       NULL);
         listed.keys[listed.n] = (unsigned)row.version;
     }
-    rows_walk_end(walk);
+    lsm_iterator_end(walk);
     assert_true(code == ERROR_NONE || code == ERROR_BUSY);
     return code == ERROR_NONE;
 }
@@ -108,9 +109,9 @@ TEST_WITH(a_neighbor_visits_only_its_own_rows, setup, teardown) {
     model_flush(&test);
     erase(0, KEYS);
     expect_cheap_neighbors();
-    rows_commit_begin(test.rows);
+    lsm_flush_begin(test.rows);
     expect_cheap_neighbors();
-    rows_commit_end(test.rows, false);
+    lsm_manifest_end(test.rows, false);
     model_flush(&test);
     expect_cheap_neighbors();
 }
@@ -126,10 +127,10 @@ static void expect_bounded_then_cheap(unsigned from, unsigned to) {
 
 TEST_WITH(tombstones_are_skipped_once_and_in_bounded_steps, setup, teardown) {
     erase(0, KEYS / 4);
-    rows_commit_begin(test.rows);
+    lsm_flush_begin(test.rows);
     erase(KEYS / 4, KEYS / 2);
     expect_bounded_then_cheap(0, END);
-    rows_commit_end(test.rows, false);
+    lsm_manifest_end(test.rows, false);
     erase(KEYS / 2 + 1, KEYS);
     model_flush(&test);
     expect_bounded_then_cheap(END, 0);
@@ -201,19 +202,19 @@ TEST_WITH(gaps_never_hide_a_row, setup, teardown) {
 
 TEST_WITH(dense_tombstones_are_compacted_however_little_they_weigh, setup, teardown) {
     char text[KEY_SIZE];
-    rows_put(test.rows, place_of(AFTER, 0, text), false, &(struct row){0},
-             model_value(&test, &(struct model_row){.size = 16 * MIB}));
+    lsm_put(test.rows, place_of(AFTER, 0, text), false, &(struct row){0},
+            model_value(&test, &(struct model_row){.size = 16 * MIB}));
     model_flush(&test);
     model_compact(&test, true);
     erase(0, 100);
     model_flush(&test);
     model_compact(&test, true);
-    assert_int_equal(test.rows->list->tombstones, 100);
+    assert_int_equal(test.rows->current->tombstones, 100);
     erase(100, KEYS / 5);
     model_flush(&test);
     uint64_t written = test.rows->written_bytes;
     model_compact(&test, false);
-    assert_int_equal(test.rows->list->tombstones, 0);
+    assert_int_equal(test.rows->current->tombstones, 0);
     assert_in_range(test.rows->written_bytes - written, 0, 300 * KIB);
 }
 
@@ -221,22 +222,22 @@ TEST_WITH(tombstones_do_not_stay_in_the_oldest_run, setup, teardown) {
     bool did;
     erase(0, KEYS);
     model_flush(&test);
-    assert_int_equal(rows_merge(test.rows, true, &did, NULL), ERROR_NONE);
+    assert_int_equal(lsm_compact(test.rows, true, &did, NULL), ERROR_NONE);
     erase(0, KEYS);
     model_flush(&test);
-    assert_int_equal(test.rows->list->n_runs, 1);
+    assert_int_equal(test.rows->current->n_runs, 1);
     model_compact(&test, true);
-    assert_int_equal(test.rows->list->n_parts, 0);
+    assert_int_equal(test.rows->current->n_parts, 0);
 }
 
 TEST_WITH(a_flush_finds_no_backlog_of_unsettled_rows, setup, teardown) {
     put(QUEUE, 0, KEYS);
-    rows_commit_begin(test.rows);
-    assert_int_equal(rows_commit_write(test.rows, NULL), ERROR_NONE);
-    assert_true(model_end_commit(&test, 0));
+    lsm_flush_begin(test.rows);
+    assert_int_equal(lsm_flush_write(test.rows, NULL), ERROR_NONE);
+    assert_true(model_end_flush(&test, 0));
     for (unsigned i = 0; i < KEYS; i += 1000) {
         put(AFTER, i, i + 1000);
-        (void)rows_settle(test.rows);
+        (void)lsm_settle(test.rows);
     }
-    assert_int_equal(test.rows->cache.leaving.count, 0);
+    assert_int_equal(test.rows->memtable.frozen.count, 0);
 }

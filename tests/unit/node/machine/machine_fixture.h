@@ -119,7 +119,7 @@ static inline void fixture_reopen(struct fixture *fixture) {
     fixture_open(fixture);
 }
 
-/* Loses what was not committed. */
+/* Loses what was not flushed. */
 static inline void fixture_crash(struct fixture *fixture) {
     machine_abandon(fixture->machine);
     fixture_open(fixture);
@@ -130,9 +130,9 @@ static inline void fixture_merge_all(struct fixture *fixture) {
     bool did = true;
     for (unsigned steps = 0; did; steps++) {
         assert_true(steps < 1000);
-        enum error_code code = machine_merge(fixture->machine, true, &did, &fixture->error);
+        enum error_code code = machine_compact(fixture->machine, true, &did, &fixture->error);
         if (code == ERROR_NONE) {
-            code = machine_list_merged(fixture->machine, &fixture->error);
+            code = machine_save_manifest(fixture->machine, &fixture->error);
         }
         if (code != ERROR_NONE) {
             fail_msg("merge: %s", fixture->error.message);
@@ -197,7 +197,7 @@ static inline void fixture_collect(void *data, uint64_t index, struct command_or
     *result = (struct result){0};
 }
 
-/* Applies fixture->batch as the next entry and leaves it uncommitted. */
+/* Applies fixture->batch as the next entry and leaves it unflushed. */
 static inline enum error_code fixture_try_apply_only(struct fixture *fixture) {
     fixture_drop_results(fixture);
     struct machine_entry entry = {
@@ -217,7 +217,7 @@ static inline void fixture_apply_only(struct fixture *fixture) {
 
 static inline enum error_code fixture_try_apply(struct fixture *fixture) {
     enum error_code code = fixture_try_apply_only(fixture);
-    return code == ERROR_NONE ? machine_commit(fixture->machine, &fixture->error) : code;
+    return code == ERROR_NONE ? machine_flush(fixture->machine, &fixture->error) : code;
 }
 
 static inline void fixture_apply(struct fixture *fixture) {

@@ -273,9 +273,9 @@ TEST_WITH(in_a_legacy_file_that_only_holds_values, setup_shard, teardown) {
     fixture_open(&f);
     while (files_exists(f.path, "-rows-0")) {
         bool did;
-        assert_int_equal(machine_merge(f.machine, true, &did, NULL), ERROR_NONE);
+        assert_int_equal(machine_compact(f.machine, true, &did, NULL), ERROR_NONE);
         assert_true(did);
-        assert_int_equal(machine_list_merged(f.machine, NULL), ERROR_NONE);
+        assert_int_equal(machine_save_manifest(f.machine, NULL), ERROR_NONE);
     }
     flip_in_files("-values-0");
 }

@@ -22,7 +22,7 @@ static int setup_level_4(void **state) {
 #define EXPIRY_TEST(name) TEST_WITH(name, setup_level_4, teardown)
 
 static uint64_t work(void) {
-    return rows_expiry_work(f.machine->rows);
+    return lsm_expiry_work(f.machine->lsm);
 }
 
 static uint64_t keys(void) {
@@ -30,7 +30,7 @@ static uint64_t keys(void) {
 }
 
 static void flush(struct fixture *fixture) {
-    assert_int_equal(machine_commit(fixture->machine, NULL), ERROR_NONE);
+    assert_int_equal(machine_flush(fixture->machine, NULL), ERROR_NONE);
 }
 
 /* Key i expires at first_ms + i * spacing_ms. */

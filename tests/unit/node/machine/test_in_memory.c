@@ -88,15 +88,15 @@ static bool read_once(struct slice key) {
 }
 
 /* Its three parts, one at a time. */
-static void go_on_with_commit(void) {
+static void go_on_with_flush(void) {
     static bool is_written;
-    if (!machine_is_committing(f.machine)) {
-        machine_begin_commit(f.machine);
+    if (!machine_is_flushing(f.machine)) {
+        machine_begin_flush(f.machine);
     } else if (!is_written) {
-        assert_int_equal(machine_write_commit(f.machine, &f.error), ERROR_NONE);
+        assert_int_equal(machine_write_flush(f.machine, &f.error), ERROR_NONE);
         is_written = true;
     } else {
-        assert_int_equal(machine_end_commit(f.machine, true, &f.error), ERROR_NONE);
+        assert_int_equal(machine_end_flush(f.machine, true, &f.error), ERROR_NONE);
         fixture_merge_all(&f);
         is_written = false;
     }
@@ -119,11 +119,11 @@ TEST_WITH(promises_hold, setup, teardown) {
         snprintf(name, sizeof name, "%u", (unsigned)prng_below(&prng, KEYS));
         reads += read_once(slice_of(name)) ? 1 : 0;
         if (prng_below(&prng, 100) == 0) {
-            go_on_with_commit();
+            go_on_with_flush();
         }
     }
-    while (machine_is_committing(f.machine)) {
-        go_on_with_commit();
+    while (machine_is_flushing(f.machine)) {
+        go_on_with_flush();
     }
     fixture_recount(&f);
     /* The promise is given often enough to be of use. */
@@ -160,7 +160,7 @@ TEST_WITH(values_that_stand_apart_are_kept, setup, teardown) {
                                 .expiry_ms = 1000},
               &too_large, 1);
     (void)apply_next();
-    assert_int_equal(machine_commit(f.machine, &f.error), ERROR_NONE);
+    assert_int_equal(machine_flush(f.machine, &f.error), ERROR_NONE);
     assert_in_range(machine_room(f.machine).file_bytes - before, 1, ROW_KEPT_MAX / 2);
     assert_false(read_once(too_large));
     fixture_recount(&f);

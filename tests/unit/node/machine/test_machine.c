@@ -254,7 +254,7 @@ TEST_WITH(every_entry_kind_moves_the_index, setup, teardown) {
 }
 
 /* Those before it in the same call are gone as well: the log has them. */
-TEST_WITH(a_damaged_entry_leaves_the_last_commit, setup, teardown) {
+TEST_WITH(a_damaged_entry_leaves_the_last_flush, setup, teardown) {
     at(1);
     set("p", "k", "v");
     fixture_apply(&f);
@@ -289,8 +289,8 @@ TEST_WITH(a_damaged_entry_leaves_the_last_commit, setup, teardown) {
     buffer_free(&reads);
 }
 
-/* What is applied is seen at once, and gone with the process unless it is committed. */
-TEST_WITH(uncommitted_entries_can_be_read, setup, teardown) {
+/* What is applied is seen at once, and gone with the process unless it is flushed. */
+TEST_WITH(unflushed_entries_can_be_read, setup, teardown) {
     at(1);
     set("p", "k", "committed");
     fixture_apply(&f);
@@ -312,10 +312,10 @@ TEST_WITH(uncommitted_entries_can_be_read, setup, teardown) {
             fixture_recount(&f);
         }
     }
-    fixture_reopen(&f); /* closing commits */
+    fixture_reopen(&f); /* closing flushes */
     assert_int_equal(machine_state(f.machine).applied_index, 2);
     fixture_expect(&f, "new", "k", "applied");
-    assert_int_equal(machine_commit(f.machine, &f.error), ERROR_NONE); /* nothing to do */
+    assert_int_equal(machine_flush(f.machine, &f.error), ERROR_NONE); /* nothing to do */
     fixture_recount(&f);
     buffer_free(&batch);
 }
@@ -363,7 +363,7 @@ TEST_WITH(an_unknown_feature_level_is_not_applied, setup, teardown) {
     assert_int_equal(machine_state(f.machine).level, MACHINE_LEVEL_MAX + 1);
 }
 
-/* What was not committed has to be raised again. */
+/* What was not flushed has to be raised again. */
 TEST_WITH(a_crash_takes_the_feature_level_back, setup, teardown) {
     raise_level(2);
     apply_only();

@@ -240,8 +240,9 @@ static void apply_config(uint64_t index, const char *text) {
     assert_int_equal(machine_apply(f.machine, &config, 1, NULL, NULL, &f.error), ERROR_NONE);
 }
 
-/* Neither writes nor commits nor merges touch it, and entries of a later term are not in it. */
-TEST_WITH(a_snapshot_is_the_commit_that_it_was_begun_after, setup, teardown) {
+/* Neither writes nor flushes nor compactions touch it, and entries of a later term are not in it.
+ */
+TEST_WITH(a_snapshot_is_the_flush_that_it_was_begun_after, setup, teardown) {
     char staged[FIXTURE_PATH_SIZE];
     struct machine_export *export = NULL;
     struct machine_state verified;
@@ -251,7 +252,7 @@ TEST_WITH(a_snapshot_is_the_commit_that_it_was_begun_after, setup, teardown) {
     fill("p", 3000, slice_of("before"), 1, 500);
     apply_config(4, "four");
     struct machine_state expected = machine_state(f.machine);
-    assert_int_equal(machine_commit(f.machine, &f.error), ERROR_NONE);
+    assert_int_equal(machine_flush(f.machine, &f.error), ERROR_NONE);
     apply_config(5, "five");
     apply_config(6, "six");
     assert_true(machine_state(f.machine).applied_term > expected.applied_term);
@@ -306,8 +307,8 @@ TEST_WITH(a_snapshot_keeps_its_files_and_no_longer, setup, teardown) {
 
 /* The small database has a write-ahead log, which a reader of long standing may hold up. */
 TEST_WITH(the_wal_stays_small, setup, teardown) {
-    enum { COMMITS = 1500 };
-    for (unsigned i = 0; i < COMMITS; i++) {
+    enum { FLUSHES = 1500 };
+    for (unsigned i = 0; i < FLUSHES; i++) {
         char name[32];
         at(i);
         snprintf(name, sizeof name, "project-%u", i % 50);
@@ -317,7 +318,7 @@ TEST_WITH(the_wal_stays_small, setup, teardown) {
     assert_in_range(machine_room(f.machine).wal_bytes, 1, 6 * MIB);
 }
 
-/* An operator looks with plain SQLite while the shard goes on: what he sees is of one commit. */
+/* An operator looks with plain SQLite while the shard goes on: what he sees is of one flush. */
 TEST_WITH(others_may_read_the_tables, setup, teardown) {
     sqlite3 *reader = NULL;
     const char *count = "CREATE TEMP TABLE IF NOT EXISTS t (n CHECK (n = 0)); DELETE FROM t;"

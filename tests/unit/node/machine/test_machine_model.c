@@ -1,5 +1,5 @@
 /* Random operations on two machines and on a plain model of what they should do. The machines get
- * the same entries in different portions, and commit, merge, crash and start again at different
+ * the same entries in different portions, and flush, merge, crash and start again at different
  * times; results, counts and digest must stay equal.
  *
  * Run it with a seed as its argument to repeat a failure. */
@@ -386,9 +386,9 @@ TEST(machine_follows_the_model) {
     print_message("%" PRIu64 " commits, %" PRIu64 " of an older state, %" PRIu64 " failed; %" PRIu64
                   " merges, %" PRIu64 " snapshots, %" PRIu64 " conversions, %" PRIu64
                   " crashes with %" PRIu64 " entries to replay\n",
-                  files->commits, files->older, files->failures, files->merges, files->exports,
+                  files->flushes, files->older, files->failures, files->merges, files->exports,
                   files->conversions, files->crashes, files->replayed);
-    assert_true(files->commits > 0 && files->older > 0 && files->failures > 0);
+    assert_true(files->flushes > 0 && files->older > 0 && files->failures > 0);
     assert_true(files->merges > 0 && files->exports > 0 && files->conversions > 0);
     assert_true(files->crashes > 0 && files->replayed > 0);
     assert_true(reached.purged_rows > 0 && reached.partial_purges > 0 &&

@@ -42,7 +42,7 @@ TEST_WITH(a_cleared_row_takes_no_large_value_with_it, setup, teardown) {
     batch_plain(&f.batch, COMMAND_CLEAR, "p");
     set_sized("is-large", 'b', LARGE);
     apply_only();
-    assert_int_equal(machine_commit(f.machine, &f.error), ERROR_NONE);
+    assert_int_equal(machine_flush(f.machine, &f.error), ERROR_NONE);
     fixture_merge_all(&f);
     fixture_recount(&f);
     struct slice key = slice_of("is-large");
@@ -141,7 +141,7 @@ TEST_WITH(hot_keys_need_no_files, setup, teardown) {
         assert_true(!can || file_looks == looks);
         in_memory += can;
         if (prng_below(&prng, 500) == 0) {
-            assert_int_equal(machine_commit(f.machine, &f.error), ERROR_NONE);
+            assert_int_equal(machine_flush(f.machine, &f.error), ERROR_NONE);
         }
     }
     print_message("%u of %u batches applied in memory\n", in_memory, BATCHES);
@@ -186,17 +186,17 @@ TEST_WITH(rows_take_memory_that_others_leave, setup, teardown) {
         set_sized(name, 'v', SIZE);
         apply_only();
     }
-    assert_int_equal(machine_commit(f.machine, &f.error), ERROR_NONE);
-    while (rows_settle(f.machine->rows)) {
+    assert_int_equal(machine_flush(f.machine, &f.error), ERROR_NONE);
+    while (lsm_settle(f.machine->lsm)) {
     }
-    assert_in_range(rows_memory(f.machine->rows).bytes, 2 * OWN + OWN / 4, 4 * OWN);
+    assert_in_range(lsm_memory(f.machine->lsm).bytes, 2 * OWN + OWN / 4, 4 * OWN);
     row_share_note(&other, OWN);
-    uint64_t before = rows_memory(f.machine->rows).bytes;
+    uint64_t before = lsm_memory(f.machine->lsm).bytes;
     bool more = true;
     for (unsigned steps = 0; more; steps++) {
         more = machine_tidy(f.machine);
-        assert_true(rows_memory(f.machine->rows).bytes + OWN / 2 >= before);
-        before = rows_memory(f.machine->rows).bytes;
+        assert_true(lsm_memory(f.machine->lsm).bytes + OWN / 2 >= before);
+        before = lsm_memory(f.machine->lsm).bytes;
     }
     assert_in_range(before, OWN, 2 * OWN);
     assert_in_range(row_share_limit(&other), 2 * OWN, 2 * OWN + OWN / 8);
@@ -206,9 +206,9 @@ TEST_WITH(rows_take_memory_that_others_leave, setup, teardown) {
     fixture_open(&f);
 }
 
-/* Changed rows stay until a commit has them. It is told when that is wanted, and when entries had
+/* Changed rows stay until a flush has them. It is told when that is wanted, and when entries had
  * better wait for it. */
-TEST_WITH(changed_rows_ask_for_a_commit, setup, teardown) {
+TEST_WITH(changed_rows_ask_for_a_flush, setup, teardown) {
     enum { LIMIT = MIB, SIZE = 1000 };
     unsigned n = 0;
     char name[16];
@@ -221,7 +221,7 @@ TEST_WITH(changed_rows_ask_for_a_commit, setup, teardown) {
         apply_only();
     }
     assert_in_range(n * SIZE, LIMIT / 2, LIMIT / 4 * 3);
-    machine_begin_commit(f.machine);
+    machine_begin_flush(f.machine);
     assert_false(machine_state(f.machine).has_many_rows);
     unsigned n_hurrying = 0;
     while (!machine_state(f.machine).is_full) {
@@ -233,19 +233,19 @@ TEST_WITH(changed_rows_ask_for_a_commit, setup, teardown) {
     }
     assert_in_range(n * SIZE, LIMIT / 2, 2 * LIMIT);
     assert_in_range(n_hurrying * SIZE, LIMIT / 8, LIMIT / 4);
-    assert_int_equal(machine_write_commit(f.machine, &f.error), ERROR_NONE);
-    assert_int_equal(machine_end_commit(f.machine, true, &f.error), ERROR_NONE);
-    assert_int_equal(machine_commit(f.machine, &f.error), ERROR_NONE);
+    assert_int_equal(machine_write_flush(f.machine, &f.error), ERROR_NONE);
+    assert_int_equal(machine_end_flush(f.machine, true, &f.error), ERROR_NONE);
+    assert_int_equal(machine_flush(f.machine, &f.error), ERROR_NONE);
     while (machine_tidy(f.machine)) {
     }
-    assert_in_range(rows_memory(f.machine->rows).bytes, LIMIT / 2, LIMIT);
+    assert_in_range(lsm_memory(f.machine->lsm).bytes, LIMIT / 2, LIMIT);
     assert_int_equal(machine_state(f.machine).keys, n);
     fixture_recount(&f);
 }
 
 static uint64_t filter_bytes(void) {
-    struct rows_figures figures;
-    rows_figures(f.machine->rows, &figures);
+    struct lsm_stats figures;
+    lsm_stats(f.machine->lsm, &figures);
     return figures.filter_bytes;
 }
 
@@ -313,12 +313,12 @@ TEST_WITH(a_costly_pattern_ends_a_scan_page_early, setup, teardown) {
 
 static struct result read_in_one_step(enum command_kind kind, const struct slice *args,
                                       uint32_t n_args) {
-    uint64_t before = rows_tombstones_skipped(f.machine->rows);
+    uint64_t before = lsm_tombstones_skipped(f.machine->lsm);
     machine_allow_pauses(f.machine, true);
     struct result result = fixture_read(&f, kind, 0, "p", args, n_args);
     assert_false(machine_read_has_paused(f.machine));
     machine_allow_pauses(f.machine, false);
-    assert_in_range(rows_tombstones_skipped(f.machine->rows) - before, 1, 66000);
+    assert_in_range(lsm_tombstones_skipped(f.machine->lsm) - before, 1, 66000);
     return result;
 }
 
@@ -337,7 +337,7 @@ TEST_WITH(tombstones_that_cannot_be_cached_end_a_page_early, setup, teardown) {
         } while (++i % 1000 != 0);
         apply_only();
         if (i % KEYS == 0) {
-            assert_int_equal(machine_commit_at_once(f.machine, NULL), ERROR_NONE);
+            assert_int_equal(machine_flush_at_once(f.machine, NULL), ERROR_NONE);
         }
     }
     uint8_t cursor[8] = {0};

@@ -78,7 +78,7 @@ static struct machine_entry split_entry(void) {
 }
 
 static void make_child(void) {
-    assert_int_equal(machine_commit_all(f.machine, &f.error), ERROR_NONE);
+    assert_int_equal(machine_flush_all(f.machine, &f.error), ERROR_NONE);
     const struct machine_entry entry = split_entry();
     assert_int_equal(machine_make_child(f.machine, child.path, &entry, &f.error), ERROR_NONE);
 }
@@ -160,14 +160,14 @@ static enum error_code make_a_copy(void *data, const char *path, struct error *e
 }
 
 /* Returns how many files with rows it has opened by itself. */
-static unsigned open_child_with(struct rows_spares *spares) {
+static unsigned open_child_with(struct lsm_metadata *spares) {
     enum { OF_DATABASE = 3 };
     unsigned before = count_descriptors();
     child.options.spares = spares;
     child.options.defers_filters = true;
     open_child();
     unsigned opened = count_descriptors() - before - OF_DATABASE;
-    rows_spares_free(spares);
+    lsm_metadata_free(spares);
     fixture_expect(&child, goes, "key-1", "ggggggg");
     return opened;
 }
@@ -182,8 +182,8 @@ TEST_WITH(the_child_opens_no_files_whose_metadata_was_copied, setup_parent, tear
 }
 
 TEST_WITH(the_child_reads_files_that_were_replaced_by_copies, setup_parent, teardown_both) {
-    assert_int_equal(machine_commit_all(f.machine, &f.error), ERROR_NONE);
-    struct rows_spares *spares = machine_open_spares(f.machine);
+    assert_int_equal(machine_flush_all(f.machine, &f.error), ERROR_NONE);
+    struct lsm_metadata *spares = machine_open_spares(f.machine);
     assert_int_equal(files_visit(f.path, "-rows-", make_a_copy, NULL, NULL), ERROR_NONE);
     fixture_crash(&f);
     make_child();
@@ -200,17 +200,17 @@ TEST_WITH(after_a_crash_the_child_is_made_again, setup_parent, teardown_both) {
     assert_int_equal(machine_state(child.machine).keys, KEYS);
 }
 
-TEST_WITH(a_child_applies_its_split_until_it_has_committed, setup_parent, teardown_both) {
+TEST_WITH(a_child_applies_its_split_until_it_has_flushed, setup_parent, teardown_both) {
     split();
     const struct machine_state born = machine_state(child.machine);
-    assert_int_equal(born.committed_index + 1, born.applied_index);
-    for (unsigned commits = 0; commits < 2; commits++) {
+    assert_int_equal(born.flushed_index + 1, born.applied_index);
+    for (unsigned flushes = 0; flushes < 2; flushes++) {
         fixture_crash(&child);
         const struct machine_state again = machine_state(child.machine);
-        assert_int_equal(again.committed_index, born.committed_index + commits);
+        assert_int_equal(again.flushed_index, born.flushed_index + flushes);
         assert_int_equal(again.applied_index, born.applied_index);
         assert_int_equal(again.digest, born.digest);
-        assert_int_equal(machine_commit(child.machine, &f.error), ERROR_NONE);
+        assert_int_equal(machine_flush(child.machine, &f.error), ERROR_NONE);
     }
     fixture_recount(&child);
 }

@@ -256,8 +256,8 @@ TEST_WITH(expiry_goes_in_steps, setup, teardown) {
     fixture_recount(&f);
 }
 
-/* A busy session writes its rows once per commit. */
-TEST_WITH(a_commit_writes_a_row_once, setup, teardown) {
+/* A busy session writes its rows once per flush. */
+TEST_WITH(a_flush_writes_a_row_once, setup, teardown) {
     open_session(1, TTL_MS);
     int before = sqlite3_total_changes(f.machine->tables.database.handle);
     for (unsigned part = 0; part < 4; part++) {
@@ -268,7 +268,7 @@ TEST_WITH(a_commit_writes_a_row_once, setup, teardown) {
         fixture_apply_only(&f);
     }
     assert_int_equal(f.results[255].integer, 1024);
-    assert_int_equal(machine_commit(f.machine, &f.error), ERROR_NONE);
+    assert_int_equal(machine_flush(f.machine, &f.error), ERROR_NONE);
     /* 256 results are left, in three rows; and the tables around them. */
     int written = sqlite3_total_changes(f.machine->tables.database.handle) - before;
     assert_in_range(written, 3, 12);
@@ -316,21 +316,21 @@ TEST_WITH(a_snapshot_remembers, setup, teardown) {
     fixture_recount(&f);
 }
 
-/* They are there while a commit writes them, after it, in files of the old form, and after merges
- * have taken them out of these. */
+/* They are there while a flush writes them, after it, in files of the old form, and after
+ * compactions have taken them out of these. */
 TEST_WITH(large_results_stay_wherever_they_are, setup, teardown) {
     keep_large();
-    machine_begin_commit(f.machine);
+    machine_begin_flush(f.machine);
     begin();
     add_swap(1, 5, "k", 3000, 'd');
     fixture_apply_only(&f);
     expect_bulk(&f.results[0], 10, 'c');
-    assert_int_equal(machine_write_commit(f.machine, &f.error), ERROR_NONE);
+    assert_int_equal(machine_write_flush(f.machine, &f.error), ERROR_NONE);
     begin();
     add_swap(1, 3, "k", 1, 'z');
     fixture_apply_only(&f);
     expect_bulk(&f.results[0], 2000, 'a');
-    assert_int_equal(machine_end_commit(f.machine, true, &f.error), ERROR_NONE);
+    assert_int_equal(machine_end_flush(f.machine, true, &f.error), ERROR_NONE);
     expect_large();
     fixture_reopen(&f);
     expect_large();
@@ -352,15 +352,15 @@ TEST_WITH(large_results_stay_wherever_they_are, setup, teardown) {
     fixture_recount(&f);
 }
 
-/* What was forgotten while its commit was written does not come back with that. */
-TEST_WITH(large_results_are_forgotten_during_a_commit, setup, teardown) {
+/* What was forgotten while its flush was written does not come back with that. */
+TEST_WITH(large_results_are_forgotten_during_a_flush, setup, teardown) {
     keep_large();
-    machine_begin_commit(f.machine);
+    machine_begin_flush(f.machine);
     begin();
     add_incr(&f.batch, 1, 5, 5, "n");
     fixture_apply_only(&f);
-    assert_int_equal(machine_write_commit(f.machine, &f.error), ERROR_NONE);
-    assert_int_equal(machine_end_commit(f.machine, true, &f.error), ERROR_NONE);
+    assert_int_equal(machine_write_flush(f.machine, &f.error), ERROR_NONE);
+    assert_int_equal(machine_end_flush(f.machine, true, &f.error), ERROR_NONE);
     fixture_recount(&f);
     fixture_reopen(&f);
     fixture_recount(&f);

@@ -1,4 +1,4 @@
-/* A machine whose thread commits while another one uses what is in memory. */
+/* A machine whose thread flushes while another one uses what is in memory. */
 #include <pthread.h>
 #include <stdatomic.h>
 
@@ -35,7 +35,7 @@ static void *own_machine(void *data) {
     for (unsigned round = 0; round < ROUNDS; round++) {
         add_random_writes(&prng, CHANGES);
         ASSERT(fixture_try_apply_only(&f) == ERROR_NONE);
-        ASSERT(machine_commit(f.machine, &f.error) == ERROR_NONE);
+        ASSERT(machine_flush(f.machine, &f.error) == ERROR_NONE);
     }
     atomic_store(&has_ended, true);
     return NULL;
@@ -60,8 +60,8 @@ static bool apply_borrowed(struct prng *prng) {
     return can;
 }
 
-/* No change is lost, and each commit holds the state of one entry. */
-TEST_WITH(memory_is_used_while_the_database_commits, setup, teardown) {
+/* No change is lost, and each flush holds the state of one entry. */
+TEST_WITH(memory_is_used_while_the_database_flushes, setup, teardown) {
     struct prng prng;
     pthread_t owner;
     unsigned applied = 0;

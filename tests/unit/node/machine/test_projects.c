@@ -292,8 +292,8 @@ TEST_WITH(deleting_many_keys_is_quick, setup, teardown) {
     fixture_recount(&f);
 }
 
-/* What the commit writes belongs to nobody any more, and a new project of the name is another. */
-TEST_WITH(projects_are_cleared_and_deleted_during_a_commit, setup, teardown) {
+/* What the flush writes belongs to nobody any more, and a new project of the name is another. */
+TEST_WITH(projects_are_cleared_and_deleted_during_a_flush, setup, teardown) {
     enum { KEYS = 300 };
     char key[16];
     for (unsigned round = 0; round < 4; round++) {
@@ -306,10 +306,10 @@ TEST_WITH(projects_are_cleared_and_deleted_during_a_commit, setup, teardown) {
                       5000);
         }
         fixture_apply_only(&f);
-        machine_begin_commit(f.machine);
+        machine_begin_flush(f.machine);
         bool is_first_written = round % 2 == 0;
         if (is_first_written) {
-            assert_int_equal(machine_write_commit(f.machine, &f.error), ERROR_NONE);
+            assert_int_equal(machine_write_flush(f.machine, &f.error), ERROR_NONE);
         }
         batch_begin(&f.batch, 1000, FIXTURE_QUOTA);
         batch_plain(&f.batch, COMMAND_CLEAR, "cleared");
@@ -318,11 +318,11 @@ TEST_WITH(projects_are_cleared_and_deleted_during_a_commit, setup, teardown) {
         batch_set(&f.batch, "deleted", slice_of("1"), slice_of("new"), 0, COMMAND_EXPIRY_NONE, 0);
         fixture_apply_only(&f);
         if (!is_first_written) {
-            assert_int_equal(machine_write_commit(f.machine, &f.error), ERROR_NONE);
+            assert_int_equal(machine_write_flush(f.machine, &f.error), ERROR_NONE);
         }
         bool is_written = round < 3;
-        assert_int_equal(machine_end_commit(f.machine, is_written, &f.error), ERROR_NONE);
-        assert_int_equal(machine_committed(f.machine).keys, is_written ? 2 * KEYS : 2);
+        assert_int_equal(machine_end_flush(f.machine, is_written, &f.error), ERROR_NONE);
+        assert_int_equal(machine_flushed(f.machine).keys, is_written ? 2 * KEYS : 2);
         for (unsigned i = 0; i < 3; i++) {
             snprintf(key, sizeof key, "%u", i);
             fixture_expect(&f, "cleared", key, i == 1 ? "new" : NULL);

@@ -223,21 +223,21 @@ static struct job *run_simple(struct fixture *f, enum job_kind kind) {
     return job;
 }
 
-static struct job *end_commit(struct fixture *f, bool is_written) {
-    struct job *end = job_new(JOB_END_COMMIT, 0, never_done, NULL);
+static struct job *end_flush(struct fixture *f, bool is_written) {
+    struct job *end = job_new(JOB_END_FLUSH, 0, never_done, NULL);
     end->is_written = is_written;
     run(f, end);
     assert_int_equal(end->code, ERROR_NONE);
     return end;
 }
 
-static void commit(struct fixture *f) {
-    job_free(run_simple(f, JOB_BEGIN_COMMIT));
-    job_free(run_simple(f, JOB_WRITE_COMMIT));
-    job_free(end_commit(f, true));
+static void flush(struct fixture *f) {
+    job_free(run_simple(f, JOB_BEGIN_FLUSH));
+    job_free(run_simple(f, JOB_WRITE_FLUSH));
+    job_free(end_flush(f, true));
 }
 
-/* A commit does not hold what was applied since it began, and whoever asks for its file, or cuts
+/* A flush does not hold what was applied since it began, and whoever asks for its file, or cuts
  * the log behind it, is not told otherwise. */
 TEST_WITH(an_older_state_is_described_as_it_is, setup, teardown) {
     struct fixture *f = *state;
@@ -245,24 +245,24 @@ TEST_WITH(an_older_state_is_described_as_it_is, setup, teardown) {
     apply_config(f, 1, "servers");
     apply_one(f, 2, "key", "value");
     uint64_t digest = machine_state(f->machine).digest;
-    job_free(run_simple(f, JOB_BEGIN_COMMIT));
+    job_free(run_simple(f, JOB_BEGIN_FLUSH));
     apply_one(f, 3, "other", "value");
-    job_free(run_simple(f, JOB_WRITE_COMMIT));
+    job_free(run_simple(f, JOB_WRITE_FLUSH));
     apply_config(f, 4, "other servers");
-    struct job *end = end_commit(f, true);
-    assert_int_equal(end->committed.applied_index, 2);
-    assert_int_equal(end->committed.config_index, 1);
+    struct job *end = end_flush(f, true);
+    assert_int_equal(end->flushed.applied_index, 2);
+    assert_int_equal(end->flushed.config_index, 1);
     assert_true(slice_equal(buffer_slice(&end->config), slice_of("servers")));
     assert_int_equal(end->state.applied_index, 4);
-    assert_int_equal(end->state.committed_index, 2);
+    assert_int_equal(end->state.flushed_index, 2);
     assert_true(end->room.file_bytes > 0);
     job_free(end);
 
     struct job *pin = run_simple(f, JOB_PIN);
-    assert_int_equal(pin->committed.applied_index, 2);
-    assert_true(pin->committed.digest == digest);
+    assert_int_equal(pin->flushed.applied_index, 2);
+    assert_true(pin->flushed.digest == digest);
     assert_true(slice_equal(buffer_slice(&pin->config), slice_of("servers")));
-    commit(f);
+    flush(f);
     struct job *export = job_new(JOB_EXPORT, 0, never_done, NULL);
     export->export = pin->export;
     pin->export = NULL;
@@ -282,19 +282,19 @@ TEST_WITH(an_older_state_is_described_as_it_is, setup, teardown) {
 }
 
 /* Nothing became durable, so that the log has to stay. */
-TEST_WITH(a_commit_that_was_not_written_says_so, setup, teardown) {
+TEST_WITH(a_flush_that_was_not_written_says_so, setup, teardown) {
     struct fixture *f = *state;
     apply_config(f, 1, "servers");
     apply_one(f, 2, "key", "value");
-    job_free(run_simple(f, JOB_BEGIN_COMMIT));
-    struct job *end = end_commit(f, false);
-    assert_int_equal(end->committed.applied_index, 0);
+    job_free(run_simple(f, JOB_BEGIN_FLUSH));
+    struct job *end = end_flush(f, false);
+    assert_int_equal(end->flushed.applied_index, 0);
     assert_int_equal(end->config.size, 0);
-    assert_int_equal(end->state.committed_index, 0);
+    assert_int_equal(end->state.flushed_index, 0);
     assert_int_equal(end->state.unwritten, 1);
     job_free(end);
-    commit(f);
-    assert_int_equal(machine_committed(f->machine).applied_index, 2);
+    flush(f);
+    assert_int_equal(machine_flushed(f->machine).applied_index, 2);
 }
 
 TEST_WITH(merges_end_when_all_is_merged, setup, teardown) {
@@ -303,16 +303,16 @@ TEST_WITH(merges_end_when_all_is_merged, setup, teardown) {
     unsigned steps = 0;
     for (uint64_t index = 1; index <= 20; index++) {
         apply_one(f, index, index % 2 == 0 ? "a" : "b", "value");
-        commit(f);
+        flush(f);
     }
     for (; did; steps++) {
-        struct job *merge = job_new(JOB_MERGE, 0, never_done, NULL);
+        struct job *merge = job_new(JOB_COMPACT, 0, never_done, NULL);
         merge->is_idle = true;
         run(f, merge);
         assert_int_equal(merge->code, ERROR_NONE);
         did = merge->did;
         job_free(merge);
-        job_free(run_simple(f, JOB_LIST_MERGED));
+        job_free(run_simple(f, JOB_SAVE_MANIFEST));
     }
     assert_in_range(steps, 2, 100);
     fixture_recount(f);

@@ -121,8 +121,8 @@ TEST_WITH(damage_does_not_travel, setup, teardown) {
     fixture_merge_all(&f);
     assert_int_equal(try_link(&file), ERROR_NONE);
     const struct bundle_parts *parts = snapshot_file_parts(file);
-    paths[0] = bundle_path(f.path, FILE_ROWS, parts->items[0].number);
-    paths[1] = bundle_path(f.path, FILE_VALUES, parts->items[parts->n - 1].number);
+    paths[0] = bundle_path(f.path, FILE_SSTABLE, parts->items[0].number);
+    paths[1] = bundle_path(f.path, FILE_BLOB, parts->items[parts->n - 1].number);
     snapshot_file_close(file);
     for (unsigned i = 0; i < 6; i++) {
         damage_table(paths[i == 5], tables[i]);
@@ -157,20 +157,20 @@ TEST_WITH(the_receiver_verifies_every_file, setup, teardown) {
     }
     assert_int_equal(machine_verify(&options, false, &found, &f.error), ERROR_NONE);
     snapshot_file_close(file);
-    assert_int_equal(rows_remove_files(staged(), &f.error), ERROR_NONE);
+    assert_int_equal(lsm_remove_files(staged(), &f.error), ERROR_NONE);
 }
 
 TEST_WITH(a_corrupt_value_of_a_legacy_file_is_not_converted_or_exported, setup, teardown) {
     fill_files();
     make_old_form(&f);
     fixture_open(&f);
-    char *path = bundle_path(f.path, FILE_VALUES, 0);
+    char *path = bundle_path(f.path, FILE_BLOB, 0);
     damage_table(path, "large");
     mem_free(path);
     enum error_code code = ERROR_NONE;
     for (bool did = true; did && code == ERROR_NONE;) {
-        code = machine_merge(f.machine, true, &did, &f.error);
-        assert_int_equal(machine_list_merged(f.machine, &f.error), ERROR_NONE);
+        code = machine_compact(f.machine, true, &did, &f.error);
+        assert_int_equal(machine_save_manifest(f.machine, &f.error), ERROR_NONE);
     }
     assert_int_equal(code, ERROR_CORRUPT);
     assert_int_equal(machine_export(f.machine, staged(), &f.error), ERROR_CORRUPT);

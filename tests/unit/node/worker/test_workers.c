@@ -15,7 +15,7 @@ struct reading {
     bool is_done;
     uint32_t n_values;
     uint64_t applied;
-    bool has_committed;
+    bool has_flushed;
 };
 
 static int setup(void **state) {
@@ -102,18 +102,18 @@ static void apply_done(struct job *job) {
     job_free(job);
 }
 
-/* Each part of a commit sends the next one. */
-static void commit_done(struct job *job) {
+/* Each part of a flush sends the next one. */
+static void flush_done(struct job *job) {
     struct reading *reading = job->data;
     enum job_kind kind = job->kind;
     assert_int_equal(job->code, ERROR_NONE);
     job_free(job);
-    if (kind == JOB_END_COMMIT) {
-        reading->has_committed = true;
+    if (kind == JOB_END_FLUSH) {
+        reading->has_flushed = true;
         return;
     }
-    bool is_begun = kind == JOB_BEGIN_COMMIT;
-    job = job_new(is_begun ? JOB_WRITE_COMMIT : JOB_END_COMMIT, 0, commit_done, reading);
+    bool is_begun = kind == JOB_BEGIN_FLUSH;
+    job = job_new(is_begun ? JOB_WRITE_FLUSH : JOB_END_FLUSH, 0, flush_done, reading);
     job->is_written = !is_begun;
     workers_submit(reading->workers, job);
 }
@@ -139,24 +139,24 @@ static void submit_entry(struct reading *reading, uint64_t index, unsigned keys)
     workers_submit(reading->workers, job);
 }
 
-/* Entries behind a commit are applied while that is written. Where the disk is fast the loop may be
+/* Entries behind a flush are applied while that is written. Where the disk is fast the loop may be
  * late, but not every time. */
-TEST_WITH(entries_do_not_wait_for_a_commit, setup, teardown) {
+TEST_WITH(entries_do_not_wait_for_a_flush, setup, teardown) {
     enum { TRIES = 30, MANY = 20000 };
     struct reading *reading = *state;
     uint64_t index = 0;
     bool came_first = false;
     for (unsigned i = 0; i < TRIES && !came_first; i++) {
         submit_entry(reading, ++index, MANY);
-        workers_submit(reading->workers, job_new(JOB_BEGIN_COMMIT, 0, commit_done, reading));
+        workers_submit(reading->workers, job_new(JOB_BEGIN_FLUSH, 0, flush_done, reading));
         submit_entry(reading, ++index, 2);
-        reading->has_committed = false;
+        reading->has_flushed = false;
         workers_flush(reading->workers, true);
         while (reading->applied < index) {
             turn(reading);
         }
-        came_first = !reading->has_committed;
-        while (!reading->has_committed) {
+        came_first = !reading->has_flushed;
+        while (!reading->has_flushed) {
             turn(reading);
         }
     }

@@ -58,7 +58,7 @@ static void fill(struct model_test *shard) {
             .exists = true, .size = i % 2 == 1 ? 5000 : 900, .seed = ++shard->now.entry};
         row->hash = digest_row(0, place.key, model_value(shard, row), 0);
         struct row stored = model_row_as_stored(row);
-        rows_put(shard->rows, place, true, &stored, model_value(shard, row));
+        lsm_put(shard->rows, place, true, &stored, model_value(shard, row));
         if ((i + 1) % KEYS_PER_FLUSH == 0) {
             model_flush(shard);
         }
@@ -132,9 +132,9 @@ TEST_WITH(threads_evict_the_files_of_other_threads, setup, teardown) {
 TEST_WITH(the_event_loop_does_not_reopen_a_file, setup, teardown) {
     char text[MODEL_KEY_SIZE];
     struct kept_row *kept;
-    const struct row_list *list = shards[0].rows->list;
-    assert_false(rows_bring(shards[0].rows, model_place(&shards[0].now, 0, 2, text), &kept));
-    assert_int_equal(list->parts[list->n_parts - 1].file->rows.index.fd, -1);
+    const struct lsm_version *list = shards[0].rows->current;
+    assert_false(lsm_try_get(shards[0].rows, model_place(&shards[0].now, 0, 2, text), &kept));
+    assert_int_equal(list->parts[list->n_parts - 1].file->sstable.index.fd, -1);
     model_check_one(&shards[0], 0, 2);
 }
 
@@ -161,22 +161,22 @@ static enum error_code read_key(unsigned i) {
     char text[MODEL_KEY_SIZE];
     struct buffer value = {0};
     struct kept_row *kept;
-    struct rows *rows = shards[0].rows;
+    struct lsm *rows = shards[0].rows;
     enum error_code code =
-        rows_find(rows, model_place(&shards[0].now, 0, i, text), false, &kept, NULL);
-    code = code == ERROR_NONE ? rows_value(rows, &kept, &value, NULL) : code;
+        lsm_get(rows, model_place(&shards[0].now, 0, i, text), false, &kept, NULL);
+    code = code == ERROR_NONE ? lsm_get_value(rows, &kept, &value, NULL) : code;
     buffer_free(&value);
     return code;
 }
 
 static const char *sstable_of(unsigned flush) {
-    return shards[0].rows->list->parts[FLUSHES - 1 - flush].file->rows.file.path;
+    return shards[0].rows->current->parts[FLUSHES - 1 - flush].file->sstable.file.path;
 }
 
 TEST_WITH(a_file_that_was_damaged_while_closed_is_reported_as_corrupt, setup, teardown) {
     assert_int_equal(rename(sstable_of(0), sstable_of(1)), 0);
     assert_int_equal(truncate(sstable_of(2), BLOCK_PAGE), 0);
-    assert_int_equal(unlink(shards[0].rows->list->values[3]->value_file.file.path), 0);
+    assert_int_equal(unlink(shards[0].rows->current->values[3]->blob_file.file.path), 0);
     for (unsigned flush = 0; flush < 4; flush++) {
         assert_int_equal(read_key(flush * KEYS_PER_FLUSH + 1), ERROR_CORRUPT);
         assert_int_equal(read_key(flush * KEYS_PER_FLUSH + 3), ERROR_CORRUPT);
@@ -209,19 +209,19 @@ TEST_WITH(many_shards_have_more_files_than_the_process_has_descriptors, setup, t
     limit.rlim_cur = limit.rlim_max < DESCRIPTORS ? limit.rlim_max : DESCRIPTORS;
     assert_int_equal(setrlimit(RLIMIT_NOFILE, &limit), 0);
     file_cache_set_limit(cache, CACHED);
-    struct rows *origin = shards[0].rows;
+    struct lsm *origin = shards[0].rows;
     origin->options.file_bytes = KIB;
     for (unsigned i = 0; i < n_files * ROWS_PER_FILE; i++) {
-        rows_put(origin, numbered_place(i, text), false, &(struct row){.version = i},
-                 slice_make(value, sizeof value));
+        lsm_put(origin, numbered_place(i, text), false, &(struct row){.version = i},
+                slice_make(value, sizeof value));
     }
     model_flush(&shards[0]);
-    assert_int_equal(origin->list->n_parts, FLUSHES + n_files);
+    assert_int_equal(origin->current->n_parts, FLUSHES + n_files);
     model_sql(&shards[0], "PRAGMA wal_checkpoint(TRUNCATE)");
     for (unsigned i = 0; i < MANY; i++) {
         snprintf(path, sizeof path, "%s/copy-%u.db", directory, i);
         assert_int_equal(files_copy(origin->path, path, NULL), ERROR_NONE);
-        assert_int_equal(rows_share_files(origin->path, path, NULL), ERROR_NONE);
+        assert_int_equal(lsm_share_files(origin->path, path, NULL), ERROR_NONE);
         many[i].files = cache;
         model_open(&many[i], path);
     }
@@ -229,7 +229,7 @@ TEST_WITH(many_shards_have_more_files_than_the_process_has_descriptors, setup, t
         unsigned key = i / MANY * ROWS_PER_FILE;
         struct kept_row *kept;
         assert_int_equal(
-            rows_find(many[i % MANY].rows, numbered_place(key, text), false, &kept, NULL),
+            lsm_get(many[i % MANY].rows, numbered_place(key, text), false, &kept, NULL),
             ERROR_NONE);
         assert_int_equal(kept->row.version, key);
     }

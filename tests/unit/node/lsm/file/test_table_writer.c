@@ -12,7 +12,7 @@
 #include "tests/unit/test.h"
 
 static char path[64];
-static struct table_writer writer;
+static struct btree_writer writer;
 static uint8_t noise[3 << 20];
 
 static int setup(void **state) {
@@ -52,19 +52,19 @@ static uint64_t id_of(uint64_t i) {
 
 static void add(struct table table) {
     if (table.has_small_pages) {
-        table_writer_use_small_pages(&writer);
+        btree_writer_use_small_pages(&writer);
     }
     for (uint32_t i = 0; i < table.n; i++) {
         const struct column columns[] = {{.kind = COLUMN_NULL},
                                          {.kind = COLUMN_BLOB, .bytes = bytes_of(table, i)},
                                          {.kind = COLUMN_INTEGER, .integer = ~i}};
         if (table.is_keyed) {
-            table_writer_add_keyed(&writer, columns + 1, 2);
+            btree_writer_add_keyed(&writer, columns + 1, 2);
         } else {
-            table_writer_add(&writer, id_of(i), columns, 3);
+            btree_writer_add(&writer, id_of(i), columns, 3);
         }
     }
-    table_writer_end_table(&writer, "t",
+    btree_writer_end_table(&writer, "t",
                            table.is_keyed ? "(data BLOB PRIMARY KEY, n INTEGER) WITHOUT ROWID"
                                           : "(id INTEGER PRIMARY KEY, data BLOB, n INTEGER)");
 }
@@ -72,15 +72,16 @@ static void add(struct table table) {
 /* Each row is searched from the root. */
 static void expect_rows(struct database *file, struct table table) {
     int64_t count = -1;
-    sqlite3_stmt *get = sealed_prepare(file,
-                                       table.is_keyed ? "SELECT data, n FROM t WHERE data = ?2"
-                                                      : "SELECT data, n FROM t WHERE id = ?1",
-                                       NULL);
+    sqlite3_stmt *get =
+        immutable_db_prepare(file,
+                             table.is_keyed ? "SELECT data, n FROM t WHERE data = ?2"
+                                            : "SELECT data, n FROM t WHERE id = ?1",
+                             NULL);
     for (uint32_t i = 0; i < table.n; i++) {
         struct slice wanted = bytes_of(table, i);
         struct slice found;
         (void)sqlite3_bind_blob64(get, 2, wanted.data, wanted.size, SQLITE_STATIC);
-        assert_int_equal(sealed_get(file, get, id_of(i), &found, NULL), ERROR_NONE);
+        assert_int_equal(immutable_db_get(file, get, id_of(i), &found, NULL), ERROR_NONE);
         assert_true(slice_equal(found, wanted));
         assert_int_equal(sqlite3_column_int64(get, 1), ~i);
         (void)sqlite3_reset(get);
@@ -93,9 +94,9 @@ static void write_and_check(struct table table) {
     struct database file;
     struct error error = {0};
     uint64_t bytes;
-    assert_int_equal(table_writer_begin(&writer, path, NULL), ERROR_NONE);
+    assert_int_equal(btree_writer_begin(&writer, path, NULL), ERROR_NONE);
     add(table);
-    assert_int_equal(table_writer_end(&writer, &bytes, NULL), ERROR_NONE);
+    assert_int_equal(btree_writer_end(&writer, &bytes, NULL), ERROR_NONE);
     assert_int_equal(database_open_as_it_is(&file, path, NULL, NULL), ERROR_NONE);
     assert_int_equal(database_file_bytes(&file), bytes);
     if (database_check_pages(&file, &error) != ERROR_NONE) {
@@ -128,10 +129,10 @@ TEST_WITH(the_page_of_locks_is_left_out, setup, teardown) {
     const struct table table = {.n = 2, .size = sizeof noise};
     struct database file;
     uint64_t bytes;
-    assert_int_equal(table_writer_begin(&writer, path, NULL), ERROR_NONE);
+    assert_int_equal(btree_writer_begin(&writer, path, NULL), ERROR_NONE);
     writer.pages.at = GIB - PAGE_PIECE_BYTES;
     add(table);
-    assert_int_equal(table_writer_end(&writer, &bytes, NULL), ERROR_NONE);
+    assert_int_equal(btree_writer_end(&writer, &bytes, NULL), ERROR_NONE);
     assert_int_equal(database_open_as_it_is(&file, path, NULL, NULL), ERROR_NONE);
     assert_int_equal(database_execute(&file, "PRAGMA mmap_size = 0", NULL), ERROR_NONE);
     expect_rows(&file, table);
@@ -145,7 +146,7 @@ TEST_WITH(a_file_that_is_being_read_is_not_overwritten, setup, teardown) {
     assert_int_equal(sqlite3_open_v2(path, &file.handle, SQLITE_OPEN_READONLY, NULL), SQLITE_OK);
     assert_int_equal(database_execute(&file, "BEGIN", NULL), ERROR_NONE);
     expect_rows(&file, table);
-    assert_int_equal(table_writer_begin(&writer, path, NULL), ERROR_LOCKED);
+    assert_int_equal(btree_writer_begin(&writer, path, NULL), ERROR_LOCKED);
     write_and_check((struct table){.n = 200, .size = 700});
     expect_rows(&file, table);
     database_close(&file);
@@ -158,11 +159,11 @@ TEST_WITH(a_write_that_failed_fails_the_end, setup, teardown) {
     uint64_t bytes;
     (void)signal(SIGXFSZ, SIG_IGN);
     assert_int_equal(getrlimit(RLIMIT_FSIZE, &before), 0);
-    assert_int_equal(table_writer_begin(&writer, path, NULL), ERROR_NONE);
+    assert_int_equal(btree_writer_begin(&writer, path, NULL), ERROR_NONE);
     assert_int_equal(setrlimit(RLIMIT_FSIZE, &(struct rlimit){MIB, before.rlim_max}), 0);
     add((struct table){.n = 1, .size = sizeof noise});
     assert_int_equal(setrlimit(RLIMIT_FSIZE, &before), 0);
-    assert_int_not_equal(table_writer_end(&writer, &bytes, &error), ERROR_NONE);
+    assert_int_not_equal(btree_writer_end(&writer, &bytes, &error), ERROR_NONE);
     assert_non_null(strstr(error.message, path));
     assert_int_equal(access(path, F_OK), -1);
 }

@@ -18,11 +18,11 @@ struct version {
 struct expected {
     struct version stored; /* what files have */
     struct version now;
-    struct version leaving; /* what the commit under way has, ... */
-    bool leaves;            /* ... if it has the row */
+    struct version frozen; /* what the flush under way has, ... */
+    bool leaves;           /* ... if it has the row */
 };
 
-static struct row_cache cache;
+static struct memtable cache;
 static struct prng prng;
 static struct expected rows[PLACES];
 
@@ -80,8 +80,8 @@ static void check_row(const struct kept_row *kept, const struct expected *expect
     }
     /* Who takes it for new leaves an older row in a file. */
     bool is_stored =
-        expected->stored.row.exists || (expected->leaves && expected->leaving.row.exists);
-    assert_true(kept->is_stored || !is_stored || row_is_leaving(&cache, kept));
+        expected->stored.row.exists || (expected->leaves && expected->frozen.row.exists);
+    assert_true(kept->is_stored || !is_stored || row_is_frozen(&cache, kept));
 }
 
 /* Finds the row, or reads it from a file; a value that stands apart only sometimes. */
@@ -89,16 +89,16 @@ static struct kept_row *look_up(unsigned at) {
     char key[16];
     struct row_place place = place_of(at, key);
     const struct version *stored = &rows[at].stored;
-    struct kept_row *kept = row_cache_find(&cache, place);
+    struct kept_row *kept = memtable_find(&cache, place);
     struct slice value = value_of(&stored->row, stored->fill);
     bool wants_value = prng_below(&prng, 2) == 0;
     if (kept == NULL) {
         assert_true(is_same(stored, &rows[at].now)); /* no change was lost */
         bool leaves_out = stored->row.large != 0 && !wants_value;
-        kept = row_cache_learn(&cache, place, &stored->row, leaves_out ? (struct slice){0} : value);
+        kept = memtable_cache(&cache, place, &stored->row, leaves_out ? (struct slice){0} : value);
     } else if (!kept->has_value && !kept->is_changed && wants_value) {
-        kept = row_cache_learn_value(&cache, kept, value);
-        assert_ptr_equal(kept, row_cache_find(&cache, place));
+        kept = memtable_cache_value(&cache, kept, value);
+        assert_ptr_equal(kept, memtable_find(&cache, place));
         assert_true(kept->has_value);
     }
     check_row(kept, &rows[at]);
@@ -110,7 +110,7 @@ static void change(unsigned at, const struct row *row) {
     char fill = (char)('a' + prng_below(&prng, 26));
     bool is_stored = rows[at].now.row.exists;
     rows[at].now = (struct version){*row, fill};
-    (void)row_cache_change(&cache, place_of(at, key), is_stored, row, value_of(row, fill));
+    (void)memtable_put(&cache, place_of(at, key), is_stored, row, value_of(row, fill));
 }
 
 static void touch(unsigned at) {
@@ -119,12 +119,12 @@ static void touch(unsigned at) {
     if (kept->row.exists) {
         rows[at].now.row.expires_at_ms = row.expires_at_ms;
         rows[at].now.row.version = row.version;
-        kept = row_cache_touch(&cache, kept, &rows[at].now.row);
+        kept = memtable_touch(&cache, kept, &rows[at].now.row);
         check_row(kept, &rows[at]);
     }
 }
 
-/* ---- commits ---- */
+/* ---- flushes ---- */
 
 static enum { AT_REST, LEAVING, SETTLING } phase;
 
@@ -133,13 +133,13 @@ static void leave(void) {
     char key[16];
     size_t n = 0;
     for (unsigned at = 0; at < PLACES; at++) {
-        const struct kept_row *kept = row_cache_find(&cache, place_of(at, key));
+        const struct kept_row *kept = memtable_find(&cache, place_of(at, key));
         rows[at].leaves = kept != NULL && kept->is_changed;
-        rows[at].leaving = rows[at].now;
+        rows[at].frozen = rows[at].now;
         n += rows[at].leaves;
     }
     assert_int_equal(n, cache.n_changed);
-    row_cache_leave(&cache);
+    memtable_freeze(&cache);
     assert_int_equal(cache.n_changed + cache.n_changed_stored + cache.changed_bytes, 0);
     phase = LEAVING;
 }
@@ -147,50 +147,50 @@ static void leave(void) {
 /* What leaves stays as it was, for the thread that writes it. */
 static void write_leaving(void) {
     static uint64_t last_large;
-    row_order_tidy(&cache.leaving, NULL);
-    struct row_cursor next = row_order_from(&cache.leaving, (struct row_place){0});
+    row_order_tidy(&cache.frozen, NULL);
+    struct row_cursor next = row_order_from(&cache.frozen, (struct row_place){0});
     for (unsigned at = 0; at < PLACES; at++) {
-        struct version *leaving = &rows[at].leaving;
+        struct version *frozen = &rows[at].frozen;
         if (!rows[at].leaves) {
             continue;
         }
         const struct kept_row *kept = next.row;
         assert_non_null(kept);
         row_cursor_next(&next);
-        const struct version written = {kept->row, leaving->fill};
+        const struct version written = {kept->row, frozen->fill};
         assert_int_equal(number_of(kept), at);
-        assert_true(is_same(&written, leaving));
-        assert_true(kept->is_replaced || is_same(leaving, &rows[at].now));
+        assert_true(is_same(&written, frozen));
+        assert_true(kept->is_replaced || is_same(frozen, &rows[at].now));
         if (kept->has_value) {
-            assert_true(slice_equal(kept_row_value(kept), value_of(&leaving->row, leaving->fill)));
-            leaving->row.large = leaving->row.size >= LARGE_MIN ? ++last_large : 0;
+            assert_true(slice_equal(kept_row_value(kept), value_of(&frozen->row, frozen->fill)));
+            frozen->row.large = frozen->row.size >= LARGE_MIN ? ++last_large : 0;
         } else {
-            assert_int_equal(kept->row.large, leaving->row.large);
+            assert_int_equal(kept->row.large, frozen->row.large);
         }
     }
     assert_null(next.row);
 }
 
-/* What did not change since has its value where the commit put it. */
+/* What did not change since has its value where the flush put it. */
 static void note_written(void) {
     for (unsigned at = 0; at < PLACES; at++) {
         if (rows[at].leaves) {
-            rows[at].stored = rows[at].leaving;
-            rows[at].now.row.large = is_same(&rows[at].leaving, &rows[at].now)
-                                         ? rows[at].leaving.row.large
+            rows[at].stored = rows[at].frozen;
+            rows[at].now.row.large = is_same(&rows[at].frozen, &rows[at].now)
+                                         ? rows[at].frozen.row.large
                                          : rows[at].now.row.large;
         }
         rows[at].leaves = false;
     }
 }
 
-static void go_on_with_commit(void) {
+static void go_on_with_flush(void) {
     if (phase == AT_REST) {
         leave();
     } else if (phase == SETTLING) {
-        phase = row_cache_settle(&cache, true) ? SETTLING : AT_REST;
+        phase = memtable_settle(&cache, true) ? SETTLING : AT_REST;
     } else if (prng_below(&prng, 4) == 0) {
-        while (row_cache_settle(&cache, false)) {
+        while (memtable_settle(&cache, false)) {
         }
         for (unsigned at = 0; at < PLACES; at++) {
             rows[at].leaves = false;
@@ -226,11 +226,11 @@ static void random_step(void) {
         break;
     case 5:
         if (prng_below(&prng, 10) == 0) {
-            go_on_with_commit();
+            go_on_with_flush();
         }
         break;
     case 6:
-        row_cache_shrink(&cache, LEAST_BYTES + prng_below(&prng, 100000));
+        memtable_shrink(&cache, LEAST_BYTES + prng_below(&prng, 100000));
         break;
     default:
         (void)look_up(at);
@@ -242,7 +242,7 @@ static void random_step(void) {
 static void check_orders(void) {
     char key[16];
     row_order_tidy(&cache.changed, NULL);
-    row_order_tidy(&cache.leaving, NULL);
+    row_order_tidy(&cache.frozen, NULL);
     struct row_cursor next = row_order_from(&cache.changed, (struct row_place){0});
     const struct kept_row *previous = NULL;
     const struct kept_row *due = NULL;
@@ -250,7 +250,7 @@ static void check_orders(void) {
     size_t n = 0;
     for (unsigned at = 0; at < PLACES; at++) {
         struct row_place place = place_of(at, key);
-        const struct kept_row *found = row_cache_find(&cache, place);
+        const struct kept_row *found = memtable_find(&cache, place);
         assert_ptr_equal(row_order_before(&cache.changed, place).row, previous);
         assert_ptr_equal(row_order_from(&cache.changed, place).row, next.row);
         if (found == NULL || !found->is_changed) {
@@ -261,8 +261,8 @@ static void check_orders(void) {
             (due == NULL || found->row.expires_at_ms < due->row.expires_at_ms)) {
             due = found;
         }
-        if (row_is_leaving(&cache, found)) {
-            assert_ptr_equal(row_order_from(&cache.leaving, place).row, found);
+        if (row_is_frozen(&cache, found)) {
+            assert_ptr_equal(row_order_from(&cache.frozen, place).row, found);
             continue;
         }
         assert_ptr_equal(found, next.row);
@@ -274,13 +274,13 @@ static void check_orders(void) {
     assert_null(next.row);
     assert_int_equal(n, cache.n_changed);
     assert_true(cache.changed_bytes >= changed_bytes && cache.bytes >= cache.changed_bytes);
-    const struct kept_row *first = row_due_first(&cache.due);
+    const struct kept_row *first = expiry_heap_first(&cache.due);
     assert_int_equal(due != NULL, first != NULL);
     assert_true(due == NULL || first->row.expires_at_ms == due->row.expires_at_ms);
 }
 
 TEST(rows_are_as_they_were_left) {
-    row_cache_init(&cache);
+    memtable_init(&cache);
     for (unsigned i = 0; i < STEPS; i++) {
         random_step();
         if (i % 1000 == 0) {
@@ -291,30 +291,30 @@ TEST(rows_are_as_they_were_left) {
         (void)look_up(at);
     }
     while (phase != AT_REST) {
-        go_on_with_commit();
+        go_on_with_flush();
     }
     for (unsigned at = 0; at < PLACES; at++) {
         (void)look_up(at);
     }
     check_orders();
-    row_cache_shrink(&cache, 0);
+    memtable_shrink(&cache, 0);
     assert_int_equal(cache.count, cache.n_changed);
-    row_cache_free(&cache);
+    memtable_free(&cache);
     memset(rows, 0, sizeof rows);
 }
 
-/* Where a commit ends early, nothing that left or came since may be lost to the memory either. */
+/* Where a flush ends early, nothing that left or came since may be lost to the memory either. */
 TEST(rows_go_while_others_leave) {
-    row_cache_init(&cache);
+    memtable_init(&cache);
     struct row row = {.exists = true, .size = 100};
     for (unsigned at = 0; at < PLACES; at++) {
         change(at, &row);
     }
-    row_cache_leave(&cache);
+    memtable_freeze(&cache);
     for (unsigned at = 0; at < PLACES; at += 2) {
         change(at, &row);
     }
-    row_cache_free(&cache);
+    memtable_free(&cache);
     memset(rows, 0, sizeof rows);
 }
 
@@ -324,55 +324,54 @@ TEST(a_large_value_goes_once_it_is_written) {
     const struct row_place kept = {.project = 1, .key = slice_of("kept")};
     const struct row_place gone = {.project = 1, .key = slice_of("gone")};
     struct row row = {.exists = true, .expires_at_ms = 5};
-    row_cache_init(&cache);
+    memtable_init(&cache);
     row.size = ROW_KEPT_MAX;
-    (void)row_cache_change(&cache, kept, false, &row, slice_make(value, row.size));
+    (void)memtable_put(&cache, kept, false, &row, slice_make(value, row.size));
     row.size = ROW_KEPT_MAX + 1;
-    (void)row_cache_change(&cache, gone, false, &row, slice_make(value, row.size));
-    row_cache_leave(&cache);
-    assert_non_null(row_cache_find(&cache, gone));
-    while (row_cache_settle(&cache, true)) {
+    (void)memtable_put(&cache, gone, false, &row, slice_make(value, row.size));
+    memtable_freeze(&cache);
+    assert_non_null(memtable_find(&cache, gone));
+    while (memtable_settle(&cache, true)) {
     }
-    assert_null(row_cache_find(&cache, gone));
-    assert_non_null(row_cache_find(&cache, kept));
-    assert_null(row_due_first(&cache.due));
-    row_cache_free(&cache);
+    assert_null(memtable_find(&cache, gone));
+    assert_non_null(memtable_find(&cache, kept));
+    assert_null(expiry_heap_first(&cache.due));
+    memtable_free(&cache);
 }
 
 /* In the order of expiry, project and key, however they came. */
 TEST(rows_fall_due_in_order) {
     char key[16];
-    row_cache_init(&cache);
+    memtable_init(&cache);
     for (unsigned i = 0; i < PLACES; i++) {
         unsigned at = i * 7 % PLACES; /* each of them once */
         struct row row = {.exists = true, .expires_at_ms = 1 + at % 3};
         if (at / KEYS % EPOCHS == 1) {
-            (void)row_cache_change(&cache, place_of(at, key), false, &row, (struct slice){0});
+            (void)memtable_put(&cache, place_of(at, key), false, &row, (struct slice){0});
         }
     }
     uint64_t last = 0;
     struct kept_row *kept;
     unsigned n = 0;
-    while ((kept = row_due_first(&cache.due)) != NULL) {
+    while ((kept = expiry_heap_first(&cache.due)) != NULL) {
         uint64_t order = kept->row.expires_at_ms * PLACES + number_of(kept);
         assert_true(order > last);
         last = order;
-        (void)row_cache_change(&cache, kept_row_place(kept), true, &(struct row){0},
-                               (struct slice){0});
+        (void)memtable_put(&cache, kept_row_place(kept), true, &(struct row){0}, (struct slice){0});
         n++;
     }
     assert_int_equal(n, PLACES / EPOCHS);
-    row_cache_free(&cache);
+    memtable_free(&cache);
 }
 
 /* Who walks a whole project begins at no key at all, also where its keys share no first byte. */
 TEST(a_walk_begins_before_all_keys) {
     static const char *const keys[] = {"apple", "berry", "cherry"};
     struct row row = {.exists = true};
-    row_cache_init(&cache);
+    memtable_init(&cache);
     for (unsigned i = 0; i < 3; i++) {
         struct row_place place = {.project = 1, .key = slice_of(keys[i])};
-        (void)row_cache_change(&cache, place, false, &row, (struct slice){0});
+        (void)memtable_put(&cache, place, false, &row, (struct slice){0});
     }
     row_order_tidy(&cache.changed, NULL);
     struct row_cursor at = row_order_from(&cache.changed, (struct row_place){.project = 1});
@@ -381,33 +380,33 @@ TEST(a_walk_begins_before_all_keys) {
         row_cursor_next(&at);
     }
     assert_null(at.row);
-    row_cache_free(&cache);
+    memtable_free(&cache);
 }
 
 /* Rows in use outlive those that are not; changed ones stay whatever the bound. */
 TEST(unused_rows_go_first) {
     char key[16];
     struct row row = {.exists = true, .size = 100};
-    row_cache_init(&cache);
+    memtable_init(&cache);
     for (unsigned at = 0; at < KEYS; at++) {
-        (void)row_cache_learn(&cache, place_of(at, key), &row, value_of(&row, 'x'));
+        (void)memtable_cache(&cache, place_of(at, key), &row, value_of(&row, 'x'));
     }
     change(KEYS - 1, &row);
     for (unsigned at = 10; at < 20; at++) { /* by the command that had them read */
-        assert_non_null(row_cache_find(&cache, place_of(at, key)));
+        assert_non_null(memtable_find(&cache, place_of(at, key)));
     }
-    row_cache_age(&cache);
+    memtable_age(&cache);
     for (unsigned at = 0; at < 10; at++) {
-        assert_non_null(row_cache_find(&cache, place_of(at, key)));
+        assert_non_null(memtable_find(&cache, place_of(at, key)));
     }
-    row_cache_shrink(&cache, cache.bytes / 3 * 2);
+    memtable_shrink(&cache, cache.bytes / 3 * 2);
     for (unsigned at = 0; at < 20; at++) {
-        assert_int_equal(row_cache_find(&cache, place_of(at, key)) != NULL, at < 10);
+        assert_int_equal(memtable_find(&cache, place_of(at, key)) != NULL, at < 10);
     }
-    row_cache_shrink(&cache, 0);
+    memtable_shrink(&cache, 0);
     assert_int_equal(cache.count, 1);
-    assert_non_null(row_cache_find(&cache, place_of(KEYS - 1, key)));
-    row_cache_free(&cache);
+    assert_non_null(memtable_find(&cache, place_of(KEYS - 1, key)));
+    memtable_free(&cache);
 }
 
 int main(int argc, char **argv) {

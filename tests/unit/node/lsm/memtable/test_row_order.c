@@ -32,7 +32,7 @@ static size_t mostly_zeros(uint8_t *key) {
     return prng_below(&prng, KEY_MAX);
 }
 
-static void expect_order(struct row_cache *cache) {
+static void expect_order(struct memtable *cache) {
     struct buffer keys[2] = {{0}};
     const struct kept_row *before = NULL;
     size_t n = 0;
@@ -42,7 +42,7 @@ static void expect_order(struct row_cache *cache) {
         struct row_place place = kept_row_place(at.row);
         place_encode(&keys[n % 2], place);
         assert_true(slice_compare(buffer_slice(&keys[1 - n % 2]), buffer_slice(&keys[n % 2])) < 0);
-        assert_ptr_equal(row_cache_find(cache, place), at.row);
+        assert_ptr_equal(memtable_find(cache, place), at.row);
         assert_ptr_equal(row_order_from(&cache->changed, place).row, at.row);
         assert_ptr_equal(row_order_before(&cache->changed, place).row, before);
         before = at.row;
@@ -53,21 +53,21 @@ static void expect_order(struct row_cache *cache) {
 }
 
 static void come_and_go(size_t (*make_key)(uint8_t *), unsigned projects, unsigned tidy_every) {
-    struct row_cache cache;
-    row_cache_init(&cache);
+    struct memtable cache;
+    memtable_init(&cache);
     for (unsigned i = 1; i <= STEPS; i++) {
         uint8_t key[KEY_MAX] = {0};
         const struct row row = {.exists = prng_below(&prng, 4) > 0};
         struct row_place place = {.project = prng_below(&prng, projects) * 255};
         place.epoch = prng_below(&prng, projects);
         place.key = slice_make(key, make_key(key));
-        (void)row_cache_change(&cache, place, false, &row, (struct slice){0});
+        (void)memtable_put(&cache, place, false, &row, (struct slice){0});
         if (i % tidy_every == 0) {
             row_order_tidy(&cache.changed, NULL);
         }
     }
     expect_order(&cache);
-    row_cache_free(&cache);
+    memtable_free(&cache);
 }
 
 TEST(rows_stand_in_order_however_often_somebody_asks) {

@@ -29,33 +29,33 @@ TEST(keys_of_any_size_differ_at_any_place) {
     }
 }
 
-static void check_stretch(const struct row_list *list, struct slice key) {
-    struct row_file *const *wanted = NULL;
+static void check_stretch(const struct lsm_version *list, struct slice key) {
+    struct lsm_file *const *wanted = NULL;
     for (unsigned i = 0; i < FILES && slice_compare(list->stretches[i].from, key) <= 0; i++) {
         wanted = list->stretches[i].files;
     }
-    assert_ptr_equal(row_list_stretch(list, key).files, wanted);
+    assert_ptr_equal(version_stretch(list, key).files, wanted);
 }
 
 TEST(a_key_is_in_the_last_stretch_that_begins_at_or_before_it) {
     struct buffer key = {0};
     prng_seed(&prng, 1);
     for (unsigned round = 0; round < 200; round++) {
-        struct row_file file = {.refs = FILES};
-        struct row_file *gone = NULL;
-        struct row_list *list = mem_dup(&(struct row_list){.refs = 1}, sizeof *list);
+        struct lsm_file file = {.refs = FILES};
+        struct lsm_file *gone = NULL;
+        struct lsm_version *list = mem_dup(&(struct lsm_version){.refs = 1}, sizeof *list);
         size_t common = round % 25;
         uint8_t usual = round % 2 == 0 ? 0 : UINT8_MAX;
         for (unsigned run = 0; run < FILES; run++) {
             any_key(&key, common, usual);
-            row_list_add_part(list, &file, run, buffer_slice(&key));
+            version_add_part(list, &file, run, buffer_slice(&key));
         }
-        row_list_settle(list);
+        version_finish(list);
         for (unsigned i = 0; i < 200; i++) {
             any_key(&key, i % 2 == 0 ? common : 0, usual);
             check_stretch(list, buffer_slice(&key));
         }
-        row_list_unref(list, &gone);
+        version_unref(list, &gone);
     }
     buffer_free(&key);
 }

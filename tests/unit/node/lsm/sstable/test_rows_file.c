@@ -51,8 +51,8 @@ static void random_row(unsigned i) {
 }
 
 static uint64_t write_file(uint64_t seed) {
-    struct sorted_writer writer;
-    struct sorted_about about;
+    struct sstable_writer writer;
+    struct sstable_meta meta;
     struct error error = {0};
     prng_seed(&prng, seed);
     for (unsigned i = 0; i < ROWS; i++) {
@@ -61,7 +61,7 @@ static uint64_t write_file(uint64_t seed) {
     }
     qsort(keys, ROWS, sizeof keys[0], compare_keys);
     snprintf(path, sizeof path, "/tmp/test-rows-file-%d", (int)getpid());
-    assert_int_equal(sorted_writer_begin(&writer, path, &error), ERROR_NONE);
+    assert_int_equal(sstable_writer_begin(&writer, path, &error), ERROR_NONE);
     n_rows = 0;
     for (unsigned i = 0; i < ROWS; i++) {
         if (i > 0 && compare_keys(&keys[i], &keys[n_rows - 1]) == 0) {
@@ -71,17 +71,17 @@ static uint64_t write_file(uint64_t seed) {
         keys[n_rows] = keys[i];
         keys[i] = i == n_rows ? keys[i] : taken;
         random_row(n_rows);
-        assert_int_equal(sorted_writer_add(&writer, &rows[n_rows], &error), ERROR_NONE);
+        assert_int_equal(sstable_writer_add(&writer, &rows[n_rows], &error), ERROR_NONE);
         n_rows++;
     }
-    assert_int_equal(sorted_writer_end(&writer, &about, &error), ERROR_NONE);
-    uint64_t salt = about.salt;
-    assert_int_equal(about.rows, n_rows);
-    sorted_about_free(&about);
+    assert_int_equal(sstable_writer_end(&writer, &meta, &error), ERROR_NONE);
+    uint64_t salt = meta.salt;
+    assert_int_equal(meta.rows, n_rows);
+    sstable_meta_free(&meta);
     return salt;
 }
 
-static void assert_row(const struct sorted_cursor *cursor, unsigned i) {
+static void assert_row(const struct sstable_cursor *cursor, unsigned i) {
     const struct packed_row *row = &cursor->row;
     assert_true(cursor->has_row);
     assert_true(slice_equal(row->key, rows[i].key));
@@ -91,61 +91,60 @@ static void assert_row(const struct sorted_cursor *cursor, unsigned i) {
 
 TEST(rows_are_found_from_every_side) {
     for (uint64_t seed = 1; seed <= 5; seed++) {
-        struct sorted_file file;
+        struct sstable file;
         uint64_t salt = write_file(seed);
         assert_int_equal(
-            sorted_open(&file, path, salt, (struct sorted_room){1 << 20, 1 << 20}, NULL),
+            sstable_open(&file, path, salt, (struct sstable_budget){1 << 20, 1 << 20}, NULL),
             ERROR_NONE);
-        struct sorted_cursor cursor = {.file = &file};
+        struct sstable_cursor cursor = {.file = &file};
         struct buffer key = {0};
         for (unsigned i = 0; i < n_rows; i++) {
-            assert_true(
-                key_filter_may_have(&file.filter, key_filter_hash(place_decode(rows[i].key))));
-            assert_int_equal(sorted_find(&cursor, rows[i].key, NULL), ERROR_NONE);
+            assert_true(bloom_may_have(&file.filter, bloom_hash(place_decode(rows[i].key))));
+            assert_int_equal(sstable_find(&cursor, rows[i].key, NULL), ERROR_NONE);
             assert_row(&cursor, i);
             key.size = 0;
             buffer_append_slice(&key, rows[i].key);
             buffer_put_u8(&key, 0);
             bool is_next = i + 1 < n_rows && slice_equal(buffer_slice(&key), rows[i + 1].key);
-            assert_int_equal(sorted_find(&cursor, buffer_slice(&key), NULL), ERROR_NONE);
+            assert_int_equal(sstable_find(&cursor, buffer_slice(&key), NULL), ERROR_NONE);
             assert_true(cursor.has_row == is_next);
-            assert_int_equal(sorted_seek(&cursor, buffer_slice(&key), NULL), ERROR_NONE);
+            assert_int_equal(sstable_seek(&cursor, buffer_slice(&key), NULL), ERROR_NONE);
             assert_true(cursor.has_row == (i + 1 < n_rows));
-            assert_int_equal(sorted_previous(&cursor, NULL), ERROR_NONE);
+            assert_int_equal(sstable_previous(&cursor, NULL), ERROR_NONE);
             assert_row(&cursor, i);
         }
-        assert_int_equal(sorted_seek(&cursor, (struct slice){0}, NULL), ERROR_NONE);
+        assert_int_equal(sstable_seek(&cursor, (struct slice){0}, NULL), ERROR_NONE);
         for (unsigned i = 0; i < n_rows; i++) {
             assert_row(&cursor, i);
-            assert_int_equal(sorted_next(&cursor, NULL), ERROR_NONE);
+            assert_int_equal(sstable_next(&cursor, NULL), ERROR_NONE);
         }
         assert_false(cursor.has_row);
         for (unsigned i = n_rows; i-- > 0;) {
-            assert_int_equal(sorted_previous(&cursor, NULL), ERROR_NONE);
+            assert_int_equal(sstable_previous(&cursor, NULL), ERROR_NONE);
             assert_row(&cursor, i);
         }
         buffer_free(&key);
-        sorted_cursor_free(&cursor);
-        sorted_close(&file);
+        sstable_cursor_free(&cursor);
+        sstable_close(&file);
         unlink(path);
     }
 }
 
 TEST(expiries_stand_in_their_order) {
-    struct sorted_file file;
-    struct sorted_cursor cursor = {.file = &file};
+    struct sstable file;
+    struct sstable_cursor cursor = {.file = &file};
     uint64_t last[2] = {0};
     unsigned expiring = 0;
     unsigned found = 0;
     uint64_t salt = write_file(7);
-    assert_int_equal(sorted_open(&file, path, salt, (struct sorted_room){0}, NULL), ERROR_NONE);
-    for (uint64_t i = 0; i < file.about.n_due; i++) {
+    assert_int_equal(sstable_open(&file, path, salt, (struct sstable_budget){0}, NULL), ERROR_NONE);
+    for (uint64_t i = 0; i < file.meta.n_due; i++) {
         struct due_piece piece;
-        assert_int_equal(sorted_due(&file, i / DUE_PIECE, &piece, NULL), ERROR_NONE);
+        assert_int_equal(sstable_due(&file, i / DUE_PIECE, &piece, NULL), ERROR_NONE);
         const uint64_t entry[2] = {piece.expires_at_ms[i % DUE_PIECE], piece.blocks[i % DUE_PIECE]};
         assert_true(entry[0] > last[0] || (entry[0] == last[0] && entry[1] > last[1]));
         memcpy(last, entry, sizeof last);
-        for (unsigned at = 0; sorted_go(&cursor, entry[1], at, NULL), cursor.has_row; at++) {
+        for (unsigned at = 0; sstable_go(&cursor, entry[1], at, NULL), cursor.has_row; at++) {
             found += cursor.row.row.expires_at_ms == entry[0];
         }
     }
@@ -154,32 +153,32 @@ TEST(expiries_stand_in_their_order) {
     }
     assert_true(expiring > 100);
     assert_int_equal(found, expiring);
-    sorted_cursor_free(&cursor);
-    sorted_close(&file);
+    sstable_cursor_free(&cursor);
+    sstable_close(&file);
     unlink(path);
 }
 
 /* Either the file cannot be opened or read, or it still says the truth. */
 static bool is_found_damaged(uint64_t salt) {
-    struct sorted_file file;
+    struct sstable file;
     struct error error = {0};
     enum error_code code =
-        sorted_open(&file, path, salt, (struct sorted_room){1 << 20, 1 << 20}, &error);
+        sstable_open(&file, path, salt, (struct sstable_budget){1 << 20, 1 << 20}, &error);
     if (code != ERROR_NONE) {
         return strstr(error.message, path) != NULL;
     }
-    struct sorted_cursor cursor = {.file = &file};
+    struct sstable_cursor cursor = {.file = &file};
     for (unsigned i = 0; i < n_rows && code == ERROR_NONE; i++) {
-        if (!key_filter_may_have(&file.filter, key_filter_hash(place_decode(rows[i].key)))) {
+        if (!bloom_may_have(&file.filter, bloom_hash(place_decode(rows[i].key)))) {
             assert_true(false);
         }
-        code = sorted_find(&cursor, rows[i].key, &error);
+        code = sstable_find(&cursor, rows[i].key, &error);
         if (code == ERROR_NONE) {
             assert_row(&cursor, i);
         }
     }
-    sorted_cursor_free(&cursor);
-    sorted_close(&file);
+    sstable_cursor_free(&cursor);
+    sstable_close(&file);
     assert_true(code == ERROR_NONE || strstr(error.message, path) != NULL);
     return code != ERROR_NONE;
 }
@@ -212,29 +211,29 @@ TEST(damage_is_found_and_named) {
 
 TEST(a_damaged_value_is_found_and_named) {
     enum { VALUES = 20, SIZE = 9000 };
-    struct value_writer writer;
-    struct value_about about;
-    struct value_file file;
+    struct blob_file_writer writer;
+    struct blob_file_meta meta;
+    struct blob_file file;
     struct buffer value = {0};
     struct error error = {0};
     unsigned n_damaged = 0;
     uint8_t bytes[SIZE];
     snprintf(path, sizeof path, "/tmp/test-rows-file-%d", (int)getpid());
-    assert_int_equal(value_writer_begin(&writer, path, NULL), ERROR_NONE);
+    assert_int_equal(blob_file_writer_begin(&writer, path, NULL), ERROR_NONE);
     for (uint64_t number = 1; number <= VALUES; number++) {
         memset(bytes, (int)number, SIZE);
         struct slice written = slice_make(bytes, SIZE);
-        assert_int_equal(value_writer_add(&writer, number, written, NULL), ERROR_NONE);
+        assert_int_equal(blob_file_writer_add(&writer, number, written, NULL), ERROR_NONE);
     }
-    assert_int_equal(value_writer_end(&writer, &about, NULL), ERROR_NONE);
+    assert_int_equal(blob_file_writer_end(&writer, &meta, NULL), ERROR_NONE);
     FILE *damaged = fopen(path, "r+b");
     fseek(damaged, 5 * 4096 + 100, SEEK_SET);
     fputc(0xff, damaged);
     fclose(damaged);
-    assert_int_equal(value_open(&file, path, about.salt, NULL), ERROR_NONE);
+    assert_int_equal(blob_file_open(&file, path, meta.salt, NULL), ERROR_NONE);
     for (uint64_t number = 1; number <= VALUES; number++) {
         value.size = 0;
-        if (value_read(&file, number, &value, &error) != ERROR_NONE) {
+        if (blob_file_read(&file, number, &value, &error) != ERROR_NONE) {
             assert_int_equal(error.code, ERROR_CORRUPT);
             assert_non_null(strstr(error.message, path));
             n_damaged++;
@@ -244,7 +243,7 @@ TEST(a_damaged_value_is_found_and_named) {
         assert_true(slice_equal(buffer_slice(&value), slice_make(bytes, SIZE)));
     }
     assert_int_equal(n_damaged, 1);
-    value_close(&file);
+    blob_file_close(&file);
     buffer_free(&value);
     unlink(path);
 }

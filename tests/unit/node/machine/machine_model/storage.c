@@ -20,7 +20,7 @@ static void assert_same(struct machine_state a, struct machine_state b) {
     assert_true(a.digest == b.digest);
 }
 
-/* ---- entries since the last commit ---- */
+/* ---- entries since the last flush ---- */
 
 void storage_note(struct storage *storage, const struct machine_entry *entry) {
     if (storage->n_replay == storage->replay_capacity) {
@@ -36,8 +36,8 @@ void storage_note(struct storage *storage, const struct machine_entry *entry) {
     storage->replay[storage->n_replay++] = copy;
 }
 
-static void forget_committed(struct storage *storage) {
-    uint64_t index = machine_committed(storage->fixture->machine).applied_index;
+static void forget_flushed(struct storage *storage) {
+    uint64_t index = machine_flushed(storage->fixture->machine).applied_index;
     size_t n = 0;
     while (n < storage->n_replay && storage->replay_from + n <= index) {
         buffer_free(&storage->replay[n++]);
@@ -60,39 +60,39 @@ static void replay(struct storage *storage) {
     }
 }
 
-/* ---- commits ---- */
+/* ---- flushes ---- */
 
-static void write_commit(struct storage *storage) {
+static void write_flush(struct storage *storage) {
     struct fixture *fixture = storage->fixture;
-    check(storage, machine_write_commit(fixture->machine, &fixture->error), "write a commit");
+    check(storage, machine_write_flush(fixture->machine, &fixture->error), "write a commit");
     storage->is_written = true;
 }
 
-/* What was not written, the next commit has. */
-static void end_commit(struct storage *storage) {
+/* What was not written, the next flush has. */
+static void end_flush(struct storage *storage) {
     struct fixture *fixture = storage->fixture;
-    struct machine_state before = machine_committed(fixture->machine);
+    struct machine_state before = machine_flushed(fixture->machine);
     bool is_written = storage->is_written;
     storage->is_written = false;
-    check(storage, machine_end_commit(fixture->machine, is_written, &fixture->error),
+    check(storage, machine_end_flush(fixture->machine, is_written, &fixture->error),
           "end a commit");
-    assert_same(machine_committed(fixture->machine), is_written ? storage->begun : before);
-    storage_reached.commits += is_written;
+    assert_same(machine_flushed(fixture->machine), is_written ? storage->begun : before);
+    storage_reached.flushes += is_written;
     storage_reached.failures += !is_written;
     storage_reached.older +=
         is_written && storage->begun.applied_index < machine_state(fixture->machine).applied_index;
-    forget_committed(storage);
+    forget_flushed(storage);
 }
 
-static void go_on_with_commit(struct storage *storage) {
+static void go_on_with_flush(struct storage *storage) {
     struct machine *machine = storage->fixture->machine;
-    if (!machine_is_committing(machine)) {
+    if (!machine_is_flushing(machine)) {
         storage->begun = machine_state(machine);
-        machine_begin_commit(machine);
+        machine_begin_flush(machine);
     } else if (!storage->is_written && below(4) > 0) {
-        write_commit(storage);
+        write_flush(storage);
     } else {
-        end_commit(storage);
+        end_flush(storage);
     }
 }
 
@@ -101,21 +101,23 @@ static void go_on_with_commit(struct storage *storage) {
 static void merge(struct storage *storage) {
     struct fixture *fixture = storage->fixture;
     bool did = false;
-    check(storage, machine_merge(fixture->machine, below(2) == 0, &did, &fixture->error), "merge");
+    check(storage, machine_compact(fixture->machine, below(2) == 0, &did, &fixture->error),
+          "merge");
     storage_reached.merges += did;
     if (below(2) == 0) {
-        check(storage, machine_list_merged(fixture->machine, &fixture->error), "list what merged");
+        check(storage, machine_save_manifest(fixture->machine, &fixture->error),
+              "list what merged");
     }
 }
 
-/* The file holds the state of the last commit when it was begun, whatever came since. */
+/* The file holds the state of the last flush when it was begun, whatever came since. */
 static void go_on_with_export(struct storage *storage) {
     struct fixture *fixture = storage->fixture;
     char path[2 * FIXTURE_PATH_SIZE];
     struct machine_options options = fixture->options;
     struct machine_state verified;
     if (storage->export == NULL) {
-        storage->exported = machine_committed(fixture->machine);
+        storage->exported = machine_flushed(fixture->machine);
         check(storage, machine_export_begin(fixture->machine, &storage->export, &fixture->error),
               "begin a snapshot");
         return;
@@ -146,14 +148,14 @@ static void crash(struct storage *storage) {
     struct machine *machine = storage->fixture->machine;
     drop_export(storage);
     struct machine_state state = machine_state(machine);
-    struct machine_state committed = machine_committed(machine);
-    if (machine_is_committing(machine)) {
+    struct machine_state flushed = machine_flushed(machine);
+    if (machine_is_flushing(machine)) {
         storage->is_written = false;
-        end_commit(storage);
+        end_flush(storage);
     }
-    forget_committed(storage);
+    forget_flushed(storage);
     machine_abandon(machine);
-    open_again(storage, committed);
+    open_again(storage, flushed);
     replay(storage);
     assert_same(machine_state(storage->fixture->machine), state);
     storage_reached.crashes++;
@@ -164,7 +166,7 @@ static void restart(struct storage *storage) {
     storage_finish(storage);
     machine_close(storage->fixture->machine);
     open_again(storage, state);
-    forget_committed(storage);
+    forget_flushed(storage);
 }
 
 /* To an earlier release and back. */
@@ -178,7 +180,7 @@ static void convert(struct storage *storage) {
     check(storage, machine_verify(&fixture->options, true, &verified, &fixture->error), "verify");
     assert_same(verified, state);
     open_again(storage, state);
-    forget_committed(storage);
+    forget_flushed(storage);
     storage_reached.conversions++;
 }
 
@@ -186,8 +188,8 @@ static void convert(struct storage *storage) {
 
 void storage_finish(struct storage *storage) {
     drop_export(storage);
-    if (machine_is_committing(storage->fixture->machine)) {
-        end_commit(storage);
+    if (machine_is_flushing(storage->fixture->machine)) {
+        end_flush(storage);
     }
 }
 
@@ -204,7 +206,7 @@ void storage_step(struct storage *storage) {
     } else if (pick < 100) {
         merge(storage);
     } else if (pick < 200) {
-        go_on_with_commit(storage);
+        go_on_with_flush(storage);
     } else if (pick < 220) {
         (void)machine_tidy(storage->fixture->machine);
     }

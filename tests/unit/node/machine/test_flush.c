@@ -1,4 +1,4 @@
-/* Commits, between whose parts entries are applied. */
+/* Flushes, between whose parts entries are applied. */
 #include <errno.h>
 #include <inttypes.h>
 #include <pthread.h>
@@ -39,19 +39,19 @@ static void open_with_keys(void) {
 }
 
 static void write_part(void) {
-    assert_int_equal(machine_write_commit(f.machine, &f.error), ERROR_NONE);
+    assert_int_equal(machine_write_flush(f.machine, &f.error), ERROR_NONE);
 }
 
 static void end_part(bool is_written) {
-    assert_int_equal(machine_end_commit(f.machine, is_written, &f.error), ERROR_NONE);
+    assert_int_equal(machine_end_flush(f.machine, is_written, &f.error), ERROR_NONE);
 }
 
-/* A commit holds what was there when it began; what changed meanwhile is left for the next one. */
-TEST_WITH(a_commit_does_not_wait_for_changes, setup, teardown) {
+/* A flush holds what was there when it began; what changed meanwhile is left for the next one. */
+TEST_WITH(a_flush_does_not_wait_for_changes, setup, teardown) {
     open_with_keys();
     uint64_t began_at = machine_state(f.machine).applied_index;
     uint64_t digest = machine_state(f.machine).digest;
-    machine_begin_commit(f.machine);
+    machine_begin_flush(f.machine);
     assert_int_equal(machine_state(f.machine).unwritten, 0);
     for (unsigned i = 0; i < 2; i++) {
         begin();
@@ -62,7 +62,7 @@ TEST_WITH(a_commit_does_not_wait_for_changes, setup, teardown) {
         }
     }
     end_part(true);
-    assert_int_equal(machine_committed(f.machine).applied_index, began_at);
+    assert_int_equal(machine_flushed(f.machine).applied_index, began_at);
     assert_in_range(machine_state(f.machine).unwritten, CHANGES, 2 * CHANGES);
     fixture_crash(&f);
     assert_int_equal(machine_state(f.machine).applied_index, began_at);
@@ -71,11 +71,11 @@ TEST_WITH(a_commit_does_not_wait_for_changes, setup, teardown) {
 }
 
 /* The next one has all of it, and what it says it has is what a crash leaves. */
-TEST_WITH(a_commit_that_failed_loses_nothing, setup, teardown) {
+TEST_WITH(a_flush_that_failed_loses_nothing, setup, teardown) {
     open_with_keys();
-    uint64_t committed = machine_committed(f.machine).applied_index;
+    uint64_t flushed = machine_flushed(f.machine).applied_index;
     for (unsigned i = 0; i < 2; i++) {
-        machine_begin_commit(f.machine);
+        machine_begin_flush(f.machine);
         begin();
         set_keys(i * 7919, CHANGES);
         fixture_apply_only(&f);
@@ -83,18 +83,18 @@ TEST_WITH(a_commit_that_failed_loses_nothing, setup, teardown) {
             write_part();
         }
         end_part(false);
-        assert_int_equal(machine_committed(f.machine).applied_index, committed);
+        assert_int_equal(machine_flushed(f.machine).applied_index, flushed);
         assert_int_equal(machine_state(f.machine).unwritten, KEYS);
     }
     uint64_t digest = machine_state(f.machine).digest;
-    assert_int_equal(machine_commit(f.machine, &f.error), ERROR_NONE);
+    assert_int_equal(machine_flush(f.machine, &f.error), ERROR_NONE);
     fixture_crash(&f);
     assert_true(machine_state(f.machine).digest == digest);
     fixture_recount(&f);
 }
 
 /* Rows that were about to be written expire, or get another time; files have them as they were. */
-TEST_WITH(rows_expire_during_a_commit, setup, teardown) {
+TEST_WITH(rows_expire_during_a_flush, setup, teardown) {
     for (unsigned round = 0; round < 3; round++) {
         bool is_written = round != 1;
         begin();
@@ -102,7 +102,7 @@ TEST_WITH(rows_expire_during_a_commit, setup, teardown) {
         set("second", 10, 200);
         set("third", 10, 300);
         fixture_apply_only(&f);
-        machine_begin_commit(f.machine);
+        machine_begin_flush(f.machine);
         now_ms += 100;
         begin();
         set("second", 10, 400); /* behind the third */
@@ -156,14 +156,14 @@ TEST_WITH(a_full_disk_loses_nothing, setup, teardown) {
         set_keys((unsigned)writes * 7919, CHANGES);
         set("large", LARGE, 0);
         fixture_apply_only(&f);
-        struct machine_state committed = machine_committed(f.machine);
+        struct machine_state flushed = machine_flushed(f.machine);
         writes_left = writes;
-        code = machine_commit(f.machine, &f.error);
+        code = machine_flush(f.machine, &f.error);
         writes_left = -1;
         failures += code != ERROR_NONE;
         if (code != ERROR_NONE) {
             assert_int_equal(code, ERROR_NOSPACE);
-            assert_int_equal(machine_committed(f.machine).applied_index, committed.applied_index);
+            assert_int_equal(machine_flushed(f.machine).applied_index, flushed.applied_index);
         }
         assert_true(writes < 1000);
     }
@@ -190,7 +190,7 @@ static void *merge_on(void *data) {
     while (!must_stop) {
         struct error error = {0};
         bool did = false;
-        check(machine_merge(f.machine, true, &did, &error), &error);
+        check(machine_compact(f.machine, true, &did, &error), &error);
         merges += did;
         (void)usleep(did ? 0 : 1000);
     }
@@ -199,7 +199,7 @@ static void *merge_on(void *data) {
 
 static void *write_beside(void *data) {
     struct error error = {0};
-    check(machine_write_commit(f.machine, &error), &error);
+    check(machine_write_flush(f.machine, &error), &error);
     return data;
 }
 
@@ -233,9 +233,9 @@ TEST_WITH(threads_share_a_machine, setup, teardown) {
         set_keys(round * 7919, 10 * CHANGES);
         set("large", LARGE, 0);
         fixture_apply_only(&f);
-        struct machine_state exported = machine_committed(f.machine);
+        struct machine_state exported = machine_flushed(f.machine);
         check(machine_export_begin(f.machine, &export, &f.error), &f.error);
-        machine_begin_commit(f.machine);
+        machine_begin_flush(f.machine);
         assert_int_equal(pthread_create(&writer, NULL, write_beside, NULL), 0);
         assert_int_equal(pthread_create(&exporter, NULL, export_beside, export), 0);
         for (unsigned i = 0; i < 20; i++) {
@@ -247,7 +247,7 @@ TEST_WITH(threads_share_a_machine, setup, teardown) {
         }
         assert_int_equal(pthread_join(writer, NULL), 0);
         end_part(round % 8 != 7);
-        check(machine_list_merged(f.machine, &f.error), &f.error);
+        check(machine_save_manifest(f.machine, &f.error), &f.error);
         assert_int_equal(pthread_join(exporter, NULL), 0);
         check(machine_verify(&options, true, &verified, &f.error), &f.error);
         assert_int_equal(verified.applied_index, exported.applied_index);
@@ -300,7 +300,7 @@ static void add_random_write(uint64_t *sequence) {
     }
 }
 
-/* The files as they are hold the state as of the entry that is said to be committed, whole. */
+/* The files as they are hold the state as of the entry that is said to be flushed, whole. */
 static void check_files(const uint64_t *digests) {
     struct fixture copy = f;
     char command[8 * FIXTURE_PATH_SIZE];
@@ -311,7 +311,7 @@ static void check_files(const uint64_t *digests) {
     copy.options.path = path;
     fixture_open(&copy);
     uint64_t index = machine_state(copy.machine).applied_index;
-    assert_int_equal(index, machine_committed(f.machine).applied_index);
+    assert_int_equal(index, machine_flushed(f.machine).applied_index);
     assert_true(machine_state(copy.machine).digest == digests[index]);
     fixture_recount(&copy);
     machine_close(copy.machine);
@@ -338,9 +338,9 @@ TEST_WITH(the_files_hold_the_state_of_one_entry, setup, teardown) {
         fixture_apply_only(&f);
         digests[machine_state(f.machine).applied_index] = machine_state(f.machine).digest;
         bool goes_on = below(10) == 0;
-        if (goes_on && !machine_is_committing(f.machine)) {
+        if (goes_on && !machine_is_flushing(f.machine)) {
             fixture_merge_all(&f);
-            machine_begin_commit(f.machine);
+            machine_begin_flush(f.machine);
         } else if (goes_on && !is_written) {
             write_part();
             is_written = true;
@@ -348,7 +348,7 @@ TEST_WITH(the_files_hold_the_state_of_one_entry, setup, teardown) {
             end_part(true);
             is_written = false;
             older +=
-                machine_committed(f.machine).applied_index < machine_state(f.machine).applied_index;
+                machine_flushed(f.machine).applied_index < machine_state(f.machine).applied_index;
         }
         if (below(100) == 0) {
             check_files(digests);
@@ -356,7 +356,7 @@ TEST_WITH(the_files_hold_the_state_of_one_entry, setup, teardown) {
     }
     print_message("%u commits of an older state\n", older);
     assert_true(older > 50);
-    if (machine_is_committing(f.machine)) {
+    if (machine_is_flushing(f.machine)) {
         end_part(is_written);
     }
     fixture_recount(&f);
