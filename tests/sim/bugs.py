@@ -160,7 +160,7 @@ BUGS: dict[str, tuple[str, ...]] = {
         "a node that lost its disk is let in under its old identity",
         "node/cluster/join/admission.c",
         "    if (!met || may_forget(admission, node)) {\n",
-        "    if (!met || known != 0) {\n"),
+        "    if (!met || known != 0 || may_forget(admission, node)) {\n"),
     "lost-clock": (
         "the shard's clock is lost with a restart and in snapshots",
         "scenario/all_were_down", "node/machine/load.c",
