@@ -75,7 +75,8 @@ BUGS: dict[str, tuple[str, ...]] = {
         "node/router/router_deferred.c",
         "overdue_ms != 0 && read->overdue_ms <= op->read_at_ms;", "overdue_ms == UINT64_MAX;"),
     "vote-twice": (
-        "a vote is not on disk: after a crash the node votes again in that term", "raft/core/group.c",
+        "a vote is not on disk: after a crash the node votes again in that term",
+        "raft/core/group.c",
         "    log_set_vote(group->options.log, group->options.number, term, voted_for,"
         " &write->request);\n",
         "    (void)voted_for;\n"
@@ -97,7 +98,8 @@ BUGS: dict[str, tuple[str, ...]] = {
         "        if (!log_record_decode(segment, offset, seed, &record) ||"
         " record.sequence != sequence) {\n"),
     "removed-node-counts": (
-        "nodes that were removed, or have no vote yet, confirm reads like voters", "raft/core/group.c",
+        "nodes that were removed, or have no vote yet, confirm reads like voters",
+        "raft/core/group.c",
         "    for (unsigned i = 0; i < n; i++) {\n"
         "        if (voters[i] != group->options.self &&\n"
         "            (group->reads_asked_all ||\n"
