@@ -194,7 +194,8 @@ BUGS: dict[str, tuple[str, ...]] = {
         "    if (kept->is_replaced) {\n        struct kept_row *newer = memtable_find(memtable, "
         "kept_row_place(kept));\n"
         "        if (is_written && newer != NULL && newer->is_changed) {\n"
-        "            take_out(memtable, newer);\n            mark_clean(memtable, newer);\n        }\n"
+        "            take_out(memtable, newer);\n"
+        "            mark_clean(memtable, newer);\n        }\n"
         "        drop_row(memtable, kept);\n    } else if (!is_written) {\n"),
     "failed-commit-forgotten": (
         "rows that a flush had no room for are not in the next one",

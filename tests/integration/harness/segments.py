@@ -1,4 +1,4 @@
-"""Records of the log's segment files, and bits that flip. raft/log/log_format.h draws the format."""
+"""Records of the log's segment files, and bits that flip. See raft/log/log_format.h."""
 
 import os
 import struct

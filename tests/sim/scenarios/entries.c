@@ -146,7 +146,7 @@ SCENARIO(late_words_are_no_fresh_contact) {
     uint64_t led_at_ms = contact_of(leader).at_ms;
     struct raft_wire wire = {.kind = PEER_MESSAGE_APPEND_RESULT,
                              .term = group_term(group_of(leader, 0))};
-    wire.append_result.last_index = group_last(group_of(leader, 0));
+    wire.append_result.last_index = group_last(group_of(follower, 0));
     wire.append_result.heard_ms = led_at_ms + 1;
     (void)receive_wire(leader, follower, &wire);
     EXPECT(contact_of(leader).at_ms == led_at_ms + 1);
