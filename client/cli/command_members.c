@@ -215,12 +215,12 @@ static int fail_late(struct cli *cli, const struct following *change) {
     if (change->given_ms == 0) {
         return cli_fail(cli, EXIT_NO,
                         "%s %" PRIu64 ": no node has confirmed the change; see invoke-kv cluster "
-                                      "status, and run the command again",
+                        "status, and run the command again",
                         change->wanted->change, change->id);
     }
     return cli_fail(cli, EXIT_NO,
                     "%s %" PRIu64 ": %u of %u shards so far; the change continues in the "
-                                  "background, see invoke-kv cluster %s",
+                    "background, see invoke-kv cluster %s",
                     change->wanted->change, change->id, change->n_done, change->n_shards,
                     change->is_placed ? "plan" : "status");
 }

@@ -284,7 +284,7 @@ void import_file_tell(const struct import_file *file) {
     if (file->entries.n_converted > 0) {
         cli_note(file->cli,
                  "%" PRIu64 " values had types that JSON lacks: dates and bytes became strings, "
-                            "maps and sets became arrays, and large integers became numbers",
+                 "maps and sets became arrays, and large integers became numbers",
                  file->entries.n_converted);
     }
     if (file->entries.n_lossy > 0) {
@@ -300,7 +300,7 @@ void import_file_tell(const struct import_file *file) {
     if (file->n_foreign > 0) {
         cli_note(file->cli,
                  "%" PRIu64 " keys are not in the namespace %s and were left out; --all-projects "
-                            "imports every namespace",
+                 "imports every namespace",
                  file->n_foreign, file->keyv.project);
     }
 }

@@ -147,11 +147,13 @@ static void check_service(const char *secret) {
     }
     project = open_project(service, "there is none", NULL);
     CHECK(ikv_get(project, ikv_text("name"), 3000, NULL) == IKV_ERR_AUTH);
+    CHECK(strcmp(ikv_reason(ikv_last_message()), "no_project") == 0);
     ikv_project_close(project);
     CHECK_OK(ikv_close(service));
     service = open_as("service", "not the secret of this service");
     project = open_project(service, "access 6", NULL);
     CHECK(ikv_get(project, ikv_text("name"), 3000, NULL) == IKV_ERR_AUTH);
+    CHECK(strcmp(ikv_reason(ikv_last_message()), "wrong_credential") == 0);
     ikv_project_close(project);
     CHECK_OK(ikv_close(service));
 }

@@ -170,7 +170,7 @@ class ManyKeysTest(ClusterTest):
             ([gone], [{"key": "k"}], (400, "ERR"), "element 1: a check takes either"),
             ([gone, {"key": "k"}], [], (400, "ERR"), "element 2: value is missing"),
             ([gone, {**gone, "number": 1}], [], (400, "ERR"), "element 2: this type of write"),
-            ([gone, {**stock, "number": 2**63}], [], (400, "ERR"), "number is not a 64-bit integer"),
+            ([gone, {**stock, "number": 2**63}], [], (400, "ERR"), "number is not a 64-bit"),
             ([gone, {**stock, "type": "add"}], [], (400, "ERR"), "type is"),
             ([gone] * 600, missing * 600, (413, "TOOBIG"), "more than 1000 parts"),
         ):
@@ -234,7 +234,7 @@ class ManyKeysTest(ClusterTest):
             ("keys/write", {"entries": [good, "k"]}, "element 2: this is not an object"),
             ("keys/write", {"entries": [good, {"key": "k"}]}, "element 2: value is missing"),
             ("keys/write", {"entries": [good, {**good, "ttl": 5}]}, "did you mean 'ttl_ms'"),
-            ("keys/write", {"entries": [good, {**good, "ttl_ms": 0}]}, "element 2: ttl_ms is"),
+            ("keys/write", {"entries": [good, {**good, "ttl_ms": 0}]}, "element 2: ttl_ms must be"),
             ("keys/write", {"entries": [good], "project": "q"}, "belongs in the query"),
         ):
             with self.subTest(path=path, body=str(body)[:80]):

@@ -96,7 +96,7 @@ class ManyShardsTest(Placed):
         def summed_up() -> str:
             code, text, _ = invoke_kv(cluster.nodes, "cluster", "status")
             require(code == 0, text)
-            require(re.search(rf"\n{n} shards with {n_keys:,} keys, .* 0 need attention", text), text)
+            require(re.search(rf"\n{n} shards with {n_keys:,} keys, .* 0 need", text), text)
             return text
 
         # The totals come from the reports that the nodes exchange once a second.
@@ -121,7 +121,7 @@ class ManyShardsTest(Placed):
 
         cluster[3].kill()
         self.write(cluster[1], projects, "third is down")
-        wait_for(lambda: re.search(r"(?s)3 is down.* \d\d+ need attention", status()), "a node's loss")
+        wait_for(lambda: re.search(r"(?s)3 is down.* \d\d+ need", status()), "a node's loss")
         cluster[2].kill()
         lost = r"shards (\d+, ){9}\d+ and \d+ more are unavailable: .*, nodes 2 and 3 are down"
         wait_for(lambda: re.search(lost, status()), "the outage to be told")

@@ -37,7 +37,7 @@ class RestoreTest(Places):
         for wish in ((), ("--cluster", "third")):
             status, said, _ = self.restore(place, *wish)
             self.assertEqual(status, 1)
-            self.assertIn("but of first, second: choose one with --cluster NAME", said)
+            self.assertIn("only of first, second: choose one with --cluster NAME", said)
         for options, name in ((("--cluster", "first"), "second"), ((), "first")):
             status, said, restored = self.restore(place, *options, name=name)
             self.assertEqual(status, 0, said)

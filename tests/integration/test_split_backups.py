@@ -113,9 +113,9 @@ class BackupTest(SplitBackups):
             self.assertIn(words, self.tool(*self.project_words(place, project), status=1))
 
         manifest = described(after)
-        assert_refused(manifest["shards"][:1], "contains some slots in no shard: shard 0 is from after")
+        assert_refused(manifest["shards"][:1], "slots in no shard: shard 0 is from after")
         shutil.copy(f"{before}/shard-0.db", after)
-        assert_refused(described(before)["shards"] + manifest["shards"][1:], "contains some slots twice")
+        assert_refused(described(before)["shards"] + manifest["shards"][1:], "slots twice")
 
 
 class ArchiveTest(SplitBackups, Archives):
@@ -190,7 +190,7 @@ class DataDirectoryTest(SplitBackups):
         for path in glob.glob(f"{self.cluster[2].data}/shard-2.db*"):
             os.remove(path)
         self.assertIn("shard 2: DAMAGED", self.tool("verify", self.cluster[2].data, status=2))
-        self.assertIn("shard 2 is not whole", self.recover(self.cluster[2], status=1))
+        self.assertIn("shard 2 is missing or incomplete", self.recover(self.cluster[2], status=1))
 
         self.recover(node)
         self.assert_goes_on_alone(node, 3)

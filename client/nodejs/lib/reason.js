@@ -8,7 +8,7 @@ const UNTAGGED = [
   [/^ERR syntax error$/, 'syntax_error'],
   [/^ERR project '.*' exists already$/s, 'project_exists'],
   [/NOPROJECT there is no /, 'no_project'],
-  [/WRONGPASS invalid /, 'wrong_credential'],
+  [/WRONGPASS invalid project-token /, 'wrong_credential'],
   [/^NOAUTH /, 'not_authenticated'],
   [/^ERR '.*' needs feature level /, 'level_required'],
 ];
