@@ -91,8 +91,8 @@ static void note_freshness(struct group *group, uint64_t commit, uint64_t since_
     group->contact_noted_term = group->contact_term;
 }
 
-/* Ticks, barriers and purges: entries that the leader proposes by itself and that reads wait for.
- */
+/* Whether the message holds only ticks, barriers and purges. The leader generates these entries,
+ * and reads wait for them to commit. */
 static bool is_maintenance(const struct group_port *port, const struct peer_message *message) {
     enum { TINY_BYTES = 32 };
     for (unsigned i = 0; i < message->n_attachments; i++) {
