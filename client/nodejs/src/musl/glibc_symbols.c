@@ -18,6 +18,9 @@ static void require(bool is_in_bounds) {
     }
 }
 
+/* Only the linker refers to these functions, so no header declares them. */
+#pragma GCC diagnostic ignored "-Wmissing-prototypes"
+
 /* NOLINTBEGIN(bugprone-reserved-identifier,cert-dcl37-c,cert-dcl51-cpp): glibc's names */
 
 void *__memcpy_chk(void *to, const void *from, size_t size, size_t capacity) {

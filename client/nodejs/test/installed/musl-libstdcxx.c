@@ -1,6 +1,9 @@
 /* Bun for musl needs a libstdc++, and Debian builds that library only for glibc. These definitions
  * let the test link Debian's archive against musl. The addon under test does not use them. */
 
+/* Only the linker refers to these functions, so no header declares them. */
+#pragma GCC diagnostic ignored "-Wmissing-prototypes"
+
 /* NOLINTBEGIN(bugprone-reserved-identifier,cert-dcl37-c,cert-dcl51-cpp): glibc's names */
 
 char __libc_single_threaded = 0;
