@@ -49,6 +49,8 @@ foreach(bug ${BUGS})
     bug_sources(${bug} mutants)
     add_simulator(bug_${bug} ${mutants})
     set_target_properties(bug_${bug} PROPERTIES EXCLUDE_FROM_ALL ON)
+    # Debug information dominates the link time. To debug a mutant, use SIM_BUG.
+    target_link_options(bug_${bug} PRIVATE LINKER:--strip-debug)
   endif()
 endforeach()
 

@@ -16,14 +16,18 @@ the bug fails and the table below has to follow.
 
 from __future__ import annotations
 
+import functools
 import os
 import re
 import resource
 import subprocess
 import sys
+from pathlib import Path
+from typing import NamedTuple
 
 LIMIT_S = int(os.environ.get("LIMIT_S", "240"))
-HANGS_S = 300  # a test that does not end has found something, too
+# The simulator and the integration test runner enforce their own limits.
+UNIT_TIMEOUT_S = 1800
 # Only one seed in fifteen has both moves and splits, which is too few for the time limit.
 SWARM_OPTIONS = {"move-truncates-shared-file": ["--placed", "--splits"]}
 UNDETECTED = ("replaced-by-id", "replaced-for-ever", "log-from-cache")
@@ -566,9 +570,11 @@ def with_bug(name: str, root: str, path: str) -> str:
 
 def apply(name: str, root: str, path: str, out: str) -> None:
     text = with_bug(name, root, path)
-    os.makedirs(os.path.dirname(out), exist_ok=True)
-    with open(out, "w", encoding="utf-8") as file:
-        file.write(text)
+    file = Path(out)
+    # An unchanged file keeps its timestamp, so that editing one mutant does not rebuild them all.
+    if not file.exists() or file.read_text(encoding="utf-8") != text:
+        file.parent.mkdir(parents=True, exist_ok=True)
+        file.write_text(text, encoding="utf-8")
 
 
 def command_of(name: str, root: str, build: str) -> list[str]:
@@ -589,28 +595,71 @@ FOUND = re.compile(
     r"|^\[  FAILED  \] (\w+)$|^Failed:\n\s*(\S+)",
     re.M,
 )
+# Failures that an overloaded machine can cause. SIGKILL comes from a CPU or memory limit.
+EXHAUSTED = re.compile(
+    r"^seed \d+ failed: signal9$|still ran after \d+ s|\b(TimedOut|TimeoutExpired|TimeoutError): .*"
+    r"|waited [0-9.]+ s for .*",
+    re.M,
+)
+CAUGHT, SURVIVED, INCONCLUSIVE = "caught", "SURVIVED", "INCONCLUSIVE"
 
 
-def run_one(name: str, root: str, build: str) -> tuple[float, str | None]:
-    """Seconds of processor time, and what found it."""
-    before = resource.getrusage(resource.RUSAGE_CHILDREN)
-    limit_s = None if test_of(name) == "sim" else HANGS_S
+class Verdict(NamedTuple):
+    outcome: str
+    reason: str = ""
+    seed: str = ""  # The first seed that failed in a swarm.
+
+
+def run_test(command: list[str], timeout_s: float | None = None) -> Verdict:
+    """Only a failure that the test reports catches a mutant. A timeout proves nothing."""
     try:
-        result = subprocess.run(
-            command_of(name, root, build),
-            stdout=subprocess.PIPE,
-            stderr=subprocess.STDOUT,
-            text=True,
-            errors="replace",
-            timeout=limit_s,
-            check=False,
-        )
-        found = FOUND.search(result.stdout) if result.returncode != 0 else None
-        by = next(filter(None, found.groups())) if found else None
+        result = subprocess.run(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT,
+                                text=True, errors="replace", timeout=timeout_s, check=False)
     except subprocess.TimeoutExpired:
-        by = "it does not end"
-    after = resource.getrusage(resource.RUSAGE_CHILDREN)
-    return after.ru_utime + after.ru_stime - before.ru_utime - before.ru_stime, by
+        return Verdict(INCONCLUSIVE, f"the test timed out after {timeout_s} s")
+    if result.returncode == 0:
+        skipped = re.search(r"SKIPPED .*", result.stdout)
+        return Verdict(INCONCLUSIVE, skipped[0]) if skipped else Verdict(SURVIVED)
+    if exhausted := EXHAUSTED.search(result.stdout):
+        return Verdict(INCONCLUSIVE, exhausted[0])
+    if found := FOUND.search(result.stdout):
+        seed = re.search(r"^seed (\d+) failed", result.stdout, re.M)
+        return Verdict(CAUGHT, next(filter(None, found.groups())), seed[1] if seed else "")
+    return Verdict(INCONCLUSIVE, f"exit status {result.returncode} without a failed check")
+
+
+@functools.cache
+def passes_unmodified(build: str, *options: str) -> bool:
+    return run_test([f"{build}/tests/sim/sim", *options]).outcome == SURVIVED
+
+
+def run_swarm(name: str, command: list[str], build: str) -> Verdict:
+    """The search for a seed is expensive, so the one that last caught the mutant runs first."""
+    saved = Path(build, "tests/sim/bugs", name, "seed")
+    verdict = Verdict(SURVIVED)
+    if saved.exists():
+        verdict = run_test([*command, "--first", saved.read_text(encoding="ascii"), "--seeds", "1"])
+    if verdict.outcome != CAUGHT:
+        verdict = run_test(command)
+    if verdict.outcome != CAUGHT:
+        return verdict
+    # The merge gate does not run this seed, and a real bug in it would seem to catch every mutant.
+    if not passes_unmodified(build, "--seed", verdict.seed, *SWARM_OPTIONS.get(name, [])):
+        return Verdict(INCONCLUSIVE, f"seed {verdict.seed} also fails without the mutant")
+    saved.write_text(verdict.seed, encoding="ascii")
+    return verdict._replace(reason=f"seed {verdict.seed}: {verdict.reason}")
+
+
+def run_one(name: str, root: str, build: str) -> Verdict:
+    command = command_of(name, root, build)
+    if test_of(name) == "sim":
+        return run_swarm(name, command, build)
+    return run_test(command, UNIT_TIMEOUT_S if test_of(name).startswith("unit/") else None)
+
+
+def cpu_seconds() -> float:
+    usage = resource.getrusage(resource.RUSAGE_CHILDREN)
+    return usage.ru_utime + usage.ru_stime
 
 
 def chosen(words: list[str]) -> list[str]:
@@ -628,15 +677,18 @@ def table(root: str, build: str, words: list[str]) -> int:
     if not names:
         sys.exit("bugs.py: there is no such bug")
     targets = [f"bug_{name}" for name in names]
+    if any(test_of(name) == "sim" for name in names):
+        targets.append("sim")
     build_them = ["cmake", "--build", build, "--target", *targets]
     subprocess.run(build_them, check=True, stdout=subprocess.DEVNULL)
     missed = 0
-    print(f"{'bug':24} {'test':22} {'processor time':>14}  by")
+    print(f"{'mutant':26} {'test':40} {'CPU':>6}  result")
     for name in names:
-        took, by = run_one(name, root, build)
-        found = f"{took:.0f} s" if by else "NOT FOUND"
-        missed += by is None
-        print(f"{name:24} {test_of(name):22} {found:>14}  {(by or '')[:80]}", flush=True)
+        before = cpu_seconds()
+        outcome, reason, _ = run_one(name, root, build)
+        missed += outcome != CAUGHT
+        took = cpu_seconds() - before
+        print(f"{name:26} {test_of(name):40} {took:4.0f} s  {outcome}  {reason[:100]}", flush=True)
     if not words:
         print(f"SKIPPED {', '.join(UNDETECTED)}: the simulator is not known to detect them")
     print(f"{len(names) - missed} of {len(names)} deliberate bugs found")
