@@ -12,13 +12,13 @@
     X(ERROR_GENERIC, 1, "ERR", "request refused")                                                  \
     X(ERROR_NOMEM, 2, "BUSY", "out of memory")                                                     \
     X(ERROR_IO, 3, "ERR", "input/output error")                                                    \
-    X(ERROR_CORRUPT, 4, "ERR", "damaged data")                                                     \
+    X(ERROR_CORRUPT, 4, "ERR", "corrupt data")                                                     \
     X(ERROR_NOSPACE, 5, "NOSPACE", "no space left on disk")                                        \
     X(ERROR_INVALID, 6, "ERR", "invalid argument")                                                 \
-    X(ERROR_TOOBIG, 7, "TOOBIG", "larger than a limit")                                            \
-    X(ERROR_BUSY, 8, "BUSY", "a queue is full")                                                    \
-    X(ERROR_NOLEADER, 9, "NOLEADER", "no leader is known; the request was not carried out")        \
-    X(ERROR_UNCERTAIN, 10, "UNCERTAIN", "the request may or may not have been carried out")        \
+    X(ERROR_TOOBIG, 7, "TOOBIG", "size limit exceeded")                                            \
+    X(ERROR_BUSY, 8, "BUSY", "the server is overloaded; try again later")                          \
+    X(ERROR_NOLEADER, 9, "NOLEADER", "no leader is known; the request was not executed")           \
+    X(ERROR_UNCERTAIN, 10, "UNCERTAIN", "the request may or may not have been executed")           \
     X(ERROR_QUOTA, 11, "QUOTA", "project quota exceeded")                                          \
     X(ERROR_STALE, 12, "STALE", "replica is too far behind")                                       \
     X(ERROR_NOAUTH, 13, "NOAUTH", "authentication required")                                       \
@@ -27,12 +27,12 @@
     X(ERROR_LOCKED, 16, "ERR", "in use by another process")                                        \
     X(ERROR_VERSION, 17, "ERR", "unsupported format version")                                      \
     X(ERROR_SYNTAX, 18, "ERR", "syntax error")                                                     \
-    X(ERROR_NOSESSION, 19, "NOSESSION", "no such session of exactly-once writes")                  \
-    X(ERROR_FORGOTTEN, 20, "FORGOTTEN", "the result of that write is no longer kept")              \
+    X(ERROR_NOSESSION, 19, "NOSESSION", "the ONCE session does not exist")                         \
+    X(ERROR_FORGOTTEN, 20, "FORGOTTEN", "the result of this ONCE write has been discarded")        \
     X(ERROR_WRONGPASS, 24, "WRONGPASS", "invalid project-token pair or credential")                \
     X(ERROR_NOPROJECT, 25, "NOPROJECT", "there is no such project")                                \
-    X(ERROR_MISSING, 26, "ERR", "there is no such file")                                           \
-    X(ERROR_ELSEWHERE, 27, "ERR", "the project is in another shard")
+    X(ERROR_MISSING, 26, "ERR", "file not found")                                                  \
+    X(ERROR_ELSEWHERE, 27, "ERR", "the project has moved to another shard")
 
 enum error_code {
 #define ERROR_ENUM(symbol, number, prefix, description) symbol = number,

@@ -133,15 +133,15 @@ static enum error_code unquote(struct slice *value, struct error *error) {
     uint8_t quote = value->data[0];
     const uint8_t *end = memchr(value->data + 1, quote, value->size - 1);
     if (end == NULL) {
-        return error_set(error, ERROR_SYNTAX, "the value begins with %c and does not end with it",
+        return error_set(error, ERROR_SYNTAX, "the value has an opening %c but no closing quote",
                          quote);
     }
     size_t size = (size_t)(end - value->data) + 1;
     struct slice behind = slice_make(value->data + size, value->size - size);
     if (settings_text_trim(without_comment(behind)).size > 0) {
         return error_set(error, ERROR_SYNTAX,
-                         "something follows the value in quotes; quotes within a value need the "
-                         "other kind around it");
+                         "unexpected text after the closing quote; if the value contains quotes, "
+                         "enclose it in the other kind of quote");
     }
     *value = slice_make(value->data + 1, size - 2);
     return ERROR_NONE;
@@ -155,7 +155,7 @@ static enum error_code parse_value(struct slice rest, struct slice *value, struc
     }
     if (is_curly_quote(*value)) {
         return error_set(error, ERROR_SYNTAX,
-                         "the value begins with a typographic quote; write \" or none");
+                         "the value begins with a typographic quote; use a plain \" or no quotes");
     }
     *value = settings_text_trim(without_comment(rest));
     return ERROR_NONE;

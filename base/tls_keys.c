@@ -114,7 +114,7 @@ static enum error_code use_chain(struct tls_keys *keys, BIO *bio, struct error *
             return ERROR_NONE;
         }
         if (certificate == NULL) {
-            return refuse(error, "no PEM certificate");
+            return refuse(error, "no PEM certificate found");
         }
         if (n == CHAIN_MAX) {
             X509_free(certificate);
@@ -136,7 +136,7 @@ static enum error_code use_key(struct tls_keys *keys, struct slice text, struct 
     EVP_PKEY *key = PEM_read_bio_PrivateKey(bio, NULL, no_password, NULL);
     BIO_free(bio);
     if (key == NULL) {
-        return refuse(error, "no PEM private key, or an encrypted one");
+        return refuse(error, "the PEM private key is missing or encrypted");
     }
     bool fits = SSL_CTX_use_PrivateKey(keys->context, key) == 1 &&
                 SSL_CTX_check_private_key(keys->context) == 1;
@@ -152,7 +152,7 @@ static enum error_code use_authorities(struct tls_keys *keys, struct slice text,
     for (unsigned n = 0; code == ERROR_NONE; n++) {
         X509 *certificate = PEM_read_bio_X509(bio, NULL, no_password, NULL);
         if (certificate == NULL) {
-            code = n > 0 && ended_well() ? ERROR_NONE : refuse(error, "no PEM certificate");
+            code = n > 0 && ended_well() ? ERROR_NONE : refuse(error, "no PEM certificate found");
             break;
         }
         bool taken = X509_STORE_add_cert(store, certificate) == 1 &&
@@ -198,7 +198,8 @@ static enum error_code check_purpose(struct tls_keys *keys, int purpose, struct 
     if (good) {
         return ERROR_NONE;
     }
-    return error_set(error, ERROR_INVALID, "other nodes would refuse the certificate as a %s's: %s",
+    return error_set(error, ERROR_INVALID,
+                     "other nodes would reject the certificate for TLS %s authentication: %s",
                      purpose == X509_PURPOSE_SSL_SERVER ? "server" : "client",
                      X509_verify_cert_error_string(reason));
 }
@@ -206,7 +207,8 @@ static enum error_code check_purpose(struct tls_keys *keys, int purpose, struct 
 static enum error_code check_peer(struct tls_keys *keys, const char *uri, struct error *error) {
     if (!tls_certificate_has_uri(SSL_CTX_get0_certificate(keys->context), uri)) {
         return error_set(error, ERROR_INVALID,
-                         "the certificate is not this node's: it does not have the name URI:%s",
+                         "the certificate was not issued for this node: it lacks the subject "
+                         "alternative name URI:%s",
                          uri);
     }
     enum error_code code = check_purpose(keys, X509_PURPOSE_SSL_SERVER, error);
@@ -271,7 +273,8 @@ enum error_code tls_keys_load(struct tls_keys **out, const struct tls_settings *
     const struct slice texts[] = {settings->certificate, settings->key, settings->authorities};
     for (unsigned i = 0; i < sizeof texts / sizeof texts[0]; i++) {
         if (texts[i].size > PEM_SIZE_MAX) {
-            return error_set(error, ERROR_INVALID, "certificates and keys of more than %d bytes",
+            return error_set(error, ERROR_INVALID,
+                             "the certificates and keys exceed the limit of %d bytes",
                              PEM_SIZE_MAX);
         }
     }

@@ -168,7 +168,8 @@ static void break_with_openssl(struct tls_stream *stream) {
                  X509_verify_cert_error_string(verified));
         stream->state = TLS_STREAM_BROKEN;
     } else if (ERR_GET_REASON(code) > SSL_AD_REASON_OFFSET) {
-        snprintf(stream->reason, sizeof stream->reason, "the other side refused: %s",
+        snprintf(stream->reason, sizeof stream->reason,
+                 "the remote side rejected the TLS connection: %s",
                  reason == NULL ? "unknown alert" : reason);
         stream->state = TLS_STREAM_BROKEN;
     } else {

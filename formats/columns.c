@@ -201,7 +201,7 @@ bool columns_take_names(struct columns *columns, const struct row *row,
     complete_pair(columns, row);
     if (columns->places[COLUMN_KEY] == ROW_CELLS || columns->places[COLUMN_VALUE] == ROW_CELLS) {
         snprintf(reason, COLUMNS_REASON,
-                 "which columns are key and value? Give them these names in the file");
+                 "cannot identify the key and value columns; name them key and value in the file");
         return false;
     }
     if (!find_ttl(columns, row, reason)) {

@@ -59,8 +59,8 @@ static enum row_status read_plain(struct slice text, char separator, size_t *at,
     size_t start = *at;
     while (*at < text.size && text.data[*at] != (uint8_t)separator && !ends_line(text.data[*at])) {
         if (text.data[*at] == '"') {
-            return bad(row, "a quote within a cell that does not begin with one; put the cell in "
-                            "quotes, and write each quote in it twice");
+            return bad(row, "an unquoted cell contains a quote; enclose the cell in quotes, and "
+                            "double each quote inside it");
         }
         (*at)++;
     }
@@ -93,7 +93,7 @@ enum row_status csv_read(struct slice text, bool is_whole, char separator, struc
             break;
         }
         if (text.data[at] != (uint8_t)separator) {
-            return bad(row, "something follows the quote that ends a cell");
+            return bad(row, "unexpected text after the closing quote of a cell");
         }
         at++;
     }

@@ -373,7 +373,7 @@ static bool put_large(struct v8 *v8) {
         return false;
     }
     if (digits.size > INTEGER_MAX) {
-        return fail(v8->deno, "a value of Deno KV has an integer of more than 128 bytes");
+        return fail(v8->deno, "a Deno KV value has an integer of more than 128 bytes");
     }
     for (size_t i = 0; i < digits.size; i++) {
         bytes[i] = digits.data[digits.size - 1 - i];
@@ -532,7 +532,8 @@ static bool put_sparse(struct v8 *v8) {
         return false;
     }
     if (size > HOLES_MAX) {
-        return fail(v8->deno, "a value of Deno KV is an array with holes, too long for JSON");
+        return fail(v8->deno,
+                    "a Deno KV value is a sparse array that is too long to convert to JSON");
     }
     buffer_put_u8(v8->out, '[');
     while (peek(v8) != '@') {
@@ -734,7 +735,7 @@ static bool put_value(struct v8 *v8) {
         return is_cut(v8);
     }
     if (v8->depth == DEPTH_MAX || v8->out->size > LIMIT_VALUE_SIZE_MAX) {
-        return fail(v8->deno, "a value of Deno KV is nested too deeply, or too large as JSON");
+        return fail(v8->deno, "a Deno KV value is nested too deeply, or too large as JSON");
     }
     pass(v8);
     v8->depth++;

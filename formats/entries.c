@@ -207,8 +207,10 @@ static enum error_code next_member(struct entries *entries, struct entry *entry,
     bool is_first = !entries->is_open;
     if (is_first) {
         if (c != '{') {
-            return refuse(
-                entries, c < 0 ? "the file is empty" : "expected an object of key to value", error);
+            return refuse(entries,
+                          c < 0 ? "the file is empty"
+                                : "expected a JSON object that maps keys to values",
+                          error);
         }
         entries->is_open = true;
         window_pass(&entries->window, 1);
@@ -264,7 +266,8 @@ static const char *take_text(struct slice raw, bool is_base64, struct buffer *ou
         return NULL;
     }
     if (raw.data[0] != '"') {
-        return "key and value are strings; for any JSON as a value use the object form";
+        return "key and value must be strings; to import arbitrary JSON values, use --format "
+               "object";
     }
     if (!is_base64) {
         return json_decode_string(raw, out) ? NULL : "unpaired surrogate in a string";
@@ -279,11 +282,12 @@ static const char *refuse_member(struct entries *entries, struct slice name) {
         nearest_try(&nearest, slice_of(names[i]));
     }
     const char *hint = nearest_hint(&nearest);
-    snprintf(entries->reason, sizeof entries->reason, "unknown member %.*s%s",
+    snprintf(entries->reason, sizeof entries->reason, "unknown field %.*s%s",
              (int)(name.size < ENTRIES_LABEL_BYTES ? name.size : ENTRIES_LABEL_BYTES),
              (const char *)name.data,
-             *hint != '\0' ? hint
-                           : "; a line has key or key_base64, value or value_base64, ttl_ms");
+             *hint != '\0'
+                 ? hint
+                 : "; the valid fields are key or key_base64, value or value_base64, and ttl_ms");
     return entries->reason;
 }
 
@@ -319,8 +323,8 @@ static const char *take_foreign(struct entries *entries, struct line *line, stru
         return NULL;
     }
     if (is_name(name, "name")) {
-        return "these are names alone, as `wrangler kv key list` prints them: read the values by "
-               "`wrangler kv bulk get FILE`, and import those with --format wrangler";
+        return "the file contains only key names from `wrangler kv key list`: fetch the values "
+               "with `wrangler kv bulk get FILE`, and import the output with --format wrangler";
     }
     /* Deno KV, the HTTP API and `get --json` add members that describe the source's copy. */
     *is_known = is_name(name, "versionstamp") || is_name(name, "version") ||
@@ -463,7 +467,9 @@ static enum error_code take_line(struct entries *entries, const struct line *lin
     case LINE_HEADER:
         if (line->number != 1) {
             return refuse(entries,
-                          "written by a newer release, in a form that this one cannot read", error);
+                          "the file was written by a newer release in an unsupported format; "
+                          "import it with that release",
+                          error);
         }
         if (entries->count > 0 || entries->has_header) {
             return refuse(entries, "unexpected header line: were two files concatenated?", error);
@@ -510,8 +516,7 @@ static enum error_code next_line(struct entries *entries, struct entry *entry, b
         if (!has_line) {
             entries->is_done = true;
             return entries->has_header
-                       ? refuse(entries, "the file ends without its last line: it was cut off",
-                                error)
+                       ? refuse(entries, "the export is truncated: its last line is missing", error)
                        : ERROR_NONE;
         }
         const char *reason = read_line(entries, text, &line);

@@ -286,7 +286,8 @@ static enum row_status read_change(struct reading *reading, bool is_update) {
     bool wanted = status == ROW_OK && is_wanted(reading->dump, &name);
     name_free(&name);
     if (wanted && (is_update || reading->dump->found)) {
-        return sql_bad(text, "the dump changes rows of the table; write one that has INSERT alone");
+        return sql_bad(text, "the dump updates or deletes rows of the table; create a dump that "
+                             "has only INSERT statements");
     }
     return status == ROW_OK ? sql_pass_simple(text) : status;
 }

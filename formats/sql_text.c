@@ -11,7 +11,7 @@ enum row_status sql_bad(struct sql_text *text, const char *reason) {
 }
 
 enum row_status sql_at_end(struct sql_text *text) {
-    return text->is_whole ? sql_bad(text, "the dump ends within a statement: it was cut off")
+    return text->is_whole ? sql_bad(text, "the dump is truncated: it ends within a statement")
                           : ROW_MORE;
 }
 

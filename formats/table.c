@@ -29,8 +29,8 @@ static enum error_code take_order(struct table *table, const struct window *wind
     columns_take_order(&table->columns, table->form == TABLE_CSV ? columns_width(row) : row->count);
     if (table->form != TABLE_SQL && columns_may_be_names(row)) {
         return window_refuse(window,
-                             "if these are names of columns, call them key and value; if not, put "
-                             "a row key,value above",
+                             "cannot tell whether the first row is a header; name its columns key "
+                             "and value, or add the header row key,value",
                              error);
     }
     if (table->columns.width == 2 && !is_keyv(row_cell(row, 0))) {
@@ -111,10 +111,11 @@ static enum error_code take_keyv(struct table *table, const struct window *windo
     struct slice namespace = row_cell(&table->row, places[COLUMN_NAMESPACE]);
     if (row_cell(&table->row, places[COLUMN_EXPIRES]).size > 0 && !is_keyv(value) &&
         !is_keyv_undefined(value)) {
-        return window_refuse(window,
-                             "the column expires is Keyv's, but the value is not; for a table of "
-                             "your own name it ttl_ms, with the milliseconds that are left",
-                             error);
+        return window_refuse(
+            window,
+            "the table has Keyv's expires column, but the value is not in Keyv's format; for other "
+            "tables, use a ttl_ms column with the remaining milliseconds",
+            error);
     }
     if (namespace.size > 0) {
         table->key.size = 0;
@@ -152,7 +153,7 @@ static enum error_code take_row(struct table *table, const struct window *window
     const struct row *row = &table->row;
     const size_t *places = table->columns.places;
     if (columns_width(row) > table->columns.width) {
-        return window_refuse(window, "more columns than the first row has", error);
+        return window_refuse(window, "the row has more columns than the first row", error);
     }
     if (places[COLUMN_KEY] >= row->count || places[COLUMN_VALUE] >= row->count ||
         row->is_null[places[COLUMN_KEY]] || row->is_null[places[COLUMN_VALUE]]) {
@@ -290,19 +291,20 @@ static enum error_code check_end(const struct table *table, const struct window 
         return table->has_begun ? ERROR_NONE : window_refuse(window, "the file is empty", error);
     }
     if (table->sql.place != SQL_STATEMENTS) {
-        return window_refuse(window, "the dump ends within a statement: it was cut off", error);
+        return window_refuse(window, "the dump is truncated: it ends within a statement", error);
     }
     if (table->sql.found) {
         return ERROR_NONE;
     }
     if (table->sql.others.count == 0) {
-        return window_refuse(window, "the dump ends, and has no rows", error);
+        return window_refuse(window, "the dump has no rows", error);
     }
     list_tables(&table->sql.others, tables, sizeof tables);
-    return error_set(error, ERROR_INVALID,
-                     "line %" PRIu64 ": the dump ends, and has no rows of a table %s, but of %s; "
-                     "name one with --table",
-                     window->line, table->sql.table, tables);
+    return error_set(
+        error, ERROR_INVALID,
+        "line %" PRIu64
+        ": the dump has no rows for table %s, only for %s; select a table with --table",
+        window->line, table->sql.table, tables);
 }
 
 /* So that a message names the line where a row begins. */

@@ -38,14 +38,16 @@ static const struct {
     const char *bytes;
     size_t size;
     const char *reason;
-} others[] = {{"PK\3\4", 4, "this is a workbook or a ZIP archive; save the table as CSV, in UTF-8"},
-              {"\xD0\xCF\x11\xE0", 4, "this is a workbook; save the table as CSV, in UTF-8"},
-              {"\x1F\x8B", 2, "this is compressed: gunzip -c FILE | invoke-kv import"},
-              {"\x28\xB5\x2F\xFD", 4, "this is compressed: zstd -dc FILE | invoke-kv import"},
-              {"SQLite format 3", 16, "this is a database: sqlite3 FILE .dump | invoke-kv import"},
-              {"PGDMP", 5, "this is a PostgreSQL archive: pg_restore -f - FILE | invoke-kv import"},
-              {"REDIS0", 6,
-               "this is a dump of Redis: start a redis-server with it, and import redis://HOST"}};
+} others[] = {
+    {"PK\3\4", 4, "this is a workbook or a ZIP archive; save the table as CSV, in UTF-8"},
+    {"\xD0\xCF\x11\xE0", 4, "this is a workbook; save the table as CSV, in UTF-8"},
+    {"\x1F\x8B", 2, "the file is compressed; run: gunzip -c FILE | invoke-kv import"},
+    {"\x28\xB5\x2F\xFD", 4, "the file is compressed; run: zstd -dc FILE | invoke-kv import"},
+    {"SQLite format 3", 16,
+     "the file is a SQLite database; run: sqlite3 FILE .dump | invoke-kv import"},
+    {"PGDMP", 5, "this is a PostgreSQL archive; run: pg_restore -f - FILE | invoke-kv import"},
+    {"REDIS0", 6,
+     "the file is a Redis RDB dump: load it into a redis-server, then import redis://HOST"}};
 
 static enum error_code refuse_others(struct text_input *input) {
     for (size_t i = 0; i < sizeof others / sizeof others[0]; i++) {

@@ -150,7 +150,8 @@ static void print_usage(FILE *to) {
         "  --cluster NAME    restore this cluster, if the target has backups of several\n"
         "  --project NAME    write the keys of this project to standard output instead, for\n"
         "                    invoke-kv import; the node may be running\n"
-        "  --tell-damage     make restore exit with status 2 instead of 1 if the backup is "
+        "  --detailed-exit-code\n"
+        "                    make restore exit with status 2 instead of 1 if the backup is "
         "corrupt\n"
         "  recover           force a single-node cluster after quorum is permanently lost\n"
         "  --versions-above N\n"
@@ -282,7 +283,7 @@ static int parse_arguments(int argc, char **argv, struct arguments *given) {
         OPT_UNTIL,
         OPT_CLUSTER,
         OPT_PROJECT,
-        OPT_TELL_DAMAGE,
+        OPT_DETAILED_EXIT_CODE,
         OPT_VERSIONS_ABOVE,
         OPT_HELP_CONFIG,
         OPT_VERSION,
@@ -297,7 +298,8 @@ static int parse_arguments(int argc, char **argv, struct arguments *given) {
         {"until", required_argument, NULL, OPT_UNTIL},
         {"cluster", required_argument, NULL, OPT_CLUSTER},
         {"project", required_argument, NULL, OPT_PROJECT},
-        {"tell-damage", no_argument, NULL, OPT_TELL_DAMAGE},
+        {"detailed-exit-code", no_argument, NULL, OPT_DETAILED_EXIT_CODE},
+        {"tell-damage", no_argument, NULL, OPT_DETAILED_EXIT_CODE}, /* the former name */
         {"versions-above", required_argument, NULL, OPT_VERSIONS_ABOVE},
         {"help-config", no_argument, NULL, OPT_HELP_CONFIG},
         {"version", no_argument, NULL, OPT_VERSION},
@@ -331,7 +333,7 @@ static int parse_arguments(int argc, char **argv, struct arguments *given) {
         case OPT_PROJECT:
             given->project = optarg;
             break;
-        case OPT_TELL_DAMAGE:
+        case OPT_DETAILED_EXIT_CODE:
             given->tells_damage = true;
             break;
         case OPT_VERSIONS_ABOVE:

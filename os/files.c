@@ -17,8 +17,8 @@
 #include "os/throttle.h"
 
 static _Noreturn void sync_failed(const char *path) {
-    assert_fatal("fsync of %s failed (%s): what reached the disk is unknown; check the disk "
-                 "and start again",
+    assert_fatal("fsync of %s failed (%s): recent writes may not be on disk; check the disk and "
+                 "restart the node",
                  path, strerror(errno));
 }
 

@@ -40,7 +40,7 @@ struct waker *waker_new(struct uv_loop_s *loop, void (*woken)(void *data), void 
     waker->data = data;
     waker->event = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
     if (waker->event < 0) {
-        assert_fatal("cannot make an eventfd: %s; raise the limit on open files and start again",
+        assert_fatal("cannot create an eventfd: %s; raise the limit on open files and restart",
                      strerror(errno));
     }
     int result = uv_poll_init(loop, &waker->poll, waker->event);

@@ -67,22 +67,23 @@ enum error_code whole_file_load(const char *dir, const char *name, const char *m
     if (all.size < MAGIC_SIZE + 8 || memcmp(all.data, magic, MAGIC_SIZE) != 0 ||
         bytes_get_u32(all.data + all.size - 4) != crc32c(0, all.data, all.size - 4)) {
         return error_set(error, ERROR_CORRUPT,
-                         "%s is damaged: rebuild this node from its peers (replace the node)",
+                         "%s is corrupt: rebuild this node from its peers (replace the node)",
                          path);
     }
     *body = reader_make(slice_make(all.data + MAGIC_SIZE, all.size - MAGIC_SIZE - 4));
     uint32_t version = reader_u32(body);
     if (version != VERSION) {
-        return error_set(error, ERROR_VERSION,
-                         "%s has format version %" PRIu32
-                         ", this program knows version %d: run the newer program again",
-                         path, version, VERSION);
+        return error_set(
+            error, ERROR_VERSION,
+            "%s has format version %" PRIu32
+            ", but this release supports version %d: run the newer release that wrote it",
+            path, version, VERSION);
     }
     return ERROR_NONE;
 }
 
 enum error_code whole_file_malformed(const char *dir, const char *name, struct error *error) {
     return error_set(error, ERROR_CORRUPT,
-                     "%s/%s is damaged: rebuild this node from its peers (replace the node)", dir,
+                     "%s/%s is corrupt: rebuild this node from its peers (replace the node)", dir,
                      name);
 }

@@ -76,7 +76,7 @@ WRITE(ATOMIC, 29, GROWS | REPEATS | ALONE | SINCE_LEVEL(3), 0, "c", apply_atomic
 /* key, condition : 1 when it holds, else 0; a part of ATOMIC */
 READ(CHECK, 91, ALONE | SINCE_LEVEL(3), CONDITIONS, "k", read_check)
 COMMAND("auth", -2, VERB_FAST | VERB_NO_AUTH | VERB_CONNECTION, NO_KEYS, CONNECTION,
-        "[project] token", "Picks the project of this connection", RUNS(verb_auth))
+        "[project] token", "Authenticates and selects the project of this connection", RUNS(verb_auth))
 /* number of a token, SHA-256 of its secret : enum command_access */
 READ(AUTHENTICATE, 82, ADMINISTERS | ALONE, 0, "nh", read_authenticate)
 COMMAND("browse", -2, VERB_READONLY | VERB_OWN, NO_KEYS, GENERIC,
@@ -93,31 +93,31 @@ READ(BROWSE, 90, ALONE, 0, "vvpvn", read_browse)
 READ(BROWSE_RANGE, 92, ALONE | SINCE_LEVEL(3), COMMAND_FLAG_REVERSE | COMMAND_FLAG_VALUES, "vvpvvn",
      read_browse)
 COMMAND("client", -2, VERB_CONNECTION | VERB_CONTAINER, NO_KEYS, CONNECTION, "subcommand",
-        "About connections", NEEDS_SUBCOMMAND)
+        "Connection commands", NEEDS_SUBCOMMAND)
 COMMAND("client|getname", 2, VERB_FAST | VERB_CONNECTION, NO_KEYS, CONNECTION, "",
         "Name of this connection", RUNS(verb_client_getname))
 COMMAND("client|help", 2, VERB_FAST, NO_KEYS, CONNECTION, "", "Lists the subcommands",
         RUNS(verb_help))
-COMMAND("client|id", 2, VERB_FAST, NO_KEYS, CONNECTION, "", "Number of this connection",
+COMMAND("client|id", 2, VERB_FAST, NO_KEYS, CONNECTION, "", "ID of this connection",
         RUNS(verb_client_id))
 COMMAND("client|info", 2, VERB_FAST, NO_KEYS, CONNECTION, "", "Describes this connection",
         RUNS(verb_client_info))
 COMMAND("client|list", -2, VERB_ADMIN, NO_KEYS, CONNECTION, "[TYPE type | ID id [id ...]]",
-        "Describes connections of this node, all without options", RUNS(verb_client_list))
+        "Lists this node's client connections, optionally filtered", RUNS(verb_client_list))
 COMMAND("client|no-evict", 3, VERB_FAST | VERB_CONNECTION, NO_KEYS, CONNECTION, "ON | OFF",
         "Accepted and without effect: connections are not evicted", RUNS(verb_client_no_evict))
 COMMAND("client|setinfo", 4, VERB_FAST | VERB_CONNECTION, NO_KEYS, CONNECTION,
         "LIB-NAME name | LIB-VER version", "Accepted and ignored", RUNS(verb_client_setinfo))
 COMMAND("client|setname", 3, VERB_FAST | VERB_CONNECTION, NO_KEYS, CONNECTION, "name",
         "Names this connection", RUNS(verb_client_setname))
-COMMAND("cluster", -2, VERB_CONTAINER, NO_KEYS, SERVER, "subcommand", "About the cluster",
+COMMAND("cluster", -2, VERB_CONTAINER, NO_KEYS, SERVER, "subcommand", "Cluster commands",
         NEEDS_SUBCOMMAND)
 COMMAND("cluster|add", 3, VERB_ADMIN | VERB_OWN, NO_KEYS, SERVER, "node-id",
         "Adds a connected node as a learner, then promotes it to a voter",
         RUNS(verb_cluster_add))
 COMMAND("cluster|archive", -3, VERB_ADMIN | VERB_OWN, NO_KEYS, SERVER,
         "STATE | READ shard index | REPORT writer age gaps place index [index ...]",
-        "Committed entries, for the archive", RUNS(verb_cluster_archive))
+        "Reads committed log entries for the archiver", RUNS(verb_cluster_archive))
 COMMAND("cluster|backup", -3, VERB_ADMIN | VERB_OWN, NO_KEYS, SERVER,
         "BEGIN shard | FILES shard | STATE ticket | READ ticket offset | END ticket | "
         "PROVED begun-s size duration-ms | PLAN newest-s next-s | "
@@ -143,16 +143,16 @@ COMMAND("cluster|level", -2, VERB_ADMIN | VERB_OWN, NO_KEYS, SERVER,
         "[RAISE level | AFTER milliseconds | AFTER NEVER]",
         "Shows the feature level, or controls when an upgrade is finalized", RUNS(verb_cluster_level))
 COMMAND("cluster|members", 2, VERB_ADMIN | VERB_OWN, NO_KEYS, SERVER, "",
-        "Nodes that this one knows, and each shard's members", RUNS(verb_cluster_members))
+        "Lists the known nodes and each shard's members", RUNS(verb_cluster_members))
 COMMAND("cluster|myid", 2, 0, NO_KEYS, SERVER, "", "This node's id", RUNS(verb_cluster_myid))
-COMMAND("cluster|nodes", 2, 0, NO_KEYS, SERVER, "", "The project's nodes, a line each",
+COMMAND("cluster|nodes", 2, 0, NO_KEYS, SERVER, "", "Lists the project's nodes, one per line",
         RUNS(verb_cluster_nodes))
 COMMAND("cluster|plan", 2, VERB_SERVICE | VERB_OWN, NO_KEYS, SERVER, "",
         "Replica placement and pending moves", RUNS(verb_cluster_plan))
 COMMAND("cluster|rebalance", 2, VERB_ADMIN | VERB_OWN, NO_KEYS, SERVER, "",
         "Returns leaderships to their preferred nodes", RUNS(verb_cluster_rebalance))
 COMMAND("cluster|redirect", 3, VERB_FAST | VERB_OWN | VERB_CONNECTION, NO_KEYS, SERVER, "ON | OFF",
-        "Sends this connection to the leader by -MOVED instead of forwarding",
+        "Makes this connection receive -MOVED redirects to the leader instead of being proxied",
         RUNS(verb_cluster_redirect))
 COMMAND("cluster|remove", 3, VERB_ADMIN | VERB_OWN, NO_KEYS, SERVER, "node-id",
         "Permanently removes a node", RUNS(verb_cluster_remove))
@@ -162,22 +162,22 @@ COMMAND("cluster|replace", 3, VERB_ADMIN | VERB_OWN | VERB_ONE_TIME, NO_KEYS, SE
 COMMAND("cluster|shards", 2, 0, NO_KEYS, SERVER, "", "The project's nodes, with their state",
         RUNS(verb_cluster_shards))
 COMMAND("cluster|slots", 2, 0, NO_KEYS, SERVER, "",
-        "Who leads the project's shard, and its replicas", RUNS(verb_cluster_slots))
+        "Leader and replicas of the project's shard", RUNS(verb_cluster_slots))
 COMMAND("cluster|slowlog", -2, VERB_SERVICE | VERB_OWN, NO_KEYS, SERVER, "[count]",
         "The newest slow commands of all projects", RUNS(verb_cluster_slowlog))
 COMMAND("cluster|split", 3, VERB_ADMIN | VERB_OWN | VERB_ONE_TIME, NO_KEYS, SERVER, "shard",
         "Starts splitting a shard in two; returns the new shard's number", RUNS(verb_cluster_split))
 COMMAND("cluster|splits", 2, VERB_SERVICE | VERB_OWN, NO_KEYS, SERVER, "",
-        "The shards that came from splits, with their slots", RUNS(verb_cluster_splits))
+        "Lists the shards created by splits, with their slots", RUNS(verb_cluster_splits))
 COMMAND("cluster|topology", 2, VERB_OWN, NO_KEYS, SERVER, "",
         "Nodes, shards and leaders of the whole cluster", RUNS(verb_cluster_topology))
 COMMAND("cluster|transfer", -3, VERB_ADMIN | VERB_OWN, NO_KEYS, SERVER, "shard [node-id]",
         "Transfers the leadership of a shard that this node leads", RUNS(verb_cluster_transfer))
-COMMAND("command", -1, VERB_CONTAINER, NO_KEYS, SERVER, "[subcommand]", "About commands",
+COMMAND("command", -1, VERB_CONTAINER, NO_KEYS, SERVER, "[subcommand]", "Command introspection",
         RUNS(verb_command))
 COMMAND("command|count", 2, VERB_FAST, NO_KEYS, SERVER, "", "Number of commands",
         RUNS(verb_command_count))
-COMMAND("command|docs", -2, 0, NO_KEYS, SERVER, "[name ...]", "What commands do",
+COMMAND("command|docs", -2, 0, NO_KEYS, SERVER, "[name ...]", "Documentation of commands",
         RUNS(verb_command_docs))
 COMMAND("command|help", 2, VERB_FAST, NO_KEYS, SERVER, "", "Lists the subcommands", RUNS(verb_help))
 COMMAND("command|info", -2, 0, NO_KEYS, SERVER, "[name ...]",
@@ -185,10 +185,10 @@ COMMAND("command|info", -2, 0, NO_KEYS, SERVER, "[name ...]",
 COMMAND("command|list", -2, 0, NO_KEYS, SERVER,
         "[FILTERBY PATTERN pattern | ACLCAT category | MODULE name]", "Names of commands",
         RUNS(verb_command_list))
-COMMAND("config", -2, VERB_CONTAINER, NO_KEYS, SERVER, "subcommand", "About settings",
+COMMAND("config", -2, VERB_CONTAINER, NO_KEYS, SERVER, "subcommand", "Configuration commands",
         NEEDS_SUBCOMMAND)
 COMMAND("config|get", -3, 0, NO_KEYS, SERVER, "pattern [pattern ...]",
-        "Settings under the names that Redis clients ask for", RUNS(verb_config_get))
+        "Returns settings under their Redis parameter names", RUNS(verb_config_get))
 COMMAND("config|help", 2, VERB_FAST, NO_KEYS, SERVER, "", "Lists the subcommands", RUNS(verb_help))
 COMMAND("config|resetstat", 2, VERB_ADMIN | VERB_ONE_TIME, NO_KEYS, SERVER, "",
         "Sets the counters of INFO stats to zero", RUNS(verb_config_resetstat))
@@ -227,7 +227,7 @@ COMMAND("eval", -3, VERB_WRITE | VERB_SCRIPT, NO_KEYS, SCRIPTING,
 /* call of a script, see node/scripts/messages.h: never in the log, the leader runs it */
 WRITE(EVAL, 27, GROWS | ALONE, 0, "v", apply_eval)
 COMMAND("eval_ro", -3, VERB_READONLY | VERB_SCRIPT, NO_KEYS, SCRIPTING,
-        "script numkeys [key [key ...]] [arg [arg ...]]", "Runs a script that does not write",
+        "script numkeys [key [key ...]] [arg [arg ...]]", "Runs a read-only script",
         RUNS(verb_eval_ro))
 /* as EVAL, of a script that may not write: the node runs it that the client is connected to */
 READ(EVAL_RO, 86, ALONE, 0, "v", read_eval)
@@ -248,12 +248,12 @@ COMMAND("exists", -2, VERB_READONLY | VERB_FAST, MANY_KEYS, GENERIC, "key [key .
 /* key ... : how many exist, counting repeats */
 READ(EXISTS, 65, REPEATS | IN_MEMORY, 0, "k", read_exists)
 COMMAND("expire", -3, VERB_WRITE | VERB_FAST, ONE_KEY, GENERIC, "key seconds [NX | XX | GT | LT]",
-        "Sets when a key expires, from now", RUNS(verb_expire))
+        "Sets a key's time to live", RUNS(verb_expire))
 /* key : 1 when its expiry changed or it was deleted, else 0 */
 WRITE(EXPIRE, 11, EXPIRES | IN_MEMORY,
       COMMAND_FLAG_NX | COMMAND_FLAG_XX | COMMAND_FLAG_GT | COMMAND_FLAG_LT, "k", apply_expire)
 COMMAND("expireat", -3, VERB_WRITE | VERB_FAST, ONE_KEY, GENERIC,
-        "key unix-seconds [NX | XX | GT | LT]", "Sets when a key expires", RUNS(verb_expireat))
+        "key unix-seconds [NX | XX | GT | LT]", "Sets a key's expiry as a Unix timestamp", RUNS(verb_expireat))
 COMMAND("expiretime", 2, VERB_READONLY | VERB_FAST, ONE_KEY, GENERIC, "key",
         "When a key expires, Unix time in seconds", SUBMITS(EXPIRETIME, COMMAND_FLAG_ROUND_S))
 /* key : cluster time in milliseconds; -1 and -2 as PTTL */
@@ -297,7 +297,7 @@ COMMAND("incrby", 3, VERB_WRITE | VERB_FAST, ONE_KEY, STRING, "key increment", "
 /* key, signed number, limit : the sum */
 WRITE(INCREMENT, 5, GROWS | IN_MEMORY, 0, "kil", apply_increment)
 COMMAND("incrbyfloat", 3, VERB_WRITE | VERB_FAST, ONE_KEY, STRING, "key increment",
-        "Adds to a number that may have a fraction", SUBMITS(INCREMENT_FLOAT, 0))
+        "Increments a floating-point number", SUBMITS(INCREMENT_FLOAT, 0))
 /* key, text of a number, limit : text of the sum */
 WRITE(INCREMENT_FLOAT, 6, GROWS, 0, "kfl", apply_increment_float)
 COMMAND("info", -1, VERB_SETTLED, NO_KEYS, SERVER, "[section ...]", "State of this node",
@@ -307,7 +307,7 @@ COMMAND("keys", 2, VERB_READONLY | VERB_QUEUED, NO_KEYS, GENERIC, "pattern",
 /* pattern : array of keys */
 READ(KEYS, 75, UNSTEADY, 0, "p", read_keys)
 COMMAND("memory", -2, VERB_READONLY | VERB_QUEUED | VERB_CONTAINER, NO_KEYS, SERVER, "subcommand",
-        "About memory", NEEDS_SUBCOMMAND)
+        "Memory commands", NEEDS_SUBCOMMAND)
 COMMAND("memory|help", 2, VERB_FAST, NO_KEYS, SERVER, "", "Lists the subcommands", RUNS(verb_help))
 COMMAND("memory|usage", -3, VERB_READONLY, SUB_KEY, SERVER, "key [SAMPLES count]",
         "Bytes of key and value, as the quota counts them", RUNS(verb_memory_usage))
@@ -324,14 +324,14 @@ COMMAND("msetnx", -3, VERB_WRITE, KEY_VALUES, STRING, "key value [key value ...]
 COMMAND("multi", 1, VERB_FAST | VERB_CONTROL | VERB_CONNECTION, NO_KEYS, TRANSACTIONS, "",
         "Queues the commands that follow, for EXEC", RUNS(verb_multi))
 COMMAND("object", -2, VERB_READONLY | VERB_QUEUED | VERB_CONTAINER, NO_KEYS, GENERIC, "subcommand",
-        "About keys", NEEDS_SUBCOMMAND)
+        "Key inspection commands", NEEDS_SUBCOMMAND)
 COMMAND("object|encoding", 3, VERB_READONLY, SUB_KEY, GENERIC, "key",
         "How Redis would store the value", RUNS(verb_object_encoding))
-COMMAND("object|freq", 3, VERB_READONLY, SUB_KEY, GENERIC, "key", "Refused: access is not counted",
+COMMAND("object|freq", 3, VERB_READONLY, SUB_KEY, GENERIC, "key", "Returns an error: access frequency is not tracked",
         RUNS(verb_object_freq))
 COMMAND("object|help", 2, VERB_FAST, NO_KEYS, GENERIC, "", "Lists the subcommands", RUNS(verb_help))
 COMMAND("object|idletime", 3, VERB_READONLY, SUB_KEY, GENERIC, "key",
-        "Always 0: reads leave no trace", RUNS(verb_object_idletime))
+        "Always 0: access times are not tracked", RUNS(verb_object_idletime))
 COMMAND("object|refcount", 3, VERB_READONLY, SUB_KEY, GENERIC, "key", "Always 1",
         RUNS(verb_object_refcount))
 /* key, enum command_aspect : what it says, nil when missing */
@@ -351,16 +351,16 @@ COMMAND("persist", 2, VERB_WRITE | VERB_FAST, ONE_KEY, GENERIC, "key", "Removes 
 /* key : 1 when it had an expiry, else 0 */
 WRITE(PERSIST, 12, IN_MEMORY, 0, "k", apply_persist)
 COMMAND("pexpire", -3, VERB_WRITE | VERB_FAST, ONE_KEY, GENERIC,
-        "key milliseconds [NX | XX | GT | LT]", "Sets when a key expires, from now",
+        "key milliseconds [NX | XX | GT | LT]", "Sets a key's time to live",
         RUNS(verb_pexpire))
 COMMAND("pexpireat", -3, VERB_WRITE | VERB_FAST, ONE_KEY, GENERIC,
-        "key unix-milliseconds [NX | XX | GT | LT]", "Sets when a key expires",
+        "key unix-milliseconds [NX | XX | GT | LT]", "Sets a key's expiry as a Unix timestamp",
         RUNS(verb_pexpireat))
 COMMAND("pexpiretime", 2, VERB_READONLY | VERB_FAST, ONE_KEY, GENERIC, "key",
         "When a key expires, Unix time in milliseconds", SUBMITS(EXPIRETIME, 0))
 COMMAND("ping", -1, VERB_FAST | VERB_QUEUED | VERB_SUBSCRIBED, NO_KEYS, CONNECTION, "[message]",
         "Returns PONG or the message", RUNS(verb_ping))
-COMMAND("project", -2, VERB_CONTAINER, NO_KEYS, SERVER, "subcommand", "About projects",
+COMMAND("project", -2, VERB_CONTAINER, NO_KEYS, SERVER, "subcommand", "Project management commands",
         NEEDS_SUBCOMMAND)
 COMMAND("project|create", -3, VERB_WRITE | VERB_SERVICE | VERB_OWN, NO_KEYS, SERVER,
         "name [QUOTA bytes] [TOKEN READWRITE | READONLY [EXPIRES milliseconds]]",
@@ -372,14 +372,14 @@ COMMAND("project|help", 2, VERB_FAST | VERB_OWN, NO_KEYS, SERVER, "", "Lists the
 COMMAND("project|hotkeys", -2, VERB_OWN, NO_KEYS, SERVER, "[count]",
         "The project's most requested keys in the last minute", RUNS(verb_project_hotkeys))
 COMMAND("project|info", -2, VERB_READONLY | VERB_OWN, NO_KEYS, SERVER, "[name [RATE]]",
-        "Keys, bytes and quota of a project, and where it lives", RUNS(verb_project_info))
+        "Key count, size, quota and shard of a project", RUNS(verb_project_info))
 COMMAND("project|list", -2, VERB_READONLY | VERB_SERVICE | VERB_SETTLED | VERB_OWN, NO_KEYS, SERVER,
         "[CURSOR cursor] [COUNT count]", "Iterates over the names of all projects",
         RUNS(verb_project_list))
 COMMAND("project|set-quota", 4, VERB_WRITE | VERB_ADMIN | VERB_OWN, NO_KEYS, SERVER, "name bytes",
         "Sets how many bytes of keys and values a project may hold", RUNS(verb_project_set_quota))
 COMMAND("project|slowlog", -2, VERB_OWN, NO_KEYS, SERVER, "[count]",
-        "As SLOWLOG GET, with the node", RUNS(verb_project_slowlog))
+        "Like SLOWLOG GET, but includes the node of each entry", RUNS(verb_project_slowlog))
 COMMAND("project|token", -4, VERB_WRITE | VERB_ADMIN | VERB_OWN, NO_KEYS, SERVER,
         "ADD name READWRITE | READONLY [EXPIRES milliseconds] | REVOKE name id | LIST name",
         "Creates, revokes or lists tokens; a new token is shown only once",
@@ -415,7 +415,7 @@ COMMAND("pttl", 2, VERB_READONLY | VERB_FAST, ONE_KEY, GENERIC, "key",
 /* key : milliseconds left, -1 without expiry, -2 when missing */
 READ(PTTL, 66, IN_MEMORY, COMMAND_FLAG_ROUND_S, "k", read_time)
 COMMAND("punsubscribe", -1, VERB_SETTLED | VERB_SUBSCRIBED | VERB_CONNECTION, NO_KEYS, PUBSUB,
-        "[pattern ...]", "Ends subscriptions to patterns, to all of them without a name",
+        "[pattern ...]", "Unsubscribes from the given patterns, or from all",
         RUNS(verb_punsubscribe))
 COMMAND("quit", -1, VERB_FAST | VERB_NO_AUTH | VERB_CONTROL | VERB_SUBSCRIBED | VERB_CONNECTION,
         NO_KEYS, CONNECTION, "", "Closes the connection", RUNS(verb_quit))
@@ -441,7 +441,7 @@ COMMAND("scan", -2, VERB_READONLY | VERB_QUEUED, NO_KEYS, GENERIC,
         RUNS(verb_scan))
 /* cursor, count, pattern : array of next cursor and array of keys */
 READ(SCAN, 76, UNSTEADY, 0, "nnp", read_scan)
-COMMAND("script", -2, VERB_CONTAINER, NO_KEYS, SCRIPTING, "subcommand", "About scripts",
+COMMAND("script", -2, VERB_CONTAINER, NO_KEYS, SCRIPTING, "subcommand", "Script management commands",
         NEEDS_SUBCOMMAND)
 COMMAND("script|exists", -3, VERB_READONLY, NO_KEYS, SCRIPTING, "sha1 [sha1 ...]",
         "Which of the scripts are cached", RUNS(verb_script_exists))
@@ -472,15 +472,15 @@ COMMAND("setrange", 4, VERB_WRITE, ONE_KEY, STRING, "key offset value",
         "Overwrites part of a value", SUBMITS(SETRANGE, 0))
 /* key, offset, value, limit : length of the result */
 WRITE(SETRANGE, 8, GROWS, 0, "kovl", apply_setrange)
-COMMAND("slowlog", -2, VERB_CONTAINER, NO_KEYS, SERVER, "subcommand", "About slow commands",
+COMMAND("slowlog", -2, VERB_CONTAINER, NO_KEYS, SERVER, "subcommand", "Slow log commands",
         NEEDS_SUBCOMMAND)
 COMMAND("slowlog|get", -2, 0, NO_KEYS, SERVER, "[count]",
-        "The project's newest slow commands, 10 without a count; -1: all", RUNS(verb_slowlog_get))
+        "Lists the project's latest slow commands (default 10; -1 for all)", RUNS(verb_slowlog_get))
 COMMAND("slowlog|help", 2, VERB_FAST, NO_KEYS, SERVER, "", "Lists the subcommands", RUNS(verb_help))
 COMMAND("slowlog|len", 2, 0, NO_KEYS, SERVER, "", "Number of slow log entries", RUNS(verb_slowlog_len))
 COMMAND("slowlog|reset", 2, VERB_WRITE, NO_KEYS, SERVER, "", "Clears the slow log",
         RUNS(verb_slowlog_reset))
-COMMAND("strlen", 2, VERB_READONLY | VERB_FAST, ONE_KEY, STRING, "key", "Bytes of a value",
+COMMAND("strlen", 2, VERB_READONLY | VERB_FAST, ONE_KEY, STRING, "key", "Length of a value in bytes",
         SUBMITS(STRLEN, 0))
 /* key : bytes of its value, 0 when missing */
 READ(STRLEN, 70, IN_MEMORY, 0, "k", read_strlen)
@@ -490,7 +490,7 @@ COMMAND("subscribe", -2, VERB_SETTLED | VERB_SUBSCRIBED | VERB_CONNECTION, NO_KE
 COMMAND("substr", 4, VERB_READONLY, ONE_KEY, STRING, "key start end", "The same as GETRANGE",
         SUBMITS(GETRANGE, 0))
 COMMAND("token", 1, VERB_FAST | VERB_SETTLED | VERB_OWN | VERB_CONNECTION, NO_KEYS, CONNECTION, "",
-        "What this connection has seen of its project's shard, for CONSISTENCY SESSION elsewhere",
+        "Returns this connection's session token, for CONSISTENCY SESSION on another connection",
         RUNS(verb_token))
 COMMAND("touch", -2, VERB_READONLY | VERB_FAST, MANY_KEYS, GENERIC, "key [key ...]",
         "How many of the keys exist", SUBMITS(EXISTS, 0))
@@ -503,10 +503,10 @@ READ(TYPE, 72, IN_MEMORY, 0, "k", read_type)
 COMMAND("unlink", -2, VERB_WRITE, MANY_KEYS, GENERIC, "key [key ...]", "The same as DEL",
         SUBMITS(DELETE, 0))
 COMMAND("unsubscribe", -1, VERB_SETTLED | VERB_SUBSCRIBED | VERB_CONNECTION, NO_KEYS, PUBSUB,
-        "[channel ...]", "Ends subscriptions to channels, to all of them without a name",
+        "[channel ...]", "Unsubscribes from the given channels, or from all",
         RUNS(verb_unsubscribe))
 COMMAND("unwatch", 1, VERB_FAST | VERB_QUEUED | VERB_CONNECTION, NO_KEYS, TRANSACTIONS, "",
-        "Forgets the watched keys", RUNS(verb_unwatch))
+        "Unwatches all keys", RUNS(verb_unwatch))
 COMMAND("unwatchkeys", 1, VERB_SETTLED | VERB_SUBSCRIBED | VERB_OWN | VERB_CONNECTION, NO_KEYS,
         PUBSUB, "", "Ends WATCHKEYS; returns the index to resume from", RUNS(verb_unwatchkeys))
 COMMAND("watch", -2, VERB_READONLY | VERB_FAST | VERB_CONTROL | VERB_CONNECTION, MANY_KEYS,

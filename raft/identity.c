@@ -46,7 +46,7 @@ static enum error_code write_pid(int file, const char *path, struct error *error
     int size = snprintf(text, sizeof text, "%ld\n", (long)getpid());
     /* The newline ends the number, so a lock file that has a second name still works. */
     if (fs_truncate(file, 0) != 0 && errno != EMLINK) {
-        return error_set_errno(error, errno, "cannot empty %s", path);
+        return error_set_errno(error, errno, "cannot truncate %s", path);
     }
     ssize_t written = pwrite(file, text, (size_t)size, 0);
     if (written < 0) {
@@ -55,8 +55,8 @@ static enum error_code write_pid(int file, const char *path, struct error *error
     /* Only part of it: a limit was met on the way, and errno says nothing. */
     return written == size ? ERROR_NONE
                            : error_set(error, ERROR_IO,
-                                       "cannot write %s: only %zd of %d bytes were taken: is the "
-                                       "disk full, or a quota or limit of file sizes reached?",
+                                       "cannot write %s: only %zd of %d bytes were written; check "
+                                       "free disk space, disk quotas and the file size limit",
                                        path, written, size);
 }
 
@@ -163,7 +163,7 @@ static enum error_code identity_create(const char *dir, const char *cluster, uin
     }
     if (search.name[0] != '\0') {
         return error_set(error, ERROR_CORRUPT,
-                         "data directory %s holds %s but no identity file: put the file back, or "
+                         "data directory %s contains %s but no identity file: restore the file, or "
                          "rebuild this node from its peers (replace the node)",
                          dir, search.name);
     }
@@ -262,7 +262,7 @@ enum error_code identity_open(const char *dir, const char *cluster, uint64_t nod
                               unsigned n_shards, struct identity *identity, struct error *error) {
     *identity = (struct identity){.node_id = 0};
     if (cluster[0] == '\0' || strlen(cluster) > IDENTITY_CLUSTER_MAX) {
-        return error_set(error, ERROR_INVALID, "a cluster name has 1 to %d bytes, not %zu",
+        return error_set(error, ERROR_INVALID, "a cluster name must have 1 to %d bytes, not %zu",
                          IDENTITY_CLUSTER_MAX, strlen(cluster));
     }
     enum error_code code = make_dir(dir, error);
@@ -440,10 +440,11 @@ enum error_code known_peers_set(struct known_peers *peers, uint64_t node_id, uin
     struct known_peers changed = *peers;
     unsigned k = peers_find(peers, node_id);
     if (k == PEERS_MAX) {
-        return error_set(error, ERROR_TOOBIG,
-                         "cannot remember node %" PRIu64 ": %d nodes are known already, forget "
-                         "those that were removed from the cluster",
-                         node_id, PEERS_MAX);
+        return error_set(
+            error, ERROR_TOOBIG,
+            "cannot record the identity of node %" PRIu64
+            ": the limit of %d known nodes is reached; remove unused nodes from the cluster",
+            node_id, PEERS_MAX);
     }
     changed.known[k].node_id = node_id;
     changed.known[k].incarnation = incarnation;

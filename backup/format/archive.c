@@ -67,7 +67,7 @@ enum error_code archive_next_entry(struct reader *entries, struct archive_entry 
         return error_set(error, ERROR_CORRUPT, "an archived entry is truncated");
     }
     if (crc32c(crc32c(0, checked.data, checked.size), entry->payload.data, size) != crc) {
-        return error_set(error, ERROR_CORRUPT, "an archived entry is damaged");
+        return error_set(error, ERROR_CORRUPT, "an archived entry is corrupt");
     }
     if (kind < ARCHIVE_COMMANDS || kind > ARCHIVE_CONFIG) {
         return error_set(error, ERROR_VERSION, "an archived entry is of unknown kind %u", kind);
@@ -109,7 +109,7 @@ static bool part_is_sound(const struct archive_part *part) {
 }
 
 static enum error_code damaged(struct error *error, const char *what) {
-    return error_set(error, ERROR_CORRUPT, "the file is damaged: %s", what);
+    return error_set(error, ERROR_CORRUPT, "the file is corrupt: %s", what);
 }
 
 /* Leaves `reader` behind the head. */

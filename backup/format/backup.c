@@ -98,7 +98,7 @@ void backup_write_proof(const struct backup_proof *proof, struct buffer *out) {
 /* --- reading ---------------------------------------------------------------------------------- */
 
 static enum error_code bad(struct error *error, const char *what) {
-    return error_set(error, ERROR_CORRUPT, BACKUP_MANIFEST " is damaged: %s", what);
+    return error_set(error, ERROR_CORRUPT, BACKUP_MANIFEST " is corrupt: %s", what);
 }
 
 /* Finds a member of an object; false when it is missing or the text is no object. */
@@ -294,13 +294,13 @@ static enum error_code check_one(const char *dir, const char *file, uint64_t wan
         return code;
     }
     if (size != wanted_size) {
-        return error_set(error, ERROR_CORRUPT, "%s has %llu bytes, not %llu: it is damaged", path,
+        return error_set(error, ERROR_CORRUPT, "%s has %llu bytes, not %llu: it is corrupt", path,
                          (unsigned long long)size, (unsigned long long)wanted_size);
     }
     return strcmp(sha256, wanted_sha256) == 0
                ? ERROR_NONE
                : error_set(error, ERROR_CORRUPT,
-                           "%s is damaged: its SHA-256 does not match the manifest", path);
+                           "%s is corrupt: its SHA-256 does not match the manifest", path);
 }
 
 enum error_code backup_check_file(const char *dir, const struct backup_shard *shard,

@@ -632,7 +632,7 @@ class Replace(Fault):
     def replace(self, node):
         run = self.run
         others = self.cluster.others(node)
-        told = {other: other.log().count("ready for the replaced node") for other in others}
+        told = {other: other.log().count("ready for the replace") for other in others}
         teller = others[self.pick // 3 % len(others)]
         run.wait_until(
             lambda: teller.call("CLUSTER", "REPLACE", str(node.id)) == "OK",
@@ -641,7 +641,7 @@ class Replace(Fault):
         )
         run.wait_until(
             lambda: all(
-                other.log().count("ready for the replaced node") > told[other] for other in others
+                other.log().count("ready for the replace") > told[other] for other in others
             ),
             f"the others to be ready for the replaced {node.name}",
             REPLACE_TIMEOUT_S,

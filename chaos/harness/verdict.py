@@ -3,6 +3,7 @@ any node complain."""
 
 import json
 import os
+import re
 import shutil
 import sqlite3
 import subprocess
@@ -153,7 +154,7 @@ def compare_replicas(cluster, folder):
     if cluster.n_shards > cluster.n_founded:
         summary += f"; {cluster.n_shards - cluster.n_founded} splits"
     if cluster.replicas:
-        moves = sum(node.log().count("moves a shard") for node in cluster.nodes)
+        moves = sum(len(re.findall("moving a replica|moves a shard", node.log())) for node in cluster.nodes)
         summary += f"; {moves} moves were begun"
     return found, summary
 

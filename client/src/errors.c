@@ -66,7 +66,7 @@ const char *ikv_strerror(int error) {
     case IKV_ERR_PROTOCOL:
         return "the server does not speak the protocol";
     case IKV_ERR_NO_LEADER:
-        return "no leader was found in time; not carried out";
+        return "no leader was found in time; not executed";
     case IKV_ERR_AUTH:
         return "not authenticated for this project";
     case IKV_ERR_PERMISSION:
@@ -82,7 +82,7 @@ const char *ikv_strerror(int error) {
     case IKV_ERR_REFUSED:
         return "refused by the server";
     case IKV_ERR_UNKNOWN_OUTCOME:
-        return "the write may or may not have been carried out";
+        return "the write may or may not have been applied";
     default:
         return "unknown error";
     }

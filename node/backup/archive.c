@@ -185,8 +185,9 @@ static void read_entries(struct archive *archive, unsigned shard, uint64_t index
     uint64_t first = log_state(archive->log, shard).first;
     if (index < first || index > committed(archive, shard)) {
         (void)error_set(error, ERROR_INVALID,
-                        "shard %u has entries %" PRIu64 " to %" PRIu64 " here, not %" PRIu64, shard,
-                        first, committed(archive, shard), index);
+                        "the log of shard %u on this node has entries %" PRIu64 " to %" PRIu64
+                        ", which excludes the requested entry %" PRIu64,
+                        shard, first, committed(archive, shard), index);
         return;
     }
     struct buffer entries = {0};
@@ -347,8 +348,11 @@ static void abandon(struct archive *archive, unsigned shard, const char *why) {
         return;
     }
     archive->is_abandoned[shard] = true;
-    say_warn("the log waits no longer to be archived", "shard=%u from=%" PRIu64 " reason=%s", shard,
-             archive->archived[shard] + 1, why);
+    say_warn("the log waits no longer to be archived",
+             "shard=%u from=%" PRIu64 " reason=%s detail=%s", shard, archive->archived[shard] + 1,
+             why,
+             "unarchived log entries will be discarded, which leaves a gap in point-in-time "
+             "recovery; check invoke-kv-archive");
 }
 
 /* This becomes true well before writes are refused. */
@@ -376,7 +380,7 @@ void archive_update(struct archive *archive) {
     if (archive->waiting_bytes > disk_usage(archive->disk)->free_bytes / 2) {
         abandon(archive, longest, "the log uses a third of the available space");
     } else if (archive->waiting_bytes > archive->local->config->archive_log) {
-        abandon(archive, longest, "archive_log is reached");
+        abandon(archive, longest, "the unarchived log has reached the archive_log limit");
     }
     for (unsigned i = 0; i < shards_count(archive->shards); i++) {
         shard_keep_for_archive(shards_get(archive->shards, i), retains(archive, i),

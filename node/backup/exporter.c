@@ -342,7 +342,8 @@ enum error_code exporter_command(struct exporter *exporter, const struct backup_
         drop(exporter, false);
         resp_write_simple(out, "OK");
     } else if (backup->state != BACKUP_READY || request->offset >= backup->size) {
-        return error_set(error, ERROR_INVALID, "there is nothing to read at %" PRIu64,
+        return error_set(error, ERROR_INVALID,
+                         "offset %" PRIu64 " is not available in the backup snapshot",
                          request->offset);
     } else {
         write_piece(backup, request->offset, out, version);

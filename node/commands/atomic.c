@@ -119,7 +119,7 @@ static bool add_parts(struct call *call, struct atomic_parts *parts) {
     uint64_t most = call_max_value(call) + SESSION_REQUEST_SLACK;
     for (unsigned at = 1; at < call->argc;) {
         if (parts->count == LIMIT_ATOMIC_PARTS) {
-            call_error(call, "TOOBIG", "more than %d parts", LIMIT_ATOMIC_PARTS);
+            call_error(call, "TOOBIG", "ATOMIC accepts at most %d parts", LIMIT_ATOMIC_PARTS);
             return false;
         }
         call->part = parts->count + 1;
@@ -127,7 +127,8 @@ static bool add_parts(struct call *call, struct atomic_parts *parts) {
             return false;
         }
         if (parts->bytes.size + parts->count * sizeof(uint32_t) > most) {
-            call_error(call, "TOOBIG", "the parts up to here have more than %llu bytes together",
+            call_error(call, "TOOBIG",
+                       "the total size of the ATOMIC parts exceeds the limit of %llu bytes",
                        (unsigned long long)most);
             return false;
         }

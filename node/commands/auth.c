@@ -56,8 +56,7 @@ static bool begin_login(struct call *call, struct slice user, uint64_t token, st
         return true;
     }
     call_error(call, "BUSY",
-               "too many failed logins like this one from your address (login_failures); try again "
-               "in %llu ms",
+               "too many failed logins from your address (login_failures); try again in %llu ms",
                (unsigned long long)wait_ms);
     tell_refusal(session, user, wait_ms);
     return false;

@@ -40,7 +40,7 @@ static bool parse_options(struct call *call, struct browse_options *options) {
         bool is_known = i + 1 < call->argc && slice_equal_nocase(call->argv[i], "COUNT");
         if (is_known &&
             (!number_parse_integer(call->argv[i + 1], &options->count) || options->count < 1)) {
-            call_error(call, "ERR", "COUNT takes a positive number");
+            call_error(call, "ERR", "COUNT must be a positive integer");
             return false;
         }
         for (size_t k = 0; k < COUNT(texts) && i + 1 < call->argc; k++) {

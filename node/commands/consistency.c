@@ -36,7 +36,7 @@ static bool take_position(struct call *call, struct slice text) {
     unsigned own = session_shard(session);
     if (!may_be_related(session_slots(session), shard, own)) {
         call_error(call, "BADTOKEN",
-                   "this session token is of shard %u; project '%s' lives in shard %u", shard,
+                   "this session token belongs to shard %u, but project '%s' is in shard %u", shard,
                    project_label(session_project(session)).text, own);
         return false;
     }
@@ -65,7 +65,7 @@ static void set_eventual(struct call *call) {
     /* Within what can be added to a time without overflow. */
     if (!number_parse_integer(call->argv[3], &max_stale_ms) || max_stale_ms < 1 ||
         max_stale_ms > INT32_MAX) {
-        call_error(call, "ERR", "MAXSTALE takes 1 to %d milliseconds", INT32_MAX);
+        call_error(call, "ERR", "MAXSTALE must be from 1 to %d milliseconds", INT32_MAX);
         return;
     }
     set_level(call, READ_EVENTUAL, (uint64_t)max_stale_ms);

@@ -199,7 +199,7 @@ static bool parse_watch(struct call *call, bool *from_now, uint64_t *index) {
         return false;
     }
     if (!number_parse_integer(call->argv[3], &number) || number < 0) {
-        call_error(call, "ERR", "FROM takes an index, which is a number of 0 or more");
+        call_error(call, "ERR", "FROM must be a non-negative log index");
         return false;
     }
     *index = (uint64_t)number;

@@ -161,7 +161,7 @@ static bool parse_token(struct call *call, unsigned at, enum command_access *acc
         return false;
     }
     if (!number_parse_integer(call->argv[at + 2], &expires_ms) || expires_ms <= 0) {
-        call_error(call, "ERR", "EXPIRES takes a positive number of milliseconds");
+        call_error(call, "ERR", "EXPIRES must be a positive number of milliseconds");
         return false;
     }
     command->expiry_mode = COMMAND_EXPIRY_AFTER;
@@ -475,7 +475,7 @@ static bool parse_list(struct call *call, struct list_options *options) {
         return false;
     }
     if (options->count < 1 || options->count > LIMIT_PROJECTS_LISTED) {
-        call_error(call, "ERR", "COUNT takes 1 to %d", LIMIT_PROJECTS_LISTED);
+        call_error(call, "ERR", "COUNT must be from 1 to %d", LIMIT_PROJECTS_LISTED);
         return false;
     }
     return true;

@@ -149,7 +149,7 @@ void verb_slowlog_reset(struct call *call) {
     if (session_access_may_write(&call->session->access)) {
         answer(call, reset, 0);
     } else {
-        call_error(call, "NOPERM", "this token only reads");
+        call_error(call, "NOPERM", "this token is read-only");
     }
 }
 

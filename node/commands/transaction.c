@@ -31,8 +31,8 @@ static enum error_code check_room(struct session *session, size_t size, struct e
     if (wanted > SESSION_INPUT_SLACK && held > host->limits.max_input &&
         session_limits_heaviest(session, held) == session) {
         return error_set(error, ERROR_BUSY,
-                         "this node holds %llu bytes of half-received commands and transactions, "
-                         "more than the limit of %llu bytes; try again later",
+                         "this node is buffering %llu bytes of incomplete commands and "
+                         "transactions, more than the limit of %llu bytes; try again later",
                          (unsigned long long)held, (unsigned long long)host->limits.max_input);
     }
     return ERROR_NONE;
@@ -225,7 +225,7 @@ void verb_exec(struct call *call) {
         return;
     }
     if (call->once != NULL && !transaction->writes) {
-        discard_because(call, ": ONCE is for transactions that write.");
+        discard_because(call, ": ONCE requires a transaction that writes.");
         return;
     }
     if (transaction->n_watched > 0 &&

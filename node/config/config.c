@@ -326,7 +326,8 @@ static enum error_code set_node(struct config *config, struct slice value, unsig
         bool same_address = config_address_equal(&node.client, &other->client) ||
                             config_address_equal(&node.peer, &other->peer);
         if (node.id == other->id || same_address) {
-            snprintf(reason, sizeof reason, "%s was already given to node %" PRIu32 " in line %u",
+            snprintf(reason, sizeof reason,
+                     "%s was already assigned to node %" PRIu32 " in line %u",
                      node.id == other->id ? "this id" : "an address", other->id,
                      config->line_of_node[i]);
             return refuse(error, CONFIG_KEY_node, value, reason);

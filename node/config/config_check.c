@@ -222,7 +222,8 @@ static enum error_code check_role(struct config *config, struct error *error) {
     if (self->role == CONFIG_ROLE_READER && config->role == CONFIG_ROLE_VOTER &&
         config->is_set[CONFIG_KEY_role]) {
         error_set(error, ERROR_INVALID,
-                  "role = 'voter': the `node` line of node %" PRIu32 " says that it is a reader",
+                  "role = 'voter' conflicts with the `node` line of node %" PRIu32
+                  ", which ends in `reader`",
                   config->node_id);
         return wrap_place(config, CONFIG_KEY_role, error);
     }

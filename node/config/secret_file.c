@@ -78,11 +78,12 @@ enum error_code secret_file_check(int fd, enum config_key config_key, const char
     }
     if (status.st_uid != geteuid() && status.st_uid != 0) {
         return error_set(error, ERROR_INVALID,
-                         "%s = '%s': it belongs to user %u; it must belong to root or to user %u, "
-                         "who runs this node",
+                         "%s = '%s': the file belongs to user %u; it must belong to root or to "
+                         "user %u, who runs this node",
                          key, path, (unsigned)status.st_uid, (unsigned)geteuid());
     }
-    return error_set(error, ERROR_INVALID,
-                     "%s = '%s': others may read or change it (mode %03o); chmod 600 it", key, path,
-                     (unsigned)(status.st_mode & 0777));
+    return error_set(
+        error, ERROR_INVALID,
+        "%s = '%s': other users can read or modify the file (mode %03o); run chmod 600 on it", key,
+        path, (unsigned)(status.st_mode & 0777));
 }

@@ -235,7 +235,7 @@ static bool connection_get_to_know(struct connection *connection, uint8_t first)
     bool speaks_tls = first == TLS_FIRST_BYTE;
     connection->is_known = true;
     if (speaks_tls && listener->options.tls == NULL) {
-        connection_say_insecure(connection, "the client speaks TLS, and this port does not");
+        connection_say_insecure(connection, "the client uses TLS, but TLS is off on this port");
         return false;
     }
     if (!speaks_tls && listener->options.tls != NULL && listener->options.tls_required) {

@@ -155,8 +155,8 @@ static void session_count_input(struct session *session) {
     }
     if (host->input_bytes > host->limits.max_input) {
         error_set(&error, ERROR_BUSY,
-                  "this node holds %llu bytes of half-received commands, more than the limit of "
-                  "%llu bytes; try again later",
+                  "this node is buffering %llu bytes of incomplete commands, more than the limit "
+                  "of %llu bytes; try again later",
                   (unsigned long long)host->input_bytes,
                   (unsigned long long)host->limits.max_input);
         struct session *heaviest = session_limits_heaviest(session, host->input_bytes);

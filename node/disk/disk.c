@@ -43,7 +43,7 @@ struct disk_monitor *disk_monitor_new(struct local_node *local, struct shards *s
         /* A crash or another configuration may have left a file of a different size. */
         disk->has_reserve = (uint64_t)file.st_size == disk->reserve_bytes;
     } else if (fs_unlink(disk->reserve_path.text) == 0) {
-        say_warn("disk full: releasing the reserve in order to start",
+        say_warn("disk full: releasing reserved disk space in order to start",
                  "path=%s free_bytes=%" PRIu64, disk->reserve_path.text, free_bytes);
     }
     return disk;

@@ -79,20 +79,20 @@ enum error_code descriptors_provide(struct config *config, struct error *error) 
     uint64_t fits = given > reserve ? given - reserve : 0;
     if (fits < CONNECTIONS_MIN) {
         return error_set(error, ERROR_INVALID,
-                         "this process may have %" PRIu64 " files open and needs %" PRIu64
-                         " beside connections of clients; raise its limit (ulimit -n, or "
+                         "the open file limit is %" PRIu64 ", but the node needs %" PRIu64
+                         " in addition to client connections; raise the limit (ulimit -n, or "
                          "LimitNOFILE= in the unit) to %" PRIu64,
                          given, reserve, needed);
     }
     if (config->is_set[CONFIG_KEY_max_connections]) {
         return error_set(error, ERROR_INVALID,
                          "max_connections = '%u': needs %" PRIu64
-                         " open files, and this process may have %" PRIu64
-                         "; raise its limit (ulimit -n, or LimitNOFILE= in the unit) or set "
+                         " open files, but the limit is %" PRIu64
+                         "; raise the limit (ulimit -n, or LimitNOFILE= in the unit) or set "
                          "max_connections to at most %" PRIu64,
                          config->max_connections, needed, given, fits);
     }
-    say_warn("fewer connections than by default: too few open files are allowed",
+    say_warn("max_connections reduced because the open file limit is too low",
              "max_connections=%" PRIu64 " open_files=%" PRIu64 " needed=%" PRIu64, fits, given,
              needed);
     config->max_connections = (unsigned)fits;

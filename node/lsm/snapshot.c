@@ -60,8 +60,8 @@ static enum error_code read_value(struct lsm_snapshot *snapshot, uint64_t number
     const struct lsm_version *version = snapshot->version;
     unsigned at = version_blob_index(version, number);
     if (at == version->n_values) {
-        return error_set(error, ERROR_CORRUPT, "%s: no file has value %llu", snapshot->lsm->path,
-                         (unsigned long long)number);
+        return error_set(error, ERROR_CORRUPT, "%s: no blob file contains value %llu",
+                         snapshot->lsm->path, (unsigned long long)number);
     }
     if (snapshot->values == NULL) {
         snapshot->values = mem_zalloc(version->n_values, sizeof *snapshot->values);

@@ -246,10 +246,11 @@ static enum error_code apply_next(const struct batch_context *batch, struct comm
         return ERROR_NONE; /* the text of a script that was refused, or comes again */
     }
     struct result result = {0};
-    enum error_code code = command_is_write(command->kind)
-                               ? apply_command(batch, command, &result, error)
-                               : error_set(error, ERROR_CORRUPT, "batch: command %u only reads",
-                                           (unsigned)command->kind);
+    enum error_code code =
+        command_is_write(command->kind)
+            ? apply_command(batch, command, &result, error)
+            : error_set(error, ERROR_CORRUPT, "write batch: command %u is read-only",
+                        (unsigned)command->kind);
     if (command->kind == COMMAND_SCRIPT && result.kind != RESULT_REPLY) {
         *batch->script_lost = true;
     }

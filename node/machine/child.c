@@ -193,7 +193,8 @@ enum error_code child_apply_birth(struct machine *machine, struct error *error) 
     code = entry.index == machine->state.applied_index + 1 && machine_entry_splits(entry.payload)
                ? machine_apply(machine, &entry, 1, NULL, NULL, error)
                : error_set(error, ERROR_CORRUPT,
-                           "%s is damaged: it lacks its split; rebuild it from its peers",
+                           "%s is corrupt: the record of the split that created it is missing; "
+                           "rebuild it from its peers",
                            tables->database.path);
     buffer_free(&payload);
     return code;

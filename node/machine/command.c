@@ -260,18 +260,19 @@ static enum error_code check_expiry(const struct command *command, const struct 
         bool wants_one =
             command->kind == COMMAND_EXPIRE || (command->kind == COMMAND_GETEX && !persists);
         if (wants_one) {
-            return error_set(error, ERROR_INVALID, "command %u without an expiry",
+            return error_set(error, ERROR_INVALID, "command %u requires an expiry",
                              (unsigned)command->kind);
         }
         return command->expiry_ms == 0 ? ERROR_NONE
-                                       : error_set(error, ERROR_INVALID, "expiry without a mode");
+                                       : error_set(error, ERROR_INVALID,
+                                                   "the command has an expiry but no expiry mode");
     }
     if (!(rule->traits & EXPIRES) || tokenless) {
         return error_set(error, ERROR_INVALID, "command %u does not take an expiry",
                          (unsigned)command->kind);
     }
     if (keeps || persists) {
-        return error_set(error, ERROR_INVALID, "%s and an expiry exclude each other",
+        return error_set(error, ERROR_INVALID, "%s cannot be combined with an expiry",
                          keeps ? "KEEPTTL" : "PERSIST");
     }
     return ERROR_NONE;
@@ -284,8 +285,7 @@ static enum error_code check_options(const struct command *command, const struct
                          (unsigned)command->kind, (unsigned)command->flags);
     }
     if (flags_exclude_each_other(command)) {
-        return error_set(error, ERROR_INVALID,
-                         "command %u: the flags 0x%02x exclude each other or lack one",
+        return error_set(error, ERROR_INVALID, "command %u: invalid combination of flags 0x%02x",
                          (unsigned)command->kind, (unsigned)command->flags);
     }
     return check_expiry(command, rule, error);
@@ -305,10 +305,10 @@ static enum error_code check_project(const struct command *command, const struct
 
 static enum error_code check_key(struct slice key, struct error *error) {
     if (key.size == 0) {
-        return error_set(error, ERROR_INVALID, "a key has at least one byte");
+        return error_set(error, ERROR_INVALID, "a key must not be empty");
     }
     if (key.size > LIMIT_KEY_SIZE) {
-        return error_set(error, ERROR_TOOBIG, "key of %zu bytes, the limit is %d", key.size,
+        return error_set(error, ERROR_TOOBIG, "key of %zu bytes exceeds the limit of %d", key.size,
                          LIMIT_KEY_SIZE);
     }
     return ERROR_NONE;
@@ -316,16 +316,17 @@ static enum error_code check_key(struct slice key, struct error *error) {
 
 static enum error_code check_value(struct slice value, struct error *error) {
     if (value.size > LIMIT_VALUE_SIZE_MAX) {
-        return error_set(error, ERROR_TOOBIG, "value of %zu bytes, the limit is %llu", value.size,
-                         (unsigned long long)LIMIT_VALUE_SIZE_MAX);
+        return error_set(error, ERROR_TOOBIG, "value of %zu bytes exceeds the limit of %llu",
+                         value.size, (unsigned long long)LIMIT_VALUE_SIZE_MAX);
     }
     return ERROR_NONE;
 }
 
 static enum error_code check_size(struct slice arg, size_t size, const char *what,
                                   struct error *error) {
-    return arg.size == size ? ERROR_NONE
-                            : error_set(error, ERROR_INVALID, "%s of %zu bytes", what, arg.size);
+    return arg.size == size
+               ? ERROR_NONE
+               : error_set(error, ERROR_INVALID, "invalid %s size: %zu bytes", what, arg.size);
 }
 
 static enum error_code check_arg(char letter, struct slice arg, struct error *error) {
@@ -350,7 +351,7 @@ static enum error_code check_arg(char letter, struct slice arg, struct error *er
         ASSERT(letter == 'p');
         return arg.size <= LIMIT_PATTERN_SIZE
                    ? ERROR_NONE
-                   : error_set(error, ERROR_TOOBIG, "pattern of %zu bytes, the limit is %d",
+                   : error_set(error, ERROR_TOOBIG, "pattern of %zu bytes exceeds the limit of %d",
                                arg.size, LIMIT_PATTERN_SIZE);
     }
 }
@@ -398,19 +399,20 @@ enum error_code command_decode_nested(const struct command *outer, struct slice 
     /* The kind is looked at first: so that input cannot nest as deep as it likes. */
     unsigned kind = bytes.size > 0 ? bytes.data[0] : 0;
     if (!command_may_nest(outer->kind, (enum command_kind)kind)) {
-        return error_set(error, ERROR_INVALID, "command %u cannot stand within a command %u", kind,
+        return error_set(error, ERROR_INVALID, "command %u cannot be nested in command %u", kind,
                          (unsigned)outer->kind);
     }
     enum error_code code = command_decode(bytes, nested, error);
     if (code == ERROR_NONE &&
         (!slice_equal(nested->project, outer->project) || nested->token != outer->token)) {
-        return error_set(error, ERROR_INVALID,
-                         "command %u has another project or token than the command %u around it",
-                         kind, (unsigned)outer->kind);
+        return error_set(
+            error, ERROR_INVALID,
+            "command %u has a different project or token than the enclosing command %u", kind,
+            (unsigned)outer->kind);
     }
     if (code == ERROR_NONE && outer->kind == COMMAND_ATOMIC && !is_part(nested)) {
-        return error_set(error, ERROR_INVALID, "command %u is no part of a command %u as it is",
-                         kind, (unsigned)outer->kind);
+        return error_set(error, ERROR_INVALID, "command %u is not a valid part of command %u", kind,
+                         (unsigned)outer->kind);
     }
     return code;
 }
@@ -432,7 +434,7 @@ static enum error_code check_transaction(const struct command *command, struct e
     uint32_t n_args = skip_reply(&args, command->kind, command->n_args);
     uint32_t n_watched;
     if (!read_watch_count(&args, n_args, &n_watched)) {
-        return error_set(error, ERROR_INVALID, "transaction of %u arguments is cut short",
+        return error_set(error, ERROR_INVALID, "transaction of %u arguments is truncated",
                          command->n_args);
     }
     uint32_t n_nested = n_args - 1 - 2 * n_watched;
@@ -440,7 +442,7 @@ static enum error_code check_transaction(const struct command *command, struct e
     /* A read may be about the watched keys alone. */
     if (n_nested == 0 && !may_be_empty &&
         (n_watched == 0 || command->kind == COMMAND_TRANSACTION)) {
-        return error_set(error, ERROR_INVALID, "transaction without commands");
+        return error_set(error, ERROR_INVALID, "the transaction has no commands");
     }
     enum error_code code = check_watches(&args, n_watched, error);
     uint64_t words = 2 * (uint64_t)n_watched;
@@ -453,13 +455,14 @@ static enum error_code check_transaction(const struct command *command, struct e
         return code;
     }
     if (!reader_done(&args)) {
-        return error_set(error, ERROR_INVALID, "arguments of a transaction do not fill it");
+        return error_set(error, ERROR_INVALID,
+                         "the transaction's size does not match its arguments");
     }
     if (words > LIMIT_RESP_ARGS) {
-        return error_set(error, ERROR_TOOBIG,
-                         "transaction of %llu commands, arguments and watched keys, the limit is "
-                         "%d",
-                         (unsigned long long)words, LIMIT_RESP_ARGS);
+        return error_set(
+            error, ERROR_TOOBIG,
+            "transaction of %llu commands, arguments and watched keys exceeds the limit of %d",
+            (unsigned long long)words, LIMIT_RESP_ARGS);
     }
     return ERROR_NONE;
 }
@@ -480,7 +483,7 @@ static enum error_code check_args(const struct command *command, const struct co
     expected_args(command, rule, letters);
     uint32_t round = (uint32_t)strlen(letters);
     if (!count_fits(command->n_args, round, rule)) {
-        return error_set(error, ERROR_INVALID, "command %u with %u arguments",
+        return error_set(error, ERROR_INVALID, "command %u does not accept %u arguments",
                          (unsigned)command->kind, command->n_args);
     }
     struct reader args = reader_make(command->args);
@@ -495,7 +498,8 @@ static enum error_code check_args(const struct command *command, const struct co
         }
     }
     if (!reader_done(&args)) {
-        return error_set(error, ERROR_INVALID, "arguments of command %u do not fill it",
+        return error_set(error, ERROR_INVALID,
+                         "the size of command %u does not match its arguments",
                          (unsigned)command->kind);
     }
     return ERROR_NONE;
@@ -529,7 +533,7 @@ enum error_code command_decode(struct slice bytes, struct command *command, stru
     unsigned kind, mode;
     struct command decoded = read_header(&reader, &kind, &mode);
     if (reader.failed) {
-        return error_set(error, ERROR_INVALID, "command of %zu bytes is cut short", bytes.size);
+        return error_set(error, ERROR_INVALID, "command of %zu bytes is truncated", bytes.size);
     }
     const struct command_rule *rule = command_rule_of(kind);
     if (rule == NULL) {
@@ -612,12 +616,12 @@ static enum error_code check_frames(struct reader frames, unsigned count, struct
     for (unsigned i = 0; i < count; i++) {
         struct slice frame = reader_bytes(&frames);
         if (frames.failed || frame.size < ORIGIN_SIZE) {
-            return error_set(error, ERROR_CORRUPT, "batch: command %u of %u is cut short", i + 1,
+            return error_set(error, ERROR_CORRUPT, "batch: command %u of %u is truncated", i + 1,
                              count);
         }
     }
     if (!reader_done(&frames)) {
-        return error_set(error, ERROR_CORRUPT, "batch: %zu bytes behind its %u commands",
+        return error_set(error, ERROR_CORRUPT, "batch: %zu unexpected bytes after its %u commands",
                          frames.rest.size, count);
     }
     return ERROR_NONE;
@@ -632,14 +636,15 @@ enum error_code command_batch_decode(struct slice bytes, struct command_batch *b
     uint64_t default_quota = reader_u64(&reader);
     uint16_t count = reader_u16(&reader);
     if (reader.failed) {
-        return error_set(error, ERROR_CORRUPT, "batch: header cut short at %zu bytes", bytes.size);
+        return error_set(error, ERROR_CORRUPT, "batch: header truncated at %zu bytes", bytes.size);
     }
     if (version != BATCH_VERSION) {
-        return error_set(error, ERROR_CORRUPT, "batch: version %u, this release reads %d", version,
-                         BATCH_VERSION);
+        return error_set(error, ERROR_CORRUPT,
+                         "batch: unsupported format version %u; this release supports version %d",
+                         version, BATCH_VERSION);
     }
     if (time_ms > INT64_MAX) {
-        return error_set(error, ERROR_CORRUPT, "batch: impossible time");
+        return error_set(error, ERROR_CORRUPT, "batch: invalid timestamp");
     }
     enum error_code code = check_frames(reader, count, error);
     if (code == ERROR_NONE) {
@@ -655,7 +660,7 @@ enum error_code command_batch_next(struct command_batch *batch, struct command_o
     origin->boot = reader_u64(&frame);
     origin->sequence = reader_u64(&frame);
     if (batch->rest.failed || frame.failed) {
-        return error_set(error, ERROR_CORRUPT, "batch: no further command");
+        return error_set(error, ERROR_CORRUPT, "batch: attempt to read past the last command");
     }
     struct error reason;
     if (command_decode(frame.rest, command, &reason) != ERROR_NONE) {

@@ -43,7 +43,7 @@ static enum error_code admit(struct machine *machine, const struct project *proj
     uint64_t bit = UINT64_C(1) << project->id % 64;
     if (step->may_pause && !step->is_admitted && (step->projects & bit) != 0 &&
         step->work >= THRESHOLD(PIPELINE_STEP_WORK)) {
-        return error_set(error, ERROR_BUSY, "the walk has paused");
+        return error_set(error, ERROR_BUSY, "the iterator is paused");
     }
     if (!step->is_admitted) {
         step->skipped_before = lsm_tombstones_skipped(machine->lsm);

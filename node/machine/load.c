@@ -33,7 +33,7 @@ enum {
 
 static enum error_code damaged(const struct machine *machine, struct error *error,
                                const char *what) {
-    return error_set(error, ERROR_CORRUPT, "%s is damaged: %s; rebuild it from its peers",
+    return error_set(error, ERROR_CORRUPT, "%s is corrupt: %s; rebuild it from its peers",
                      machine->tables.database.path, what);
 }
 
@@ -42,7 +42,7 @@ static enum error_code step_to_meta(struct machine *machine, struct error *error
     bool found = false;
     enum error_code code = tables_step(&machine->tables, STATEMENT_META_GET, &found, error);
     if (code == ERROR_NONE && !found) {
-        return damaged(machine, error, "its meta row is missing");
+        return damaged(machine, error, "its metadata row is missing");
     }
     return code;
 }
@@ -149,7 +149,7 @@ static enum error_code check_totals(struct machine *machine, struct error *error
     if (keys != machine->state.keys || used_bytes != machine->state.used_bytes ||
         digest != machine->state.digest) {
         return damaged(machine, error,
-                       "its projects, tokens and sessions do not add up to its totals");
+                       "its projects, tokens and sessions do not match the stored totals");
     }
     return ERROR_NONE;
 }
@@ -176,7 +176,7 @@ enum error_code machine_load(struct machine *machine, struct error *error) {
     }
     if (code == ERROR_NONE && !expiry_is_exact(&machine->state) &&
         expiry_is_due(machine->state.next_expiry_ms, machine->state.clock_ms)) {
-        code = damaged(machine, error, "it holds rows that have expired");
+        code = damaged(machine, error, "it contains expired keys that should have been deleted");
     }
     machine->flushed = machine->state;
     machine->flushed_config.size = 0;

@@ -45,7 +45,8 @@ static bool may_have_session(const struct once *once, struct slice payer, uint64
         return true;
     }
     result_set_error(result, ERROR_BUSY,
-                     "%s has %" PRIu64 " sessions, its share of this shard's is %" PRIu64
+                     "%s has %" PRIu64
+                     " ONCE sessions, and its fair share on this shard is %" PRIu64
                      "; close some or wait until they expire",
                      label_of(payer).text, own, fair_share(LIMIT_ONCE_SESSIONS, all));
     return false;
@@ -56,17 +57,21 @@ static bool may_keep(const struct once *once, struct slice payer, const struct o
                      struct result *result) {
     uint64_t all = once->payers.use.memory;
     if (!fair_share_allows(LIMIT_ONCE_SHARD_BYTES, all, own->memory)) {
-        result_set_error(
-            result, ERROR_BUSY,
-            "%s keeps results of %" PRIu64 " bytes in memory, its share of this shard's is %" PRIu64
-            "; say what is DONE; nothing was carried out",
-            label_of(payer).text, own->memory, fair_share(LIMIT_ONCE_SHARD_BYTES, all));
+        result_set_error(result, ERROR_BUSY,
+                         "%s has %" PRIu64 " bytes of unacknowledged ONCE results in memory, and "
+                         "its fair share on this shard is %" PRIu64
+                         "; say what is DONE (acknowledge results with the DONE option); the "
+                         "command was not executed",
+                         label_of(payer).text, own->memory,
+                         fair_share(LIMIT_ONCE_SHARD_BYTES, all));
         return false;
     }
     if (own->disk >= LIMIT_ONCE_PROJECT_BYTES) {
         result_set_error(result, ERROR_BUSY,
-                         "%s keeps large results of %" PRIu64 " bytes, the limit is %" PRIu64
-                         "; say what is DONE; nothing was carried out",
+                         "%s has %" PRIu64
+                         " bytes of large unacknowledged ONCE results, and the limit is %" PRIu64
+                         "; say what is DONE (acknowledge results with the DONE option); the "
+                         "command was not executed",
                          label_of(payer).text, own->disk, LIMIT_ONCE_PROJECT_BYTES);
         return false;
     }
@@ -117,9 +122,10 @@ static struct once_session *add_session(struct machine *machine, const struct co
     bool shares = has_shares(machine);
     struct slice payer = payer_of(command);
     if (!shares && once->count == LIMIT_ONCE_SESSIONS_LEVEL_1) {
-        result_set_error(result, ERROR_BUSY,
-                         "a shard holds at most %d sessions; close some or wait until they expire",
-                         LIMIT_ONCE_SESSIONS_LEVEL_1);
+        result_set_error(
+            result, ERROR_BUSY,
+            "a shard holds at most %d ONCE sessions; close some or wait until they expire",
+            LIMIT_ONCE_SESSIONS_LEVEL_1);
         return NULL;
     }
     if (shares &&
@@ -162,9 +168,9 @@ static struct once_session *find_open(const struct batch_context *batch,
     if (session == NULL && stamp.until_ms != 0) {
         return add_session(batch->machine, command, id, stamp.ttl_ms, stamp.until_ms, result);
     }
-    result_set_error(result, ERROR_NOSESSION,
-                     "this session was closed, has expired or never was; this attempt had no "
-                     "effect");
+    result_set_error(
+        result, ERROR_NOSESSION,
+        "this ONCE session was closed, has expired or never existed; this attempt had no effect");
     return NULL;
 }
 
@@ -179,13 +185,13 @@ enum error_code apply_once_open(const struct batch_context *batch, const struct 
     uint64_t ttl_ms = apply_next_number(&args);
     if (ttl_ms < LIMIT_ONCE_TTL_MIN_MS || ttl_ms > LIMIT_ONCE_TTL_MAX_MS) {
         result_set_error(result, ERROR_INVALID,
-                         "a session lives %d to %d ms without use, not %" PRIu64,
+                         "the session TTL must be from %d to %d ms, not %" PRIu64,
                          LIMIT_ONCE_TTL_MIN_MS, LIMIT_ONCE_TTL_MAX_MS, ttl_ms);
         return ERROR_NONE;
     }
     uint64_t expires_at_ms = deadline_of(batch, ttl_ms);
     if (expires_at_ms == 0) {
-        result_set_error(result, ERROR_INVALID, "the session would expire beyond the end of time");
+        result_set_error(result, ERROR_INVALID, "the session's expiry time is out of range");
         return ERROR_NONE;
     }
     if (slot_map_has_split(&machine->slots, machine->shard)) {
@@ -194,7 +200,7 @@ enum error_code apply_once_open(const struct batch_context *batch, const struct 
         expires_at_ms = until_ms > expires_at_ms ? until_ms : expires_at_ms;
     }
     if (once_find(&machine->once, id) != NULL) {
-        result_set_error(result, ERROR_INVALID, "there is a session of that id already");
+        result_set_error(result, ERROR_INVALID, "a session with this ID already exists");
     } else if (add_session(machine, command, id, ttl_ms, expires_at_ms, result) != NULL) {
         answer_id(result, id);
     }
@@ -238,7 +244,7 @@ static enum error_code answer_again(const struct batch_context *batch,
         struct error reason;
         code = result_decode(buffer_slice(&encoded), result, &reason);
         if (code != ERROR_NONE) {
-            code = error_set(error, ERROR_CORRUPT, "kept %s", reason.message);
+            code = error_set(error, ERROR_CORRUPT, "stored ONCE result: %s", reason.message);
         }
     }
     buffer_free(&encoded);
@@ -250,25 +256,29 @@ static bool may_run(struct machine *machine, struct once_session *session,
                     const struct command *command, uint64_t sequence, struct result *result) {
     if (sequence < session->low) {
         result_set_error(result, ERROR_FORGOTTEN,
-                         "results below %" PRIu64
-                         " are forgotten in this session; this attempt had no effect",
+                         "results below sequence number %" PRIu64
+                         " were acknowledged and discarded; this attempt had no effect",
                          session->low);
     } else if (sequence - session->low >= LIMIT_ONCE_WINDOW) {
-        result_set_error(result, ERROR_BUSY,
-                         "%" PRIu64 " is not within %d of %" PRIu64
-                         ", the lowest number that is not done; nothing was carried out",
-                         sequence, LIMIT_ONCE_WINDOW, session->low);
+        result_set_error(
+            result, ERROR_BUSY,
+            "sequence number %" PRIu64 " is not within %d of %" PRIu64
+            ", the lowest number not acknowledged with DONE; the command was not executed",
+            sequence, LIMIT_ONCE_WINDOW, session->low);
     } else if (session->bytes >= LIMIT_ONCE_SESSION_BYTES) {
         result_set_error(result, ERROR_BUSY,
-                         "this session keeps results of %" PRIu64 " bytes, the limit is %" PRIu64
-                         "; say what is DONE; nothing was carried out",
+                         "this session has %" PRIu64
+                         " bytes of unacknowledged results, and the limit is %" PRIu64
+                         "; say what is DONE (acknowledge results with the DONE option); the "
+                         "command was not executed",
                          session->bytes, LIMIT_ONCE_SESSION_BYTES);
     } else if (has_shares(machine)) {
         return has_share(&machine->once, session, command, result);
     } else if (machine->once.bytes >= LIMIT_ONCE_SHARD_BYTES) {
         result_set_error(result, ERROR_BUSY,
-                         "the sessions of this shard keep results of %" PRIu64
-                         " bytes, the limit is %" PRIu64 "; nothing was carried out",
+                         "the ONCE sessions of this shard have %" PRIu64
+                         " bytes of unacknowledged results, and the limit is %" PRIu64
+                         "; the command was not executed",
                          machine->once.bytes, LIMIT_ONCE_SHARD_BYTES);
     } else {
         return true;
@@ -305,7 +315,7 @@ enum error_code apply_once(const struct batch_context *batch, const struct comma
     if (sequence == 0 || sequence > INT64_MAX || low > sequence) {
         result_set_error(
             result, ERROR_INVALID,
-            "numbers go from 1 to 2^63-1, and DONE names none above the command's own");
+            "the sequence number must be from 1 to 2^63-1, and DONE must not exceed it");
         return ERROR_NONE;
     }
     renew(batch, session);

@@ -25,7 +25,7 @@ enum { RESULTS_ID, RESULTS_SESSION, RESULTS_CHUNK, RESULTS_RESULTS };
 
 static enum error_code damaged(const struct machine *machine, struct error *error,
                                const char *what) {
-    return error_set(error, ERROR_CORRUPT, "%s is damaged: %s; rebuild it from its peers",
+    return error_set(error, ERROR_CORRUPT, "%s is corrupt: %s; rebuild it from its peers",
                      machine->tables.database.path, what);
 }
 
@@ -116,7 +116,7 @@ static enum error_code load_chunk(struct loading *loading, struct error *error) 
     struct reader reader = reader_make(tables_bytes(tables, all, RESULTS_RESULTS));
     if (session == NULL || number > INT64_MAX / ONCE_CHUNK || reader.rest.size == 0 ||
         once_find_chunk(session, number) != NULL) {
-        return damaged(machine, error, "kept results belong to no session");
+        return damaged(machine, error, "stored ONCE results refer to a missing session");
     }
     struct once_chunk *chunk = once_make_chunk(loading->once, session, number);
     chunk->row = tables_u64(tables, all, RESULTS_ID);
@@ -292,7 +292,7 @@ enum error_code once_recall(struct machine *machine, const struct once_session *
     enum error_code code = read_large(machine, kept->at.large, encoded, error);
     if (code == ERROR_NONE && (encoded->size != kept->size ||
                                once_hash(session, sequence, buffer_slice(encoded)) != kept->hash)) {
-        code = damaged(machine, error, "a kept result does not match its checksum");
+        code = damaged(machine, error, "a stored ONCE result does not match its checksum");
     }
     return code;
 }
@@ -389,9 +389,9 @@ static enum error_code compare(struct machine *machine, const struct once *count
     if (counted->count != kept->count || counted->bytes != kept->bytes ||
         counted->digest != kept->digest || kept->digest != kept->settled_digest) {
         return error_set(error, ERROR_CORRUPT,
-                         "%s is damaged: sessions: %zu with %" PRIu64 " bytes and digest %" PRIx64
-                         " by recount, %zu with %" PRIu64 " and %" PRIx64
-                         " on record; rebuild it from its peers",
+                         "%s is corrupt: found %zu sessions with %" PRIu64
+                         " bytes and digest %" PRIx64 ", expected %zu with %" PRIu64 " and %" PRIx64
+                         "; rebuild it from its peers",
                          machine->tables.database.path, counted->count, counted->bytes,
                          counted->digest, kept->count, kept->bytes, kept->digest);
     }

@@ -47,7 +47,7 @@ static bool is_control(const uint8_t *character, size_t size) {
 
 enum error_code project_name_check(struct slice name, struct error *error) {
     if (name.size == 0) {
-        return error_set(error, ERROR_INVALID, "a project name has at least one character");
+        return error_set(error, ERROR_INVALID, "a project name must not be empty");
     }
     size_t characters = 0;
     for (size_t at = 0; at < name.size; characters++) {
@@ -66,7 +66,7 @@ enum error_code project_name_check(struct slice name, struct error *error) {
         }
         if (is_control(name.data + at, size)) {
             return error_set(error, ERROR_INVALID,
-                             "project name holds a control character at byte %zu", at + 1);
+                             "project name contains a control character at byte %zu", at + 1);
         }
         at += size;
     }

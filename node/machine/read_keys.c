@@ -189,7 +189,8 @@ static void set_count(struct result *result, uint32_t count) {
 
 static void refuse_answer(struct result *result) {
     result_set_error(result, ERROR_TOOBIG,
-                     "KEYS answers %d keys and %" PRIu64 " bytes at most and more match; use SCAN",
+                     "the KEYS reply would exceed the limit of %d keys or %" PRIu64
+                     " bytes; use SCAN",
                      LIMIT_KEYS_ANSWERED, LIMIT_ANSWER_SIZE);
 }
 
@@ -202,9 +203,9 @@ static bool refuse_project(const struct project *project, struct slice pattern,
         return false;
     }
     result_set_error(result, ERROR_TOOBIG,
-                     "KEYS %s %" PRIu64 " keys at most and this project has %" PRIu64
-                     "; use SCAN, or a pattern that begins as the keys do",
-                     takes_all ? "answers" : "looks at", most, project->keys);
+                     "KEYS %s at most %" PRIu64 " keys, but this project has %" PRIu64
+                     "; use SCAN, or a pattern with a literal prefix",
+                     takes_all ? "returns" : "examines", most, project->keys);
     return true;
 }
 
@@ -224,8 +225,8 @@ static bool take_key(struct slice key, bool is_live, struct slice pattern, struc
     walked->bytes += key.size;
     if (++walked->keys > LIMIT_KEYS_EXAMINED || walked->bytes > LIMIT_KEYS_BYTES) {
         result_set_error(result, ERROR_TOOBIG,
-                         "KEYS looks at %d keys and %" PRIu64
-                         " bytes of them at most and there are more; use SCAN",
+                         "KEYS would have to examine more than %d keys or %" PRIu64
+                         " bytes; use SCAN",
                          LIMIT_KEYS_EXAMINED, LIMIT_KEYS_BYTES);
         return false;
     }

@@ -24,8 +24,8 @@ struct recount {
 static enum error_code differs(const struct recount *recount, struct error *error, const char *what,
                                uint64_t counted, uint64_t kept) {
     return error_set(error, ERROR_CORRUPT,
-                     "%s is damaged: %s: %" PRIu64 " by recount, %" PRIu64
-                     " on record; rebuild it from its peers",
+                     "%s is corrupt: %s: found %" PRIu64 ", expected %" PRIu64
+                     "; rebuild it from its peers",
                      recount->machine->tables.database.path, what, counted, kept);
 }
 
@@ -33,7 +33,8 @@ static enum error_code count_expiry(struct recount *recount, const struct row *r
                                     struct error *error) {
     uint64_t purged_ms = recount->machine->expiry.purged_ms;
     if (expiry_is_due(row->expires_at_ms, purged_ms)) {
-        return differs(recount, error, "a row outlived its expiry", row->expires_at_ms, purged_ms);
+        return differs(recount, error, "an expired key was not deleted", row->expires_at_ms,
+                       purged_ms);
     }
     recount->next_expiry_ms = expiry_earlier(recount->next_expiry_ms, row->expires_at_ms);
     return ERROR_NONE;
@@ -45,7 +46,7 @@ static enum error_code compare_kept(const struct recount *recount, struct row_pl
     const struct kept_row *kept = lsm_get_cached(recount->machine->lsm, place);
     return kept == NULL || (kept->row.exists && kept->row.hash == row->hash)
                ? ERROR_NONE
-               : differs(recount, error, "a row in memory", row->hash, kept->row.hash);
+               : differs(recount, error, "a cached record", row->hash, kept->row.hash);
 }
 
 static enum error_code count_row(struct recount *recount, struct row_place place,
@@ -57,7 +58,7 @@ static enum error_code count_row(struct recount *recount, struct row_place place
         return ERROR_NONE;
     }
     if (project == NULL || project->epoch != place.epoch) {
-        return differs(recount, error, "a row belongs to no epoch", 1, 0);
+        return differs(recount, error, "a record has an unknown project epoch", 1, 0);
     }
     uint64_t hash = digest_row(project->seed, place.key, value, row->expires_at_ms);
     if (hash != row->hash) {

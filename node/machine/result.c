@@ -197,8 +197,8 @@ enum error_code result_decode(struct slice bytes, struct result *result, struct 
     *result = (struct result){0};
     struct result_view view;
     if (!read_result(bytes, &view)) {
-        return error_set(error, ERROR_INVALID, "result of %zu bytes does not fill its frame",
-                         bytes.size);
+        return error_set(error, ERROR_INVALID,
+                         "the encoded result of %zu bytes has an inconsistent length", bytes.size);
     }
     if (!result_is_valid(&view)) {
         return error_set(error, ERROR_INVALID, "result of kind %u, code %u, %zu bytes is malformed",

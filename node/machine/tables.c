@@ -95,7 +95,8 @@ static enum error_code check_format(struct tables *tables, unsigned level_max,
     enum error_code code =
         database_query(database, "PRAGMA application_id", &application_id, error);
     if (code == ERROR_NONE && application_id != APPLICATION_ID) {
-        return error_set(error, ERROR_CORRUPT, "%s is not a shard of invoke-kv", database->path);
+        return error_set(error, ERROR_CORRUPT, "%s is not an invoke-kv shard database",
+                         database->path);
     }
     if (code == ERROR_NONE) {
         code = database_query(database, "PRAGMA user_version", &format, error);
@@ -129,7 +130,7 @@ static enum error_code verify(struct tables *tables, unsigned level_max, struct 
     code = code == ERROR_NONE ? check_format(tables, level_max, error) : code;
     if (code == ERROR_NONE && !has_checksum && tables->level >= CHECKSUM_LEVEL) {
         return error_set(error, ERROR_CORRUPT,
-                         "%s is damaged: its checksum is missing; rebuild it from its peers",
+                         "%s is corrupt: its checksum is missing; rebuild it from its peers",
                          database->path);
     }
     /* The checksum covers what a scan returns. Updates also rely on interior pages and the free

@@ -88,7 +88,7 @@ static enum error_code take_project(struct machine *machine, struct machine *fro
     enum error_code code = take_rows(machine, project, from, original, &expired_digest, error);
     if (code == ERROR_NONE && project->digest + expired_digest != original->digest) {
         return error_set(error, ERROR_CORRUPT,
-                         "%s is damaged: the rows of project %s do not match its totals",
+                         "%s is corrupt: the rows of project %s do not match its totals",
                          from->tables.database.path, project_label(name).text);
     }
     return code;

@@ -207,8 +207,8 @@ static enum error_code refuse_missing(struct replaying *all, const struct replay
                                       const struct archive_part *part, struct error *error) {
     all->lacks_file = true;
     return error_set(error, ERROR_MISSING,
-                     "a file of the archive is missing: entries %" PRIu64 " to %" PRIu64
-                     " of shard %u, which were archived",
+                     "an archive file is missing: it contained entries %" PRIu64 " to %" PRIu64
+                     " of shard %u",
                      shard->applied + 1, part->first - 1, shard->number);
 }
 

@@ -77,7 +77,7 @@ struct wish {
 static enum error_code check_wish(const struct wish *wish, unsigned n_shards, int64_t *shard,
                                   struct error *error) {
     if (!number_parse_integer(slice_of(wish->shard), shard) || *shard < 0 || *shard >= n_shards) {
-        return error_set(error, ERROR_INVALID, "there is no shard %s: the node has 0 to %u",
+        return error_set(error, ERROR_INVALID, "there is no shard %s: the node has shards 0 to %u",
                          wish->shard, n_shards - 1);
     }
     if (files_exists(wish->file, "")) {

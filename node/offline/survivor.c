@@ -143,9 +143,10 @@ static enum error_code look(struct gathering *all, unsigned shard, struct error 
     struct found *found = &all->found[shard];
     bool is_child = shard >= all->survivor->config->shards;
     if (is_child && !found->is_given) {
-        return error_set(
-            error, ERROR_CORRUPT,
-            "shard %u came from a split that its parent on this node lacks: " ELSEWHERE, shard);
+        return error_set(error, ERROR_CORRUPT,
+                         "shard %u was created by a split that this node's replica of the parent "
+                         "shard has not applied: " ELSEWHERE,
+                         shard);
     }
     enum error_code code = open_shard(all, shard, error);
     found->lacks_state = code == ERROR_NONE && is_child && can_be_made(all, shard);

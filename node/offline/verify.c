@@ -32,7 +32,7 @@ static bool trusted_cache;
  * that cannot be opened. */
 static int report(const char *what, const struct error *error) {
     bool is_damage = error->code == ERROR_CORRUPT;
-    printf("%s: %s: %s\n", what, is_damage ? "DAMAGED" : "NOT CHECKED", error->message);
+    printf("%s: %s: %s\n", what, is_damage ? "CORRUPT" : "NOT CHECKED", error->message);
     return is_damage ? DAMAGED : UNKNOWN;
 }
 
@@ -120,7 +120,7 @@ static int verify_log(const char *dir, const struct identity *identity, struct l
     if (log_recover(&files, identity->boot > 0, index, &recovery, &error) != ERROR_NONE) {
         return report("log", &error);
     }
-    printf("log: %u segments: sound\n", recovery.n_segments);
+    printf("log: %u segments: OK\n", recovery.n_segments);
     log_recovery_free(&recovery, true);
     return SOUND;
 }
@@ -172,7 +172,7 @@ static int verify_birth(const char *name, struct machine_options options) {
     if (code != ERROR_NONE) {
         return report(name, &error);
     }
-    printf("%s: from a split at entry %" PRIu64 ", not opened yet: sound\n", name,
+    printf("%s: from a split at entry %" PRIu64 ", not opened yet: OK\n", name,
            state.applied_index + 1);
     return SOUND;
 }
@@ -196,21 +196,22 @@ static int verify_shard(const char *dir, const struct identity *identity, unsign
         return birth;
     }
     if (log.last == 0 && !machine_exists(&options)) {
-        printf("%s: empty: sound\n", name); /* or it is on other nodes */
+        printf("%s: empty: OK\n", name); /* or it is on other nodes */
         return SOUND;
     }
     enum error_code code = check_database(&options, &state, &error);
     if (code == ERROR_NONE && log.first > state.applied_index + 1) {
         code = error_set(&error, ERROR_CORRUPT,
-                         "the database ends at entry %" PRIu64 ", the log starts at %" PRIu64,
+                         "log entries are missing: the database ends at entry %" PRIu64
+                         ", but the log starts at %" PRIu64,
                          state.applied_index, log.first);
     }
     code = code == ERROR_NONE ? check_terms(index, shard, &log, &error) : code;
     if (code != ERROR_NONE) {
         return report(name, &error);
     }
-    printf("%s: term %" PRIu64 ", log up to entry %" PRIu64 ", state at %" PRIu64 ", %" PRIu64
-           " keys, %" PRIu64 " bytes, digest %016" PRIx64 ": sound\n",
+    printf("%s: term %" PRIu64 ", log up to entry %" PRIu64 ", database at %" PRIu64 ", %" PRIu64
+           " keys, %" PRIu64 " bytes, digest %016" PRIx64 ": OK\n",
            name, log.term, log.last, state.applied_index, state.keys, state.used_bytes,
            state.digest);
     return SOUND;
@@ -237,9 +238,10 @@ static int verify_restore(const char *dir, const struct identity *identity) {
 
 static int verify_taken(const char *dir, const struct identity *identity) {
     static const char *const verdicts[] = {
-        [SOUND] = "everything is sound",
+        [SOUND] = "all checks passed",
         [UNKNOWN] = "no corruption was found, but not everything could be checked: see above",
-        [DAMAGED] = "this node must not serve: replace it (invoke-kv cluster replace)",
+        [DAMAGED] =
+            "corruption found: do not start this node; replace it (invoke-kv cluster replace)",
     };
     struct log_index *index = log_index_new(identity->n_shards, 0);
     int status = verify_peers(dir, identity);

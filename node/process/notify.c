@@ -43,7 +43,7 @@ static uint64_t number_from(const char *name) {
         return 0;
     }
     if (!number_parse_integer(slice_of(text), &number) || number <= 0) {
-        say_warn("ignored a variable of the service manager", "name=%s value=%s", name, text);
+        say_warn("ignored an invalid systemd environment variable", "name=%s value=%s", name, text);
         return 0;
     }
     return (uint64_t)number;
@@ -65,7 +65,8 @@ void notify_open(struct notify *notify) {
         return;
     }
     if (!parse_address(path, &notify->to, &notify->to_size)) {
-        say_warn("ignored a variable of the service manager", "name=NOTIFY_SOCKET value=%s", path);
+        say_warn("ignored an invalid systemd environment variable", "name=NOTIFY_SOCKET value=%s",
+                 path);
         return;
     }
     notify->fd = socket(AF_UNIX, SOCK_DGRAM | SOCK_CLOEXEC, 0);

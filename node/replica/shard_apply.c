@@ -49,7 +49,7 @@ static enum machine_entry_kind machine_kind(enum log_entry_kind kind) {
     case LOG_ENTRY_CHANGE:
         return MACHINE_CONFIG;
     }
-    assert_fatal("an entry of unknown kind %d in the log", (int)kind);
+    assert_fatal("the Raft log contains an entry of unknown type %d", (int)kind);
 }
 
 static void apply_done(struct job *job) {
@@ -157,7 +157,7 @@ static void fetched(void *data, enum error_code code, uint64_t first, struct log
     bool current = fetch->epoch == shard->applier->fetch_epoch;
     mem_free(fetch);
     if (code == ERROR_CORRUPT) {
-        assert_fatal("shard %u: entry %llu cannot be read from the log: it is damaged; rebuild "
+        assert_fatal("shard %u: entry %llu cannot be read from the log: it is corrupt; rebuild "
                      "this node from its peers",
                      shard->options.number, (unsigned long long)first);
     }

@@ -97,7 +97,7 @@ static void flush_written(struct job *job) {
     struct shard *shard = job->data;
     struct job *end = job_new(JOB_END_FLUSH, shard->options.number, flush_ended, shard);
     shard->flusher->is_writing = false;
-    end->is_written = has_worked(shard, job, "write changed rows");
+    end->is_written = has_worked(shard, job, "flush the memtable");
     job_free(job);
     workers_submit(shard->options.workers, end);
 }

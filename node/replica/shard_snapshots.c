@@ -111,7 +111,7 @@ static void send(const struct pin *pin, struct job *job) {
 }
 
 static void refuse(struct shard *shard, uint64_t to, const struct job *job) {
-    say_warn("cannot make a snapshot", "shard=%u number=%llu reason=%s", shard->options.number,
+    say_warn("cannot create a snapshot", "shard=%u number=%llu reason=%s", shard->options.number,
              (unsigned long long)to, job->error.message);
     shard->stats.snapshots_failed++;
     shard->sender->pin_after_ms = shard_now_of(shard) + PIN_RETRY_MS;

@@ -97,7 +97,7 @@ static void put_record(struct buffer *out, const struct job_result *kept) {
     bool is_long = kept->result.data.size > THRESHOLD(OUTCOMES_RESULT_BYTES);
     if (is_long) {
         result_set_error(&instead, ERROR_UNCERTAIN,
-                         "the write was carried out, and its answer was lost with the leader");
+                         "the write was applied, but its reply was lost in a leader failover");
     }
     buffer_put_u32(out, kept->origin.node);
     buffer_put_u64(out, kept->origin.boot);

@@ -103,8 +103,8 @@ void router_fail(struct router *router, struct op *op, enum error_code code, con
 
 void router_fail_uncertain(struct router *router, struct op *op) {
     router_fail(router, op, ERROR_UNCERTAIN,
-                "the leader was lost or did not answer in time; the write may or may not have "
-                "been carried out");
+                "the leader was lost or did not answer in time; the write may or may not have been "
+                "applied");
 }
 
 /* --- sending ---------------------------------------------------------------------------------- */

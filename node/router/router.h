@@ -125,7 +125,7 @@ uint64_t router_fresh_time_ms(const struct router *router, unsigned shard);
 bool router_replica_is_whole(const struct router *router, unsigned shard);
 /* What reads of this replica, and who would follow it, are told (-STALE) when it has not. */
 #define ROUTER_NOT_WHOLE                                                                           \
-    "this replica has not started or is being replaced by a snapshot; ask another node"
+    "this replica has not started or is being replaced by a snapshot; try another node"
 
 /* Scripts: clients' EVAL commands at their shard's leader. It runs them elsewhere, which takes as
  * long as it takes, and proposes what they did, as the same operations: so their outcome is settled

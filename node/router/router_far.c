@@ -75,8 +75,8 @@ static void refuse_hopeless(struct route *route, bool has_replica) {
             router_fail(route->router, op, ERROR_STALE, ROUTER_NOT_WHOLE);
         } else if (op->level == READ_EVENTUAL && !has_replica) {
             router_fail(route->router, op, ERROR_STALE,
-                        "this node has no replica of the project's shard, and reaches none; ask "
-                        "another node");
+                        "this node has no replica of the project's shard, and cannot reach one; "
+                        "try another node");
         }
     }
 }

@@ -14,11 +14,11 @@ static void fail_late(struct route *route, struct list_node *late) {
             router->stats.busy++;
             router_fail(router, op, ERROR_BUSY,
                         "timed out behind earlier writes to this project's shard; the request was "
-                        "not carried out; try again");
+                        "not executed; try again");
         } else {
             router_fail(router, op, ERROR_NOLEADER,
-                        "no leader answered for this project's shard in time; the request was "
-                        "not carried out");
+                        "no leader answered for this project's shard in time; the request was not "
+                        "executed");
         }
     }
 }

@@ -79,12 +79,12 @@ static void refuse_old(struct route *route, struct op *op, uint64_t now_ms) {
     if (route->fresh_ms == 0) {
         snprintf(text, sizeof text,
                  "this replica has not caught up with a leader since it started, so its age is "
-                 "unknown; the limit is %llu ms (MAXSTALE); ask another node",
+                 "unknown; the limit is %llu ms (MAXSTALE); try another node",
                  (unsigned long long)op->max_stale_ms);
     } else {
         snprintf(text, sizeof text,
                  "this replica is %llu ms behind its leader, more than the limit of %llu ms "
-                 "(MAXSTALE); ask another node",
+                 "(MAXSTALE); try another node",
                  (unsigned long long)(now_ms - route->fresh_ms),
                  (unsigned long long)op->max_stale_ms);
     }
@@ -98,7 +98,7 @@ bool local_check_age(struct route *route, struct op *op, uint64_t age_ms) {
     }
     snprintf(text, sizeof text,
              "including network delay, the nearest replica is %llu ms behind its leader, more than "
-             "the limit of %llu ms (MAXSTALE); ask another node",
+             "the limit of %llu ms (MAXSTALE); try another node",
              (unsigned long long)age_ms, (unsigned long long)op->max_stale_ms);
     fail_stale(route, op, text);
     return false;
@@ -280,13 +280,13 @@ static void refuse_late(struct route *route, struct op *op) {
     char text[ERROR_MESSAGE_SIZE];
     if (route->place.is_far) {
         fail_stale(route, op,
-                   "this node has no replica of the project's shard, and none that is new enough "
-                   "answered in time; ask another node");
+                   "this node has no replica of the project's shard, and no sufficiently "
+                   "up-to-date replica answered in time; try another node");
         return;
     }
     snprintf(text, sizeof text,
              "this replica has applied entry %llu of its shard, this session has seen entry %llu, "
-             "and the replica did not catch up in time; ask another node",
+             "and the replica did not catch up in time; try another node",
              (unsigned long long)route->shard->state.applied_index, (unsigned long long)op->index);
     fail_stale(route, op, text);
 }

@@ -118,7 +118,7 @@ static void open_gates(struct router *router, uint64_t now_ms) {
 static void fail_moving(struct router *router, struct op *op) {
     router_fail(router, op, ERROR_NOLEADER,
                 "this project's shard was split, and the new one was not found in time; the "
-                "request was not carried out");
+                "request was not executed");
 }
 
 /* One that is astray was refused by the shard that this node takes for its own: shard 0 has yet to

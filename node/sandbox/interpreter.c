@@ -48,8 +48,9 @@ static void open_state(struct interpreter *interpreter) {
     interpreter->is_spoilt = false;
     interpreter->lua = lua_newstate(allocate, interpreter);
     if (interpreter->lua == NULL || lua_cpcall(interpreter->lua, set_up, NULL) != 0) {
-        assert_fatal("cannot start Lua: %s",
-                     interpreter->lua != NULL ? lua_tostring(interpreter->lua, -1) : "no memory");
+        assert_fatal("cannot start Lua: %s", interpreter->lua != NULL
+                                                 ? lua_tostring(interpreter->lua, -1)
+                                                 : "out of memory");
     }
 }
 

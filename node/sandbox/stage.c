@@ -49,7 +49,7 @@ static void open_machine(struct stage *stage) {
     struct error error;
     machine_close(stage->machine);
     if (machine_open(&stage->machine, &options, &error) != ERROR_NONE) {
-        assert_fatal("no state machine for scripts: %s", error.message);
+        assert_fatal("cannot create the state machine for scripts: %s", error.message);
     }
     machine_record_events(stage->machine, &stage->events);
     stage->index = 0;
@@ -315,8 +315,8 @@ struct slice stage_call(struct stage *stage, const struct slice *argv, unsigned 
         return refuse(stage, refusal);
     }
     if (machine_state(stage->machine).used_bytes > HELD_BYTES) {
-        return refuse(stage, "the keys of this script, and of those that run with it, take too "
-                             "much memory");
+        return refuse(stage, "the keys accessed by this script and by others in the same batch "
+                             "exceed the memory limit");
     }
     touch_all(stage, leaf, argv, argc);
     if (strcmp(leaf->name, "getver") == 0 && !may_read_version(stage, argv[1])) {

@@ -184,7 +184,7 @@ static void take_calls(struct scripts *scripts) {
         list_init(&run->link);
         if (!decode_run(run, buffer_slice(&run->script.command))) {
             struct result result = {0};
-            result_set_error(&result, ERROR_INVALID, "malformed call of a script");
+            result_set_error(&result, ERROR_INVALID, "malformed script call");
             router_answer_script(scripts->options.router, &run->script, &result);
             result_free(&result);
             buffer_free(&run->script.command);
@@ -487,7 +487,7 @@ static bool take_frame(struct line *line, struct slice frame) {
     } else if (kind != SCRIPT_DONE || !batch_take(line, reader.rest)) {
         sandboxes_kill(line->scripts->options.sandboxes, line, true);
         on_died(line,
-                "this script touched more keys than a log entry can name; nothing was written");
+                "this script touched more keys than a log entry can hold; nothing was written");
     }
     return true;
 }

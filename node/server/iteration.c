@@ -87,8 +87,8 @@ static void on_role_changed(struct server *server, unsigned shard) {
     } else if (!leads && locator_leading_since(server->locator, shard) != 0) {
         locator_set_leading_since(server->locator, shard, 0);
         end_snapshots(server, shard);
-        say_info("stepped down", "shard=%u term=%" PRIu64 " role=%s leader=%" PRIu64, shard,
-                 group_term(group), role_name(group_role(group)), group_leader(group));
+        say_info("stepped down as leader", "shard=%u term=%" PRIu64 " role=%s leader=%" PRIu64,
+                 shard, group_term(group), role_name(group_role(group)), group_leader(group));
     }
     locator_locate(server->locator, shard);
     registry_request_report(server->registry);

@@ -394,8 +394,7 @@ static void snapshot_sent(void *data, uint64_t to, uint16_t group, enum error_co
                           const char *reason) {
     struct server *server = data;
     if (code != ERROR_NONE) {
-        say_warn("a snapshot was not delivered", "shard=%u to=%" PRIu64 " reason=%s", group, to,
-                 reason);
+        say_warn("cannot send a snapshot", "shard=%u to=%" PRIu64 " reason=%s", group, to, reason);
     }
     shard_on_snapshot_sent(shards_get(server->shards, group), to, code);
 }

@@ -88,10 +88,10 @@ static void refuse_connection(struct session *session, struct slice project, uns
     bool is_own_limit = most > 0 && connections >= most;
     session->closing = session->closing || (!is_own_limit && session->project_key == 0);
     error_set(error, ERROR_GENERIC,
-              "max number of clients reached: project '%.*s' has %u connections at this node (%s)",
+              "max number of clients reached: project '%.*s' has %u connections to this node (%s)",
               shown_size(project), (const char *)project.data, connections,
               is_own_limit ? "max_connections_per_project"
-                           : "its share of max_connections while the node is nearly full");
+                           : "its fair share of max_connections while the node is near that limit");
     session_limits_reached(session->host, BOUND_PROJECT_CONNECTIONS, session->peer, project, NULL);
 }
 
@@ -149,7 +149,7 @@ static bool admit_project(struct call *call) {
         return true;
     }
     call_error(call, "BUSY",
-               "project '%.*s' sends this node more than %u requests per second "
+               "project '%.*s' exceeded this node's limit of %u requests per second "
                "(requests_per_second); try again in %llu ms",
                shown_size(project), (const char *)project.data, host->limits.requests_per_second,
                (unsigned long long)((wait_us + 999) / 1000));
@@ -166,8 +166,8 @@ bool session_limits_may_subscribe(struct call *call) {
     }
     struct slice project = session_project(session);
     call_error(call, "BUSY",
-               "the subscriptions of project '%.*s' keep %llu bytes, its share of this node "
-               "(max_memory_inflight)",
+               "the subscriptions of project '%.*s' use %llu bytes, which is its fair share of "
+               "this node's memory (max_memory_inflight)",
                shown_size(project), (const char *)project.data,
                (unsigned long long)project_limits_names(host->projects, key));
     session_limits_reached(host, BOUND_INFLIGHT, session->peer, project, NULL);

@@ -1,3 +1,5 @@
+#include <stdio.h>
+
 #include "base/assert.h"
 #include "node/sessions/call.h"
 #include "protocol/resp.h"
@@ -45,6 +47,16 @@ static void write_status(struct buffer *out, struct slice word) {
     resp_write_simple(out, text);
 }
 
+/* ONCE stores results in replicated state, so every release must produce the same bytes for them.
+ * The endings of such messages are therefore reworded here instead of in the state machine. */
+static const char *const rewordings[][2] = {
+    {"together; this command was not carried out", "in total; this command was not executed"},
+    {"a project's token does not administer projects",
+     "a project token cannot manage projects; authenticate as service or admin"},
+    {"a token of this number exists; try again", "the generated token ID is in use; try again"},
+    {"impossible token", "invalid token ID or access level"},
+};
+
 static void write_error(struct buffer *out, const struct result_view *result) {
     char text[ERROR_MESSAGE_SIZE];
     size_t size = result->data.size < sizeof text - 1 ? result->data.size : sizeof text - 1;
@@ -52,6 +64,14 @@ static void write_error(struct buffer *out, const struct result_view *result) {
         memcpy(text, result->data.data, size);
     }
     text[size] = '\0';
+    for (size_t i = 0; i < sizeof rewordings / sizeof rewordings[0]; i++) {
+        size_t old_size = strlen(rewordings[i][0]);
+        if (size >= old_size && strcmp(text + size - old_size, rewordings[i][0]) == 0) {
+            snprintf(text + size - old_size, sizeof text - (size - old_size), "%s",
+                     rewordings[i][1]);
+            break;
+        }
+    }
     resp_write_error(out, error_prefix(result->code),
                      size > 0 ? text : error_describe(result->code));
 }

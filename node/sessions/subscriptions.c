@@ -171,7 +171,7 @@ const char *subscriptions_kind(enum machine_event_kind kind) {
     case MACHINE_EVENT_UNKNOWN:
         break;
     }
-    assert_fatal("an event of unknown kind %d", (int)kind);
+    assert_fatal("unknown event type %d", (int)kind);
 }
 
 static void push_message(struct session *session, const struct slice *pattern, struct slice channel,
@@ -201,7 +201,7 @@ void subscriptions_revoke(struct session *session, uint64_t token,
                           const struct machine_event *event) {
     ASSERT(event->key.size == sizeof token);
     if (bytes_get_u64(event->key.data) == token) {
-        end_access(session, "a token of this connection's subscriptions was revoked or has "
+        end_access(session, "a token used by this connection's subscriptions was revoked or has "
                             "expired, or its project was deleted");
     }
 }

@@ -75,7 +75,7 @@ static enum error_code check_company(const struct transaction *transaction, enum
     if ((needs_reads && transaction->writes) ||
         (command_is_write(kind) && transaction->read_only)) {
         return error_set(error, ERROR_GENERIC,
-                         "KEYS, SCAN and GETVER cannot share a transaction with writes");
+                         "KEYS, SCAN and GETVER cannot be used in a transaction that writes");
     }
     return ERROR_NONE;
 }
@@ -142,7 +142,7 @@ enum error_code transaction_watch(struct transaction *transaction, struct slice 
     if (transaction->n_watched == TRANSACTION_WATCHED_MAX ||
         transaction->watched.size + key.size > TRANSACTION_WATCHED_BYTES_MAX) {
         return error_set(error, ERROR_TOOBIG,
-                         "a connection watches at most %d keys of %d bytes together",
+                         "a connection can watch at most %d keys with a total size of %d bytes",
                          TRANSACTION_WATCHED_MAX, TRANSACTION_WATCHED_BYTES_MAX);
     }
     buffer_put_bytes(&transaction->watched, key);

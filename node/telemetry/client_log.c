@@ -49,7 +49,7 @@ void client_log_login(struct client_log *log, const struct session_login *login)
              "peer=%s as=%s project=%s reason=%s wait_ms=%" PRIu64 " others_unsaid=%" PRIu64,
              login->peer, roles[kind],
              kind != LOGIN_PROJECT ? "-"
-             : hidden              ? "withheld, it may be a secret"
+             : hidden              ? "redacted: may be a secret"
                                    : project_label(login->user).text,
              login->wait_ms > 0 ? "too many failures" : "wrong", login->wait_ms,
              log->login_skipped);
@@ -58,8 +58,9 @@ void client_log_login(struct client_log *log, const struct session_login *login)
 
 void client_log_foreign(struct client_log *log, const char *peer) {
     if (local_is_due(&log->foreign_ms, EVERY_MS)) {
-        say_warn("connection closed that spoke another protocol", "peer=%s what=%s total=%" PRIu64,
-                 peer, "a browser or another HTTP client", log->sessions->stats.foreign);
+        say_warn("closed a connection that did not use the Redis protocol",
+                 "peer=%s what=%s total=%" PRIu64, peer, "a browser or another HTTP client",
+                 log->sessions->stats.foreign);
     }
 }
 

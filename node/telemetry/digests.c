@@ -34,8 +34,8 @@ static void compare(struct digests *digests, unsigned shard, const struct job_di
         return;
     }
     digests->mismatches++;
-    say_error("replicas differ: the state of this shard is not the leader's; rebuild one of the "
-              "two nodes from its peers",
+    say_error("replicas differ: this replica's digest does not match the leader's; rebuild one of "
+              "the two nodes from its peers",
               "shard=%u index=%" PRIu64 " own=%" PRIx64 " leader=%" PRIx64, shard, own->index,
               own->digest, leader->digest);
 }

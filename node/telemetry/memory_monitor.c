@@ -108,7 +108,7 @@ static void count_refusals(struct memory_monitor *monitor) {
         monitor->pressed_seen = routed.pressed;
         if (bounds_note(bounds, BOUND_MEMORY, times, clock_monotonic_ms())) {
             client_log_limit(monitor->client_log, BOUND_MEMORY, "", slice_make(NULL, 0),
-                             "other nodes' requests are refused");
+                             "memory pressure: refusing requests from other nodes");
         }
     }
 }

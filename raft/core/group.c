@@ -708,7 +708,7 @@ void group_cut(struct group *group, uint64_t now_ms, uint64_t index, uint64_t co
     }
     struct raft_event event = {.type = RAFT_SNAPSHOT};
     if (!group_config_decode(config, &event.snapshot.metadata.configuration)) {
-        assert_fatal("shard %u: the state machine holds no valid configuration at entry %llu",
+        assert_fatal("shard %u: the state machine has no valid Raft configuration at entry %llu",
                      group->options.number, (unsigned long long)index);
     }
     event.snapshot.metadata.index = index;

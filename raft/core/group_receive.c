@@ -158,7 +158,8 @@ static bool receive_append(struct group *group, struct raft_message *message,
     }
     if (wire->term == raft_current_term(&group->raft) &&
         libraft_state(&group->raft) == RAFT_LEADER) {
-        assert_fatal("shard %u: node %llu claims to lead term %llu, which this node leads",
+        assert_fatal("shard %u: node %llu claims to be the leader of term %llu, but this node is "
+                     "the leader of that term",
                      group->options.number, (unsigned long long)message->server_id,
                      (unsigned long long)wire->term);
     }

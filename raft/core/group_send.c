@@ -201,7 +201,7 @@ static void entries_read(void *data, enum error_code code, uint64_t first,
     peer->reading = false;
     group_stir(group);
     if (code == ERROR_CORRUPT) {
-        assert_fatal("shard %u: entry %llu cannot be read from the log: it is damaged; rebuild "
+        assert_fatal("shard %u: entry %llu cannot be read from the log: it is corrupt; rebuild "
                      "this node from its peers",
                      group->options.number, (unsigned long long)first);
     }

@@ -24,7 +24,7 @@ static enum error_code check_entry(const struct group *group, const struct log_g
                                    uint64_t previous_term, struct error *error) {
     const char *what = NULL;
     if (index == 1 && kind != LOG_ENTRY_CHANGE) {
-        what = "is not the cluster's configuration";
+        what = "is not the cluster's initial Raft configuration";
     } else if (term < previous_term || term > state->term) {
         what = "has a term that is out of order";
     }
@@ -68,9 +68,10 @@ static enum error_code load_entries(struct group *group, const struct log_group_
             if (!group_config_is_valid(payload_slice(loaded.payload))) {
                 payload_unref(loaded.payload);
                 raft_free(batch);
-                return error_set(error, ERROR_CORRUPT,
-                                 "shard %u: entry %llu of the log is not a valid configuration",
-                                 number, (unsigned long long)index);
+                return error_set(
+                    error, ERROR_CORRUPT,
+                    "shard %u: entry %llu of the log is not a valid Raft configuration", number,
+                    (unsigned long long)index);
             }
             entry->buf.len = loaded.payload->size;
             entry->buf.base = mem_dup(loaded.payload->data, loaded.payload->size);
@@ -133,7 +134,7 @@ enum error_code group_start(struct group *group, uint64_t now_ms, uint64_t appli
         metadata.configuration_index = config_index;
         if (!group_config_decode(config, &metadata.configuration)) {
             return error_set(error, ERROR_CORRUPT,
-                             "shard %u: the database holds no valid configuration",
+                             "shard %u: the database has no valid Raft configuration",
                              group->options.number);
         }
         event.start.metadata = &metadata;

@@ -31,13 +31,14 @@ enum error_code log_segment_header_decode(struct slice bytes, struct log_segment
         return error_set(error, ERROR_CORRUPT, "not a log segment");
     }
     if (bytes_get_u32(bytes.data + 48) != crc32c(0, bytes.data, 48)) {
-        return error_set(error, ERROR_CORRUPT, "the segment header is damaged (checksum)");
+        return error_set(error, ERROR_CORRUPT, "the segment header is corrupt (checksum mismatch)");
     }
     uint32_t version = bytes_get_u32(bytes.data + 8);
     if (version != LOG_VERSION) {
         return error_set(error, ERROR_VERSION,
-                         "log format version %" PRIu32 ", this program knows version %d", version,
-                         LOG_VERSION);
+                         "the log has format version %" PRIu32
+                         ", but this release supports version %d",
+                         version, LOG_VERSION);
     }
     header->n_groups = bytes_get_u32(bytes.data + 12);
     header->number = bytes_get_u64(bytes.data + 16);

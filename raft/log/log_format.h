@@ -139,7 +139,7 @@ bool log_segment_name_parse(const char *name, uint64_t *number);
 
 /* What every message about a damaged log ends with. */
 #define LOG_REBUILD                                                                                \
-    "acknowledged data may be lost, so this node must not serve: rebuild it from its peers "       \
+    "acknowledged data may be lost, so this node cannot start: rebuild it from its peers "         \
     "(replace the node)"
 
 /* Makes recovery read-only. `invoke-kvd verify` supplies replacements for fs_open() and

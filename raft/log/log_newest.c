@@ -27,14 +27,16 @@ enum error_code log_newest_decode(struct slice bytes, struct log_newest *newest,
                                   struct error *error) {
     if (bytes.size < LOG_NEWEST_SLOT || memcmp(bytes.data, magic, sizeof magic) != 0 ||
         bytes_get_u32(bytes.data + 28) != crc32c(0, bytes.data, 28)) {
-        return error_set(error, ERROR_CORRUPT, "not the record of a segment's number");
+        return error_set(error, ERROR_CORRUPT,
+                         "the file that records the newest log segment is invalid");
     }
     uint32_t version = bytes_get_u32(bytes.data + 8);
     if (version != VERSION) {
-        return error_set(error, ERROR_VERSION,
-                         "format version %" PRIu32
-                         ", this program knows version %d: run the newer program again",
-                         version, VERSION);
+        return error_set(
+            error, ERROR_VERSION,
+            "the file has format version %" PRIu32
+            ", but this release supports version %d: run the newer release that wrote it",
+            version, VERSION);
     }
     newest->number = bytes_get_u64(bytes.data + 12);
     newest->identity = bytes_get_u64(bytes.data + 20);
@@ -58,8 +60,8 @@ static enum error_code choose_slot(const struct log_files *files, struct slice b
         }
         if (newest.identity != files->identity) {
             return error_set(error, ERROR_MISMATCH,
-                             "%s/%s belongs to the data directory with incarnation %016" PRIx64
-                             ", not to this one (%016" PRIx64 "): put back the right log directory",
+                             "%s/%s belongs to another data directory (incarnation %016" PRIx64
+                             ", expected %016" PRIx64 "): restore this node's own log directory",
                              files->dir, file_name, newest.identity, files->identity);
         }
         *number = newest.number > *number ? newest.number : *number;
@@ -99,7 +101,7 @@ enum error_code log_newest_load(const struct log_files *files, bool must_exist, 
         return error_set(error, ERROR_CORRUPT,
                          "%s/%s, which names the newest log segment, is %s: that segment may be "
                          "lost; " LOG_REBUILD,
-                         files->dir, file_name, file < 0 ? "missing" : "damaged");
+                         files->dir, file_name, file < 0 ? "missing" : "corrupt");
     }
     return ERROR_NONE;
 }

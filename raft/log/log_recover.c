@@ -41,20 +41,21 @@ static enum error_code replay_state(const struct replay *replay, uint64_t offset
     if (offset != LOG_BLOCK || n_groups > LIMIT_SHARDS ||
         n_groups < log_index_groups(replay->index) ||
         !log_state_decode(payload, states, (unsigned)n_groups)) {
-        return replay_contradiction(replay, offset, "unexpected record of the groups' states");
+        return replay_contradiction(replay, offset, "unexpected Raft state record");
     }
     log_index_add_groups(replay->index, (unsigned)n_groups);
     for (unsigned g = 0; g < n_groups; g++) {
         if (replay->oldest) {
             if (!log_index_restore(replay->index, g, &states[g])) {
-                return replay_contradiction(replay, offset, "a group has impossible bounds");
+                return replay_contradiction(replay, offset,
+                                            "a shard has an invalid log index range");
             }
             continue;
         }
         struct log_group_state now = log_index_state(replay->index, g);
         if (!states_equal(&now, &states[g])) {
             return replay_contradiction(replay, offset,
-                                        "a group's state differs from what the records before say");
+                                        "a shard's Raft state contradicts the preceding records");
         }
     }
     return ERROR_NONE;
@@ -92,7 +93,7 @@ static enum error_code replay_group_record(const struct replay *replay, uint64_t
         ASSERT(false);
     }
     if (!fine) {
-        return replay_contradiction(replay, offset, "a record lies outside its group's log");
+        return replay_contradiction(replay, offset, "a record's index is outside its shard's log");
     }
     if ((record->type == LOG_RECORD_ENTRY || record->type == LOG_RECORD_RELOCATED) &&
         record->kind == LOG_ENTRY_CHANGE) {
@@ -106,7 +107,7 @@ static enum error_code replay_record(const struct replay *replay, uint64_t offse
                                      const struct log_record *record) {
     if ((offset == LOG_BLOCK) != (record->type == LOG_RECORD_STATE)) {
         return replay_contradiction(replay, offset,
-                                    "the segment does not start with the groups' states");
+                                    "the segment does not start with a Raft state record");
     }
     if (record->type == LOG_RECORD_STATE) {
         return replay_state(replay, offset, log_record_payload(replay->segment, offset, record));
@@ -115,7 +116,7 @@ static enum error_code replay_record(const struct replay *replay, uint64_t offse
         return ERROR_NONE;
     }
     if (record->group >= LIMIT_SHARDS) {
-        return replay_contradiction(replay, offset, "a record belongs to an unknown group");
+        return replay_contradiction(replay, offset, "a record belongs to an unknown shard");
     }
     log_index_add_groups(replay->index, record->group + 1U);
     return replay_group_record(replay, offset, record);
@@ -245,24 +246,24 @@ static enum error_code check_header(const struct log_files *files, uint64_t numb
                                     struct error *error) {
     if (header->identity != files->identity) {
         return error_set(error, ERROR_MISMATCH,
-                         "belongs to the data directory with incarnation %016" PRIx64
-                         ", not to this one (%016" PRIx64 "): put back the right log directory",
+                         "belongs to another data directory (incarnation %016" PRIx64
+                         ", expected %016" PRIx64 "): restore this node's own log directory",
                          header->identity, files->identity);
     }
     if (header->n_groups != files->n_groups) {
         return error_set(error, ERROR_MISMATCH,
-                         "written for %u groups, but %u are configured: the number of shards is "
-                         "fixed when a cluster is created, set it back",
+                         "written for %u shards, but %u are configured: the number of shards is "
+                         "fixed when a cluster is created; revert the `shards` setting",
                          header->n_groups, files->n_groups);
     }
     if (header->number != number) {
         return error_set(error, ERROR_CORRUPT,
-                         "the header says segment %" PRIu64 ", the file was renamed",
+                         "the header identifies segment %" PRIu64 ", so the file was renamed",
                          header->number);
     }
     if (header->size > file_size || header->size < 2 * LOG_BLOCK || header->size % LOG_BLOCK != 0) {
         return error_set(error, ERROR_CORRUPT,
-                         "the file has %" PRIu64 " bytes, its header says %" PRIu64
+                         "the file has %" PRIu64 " bytes, but its header says %" PRIu64
                          "; " LOG_REBUILD,
                          file_size, header->size);
     }
@@ -293,7 +294,7 @@ static enum error_code read_segment(struct recover *recover, uint64_t number, co
     uint64_t file_size;
     int result = fs_status(fs_size(file, &file_size));
     if (result != 0) {
-        return error_set_errno(error, -result, "cannot find out the size");
+        return error_set_errno(error, -result, "cannot get the file size");
     }
     uint8_t block[LOG_BLOCK];
     ssize_t done = log_files_read(recover->files, file, block, sizeof block);
@@ -316,7 +317,7 @@ static enum error_code read_segment(struct recover *recover, uint64_t number, co
         return error_set_errno(error, (int)-done, "cannot read");
     }
     if ((uint64_t)done != header->size) {
-        return error_set(error, ERROR_CORRUPT, "the file ends early; " LOG_REBUILD);
+        return error_set(error, ERROR_CORRUPT, "the file is truncated; " LOG_REBUILD);
     }
     recover->bytes.size = (size_t)done;
     return ERROR_NONE;
@@ -332,7 +333,7 @@ static enum error_code check_continues(struct recover *recover,
     char name[LOG_SEGMENT_NAME];
     log_segment_name(header->number - 1, name);
     return error_set(recover->error, ERROR_CORRUPT,
-                     "starts with batch %" PRIu64 ", but segment %s is damaged at offset %" PRIu64
+                     "starts with batch %" PRIu64 ", but segment %s is corrupt at offset %" PRIu64
                      ", where batch %" PRIu64 " should be; " LOG_REBUILD,
                      header->base_sequence, name, before->offset, before->sequence);
 }
@@ -432,14 +433,14 @@ static enum error_code recover_tail(struct recover *recover) {
     log_segment_name(newest->number, name);
     if (remains.later) {
         return error_set(recover->error, ERROR_CORRUPT,
-                         "log segment %s/%s is damaged at offset %" PRIu64 ": batch %" PRIu64
+                         "log segment %s/%s is corrupt at offset %" PRIu64 ": batch %" PRIu64
                          " is not readable, but a later one at offset %" PRIu64 " is; " LOG_REBUILD,
                          files->dir, name, end->offset, end->sequence, remains.later_offset);
     }
     if (recovery->n_segments == 1 && end->offset == LOG_BLOCK && end->sequence != 1) {
         return error_set(recover->error, ERROR_CORRUPT,
                          "log segment %s/%s should start with batch %" PRIu64
-                         " and the groups' states, but holds nothing; " LOG_REBUILD,
+                         " and a Raft state record, but is empty; " LOG_REBUILD,
                          files->dir, name, end->sequence);
     }
     if (remains.same) {
@@ -466,8 +467,9 @@ static enum error_code check_complete(const struct recover *recover) {
         uint64_t missing = log_index_unplaced(recover->index, g);
         if (missing != 0) {
             return error_set(recover->error, ERROR_CORRUPT,
-                             "entry %" PRIu64 " of group %u is in none of the log segments in %s, "
-                             "the oldest of which may have been removed; " LOG_REBUILD,
+                             "entry %" PRIu64
+                             " of shard %u is missing from the log segments in %s (the oldest "
+                             "segment may have been deleted); " LOG_REBUILD,
                              missing, g, recover->files->dir);
         }
     }
@@ -491,7 +493,7 @@ static enum error_code recover_existing(struct recover *recover, const struct li
     unsigned n = listing->n_numbers;
     if (numbers[0] == 0 || numbers[n - 1] >= UINT32_MAX) {
         return error_set(recover->error, ERROR_CORRUPT,
-                         "a log segment in %s has an impossible number", recover->files->dir);
+                         "a log segment in %s has an invalid sequence number", recover->files->dir);
     }
     recover->recovery->segments = mem_zalloc(n, sizeof *recover->recovery->segments);
     for (unsigned k = 0; k < n; k++) {
@@ -560,9 +562,10 @@ static enum error_code recover_directory(struct recover *recover, bool must_exis
         qsort(listing->numbers, listing->n_numbers, sizeof *listing->numbers, compare_numbers);
     }
     if (listing->n_numbers == 0 && must_exist) {
-        return error_set(recover->error, ERROR_CORRUPT,
-                         "log directory %s holds no log, but this node has had one; " LOG_REBUILD,
-                         files->dir);
+        return error_set(
+            recover->error, ERROR_CORRUPT,
+            "log directory %s is empty, but this node previously had a Raft log; " LOG_REBUILD,
+            files->dir);
     }
     enum error_code code = log_newest_load(files, must_exist, &recover->recorded, recover->error);
     if (code == ERROR_NONE) {

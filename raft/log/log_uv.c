@@ -475,13 +475,13 @@ static void log_free(struct log *log) {
 
 static enum error_code log_check_options(const struct log_options *options, struct error *error) {
     if (options->n_groups == 0 || options->n_groups > LIMIT_SHARDS) {
-        return error_set(error, ERROR_INVALID, "a log has 1 to %d groups, not %u", LIMIT_SHARDS,
-                         options->n_groups);
+        return error_set(error, ERROR_INVALID, "the Raft log supports 1 to %d shards, not %u",
+                         LIMIT_SHARDS, options->n_groups);
     }
     if (options->segment_size < THRESHOLD(LIMIT_SEGMENT_SIZE_MIN) ||
         options->segment_size > 16 * GIB) {
         return error_set(error, ERROR_INVALID,
-                         "a log segment has 1 MiB to 16 GiB, not %" PRIu64 " bytes",
+                         "the log segment size must be from 1 MiB to 16 GiB, not %" PRIu64 " bytes",
                          options->segment_size);
     }
     return ERROR_NONE;

@@ -248,18 +248,18 @@ static void batch_commit(struct log_writer *writer) {
     int n = batch_vectors(writer);
     int result = fs_status(fs_write_vectors(tail->file, tail->offset, writer->vectors, n));
     if (result != 0) {
-        assert_fatal(
-            "cannot write to log segment %016" PRIx32 ".seg in %s: %s; what is on disk is "
-            "unknown, the process stops and recovers from the log when it is started again",
-            tail->number, writer->files.dir, strerror(-result));
+        assert_fatal("cannot write to log segment %016" PRIx32
+                     ".seg in %s: %s; stopping because the write may not be durable; check the "
+                     "disk and restart the node",
+                     tail->number, writer->files.dir, strerror(-result));
     }
     uint64_t started_ns = clock_monotonic_ns();
     result = fs_status(fs_sync_data(tail->file));
     if (result != 0) {
-        assert_fatal(
-            "cannot sync log segment %016" PRIx32 ".seg in %s: %s; what is on disk is "
-            "unknown, the process stops and recovers from the log when it is started again",
-            tail->number, writer->files.dir, strerror(-result));
+        assert_fatal("cannot sync log segment %016" PRIx32
+                     ".seg in %s: %s; stopping because the write may not be durable; check the "
+                     "disk and restart the node",
+                     tail->number, writer->files.dir, strerror(-result));
     }
     count_sync(writer, started_ns);
     writer->stats.batches++;

@@ -143,7 +143,7 @@ static enum error_code write_chunk(struct receiver *receiver) {
 
 static enum error_code finish_file(struct receiver *receiver) {
     if (receiver->crc != receiver->end_crc) {
-        return error_set(&receiver->error, ERROR_CORRUPT, "checksum of the whole file differs");
+        return error_set(&receiver->error, ERROR_CORRUPT, "snapshot file checksum mismatch");
     }
     if (fs_truncate(receiver->fd, receiver->written_bytes) != 0) {
         return error_set_errno(&receiver->error, errno, "cannot truncate %s", receiver->path);
@@ -349,7 +349,7 @@ static void on_offer(struct snapshot_streams *streams, uint64_t from, uint16_t g
     }
     if (from != current->from && offer->info.leader_term <= current->info.leader_term) {
         streams_send_abort(streams, from, group, offer->id, false, ERROR_BUSY,
-                           "a snapshot of another node is being received");
+                           "a snapshot from another node is already being received");
         return;
     }
     if (is_receiving(current)) {
@@ -362,11 +362,11 @@ static const char *check_chunk(const struct receiver *receiver,
                                const struct snapshot_message *message,
                                const struct payload *chunk) {
     if (receiver->end_arrived || message->offset != receiver->arrived_bytes) {
-        return "a chunk is missing";
+        return "a snapshot chunk is missing";
     }
     if (chunk->size == 0 || chunk->size > SNAPSHOT_CHUNK ||
         chunk->size > receiver->info.size - receiver->arrived_bytes) {
-        return "a chunk has a wrong size";
+        return "a snapshot chunk has the wrong size";
     }
     if (receiver->n_arrived == SNAPSHOT_WINDOW) {
         return "the sender exceeded the flow control window";
@@ -389,7 +389,7 @@ static void on_chunk(struct receiver *receiver, const struct snapshot_message *m
 static void on_end(struct receiver *receiver, const struct snapshot_message *message) {
     if (receiver->end_arrived || message->offset != receiver->info.size ||
         receiver->arrived_bytes != receiver->info.size) {
-        receiver_abort(receiver, ERROR_CORRUPT, "the stream ended early");
+        receiver_abort(receiver, ERROR_CORRUPT, "the snapshot stream ended early");
         return;
     }
     receiver->end_arrived = true;
@@ -443,7 +443,7 @@ void receivers_link_lost(struct snapshot_streams *streams, uint64_t node) {
             receiver->next_offer.size = 0;
         }
         if (receiver->from == node && is_receiving(receiver)) {
-            receiver_fail(receiver, "the link to the sender was lost");
+            receiver_fail(receiver, "the connection to the sender was lost");
         }
     }
 }

@@ -173,7 +173,7 @@ static void sender_pump(struct sender *sender) {
         return;
     }
     if (sender->epoch == 0 || peers_epoch(sender->streams->peers, sender->to) != sender->epoch) {
-        sender_end(sender, ERROR_IO, "the link to the peer is down");
+        sender_end(sender, ERROR_IO, "the connection to the peer is down");
         return;
     }
     if (sender->state == SENDER_OFFERING && send_plain(sender, SNAPSHOT_OFFER)) {
@@ -264,7 +264,7 @@ void sender_receive(struct snapshot_streams *streams, uint64_t from, uint16_t gr
         on_ack(sender, message->offset);
     } else if (message->kind == SNAPSHOT_DONE && sender->state == SENDER_ENDING) {
         sender->acked_bytes = sender->info.size;
-        sender_end(sender, ERROR_NONE, "received and checked");
+        sender_end(sender, ERROR_NONE, "received and verified");
     } else {
         sender_abort(sender, ERROR_CORRUPT, "the peer sent an unexpected reply");
     }
@@ -275,7 +275,7 @@ void senders_link_lost(struct snapshot_streams *streams, uint64_t node) {
     for (struct list_node *at = list->next; at != list; at = at->next) {
         struct sender *sender = LIST_ENTRY(at, struct sender, node);
         if (sender->to == node) {
-            sender_end(sender, ERROR_IO, "the link to the peer was lost");
+            sender_end(sender, ERROR_IO, "the connection to the peer was lost");
         }
     }
 }

@@ -85,7 +85,7 @@ static int write_answer(struct in_link *link, const struct wire_handshake *answe
 }
 
 static void refuse(struct in_link *link, uint64_t node, const struct error *error) {
-    peers_log_limited(link->peers, "refused a link of node %llu from %s: %s",
+    peers_log_limited(link->peers, "refused a connection from node %llu at %s: %s",
                       (unsigned long long)node, link->remote, error->message);
     struct wire_handshake answer = {.kind = WIRE_REFUSED, .code = error->code};
     snprintf(answer.reason, sizeof answer.reason, "%.*s", WIRE_REASON_MAX, error->message);
@@ -99,16 +99,17 @@ static void refuse(struct in_link *link, uint64_t node, const struct error *erro
 static enum error_code check_epoch(const struct peer *peer, const struct wire_handshake *hello,
                                    struct error *error) {
     if (hello->epoch >> 32 != hello->boot) {
-        return error_set(error, ERROR_INVALID, "link epoch and boot number disagree");
+        return error_set(
+            error, ERROR_INVALID,
+            "invalid handshake: the connection epoch does not match the peer's boot count");
     }
     /* An older HELLO may arrive behind a newer one; a node whose boot number runs backwards has
      * forgotten what it promised. A replaced node counts anew. */
     if (hello->incarnation == peer->in_incarnation && hello->epoch <= peer->in_epoch) {
-        return error_set(
-            error, ERROR_MISMATCH,
-            "link epoch %llu is not newer than %llu, which was seen before; if the data "
-            "directory was restored from a copy, replace the node instead",
-            (unsigned long long)hello->epoch, (unsigned long long)peer->in_epoch);
+        return error_set(error, ERROR_MISMATCH,
+                         "connection epoch %llu is not newer than %llu, which was seen before; if "
+                         "the data directory was restored from a copy, replace the node instead",
+                         (unsigned long long)hello->epoch, (unsigned long long)peer->in_epoch);
     }
     return ERROR_NONE;
 }
@@ -118,11 +119,12 @@ static enum error_code check_hello(struct in_link *link, const struct wire_hands
     struct peers *peers = link->peers;
     const struct peers_options *options = &peers->options;
     if (hello->kind != WIRE_HELLO) {
-        return error_set(error, ERROR_CORRUPT, "expected HELLO, got kind %d", (int)hello->kind);
+        return error_set(error, ERROR_CORRUPT, "expected HELLO, got message type %d",
+                         (int)hello->kind);
     }
     if (strcmp(hello->cluster, options->cluster) != 0) {
         return error_set(error, ERROR_MISMATCH,
-                         "this is a node of cluster '%s', not of '%s'; check the cluster name and "
+                         "this node belongs to cluster '%s', not '%s'; check the cluster name and "
                          "the peer addresses in the configuration",
                          options->cluster, hello->cluster);
     }
@@ -137,14 +139,15 @@ static enum error_code check_hello(struct in_link *link, const struct wire_hands
     }
     if (hello->from == options->self) {
         return error_set(error, ERROR_MISMATCH,
-                         "both sides say that they are node %llu; node ids must differ",
+                         "both peers have node ID %llu; node IDs must be unique",
                          (unsigned long long)hello->from);
     }
     struct peer *peer = peers_find(peers, hello->from);
     if (peer == NULL) {
-        return error_set(error, ERROR_MISMATCH,
-                         "node %llu does not know a node %llu; add it to its configuration",
-                         (unsigned long long)options->self, (unsigned long long)hello->from);
+        return error_set(
+            error, ERROR_MISMATCH,
+            "node %llu has no `node` line for node %llu; add the line to its configuration",
+            (unsigned long long)options->self, (unsigned long long)hello->from);
     }
     if (!peers_check(peers, hello, error)) {
         return error->code == ERROR_NONE ? ERROR_MISMATCH : error->code;
@@ -229,7 +232,7 @@ static void on_messages(struct in_link *link, struct slice input) {
             return;
         }
         if (status == WIRE_BROKEN) {
-            peers_log_limited(peers, "link from node %llu at %s closed: %s",
+            peers_log_limited(peers, "connection from node %llu at %s closed: %s",
                               (unsigned long long)link->peer->address.id, link->remote,
                               error.message);
             in_link_end(link, false);
@@ -268,8 +271,9 @@ static bool get_to_know(struct in_link *link, uint8_t first) {
         return true;
     }
     peers_log_limited(link->peers, "connection from %s closed: %s", link->remote,
-                      speaks_tls ? "it uses TLS, and peer_tls is off here"
-                                 : "it does not use TLS, which peer_tls requires here");
+                      speaks_tls
+                          ? "the peer uses TLS, but peer_tls is off on this node"
+                          : "the peer does not use TLS, but peer_tls requires it on this node");
     in_link_end(link, false);
     return false;
 }

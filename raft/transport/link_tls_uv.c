@@ -47,7 +47,8 @@ enum error_code link_tls_check(const struct peers *peers, const struct tls_strea
     if (tls_stream_peer_is(tls, uri)) {
         return ERROR_NONE;
     }
-    return error_set(error, ERROR_MISMATCH,
-                     "the certificate is not that of node %llu: it does not have the name URI:%s",
-                     (unsigned long long)node, uri);
+    return error_set(
+        error, ERROR_MISMATCH,
+        "the certificate is not that of node %llu: it lacks the subject alternative name URI:%s",
+        (unsigned long long)node, uri);
 }

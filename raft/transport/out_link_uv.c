@@ -116,17 +116,19 @@ static enum error_code check_welcome(struct out_link *link, const struct wire_ha
     struct peers *peers = link->peer->peers;
     uint64_t node = link->peer->address.id;
     if (welcome->kind != WIRE_WELCOME) {
-        return error_set(error, ERROR_CORRUPT, "expected WELCOME or REFUSED, got kind %d",
+        return error_set(error, ERROR_CORRUPT, "expected WELCOME or REFUSED, got message type %d",
                          (int)welcome->kind);
     }
     if (strcmp(welcome->cluster, peers->options.cluster) != 0) {
-        return error_set(error, ERROR_MISMATCH, "belongs to cluster '%s', this node to '%s'",
+        return error_set(error, ERROR_MISMATCH,
+                         "the peer belongs to cluster '%s', but this node belongs to '%s'",
                          welcome->cluster, peers->options.cluster);
     }
     if (welcome->from != node) {
-        return error_set(error, ERROR_MISMATCH,
-                         "node %llu answered; check the peer addresses in the configuration",
-                         (unsigned long long)welcome->from);
+        return error_set(
+            error, ERROR_MISMATCH,
+            "node %llu answered instead; check the peer addresses in the configuration",
+            (unsigned long long)welcome->from);
     }
     return peers_check(peers, welcome, error) ? ERROR_NONE : ERROR_MISMATCH;
 }
@@ -197,7 +199,7 @@ static void on_plain(struct out_link *link, struct slice input) {
         return;
     }
     struct error error;
-    error_set(&error, ERROR_CORRUPT, "unexpected bytes on a link that only sends");
+    error_set(&error, ERROR_CORRUPT, "received unexpected data on a send-only peer connection");
     reject(link, &error);
 }
 
@@ -437,7 +439,7 @@ static const struct sockaddr *choose_address(const struct addrinfo *list, unsign
 static void on_resolved(uv_getaddrinfo_t *resolve, int status, struct addrinfo *list) {
     struct out_link *link = resolve->data;
     if (link->state != OUT_CLOSED && status < 0) {
-        dial_failed(link, "cannot resolve the name", status);
+        dial_failed(link, "cannot resolve the host name", status);
     } else if (link->state != OUT_CLOSED) {
         connect_to(link, choose_address(list, link->peer->failures));
     }
@@ -458,7 +460,7 @@ static void resolve_name(struct out_link *link) {
         return;
     }
     link->state = OUT_CONNECTING; /* nothing to cancel */
-    dial_failed(link, "cannot resolve the name", status);
+    dial_failed(link, "cannot resolve the host name", status);
 }
 
 void out_link_dial(struct peer *peer) {

@@ -47,7 +47,8 @@ void peers_log_limited(struct peers *peers, const char *format, ...) {
     }
     if (limit->suppressed > 0) {
         peers_log(peers, PEERS_LOG_WARNING,
-                  "%u more lines about refused or damaged links suppressed", limit->suppressed);
+                  "suppressed %u more messages about refused or corrupt peer connections",
+                  limit->suppressed);
     }
     limit->suppressed = 0;
     limit->next_ms = now_ms + LOG_LIMIT_MS;
@@ -83,9 +84,8 @@ bool peers_check(const struct peers *peers, const struct wire_handshake *handsha
     snprintf(identity.release, sizeof identity.release, "%s", handshake->release);
     if (handshake->wire_min > WIRE_VERSION || handshake->wire_max < WIRE_VERSION) {
         (void)error_set(error, ERROR_VERSION,
-                        "node %llu (release %s) speaks versions %u to %u of the peer protocol, "
-                        "node %llu (release %s) version %d; neighbouring releases share one: "
-                        "upgrade one release after the other",
+                        "node %llu (release %s) supports peer protocol versions %u to %u, but node "
+                        "%llu (release %s) uses version %d; upgrade one release at a time",
                         (unsigned long long)handshake->from, identity.release, handshake->wire_min,
                         handshake->wire_max, (unsigned long long)peers->options.self,
                         peers->options.identity.release, WIRE_VERSION);
@@ -193,7 +193,7 @@ static enum error_code start_listening(struct peers *peers, struct error *error)
     }
     return error_set(error, ERROR_IO,
                      "cannot listen for peers on %s port %u: %s; check the peer address in the "
-                     "configuration and that no other process has it",
+                     "configuration and that no other process uses the port",
                      listen->host, (unsigned)listen->port, uv_strerror(status));
 }
 

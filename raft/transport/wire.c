@@ -126,7 +126,7 @@ static bool handshake_collect(struct wire_handshake_decoder *decoder, struct sli
 }
 
 static enum wire_status handshake_broken(struct error *error, const char *what) {
-    error_set(error, ERROR_CORRUPT, "not a handshake of invoke-kv: %s", what);
+    error_set(error, ERROR_CORRUPT, "invalid peer handshake: %s", what);
     return WIRE_BROKEN;
 }
 
@@ -135,11 +135,11 @@ enum wire_status wire_handshake_decode(struct wire_handshake_decoder *decoder, s
     if (!handshake_collect(decoder, input, WIRE_HANDSHAKE_HEADER)) {
         size_t n = decoder->size < 4 ? decoder->size : 4;
         bool plausible = memcmp(decoder->frame, handshake_magic, n) == 0;
-        return plausible ? WIRE_MORE : handshake_broken(error, "wrong first bytes");
+        return plausible ? WIRE_MORE : handshake_broken(error, "wrong magic number");
     }
     const uint8_t *frame = decoder->frame;
     if (memcmp(frame, handshake_magic, sizeof handshake_magic) != 0) {
-        return handshake_broken(error, "wrong first bytes");
+        return handshake_broken(error, "wrong magic number");
     }
     uint32_t body_size = bytes_get_u32(frame + 8);
     if (body_size > WIRE_HANDSHAKE_BODY_MAX) {
@@ -154,15 +154,14 @@ enum wire_status wire_handshake_decode(struct wire_handshake_decoder *decoder, s
     memset(handshake, 0, sizeof *handshake);
     handshake->kind = (enum wire_handshake_kind)frame[6];
     if (bytes_get_u16(frame + 4) != WIRE_VERSION && handshake->kind != WIRE_REFUSED) {
-        error_set(
-            error, ERROR_VERSION,
-            "the other side speaks version %u of the peer protocol, this node version %d; run "
-            "versions that share one",
-            bytes_get_u16(frame + 4), WIRE_VERSION);
+        error_set(error, ERROR_VERSION,
+                  "the peer uses protocol version %u, but this node uses version %d; run "
+                  "compatible releases",
+                  bytes_get_u16(frame + 4), WIRE_VERSION);
         return WIRE_BROKEN;
     }
     if (handshake->kind < WIRE_HELLO || handshake->kind > WIRE_REFUSED) {
-        return handshake_broken(error, "unknown kind");
+        return handshake_broken(error, "unknown message type");
     }
     if (!get_handshake_body(slice_make(frame + WIRE_HANDSHAKE_HEADER, body_size), handshake)) {
         return handshake_broken(error, "malformed body");
@@ -327,7 +326,7 @@ static const char *assembly_check_prefix(struct assembly *assembly, size_t fragm
         return "too many attachments";
     }
     if (WIRE_PREFIX + 4 * (size_t)n > fragment_size) {
-        return "first fragment without all sizes";
+        return "the first fragment lacks attachment sizes";
     }
     assembly->n_attachments = n;
     assembly->head_size = WIRE_PREFIX + 4 * (size_t)n + header_size;
@@ -443,7 +442,7 @@ static const char *decoder_start_fragment(struct wire_decoder *decoder) {
     uint32_t length = bytes_get_u32(header + 4);
     if (header[0] != WIRE_FRAGMENT_MAGIC || header[1] >= PEER_PRIORITIES || header[3] != 0 ||
         (flags & ~(unsigned)(WIRE_FLAG_FIRST | WIRE_FLAG_LAST)) != 0) {
-        return "not a fragment";
+        return "invalid fragment header";
     }
     if (length == 0 || length > WIRE_FRAGMENT_BODY_MAX) {
         return "fragment length out of range";
@@ -452,11 +451,12 @@ static const char *decoder_start_fragment(struct wire_decoder *decoder) {
     bool is_first = (flags & WIRE_FLAG_FIRST) != 0;
     bool is_last = (flags & WIRE_FLAG_LAST) != 0;
     if (is_first == assembly->active) {
-        return is_first ? "message starts within another" : "message without its start";
+        return is_first ? "a message starts before the previous one is complete"
+                        : "the first fragment of a message is missing";
     }
     if (is_first) {
         if (length < WIRE_PREFIX) {
-            return "first fragment without prefix";
+            return "the first fragment lacks the message prefix";
         }
         assembly_start(assembly);
     } else if (is_last ? length != assembly->left : length >= assembly->left) {
@@ -497,7 +497,7 @@ static const char *decoder_feed_body(struct wire_decoder *decoder, struct slice 
 static enum wire_status decoder_broken(struct wire_decoder *decoder, const char *wrong,
                                        struct error *error) {
     if (decoder->broken.code == ERROR_NONE) {
-        error_set(&decoder->broken, ERROR_CORRUPT, "damaged bytes on a peer link: %s", wrong);
+        error_set(&decoder->broken, ERROR_CORRUPT, "corrupt data on a peer connection: %s", wrong);
     }
     if (error != NULL) {
         *error = decoder->broken;

@@ -339,7 +339,7 @@ export class Mock {
         const old = keys.get(key);
         const wanted = body?.if_version ?? (query.has("if_version") ? Number(query.get("if_version")) : undefined);
         if (wanted !== undefined && wanted !== (old?.version ?? 0)) {
-            throw failure(409, "CHANGED", "the key has another version");
+            throw failure(409, "CHANGED", "the key's version does not match the expected version");
         }
         if (method === "PUT") {
             const value = body.value_base64 === undefined ? Buffer.from(body.value) : Buffer.from(body.value_base64, "base64");

@@ -167,12 +167,12 @@ class ManyKeysTest(ClusterTest):
             ([gone, {"key": "l", "value": "v" * 999}], missing, (507, "QUOTA"), "write 2: project"),
             ([gone, {"key": "", "value": "v"}], missing, (413, "TOOBIG"), "write 2: key of 0"),
             ([gone], [{"key": "", "version": 0}], (413, "TOOBIG"), "check 1: key of 0 bytes"),
-            ([gone], [{"key": "k"}], (400, "ERR"), "element 1: a check takes either"),
+            ([gone], [{"key": "k"}], (400, "ERR"), "element 1: a check requires either"),
             ([gone, {"key": "k"}], [], (400, "ERR"), "element 2: value is missing"),
             ([gone, {**gone, "number": 1}], [], (400, "ERR"), "element 2: this type of write"),
             ([gone, {**stock, "number": 2**63}], [], (400, "ERR"), "number is not a 64-bit"),
             ([gone, {**stock, "type": "add"}], [], (400, "ERR"), "type is"),
-            ([gone] * 600, missing * 600, (413, "TOOBIG"), "more than 1000 parts"),
+            ([gone] * 600, missing * 600, (413, "TOOBIG"), "at most 1000 parts"),
         ):
             with self.subTest(words=words):
                 answer = atomic(*writes, checks=checks)

@@ -136,7 +136,7 @@ class MovesTest(Archives):
         former = self.begin(4, replicas=3, archive_log="2MiB")[0]
         self.write_padding()
         self.change("drain", former)
-        former.wait_for_log("archive_log is reached")
+        former.wait_for_log("reached the archive_log limit")
         wait_for(lambda: 1 not in on_disk(former), "the replica to go")
 
 

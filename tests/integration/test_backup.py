@@ -190,7 +190,7 @@ class BackupTest(Tools):
                 file.write(text.replace('"format": 1', '"format": 3', 1))
 
         for damage, words in [
-            (flipped, "damaged"),
+            (flipped, "corrupt"),
             (missing, "cannot open"),
             (short, "bytes, not"),
             (edited, "entry is invalid"),
@@ -277,7 +277,7 @@ class VerifyTest(Tools):
         node.stop()
         status, out, err = self.server("verify", node.data)
         self.assertEqual(status, 0, out + err)
-        self.assertIn("everything is sound", out)
+        self.assertIn("all checks passed", out)
         before = {name: os.path.getsize(os.path.join(node.data, "log", name)) for name in os.listdir(os.path.join(node.data, "log"))}
         copy = os.path.join(cluster.directory, "copy")
 
@@ -313,7 +313,7 @@ class VerifyTest(Tools):
                 damage()
                 status, out, err = self.server("verify", copy)
                 self.assertEqual(status, 2, out + err)
-                self.assertIn("DAMAGED", out)
+                self.assertIn("CORRUPT", out)
 
         def other_release():
             with contextlib.closing(sqlite3.connect(os.path.join(copy, "shard-0.db"))) as handle:
@@ -325,7 +325,7 @@ class VerifyTest(Tools):
             shutil.copytree(os.path.join(cluster[1].data, "log"), os.path.join(copy, "log"))
 
         # Nothing is damaged: no reason to rebuild the node.
-        for change, words in [(other_release, "format 99"), (other_log, "put back the right log")]:
+        for change, words in [(other_release, "format 99"), (other_log, "restore this node's own log")]:
             with self.subTest(change=change.__name__):
                 shutil.rmtree(copy, ignore_errors=True)
                 shutil.copytree(node.data, copy)
@@ -334,7 +334,7 @@ class VerifyTest(Tools):
                 self.assertEqual(status, 1, out + err)
                 self.assertIn("NOT CHECKED", out)
                 self.assertIn(words, out)
-                self.assertNotIn("DAMAGED", out)
+                self.assertNotIn("CORRUPT", out)
                 self.assertNotIn("rebuild", out)
         status, _, err = self.server("verify", os.path.join(cluster.directory, "nothing"))
         self.assertEqual(status, 1)

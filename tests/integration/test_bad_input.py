@@ -69,7 +69,7 @@ class BadInputTest(ClusterTest):
             self.assertEqual(client.read_rest(), b"")
         self.assertIsNone(self.node.call("GET", "planted"))
         self.assertIn(f"foreign_connections:{len(cases)}\r\n".encode(), self.node.call("INFO", "stats"))
-        self.assertIn("connection closed that spoke another protocol", self.node.log())
+        self.assertIn("closed a connection that did not use the Redis protocol", self.node.log())
         self.assert_unharmed()
 
     @quick

@@ -92,7 +92,7 @@ class BitFlipTest(ClusterTest):
             return False
         for key, reply in zip(KEYS, replies or []):
             if isinstance(reply, Exception):
-                self.assertRegex(str(reply), "damaged|checksum")
+                self.assertRegex(str(reply), "corrupt|checksum")
             else:
                 self.assertEqual(reply, model[key], key)
         corrupt()
@@ -120,7 +120,7 @@ class CorruptLeaderTest(ClusterTest):
         ) as database:
             database.executescript("INSERT INTO row_dead VALUES (1 << 40, 1)")
         lagging.start()
-        leader.wait_for_log("cannot make a snapshot.*do not match their checksum")
+        leader.wait_for_log("cannot create a snapshot.*do not match their checksum")
         leader.kill()
         cluster.wait_caught_up()
         for node in (lagging, intact):

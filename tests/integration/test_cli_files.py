@@ -76,9 +76,9 @@ class FilesTest(CliTest):
         self.use(self.start_cluster())
         good = b'{"invoke_kv_lines":1}\n{"key":"a","value":"1"}\n{"invoke_kv_end":1}\n'
         for data, words in (
-            (b"", "the file is empty"), (b"[]", "expected an object"), (b'{"a":1', "ends within"),
+            (b"", "the file is empty"), (b"[]", "expected a JSON object"), (b'{"a":1', "ends within"),
             (b'{"a":1}x', "something follows"), (b'{"a":\xff}', "not UTF-8"), (b'{"":1}', "a key must have"),
-            (b'{"a":"\xff"}', "not UTF-8"), (good[:-30], "unexpected end"), (good[:-20], "cut off"), (good + good, "concatenated"),
+            (b'{"a":"\xff"}', "not UTF-8"), (good[:-30], "unexpected end"), (good[:-20], "truncated"), (good + good, "concatenated"),
             (b'{"k' + b"x" * 70000 + b'":1}', "65536"), (good.replace(b"end\":1", b"end\":2"), "missing"),
             (b'{"a":' + b"[" * 2000 + b"]" * 2000 + b"}", "nested too deeply"),
         ):

@@ -40,7 +40,7 @@ class ExportTest(ClusterTest):
             found += rows_of(export_shard(Options.binary, node.data, shard, f"{target}-{shard}"))
         self.assertEqual(set(found), expected)
         for words, reason in (
-            ((node.data, "2", target), "there is no shard 2: the node has 0 to 1"),
+            ((node.data, "2", target), "there is no shard 2: the node has shards 0 to 1"),
             ((node.data, "x", target), "there is no shard x"),
             ((node.data, "0", f"{target}-0"), "already exists"),
             ((node.data, "0", os.path.join(target, "in", "nothing")), "in/nothing"),

@@ -200,8 +200,8 @@ class LifecycleTest(Archives):
         counts = {
             **self.workload.counts,
             "splits": len(splits_of(self.cluster[1])),
-            "moves for a drain": logs.count("its node is draining"),
-            "moves for balance": logs.count("its node has more data or load"),
+            "moves for a drain": logs.count("source node is draining"),
+            "moves for balance": logs.count("rebalancing data or load"),
             "snapshots": logs.count("snapshot installed"),
         }
         self.progress(", ".join(f"{count} {name}" for name, count in counts.items()))

@@ -156,7 +156,7 @@ class LimitsTest(ClusterTest):
                 refused.call(*command)
             self.assertEqual(
                 caught.exception.text,
-                "ERR max number of clients reached: project 'p' has 20 connections at this node "
+                "ERR max number of clients reached: project 'p' has 20 connections to this node "
                 "(max_connections_per_project)",
             )
         # It goes on where it was; and one that leaves, by whatever way, makes room.
@@ -212,12 +212,12 @@ class LimitsTest(ClusterTest):
         if "setpriv" in text:
             self.skipTest("setpriv cannot drop capabilities here")
         self.assertEqual(status, 1, text)
-        self.assertRegex(text, r"max_connections = '5000': needs \d+ open files, and this process may have 2000")
+        self.assertRegex(text, r"max_connections = '5000': needs \d+ open files, but the limit is 2000")
         status, text = _run_briefly(start(200))
         self.assertEqual(status, 1, text)
-        self.assertRegex(text, "may have 200 files open and needs")
+        self.assertRegex(text, "open file limit is 200, but the node needs")
         status, text = _run_briefly(start(2000), until="event=started")
-        self.assertRegex(text, r"fewer connections than by default.*max_connections=\d+ open_files=2000")
+        self.assertRegex(text, r"max_connections reduced.*max_connections=\d+ open_files=2000")
 
     @big
     def test_ten_thousand_idle_and_two_thousand_active(self):
@@ -424,7 +424,7 @@ class LimitsTest(ClusterTest):
         self.assertGreaterEqual(len(refused), 1)
         self.assertRegex(
             refused[0].text,
-            r"^BUSY project 'rude2' sends this node more than 200 requests per second "
+            r"^BUSY project 'rude2' exceeded this node's limit of 200 requests per second "
             r"\(requests_per_second\); try again in \d+ ms$",
         )
         # What was answered OK happened, and what was refused did not.

@@ -169,7 +169,7 @@ class MembersTest(ClusterTest):
         fourth = cluster.add_node()
         cluster.reload()
         fourth.start()
-        fourth.wait_for_log("found its cluster")
+        fourth.wait_for_log("learned the cluster ID")
         self.assertEqual(members(cluster[1])[0], {1: True, 2: True, 3: True})
         for words in (("WATCHKEYS", ""), ("WATCHKEYS", "a", "FROM", "0"), ("SUBSCRIBE", "a"), ("PSUBSCRIBE", "*")):
             with self.assertRaisesRegex(ReplyError, "^STALE this replica has not started"):
@@ -209,7 +209,7 @@ class MembersTest(ClusterTest):
         fourth.write_config(cluster="other")
         cluster.reload()
         fourth.start()
-        fourth.wait_for_log("this is a node of cluster 'test', not of 'other'")
+        fourth.wait_for_log("this node belongs to cluster 'test', not 'other'")
         self.assertIn("node 4 is not connected", refusal(cluster[1], "ADD", "4"))
 
     @quick

@@ -123,9 +123,9 @@ class CloudflareTest(CliTest):
             ({"expiration": "soon"}, "positive numbers of seconds"),
             ({"expiration_ttl": -2}, "positive numbers of seconds"),
             ({"base64": "true"}, "true or false"),
-            ({"value": {}}, "key and value are strings"),
+            ({"value": {}}, "key and value must be strings"),
             ({"value": "A", "base64": True}, "malformed base64"),
-            ({"expires": 1}, "unknown member"),
+            ({"expires": 1}, "unknown field"),
         ):
             file = self.path("bad.json", json.dumps([{"key": "k", "value": "v", **member}]))
             self.assertIn(words, self.run_cli("import", file, expect=LOCAL).err)
@@ -244,7 +244,7 @@ class DenoTest(CliTest):
         self.assertEqual(node.call("MGET", b"\xff", "raw"), [b"\0\xff", b"\0\xff"])
         self.assertEqual(node.call("GET", "newer"), node.call("GET", "v:text"))
         err = self.run_cli("import", self.path("kv.sql"), expect=LOCAL).err
-        self.assertIn("kv; name one with --table", err)
+        self.assertIn("kv; select a table with --table", err)
         for bad, words in (
             (row(packed("k"), made["self"]), "refers to itself"),
             (row(packed("k"), made["values"][0][1][:-2]), "is truncated"),

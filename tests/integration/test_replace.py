@@ -29,7 +29,7 @@ class ReplaceTest(ClusterTest):
             self._lose_disk(lost)
             self.assertEqual(first.call("CLUSTER", "REPLACE", "2"), "OK")
             for node in (first, second):
-                node.wait_for_log("ready for the replaced node")
+                node.wait_for_log("ready for the replacement node to join")
             # Out of the group or a standby: it has no say before it holds the data.
             wait_for(lambda: voters(first) == [2] * 4, "two voters in every shard")
             lost.start()
@@ -53,7 +53,7 @@ class ReplaceTest(ClusterTest):
                 self.assertEqual(cluster[1].call("CLUSTER", "REPLACE", "3"), "OK")
                 for node in (cluster[1], cluster[2]):
                     wait_for(
-                        lambda node=node: node.log().count("ready for the replaced node")
+                        lambda node=node: node.log().count("ready for the replacement node to join")
                         > round_number,
                         "both others to be ready",
                     )
@@ -75,10 +75,10 @@ class ReplaceTest(ClusterTest):
         self._lose_disk(lost)
         self.assertEqual(told.call("CLUSTER", "REPLACE", "2"), "OK")
         for node in (told, restarted):
-            node.wait_for_log("ready for the replaced node")
+            node.wait_for_log("ready for the replacement node to join")
         lost.start()
         wait_for(lambda: voters(told) == [3, 3], "three voters again", 60)
-        words = "an operator's change of members"
+        words = "membership change requested"
         heard = restarted.log().count(words)
         self.assertGreater(heard, 0)
         restarted.kill()
@@ -100,7 +100,7 @@ class ReplaceTest(ClusterTest):
             "the command to be taken",
         )
         for node in (missed, told):
-            node.wait_for_log("ready for the replaced node")
+            node.wait_for_log("ready for the replacement node to join")
         lost.start()
         wait_for(lambda: voters(told) == [3, 3], "three voters again", 60)
         missed.kill()

@@ -281,7 +281,7 @@ class CredentialsTest(ClusterTest):
         self.assertIn("cannot open it: Permission denied", check(0, 0, 0o600))
         self.assertIn("chmod 600", check(0, nobody, 0o644))
         self.assertIn("chmod 600", check(nobody, nobody, 0o640))
-        self.assertIn("it belongs to user 1234", check(1234, nobody, 0o640))
+        self.assertIn("the file belongs to user 1234", check(1234, nobody, 0o640))
 
 
 class ChangedSecretTest(ClusterTest):
@@ -348,7 +348,7 @@ class BindTest(ClusterTest):
         for node, host in zip(cluster.nodes, ("127.1", "127.0.0.1")):
             node.write_config(peer_listen=f"{host}:{node.peer_port}", insecure_listen="yes")
             node.start()
-            node.wait_for_log("waiting for all other nodes|event=started")
+            node.wait_for_log("waiting for all other nodes to bootstrap the cluster|event=started")
         line = cluster[1].log().splitlines()[1]
         for words in (told, "setting=peer_listen name=127.1 leads_to=127.0.0.1", "/etc/hosts"):
             self.assertIn(words, line)
@@ -382,7 +382,7 @@ class BindTest(ClusterTest):
                 addresses = {key: f"{host}:{port}" for key, port in zip(self.KEYS, ports)}
                 node.write_config(core_dumps="yes", **addresses)  # so that its user may look at its sockets
                 node.start()
-                node.wait_for_log("waiting for all other nodes|event=started")
+                node.wait_for_log("waiting for all other nodes to bootstrap the cluster|event=started")
                 found = _listening(node.sockets())
                 self.assertEqual(sorted(port for _, port in found), sorted(ports))
                 for address, _ in found:

@@ -183,13 +183,13 @@ class DataDirectoryTest(SplitBackups):
         keys = 100 * [shard_of(node, project) for project in PROJECTS].count(2)
         for each in self.cluster.nodes:
             each.kill()
-        self.assertRegex(self.tool("verify", node.data), f"shard 2: .* {keys} keys.*: sound")
+        self.assertRegex(self.tool("verify", node.data), f"shard 2: .* {keys} keys.*: OK")
         self.assertIn(f"{keys} keys", self.tool("export", node.data, "2", self.path("2.sqlite")))
-        self.assertIn("has 0 to 2", self.tool("export", node.data, "3", self.path("3"), status=1))
+        self.assertIn("has shards 0 to 2", self.tool("export", node.data, "3", self.path("3"), status=1))
 
         for path in glob.glob(f"{self.cluster[2].data}/shard-2.db*"):
             os.remove(path)
-        self.assertIn("shard 2: DAMAGED", self.tool("verify", self.cluster[2].data, status=2))
+        self.assertIn("shard 2: CORRUPT", self.tool("verify", self.cluster[2].data, status=2))
         self.assertIn("shard 2 is missing or incomplete", self.recover(self.cluster[2], status=1))
 
         self.recover(node)
@@ -241,10 +241,10 @@ class DataDirectoryTest(SplitBackups):
         node.kill()
         shutil.rmtree(node.data)
         shutil.copytree(copy, node.data)
-        self.assertIn("not opened yet: sound", self.tool("verify", node.data))
+        self.assertIn("not opened yet: OK", self.tool("verify", node.data))
         said = self.tool("export", node.data, "1", self.path("1.sqlite"), status=1)
         self.assertIn("start the node", said)
         self.recover(node)
         self.assert_goes_on_alone(node, 2)
         os.remove(glob.glob(f"{copy}/shard-1.db.born-rows-*")[0])
-        self.assertIn("shard 1: DAMAGED", self.tool("verify", copy, status=2))
+        self.assertIn("shard 1: CORRUPT", self.tool("verify", copy, status=2))

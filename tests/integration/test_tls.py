@@ -81,7 +81,7 @@ class ClientsTest(ClusterTest):
         def distrust():
             with self.assertRaises(ConnectionLost):
                 Client(self.node.port, tls=ssl.create_default_context())
-            return re.search("the other side refused: .*unknown ca", self.node.log())
+            return re.search("the remote side rejected the TLS connection: .*unknown ca", self.node.log())
 
         wait_for(distrust, "a line about it, of which there is one per second")
         for version in ("tls1_2", "tls1_3"):
@@ -128,7 +128,7 @@ class ClientsTest(ClusterTest):
         other = self.start_cluster(1, shards=1)
         with self.assertRaises((ssl.SSLError, ConnectionLost, ConnectionError)):
             Client(other[1].port, tls=trusting)
-        other[1].wait_for_log("connection closed because of a TLS error.*the client speaks TLS")
+        other[1].wait_for_log("connection closed because of a TLS error.*the client uses TLS")
         self.assertEqual(other[1].call("PING"), "PONG")
 
     @quick
@@ -201,7 +201,7 @@ class ClientsTest(ClusterTest):
         reload(self.node, "not reloaded.*private key does not match")
         with open(key, "w", encoding="ascii") as file:
             file.write("nonsense")
-        reload(self.node, "not reloaded.*no PEM private key")
+        reload(self.node, "not reloaded.*PEM private key is missing")
         os.unlink(key)
         reload(self.node, "not reloaded.*cannot open")
         self.assertEqual(self.shown_serial(), old)
@@ -323,7 +323,7 @@ class PeersTest(ClusterTest):
                         pass
                 except OSError:
                     pass
-        cluster[1].wait_for_log("it does not use TLS, which peer_tls requires")
+        cluster[1].wait_for_log("the peer does not use TLS, but peer_tls requires")
         text = run("openssl", "s_client", "-connect", f"127.0.0.1:{cluster[1].peer_port}", "-tls1_2",
                    "-CAfile", cluster.certificate("ca.pem"))  # fmt: skip
         self.assertRegex(text, "alert handshake failure|alert certificate required")
@@ -338,7 +338,7 @@ class PeersTest(ClusterTest):
         third, others = cluster[3], [cluster[1], cluster[2]]
         third.stop()
         # Its own check first: the certificate of another node, or of a client.
-        for name, reason in (("node-2", "not this node's"), ("client", "not this node's")):
+        for name, reason in (("node-2", "not issued for this node"), ("client", "not issued for this node")):
             self.use_files(third, name)
             status, _, text = run_server("--config", third.config_path, "--check-config")
             self.assertEqual(status, 78, text)
@@ -349,13 +349,13 @@ class PeersTest(ClusterTest):
         self.use_files(third, "node-3", directory=foreign)
         third.settings.update(peer_tls_ca=os.path.join(foreign, "ca.pem"))
         third.write_config()
-        self.assert_out(third, "certificate refused|unknown ca|the other side refused", others)
+        self.assert_out(third, "certificate refused|unknown ca|the remote side rejected", others)
         # Node 2's certificate in the hands of a node that says it is node 3 to those who listen.
         third.settings.update(peer_tls_ca=cluster.certificate("ca.pem"), peer_tls="off")
         for key in ("cert", "key", "ca"):
             third.settings.pop(f"peer_tls_{key}", None)
         third.write_config()
-        self.assert_out(third, "it does not use TLS, which peer_tls requires", others)
+        self.assert_out(third, "the peer does not use TLS, but peer_tls requires", others)
         self.say_hello_as(cluster, "node-2", 3)
         self.say_hello_as(cluster, "client", 3)
         cluster.use_tls(peers="required")
@@ -398,7 +398,7 @@ class PeersTest(ClusterTest):
         # A certificate of a wrong name leaves the old one in use.
         for suffix in ("pem", "key"):
             shutil.copy(cluster.certificate(f"client.{suffix}"), cluster.certificate(f"node-1.{suffix}"))
-        reload(cluster[1], "not reloaded.*not this node's: it does not have the name URI:invoke-kv://test/node/1")
+        reload(cluster[1], "not reloaded.*not issued for this node: it lacks the subject alternative name URI:invoke-kv://test/node/1")
 
     @quick
     def test_one_node_after_the_other_begins_with_tls(self):

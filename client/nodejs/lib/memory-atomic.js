@@ -107,7 +107,7 @@ function partsOf(rows, words) {
   const parts = [];
   for (let at = 1; at < words.length;) {
     if (parts.length === PARTS_MAX) {
-      throw new Refusal('TOOBIG', `more than ${PARTS_MAX} parts`);
+      throw new Refusal('TOOBIG', `ATOMIC accepts at most ${PARTS_MAX} parts`);
     }
     const [part, next] = inPart(parts.length + 1, () => {
       const found = partAt(words, at);

@@ -44,7 +44,7 @@ function rangeOf(words) {
     } else if (option === 'COUNT') {
       count = integerOf(words[++i]) ?? 0n;
       if (count < 1n) {
-        throw refuse('COUNT takes a positive number');
+        throw refuse('COUNT must be a positive integer');
       }
     } else {
       i++;

@@ -50,15 +50,15 @@ const ERRORS = new Map([
   [11, ['UNREACHABLE', true, 'no node could be reached']],
   [12, ['TLS', false, 'TLS failed']],
   [13, ['PROTOCOL', false, 'the server does not speak the protocol']],
-  [14, ['NO_LEADER', true, 'no leader was found in time; not carried out']],
+  [14, ['NO_LEADER', true, 'no leader was found in time; not executed']],
   [20, ['AUTH', false, 'not authenticated for this project']],
   [21, ['PERMISSION', false, 'not permitted']],
   [22, ['QUOTA', false, "the project's quota is exceeded"]],
-  [23, ['TOO_BIG', false, 'larger than a limit']],
+  [23, ['TOO_BIG', false, 'size limit exceeded']],
   [24, ['NO_SPACE', true, "the servers' disks are nearly full"]],
   [25, ['STALE', true, 'no replica is fresh enough']],
   [26, ['REFUSED', false, 'refused by the server']],
-  [40, ['UNKNOWN_OUTCOME', false, 'the write may or may not have been carried out']],
+  [40, ['UNKNOWN_OUTCOME', false, 'the write may or may not have been applied']],
 ]);
 
 module.exports = { ERRORS, EventType, KEY_MAX, Kind, Op, SetFlag, STORE_EVENTS, StoreEvent };

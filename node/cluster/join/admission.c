@@ -93,8 +93,8 @@ static enum error_code check_cluster(struct admission *admission, uint64_t node,
                          "the restored nodes has started");
     }
     if (own == 0 && theirs != 0 && admission->local->config->join) {
-        say_info("found its cluster", "through_node=%" PRIu64 " cluster_id=%016" PRIx64, node,
-                 theirs);
+        say_info("learned the cluster ID from a peer",
+                 "through_node=%" PRIu64 " cluster_id=%016" PRIx64, node, theirs);
         return admission_set_cluster(admission, theirs, IDENTITY_JOINING, error);
     }
     if (own == 0 && theirs == 0 && admission->local->config->role == CONFIG_ROLE_READER) {

@@ -243,8 +243,8 @@ static bool members_agree(struct join *join, uint64_t own_id) {
         bool is_initial = node->role == CONFIG_ROLE_VOTER && node->id != config->node_id;
         uint64_t theirs = is_initial ? bootstrap_id_of(join, node->id) : own_id;
         if (theirs != own_id && theirs != 0 && local_is_due(&join->logged_ms, LOG_EVERY_MS)) {
-            say_error("cannot found the cluster: another node has other `shards`, `replicas` or "
-                      "`node` lines; make them the same",
+            say_error("cannot bootstrap the cluster: the `shards`, `replicas` or `node` settings "
+                      "differ on another node; make them identical on all nodes",
                       "node=%u", node->id);
         }
         if (theirs != own_id) {
@@ -385,7 +385,8 @@ enum error_code join_start(struct join *join, struct error *error) {
     }
     join_retry(join);
     if (!join->local->is_started && !join->is_bootstrapping) {
-        say_info("waiting for all other nodes", "nodes=%u", config->n_nodes);
+        say_info("waiting for all other nodes to bootstrap the cluster", "nodes=%u",
+                 config->n_nodes);
     }
     return ERROR_NONE;
 }

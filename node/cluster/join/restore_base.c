@@ -27,7 +27,7 @@ void restore_floor_add(struct restore_floor *floor, const struct machine_state *
 enum error_code restore_floor_check(struct restore_floor floor, struct error *error) {
     if (floor.index > RESTORE_BASE_MAX - MARGIN || floor.wall_ms > WALL_MAX_MS) {
         return error_set(error, ERROR_TOOBIG,
-                         "cannot continue above version %" PRIu64 ": the limit is %" PRIu64
+                         "cannot start key versions above %" PRIu64 ": the limit is %" PRIu64
                          ", because versions must stay below 2^53",
                          floor.index, RESTORE_BASE_MAX - MARGIN);
     }

@@ -99,8 +99,8 @@ static bool update_marks(struct group *group, const struct cluster_view *view, u
 static void change_member(struct membership *membership, unsigned shard,
                           struct membership_action action) {
     static const char *const events[] = {[MEMBERSHIP_REMOVE] = "removing a member",
-                                         [MEMBERSHIP_ADD] = "adding a standby",
-                                         [MEMBERSHIP_PROMOTE] = "promoting a standby",
+                                         [MEMBERSHIP_ADD] = "adding a learner",
+                                         [MEMBERSHIP_PROMOTE] = "promoting a learner to voter",
                                          [MEMBERSHIP_DEMOTE] = "demoting a voter"};
     const struct config_node *node =
         config_find_node(membership->local->config, (uint32_t)action.node);
@@ -122,7 +122,8 @@ static void change_member(struct membership *membership, unsigned shard,
         servers[n++] = (struct group_server){.id = action.node, .address = address};
     } else {
         if (local_is_due(&membership->warned_ms, WARN_EVERY_MS)) {
-            say_warn("cannot add a node: it has no `node` line here; write one and send SIGHUP",
+            say_warn("cannot add a node: this node's configuration has no `node` line for it; add "
+                     "the line and send SIGHUP",
                      "node=%" PRIu64, action.node);
         }
         return;

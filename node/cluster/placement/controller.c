@@ -107,7 +107,7 @@ bool placement_setting_waits(const struct cluster_view *view, char *why, size_t 
         return false;
     }
     if (view->level < MACHINE_LEVEL_3) {
-        snprintf(why, size, "replicas = %u waits for feature level 3: invoke-kv cluster level",
+        snprintf(why, size, "replicas = %u requires feature level 3: see invoke-kv cluster level",
                  own);
         return true;
     }
@@ -116,8 +116,9 @@ bool placement_setting_waits(const struct cluster_view *view, char *why, size_t 
         bool counts = node->health != PLACEMENT_LOST && node->fate < PLACEMENT_LEAVES;
         if (counts &&
             (node->health != PLACEMENT_UP || view_node(view, node->id)->settings.replicas != own)) {
-            snprintf(why, size, "replicas = %u waits until node %" PRIu64 " has the same setting",
-                     own, node->id);
+            snprintf(why, size,
+                     "replicas = %u takes effect when node %" PRIu64 " has the same setting", own,
+                     node->id);
             return true;
         }
     }

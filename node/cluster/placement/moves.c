@@ -30,13 +30,14 @@ struct plan {
 enum { NOBODY = LIMIT_NODES };
 
 const char *placement_reason_text(enum placement_reason reason) {
-    static const char *const texts[] = {[PLACEMENT_SURPLUS] = "more replicas than wanted",
-                                        [PLACEMENT_SHORT] = "fewer replicas than wanted",
-                                        [PLACEMENT_REPAIR] = "its node is lost",
-                                        [PLACEMENT_DRAIN] = "its node is draining or being removed",
-                                        [PLACEMENT_ROOM] = "its new node is low on disk space",
+    static const char *const texts[] = {[PLACEMENT_SURPLUS] = "the shard is over-replicated",
+                                        [PLACEMENT_SHORT] = "the shard is under-replicated",
+                                        [PLACEMENT_REPAIR] = "the source node is lost",
+                                        [PLACEMENT_DRAIN] =
+                                            "the source node is draining or being removed",
+                                        [PLACEMENT_ROOM] = "the target node is low on disk space",
                                         [PLACEMENT_ZONE] = "two replicas are in one zone",
-                                        [PLACEMENT_BALANCE] = "its node has more data or load"};
+                                        [PLACEMENT_BALANCE] = "rebalancing data or load"};
     return texts[reason];
 }
 

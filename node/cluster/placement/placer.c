@@ -101,7 +101,7 @@ struct placement *placer_next_map(const struct cluster_view *view) {
     for (; left > 0 && clock_monotonic_ms() < until_ms && placement_next(next, &move); left--) {
         placement_apply(next, &move);
         if (move.to != 0) {
-            say_info("moves a shard", "shard=%u from=%" PRIu64 " to=%" PRIu64 " reason=%s",
+            say_info("moving a replica", "shard=%u from=%" PRIu64 " to=%" PRIu64 " reason=%s",
                      move.shard, move.from, move.to, placement_reason_text(move.reason));
         }
     }

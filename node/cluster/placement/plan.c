@@ -21,7 +21,8 @@ static void find_obstacle(const struct placement *map, char why[WHY_SIZE]) {
     for (unsigned i = 0; i < map->n_nodes && why[0] == '\0'; i++) {
         if (map->nodes[i].health == PLACEMENT_AWAY) {
             snprintf(why, WHY_SIZE,
-                     "node %" PRIu64 " is down: rebalancing is paused until it returns or is lost",
+                     "node %" PRIu64
+                     " is down: rebalancing is paused until it returns or is declared lost",
                      map->nodes[i].id);
         }
     }
@@ -138,7 +139,8 @@ void plan_write(const struct cluster_view *view, const struct archive *archive, 
     char why[WHY_SIZE] = "";
     if (is_placed && !view->hears_root) {
         snprintf(why, sizeof why,
-                 "node %u hears no leader of shard 0, so this plan may be old: ask another node",
+                 "node %u cannot reach the leader of shard 0, so this plan may be stale: query "
+                 "another node",
                  (unsigned)view->self);
     } else if (!placement_setting_waits(view, why, sizeof why) && is_placed) {
         find_obstacle(map, why);

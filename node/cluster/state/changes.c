@@ -92,7 +92,7 @@ static void begin_readding(struct changes *changes) {
         outgoing->is_removed = true;
         outgoing->kind = outgoing->incarnation != 0 ? CLUSTER_REPLACE : CLUSTER_CHANGE_NONE;
     }
-    say_info("ready for the replaced node", "node=%" PRIu64, changes->request.node);
+    say_info("ready for the replacement node to join", "node=%" PRIu64, changes->request.node);
 }
 
 static bool has_left(const struct changes *changes, const struct group *group) {
@@ -143,8 +143,8 @@ void changes_check_progress(struct changes *changes, uint64_t now_ms) {
         finish(changes, "a node was added");
     }
     if (request->kind != CLUSTER_CHANGE_NONE && now_ms >= changes->deadline_ms) {
-        say_warn("this took too long and is given up; give the command again",
-                 "node=%" PRIu64 " to_be=%s", request->node, change_participle(request->kind));
+        say_warn("membership change timed out; run the command again", "node=%" PRIu64 " to_be=%s",
+                 request->node, change_participle(request->kind));
         request->kind = CLUSTER_CHANGE_NONE;
     }
 }
@@ -183,7 +183,7 @@ static void begin(struct changes *changes, const struct change_message *message)
     changes->numbers[1] = changes->numbers[0];
     changes->numbers[0] = message->number;
     changes->outgoing.kind = CLUSTER_CHANGE_NONE; /* superseded */
-    say_info("an operator's change of members", "node=%" PRIu64 " to_be=%s", request->node,
+    say_info("membership change requested", "node=%" PRIu64 " to_be=%s", request->node,
              change_participle(request->kind));
 }
 

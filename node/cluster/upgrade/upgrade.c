@@ -128,7 +128,7 @@ static void advance_timer(struct upgrade *upgrade, uint64_t now_ms) {
     uint64_t passed_ms = now_ms - upgrade->counted_ms;
     upgrade->counted_ms = now_ms;
     if (used > upgrade->logged_level) {
-        say_info("uses a feature level", "level=%u", used);
+        say_info("feature level enabled", "level=%u", used);
         upgrade->logged_level = used;
         registry_request_report(upgrade->registry);
     }

@@ -152,7 +152,8 @@ static bool take_basic(struct exchange *exchange, struct slice text) {
                                ? memchr(login->data, ':', login->size)
                                : NULL;
     if (colon == NULL) {
-        return api_fail(exchange, 401, "NOAUTH", "Authorization: Basic takes a user and a secret");
+        return api_fail(exchange, 401, "NOAUTH",
+                        "Authorization: Basic requires a user and a secret");
     }
     exchange->user_size = (size_t)(colon - login->data);
     return true;

@@ -29,7 +29,7 @@ static bool add_check(struct exchange *exchange, const struct api_list *list,
     const struct api_value *version = api_list_value(list, "version");
     const struct api_value *value = api_list_value(list, "value");
     if (version->is_given == value->is_given) {
-        return api_fail(exchange, 400, "ERR", "a check takes either a version or a value");
+        return api_fail(exchange, 400, "ERR", "a check requires either a version or a value");
     }
     add(words, slice_of(version->is_given ? "CHECK" : "EQUAL"));
     add(words, api_list_value(list, "key")->text);
@@ -64,7 +64,7 @@ static bool check_write(struct exchange *exchange, const struct api_list *list,
             return api_fail(exchange, 400, "ERR", "%s is missing", members[i].name);
         }
         if (is_given && (members[i].taken_by >> type & 1) == 0) {
-            return api_fail(exchange, 400, "ERR", "this type of write takes no %s",
+            return api_fail(exchange, 400, "ERR", "this type of write does not accept %s",
                             members[i].name);
         }
     }

@@ -449,14 +449,15 @@ static const struct api_field of_backups[] = {
               .may_be_null = true),
     API_FIELD("next_ms", NUMBER, "when the next backup is due", .is_needed = true,
               .may_be_null = true),
-    API_FIELD("archive_behind_ms", NUMBER, "null: there is no archive", .is_needed = true,
-              .may_be_null = true),
+    API_FIELD("archive_behind_ms", NUMBER, "null if log archiving is not enabled",
+              .is_needed = true, .may_be_null = true),
     {.name = NULL}};
 static const struct api_field answer[] = {
     API_ALWAYS("name", API_TEXT),
     API_ALWAYS("node", API_NUMBER),
     API_ALWAYS("time_ms", API_NUMBER),
-    API_FIELD("replicas", NUMBER, "voters of each shard, if shards are placed", .is_needed = false),
+    API_FIELD("replicas", NUMBER, "number of voters per shard, if replica placement is enabled",
+              .is_needed = false),
     API_FIELD("problems", LIST, NULL, .members = of_problem, .is_needed = true),
     API_FIELD("state", CHOICE, NULL, .choices = "good degraded down", .is_needed = true),
     API_FIELD("backups", OBJECT, NULL, .members = of_backups, .is_needed = true),

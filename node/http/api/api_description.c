@@ -261,7 +261,7 @@ static void put_answers(struct buffer *out, const struct api_route *route) {
     json_close(out, '}');
     if (route->knows_tags && strcmp(route->method, "GET") == 0) {
         json_open(out, "304", '{');
-        json_put_text(out, "description", "The key has the version that If-None-Match names");
+        json_put_text(out, "description", "The key's version matches If-None-Match");
         json_close(out, '}');
     }
     put_reference(out, "default", "#/components/responses/Error");

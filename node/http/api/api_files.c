@@ -177,10 +177,10 @@ static ssize_t read_body(void *data, void *buffer, size_t size) {
 
 /* Which keys came to be stored before something went wrong. */
 static bool fail_import(struct import *import, uint64_t line, const char *words) {
-    const char *what = import->replaces ? "nothing was touched" : "";
+    const char *what = import->replaces ? "nothing was changed" : "";
     char stored[64] = "";
     if (!import->replaces && !import->is_dry) {
-        snprintf(stored, sizeof stored, "%" PRIu64 " keys of the file are stored", import->stored);
+        snprintf(stored, sizeof stored, "%" PRIu64 " keys were imported", import->stored);
     }
     if (import->is_crowded) {
         words = "memory limit for large values reached; try again later";
@@ -349,12 +349,13 @@ static void begin_dry_run(struct import *import) {
 static bool end_replacement(struct import *import) {
     if (import->bytes == 0 && !import->entries.is_whole) {
         return api_fail(import->exchange, 400, "ERR",
-                        "the file is empty: did the export fail? Nothing was touched");
+                        "the file is empty: did the export fail? Nothing was changed");
     }
     return import->bytes <= import->quota ||
            api_fail(import->exchange, 507, "QUOTA",
-                    "the file has %" PRIu64 " bytes of keys and values, and the project's quota is "
-                    "%" PRIu64 "; nothing was touched",
+                    "the file has %" PRIu64
+                    " bytes of keys and values, but the project's quota is %" PRIu64
+                    "; nothing was changed",
                     import->bytes, import->quota);
 }
 
@@ -417,7 +418,7 @@ static bool choose_source(struct exchange *exchange, struct import *import) {
     const char *name = take_string(exchange, "format", &import->format);
     if (!text_input_init(&import->text, take_string(exchange, "encoding", &import->encoding),
                          read_body, import)) {
-        return api_fail(exchange, 400, "ERR", "there is no such encoding");
+        return api_fail(exchange, 400, "ERR", "unknown character encoding");
     }
     entries_init(&import->entries, import_forms[format->number].form, text_input_read,
                  &import->text);
@@ -467,7 +468,8 @@ static const struct api_route routes[] = {
     {"POST", "/import", import_keys, API_WRITER,
      .help = "Imports keys from the file in the request body", .answer = import_answer,
      .query = {API_PROJECT,
-               API_FIELD("strategy", CHOICE, "merge: other keys stay; replace: they are deleted",
+               API_FIELD("strategy", CHOICE,
+                         "merge keeps existing keys that are not in the file; replace deletes them",
                          .choices = "merge replace"),
                {.name = "format",
                 .type = API_CHOICE,

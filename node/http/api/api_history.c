@@ -345,7 +345,7 @@ static const struct api_field of_mark[] = {
     {.name = NULL}};
 static const struct api_field answer[] = {
     API_FIELD("from_ms", NUMBER, "time of the first point", .is_needed = true),
-    API_FIELD("step_ms", NUMBER, "time from one point to the next", .is_needed = true),
+    API_FIELD("step_ms", NUMBER, "interval between data points", .is_needed = true),
     API_FIELD("nodes", LIST, NULL, .members = of_node, .is_needed = true),
     API_FIELD("marks", LIST, NULL, .members = of_mark, .is_needed = true),
     {.name = NULL}};
@@ -362,7 +362,8 @@ static const struct api_field of_operation[] = {
     API_FIELD("words", LIST, "the command, truncated if long", .is_needed = true),
     {.name = NULL}};
 static const struct api_field slowlog_answer[] = {
-    API_FIELD("operations", LIST, "the newest first", .members = of_operation, .is_needed = true),
+    API_FIELD("operations", LIST, "sorted from newest to oldest", .members = of_operation,
+              .is_needed = true),
     {.name = NULL}};
 static const struct api_field of_hot_key[] = {
     API_ALWAYS("key", API_TEXT),
@@ -371,7 +372,8 @@ static const struct api_field of_hot_key[] = {
     {.name = NULL}};
 static const struct api_field hot_keys_answer[] = {
     API_FIELD("requests_per_second", DECIMAL, "for all keys of the project", .is_needed = true),
-    API_FIELD("keys", LIST, "the busiest first", .members = of_hot_key, .is_needed = true),
+    API_FIELD("keys", LIST, "sorted by activity, highest first", .members = of_hot_key,
+              .is_needed = true),
     {.name = NULL}};
 static const struct api_field of_big_key[] = {API_ALWAYS("key", API_TEXT),
                                               API_ALWAYS("size", API_NUMBER),
@@ -379,7 +381,8 @@ static const struct api_field of_big_key[] = {API_ALWAYS("key", API_TEXT),
                                               API_ALWAYS("version", API_NUMBER),
                                               {.name = NULL}};
 static const struct api_field big_keys_answer[] = {
-    API_FIELD("keys", LIST, "the largest first", .members = of_big_key, .is_needed = true),
+    API_FIELD("keys", LIST, "sorted by size, largest first", .members = of_big_key,
+              .is_needed = true),
     API_FIELD("seen", NUMBER, "number of keys examined", .is_needed = true),
     API_OR_NULL("next", API_PLACE),
     {.name = NULL}};

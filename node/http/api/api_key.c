@@ -237,7 +237,7 @@ static bool take_tags(struct exchange *exchange, struct key_change *change) {
     change->has_version = true;
     change->version = (uint64_t)facts.version;
     return (facts.version > 0 && tags_name(match, change->version, true)) ||
-           api_fail(exchange, 412, "CHANGED", "the key has none of these versions%s",
+           api_fail(exchange, 412, "CHANGED", "the key's version does not match the precondition%s",
                     memmem(match.data, match.size, "W/", 2) != NULL
                         ? "; weak tags (W/) never match for a write"
                         : "");

@@ -16,7 +16,7 @@ enum {
 static bool check_writer(struct exchange *exchange) {
     const struct identity *who = &exchange->pass.who;
     return who->role != ROLE_TOKEN || who->may_write ||
-           api_fail(exchange, 403, "NOPERM", "this token only reads");
+           api_fail(exchange, 403, "NOPERM", "this token is read-only");
 }
 
 /* --- pages ------------------------------------------------------------------------------------ */
@@ -424,10 +424,11 @@ static void take_outcomes(struct writing *writing, const struct key_change **que
     for (unsigned i = 0; i < n; i++) {
         struct reply result = reply_next(&reply);
         if (result.kind == REPLY_ERROR || result.kind == REPLY_NIL) {
-            fail_change(writing, queued[i],
-                        result.kind == REPLY_ERROR
-                            ? result.text
-                            : slice_of("CHANGED the key has another version"));
+            fail_change(
+                writing, queued[i],
+                result.kind == REPLY_ERROR
+                    ? result.text
+                    : slice_of("CHANGED the key's version does not match the expected version"));
         } else {
             writing->n_stored++;
         }
@@ -488,7 +489,7 @@ static bool write_keys(struct exchange *exchange) {
 
 #define OF_PAGE(limit_help)                                                                        \
     API_PROJECT, API_FIELD("prefix", TEXT, "key prefix"),                                          \
-        API_FIELD("match", TEXT, "pattern with * and ?", .is_needed = true, .least = 1),           \
+        API_FIELD("match", TEXT, "glob pattern with * and ?", .is_needed = true, .least = 1),      \
         API_FIELD("after", PLACE, "`next` from the previous response"),                            \
         API_FIELD("limit", NUMBER, limit_help, .most = PAGE_MAX, .initial = PAGE_MAX)
 #define NAMES API_FIELD("keys", LIST, "key names", .is_needed = true, .least = 1, .most = PAGE_MAX)
@@ -512,8 +513,8 @@ static const struct api_field named_answer[] = {API_ALWAYS("deleted", API_NUMBER
 static const struct api_field read_entry[] = {
     API_FIELD("key", TEXT, NULL, .is_needed = true),
     API_FIELD("value", TEXT, "omitted if over 1 MiB"),
-    API_FIELD("version", NUMBER, "0: there is no such key", .is_needed = true),
-    API_FIELD("size", NUMBER, "bytes of the value"),
+    API_FIELD("version", NUMBER, "0 if the key does not exist", .is_needed = true),
+    API_FIELD("size", NUMBER, "size of the value in bytes"),
     API_FIELD("ttl_ms", NUMBER, NULL, .may_be_null = true),
     {.name = NULL}};
 static const struct api_field read_answer[] = {
@@ -531,7 +532,7 @@ static const struct api_field failed_entry[] = {
     {.name = NULL}};
 static const struct api_field written_answer[] = {
     API_ALWAYS("stored", API_NUMBER),
-    API_FIELD("failed", LIST, "keys that are not stored, each with its reason",
+    API_FIELD("failed", LIST, "keys that could not be stored, each with the reason",
               .members = failed_entry, .is_needed = true),
     API_FIELD("left", NUMBER, "number of trailing entries that were not attempted; send them again",
               .is_needed = true),
@@ -550,7 +551,8 @@ static const struct api_route routes[] = {
      .answer = keys_answer,
      .query = {API_PROJECT, API_FIELD("prefix", TEXT, "key prefix"),
                API_FIELD("delimiter", TEXT, "folder separator, such as :"),
-               API_FIELD("match", TEXT, "pattern with * and ?; then there are no folders"),
+               API_FIELD("match", TEXT,
+                         "glob pattern with * and ?; disables grouping into folders"),
                API_FIELD("folders_only", FLAG, "omit keys that are not in a folder"),
                API_FIELD("after", PLACE, "`next` from the previous page"),
                API_FIELD("limit", NUMBER, "maximum entries per page", .most = PAGE_MAX,

@@ -164,7 +164,7 @@ static bool end_session(struct exchange *exchange) {
 }
 
 static const char login_missing[] =
-    "a sign-in takes \"user\" (admin, service or a project) and \"secret\"";
+    "signing in requires \"user\" (admin, service or a project) and \"secret\"";
 
 static const struct api_field rights[] = {
     API_ALWAYS("cluster", API_FLAG), API_ALWAYS("projects", API_FLAG),
@@ -183,7 +183,7 @@ static const struct api_field session_answer[] = {
     API_ALWAYS("version", API_TEXT),
     API_FIELD("may", OBJECT, NULL, .members = rights, .is_needed = true),
     API_ALWAYS("nodes", API_LIST),
-    API_FIELD("session", TEXT, "after a sign-in: for Authorization: Bearer"),
+    API_FIELD("session", TEXT, "session token for Authorization: Bearer, returned on sign-in"),
     {.name = NULL}};
 
 static const struct api_route routes[] = {

@@ -13,7 +13,7 @@ enum {
 
 /* Of an answer. */
 #define KEYS_FACTS                                                                                 \
-    API_FIELD("size", NUMBER, "bytes of the value"), API_FIELD("version", NUMBER, NULL),           \
+    API_FIELD("size", NUMBER, "size of the value in bytes"), API_FIELD("version", NUMBER, NULL),   \
         API_FIELD("ttl_ms", NUMBER, NULL, .may_be_null = true)
 
 /* --- what is known of a key --- */

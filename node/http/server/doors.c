@@ -143,11 +143,11 @@ static bool changes(const struct http_request *request) {
 static enum door refuse_insecure(const struct doors *doors, char words[DOOR_WORDS]) {
     const char *what = "use https:// at the same port";
     if (!doors->has_auth) {
-        what = "set auth = required and tls, or open it on the machine of the node, or through "
-               "`ssh -L 7301:127.0.0.1:7301 HOST`";
+        what = "set auth = required and tls, or connect from the node's own host or through `ssh "
+               "-L 7301:127.0.0.1:7301 HOST`";
     } else if (doors->tls == NULL) {
-        what = "set tls and its certificate (docs/security.md), or open it through "
-               "`ssh -L 7301:127.0.0.1:7301 HOST`";
+        what = "set tls and its certificate (docs/security.md), or connect through `ssh -L "
+               "7301:127.0.0.1:7301 HOST`";
     }
     snprintf(words, DOOR_WORDS, "remote access requires authentication and TLS: %s", what);
     return DOOR_INSECURE;

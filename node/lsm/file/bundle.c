@@ -52,7 +52,7 @@ struct unpacking {
 };
 
 static enum error_code refuse(const struct unpacking *bundle, struct error *error) {
-    return error_set(error, ERROR_CORRUPT, "%s is neither a database nor a shard's files",
+    return error_set(error, ERROR_CORRUPT, "%s is neither a shard database nor a shard snapshot",
                      bundle->path);
 }
 

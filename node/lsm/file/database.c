@@ -12,22 +12,22 @@ enum error_code database_error(const struct database *database, int rc, struct e
     int primary = rc & 0xff;
     int system_errno = database->handle != NULL ? sqlite3_system_errno(database->handle) : errno;
     if (rc == SQLITE_IOERR_FSYNC || rc == SQLITE_IOERR_DIR_FSYNC) {
-        assert_fatal("fsync of %s failed (%s): what reached the disk is unknown; check the disk "
-                     "and start again",
+        assert_fatal("fsync of %s failed (%s): recent writes may not be on disk; check the disk "
+                     "and restart the node",
                      database->path, strerror(system_errno != 0 ? system_errno : EIO));
     }
     if (primary == SQLITE_FULL) {
         return error_set(error, ERROR_NOSPACE, "%s: no space left on disk", database->path);
     }
     if (primary == SQLITE_CORRUPT || primary == SQLITE_NOTADB) {
-        return error_set(error, ERROR_CORRUPT, "%s is damaged: %s; rebuild it from its peers",
+        return error_set(error, ERROR_CORRUPT, "%s is corrupt: %s; rebuild it from its peers",
                          database->path, sqlite3_errstr(rc));
     }
     /* All SQL is fixed, so it fails to compile only if the schema or the header is corrupt. */
     if (primary == SQLITE_ERROR) {
         return error_set(
             error, ERROR_CORRUPT,
-            "%s is damaged: its schema or header is invalid; rebuild it from its peers",
+            "%s is corrupt: its schema or header is invalid; rebuild it from its peers",
             database->path);
     }
     if (primary == SQLITE_BUSY || primary == SQLITE_LOCKED) {
@@ -184,7 +184,7 @@ enum error_code database_check_pages(const struct database *database, struct err
     if (rc != SQLITE_ROW) {
         code = database_error(database, rc, error);
     } else if (strcmp((const char *)sqlite3_column_text(statement, 0), "ok") != 0) {
-        code = error_set(error, ERROR_CORRUPT, "%s is damaged: %s; rebuild it from its peers",
+        code = error_set(error, ERROR_CORRUPT, "%s is corrupt: %s; rebuild it from its peers",
                          database->path, (const char *)sqlite3_column_text(statement, 0));
     }
     sqlite3_finalize(statement);

@@ -209,7 +209,7 @@ enum error_code legacy_table_check(const char *path, uint64_t *checksum, struct 
     uint64_t found = UINT64_C(1) << 32 | crc; /* The extra bit keeps it from being 0. */
     if (code == ERROR_NONE && *checksum != 0 && *checksum != found) {
         return error_set(error, ERROR_CORRUPT,
-                         "%s is damaged: the file does not match its checksum; rebuild this shard "
+                         "%s is corrupt: the file does not match its checksum; rebuild this shard "
                          "from its peers",
                          path);
     }

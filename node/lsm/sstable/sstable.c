@@ -186,7 +186,7 @@ enum error_code sstable_due(struct sstable *file, uint64_t number, struct due_pi
     }
     if (data.size < 4 + n * DUE_ENTRY ||
         bytes_get_u32(data.data) != sstable_checksum(file->meta.salt, number, data)) {
-        code = immutable_db_damaged(&file->file, "piece of the list of expiries", number, error);
+        code = immutable_db_damaged(&file->file, "expiry index block", number, error);
         n = 0;
     }
     piece->number = number;
@@ -207,7 +207,7 @@ static enum error_code damaged_block(const struct sstable_cursor *cursor, uint64
 }
 
 static enum error_code would_wait(struct error *error) {
-    return error_set(error, ERROR_BUSY, "the disk has to be read");
+    return error_set(error, ERROR_BUSY, "the block is not cached and requires a disk read");
 }
 
 /* The statement stays where it is: compactions read block after block. That it has answered the

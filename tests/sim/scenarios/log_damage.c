@@ -188,7 +188,7 @@ SCENARIO(damage_in_older_segments) {
     run_to_death(write_segments, NULL);
     unsigned n = find_batches(1, offsets);
     *segment_byte(1, offsets[n] - 100) ^= 1;
-    expect_corrupt("0000000000000001.seg is damaged");
+    expect_corrupt("0000000000000001.seg is corrupt");
     *segment_byte(1, offsets[n] - 100) ^= 1;
     for (uint32_t number = 1; number <= 4; number++) {
         *segment_byte(number, 20) ^= 1;
@@ -224,7 +224,7 @@ SCENARIO(missing_segments) {
         char name[LOG_SEGMENT_NAME];
         log_segment_name(number, name);
         struct inode *taken = take_away(name);
-        expect_corrupt(number == 1 ? "entry 1 of group 0" : name);
+        expect_corrupt(number == 1 ? "entry 1 of shard 0" : name);
         put_back(name, taken);
         EXPECT(start().code == ERROR_NONE);
     }
@@ -262,7 +262,7 @@ SCENARIO(damaged_record_of_the_newest_segment) {
     }
     *byte_of("newest", LOG_NEWEST_SLOT - 1) ^= 1;
     *byte_of("newest", LOG_BLOCK) ^= 1;
-    expect_corrupt("damaged");
+    expect_corrupt("corrupt");
     struct log_newest other = {.number = 4, .identity = IDENTITY + 1};
     log_newest_encode(&other, byte_of("newest", 0));
     EXPECT(start().code == ERROR_MISMATCH);

@@ -89,7 +89,7 @@ SCENARIO(replicas_count_once_all_nodes_say_the_same) {
     cluster_node(1)->server->local.config->replicas = 3;
     run_for_ms(5000);
     EXPECT(!places_have_map());
-    EXPECT(strstr(ask(1, "CLUSTER PLAN"), "waits until node 2 has the same setting") != NULL);
+    EXPECT(strstr(ask(1, "CLUSTER PLAN"), "takes effect when node 2 has the same setting") != NULL);
     places_set_replicas(3);
     UNTIL(places_are_done());
     order("DRAIN", cluster_node(2));
@@ -232,7 +232,7 @@ SCENARIO(the_plan_tells_why_replicas_lack_and_when_it_may_be_old) {
     UNTIL(places_are_done());
     EXPECT(plan_says(drained, "too few nodes for 3 replicas"));
     part_network(bit(drained));
-    UNTIL(plan_says(drained, "hears no leader of shard 0"));
+    UNTIL(plan_says(drained, "cannot reach the leader of shard 0"));
 }
 
 SCENARIO_SEEDS(a_drain_counts_the_one_just_before_it, 3) {

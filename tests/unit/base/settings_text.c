@@ -105,11 +105,12 @@ TEST(what_is_ambiguous_is_refused) {
     static const char *const bad[][2] = {
         {"\n\nnonsense", "expected `key = value`"},
         {"\n\n= 1", "expected `key = value`"},
-        {"\n\nk = \"shop", "the value begins with \" and does not end with it"},
-        {"\n\nk = 'a' 'b'", "something follows the value in quotes; quotes within a value need the "
-                            "other kind around it"},
+        {"\n\nk = \"shop", "the value has an opening \" but no closing quote"},
+        {"\n\nk = 'a' 'b'",
+         "unexpected text after the closing quote; if the value contains quotes, "
+         "enclose it in the other kind of quote"},
         {"\n\nk = \xE2\x80\x9Cshop\xE2\x80\x9D",
-         "the value begins with a typographic quote; write \" or none"},
+         "the value begins with a typographic quote; use a plain \" or no quotes"},
     };
     for (size_t i = 0; i < sizeof bad / sizeof bad[0]; i++) {
         struct settings_text text = {.rest = slice_of(bad[i][0])};

@@ -266,7 +266,7 @@ static void expect_refused(struct tls_keys *server, struct tls_keys *client, boo
         assert_int_equal(tls_stream_read(refused, &plain, 1), 0);
     }
     assert_int_equal(tls_stream_state(refused), TLS_STREAM_BROKEN);
-    assert_non_null(strstr(tls_stream_error(refused), "the other side refused"));
+    assert_non_null(strstr(tls_stream_error(refused), "the remote side rejected"));
     ends_free(&ends);
 }
 
@@ -413,7 +413,7 @@ TEST(bad_keys) {
     settings.key = buffer_slice(&other.key);
     expect_bad(&settings, "key: the private key does not match");
     settings.key = slice_of("nonsense");
-    expect_bad(&settings, "key: no PEM");
+    expect_bad(&settings, "key: the PEM");
     settings = tls_settings_of(&pair, &ours, TLS_VERIFY_REQUIRED);
     settings.certificate = slice_of("");
     expect_bad(&settings, "certificate: no PEM");
@@ -429,13 +429,13 @@ TEST(bad_keys) {
 
     settings = tls_settings_of(&pair, &ours, TLS_VERIFY_REQUIRED);
     settings.peer_uri = "invoke-kv://test/node/2";
-    expect_bad(&settings, "not this node's");
+    expect_bad(&settings, "not issued for this node");
     settings = tls_settings_of(&client, &ours, TLS_VERIFY_REQUIRED);
     settings.peer_uri = "invoke-kv://test/node/1";
-    expect_bad(&settings, "as a server's");
+    expect_bad(&settings, "for TLS server authentication");
     settings = tls_settings_of(&foreign, &ours, TLS_VERIFY_REQUIRED);
     settings.peer_uri = "invoke-kv://test/node/1";
-    expect_bad(&settings, "as a server's");
+    expect_bad(&settings, "for TLS server authentication");
     settings = tls_settings_of(&pair, &ours, TLS_VERIFY_REQUIRED);
     settings.peer_uri = "invoke-kv://test/node/1";
     struct tls_keys *keys;

@@ -20,12 +20,11 @@ static const char by_pg_dump[] =
 TEST(dumps_of_sql) {
     check(by_sqlite, TABLE_NONE, "a;'1={\"value\":\"(),\"}@0;b=17@0;");
     check(by_pg_dump, TABLE_NONE, "a=1@0;b={\"value\":\"\\n\"}@0;c=3@0;d=\\4@0;");
-    check(
-        "CREATE TABLE a(b);\nINSERT INTO a VALUES(1);\n", TABLE_NONE,
-        "line 3: the dump ends, and has no rows of a table keyv, but of a; name one with --table");
-    check("CREATE TABLE a(b);\n", TABLE_NONE, "line 2: the dump ends, and has no rows");
+    check("CREATE TABLE a(b);\nINSERT INTO a VALUES(1);\n", TABLE_NONE,
+          "line 3: the dump has no rows for table keyv, only for a; select a table with --table");
+    check("CREATE TABLE a(b);\n", TABLE_NONE, "line 2: the dump has no rows");
     check("INSERT INTO keyv VALUES('a','b');\nINSERT INTO keyv VALUES('a',", TABLE_NONE,
-          "a=b@0;line 2: the dump ends within a statement");
+          "a=b@0;line 2: the dump is truncated: it ends within a statement");
     check("INSERT INTO keyv VALUES('a',replace('b','c','d'));\n", TABLE_NONE,
           "line 1: a value contains an unsupported function call");
     check("INSERT INTO keyv VALUES('a',NULL);\n", TABLE_NONE,
@@ -174,9 +173,10 @@ TEST(columns_of_dumps) {
     check("INSERT INTO keyv (key, a, b, c, value, d) VALUES ('a',true,b'1',DEFAULT,N'1',1.5);\n",
           TABLE_NONE, "a=1@0;");
     check("INSERT INTO keyv (data, id) VALUES ('1','a');\n", TABLE_NONE, "a=1@0;");
-    check("INSERT INTO keyv (v, k) VALUES ('1','a');\n", TABLE_NONE, "line 1: which columns are");
+    check("INSERT INTO keyv (v, k) VALUES ('1','a');\n", TABLE_NONE,
+          "line 1: cannot identify the key and value");
     check("INSERT INTO keyv (id, name, value) VALUES (1,'a','b');\n", TABLE_NONE,
-          "line 1: which columns are");
+          "line 1: cannot identify the key and value");
     check("INSERT INTO keyv (id, key, value) VALUES (1,'a','b');\n", TABLE_NONE, "a=b@0;");
     check("INSERT INTO keyv (key, value, expires_at) VALUES ('a','b',1);\n", TABLE_NONE,
           "line 1: the column 'expires_at' looks like an expiry");
@@ -189,9 +189,9 @@ TEST(columns_of_dumps) {
 
 TEST(dumps_that_change_or_mix_rows) {
     check("INSERT INTO keyv VALUES ('a','1');\nUPDATE keyv SET value='2';\n", TABLE_NONE,
-          "a=1@0;line 2: the dump changes rows");
+          "a=1@0;line 2: the dump updates or deletes rows");
     check("INSERT INTO keyv VALUES ('a','1');\nDELETE FROM keyv;\n", TABLE_NONE,
-          "a=1@0;line 2: the dump changes rows");
+          "a=1@0;line 2: the dump updates or deletes rows");
     check(
         "USE a;\nINSERT INTO keyv VALUES ('a','1');\nUSE b;\nINSERT INTO keyv VALUES ('a','2');\n",
         TABLE_NONE, "a=1@0;line 4: the dump has a table of this name in another database");

@@ -95,12 +95,13 @@ TEST(sqlite_control_characters) {
 TEST(truncated_dumps_are_refused) {
     check("COPY keyv (key, value) FROM stdin;\n"
           "a\t1\n",
-          TABLE_NONE, "a=1@0;line 3: the dump ends within");
+          TABLE_NONE, "a=1@0;line 3: the dump is truncated: it ends within");
     check("COPY keyv (key, value) FROM stdin;\n"
           "a\t1\n"
           "b\t2",
-          TABLE_NONE, "a=1@0;line 3: the dump ends within");
-    check("INSERT INTO keyv VALUES('a','1'),\n", TABLE_NONE, "a=1@0;line 2: the dump ends within");
+          TABLE_NONE, "a=1@0;line 3: the dump is truncated: it ends within");
+    check("INSERT INTO keyv VALUES('a','1'),\n", TABLE_NONE,
+          "a=1@0;line 2: the dump is truncated: it ends within");
     check("INSERT INTO keyv VALUES('a','1');\n"
           "ROLLBACK; -- due to errors\n",
           TABLE_NONE, "a=1@0;line 2: the dump ends in ROLLBACK");

@@ -33,8 +33,8 @@ TEST(csv_that_is_refused) {
     check("My keys;\nkey;value\na;1\n", TABLE_CSV, "line 1: expected two columns");
     check("My,keys\nkey,value\na,1\n", TABLE_CSV, "My=keys@0;line 2: the header row");
     check("a,1,x\n", TABLE_CSV, "line 1: expected two columns");
-    check("name,value\na,1\n", TABLE_CSV, "line 1: if these are names of columns");
-    check("key,ttl_ms\na,1\n", TABLE_CSV, "line 1: if these are names of columns");
+    check("name,value\na,1\n", TABLE_CSV, "line 1: cannot tell whether the first row");
+    check("key,ttl_ms\na,1\n", TABLE_CSV, "line 1: cannot tell whether the first row");
     check("key,value,expiry\na,1,5\n", TABLE_NONE, "line 1: the column 'expiry' looks like an");
     check("key,value,ttl (s)\na,1,5\n", TABLE_NONE, "line 1: the column 'ttl (s)' looks like an");
     check("\"{\"\"value\"\":1}\",a\n", TABLE_CSV, "line 1: expected two columns");
@@ -43,8 +43,8 @@ TEST(csv_that_is_refused) {
     check("key,value\n,1\n", TABLE_NONE, "line 2: a key must have 1 to 65536 bytes, not 0");
     check("key,value\na, 1\n", TABLE_NONE, "line 2: spaces around");
     check("key,value\na ,1\n", TABLE_NONE, "line 2: spaces around");
-    check("key,value\na,{\"x\":1}\n", TABLE_NONE, "line 2: a quote within a cell");
-    check("key,value\na,\"x\"y\n", TABLE_NONE, "line 2: something follows the quote");
+    check("key,value\na,{\"x\":1}\n", TABLE_NONE, "line 2: an unquoted cell contains a quote");
+    check("key,value\na,\"x\"y\n", TABLE_NONE, "line 2: unexpected text after the closing quote");
     check("key,value\n\n\na,\"x\n", TABLE_NONE, "line 4: a quoted cell has no closing quote");
     check("key,value,ttl_ms\na,1,soon\n", TABLE_NONE, "line 2: the TTL must be");
     check("a;1,5\n", TABLE_CSV, "line 1: cannot detect the column separator");
@@ -66,9 +66,9 @@ TEST(text_of_copy) {
 TEST(arrays) {
     check("[{\"key\":\"a\",\"value\":\"1\"},\n{\"key\":\"b\",\"value\":\"{}\"}]\n", TABLE_NONE,
           "a=1@0;b={}@0;");
-    check("[]", TABLE_NONE, "line 1: expected an object of key to value");
+    check("[]", TABLE_NONE, "line 1: expected a JSON object that maps keys to values");
     check("[{\"key\":\"a\",\"value\":\"1\"}\n", TABLE_NONE, "a=1@0;line 2: the file ends within");
-    check("[{\"key\":\"a\",\"value\":{}}]", TABLE_NONE, "line 1: key and value are strings");
+    check("[{\"key\":\"a\",\"value\":{}}]", TABLE_NONE, "line 1: key and value must be strings");
     check("[{\"invoke_kv_end\":1}]", TABLE_NONE, "line 1: expected a key and a value");
 }
 
@@ -76,7 +76,7 @@ TEST(entries_of_other_stores) {
     check(
         "[{\"key\":\"a\",\"base64\":true,\"value\":\"Yg==\",\"expiration_ttl\":5,\"metadata\":{}}]",
         TABLE_NONE, "a=b@5000;");
-    check("[{\"name\":\"a\"}]", TABLE_NONE, "line 1: these are names alone");
+    check("[{\"name\":\"a\"}]", TABLE_NONE, "line 1: the file contains only key names");
     check("[{\xE2\x80\x9Ckey\xE2\x80\x9D:1}]", TABLE_NONE,
           "line 1: JSON strings must use double quotes");
     check("[{\"key\":\"a\",\"value\":'b'}]", TABLE_NONE,
@@ -137,7 +137,7 @@ TEST(other_files_are_named) {
     check("PK\3\4xxxxxxxxxxxxxx", TABLE_CSV, "this is a workbook or a ZIP archive");
     check("PGDMPxxxxxxxxxxxxx", TABLE_NONE, "this is a PostgreSQL archive");
     check_bytes(slice_make(sqlite, sizeof sqlite - 1), (struct way){.table = TABLE_NONE},
-                "this is a database");
+                "the file is a SQLite database");
 }
 
 /* --- Keyv ------------------------------------------------------------------------------------- */

@@ -58,7 +58,7 @@ export function keys({ fresh }) {
       }
     }
     const long = 'k'.repeat(65537);
-    const tooBig = { name: 'KvError', code: 'TOO_BIG', retryable: false, message: /^larger than a limit$|^TOOBIG key of 65537 bytes / };
+    const tooBig = { name: 'KvError', code: 'TOO_BIG', retryable: false, message: /^size limit exceeded$|^TOOBIG key of 65537 bytes / };
     for (const call of calls(kv, long)) {
       await assert.rejects(call, tooBig, `${call}`);
     }
@@ -152,7 +152,7 @@ export function keys({ fresh }) {
     assert.throws(() => kv.list('a', { limit: -1 }), RangeError);
     assert.throws(() => kv.list('\ud800'), TypeError);
     assert.throws(() => kv.list(5), TypeError);
-    await assert.rejects(kv.list('p'.repeat(501)).next(), { code: 'TOO_BIG', message: 'larger than a limit' });
+    await assert.rejects(kv.list('p'.repeat(501)).next(), { code: 'TOO_BIG', message: 'size limit exceeded' });
   });
 
   test('usage and quota', async () => {

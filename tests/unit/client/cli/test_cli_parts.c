@@ -299,7 +299,7 @@ TEST(object_form) {
                   "a=[1, 2]@0;b\n=\"x\"@0;");
     check_entries("{\"a\":1.50,\"a\":-0}", ENTRIES_AUTO, "a=1.50@0;a=-0@0;");
     check_entries("", ENTRIES_AUTO, "line 1: the file is empty");
-    check_entries("[1]", ENTRIES_AUTO, "line 1: expected an object of key to value");
+    check_entries("[1]", ENTRIES_AUTO, "line 1: expected a JSON object that maps keys to values");
     check_entries("{\"a\":1", ENTRIES_AUTO, "a=1@0;line 1: the file ends within the object");
     check_entries("{\"a\":1,}", ENTRIES_AUTO,
                   "a=1@0;line 1: expected a string, which begins with \"");
@@ -320,7 +320,7 @@ TEST(lines_form) {
     check_entries("{\"key\":\"a\",\"value\":\"\"}", ENTRIES_LINES, "a=@0;");
     check_entries("", ENTRIES_LINES, "");
     check_entries("{\"invoke_kv_lines\":1}\n{\"key\":\"a\",\"value\":\"b\"}\n", ENTRIES_AUTO,
-                  "a=b@0;line 3: the file ends without its last line: it was cut off");
+                  "a=b@0;line 3: the export is truncated: its last line is missing");
     check_entries(
         "{\"invoke_kv_lines\":1}\n{\"invoke_kv_end\":1}\n", ENTRIES_AUTO,
         "line 2: the file says that it has 1 keys, but 0 were found: a part of it is missing");
@@ -328,17 +328,19 @@ TEST(lines_form) {
                   ENTRIES_AUTO,
                   "line 3: something follows the last line: were two files concatenated?");
     check_entries("{\"invoke_kv_lines\":2}\n", ENTRIES_AUTO,
-                  "line 1: written by a newer release, in a form that this one cannot read");
+                  "line 1: the file was written by a newer release in an unsupported format; "
+                  "import it with that release");
     static const char *const wrong[][2] = {
         {"{\"key\":\"a\"}", "line 1: a key or a value is missing"},
         {"{\"key\":\"a\",\"value\":[]}",
-         "line 1: key and value are strings; for any JSON as a value "
-         "use the object form"},
+         "line 1: key and value must be strings; to import arbitrary JSON values, "
+         "use --format object"},
         {"{\"key\":\"a\",\"key\":\"a\"}", "line 1: duplicate member"},
-        {"{\"key\":\"a\",\"value\":\"b\",\"x\":1}", "line 1: unknown member \"x\"; a line has key "
-                                                    "or key_base64, value or value_base64, ttl_ms"},
+        {"{\"key\":\"a\",\"value\":\"b\",\"x\":1}",
+         "line 1: unknown field \"x\"; the valid fields are key "
+         "or key_base64, value or value_base64, and ttl_ms"},
         {"{\"key\":\"a\",\"value\":\"b\",\"ttl\":1}",
-         "line 1: unknown member \"ttl\"; did you mean 'ttl_ms'?"},
+         "line 1: unknown field \"ttl\"; did you mean 'ttl_ms'?"},
         {"{\"key\":\"a\",\"value\":\"b\",\"ttl_ms\":-2}",
          "line 1: ttl_ms must be a positive number of milliseconds, or null"},
         {"{\"key\":\"a\",\"value\":\"b\",\"ttl_ms\":true}",

@@ -163,11 +163,12 @@ TEST(bad_lines_name_place_key_value_and_range) {
 }
 
 TEST(bad_nodes) {
-    assert_refused("node = 1 a:1 b:2\nnode = 1 c:1 d:2\n",
-                   "node.conf:2: node = '1 c:1 d:2': this id was already given to node 1 in line "
-                   "1");
+    assert_refused(
+        "node = 1 a:1 b:2\nnode = 1 c:1 d:2\n",
+        "node.conf:2: node = '1 c:1 d:2': this id was already assigned to node 1 in line "
+        "1");
     assert_refused("node = 1 a:1 b:2\nnode = 2 a:1 d:2\n",
-                   "node.conf:2: node = '2 a:1 d:2': an address was already given to node 1 in "
+                   "node.conf:2: node = '2 a:1 d:2': an address was already assigned to node 1 in "
                    "line 1");
     assert_refused("node = 0 a:1 b:2\n",
                    "node.conf:1: node = '0 a:1 b:2': expected ID CLIENT_HOST:PORT "
@@ -237,8 +238,8 @@ TEST(a_reader_says_so_in_either_place) {
     }
     assert_refused("role = voter\ncluster = a\nnode_id = 4\ndata_dir = /x\n" NODES READS
                    " reader\n",
-                   "node.conf:1: role = 'voter': the `node` line of node 4 says that it is a "
-                   "reader");
+                   "node.conf:1: role = 'voter' conflicts with the `node` line of node 4, which "
+                   "ends in `reader`");
     assert_refused("role = reader\ncluster = a\nnode_id = 4\ndata_dir = /x\n" READS "\n",
                    "node.conf:1: role = 'reader': a read replica needs at least one "
                    "`node` line for a voter");
@@ -392,7 +393,7 @@ TEST(credential_files) {
     snprintf(config.admin_token_file, sizeof config.admin_token_file, "%s", path);
     assert_file_refused("No such file or directory");
     write_file(path, "0123456789abcdef\n", 0640);
-    assert_file_refused("others may read or change it (mode 640); chmod 600 it");
+    assert_file_refused("other users can read or modify the file (mode 640); run chmod 600 on it");
     write_file(path, "0123456789abcdef\n", 0604);
     assert_file_refused("chmod 600");
     write_file(path, "0123456789abcdef\n", 0600);

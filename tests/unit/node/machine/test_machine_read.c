@@ -327,7 +327,7 @@ TEST_WITH(many_keys_are_refused_and_searched_in_parts, setup, teardown) {
     assert_int_equal(result.code, ERROR_TOOBIG);
     char text[256] = {0};
     memcpy(text, result.data.data, result.data.size < 255 ? result.data.size : 255);
-    assert_non_null(strstr(text, "100000 keys at most and this project has 205000; use SCAN"));
+    assert_non_null(strstr(text, "at most 100000 keys, but this project has 205000; use SCAN"));
     result_free(&result);
 
     unsigned n;

@@ -62,7 +62,7 @@ TEST(control_characters_are_refused) {
         assert_int_equal(check(&byte, 1), ERROR_INVALID);
     }
     assert_int_equal(CHECK("a\x7f"), ERROR_INVALID);
-    assert_string_equal(error.message, "project name holds a control character at byte 2");
+    assert_string_equal(error.message, "project name contains a control character at byte 2");
     assert_int_equal(CHECK("\xc2\x80"), ERROR_INVALID);
     assert_int_equal(CHECK("\xc2\x9f"), ERROR_INVALID);
     assert_int_equal(CHECK(""), ERROR_INVALID);

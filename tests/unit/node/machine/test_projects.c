@@ -583,7 +583,7 @@ TEST_WITH(damaged_tables_are_refused, setup, teardown) {
     }
     /* A hash that was put together again wrongly no longer adds up to the digest. */
     assert_int_equal(machine_open(&f.machine, &f.options, &f.error), ERROR_CORRUPT);
-    assert_non_null(strstr(f.error.message, "do not add up"));
+    assert_non_null(strstr(f.error.message, "do not match the stored totals"));
 }
 
 TEST_WITH(two_projects_of_one_name_are_refused, setup, teardown) {

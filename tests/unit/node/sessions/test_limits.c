@@ -361,7 +361,7 @@ static const char *ask(struct session *session, const char *text) {
 
 #define FULL(name, n)                                                                              \
     "-ERR max number of clients reached: project '" name "' has " n                                \
-    " connections at this node (max_connections_per_project)\r\n"
+    " connections to this node (max_connections_per_project)\r\n"
 
 static unsigned count_in(const char *project) {
     uint64_t key = project_limits_key(t.host.projects, slice_of(project));
@@ -416,7 +416,8 @@ TEST(one_project_leaves_room_for_others) {
         greedy[i] = dial();
         const char *reply = ask(greedy[i], "SET k v\r\nSET k v\r\nSET k v\r\nSET k v\r\n");
         assert_int_equal(session_is_finished(greedy[i]), i == 8);
-        assert_true(i < 8 ? *reply == '\0' : strstr(reply, "its share of max_connections") != NULL);
+        assert_true(i < 8 ? *reply == '\0'
+                          : strstr(reply, "its fair share of max_connections") != NULL);
     }
     for (unsigned i = 0; i < 3; i++) {
         assert_string_equal(ask(greedy[0], "SET k v\r\n"), "");
@@ -495,7 +496,7 @@ TEST(half_received_commands_make_room) {
     assert_string_equal(ask(greedy[3], part), ""); /* of nobody yet */
     unsigned gone = 0;
     for (unsigned i = 0; i < 3; i++) {
-        gone += strstr(ask(greedy[i], ""), "-BUSY this node holds") != NULL;
+        gone += strstr(ask(greedy[i], ""), "-BUSY this node is buffering") != NULL;
     }
     assert_int_equal(gone, 1);
     assert_false(session_is_finished(other));
@@ -541,7 +542,7 @@ TEST(requests_per_second) {
         (void)ask(a, "PING\r\nINFO server\r\n");
     }
     const char *refusal =
-        "-BUSY project 'default' sends this node more than 10 requests per second "
+        "-BUSY project 'default' exceeded this node's limit of 10 requests per second "
         "(requests_per_second); try again in 100 ms\r\n";
     assert_string_equal(ask(a, "GET k\r\n"), refusal);
     assert_string_equal(ask(a, "ECHO a\r\n"), "$1\r\na\r\n");

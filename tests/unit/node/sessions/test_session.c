@@ -88,9 +88,18 @@ TEST_WITH(results, setup, session_fixture_end) {
     complete(5, numbers);
     assert_string_equal(sent_by(t.session),
                         "$-1\r\n$0\r\n\r\n$3\r\nxxx\r\n-QUOTA quota of 10 bytes  reached\r\n"
-                        "-UNCERTAIN the request may or may not have been carried out\r\n"
+                        "-UNCERTAIN the request may or may not have been executed\r\n"
                         "*2\r\n:7\r\n:8\r\n");
     assert_int_equal(t.wakes, 6);
+}
+
+TEST_WITH(stored_errors_are_reworded_in_the_reply, setup, session_fixture_end) {
+    feed("GET a\r\n");
+    struct result error = {0};
+    result_set_error(&error, ERROR_TOOBIG, "9 bytes together; this command was not carried out");
+    complete(0, error);
+    assert_string_equal(sent_by(t.session),
+                        "-TOOBIG 9 bytes in total; this command was not executed\r\n");
 }
 
 static struct result example_array(void) {
@@ -337,7 +346,7 @@ TEST_WITH(half_received_commands_are_bounded_together, setup, session_fixture_en
     }
     feed(half);
     const char *text = sent_by(t.session);
-    assert_memory_equal(text, "-BUSY this node holds ", 22);
+    assert_memory_equal(text, "-BUSY this node is buffering ", 29);
     assert_non_null(strstr(text, "more than the limit of 4194304 bytes"));
     assert_true(session_is_finished(t.session));
     for (unsigned i = 0; i < 4; i++) {
@@ -439,7 +448,7 @@ TEST_WITH(consistency_is_set_and_told, setup, session_fixture_end) {
 
 TEST_WITH(consistency_refusals, setup, session_fixture_end) {
     const char *syntax = "-ERR syntax error\r\n";
-    const char *range = "-ERR MAXSTALE takes 1 to 2147483647 milliseconds\r\n";
+    const char *range = "-ERR MAXSTALE must be from 1 to 2147483647 milliseconds\r\n";
     const char *token = "-BADTOKEN this is not a session token: pass the exact reply of TOKEN\r\n";
     assert_reply("CONSISTENCY STRONG\r\n", syntax);
     assert_reply("CONSISTENCY LINEARIZABLE x\r\n", syntax);
@@ -531,5 +540,5 @@ TEST_WITH(token_carries_over, setup, session_fixture_end) {
     feed("AUTH other x\r\n");
     feed(command);
     reply = sent_by(t.session);
-    assert_non_null(strstr(reply, "-BADTOKEN this session token is of shard "));
+    assert_non_null(strstr(reply, "-BADTOKEN this session token belongs to shard "));
 }

@@ -147,7 +147,7 @@ static uint64_t counted(enum login_kind kind, enum login_outcome outcome) {
 }
 
 TEST_WITH(failures_are_bounded, setup_bounded, teardown) {
-    static const char busy[] = "-BUSY too many failed logins like this one from your address "
+    static const char busy[] = "-BUSY too many failed logins from your address "
                                "(login_failures); try again in 30000 ms\r\n";
     for (unsigned i = 0; i < 2; i++) {
         feed("AUTH shop nonsense\r\n");

@@ -204,7 +204,7 @@ TEST_WITH(a_watch_that_failed_aborts, setup, session_fixture_end) {
 
 TEST_WITH(watched_keys_are_bounded, setup, session_fixture_end) {
     const char *const refusal =
-        "-TOOBIG a connection watches at most 1024 keys of 262144 bytes together\r\n";
+        "-TOOBIG a connection can watch at most 1024 keys with a total size of 262144 bytes\r\n";
     char input[64];
     for (unsigned i = 0; i < TRANSACTION_WATCHED_MAX; i++) {
         snprintf(input, sizeof input, "WATCH key-%u\r\n", i);
@@ -261,7 +261,7 @@ TEST_WITH(memory_is_bounded_over_all_connections, setup, session_fixture_end) {
         }
         assert_true(t.host.input_bytes >= (n + 1) * (MAX_VALUE - 64 * 1024));
     }
-    assert_memory_equal(reply, "-BUSY this node holds", 21);
+    assert_memory_equal(reply, "-BUSY this node is buffering", 28);
     assert_true(n > 2 && n < 8);
     assert_reply("EXEC\r\n", "-EXECABORT Transaction discarded because of previous errors.\r\n");
     for (unsigned i = 0; i < n; i++) {

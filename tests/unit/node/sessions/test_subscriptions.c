@@ -319,13 +319,13 @@ TEST_WITH(watch, setup, teardown) {
     assert_reply("UNWATCHKEYS\r\nWATCHKEYS a FROM\r\n",
                  "*3 $11 unwatchkeys $5 user: :8 -ERR syntax error ");
     assert_reply("WATCHKEYS a FROM -1\r\nWATCHKEYS a TO 1\r\n",
-                 "-ERR FROM takes an index, which is a number of 0 or more -ERR syntax error ");
+                 "-ERR FROM must be a non-negative log index -ERR syntax error ");
 }
 
 /* A node that waits to be added has nothing to tell, and says so. */
 TEST_WITH(blank_node, setup, teardown) {
     const char *refusal = "-STALE this replica has not started or is being replaced by a snapshot; "
-                          "ask another node ";
+                          "try another node ";
     t.blank = true;
     assert_reply("WATCHKEYS a\r\n", refusal);
     assert_reply("WATCHKEYS a FROM 3\r\n", refusal);
@@ -626,7 +626,7 @@ TEST_WITH(revoked_token_ends_subscriptions, setup, teardown) {
             hand_over();
         }
         const char *text = sent();
-        const char *end = strstr(text, "-NOAUTH a token of this connection's subscriptions");
+        const char *end = strstr(text, "-NOAUTH a token used by this connection's subscriptions");
         assert_non_null(end);
         assert_null(strstr(end, "set"));
         assert_int_equal(strstr(text, "$3 set") != NULL, i >= 2);
@@ -641,7 +641,7 @@ TEST_WITH(gap_with_a_token, setup, teardown) {
     complete_nil();
     sent();
     feed_restart(t.feed, 0, 50);
-    assert_memory_equal(sent(), "-NOAUTH this replica has skipped", 32);
+    assert_memory_equal(sent(), "-NOAUTH events were missed", 26);
     assert_true(session_is_finished(t.session));
 }
 

@@ -80,7 +80,7 @@ static void expect_refusal(struct setup other, const char *reason) {
 TEST_WITH(wrong_cluster_is_refused, setup_test, teardown_test) {
     struct setup other = usual;
     other.cluster = "other";
-    expect_refusal(other, "this is a node of cluster 'test', not of 'other'");
+    expect_refusal(other, "this node belongs to cluster 'test', not 'other'");
 }
 
 TEST_WITH(wrong_incarnation_is_refused, setup_test, teardown_test) {
@@ -106,7 +106,7 @@ TEST_WITH(unknown_node_is_refused, setup_test, teardown_test) {
     node_open(0, 2, usual);
     node_open(3, 1, usual);
     RUN_UNTIL(nodes[3].n_refused > 0);
-    assert_non_null(strstr(nodes[3].refused, "does not know a node 4"));
+    assert_non_null(strstr(nodes[3].refused, "has no `node` line for node 4"));
 }
 
 TEST_WITH(node_that_dials_itself_is_refused, setup_test, teardown_test) {
@@ -312,8 +312,8 @@ static void test_plaintext_where_tls_is_required(void **state) {
     keys[0] = NULL;
     node_open(0, 2, usual);
     node_open(1, 1, usual);
-    RUN_UNTIL(strstr(nodes[0].logged, "it uses TLS") != NULL &&
-              strstr(nodes[1].logged, "it does not use TLS") != NULL);
+    RUN_UNTIL(strstr(nodes[0].logged, "the peer uses TLS") != NULL &&
+              strstr(nodes[1].logged, "the peer does not use TLS") != NULL);
     run_ms(50);
     assert_int_equal(nodes[0].n_events, 0);
     assert_int_equal(nodes[1].n_events, 0);

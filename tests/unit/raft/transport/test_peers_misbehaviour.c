@@ -140,7 +140,7 @@ TEST_WITH(other_version_is_refused_in_words, setup_test, teardown_test) {
     assert_true(raw_read_handshake(fd, &answer));
     assert_int_equal(answer.kind, WIRE_REFUSED);
     assert_int_equal(answer.code, ERROR_VERSION);
-    assert_non_null(strstr(answer.reason, "speaks version 2"));
+    assert_non_null(strstr(answer.reason, "uses protocol version 2"));
     RUN_UNTIL(raw_is_closed(fd));
     close(fd);
 }
@@ -246,7 +246,7 @@ TEST_WITH(garbage_instead_of_handshake, setup_test, teardown_test) {
     int fd = raw_connect(ports[0]);
     raw_write(fd, "GET / HTTP/1.1\r\n\r\n", 18);
     RUN_UNTIL(raw_is_closed(fd));
-    RUN_UNTIL(strstr(nodes[0].logged, "not a handshake") != NULL);
+    RUN_UNTIL(strstr(nodes[0].logged, "invalid peer handshake") != NULL);
     close(fd);
     unsigned logged = nodes[0].n_logged;
     for (int i = 0; i < 50; i++) {
@@ -299,7 +299,7 @@ TEST_WITH(bytes_on_a_link_that_only_sends, setup_test, teardown_test) {
     RUN_UNTIL(peers_is_up(nodes[0].peers, 2));
     raw_write(fd, "?", 1);
     RUN_UNTIL(!peers_is_up(nodes[0].peers, 2));
-    RUN_UNTIL(strstr(nodes[0].logged, "only sends") != NULL);
+    RUN_UNTIL(strstr(nodes[0].logged, "send-only") != NULL);
     close(fd);
     close(listener);
 }
