@@ -1,10 +1,9 @@
-# Adds a host to a cluster that runs. Put it into the group invoke_kv first, with a number that no node
-# ever had:
+# Adds a host to a running cluster. First add it to the group invoke_kv, with a node ID that was never used:
 #
 #   ansible-playbook -i inventory/prod add-node.yml -e node=kv4.example.org
 #
-# Every node learns of the new one without a restart. It copies all data before it gets a vote; with
-# invoke_kv_replicas shards move to it by themselves, also after the run has ended.
+# The existing nodes do not restart. The new node catches up before it becomes a voter. With invoke_kv_replicas,
+# shards move to it automatically, and may still be moving when the playbook ends.
 - name: Connect to the hosts
   hosts: invoke_kv
   become: true

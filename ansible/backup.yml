@@ -1,10 +1,10 @@
-# Backs all shards up while the cluster goes on, checks the backup, and removes old ones:
+# Creates an online backup of all shards, verifies it, and deletes old backups:
 #
 #   ansible-playbook -i inventory/prod backup.yml
 #   ansible-playbook -i inventory/prod backup.yml --limit kv2.example.org    kept on that host
 #
-# It is made on the first host (of --limit) whose node runs, in invoke_kv_backup_dir/TIME, and copied to the
-# controller's invoke_kv_backup_fetch_dir/CLUSTER/TIME when that is set. Each shard is an ordinary SQLite file.
+# The backup is created in invoke_kv_backup_dir/TIME on the first selected host whose node is running. If
+# invoke_kv_backup_fetch_dir is set, the backup is copied to CLUSTER/TIME in that directory on the controller.
 - name: Connect to the hosts
   hosts: invoke_kv
   become: true
@@ -32,7 +32,7 @@
     - name: Check that at least one node is running
       ansible.builtin.assert:
         that: running | length > 0
-        fail_msg: no node runs on {{ ansible_play_hosts_all | join(', ') }}
+        fail_msg: no node is running on {{ ansible_play_hosts_all | join(', ') }}
         quiet: true
       run_once: true # noqa run-once
 

@@ -1,14 +1,14 @@
-# Takes a node out of the cluster for good. Take its host out of the inventory afterwards, and never use
-# its number again:
+# Permanently removes (decommissions) a node. Afterwards, remove its host from the inventory, and never reuse
+# its node ID:
 #
 #   ansible-playbook -i inventory/prod remove-node.yml -e node=kv4.example.org
 #
-# It is refused while any node is not well, and when fewer than three that vote would be
-# left, unless -e fewer_than_three=true. The host's data stays, set aside in /var/lib/invoke-kv.removed-TIME.
-# With invoke_kv_replicas its shards move to others first, for which invoke_kv_drain_s are allowed.
+# The playbook stops if a node is unhealthy, or if fewer than three voters would remain (override with -e
+# fewer_than_three=true). The host's data is moved to /var/lib/invoke-kv.removed-TIME. With invoke_kv_replicas,
+# the node is drained first, for up to invoke_kv_drain_s seconds.
 #
-# A host that is dead is not asked anything with -e dead=true. The cluster itself refuses then unless all
-# others are connected, so the wrong name does no harm.
+# Pass -e dead=true to remove a dead host without connecting to it. The cluster refuses the removal unless all
+# other nodes are connected, which protects against naming the wrong host.
 - name: Validate the request
   hosts: "invoke_kv:!{{ node | default('no_node_given') }}"
   become: true

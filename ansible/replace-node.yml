@@ -1,9 +1,9 @@
-# Puts a node without data in the place of one that is lost: its disk failed, its files are damaged, or
-# the whole host is gone and a new one has its name, address and number in the inventory.
+# Replaces a lost node with an empty one. Use it after a disk failure or corruption, or when a new host has
+# taken over the name, address and node ID of a lost host in the inventory.
 #
 #   ansible-playbook -i inventory/prod replace-node.yml -e node=kv2.example.org
 #
-# All other nodes must be well. Data that is still on the host is set aside.
+# All other nodes must be healthy. Any data that remains on the host is moved aside.
 - name: Connect to the hosts
   hosts: invoke_kv
   become: true
@@ -28,7 +28,7 @@
           - node is defined and node in groups.invoke_kv
           - node in readers or groups.invoke_kv | difference(readers) | length >= 3
           - groups.invoke_kv | difference(ansible_play_hosts_all) | length == 0
-        fail_msg: "give -e node=HOST, a host of the group invoke_kv, where three or more must vote, and no --limit"
+        fail_msg: "pass -e node=HOST with a host of the group invoke_kv, without --limit; replacing a voter requires three voters"
         quiet: true
       run_once: true # noqa run-once
       vars:

@@ -1,25 +1,25 @@
-# Brings data back. All nodes stop; what they have is set aside, beside /var/lib/invoke-kv, not removed.
+# Restores the cluster. All nodes are stopped, and their current data is kept next to /var/lib/invoke-kv.
 #
-#   from a backup on the controller (backup.yml with invoke_kv_backup_fetch_dir), or one that is on
-#   every host already; into this cluster or a new one, which has invoke_kv_shards whatever the backup has:
+#   From a backup on the controller (backup.yml with invoke_kv_backup_fetch_dir) or on every host, into this
+#   cluster or a new one. The restored cluster has invoke_kv_shards shards, regardless of the backup:
 #
 #     ansible-playbook -i inventory/prod restore.yml -e confirm=CLUSTER -e backup=/srv/backups/prod/TIME
 #     ansible-playbook -i inventory/prod restore.yml -e confirm=CLUSTER -e backup_on_hosts=/var/backups/...
 #
-#   from where the nodes' own backups go (invoke_kv_backup_target), as of a moment, by this machine's clock, or
-#   the latest that is there, for which no node may run:
+#   Point-in-time recovery from invoke_kv_backup_target. The time is in the controller's time zone.
+#   `latest` requires all nodes to be stopped:
 #
 #     ansible-playbook -i inventory/prod restore.yml -e confirm=CLUSTER -e moment=2026-12-20T14:03:07
 #     ansible-playbook -i inventory/prod restore.yml -e confirm=CLUSTER -e moment=latest
 #
-#   when most nodes are lost for good: from the data of one that is left. Writes that only the lost
-#   ones had are gone, also acknowledged ones. It must have every shard, which with invoke_kv_replicas
-#   few have but readers:
+#   After quorum is permanently lost, from a surviving node. Writes that only the lost nodes had are lost,
+#   even if they were acknowledged. The survivor must have every shard; with invoke_kv_replicas, usually
+#   only a read replica does:
 #
 #     ansible-playbook -i inventory/prod restore.yml -e confirm=CLUSTER -e survivor=kv1.example.org
 #
-# CLUSTER is the cluster's name, invoke_kv_cluster: whoever types it means it. Hosts that have data of another
-# cluster are refused without -e instead_of=ITS-NAME.
+# CLUSTER must equal invoke_kv_cluster, as a confirmation. Hosts with data of another cluster are refused unless
+# you pass -e instead_of=ITS-NAME.
 - name: Validate the request
   hosts: invoke_kv
   gather_facts: false
@@ -41,8 +41,8 @@
           - survivor == '' or hostvars[survivor].invoke_kv_role | default('voter') == 'voter'
         fail_msg: >-
           Give -e confirm={{ invoke_kv_cluster }}, no --limit, and one of -e backup=FOLDER, -e backup_on_hosts=FOLDER,
-          -e moment=TIME and -e survivor=HOST. The present data of all nodes is set aside. A survivor has to vote: take
-          invoke_kv_role from one that is a reader.
+          -e moment=TIME and -e survivor=HOST. The current data of all nodes is moved aside. The survivor must be a voter:
+          if it is a read replica, remove its invoke_kv_role.
         quiet: true
       run_once: true # noqa run-once
 

@@ -1,13 +1,12 @@
-# Gives each node a new certificate, and with -e authority=true makes a new authority as well, without a
-# pause of the service:
+# Rotates the node certificates without downtime. With -e authority=true, it also rotates the CA:
 #
 #   ansible-playbook -i inventory/prod rotate-certs.yml
 #   ansible-playbook -i inventory/prod rotate-certs.yml -e authority=true
 #
-# Old files stay on the controller as *.old-TIME. When the authority changes, the nodes trust both while
-# their certificates change one after the other; afterwards clients need the new ca.pem, and those that
-# run without it are cut off. To spare them, run with --tags trust first, give them trusted.pem, which has both,
-# and run with nothing afterwards.
+# Old files stay on the controller as *.old-TIME. During a CA rotation, nodes trust both CAs while their
+# certificates are replaced one at a time. Afterwards, clients cannot connect without the new ca.pem. To avoid
+# an outage, run with --tags trust first, give clients trusted.pem, which has both CAs, and then run without
+# tags.
 - name: Create a new CA
   hosts: invoke_kv
   become: true
@@ -18,7 +17,7 @@
     - name: Check that no host is excluded
       ansible.builtin.assert:
         that: groups.invoke_kv | difference(ansible_play_hosts_all) | length == 0
-        fail_msg: certificates are changed on all nodes together, without --limit
+        fail_msg: certificates must be rotated on all nodes in one run; do not use --limit
         quiet: true
       run_once: true # noqa run-once
 

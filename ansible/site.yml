@@ -1,8 +1,8 @@
-# Makes a cluster of the hosts in the group invoke_kv, or brings an existing one to what the inventory
-# says: ansible-playbook -i inventory/prod site.yml
+# Bootstraps a cluster on the hosts in the group invoke_kv, or applies the inventory to an existing cluster:
+# ansible-playbook -i inventory/prod site.yml
 #
-# It never founds a second cluster beside one that is there, and restarts nodes one after the other. Hosts that
-# are down are left out, and named at the end.
+# The playbook never bootstraps a second cluster next to an existing one, and restarts one node at a time.
+# Unreachable hosts are skipped and listed at the end.
 - name: Connect to the hosts
   hosts: invoke_kv
   become: true

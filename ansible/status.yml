@@ -1,4 +1,4 @@
-# Tells how the cluster is, and what runs on each host: ansible-playbook -i inventory/prod status.yml
+# Shows the cluster status and each host's service state: ansible-playbook -i inventory/prod status.yml
 - name: Show the cluster status
   hosts: invoke_kv
   become: true

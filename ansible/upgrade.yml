@@ -1,12 +1,11 @@
-# Upgrades the packages, or goes back to those of before, one node after the other, the one that leads most shards
-# last:
+# Performs a rolling upgrade or rollback. The node that leads the most shards is changed last:
 #
 #   ansible-playbook -i inventory/prod upgrade.yml
 #   ansible-playbook -i inventory/prod upgrade.yml -e invoke_kv_version=0.1.20261222001445-1+deb12
 #
-# A node is touched only while all others that vote have caught up in their shards, and the next one only when it has.
-# Readers are not waited for. The first node that does not come back well gets its old package back, and the
-# run stops there. Nodes that do not run, such as after somebody's own attempt, are repaired first.
+# A node is changed only when all other voters have caught up; read replicas are not waited for. If a node does
+# not become healthy, its old package is reinstalled and the run stops. Nodes that are not running, for example
+# after a failed manual upgrade, are repaired first.
 - name: Plan the upgrade
   hosts: invoke_kv
   become: true

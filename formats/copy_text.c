@@ -2,8 +2,8 @@
 
 #include "base/json.h"
 
-static const char foreign[] =
-    "a backslash that PostgreSQL does not write; for other tables with tabs use --format csv";
+static const char foreign[] = "invalid backslash escape for PostgreSQL's COPY format; for other "
+                              "tab-separated files use --format csv";
 
 /* What the byte behind a backslash stands for; 0: it never stands there. */
 static uint8_t unescape(uint8_t c) {

@@ -189,7 +189,7 @@ static enum error_code end_object(struct entries *entries, struct error *error) 
             entries,
             has_words
                 ? "more JSON follows; import the output of each call separately"
-                : "something follows the object; for one object in each line use --format lines",
+                : "unexpected data after the object; for one object per line use --format lines",
             error);
     }
     entries->is_done = true;
@@ -334,7 +334,7 @@ static const char *take_foreign(struct entries *entries, struct line *line, stru
 
 static const char *take_member(struct entries *entries, struct line *line, struct slice name,
                                struct slice value) {
-    static const char twice[] = "duplicate member";
+    static const char twice[] = "duplicate field";
     bool is_known;
     /* Tools that treat the lines as a table fill absent members with null. A null "value" is kept
      * until value_base64 replaces it, because it is a valid value of Deno KV. */
@@ -434,11 +434,11 @@ static const char *read_line(struct entries *entries, struct slice text, struct 
     }
     json_skip_space(&cursor);
     if (cursor.at != text.size) {
-        return "something follows the object; each object must be on its own line";
+        return "unexpected data after the object; each object must be on its own line";
     }
     bool has_any = line->has_key || line->has_value || line->ttl_ms > 0;
     if (line->kind != LINE_ENTRY) {
-        return has_any ? "this member must be alone on its line" : NULL;
+        return has_any ? "this field must be alone on its line" : NULL;
     }
     if (!line->has_key || !line->has_value) {
         return "a key or a value is missing";
@@ -497,7 +497,7 @@ static enum error_code expect_nothing(struct entries *entries, struct error *err
     int c;
     enum error_code code = skip_space(entries, &c, error);
     if (code == ERROR_NONE && c >= 0) {
-        return refuse(entries, "something follows the last line: were two files concatenated?",
+        return refuse(entries, "unexpected data after the last line: were two files concatenated?",
                       error);
     }
     return code;

@@ -67,8 +67,8 @@ const char *wrangler_take_value(struct entries *entries, struct entry *entry, bo
             bool is_value = slice_equal(name, slice_of("\"value\""));
             bool is_metadata = slice_equal(name, slice_of("\"metadata\""));
             if (!is_value && !is_metadata) {
-                return "this is not output of `wrangler kv bulk get`; for any JSON as a value use "
-                       "--format object";
+                return "this is not output of `wrangler kv bulk get`; to import arbitrary JSON "
+                       "values use --format object";
             }
             raw = is_value ? member : raw;
             if (is_metadata && !slice_equal(member, slice_of("null"))) {

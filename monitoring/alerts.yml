@@ -1,14 +1,14 @@
-# Alert rules for invoke-kv. `page` wakes somebody, `ticket` waits until morning; docs/runbook.md tells
-# what to do. They hold whatever jobs and targets are called, and for several clusters at once.
+# Alert rules for invoke-kv. Severity `page` needs immediate attention, and `ticket` can wait for working hours;
+# see docs/runbook.md. The rules work with any job and target names, and with several clusters.
 groups:
   - name: invokekv-availability
     rules:
-      # 1 for a node that answers, 0 for one that did so within a week, with the cluster's name.
+      # 1 for a node that is up, 0 for one that is down but was up in the last week; labeled with the cluster.
       - record: invokekv:up
         expr: |
           max by (job, instance, cluster) (present_over_time(invokekv_build_info[7d]))
             * on (job, instance) group_left () max by (job, instance) (up)
-      # The same, but 1 as well for a node that cannot be asked and that others have a link to.
+      # As above, but also 1 for a node that cannot be scraped while its peers are connected to it.
       - record: invokekv:alive
         expr: |
           invokekv:up == 1
@@ -24,20 +24,20 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} is down"
           description: "A three-node cluster tolerates one failed node. A second failure causes quorum loss."
-      # With `replicas`: shards that a node does not hold, or that are still on their way to it. What it tells of
-      # them says nothing. Shard 0 is everywhere, and its standbys are whole copies.
+      # With `replicas`: shards that a node does not store or is still receiving, whose metrics must be ignored.
+      # Every node has a complete replica of shard 0.
       - record: invokekv:no_copy
         expr: |
           max by (job, instance, shard) (
             invokekv_raft_role{role="none"} == 1
             or invokekv_raft_role{role="standby", shard!="0"} == 1 and on (job, instance) invokekv_replicas > 0)
           * on (job, instance) group_left (cluster, node) max by (job, instance, cluster, node) (invokekv_build_info)
-      # Readers have no vote to be missed.
+      # Read replicas do not count toward the quorum.
       - record: invokekv:alive_voter
         expr: |
           invokekv:alive unless on (job, instance)
             max by (job, instance) (last_over_time(invokekv_raft_role{role="reader"}[7d])) == 1
-      # With `replicas` each shard has a majority of its own: while any node answers, the next alert tells.
+      # With `replicas`, each shard has its own quorum, which the next alert covers while any node is up.
       - alert: InvokeKvMajorityLost
         expr: |
           sum by (job, cluster) (invokekv:alive_voter) * 2 <= count by (job, cluster) (invokekv:alive_voter)
@@ -47,8 +47,8 @@ groups:
         labels: {severity: page}
         annotations:
           summary: "Quorum lost: at least half of the nodes of {{ $labels.cluster }} are down"
-      # A leader that cannot be asked is known to those that follow it. Of many shards only a node that misses the
-      # leader names one, and it may be cut off.
+      # Followers report a leader that cannot be scraped. With many shards, only a node that has lost a shard's
+      # leader reports that shard, and that node may be partitioned.
       - alert: InvokeKvShardWithoutLeader
         expr: |
           max by (job, cluster, shard) (
@@ -118,7 +118,7 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: "Node {{ $labels.node }} is lagging in shard {{ $labels.shard }}"
-      # Half an hour is more than `repair_after` and most repairs. A node that is cut off misses all others, and is
+      # Half an hour covers `repair_after` and most repairs. A partitioned node sees all peers as down, and is
       # not ready.
       - alert: InvokeKvShardsShort
         expr: |
@@ -129,7 +129,7 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: "{{ $value }} shards of {{ $labels.cluster }} are under-replicated: see `invoke-kv cluster plan`"
-      # A node that is cut off does not hear of its end.
+      # A partitioned node does not learn that the split has finished.
       - alert: InvokeKvSplitStuck
         expr: |
           min by (job, cluster) (
@@ -143,7 +143,7 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: "{{ $labels.instance }}: shard {{ $labels.shard }} applies more slowly than it commits"
-      # Each node tells what it was told; one that was down may know of older ones only, or of none.
+      # Each node reports the last backup status that it received, which may be stale if the node was down.
       # Also fires while the backup target contains a backup that is marked as corrupt.
       - alert: InvokeKvBackupFails
         expr: |
@@ -214,7 +214,7 @@ groups:
         for: 5m
         labels: {severity: ticket}
         annotations:
-          summary: "{{ $labels.instance }}: {{ $value }} client connections"
+          summary: "{{ $labels.instance }} is near max_connections: {{ $value }} client connections"
       - alert: InvokeKvOverload
         expr: invokekv_requests_in_flight_bytes > 0.8 * invokekv_requests_in_flight_limit_bytes
         for: 2m
@@ -231,7 +231,7 @@ groups:
         for: 5m
         labels: {severity: ticket}
         annotations:
-          summary: "{{ $labels.instance }} has {{ $value }} files open"
+          summary: "{{ $labels.instance }} is near its open file limit: {{ $value }} files open"
 
   - name: invokekv-requests
     rules:
@@ -274,7 +274,7 @@ groups:
 
   - name: invokekv-archive
     rules:
-      # Any node will do: a single one may not have heard.
+      # Aggregate over all nodes, because a single node may have missed the archiver's report.
       - alert: InvokeKvArchiveBehind
         expr: |
           min by (job, cluster) (

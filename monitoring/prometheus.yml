@@ -1,5 +1,5 @@
-# An example: a cluster on one machine, as scripts/up starts it. Elsewhere put your nodes' http_listen
-# addresses into `targets`.
+# Example configuration for the local cluster that scripts/up starts. For another cluster, list the nodes'
+# http_listen addresses in `targets`.
 global:
   scrape_interval: 15s
   evaluation_interval: 15s

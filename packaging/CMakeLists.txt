@@ -117,8 +117,8 @@ file(CONFIGURE OUTPUT ${PAGES}/shlibs CONTENT
 file(CONFIGURE OUTPUT ${PAGES}/triggers CONTENT "activate-noawait ldconfig\n")
 set(CPACK_DEBIAN_LIBRARY_PACKAGE_CONTROL_EXTRA ${PAGES}/shlibs ${PAGES}/triggers)
 set(CPACK_DEBIAN_LIBRARY_DESCRIPTION "client library of invoke-kv, a replicated key-value store
-It finds the leaders of a cluster's shards, follows them, and carries a write
-out once however often it has to be sent.
+The library discovers shard leaders, follows failovers, and applies each write
+at most once even if it is retried.
 
 This package has the shared library.")
 
@@ -128,11 +128,11 @@ set(CPACK_DEBIAN_DEV_PACKAGE_DEPENDS
     "libinvokekv${PROJECT_VERSION_MAJOR} (= ${IKV_RELEASE}-${IKV_PACKAGE_RELEASE}), libhiredis-dev, libssl-dev")
 set(CPACK_DEBIAN_DEV_DEBUGINFO_PACKAGE OFF)
 set(CPACK_DEBIAN_DEV_DESCRIPTION "client library of invoke-kv, for development
-It finds the leaders of a cluster's shards, follows them, and carries a write
-out once however often it has to be sent.
+The library discovers shard leaders, follows failovers, and applies each write
+at most once even if it is retried.
 
 This package has the headers, the static library, its manual page, and the
-files that pkg-config and CMake find it by.")
+pkg-config and CMake configuration files.")
 
 # Debian's policy wants these of every package.
 foreach(pair "server;invoke-kv" "library;libinvokekv${PROJECT_VERSION_MAJOR}" "client;libinvokekv-dev")

@@ -98,7 +98,7 @@ def step_site(context: Context) -> None:
     assert "Bootstrapping requires all" in output, output
     nowhere = '{"invoke_kv_package_files": ["/nowhere.deb"]}'
     output = context.play("site.yml", "-e", nowhere, fails=True)
-    assert "scripts/package makes packages" in output, output
+    assert "build the packages with scripts/package" in output, output
     context.inventory(1)
     output = context.play("site.yml", fails=True)
     assert "fewer_than_three" in output, output
@@ -197,7 +197,7 @@ def step_cut_off(context: Context) -> None:
         unknown = {"invoke_kv_firewall": True, "invoke_kv_client_sources": ["nobody.lab"]}
         context.inventory(1, 2, 3, **unknown, **settings)
         output = context.play("site.yml", "--limit", "kv1", fails=True)
-        assert "no address is known for nobody.lab" in output, output
+        assert "cannot resolve nobody.lab" in output, output
         context.inventory(1, 2, 3, **settings)
         context.play("site.yml", "--limit", "kv1")
 
@@ -246,7 +246,7 @@ def step_own_disk(context: Context) -> None:
     )
     arguments = ["-e", "confirm=lab", "-e", f"backup={backup}"]
     output = context.play("restore.yml", *arguments, fails=True)
-    assert "is a mount point of its own" in output, output
+    assert "is a separate mount point" in output, output
     context.host(3).execute(
         "sh", "-c", "umount /var/lib/invoke-kv/more; rmdir /var/lib/invoke-kv/more"
     )
@@ -317,7 +317,7 @@ def step_own_rules(context: Context) -> None:
     # A name that nobody knows any more, and a damaged file.
     wanted["invoke_kv_http_sources"] = ["nobody.lab"]
     output = firewall(context, 1, wanted, fails=True)
-    assert "no address is known for nobody.lab" in output, output
+    assert "cannot resolve nobody.lab" in output, output
     host.execute(
         "sh", "-c", f"echo nonsense >{file}; ! systemctl restart nftables invoke-kv-firewall"
     )

@@ -166,7 +166,7 @@ def check_rollback(context, previous):
     damage += f"; sed -i '{state}' /var/lib/dpkg/status"
     context.host(2).execute("sh", "-ec", f"{damage}; ! systemctl start invoke-kv")
     output = context.play("upgrade.yml", "-e", f"invoke_kv_version={version_of(previous)}")
-    assert "kv2: did not run, repaired" in output, output
+    assert "kv2: was not running, repaired" in output, output
     assert_cluster_runs(context, previous)
 
 

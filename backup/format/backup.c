@@ -179,7 +179,7 @@ static enum error_code parse_shards(struct slice list, struct backup_manifest *m
                                     struct error *error) {
     struct json_cursor cursor = json_cursor_make(list, true);
     if (json_expect(&cursor, '[') != JSON_OK) {
-        return bad(error, "no list of shards");
+        return bad(error, "the list of shards is missing");
     }
     do {
         struct slice object;

@@ -94,11 +94,13 @@ static enum error_code parse_parameters(const char *text, struct place *place,
         struct nearest nearest;
         char **value = parameter(place, slice_make(text, name), &nearest);
         if (value == NULL || *value != NULL || name == size) {
-            return error_set(
-                error, ERROR_INVALID, "'%.*s' in the URL: expected NAME=VALUE, each once, of %s%s",
-                (int)size, text,
-                place->is_s3 ? "endpoint, region, credentials, key_file, ca_file" : "key_file",
-                value == NULL ? nearest_hint(&nearest) : "");
+            return error_set(error, ERROR_INVALID,
+                             "invalid URL parameter '%.*s': expected NAME=VALUE without "
+                             "duplicates, where NAME is one of %s%s",
+                             (int)size, text,
+                             place->is_s3 ? "endpoint, region, credentials, key_file, ca_file"
+                                          : "key_file",
+                             value == NULL ? nearest_hint(&nearest) : "");
         }
         *value = decode(text + name + 1, size - name - 1);
         if (*value == NULL || **value == '\0') {
@@ -170,7 +172,8 @@ static enum error_code parse_s3(const char *rest, size_t size, struct place *pla
     mem_free(path);
     return place->bucket != NULL && place->path != NULL
                ? check_s3(place, error)
-               : error_set(error, ERROR_INVALID, "a %% in the URL must begin %%XX");
+               : error_set(error, ERROR_INVALID,
+                           "a %% in the URL must start a percent escape (%%XX)");
 }
 
 /* --- all -------------------------------------------------------------------------------------- */

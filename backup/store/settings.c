@@ -112,11 +112,10 @@ static enum error_code take_time(struct slice value, unsigned *to, struct error 
     unsigned minutes = (unsigned)(number % 100);
     return hours >= 24 || minutes >= 60
                ? ERROR_NONE
-               : error_set(
-                     error, ERROR_INVALID,
-                     "this may be %02u:%02u, or a %02u:%02u that YAML made a number of: write "
-                     "it with a colon, in YAML between quotes",
-                     hours, minutes, *to / 60, *to % 60);
+               : error_set(error, ERROR_INVALID,
+                           "ambiguous time: it may mean %02u:%02u, or %02u:%02u converted to a "
+                           "number by YAML; write it with a colon, and quote it in YAML",
+                           hours, minutes, *to / 60, *to % 60);
 }
 
 static enum error_code refuse_key(struct slice name, struct error *error) {
@@ -129,8 +128,9 @@ static enum error_code refuse_key(struct slice name, struct error *error) {
         nearest_try(&nearest, slice_of(keys[i].name));
     }
     const char *hint = nearest_hint(&nearest);
-    return *hint != '\0' ? error_set(error, ERROR_INVALID, "no such key%s", hint)
-                         : error_set(error, ERROR_INVALID, "no such key; there are %s", names);
+    return *hint != '\0'
+               ? error_set(error, ERROR_INVALID, "unknown key%s", hint)
+               : error_set(error, ERROR_INVALID, "unknown key; the valid keys are %s", names);
 }
 
 static enum error_code take_value(struct backup_settings *settings, const struct assignment *line,

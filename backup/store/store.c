@@ -30,7 +30,7 @@ static enum error_code parse_settings(const char *path, struct place *place, str
     struct backup_settings settings;
     enum error_code code = backup_settings_read(path, &settings, error);
     if (code == ERROR_NONE && settings.target == NULL) {
-        code = error_set(error, ERROR_INVALID, "%s names no target", path);
+        code = error_set(error, ERROR_INVALID, "%s does not set a backup target", path);
     }
     code = code == ERROR_NONE ? place_parse(settings.target, place, error) : code;
     if (code == ERROR_NONE) {
@@ -196,7 +196,8 @@ struct plain_sink {
 static enum error_code write_plain(struct sink *sink, struct slice data, struct error *error) {
     struct plain_sink *plain = (struct plain_sink *)sink;
     if (!plain->begun && seal_is_sealed(data)) {
-        return error_set(error, ERROR_MISMATCH, "it is encrypted, and no key is given (key_file)");
+        return error_set(error, ERROR_MISMATCH,
+                         "it is encrypted, but no key is configured (key_file)");
     }
     plain->begun = plain->begun || data.size > 0;
     return plain->to->write(plain->to, data, error);

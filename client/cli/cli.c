@@ -216,23 +216,23 @@ static const char *advice(int error) {
     case IKV_ERR_UNREACHABLE:
         return "check --server, and that the nodes are running";
     case IKV_ERR_TIMEOUT:
-        return "try again, or with a longer --timeout";
+        return "try again, or increase --timeout";
     case IKV_ERR_NO_LEADER:
         return "the shard may have lost quorum; see invoke-kv cluster status";
     case IKV_ERR_TLS:
         return "check --ca-file and --tls-name, and whether the nodes use TLS (rediss://)";
     case IKV_ERR_PROTOCOL:
-        return "is that an invoke-kv node? check --server";
+        return "check that --server is the client address of an invoke-kv node";
     case IKV_ERR_AUTH:
         return "check --project and --token-file, or --user and --secret-file";
     case IKV_ERR_PERMISSION:
-        return "another token or credential is needed";
+        return "use a token or credential with the required permission";
     case IKV_ERR_QUOTA:
         return "delete keys, or raise the quota: invoke-kv project quota";
     case IKV_ERR_NO_SPACE:
         return "free disk space on the nodes";
     case IKV_ERR_STALE:
-        return "try again, or with a longer --max-stale";
+        return "try again, or increase --max-stale";
     case IKV_ERR_BUSY:
         return "try again later";
     case IKV_ERR_UNKNOWN_OUTCOME:
@@ -342,7 +342,7 @@ int cli_confirm(const struct cli *cli, const char *question) {
         (strcmp(answer, "y\n") == 0 || strcmp(answer, "yes\n") == 0)) {
         return EXIT_OK;
     }
-    return cli_fail(cli, EXIT_NO, "nothing was done");
+    return cli_fail(cli, EXIT_NO, "cancelled; nothing was changed");
 }
 
 /* --- values ----------------------------------------------------------------------------------- */

@@ -112,7 +112,7 @@ static size_t words_of(const struct replacement *all) {
 
 static int fail_size(const struct importing *importing, const char *what) {
     return cli_fail(importing->cli, EXIT_REFUSED,
-                    "%s: %s: too large to replace in one transaction; nothing was touched. Use "
+                    "%s: %s: too large to replace in one transaction; nothing was changed. Use "
                     "--strategy merge, and clear the project first if no other keys may remain",
                     importing->file.name, what);
 }
@@ -152,7 +152,7 @@ static int check_whole(const struct importing *importing, const struct replaceme
         return EXIT_OK;
     }
     return cli_fail(importing->cli, EXIT_LOCAL,
-                    "%s is empty: did the export fail? Nothing was touched. To delete every key: "
+                    "%s is empty: did the export fail? Nothing was changed. To delete every key: "
                     "invoke-kv clear",
                     importing->file.name);
 }
@@ -179,7 +179,7 @@ static int check_values(struct importing *importing, const struct replacement *a
                ? code
                : cli_fail(importing->cli, EXIT_REFUSED,
                           "%s: a value of %zu bytes exceeds the server's max_value; nothing was "
-                          "touched. --dry-run lists the lines",
+                          "changed. --dry-run lists the lines",
                           importing->file.name, largest);
 }
 
@@ -197,8 +197,9 @@ static int check_quota(struct importing *importing, const struct replacement *al
     }
     if (all->bytes > quota) {
         return cli_fail(cli, EXIT_REFUSED,
-                        "%s has %" PRIu64 " bytes of keys and values, the quota of project %s is "
-                        "%" PRIu64 "; nothing was touched. Raise it: invoke-kv project quota",
+                        "%s has %" PRIu64
+                        " bytes of keys and values, but the quota of project %s is %" PRIu64
+                        "; nothing was changed. Raise the quota: invoke-kv project quota",
                         importing->file.name, all->bytes, ikv_project_name(cli->project), quota);
     }
     return EXIT_OK;
@@ -245,8 +246,8 @@ static int check_replaced(const struct importing *importing, const ikv_value *va
         if (value->elements[i].type == IKV_ERROR) {
             struct slice text = cli_slice(&value->elements[i]);
             return cli_fail(importing->cli, EXIT_REFUSED,
-                            "the project was cleared, but a part of the file was refused, since "
-                            "its quota or limits changed at this moment: %.*s",
+                            "the project was cleared, but part of the file was refused because the "
+                            "quota or limits changed during the import: %.*s",
                             (int)text.size, (const char *)text.data);
         }
     }
@@ -383,8 +384,8 @@ static int check_options(const struct cli *cli, const struct arguments *argument
     for (size_t i = 0; i < sizeof options / sizeof options[0]; i++) {
         if (options[i].for_server != is_server &&
             argument_option(arguments, options[i].name) != NULL) {
-            return cli_fail(cli, EXIT_USAGE, "--%s is for import from a %s", options[i].name,
-                            is_server ? "file" : "server, as redis://HOST");
+            return cli_fail(cli, EXIT_USAGE, "--%s applies only to an import from a %s",
+                            options[i].name, is_server ? "file" : "server, as redis://HOST");
         }
     }
     return EXIT_OK;

@@ -259,7 +259,7 @@ int run_delete(struct cli *cli, const struct arguments *arguments) {
     size_t n = (size_t)arguments->n_words;
     int code = EXIT_OK;
     if (n > KEYS_MAX) {
-        return cli_fail(cli, EXIT_USAGE, "at most %d keys at once", KEYS_MAX);
+        return cli_fail(cli, EXIT_USAGE, "at most %d keys are allowed in one command", KEYS_MAX);
     }
     struct buffer *keys = mem_zalloc(n, sizeof *keys);
     for (size_t i = 0; i < n && code == EXIT_OK; i++) {

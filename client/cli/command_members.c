@@ -303,7 +303,7 @@ int run_cluster_remove(struct cli *cli, const struct arguments *arguments) {
 int run_cluster_replace(struct cli *cli, const struct arguments *arguments) {
     static const struct goal goal = {
         .change = "REPLACE",
-        .done = "out of every shard: start it with an empty data directory",
+        .done = "removed from every shard: start it with an empty data directory",
         .root = {MEMBERSHIP_NONE, MEMBERSHIP_STANDBY},
         .others = {MEMBERSHIP_NONE, MEMBERSHIP_STANDBY},
         .is_given_once = true,

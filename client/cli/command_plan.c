@@ -94,13 +94,13 @@ static void print_nodes(struct cli *cli, const ikv_value *nodes, const ikv_value
                         bool is_whole) {
     char text[SHARDS_TEXT_SIZE];
     bool are_many = has_many_shards(nodes);
-    int width = (int)strlen("VOTES IN");
+    int width = (int)strlen("VOTER IN");
     for (size_t i = 0; i < nodes->size; i++) {
         const struct shard_set now = shards_of(&nodes->elements[i], "votes");
         int size = (int)strlen(format_shards(&now, are_many, text));
         width = size > width ? size : width;
     }
-    cli_print(cli, "\n%-5s %-12s %-9s %-*s  %s\n", "NODE", "ZONE", "STATE", width, "VOTES IN",
+    cli_print(cli, "\n%-5s %-12s %-9s %-*s  %s\n", "NODE", "ZONE", "STATE", width, "VOTER IN",
               is_whole ? "AFTER ALL MOVES" : "AFTER THESE MOVES");
     for (size_t i = 0; i < nodes->size; i++) {
         const ikv_value *node = &nodes->elements[i];
@@ -128,7 +128,7 @@ static void print_node_id(struct cli *cli, uint64_t id) {
 static void print_moves(struct cli *cli, const ikv_value *moves, size_t most) {
     char bytes[UNITS_TEXT_SIZE];
     cli_print(cli, "\n%-5s %-5s %-5s %-11s %-9s %s\n", "SHARD", "FROM", "TO", "BYTES", "STATE",
-              "WHY");
+              "REASON");
     for (size_t i = 0; i < moves->size && i < most; i++) {
         const ikv_value *move = &moves->elements[i];
         cli_print(cli, "%-5" PRIu64 " ", cli_field_number(move, "shard"));
@@ -176,7 +176,7 @@ static void print_text(struct cli *cli, const ikv_value *plan) {
     bool is_whole = cli_field_number(plan, "more_moves") == 0;
     print_verdict(cli, cli_field_number(plan, "replicas"), moves, is_whole);
     if (text_of(plan, "waits").size > 0) {
-        cli_print(cli, "  waits: ");
+        cli_print(cli, "  waiting: ");
         cli_put_readable(cli, text_of(plan, "waits"));
         cli_print(cli, "\n");
     }

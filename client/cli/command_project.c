@@ -333,7 +333,7 @@ int run_token_list(struct cli *cli, const struct arguments *arguments) {
     if (cli->json) {
         json_append_text(&cli->out, "{\"tokens\":[");
     } else if (list->type == IKV_ARRAY && list->size > 0) {
-        cli_print(cli, "%-16s  %-10s  %-22s%s\n", "ID", "ACCESS", "MADE", "ENDS");
+        cli_print(cli, "%-16s  %-10s  %-22s%s\n", "ID", "ACCESS", "CREATED", "EXPIRES");
     }
     for (size_t i = 0; list->type == IKV_ARRAY && i < list->size; i++) {
         print_listed_token(cli, &list->elements[i]);

@@ -186,7 +186,7 @@ const struct command command_table[] = {
      1,
      run_export,
      "@file",
-     {{"format", 'f', "FORM", "object lines csv",
+     {{"format", 'f', "FORMAT", "object lines csv",
        "object, lines or csv; default: from the file extension (.jsonl, .ndjson, .csv), otherwise "
        "object"},
       {"prefix", 0, "PREFIX", NULL, "export only keys with this prefix"},
@@ -223,7 +223,7 @@ const struct command command_table[] = {
      run_import,
      "@file",
      {{"strategy", 0, "STRATEGY", "merge replace", "merge or replace; default merge"},
-      {"format", 'f', "FORM", "auto object lines csv copy sql mysql wrangler",
+      {"format", 'f', "FORMAT", "auto object lines csv copy sql mysql wrangler",
        "input format; auto (default) detects it from the file's name and contents"},
       {"encoding", 0, "NAME", NULL,
        "encoding of a file that is not UTF-8 or UTF-16, such as windows-1252"},
@@ -245,16 +245,16 @@ const struct command command_table[] = {
       {"progress", 0, "WHEN", "auto always never",
        "auto (default): a bar on a terminal, lines otherwise; always: a bar; never"}}},
     {"backup",
-     "DIR | PLACE",
+     "DIR | TARGET",
      "back up all shards of a running cluster",
      "Creates a backup in DIR, which must not already contain one. The backup has a consistent "
      "snapshot of each shard, and a manifest with checksums, backup.json, which is written last. "
      "Shards are copied from an up-to-date follower if possible, and from another node if that "
      "fails. Use restore to create a cluster from the backup.\n\n"
-     "A PLACE is a backup target that stores the backups of one or more clusters: file:///DIR, or "
+     "TARGET is a backup target that stores the backups of one or more clusters: file:///DIR, or "
      "s3://BUCKET/PREFIX?endpoint=https://HOST&region=REGION. S3 access keys come from "
      "AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or from &credentials=FILE. Add &key_file=FILE "
-     "to encrypt. PLACE can also be a settings file that names the target, such as "
+     "to encrypt. TARGET can also be a settings file that names the target, such as "
      "/etc/invoke-kv/backup.conf.\n\n"
      "--verify checks an existing backup, or the newest backup in a target, without contacting the "
      "cluster.",
@@ -281,10 +281,10 @@ const struct command command_table[] = {
       {"progress", 0, "WHEN", "auto always never",
        "auto (default): a bar on a terminal, lines otherwise; always: a bar; never"}}},
     {"archive",
-     "PLACE",
+     "TARGET",
      "continuously archive the log",
      "Copies committed log entries to the backup target every few seconds, which enables "
-     "point-in-time recovery with invoke-kvd restore --until. PLACE is the target of the backups: "
+     "point-in-time recovery with invoke-kvd restore --until. TARGET is the target of the backups: "
      "a directory, a URL or a settings file.\n\n"
      "The invoke-kv-archive service runs this command on every host. One host archives at a time, "
      "and another takes over within seconds if it stops.",
@@ -339,9 +339,9 @@ const struct command command_table[] = {
      NULL,
      {{NULL, 0, NULL, NULL, NULL}}},
     {"project restore",
-     "PLACE PROJECT NEW",
+     "TARGET PROJECT NEW",
      "restore a project to a point in time",
-     "Restores PROJECT from the backup target PLACE into a new project NEW while the cluster is "
+     "Restores PROJECT from the backup target TARGET into a new project NEW while the cluster is "
      "running. NEW may equal PROJECT if that project was deleted. Tokens are not restored. With "
      "--replace, NEW must exist and keeps its tokens and quota. Keys get the time to live that "
      "they had at the restored time.\n\n"

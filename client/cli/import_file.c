@@ -252,12 +252,12 @@ static void tell_columns(const struct import_file *file) {
     struct buffer names = {0};
     put_columns(&columns->others, &names);
     if (names.size > 0) {
-        cli_note(file->cli, "%s that were left out: %.*s",
+        cli_note(file->cli, "%s that were skipped: %.*s",
                  file->entries.form == ENTRIES_TABLE ? "columns" : "members", (int)names.size,
                  (const char *)names.data);
     }
     if (columns->ttl.size > 0) {
-        cli_note(file->cli, "the column '%.*s' was taken as the time to live",
+        cli_note(file->cli, "the column '%.*s' was used as the time to live",
                  (int)columns->ttl.size, (const char *)columns->ttl.data);
     }
     buffer_free(&names);
@@ -295,12 +295,12 @@ void import_file_tell(const struct import_file *file) {
                  file->entries.n_lossy);
     }
     if (file->n_expired > 0) {
-        cli_note(file->cli, "%" PRIu64 " keys had expired and were left out", file->n_expired);
+        cli_note(file->cli, "%" PRIu64 " keys had expired and were skipped", file->n_expired);
     }
     if (file->n_foreign > 0) {
         cli_note(file->cli,
-                 "%" PRIu64 " keys are not in the namespace %s and were left out; --all-projects "
-                 "imports every namespace",
+                 "%" PRIu64 " keys are not in the namespace %s and were skipped; --all-projects "
+                            "imports every namespace",
                  file->n_foreign, file->keyv.project);
     }
 }

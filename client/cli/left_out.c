@@ -58,7 +58,7 @@ void left_out_tell(const struct left_out *left_out, const struct cli *cli) {
         struct buffer names = {0};
         if (keys->count > 0) {
             put_names(keys, &names);
-            cli_note(cli, "left out: %s (%s%s): %.*s%s", reasons[i].words,
+            cli_note(cli, "skipped: %s (%s%s): %.*s%s", reasons[i].words,
                      left_out->is_more[i] ? "more than " : "",
                      units_format_count(keys->count, count), (int)names.size,
                      (const char *)names.data, keys->count > NAMES_TOLD ? ", ..." : "");

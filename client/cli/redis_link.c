@@ -126,7 +126,7 @@ static bool was_signal(const struct redis_link *link, int n) {
 
 static enum error_code fail_io(int n, struct error *error) {
     if (n < 0 && (errno == EAGAIN || errno == EWOULDBLOCK)) {
-        return error_set(error, ERROR_IO, "no answer in time");
+        return error_set(error, ERROR_IO, "timed out waiting for a reply");
     }
     return n < 0 && errno != 0 ? error_set_errno(error, errno, "the connection was lost")
                                : error_set(error, ERROR_IO, "the server closed the connection");

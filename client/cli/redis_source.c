@@ -58,7 +58,8 @@ static bool info_says(struct redis_source *source, const char *section, const ch
 
 const char *redis_source_warning(struct redis_source *source) {
     if (info_says(source, "INFO cluster", "cluster_enabled:1")) {
-        return "is a node of a Redis Cluster and has a part of its keys: import from each primary";
+        return "is a node of a Redis Cluster and has only some of its keys: import from each "
+               "primary";
     }
     if (info_says(source, "INFO replication", "role:slave")) {
         return "is a replica: changes that it has not received from its primary are not copied";

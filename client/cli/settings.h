@@ -15,13 +15,13 @@
     X(SETTING_SERVER, "server", 's', "SEEDS", NULL,                                                \
       "nodes of the cluster, HOST:PORT or URLs separated by commas; default 127.0.0.1:7101 to "    \
       "7103")                                                                                      \
-    X(SETTING_PROJECT, "project", 'p', "NAME", NULL, "project to work in; default: default")       \
+    X(SETTING_PROJECT, "project", 'p', "NAME", NULL, "project to use; default: default")           \
     X(SETTING_TOKEN, "token", 0, "TOKEN", NULL,                                                    \
       "the project's token; other users of this machine can see it, so prefer --token-file")       \
     X(SETTING_TOKEN_FILE, "token-file", 0, "FILE", "@file", "file with the project's token")       \
     X(SETTING_USER, "user", 0, "USER", "service admin",                                            \
       "authenticate as this user instead of with a project token")                                 \
-    X(SETTING_SECRET_FILE, "secret-file", 0, "FILE", "@file", "file with that user's secret")      \
+    X(SETTING_SECRET_FILE, "secret-file", 0, "FILE", "@file", "file with the secret of --user")    \
     X(SETTING_TIMEOUT, "timeout", 't', "TIME", NULL,                                               \
       "request timeout, such as 500ms or 1m; default 5s")                                          \
     X(SETTING_CONSISTENCY, "consistency", 'c', "LEVEL", "linearizable session eventual",           \
@@ -32,7 +32,8 @@
       "TLS: CA certificates to trust (PEM); default: the system's")                                \
     X(SETTING_TLS_NAME, "tls-name", 0, "NAME", NULL, "TLS: name to expect in certificates")        \
     X(SETTING_CERT_FILE, "cert-file", 0, "FILE", "@file", "TLS: client certificate (PEM)")         \
-    X(SETTING_KEY_FILE, "key-file", 0, "FILE", "@file", "TLS: private key of that certificate")
+    X(SETTING_KEY_FILE, "key-file", 0, "FILE", "@file",                                            \
+      "TLS: private key of the client certificate")
 
 enum setting {
 #define SETTING_ENUM(symbol, ...) symbol,

@@ -81,9 +81,11 @@ static void add_part(struct atomic_words *words, const ikv_part *part, size_t i)
 
 static int call_atomic(ikv_project *project, const ikv_part *parts, size_t n, struct call *call) {
     if (n < 1 || n > PARTS_MAX || parts == NULL) {
-        return call_refuse(call, n > PARTS_MAX
-                                     ? message_set(IKV_ERR_TOO_BIG, "more than 1000 parts")
-                                     : message_set(IKV_ERR_INVALID, "no parts"));
+        return call_refuse(
+            call,
+            n > PARTS_MAX
+                ? message_set(IKV_ERR_TOO_BIG, "the atomic operation has more than 1000 parts")
+                : message_set(IKV_ERR_INVALID, "the atomic operation has no parts"));
     }
     for (size_t i = 0; i < n; i++) {
         int error = check_part(&parts[i], i + 1);

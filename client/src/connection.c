@@ -74,7 +74,8 @@ struct connection *connection_get(struct node *node, enum purpose purpose) {
     }
     struct connection *connection = make(node, purpose, NULL);
     if (connection == NULL) {
-        client_note_failure(node->client, IKV_ERR_NOMEM, "no memory for a connection");
+        client_note_failure(node->client, IKV_ERR_NOMEM,
+                            "out of memory while creating a connection");
         return NULL;
     }
     node->connections[purpose] = connection;
@@ -254,7 +255,7 @@ static void greet(struct connection *connection) {
     wheel_arm(&client->wheel, &connection->timer,
               connection->greets_by_ms - client->options.connect_timeout_ms / 2);
     if (!pipeline_put_greeting(connection)) {
-        connection_fail(connection, IKV_ERR_NOMEM, "no memory for a connection");
+        connection_fail(connection, IKV_ERR_NOMEM, "out of memory while creating a connection");
         return;
     }
     pipeline_mark_dirty(connection);
@@ -278,7 +279,8 @@ static void shake_hands(struct connection *connection) {
     case SOCKET_BLOCKED:
         return;
     case SOCKET_ENDED:
-        connection_fail(connection, IKV_ERR_TLS, "the node closed during the TLS handshake");
+        connection_fail(connection, IKV_ERR_TLS,
+                        "the node closed the connection during the TLS handshake");
         return;
     case SOCKET_FAILED:
         fail_socket(connection, &failure);
@@ -299,7 +301,7 @@ static void connected(struct connection *connection) {
     }
     connection->tls = tls_new(connection->client->tls_context, connection->node->host);
     if (connection->tls == NULL) {
-        connection_fail(connection, IKV_ERR_TLS, "no memory for TLS");
+        connection_fail(connection, IKV_ERR_TLS, "out of memory while setting up TLS");
         return;
     }
     connection->state = CONNECTION_TLS;
@@ -508,7 +510,8 @@ static struct request *take_reply(struct connection *connection) {
         break;
     case ENTRY_USE:
         if (connection->builder.root.type == IKV_ERROR) {
-            fail_with_reply(connection, IKV_ERR_PROTOCOL, "a project in use was refused");
+            fail_with_reply(connection, IKV_ERR_PROTOCOL,
+                            "the node refused access to a project that this connection was using");
         }
         break;
     case ENTRY_SETTING:
@@ -568,7 +571,7 @@ static bool feed(struct connection *connection) {
     if (speaks_http(connection)) {
         char text[CLIENT_TEXT_SIZE];
         snprintf(text, sizeof text,
-                 "%.120s speaks HTTP: clients need the node's other port, 7101 by default",
+                 "%.120s speaks HTTP: connect to the node's client port, 7101 by default",
                  connection->node->name);
         connection_refuse(connection, IKV_ERR_PROTOCOL, text);
         connection->node->usable_at_ms = connection->client->now_ms + NO_NODE_MS;
@@ -579,7 +582,7 @@ static bool feed(struct connection *connection) {
     connection->unread += piece;
     connection->unread_size -= piece;
     if (redisReaderFeed(connection->reader, data, piece) != REDIS_OK) {
-        connection_fail(connection, IKV_ERR_NOMEM, "no memory for a reply");
+        connection_fail(connection, IKV_ERR_NOMEM, "out of memory while reading a reply");
         return false;
     }
     return true;
@@ -600,8 +603,8 @@ static bool read_reply(struct connection *connection) {
     case VALUE_BROKEN:
         break;
     }
-    snprintf(text, sizeof text, "%.80s does not speak the protocol: %.120s", connection->node->name,
-             redisReaderGetError(connection->reader));
+    snprintf(text, sizeof text, "%.80s does not speak the Redis protocol: %.120s",
+             connection->node->name, redisReaderGetError(connection->reader));
     connection_fail(connection, IKV_ERR_PROTOCOL, text);
     return false;
 }

@@ -64,7 +64,7 @@ const char *ikv_strerror(int error) {
     case IKV_ERR_TLS:
         return "TLS failed";
     case IKV_ERR_PROTOCOL:
-        return "the server does not speak the protocol";
+        return "the server sent an invalid RESP reply";
     case IKV_ERR_NO_LEADER:
         return "no leader was found in time; not executed";
     case IKV_ERR_AUTH:
@@ -74,7 +74,7 @@ const char *ikv_strerror(int error) {
     case IKV_ERR_QUOTA:
         return "the project's quota is exceeded";
     case IKV_ERR_TOO_BIG:
-        return "larger than a limit";
+        return "size limit exceeded";
     case IKV_ERR_NO_SPACE:
         return "the servers' disks are nearly full";
     case IKV_ERR_STALE:

@@ -195,7 +195,8 @@ static int prepare(ikv_client *client, const char *seeds, const ikv_options *opt
     }
     client->scratch = malloc(CLIENT_SCRATCH);
     if (client->scratch == NULL || !make_fork_guard(client) || !make_descriptors(client)) {
-        return complain(message, size, IKV_ERR_NOMEM, "no memory or descriptors for a client");
+        return complain(message, size, IKV_ERR_NOMEM,
+                        "cannot create a client: out of memory or file descriptors");
     }
     return IKV_OK;
 }

@@ -355,8 +355,8 @@ enum socket_status pipeline_flush(struct connection *connection, struct socket_f
     enum socket_status status = SOCKET_OK;
     while (status == SOCKET_OK) {
         if (!has_output(connection) && !fill(connection)) {
-            *failure =
-                (struct socket_failure){.error = IKV_ERR_NOMEM, .text = "no memory for requests"};
+            *failure = (struct socket_failure){.error = IKV_ERR_NOMEM,
+                                               .text = "out of memory while queueing requests"};
             return SOCKET_FAILED;
         }
         if (has_output(connection)) {

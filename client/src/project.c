@@ -155,8 +155,9 @@ static int check(const ikv_client *client, const char *name, const char *token,
     }
     if (token != NULL && client->options.secret != NULL) {
         /* The node would take the credential away from the connection. */
-        return message_set(IKV_ERR_INVALID,
-                           "a client with a credential for all projects takes no tokens");
+        return message_set(
+            IKV_ERR_INVALID,
+            "a project token cannot be used on a client that has a service or admin credential");
     }
     if (level != IKV_LINEARIZABLE && level != IKV_SESSION && level != IKV_EVENTUAL) {
         return message_set(IKV_ERR_INVALID, "invalid consistency level");

@@ -73,7 +73,7 @@ enum socket_status socket_connect(struct connection *connection, struct socket_f
     if (!watch_socket(connection)) {
         int number = errno;
         socket_close(connection);
-        return fail(connection, failure, IKV_ERR_UNREACHABLE, "cannot watch the socket", number);
+        return fail(connection, failure, IKV_ERR_UNREACHABLE, "cannot poll the socket", number);
     }
     return SOCKET_OK;
 }

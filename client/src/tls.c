@@ -205,7 +205,7 @@ static bool fill_context(struct tls_context *context, const struct ikv_options *
     context->ctx = SSL_CTX_new(TLS_client_method());
     if (context->ctx == NULL || !options_set_text(&context->name, options->tls_name) ||
         SSL_CTX_set_min_proto_version(context->ctx, TLS1_2_VERSION) != 1) {
-        return complain(complaint, "no memory for TLS");
+        return complain(complaint, "out of memory while setting up TLS");
     }
     SSL_CTX_set_verify(context->ctx, SSL_VERIFY_PEER, NULL);
     SSL_CTX_set_mode(context->ctx, SSL_MODE_RELEASE_BUFFERS);
@@ -219,7 +219,7 @@ struct tls_context *tls_context_new(const struct ikv_options *options, char *mes
     struct tls_context *context = calloc(1, sizeof *context);
     if (context == NULL || !tls_use_init() || !tls_use_begin()) {
         free(context);
-        complain(&complaint, "no memory for TLS, or the process is ending");
+        complain(&complaint, "cannot set up TLS: out of memory, or the process is exiting");
         return NULL;
     }
     bool filled = fill_context(context, options, &complaint);
@@ -328,7 +328,7 @@ static enum tls_status status_of(struct tls *tls, int result, const char *what) 
 }
 
 static enum tls_status end_of_process(struct tls *tls) {
-    snprintf(tls->error, sizeof tls->error, "the process is ending");
+    snprintf(tls->error, sizeof tls->error, "the process is exiting");
     return TLS_FAILED;
 }
 

@@ -498,7 +498,7 @@ void topology_answer(struct request *request) {
         value_move(&builder, &request->reply);
         request_end_answered(request);
     } else {
-        request_end(request, IKV_ERR_NOMEM, "no memory for the topology");
+        request_end(request, IKV_ERR_NOMEM, "out of memory while storing the cluster topology");
     }
     if (reader != NULL) {
         redisReaderFree(reader);

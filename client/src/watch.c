@@ -105,7 +105,7 @@ static void begin(struct ikv_watch *watch) {
 
 static void put(struct connection *connection, size_t argc, const ikv_bytes *argv) {
     if (!pipeline_put_command(connection, argc, argv)) {
-        connection_fail(connection, IKV_ERR_NOMEM, "no memory for a watch");
+        connection_fail(connection, IKV_ERR_NOMEM, "out of memory while creating a watch");
         return;
     }
     pipeline_mark_dirty(connection);

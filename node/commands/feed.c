@@ -71,8 +71,8 @@ static void watch(struct session *session, const struct feed_step *step, struct 
         break;
     case WATCH_GONE:
         snprintf(text, sizeof text,
-                 "%llu is the oldest index to resume from here: the requested index is no longer "
-                 "in the history; reload the keys",
+                 "%llu is the oldest index to resume from on this node: the requested index is no "
+                 "longer in the history; reload the keys",
                  (unsigned long long)index);
         resp_write_error(out, "GONE", text);
         break;
@@ -163,8 +163,8 @@ static bool check_names(struct call *call, bool is_pattern) {
     }
     if (!subscriptions_fit(call->session, call->argv + 1, call->argc - 1)) {
         call_error(call, "TOOBIG",
-                   "a connection may have %d subscriptions, and %d bytes of their names; it has "
-                   "%u, and %u more were requested",
+                   "a connection may have at most %d subscriptions with names of %d bytes in "
+                   "total; it has %u, and %u more were requested",
                    SUBSCRIPTIONS_MAX, SUBSCRIPTIONS_BYTES, count_all(call->session),
                    call->argc - 1);
         return false;

@@ -172,7 +172,7 @@ static int verify_birth(const char *name, struct machine_options options) {
     if (code != ERROR_NONE) {
         return report(name, &error);
     }
-    printf("%s: from a split at entry %" PRIu64 ", not opened yet: OK\n", name,
+    printf("%s: created by a split at entry %" PRIu64 ", not opened yet: OK\n", name,
            state.applied_index + 1);
     return SOUND;
 }

@@ -138,8 +138,8 @@ static bool admit_project(struct call *call) {
     }
     if (!project_limits_may_begin(host->projects, session->project_key, bytes_of(call))) {
         call_error(call, "BUSY",
-                   "project '%.*s' has %u operations in flight, its share of this node while the "
-                   "node is nearly full (max_memory_inflight); try again",
+                   "project '%.*s' has %u operations in flight, its fair share while the node is "
+                   "near its limit (max_memory_inflight); try again",
                    shown_size(project), (const char *)project.data,
                    project_limits_ops(host->projects, session->project_key));
         session_limits_reached(host, BOUND_INFLIGHT, session->peer, project, NULL);

@@ -64,7 +64,8 @@ enum error_code position_read(struct slice text, const char *cluster, uint64_t r
         return not_a_position(error);
     }
     if (version != POSITION_VERSION) {
-        return error_set(error, ERROR_VERSION, "session token of format %u; this node supports %d",
+        return error_set(error, ERROR_VERSION,
+                         "the session token has format version %u, but this node supports %d",
                          version, POSITION_VERSION);
     }
     if (mark != cluster_mark(cluster, restored_id, read_index)) {

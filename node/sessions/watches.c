@@ -87,7 +87,8 @@ static void watch_on_lost(void *data, enum feed_loss loss, uint64_t index) {
     const char *why = loss == FEED_TOO_SLOW
                           ? "undelivered changes are no longer in this node's history"
                           : "events were missed because this replica skipped log entries";
-    snprintf(text, sizeof text, "%llu is the oldest index to resume from here: %s; reload the keys",
+    snprintf(text, sizeof text,
+             "%llu is the oldest index to resume from on this node: %s; reload the keys",
              (unsigned long long)index, why);
     if (session->closing) {
         watch_free(watch);

@@ -1,14 +1,14 @@
-# A cluster of three nodes. Before: a registry's name for `image`, and the secret of administrators:
+# A three-node cluster. Set `image` to the image in your registry, then create the admin secret and apply:
 #
 #     kubectl create secret generic kv-secrets --from-literal=admin=$(openssl rand -hex 32)
 #     kubectl apply --filename packaging/container/kubernetes.yaml
 #
 # Applications connect to kv:7101. Traffic is not encrypted here; docs/security.md has TLS.
 #
-# Every node has every shard. For more pods that share the data: name all of them in INVOKE_KVD_NODE, see
-# INVOKE_KVD_REPLICAS below, and raise `replicas` of the StatefulSet. In a cluster that runs, raise it only when
-# `kubectl rollout status statefulset/kv` has ended: a pod that the others do not know fails to start, and a rollout
-# waits for it. New pods join by themselves.
+# By default every node stores every shard. To spread the data over more pods, list all of them in
+# INVOKE_KVD_NODE, set INVOKE_KVD_REPLICAS below, and raise `replicas` of the StatefulSet. In a running cluster,
+# raise it only after `kubectl rollout status statefulset/kv` has finished: a pod that its peers do not know
+# fails to start and blocks the rollout. New pods join automatically.
 apiVersion: v1
 kind: Service
 metadata:
@@ -20,7 +20,7 @@ spec:
     - {name: clients, port: 7101}
     - {name: http, port: 7301}
 ---
-# Names of the pods, before they are ready: they have to find each other first.
+# Publish DNS names before the pods are ready, because they must reach each other to become ready.
 apiVersion: v1
 kind: Service
 metadata:
@@ -34,7 +34,7 @@ spec:
     - {name: clients, port: 7101}
     - {name: peers, port: 7201}
 ---
-# No drain takes a second node while one is missing.
+# Prevent the eviction of a second pod while one is unavailable.
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
@@ -52,9 +52,9 @@ metadata:
 spec:
   serviceName: kv-nodes
   replicas: 3
-  # The first start needs all of them.
+  # Bootstrap requires all pods to run.
   podManagementPolicy: Parallel
-  # An upgrade goes on with the next node when this one has caught up.
+  # A rolling upgrade proceeds to the next pod when this one has caught up.
   minReadySeconds: 10
   selector:
     matchLabels: {app: kv}
@@ -100,7 +100,7 @@ spec:
             - {name: INVOKE_KVD_INSECURE_LISTEN, value: "yes"}
             - {name: INVOKE_KVD_AUTH, value: required}
             - {name: INVOKE_KVD_ADMIN_TOKEN_FILE, value: /etc/invoke-kv/secrets/admin}
-            # For the invoke-kv within the pod.
+            # Settings for the invoke-kv command inside the pod.
             - {name: INVOKE_KV_SERVER, value: "kv-0.kv-nodes:7101,kv-1.kv-nodes:7101,kv-2.kv-nodes:7101"}
             - {name: INVOKE_KV_USER, value: admin}
             - {name: INVOKE_KV_SECRET_FILE, value: /etc/invoke-kv/secrets/admin}
@@ -111,11 +111,11 @@ spec:
           readinessProbe:
             httpGet: {path: /readyz, port: http}
             periodSeconds: 2
-          # Until all have heard that the pod goes, clients are still sent to it.
+          # Keep serving until the pod has been removed from the service's endpoints.
           lifecycle:
             preStop:
               exec: {command: [sleep, "10"]}
-          # A large log takes its time to be read.
+          # Recovering a large Raft log can take a long time.
           startupProbe:
             httpGet: {path: /livez, port: http}
             periodSeconds: 5

@@ -105,7 +105,7 @@ static void on_deadline(uv_timer_t *timer) {
 /* This node does not want the link: a wrong answer, or a node that must not be spoken to. */
 static void reject(struct out_link *link, const struct error *error) {
     struct peer *peer = link->peer;
-    peers_log_limited(peer->peers, "node %llu at %s port %u: link closed: %s",
+    peers_log_limited(peer->peers, "node %llu at %s port %u: connection closed: %s",
                       (unsigned long long)peer->address.id, peer->address.host,
                       (unsigned)peer->address.port, error->message);
     out_link_end(link, false);

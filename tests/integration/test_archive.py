@@ -250,7 +250,7 @@ class ArchiveTest(Archives):
         archiver = Archiver(self, cluster, conf)
 
         def has_backup() -> bool:
-            return " whole " in self.succeeds(cluster, "backup", "--list", conf)
+            return " unverified " in self.succeeds(cluster, "backup", "--list", conf)
 
         wait_for(has_backup, "the backup that the archive begins with", 60)
         counter = Counter("shop", cluster.nodes)
@@ -368,7 +368,7 @@ class ArchiveTest(Archives):
         with open(settings, "w", encoding="utf-8") as file:
             file.write("# target = later\n")
         second = Archiver(self, cluster, settings)
-        second.wait_says("names no target yet")
+        second.wait_says("waiting until it does")
         with open(settings, "w", encoding="utf-8") as file:
             file.write(f"target = {place}\n")
         second.wait_says("archiving cluster")

@@ -29,11 +29,11 @@ class CheckTest(Places):
         self.assertIn("is its disk mounted?", self.check(LOCAL, target=place))
         os.mkdir(place)
         self.assertRegex(self.check(target=place, at="1380"), r"^OK: .* from 23:00\n$")
-        self.assertIn("may be 13:50, or a 22:30", self.check(USAGE, target=place, at="1350"))
+        self.assertIn("may mean 13:50, or 22:30", self.check(USAGE, target=place, at="1350"))
         self.assertEqual(os.listdir(place), [])
         self.assertIn("such as 03:00", self.check(USAGE, target=place, at="half past ten"))
         self.assertIn("cannot create a directory", self.check(LOCAL, target=place, scratch="/no"))
-        self.assertIn("names no target", self.check())
+        self.assertIn("does not set a backup target", self.check())
         nobody = self.path("nobody.conf", "server = 127.0.0.1:1\n")
         self.check(UNREACHABLE, target=place, client=nobody)
 

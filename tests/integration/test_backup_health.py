@@ -66,7 +66,7 @@ class BackupHealthTest(Places):
         self.run_cli("backup", "--check", conf)
         self.assertEqual(self.problems(cluster, expect=OK), [])
         self.assertIn("none yet", self.run_cli("cluster", "status").text)
-        self.assertIn("proved: ", self.timer(conf).text)
+        self.assertIn("verified: ", self.timer(conf).text)
         self.assertIn("the last verified backup", self.run_cli("cluster", "status").text)
         wait_for(lambda: self.figures(cluster[3]) == [True, 0, 0], "a node to know of it")
 

@@ -39,7 +39,7 @@ class PartsTest(Places):
         """Bytes that the node had to send for it, and those that were unchanged."""
         before = int(self.node.info()["total_net_output_bytes"])
         said = self.timer(conf, "--now", **how).text
-        self.assertIn("proved: ", said)
+        self.assertIn("verified: ", said)
         unchanged = re.search(r"unchanged since the previous backup: (\d+) bytes", said)
         sent = int(self.node.info()["total_net_output_bytes"]) - before
         return sent, int(unchanged.group(1)) if unchanged else 0

@@ -101,7 +101,7 @@ class PlacesTest(Places):
         for what in ("--verify", "--list"):
             self.assertIn("another key", self.run_cli("backup", what, other, expect=LOCAL).err)
         plain = self.run_cli("backup", "--verify", store.url("of%20all"), expect=LOCAL)
-        self.assertIn("no key is given", plain.err)
+        self.assertIn("no key is configured", plain.err)
         wrong = self.run_cli("backup", place, expect=LOCAL, environment=store.keys("wrong"))
         self.assertIn("SignatureDoesNotMatch", wrong.err)
         missing = self.run_cli("backup", "s3://backups/all", expect=USAGE)
@@ -139,14 +139,14 @@ class TimerTest(Places):
         cluster = self.start_cluster(3, shards=2)
         self.fill(cluster)
         idle = self.timer(self.configure(keep_daily=1))
-        self.assertIn("names no target", idle.err)
+        self.assertIn("does not set a backup target", idle.err)
         self.assertEqual(self.age(cluster[1]), 0)
 
         place = os.path.join(self.folder, "all")
         conf = self.configure(target=place, keep_daily=2, keep_weekly=0, keep_monthly=0)
         self.assertIn("is its disk mounted?", self.timer(conf, expect=LOCAL).err)
         os.mkdir(place)  # nobody else makes it
-        self.assertIn("proved: ", self.timer(conf).text)
+        self.assertIn("verified: ", self.timer(conf).text)
         for _ in range(2):  # as on the other hosts, and an hour later
             self.assertEqual(self.timer(conf).text, "")
         found = self.listed(conf)
@@ -166,7 +166,7 @@ class TimerTest(Places):
             self.assertTrue(0 < self.age(node) < 600)
 
         self.age_backups(cluster, 24 * HOUR)
-        self.assertIn("proved: ", self.timer(conf).text)
+        self.assertIn("verified: ", self.timer(conf).text)
         self.age_backups(cluster, 24 * HOUR)
         self.assertIn("removed: ", self.timer(conf).text)
         self.assertEqual(len(self.listed(conf)), 2)
@@ -229,7 +229,7 @@ class TimerTest(Places):
         self.assertEqual(self.listed(conf), [])
         wait_for(lambda: self.age(cluster[1]) > 0, "the age of none")
         self.assertEqual(figures(cluster[1]).value("invokekv_backup_size_bytes"), 0)
-        self.assertIn("proved: ", self.timer(conf).text)
+        self.assertIn("verified: ", self.timer(conf).text)
 
     def test_two_hosts_at_once_do_no_harm(self):
         cluster = self.start_cluster(3, shards=2)
@@ -241,7 +241,7 @@ class TimerTest(Places):
         for process in processes:
             out, err = process.communicate(timeout=120 * Options.slowdown())
             self.assertEqual(process.returncode, 0, err)
-            self.assertIn(b"proved: ", out)
+            self.assertIn(b"verified: ", out)
         # One of them may have removed the other's, which is of the same day.
         states = [backup["state"] for backup in self.listed(conf)]
         self.assertIn(states, (["proved"], ["proved", "proved"]))

@@ -77,7 +77,7 @@ class FilesTest(CliTest):
         good = b'{"invoke_kv_lines":1}\n{"key":"a","value":"1"}\n{"invoke_kv_end":1}\n'
         for data, words in (
             (b"", "the file is empty"), (b"[]", "expected a JSON object"), (b'{"a":1', "ends within"),
-            (b'{"a":1}x', "something follows"), (b'{"a":\xff}', "not UTF-8"), (b'{"":1}', "a key must have"),
+            (b'{"a":1}x', "unexpected data after"), (b'{"a":\xff}', "not UTF-8"), (b'{"":1}', "a key must have"),
             (b'{"a":"\xff"}', "not UTF-8"), (good[:-30], "unexpected end"), (good[:-20], "truncated"), (good + good, "concatenated"),
             (b'{"k' + b"x" * 70000 + b'":1}', "65536"), (good.replace(b"end\":1", b"end\":2"), "missing"),
             (b'{"a":' + b"[" * 2000 + b"]" * 2000 + b"}", "nested too deeply"),
@@ -256,14 +256,14 @@ class FilesTest(CliTest):
         before = self.json("usage", "-p", "p")
         large = {f"k{i}": "x" * 1000 for i in range(200)}
         result = self.run_cli("import", *mine, stdin=json.dumps(large).encode(), expect=REFUSED)
-        self.assertIn("quota of project p is 102400; nothing was touched", result.err)
+        self.assertIn("quota of project p is 102400; nothing was changed", result.err)
         self.run_cli("project", "quota", "p", "1GiB")
         for entries in (
             {"k": "x" * (16 << 20)}, {f"k{i}": "x" * (1 << 20) for i in range(18)},
             {f"k{i}": 1 for i in range(40000)},
         ):
             result = self.run_cli("import", *mine, stdin=json.dumps(entries).encode(), expect=REFUSED)
-            self.assertIn("nothing was touched", result.err)
+            self.assertIn("nothing was changed", result.err)
         lines = "".join(json.dumps({"key": f"k{i}", "value": "", "ttl_ms": 10**9}) + "\n" for i in range(9001))
         self.run_cli("import", *mine, "--format", "lines", stdin=lines.encode(), expect=REFUSED)
         after = self.json("usage", "-p", "p")
@@ -290,7 +290,7 @@ class FilesTest(CliTest):
         data = json.dumps({f"k{i:05d}": "x" * 90 for i in range(3000)})
         result = self.run_cli("import", "-p", "p", stdin=data.encode(), expect=REFUSED)
         self.assertIn("QUOTA", result.err)
-        stored = int(re.search(r"(\d+) keys of the file are stored", result.err)[1])
+        stored = int(re.search(r"(\d+) keys were imported", result.err)[1])
         self.assertEqual(self.json("usage", "-p", "p")["keys"], stored)
         self.assertTrue(900 < stored < 1100, stored)
 
@@ -306,7 +306,7 @@ class FilesTest(CliTest):
         process.send_signal(signal.SIGINT)
         _, err = process.communicate(timeout=30)
         self.assertEqual(process.returncode, INTERRUPTED, err)
-        stored = int(re.search(rb"(\d+) keys of the file are stored", err)[1])
+        stored = int(re.search(rb"(\d+) keys were imported", err)[1])
         self.assertEqual(cluster[2].call("DBSIZE"), stored)
         self.run_cli("import", "--format", "lines", stdin="".join(lines).encode())
         self.assertEqual(cluster[2].call("DBSIZE"), 20000)

@@ -294,7 +294,7 @@ class MembersByCommandLineTest(CommandLineTest):
         code, out, _ = invoke_kv(cluster.nodes, "cluster", "status", "--wait-healthy", "--within", "1s")
         self.assertEqual(code, 1)
         self.assertIn("node 4 is down", out)
-        self.assertIn("out of every shard", self.succeeds(cluster, "cluster", "replace", "4"))
+        self.assertIn("removed from every shard", self.succeeds(cluster, "cluster", "replace", "4"))
         fourth.start()
         self.succeeds(cluster, "cluster", "status", "--wait-healthy", "--within", "60s")
         # Leaderships.

@@ -115,7 +115,7 @@ class MovingInTest(CliTest):
             self.assertEqual(left["key"]["count"], 1)
             if not dry:
                 self.assertEqual(left["value"], {"count": 1, "first": ["user:huge"]})
-            self.assertIn("left out: hashes (7): ", err)
+            self.assertIn("skipped: hashes (7): ", err)
         copy = self.cluster.nodes[0].client("default")
         self.assertEqual((copy.call("DBSIZE"), copy.call("GET", "user:2")), (2, b""))
         _, err = self.run_import(*words, expect=REFUSED, REDISCLI_AUTH="wrong")

@@ -193,7 +193,7 @@ class ArchivesTest(Archives):
         archiver.wait_says("archiving cluster")
 
         def has_backup():
-            return " whole " in self.succeeds(cluster, "backup", "--list", place)
+            return " unverified " in self.succeeds(cluster, "backup", "--list", place)
 
         def has_joined():
             """Of the first dozen of files there is one."""

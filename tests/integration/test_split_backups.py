@@ -77,11 +77,11 @@ class BackupTest(SplitBackups):
         place = self.path("all")
         os.mkdir(place)
         conf = self.configure(target=place)
-        self.assertIn("proved: ", self.timer(conf, "--now").text)
+        self.assertIn("verified: ", self.timer(conf, "--now").text)
         copied = f"{self.folder}/invoke-kv-scratch*/backup/shard-0.db"
         self.back_up_during_splits(node, conf, copied)
         self.tool("restore", os.path.join(place, self.listed(conf)[-1]["backup"]), *self.into(3))
-        self.assertIn("proved: ", self.timer(conf, "--now").text)
+        self.assertIn("verified: ", self.timer(conf, "--now").text)
         self.assertRegex(self.timer(conf, "--now").text, "(?s)unchanged since.*proved: ")
         self.assert_whole(self.restored(place, 2))
         self.assertEqual({shard_of(node, project) for project in PROJECTS}, {0, 1, 2, 3})

@@ -1,5 +1,5 @@
-# Three hosts. Copy this folder, and keep the copy where secrets are safe: the certificates' authority
-# and generated secrets are put beside it (pki/, secrets/).
+# A three-node cluster. Copy this directory to a secure location, because the playbooks store the CA (pki/) and
+# the generated secrets (secrets/) in it.
 invoke_kv:
   hosts:
     kv1.example.org:
@@ -11,7 +11,7 @@ invoke_kv:
     kv3.example.org:
       invoke_kv_node_id: 3
       invoke_kv_address: 10.0.0.3
-    # One that only holds copies, for reads far away and backups:
+    # An optional non-voting read replica, for backups or for reads in another region:
     # kv4.example.org:
     #   invoke_kv_node_id: 4
     #   invoke_kv_address: 10.9.0.4

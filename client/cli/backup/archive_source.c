@@ -73,7 +73,7 @@ bool source_find_nodes(struct source *source) {
         source->has_chosen = true;
     } else {
         (void)fails(source, "discovering the nodes",
-                    error != IKV_OK ? ikv_strerror(error) : "no node is known");
+                    error != IKV_OK ? ikv_strerror(error) : "no cluster node has been discovered");
     }
     ikv_reply_free(reply);
     return good;
@@ -243,7 +243,7 @@ static void prefer_checking_node(struct source *source, struct source_state *sta
 
 bool source_ask(struct source *source, struct source_state *state) {
     if (source->n_nodes == 0) {
-        return fails(source, "asking", "no node is known");
+        return fails(source, "asking", "no cluster node has been discovered");
     }
     if (ask_first(source, state)) {
         prefer_checking_node(source, state);

@@ -155,11 +155,15 @@ int place_put(struct cli *cli, struct store *store, const struct scratch *scratc
 
 /* --- listing ---------------------------------------------------------------------------------- */
 
-static const char *state_of(const struct backups_entry *backup) {
+/* The JSON values are part of the released interface, so they keep their former names. */
+static const char *state_of(const struct backups_entry *backup, bool is_json) {
     if (backup->corrupt_s != 0) {
         return "corrupt";
     }
-    return backup->proved && !backup->suspect ? "proved" : backup->whole ? "whole" : "unfinished";
+    if (backup->proved && !backup->suspect) {
+        return is_json ? "proved" : "verified";
+    }
+    return !backup->whole ? "unfinished" : is_json ? "whole" : "unverified";
 }
 
 static void tell(struct cli *cli, const struct backups_entry *backup) {
@@ -174,11 +178,11 @@ static void tell(struct cli *cli, const struct backups_entry *backup) {
         json_open(&cli->out, NULL, '{');
         json_put_text(&cli->out, "backup", backup->path);
         json_put_text(&cli->out, "begun", begun);
-        json_put_text(&cli->out, "state", state_of(backup));
+        json_put_text(&cli->out, "state", state_of(backup, cli->json));
         json_put_unsigned(&cli->out, "bytes", backup->size);
         cli_json_close(cli);
     } else {
-        cli_print(cli, "%s  %-10s  %10s  %s\n", begun, state_of(backup),
+        cli_print(cli, "%s  %-10s  %10s  %s\n", begun, state_of(backup, cli->json),
                   units_format_size(backup->size, size), backup->path);
     }
 }

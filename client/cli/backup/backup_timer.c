@@ -74,7 +74,7 @@ static int prove(const struct job *job, const struct scratch *scratch, const cha
     }
     code = code == EXIT_OK ? put_proof(job, path, begun_s, size) : code;
     if (code == EXIT_OK) {
-        cli_print(job->cli, "proved: %s, %" PRIu64 " bytes\n", path, size);
+        cli_print(job->cli, "verified: %s, %" PRIu64 " bytes\n", path, size);
     }
     return code;
 }
@@ -360,7 +360,8 @@ int backup_timer(struct cli *cli, const struct timer_options *options) {
         code = cli_fail(cli, EXIT_USAGE, "%s", error.message);
         (void)place_connect(cli, &job.settings); /* for those who are told */
     } else if (job.settings.target == NULL) {
-        cli_note(cli, "invoke-kv: %s names no target: backups are disabled", options->settings);
+        cli_note(cli, "invoke-kv: %s does not set a backup target: backups are disabled",
+                 options->settings);
     } else {
         code = run(&job, &done);
     }

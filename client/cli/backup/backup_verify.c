@@ -45,7 +45,7 @@ static int run_server(const struct cli *cli, char *const words[]) {
     int reason = posix_spawnp(&child, words[0], &actions, NULL, words, environment);
     posix_spawn_file_actions_destroy(&actions);
     if (reason != 0) {
-        return cli_fail(cli, EXIT_LOCAL, "cannot run %s, which comes with the server: %s", words[0],
+        return cli_fail(cli, EXIT_LOCAL, "cannot run %s (part of the server package): %s", words[0],
                         strerror(reason));
     }
     while (waitpid(child, &status, 0) < 0 && errno == EINTR) {
@@ -169,7 +169,8 @@ static int verify_suspect(const struct verifier *verifier, struct backups *backu
     }
     return marked == ERROR_NONE
                ? EXIT_OK
-               : cli_fail(verifier->cli, EXIT_LOCAL, "cannot mark %s: %s", path, error.message);
+               : cli_fail(verifier->cli, EXIT_LOCAL,
+                          "cannot record the verification result of %s: %s", path, error.message);
 }
 
 static bool find_unchecked(const struct backups *backups, const bool *checked, size_t *at) {

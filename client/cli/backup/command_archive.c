@@ -262,7 +262,7 @@ static bool leave_gap(struct archiver *archiver, unsigned shard, uint64_t first)
     archiver->base.is_there = false;
     archiver->base.look_after_ms = 0;
     cli_note(archiver->cli,
-             "invoke-kv: a gap: entries %" PRIu64 " to %" PRIu64
+             "invoke-kv: the archive has a gap: entries %" PRIu64 " to %" PRIu64
              " of shard %u were never archived; recovery to a later time requires a new backup",
              part->last + 1, first - 1, shard);
     *part = (struct archive_part){.since = first, .first = first, .last = first - 1};
@@ -344,7 +344,7 @@ static bool collect(struct archiver *archiver, struct source_state *state, uint6
     for (unsigned i = 0; i < state->n_shards; i++) {
         const struct source_shard *there = &state->shards[i];
         if (!collect_shard(archiver, i, there) && !collect_elsewhere(archiver, i, state)) {
-            say_trouble(archiver, "cannot read entries", archiver->source.failure);
+            say_trouble(archiver, "cannot read log entries", archiver->source.failure);
             return false;
         }
         bool has_all = there->commit > 0 && archiver->file.parts[i].last >= there->commit;
@@ -378,7 +378,7 @@ static void take_turn(struct archiver *archiver, struct source_state *state, boo
     uint64_t asked_ms = now_ms();
     *more = false;
     if (!source_find_nodes(&archiver->source) || !source_ask(&archiver->source, state)) {
-        say_trouble(archiver, "no node answers", archiver->source.failure);
+        say_trouble(archiver, "no node is reachable", archiver->source.failure);
         return;
     }
     if (!has_turn(archiver, state)) {
@@ -472,7 +472,7 @@ static int read_settings(struct archiver *archiver) {
         store_close(store);
     }
     if (code == EXIT_OK && is_idle) {
-        cli_note(archiver->cli, "invoke-kv: %s names no target yet: waiting for one",
+        cli_note(archiver->cli, "invoke-kv: %s does not set a backup target; waiting until it does",
                  archiver->place);
     }
     backup_settings_free(&settings);

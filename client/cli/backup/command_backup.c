@@ -25,7 +25,7 @@ static const char *cure(enum error_code code) {
     case ERROR_NOPERM:
         return "; check the access keys (credentials) and their permissions on the target";
     case ERROR_INVALID:
-        return "; check target";
+        return "; check the target setting";
     default:
         return "";
     }
@@ -116,14 +116,15 @@ static int backup_check(struct cli *cli, const char *path) {
     char failure[CLI_FAILURE_SIZE] = "";
     int code = EXIT_OK;
     if (store_is_url(path)) {
-        return cli_fail(cli, EXIT_USAGE, "--check takes a settings file that names the target");
+        return cli_fail(cli, EXIT_USAGE,
+                        "--check requires a settings file that sets the backup target");
     }
     cli->failure = failure;
     if (backup_settings_read(path, &settings, &error) != ERROR_NONE) {
         code = cli_fail(cli, EXIT_USAGE, "%s", error.message);
         (void)place_connect(cli, &settings);
     } else if (settings.target == NULL) {
-        cli_print(cli, "%s names no target: backups are disabled\n", path);
+        cli_print(cli, "%s does not set a backup target: backups are disabled\n", path);
     } else {
         code = check(cli, path, &settings);
     }

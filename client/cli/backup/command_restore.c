@@ -69,7 +69,7 @@ static int start(struct cli *cli, const struct arguments *arguments, int to, pid
     if (*child == 0) {
         (void)dup2(to, STDOUT_FILENO); /* the other ends close as it starts */
         execvp(program, words);
-        fprintf(stderr, "invoke-kv: cannot run %s: %s; it comes with the server\n", program,
+        fprintf(stderr, "invoke-kv: cannot run %s: %s; it is part of the server package\n", program,
                 strerror(errno));
         _exit(EXIT_LOCAL);
     }

@@ -36,7 +36,7 @@ function toolsToInstall() {
 
 /** Once, where the package came without built files: from a repository. */
 function build() {
-  console.error('invoke-kv: building the addon, once');
+  console.error('invoke-kv: building the native addon (first use only)');
   const node = process.versions.bun || process.versions.deno ? 'node' : process.execPath;
   try {
     execFileSync(node, [BUILD], { stdio: ['ignore', 2, 'inherit'] });
@@ -84,7 +84,7 @@ function requireAddon() {
     const reason = error instanceof Error ? error.message.split('\n')[0] : error;
     throw new Error(
       `invoke-kv: ${file} cannot be loaded: ${reason}\n` +
-        'Built files are for Linux on x86-64 and ARM64 with glibc 2.34 or later, and x86-64 with musl. Elsewhere, build one:\n' +
+        'Prebuilt addons exist for Linux on x86-64 and ARM64 with glibc 2.34 or later, and x86-64 with musl. Elsewhere, build one:\n' +
         `  ${toolsToInstall()}\n  node ${BUILD}`,
       { cause: error },
     );

@@ -62,7 +62,7 @@ async function commitWithBigInts(ask, parts, timeout, signal) {
     }
     slowest = Math.max(slowest, now() - began);
   }
-  throw errorOf(10, 'other writers kept changing a BigInt that sum() adds to');
+  throw errorOf(10, 'sum() on a BigInt timed out because of concurrent writes to the key');
 }
 
 module.exports = { commitWithBigInts };

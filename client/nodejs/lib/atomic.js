@@ -42,7 +42,7 @@ class Atomic {
   #add(kind, word, key, ...more) {
     check.key(key);
     if (this.#parts.length === PARTS_MAX) {
-      throw new RangeError(`an atomic step has at most ${PARTS_MAX} parts`);
+      throw new RangeError(`an atomic operation can have at most ${PARTS_MAX} parts`);
     }
     this.#parts.push({ key, kind, words: [word, key, ...more] });
     return this;

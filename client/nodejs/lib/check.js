@@ -23,7 +23,7 @@ function key(value) {
     throw new TypeError('a key must not be empty');
   }
   if (!value.isWellFormed()) {
-    throw new TypeError('a key must be well-formed text: it has half of a surrogate pair');
+    throw new TypeError('a key must be well-formed text: it contains an unpaired surrogate');
   }
   return value;
 }
@@ -43,7 +43,7 @@ function keys(values) {
     throw new TypeError(`keys must be an array, not ${describe(values)}`);
   }
   if (values.length > KEYS_MAX) {
-    throw new RangeError(`${values.length} keys are more than ${KEYS_MAX} in one call`);
+    throw new RangeError(`${values.length} keys exceed the limit of ${KEYS_MAX} per call`);
   }
   values.forEach(key);
   return values;
@@ -71,14 +71,14 @@ function sayWhatIsLost(root) {
     }
     const kind = Buffer.isBuffer(value) ? 'Buffer' : Object.prototype.toString.call(value).slice(8, -1);
     if (ArrayBuffer.isView(value) || value instanceof ArrayBuffer) {
-      warnOnce(kind, `kv.get() does not give back the ${kind} in a value: setBytes() and getBytes() are for bytes`);
+      warnOnce(kind, `kv.get() cannot restore the ${kind} in a value: use setBytes() and getBytes() for binary data`);
       continue;
     }
     if (typeof value.toJSON === 'function') {
       continue;
     }
     if (isLost(value, kind)) {
-      warnOnce(kind, `kv stores {} for the ${kind} in a value: JSON has no form for its content`);
+      warnOnce(kind, `kv stores {} for the ${kind} in a value: JSON cannot represent its content`);
     } else if (kind === 'Object' && hasPrivateState(value)) {
       warnOnce(classOf(value), `kv does not store the private state of class ${classOf(value)}: give it a toJSON() method`);
     }
@@ -99,7 +99,7 @@ function json(value) {
   } catch (error) {
     // Cycles and BigInt are TypeErrors already; what a toJSON() throws is the caller's own.
     if (error instanceof RangeError) {
-      throw new TypeError(`the value is nested too deeply, or longer than a string can be`, { cause: error });
+      throw new TypeError(`the value is nested too deeply, or exceeds the maximum string length`, { cause: error });
     }
     throw error;
   }
@@ -168,7 +168,7 @@ function ttl(given) {
     return 0;
   }
   if (typeof value !== 'number') {
-    const hint = typeof value === 'object' && Object.keys(value).length > 0 ? ': options come after it' : '';
+    const hint = typeof value === 'object' && Object.keys(value).length > 0 ? ': pass options after the ttl' : '';
     throw new TypeError(`a ttl must be a number of milliseconds, not ${describe(value)}${hint}`);
   }
   if (!(value > 0)) {
@@ -236,7 +236,7 @@ function projectName(value) {
 
 function version(value) {
   if (integer(value, 'a version') < 0) {
-    throw new RangeError(`a version is at least 0, not ${value}`);
+    throw new RangeError(`a version must be at least 0, not ${value}`);
   }
   return value;
 }

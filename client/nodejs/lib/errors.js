@@ -52,6 +52,6 @@ function notJson(keys, cause) {
 const REQUEST_MAX = 65 * 1024 * 1024; // more than any server takes
 
 const requestTooBig = () =>
-  new KvError('TOO_BIG', `a request of more than ${REQUEST_MAX} bytes is larger than any server takes`);
+  new KvError('TOO_BIG', `the request exceeds the maximum size of ${REQUEST_MAX} bytes`);
 
 module.exports = { errorOf, KvError, notJson, REQUEST_MAX, requestTooBig };

@@ -77,7 +77,7 @@ function parseTransaction(commands) {
   }
   const parsed = commands.map((words) => parseCommand(words, true));
   if (parsed.reduce((sum, words) => sum + words.length, 0) > WORDS_MAX) {
-    throw new KvError('TOO_BIG', `a transaction has more than ${WORDS_MAX} words`);
+    throw new KvError('TOO_BIG', `a transaction has more than ${WORDS_MAX} arguments`);
   }
   return parsed;
 }

@@ -44,7 +44,7 @@ const formats = {
     getMany: 'getManyText',
     encode(value) {
       if (typeof value !== 'string') {
-        throw new TypeError("the serializer must make strings; for values without one use format: 'kv'");
+        throw new TypeError("the serializer must return strings; to store values without a serializer, use format: 'kv'");
       }
       return value;
     },
@@ -57,7 +57,7 @@ const formats = {
     getMany: 'getMany',
     encode(envelope) {
       if (envelope === null || typeof envelope !== 'object' || !('value' in envelope)) {
-        throw new TypeError("format 'kv' needs a Keyv without serializer; createKeyv() makes one");
+        throw new TypeError("format 'kv' requires a Keyv without a serializer; use createKeyv()");
       }
       return envelope.value;
     },
@@ -97,7 +97,7 @@ class KeyvInvoke extends EventEmitter {
   // Keyv 6 asks for it, to learn that set() takes a time of expiry.
   get capabilities() {
     if (this.#prefixed) {
-      throw new Error('this adapter serves a Keyv 5: make another one for Keyv 6');
+      throw new Error('this adapter is in use by Keyv 5: create a separate adapter for Keyv 6');
     }
     // One that came before and has named none would share the namespace of the next.
     this.#hasNameless ||= this.#direct && this.#namespace === undefined;
@@ -120,7 +120,7 @@ class KeyvInvoke extends EventEmitter {
     const isTaken = changes || (given !== undefined && this.#hasNameless);
     if (isTaken && this.#direct && this.#options.namespaces === 'projects') {
       const what = this.#hasNameless ? 'a Keyv without namespace' : `the project ${this.#namespace}`;
-      throw new Error(`this adapter serves ${what}: make another one for ${given}`);
+      throw new Error(`this adapter is in use for ${what}: create a separate adapter for ${given}`);
     }
     this.#checkPrefix(given);
     this.#namespace = given;
@@ -137,7 +137,7 @@ class KeyvInvoke extends EventEmitter {
     }
     for (const other of this.#namespaces) {
       if (other.startsWith(`${given}:`) || given.startsWith(`${other}:`)) {
-        throw new Error(`keys of the projects ${other} and ${given} could be taken for each other's: give each its own adapter`);
+        throw new Error(`keys of the projects ${other} and ${given} cannot be told apart: give each its own adapter`);
       }
     }
   }
@@ -218,7 +218,7 @@ class KeyvInvoke extends EventEmitter {
     if (!this.#direct && this.#namespaces.size > 1) {
       throw new Error(
         'this adapter is shared by Keyv objects of several namespaces and cannot know which one is cleared: ' +
-          'give each its own adapter, over one store',
+          'give each its own adapter (adapters can share a store)',
       );
     }
     const { kv, prefix } = await this.#scope(this.#namespace);
@@ -343,7 +343,7 @@ class KeyvInvoke extends EventEmitter {
       return { kv: await this.#project(this.#options.project), prefix, shown };
     }
     if (namespace === undefined) {
-      throw new Error('namespaces are projects: Keyv needs a namespace');
+      throw new Error('Keyv needs a namespace, because this adapter maps namespaces to projects');
     }
     return { kv: await this.#project(namespace), prefix: '', shown };
   }
@@ -387,7 +387,7 @@ function createKeyv({ store, connection, namespace, token, tokens, consistency, 
   for (const name of Object.keys(options)) {
     const meant = nearest(name, CREATE_OPTIONS, 2);
     if (meant !== undefined) {
-      throw new TypeError(`createKeyv() has no option ${name}; the nearest is ${meant}`);
+      throw new TypeError(`createKeyv() has no option ${name}; did you mean ${meant}?`);
     }
   }
   if (typeof namespace !== 'string' || namespace === '') {

@@ -192,7 +192,7 @@ class Kv {
     const { ifMissing = false, ifExists = false, keepTtl = false, expiresAt, timeout, signal } = given;
     const limits = { timeout, signal };
     if (ifMissing && ifExists) {
-      throw new TypeError('ifMissing excludes ifExists');
+      throw new TypeError('ifMissing and ifExists are mutually exclusive');
     }
     if ((ttl ? 1 : 0) + (keepTtl ? 1 : 0) + (expiresAt == null ? 0 : 1) > 1) {
       throw new TypeError('a ttl, keepTtl and expiresAt are mutually exclusive');
@@ -265,7 +265,7 @@ class Kv {
         return;
       }
       if (all.length > check.KEYS_MAX) {
-        throw new RangeError(`${all.length} entries are more than ${check.KEYS_MAX} in one call`);
+        throw new RangeError(`${all.length} entries exceed the limit of ${check.KEYS_MAX} per call`);
       }
       const pieces = () => {
         all.forEach(([key]) => this.#batch.piece(key));
@@ -278,7 +278,7 @@ class Kv {
   // One command sets several keys, but none with a time to live: a transaction does.
   #setManyExpiring(all, options, resolve, reject) {
     if (all.length > TRANSACTION_MAX) {
-      throw new RangeError(`${all.length} entries with a ttl are more than ${TRANSACTION_MAX} in one call`);
+      throw new RangeError(`${all.length} entries with a ttl exceed the limit of ${TRANSACTION_MAX} per call`);
     }
     const commands = all.map(([key, text, ttl]) => ['SET', key, text, ...(ttl > 0 ? ['PX', String(ttl)] : [])]);
     this.#transaction(commands, options, resolve, reject, toExecuted);
@@ -634,11 +634,11 @@ function addAbortable(batch, signal, resolve, reject, add) {
 
 function commandWords(words) {
   if (!Array.isArray(words) || words.length === 0) {
-    throw new TypeError('a command must be an array of at least one word');
+    throw new TypeError('a command must be a non-empty array');
   }
   return words.map((word) => {
     if (typeof word !== 'string' && typeof word !== 'number') {
-      throw new TypeError(`words of a command must be strings or numbers, not ${check.describe(word)}`);
+      throw new TypeError(`command arguments must be strings or numbers, not ${check.describe(word)}`);
     }
     return String(word);
   });

@@ -36,7 +36,7 @@ async function whenKnown(connection, ask, unknown = 'unknown_command') {
       const since = refusedSince.get(connection) ?? now();
       refusedSince.set(connection, since);
       if (isUnknown || now() - since > WAIT_MS) {
-        const text = `the cluster is older than this call: upgrade all its nodes (${error.message})`;
+        const text = `the cluster does not support this call yet: upgrade all its nodes (${error.message})`;
         throw Object.assign(new KvError('UNSUPPORTED', text), { cause: error });
       }
       await new Promise((resolve) => setTimeout(resolve, PAUSE_MS));

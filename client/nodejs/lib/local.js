@@ -48,7 +48,7 @@ function findServer() {
     throw bundled();
   }
   throw new Error(
-    `invoke-kv: there is no server for ${process.platform} on ${process.arch} in ${folder}; name one in the option server`,
+    `invoke-kv: there is no server for ${process.platform} on ${process.arch} in ${folder}; set the server option to the path of invoke-kvd`,
   );
 }
 

@@ -82,7 +82,7 @@ class Lock {
    */
   async take(track, options, ticket) {
     const { name, text } = holderOf(this);
-    this.#untrack = await track(name, text, () => this.#lose('it is gone'));
+    this.#untrack = await track(name, text, () => this.#lose('its key expired, or was deleted or overwritten'));
     const began = now();
     try {
       const step = this.#kv.atomic().check(name, 0).set(name, JSON.parse(text), this.#ttl);
@@ -120,7 +120,7 @@ class Lock {
       const timeout = Math.min(DAY, Math.max(1, this.#ends - began));
       const { ok } = await this.#kv.atomic().check(/** @type {any} */ (this)).expire(this.name, this.#ttl).commit({ timeout });
       if (!ok) {
-        this.#lose('it is gone');
+        this.#lose('its key expired, or was deleted or overwritten');
         return;
       }
       this.#ends = began + this.#ttl;
@@ -164,7 +164,7 @@ class Lock {
 }
 
 /** @param {string} name */
-const locked = (name) => new KvError('LOCKED', `somebody else holds the lock ${JSON.stringify(name)}`, true);
+const locked = (name) => new KvError('LOCKED', `another caller holds the lock ${JSON.stringify(name)}`, true);
 
 /**
  * Waits in the queue until `take` succeeds. Retryable errors, such as those of a failover, do not end the wait.
@@ -210,10 +210,10 @@ async function takeLock({ kv, queues, track }, name, options, patience) {
   const { ttl = TTL, wait = Infinity, timeout, signal } = optionsOf(options, ['ttl', 'wait', 'timeout', 'signal']) ?? {};
   const ttlMs = check.ttl(ttl);
   if (ttlMs < TTL_MIN) {
-    throw new RangeError(`a lock lives for ${TTL_MIN} ms at least, not ${ttl}`);
+    throw new RangeError(`the ttl of a lock must be at least ${TTL_MIN} ms, not ${ttl}`);
   }
   if (typeof wait !== 'number' || !(wait >= 0)) {
-    throw new RangeError(`the wait for a lock is a number of milliseconds, not ${check.describe(wait)}`);
+    throw new RangeError(`the wait option must be a number of milliseconds, not ${check.describe(wait)}`);
   }
   const began = now();
   const deadline = began + (check.timeout(timeout) || (options?.wait === undefined ? patience : Infinity));

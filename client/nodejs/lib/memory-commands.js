@@ -511,7 +511,7 @@ function flush(rows, words) {
 /** @type {Handler} */
 function project(rows, words) {
   if (words.length !== 2 || upper(words[1]) !== 'INFO') {
-    throw refuse('the in-memory kv knows of PROJECT only INFO, of its own project');
+    throw refuse('the in-memory kv supports only PROJECT INFO, and only for its own project');
   }
   if (!rows.exists) {
     throw new Refusal('NOPROJECT', `there is no project '${rows.project}'`);
@@ -689,7 +689,7 @@ function run(rows, words) {
     throw unknownCommand(words);
   }
   if (handler === undefined) {
-    throw refuse(`the in-memory kv has no ${name}`);
+    throw refuse(`the in-memory kv does not support ${name}`);
   }
   const [count] = TABLE[name];
   if (words.length !== count && (count > 0 || words.length < -count)) {

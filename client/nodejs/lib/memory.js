@@ -26,8 +26,8 @@ function createMemoryKv(options) {
   const kv = new Kv(link, 0, String(name), 0, { values: check.form(values) });
   /** @param {number} ms */
   const advance = (ms) => {
-    if (check.integer(ms, 'the time to go forward') < 0) {
-      throw new RangeError(`time goes forward only, not by ${ms} ms`);
+    if (check.integer(ms, 'the time to advance') < 0) {
+      throw new RangeError(`cannot advance the clock by a negative time (${ms} ms)`);
     }
     moved += ms;
     link.expire();

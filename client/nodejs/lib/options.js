@@ -59,7 +59,7 @@ function refuseUnknown(what, given, known) {
     return;
   }
   const meant = nearest(unknown, known);
-  let hint = meant === undefined ? `it has ${known.join(', ')}` : `the nearest is ${meant}`;
+  let hint = meant === undefined ? `valid options are ${known.join(', ')}` : `did you mean ${meant}?`;
   if ((known === SET || known === WRITE) && TTL.test(unknown)) {
     hint = 'pass the ttl in milliseconds before the options';
   }
@@ -78,7 +78,7 @@ function optionsOf(given, known = CALL) {
   }
   const kind = Object.prototype.toString.call(given).slice(8, -1);
   if (kind !== 'Object' && kind !== 'Module') {
-    throw new TypeError(`options are an object such as { ${known[0]}: ... }, not of type ${kind}`);
+    throw new TypeError(`options must be an object such as { ${known[0]}: ... }, not of type ${kind}`);
   }
   refuseUnknown('this call', given, known);
   return given;

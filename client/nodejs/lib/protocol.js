@@ -49,7 +49,7 @@ const ERRORS = new Map([
   [10, ['TIMEOUT', true, 'the request timed out and had no effect']],
   [11, ['UNREACHABLE', true, 'no node could be reached']],
   [12, ['TLS', false, 'TLS failed']],
-  [13, ['PROTOCOL', false, 'the server does not speak the protocol']],
+  [13, ['PROTOCOL', false, 'the server sent an invalid RESP reply']],
   [14, ['NO_LEADER', true, 'no leader was found in time; not executed']],
   [20, ['AUTH', false, 'not authenticated for this project']],
   [21, ['PERMISSION', false, 'not permitted']],

@@ -47,8 +47,8 @@ function refuseDepth(writing) {
   const seen = new Set();
   const again = writing.open.findIndex((object) => seen.size === seen.add(object).size);
   return again < 0
-    ? refuse(writing, `lies more than ${DEPTH_MAX} values deep`)
-    : refuse(writing, 'is a part of itself', again);
+    ? refuse(writing, `is nested more than ${DEPTH_MAX} levels deep`)
+    : refuse(writing, 'is a circular reference', again);
 }
 
 /**
@@ -337,7 +337,7 @@ function valueOf(plain, depth) {
     return plain;
   }
   if (depth > DEPTH_MAX) {
-    throw malformed(`what lies more than ${DEPTH_MAX} values deep`);
+    throw malformed(`nesting of more than ${DEPTH_MAX} levels`);
   }
   if (!Array.isArray(plain)) {
     return fromRecord(/** @type {Record<string, unknown>} */ (plain), depth + 1);

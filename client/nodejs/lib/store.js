@@ -27,7 +27,7 @@ const TLS_FILES = ['ca', 'cert', 'key', 'servername'];
 function seedsOf(nodes, tls) {
   const list = typeof nodes === 'string' ? nodes.split(',') : nodes;
   if (!Array.isArray(list) || list.length === 0 || !list.every((node) => typeof node === 'string' && node)) {
-    throw new TypeError('nodes must be addresses such as 127.0.0.1:7101, at least one');
+    throw new TypeError('nodes must list at least one address, such as 127.0.0.1:7101');
   }
   return list.map((node) => (tls && !node.includes('://') ? `rediss://${node}` : node)).join(',');
 }
@@ -128,7 +128,7 @@ class Store extends EventEmitter {
     }
     const number = addon.projectOpen(this.#batch.handle, name, token ?? '', LEVELS[consistency], maxStale);
     if (number < 0) {
-      throw errorOf(-number, number === -1 ? `a project cannot have the name ${JSON.stringify(name)} or these options` : '');
+      throw errorOf(-number, number === -1 ? `invalid project name ${JSON.stringify(name)} or invalid project options` : '');
     }
     this.#batch.projects[number] = name;
     const isLeading = consistency === 'linearizable';

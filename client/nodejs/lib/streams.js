@@ -212,7 +212,7 @@ const unfinishedKey = (key) => Buffer.from(`${INTERNAL_PREFIX}${crypto.randomUUI
 
 /** @param {string} key */
 const gone = (key) =>
-  new KvError('CHANGED', `what was written for ${JSON.stringify(key)} is gone: the project was cleared, or a piece took too long`, true);
+  new KvError('CHANGED', `the partial upload of ${JSON.stringify(key)} was discarded: the project was cleared, or a chunk took too long`, true);
 
 /**
  * @param {Link} link its requests ignore the signal, so that the cleanup cannot overtake a piece in flight

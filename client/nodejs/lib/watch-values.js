@@ -122,7 +122,7 @@ class ValuedWatch {
 function checkKeys(keys) {
   keys.forEach(check.key);
   if (keys.length === 0 || keys.length > KEYS_MAX) {
-    throw new RangeError(`a watch takes 1 to ${KEYS_MAX} keys, not ${keys.length}`);
+    throw new RangeError(`a watch requires 1 to ${KEYS_MAX} keys, not ${keys.length}`);
   }
   return [...keys];
 }

@@ -94,7 +94,7 @@ static bool describe(napi_env env, const struct record *record, size_t text_star
             (void)napi_get_and_clear_last_exception(env, &ignored);
         meta[1] = RECORD_ERROR;
         meta[2] = IKV_ERR_TOO_BIG;
-        extra = value_text(env, "the value is longer than a string can be", 40);
+        extra = value_text(env, "the value exceeds the maximum string length", 40);
     }
     meta[3] = *n_extras;
     return extra != NULL && napi_set_element(env, extras, (*n_extras)++, extra) == napi_ok;
@@ -349,7 +349,7 @@ static napi_value addon_open(napi_env env, napi_callback_info info) {
     struct store *store = options != NULL ? store_new(env, arguments[3], arguments[2]) : NULL;
     if (store == NULL) {
         ikv_options_free(options);
-        return throw_text(env, "invoke-kv: no memory for a store");
+        return throw_text(env, "invoke-kv: out of memory while creating a store");
     }
     char message[512] = "an option is outside its range";
     ikv_options_set_burst(options, burst, store);
@@ -694,7 +694,7 @@ NAPI_MODULE_INIT() {
     };
     struct environment *environment = calloc(1, sizeof *environment);
     if (environment == NULL)
-        return throw_text(env, "invoke-kv: no memory");
+        return throw_text(env, "invoke-kv: out of memory");
     if (napi_set_instance_data(env, environment, environment_finalize, NULL) != napi_ok) {
         free(environment);
         return throw_broken(env);

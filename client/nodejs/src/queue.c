@@ -14,7 +14,7 @@ static void *grow(void *memory, size_t *room, size_t wanted, size_t unit_size) {
         new_room *= 2;
     void *grown = realloc(memory, new_room * unit_size);
     if (grown == NULL) {
-        (void)fputs("invoke-kv: no memory for an answer\n", stderr);
+        (void)fputs("invoke-kv: out of memory while queueing a reply\n", stderr);
         abort();
     }
     *room = new_room;

@@ -56,7 +56,7 @@ test('nobody listens for long: the call ends before its deadline, and names each
 test('the port for HTTP', async () => {
   const http = nodes().map(({ url }) => new URL(url).host);
   const error = await fails(['PROTOCOL'], connect({ nodes: http, timeout: 60000 }), 30000);
-  assert.match(error.message, /^127\.0\.0\.1:\d+ speaks HTTP: clients need the node's other port, 7101 by default/);
+  assert.match(error.message, /^127\.0\.0\.1:\d+ speaks HTTP: connect to the node's client port, 7101 by default/);
   const store = await open({ nodes: [http[0], ...seeds()] });
   await store.close();
   nothingOpen();
@@ -77,7 +77,7 @@ test('bad options', async () => {
   for (const extra of [{ wrong: 1 }, { tiemout: 5 }, { timeout: 'x' }, { user: 1 }, { tls: { wrong: 1 } }]) {
     await assert.rejects(connect({ nodes: seeds(), ...extra }), TypeError);
   }
-  await assert.rejects(connect({ nodes: seeds(), tls: { sername: 'x' } }), { message: 'tls has no option sername; the nearest is servername' });
+  await assert.rejects(connect({ nodes: seeds(), tls: { sername: 'x' } }), { message: 'tls has no option sername; did you mean servername?' });
   await assert.rejects(connect({ nodes: seeds(), password: 'x' }), { message: /^connect\(\) has no option password; it has nodes, user, secret, / });
   for (const extra of [{ timeout: 0 }, { timeout: -5 }, { maxBytes: 1 }, { user: 'nobody', secret: 'x' }, { user: 'admin', secret: 'x\0y' },
     { user: 'admin', secret: 'x'.repeat(5000) }]) {

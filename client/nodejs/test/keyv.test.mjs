@@ -179,16 +179,16 @@ test('an adapter that several namespaces share', async () => {
   const bare = new KeyvInvoke({ store, namespaces: 'projects' });
   const first = new Keyv6({ store: bare, namespace: names[0] });
   assert.equal(first.namespace, names[0]);
-  assert.throws(() => new Keyv6({ store: bare, namespace: names[1] }), /another/);
-  assert.throws(() => new Keyv6({ store: adapter, namespace: names[0] }), /serves a Keyv 5/);
+  assert.throws(() => new Keyv6({ store: bare, namespace: names[1] }), /separate adapter/);
+  assert.throws(() => new Keyv6({ store: adapter, namespace: names[0] }), /in use by Keyv 5/);
   // The key eu:x of shop would be the key x of shop:eu.
   for (const pair of [['shop', 'shop:eu'], ['shop:eu', 'shop']]) {
     const shared = new KeyvInvoke({ store, namespaces: 'projects' });
-    assert.throws(() => pair.map((namespace) => new Keyv5({ store: shared, namespace })), /taken for each other's/);
+    assert.throws(() => pair.map((namespace) => new Keyv5({ store: shared, namespace })), /cannot be told apart/);
   }
   const late = new KeyvInvoke({ store, namespaces: 'projects' });
   const nameless = new Keyv6({ store: late });
-  assert.throws(() => new Keyv6({ store: late, namespace: names[0] }), /without namespace: make another/);
+  assert.throws(() => new Keyv6({ store: late, namespace: names[0] }), /without namespace: create a separate/);
   nameless.on('error', () => {});
   assert.equal(await nameless.get('key'), undefined);
   const named = new Keyv6({ store: new KeyvInvoke({ store, namespaces: 'projects' }) });
@@ -241,8 +241,8 @@ test('bad options', () => {
   assert.throws(() => new KeyvInvoke({ store, connection: {} }), TypeError);
   assert.throws(() => new KeyvInvoke({ store, namespaces: 'x' }), TypeError);
   const wrong = (message) => ({ name: 'TypeError', message });
-  const near = wrong('KeyvInvoke has no option namespace; the nearest is namespaces');
+  const near = wrong('KeyvInvoke has no option namespace; did you mean namespaces?');
   assert.throws(() => new KeyvInvoke({ store, namespace: 'projects' }), near);
-  const token = wrong('createKeyv() has no option tokn; the nearest is token');
+  const token = wrong('createKeyv() has no option tokn; did you mean token?');
   assert.throws(() => createKeyv({ store, namespace: 'p', tokn: 'x' }), token);
 });

@@ -220,9 +220,8 @@ static void queue(struct import *import, unsigned argc, const struct slice *argv
     import->n_batch++;
 }
 
-static const char too_large_to_replace[] =
-    "the file is too large to replace in one transaction; nothing "
-    "was touched: merge it into an empty project";
+static const char too_large_to_replace[] = "the file is too large to replace in one transaction; "
+                                           "nothing was changed: merge it into an empty project";
 
 /* One transaction replaces all, so its bounds are those of a request. */
 static bool fits(struct import *import, const struct entry *entry) {

@@ -412,7 +412,7 @@ static void check_keys(const char *path, char mark) {
         const char *text = line + (mark != '\0');
         if ((mark == '\0' || line[0] == mark) && *text >= 'a' && *text <= 'z') {
             if (backup_settings_parse(path, slice_of(text), &settings, &error) != ERROR_NONE &&
-                strstr(error.message, "no such key") != NULL) {
+                strstr(error.message, "unknown key") != NULL) {
                 fail_msg("%s", error.message);
             }
             backup_settings_free(&settings);

@@ -59,8 +59,8 @@ TEST(text_of_copy) {
           "k:a={\"value\":\"x\\ny\"}@0;k\tb=1@0;\\=@0;");
     check("a\t\\N\n", TABLE_COPY, "line 1: a key or a value is missing");
     check("a\t{\"value\":\"x\\\"y\"}\n", TABLE_NONE, "line 1: expected JSON");
-    check("a\t{\"value\":\"x\\\"y\"}\n", TABLE_COPY, "line 1: a backslash that PostgreSQL");
-    check("a\t{\"value\":\"x\\ny\"}\n", TABLE_COPY, "line 1: a backslash that PostgreSQL");
+    check("a\t{\"value\":\"x\\\"y\"}\n", TABLE_COPY, "line 1: invalid backslash escape");
+    check("a\t{\"value\":\"x\\ny\"}\n", TABLE_COPY, "line 1: invalid backslash escape");
 }
 
 TEST(arrays) {

@@ -1,24 +1,24 @@
-# Settings of the cluster; all of them: roles/invoke_kv/defaults/main.yml
+# Cluster settings. For all variables, see roles/invoke_kv/defaults/main.yml.
 ansible_user: root
 
-# Never changes once the cluster has started, nor does a host's invoke_kv_node_id.
+# The cluster name and each host's invoke_kv_node_id cannot change after bootstrap.
 invoke_kv_cluster: prod
 
-# For more hosts than three: each shard on three of them, in different invoke_kv_zone where hosts have one.
+# With more than three hosts, this stores each shard on three of them, spread across invoke_kv_zone values.
 # invoke_kv_replicas: 3
 
-# What scripts/package built last. For packages of an apt repository: [], see invoke_kv_repository.
+# The latest package built by scripts/package. To install from apt, use [] and set invoke_kv_repository.
 invoke_kv_package_files: ["{{ (playbook_dir ~ '/../build-package/newest.deb') | realpath }}"]
 
-# More lines of invoke-kvd.conf(5).
+# Additional settings for invoke-kvd.conf(5).
 invoke_kv_settings:
   default_quota: 1GiB
 
-# Only these may connect; the nodes themselves always may.
+# Allow client connections only from these networks and from the nodes.
 # invoke_kv_firewall: true
 # invoke_kv_client_sources: [10.0.1.0/24]
 
-# Rather than generated on the controller: ansible-vault encrypt_string
+# To use your own secret instead of a generated one, encrypt it with ansible-vault encrypt_string.
 # invoke_kv_admin_secret: !vault |
 #   $ANSIBLE_VAULT;1.1;AES256
 #   ...

@@ -1,9 +1,9 @@
-# What can be set. meta/argument_specs.yml says what each is, and is checked at the start of a run.
-# Two have no default: invoke_kv_cluster, and for each host invoke_kv_node_id.
+# Role variables. meta/argument_specs.yml documents them and validates them at the start of a run. Two are
+# required and have no default: invoke_kv_cluster, and invoke_kv_node_id for each host.
 
 # --- hosts and addresses
 invoke_kv_group: invoke_kv
-# invoke_kv_address: where clients and nodes reach this host; ansible_host, or the name in the inventory
+# invoke_kv_address is the host's address for clients and peers. Default: ansible_host, or the inventory name.
 invoke_kv_client_port: 7101
 invoke_kv_peer_port: 7201
 invoke_kv_http_listen: 127.0.0.1:7301
@@ -44,12 +44,12 @@ invoke_kv_firewall: false
 invoke_kv_client_sources: []
 invoke_kv_http_sources: []
 
-# --- backups
+# --- on-demand backups (backup.yml)
 invoke_kv_backup_dir: /var/backups/invoke-kv
 invoke_kv_backup_keep: 7
 invoke_kv_backup_fetch_dir: ""
 
-# --- backups that the nodes make by themselves
+# --- scheduled backups and log archiving
 invoke_kv_backup_target: ""
 invoke_kv_backup_key: ""
 invoke_kv_backup_access_key: ""
@@ -62,7 +62,7 @@ invoke_kv_backup_keep_archive_days: 0
 invoke_kv_backup_rate: ""
 invoke_kv_backup_scratch: ""
 
-# --- patience
+# --- timeouts, in seconds
 invoke_kv_wait_s: 180
 invoke_kv_drain_s: 21600
 

@@ -3,10 +3,10 @@ argument_specs:
     short_description: A node of an invoke-kv cluster
     description:
       - Installs the packages, certificates, secrets and configuration of one node, and starts it.
-      - Never restarts a node that runs; site.yml does that, one node after the other.
+      - Never restarts a running node; site.yml performs rolling restarts.
     options:
       invoke_kv_cluster: &cluster
-        description: Name of the cluster, of the characters A-Z a-z 0-9 . _ and -. Never changes.
+        description: Cluster name, using only A-Z a-z 0-9 . _ and -. It cannot be changed.
         type: str
         required: true
       invoke_kv_node_id: &node_id
@@ -32,23 +32,23 @@ argument_specs:
         type: int
         default: 7101
       invoke_kv_peer_port:
-        description: Port for the other nodes.
+        description: Port for peer connections.
         type: int
         default: 7201
       invoke_kv_http_listen:
-        description: Address and port of metrics and health. Anything but a loopback address shows them to whoever reaches it.
+        description: HTTP address and port for metrics and health checks. A non-loopback address exposes them to the network.
         type: str
         default: 127.0.0.1:7301
       invoke_kv_package_files:
-        description: Packages on the controller. Empty means that apt knows a repository with invoke-kv, such as invoke_kv_repository.
+        description: Package files on the controller. If empty, the package is installed from apt (see invoke_kv_repository).
         type: list
         elements: path
         default: []
       invoke_kv_version:
         description:
           - Version of the package, such as 0.1.20261222001445-1+deb12. upgrade.yml takes it from invoke_kv_package_files,
-            from what the hosts have kept in /var/cache/invoke-kv, or from apt.
-          - Empty means that of invoke_kv_package_files, else the newest that apt knows.
+            from the hosts' package cache in /var/cache/invoke-kv, or from apt.
+          - If empty, the version of invoke_kv_package_files is used, or else the newest version available from apt.
         type: str
         default: ""
       invoke_kv_repository:
@@ -56,11 +56,11 @@ argument_specs:
         type: str
         default: ""
       invoke_kv_repository_suite:
-        description: Suite of the repository; ./ is one without suites, a folder of packages and their lists.
+        description: Suite of the repository. Use ./ for a flat repository.
         type: str
         default: ./
       invoke_kv_repository_components:
-        description: Components of the repository, such as main; empty for one without suites.
+        description: Components of the repository, such as main. Leave empty for a flat repository.
         type: str
         default: ""
       invoke_kv_repository_key:
@@ -86,11 +86,11 @@ argument_specs:
         type: str
         default: ""
       invoke_kv_settings:
-        description: More keys of invoke-kvd.conf(5).
+        description: Additional settings for invoke-kvd.conf(5).
         type: dict
         default: {}
       invoke_kv_unit_settings:
-        description: More lines of the unit's [Service] section, such as MemoryMax.
+        description: Additional settings for the systemd unit's [Service] section, such as MemoryMax.
         type: dict
         default: {}
       invoke_kv_first_project:
@@ -100,7 +100,7 @@ argument_specs:
         type: str
         default: app
       invoke_kv_secrets_dir:
-        description: Where the controller keeps secrets that it generated.
+        description: Directory on the controller for generated secrets.
         type: path
       invoke_kv_admin_secret:
         description: Secret of the user admin. Generated when it is not given.
@@ -112,11 +112,11 @@ argument_specs:
         no_log: true
       invoke_kv_pki_dir:
         description:
-          - Where the controller has ca.pem and, for each node, node-ID.pem and node-ID.key.
+          - Directory on the controller with ca.pem and, for each node, node-ID.pem and node-ID.key.
           - Missing certificates are issued with ca.key. A new CA is created if there is no ca.pem.
         type: path
       invoke_kv_make_certs:
-        description: The script that makes certificates.
+        description: Path of the script that issues certificates.
         type: path
       invoke_kv_certificate_days:
         description: Validity of new certificates, in days.
@@ -127,7 +127,7 @@ argument_specs:
         type: int
         default: 30
       invoke_kv_certificate_names:
-        description: More names and addresses for the certificate of this host.
+        description: Additional subject alternative names (host names and addresses) for this host's certificate.
         type: list
         elements: str
         default: []
@@ -153,7 +153,7 @@ argument_specs:
         elements: str
         default: []
       invoke_kv_backup_dir:
-        description: Where backups are made on a host.
+        description: Directory on the host in which backup.yml creates backups.
         type: path
         default: /var/backups/invoke-kv
       invoke_kv_backup_keep:
@@ -230,7 +230,7 @@ argument_specs:
         type: int
         default: 180
       invoke_kv_drain_s:
-        description: With invoke_kv_replicas, seconds to wait for the shards of a node that is removed to move to others.
+        description: With invoke_kv_replicas, seconds to wait for a node to drain before it is removed.
         type: int
         default: 21600
       invoke_kv_prometheus_targets_file:

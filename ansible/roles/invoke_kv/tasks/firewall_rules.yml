@@ -20,7 +20,7 @@
     script: |
       for name; do
         found=$(getent ahosts "$name" | awk '$2 == "STREAM" && $1 !~ /%/ { print $1 }' | sort -u)
-        [ -n "$found" ] || { echo "no address is known for $name; the firewall rules stay as they were" >&2; exit 1; }
+        [ -n "$found" ] || { echo "cannot resolve $name; the firewall rules are unchanged" >&2; exit 1; }
         for address in $found; do echo "$name $address"; done
       done
 

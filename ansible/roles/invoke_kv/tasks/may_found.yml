@@ -11,13 +11,13 @@
       {% elif others | length > 0 %}
       {{ invoke_kv_pki_dir }} has certificates of a cluster {{ invoke_kv_cluster }} with other nodes
       ({{ others | join(', ') }}). Put {{ blank | join(', ') }} into the inventory of that cluster and run add-node.yml; or,
-      if that cluster is gone for good, move the folder away.
+      if that cluster no longer exists, move the directory away.
       {% elif missing | length > 0 %}
-      invoke_kv_package_files names {{ missing | join(', ') }}, which is not there: scripts/package makes packages.
+      invoke_kv_package_files names {{ missing | join(', ') }}, which does not exist: build the packages with scripts/package.
       {% else %}
-      This would found a cluster {{ invoke_kv_cluster }} of {{ invoke_kv_members | map(attribute='host') | join(', ') }}
-      alone, which stops when a node does. If the cluster is there already, its other hosts belong into this inventory,
-      and add-node.yml adds the new one. To found it all the same: -e fewer_than_three=true.
+      This would bootstrap a cluster {{ invoke_kv_cluster }} of {{ invoke_kv_members | map(attribute='host') | join(', ') }}
+      alone, which cannot tolerate a node failure. If the cluster already exists, add its other hosts to this inventory
+      and run add-node.yml for the new host. To bootstrap anyway, pass -e fewer_than_three=true.
       {% endif %}
       Nothing was changed
     quiet: true

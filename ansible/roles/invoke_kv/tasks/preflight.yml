@@ -3,13 +3,13 @@
     that: [ids | unique | length == ids | length and ids | min > 0, has_key, twice | length == 0, has_time]
     fail_msg: >-
       {% if twice | length > 0 %}
-      invoke_kv_settings: {{ twice | join(', ') }} is written by the role itself
+      invoke_kv_settings: {{ twice | join(', ') }} is managed by the role and cannot be set here
       {% elif not has_time %}
       invoke_kv_backup_at: {{ invoke_kv_backup_at }} is not a time of day, such as "22:30"
       {% elif not has_key %}
-      invoke_kv_repository needs invoke_kv_repository_key: apt takes nothing that is not signed
+      invoke_kv_repository needs invoke_kv_repository_key: apt requires a signed repository
       {% else %}
-      every host of the group {{ invoke_kv_group }} needs an invoke_kv_node_id of its own, from 1
+      every host of the group {{ invoke_kv_group }} needs a unique invoke_kv_node_id of 1 or more
       {% endif %}
     quiet: true
   vars:
@@ -23,8 +23,8 @@
 - name: Warn about an even number of voters
   ansible.builtin.debug:
     msg: >-
-      {% set n = voters | length %}{{ n }} nodes that vote survive the loss of {{ n // 2 - 1 }}, no more than {{ n - 1 }}
-      do, since a quorum must remain: {{ n - 1 }} or {{ n + 1 }} are better.
+      {% set n = voters | length %}{{ n }} voters tolerate the failure of {{ n // 2 - 1 }}, the same as {{ n - 1 }}
+      voters, because a quorum must remain. Use {{ n - 1 }} or {{ n + 1 }} voters.
   run_once: true
   when: voters | length is divisibleby 2 and not 0 < invoke_kv_replicas | int < voters | length
   vars:

@@ -4,7 +4,7 @@
   ansible.builtin.raw: |
     command -v python3 >/dev/null && exit 0
     {% if ansible_check_mode %}
-    echo 'without Python only a run without --check can tell more: it installs it' >&2
+    echo 'cannot check this host without Python; run without --check to install it' >&2
     exit 1
     {% else %}
     export DEBIAN_FRONTEND=noninteractive

@@ -1,5 +1,5 @@
 # Restarts this node: only when the cluster can spare it, and no other before it is well again.
-- name: Wait until it is safe to remove the node
+- name: Wait until it is safe to stop the node
   ansible.builtin.import_tasks: wait_healthy.yml
 
 # Until it says that it is ready: what is asked right after that is asked of the new process.

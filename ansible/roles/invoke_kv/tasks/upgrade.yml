@@ -19,7 +19,7 @@
       ansible.builtin.set_fact:
         invoke_kv_kept: "{{ invoke_kv_brought if invoke_kv_installed else invoke_kv_new }}"
 
-    - name: Wait until it is safe to remove the node
+    - name: Wait until it is safe to stop the node
       ansible.builtin.import_tasks: wait_healthy.yml
 
     - name: Upgrade this node
@@ -71,6 +71,6 @@
         - name: Report the failure
           ansible.builtin.fail:
             msg: >-
-              {{ inventory_hostname }} did not become healthy with version {{ invoke_kv_wanted }} and has
-              {{ invoke_kv_installed }} again; no other node was touched after it. What went wrong is above, and
+              {{ inventory_hostname }} did not become healthy with version {{ invoke_kv_wanted }} and was rolled back to
+              {{ invoke_kv_installed }}; the remaining nodes were not changed. The cause is shown above and
               in its journal (journalctl -u invoke-kv).

@@ -79,9 +79,9 @@
       else 'restart' if '(deleted)' in said else '' }}
     stories:
       "": runs {{ invoke_kv_wanted }} already
-      restart: restarted, since it ran what was installed before {{ invoke_kv_wanted }}
-      repair: did not run, repaired with {{ invoke_kv_wanted }}
-      upgrade: from {{ invoke_kv_installed or 'a package in pieces' }} to {{ invoke_kv_wanted }}
+      restart: restarted, because it was still running the version installed before {{ invoke_kv_wanted }}
+      repair: was not running, repaired with {{ invoke_kv_wanted }}
+      upgrade: from {{ invoke_kv_installed or 'a partially installed package' }} to {{ invoke_kv_wanted }}
 
 - name: Query the cluster's feature level
   ansible.builtin.command:

@@ -32,9 +32,9 @@
     that: invoke_kv_version | length > 0 or invoke_kv_offered | length > 0
     fail_msg: >-
       {% if invoke_kv_package_files %}
-      none of invoke_kv_package_files is a package invoke-kv
+      none of invoke_kv_package_files is the invoke-kv package
       {% else %}
-      apt knows no package invoke-kv on {{ inventory_hostname }}: set invoke_kv_repository, or invoke_kv_package_files
+      apt cannot find the package invoke-kv on {{ inventory_hostname }}: set invoke_kv_repository, or invoke_kv_package_files
       {% endif %}
     quiet: true
 

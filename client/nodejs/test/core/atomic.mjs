@@ -97,7 +97,7 @@ export function atomic({ fresh, later }) {
     for (let i = 0; i < 1000; i++) {
       step.set(`k${i}`, i);
     }
-    assert.throws(() => step.delete('a'), { name: 'RangeError', message: 'an atomic step has at most 1000 parts' });
+    assert.throws(() => step.delete('a'), { name: 'RangeError', message: 'an atomic operation can have at most 1000 parts' });
     assert.equal((await step.commit()).versions.size, 1000);
     await assert.rejects(kv.atomic().set('a', 1).commit({ signal: AbortSignal.abort() }), { name: 'AbortError' });
     assert.equal(await kv.has('a'), false);

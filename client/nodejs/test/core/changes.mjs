@@ -13,7 +13,7 @@ export function changes({ fresh, later }) {
     assert.equal(await kv.get('key'), 3);
     assert.equal(await kv.setText('key', 'x', null, { ifMissing: true }), false);
     const both = kv.set('key', 1, null, { ifMissing: true, ifExists: true });
-    await assert.rejects(both, { name: 'TypeError', message: 'ifMissing excludes ifExists' });
+    await assert.rejects(both, { name: 'TypeError', message: 'ifMissing and ifExists are mutually exclusive' });
   });
 
   test('versions', async () => {
@@ -34,7 +34,7 @@ export function changes({ fresh, later }) {
     await kv.delete('key');
     await kv.set('key', 1);
     assert.equal(await kv.cas('key', old.version, 2), false);
-    await assert.rejects(kv.cas('key', -1, 1), { name: 'RangeError', message: 'a version is at least 0, not -1' });
+    await assert.rejects(kv.cas('key', -1, 1), { name: 'RangeError', message: 'a version must be at least 0, not -1' });
     await assert.rejects(kv.cas('key', '1', 1), { name: 'TypeError', message: 'a version must be a number, not a value of type string' });
   });
 

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 
-const HALF = 'a key must be well-formed text: it has half of a surrogate pair';
+const HALF = 'a key must be well-formed text: it contains an unpaired surrogate';
 
 const BAD_KEYS = [
   ['', 'a key must not be empty'],

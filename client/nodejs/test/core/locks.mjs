@@ -30,7 +30,7 @@ export function locks({ fresh, later }) {
     const lock = await kv.lock('lock', { ttl: 12000 });
     await later(kv, 1); // A renewal changes the version only if it changes the expiry time.
     await eventually(async () => (await kv.getVersioned('lock')).version > lock.number);
-    const message = 'somebody else holds the lock "lock"';
+    const message = 'another caller holds the lock "lock"';
     await assert.rejects(kv.lock('lock', { wait: 50 }), { name: 'KvError', code: 'LOCKED', retryable: true, message });
     assert.equal((await kv.atomic().check(lock).set('report', 'mine').commit()).ok, true);
     await kv.delete('lock');
@@ -41,7 +41,7 @@ export function locks({ fresh, later }) {
     while (!lock.signal.aborted) {
       await sleep(20); // a lock alone keeps no process from ending
     }
-    assert.deepEqual([lock.signal.reason.code, lock.signal.reason.message], ['LOCK_LOST', 'the lock "lock" is lost: it is gone']);
+    assert.deepEqual([lock.signal.reason.code, lock.signal.reason.message], ['LOCK_LOST', 'the lock "lock" is lost: its key expired, or was deleted or overwritten']);
     assert.equal(await lock.unlock(), false);
     assert.equal(await next.unlock(), true);
   });
@@ -56,9 +56,9 @@ export function locks({ fresh, later }) {
     await assert.rejects(kv.lock('lock', { wait: 0 }), { code: 'LOCKED' });
     await lock[Symbol.asyncDispose ?? Symbol.for('Symbol.asyncDispose')]();
     assert.equal(await kv.has('lock'), false);
-    await assert.rejects(kv.lock('lock', { ttl: 50 }), { name: 'RangeError', message: 'a lock lives for 100 ms at least, not 50' });
+    await assert.rejects(kv.lock('lock', { ttl: 50 }), { name: 'RangeError', message: 'the ttl of a lock must be at least 100 ms, not 50' });
     await assert.rejects(kv.lock(''), TypeError);
-    await assert.rejects(kv.lock('lock', { wait: -1 }), { name: 'RangeError', message: 'the wait for a lock is a number of milliseconds, not -1' });
+    await assert.rejects(kv.lock('lock', { wait: -1 }), { name: 'RangeError', message: 'the wait option must be a number of milliseconds, not -1' });
   });
 
   test('waiters get a lock in order and leave no keys behind', async () => {

@@ -8,9 +8,9 @@ export function options({ fresh }) {
     await kv.set('lock', 'first', 60000);
     const wrong = (message) => ({ name: 'TypeError', message: new RegExp(`^this call has no option ${message}`) });
     for (const [options, message] of [
-      [{ ifNotExists: true }, 'ifNotExists; the nearest is ifMissing$'],
-      [{ nx: true }, 'nx; the nearest is ifMissing$'],
-      [{ keepTTL: true }, 'keepTTL; the nearest is keepTtl$'],
+      [{ ifNotExists: true }, 'ifNotExists; did you mean ifMissing[?]$'],
+      [{ nx: true }, 'nx; did you mean ifMissing[?]$'],
+      [{ keepTTL: true }, 'keepTTL; did you mean keepTtl[?]$'],
       [{ ttl: 60000 }, 'ttl; pass the ttl in milliseconds before the options$'],
       [{ somethingElse: undefined }, 'somethingElse; it has timeout, signal, expiresAt, ifMissing, ifExists, keepTtl$'],
     ]) {
@@ -19,7 +19,7 @@ export function options({ fresh }) {
       await assert.rejects(kv.setBytes('lock', Buffer.from('second'), null, options), wrong(message));
     }
     const typo = { tiemout: 5 };
-    const known = wrong('tiemout; the nearest is timeout$');
+    const known = wrong('tiemout; did you mean timeout[?]$');
     for (const call of [
       () => kv.get('lock', typo), () => kv.has('lock', typo), () => kv.delete('lock', typo), () => kv.clear(typo),
       () => kv.getMany(['lock'], typo), () => kv.setMany({ lock: 1 }, typo), () => kv.setMany([['lock', 1, 5]], typo),
@@ -32,8 +32,8 @@ export function options({ fresh }) {
     ]) {
       await assert.rejects(call(), known, String(call));
     }
-    assert.throws(() => kv.list('', { value: true }), wrong('value; the nearest is values$'));
-    assert.throws(() => kv.watch('', { form: 5 }), wrong('form; the nearest is from$'));
+    assert.throws(() => kv.list('', { value: true }), wrong('value; did you mean values[?]$'));
+    assert.throws(() => kv.watch('', { form: 5 }), wrong('form; did you mean from[?]$'));
     assert.equal(await kv.get('lock'), 'first');
   });
 
@@ -42,12 +42,12 @@ export function options({ fresh }) {
     await kv.set('lock', 'first');
     const { signal } = new AbortController();
     for (const [options, kind] of [['NX', 'String'], [5, 'Number'], [new Date(), 'Date'], [signal, 'AbortSignal'], [[], 'Array']]) {
-      const message = `options are an object such as { timeout: ... }, not of type ${kind}`;
+      const message = `options must be an object such as { timeout: ... }, not of type ${kind}`;
       await assert.rejects(kv.set('lock', 'second', null, options), { name: 'TypeError', message });
       await assert.rejects(kv.update('lock', () => 'second', null, options), { name: 'TypeError', message });
     }
     await assert.rejects(kv.get('lock', signal), TypeError);
-    await assert.rejects(kv.set('lock', 'second', { ifMissing: true }), { name: 'TypeError', message: /: options come after it$/ });
+    await assert.rejects(kv.set('lock', 'second', { ifMissing: true }), { name: 'TypeError', message: /: pass options after the ttl$/ });
     // Methods that are passed on get a place, a key or a collection there.
     await kv.set('a', 1);
     assert.deepEqual(await Promise.all(['lock', 'a'].map(kv.get)), ['first', 1]);

@@ -62,8 +62,8 @@ const REFUSED = [
   [new Money(), 'it is of class Money, whose private state would be lost'],
   [{ price: new Price() }, '.price is of class Price, whose private state would be lost'],
   [new Compiled(), 'it is of class Compiled, whose private state would be lost'],
-  [cyclic(), '.items[0].order is a part of itself'],
-  [nested(1001), `${'[0]'.repeat(20)}... lies more than 1000 values deep`],
+  [cyclic(), '.items[0].order is a circular reference'],
+  [nested(1001), `${'[0]'.repeat(20)}... is nested more than 1000 levels deep`],
 ];
 
 export function rich({ fresh }) {

@@ -92,7 +92,7 @@ export function streams({ fresh, later }) {
       await kv.clear();
       yield bytesOf(4 * MIB);
     })());
-    await assert.rejects(cleared, { name: 'KvError', code: 'CHANGED', message: /^what was written for "other" is gone/ });
+    await assert.rejects(cleared, { name: 'KvError', code: 'CHANGED', message: /^the partial upload of "other" was discarded/ });
     assert.deepEqual(await keysOf(kv), []);
   });
 

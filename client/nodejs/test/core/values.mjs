@@ -94,7 +94,7 @@ export function values({ fresh }) {
     });
     await assert.rejects(kv.setBytes('large', Buffer.alloc(66 * MIB)), {
       ...refused,
-      message: `a request of more than ${65 * MIB} bytes is larger than any server takes`,
+      message: `the request exceeds the maximum size of ${65 * MIB} bytes`,
     });
     assert.equal(await kv.has('other'), false);
     assert.ok((await kv.getBytes('large')).equals(largest));

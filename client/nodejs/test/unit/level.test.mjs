@@ -30,7 +30,7 @@ test('a new cluster is waited for', async () => {
 
 test('one of an earlier release says so at once', async () => {
   const ask = failing("ERR unknown command 'ATOMIC', with args beginning with: 'SET' ");
-  const message = /^the cluster is older than this call: upgrade all its nodes \(ERR unknown command/;
+  const message = /^the cluster does not support this call yet: upgrade all its nodes \(ERR unknown command/;
   await assert.rejects(whenKnown({}, ask), { name: 'KvError', code: 'UNSUPPORTED', retryable: false, message });
   assert.equal(ask.asked, 1);
   await assert.rejects(whenKnown({}, failing('ERR syntax error')), { code: 'REFUSED' });

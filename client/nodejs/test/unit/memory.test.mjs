@@ -10,7 +10,7 @@ const { createMemoryKv, KvError } = /** @type {any} */ (memory);
 test('bytes that JSON makes numbers of are stored, and said once', async () => {
   const kv = createMemoryKv();
   const kinds = [];
-  const take = ({ code, message }) => kinds.push(code, /the (\w+) in a value: setBytes\(\)/.exec(message)?.[1]);
+  const take = ({ code, message }) => kinds.push(code, /the (\w+) in a value: use setBytes\(\)/.exec(message)?.[1]);
   process.on('warning', take);
   await kv.set('a', Buffer.from('x'));
   await kv.set('b', { deep: [Buffer.from('y')], words: new Uint16Array([1, 2]) });
@@ -69,7 +69,7 @@ test('each has keys of its own, and bad options are refused', async () => {
   const [one, two] = [createMemoryKv(), createMemoryKv()];
   await one.set('key', 1);
   assert.equal(await two.get('key'), null);
-  assert.throws(() => createMemoryKv({ quotas: 1 }), { name: 'TypeError', message: 'createMemoryKv() has no option quotas; the nearest is quota' });
+  assert.throws(() => createMemoryKv({ quotas: 1 }), { name: 'TypeError', message: 'createMemoryKv() has no option quotas; did you mean quota?' });
   assert.throws(() => createMemoryKv({ now: 5 }), TypeError);
   await assert.rejects(one.incr('x', 0.5), RangeError);
   await assert.rejects(one.command(['INFO']), KvError);
@@ -89,7 +89,7 @@ test('a value that JSON empties is stored, and said once', async () => {
   await kv.set('c', [{}, new Set(), { text: '{}' }]);
   await new Promise(setImmediate);
   process.off('warning', take);
-  const said = (kind) => `kv stores {} for the ${kind} in a value: JSON has no form for its content`;
+  const said = (kind) => `kv stores {} for the ${kind} in a value: JSON cannot represent its content`;
   assert.deepEqual(warnings, [said('Set'), said('Error')]);
   assert.deepEqual(await kv.get('a'), { seen: {}, error: {} });
 });

@@ -306,7 +306,7 @@ TEST(object_form) {
     check_entries("{\"a\":1,\n\n\"b\":x}", ENTRIES_AUTO, "a=1@0;line 3: expected a value");
     check_entries("{\"\":1}", ENTRIES_AUTO, "line 1: a key must have 1 to 65536 bytes, not 0");
     check_entries("{\"a\":1}\n{\"b\":1}\n", ENTRIES_AUTO,
-                  "a=1@0;line 2: something follows the object; for one object in each line use "
+                  "a=1@0;line 2: unexpected data after the object; for one object per line use "
                   "--format lines");
     check_entries("{\"\\ud800\":1}", ENTRIES_AUTO, "line 1: a key contains an unpaired surrogate");
 }
@@ -326,7 +326,7 @@ TEST(lines_form) {
         "line 2: the file says that it has 1 keys, but 0 were found: a part of it is missing");
     check_entries("{\"invoke_kv_lines\":1}\n{\"invoke_kv_end\":0}\n{\"key\":\"a\",\"value\":\"b\"}",
                   ENTRIES_AUTO,
-                  "line 3: something follows the last line: were two files concatenated?");
+                  "line 3: unexpected data after the last line: were two files concatenated?");
     check_entries("{\"invoke_kv_lines\":2}\n", ENTRIES_AUTO,
                   "line 1: the file was written by a newer release in an unsupported format; "
                   "import it with that release");
@@ -335,7 +335,7 @@ TEST(lines_form) {
         {"{\"key\":\"a\",\"value\":[]}",
          "line 1: key and value must be strings; to import arbitrary JSON values, "
          "use --format object"},
-        {"{\"key\":\"a\",\"key\":\"a\"}", "line 1: duplicate member"},
+        {"{\"key\":\"a\",\"key\":\"a\"}", "line 1: duplicate field"},
         {"{\"key\":\"a\",\"value\":\"b\",\"x\":1}",
          "line 1: unknown field \"x\"; the valid fields are key "
          "or key_base64, value or value_base64, and ttl_ms"},
@@ -347,8 +347,8 @@ TEST(lines_form) {
          "line 1: ttl_ms must be a positive number of milliseconds, or null"},
         {"{\"key\":\"a\",\"value_base64\":\"Y\"}", "line 1: malformed base64"},
         {"{\"key\":\"a\",\"value\":\"b\"} x",
-         "line 1: something follows the object; each object must be on its own line"},
-        {"{\"invoke_kv_end\":0,\"key\":\"a\"}", "line 1: this member must be alone on its line"},
+         "line 1: unexpected data after the object; each object must be on its own line"},
+        {"{\"invoke_kv_end\":0,\"key\":\"a\"}", "line 1: this field must be alone on its line"},
         {"\n\n[]", "line 3: expected an object, which begins with {"},
         {"{\"key\":\n\"a\"}", "line 1: unexpected end of input"}};
     for (size_t i = 0; i < COUNT(wrong); i++) {

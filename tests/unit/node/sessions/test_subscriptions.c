@@ -535,9 +535,10 @@ TEST_WITH(gap, setup, teardown) {
     assert_non_null(strstr(text, "50 is the oldest index"));
     happen(MACHINE_EVENT_SET, "a");
     assert_string_equal(sent(), ">3 $7 message $16 __keyspace@0__:a $3 set ");
-    assert_reply("WATCHKEYS a FROM 49\r\n", "-GONE 50 is the oldest index to resume from here: the "
-                                            "requested index is no longer in the "
-                                            "history; reload the keys ");
+    assert_reply("WATCHKEYS a FROM 49\r\n",
+                 "-GONE 50 is the oldest index to resume from on this node: the "
+                 "requested index is no longer in the "
+                 "history; reload the keys ");
     assert_reply("WATCHKEYS a FROM 50\r\n",
                  ">3 $9 watchkeys $1 a :50 >4 $5 event :51 $3 set $1 a >4 $5 event :51 $8 progress "
                  "$0  ");
@@ -641,7 +642,7 @@ TEST_WITH(gap_with_a_token, setup, teardown) {
     complete_nil();
     sent();
     feed_restart(t.feed, 0, 50);
-    assert_memory_equal(sent(), "-NOAUTH events were missed", 26);
+    assert_memory_equal(sent(), "-NOAUTH this replica has skipped", 32);
     assert_true(session_is_finished(t.session));
 }
 
@@ -655,7 +656,7 @@ TEST_WITH(bounds, setup, teardown) {
     feed_text(line);
     sent();
     feed_text("PSUBSCRIBE p\r\n");
-    assert_memory_equal(sent(), "-TOOBIG a connection may have 1024 subscriptions", 48);
+    assert_memory_equal(sent(), "-TOOBIG a connection may have at most 1024 subscriptions", 56);
     assert_reply("UNSUBSCRIBE c0\r\nPSUBSCRIBE p\r\n",
                  "*3 $11 unsubscribe $2 c0 :1023 *3 $10 psubscribe $1 p :1024 ");
     feed_text("RESET\r\n");
