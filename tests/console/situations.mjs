@@ -34,7 +34,7 @@ export const SITUATIONS = {
     },
     "no-majority": {
         options: { trouble: "majority" },
-        answers: ["All shards are unavailable", "Everybody", /1 min 35 s ago/, "nodes 2 and 3 are down", "Start the nodes that are down"],
+        answers: ["All shards are unavailable", "All clients", /1 min 35 s ago/, "nodes 2 and 3 are down", "Start the nodes that are down"],
     },
     "full-disk": {
         options: { trouble: "disk" },
@@ -58,7 +58,7 @@ export const SITUATIONS = {
     phone: {
         options: { trouble: "majority" },
         size: PHONE,
-        answers: ["All shards are unavailable", "Everybody", /1 min 35 s ago/, "nodes 2 and 3 are down", "Start the nodes that are down"],
+        answers: ["All shards are unavailable", "All clients", /1 min 35 s ago/, "nodes 2 and 3 are down", "Start the nodes that are down"],
     },
     dark: {
         options: { trouble: "node" },

@@ -127,7 +127,7 @@ test("a moment of the past is chosen by the keyboard", async () => {
     await withMock({ trouble: "node" }, async (url) => {
         const page = await open(url);
         await sees(page, /node 2 went down/);
-        const moment = page.getByRole("slider", { name: "Moment" });
+        const moment = page.getByRole("slider", { name: "Point in time" });
         await moment.focus();
         await page.keyboard.press("Home");
         assert.match((await moment.getAttribute("aria-valuetext")) ?? "", /^(\S+ )?\d\d:\d\d/); // of yesterday: with its date

@@ -167,7 +167,7 @@ export function Charts(): JSX.Element {
                         <span>{clock(data.from_ms)}</span>
                         <input
                             type="range"
-                            aria-label="Moment"
+                            aria-label="Point in time"
                             aria-valuetext={is_now ? "now" : `${clock(at_ms)} ${happened(data, at_ms)}`}
                             min={0}
                             max={count - 1}

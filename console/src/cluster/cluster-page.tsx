@@ -44,7 +44,7 @@ function whoOf(cluster: Cluster): string {
     const lost = cluster.shards.filter((shard) => shard.leader === 0).length;
     if (lost > 0) {
         return lost === cluster.shards.length
-            ? "Everybody"
+            ? "All clients"
             : `Projects in ${lost} of ${plural(cluster.shards.length, "shard")}; other projects are unaffected`;
     }
     const full = cluster.nodes.filter((node) => isDiskFull(node)).map((node) => node.id);

@@ -100,7 +100,7 @@ function More({ row, retry }: { row: Row; retry: () => void }): JSX.Element {
         <div class="row more" role="treeitem" aria-level={depth + 1} style={{ "--depth": depth }}>
             {state === "failed" ? (
                 <button type="button" class="quiet" onClick={retry}>
-                    The rest could not be read. Try again
+                    Cannot load the remaining keys. Try again
                 </button>
             ) : (
                 <span class="name">Reading…</span>

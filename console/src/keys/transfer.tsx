@@ -40,7 +40,7 @@ export function Export({ project, onClose }: { project: string; onClose: () => v
                 }}
             >
                 <fieldset class="options">
-                    <legend>Form</legend>
+                    <legend>Format</legend>
                     {FORMATS.map(([value, label, hint]) => (
                         <label key={value}>
                             <input type="radio" name="format" checked={format === value} onChange={() => setFormat(value)} />
@@ -70,7 +70,7 @@ export function Export({ project, onClose }: { project: string; onClose: () => v
 
 const STRATEGIES = [
     ["merge", "Merge with existing keys", "Keys of the same name are overwritten"],
-    ["replace", "Replace everything", "Leaves exactly the keys of the file"],
+    ["replace", "Replace everything", "Deletes the keys that are not in the file"],
 ] as const;
 
 /** The file is checked as soon as it is chosen; only then can it be imported. */
@@ -152,7 +152,7 @@ export function Import(props: { project: string; onClose: () => void; onDone: ()
                             {plural(checked.keys, "key")}, {bytes(checked.bytes)}
                         </p>
                         {checked.left_out_columns !== undefined && (
-                            <p>Left out: {checked.left_out_columns.join(", ")}</p>
+                            <p>Skipped: {checked.left_out_columns.join(", ")}</p>
                         )}
                     </Notice>
                 )}
