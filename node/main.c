@@ -415,7 +415,7 @@ static struct arguments arguments; /* read again on SIGHUP */
 static void on_reload(uv_signal_t *handle, int number) {
     struct config *fresh = mem_zalloc(1, sizeof *fresh);
     struct error error = {0};
-    say_info("signal", "number=%d", number);
+    say_info("received a signal", "number=%d", number);
     if (load_config(&arguments, fresh, &error) == ERROR_NONE) {
         server_reload(handle->data, fresh);
     } else {
@@ -425,7 +425,7 @@ static void on_reload(uv_signal_t *handle, int number) {
 }
 
 static void on_signal(uv_signal_t *handle, int number) {
-    say_info("signal", "number=%d", number);
+    say_info("received a signal", "number=%d", number);
     /* A second one takes its default action: an impatient operator gets an end at once. */
     for (unsigned i = 0; i < 2; i++) {
         if (!uv_is_closing((uv_handle_t *)&signal_handles[i])) {

@@ -25,7 +25,7 @@ static _Noreturn void sync_failed(const char *path) {
 static enum error_code sync_opened(const char *path, int flags, struct error *error) {
     int fd = open(path, flags | O_CLOEXEC);
     if (fd < 0) {
-        return error_set_errno(error, errno, "open %s to sync it", path);
+        return error_set_errno(error, errno, "cannot open %s to sync it", path);
     }
     if (fs_sync(fd) != 0) {
         sync_failed(path);
@@ -81,14 +81,14 @@ enum error_code files_read_at(int fd, const char *path, uint64_t offset, uint8_t
                               size_t size, struct error *error) {
     ssize_t n = fs_read_at(fd, offset, bytes, size);
     return n == (ssize_t)size ? ERROR_NONE
-                              : error_set_errno(error, n < 0 ? errno : EIO, "read %s", path);
+                              : error_set_errno(error, n < 0 ? errno : EIO, "cannot read %s", path);
 }
 
 /* The disk takes it at once, so that the last sync is short, and others' syncs wait for little. */
 static enum error_code write_piece(int fd, const char *path, uint64_t offset, const uint8_t *bytes,
                                    size_t size, struct error *error) {
     if (fs_write_at(fd, offset, slice_make(bytes, size)) != 0) {
-        return error_set_errno(error, errno, "write %s", path);
+        return error_set_errno(error, errno, "cannot write %s", path);
     }
     (void)fs_write_back(fd, offset, size, SYNC_FILE_RANGE_WRITE);
     return ERROR_NONE;
@@ -100,7 +100,7 @@ static enum error_code copy_range(int fd, const char *from, uint64_t offset, uin
     const size_t step = THRESHOLD(COPY_PIECE_BYTES);
     int out = fs_create(to, 0600);
     if (out < 0) {
-        return error_set_errno(error, errno, "make %s", to);
+        return error_set_errno(error, errno, "cannot create %s", to);
     }
     uint8_t *piece = mem_alloc(step);
     enum error_code code = ERROR_NONE;
@@ -130,7 +130,7 @@ enum error_code files_copy(const char *from, const char *to, struct error *error
     int fd = open(from, O_RDONLY | O_CLOEXEC);
     enum error_code code = fd >= 0 && fstat(fd, &info) == 0
                                ? copy_range(fd, from, 0, (uint64_t)info.st_size, false, to, error)
-                               : error_set_errno(error, errno, "copy %s to %s", from, to);
+                               : error_set_errno(error, errno, "cannot copy %s to %s", from, to);
     if (fd >= 0) {
         close(fd);
     }
@@ -172,9 +172,10 @@ enum error_code files_visit(const char *path, const char *suffix, files_visit_fn
     const char *slash = strrchr(prefix, '/');
     struct matches matches = {.prefix = slash != NULL ? slash + 1 : prefix};
     char *copy = mem_strdup(prefix);
-    enum error_code code = fs_list(dirname(copy), add_match, &matches) == 0
-                               ? ERROR_NONE
-                               : error_set_errno(error, errno, "open the directory of %s", prefix);
+    enum error_code code =
+        fs_list(dirname(copy), add_match, &matches) == 0
+            ? ERROR_NONE
+            : error_set_errno(error, errno, "cannot open the directory of %s", prefix);
     mem_free(copy);
     for (size_t at = 0; at < matches.rests.size && code == ERROR_NONE;) {
         const char *rest = (const char *)matches.rests.data + at;
@@ -201,7 +202,7 @@ enum error_code files_remove(const char *path, const char *suffix, struct error 
     char *name = files_join(path, suffix);
     enum error_code code = ERROR_NONE;
     if (fs_unlink(name) != 0 && errno != ENOENT) {
-        code = error_set_errno(error, errno, "remove %s", name);
+        code = error_set_errno(error, errno, "cannot remove %s", name);
     }
     mem_free(name);
     return code;
@@ -209,7 +210,7 @@ enum error_code files_remove(const char *path, const char *suffix, struct error 
 
 enum error_code files_rename(const char *from, const char *to, struct error *error) {
     if (fs_rename(from, to) != 0) {
-        return error_set_errno(error, errno, "rename %s to %s", from, to);
+        return error_set_errno(error, errno, "cannot rename %s to %s", from, to);
     }
     return ERROR_NONE;
 }

@@ -253,7 +253,7 @@ static void tell_columns(const struct import_file *file) {
     put_columns(&columns->others, &names);
     if (names.size > 0) {
         cli_note(file->cli, "%s that were skipped: %.*s",
-                 file->entries.form == ENTRIES_TABLE ? "columns" : "members", (int)names.size,
+                 file->entries.form == ENTRIES_TABLE ? "columns" : "fields", (int)names.size,
                  (const char *)names.data);
     }
     if (columns->ttl.size > 0) {
@@ -300,7 +300,7 @@ void import_file_tell(const struct import_file *file) {
     if (file->n_foreign > 0) {
         cli_note(file->cli,
                  "%" PRIu64 " keys are not in the namespace %s and were skipped; --all-projects "
-                            "imports every namespace",
+                 "imports every namespace",
                  file->n_foreign, file->keyv.project);
     }
 }

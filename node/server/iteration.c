@@ -83,6 +83,7 @@ static void on_role_changed(struct server *server, unsigned shard) {
     bool leads = group_role(group) == GROUP_LEADER;
     if (leads && locator_leading_since(server->locator, shard) == 0) {
         locator_set_leading_since(server->locator, shard, clock_monotonic_ms());
+        /* startLocal() in released Node.js packages waits for this event name. */
         say_info("leads", "shard=%u term=%" PRIu64, shard, group_term(group));
     } else if (!leads && locator_leading_since(server->locator, shard) != 0) {
         locator_set_leading_since(server->locator, shard, 0);

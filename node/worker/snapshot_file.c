@@ -29,7 +29,7 @@ enum error_code snapshot_file_take(struct snapshot_file **taken, const char *pat
     }
     *taken = NULL;
     if (stat(path, &info) != 0) {
-        enum error_code code = error_set_errno(error, errno, "open %s", path);
+        enum error_code code = error_set_errno(error, errno, "cannot open %s", path);
         snapshot_file_close(file);
         return code;
     }
@@ -67,7 +67,7 @@ static enum error_code read_one(const struct snapshot_file *file, unsigned i, ui
     char *path = path_of(file, i);
     int fd = open(path, O_RDONLY | O_CLOEXEC);
     enum error_code code = fd >= 0 ? files_read_at(fd, path, offset, bytes, size, error)
-                                   : error_set_errno(error, errno, "open %s", path);
+                                   : error_set_errno(error, errno, "cannot open %s", path);
     if (fd >= 0) {
         (void)close(fd);
     }

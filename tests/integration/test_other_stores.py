@@ -111,7 +111,7 @@ class CloudflareTest(CliTest):
             self.assertEqual(status, 200, answer)
             self.assertEqual(json.loads(answer)["left_out_columns"], ["metadata"])
         err = self.run_cli("import", self.path("plain.json")).err
-        self.assertIn('members that were skipped: "metadata"', err)
+        self.assertIn('fields that were skipped: "metadata"', err)
         self.assertIn("1 keys had expired", err)
 
     @quick

@@ -287,7 +287,8 @@ static void bootstrap_or_join(struct join *join) {
         return;
     }
     if (joined == own_id) {
-        say_info("joins", "cluster=%s node=%u", join->local->config->cluster, join->local->id);
+        say_info("joining the cluster", "cluster=%s node=%u", join->local->config->cluster,
+                 join->local->id);
         write_bootstrap(join);
     } else {
         start_empty(join);

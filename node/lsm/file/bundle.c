@@ -87,7 +87,7 @@ static enum error_code take_list(struct unpacking *bundle, struct bundle_parts *
 static enum error_code shorten(const struct unpacking *bundle, struct error *error) {
     return fs_truncate(bundle->fd, bundle->size) == 0
                ? ERROR_NONE
-               : error_set_errno(error, errno, "shorten %s", bundle->path);
+               : error_set_errno(error, errno, "cannot truncate %s", bundle->path);
 }
 
 static enum error_code take_part(struct unpacking *bundle, const struct bundle_part *part,
@@ -118,7 +118,7 @@ enum error_code bundle_unpack(const char *path, struct error *error) {
     struct unpacking bundle = {.path = path, .fd = open(path, O_RDWR | O_CLOEXEC)};
     enum error_code code = ERROR_NONE;
     if (bundle.fd < 0 || fstat(bundle.fd, &info) != 0) {
-        code = error_set_errno(error, errno, "open %s", path);
+        code = error_set_errno(error, errno, "cannot open %s", path);
     } else if (info.st_size % SECTOR != 0) {
         bundle.size = (uint64_t)info.st_size;
         code = unpack(&bundle, error);

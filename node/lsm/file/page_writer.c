@@ -89,7 +89,7 @@ enum error_code page_writer_begin(struct page_writer *writer, const char *path,
         memset(append(writer), 0, writer->page_bytes);
         return ERROR_NONE;
     }
-    enum error_code code = writer->fd < 0 ? error_set_errno(error, errno, "make %s", path)
+    enum error_code code = writer->fd < 0 ? error_set_errno(error, errno, "cannot create %s", path)
                                           : error_set(error, ERROR_LOCKED, "%s is in use", path);
     page_writer_abandon(writer);
     return code;
@@ -119,8 +119,9 @@ uint8_t *page_writer_add(struct page_writer *writer, uint32_t *number) {
 }
 
 enum error_code page_writer_check(const struct page_writer *writer, struct error *error) {
-    return writer->failure == 0 ? ERROR_NONE
-                                : error_set_errno(error, writer->failure, "write %s", writer->path);
+    return writer->failure == 0
+               ? ERROR_NONE
+               : error_set_errno(error, writer->failure, "cannot write %s", writer->path);
 }
 
 /* Piece by piece, for the reason that FS_TRUNCATE_STEP_BYTES has. Returns an errno. */
