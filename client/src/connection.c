@@ -511,7 +511,7 @@ static struct request *take_reply(struct connection *connection) {
     case ENTRY_USE:
         if (connection->builder.root.type == IKV_ERROR) {
             fail_with_reply(connection, IKV_ERR_PROTOCOL,
-                            "the node refused access to a project that this connection was using");
+                            "cannot switch the connection to the project");
         }
         break;
     case ENTRY_SETTING:

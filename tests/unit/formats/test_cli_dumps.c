@@ -184,7 +184,8 @@ TEST(columns_of_dumps) {
           "('a','{\"value\":1,\"expires\":null}','shop',NULL),('b','{\"value\":2}','',5),\n"
           "('c','3','x',5);\n",
           TABLE_NONE,
-          "shop:a={\"value\":1,\"expires\":null}@0;b={\"value\":2}@0;line 3: the column");
+          "shop:a={\"value\":1,\"expires\":null}@0;b={\"value\":2}@0;line 3: the table has Keyv's "
+          "expires");
 }
 
 TEST(dumps_that_change_or_mix_rows) {

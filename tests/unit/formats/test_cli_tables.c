@@ -38,7 +38,7 @@ TEST(csv_that_is_refused) {
     check("key,value,expiry\na,1,5\n", TABLE_NONE, "line 1: the column 'expiry' looks like an");
     check("key,value,ttl (s)\na,1,5\n", TABLE_NONE, "line 1: the column 'ttl (s)' looks like an");
     check("\"{\"\"value\"\":1}\",a\n", TABLE_CSV, "line 1: expected two columns");
-    check("key,value\na,1,2\n", TABLE_NONE, "line 2: more columns");
+    check("key,value\na,1,2\n", TABLE_NONE, "line 2: the row has more columns");
     check("key,value\na\n", TABLE_NONE, "line 2: a key or a value is missing");
     check("key,value\n,1\n", TABLE_NONE, "line 2: a key must have 1 to 65536 bytes, not 0");
     check("key,value\na, 1\n", TABLE_NONE, "line 2: spaces around");
