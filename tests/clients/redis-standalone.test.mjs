@@ -2,7 +2,7 @@
 // lead.
 import assert from 'node:assert/strict';
 import { after, test } from 'node:test';
-import { createClient, RESP_TYPES, WatchError } from 'redis';
+import { createClient, ErrorReply, RESP_TYPES, WatchError } from 'redis';
 import { kill, leader, nodes, pauses, prefix, restart, sleep, until } from './lib/cluster.mjs';
 
 const chief = await leader();
@@ -158,21 +158,25 @@ test('the client comes back when its own node does', async () => {
   const events = [];
   const subscriber = await open();
   await subscriber.subscribe(`__keyspace@0__:${k}-after`, (event) => events.push(event));
-  let failed = 0;
+  const failures = [];
   let ready = false;
+  // A dying process may close its listening socket last, so the first reconnection can break too.
+  let reconnections = 0;
+  client.on('connect', () => { reconnections += 1; });
   kill(own);
   client.once('ready', () => { ready = true; });
   // What is under way when the connection breaks is given up, and what comes later waits.
   const writes = (async () => {
     for (let i = 0; !ready; i++) {
-      await client.set(`${k}-${i}`, `${i}`).then(() => written.push(i), () => { failed += 1; });
+      await client.set(`${k}-${i}`, `${i}`).then(() => written.push(i), (error) => failures.push(error));
       await sleep(10);
     }
   })();
   await sleep(300);
   await restart(own);
   await writes;
-  assert.ok(failed <= 1, `${failed} commands failed`);
+  assert.deepEqual(failures.filter((error) => error instanceof ErrorReply), []);
+  assert.ok(failures.length <= reconnections, `${reconnections} connections broke: ${failures}`);
   assert.ok(written.length > 0);
   const values = await client.mGet(written.map((i) => `${k}-${i}`));
   assert.deepEqual(values, written.map(String));

@@ -110,7 +110,7 @@ class BuildTest(unittest.TestCase):
     def test_fetch_content(self):
         """From the URL of a Git repository, of which the library alone is built."""
         repository = self._path("repository")
-        for folder in ("client", "base"):
+        for folder in ("client", "base", "protocol"):
             ignored = shutil.ignore_patterns("node_modules", "build*", "native")
             copy = os.path.join(repository, folder)
             shutil.copytree(os.path.join(ROOT, folder), copy, ignore=ignored)

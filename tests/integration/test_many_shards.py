@@ -104,7 +104,7 @@ class ManyShardsTest(Placed):
         self.assertLess(len(text.splitlines()), 15 + len(cluster.nodes))
         self.assertEqual(len(self.ask(cluster, "status")["shards"]), n)
         plan = self.succeeds(cluster, "cluster", "plan")
-        self.assertRegex(plan, r"\n1 .* up +\d+ shards +the same")
+        self.assertRegex(plan, r"\n1 .* up +\d+ shards +unchanged")
         self.assertEqual(len(json.loads(page(node, "/api/v1/cluster"))["shards"]), n)
         # Both pages show one periodic snapshot, which may be older than the first elections.
         wait_for(lambda: page(node, "/readyz"), "the node to report that it is ready")
@@ -206,7 +206,7 @@ class ManyShardsTest(Placed):
         node = self.start_cluster(1, shards=65)[1]
         code, message = set_with_old_library(node)
         self.assertNotEqual(code, 0)
-        self.assertIn("unexpected reply to CLUSTER TOPOLOGY", message)
+        self.assertIn("the answer to CLUSTER TOPOLOGY is not one", message)
         self.assertIsNone(node.call("GET", "k", project="old"))
 
     @big

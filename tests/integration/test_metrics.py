@@ -360,6 +360,10 @@ class ChangesTest(ClusterTest):
         self.assertEqual((status, kind), (503, "application/json"))
         view = json.loads(text)
         self.assertEqual(
+            [(detail["code"], detail["parameters"]) for detail in view.pop("details")],
+            [("no_leader", {"shard": shard}) for shard in (0, 1)],
+        )
+        self.assertEqual(
             view,
             {
                 "ready": False,
