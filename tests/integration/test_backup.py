@@ -204,6 +204,9 @@ class BackupTest(Tools):
                 status, _, err = self.server("restore", bad, "--config", target[1].config_path)
                 self.assertEqual(status, 1)
                 self.assertIn(words, err)
+                for flag in ("--detailed-exit-code", "--tell-damage") if damage is flipped else ():
+                    status, _, _ = self.server("restore", bad, flag, "--config", target[1].config_path)
+                    self.assertEqual(status, 2, flag)
                 code, _, err = invoke_kv(cluster.nodes, "backup", "--verify", bad)
                 self.assertEqual(code, 6)
                 self.assertIn(words, err)
