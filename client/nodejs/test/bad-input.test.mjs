@@ -78,7 +78,7 @@ test('bad options', async () => {
     await assert.rejects(connect({ nodes: seeds(), ...extra }), TypeError);
   }
   await assert.rejects(connect({ nodes: seeds(), tls: { sername: 'x' } }), { message: 'tls has no option sername; did you mean servername?' });
-  await assert.rejects(connect({ nodes: seeds(), password: 'x' }), { message: /^connect\(\) has no option password; it has nodes, user, secret, / });
+  await assert.rejects(connect({ nodes: seeds(), password: 'x' }), { message: /^connect\(\) has no option password; valid options are nodes, user, secret, / });
   for (const extra of [{ timeout: 0 }, { timeout: -5 }, { maxBytes: 1 }, { user: 'nobody', secret: 'x' }, { user: 'admin', secret: 'x\0y' },
     { user: 'admin', secret: 'x'.repeat(5000) }]) {
     await assert.rejects(connect({ nodes: seeds(), ...extra }), { name: 'KvError', code: 'INVALID' });

@@ -90,7 +90,7 @@ export function atomic({ fresh, later }) {
     assert.throws(() => step.set('', 1), { name: 'TypeError', message: 'a key must not be empty' });
     assert.throws(() => step.set('a', undefined), TypeError);
     assert.throws(() => step.set('a', 1, 5, { keepTtl: true }), { message: 'a ttl, keepTtl and expiresAt are mutually exclusive' });
-    assert.throws(() => step.set('a', 1, null, { ifMissing: true }), { message: 'this call has no option ifMissing; it has expiresAt, keepTtl' });
+    assert.throws(() => step.set('a', 1, null, { ifMissing: true }), { message: 'this call has no option ifMissing; valid options are expiresAt, keepTtl' });
     assert.throws(() => step.sum('a', 0.5), RangeError);
     assert.throws(() => step.expire('a', 0), RangeError);
     assert.deepEqual(await step.commit(), { ok: true, versions: new Map(), entries: new Map() });

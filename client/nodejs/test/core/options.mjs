@@ -12,7 +12,7 @@ export function options({ fresh }) {
       [{ nx: true }, 'nx; did you mean ifMissing[?]$'],
       [{ keepTTL: true }, 'keepTTL; did you mean keepTtl[?]$'],
       [{ ttl: 60000 }, 'ttl; pass the ttl in milliseconds before the options$'],
-      [{ somethingElse: undefined }, 'somethingElse; it has timeout, signal, expiresAt, ifMissing, ifExists, keepTtl$'],
+      [{ somethingElse: undefined }, 'somethingElse; valid options are timeout, signal, expiresAt, ifMissing, ifExists, keepTtl$'],
     ]) {
       await assert.rejects(kv.set('lock', 'second', null, options), wrong(message));
       await assert.rejects(kv.setText('lock', 'second', null, options), wrong(message));

@@ -138,7 +138,7 @@ export function watches({ fresh, later }) {
     assert.deepEqual(await foreign.next(), { value: undefined, done: true });
     assert.throws(() => kv.watch([]), { name: 'RangeError', message: 'a watch requires 1 to 1000 keys, not 0' });
     assert.throws(() => kv.watch(['a', '']), { name: 'TypeError', message: 'a key must not be empty' });
-    assert.throws(() => kv.watch(['a'], { values: true }), { name: 'TypeError', message: 'this call has no option values; it has signal' });
+    assert.throws(() => kv.watch(['a'], { values: true }), { name: 'TypeError', message: 'this call has no option values; valid options are signal' });
   });
 
   test('a watch of some keys never shows half of an atomic write', async () => {
