@@ -311,7 +311,7 @@ int import_merge(struct import_file *file, struct progress *progress, struct pro
     if (code != EXIT_OK && !file->is_dry) {
         cli_note(file->cli,
                  "invoke-kv: %" PRIu64 " keys were imported. Fix the cause and run the import "
-                                       "again; --dry-run lists the rows that would be refused",
+                 "again; --dry-run lists the rows that would be refused",
                  state->count);
     }
     for (size_t i = 0; i < projects->count; i++) {
