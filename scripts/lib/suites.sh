@@ -36,8 +36,11 @@ chaos() {
     elif ! unshare --net true 2>/dev/null; then
         say "SKIPPED chaos/run: as root, it needs network namespaces"
         return 0
-    elif [ ! -e /dev/fuse ]; then
-        say "SKIPPED disk faults: they need /dev/fuse"
+    elif [ ! -c /dev/fuse ] || ! true 2>/dev/null <>/dev/fuse; then
+        say "SKIPPED disk faults: they need access to /dev/fuse"
+        disk=plain
+    elif [ ! -x build/chaos/chaos-fs ]; then
+        say "SKIPPED disk faults: chaos-fs was not built, because libfuse3-dev is missing"
         disk=plain
     fi
     chaos/run --minutes "$1" --seed "$2" --disk $disk
