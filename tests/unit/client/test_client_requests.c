@@ -89,21 +89,44 @@ TEST(never_greets) {
     stop(&fixture);
 }
 
-/* Asks until the server was heard: on a busy machine that may take longer than one time limit. */
-static int get_heard(struct fixture *fixture) {
-    int error = IKV_ERR_UNREACHABLE;
-    for (int i = 0; i < 10 && error == IKV_ERR_UNREACHABLE; i++) {
-        error = get(fixture, HEARD_MS);
+/* The client retries after a protocol error until the deadline, so its result depends on what it is
+ * doing at that moment. These tests freeze its clock, and let the deadline pass exactly when the
+ * first connection fails. */
+enum { FROZEN_TIMEOUT_MS = 50 };
+static _Atomic uint64_t frozen_ms; /* 0 while the clock runs */
+
+int __real_clock_gettime(clockid_t clock, struct timespec *now);
+int __wrap_clock_gettime(clockid_t clock, struct timespec *now);
+
+int __wrap_clock_gettime(clockid_t clock, struct timespec *now) {
+    uint64_t ms = frozen_ms;
+    if (ms == 0 || clock != CLOCK_MONOTONIC) {
+        return __real_clock_gettime(clock, now);
     }
-    return error;
+    *now = (struct timespec){.tv_sec = (time_t)(ms / 1000), .tv_nsec = (long)(ms % 1000) * 1000000};
+    return 0;
 }
 
-/* Writes until a write got there. */
-static int set_heard(struct fixture *fixture) {
-    int error = IKV_ERR_UNREACHABLE;
-    for (int i = 0; i < 10 && fake_count(&fixture->servers[0], " SET ") == 0; i++) {
-        error = set(fixture, 1500);
+static void pass_deadline(void *data, int level, const char *line) {
+    (void)line;
+    if (level == IKV_LOG_WARNING) {
+        frozen_ms = *(const uint64_t *)data;
     }
+}
+
+static int call_until_failure(int (*call)(struct fixture *, uint32_t), fake_handler handler,
+                              void *data) {
+    struct fixture fixture = {.n = 1};
+    ikv_options *options = quick_options();
+    frozen_ms = now_ms();
+    uint64_t late_ms = frozen_ms + FROZEN_TIMEOUT_MS + WHEEL_TICK_MS;
+    ikv_options_set_number(options, IKV_OPTION_THREAD, 0); /* Nothing fails before the call. */
+    ikv_options_set_log(options, pass_deadline, &late_ms);
+    fake_start(&fixture.servers[0], handler, data);
+    open_client(&fixture, options);
+    int error = call(&fixture, FROZEN_TIMEOUT_MS);
+    stop(&fixture);
+    frozen_ms = 0;
     return error;
 }
 
@@ -121,10 +144,7 @@ TEST(garbage_at_once) {
                                     "*1\r\n+PONG\r\n",
                                     "+WHAT\r\n"};
     for (size_t i = 0; i < sizeof garbage / sizeof garbage[0]; i++) {
-        struct fixture fixture;
-        start(&fixture, say_data, garbage[i]);
-        assert_int_equal(get_heard(&fixture), IKV_ERR_PROTOCOL);
-        stop(&fixture);
+        assert_int_equal(call_until_failure(get, say_data, garbage[i]), IKV_ERR_PROTOCOL);
     }
 }
 
@@ -148,11 +168,8 @@ static enum fake_action get_says(struct fake_server *server, struct fake_command
 TEST(garbage_later) {
     static char *const garbage[] = {"what?\r\n", "*2\r\n:1\r\n!\r\n", "*-7\r\n", "$-2\r\n"};
     for (size_t i = 0; i < sizeof garbage / sizeof garbage[0]; i++) {
-        struct fixture fixture;
-        start(&fixture, get_says, garbage[i]);
-        assert_int_equal(get_heard(&fixture), IKV_ERR_PROTOCOL);
-        assert_int_equal(set_heard(&fixture), IKV_ERR_UNKNOWN_OUTCOME);
-        stop(&fixture);
+        assert_int_equal(call_until_failure(get, get_says, garbage[i]), IKV_ERR_PROTOCOL);
+        assert_int_equal(call_until_failure(set, get_says, garbage[i]), IKV_ERR_UNKNOWN_OUTCOME);
     }
 }
 
