@@ -6,7 +6,7 @@ import time
 
 from harness.case import ClusterTest, quick
 from harness.cluster import Options
-from harness.disk import FailingSync, SmallDisk
+from harness.disk import DiskFaults, SmallDisk
 from harness.load import Load
 from harness.resp import ReplyError
 from harness.wait import wait_for
@@ -231,7 +231,7 @@ class FailedSyncTest(ClusterTest):
         if Options.sanitizer():
             self.skipTest("the preloaded library does not mix with a sanitizer's")
         cluster = self.make_cluster(shards=1)
-        shim = FailingSync(cluster.directory)
+        shim = DiskFaults(cluster.directory)
         for node in cluster.nodes:
             node.start(shim.environment() if node.id == 2 else None)
         cluster.wait_ready()

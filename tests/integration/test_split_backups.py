@@ -7,9 +7,10 @@ import shutil
 import signal
 import time
 
-from harness import resp, segments
+from harness import resp
 from harness.case import asan, long
 from harness.cluster import Options, run_server
+from harness.disk import DiskFaults
 from harness.wait import wait_for
 from test_archive import Archiver, Archives, Counter, clocks_apart, text_of
 from test_backup_places import Places
@@ -197,35 +198,22 @@ class DataDirectoryTest(SplitBackups):
         self.assertEqual(self.split("SPLIT", 0), 3)
 
     def leave_a_split_in_the_log(self):
-        """The node that has it there, and has not applied it. All are down."""
-        for _ in range(5):
-            if node := self.try_to_leave_a_split_in_the_log():
-                return node
-        self.fail("the others were never paused between the plan and the split")
-
-    def try_to_leave_a_split_in_the_log(self):
-        """None when the moment is missed: the split follows its plan within 0.1 s, and only while
-        the node leads."""
-        self.begin(3, election_ms=1000 * Options.slowdown())
-        node = self.cluster.leader_of()
-        node.call("CLUSTER", "SPLIT", 0)
-        for other in self.cluster.others(node):
-            other.pause()
-        planned = node.shards()[0]["applied"]
-
-        def is_in_log():
-            records = segments.records(node.segments()[-1])
-            return any(r.type == segments.ENTRY and r.index > planned for r in records)
-
-        wait_for(
-            lambda: is_in_log() or node.shards()[0]["role"] != "leader", "the entry of the split"
+        """Kills all nodes, and returns one that has logged a split but has not applied it."""
+        self.begin(3)
+        fault = DiskFaults(self.cluster.directory).at_call("kill", 1, "shard-1.db.incoming-split")
+        for node in self.cluster.nodes:
+            node.kill()
+            node.start(fault)
+        self.cluster.wait_settled()
+        self.cluster.leader_of().call("CLUSTER", "SPLIT", 0)
+        killed = wait_for(
+            lambda: self.cluster.others(*self.cluster.running()), "a node to begin the split"
         )
-        time.sleep(0.3)
-        shard = node.shards()[0]
-        is_left = is_in_log() and shard["commit"] == planned and len(node.shards()) == 1
-        for each in self.cluster.nodes:
-            each.kill()
-        return node if is_left else None
+        for node in self.cluster.nodes:
+            node.kill()
+        self.assertTrue(glob.glob(f"{killed[0].data}/shard-0.db-rows-*"))
+        self.assertEqual(glob.glob(f"{killed[0].data}/shard-1.db.born*"), [])
+        return killed[0]
 
     @asan
     def test_recover_in_the_middle_of_a_split(self):

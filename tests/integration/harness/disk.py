@@ -74,13 +74,13 @@ class SmallDisk:
         subprocess.run(["umount", "-l", self.path], check=True, capture_output=True)
 
 
-class FailingSync:
-    """A preloaded library whose fsync and fdatasync fail while a trigger file is there."""
+class DiskFaults:
+    """A preloaded library that fails disk calls, or kills the process at one of them."""
 
-    SOURCE = os.path.join(ROOT, "tests/integration/failing_sync.c")
+    SOURCE = os.path.join(ROOT, "tests/integration/disk_faults.c")
 
     def __init__(self, directory):
-        self.library = os.path.join(directory, "failing_sync.so")
+        self.library = os.path.join(directory, "disk_faults.so")
         self.trigger = os.path.join(directory, "syncs-fail")
         subprocess.run(
             ["cc", "-shared", "-fPIC", "-O1", "-Wall", "-o", self.library, self.SOURCE, "-ldl"],
@@ -88,7 +88,16 @@ class FailingSync:
         )
 
     def environment(self):
-        return {"LD_PRELOAD": self.library, "FAILING_SYNC_TRIGGER": self.trigger}
+        """In a process with this environment, syncs fail between fail() and heal()."""
+        return {
+            "LD_PRELOAD": self.library,
+            "ASAN_OPTIONS": os.environ.get("ASAN_OPTIONS", "") + ":verify_asan_link_order=0",
+            "FAILING_SYNC_TRIGGER": self.trigger,
+        }
+
+    def at_call(self, kind, number, path_part):
+        """Returns the environment for one fault. disk_faults.c describes the arguments."""
+        return {**self.environment(), "DISK_FAULT": f"{kind} {number} {path_part}"}
 
     def fail(self):
         with open(self.trigger, "w", encoding="ascii"):

@@ -1,0 +1,102 @@
+/* The tests preload this library into a process to inject disk faults.
+ *
+ * FAILING_SYNC_TRIGGER=FILE  Syncs fail with EIO while FILE exists.
+ * DISK_FAULT="KIND N TEXT"   A fault hits the Nth call that changes or syncs a file whose path
+ *                            contains TEXT. "kill" kills the process before the call, "error" fails
+ *                            the call with EIO, and "full" fails all writes from then on with
+ *                            ENOSPC. "count" injects nothing, and prints a line for each call. */
+#define _GNU_SOURCE
+#include <dlfcn.h>
+#include <errno.h>
+#include <fcntl.h>
+#include <limits.h>
+#include <signal.h>
+#include <stdatomic.h>
+#include <stdbool.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/uio.h>
+#include <unistd.h>
+
+enum call { CALL_SYNC, CALL_WRITE, CALL_METADATA };
+
+static atomic_ulong n_calls;
+
+static bool fails_at(const char *name, enum call call, const char *path) {
+    const char *fault = getenv("DISK_FAULT");
+    if (fault == NULL) {
+        return false;
+    }
+    char *text;
+    unsigned long target = strtoul(fault + strcspn(fault, " "), &text, 10);
+    if (strstr(path, text + 1) == NULL) {
+        return false;
+    }
+    unsigned long number = ++n_calls;
+    if (strncmp(fault, "count", 5) == 0) {
+        fprintf(stderr, "disk call: %s %s\n", name, path);
+        return false;
+    }
+    bool is_full = strncmp(fault, "full", 4) == 0;
+    if (is_full ? number < target || call != CALL_WRITE : number != target) {
+        return false;
+    }
+    if (strncmp(fault, "kill", 4) == 0) {
+        (void)raise(SIGKILL);
+    }
+    errno = is_full ? ENOSPC : EIO;
+    return true;
+}
+
+static bool fails_on(const char *name, enum call call, int fd) {
+    const char *trigger = getenv("FAILING_SYNC_TRIGGER");
+    if (call == CALL_SYNC && trigger != NULL && access(trigger, F_OK) == 0) {
+        errno = EIO;
+        return true;
+    }
+    char entry[32];
+    char path[PATH_MAX] = "";
+    snprintf(entry, sizeof entry, "/proc/self/fd/%d", fd);
+    return readlink(entry, path, sizeof path - 1) > 0 && fails_at(name, call, path);
+}
+
+/* POSIX guarantees that a function's address survives the conversion from void *. */
+#define REAL(name) ((__typeof__(&(name)))dlsym(RTLD_NEXT, #name))
+
+int fsync(int fd) {
+    return fails_on(__func__, CALL_SYNC, fd) ? -1 : REAL(fsync)(fd);
+}
+
+int fdatasync(int fd) {
+    return fails_on(__func__, CALL_SYNC, fd) ? -1 : REAL(fdatasync)(fd);
+}
+
+ssize_t write(int fd, const void *data, size_t size) {
+    return fails_on(__func__, CALL_WRITE, fd) ? -1 : REAL(write)(fd, data, size);
+}
+
+ssize_t pwrite(int fd, const void *data, size_t size, off_t at) {
+    return fails_on(__func__, CALL_WRITE, fd) ? -1 : REAL(pwrite)(fd, data, size, at);
+}
+
+ssize_t pwrite64(int fd, const void *data, size_t size, off64_t at) {
+    return fails_on(__func__, CALL_WRITE, fd) ? -1 : REAL(pwrite64)(fd, data, size, at);
+}
+
+ssize_t pwritev(int fd, const struct iovec *parts, int n, off_t at) {
+    return fails_on(__func__, CALL_WRITE, fd) ? -1 : REAL(pwritev)(fd, parts, n, at);
+}
+
+int rename(const char *from, const char *to) {
+    return fails_at(__func__, CALL_METADATA, to) ? -1 : REAL(rename)(from, to);
+}
+
+int link(const char *from, const char *to) {
+    return fails_at(__func__, CALL_METADATA, to) ? -1 : REAL(link)(from, to);
+}
+
+int unlink(const char *path) {
+    bool exists = access(path, F_OK) == 0;
+    return exists && fails_at(__func__, CALL_METADATA, path) ? -1 : REAL(unlink)(path);
+}
