@@ -23,8 +23,8 @@ ROOT = Path(__file__).resolve().parents[2]
 BUILD = ROOT / "build-coverage"
 SWARM = ["--swarm", "--seeds", "6", "--seconds", "3", "--minutes", "60", "--no-shrink"]
 # The unit tests that inject faults or work on damaged or shared files.
-UNIT_TESTS = ("bit_flips checksum file_layer identity log machine_file machine_split remove_file "
-              "reserve rows_file rows_room snapshot_file snapshot_stream").split()
+UNIT_TESTS = ("bit_flips checksum file_layer identity log machine_file machine_split removal "
+              "disk rows_file rows_room snapshot_file snapshot_stream").split()
 
 SOURCES = re.compile(
     r"(os|raft|node/(lsm|machine|worker|replica|router|feed|server|offline))/.*\.c")
