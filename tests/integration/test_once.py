@@ -102,7 +102,7 @@ class OnceTest(ClusterTest):
                 opened += [reply for reply in replies if isinstance(reply, bytes)]
                 refused = next((reply for reply in replies if isinstance(reply, ReplyError)), None)
             self.assertEqual(refused.code, "BUSY")
-            self.assertIn(f"greedy has {len(opened)} sessions", str(refused))
+            self.assertIn(f"greedy has {len(opened)} ONCE sessions", str(refused))
             for node in cluster.nodes:
                 session = node.call("ONCE", "OPEN", project="other").decode()
                 self.assertEqual(node.call("ONCE", session, 1, "SET", "k", "v", project="other"), "OK")
