@@ -473,7 +473,7 @@ const struct command command_table[] = {
     {"cluster remove",
      "ID",
      "remove (decommission) a node",
-     "All other members must be connected. The node transfers its leaderships and, if replicas is "
+     "All other voters must be connected. The node transfers its leaderships and, if replicas is "
      "set, its shards move to other nodes. The command waits until the node has left every shard. "
      "You can then stop the node.",
      1,

@@ -168,7 +168,10 @@ static enum error_code make_child(struct gathering *all, const char *path,
     const struct owner owner = owner_of(config->data_dir);
     enum error_code code = machine_flush(all->machine, error);
     if (code == ERROR_NONE && !owner_give(&owner, config->data_dir)) {
-        code = error_set(error, ERROR_IO, "shard %u cannot be split", all->shard);
+        code = error_set(
+            error, ERROR_IO,
+            "cannot replay the split of shard %u: cannot change the owner of the files in %s",
+            all->shard, config->data_dir);
     }
     return code == ERROR_NONE ? machine_make_child(all->machine, path, entry, error) : code;
 }

@@ -187,7 +187,7 @@ class GuestLink extends CommandLink {
         throw tooLong(this.#limits.maxMessageBytes);
       }
       if (this.#queued.size >= QUEUED_MAX || this.#queuedBytes + bytes > QUEUED_BYTES_MAX) {
-        throw new KvError('BUSY', 'too many calls are waiting for the host', true);
+        throw new KvError('BUSY', 'the kv request queue of this sandbox is full; await pending calls and retry', true);
       }
       const timer = setTimeout(() => this.#timeOut(id), timeout);
       this.#queued.set(id, { text, bytes, deadline: now() + timeout, isRead, timer, resolve, reject });
