@@ -367,7 +367,8 @@ class PlacementTest(Placed):
         self.assertEqual([node["id"] for node in plan_at(2)["nodes"]], [2, 3, 4])
         wait_for(lambda: all_shards_are_on(2, 3), "two replicas")
         wait_for(lambda: "too few nodes" in plan_at(2)["waits"], "the plan to say why")
-        wait_for(lambda: "cannot reach the leader" in plan_at(1)["waits"], "node 1 to doubt its plan")
+        wait_for(lambda: "cannot reach the leader" in plan_at(1)["waits"],
+                 "node 1 to doubt its plan")
         self.succeeds(cluster, "cluster", "add", 4, "--within", f"{PATIENCE_S}s")
         wait_for(lambda: all_shards_are_on(2, 3, 4), "three replicas", PATIENCE_S)
         self.succeeds(cluster, "cluster", "split", 1)

@@ -83,7 +83,7 @@ class BackupTest(SplitBackups):
         self.back_up_during_splits(node, conf, copied)
         self.tool("restore", os.path.join(place, self.listed(conf)[-1]["backup"]), *self.into(3))
         self.assertIn("verified: ", self.timer(conf, "--now").text)
-        self.assertRegex(self.timer(conf, "--now").text, "(?s)unchanged since.*proved: ")
+        self.assertRegex(self.timer(conf, "--now").text, "(?s)unchanged since.*verified: ")
         self.assert_whole(self.restored(place, 2))
         self.assertEqual({shard_of(node, project) for project in PROJECTS}, {0, 1, 2, 3})
         for project in PROJECTS:
@@ -186,7 +186,8 @@ class DataDirectoryTest(SplitBackups):
             each.kill()
         self.assertRegex(self.tool("verify", node.data), f"shard 2: .* {keys} keys.*: OK")
         self.assertIn(f"{keys} keys", self.tool("export", node.data, "2", self.path("2.sqlite")))
-        self.assertIn("has shards 0 to 2", self.tool("export", node.data, "3", self.path("3"), status=1))
+        self.assertIn("has shards 0 to 2",
+                      self.tool("export", node.data, "3", self.path("3"), status=1))
 
         for path in glob.glob(f"{self.cluster[2].data}/shard-2.db*"):
             os.remove(path)
