@@ -7,6 +7,7 @@
 
 const { addon, FIELDS, Kind, META_FIELDS, META_RECORDS, STORE_EVENTS } = require('./native.js');
 const { errorOf, REQUEST_MAX, requestTooBig } = require('./errors.js');
+const { Op } = require('./protocol.js');
 const { Call, isTraced } = require('./trace.js');
 const { WatchGate } = require('./watch-gate.js');
 
@@ -147,15 +148,26 @@ class Batch {
     if (this.traced) {
       this.trace(id, op, project, size);
     }
-    if (project >= 0 && this.firstUses[project] !== undefined) {
+    const firstUse = project >= 0 ? this.firstUses[project] : undefined;
+    if (firstUse !== undefined) {
       this.keepForRetry(op, id, project, timeout, size, valueSize, number, extra);
+      if (firstUse.waiting > 0 || (!firstUse.isConfirmed && op !== Op.GET)) {
+        this.used = this.mark;
+        firstUse.waiting++;
+        void this.retry(id).finally(() => firstUse.waiting--);
+        return id;
+      }
     }
+    this.admit(op, id, project, timeout, size, valueSize, number, extra);
+    return id;
+  }
+
+  admit(op, id, project, timeout, size, valueSize, number, extra) {
     if (this.gate.blocks(this.projects[project])) {
       this.delay(op, id, project, timeout, size, valueSize, number, extra);
     } else {
       this.enqueue(op, id, project, timeout, size, valueSize, number, extra);
     }
-    return id;
   }
 
   keepForRetry(op, id, project, timeout, ...rest) {
@@ -165,7 +177,7 @@ class Batch {
       recover: this.firstUses[project].begin(timeout || this.timeout),
       send: (left) => {
         this.bytes(bytes);
-        this.enqueue(op, id, project, left, ...rest);
+        this.admit(op, id, project, left, ...rest);
       },
     });
   }

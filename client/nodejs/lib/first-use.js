@@ -1,5 +1,7 @@
-// Creates a project when a request finds it missing, so that the request can be sent again. Requests to a project that
-// exists need no additional round trip.
+// Creates a project when a request finds it missing, so that the request can be sent again.
+//
+// A write that loses its connection and then finds the project missing has an unknown outcome: its first attempt may
+// still arrive after the creation. A handle therefore confirms once that the project exists before it sends a write.
 'use strict';
 
 const { KvError } = require('./errors.js');
@@ -13,6 +15,9 @@ const { clearTimeout, setTimeout } = globalThis;
 const timedOut = () => new KvError('TIMEOUT', 'the new project was not available in time', true);
 
 class FirstUse {
+  isConfirmed = false;
+  /** The number of requests that wait for the confirmation. Later requests must not overtake them. */
+  waiting = 0;
   #create;
   #mayLag;
   /** @type {{ done: Promise<unknown>, deadline: number } | undefined} */
@@ -29,15 +34,15 @@ class FirstUse {
 
   /**
    * Returns the error handler of one request. The handler resolves to the remaining timeout if the request should be
-   * sent again, and otherwise rejects with the request's final error.
+   * sent again, and otherwise rejects with the request's final error. Without an error, it confirms the project.
    * @param {number} timeout
-   * @returns {(error: KvError) => Promise<number>}
+   * @returns {(error?: KvError) => Promise<number>}
    */
   begin(timeout) {
     const deadline = now() + timeout;
     let isCreated = false;
     return async (error) => {
-      if (error.code !== 'AUTH' || error.reason !== 'no_project' || (isCreated && !this.#mayLag)) {
+      if (error && (error.code !== 'AUTH' || error.reason !== 'no_project' || (isCreated && !this.#mayLag))) {
         throw error;
       }
       if (isCreated) {
@@ -46,6 +51,7 @@ class FirstUse {
       while (!isCreated && now() < deadline) {
         isCreated = await this.#awaitCreation(deadline);
       }
+      this.isConfirmed ||= isCreated;
       const left = Math.floor(deadline - now());
       if (left <= 0) {
         throw timedOut();

@@ -71,7 +71,12 @@ const EVENTS = new Map([
   [StoreEvent.LEADER, ['leader', (shard, node) => ({ shard, node: node || null })]],
 ]);
 
-const firstUseOf = (projects, name, mayLag) => new FirstUse((timeout) => projects.create(name, { timeout }), mayLag);
+const firstUseOf = (projects, name, mayLag) => new FirstUse((timeout) => projects.usage(name, { timeout }).catch((error) => {
+  if (error.reason !== 'no_project') {
+    throw error;
+  }
+  return projects.create(name, { timeout });
+}), mayLag);
 
 class Store extends EventEmitter {
   #batch = new Batch();

@@ -110,6 +110,22 @@ test('a call that ends while its project is being created is not sent again', as
   await assert.rejects(store.project(projectName(), { create: true }).set('a', 1), { code: 'CLOSED', outcome: 'not-done' });
 });
 
+test('first writes wait in order until the project is confirmed, once', async () => {
+  const store = await open(ADMIN);
+  const name = projectName();
+  await projects.create(name);
+  const usage = store.projects.usage.bind(store.projects);
+  const seen = [];
+  store.projects.usage = async (...call) => {
+    seen.push(await admin.project(name).get('n'));
+    return usage(...call);
+  };
+  const kv = store.project(name, { create: true });
+  assert.deepEqual(await Promise.all([kv.incr('n'), kv.incr('n'), kv.incr('n')]), [1, 2, 3]);
+  assert.equal(await kv.incr('n'), 4);
+  assert.deepEqual(seen, [null]);
+});
+
 test('concurrent first calls take effect once while the leader is killed', async () => {
   const stores = [await open(ADMIN), await open(ADMIN)];
   const names = Array.from({ length: 20 }, projectName);
