@@ -7,7 +7,6 @@
 
 const { addon, FIELDS, Kind, META_FIELDS, META_RECORDS, STORE_EVENTS } = require('./native.js');
 const { errorOf, REQUEST_MAX, requestTooBig } = require('./errors.js');
-const { Op } = require('./protocol.js');
 const { Call, isTraced } = require('./trace.js');
 const { WatchGate } = require('./watch-gate.js');
 
@@ -151,10 +150,10 @@ class Batch {
     const firstUse = project >= 0 ? this.firstUses[project] : undefined;
     if (firstUse !== undefined) {
       this.keepForRetry(op, id, project, timeout, size, valueSize, number, extra);
-      if (firstUse.waiting > 0 || (!firstUse.isConfirmed && op !== Op.GET)) {
+      if (firstUse.blocks(op)) {
+        const bytes = this.used - this.mark;
         this.used = this.mark;
-        firstUse.waiting++;
-        void this.retry(id).finally(() => firstUse.waiting--);
+        void firstUse.wait(bytes, (refusal) => this.retry(id, refusal));
         return id;
       }
     }

@@ -5,7 +5,11 @@
 'use strict';
 
 const { KvError } = require('./errors.js');
+const { Op } = require('./protocol.js');
+const { BYTES_MAX, REQUESTS_MAX } = require('./watch-gate.js');
 
+/** @type {Set<number>} */
+const READS = new Set([Op.GET, Op.GET_BYTES, Op.GET_MANY, Op.GET_VERSION, Op.HAS, Op.TTL, Op.LIST, Op.USAGE]);
 const REPLICA_PAUSE_MS = 50;
 
 // Captured before tests can install fake timers.
@@ -15,9 +19,9 @@ const { clearTimeout, setTimeout } = globalThis;
 const timedOut = () => new KvError('TIMEOUT', 'the new project was not available in time', true);
 
 class FirstUse {
-  isConfirmed = false;
-  /** The number of requests that wait for the confirmation. Later requests must not overtake them. */
-  waiting = 0;
+  #isConfirmed = false;
+  #waiting = 0;
+  #waitingBytes = 0;
   #create;
   #mayLag;
   /** @type {{ done: Promise<unknown>, deadline: number } | undefined} */
@@ -30,6 +34,27 @@ class FirstUse {
   constructor(create, mayLag) {
     this.#create = create;
     this.#mayLag = mayLag;
+  }
+
+  /**
+   * Whether a request must wait for the confirmation. Reads wait only to stay behind earlier requests.
+   * @param {number} op
+   */
+  blocks(op) {
+    return this.#waiting > 0 || (!this.#isConfirmed && !READS.has(op));
+  }
+
+  /**
+   * @param {number} size of the request in bytes
+   * @param {(refusal?: KvError) => Promise<void>} confirmAndSend
+   */
+  async wait(size, confirmAndSend) {
+    const isFull = this.#waiting >= REQUESTS_MAX || this.#waitingBytes + size > BYTES_MAX;
+    this.#waiting++;
+    this.#waitingBytes += size;
+    await confirmAndSend(isFull ? new KvError('BUSY', 'too many calls are waiting for the project to be confirmed', true) : undefined);
+    this.#waiting--;
+    this.#waitingBytes -= size;
   }
 
   /**
@@ -51,7 +76,7 @@ class FirstUse {
       while (!isCreated && now() < deadline) {
         isCreated = await this.#awaitCreation(deadline);
       }
-      this.isConfirmed ||= isCreated;
+      this.#isConfirmed ||= isCreated;
       const left = Math.floor(deadline - now());
       if (left <= 0) {
         throw timedOut();

@@ -88,4 +88,4 @@ class WatchGate {
   }
 }
 
-module.exports = { WatchGate };
+module.exports = { BYTES_MAX, REQUESTS_MAX, WatchGate };

@@ -126,6 +126,18 @@ test('first writes wait in order until the project is confirmed, once', async ()
   assert.deepEqual(seen, [null]);
 });
 
+test('reads need no confirmation, and the calls that wait for one are limited', async () => {
+  const store = await open(ADMIN);
+  const name = projectName();
+  await projects.create(name);
+  store.projects.usage = () => Promise.reject(Object.assign(new Error('no leader'), { code: 'NO_LEADER' }));
+  const kv = store.project(name, { create: true });
+  assert.deepEqual([await kv.has('a'), await kv.getMany(['a'])], [false, [null]]);
+  const value = 'x'.repeat(60 * 1024 * 1024);
+  const codes = await Promise.all([1, 2, 3, 4, 5].map(() => kv.set('a', value).catch((error) => error.code)));
+  assert.deepEqual(codes, [...Array(4).fill('NO_LEADER'), 'BUSY']);
+});
+
 test('concurrent first calls take effect once while the leader is killed', async () => {
   const stores = [await open(ADMIN), await open(ADMIN)];
   const names = Array.from({ length: 20 }, projectName);
