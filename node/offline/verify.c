@@ -210,10 +210,13 @@ static int verify_shard(const char *dir, const struct identity *identity, unsign
     if (code != ERROR_NONE) {
         return report(name, &error);
     }
+    /* The last entry, not the current term, shows which of two replicas is more up to date. */
+    const struct log_index_entry *last =
+        log.last > state.applied_index ? log_index_get(index, shard, log.last) : NULL;
     printf("%s: term %" PRIu64 ", log up to entry %" PRIu64 ", database at %" PRIu64 ", %" PRIu64
-           " keys, %" PRIu64 " bytes, digest %016" PRIx64 ": OK\n",
+           " keys, %" PRIu64 " bytes, digest %016" PRIx64 ", last entry's term %" PRIu64 ": OK\n",
            name, log.term, log.last, state.applied_index, state.keys, state.used_bytes,
-           state.digest);
+           state.digest, last != NULL ? last->term : state.applied_term);
     return SOUND;
 }
 

@@ -4,6 +4,7 @@ cluster that lost its majority is recovered from what is left; data directories 
 import contextlib
 import json
 import os
+import re
 import shutil
 import sqlite3
 import subprocess
@@ -269,6 +270,18 @@ class RecoverTest(Tools):
 
 
 class VerifyTest(Tools):
+    def test_the_last_entry_identifies_the_most_recent_replica(self):
+        cluster = self.start_cluster(3, shards=1)
+        cluster[1].call("SET", "k", "old")
+        behind = cluster.leader_of()
+        behind.kill()
+        ahead = cluster.leader_of()
+        ahead.call("SET", "k", "new")
+        ahead.kill()
+        terms = [int(re.search(r"last entry's term (\d+)", self.server("verify", node.data)[1])[1]) for node in (behind, ahead)]
+        self.assertLess(0, terms[0])
+        self.assertLess(terms[0], terms[1])
+
     @quick
     def test_sound_damaged_and_locked(self):
         cluster = self.start_cluster(3, shards=2)
