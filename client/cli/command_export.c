@@ -102,8 +102,8 @@ static int write_entry(struct exporting *exporting, const struct buffer *key,
                        const ikv_value *value, const ikv_value *ttl) {
     struct cli *cli = exporting->cli;
     struct error error = {0};
-    if (value->type == IKV_NIL) {
-        return EXIT_OK; /* it went after its name was listed */
+    if (value->type == IKV_NIL || (ttl->type == IKV_INTEGER && ttl->integer == 0)) {
+        return EXIT_OK; /* The key was deleted or has expired. In a file, a TTL of 0 means none. */
     }
     if (value->type != IKV_STRING || ttl->type != IKV_INTEGER) {
         struct slice text = cli_slice(value->type != IKV_STRING ? value : ttl);
@@ -141,7 +141,10 @@ static int read_keys(struct exporting *exporting, const struct buffer *keys, siz
         error = ikv_transaction_add(transaction, 2, get);
         error = error == IKV_OK ? ikv_transaction_add(transaction, 2, pttl) : error;
     }
-    error = error == IKV_OK ? ikv_transaction_run(transaction, 0, reply) : error;
+    if (error == IKV_OK) {
+        ikv_transaction_allow_stale(transaction);
+        error = ikv_transaction_run(transaction, 0, reply);
+    }
     ikv_transaction_free(transaction);
     if (error != IKV_OK) {
         return cli_fail_reply(cli, error, *reply, "reading keys");

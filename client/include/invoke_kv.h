@@ -509,6 +509,9 @@ IKV_API int ikv_transaction_add(ikv_transaction *transaction, size_t argc, const
 /* Makes the transaction conditional on the key having `version`, as returned by
  * ikv_get_version() (0 for a missing key). At most 1000 keys can be watched. */
 IKV_API int ikv_transaction_watch(ikv_transaction *transaction, ikv_bytes key, uint64_t version);
+/* Lets the transaction run as an eventual read if its handle is IKV_EVENTUAL and it neither writes
+ * nor watches. By default, every transaction is routed like a write and needs a leader. */
+IKV_API void ikv_transaction_allow_stale(ikv_transaction *transaction);
 /* Runs the transaction, which may be run again later. The value is an IKV_ARRAY of the commands'
  * results, with IKV_ERROR for those that failed. It is IKV_NIL if a watched version differed and
  * nothing was executed. */

@@ -16,6 +16,7 @@ struct ikv_transaction {
     struct text watched; /* arguments of WATCHVER, encoded */
     uint32_t n_watched;
     bool writes;
+    bool allows_stale;
 };
 
 ikv_transaction *ikv_transaction_new(ikv_project *project) {
@@ -89,6 +90,15 @@ int ikv_transaction_watch(ikv_transaction *transaction, ikv_bytes key, uint64_t 
     return message_set(IKV_OK, NULL);
 }
 
+void ikv_transaction_allow_stale(ikv_transaction *transaction) {
+    transaction->allows_stale = true;
+}
+
+static bool is_eventual_read(const ikv_transaction *transaction) {
+    return transaction->allows_stale && transaction->project->level == IKV_EVENTUAL &&
+           !transaction->writes && transaction->n_watched == 0;
+}
+
 /* Inside of MULTI, so that a server which refuses to watch discards the whole. */
 static bool append_watched(struct text *out, const ikv_transaction *transaction) {
     static const char verb[] = "WATCHVER";
@@ -110,7 +120,8 @@ static struct request *make_request(const ikv_transaction *transaction) {
         done ? request_new_transaction(transaction->project, commands, body.data, body.size) : NULL;
     text_free(&body);
     if (request != NULL) {
-        request->is_write = true; /* also one that only reads: it must not stand before writes */
+        /* Other read-only transactions travel with the writes, so that they overtake none. */
+        request->is_write = !is_eventual_read(transaction);
         request->wants_once = transaction->writes;
         request->retry_safe = !transaction->writes;
     }

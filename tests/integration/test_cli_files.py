@@ -166,6 +166,24 @@ class FilesTest(CliTest):
         self.run_cli(*replace, stdin=self.run_cli("export", "--format", "lines", "-p", "none").out)
         self.assertEqual(self.run_cli("list").text, "")
 
+    def test_eventual_export_needs_no_quorum_and_omits_expired_keys(self):
+        cluster = self.start_cluster()
+        survivor = cluster.others(cluster.leader_of())[0]
+        survivor.call("SET", "kept", "1")
+        survivor.call("SET", "expired", "2", "PX", 3000)
+        cluster.wait_caught_up()
+        for node in cluster.others(survivor):
+            node.kill()
+        with survivor.client() as client:
+            client.call("READONLY")
+            wait_for(lambda: client.call("PTTL", "expired") <= 0, "the key to expire")
+        self.use(cluster)
+        export = ("export", "--format", "lines", "--consistency", "eventual")
+        lines = self.run_cli(*export).text.splitlines()
+        self.assertEqual(list(map(json.loads, lines[1:-1])), [{"key": "kept", "value": "1"}])
+        refused = self.run_cli(*export, "--max-stale", "1ms", "--timeout", "300ms", expect=UNREACHABLE)
+        self.assertEqual(refused.out, b"")
+
     def test_a_hundred_thousand_keys(self):
         cluster = self.start_cluster()
         self.use(cluster)

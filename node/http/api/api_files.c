@@ -111,7 +111,8 @@ static bool export_page(struct export *export) {
     struct key_read read;
     bool is_good = true;
     while (is_good && key_reading_next(&export->reading, &read)) {
-        is_good = !read.has_value || put_entry(export, &read); /* one that has gone is left out */
+        /* Deleted and expired keys are left out. In a file, a TTL of 0 means none. */
+        is_good = !read.has_value || read.facts.left_ms == 0 || put_entry(export, &read);
     }
     return is_good && !export->reading.has_failed;
 }
