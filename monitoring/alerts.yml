@@ -22,7 +22,7 @@ groups:
         for: 1m
         labels: {severity: ticket}
         annotations:
-          summary: "{{ $labels.instance }} is down"
+          summary: "{{ $labels.instance }} is down or unresponsive"
           description: "A three-node cluster tolerates one failed node. A second failure causes quorum loss."
       # With `replicas`: shards that a node does not store or is still receiving, whose metrics must be ignored.
       # Every node has a complete replica of shard 0.

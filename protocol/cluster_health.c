@@ -174,6 +174,13 @@ static bool is_told_already(const struct judging *judging, const struct node_inf
            (judging->is_leaderless && node->unready_code == REASON_NO_LEADER);
 }
 
+const char *cluster_node_state(const struct cluster_info *cluster, const struct node_info *node) {
+    if (node->is_up) {
+        return node->is_ready ? "up" : "not ready";
+    }
+    return cluster_reaches(cluster, node->id) ? "unresponsive" : "down";
+}
+
 static void judge_node(struct judging *judging, const struct node_info *node) {
     if (!node->is_up) {
         bool is_connected = cluster_reaches(judging->cluster, node->id);

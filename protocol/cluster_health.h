@@ -28,6 +28,9 @@ struct health_problem {
 };
 typedef void (*health_tell)(void *data, const struct health_problem *problem);
 
+/* Returns "up", "not ready", "unresponsive" or "down"; see docs/reasons.md#node-states. */
+const char *cluster_node_state(const struct cluster_info *cluster, const struct node_info *node);
+
 /* Calls `tell`, which may be NULL, for each thing that is wrong. */
 enum health cluster_health(const struct cluster_info *cluster,
                            const struct health_question *question, health_tell tell, void *data);

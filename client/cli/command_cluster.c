@@ -46,7 +46,7 @@ static void list_led(const struct cluster_info *cluster, const struct node_info 
     if (n > 0 && cluster->n_shards > LIMIT_FEW_SHARDS) {
         snprintf(text, size, "%u of %u", n, cluster->n_shards);
     } else if (n == 0) {
-        snprintf(text, size, "%s", cluster_is_reader(cluster, node->id) ? "- (reader)" : "-");
+        snprintf(text, size, "%s", cluster_is_reader(cluster, node->id) ? "- (read replica)" : "-");
     }
 }
 
@@ -65,12 +65,13 @@ static void print_node(struct cli *cli, const struct cluster_info *cluster,
     char disk[UNITS_TEXT_SIZE];
     if (!node->is_up) {
         cli_print(cli, "%-5" PRIu64 " %-22s %s\n", node->id, node->address,
-                  cluster_reaches(cluster, node->id) ? "?" : "DOWN");
+                  cluster_node_state(cluster, node));
         return;
     }
     list_led(cluster, node, led, sizeof led);
-    cli_print(cli, "%-5" PRIu64 " %-22s up    %-18s %-9s %-10s %-11s ", node->id, node->address,
-              node->version, units_format_duration(node->uptime_s * 1000, uptime),
+    cli_print(cli, "%-5" PRIu64 " %-22s %-9s %-18s %-9s %-10s %-11s ", node->id, node->address,
+              cluster_node_state(cluster, node), node->version,
+              units_format_duration(node->uptime_s * 1000, uptime),
               units_format_count(worst_lag(cluster, node), lag),
               units_format_size(node->disk_free_bytes, disk));
     print_zone(cli, cluster, node->zone);
@@ -95,7 +96,7 @@ static void print_shard(struct cli *cli, const struct cluster_info *cluster, uns
     if (leader == NULL) {
         bool is_unknown = cluster_has_unseen_leader(cluster, number) ||
                           cluster_is_changing_leader(cluster, number);
-        cli_print(cli, "%-5u %s\n", number, is_unknown ? "?" : "NONE");
+        cli_print(cli, "%-5u %s\n", number, is_unknown ? "unknown" : "NONE");
         return;
     }
     const struct shard_info *shard = node_info_shard(leader, number);
@@ -286,7 +287,7 @@ static void print_text(struct cli *cli, const struct cluster_info *cluster) {
     print_unreached(cli, cluster);
     print_level(cli, cluster);
     print_backups(cli, cluster);
-    cli_print(cli, "\n%-5s %-22s %-5s %-18s %-9s %-10s %-11s ", "NODE", "ADDRESS", "STATE",
+    cli_print(cli, "\n%-5s %-22s %-9s %-18s %-9s %-10s %-11s ", "NODE", "ADDRESS", "STATE",
               "VERSION", "UPTIME", "LAG", "DISK FREE");
     print_zone(cli, cluster, "ZONE");
     cli_print(cli, "LEADS SHARDS\n");

@@ -21,7 +21,7 @@ function url(id, hash = "") {
 test("the page goes on with another node when the one that served it dies", async () => {
     const page = await open(url(1));
     await sees(page, "The cluster is healthy");
-    assert.equal(await page.getByText("ready", { exact: true }).count(), 3);
+    assert.equal(await page.getByText("up", { exact: true }).count(), 3);
     kill(1);
     await sees(page, "switched to another node");
     await sees(page, "2 of 3 nodes up");

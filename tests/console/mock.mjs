@@ -50,6 +50,16 @@ const TROUBLES = {
             },
         ],
     },
+    hung: {
+        ...NO_TROUBLE, down: [2], kind: "down",
+        problems: [
+            {
+                code: "node_unresponsive",
+                severity: "warning", text: "node 2 is connected but unresponsive: no recent heartbeat", down: [2],
+                cure: "Check the node's journal. It may be hung, or its peers may refuse its connections.",
+            },
+        ],
+    },
     majority: {
         ...NO_TROUBLE, down: [2, 3], kind: "down",
         problems: [

@@ -20,7 +20,7 @@ const PAGES = [
     ["keys", "#/projects/shop", "user:"],
     ["a key", "#/projects/shop/key/user%3A000001%3Aprofile", "User 501"],
     ["a new key", "#/projects/shop/new", "Colons group keys"],
-    ["load", "#/projects/shop/load", "Of all 2,000 keys"],
+    ["load", "#/projects/shop/load", "Scanned all 2,000 keys"],
     ["settings", "#/projects/shop/settings", "New token"],
 ];
 
@@ -77,14 +77,25 @@ test("the worst problem is the headline, on every page and in the tab", async ()
     });
 });
 
+test("node cards show the same states as the command line", async () => {
+    for (const [trouble, state] of [["disk", "not ready"], ["hung", "unresponsive for 1 min 35 s"], ["node", "down for 1 min 35 s"]]) {
+        await withMock({ trouble }, async (url) => {
+            const page = await open(url);
+            assert.equal(await page.locator("[data-node='2'] .state").textContent(), state);
+            assert.equal(await page.locator("[data-node='3'] .state").textContent(), "up");
+            await close(page);
+        });
+    }
+});
+
 test("with replicas a shard that a node lacks, or that moves to it, is no fault", async () => {
     await withMock({ nodes: 5, shards: 4, replicas: 3 }, async (url) => {
         const page = await open(url);
         await sees(page, "holds 2 of 4 shards, leads 1");
         await page.getByText("each has a leader, and its replicas are in sync; 1 moving").click();
         const row = (shard) => page.locator("table.shards tbody tr").nth(shard).locator(".replica").allTextContents();
-        assert.deepEqual(await row(0), ["leads", "in sync", "in sync", "copy, in sync", "copy, in sync"]);
-        assert.deepEqual(await row(1), ["–", "leads", "in sync", "in sync", "moving here"]);
+        assert.deepEqual(await row(0), ["leader", "in sync", "in sync", "learner, in sync", "learner, in sync"]);
+        assert.deepEqual(await row(1), ["–", "leader", "in sync", "in sync", "moving here"]);
         await close(page);
     });
 });

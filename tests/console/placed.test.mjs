@@ -51,7 +51,7 @@ test("the cluster page tells zones, and who has which shard", async () => {
         await card.getByText(`holds ${new Set([0, ...votes]).size} of 6 shards`).waitFor();
         for (let shard = 0; shard < 6; shard++) {
             const row = page.locator("table.shards tbody tr").filter({ has: page.getByRole("rowheader", { name: `${shard}` }) });
-            const words = votes.includes(shard) ? /^(leads|in sync)/ : shard === 0 ? /^copy/ : "–";
+            const words = votes.includes(shard) ? /^(leader|in sync)/ : shard === 0 ? /^learner/ : "–";
             await row.locator(".replica").nth(id - 1).getByText(words).waitFor();
         }
     }

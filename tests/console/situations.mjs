@@ -48,7 +48,7 @@ export const SITUATIONS = {
     conflict: {
         hash: KEY,
         act: edit,
-        answers: ["Your edit is not saved", "you started editing", /Since (\S+ )?\d\d:\d\d/, "Another client changed", "Overwrite it with mine"],
+        answers: ["Your edit is not saved", "review the new value", /detected at (\S+ )?\d\d:\d\d/, "Another client changed", "Overwrite it with mine"],
     },
     "signed-out": {
         options: { auth: "required" },

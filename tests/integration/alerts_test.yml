@@ -76,7 +76,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: ticket, job: kv, instance: c, cluster: shop}
             exp_annotations:
-              summary: "c is down"
+              summary: "c is down or unresponsive"
               description: "A three-node cluster tolerates one failed node. A second failure causes quorum loss."
       - eval_time: 8m
         alertname: InvokeKvMajorityLost

@@ -415,7 +415,7 @@ class CommandsTest(CliTest):
         self.assertEqual(status["health"], "degraded")
         self.assertRegex(status["problems"][0], "^node 2 is down: .")
         text = self.run_cli("cluster", "status", expect=NO).text
-        self.assertRegex(text, r"(?m)^2 +127\.0\.0\.1:\d+ +DOWN$")
+        self.assertRegex(text, r"(?m)^2 +127\.0\.0\.1:\d+ +down$")
         cluster[3].kill()
         wait_for(lambda: self.run_cli("cluster", "status", expect=None).code == UNREACHABLE, "no leader", 30)
         self.assertEqual(self.json("cluster", "status", expect=UNREACHABLE)["health"], "down")

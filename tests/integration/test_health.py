@@ -63,6 +63,7 @@ class HealthTest(ClusterTest):
         self.assertIn("  node 3 is not ready: waiting until all other nodes have accepted this one", out)
         self.assertIn("  node 1 refuses node 3: node 3 has connected with another data directory", out)
         self.assertIn("  node 2 refuses node 3: same reason\n", out)
+        self.assertRegex(self.status(cluster[1])[1], r"(?m)^3 +127\.0\.0\.1:\d+ +not ready ")
         details = json.loads(self.status(cluster[1], "--json")[1])["details"]
         found = {(one["code"], one.get("cause"), one["parameters"].get("node")) for one in details}
         self.assertLessEqual({("node_not_ready", "bootstrapping", 3), ("peer_refused", "directory_mismatch", 1)}, found)

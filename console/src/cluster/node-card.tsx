@@ -3,6 +3,7 @@ import type { JSX } from "preact";
 import type { Certificate, Cluster, ClusterNode } from "../api/types";
 import { bytes, duration, latency, number, plural, rate } from "../format";
 import { Meter, type Tone } from "../ui/parts";
+import { nodeState } from "./node-state";
 import { isPlaced } from "./shards";
 
 const DAY_MS = 86_400_000;
@@ -10,11 +11,12 @@ const CERTIFICATE_SOON_MS = 14 * DAY_MS;
 /** Of the connections that a node takes. */
 const MANY = 0.8;
 
-function stateOf(node: ClusterNode): [Tone, string] {
+function badgeOf(cluster: Cluster, node: ClusterNode): [Tone, string] {
+    const state = nodeState(cluster, node);
     if (!node.up) {
-        return ["critical", node.heard_ms === null ? "down" : `down for ${duration(node.heard_ms)}`];
+        return ["critical", node.heard_ms === null ? state : `${state} for ${duration(node.heard_ms)}`];
     }
-    return node.ready === false ? ["warning", "not ready"] : ["good", "ready"];
+    return [state === "up" ? "good" : "warning", state];
 }
 
 /** One that does not end soon is no news. */
@@ -74,7 +76,7 @@ function Figures({ node, cluster }: { node: ClusterNode; cluster: Cluster }): JS
                         ? `${number(node.connections)} of ${plural(node.connections_max ?? 0, "connection")}`
                         : plural(node.connections ?? 0, "connection")}
                 </span>{" "}
-                · up {duration(node.uptime_s === null ? null : node.uptime_s * 1000)}
+                · uptime {duration(node.uptime_s === null ? null : node.uptime_s * 1000)}
             </p>
             <Certificates all={node.certificates ?? []} now_ms={cluster.time_ms} />
         </>
@@ -83,13 +85,13 @@ function Figures({ node, cluster }: { node: ClusterNode; cluster: Cluster }): JS
 
 export function NodeCard(props: { node: ClusterNode; cluster: Cluster }): JSX.Element {
     const { node } = props;
-    const [tone, words] = stateOf(node);
+    const [tone, words] = badgeOf(props.cluster, node);
     return (
         <li class={`card node ${tone}`} data-node={node.id}>
             <header>
                 <h3>
                     Node {node.id}
-                    {node.role === "reader" && ", reader"}
+                    {node.role === "reader" && ", read replica"}
                 </h3>
                 <span class={`state ${tone}`}>{words}</span>
             </header>
@@ -105,7 +107,7 @@ export function NodeCard(props: { node: ClusterNode; cluster: Cluster }): JSX.El
                     ))}
                 </ul>
             )}
-            {node.up ? <Figures {...props} /> : <p class="hint">No metrics are available while the node is down.</p>}
+            {node.up ? <Figures {...props} /> : <p class="hint">The node is not reporting metrics.</p>}
         </li>
     );
 }

@@ -3,6 +3,7 @@ import { useState } from "preact/hooks";
 
 import type { Cluster, Replica, Shard } from "../api/types";
 import { bytes, number, plural } from "../format";
+import { nodeState } from "./node-state";
 
 const SHOWN = 16;
 /** Of more shards than these, not all that need a look are shown at first. */
@@ -33,14 +34,16 @@ function wordsOf(cluster: Cluster, replica: Replica): string {
     const pace = replica.lag === null || replica.lag < LAG_USUAL ? "in sync" : `${number(replica.lag)} behind`;
     switch (replica.role) {
         case "leader":
-            return "leads";
+            return "leader";
         case "candidate":
             return "candidate";
-        case "unknown":
-            return "down";
+        case "unknown": {
+            const node = cluster.nodes.find(({ id }) => id === replica.node);
+            return node === undefined || node.up ? "unknown" : nodeState(cluster, node);
+        }
         case "standby":
             if (isPlaced(cluster)) {
-                return isArriving(cluster, replica) ? "moving here" : `copy, ${pace}`;
+                return isArriving(cluster, replica) ? "moving here" : `learner, ${pace}`;
             }
             return replica.lag === null ? "joining" : `joining, ${number(replica.lag)} behind`;
         case "reader":

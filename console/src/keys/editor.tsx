@@ -111,7 +111,7 @@ export function Editor(props: {
                     }
                 >
                     <p>
-                        Since {clock(conflict_at_ms)} its value has changed since you started editing. Your edit is not saved, but it is kept while you review the new value.
+                        The conflict was detected at {clock(conflict_at_ms)}. Your edit is not saved, but it is kept while you review the new value.
                     </p>
                 </Notice>
             ) : (

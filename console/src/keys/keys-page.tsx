@@ -19,9 +19,9 @@ import { type Live, useChanges } from "./use-changes";
 
 const EVERY_MS = 5000;
 const DELIMITERS = [
-    [":", "Folders at :"],
-    ["/", "Folders at /"],
-    [".", "Folders at ."],
+    [":", "Group by :"],
+    ["/", "Group by /"],
+    [".", "Group by ."],
     ["", "No folders"],
 ] as const;
 

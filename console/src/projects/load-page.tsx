@@ -109,7 +109,7 @@ function Large({ project }: { project: string }): JSX.Element {
     return (
         <>
             <p class="hint" role="status">
-                {looked.next === null ? `Of all ${plural(looked.seen, "key")}` : `Of ${plural(looked.seen, "key")} so far`}
+                {looked.next === null ? `Scanned all ${plural(looked.seen, "key")}` : `Scanned ${plural(looked.seen, "key")} so far`}
             </p>
             <ol class="ranked">
                 {looked.keys.map((entry) => (

@@ -91,6 +91,17 @@ TEST_WITH(links, setup, NULL) {
     assert_health(HEALTH_DEGRADED, &health_to_spare, "node 3 cannot reach node 1\n");
 }
 
+TEST_WITH(node_states, setup, NULL) {
+    assert_string_equal(cluster_node_state(&cluster, &nodes[2]), "up");
+    nodes[2].is_ready = false;
+    assert_string_equal(cluster_node_state(&cluster, &nodes[2]), "not ready");
+    nodes[2].is_up = false;
+    assert_string_equal(cluster_node_state(&cluster, &nodes[2]), "unresponsive");
+    says(1, "node3:connected=0\r\n");
+    says(2, "node3:connected=0\r\n");
+    assert_string_equal(cluster_node_state(&cluster, &nodes[2]), "down");
+}
+
 TEST_WITH(refusals, setup, NULL) {
     says(1, "node3:connected=0\r\nrefuses:3 another directory, x = y\r\n");
     says(2, "refuses:3 another directory, x = y\r\n");
