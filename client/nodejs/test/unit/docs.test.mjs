@@ -151,5 +151,5 @@ test('listeners of a store', async () => {
   events.emit('connect', { node: 'a:1' });
   events.emit('disconnect', { node: 'a:1', reason: 'closed' });
   events.emit('leader', { shard: 0, node: null });
-  assert.deepEqual(lines, ['a:1 answers', 'a:1 is lost: closed', 'nobody leads shard 0']);
+  assert.deepEqual(lines, ['connected to a:1', 'disconnected from a:1: closed', 'nobody leads shard 0']);
 });
