@@ -46,8 +46,8 @@
       ansible.builtin.assert:
         that: invoke_kv_is_running and not invoke_kv_is_blank
         fail_msg: >-
-          {{ inventory_hostname }} is not running, and without {{ node }} the cluster could lose quorum: is that the
-          node that is lost? Nothing was changed
+          {{ inventory_hostname }} is not running, and without {{ node }} the cluster could lose quorum. Check that
+          -e node names the failed host. Nothing was changed
         quiet: true
       when: inventory_hostname != node
 

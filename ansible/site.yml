@@ -76,7 +76,7 @@
     - name: List the skipped hosts
       ansible.builtin.debug:
         msg: >-
-          {{ groups.invoke_kv_down | join(', ') }} did not answer, and was left out. Run this again once all hosts are
+          {{ groups.invoke_kv_down | join(', ') }} did not answer, and was skipped. Run this again once all hosts are
           up{{ ': ' ~ waiting | join(', ') ~ ' must then restart to apply the changes' if waiting else '' }}.
       run_once: true # noqa run-once
       when: groups.invoke_kv_down is defined

@@ -37,6 +37,6 @@
     - name: Check that the cluster is healthy
       ansible.builtin.assert:
         that: invoke_kv_status.rc == 0
-        fail_msg: Something is wrong; see above.
+        fail_msg: The cluster is not healthy. See the service states and the cluster status above.
         quiet: true
       run_once: true # noqa run-once

@@ -66,7 +66,7 @@ COMMAND("append", 3, VERB_WRITE | VERB_FAST, ONE_KEY, STRING, "key value",
 /* key, value, limit : length of the result */
 WRITE(APPEND, 7, GROWS, 0, "kvl", apply_append)
 COMMAND("asking", 1, VERB_FAST | VERB_CONNECTION, NO_KEYS, CONNECTION, "",
-        "Accepted and ignored", RUNS(verb_asking))
+        "Has no effect; accepted for compatibility with Redis clients", RUNS(verb_asking))
 COMMAND("atomic", -3, VERB_WRITE | VERB_OWN, SUB_KEY, TRANSACTIONS, "part [part ...]",
         "Checks, reads and writes several keys atomically", RUNS(verb_atomic))
 /* its parts, see node/machine/command.h : the number of the first check that does not hold, or an
@@ -80,7 +80,7 @@ COMMAND("auth", -2, VERB_FAST | VERB_NO_AUTH | VERB_CONNECTION, NO_KEYS, CONNECT
 /* number of a token, SHA-256 of its secret : enum command_access */
 READ(AUTHENTICATE, 82, ADMINISTERS | ALONE, 0, "nh", read_authenticate)
 COMMAND("browse", -2, VERB_READONLY | VERB_OWN, NO_KEYS, GENERIC,
-        "prefix [DELIMITER text] [MATCH pattern] [FROM place] [TO place] [COUNT count] [REVERSE] "
+        "prefix [DELIMITER text] [MATCH pattern] [FROM start] [TO end] [COUNT count] [REVERSE] "
         "[VALUES]",
         "Lists keys in order as a tree, with size, time to live and version",
         RUNS(verb_browse))
@@ -95,10 +95,10 @@ READ(BROWSE_RANGE, 92, ALONE | SINCE_LEVEL(3), COMMAND_FLAG_REVERSE | COMMAND_FL
 COMMAND("client", -2, VERB_CONNECTION | VERB_CONTAINER, NO_KEYS, CONNECTION, "subcommand",
         "Connection commands", NEEDS_SUBCOMMAND)
 COMMAND("client|getname", 2, VERB_FAST | VERB_CONNECTION, NO_KEYS, CONNECTION, "",
-        "Name of this connection", RUNS(verb_client_getname))
+        "Returns the name of this connection", RUNS(verb_client_getname))
 COMMAND("client|help", 2, VERB_FAST, NO_KEYS, CONNECTION, "", "Lists the subcommands",
         RUNS(verb_help))
-COMMAND("client|id", 2, VERB_FAST, NO_KEYS, CONNECTION, "", "ID of this connection",
+COMMAND("client|id", 2, VERB_FAST, NO_KEYS, CONNECTION, "", "Returns the ID of this connection",
         RUNS(verb_client_id))
 COMMAND("client|info", 2, VERB_FAST, NO_KEYS, CONNECTION, "", "Describes this connection",
         RUNS(verb_client_info))
@@ -107,16 +107,16 @@ COMMAND("client|list", -2, VERB_ADMIN, NO_KEYS, CONNECTION, "[TYPE type | ID id 
 COMMAND("client|no-evict", 3, VERB_FAST | VERB_CONNECTION, NO_KEYS, CONNECTION, "ON | OFF",
         "Accepted and without effect: connections are not evicted", RUNS(verb_client_no_evict))
 COMMAND("client|setinfo", 4, VERB_FAST | VERB_CONNECTION, NO_KEYS, CONNECTION,
-        "LIB-NAME name | LIB-VER version", "Accepted and ignored", RUNS(verb_client_setinfo))
+        "LIB-NAME name | LIB-VER version", "Has no effect; accepted for compatibility with Redis clients", RUNS(verb_client_setinfo))
 COMMAND("client|setname", 3, VERB_FAST | VERB_CONNECTION, NO_KEYS, CONNECTION, "name",
-        "Names this connection", RUNS(verb_client_setname))
+        "Sets the name of this connection", RUNS(verb_client_setname))
 COMMAND("cluster", -2, VERB_CONTAINER, NO_KEYS, SERVER, "subcommand", "Cluster commands",
         NEEDS_SUBCOMMAND)
 COMMAND("cluster|add", 3, VERB_ADMIN | VERB_OWN, NO_KEYS, SERVER, "node-id",
         "Adds a connected node as a learner, then promotes it to a voter",
         RUNS(verb_cluster_add))
 COMMAND("cluster|archive", -3, VERB_ADMIN | VERB_OWN, NO_KEYS, SERVER,
-        "STATE | READ shard index | REPORT writer age gaps place index [index ...]",
+        "STATE | READ shard index | REPORT archiver age gaps target index [index ...]",
         "Reads committed log entries for the archiver", RUNS(verb_cluster_archive))
 COMMAND("cluster|backup", -3, VERB_ADMIN | VERB_OWN, NO_KEYS, SERVER,
         "BEGIN shard | FILES shard | STATE ticket | READ ticket offset | END ticket | "
@@ -126,29 +126,29 @@ COMMAND("cluster|backup", -3, VERB_ADMIN | VERB_OWN, NO_KEYS, SERVER,
 COMMAND("cluster|drain", 3, VERB_ADMIN | VERB_OWN, NO_KEYS, SERVER, "node-id",
         "Moves a node's shards to the others, until it is added again", RUNS(verb_cluster_drain))
 COMMAND("cluster|health", 2, VERB_SERVICE | VERB_OWN, NO_KEYS, SERVER, "",
-        "The latest health report of each node", RUNS(verb_cluster_health))
+        "Returns the latest health report of each node", RUNS(verb_cluster_health))
 COMMAND("cluster|help", 2, VERB_FAST, NO_KEYS, SERVER, "", "Lists the subcommands", RUNS(verb_help))
 COMMAND("cluster|history", -2, VERB_SERVICE | VERB_OWN, NO_KEYS, SERVER,
         "[NODE node-id] [FROM unix-ms] [TO unix-ms] [STEP milliseconds]",
-        "Metrics and events of the last few days; the last hour without FROM",
+        "Returns stored metrics and events, by default for the last hour",
         RUNS(verb_cluster_history))
-COMMAND("cluster|info", 2, 0, NO_KEYS, SERVER, "", "Whether the project's shard has a leader",
+COMMAND("cluster|info", 2, 0, NO_KEYS, SERVER, "", "Reports whether the project's shard has a leader",
         RUNS(verb_cluster_info))
 COMMAND("cluster|isolate", 3, VERB_ADMIN | VERB_OWN | VERB_ONE_TIME, NO_KEYS, SERVER, "project",
         "Starts moving a project's slot to a dedicated shard; returns its number",
         RUNS(verb_cluster_isolate))
-COMMAND("cluster|keyslot", 3, 0, NO_KEYS, SERVER, "key", "Slot of a key",
+COMMAND("cluster|keyslot", 3, 0, NO_KEYS, SERVER, "key", "Returns the Redis Cluster slot of a key",
         RUNS(verb_cluster_keyslot))
 COMMAND("cluster|level", -2, VERB_ADMIN | VERB_OWN, NO_KEYS, SERVER,
         "[RAISE level | AFTER milliseconds | AFTER NEVER]",
         "Shows the feature level, or controls when an upgrade is finalized", RUNS(verb_cluster_level))
 COMMAND("cluster|members", 2, VERB_ADMIN | VERB_OWN, NO_KEYS, SERVER, "",
         "Lists the known nodes and each shard's members", RUNS(verb_cluster_members))
-COMMAND("cluster|myid", 2, 0, NO_KEYS, SERVER, "", "This node's id", RUNS(verb_cluster_myid))
+COMMAND("cluster|myid", 2, 0, NO_KEYS, SERVER, "", "Returns this node's Redis Cluster ID", RUNS(verb_cluster_myid))
 COMMAND("cluster|nodes", 2, 0, NO_KEYS, SERVER, "", "Lists the project's nodes, one per line",
         RUNS(verb_cluster_nodes))
 COMMAND("cluster|plan", 2, VERB_SERVICE | VERB_OWN, NO_KEYS, SERVER, "",
-        "Replica placement and pending moves", RUNS(verb_cluster_plan))
+        "Returns the replica placement and pending moves", RUNS(verb_cluster_plan))
 COMMAND("cluster|rebalance", 2, VERB_ADMIN | VERB_OWN, NO_KEYS, SERVER, "",
         "Returns leaderships to their preferred nodes", RUNS(verb_cluster_rebalance))
 COMMAND("cluster|redirect", 3, VERB_FAST | VERB_OWN | VERB_CONNECTION, NO_KEYS, SERVER, "ON | OFF",
@@ -159,31 +159,31 @@ COMMAND("cluster|remove", 3, VERB_ADMIN | VERB_OWN, NO_KEYS, SERVER, "node-id",
 COMMAND("cluster|replace", 3, VERB_ADMIN | VERB_OWN | VERB_ONE_TIME, NO_KEYS, SERVER, "node-id",
         "Removes a node that lost its disk from all shards, so that it can rejoin empty",
         RUNS(verb_cluster_replace))
-COMMAND("cluster|shards", 2, 0, NO_KEYS, SERVER, "", "The project's nodes, with their state",
+COMMAND("cluster|shards", 2, 0, NO_KEYS, SERVER, "", "Lists the nodes of the project's shard with their health",
         RUNS(verb_cluster_shards))
 COMMAND("cluster|slots", 2, 0, NO_KEYS, SERVER, "",
-        "Leader and replicas of the project's shard", RUNS(verb_cluster_slots))
+        "Returns the leader and replicas of the project's shard", RUNS(verb_cluster_slots))
 COMMAND("cluster|slowlog", -2, VERB_SERVICE | VERB_OWN, NO_KEYS, SERVER, "[count]",
-        "The newest slow commands of all projects", RUNS(verb_cluster_slowlog))
+        "Lists the latest slow commands of all projects", RUNS(verb_cluster_slowlog))
 COMMAND("cluster|split", 3, VERB_ADMIN | VERB_OWN | VERB_ONE_TIME, NO_KEYS, SERVER, "shard",
         "Starts splitting a shard in two; returns the new shard's number", RUNS(verb_cluster_split))
 COMMAND("cluster|splits", 2, VERB_SERVICE | VERB_OWN, NO_KEYS, SERVER, "",
         "Lists the shards created by splits, with their slots", RUNS(verb_cluster_splits))
 COMMAND("cluster|topology", 2, VERB_OWN, NO_KEYS, SERVER, "",
-        "Nodes, shards and leaders of the whole cluster", RUNS(verb_cluster_topology))
+        "Returns the nodes, shards and leaders of the cluster", RUNS(verb_cluster_topology))
 COMMAND("cluster|transfer", -3, VERB_ADMIN | VERB_OWN, NO_KEYS, SERVER, "shard [node-id]",
         "Transfers the leadership of a shard that this node leads", RUNS(verb_cluster_transfer))
 COMMAND("command", -1, VERB_CONTAINER, NO_KEYS, SERVER, "[subcommand]", "Command introspection",
         RUNS(verb_command))
-COMMAND("command|count", 2, VERB_FAST, NO_KEYS, SERVER, "", "Number of commands",
+COMMAND("command|count", 2, VERB_FAST, NO_KEYS, SERVER, "", "Returns the number of supported commands",
         RUNS(verb_command_count))
-COMMAND("command|docs", -2, 0, NO_KEYS, SERVER, "[name ...]", "Documentation of commands",
+COMMAND("command|docs", -2, 0, NO_KEYS, SERVER, "[name ...]", "Returns the summary and syntax of commands",
         RUNS(verb_command_docs))
 COMMAND("command|help", 2, VERB_FAST, NO_KEYS, SERVER, "", "Lists the subcommands", RUNS(verb_help))
 COMMAND("command|info", -2, 0, NO_KEYS, SERVER, "[name ...]",
-        "Arity, flags and key positions of commands", RUNS(verb_command_info))
+        "Returns the arity, flags and key positions of commands", RUNS(verb_command_info))
 COMMAND("command|list", -2, 0, NO_KEYS, SERVER,
-        "[FILTERBY PATTERN pattern | ACLCAT category | MODULE name]", "Names of commands",
+        "[FILTERBY PATTERN pattern | ACLCAT category | MODULE name]", "Lists the names of the supported commands",
         RUNS(verb_command_list))
 COMMAND("config", -2, VERB_CONTAINER, NO_KEYS, SERVER, "subcommand", "Configuration commands",
         NEEDS_SUBCOMMAND)
@@ -203,13 +203,13 @@ COMMAND("copy", -3, VERB_WRITE, TWO_KEYS, GENERIC, "source destination [DB 0] [R
 /* key, new key : 1 or 0 */
 WRITE(COPY, 14, GROWS, COMMAND_FLAG_REPLACE, "kk", apply_copy)
 COMMAND("dbsize", 1, VERB_READONLY | VERB_FAST | VERB_QUEUED, NO_KEYS, SERVER, "",
-        "Number of keys of the project", SUBMITS(DBSIZE, 0))
+        "Returns the number of keys in the project", SUBMITS(DBSIZE, 0))
 /* number of live keys of the project */
 READ(DBSIZE, 67, IN_MEMORY, 0, "", read_dbsize)
-COMMAND("decr", 2, VERB_WRITE | VERB_FAST, ONE_KEY, STRING, "key", "Subtracts 1 from a number",
+COMMAND("decr", 2, VERB_WRITE | VERB_FAST, ONE_KEY, STRING, "key", "Decrements a key's integer value by 1",
         RUNS(verb_decr))
 COMMAND("decrby", 3, VERB_WRITE | VERB_FAST, ONE_KEY, STRING, "key decrement",
-        "Subtracts from a number", RUNS(verb_decrby))
+        "Decrements a key's integer value by the given amount", RUNS(verb_decrby))
 COMMAND("del", -2, VERB_WRITE, MANY_KEYS, GENERIC, "key [key ...]",
         "Deletes keys; returns how many existed", SUBMITS(DELETE, 0))
 /* key ... : number of keys that existed */
@@ -223,7 +223,7 @@ COMMAND("discard", 1, VERB_FAST | VERB_CONTROL | VERB_CONNECTION, NO_KEYS, TRANS
 COMMAND("echo", 2, VERB_FAST | VERB_QUEUED, NO_KEYS, CONNECTION, "message", "Returns the message",
         RUNS(verb_echo))
 COMMAND("eval", -3, VERB_WRITE | VERB_SCRIPT, NO_KEYS, SCRIPTING,
-        "script numkeys [key [key ...]] [arg [arg ...]]", "Runs a script in Lua", RUNS(verb_eval))
+        "script numkeys [key [key ...]] [arg [arg ...]]", "Runs a Lua script", RUNS(verb_eval))
 /* call of a script, see node/scripts/messages.h: never in the log, the leader runs it */
 WRITE(EVAL, 27, GROWS | ALONE, 0, "v", apply_eval)
 COMMAND("eval_ro", -3, VERB_READONLY | VERB_SCRIPT, NO_KEYS, SCRIPTING,
@@ -244,7 +244,7 @@ WRITE(TRANSACTION, 22, NESTS | ALONE, 0, "", apply_transaction)
 /* as TRANSACTION, of reads only */
 READ(READ_TRANSACTION, 83, NESTS | ALONE, 0, "", read_transaction)
 COMMAND("exists", -2, VERB_READONLY | VERB_FAST, MANY_KEYS, GENERIC, "key [key ...]",
-        "How many of the keys exist", SUBMITS(EXISTS, 0))
+        "Returns how many of the given keys exist", SUBMITS(EXISTS, 0))
 /* key ... : how many exist, counting repeats */
 READ(EXISTS, 65, REPEATS | IN_MEMORY, 0, "k", read_exists)
 COMMAND("expire", -3, VERB_WRITE | VERB_FAST, ONE_KEY, GENERIC, "key seconds [NX | XX | GT | LT]",
@@ -255,16 +255,16 @@ WRITE(EXPIRE, 11, EXPIRES | IN_MEMORY,
 COMMAND("expireat", -3, VERB_WRITE | VERB_FAST, ONE_KEY, GENERIC,
         "key unix-seconds [NX | XX | GT | LT]", "Sets a key's expiry as a Unix timestamp", RUNS(verb_expireat))
 COMMAND("expiretime", 2, VERB_READONLY | VERB_FAST, ONE_KEY, GENERIC, "key",
-        "When a key expires, Unix time in seconds", SUBMITS(EXPIRETIME, COMMAND_FLAG_ROUND_S))
+        "Returns a key's expiry as Unix time in seconds", SUBMITS(EXPIRETIME, COMMAND_FLAG_ROUND_S))
 /* key : cluster time in milliseconds; -1 and -2 as PTTL */
 READ(EXPIRETIME, 73, IN_MEMORY, COMMAND_FLAG_ROUND_S, "k", read_time)
 COMMAND("flushall", -1, VERB_WRITE | VERB_QUEUED, NO_KEYS, SERVER, "[ASYNC | SYNC]",
-        "The same as FLUSHDB", RUNS(verb_flushdb))
+        "Alias of FLUSHDB", RUNS(verb_flushdb))
 COMMAND("flushdb", -1, VERB_WRITE | VERB_QUEUED, NO_KEYS, SERVER, "[ASYNC | SYNC]",
         "Deletes every key of the project at once", RUNS(verb_flushdb))
 /* drops every key of the project in O(1) */
 WRITE(CLEAR, 3, 0, 0, "", apply_clear)
-COMMAND("get", 2, VERB_READONLY | VERB_FAST, ONE_KEY, STRING, "key", "Value of a key",
+COMMAND("get", 2, VERB_READONLY | VERB_FAST, ONE_KEY, STRING, "key", "Returns a key's value",
         SUBMITS(GET, 0))
 /* key : value or nil */
 READ(GET, 64, IN_MEMORY, 0, "k", read_get)
@@ -277,22 +277,22 @@ COMMAND("getex", -2, VERB_WRITE | VERB_FAST, ONE_KEY, STRING,
         "Returns a key's value and changes its expiry", RUNS(verb_getex))
 /* key : value or nil; changes its expiry */
 WRITE(GETEX, 10, EXPIRES | ANSWERS_VALUE | IN_MEMORY, COMMAND_FLAG_PERSIST, "k", apply_getex)
-COMMAND("getrange", 4, VERB_READONLY, ONE_KEY, STRING, "key start end", "Part of a value",
+COMMAND("getrange", 4, VERB_READONLY, ONE_KEY, STRING, "key start end", "Returns a byte range of a key's value",
         SUBMITS(GETRANGE, 0))
 /* key, first, last (signed numbers) : part of the value */
 READ(GETRANGE, 71, 0, 0, "kii", read_getrange)
 COMMAND("getset", 3, VERB_WRITE | VERB_FAST, ONE_KEY, STRING, "key value",
         "Sets a key's value and returns the old one", SUBMITS(SET, COMMAND_FLAG_GET))
 COMMAND("getver", 2, VERB_READONLY | VERB_FAST | VERB_OWN, ONE_KEY, STRING, "key",
-        "Value of a key and its version", SUBMITS(GET_VERSION, 0))
+        "Returns a key's value and version", SUBMITS(GET_VERSION, 0))
 /* key : array of value and version, nil when missing */
 READ(GET_VERSION, 78, UNSTEADY | IN_MEMORY, 0, "k", read_version)
 COMMAND("hello", -1, VERB_FAST | VERB_NO_AUTH | VERB_CONNECTION, NO_KEYS, CONNECTION,
         "[protover [AUTH project token] [SETNAME name]]", "Performs the handshake and selects RESP 2 or 3",
         RUNS(verb_hello))
-COMMAND("incr", 2, VERB_WRITE | VERB_FAST, ONE_KEY, STRING, "key", "Adds 1 to a number",
+COMMAND("incr", 2, VERB_WRITE | VERB_FAST, ONE_KEY, STRING, "key", "Increments a key's integer value by 1",
         RUNS(verb_incr))
-COMMAND("incrby", 3, VERB_WRITE | VERB_FAST, ONE_KEY, STRING, "key increment", "Adds to a number",
+COMMAND("incrby", 3, VERB_WRITE | VERB_FAST, ONE_KEY, STRING, "key increment", "Increments a key's integer value by the given amount",
         SUBMITS(INCREMENT, 0))
 /* key, signed number, limit : the sum */
 WRITE(INCREMENT, 5, GROWS | IN_MEMORY, 0, "kil", apply_increment)
@@ -300,23 +300,23 @@ COMMAND("incrbyfloat", 3, VERB_WRITE | VERB_FAST, ONE_KEY, STRING, "key incremen
         "Increments a floating-point number", SUBMITS(INCREMENT_FLOAT, 0))
 /* key, text of a number, limit : text of the sum */
 WRITE(INCREMENT_FLOAT, 6, GROWS, 0, "kfl", apply_increment_float)
-COMMAND("info", -1, VERB_SETTLED, NO_KEYS, SERVER, "[section ...]", "State of this node",
+COMMAND("info", -1, VERB_SETTLED, NO_KEYS, SERVER, "[section ...]", "Returns this node's status and statistics",
         RUNS(verb_info))
 COMMAND("keys", 2, VERB_READONLY | VERB_QUEUED, NO_KEYS, GENERIC, "pattern",
-        "Keys that match a pattern", SUBMITS(KEYS, 0))
+        "Lists the keys that match a glob pattern", SUBMITS(KEYS, 0))
 /* pattern : array of keys */
 READ(KEYS, 75, UNSTEADY, 0, "p", read_keys)
 COMMAND("memory", -2, VERB_READONLY | VERB_QUEUED | VERB_CONTAINER, NO_KEYS, SERVER, "subcommand",
         "Memory commands", NEEDS_SUBCOMMAND)
 COMMAND("memory|help", 2, VERB_FAST, NO_KEYS, SERVER, "", "Lists the subcommands", RUNS(verb_help))
 COMMAND("memory|usage", -3, VERB_READONLY, SUB_KEY, SERVER, "key [SAMPLES count]",
-        "Bytes of key and value, as the quota counts them", RUNS(verb_memory_usage))
-COMMAND("mget", -2, VERB_READONLY | VERB_FAST, MANY_KEYS, STRING, "key [key ...]", "Values of keys",
+        "Returns the bytes that a key and its value count toward the quota", RUNS(verb_memory_usage))
+COMMAND("mget", -2, VERB_READONLY | VERB_FAST, MANY_KEYS, STRING, "key [key ...]", "Returns the values of several keys",
         SUBMITS(GET_MANY, 0))
 /* key ... : array of values and nils */
 READ(GET_MANY, 69, REPEATS | IN_MEMORY, 0, "k", read_many)
 COMMAND("mset", -3, VERB_WRITE, KEY_VALUES, STRING, "key value [key value ...]",
-        "Sets several keys at once", SUBMITS(SET_MANY, 0))
+        "Sets several keys atomically", SUBMITS(SET_MANY, 0))
 /* key, value ... : OK; with NX 1, or 0 when one existed */
 WRITE(SET_MANY, 15, GROWS | REPEATS, COMMAND_FLAG_NX, "kv", apply_set_many)
 COMMAND("msetnx", -3, VERB_WRITE, KEY_VALUES, STRING, "key value [key value ...]",
@@ -326,13 +326,13 @@ COMMAND("multi", 1, VERB_FAST | VERB_CONTROL | VERB_CONNECTION, NO_KEYS, TRANSAC
 COMMAND("object", -2, VERB_READONLY | VERB_QUEUED | VERB_CONTAINER, NO_KEYS, GENERIC, "subcommand",
         "Key inspection commands", NEEDS_SUBCOMMAND)
 COMMAND("object|encoding", 3, VERB_READONLY, SUB_KEY, GENERIC, "key",
-        "How Redis would store the value", RUNS(verb_object_encoding))
+        "Returns the encoding that Redis would use for a key's value", RUNS(verb_object_encoding))
 COMMAND("object|freq", 3, VERB_READONLY, SUB_KEY, GENERIC, "key", "Returns an error: access frequency is not tracked",
         RUNS(verb_object_freq))
 COMMAND("object|help", 2, VERB_FAST, NO_KEYS, GENERIC, "", "Lists the subcommands", RUNS(verb_help))
 COMMAND("object|idletime", 3, VERB_READONLY, SUB_KEY, GENERIC, "key",
-        "Always 0: access times are not tracked", RUNS(verb_object_idletime))
-COMMAND("object|refcount", 3, VERB_READONLY, SUB_KEY, GENERIC, "key", "Always 1",
+        "Returns 0, because access times are not tracked", RUNS(verb_object_idletime))
+COMMAND("object|refcount", 3, VERB_READONLY, SUB_KEY, GENERIC, "key", "Returns 1, because values are not shared",
         RUNS(verb_object_refcount))
 /* key, enum command_aspect : what it says, nil when missing */
 READ(INSPECT, 77, 0, 0, "kn", read_inspect)
@@ -357,7 +357,7 @@ COMMAND("pexpireat", -3, VERB_WRITE | VERB_FAST, ONE_KEY, GENERIC,
         "key unix-milliseconds [NX | XX | GT | LT]", "Sets a key's expiry as a Unix timestamp",
         RUNS(verb_pexpireat))
 COMMAND("pexpiretime", 2, VERB_READONLY | VERB_FAST, ONE_KEY, GENERIC, "key",
-        "When a key expires, Unix time in milliseconds", SUBMITS(EXPIRETIME, 0))
+        "Returns a key's expiry as Unix time in milliseconds", SUBMITS(EXPIRETIME, 0))
 COMMAND("ping", -1, VERB_FAST | VERB_QUEUED | VERB_SUBSCRIBED, NO_KEYS, CONNECTION, "[message]",
         "Returns PONG or the message", RUNS(verb_ping))
 COMMAND("project", -2, VERB_CONTAINER, NO_KEYS, SERVER, "subcommand", "Project management commands",
@@ -370,9 +370,9 @@ COMMAND("project|delete", 3, VERB_WRITE | VERB_ADMIN | VERB_OWN, NO_KEYS, SERVER
 COMMAND("project|help", 2, VERB_FAST | VERB_OWN, NO_KEYS, SERVER, "", "Lists the subcommands",
         RUNS(verb_help))
 COMMAND("project|hotkeys", -2, VERB_OWN, NO_KEYS, SERVER, "[count]",
-        "The project's most requested keys in the last minute", RUNS(verb_project_hotkeys))
+        "Lists the project's most requested keys in the last minute", RUNS(verb_project_hotkeys))
 COMMAND("project|info", -2, VERB_READONLY | VERB_OWN, NO_KEYS, SERVER, "[name [RATE]]",
-        "Key count, size, quota and shard of a project", RUNS(verb_project_info))
+        "Returns a project's key count, size, quota and shard", RUNS(verb_project_info))
 COMMAND("project|list", -2, VERB_READONLY | VERB_SERVICE | VERB_SETTLED | VERB_OWN, NO_KEYS, SERVER,
         "[CURSOR cursor] [COUNT count]", "Iterates over the names of all projects",
         RUNS(verb_project_list))
@@ -411,7 +411,7 @@ COMMAND("psetex", 4, VERB_WRITE, ONE_KEY, STRING, "key milliseconds value",
 COMMAND("psubscribe", -2, VERB_SETTLED | VERB_SUBSCRIBED | VERB_CONNECTION, NO_KEYS, PUBSUB,
         "pattern [pattern ...]", "Subscribes to the channels that match", RUNS(verb_psubscribe))
 COMMAND("pttl", 2, VERB_READONLY | VERB_FAST, ONE_KEY, GENERIC, "key",
-        "Milliseconds until a key expires", SUBMITS(PTTL, 0))
+        "Returns a key's time to live in milliseconds", SUBMITS(PTTL, 0))
 /* key : milliseconds left, -1 without expiry, -2 when missing */
 READ(PTTL, 66, IN_MEMORY, COMMAND_FLAG_ROUND_S, "k", read_time)
 COMMAND("punsubscribe", -1, VERB_SETTLED | VERB_SUBSCRIBED | VERB_CONNECTION, NO_KEYS, PUBSUB,
@@ -420,13 +420,13 @@ COMMAND("punsubscribe", -1, VERB_SETTLED | VERB_SUBSCRIBED | VERB_CONNECTION, NO
 COMMAND("quit", -1, VERB_FAST | VERB_NO_AUTH | VERB_CONTROL | VERB_SUBSCRIBED | VERB_CONNECTION,
         NO_KEYS, CONNECTION, "", "Closes the connection", RUNS(verb_quit))
 COMMAND("randomkey", 1, VERB_READONLY | VERB_QUEUED, NO_KEYS, GENERIC, "",
-        "A random key of the project", RUNS(verb_randomkey))
+        "Returns a random key of the project", RUNS(verb_randomkey))
 /* number to choose by : a key or nil */
 READ(RANDOM_KEY, 74, 0, 0, "n", read_random_key)
 COMMAND("readonly", 1, VERB_FAST | VERB_SETTLED | VERB_CONNECTION, NO_KEYS, CONNECTION, "",
-        "The same as CONSISTENCY EVENTUAL", RUNS(verb_readonly))
+        "Alias of CONSISTENCY EVENTUAL", RUNS(verb_readonly))
 COMMAND("readwrite", 1, VERB_FAST | VERB_SETTLED | VERB_CONNECTION, NO_KEYS, CONNECTION, "",
-        "The same as CONSISTENCY LINEARIZABLE", RUNS(verb_readwrite))
+        "Alias of CONSISTENCY LINEARIZABLE", RUNS(verb_readwrite))
 COMMAND("rename", 3, VERB_WRITE, TWO_KEYS, GENERIC, "key newkey", "Renames a key",
         SUBMITS(RENAME, 0))
 /* key, new key : OK; with NX 1 or 0 */
@@ -444,7 +444,7 @@ READ(SCAN, 76, UNSTEADY, 0, "nnp", read_scan)
 COMMAND("script", -2, VERB_CONTAINER, NO_KEYS, SCRIPTING, "subcommand", "Script management commands",
         NEEDS_SUBCOMMAND)
 COMMAND("script|exists", -3, VERB_READONLY, NO_KEYS, SCRIPTING, "sha1 [sha1 ...]",
-        "Which of the scripts are cached", RUNS(verb_script_exists))
+        "Reports which of the given scripts are cached", RUNS(verb_script_exists))
 COMMAND("script|flush", -2, VERB_WRITE | VERB_SETTLED, NO_KEYS, SCRIPTING, "[ASYNC | SYNC]",
         "Clears the project's script cache", RUNS(verb_script_flush))
 COMMAND("script|help", 2, VERB_FAST, NO_KEYS, SCRIPTING, "", "Lists the subcommands",
@@ -469,7 +469,7 @@ COMMAND("setnx", 3, VERB_WRITE | VERB_FAST, ONE_KEY, STRING, "key value",
         "Sets a key's value if the key is missing",
         SUBMITS(SET, COMMAND_FLAG_NX | COMMAND_FLAG_COUNT))
 COMMAND("setrange", 4, VERB_WRITE, ONE_KEY, STRING, "key offset value",
-        "Overwrites part of a value", SUBMITS(SETRANGE, 0))
+        "Overwrites a key's value from a byte offset", SUBMITS(SETRANGE, 0))
 /* key, offset, value, limit : length of the result */
 WRITE(SETRANGE, 8, GROWS, 0, "kovl", apply_setrange)
 COMMAND("slowlog", -2, VERB_CONTAINER, NO_KEYS, SERVER, "subcommand", "Slow log commands",
@@ -477,30 +477,30 @@ COMMAND("slowlog", -2, VERB_CONTAINER, NO_KEYS, SERVER, "subcommand", "Slow log 
 COMMAND("slowlog|get", -2, 0, NO_KEYS, SERVER, "[count]",
         "Lists the project's latest slow commands (default 10; -1 for all)", RUNS(verb_slowlog_get))
 COMMAND("slowlog|help", 2, VERB_FAST, NO_KEYS, SERVER, "", "Lists the subcommands", RUNS(verb_help))
-COMMAND("slowlog|len", 2, 0, NO_KEYS, SERVER, "", "Number of slow log entries", RUNS(verb_slowlog_len))
+COMMAND("slowlog|len", 2, 0, NO_KEYS, SERVER, "", "Returns the number of slow log entries", RUNS(verb_slowlog_len))
 COMMAND("slowlog|reset", 2, VERB_WRITE, NO_KEYS, SERVER, "", "Clears the slow log",
         RUNS(verb_slowlog_reset))
-COMMAND("strlen", 2, VERB_READONLY | VERB_FAST, ONE_KEY, STRING, "key", "Length of a value in bytes",
+COMMAND("strlen", 2, VERB_READONLY | VERB_FAST, ONE_KEY, STRING, "key", "Returns the length of a key's value in bytes",
         SUBMITS(STRLEN, 0))
 /* key : bytes of its value, 0 when missing */
 READ(STRLEN, 70, IN_MEMORY, 0, "k", read_strlen)
 COMMAND("subscribe", -2, VERB_SETTLED | VERB_SUBSCRIBED | VERB_CONNECTION, NO_KEYS, PUBSUB,
         "channel [channel ...]", "Subscribes to channels, such as __keyspace@0__:key",
         RUNS(verb_subscribe))
-COMMAND("substr", 4, VERB_READONLY, ONE_KEY, STRING, "key start end", "The same as GETRANGE",
+COMMAND("substr", 4, VERB_READONLY, ONE_KEY, STRING, "key start end", "Alias of GETRANGE",
         SUBMITS(GETRANGE, 0))
 COMMAND("token", 1, VERB_FAST | VERB_SETTLED | VERB_OWN | VERB_CONNECTION, NO_KEYS, CONNECTION, "",
         "Returns this connection's session token, for CONSISTENCY SESSION on another connection",
         RUNS(verb_token))
 COMMAND("touch", -2, VERB_READONLY | VERB_FAST, MANY_KEYS, GENERIC, "key [key ...]",
-        "How many of the keys exist", SUBMITS(EXISTS, 0))
-COMMAND("ttl", 2, VERB_READONLY | VERB_FAST, ONE_KEY, GENERIC, "key", "Seconds until a key expires",
+        "Returns how many of the given keys exist", SUBMITS(EXISTS, 0))
+COMMAND("ttl", 2, VERB_READONLY | VERB_FAST, ONE_KEY, GENERIC, "key", "Returns a key's time to live in seconds",
         SUBMITS(PTTL, COMMAND_FLAG_ROUND_S))
 COMMAND("type", 2, VERB_READONLY | VERB_FAST, ONE_KEY, GENERIC, "key",
-        "\"string\", or \"none\" when the key is missing", SUBMITS(TYPE, 0))
+        "Returns a key's type: string, or none if the key does not exist", SUBMITS(TYPE, 0))
 /* key : status "string" or "none" */
 READ(TYPE, 72, IN_MEMORY, 0, "k", read_type)
-COMMAND("unlink", -2, VERB_WRITE, MANY_KEYS, GENERIC, "key [key ...]", "The same as DEL",
+COMMAND("unlink", -2, VERB_WRITE, MANY_KEYS, GENERIC, "key [key ...]", "Alias of DEL",
         SUBMITS(DELETE, 0))
 COMMAND("unsubscribe", -1, VERB_SETTLED | VERB_SUBSCRIBED | VERB_CONNECTION, NO_KEYS, PUBSUB,
         "[channel ...]", "Unsubscribes from the given channels, or from all",

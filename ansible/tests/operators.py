@@ -164,7 +164,7 @@ def step_host_down(context: Context) -> None:
     assert context.host(2).execute("ls", "/var/backups/invoke-kv").strip()
     context.inventory(1, 2, 3, invoke_kv_settings={"slow_ms": 900})
     output = context.play("site.yml")
-    assert "kv1 did not answer, and was left out" in output, output
+    assert "kv1 did not answer, and was skipped" in output, output
     assert "kv2, kv3 must then restart" in output, output
     assert "slow_ms = 900" in context.host(2).execute("cat", "/etc/invoke-kv/invoke-kvd.conf")
     context.host(1).boot()

@@ -1,4 +1,4 @@
-/* A client's callbacks on the thread of a libuv loop.
+/* Runs a client's callbacks on the thread of a libuv loop.
  *
  *     ikv_uv adapter;
  *     ikv_options_set_number(options, IKV_OPTION_THREAD, 0);
@@ -7,7 +7,7 @@
  *     ...
  *     ikv_uv_stop(&adapter, closed);     before ikv_close()
  *
- * This header is all there is to it: the library itself does without libuv. */
+ * This adapter is header-only, so the library itself does not depend on libuv. */
 #pragma once
 
 #include <uv.h>
@@ -19,7 +19,7 @@ extern "C" {
 #endif
 
 typedef struct ikv_uv {
-    uv_poll_t poll; /* first: what `closed` is given */
+    uv_poll_t poll; /* The first member, so `closed` can cast its argument to ikv_uv. */
     ikv_client *client;
 } ikv_uv;
 
@@ -29,8 +29,8 @@ static inline void ikv_uv_poll(uv_poll_t *poll, int status, int events) {
     (void)ikv_dispatch(((ikv_uv *)poll->data)->client);
 }
 
-/* The client was opened with IKV_OPTION_THREAD 0. Returns 0 or an error of libuv's. Until `closed`
- * was called the adapter stays where it is. On the loop's thread. */
+/* Attaches a client that was opened with IKV_OPTION_THREAD 0. Returns 0 or a libuv error code. Call
+ * it on the loop's thread, and do not move or free the adapter until `closed` has run. */
 static inline int ikv_uv_start(ikv_uv *adapter, uv_loop_t *loop, ikv_client *client) {
     adapter->client = client;
     int error = uv_poll_init(loop, &adapter->poll, ikv_descriptor(client));
@@ -41,7 +41,7 @@ static inline int ikv_uv_start(ikv_uv *adapter, uv_loop_t *loop, ikv_client *cli
     return uv_poll_start(&adapter->poll, UV_READABLE, ikv_uv_poll);
 }
 
-/* No callback comes from the loop any more. `closed` may be NULL. */
+/* Stops running the client's callbacks on the loop. `closed` may be NULL. */
 static inline void ikv_uv_stop(ikv_uv *adapter, uv_close_cb closed) {
     uv_poll_stop(&adapter->poll);
     uv_close((uv_handle_t *)&adapter->poll, closed);

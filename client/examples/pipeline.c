@@ -38,7 +38,7 @@ int main(int argc, char **argv) {
     ikv_project *project;
     if (ikv_open(seeds, NULL, &client, NULL, 0) != IKV_OK ||
         ikv_project_open(client, "pipeline", NULL, IKV_LINEARIZABLE, 0, &project) != IKV_OK) {
-        fprintf(stderr, "bad seeds\n");
+        fprintf(stderr, "invalid seed addresses\n");
         return 1;
     }
     ikv_cork(client); /* the client's thread is woken once, by ikv_uncork() */

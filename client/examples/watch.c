@@ -18,14 +18,14 @@ static void show(void *data, const ikv_event *event) {
     unsigned long long index = event->index;
     switch (event->type) {
     case IKV_EVENT_READY:
-        printf("ready behind %llu\n", index);
+        printf("watching after index %llu\n", index);
         break;
     case IKV_EVENT_CHANGE:
         printf("%llu %.*s %.*s\n", index, (int)event->kind.size, (const char *)event->kind.data,
                (int)event->key.size, (const char *)event->key.data);
         break;
     case IKV_EVENT_GAP:
-        printf("changes were missed: read everything anew\n");
+        printf("changes were missed: reload all keys\n");
         break;
     case IKV_EVENT_END:
         printf("ended: %s\n", event->message);

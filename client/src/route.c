@@ -224,7 +224,7 @@ static void expire(struct request *request) {
                     request->why != IKV_ERR_TIMEOUT;
     if (is_open(request)) {
         snprintf(text, sizeof text,
-                 "no answer by the deadline; it may or may not have been executed%s%s",
+                 "no answer by the deadline; the request may or may not have been executed%s%s",
                  lacks_leader(request) ? "; " : "", lacks_leader(request) ? without_leader : "");
         give_up(request, IKV_ERR_UNKNOWN_OUTCOME, text);
     } else if (!says_why && lacks_leader(request)) {
@@ -250,7 +250,7 @@ void route_abandon(struct request *request) {
     bool open = is_open(request);
     if (request->state != REQUEST_OVER) {
         give_up(request, open ? IKV_ERR_UNKNOWN_OUTCOME : IKV_ERR_CLOSED,
-                open ? "the client was closed before the answer came"
+                open ? "the client was closed before the reply arrived"
                      : "the client was closed before the request was executed");
     }
 }

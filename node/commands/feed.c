@@ -48,8 +48,9 @@ static void subscribe(struct session *session, const struct feed_step *step, str
     for (unsigned i = 0; i < step->n; i++) {
         struct slice name = reader_bytes(&reader);
         if (!subscriptions_add(session, step->is_pattern, name, step->since)) {
-            resp_write_error(out, "BUSY",
-                             "the change feed has advanced too far in the meantime; try again");
+            resp_write_error(
+                out, "BUSY",
+                "the change feed discarded events while the subscription was starting; try again");
             return;
         }
         write_change(session, out, step->is_pattern ? "psubscribe" : "subscribe", &name,
@@ -216,7 +217,7 @@ void verb_watchkeys(struct call *call) {
         call_error(call, "TOOBIG", "prefix of %zu bytes exceeds the limit of %d bytes", size,
                    LIMIT_KEY_SIZE);
     } else if (subscriptions_is_watching(call->session)) {
-        call_error(call, "ERR", "this connection is watching already; send UNWATCHKEYS first");
+        call_error(call, "ERR", "this connection already has a watch; send UNWATCHKEYS first");
     } else if (session_limits_may_subscribe(call)) {
         ask_or_begin(call, &wanted, 1);
     }

@@ -317,7 +317,7 @@ static bool watch_versions(struct call *call) {
             return false;
         }
         if (transaction_watches(transaction, call->argv[i])) {
-            call_error(call, "ERR", "this key is watched already; UNWATCH it first");
+            call_error(call, "ERR", "this key is already watched; UNWATCH it first");
             return false;
         }
         uint32_t number = transaction->n_watched;

@@ -225,7 +225,7 @@ enum error_code http_open(struct http **out, const struct http_options *options,
         bridge_close(http->bridge);
         (void)close(http->fd);
         http_free(http);
-        return error_set(error, ERROR_IO, "cannot serve HTTP: no thread can be started");
+        return error_set(error, ERROR_IO, "cannot serve HTTP: cannot start a thread");
     }
     *out = http;
     return ERROR_NONE;

@@ -254,7 +254,8 @@ enum error_code read_inspect(struct machine *machine, const struct project *proj
                          "An LFU maxmemory policy is not selected, access frequency not tracked.");
         return ERROR_NONE;
     default:
-        result_set_error(result, ERROR_INVALID, "unknown aspect %llu", (unsigned long long)aspect);
+        result_set_error(result, ERROR_INVALID, "unknown key attribute %llu",
+                         (unsigned long long)aspect);
         return ERROR_NONE;
     }
 }

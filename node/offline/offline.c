@@ -399,7 +399,8 @@ static enum error_code recover(const struct config *config, uint64_t versions_ab
     int lock = -1;
     if (config->role == CONFIG_ROLE_READER) {
         return error_set(error, ERROR_INVALID,
-                         "node %" PRIu32 " is a reader, but recovery requires a voter: remove "
+                         "node %" PRIu32
+                         " is a read replica, but recovery requires a voter: remove "
                          "`reader` from its configuration first",
                          config->node_id);
     }

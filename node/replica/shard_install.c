@@ -52,8 +52,8 @@ static void install_done(struct job *job) {
 static void say_discarded(const struct shard *shard, const char *fault) {
     unsigned long long number = shard->install->info.index;
     if (fault == NULL) {
-        say_info("received snapshot is not needed any more", "shard=%u number=%llu",
-                 shard->options.number, number);
+        say_info("discarding an obsolete snapshot", "shard=%u number=%llu", shard->options.number,
+                 number);
     } else {
         say_warn("received snapshot failed verification", "shard=%u number=%llu reason=%s",
                  shard->options.number, number, fault);

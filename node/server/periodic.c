@@ -26,7 +26,7 @@ static void leave_low_disk(struct server *server, uint64_t now_ms) {
         uint64_t to =
             space_update(&server->space, shards_group(server->shards, i), i, is_low, now_ms);
         if (to != 0) {
-            say_info("hands leadership to a node whose disk has space", "shard=%u to=%" PRIu64, i,
+            say_info("transferring leadership because disk space is low", "shard=%u to=%" PRIu64, i,
                      to);
         }
     }

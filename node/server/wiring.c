@@ -386,8 +386,11 @@ static void snapshot_failed(void *data, uint64_t from, uint16_t group, const cha
     struct server *server = data;
     disk_on_snapshot_lost(server->disk, group);
     shard_on_snapshot_lost(shards_get(server->shards, group));
-    say_warn("a snapshot did not arrive", "shard=%u from=%" PRIu64 " reason=%s", group, from,
-             reason);
+    /* Released runbooks tell operators to search for this event name. */
+    say_warn("a snapshot did not arrive", "shard=%u from=%" PRIu64 " reason=%s detail=%s", group,
+             from, reason,
+             "the snapshot transfer from the shard's leader failed; the leader retries if this "
+             "replica still needs it");
 }
 
 static void snapshot_sent(void *data, uint64_t to, uint16_t group, enum error_code code,

@@ -55,6 +55,15 @@ static const char *const rewordings[][2] = {
      "a project token cannot manage projects; authenticate as service or admin"},
     {"a token of this number exists; try again", "the generated token ID is in use; try again"},
     {"impossible token", "invalid token ID or access level"},
+    {"invalid expire time of a token", "the token's expiry time is out of range"},
+    {"another split is under way; try again", "another split is in progress; try again"},
+    {"no such slots", "either none or all of its slots in the range to split off"},
+    {"a script is run by the leader, not applied",
+     "internal error: the log contains a script call instead of its writes"},
+    {"a script is run by a node, not read",
+     "internal error: a script call was submitted as a read"},
+    {"a script's effects name a key twice",
+     "internal error: a script's write set contains a duplicate key"},
 };
 
 static void write_error(struct buffer *out, const struct result_view *result) {

@@ -55,7 +55,7 @@ ansible_tools() {
     fi
     words=$(scripts/install-deps --ansible 2>&1) || {
         say "$words"
-        say "SKIPPED $1: the packages that scripts/install-deps --ansible installs cannot be had here"
+        say "SKIPPED $1: scripts/install-deps --ansible cannot install the required packages"
         return 1
     }
 }

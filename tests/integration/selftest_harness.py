@@ -421,7 +421,7 @@ class UnitCountTest(unittest.TestCase):
         self.assertEqual(
             result.stderr,
             "FAILED: unit/bad: test_two: 1 != 2: bad.c:12: error: Failure!\n"
-            "FAILED: unit/died: ended within test_four\n",
+            "FAILED: unit/died: exited during test_four\n",
         )
 
 

@@ -33,4 +33,4 @@ class BootstrapTest(ClusterTest):
         cluster = self.start_cluster(shards=3, election_ms=5000)
         for node in cluster.nodes:
             self.assertEqual(node.led_shards(), [node.id - 1])
-            self.assertNotIn("hands leadership", node.log())
+            self.assertNotIn("transferring leadership", node.log())

@@ -373,7 +373,7 @@ class ClientPackageTest(ClusterTest):
         pipeline = os.path.join(examples, "example_pipeline")
         self.assertIn("5000 written, 0 failed", Running(self, pipeline, seeds(cluster), 5000).wait())
         watch = Running(self, os.path.join(examples, "example_watch"), seeds(cluster), "watched", "a", 3)
-        self.assertIn("ready behind", watch.process.stdout.readline())
+        self.assertIn("watching after index", watch.process.stdout.readline())
         with cluster[1].client("watched") as client:
             for command in (("SET", "a1", "x"), ("SET", "b", "x"), ("SET", "a2", "x"), ("DEL", "a1")):
                 client.call(*command)

@@ -214,7 +214,7 @@ class FullDiskTest(ClusterTest):
         self.report(f"{len(refused)} refused, the last {max([e[1] for e in refused], default=filled) - filled:.2f} s after the disk was full")
         self.assertEqual([error for error in refused if error[0] > calm], [])
         self.assertEqual(leader.led_shards(), [])
-        self.assertIn("hands leadership to a node whose disk has space", leader.log())
+        self.assertIn("transferring leadership because disk space is low", leader.log())
         for node in cluster.nodes:
             self.assertEqual(load.lost(node), [])
         disks[leader.id].release()

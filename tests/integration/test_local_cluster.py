@@ -74,7 +74,7 @@ class LocalClusterTest(ClusterTest):
     @quick
     def test_up_and_down(self):
         out = self._up()
-        for line in ("> SET greeting hello", '"hello"', "> DEL greeting", "> FLUSHDB", "What next"):
+        for line in ("> SET greeting hello", '"hello"', "> DEL greeting", "> FLUSHDB", "Next steps"):
             self.assertIn(line, out)
         pids = {n: self._pid(n) for n in self.ports}
         with Client(self.ports[1][0]) as client:

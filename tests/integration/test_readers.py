@@ -152,7 +152,7 @@ class ReadersTest(CommandLineTest):
         config = cluster[2].config_path
         status, _, err = run_server("recover", "--config", config, "--i-accept-data-loss")
         self.assertEqual(status, 1)
-        self.assertIn("node 2 is a reader", err)
+        self.assertIn("node 2 is a read replica", err)
 
     def test_a_backup_is_restored_beside_it(self):
         cluster = self.start_cluster(shards=2)

@@ -46,7 +46,7 @@ static int try_place(const struct cli *cli, struct store *store, const char *clu
         return cli_fail(cli, EXIT_LOCAL, "cannot get random bytes from the system");
     }
     snprintf(name, sizeof name, "backups/%s/check-%016" PRIx64, cluster, random);
-    snprintf(words, sizeof words, "May backups go here? %016" PRIx64 "\n", ~random);
+    snprintf(words, sizeof words, "invoke-kv write test %016" PRIx64 "\n", ~random);
     if (store_put(store, name, slice_of(words), &error) != ERROR_NONE) {
         return fail(cli, "cannot write to the target", &error);
     }

@@ -240,7 +240,7 @@ function keepLicences(files, system) {
   const { stdout } = spawnSync('dpkg-query', [database, '--search', ...places], { encoding: 'utf8' });
   const lines = stdout.trim().split('\n').map((line) => line.split(': '));
   const owners = new Map(lines.map(([owner, file]) => [short(file), owner]));
-  const packages = names.map((name) => owners.get(name) ?? fail(`dpkg does not know whose ${name} is`));
+  const packages = names.map((name) => owners.get(name) ?? fail(`no Debian package owns ${name}`));
   for (const [name] of packages.map((found) => found.split(':'))) {
     fs.copyFileSync(path.join(system, 'usr/share/doc', name, 'copyright'), path.join(NOTICES, `${name}.txt`));
   }

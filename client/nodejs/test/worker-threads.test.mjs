@@ -66,11 +66,11 @@ async function untilBegun() {
  * @type {Record<string, [string, number, RegExp]>}
  */
 const ENDS = {
-  forgotten: ["kv.set('key', undefined); res.json('fine');", 200, /^a promise without await failed: TypeError: undefined is not a JSON value at .*forgotten\.js:2/],
-  dropped: ["await kv.setText('text', 'no JSON'); kv.get('text'); res.json('fine');", 200, /^a promise without await failed: KvError: the value of "text" is not JSON/],
+  forgotten: ["kv.set('key', undefined); res.json('fine');", 200, /^unhandled rejection: TypeError: undefined is not a JSON value at .*forgotten\.js:2/],
+  dropped: ["await kv.setText('text', 'no JSON'); kv.get('text'); res.json('fine');", 200, /^unhandled rejection: KvError: the value of "text" is not JSON/],
   late: ["setTimeout(() => { throw new Error('too\\nlate'); }, 10); res.json('fine');", 200, /^uncaught: Error: too at .*late\.js:2/],
   early: ["setTimeout(() => { throw new Error('early'); }, 10); await new Promise(() => {});", 500, /^uncaught: Error: early at .*early\.js:2/],
-  endless: ['await null; for (;;);', 500, /^keeps its thread for more than \d+ ms, an endless loop\? at .*endless\.js:2$/],
+  endless: ['await null; for (;;);', 500, /^blocked its thread for more than \d+ ms, possibly in an infinite loop at .*endless\.js:2$/],
   exit: ['process.exit(3);', 500, /^process\.exit\(3\)$/],
 };
 
@@ -109,7 +109,7 @@ test('what a function throws is its answer, and ends nothing', async () => {
   assert.equal((await call(`${project}/broken`))[0], 500);
   assert.match(await lineOf(project, 'broken'), /^SyntaxError: .*broken\.js:\d/);
   assert.deepEqual(await call(`${project}/twice`), [200, 1]);
-  assert.match(await lineOf(project, 'twice'), /answered already/);
+  assert.match(await lineOf(project, 'twice'), /already sent a response/);
   assert.equal((await fetchStatus(`${project}/strange`)), 500);
   assert.deepEqual(await call(`${project}/thread`), [200, thread]);
 });
@@ -159,7 +159,7 @@ test('a function that does not answer', async () => {
   serve('silent', '');
   serve('then', "kv.has('key').then((has) => res.json(has));"); // without await, but it answers
   assert.equal((await brief(`${project}/silent`))[0], 504);
-  assert.match(await lineOf(project, 'silent'), /^has not answered within 300 ms$/);
+  assert.match(await lineOf(project, 'silent'), /^did not respond within 300 ms$/);
   assert.deepEqual(await call(`${project}/then`), [200, false]);
 });
 

@@ -69,7 +69,7 @@ void admission_reload(struct admission *admission, const struct config *fresh) {
     config->move_rate = fresh->move_rate;
     memcpy(config->zone, fresh->zone, sizeof config->zone);
     registry_reload(admission->registry);
-    say_info("nodes read again", "nodes=%u", config->n_nodes);
+    say_info("node list reloaded", "nodes=%u", config->n_nodes);
 }
 
 enum error_code admission_set_cluster(struct admission *admission, uint64_t cluster_id,

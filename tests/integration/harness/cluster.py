@@ -270,14 +270,20 @@ class Cluster:
 
     def reload(self):
         """Running nodes read their files again."""
+
+        def count_reloads(node):
+            # Upgrade tests also run earlier releases, which use the second wording.
+            log = node.log()
+            return log.count("node list reloaded") + log.count("nodes read again")
+
         for node in self.running():
-            seen = node.log().count("nodes read again")
+            seen = count_reloads(node)
 
             def reads_again(node=node, seen=seen):
                 # A node that is still starting ignores the signal.
                 node.process.send_signal(signal.SIGHUP)
                 time.sleep(0.05)
-                return node.log().count("nodes read again") > seen
+                return count_reloads(node) > seen
 
             wait_for(reads_again, f"{node} to read its file again")
 

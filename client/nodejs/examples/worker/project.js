@@ -73,8 +73,8 @@ class Project {
       const id = this.#calls++;
       const { timeout } = this.#settings;
       const timer = setTimeout(() => {
-        this.#log([call.name], `has not answered within ${timeout} ms`);
-        this.#answer(id, failure(504, 'the function has not answered in time'));
+        this.#log([call.name], `did not respond within ${timeout} ms`);
+        this.#answer(id, failure(504, 'the function timed out'));
       }, timeout);
       const waiting = { call, begun: false, resolve, timer };
       this.#waiting.set(id, waiting);
@@ -202,7 +202,7 @@ class Project {
     const outermost = places.filter(({ file }) => path.dirname(file) === folder).at(-1);
     const functions = outermost ? [path.basename(outermost.file, '.js')] : this.#begun(worker);
     const place = places.length > 0 ? `\nat ${places[0].file}:${places[0].line}` : '';
-    this.#log(functions, `keeps its thread for more than ${blocked} ms, an endless loop?${place}`);
+    this.#log(functions, `blocked its thread for more than ${blocked} ms, possibly in an infinite loop${place}`);
     return functions;
   }
 
@@ -220,9 +220,9 @@ class Project {
     }
     for (const [id, waiting] of [...this.#waiting].filter(([, { worker: its }]) => its === worker)) {
       if (waiting.begun && culprits.includes(waiting.call.name)) {
-        this.#answer(id, failure(500, 'the function ended its thread'));
+        this.#answer(id, failure(500, 'the function terminated its worker thread'));
       } else if (waiting.begun || !wasReady || this.#closed) {
-        this.#answer(id, failure(503, 'the thread of the function ended; try again'));
+        this.#answer(id, failure(503, 'the worker thread exited; try again'));
       } else {
         this.#send(id, waiting);
       }

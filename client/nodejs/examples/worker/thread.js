@@ -108,7 +108,7 @@ process.on('uncaughtException', (error) => {
   process.exit(1);
 });
 process.on('unhandledRejection', (reason, promise) => {
-  tellEnd(`a promise without await failed: ${describe(reason)}`, owners.get(promise));
+  tellEnd(`unhandled rejection: ${describe(reason)}`, owners.get(promise));
   process.exit(1);
 });
 process.on('exit', (code) => {
@@ -203,7 +203,7 @@ class Response {
   /** @param {unknown} [body] bytes, or what becomes a text */
   send(body = '') {
     if (this.answered) {
-      throw new Error('the function has answered already');
+      throw new Error('the function has already sent a response');
     }
     this.answered = true;
     stampLoaded(); // whoever has the answer may edit

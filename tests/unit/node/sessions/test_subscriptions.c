@@ -307,7 +307,7 @@ TEST_WITH(watch, setup, teardown) {
                                 "*4 $5 event :6 $7 persist $6 user:2 "
                                 "*4 $5 event :6 $8 progress $0  ");
     assert_reply("WATCHKEYS b\r\n",
-                 "-ERR this connection is watching already; send UNWATCHKEYS first ");
+                 "-ERR this connection already has a watch; send UNWATCHKEYS first ");
     happen(MACHINE_EVENT_SET, "other");
     assert_reply("UNWATCHKEYS\r\n", "*3 $11 unwatchkeys $5 user: :7 ");
     assert_reply("UNWATCHKEYS\r\n", "*3 $11 unwatchkeys $-1 :0 ");
