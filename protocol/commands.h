@@ -76,7 +76,8 @@ WRITE(ATOMIC, 29, GROWS | REPEATS | ALONE | SINCE_LEVEL(3), 0, "c", apply_atomic
 /* key, condition : 1 when it holds, else 0; a part of ATOMIC */
 READ(CHECK, 91, ALONE | SINCE_LEVEL(3), CONDITIONS, "k", read_check)
 COMMAND("auth", -2, VERB_FAST | VERB_NO_AUTH | VERB_CONNECTION, NO_KEYS, CONNECTION,
-        "[project] token", "Authenticates and selects the project of this connection", RUNS(verb_auth))
+        "[project] token", "Authenticates and selects the project of this connection",
+        RUNS(verb_auth))
 /* number of a token, SHA-256 of its secret : enum command_access */
 READ(AUTHENTICATE, 82, ADMINISTERS | ALONE, 0, "nh", read_authenticate)
 COMMAND("browse", -2, VERB_READONLY | VERB_OWN, NO_KEYS, GENERIC,
@@ -107,7 +108,8 @@ COMMAND("client|list", -2, VERB_ADMIN, NO_KEYS, CONNECTION, "[TYPE type | ID id 
 COMMAND("client|no-evict", 3, VERB_FAST | VERB_CONNECTION, NO_KEYS, CONNECTION, "ON | OFF",
         "Accepted and without effect: connections are not evicted", RUNS(verb_client_no_evict))
 COMMAND("client|setinfo", 4, VERB_FAST | VERB_CONNECTION, NO_KEYS, CONNECTION,
-        "LIB-NAME name | LIB-VER version", "Has no effect; accepted for compatibility with Redis clients", RUNS(verb_client_setinfo))
+        "LIB-NAME name | LIB-VER version",
+        "Has no effect; accepted for compatibility with Redis clients", RUNS(verb_client_setinfo))
 COMMAND("client|setname", 3, VERB_FAST | VERB_CONNECTION, NO_KEYS, CONNECTION, "name",
         "Sets the name of this connection", RUNS(verb_client_setname))
 COMMAND("cluster", -2, VERB_CONTAINER, NO_KEYS, SERVER, "subcommand", "Cluster commands",
@@ -132,8 +134,8 @@ COMMAND("cluster|history", -2, VERB_SERVICE | VERB_OWN, NO_KEYS, SERVER,
         "[NODE node-id] [FROM unix-ms] [TO unix-ms] [STEP milliseconds]",
         "Returns stored metrics and events, by default for the last hour",
         RUNS(verb_cluster_history))
-COMMAND("cluster|info", 2, 0, NO_KEYS, SERVER, "", "Reports whether the project's shard has a leader",
-        RUNS(verb_cluster_info))
+COMMAND("cluster|info", 2, 0, NO_KEYS, SERVER, "",
+        "Reports whether the project's shard has a leader", RUNS(verb_cluster_info))
 COMMAND("cluster|isolate", 3, VERB_ADMIN | VERB_OWN | VERB_ONE_TIME, NO_KEYS, SERVER, "project",
         "Starts moving a project's slot to a dedicated shard; returns its number",
         RUNS(verb_cluster_isolate))
@@ -141,10 +143,12 @@ COMMAND("cluster|keyslot", 3, 0, NO_KEYS, SERVER, "key", "Returns the Redis Clus
         RUNS(verb_cluster_keyslot))
 COMMAND("cluster|level", -2, VERB_ADMIN | VERB_OWN, NO_KEYS, SERVER,
         "[RAISE level | AFTER milliseconds | AFTER NEVER]",
-        "Shows the feature level, or controls when an upgrade is finalized", RUNS(verb_cluster_level))
+        "Shows the feature level, or controls when an upgrade is finalized",
+        RUNS(verb_cluster_level))
 COMMAND("cluster|members", 2, VERB_ADMIN | VERB_OWN, NO_KEYS, SERVER, "",
         "Lists the known nodes and each shard's members", RUNS(verb_cluster_members))
-COMMAND("cluster|myid", 2, 0, NO_KEYS, SERVER, "", "Returns this node's Redis Cluster ID", RUNS(verb_cluster_myid))
+COMMAND("cluster|myid", 2, 0, NO_KEYS, SERVER, "", "Returns this node's Redis Cluster ID",
+        RUNS(verb_cluster_myid))
 COMMAND("cluster|nodes", 2, 0, NO_KEYS, SERVER, "", "Lists the project's nodes, one per line",
         RUNS(verb_cluster_nodes))
 COMMAND("cluster|plan", 2, VERB_SERVICE | VERB_OWN, NO_KEYS, SERVER, "",
@@ -159,8 +163,8 @@ COMMAND("cluster|remove", 3, VERB_ADMIN | VERB_OWN, NO_KEYS, SERVER, "node-id",
 COMMAND("cluster|replace", 3, VERB_ADMIN | VERB_OWN | VERB_ONE_TIME, NO_KEYS, SERVER, "node-id",
         "Removes a node that lost its disk from all shards, so that it can rejoin empty",
         RUNS(verb_cluster_replace))
-COMMAND("cluster|shards", 2, 0, NO_KEYS, SERVER, "", "Lists the nodes of the project's shard with their health",
-        RUNS(verb_cluster_shards))
+COMMAND("cluster|shards", 2, 0, NO_KEYS, SERVER, "",
+        "Lists the nodes of the project's shard with their health", RUNS(verb_cluster_shards))
 COMMAND("cluster|slots", 2, 0, NO_KEYS, SERVER, "",
         "Returns the leader and replicas of the project's shard", RUNS(verb_cluster_slots))
 COMMAND("cluster|slowlog", -2, VERB_SERVICE | VERB_OWN, NO_KEYS, SERVER, "[count]",
@@ -175,16 +179,16 @@ COMMAND("cluster|transfer", -3, VERB_ADMIN | VERB_OWN, NO_KEYS, SERVER, "shard [
         "Transfers the leadership of a shard that this node leads", RUNS(verb_cluster_transfer))
 COMMAND("command", -1, VERB_CONTAINER, NO_KEYS, SERVER, "[subcommand]", "Command introspection",
         RUNS(verb_command))
-COMMAND("command|count", 2, VERB_FAST, NO_KEYS, SERVER, "", "Returns the number of supported commands",
-        RUNS(verb_command_count))
-COMMAND("command|docs", -2, 0, NO_KEYS, SERVER, "[name ...]", "Returns the summary and syntax of commands",
-        RUNS(verb_command_docs))
+COMMAND("command|count", 2, VERB_FAST, NO_KEYS, SERVER, "",
+        "Returns the number of supported commands", RUNS(verb_command_count))
+COMMAND("command|docs", -2, 0, NO_KEYS, SERVER, "[name ...]",
+        "Returns the summary and syntax of commands", RUNS(verb_command_docs))
 COMMAND("command|help", 2, VERB_FAST, NO_KEYS, SERVER, "", "Lists the subcommands", RUNS(verb_help))
 COMMAND("command|info", -2, 0, NO_KEYS, SERVER, "[name ...]",
         "Returns the arity, flags and key positions of commands", RUNS(verb_command_info))
 COMMAND("command|list", -2, 0, NO_KEYS, SERVER,
-        "[FILTERBY PATTERN pattern | ACLCAT category | MODULE name]", "Lists the names of the supported commands",
-        RUNS(verb_command_list))
+        "[FILTERBY PATTERN pattern | ACLCAT category | MODULE name]",
+        "Lists the names of the supported commands", RUNS(verb_command_list))
 COMMAND("config", -2, VERB_CONTAINER, NO_KEYS, SERVER, "subcommand", "Configuration commands",
         NEEDS_SUBCOMMAND)
 COMMAND("config|get", -3, 0, NO_KEYS, SERVER, "pattern [pattern ...]",
@@ -206,8 +210,8 @@ COMMAND("dbsize", 1, VERB_READONLY | VERB_FAST | VERB_QUEUED, NO_KEYS, SERVER, "
         "Returns the number of keys in the project", SUBMITS(DBSIZE, 0))
 /* number of live keys of the project */
 READ(DBSIZE, 67, IN_MEMORY, 0, "", read_dbsize)
-COMMAND("decr", 2, VERB_WRITE | VERB_FAST, ONE_KEY, STRING, "key", "Decrements a key's integer value by 1",
-        RUNS(verb_decr))
+COMMAND("decr", 2, VERB_WRITE | VERB_FAST, ONE_KEY, STRING, "key",
+        "Decrements a key's integer value by 1", RUNS(verb_decr))
 COMMAND("decrby", 3, VERB_WRITE | VERB_FAST, ONE_KEY, STRING, "key decrement",
         "Decrements a key's integer value by the given amount", RUNS(verb_decrby))
 COMMAND("del", -2, VERB_WRITE, MANY_KEYS, GENERIC, "key [key ...]",
@@ -215,7 +219,8 @@ COMMAND("del", -2, VERB_WRITE, MANY_KEYS, GENERIC, "key [key ...]",
 /* key ... : number of keys that existed */
 WRITE(DELETE, 2, REPEATS | IN_MEMORY, 0, "k", apply_delete)
 COMMAND("delex", -2, VERB_WRITE | VERB_FAST | VERB_OWN, ONE_KEY, STRING,
-        "key [IFEQ value | IFVER version]", "Deletes a key if its value or version matches", RUNS(verb_delex))
+        "key [IFEQ value | IFVER version]", "Deletes a key if its value or version matches",
+        RUNS(verb_delex))
 /* key, condition : 1 or 0 */
 WRITE(DELETE_MATCHING, 16, 0, CONDITIONS, "k", apply_delete_matching)
 COMMAND("discard", 1, VERB_FAST | VERB_CONTROL | VERB_CONNECTION, NO_KEYS, TRANSACTIONS, "",
@@ -253,7 +258,8 @@ COMMAND("expire", -3, VERB_WRITE | VERB_FAST, ONE_KEY, GENERIC, "key seconds [NX
 WRITE(EXPIRE, 11, EXPIRES | IN_MEMORY,
       COMMAND_FLAG_NX | COMMAND_FLAG_XX | COMMAND_FLAG_GT | COMMAND_FLAG_LT, "k", apply_expire)
 COMMAND("expireat", -3, VERB_WRITE | VERB_FAST, ONE_KEY, GENERIC,
-        "key unix-seconds [NX | XX | GT | LT]", "Sets a key's expiry as a Unix timestamp", RUNS(verb_expireat))
+        "key unix-seconds [NX | XX | GT | LT]", "Sets a key's expiry as a Unix timestamp",
+        RUNS(verb_expireat))
 COMMAND("expiretime", 2, VERB_READONLY | VERB_FAST, ONE_KEY, GENERIC, "key",
         "Returns a key's expiry as Unix time in seconds", SUBMITS(EXPIRETIME, COMMAND_FLAG_ROUND_S))
 /* key : cluster time in milliseconds; -1 and -2 as PTTL */
@@ -277,8 +283,8 @@ COMMAND("getex", -2, VERB_WRITE | VERB_FAST, ONE_KEY, STRING,
         "Returns a key's value and changes its expiry", RUNS(verb_getex))
 /* key : value or nil; changes its expiry */
 WRITE(GETEX, 10, EXPIRES | ANSWERS_VALUE | IN_MEMORY, COMMAND_FLAG_PERSIST, "k", apply_getex)
-COMMAND("getrange", 4, VERB_READONLY, ONE_KEY, STRING, "key start end", "Returns a byte range of a key's value",
-        SUBMITS(GETRANGE, 0))
+COMMAND("getrange", 4, VERB_READONLY, ONE_KEY, STRING, "key start end",
+        "Returns a byte range of a key's value", SUBMITS(GETRANGE, 0))
 /* key, first, last (signed numbers) : part of the value */
 READ(GETRANGE, 71, 0, 0, "kii", read_getrange)
 COMMAND("getset", 3, VERB_WRITE | VERB_FAST, ONE_KEY, STRING, "key value",
@@ -288,20 +294,20 @@ COMMAND("getver", 2, VERB_READONLY | VERB_FAST | VERB_OWN, ONE_KEY, STRING, "key
 /* key : array of value and version, nil when missing */
 READ(GET_VERSION, 78, UNSTEADY | IN_MEMORY, 0, "k", read_version)
 COMMAND("hello", -1, VERB_FAST | VERB_NO_AUTH | VERB_CONNECTION, NO_KEYS, CONNECTION,
-        "[protover [AUTH project token] [SETNAME name]]", "Performs the handshake and selects RESP 2 or 3",
-        RUNS(verb_hello))
-COMMAND("incr", 2, VERB_WRITE | VERB_FAST, ONE_KEY, STRING, "key", "Increments a key's integer value by 1",
-        RUNS(verb_incr))
-COMMAND("incrby", 3, VERB_WRITE | VERB_FAST, ONE_KEY, STRING, "key increment", "Increments a key's integer value by the given amount",
-        SUBMITS(INCREMENT, 0))
+        "[protover [AUTH project token] [SETNAME name]]",
+        "Performs the handshake and selects RESP 2 or 3", RUNS(verb_hello))
+COMMAND("incr", 2, VERB_WRITE | VERB_FAST, ONE_KEY, STRING, "key",
+        "Increments a key's integer value by 1", RUNS(verb_incr))
+COMMAND("incrby", 3, VERB_WRITE | VERB_FAST, ONE_KEY, STRING, "key increment",
+        "Increments a key's integer value by the given amount", SUBMITS(INCREMENT, 0))
 /* key, signed number, limit : the sum */
 WRITE(INCREMENT, 5, GROWS | IN_MEMORY, 0, "kil", apply_increment)
 COMMAND("incrbyfloat", 3, VERB_WRITE | VERB_FAST, ONE_KEY, STRING, "key increment",
         "Increments a floating-point number", SUBMITS(INCREMENT_FLOAT, 0))
 /* key, text of a number, limit : text of the sum */
 WRITE(INCREMENT_FLOAT, 6, GROWS, 0, "kfl", apply_increment_float)
-COMMAND("info", -1, VERB_SETTLED, NO_KEYS, SERVER, "[section ...]", "Returns this node's status and statistics",
-        RUNS(verb_info))
+COMMAND("info", -1, VERB_SETTLED, NO_KEYS, SERVER, "[section ...]",
+        "Returns this node's status and statistics", RUNS(verb_info))
 COMMAND("keys", 2, VERB_READONLY | VERB_QUEUED, NO_KEYS, GENERIC, "pattern",
         "Lists the keys that match a glob pattern", SUBMITS(KEYS, 0))
 /* pattern : array of keys */
@@ -310,9 +316,10 @@ COMMAND("memory", -2, VERB_READONLY | VERB_QUEUED | VERB_CONTAINER, NO_KEYS, SER
         "Memory commands", NEEDS_SUBCOMMAND)
 COMMAND("memory|help", 2, VERB_FAST, NO_KEYS, SERVER, "", "Lists the subcommands", RUNS(verb_help))
 COMMAND("memory|usage", -3, VERB_READONLY, SUB_KEY, SERVER, "key [SAMPLES count]",
-        "Returns the bytes that a key and its value count toward the quota", RUNS(verb_memory_usage))
-COMMAND("mget", -2, VERB_READONLY | VERB_FAST, MANY_KEYS, STRING, "key [key ...]", "Returns the values of several keys",
-        SUBMITS(GET_MANY, 0))
+        "Returns the bytes that a key and its value count toward the quota",
+        RUNS(verb_memory_usage))
+COMMAND("mget", -2, VERB_READONLY | VERB_FAST, MANY_KEYS, STRING, "key [key ...]",
+        "Returns the values of several keys", SUBMITS(GET_MANY, 0))
 /* key ... : array of values and nils */
 READ(GET_MANY, 69, REPEATS | IN_MEMORY, 0, "k", read_many)
 COMMAND("mset", -3, VERB_WRITE, KEY_VALUES, STRING, "key value [key value ...]",
@@ -327,18 +334,19 @@ COMMAND("object", -2, VERB_READONLY | VERB_QUEUED | VERB_CONTAINER, NO_KEYS, GEN
         "Key inspection commands", NEEDS_SUBCOMMAND)
 COMMAND("object|encoding", 3, VERB_READONLY, SUB_KEY, GENERIC, "key",
         "Returns the encoding that Redis would use for a key's value", RUNS(verb_object_encoding))
-COMMAND("object|freq", 3, VERB_READONLY, SUB_KEY, GENERIC, "key", "Returns an error: access frequency is not tracked",
-        RUNS(verb_object_freq))
+COMMAND("object|freq", 3, VERB_READONLY, SUB_KEY, GENERIC, "key",
+        "Returns an error: access frequency is not tracked", RUNS(verb_object_freq))
 COMMAND("object|help", 2, VERB_FAST, NO_KEYS, GENERIC, "", "Lists the subcommands", RUNS(verb_help))
 COMMAND("object|idletime", 3, VERB_READONLY, SUB_KEY, GENERIC, "key",
         "Returns 0, because access times are not tracked", RUNS(verb_object_idletime))
-COMMAND("object|refcount", 3, VERB_READONLY, SUB_KEY, GENERIC, "key", "Returns 1, because values are not shared",
-        RUNS(verb_object_refcount))
+COMMAND("object|refcount", 3, VERB_READONLY, SUB_KEY, GENERIC, "key",
+        "Returns 1, because values are not shared", RUNS(verb_object_refcount))
 /* key, enum command_aspect : what it says, nil when missing */
 READ(INSPECT, 77, 0, 0, "kn", read_inspect)
 COMMAND("once", -2, VERB_WRITE | VERB_CONTROL | VERB_OWN | VERB_CONNECTION, NO_KEYS, SERVER,
         "OPEN [TTL milliseconds] | CLOSE session | session number [DONE number] command [arg ...]",
-        "Executes an idempotent write, which takes effect once even if it is retried", RUNS(verb_once))
+        "Executes an idempotent write, which takes effect once even if it is retried",
+        RUNS(verb_once))
 /* session, lifetime in milliseconds : its id as text */
 WRITE(ONCE_OPEN, 23, GROWS | ALONE, 0, "sn", apply_once_open)
 /* session : 1 or 0 */
@@ -441,8 +449,8 @@ COMMAND("scan", -2, VERB_READONLY | VERB_QUEUED, NO_KEYS, GENERIC,
         RUNS(verb_scan))
 /* cursor, count, pattern : array of next cursor and array of keys */
 READ(SCAN, 76, UNSTEADY, 0, "nnp", read_scan)
-COMMAND("script", -2, VERB_CONTAINER, NO_KEYS, SCRIPTING, "subcommand", "Script management commands",
-        NEEDS_SUBCOMMAND)
+COMMAND("script", -2, VERB_CONTAINER, NO_KEYS, SCRIPTING, "subcommand",
+        "Script management commands", NEEDS_SUBCOMMAND)
 COMMAND("script|exists", -3, VERB_READONLY, NO_KEYS, SCRIPTING, "sha1 [sha1 ...]",
         "Reports which of the given scripts are cached", RUNS(verb_script_exists))
 COMMAND("script|flush", -2, VERB_WRITE | VERB_SETTLED, NO_KEYS, SCRIPTING, "[ASYNC | SYNC]",
@@ -477,11 +485,12 @@ COMMAND("slowlog", -2, VERB_CONTAINER, NO_KEYS, SERVER, "subcommand", "Slow log 
 COMMAND("slowlog|get", -2, 0, NO_KEYS, SERVER, "[count]",
         "Lists the project's latest slow commands (default 10; -1 for all)", RUNS(verb_slowlog_get))
 COMMAND("slowlog|help", 2, VERB_FAST, NO_KEYS, SERVER, "", "Lists the subcommands", RUNS(verb_help))
-COMMAND("slowlog|len", 2, 0, NO_KEYS, SERVER, "", "Returns the number of slow log entries", RUNS(verb_slowlog_len))
+COMMAND("slowlog|len", 2, 0, NO_KEYS, SERVER, "", "Returns the number of slow log entries",
+        RUNS(verb_slowlog_len))
 COMMAND("slowlog|reset", 2, VERB_WRITE, NO_KEYS, SERVER, "", "Clears the slow log",
         RUNS(verb_slowlog_reset))
-COMMAND("strlen", 2, VERB_READONLY | VERB_FAST, ONE_KEY, STRING, "key", "Returns the length of a key's value in bytes",
-        SUBMITS(STRLEN, 0))
+COMMAND("strlen", 2, VERB_READONLY | VERB_FAST, ONE_KEY, STRING, "key",
+        "Returns the length of a key's value in bytes", SUBMITS(STRLEN, 0))
 /* key : bytes of its value, 0 when missing */
 READ(STRLEN, 70, IN_MEMORY, 0, "k", read_strlen)
 COMMAND("subscribe", -2, VERB_SETTLED | VERB_SUBSCRIBED | VERB_CONNECTION, NO_KEYS, PUBSUB,
@@ -494,8 +503,8 @@ COMMAND("token", 1, VERB_FAST | VERB_SETTLED | VERB_OWN | VERB_CONNECTION, NO_KE
         RUNS(verb_token))
 COMMAND("touch", -2, VERB_READONLY | VERB_FAST, MANY_KEYS, GENERIC, "key [key ...]",
         "Returns how many of the given keys exist", SUBMITS(EXISTS, 0))
-COMMAND("ttl", 2, VERB_READONLY | VERB_FAST, ONE_KEY, GENERIC, "key", "Returns a key's time to live in seconds",
-        SUBMITS(PTTL, COMMAND_FLAG_ROUND_S))
+COMMAND("ttl", 2, VERB_READONLY | VERB_FAST, ONE_KEY, GENERIC, "key",
+        "Returns a key's time to live in seconds", SUBMITS(PTTL, COMMAND_FLAG_ROUND_S))
 COMMAND("type", 2, VERB_READONLY | VERB_FAST, ONE_KEY, GENERIC, "key",
         "Returns a key's type: string, or none if the key does not exist", SUBMITS(TYPE, 0))
 /* key : status "string" or "none" */
