@@ -194,7 +194,7 @@ class ManyShardsTest(Placed):
         for node in cluster.nodes:
             node.start()
         for node in cluster.nodes:
-            node.wait_for_log("cannot bootstrap the cluster")
+            node.wait_for_log("cannot found the cluster.*cannot bootstrap the cluster")
             self.assertEqual(databases(node), set())
         cluster.write_configs()
         cluster.reload()

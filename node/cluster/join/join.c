@@ -243,9 +243,10 @@ static bool members_agree(struct join *join, uint64_t own_id) {
         bool is_initial = node->role == CONFIG_ROLE_VOTER && node->id != config->node_id;
         uint64_t theirs = is_initial ? bootstrap_id_of(join, node->id) : own_id;
         if (theirs != own_id && theirs != 0 && local_is_due(&join->logged_ms, LOG_EVERY_MS)) {
-            say_error("cannot bootstrap the cluster: the `shards`, `replicas` or `node` settings "
-                      "differ on another node; make them identical on all nodes",
-                      "node=%u", node->id);
+            /* The released manual tells operators to match this event. */
+            say_error("cannot found the cluster", "node=%u detail=\"%s\"", node->id,
+                      "cannot bootstrap the cluster: the `shards`, `replicas` or `node` settings "
+                      "differ on that node; make them identical on all nodes");
         }
         if (theirs != own_id) {
             return false;

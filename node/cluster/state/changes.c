@@ -143,8 +143,10 @@ void changes_check_progress(struct changes *changes, uint64_t now_ms) {
         finish(changes, "a node was added");
     }
     if (request->kind != CLUSTER_CHANGE_NONE && now_ms >= changes->deadline_ms) {
-        say_warn("membership change timed out; run the command again", "node=%" PRIu64 " to_be=%s",
-                 request->node, change_participle(request->kind));
+        /* The released runbook tells operators to match this event. */
+        say_warn("this took too long and is given up; give the command again",
+                 "node=%" PRIu64 " to_be=%s detail=\"membership change timed out\"", request->node,
+                 change_participle(request->kind));
         request->kind = CLUSTER_CHANGE_NONE;
     }
 }
