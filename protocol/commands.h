@@ -64,7 +64,7 @@
 COMMAND("append", 3, VERB_WRITE | VERB_FAST, ONE_KEY, STRING, "key value",
         "Appends to a value; returns its length", SUBMITS(APPEND, 0))
 /* key, value, limit : length of the result */
-WRITE(APPEND, 7, GROWS, 0, "kvl", apply_append)
+WRITE(APPEND, 7, COPIES | GROWS, 0, "kvl", apply_append)
 COMMAND("asking", 1, VERB_FAST | VERB_CONNECTION, NO_KEYS, CONNECTION, "",
         "Has no effect; accepted for compatibility with Redis clients", RUNS(verb_asking))
 COMMAND("atomic", -3, VERB_WRITE | VERB_OWN, SUB_KEY, TRANSACTIONS, "part [part ...]",
@@ -205,7 +205,7 @@ COMMAND("consistency", -1, VERB_FAST | VERB_SETTLED | VERB_OWN | VERB_CONNECTION
 COMMAND("copy", -3, VERB_WRITE, TWO_KEYS, GENERIC, "source destination [DB 0] [REPLACE]",
         "Copies a key with its expiry", RUNS(verb_copy))
 /* key, new key : 1 or 0 */
-WRITE(COPY, 14, GROWS, COMMAND_FLAG_REPLACE, "kk", apply_copy)
+WRITE(COPY, 14, COPIES | GROWS, COMMAND_FLAG_REPLACE, "kk", apply_copy)
 COMMAND("dbsize", 1, VERB_READONLY | VERB_FAST | VERB_QUEUED, NO_KEYS, SERVER, "",
         "Returns the number of keys in the project", SUBMITS(DBSIZE, 0))
 /* number of live keys of the project */
@@ -282,7 +282,8 @@ COMMAND("getex", -2, VERB_WRITE | VERB_FAST, ONE_KEY, STRING,
         "key [EX seconds | PX milliseconds | EXAT unix-seconds | PXAT unix-milliseconds | PERSIST]",
         "Returns a key's value and changes its expiry", RUNS(verb_getex))
 /* key : value or nil; changes its expiry */
-WRITE(GETEX, 10, EXPIRES | ANSWERS_VALUE | IN_MEMORY, COMMAND_FLAG_PERSIST, "k", apply_getex)
+WRITE(GETEX, 10, COPIES | EXPIRES | ANSWERS_VALUE | IN_MEMORY, COMMAND_FLAG_PERSIST, "k",
+      apply_getex)
 COMMAND("getrange", 4, VERB_READONLY, ONE_KEY, STRING, "key start end",
         "Returns a byte range of a key's value", SUBMITS(GETRANGE, 0))
 /* key, first, last (signed numbers) : part of the value */
@@ -438,7 +439,7 @@ COMMAND("readwrite", 1, VERB_FAST | VERB_SETTLED | VERB_CONNECTION, NO_KEYS, CON
 COMMAND("rename", 3, VERB_WRITE, TWO_KEYS, GENERIC, "key newkey", "Renames a key",
         SUBMITS(RENAME, 0))
 /* key, new key : OK; with NX 1 or 0 */
-WRITE(RENAME, 13, GROWS, COMMAND_FLAG_NX, "kk", apply_rename)
+WRITE(RENAME, 13, COPIES | GROWS, COMMAND_FLAG_NX, "kk", apply_rename)
 COMMAND("renamenx", 3, VERB_WRITE | VERB_FAST, TWO_KEYS, GENERIC, "key newkey",
         "Renames a key if the new name is free", SUBMITS(RENAME, COMMAND_FLAG_NX))
 COMMAND("reset", 1,
@@ -479,7 +480,7 @@ COMMAND("setnx", 3, VERB_WRITE | VERB_FAST, ONE_KEY, STRING, "key value",
 COMMAND("setrange", 4, VERB_WRITE, ONE_KEY, STRING, "key offset value",
         "Overwrites a key's value from a byte offset", SUBMITS(SETRANGE, 0))
 /* key, offset, value, limit : length of the result */
-WRITE(SETRANGE, 8, GROWS, 0, "kovl", apply_setrange)
+WRITE(SETRANGE, 8, COPIES | GROWS, 0, "kovl", apply_setrange)
 COMMAND("slowlog", -2, VERB_CONTAINER, NO_KEYS, SERVER, "subcommand", "Slow log commands",
         NEEDS_SUBCOMMAND)
 COMMAND("slowlog|get", -2, 0, NO_KEYS, SERVER, "[count]",

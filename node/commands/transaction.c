@@ -38,6 +38,15 @@ static enum error_code check_room(struct session *session, size_t size, struct e
     return ERROR_NONE;
 }
 
+static bool dry_run_done(struct call_step *step, struct session *session,
+                         const struct result *result, struct buffer *out) {
+    (void)step;
+    (void)session;
+    (void)result;
+    resp_write_simple(out, "QUEUED");
+    return true;
+}
+
 void call_queue(struct call *call, const struct command *command, const struct slice *args,
                 unsigned n_args) {
     struct session *session = call->session;
@@ -53,6 +62,15 @@ void call_queue(struct call *call, const struct command *command, const struct s
     if (queueing->code == ERROR_NONE) {
         queueing->code =
             transaction_add_command(&session->transaction, command, args, n_args, &queueing->error);
+    }
+    bool needs_leader = session->transaction.writes || session->consistency == READ_LINEARIZABLE;
+    /* RANDOMKEY may have to sort the memtable and skip many tombstones, and a log entry cannot
+     * pause. A read with the same seed can, and it leaves that work done on the leader. An EXEC
+     * that writes waits for it, as every write waits for the connection's earlier reads. */
+    if (queueing->code == ERROR_NONE && command->kind == COMMAND_RANDOM_KEY && needs_leader) {
+        queueing->dry_run = mem_zalloc(1, sizeof *queueing->dry_run);
+        queueing->dry_run->done = dry_run_done;
+        call_step_prepare(queueing->dry_run, session, command, args, n_args);
     }
 }
 
@@ -81,9 +99,11 @@ static void queue(struct call *call, const struct verb *leaf) {
     if (queueing.code != ERROR_NONE) {
         transaction_break(&session->transaction);
         call_error(call, error_prefix(queueing.code), "%s", queueing.error.message);
-        return;
+    } else if (queueing.dry_run != NULL) {
+        call_submit_step(call, queueing.dry_run);
+    } else {
+        resp_write_simple(call_reply(call), "QUEUED");
     }
-    resp_write_simple(call_reply(call), "QUEUED");
 }
 
 bool verb_may_be_queued(const struct verb *verb) {

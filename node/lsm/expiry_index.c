@@ -62,6 +62,7 @@ static enum error_code check_entry(struct lsm *lsm, const struct lsm_file *file,
     struct row_place place = place_decode(key);
     struct row row;
     lsm->due.reader.work++;
+    work_meter_add(lsm->meter, 1);
     *is_current = !lsm_is_cleared(lsm, place.project, place.epoch);
     if (!*is_current || (lsm_get_cached(lsm, place) == NULL && is_newest_version(lsm, file, key))) {
         return ERROR_NONE;

@@ -33,6 +33,7 @@
 #include "base/error.h"
 #include "node/lsm/file/bundle.h"
 #include "node/lsm/row/row.h"
+#include "node/lsm/row/work_meter.h"
 #include "os/throttle.h"
 
 /* Values larger than this are stored in blob files. */
@@ -124,6 +125,8 @@ struct lsm_iterator *lsm_iterator_range(struct lsm *lsm, struct row_place from,
  * repeated. This depends on the replica's files, so pauses must not be allowed while entries are
  * applied. */
 void lsm_allow_pauses(struct lsm *lsm, bool is_allowed);
+/* Makes iterators and searches of the expiry index count their work, until NULL is set. */
+void lsm_count_work(struct lsm *lsm, struct work_meter *meter);
 /* The number of tombstones that range iterators have stepped over one by one. */
 uint64_t lsm_tombstones_skipped(const struct lsm *lsm);
 /* These advance the iterator, which must always move in the same direction. *found is false at

@@ -65,7 +65,8 @@ struct lsm {
     struct lsm_expiry due;
     struct gaps gaps;
     struct iterator_budget walks;
-    size_t settled_for; /* memtable.n_changed at the last lsm_settle() */
+    struct work_meter *meter; /* may be NULL */
+    size_t settled_for;       /* memtable.n_changed at the last lsm_settle() */
     struct buffer key;
     struct buffer wanted_keys[MEMTABLE_PREFETCH_MAX];
     bool has_waited;          /* the last lsm_prefetch() did for the disk, as it seems */

@@ -231,6 +231,9 @@ enum error_code apply_command(const struct batch_context *batch, const struct co
     if (project != NULL && command->kind != COMMAND_PURGE) {
         request_rate_add(&project->rate, batch->machine->state.clock_ms);
     }
+    if (command_rules[kind].copies && batch->machine->work != NULL) {
+        batch->machine->work->copies = true;
+    }
     return handlers[kind](batch, command, result, error);
 }
 
@@ -246,6 +249,12 @@ static enum error_code apply_next(const struct batch_context *batch, struct comm
         return ERROR_NONE; /* the text of a script that was refused, or comes again */
     }
     struct result result = {0};
+    struct machine_work *work = batch->machine->work;
+    if (work != NULL) {
+        work->project = command->project;
+        work->began_us = work->meter.total_us;
+        work->copies = false;
+    }
     enum error_code code =
         command_is_write(command->kind)
             ? apply_command(batch, command, &result, error)

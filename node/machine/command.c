@@ -24,6 +24,7 @@ enum operation_trait {
     ANSWERS_VALUE = 512, /* a write that answers a value of a key */
     /* Wants no more than the rows of its keys, and makes them no longer than rows in memory are. */
     IN_MEMORY = 1024,
+    COPIES = 2048,   /* copies a stored value, so its cost does not follow from its size */
     LEVEL_SHIFT = 16 /* the bits from here on are a feature level, 0 the first one */
 };
 
@@ -41,6 +42,7 @@ const struct command_rule command_rules[UINT8_MAX + 1] = {
                 is_write,                                                                          \
                 ((traits)&REPEATS) != 0,                                                           \
                 ((traits)&IN_MEMORY) != 0,                                                         \
+                ((traits)&COPIES) != 0,                                                            \
                 (args)},
 #define WRITE(name, number, traits, flags, args, function)                                         \
     RULE(name, number, traits, flags, args, true)
@@ -97,7 +99,7 @@ static uint32_t skip_reply(struct reader *args, unsigned kind, uint32_t n_args) 
     return n_args - 1;
 }
 
-static bool transaction_may_grow(struct slice bytes) {
+static bool transaction_has(struct slice bytes, bool (*matches)(struct slice nested)) {
     struct reader args = reader_make(bytes);
     unsigned kind, mode;
     struct command command = read_header(&args, &kind, &mode);
@@ -108,7 +110,7 @@ static bool transaction_may_grow(struct slice bytes) {
     }
     for (uint32_t i = 1; i < n_args && !args.failed; i++) {
         struct slice arg = reader_bytes(&args);
-        if (i > 2 * n_watched && command_may_grow(arg)) {
+        if (i > 2 * n_watched && matches(arg)) {
             return true;
         }
     }
@@ -165,7 +167,7 @@ bool command_may_grow(struct slice bytes) {
     switch (rule->kind) {
     case COMMAND_TRANSACTION:
     case COMMAND_SCRIPT:
-        return transaction_may_grow(bytes);
+        return transaction_has(bytes, command_may_grow);
     case COMMAND_ONCE:
         return command_may_grow(numbered_write(bytes));
     case COMMAND_ATOMIC:
@@ -173,6 +175,13 @@ bool command_may_grow(struct slice bytes) {
     default:
         return (rule->traits & GROWS) != 0;
     }
+}
+
+bool command_may_copy(struct slice bytes) {
+    bytes = command_is(bytes, COMMAND_ONCE) ? numbered_write(bytes) : bytes;
+    return command_is(bytes, COMMAND_TRANSACTION)
+               ? transaction_has(bytes, command_may_copy)
+               : bytes.size > 0 && command_rules[bytes.data[0]].copies;
 }
 
 struct slice command_project(struct slice bytes) {

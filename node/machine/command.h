@@ -149,6 +149,7 @@ struct command_rule {
     bool is_write;
     bool repeats;     /* the arguments may come any number of times, but once */
     bool in_memory;   /* where its rows are in memory, so is all that it needs; but see SET */
+    bool copies;      /* see command_may_copy() */
     const char *args; /* a letter for each */
 };
 
@@ -169,6 +170,8 @@ bool command_is_administrative(enum command_kind kind);
 bool command_has_project(enum command_kind kind);
 /* Whether an encoded write may make the state larger: refused when disks run full. */
 bool command_may_grow(struct slice bytes);
+/* Whether an encoded write copies a stored value, which may be far larger than the write. */
+bool command_may_copy(struct slice bytes);
 /* Whether an encoded write has to be the last one of its entry, see ATOMIC above. */
 bool command_ends_entry(struct slice bytes);
 /* Whether an encoded command is of that kind. */

@@ -65,6 +65,11 @@ static bool may_reach_quota(const struct project *project) {
     return project->used_bytes + MARGIN_BYTES > project->quota;
 }
 
+static bool reads_large_value(const struct command *command, const struct kept_row *kept) {
+    return kept != NULL && kept->row.size > THRESHOLD(VALUE_BYTES_MAX) &&
+           (command->kind == COMMAND_INCREMENT || command_answers_value(command));
+}
+
 static bool command_changes_memory_only(const struct machine *machine,
                                         const struct command *command);
 
@@ -97,7 +102,9 @@ static bool command_changes_memory_only(const struct machine *machine,
     if (command->kind == COMMAND_FENCE) {
         return true;
     }
-    if (project == NULL || may_reach_quota(project)) {
+    /* Updating a listing matches its pattern, which can be slow. */
+    if (project == NULL || may_reach_quota(project) ||
+        (machine->listings.n > 0 && listings_have_project(&machine->listings, project))) {
         return false;
     }
     if (command->kind == COMMAND_SCRIPT) {
@@ -108,7 +115,8 @@ static bool command_changes_memory_only(const struct machine *machine,
     bool hold = rule->in_memory;
     for (uint32_t i = 0; i < n_keys && hold; i++) {
         const struct kept_row *kept;
-        hold = row_is_in_memory(machine, project, command_next_arg(&args), &kept);
+        hold = row_is_in_memory(machine, project, command_next_arg(&args), &kept) &&
+               !reads_large_value(command, kept);
     }
     return hold && (command->kind != COMMAND_SET ||
                     command_next_arg(&args).size <= THRESHOLD(VALUE_BYTES_MAX));

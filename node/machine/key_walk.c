@@ -29,6 +29,9 @@ void key_prefix_end(struct slice prefix, struct buffer *end) {
 void machine_allow_pauses(struct machine *machine, bool is_allowed) {
     machine->walks = (struct walk_step){.may_pause = is_allowed};
     lsm_allow_pauses(machine->lsm, is_allowed);
+    if (is_allowed) {
+        listings_age(machine);
+    }
 }
 
 bool machine_read_has_paused(const struct machine *machine) {
@@ -37,8 +40,8 @@ bool machine_read_has_paused(const struct machine *machine) {
 
 /* Each command limits its own keys, but a step can have a thousand commands. Once the step has done
  * enough, only the first command of each project may still begin. */
-static enum error_code admit(struct machine *machine, const struct project *project, unsigned work,
-                             struct error *error) {
+enum error_code key_walk_admit(struct machine *machine, const struct project *project,
+                               unsigned work, struct error *error) {
     struct walk_step *step = &machine->walks;
     uint64_t bit = UINT64_C(1) << project->id % 64;
     if (step->may_pause && !step->is_admitted && (step->projects & bit) != 0 &&
@@ -46,6 +49,7 @@ static enum error_code admit(struct machine *machine, const struct project *proj
         return error_set(error, ERROR_BUSY, "the iterator is paused");
     }
     if (!step->is_admitted) {
+        step->work_before = step->work;
         step->skipped_before = lsm_tombstones_skipped(machine->lsm);
     }
     step->is_admitted = true;
@@ -69,7 +73,7 @@ enum error_code key_walk_next(struct key_walk *walk, struct slice *key, bool *fo
     struct row row;
     machine_note_work(walk->machine, REPLAY_LOOK_US, 0);
     *found = false;
-    enum error_code code = admit(walk->machine, walk->project, 1, error);
+    enum error_code code = key_walk_admit(walk->machine, walk->project, 1, error);
     uint64_t skipped = lsm_tombstones_skipped(walk->machine->lsm);
     code = code == ERROR_NONE ? lsm_iterator_next(walk->walk, found, &place, &row, error) : code;
     walk->machine->walks.work += lsm_tombstones_skipped(walk->machine->lsm) - skipped;
@@ -98,7 +102,7 @@ enum error_code key_walk_last(struct machine *machine, const struct project *pro
     bool found = false;
     struct lsm_iterator *walk =
         lsm_iterator_range(machine->lsm, end_of(project, end), place_of(project, from));
-    enum error_code code = admit(machine, project, SEEK_WORK, error);
+    enum error_code code = key_walk_admit(machine, project, SEEK_WORK, error);
     code = code == ERROR_NONE ? lsm_iterator_previous(walk, &found, &place, &row, error) : code;
     out->size = 0;
     if (found) {

@@ -120,6 +120,7 @@ void machine_abandon(struct machine *machine) {
     once_free(&machine->once);
     tokens_free(&machine->tokens);
     scan_cursors_free(&machine->cursors);
+    listings_free(&machine->listings);
     buffer_free(&machine->config);
     buffer_free(&machine->flush_config);
     buffer_free(&machine->flushed_config);
@@ -183,6 +184,11 @@ struct machine_state machine_state(const struct machine *machine) {
 
 void machine_record_events(struct machine *machine, struct machine_events *events) {
     machine->events = events;
+}
+
+void machine_count_work(struct machine *machine, struct machine_work *work) {
+    machine->work = work;
+    lsm_count_work(machine->lsm, work != NULL ? &work->meter : NULL);
 }
 
 struct slice machine_config(const struct machine *machine) {

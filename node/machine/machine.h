@@ -29,6 +29,7 @@
 #include "base/bytes.h"
 #include "base/error.h"
 #include "base/limits.h"
+#include "node/lsm/row/work_meter.h"
 #include "node/machine/command.h"
 #include "node/machine/events.h"
 #include "node/machine/row_budget.h"
@@ -178,6 +179,16 @@ enum error_code machine_save_manifest(struct machine *machine, struct error *err
 /* From now on machine_apply() records in `events`, until NULL is set; `events` must stay valid as
  * long as it is set. */
 void machine_record_events(struct machine *machine, struct machine_events *events);
+
+struct machine_work {
+    struct work_meter meter;
+    /* During a machine_result_cb, these describe the command. */
+    struct slice project;
+    uint64_t began_us; /* meter.total_us before it */
+    bool copies;       /* see command_may_copy() */
+};
+/* Makes entries and reads count their work in `work`, until NULL is set. */
+void machine_count_work(struct machine *machine, struct machine_work *work);
 
 /* From now on the time that a key has left is counted from this time, where it is later than the
  * shard's clock, which stands still while nothing is written and nothing expires. Whether a key

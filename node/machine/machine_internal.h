@@ -41,8 +41,18 @@ struct walk_step {
     bool has_paused;
     bool is_admitted;        /* The current command has begun to walk. */
     uint64_t skipped_before; /* lsm_tombstones_skipped() at that point */
+    uint64_t work_before;    /* `work` at that point */
     uint64_t work;
     uint64_t projects; /* one bit, chosen by ID, for each project that has walked */
+};
+
+/* The progress of KEYS commands that have paused: see listings.c. */
+enum { LISTINGS_MAX = 32 };
+struct listings {
+    struct listing *items[LISTINGS_MAX];
+    unsigned n;
+    unsigned used; /* how often the current request has saved a listing */
+    uint64_t step;
 };
 
 struct machine {
@@ -76,6 +86,8 @@ struct machine {
 
     struct scan_cursors cursors;
     struct walk_step walks;
+    struct listings listings;
+    struct machine_work *work;     /* see machine_count_work() */
     struct machine_events *events; /* NULL: nobody wants to know */
 };
 
@@ -114,8 +126,14 @@ enum error_code machine_flush_anyway(struct machine *machine, struct error *erro
 /* Of all changed rows. */
 uint64_t machine_change_us(const struct machine *machine);
 
-/* Counts work, if it is part of applying an entry. */
+/* Counts work toward the current job. Other shards may run before this returns. */
+static inline void machine_meter_work(struct machine *machine, uint64_t us) {
+    work_meter_add(machine->work != NULL ? &machine->work->meter : NULL, us);
+}
+
+/* The same, and counts it toward replay_us if an entry is being applied. */
 static inline void machine_note_work(struct machine *machine, uint64_t us, uint64_t bytes) {
+    machine_meter_work(machine, us + bytes / REPLAY_BYTES_PER_US);
     if (machine->is_applying) {
         machine->replay_us += us + bytes / REPLAY_BYTES_PER_US;
     }
@@ -209,6 +227,9 @@ struct key_walk {
     uint64_t expires_at_ms; /* of the current key */
 };
 
+/* Counts `work`, in keys. Returns ERROR_BUSY if the command has to wait for a later step. */
+enum error_code key_walk_admit(struct machine *machine, const struct project *project,
+                               unsigned work, struct error *error);
 /* Walks the keys in [from, end); an empty `end` means no limit. No row may be changed before
  * key_walk_end(). ERROR_BUSY from a walk means that the command has paused. */
 void key_walk_begin(struct key_walk *walk, struct machine *machine, const struct project *project,
@@ -228,6 +249,18 @@ void key_prefix_end(struct slice prefix, struct buffer *end);
 enum error_code key_walk_last(struct machine *machine, const struct project *project,
                               struct slice from, struct slice end, struct buffer *out,
                               uint64_t *expires_at_ms, struct error *error);
+
+/* listings.c */
+
+/* Called once for each step of reads. Drops the listings that are no longer in use. */
+void listings_age(struct machine *machine);
+/* Must be called for each row that changes. `old` or `row` may be a missing row. */
+void listings_update(struct machine *machine, const struct project *project, struct slice key,
+                     const struct row *old, const struct row *row);
+/* Called after a request that has used listings. Only a paused request keeps them reserved. */
+void listings_end_request(struct machine *machine, bool has_paused);
+bool listings_have_project(const struct listings *listings, const struct project *project);
+void listings_free(struct listings *listings);
 
 /* read.c */
 

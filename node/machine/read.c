@@ -155,7 +155,12 @@ enum error_code read_getrange(struct machine *machine, const struct project *pro
     struct row row;
     struct buffer value = {0};
     result->kind = RESULT_BULK;
-    enum error_code code = row_get(machine, project, key, &row, &value, error);
+    enum error_code code = row_find(machine, project, key, &row, error);
+    /* The whole value is read, so the limit on the size of results does not bound a pipeline. */
+    if (code == ERROR_NONE && row.size > ROW_PACKED_MAX) {
+        code = key_walk_admit(machine, project, (unsigned)(row.size / REPLAY_BYTES_PER_US), error);
+    }
+    code = code == ERROR_NONE ? row_get(machine, project, key, &row, &value, error) : code;
     int64_t size = (int64_t)value.size;
     /* As Redis: counted from the end, the end before the start is empty before any clamping. */
     bool crossed = first < 0 && last < 0 && first > last;
@@ -335,6 +340,9 @@ static enum error_code read_all(struct machine *machine, const struct command *c
         code = fits_step(machine, &commands[*n_done])
                    ? read_command(machine, &commands[*n_done], &results[*n_done], error)
                    : ERROR_BUSY;
+        if (machine->listings.used != 0) {
+            listings_end_request(machine, code == ERROR_BUSY);
+        }
         bytes += results[*n_done].data.size;
         (*n_done)++;
     }

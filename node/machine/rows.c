@@ -102,6 +102,19 @@ static void count_row(struct machine *machine, struct project *project, struct s
     projects_mark_dirty(&machine->projects, project);
 }
 
+static inline void count_change(struct machine *machine, struct project *project, struct slice key,
+                                const struct row *old, const struct row *row) {
+    if (old->exists) {
+        count_row(machine, project, key, old, -1);
+    }
+    if (row->exists) {
+        count_row(machine, project, key, row, 1);
+    }
+    if (machine->listings.n > 0) {
+        listings_update(machine, project, key, old, row);
+    }
+}
+
 enum error_code row_put(struct machine *machine, struct project *project, struct slice key,
                         const struct row *old, struct slice value, uint64_t expires_at_ms,
                         uint64_t version, enum machine_event_kind event, struct error *error) {
@@ -116,10 +129,7 @@ enum error_code row_put(struct machine *machine, struct project *project, struct
     machine_note_work(machine, 0, value.size);
     machine->expiry.n_written += expires_at_ms != 0;
     lsm_put(machine->lsm, place_of(project, key), old->exists, &row, value);
-    if (old->exists) {
-        count_row(machine, project, key, old, -1);
-    }
-    count_row(machine, project, key, &row, 1);
+    count_change(machine, project, key, old, &row);
     machine_event_record(machine->events, project, event, key);
     return ERROR_NONE;
 }
@@ -140,8 +150,7 @@ enum error_code row_touch(struct machine *machine, struct project *project, stru
     row.hash = digest_row_moved(old->hash, old->expires_at_ms, expires_at_ms);
     machine->expiry.n_written += expires_at_ms != 0;
     lsm_touch(machine->lsm, kept, &row);
-    count_row(machine, project, key, old, -1);
-    count_row(machine, project, key, &row, 1);
+    count_change(machine, project, key, old, &row);
     machine_event_record(machine->events, project,
                          expires_at_ms != 0 ? MACHINE_EVENT_EXPIRE : MACHINE_EVENT_PERSIST, key);
     return ERROR_NONE;
@@ -164,7 +173,7 @@ static void drop_row(struct machine *machine, struct project *project, struct sl
                      const struct row *old, enum machine_event_kind why) {
     ASSERT(old->exists && project->keys > 0);
     lsm_delete(machine->lsm, place_of(project, key), true);
-    count_row(machine, project, key, old, -1);
+    count_change(machine, project, key, old, &(struct row){0});
     machine_event_record(machine->events, project, why, key);
 }
 

@@ -74,6 +74,7 @@ struct op {
     uint64_t sequence;    /* 0: not on its way yet */
     uint64_t project;     /* stands for the project of its command */
     uint64_t bytes;       /* counted for it while it is under way */
+    uint64_t extra_bytes; /* write: the expected work of applying it, in bytes of the window */
     bool in_window;       /* write: one of those that its route has sent on their way */
     uint64_t term;        /* in which it was proposed or forwarded */
     uint64_t link_epoch;  /* of the peer link it was forwarded over */

@@ -246,7 +246,9 @@ static bool send_parked(struct route *route) {
 
 static bool send_waiting(struct route *route) {
     struct op *op;
-    while (list_empty(&route->parked) && (op = turns_take(&route->turns)) != NULL) {
+    while (list_empty(&route->parked) && (op = turns_peek(&route->turns)) != NULL) {
+        router_weigh(route, op);
+        (void)turns_take(&route->turns);
         if (!dispatch_new(route, op)) {
             turns_give_back(&route->turns, op);
             return false;
@@ -294,6 +296,7 @@ static void send_off(struct router *router, struct op *op, uint64_t now_ms) {
     shard_set_add(&router->ticking, op->shard);
     router_note_use(router, op->shard, now_ms);
     router_note_project(route, op->project, now_ms);
+    router_weigh(route, op);
     if (!op->is_write && op->level != READ_LINEARIZABLE) {
         local_submit(route, op);
     } else if (must_queue(route, op) || !dispatch_new(route, op)) {

@@ -73,6 +73,17 @@ struct route_deferred {
     uint64_t streams[ROUTER_STREAM_WORDS]; /* see deferred_stream_of() */
 };
 
+/* The projects that have recently written large values: see router_window.c. */
+enum { ROUTER_COSTLY_PROJECTS = 16 };
+struct route_costs {
+    struct {
+        uint64_t project;
+        uint64_t extra_bytes; /* the estimate for a write that copies a value */
+    } items[ROUTER_COSTLY_PROJECTS];
+    unsigned n;
+    unsigned evictions;
+};
+
 /* One shard, as the router sees it. */
 struct route {
     struct router *router;
@@ -96,6 +107,7 @@ struct route {
     uint64_t window_bytes;      /* of writes in flight ... */
     unsigned window_ops;        /* ... and their number */
     struct recent_use projects; /* by clients of any node, as far as this one sees */
+    struct route_costs costs;
 
     /* Forwarding. */
     uint64_t stream;
@@ -280,6 +292,10 @@ void router_note_use(struct router *router, unsigned shard, uint64_t now_ms);
 void router_note_project(struct route *route, uint64_t project, uint64_t now_ms);
 /* What stands for a project in op.project. */
 uint64_t router_project(const struct router *router, struct slice project);
+/* Learns from a write that this node's replica has applied. */
+void router_note_cost(struct route *route, const struct job_result *result);
+/* Sets op->extra_bytes. The operation must not be in the window. */
+void router_weigh(const struct route *route, struct op *op);
 /* Whether the operation may go on its way beside the writes under way. */
 bool router_window_takes(const struct route *route, const struct op *op);
 /* A write goes on its way: proposed or forwarded. */

@@ -140,6 +140,7 @@ static void settle_results(struct route *route, struct job *job) {
         if (!result->is_awaited) {
             continue;
         }
+        router_note_cost(route, result);
         if (result->result.kind == RESULT_LOST) {
             lead_note_lost(route, result->origin);
         } else if (result->origin.node != router->options.self) {

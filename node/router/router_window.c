@@ -5,6 +5,10 @@
 #include "node/lsm/row/digest.h"
 #include "node/router/router_internal.h"
 
+/* A byte of op.extra_bytes stands for this many copied bytes, which skip the log and the network.
+ */
+enum { COPY_DISCOUNT = 16 };
+
 static void note_use(struct recent_use *use, uint64_t who, uint64_t now_ms) {
     if (who != use->who) {
         use->other_ms = use->at_ms;
@@ -31,12 +35,54 @@ void router_note_project(struct route *route, uint64_t project, uint64_t now_ms)
     note_use(&route->projects, project, now_ms);
 }
 
+/* Returns costs->n if the project is not listed. */
+static unsigned find_cost(const struct route_costs *costs, uint64_t project) {
+    unsigned at = 0;
+    while (at < costs->n && costs->items[at].project != project) {
+        at++;
+    }
+    return at;
+}
+
+/* A RENAME of a few bytes can copy megabytes, which only the state machine can tell. The gateway
+ * therefore assumes that it costs as much as the project's most expensive recent write, which is
+ * often the one that stored the value. Only cheap copies lower that estimate. */
+void router_note_cost(struct route *route, const struct job_result *result) {
+    enum { COPIED_BYTES_PER_US = 128, COSTLY_BYTES = 4096, SAMPLE_BYTES_MAX = 2 << 20, DECAY = 8 };
+    struct route_costs *costs = &route->costs;
+    uint64_t sample = result->work_us * COPIED_BYTES_PER_US / COPY_DISCOUNT;
+    if (sample < COSTLY_BYTES && !result->copies) {
+        return;
+    }
+    uint64_t project = router_project(route->router, result->project);
+    unsigned at = find_cost(costs, project);
+    uint64_t estimate = at < costs->n ? costs->items[at].extra_bytes / DECAY * (DECAY - 1) : 0;
+    estimate = sample > estimate ? sample : estimate;
+    if (estimate >= COSTLY_BYTES) {
+        at = at < ROUTER_COSTLY_PROJECTS ? at : costs->evictions++ % ROUTER_COSTLY_PROJECTS;
+        costs->n += at == costs->n;
+        costs->items[at].project = project;
+        costs->items[at].extra_bytes = estimate < SAMPLE_BYTES_MAX ? estimate : SAMPLE_BYTES_MAX;
+    } else if (at < costs->n) {
+        costs->items[at] = costs->items[--costs->n];
+    }
+}
+
+void router_weigh(const struct route *route, struct op *op) {
+    ASSERT(!op->in_window);
+    unsigned at = op->is_write ? find_cost(&route->costs, op->project) : route->costs.n;
+    bool is_costly = at < route->costs.n && command_may_copy(buffer_slice(&op->command));
+    op->extra_bytes = is_costly ? route->costs.items[at].extra_bytes : 0;
+}
+
 /* Whoever comes next waits for what is under way by then, so that has an end even for a project
  * that has the node to itself. */
 static bool fits_alone(const struct route *route, const struct op *op) {
     uint64_t bytes = route->window_bytes - (uint64_t)route->window_ops * TURNS_OP_BYTES;
+    uint64_t most =
+        THRESHOLD(ROUTER_WINDOW_ALONE_BYTES) / (op->extra_bytes > 0 ? COPY_DISCOUNT : 1);
     return route->window_ops < ROUTER_WINDOW_ALONE_OPS &&
-           bytes + op->bytes <= THRESHOLD(ROUTER_WINDOW_ALONE_BYTES);
+           bytes + op->bytes + op->extra_bytes <= most;
 }
 
 /* Shards share the log, the links, the workers and the processors; the projects of a shard its

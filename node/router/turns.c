@@ -72,6 +72,13 @@ static struct turns_line *first_with_credit(struct turns *turns) {
     }
 }
 
+struct op *turns_peek(struct turns *turns) {
+    if (turns_is_empty(turns)) {
+        return NULL;
+    }
+    return LIST_ENTRY(list_first(&first_with_credit(turns)->ops), struct op, link);
+}
+
 struct op *turns_take(struct turns *turns) {
     if (turns_is_empty(turns)) {
         return NULL;

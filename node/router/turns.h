@@ -28,7 +28,7 @@ void turns_init(struct turns *turns);
 
 /* What an operation takes of a turn, and of a window of bytes. */
 static inline uint64_t turns_weight(const struct op *op) {
-    return TURNS_OP_BYTES + op->bytes;
+    return TURNS_OP_BYTES + op->bytes + op->extra_bytes;
 }
 
 static inline bool turns_is_empty(const struct turns *turns) {
@@ -39,6 +39,8 @@ bool turns_has(const struct turns *turns, uint64_t project);
 
 /* The operation waits behind those of its project. */
 void turns_wait(struct turns *turns, struct op *op);
+/* Returns the operation that turns_take() takes next, or NULL. */
+struct op *turns_peek(struct turns *turns);
 /* Takes out the operation whose turn it is; NULL: none waits. */
 struct op *turns_take(struct turns *turns);
 /* The one that was taken last cannot go yet: it is the next again. */

@@ -80,7 +80,8 @@ void call_encode(struct call *call, struct op *op, const struct command *command
 struct queueing {
     struct buffer reply; /* what the handler answers */
     bool answered;
-    bool is_command; /* it is in the queue already */
+    bool is_command;           /* it is in the queue already */
+    struct call_step *dry_run; /* a read that precedes the QUEUED reply, or NULL */
     enum error_code code;
     struct error error;
 };

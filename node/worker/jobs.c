@@ -86,6 +86,9 @@ static void keep_result(void *data, uint64_t index, struct command_origin origin
     kept->index = index;
     kept->term = term;
     kept->origin = origin;
+    kept->project = job->work.project;
+    kept->work_us = job->work.meter.total_us - job->work.began_us;
+    kept->copies = job->work.copies;
     kept->is_awaited = is_awaited;
     kept->is_kept = is_kept;
     kept->result = *result;
@@ -346,11 +349,15 @@ static void run(struct job *job, struct machine **machine, const struct machine_
     switch (job->kind) {
     case JOB_APPLY:
         machine_record_events(*machine, job->events.limit_bytes > 0 ? &job->events : NULL);
+        machine_count_work(*machine, &job->work);
         run_apply(job, *machine);
+        machine_count_work(*machine, NULL);
         machine_record_events(*machine, NULL);
         break;
     case JOB_READ:
+        machine_count_work(*machine, &job->work);
         run_read(job, *machine);
+        machine_count_work(*machine, NULL);
         break;
     case JOB_PLAN_PURGE:
         job->code =

@@ -46,8 +46,11 @@ struct job_result {
     uint64_t term;
     struct command_origin origin;
     struct result result;
-    bool is_awaited; /* by a client of this node, or from this node as the leader */
-    bool is_kept;    /* see job.keeps_outcomes */
+    struct slice project; /* in the payload of the entry */
+    uint64_t work_us;     /* see struct work_meter */
+    bool copies;          /* see command_may_copy() */
+    bool is_awaited;      /* by a client of this node, or from this node as the leader */
+    bool is_kept;         /* see job.keeps_outcomes */
 };
 
 /* Those of a shard's voters that fit. */
@@ -87,6 +90,9 @@ struct job {
     unsigned shard;
     void (*done)(struct job *job);
     void *data;
+
+    /* JOB_APPLY and JOB_READ count their work here. Their thread sets the callback. */
+    struct machine_work work;
 
     /* JOB_APPLY in; JOB_MAKE_CHILD has one entry: */
     struct job_entry *entries;

@@ -24,6 +24,10 @@ enum { DONE_PER_TURN = 8, DONE_RESULTS_PER_TURN = 256 };
  * the disk, which takes longer. A read counts as READ_BYTES at least. */
 enum { HERE_BYTES = 8192, INSTEAD_BYTES = 256 << 10, READ_BYTES = 128 };
 
+/* A long job lets other shards run after each slice of its work (node/lsm/row/work_meter.h). Their
+ * jobs run on top of it, on the same stack. */
+enum { YIELD_SLICE_US = 8192, YIELD_DEPTH_MAX = 4 };
+
 struct worker {
     struct workers *workers;
     pthread_t thread;
@@ -110,7 +114,7 @@ static bool tidy(struct worker *worker) {
 }
 
 /* The next job of the shard whose turn it is: a shard with much to do delays the others by one of
- * its jobs. Under the mutex. */
+ * its jobs, or by one slice of it. Under the mutex. */
 static struct job *next_job(struct worker *worker) {
     while (worker->n_queued > 0) {
         unsigned shard = shard_set_next(&worker->queued, worker->next);
@@ -189,23 +193,82 @@ static void report_if_slow(const struct job *job, uint64_t began_ms) {
     }
 }
 
+struct running_job {
+    struct worker *worker;
+    unsigned depth;
+    struct shard_set excluded; /* shards that must not run while this job yields */
+};
+
+static bool run_job(struct running_job running, struct job *job);
+
+/* Takes the first job of the first eligible shard from `from` on, or returns NULL. */
+static struct job *take_other_job(const struct running_job *running, unsigned from) {
+    struct worker *worker = running->worker;
+    struct job *job = NULL;
+    pthread_mutex_lock(&worker->mutex);
+    for (unsigned shard = shard_set_next(&worker->queued, from);
+         shard < LIMIT_SHARDS && job == NULL; shard = shard_set_next(&worker->queued, shard + 1)) {
+        struct list_node *node = list_first(&worker->queues[shard]);
+        if (node != NULL && !shard_set_has(&running->excluded, shard)) {
+            list_remove(node);
+            worker->n_queued--;
+            job = LIST_ENTRY(node, struct job, link);
+        }
+    }
+    pthread_mutex_unlock(&worker->mutex);
+    return job;
+}
+
+/* Gives every other shard one turn. A shard whose own job proves to be long gets no further turn,
+ * because the interrupted job would otherwise wait for a long job after each of its slices. */
+static void yield_to_other_shards(void *data) {
+    struct running_job *running = data;
+    struct job *job = take_other_job(running, 0);
+    while (job != NULL) {
+        unsigned shard = job->shard;
+        if (run_job(*running, job)) {
+            shard_set_add(&running->excluded, shard);
+        }
+        job = take_other_job(running, shard + 1);
+    }
+}
+
+/* Runs the job and hands it back. `running` describes the jobs that it interrupts. Returns whether
+ * it was long. */
+static bool run_job(struct running_job running, struct job *job) {
+    enum { LONG_SLICES = 4 };
+    struct worker *worker = running.worker;
+    uint64_t began_ms = clock_coarse_ms();
+    running.depth++;
+    shard_set_add(&running.excluded, job->shard);
+    job->work.meter =
+        (struct work_meter){.slice_us = THRESHOLD(YIELD_SLICE_US),
+                            .yield = running.depth < YIELD_DEPTH_MAX ? yield_to_other_shards : NULL,
+                            .data = &running};
+    run_on_thread(worker->workers, job);
+    report_if_slow(job, began_ms);
+    bool is_long = job->work.meter.total_us >= LONG_SLICES * job->work.meter.slice_us;
+    job->work.meter = (struct work_meter){0};
+    /* A flush leaves rows to evict, and a new child has Bloom filters to load. */
+    bool untidy = job->kind == JOB_END_FLUSH || job->kind == JOB_BIRTH;
+    hand_back(worker->workers, job);
+    if (untidy) {
+        note_untidy(worker);
+    }
+    return is_long;
+}
+
 static void *worker_main(void *data) {
     struct worker *worker = data;
-    struct workers *workers = worker->workers;
     struct job *job;
     while (take_job(worker, &job)) {
-        uint64_t began_ms = clock_coarse_ms();
-        bool untidy;
-        if (job == NULL) {
-            untidy = tidy(worker);
-            report_if_slow(NULL, began_ms);
-        } else {
-            run_on_thread(workers, job);
-            report_if_slow(job, began_ms);
-            /* The one leaves rows that may go, the other filters to load. */
-            untidy = job->kind == JOB_END_FLUSH || job->kind == JOB_BIRTH;
-            hand_back(workers, job);
+        if (job != NULL) {
+            (void)run_job((struct running_job){.worker = worker}, job);
+            continue;
         }
+        uint64_t began_ms = clock_coarse_ms();
+        bool untidy = tidy(worker);
+        report_if_slow(NULL, began_ms);
         if (untidy) {
             note_untidy(worker);
         }

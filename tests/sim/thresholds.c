@@ -34,6 +34,7 @@ static const struct {
     {"GAP_TOMBSTONES_MIN", 1},
     {"WALK_STEP_WORK", 4},
     {"PIPELINE_STEP_WORK", 1},
+    {"SORT_SLICE_ROWS", 2},
     {"DENSE_TOMBSTONES_MIN", 16},
     /* The state machine. */
     {"ROWS_LEAST", 32768},
@@ -47,6 +48,8 @@ static const struct {
     {"APPLY_BYTES", 256},
     {"APPLY_BYTES_OUT", 4096},
     {"HERE_BYTES", 128},
+    {"LISTING_STEP_WORK", 4},
+    {"YIELD_SLICE_US", 2},
     /* The log and its retention. */
     {"LIMIT_SEGMENT_SIZE_MIN", 131072},
     {"LOG_FILL_STEP", 32768},

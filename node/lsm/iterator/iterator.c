@@ -20,6 +20,9 @@ enum {
     DOUBLINGS_MAX = 32
 };
 
+/* The work meter counts a microsecond for each tombstone and each sorted row. */
+enum { SORT_SLICE_ROWS = 4096, SEEK_US = 4 };
+
 struct lsm_iterator {
     struct merging_iterator merger;
     struct buffer from;
@@ -34,6 +37,11 @@ struct lsm_iterator {
 void lsm_allow_pauses(struct lsm *lsm, bool is_allowed) {
     lsm->walks.may_pause = is_allowed;
     lsm->walks.has_budget = false;
+}
+
+void lsm_count_work(struct lsm *lsm, struct work_meter *meter) {
+    lsm->meter = meter;
+    lsm->due.reader.meter = meter;
 }
 
 uint64_t lsm_tombstones_skipped(const struct lsm *lsm) {
@@ -74,8 +82,9 @@ static enum error_code pause_walk(struct lsm *lsm, struct error *error) {
 /* Returns false if unsorted rows remain. */
 static bool sort_within_budget(struct lsm *lsm, struct row_order *order) {
     size_t before = order->loose.count;
+    size_t unpaused = lsm->meter != NULL ? THRESHOLD(SORT_SLICE_ROWS) : SIZE_MAX;
     row_order_tidy_some(
-        order, lsm->walks.may_pause ? (lsm->walks.left + slice_work()) / SORT_WORK + 1 : SIZE_MAX);
+        order, lsm->walks.may_pause ? (lsm->walks.left + slice_work()) / SORT_WORK + 1 : unpaused);
     lsm->walks.visited += before - order->loose.count;
     spend(lsm, (before - order->loose.count) * SORT_WORK);
     return order->loose.count == 0;
@@ -105,9 +114,13 @@ static enum error_code start(struct lsm_iterator *iterator, bool goes_back, stru
     bool needs_sort = (lsm->memtable.changed.loose_projects & projects) != 0;
     bool needs_flushing = lsm->is_flushing && (lsm->memtable.frozen.projects & projects) != 0;
     grant_budget(lsm);
-    if ((needs_sort && !sort_within_budget(lsm, &lsm->memtable.changed)) ||
-        (needs_flushing && !sort_flushing(lsm))) {
-        return pause_walk(lsm, error);
+    work_meter_add(lsm->meter, SEEK_US);
+    while ((needs_sort && !sort_within_budget(lsm, &lsm->memtable.changed)) ||
+           (needs_flushing && !sort_flushing(lsm))) {
+        if (lsm->walks.may_pause) {
+            return pause_walk(lsm, error);
+        }
+        work_meter_add(lsm->meter, THRESHOLD(SORT_SLICE_ROWS));
     }
     merging_iterator_add_memtable(&iterator->merger, &lsm->memtable.changed);
     if (needs_flushing) {
@@ -160,6 +173,7 @@ static enum error_code skip_tombstone(struct lsm_iterator *iterator, struct erro
     struct merging_iterator *merger = &iterator->merger;
     const struct gap *known = gaps_find(&merger->lsm->gaps, merger->row->key);
     widen_gap(iterator, merger->row->key);
+    work_meter_add(merger->lsm->meter, 1);
     if (known != NULL) {
         iterator->extends_gap = true;
         return merging_iterator_seek(merger,

@@ -179,6 +179,7 @@ enum error_code due_position_load(struct due_reader *reader, struct sstable *fil
                                : ERROR_NONE;
     while (code == ERROR_NONE && !position->has_key && position->ms <= range->until_ms &&
            reader->work < work_limit) {
+        work_meter_add(reader->meter, 1);
         sstable_cursor_set_file(&reader->cursor, file);
         if (position->project != 0 && position->first_block == 0) {
             code = find_blocks(reader, position, error);

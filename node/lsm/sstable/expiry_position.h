@@ -1,6 +1,7 @@
 /* Positions in the expiry list of one SSTable. See expiry_index.h. */
 #pragma once
 
+#include "node/lsm/row/work_meter.h"
 #include "node/lsm/sstable/sstable.h"
 
 struct due_range {
@@ -36,7 +37,8 @@ struct due_reader {
     struct sstable_cursor cursor;
     const struct sstable *piece_file; /* NULL: `piece` is empty */
     struct due_piece piece;
-    uint64_t work; /* see lsm_expiry_work() */
+    uint64_t work;            /* see lsm_expiry_work() */
+    struct work_meter *meter; /* may be NULL */
 };
 
 void due_positions_free(struct due_positions *positions);

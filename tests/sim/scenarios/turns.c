@@ -4,6 +4,7 @@
 
 #include "node/router/router_internal.h"
 #include "node/server/server_internal.h"
+#include "protocol/slot.h"
 #include "tests/sim/held.h"
 #include "tests/sim/scenario.h"
 #include "tests/sim/uv.h"
@@ -171,4 +172,89 @@ SCENARIO(the_deadline_behind_the_window) {
     hold_jobs(leader, false);
     run_for_ms(100);
     EXPECT_ANSWER("nil", leader->id, "GET key-5");
+}
+
+/* The commands are short, so their size alone would admit about 30 of them at a time. */
+SCENARIO(renames_of_large_values_fill_the_window) {
+    static uint8_t value[512 << 10];
+    found_cluster((struct cluster_options){.n_nodes = 3, .shard_window = 64 << 10});
+    settle_levels();
+    for (unsigned id = 1; id <= 2; id++) {
+        struct node *gateway = id == 1 ? leader_of(0) : other_node(leader_of(0)->id, 0);
+        const struct route *route = &gateway->server->router->routes[0];
+        struct talk *loud = talk_as(gateway->id, "loud");
+        struct talk *quiet = talk_as(gateway->id, "quiet");
+        talk_send_value(loud, slice_make(value, sizeof value), "SET a");
+        EXPECT_NEXT("OK", loud);
+        run_for_ms(2 * ROUTER_WINDOW_HOLD_MS); /* The burst begins while the project is alone. */
+        for (unsigned i = 0; i < MANY; i++) {
+            talk_send(loud, "RENAME %s", i % 2 == 0 ? "a b" : "b a");
+        }
+        UNTIL(route->window_ops > 0);
+        EXPECT(route->window_ops <= (4 << 20) / sizeof value);
+        EXPECT_OF("OK", quiet, "SET key value");
+        EXPECT(talk_answers(loud) <= MANY / 3);
+        for (unsigned i = 0; i < MANY; i++) {
+            EXPECT_NEXT("OK", loud);
+        }
+        for (unsigned i = 0; i < MANY; i++) {
+            EXPECT_OF("5", loud, "SETRANGE small 0 value");
+        }
+        UNTIL(route->costs.n == 0);
+        EXPECT(route->window_bytes == 0);
+    }
+}
+
+enum { SHORT_JOBS = 3 };
+
+struct race {
+    struct buffer command;
+    unsigned n_done;
+};
+
+static void race_job_done(struct job *job) {
+    struct race *race = job->data;
+    EXPECT((job->n_reads > 0) == (race->n_done == SHORT_JOBS));
+    race->n_done++;
+    job_free(job);
+}
+
+static void start_race(void *data) {
+    struct race *race = data;
+    struct workers *workers = cluster_node(1)->server->router->routes[0].shard->options.workers;
+    unsigned shard = slot_shard(slot_of(slice_of("loud")), 2);
+    struct job *job = job_new(JOB_READ, shard, race_job_done, race);
+    job_add_read(job, buffer_slice(&race->command), 0, race);
+    workers_submit(workers, job);
+    for (unsigned i = 0; i < SHORT_JOBS; i++) {
+        workers_submit(workers, job_new(JOB_READ, 1 - shard, race_job_done, race));
+    }
+    workers_flush(workers, false);
+}
+
+/* Round-robin between whole jobs would let only one of the short jobs finish first. */
+SCENARIO(a_long_job_yields_to_the_other_shards_of_its_thread) {
+    static uint8_t value[512 << 10];
+    const struct command get_range = {.kind = COMMAND_GETRANGE, .project = slice_of("loud")};
+    const struct slice args[] = {slice_of("a"), slice_make(value, 8), slice_make(value, 8)};
+    struct race race = {0};
+    found_cluster((struct cluster_options){.n_shards = 2, .workers = 1});
+    settle_levels();
+    struct talk *loud = talk_as(1, "loud");
+    talk_send_value(loud, slice_make(value, sizeof value), "SET a");
+    EXPECT_NEXT("OK", loud);
+    run_for_ms(500);
+    const struct command transaction = {.kind = COMMAND_READ_TRANSACTION,
+                                        .project = get_range.project};
+    struct buffer nested = {0};
+    struct slice parts[1 + MANY] = {slice_make(value, 8)}; /* No key is watched. */
+    command_encode(&nested, &get_range, args, 3);
+    for (unsigned i = 1; i <= MANY; i++) {
+        parts[i] = buffer_slice(&nested);
+    }
+    command_encode(&race.command, &transaction, parts, 1 + MANY);
+    buffer_free(&nested);
+    run_in_node(cluster_node(1), start_race, &race);
+    UNTIL(race.n_done > SHORT_JOBS);
+    buffer_free(&race.command);
 }

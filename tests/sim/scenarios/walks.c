@@ -3,6 +3,8 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "node/router/router_internal.h"
+#include "node/server/server_internal.h"
 #include "tests/sim/scenario.h"
 
 enum { KEYS = 30000, PER_COMMAND = 400 };
@@ -54,4 +56,54 @@ SCENARIO_SEEDS(a_paused_walk_completes_and_keeps_its_pipeline_in_order, 3) {
     EXPECT_OF("[nil, []]", walker, "BROWSE k COUNT 1 REVERSE");
     EXPECT_OF("OK", walker, "SET k12345 back");
     EXPECT_OF("[k12345, z]", walker, "KEYS *");
+}
+
+/* One key keeps moving between the two ends of the project, so a scan that was not atomic would see
+ * it twice or miss it. The seed selects the path, as above. */
+SCENARIO_SEEDS(keys_is_atomic_across_its_pauses, 3) {
+    found_cluster((struct cluster_options){.n_nodes = 3});
+    settle_levels();
+    unsigned leader = leader_of(0)->id;
+    struct talk *walker = talk_to(scenario_seed() == 1 ? leader : other_node(leader, 0)->id);
+    struct talk *writer = talk_to(leader);
+    send_for_all_keys("MSET", " v");
+    EXPECT_OF("OK", walker, "CONSISTENCY %s", scenario_seed() == 3 ? "SESSION" : "LINEARIZABLE");
+    EXPECT_OF("OK", walker, "SET a! v");
+    talk_send(walker, "KEYS *!");
+    for (unsigned i = 0; talk_answers(walker) == 0 || i % 2 == 0; i++) {
+        talk_send(writer, "RENAME %s", i % 2 == 0 ? "a! z!" : "z! a!");
+        kernel_run_until(kernel_now() + 100 * SIM_US);
+    }
+    const char *answer = talk_answer(walker);
+    EXPECT(strcmp(answer, "[a!]") == 0 || strcmp(answer, "[z!]") == 0);
+    run_for_ms(500);
+    EXPECT_OF("[z!]", walker, "KEYS *!");
+    /* A later write of the same pipeline must not overtake the scan. */
+    talk_send(walker, "KEYS ?!");
+    talk_send(walker, "DEL z!");
+    EXPECT_NEXT("[z!]", walker);
+    EXPECT_NEXT("1", walker);
+}
+
+/* The router lists a project as soon as one of its writes has visited a few hundred rows. */
+SCENARIO(randomkey_skips_tombstones_before_its_transaction_is_logged) {
+    found_cluster((struct cluster_options){.n_nodes = 3});
+    settle_levels();
+    struct route_costs *costs = &leader_of(0)->server->router->routes[0].costs;
+    struct talk *talk = talk_to(other_node(leader_of(0)->id, 0)->id);
+    send_for_all_keys("MSET", " v");
+    run_for_ms(11000);
+    send_for_all_keys("DEL", "");
+    EXPECT_OF("OK", talk, "SET z 0");
+    costs->n = 0;
+    talk_send(talk, "MULTI");
+    talk_send(talk, "RANDOMKEY");
+    talk_send(talk, "INCR z");
+    talk_send(talk, "EXEC");
+    EXPECT_NEXT("OK", talk);
+    EXPECT_NEXT("QUEUED", talk);
+    EXPECT_NEXT("QUEUED", talk);
+    EXPECT_NEXT("[z, 1]", talk);
+    run_for_ms(100);
+    EXPECT(costs->n == 0);
 }

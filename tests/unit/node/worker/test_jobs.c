@@ -411,6 +411,8 @@ static unsigned run_walks(struct fixture *f, const char *pattern) {
 TEST_WITH(long_walks_pause_without_holding_up_a_neighbor, setup, teardown) {
     struct fixture *f = *state;
     change_many_keys(f, false);
+    assert_int_equal(run_walks(f, "*"), 3);
+    assert_int_equal(run_walks(f, "*"), 3);
     assert_int_equal(run_walks(f, "*"), 2);
     change_many_keys(f, true);
     assert_int_equal(run_walks(f, "a*"), 0);

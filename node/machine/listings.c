@@ -1,0 +1,442 @@
+/* KEYS, in bounded steps.
+ *
+ * A *listing* holds the keys of a project that match a pattern, up to the position that its scan
+ * has reached. Writes before that position update it. A complete listing therefore describes the
+ * current state, however many entries were applied during the scan, and KEYS stays atomic.
+ *
+ * Listings are local to a replica and belong to no request. Losing one costs time but never changes
+ * a result. */
+#include <inttypes.h>
+
+#include "base/glob.h"
+#include "base/mem.h"
+#include "base/threshold.h"
+#include "node/machine/machine_internal.h"
+
+enum {
+    LISTING_STEP_WORK = 8192, /* The unit is one key or tombstone. */
+    BYTES_PER_WORK = 128,     /* of keys, and likewise the steps of matching them */
+    /* Each step must first sort the rows that were written since the previous one. If that keeps
+     * using up the step, the scan takes fewer and longer ones, so that it still completes. */
+    STALLS_PER_GROWTH = 16,
+    GROWTH_MAX = 16,
+    LATE_SHARE = 16, /* A scan gets this fraction if other requests have used up the step. */
+    /* A paused request reserves its listings for this long, since it may never come back. */
+    RESERVED_MS = 2000,
+    RESERVED_STEPS = 16,
+    /* A listing outlives its reply, because other clients may be waiting for it too. */
+    LINGER_MS = 100,
+    LISTINGS_BYTES = 128 << 20,
+    MATCH_FRAME_BYTES = 5, /* what result_add_bulk() adds to a key */
+    /* KEYS cannot end a page, so it rejects a pattern that costs far more than reading the keys. */
+    KEYS_STEPS_PER_BYTE = 32
+};
+
+struct match {
+    uint64_t expires_at_ms;
+    size_t size;
+    uint8_t key[];
+};
+
+struct listing {
+    uint64_t project;
+    uint64_t epoch;
+    struct buffer pattern;
+    size_t prefix_size;
+    struct buffer next; /* The scan has covered the keys from the prefix up to this one. */
+    struct buffer end;  /* exclusive; empty if there is no limit */
+    bool is_complete;
+    /* Totals over the covered keys, whether they match or not. */
+    uint64_t keys;
+    uint64_t key_bytes;
+    uint64_t match_steps;
+
+    struct match **matches; /* sorted */
+    uint32_t n_matches;
+    uint32_t capacity;
+    uint64_t reply_bytes;
+    uint64_t first_expiry_ms; /* a lower bound among the matches; 0 if none expires */
+
+    unsigned stalls;
+    uint64_t until_ms;      /* The listing is dropped after this time. */
+    uint64_t reserved_step; /* It may be evicted after this step. UINT64_MAX during a request. */
+};
+
+/* ---- one listing ---- */
+
+/* Returns the prefix that every matching key has. */
+static struct slice literal_prefix(struct slice pattern) {
+    static const char special[] = {'*', '?', '[', '\\'};
+    size_t size = 0;
+    while (size < pattern.size && memchr(special, pattern.data[size], sizeof special) == NULL) {
+        size++;
+    }
+    return slice_make(pattern.data, size);
+}
+
+static struct listing *listing_new(const struct project *project, struct slice pattern) {
+    struct listing *listing = mem_zalloc(1, sizeof *listing);
+    struct slice prefix = literal_prefix(pattern);
+    listing->project = project->id;
+    listing->epoch = project->epoch;
+    listing->prefix_size = prefix.size;
+    buffer_append_slice(&listing->pattern, pattern);
+    buffer_append_slice(&listing->next, prefix);
+    if (prefix.size < pattern.size) {
+        key_prefix_end(prefix, &listing->end);
+    } else { /* A pattern without special characters is one key. */
+        buffer_append_slice(&listing->end, pattern);
+        buffer_put_u8(&listing->end, 0);
+    }
+    return listing;
+}
+
+static void listing_free(struct listing *listing) {
+    for (uint32_t i = 0; i < listing->n_matches; i++) {
+        mem_free(listing->matches[i]);
+    }
+    mem_free(listing->matches);
+    buffer_free(&listing->pattern);
+    buffer_free(&listing->next);
+    buffer_free(&listing->end);
+    mem_free(listing);
+}
+
+static bool is_of_project(const struct listing *listing, const struct project *project) {
+    return listing->project == project->id && listing->epoch == project->epoch;
+}
+
+static bool covers(const struct listing *listing, struct slice key) {
+    const struct buffer *end = listing->is_complete ? &listing->end : &listing->next;
+    return slice_compare(key, slice_make(listing->pattern.data, listing->prefix_size)) >= 0 &&
+           (end->size == 0 ? listing->is_complete : slice_compare(key, buffer_slice(end)) < 0);
+}
+
+static struct slice key_at(const struct listing *listing, uint32_t at) {
+    return slice_make(listing->matches[at]->key, listing->matches[at]->size);
+}
+
+/* Returns the first match at or after the key. The scan appends, so the last one is tried first. */
+static uint32_t lower_bound(const struct listing *listing, struct slice key) {
+    uint32_t low = 0;
+    uint32_t high = listing->n_matches;
+    while (low < high) {
+        uint32_t probe = high == listing->n_matches ? high - 1 : low + (high - low) / 2;
+        if (slice_compare(key_at(listing, probe), key) < 0) {
+            low = probe + 1;
+        } else {
+            high = probe;
+        }
+    }
+    return low;
+}
+
+static void insert_match(struct listing *listing, struct slice key, uint64_t expires_at_ms) {
+    struct match *match = mem_alloc(sizeof *match + key.size);
+    uint32_t at = lower_bound(listing, key);
+    match->expires_at_ms = expires_at_ms;
+    match->size = key.size;
+    memcpy(match->key, key.data, key.size);
+    if (listing->n_matches == listing->capacity) {
+        listing->capacity = 2 * listing->capacity + 16;
+        listing->matches =
+            mem_realloc(listing->matches, listing->capacity * sizeof listing->matches[0]);
+    }
+    memmove(&listing->matches[at + 1], &listing->matches[at],
+            (listing->n_matches - at) * sizeof listing->matches[0]);
+    listing->matches[at] = match;
+    listing->n_matches++;
+    listing->reply_bytes += MATCH_FRAME_BYTES + key.size;
+    listing->first_expiry_ms = expiry_earlier(listing->first_expiry_ms, expires_at_ms);
+}
+
+static void remove_match(struct listing *listing, struct slice key) {
+    uint32_t at = lower_bound(listing, key);
+    if (at == listing->n_matches || !slice_equal(key_at(listing, at), key)) {
+        return; /* The key had expired. */
+    }
+    mem_free(listing->matches[at]);
+    listing->n_matches--;
+    listing->reply_bytes -= MATCH_FRAME_BYTES + key.size;
+    memmove(&listing->matches[at], &listing->matches[at + 1],
+            (listing->n_matches - at) * sizeof listing->matches[0]);
+}
+
+/* Adds a key to the covered keys or removes it, and returns the work that matching it took. */
+static uint64_t count_key(const struct machine *machine, struct listing *listing, struct slice key,
+                          uint64_t expires_at_ms, bool is_added) {
+    uint64_t steps = 0;
+    uint64_t sign = is_added ? 1 : UINT64_MAX;
+    bool matches = glob_match_counted(buffer_slice(&listing->pattern), key, &steps);
+    listing->keys += sign;
+    listing->key_bytes += sign * key.size;
+    listing->match_steps += sign * steps;
+    if (matches && !is_added) {
+        remove_match(listing, key);
+    } else if (matches && !expiry_is_due(expires_at_ms, machine->state.clock_ms)) {
+        insert_match(listing, key, expires_at_ms);
+    }
+    return (key.size + steps) / BYTES_PER_WORK;
+}
+
+/* Also reports the matches that are overdue: see machine_read_overdue_ms(). */
+static void remove_expired(struct machine *machine, struct listing *listing) {
+    if (!expiry_is_due(listing->first_expiry_ms, read_now_ms(machine))) {
+        return;
+    }
+    uint32_t n = 0;
+    listing->first_expiry_ms = 0;
+    for (uint32_t i = 0; i < listing->n_matches; i++) {
+        struct match *match = listing->matches[i];
+        if (expiry_has_passed(machine, match->expires_at_ms)) {
+            listing->reply_bytes -= MATCH_FRAME_BYTES + match->size;
+            mem_free(match);
+        } else {
+            listing->matches[n++] = match;
+            listing->first_expiry_ms =
+                expiry_earlier(listing->first_expiry_ms, match->expires_at_ms);
+        }
+    }
+    listing->n_matches = n;
+}
+
+/* ---- limits ---- */
+
+static bool reply_exceeds(const struct listing *listing, uint64_t factor) {
+    return listing->n_matches > factor * LIMIT_KEYS_ANSWERED ||
+           listing->reply_bytes > factor * LIMIT_ANSWER_SIZE + 1;
+}
+
+static bool matching_exceeds(const struct listing *listing, uint64_t factor) {
+    return listing->match_steps >
+           factor * (READ_MATCH_STEPS + KEYS_STEPS_PER_BYTE * listing->key_bytes +
+                     listing->pattern.size * listing->keys);
+}
+
+/* Without a literal prefix, the project's size shows in advance that a limit would be exceeded. */
+static bool refuse_project(const struct project *project, struct slice pattern,
+                           struct result *result) {
+    bool takes_all = slice_equal(pattern, slice_of("*"));
+    uint64_t most = takes_all ? LIMIT_KEYS_ANSWERED : LIMIT_KEYS_EXAMINED;
+    if (literal_prefix(pattern).size > 0 || pattern.size == 0 || project->keys <= most) {
+        return false;
+    }
+    result_set_error(result, ERROR_TOOBIG,
+                     "KEYS %s at most %" PRIu64 " keys, but this project has %" PRIu64
+                     "; use SCAN, or a pattern with a literal prefix",
+                     takes_all ? "returns" : "examines", most, project->keys);
+    return true;
+}
+
+static bool refuse_reply(struct machine *machine, struct listing *listing, struct result *result) {
+    if (reply_exceeds(listing, 1)) {
+        remove_expired(machine, listing);
+    }
+    if (!reply_exceeds(listing, 1)) {
+        return false;
+    }
+    result_set_error(result, ERROR_TOOBIG,
+                     "the KEYS reply would exceed the limit of %d keys or %" PRIu64
+                     " bytes; use SCAN",
+                     LIMIT_KEYS_ANSWERED, LIMIT_ANSWER_SIZE);
+    return true;
+}
+
+static bool refuse_key(const struct listing *listing, struct slice key, struct result *result) {
+    if (listing->keys >= LIMIT_KEYS_EXAMINED || listing->key_bytes + key.size > LIMIT_KEYS_BYTES) {
+        result_set_error(result, ERROR_TOOBIG,
+                         "KEYS would have to examine more than %d keys or %" PRIu64
+                         " bytes; use SCAN",
+                         LIMIT_KEYS_EXAMINED, LIMIT_KEYS_BYTES);
+    } else if (matching_exceeds(listing, 1)) {
+        result_set_error(result, ERROR_TOOBIG,
+                         "this pattern needs too much backtracking for KEYS; use SCAN");
+    }
+    return result->kind == RESULT_ERROR;
+}
+
+/* ---- the table ---- */
+
+static struct listing *take_at(struct listings *listings, unsigned at) {
+    struct listing *listing = listings->items[at];
+    listings->items[at] = listings->items[--listings->n];
+    return listing;
+}
+
+static struct listing *take(struct listings *listings, const struct project *project,
+                            struct slice pattern) {
+    for (unsigned i = 0; i < listings->n; i++) {
+        if (is_of_project(listings->items[i], project) &&
+            slice_equal(buffer_slice(&listings->items[i]->pattern), pattern)) {
+            return take_at(listings, i);
+        }
+    }
+    return NULL;
+}
+
+static bool is_full(const struct listings *listings) {
+    uint64_t bytes = 0;
+    for (unsigned i = 0; i < listings->n; i++) {
+        const struct listing *listing = listings->items[i];
+        bytes += listing->reply_bytes + 2 * sizeof(struct match) * listing->n_matches;
+    }
+    return listings->n == LISTINGS_MAX || bytes > LISTINGS_BYTES;
+}
+
+/* Reserved listings stay, because requests could otherwise evict each other forever. */
+static bool make_room(struct listings *listings) {
+    for (unsigned i = listings->n; i > 0 && is_full(listings); i--) {
+        if (listings->step > listings->items[i - 1]->reserved_step) {
+            listing_free(take_at(listings, i - 1));
+        }
+    }
+    return !is_full(listings);
+}
+
+static bool is_idle(const struct machine *machine, const struct listing *listing) {
+    return read_now_ms(machine) > listing->until_ms;
+}
+
+void listings_age(struct machine *machine) {
+    struct listings *listings = &machine->listings;
+    listings->step++;
+    for (unsigned i = listings->n; i > 0; i--) {
+        if (is_idle(machine, listings->items[i - 1])) {
+            listing_free(take_at(listings, i - 1));
+        }
+    }
+}
+
+void listings_end_request(struct machine *machine, bool has_paused) {
+    struct listings *listings = &machine->listings;
+    for (unsigned i = 0; i < listings->n; i++) {
+        struct listing *listing = listings->items[i];
+        if (listing->reserved_step == UINT64_MAX) {
+            listing->reserved_step = has_paused ? listings->step + RESERVED_STEPS : 0;
+            listing->until_ms = read_now_ms(machine) + (has_paused ? RESERVED_MS : LINGER_MS);
+        }
+    }
+    listings->used = 0;
+}
+
+void listings_update(struct machine *machine, const struct project *project, struct slice key,
+                     const struct row *old, const struct row *row) {
+    enum { MOVES_PER_US = 4096 };
+    struct listings *listings = &machine->listings;
+    bool matters = old->exists != row->exists || old->expires_at_ms != row->expires_at_ms;
+    for (unsigned i = listings->n; i > 0; i--) {
+        struct listing *listing = listings->items[i - 1];
+        bool is_dropped = is_idle(machine, listing);
+        if (matters && !is_dropped && is_of_project(listing, project) && covers(listing, key)) {
+            uint64_t work = old->exists ? count_key(machine, listing, key, 0, false) : 0;
+            work += row->exists ? count_key(machine, listing, key, row->expires_at_ms, true) : 0;
+            machine_meter_work(machine, work + listing->n_matches / MOVES_PER_US);
+            is_dropped = reply_exceeds(listing, 2) || matching_exceeds(listing, 2);
+        }
+        if (is_dropped) {
+            listing_free(take_at(listings, i - 1));
+        }
+    }
+}
+
+bool listings_have_project(const struct listings *listings, const struct project *project) {
+    for (unsigned i = 0; i < listings->n; i++) {
+        if (is_of_project(listings->items[i], project)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+void listings_free(struct listings *listings) {
+    while (listings->n > 0) {
+        listing_free(take_at(listings, 0));
+    }
+}
+
+/* ---- the command ---- */
+
+static uint64_t step_work(const struct walk_step *step, const struct listing *listing) {
+    unsigned growth = 1 + listing->stalls / STALLS_PER_GROWTH;
+    uint64_t work = THRESHOLD(LISTING_STEP_WORK) * (growth < GROWTH_MAX ? growth : GROWTH_MAX);
+    return step->work_before < THRESHOLD(LISTING_STEP_WORK) ? work : work / LATE_SHARE + 1;
+}
+
+/* Continues until the listing is complete, the result is an error, or the scan pauses. */
+static enum error_code scan(struct key_walk *walk, struct listing *listing, bool may_pause,
+                            struct result *result, struct error *error) {
+    struct machine *machine = walk->machine;
+    uint64_t pause_at =
+        may_pause ? machine->walks.work + step_work(&machine->walks, listing) : UINT64_MAX;
+    uint64_t keys_before = listing->keys;
+    while (!refuse_reply(machine, listing, result) && !listing->is_complete) {
+        struct slice key;
+        bool found = false;
+        enum error_code code = machine->walks.work < pause_at
+                                   ? key_walk_next(walk, &key, &found, error)
+                                   : error_set(error, ERROR_BUSY, "the walk has paused");
+        if (code != ERROR_NONE || (found && refuse_key(listing, key, result))) {
+            listing->stalls += listing->keys == keys_before;
+            return code;
+        }
+        listing->is_complete = !found;
+        if (found) {
+            machine->walks.work += count_key(machine, listing, key, walk->expires_at_ms, true);
+            listing->next.size = 0;
+            buffer_append_slice(&listing->next, key);
+            buffer_put_u8(&listing->next, 0);
+        }
+    }
+    return ERROR_NONE;
+}
+
+static enum error_code advance(struct machine *machine, const struct project *project,
+                               struct listing *listing, bool may_pause, struct result *result,
+                               struct error *error) {
+    struct key_walk walk;
+    key_walk_begin(&walk, machine, project, buffer_slice(&listing->next),
+                   buffer_slice(&listing->end));
+    enum error_code code = scan(&walk, listing, may_pause, result, error);
+    key_walk_end(&walk);
+    if (code == ERROR_NONE && result->kind != RESULT_ERROR) {
+        remove_expired(machine, listing);
+        machine->walks.work += listing->n_matches;
+        result_begin_array(result, listing->n_matches);
+        for (uint32_t i = 0; i < listing->n_matches; i++) {
+            result_add_bulk(result, key_at(listing, i));
+        }
+    }
+    return code;
+}
+
+enum error_code read_keys(struct machine *machine, const struct project *project,
+                          const struct command *command, struct result *result,
+                          struct error *error) {
+    struct listings *listings = &machine->listings;
+    struct reader args = reader_make(command->args);
+    struct slice pattern = command_next_arg(&args);
+    result_begin_array(result, 0);
+    if (project == NULL || refuse_project(project, pattern, result)) {
+        return ERROR_NONE;
+    }
+    enum error_code code = key_walk_admit(machine, project, 0, error);
+    if (code != ERROR_NONE) {
+        return code;
+    }
+    struct listing *saved = machine->walks.may_pause ? take(listings, project, pattern) : NULL;
+    struct listing *listing = saved != NULL ? saved : listing_new(project, pattern);
+    bool may_save = machine->walks.may_pause && make_room(listings);
+    /* If the table is full, a scan that needs more than one step keeps starting again until there
+     * is room. A transaction that already has a listing must not wait, because that can deadlock.
+     */
+    bool may_pause = may_save || (machine->walks.may_pause && listings->used == 0);
+    code = advance(machine, project, listing, may_pause, result, error);
+    if (may_save && (saved != NULL || (code == ERROR_BUSY && listing->keys > 0))) {
+        listing->reserved_step = UINT64_MAX;
+        listings->items[listings->n++] = listing;
+        listings->used++;
+    } else {
+        listing_free(listing);
+    }
+    return code;
+}
