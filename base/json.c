@@ -45,7 +45,7 @@ enum json_status json_expect(struct json_cursor *cursor, char wanted) {
         return at_end(cursor);
     }
     if (c != (unsigned char)wanted) {
-        return bad(cursor, wanted == ':'   ? "expected a colon"
+        return bad(cursor, wanted == ':'   ? "expected ':' after a JSON property name"
                            : wanted == '{' ? "expected an object, which begins with {"
                                            : "unexpected character");
     }
@@ -256,7 +256,7 @@ static enum json_status skip_word_at(struct json_cursor *cursor, size_t *at, con
             return at_end(cursor);
         }
         if (cursor->text.data[(*at)++] != (uint8_t)*c) {
-            return bad(cursor, "expected a value");
+            return bad(cursor, "expected a JSON value");
         }
     }
     return JSON_OK;
@@ -275,7 +275,7 @@ static enum json_status skip_scalar_at(struct json_cursor *cursor, size_t *at) {
         return skip_word_at(cursor, at, "null");
     default:
         return c == '-' || (c >= '0' && c <= '9') ? skip_number_at(cursor, at)
-                                                  : bad_text(cursor, c, "expected a value");
+                                                  : bad_text(cursor, c, "expected a JSON value");
     }
 }
 
@@ -331,11 +331,11 @@ static enum json_status skip_token(struct json_cursor *cursor, size_t *at, struc
     case EXPECT_COLON:
         (*at)++;
         *expected = EXPECT_VALUE;
-        return c == ':' ? JSON_OK : bad(cursor, "expected a colon");
+        return c == ':' ? JSON_OK : bad(cursor, "expected ':' after a JSON property name");
     case EXPECT_COMMA_OR_END:
         (*at)++;
         *expected = in_object(nesting) ? EXPECT_KEY : EXPECT_VALUE;
-        return c == ',' ? JSON_OK : bad(cursor, "expected a comma or a closing bracket");
+        return c == ',' ? JSON_OK : bad(cursor, "expected a comma or a closing bracket in JSON");
     case EXPECT_KEY:
     case EXPECT_KEY_OR_END:
         *expected = EXPECT_COLON;
@@ -347,7 +347,8 @@ static enum json_status skip_token(struct json_cursor *cursor, size_t *at, struc
     if (c == '{' || c == '[') {
         (*at)++;
         *expected = c == '{' ? EXPECT_KEY_OR_END : EXPECT_VALUE_OR_END;
-        return nesting_open(nesting, c == '{') ? JSON_OK : bad(cursor, "nested too deeply");
+        return nesting_open(nesting, c == '{') ? JSON_OK
+                                               : bad(cursor, "the JSON is nested too deeply");
     }
     status = skip_scalar_at(cursor, at);
     *expected = EXPECT_COMMA_OR_END;

@@ -435,7 +435,7 @@ IKV_API int ikv_list_async(ikv_project *project, ikv_bytes prefix, uint64_t curs
                            uint32_t timeout_ms, ikv_callback callback, void *data);
 
 typedef struct ikv_usage {
-    uint64_t keys;        /* live keys */
+    uint64_t keys;        /* includes expired keys that are not purged yet */
     uint64_t used_bytes;  /* total size of keys and values */
     uint64_t quota_bytes; /* limit of used_bytes */
     uint32_t shard;       /* shard that the project lives in */

@@ -157,7 +157,8 @@ static int check_set(const ikv_set_options *options) {
     if (!known || !is_one_bit(options->flags & conditions) || options->ttl_ms < 0 ||
         (keeps && options->ttl_ms > 0) || options->version > INT64_MAX) {
         return message_set(IKV_ERR_INVALID,
-                           "the set options are mutually exclusive or out of range");
+                           "invalid set options: use only known flags and at most one condition, a "
+                           "version below 2^63, and either a TTL of 0 or more or IKV_SET_KEEP_TTL");
     }
     return IKV_OK;
 }

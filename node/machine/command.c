@@ -443,7 +443,8 @@ static enum error_code check_transaction(const struct command *command, struct e
     uint32_t n_args = skip_reply(&args, command->kind, command->n_args);
     uint32_t n_watched;
     if (!read_watch_count(&args, n_args, &n_watched)) {
-        return error_set(error, ERROR_INVALID, "transaction of %u arguments is truncated",
+        return error_set(error, ERROR_INVALID,
+                         "malformed transaction of %u arguments: cannot decode its watched keys",
                          command->n_args);
     }
     uint32_t n_nested = n_args - 1 - 2 * n_watched;
@@ -542,7 +543,8 @@ enum error_code command_decode(struct slice bytes, struct command *command, stru
     unsigned kind, mode;
     struct command decoded = read_header(&reader, &kind, &mode);
     if (reader.failed) {
-        return error_set(error, ERROR_INVALID, "command of %zu bytes is truncated", bytes.size);
+        return error_set(error, ERROR_INVALID, "cannot decode a command: it ends after %zu bytes",
+                         bytes.size);
     }
     const struct command_rule *rule = command_rule_of(kind);
     if (rule == NULL) {
@@ -625,12 +627,14 @@ static enum error_code check_frames(struct reader frames, unsigned count, struct
     for (unsigned i = 0; i < count; i++) {
         struct slice frame = reader_bytes(&frames);
         if (frames.failed || frame.size < ORIGIN_SIZE) {
-            return error_set(error, ERROR_CORRUPT, "batch: command %u of %u is truncated", i + 1,
+            return error_set(error, ERROR_CORRUPT,
+                             "cannot decode a log entry: command %u of %u is truncated", i + 1,
                              count);
         }
     }
     if (!reader_done(&frames)) {
-        return error_set(error, ERROR_CORRUPT, "batch: %zu unexpected bytes after its %u commands",
+        return error_set(error, ERROR_CORRUPT,
+                         "cannot decode a log entry: %zu unexpected bytes after its %u commands",
                          frames.rest.size, count);
     }
     return ERROR_NONE;
@@ -645,15 +649,17 @@ enum error_code command_batch_decode(struct slice bytes, struct command_batch *b
     uint64_t default_quota = reader_u64(&reader);
     uint16_t count = reader_u16(&reader);
     if (reader.failed) {
-        return error_set(error, ERROR_CORRUPT, "batch: header truncated at %zu bytes", bytes.size);
+        return error_set(error, ERROR_CORRUPT,
+                         "cannot decode a log entry: header truncated at %zu bytes", bytes.size);
     }
     if (version != BATCH_VERSION) {
         return error_set(error, ERROR_CORRUPT,
-                         "batch: unsupported format version %u; this release supports version %d",
+                         "cannot decode a log entry: unsupported format version %u; this release "
+                         "supports version %d",
                          version, BATCH_VERSION);
     }
     if (time_ms > INT64_MAX) {
-        return error_set(error, ERROR_CORRUPT, "batch: invalid timestamp");
+        return error_set(error, ERROR_CORRUPT, "cannot decode a log entry: invalid timestamp");
     }
     enum error_code code = check_frames(reader, count, error);
     if (code == ERROR_NONE) {
@@ -669,11 +675,12 @@ enum error_code command_batch_next(struct command_batch *batch, struct command_o
     origin->boot = reader_u64(&frame);
     origin->sequence = reader_u64(&frame);
     if (batch->rest.failed || frame.failed) {
-        return error_set(error, ERROR_CORRUPT, "batch: attempt to read past the last command");
+        return error_set(error, ERROR_CORRUPT,
+                         "cannot decode a log entry: attempt to read past the last command");
     }
     struct error reason;
     if (command_decode(frame.rest, command, &reason) != ERROR_NONE) {
-        return error_set(error, ERROR_CORRUPT, "batch: %s", reason.message);
+        return error_set(error, ERROR_CORRUPT, "cannot decode a log entry: %s", reason.message);
     }
     return ERROR_NONE;
 }

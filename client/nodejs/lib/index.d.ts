@@ -1,7 +1,7 @@
 export { createMemoryKv, MemoryKv, MemoryKvOptions } from './memory.js';
 
 declare global {
-  // As the library `esnext.disposable` has it, for programs that compile without that one.
+  // Declared for programs that compile without the `esnext.disposable` library.
   interface SymbolConstructor {
     readonly asyncDispose: unique symbol;
   }
@@ -238,7 +238,7 @@ export interface Kv {
   setBytes(key: string, value: Bytes, ttl?: Ttl, options?: PlainSetOptions): Promise<void>;
   setBytes(key: string, value: Bytes, ttl: Ttl | undefined, options: ConditionalSetOptions): Promise<boolean>;
   setBytes(key: string, value: Bytes, ttl: Ttl | undefined, options: SetOptions | undefined): Promise<any>;
-  /** Streams a consistent snapshot of the value. Resolves to null if the key does not exist. */
+  /** Streams the value, and fails with CHANGED rather than mix two values. Resolves to null if the key does not exist. */
   getStream(key: string): Promise<ReadableStream<Uint8Array> | null>;
   getStream(key: string, options?: CallOptions): Promise<ReadableStream<Uint8Array> | null>;
   /**
@@ -308,7 +308,7 @@ export interface Kv {
   /** Watches the keys with a prefix, starting now or after the index `from`. */
   watch(prefix?: string, options?: { from?: number; signal?: AbortSignal }): Watch;
   /** Runs any key command, and resolves to the server's reply. */
-  command(words: readonly (string | number)[], options?: CallOptions): Promise<any>;
+  command(args: readonly (string | number)[], options?: CallOptions): Promise<any>;
 }
 
 /**
@@ -414,7 +414,7 @@ export interface Store {
   project(name: string, options?: ProjectOptions): Kv;
   ping(options?: CallOptions): Promise<void>;
   /** A command that concerns a node or the cluster: INFO, CLUSTER ..., PROJECT ... */
-  command(words: readonly (string | number)[], options?: CallOptions & { node?: string }): Promise<any>;
+  command(args: readonly (string | number)[], options?: CallOptions & { node?: string }): Promise<any>;
   /** Closes the store. In-flight calls fail with CLOSED, or with UNKNOWN_OUTCOME for writes that were sent. */
   close(): Promise<void>;
   /** `await using store = await connect(...)` closes it at the end of the block. */

@@ -1,4 +1,4 @@
-import type {} from './index.js'; // where Symbol.asyncDispose is known
+import type {} from './index.js'; // declares Symbol.asyncDispose
 
 /** Options of {@link startLocal}. */
 export interface LocalOptions {

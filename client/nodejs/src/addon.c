@@ -351,7 +351,7 @@ static napi_value addon_open(napi_env env, napi_callback_info info) {
         ikv_options_free(options);
         return throw_text(env, "invoke-kv: out of memory while creating a store");
     }
-    char message[512] = "an option is outside its range";
+    char message[512] = "a connection option is outside its allowed range";
     ikv_options_set_burst(options, burst, store);
     ikv_options_set_notice(options, notified, store);
     int error = size + 1 < sizeof seeds ? set_options(env, arguments[1], options) : IKV_ERR_INVALID;

@@ -65,7 +65,7 @@ export function CopyKey(props: {
                 {error?.code === "CHANGED" ? (
                     <Notice tone="critical" title="A key with this name already exists" role="alert" />
                 ) : error?.code === "LEFT" ? (
-                    <Notice tone="warning" title="The old key still exists" role="alert">
+                    <Notice tone="warning" title="The rename is incomplete: the old key still exists" role="alert">
                         <p>{error.message}</p>
                     </Notice>
                 ) : (

@@ -1,4 +1,4 @@
-"""Waiting with generous deadlines: tests never sleep for a fixed time and hope."""
+"""Helpers that poll a condition until a deadline."""
 
 import time
 

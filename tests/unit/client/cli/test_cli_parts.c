@@ -303,7 +303,7 @@ TEST(object_form) {
     check_entries("{\"a\":1", ENTRIES_AUTO, "a=1@0;line 1: the file ends within the object");
     check_entries("{\"a\":1,}", ENTRIES_AUTO,
                   "a=1@0;line 1: expected a string, which begins with \"");
-    check_entries("{\"a\":1,\n\n\"b\":x}", ENTRIES_AUTO, "a=1@0;line 3: expected a value");
+    check_entries("{\"a\":1,\n\n\"b\":x}", ENTRIES_AUTO, "a=1@0;line 3: expected a JSON value");
     check_entries("{\"\":1}", ENTRIES_AUTO, "line 1: a key must have 1 to 65536 bytes, not 0");
     check_entries("{\"a\":1}\n{\"b\":1}\n", ENTRIES_AUTO,
                   "a=1@0;line 2: unexpected data after the object; for one object per line use "
