@@ -56,6 +56,7 @@ foreach(source ${UNIT_TESTS} base process protocol)
   endif()
 endforeach()
 target_link_options(test_client_requests PRIVATE LINKER:--wrap=clock_gettime)
+target_link_options(test_client_routes PRIVATE LINKER:--wrap=clock_gettime)
 # These begin first, also where ctest remembers no earlier run, so that none runs alone at the end.
 set_tests_properties(unit/client_requests unit/machine_model unit/rows PROPERTIES COST 100)
 # For scripts/test --full.

@@ -8,9 +8,6 @@
 #include "client/include/invoke_kv.h"
 #include "client/src/client.h"
 
-/* A time limit that passes, but not before the server has answered, on a busy machine too. */
-enum { HEARD_MS = 1000 };
-
 struct fixture {
     struct fake_server servers[3];
     unsigned n;

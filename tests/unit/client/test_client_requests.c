@@ -1,6 +1,7 @@
 /* The client library against servers that do what the test says: every kind of misbehaviour ends in
  * a typed error by the deadline, or is made good. */
 #include "tests/unit/client/client_fixture.h"
+#include "tests/unit/client/frozen_clock.h"
 #include "tests/unit/test.h"
 
 #include <sys/wait.h>
@@ -93,19 +94,6 @@ TEST(never_greets) {
  * doing at that moment. These tests freeze its clock, and let the deadline pass exactly when the
  * first connection fails. */
 enum { FROZEN_TIMEOUT_MS = 50 };
-static _Atomic uint64_t frozen_ms; /* 0 while the clock runs */
-
-int __real_clock_gettime(clockid_t clock, struct timespec *now);
-int __wrap_clock_gettime(clockid_t clock, struct timespec *now);
-
-int __wrap_clock_gettime(clockid_t clock, struct timespec *now) {
-    uint64_t ms = frozen_ms;
-    if (ms == 0 || clock != CLOCK_MONOTONIC) {
-        return __real_clock_gettime(clock, now);
-    }
-    *now = (struct timespec){.tv_sec = (time_t)(ms / 1000), .tv_nsec = (long)(ms % 1000) * 1000000};
-    return 0;
-}
 
 static void pass_deadline(void *data, int level, const char *line) {
     (void)line;

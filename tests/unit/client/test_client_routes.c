@@ -1,7 +1,11 @@
 /* Where the client library sends what: to the leader of each project's shard, over connections that
  * have shown the right tokens, and to others when nodes say so or fall silent. */
+#include "client/src/request.h"
 #include "tests/unit/client/client_fixture.h"
+#include "tests/unit/client/frozen_clock.h"
 #include "tests/unit/test.h"
+
+#include <poll.h>
 
 static enum fake_action refuse_tokens(struct fake_server *server, struct fake_command *command) {
     (void)server;
@@ -154,7 +158,7 @@ TEST(commands_reach_their_projects) {
 
 /* --- several nodes --------------------------------------------------------------------------- */
 
-static void start_cluster(struct fixture *fixture, fake_handler handler, void *data) {
+static void start_servers(struct fixture *fixture, fake_handler handler, void *data) {
     fixture->n = 3;
     for (unsigned i = 0; i < 3; i++) {
         fake_bind(&fixture->servers[i]);
@@ -163,6 +167,10 @@ static void start_cluster(struct fixture *fixture, fake_handler handler, void *d
     for (unsigned i = 0; i < 3; i++) {
         fake_serve(&fixture->servers[i], handler, data);
     }
+}
+
+static void start_cluster(struct fixture *fixture, fake_handler handler, void *data) {
+    start_servers(fixture, handler, data);
     open_client(fixture, NULL);
 }
 
@@ -243,18 +251,48 @@ static enum fake_action move_round(struct fake_server *server, struct fake_comma
     return FAKE_REPLY;
 }
 
-TEST(moves_without_end) {
-    struct fixture fixture;
-    start_cluster(&fixture, move_round, fixture.servers);
-    assert_int_equal(set(&fixture, 5000), IKV_OK); /* connected, and it knows the three */
-    /* Unless the deadline falls into an attempt, which then is what there was no answer to. */
-    int error = IKV_ERR_TIMEOUT;
-    for (int i = 0; i < 20 && error == IKV_ERR_TIMEOUT; i++) {
-        error = get(&fixture, HEARD_MS);
+static unsigned count_redirects(const ikv_client *client) {
+    unsigned n = 0;
+    for (struct list_node *at = client->live.next; at != &client->live; at = at->next) {
+        n += LIST_ENTRY(at, struct request, live_link)->redirects;
     }
-    assert_int_equal(error, IKV_ERR_NO_LEADER);
+    return n;
+}
+
+static void dispatch(ikv_client *client) {
+    struct pollfd ready = {.fd = ikv_descriptor(client), .events = POLLIN};
+    (void)poll(&ready, 1, 1);
+    assert_int_equal(ikv_dispatch(client), IKV_OK);
+}
+
+/* A deadline that passes while an attempt is in flight yields IKV_ERR_TIMEOUT instead, so the clock
+ * advances only between attempts. */
+TEST(moves_without_end) {
+    enum { TIMEOUT_MS = 180, PAUSE_MS = 16, REDIRECTS = 8 };
+    struct fixture fixture;
+    int expected = IKV_ERR_NO_LEADER;
+    ikv_options *options = quick_options();
+    ikv_options_set_number(options, IKV_OPTION_THREAD, 0);
+    start_servers(&fixture, move_round, fixture.servers);
+    frozen_ms = now_ms();
+    open_client(&fixture, options);
+    atomic_store(&answers, 0);
+    assert_int_equal(
+        ikv_get_async(fixture.project, ikv_text("key"), TIMEOUT_MS, count_answer, &expected),
+        IKV_OK);
+    for (unsigned seen = 0; seen < REDIRECTS; seen = count_redirects(fixture.client)) {
+        frozen_ms += PAUSE_MS;
+        while (count_redirects(fixture.client) == seen) {
+            dispatch(fixture.client);
+            assert_int_equal(atomic_load(&answers), 0);
+        }
+    }
+    frozen_ms += TIMEOUT_MS;
+    dispatch(fixture.client);
+    assert_int_equal(atomic_load(&answers), 1);
     assert_true(fake_count(&fixture.servers[0], "REDIRECT OFF") > 0);
     stop(&fixture);
+    frozen_ms = 0;
 }
 
 static enum fake_action too_old(struct fake_server *server, struct fake_command *command) {

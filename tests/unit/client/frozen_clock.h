@@ -1,0 +1,19 @@
+/* Lets a test set the client's clock. Link the test with --wrap=clock_gettime. */
+#pragma once
+
+#include <stdint.h>
+#include <time.h>
+
+static _Atomic uint64_t frozen_ms; /* 0 while the clock runs */
+
+int __real_clock_gettime(clockid_t clock, struct timespec *now);
+int __wrap_clock_gettime(clockid_t clock, struct timespec *now);
+
+int __wrap_clock_gettime(clockid_t clock, struct timespec *now) {
+    uint64_t ms = frozen_ms;
+    if (ms == 0 || clock != CLOCK_MONOTONIC) {
+        return __real_clock_gettime(clock, now);
+    }
+    *now = (struct timespec){.tv_sec = (time_t)(ms / 1000), .tv_nsec = (long)(ms % 1000) * 1000000};
+    return 0;
+}
