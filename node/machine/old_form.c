@@ -71,16 +71,36 @@ static enum error_code fill(struct machine *machine, const struct machine_option
     return code == ERROR_NONE ? tables_empty_wal(&machine->tables, error) : code;
 }
 
-/* Without a WAL all of it is in the file. Closing the last connection removes it. */
-static enum error_code settle(const char *path, struct error *error) {
-    return files_exists(path, "-wal")
-               ? error_set(error, ERROR_LOCKED, "%s is in use by another process", path)
-               : ERROR_NONE;
+/* Makes sure that a closed database has no WAL. SQLite silently leaves it behind if another process
+ * has the database open, or after an I/O error. The exclusive lock tells the two cases apart. */
+static enum error_code remove_wal(const char *path, struct error *error) {
+    if (!files_exists(path, "-wal")) {
+        return ERROR_NONE;
+    }
+    struct database database = {.path = mem_strdup(path)};
+    int64_t is_busy = 0;
+    int rc =
+        sqlite3_open_v2(path, &database.handle,
+                        SQLITE_OPEN_READWRITE | SQLITE_OPEN_NOMUTEX | SQLITE_OPEN_EXRESCODE, NULL);
+    enum error_code code = rc == SQLITE_OK ? database_execute(&database,
+                                                              "PRAGMA locking_mode = EXCLUSIVE;"
+                                                              "PRAGMA synchronous = FULL",
+                                                              error)
+                                           : database_error(&database, rc, error);
+    if (code == ERROR_NONE) {
+        code = database_query(&database, "PRAGMA wal_checkpoint(TRUNCATE)", &is_busy, error);
+    }
+    if (code == ERROR_NONE) {
+        code = is_busy != 0 ? database_error(&database, SQLITE_BUSY, error)
+                            : files_remove(path, "-wal", error);
+    }
+    database_close(&database);
+    return code;
 }
 
 enum error_code old_form_convert(const struct machine_options *options, struct error *error) {
     char *unfinished = files_join(options->path, ".converted");
-    enum error_code code = settle(options->path, error);
+    enum error_code code = remove_wal(options->path, error);
     if (code == ERROR_NONE) {
         struct machine *machine = machine_new(options);
         struct database old;
@@ -89,7 +109,7 @@ enum error_code old_form_convert(const struct machine_options *options, struct e
         machine_abandon(machine);
         database_close(&old);
     }
-    code = code == ERROR_NONE ? settle(unfinished, error) : code;
+    code = code == ERROR_NONE ? remove_wal(unfinished, error) : code;
     code = code == ERROR_NONE ? files_sync(unfinished, error) : code;
     code = code == ERROR_NONE ? files_rename(unfinished, options->path, error) : code;
     code = code == ERROR_NONE ? files_sync_directory_of(options->path, error) : code;
