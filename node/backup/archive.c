@@ -1,7 +1,10 @@
 #include "node/backup/archive.h"
 
+#include <errno.h>
+#include <fcntl.h>
 #include <inttypes.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
 
@@ -16,6 +19,8 @@ enum {
     FORGOTTEN_MS = 2000, /* a piece that is not fetched within this time may be replaced */
     /* A follower's estimate of cluster time may be ahead of its leader's by this. */
     CLOCK_SLACK_MS = 100,
+    MARKER_SIZE = 24,
+    MARKER_RETRY_MS = 1000,
     ACTIVE_MS = 15000, /* an archiver counts as running for this long after a report */
     /* An archiver is too old if it omits the same shard this many times, and for this long. */
     OUTDATED_REPORTS = 3,
@@ -43,6 +48,7 @@ struct archive {
     struct ledger *ledger;
     struct log *log;
     struct local_path marker; /* stores `place`, so that retention resumes after a restart */
+    uint64_t marker_retry_ms; /* 0 if the marker is up to date */
     bool is_enabled;
     bool learns_from_peers;
     uint64_t place;       /* identifies the backup target; 0: unknown */
@@ -284,16 +290,21 @@ void archive_write_report(const struct archive *archive, struct buffer *out) {
     }
 }
 
+/* A marker that cannot be read still enables retention, and the next report rewrites it. */
+static void load_marker(struct archive *archive) {
+    char text[MARKER_SIZE] = "";
+    archive->is_enabled = access(archive->marker.text, F_OK) == 0 || errno != ENOENT;
+    int file = archive->is_enabled ? open(archive->marker.text, O_RDONLY | O_CLOEXEC) : -1;
+    if (file >= 0) {
+        (void)fs_read_at(file, 0, text, sizeof text - 1);
+        (void)close(file);
+    }
+    archive->place = strtoull(text, NULL, 10);
+}
+
 void archive_open(struct archive *archive) {
     archive->learns_from_peers = log_state(archive->log, 0).last == 0;
-    FILE *file = fopen(archive->marker.text, "re");
-    archive->is_enabled = file != NULL;
-    if (file != NULL) {
-        if (fscanf(file, "%" SCNu64, &archive->place) != 1) {
-            archive->place = 0; /* the next report sets it */
-        }
-        (void)fclose(file);
-    }
+    load_marker(archive);
     for (unsigned i = 0; i < shards_count(archive->shards); i++) {
         shard_keep_for_archive(shards_get(archive->shards, i), archive_is_retaining(archive), 0);
     }
@@ -306,14 +317,30 @@ void archive_add_child(struct archive *archive, unsigned child) {
                            archive->archived[child]);
 }
 
-static void enable(struct archive *archive, uint64_t place) {
-    int file = fs_create(archive->marker.text, 0600);
-    if (file >= 0) {
-        (void)dprintf(file, "%" PRIu64 "\n", place);
-        (void)close(file);
+static bool write_marker(const struct archive *archive) {
+    const char *path = archive->marker.text;
+    char text[MARKER_SIZE];
+    if (!archive->is_enabled) {
+        return (fs_unlink(path) == 0 || errno == ENOENT) && fs_sync_parent(path) == 0;
     }
-    archive->is_enabled = true; /* if the file was not written, only until a restart */
+    snprintf(text, sizeof text, "%" PRIu64 "\n", archive->place);
+    return fs_replace(path, slice_of(text)) == 0;
+}
+
+/* A node that restarted without its marker would truncate entries that are not archived yet. */
+static void save_marker(struct archive *archive) {
+    bool is_saved = write_marker(archive);
+    if (!is_saved && archive->marker_retry_ms == 0) {
+        say_warn("cannot save the state of log archiving; retrying", "path=%s reason=%s",
+                 archive->marker.text, strerror(errno));
+    }
+    archive->marker_retry_ms = is_saved ? 0 : clock_monotonic_ms() + MARKER_RETRY_MS;
+}
+
+static void enable(struct archive *archive, uint64_t place) {
+    archive->is_enabled = true;
     archive->place = place;
+    save_marker(archive);
 }
 
 /* A node that joins while no archiver runs must retain its log too. Only a new node believes its
@@ -327,11 +354,11 @@ void archive_on_peer_report(struct archive *archive, struct slice report) {
 }
 
 void archive_forget(struct archive *archive) {
-    (void)fs_unlink(archive->marker.text);
     archive->is_enabled = false;
     archive->learns_from_peers = false;
     archive->place = 0;
     archive->complete_ms = 0;
+    save_marker(archive);
 }
 
 /* The bytes of log that are retained only because they are not archived. */
@@ -366,6 +393,9 @@ static bool lacks_space(const struct archive *archive) {
 void archive_update(struct archive *archive) {
     uint64_t most = 0;
     unsigned longest = 0;
+    if (archive->marker_retry_ms != 0 && clock_monotonic_ms() >= archive->marker_retry_ms) {
+        save_marker(archive);
+    }
     archive->waiting_bytes = 0;
     for (unsigned i = 0; i < shards_count(archive->shards) && archive_is_retaining(archive); i++) {
         uint64_t bytes = waiting_bytes(archive, i);

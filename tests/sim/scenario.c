@@ -97,6 +97,22 @@ void run_for_ms(uint64_t ms) {
     kernel_run_until(kernel_now() + ms * SIM_MS);
 }
 
+void verify_and_start(struct node *node) {
+    node->host->powered = true;
+    cluster_verify_files(node);
+    UNTIL(node->host->process == NULL);
+    node_start(node);
+}
+
+bool has_file(const struct disk *disk, const char *part) {
+    for (size_t i = 0; i < disk->names.n; i++) {
+        if (strstr(disk->names.items[i].path, part) != NULL) {
+            return true;
+        }
+    }
+    return false;
+}
+
 static void set_default(uint64_t *value, uint64_t usual) {
     *value = *value == 0 ? usual : *value;
 }

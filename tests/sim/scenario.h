@@ -77,6 +77,10 @@ void part_network(uint64_t side);
 static inline uint64_t bit(const struct node *node) {
     return (uint64_t)1 << node->id;
 }
+/* Checks the files of a node that is down, and then starts it. */
+void verify_and_start(struct node *node);
+/* Whether the path of any file on the disk contains `part`. */
+bool has_file(const struct disk *disk, const char *part);
 /* Runs `work(data)` in the node's process, as its loop would. */
 void run_in_node(struct node *node, void (*work)(void *data), void *data);
 
