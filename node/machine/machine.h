@@ -254,10 +254,9 @@ void machine_export_end(struct machine_export *export);
 /* Flushes, and writes a snapshot. */
 enum error_code machine_export(struct machine *machine, const char *path, struct error *error);
 
-/* The same, and closes the machine, whose files go: only `path`, the machine's own or another, is
- * left. After a crash the machine is there, or the file. */
-enum error_code machine_close_to_file(struct machine *machine, const char *path,
-                                      struct error *error);
+/* Closes the machine and replaces its files with such an export. A crash leaves either the original
+ * files or the export. */
+enum error_code machine_close_to_file(struct machine *machine, struct error *error);
 
 /* Opens a snapshot of either kind to read it as it is; machine_abandon() closes it. */
 enum error_code machine_open_to_read(struct machine **machine,

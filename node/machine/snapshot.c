@@ -153,20 +153,16 @@ enum error_code machine_export(struct machine *machine, const char *path, struct
     return code;
 }
 
-enum error_code machine_close_to_file(struct machine *machine, const char *path,
-                                      struct error *error) {
-    char *own = mem_strdup(machine->tables.database.path);
-    char *written = files_join(own, ".written");
+enum error_code machine_close_to_file(struct machine *machine, struct error *error) {
+    char *path = mem_strdup(machine->tables.database.path);
+    char *written = files_join(path, ".written");
     const struct machine_options options = {.path = path};
     enum error_code code = machine_export(machine, written, error);
     machine_close(machine);
     code = code == ERROR_NONE ? machine_replace(&options, written, error) : code;
-    code = code == ERROR_NONE ? lsm_remove_files(own, error) : code;
-    if (code == ERROR_NONE && strcmp(own, path) != 0) {
-        code = files_remove(own, "", error);
-    }
+    code = code == ERROR_NONE ? lsm_remove_files(path, error) : code;
     mem_free(written);
-    mem_free(own);
+    mem_free(path);
     return code;
 }
 

@@ -359,7 +359,7 @@ static enum error_code close_shard(struct replayed *shard, const char *dir, stru
     struct backup_shard *to = shard->described;
     struct machine_state state = machine_state(shard->machine);
     snprintf(path, sizeof path, "%s/%s", dir, to->file);
-    enum error_code code = machine_close_to_file(shard->machine, path, error);
+    enum error_code code = machine_close_to_file(shard->machine, error);
     shard->machine = NULL;
     to->parts_size = 0;
     to->parts_sha256[0] = '\0';

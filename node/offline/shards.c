@@ -223,7 +223,7 @@ static enum error_code write_old(const struct machine_options *options, struct e
         return code == ERROR_NONE ? lsm_remove_files(options->path, error) : code;
     }
     enum error_code code = machine_open(&machine, options, error);
-    return code == ERROR_NONE ? machine_close_to_file(machine, options->path, error) : code;
+    return code == ERROR_NONE ? machine_close_to_file(machine, error) : code;
 }
 
 /* Checks every shard before it converts the first one. */

@@ -374,10 +374,6 @@ static bool snapshot_offer(void *data, uint64_t from, uint16_t group,
 static void snapshot_received(void *data, uint64_t from, uint16_t group,
                               const struct snapshot_info *info, const char *path) {
     struct server *server = data;
-    if (server->local.is_closing) {
-        (void)fs_unlink(path);
-        return;
-    }
     disk_on_snapshot_received(server->disk);
     shard_on_snapshot_received(shards_get(server->shards, group), from, info, path);
 }

@@ -192,7 +192,7 @@ static enum error_code try_export(void) {
 /* As a release before would want it, and as it comes from one. */
 static void change_form(void) {
     uint64_t index = applied_index();
-    must_work(machine_close_to_file(f.machine, f.path, &f.error));
+    must_work(machine_close_to_file(f.machine, &f.error));
     had.flushed = index;
     check_file(f.path, index);
     fixture_open(&f);
@@ -491,7 +491,7 @@ static void write_old_form_on_full_disk(uint64_t index) {
     enum error_code code = ERROR_NOSPACE;
     for (uint64_t writes = 0; code != ERROR_NONE; writes++) {
         fill_after(writes, true);
-        code = machine_close_to_file(f.machine, f.path, &f.error);
+        code = machine_close_to_file(f.machine, &f.error);
         make_room();
         f.machine = NULL;
         EXPECT(code == ERROR_NONE || code == ERROR_NOSPACE);

@@ -40,8 +40,7 @@ static inline unsigned run_sql_on_files(const struct fixture *fixture, const cha
 
 /* Has the shard be one file of the old form, as an earlier release left it. */
 static inline void make_old_form(struct fixture *fixture) {
-    enum error_code code =
-        machine_close_to_file(fixture->machine, fixture->options.path, &fixture->error);
+    enum error_code code = machine_close_to_file(fixture->machine, &fixture->error);
     fixture->machine = NULL;
     if (code != ERROR_NONE) {
         fail_msg("close to a file: %s", fixture->error.message);

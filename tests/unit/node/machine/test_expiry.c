@@ -354,7 +354,7 @@ static void disturb(struct fixture *fixture) {
         fixture_reopen(fixture);
         fixture_recount(fixture);
     } else if (pick == 13) { /* as after a restore from the legacy format */
-        assert_int_equal(machine_close_to_file(fixture->machine, fixture->path, NULL), ERROR_NONE);
+        assert_int_equal(machine_close_to_file(fixture->machine, NULL), ERROR_NONE);
         fixture_open(fixture);
     }
 }

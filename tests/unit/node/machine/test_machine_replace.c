@@ -354,7 +354,7 @@ static void make_file(void) {
     changes_left = -1;
     convert();
     changes_left = changes;
-    if (machine_close_to_file(f.machine, f.options.path, &f.error) != ERROR_NONE) {
+    if (machine_close_to_file(f.machine, &f.error) != ERROR_NONE) {
         _exit(2);
     }
 }

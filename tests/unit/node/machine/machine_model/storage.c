@@ -175,8 +175,7 @@ static void convert(struct storage *storage) {
     struct machine_state state = machine_state(fixture->machine);
     struct machine_state verified;
     storage_finish(storage);
-    check(storage, machine_close_to_file(fixture->machine, fixture->options.path, &fixture->error),
-          "close to a file");
+    check(storage, machine_close_to_file(fixture->machine, &fixture->error), "close to a file");
     check(storage, machine_verify(&fixture->options, true, &verified, &fixture->error), "verify");
     assert_same(verified, state);
     open_again(storage, state);
