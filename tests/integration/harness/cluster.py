@@ -142,6 +142,11 @@ class Node(Server):
     def discard(self):
         if self.is_running():
             self.resume()
+            if "build-coverage" in Options.binary:
+                # A process saves its gcov counters only if it exits normally.
+                self.process.terminate()
+                with contextlib.suppress(subprocess.TimeoutExpired):
+                    self.process.wait(20)
             self.kill()
 
     # --- what it says --------------------------------------------------------------------------

@@ -1,0 +1,150 @@
+"""The offline tools are killed, hit an I/O error or run out of space at one of their disk calls.
+
+A tool that reports success must have produced the right data. After a failure, a second attempt
+must do so. The merge gate tries a few calls of each tool, and TOOL_FAULTS sets how many.
+"""
+
+import contextlib
+import os
+import random
+import re
+import shutil
+import signal
+import sqlite3
+import subprocess
+from pathlib import Path
+
+from harness.case import ClusterTest
+from harness.cluster import ROOT, run_server
+from harness.disk import DiskFaults
+
+N_FAULTS = int(os.environ.get("TOOL_FAULTS", 3))
+LEVEL_2, LEVEL_3 = "4cc8fe9", "31ed8035"
+
+
+class ToolFaultsTest(ClusterTest):
+    def unpack(self, release, archive, shards=4):
+        cluster = self.make_cluster(1, name="c29000", shards=shards, segment_size="1MiB")
+        self.folder = Path(cluster.directory).resolve()
+        self.data = Path(cluster[1].data).resolve()
+        self.config = ("--config", cluster[1].config_path)
+        self.faults = DiskFaults(cluster.directory)
+        self.original = self.folder / "1/data"
+        source = Path(ROOT, "tests/compat", release, f"{archive}.tar.xz")
+        members = ["--occurrence", "1"] if archive == "nodes" else []
+        subprocess.run(["tar", "-xJf", source, "-C", self.folder, *members], check=True)
+        (self.original / "reserve").unlink(missing_ok=True)
+        self.original.mkdir(parents=True, exist_ok=True)
+
+    def run_tool(self, words, fault=None):
+        environment = {"TMPDIR": str(self.data), **(fault or {})}
+        return run_server(*words, timeout_s=120, environment=environment)
+
+    def succeeds(self, *words):
+        status, out, err = self.run_tool(words)
+        self.assertEqual(status, 0, out + err)
+        return out
+
+    def reset(self):
+        shutil.rmtree(self.data, ignore_errors=True)
+        shutil.copytree(self.original, self.data)
+
+    def contents(self, _output=None):
+        """Returns each shard's digest, which `verify` has compared with its rows."""
+        self.succeeds("verify", self.data)
+        found = {}
+        for path in self.data.glob("shard-*.db"):
+            with contextlib.closing(sqlite3.connect(path)) as database:
+                found[path.name] = database.execute("SELECT keys, digest FROM meta").fetchone()
+        self.assertTrue(any(keys for keys, _ in found.values()), found)
+        return found
+
+    def choose_faults(self, trace):
+        """Calls are grouped by function and kind of file, so that page writes do not dominate."""
+        groups = {}
+        for number, call in enumerate(re.findall(r"disk call: (.*)", trace), 1):
+            call = re.sub(r"invoke-kv-\w+|\d+", "N", call.replace(str(self.data), "."))
+            for kind in ("kill", "error", "full") if "write" in call else ("kill", "error"):
+                # Each directory sync ends a different step.
+                step = number if call == "fsync ." and kind == "error" else 0
+                groups.setdefault((kind, call, step), []).append(number)
+        self.assertTrue(groups, trace)
+        chosen = random.sample(sorted(groups), min(N_FAULTS, len(groups)))
+        self.report(f"{len(chosen)} of {len(groups)} faults")
+        return [(group[0], group[1], random.choice(groups[group])) for group in chosen]
+
+    def check_faults(self, words, result, after_failure=lambda: None):
+        self.reset()
+        status, out, trace = self.run_tool(words, self.faults.at_call("count", 0, self.data))
+        self.assertEqual(status, 0, trace[-1000:])
+        expected = result(out)
+        for kind, call, number in self.choose_faults(trace):
+            with self.subTest(f"{kind} at call {number}: {call}"):
+                self.reset()
+                fault = self.faults.at_call(kind, number, self.data)
+                status, out, err = self.run_tool(words, fault)
+                if status != 0:
+                    self.check_failure(kind, status, err)
+                    after_failure()
+                    out = self.succeeds(*words)
+                self.assertEqual(result(out), expected)
+
+    def check_failure(self, kind, status, err):
+        if kind == "kill":
+            self.assertEqual(status, -signal.SIGKILL, err)
+        else:
+            # As in a running node, a failed sync is fatal.
+            self.assertEqual(status, -signal.SIGABRT if "fatal: " in err else 1, err)
+            self.assertRegex(err, "(?i)Input/output error|I/O error|space|full")
+
+    def check_restore(self, *source):
+        def after_failure():
+            if (self.data / "identity").exists():
+                if not (self.data / "restore-incomplete").exists():
+                    self.contents()  # A node would start on this directory.
+                shutil.rmtree(self.data)
+
+        words = ("restore", *source, "--tell-damage", *self.config)
+        self.check_faults(words, self.contents, after_failure)
+
+    def test_restore_of_a_backup(self):
+        self.unpack(LEVEL_3, "backup")
+        self.check_restore(self.folder / "backup")
+
+    def test_point_in_time_recovery_into_fewer_shards(self):
+        self.unpack(LEVEL_3, "place", shards=2)
+        self.check_restore(self.folder / "place", "--until", "latest")
+
+    def test_restore_of_one_project(self):
+        def lines(out):
+            self.assertRegex(out, r'"invoke_kv_end":[1-9]')
+            return out.splitlines()
+
+        self.unpack(LEVEL_2, "place")
+        source = (self.folder / "place", "--until", "latest", "--project", "default")
+        self.check_faults(("restore", *source, *self.config), lines)
+
+    def test_forced_recovery_that_converts_legacy_files(self):
+        self.unpack(LEVEL_2, "nodes")
+        self.check_faults(("recover", "--i-accept-data-loss", *self.config), self.contents)
+
+    def test_downgrade_to_the_legacy_format(self):
+        def legacy_contents(_output):
+            names = [path.name for path in self.data.glob("shard-0.db*")]
+            self.assertEqual(names, ["shard-0.db"])
+            return self.contents()
+
+        self.unpack(LEVEL_2, "nodes")
+        # An export converts the shard to the current format without raising its feature level.
+        self.succeeds("export", self.original, "0", self.folder / "export")
+        self.assertTrue(list(self.original.glob("shard-0.db-rows-*")))
+        self.check_faults(("downgrade", *self.config), legacy_contents)
+
+        # A crash after the replacement leaves the converted files beside the legacy one.
+        expected = self.contents()
+        self.reset()
+        self.succeeds("downgrade", *self.config)
+        for path in self.original.glob("shard-0.db-rows-*"):
+            shutil.copy(path, self.data)
+        (self.data / "shard-0.db.converted").touch()
+        self.assertEqual(legacy_contents(self.succeeds("downgrade", *self.config)), expected)
