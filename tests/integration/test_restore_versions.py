@@ -146,6 +146,24 @@ class RestoreVersionsTest(Splits, Archives):
         self.write(node)
         self.check_keys()
 
+    def test_a_restore_record_that_is_missing_or_cannot_be_saved(self):
+        node = self.begin(1)[1]
+        backup = self.back_up()
+        self.write(node)
+        self.restore_all(backup)
+        record = os.path.join(node.data, "restore")
+        os.rename(record, f"{backup}.record")
+        self.assertIn("restore this node again", self.tool(node, status=1))
+        os.rename(f"{backup}.record", record)
+        os.mkdir(f"{record}.tmp")
+        node.start()
+        node.wait_for_log("cannot save the progress of the restore")
+        self.assertNotIn("restore complete", node.log())
+        os.rmdir(f"{record}.tmp")
+        self.cluster.wait_settled()
+        self.write(node)
+        self.check_keys()
+
     def test_nodes_that_hold_different_shards(self):
         cluster = self.begin(4, shards=4)
         backup = self.back_up()

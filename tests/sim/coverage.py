@@ -5,8 +5,8 @@
     coverage.py --report   reports on everything that has run from that build since then
 
 A line counts if its file implements recovery, or if the name of the function that it belongs to or
-calls suggests such an operation. Processes that are killed save no counters, so chaos runs and
-integration tests are left out.
+calls suggests such an operation. A real process that is killed or aborts saves no counters, so only
+the run that recovers from such a fault is counted.
 """
 
 from __future__ import annotations
@@ -23,11 +23,22 @@ ROOT = Path(__file__).resolve().parents[2]
 BUILD = ROOT / "build-coverage"
 SWARM = ["--swarm", "--seeds", "6", "--seconds", "3", "--minutes", "60", "--no-shrink"]
 # The unit tests that inject faults or work on damaged or shared files.
-UNIT_TESTS = ("bit_flips checksum file_layer identity log machine_file machine_split removal "
-              "disk rows_file rows_room snapshot_file snapshot_stream").split()
+UNIT_TESTS = """
+    bit_flips checksum disk expiry file_layer identity log machine_file machine_model
+    machine_replace machine_split removal rows_file rows_room snapshot_file snapshot_stream
+""".split()
+# Integration tests that kill processes, corrupt files, fail syncs, fill disks or skew clocks.
+INTEGRATION_TESTS = """
+    a_damaged_file_is_archived_again a_dead_archiver_fills_no_disk
+    former_replicas_keep_their_logs_across_a_crash damaged_backups_are_refused
+    a_crash_between_two_shards_of_the_first_start forced_recovery_of_a_lagging_node
+    verify_export_and_recover failed_sync_stops_the_node recover_in_the_middle_of_a_split
+    test_tool_faults. a_restore_record_that_is_missing RestoreVersionsTest.test_wrong_clocks
+    in_a_place_and_one_project
+""".split()
 
-SOURCES = re.compile(
-    r"(os|raft|node/(lsm|machine|worker|replica|router|feed|server|offline))/.*\.c")
+SOURCES = re.compile(r"(os|raft|node/(backup|cluster|disk|feed|local|lsm|machine|offline|replica|"
+                     r"router|server|worker))/.*\.c")
 RECOVERY_FILES = re.compile(r"recover|rescue|remov|vacate|rewrite|rebase|survivor|join/restore")
 VERBS = ("remove|delete|unlink|detach|discard|drop|purge|abandon|vacate|truncate|cut|punch|rename|"
          "replace|overwrite|recycle|reuse|install|roll_back|recover|repair|restore|log_reset")
@@ -45,7 +56,7 @@ def build() -> None:
     run("cmake", "-B", BUILD, "-G", "Ninja", "-DCMAKE_BUILD_TYPE=None", "-DCMAKE_C_COMPILER=gcc",
         "-DCMAKE_C_FLAGS=--coverage -Og")
     run("cmake", "--build", BUILD, "--parallel", str(os.cpu_count() or 1), "--target", "sim",
-        *(f"test_{name}" for name in UNIT_TESTS))
+        "invoke-kvd", "invoke-kv", *(f"test_{name}" for name in UNIT_TESTS))
 
 
 def run_tests() -> None:
@@ -55,6 +66,7 @@ def run_tests() -> None:
         run(BUILD / f"tests/unit/test_{name}")
     run(BUILD / "tests/sim/sim", "--scenarios")
     run(BUILD / "tests/sim/sim", *SWARM)
+    run("tests/integration/run.py", "--binary", BUILD / "node/invoke-kvd", *INTEGRATION_TESTS)
 
 
 def count_lines() -> Counter[tuple[str, str, int]]:

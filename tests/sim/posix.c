@@ -280,13 +280,18 @@ int __wrap_link(const char *from, const char *to) {
     return result_of(failure != 0 ? failure : disk_link(disk_here(), from, to));
 }
 
-int __wrap_unlink(const char *path) {
+static int remove_name(const char *path) {
     int failure = disk_call(disk_here());
     return result_of(failure != 0 ? failure : disk_unlink(disk_here(), path));
 }
 
+int __wrap_unlink(const char *path) {
+    const struct inode *inode = disk_find(disk_here(), path);
+    return inode != NULL && inode->is_dir ? result_of(-EISDIR) : remove_name(path);
+}
+
 int __wrap_rmdir(const char *path) {
-    return disk_has_entries(disk_here(), path) ? result_of(-ENOTEMPTY) : __wrap_unlink(path);
+    return disk_has_entries(disk_here(), path) ? result_of(-ENOTEMPTY) : remove_name(path);
 }
 
 int __wrap_statvfs(const char *path, struct statvfs *info) {

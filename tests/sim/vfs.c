@@ -116,6 +116,9 @@ static int sim_close(sqlite3_file *file) {
 static int sim_read(sqlite3_file *file, void *data, int size, sqlite3_int64 offset) {
     struct vfs_file *f = own(file);
     ssize_t n = disk_read(f->disk, f->inode, data, (size_t)size, (uint64_t)offset);
+    if (n < 0) {
+        return SQLITE_IOERR_READ;
+    }
     if (n < size) {
         memset((char *)data + n, 0, (size_t)(size - n));
         return SQLITE_IOERR_SHORT_READ;
@@ -367,7 +370,9 @@ static int sim_open(sqlite3_vfs *vfs, sqlite3_filename name, sqlite3_file *file,
 static int sim_delete(sqlite3_vfs *vfs, const char *name, int sync_dir) {
     (void)vfs;
     struct disk *disk = disk_here();
-    disk_wait(disk, 0);
+    if (disk_call(disk) != 0) {
+        return SQLITE_IOERR_DELETE;
+    }
     if (disk_unlink(disk, name) != 0) {
         return SQLITE_IOERR_DELETE_NOENT;
     }

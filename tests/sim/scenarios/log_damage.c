@@ -9,6 +9,7 @@
 #include "raft/log/log_files.h"
 #include "raft/log/log_newest.h"
 #include "tests/sim/scenarios/log_process.h"
+#include "tests/sim/thresholds.h"
 
 enum { BATCHES_MAX = 64 };
 
@@ -198,6 +199,62 @@ SCENARIO(damage_in_older_segments) {
     EXPECT(start().code == ERROR_NONE);
 }
 
+static struct log_record record_at(uint32_t number, uint64_t offset) {
+    struct log_record record;
+    EXPECT(log_record_decode(slice_make(segment_byte(number, 0), LIMIT_SEGMENT_SIZE_MIN), offset,
+                             log_record_seed(IDENTITY, number), &record));
+    return record;
+}
+
+/* Replaces a record of segment 1 for one start. Its checksum stays valid. */
+static void expect_refused(uint64_t offset, struct log_record record, const char *words) {
+    const struct log_record original = record_at(1, offset);
+    log_record_encode(&record, log_record_seed(IDENTITY, 1), offset, segment_byte(1, offset));
+    expect_corrupt(words);
+    log_record_encode(&original, log_record_seed(IDENTITY, 1), offset, segment_byte(1, offset));
+}
+
+SCENARIO(log_repair_refuses_intact_records_that_contradict_each_other) {
+    uint64_t offsets[BATCHES_MAX + 1] = {0};
+    run_to_death(write_segments, NULL);
+    uint64_t offset = offsets[find_batches(1, offsets) - 1];
+    while (record_at(1, offset).type != LOG_RECORD_ENTRY) {
+        offset += log_record_size(record_at(1, offset).size);
+    }
+    struct log_record record = record_at(1, offset);
+    record.index += 10;
+    expect_refused(offset, record, "outside its shard's log");
+    record.group = LIMIT_SHARDS;
+    expect_refused(offset, record, "unknown shard");
+    record = record_at(1, LOG_BLOCK);
+    record.type = LOG_RECORD_PAD;
+    expect_refused(LOG_BLOCK, record, "does not start with a Raft state record");
+
+    /* Segment 1 now records a term that segment 2 does not know. */
+    struct log_group_state states[GROUPS];
+    uint8_t *payload = segment_byte(1, LOG_BLOCK + LOG_RECORD_HEADER);
+    record = record_at(1, LOG_BLOCK);
+    EXPECT(log_state_decode(slice_make(payload, record.size), states, GROUPS));
+    states[1].term++;
+    log_state_encode(states, GROUPS, payload);
+    record.payload_crc = crc32c(0, payload, record.size);
+    expect_refused(LOG_BLOCK, record, "contradicts the preceding records");
+}
+
+SCENARIO(log_repair_refuses_a_foreign_segment_and_an_impossible_name) {
+    struct log_segment_header header;
+    struct error error;
+    run_to_death(write_segments, NULL);
+    EXPECT(log_segment_header_decode(slice_make(segment_byte(2, 0), LOG_BLOCK), &header, &error) ==
+           ERROR_NONE);
+    header.identity++;
+    log_segment_header_encode(&header, segment_byte(2, 0));
+    EXPECT(start().code == ERROR_MISMATCH);
+    EXPECT(disk_rename(lone_disk(), LOG_DIR "/0000000000000001.seg",
+                       LOG_DIR "/0000000000000000.seg") == 0);
+    expect_corrupt("invalid sequence number");
+}
+
 /* ---- missing files ---- */
 
 static struct inode *take_away(const char *name) {
@@ -363,13 +420,7 @@ SCENARIO(each_failing_call_of_a_start) {
 }
 
 static bool has_name(const char *part) {
-    const struct disk_names *names = &lone_disk()->names;
-    for (size_t i = 0; i < names->n; i++) {
-        if (strstr(names->items[i].path, part) != NULL) {
-            return true;
-        }
-    }
-    return false;
+    return has_file(lone_disk(), part);
 }
 
 SCENARIO(log_repair_after_each_failing_call_of_its_creation) {
@@ -432,6 +483,50 @@ SCENARIO(log_repair_removes_unusable_and_excess_spares) {
     add_spare(LOG_DIR "/spare-00000072", LIMIT_SEGMENT_SIZE_MIN);
     run_to_death(run_short_of_room, NULL);
     EXPECT(start().states[0].last == 20);
+}
+
+SCENARIO(log_repair_creates_the_first_segment_from_a_spare) {
+    struct inode *directory;
+    EXPECT(disk_create(lone_disk(), LOG_DIR, true, &directory) == 0);
+    add_spare(LOG_DIR "/spare-00000071", LIMIT_SEGMENT_SIZE_MIN);
+    run_to_death(write_first_batch, NULL);
+    EXPECT(!has_name("spare-00000071") && start().states[0].last == 20);
+}
+
+SCENARIO(log_repair_refuses_an_only_segment_that_was_zeroed) {
+    char name[LOG_SEGMENT_NAME];
+    run_to_death(write_segments, NULL);
+    for (uint32_t number = 1; number < 4; number++) {
+        log_segment_name(number, name);
+        (void)take_away(name);
+    }
+    memset(segment_byte(4, LOG_BLOCK), 0, LIMIT_SEGMENT_SIZE_MIN - LOG_BLOCK);
+    expect_corrupt("but is empty");
+}
+
+static bool is_filling_spare(void) {
+    return has_name(".tmp");
+}
+
+static void recycle_while_filling(void *data) {
+    open_sound_log();
+    log_set_short_of_room(opened, true);
+    EXPECT(log_stats(opened).segments == 4);
+    RUN_LOOP_UNTIL(is_filling_spare());
+    const struct inode *oldest = file_called("0000000000000001.seg");
+    log_cut(opened, 0, *(const uint64_t *)data - 1);
+    log_kick(opened);
+    RUN_LOOP_UNTIL(!has_name("0000000000000002.seg") && !is_filling_spare());
+    EXPECT(disk_count_names(lone_disk(), oldest) == 1);
+    die();
+}
+
+SCENARIO(a_recycled_segment_replaces_an_unfinished_spare) {
+    run_to_death(write_segments, NULL);
+    uint64_t last = start().states[0].last;
+    thresholds_minimize(); /* Filling a spare now takes many steps. */
+    run_to_death(recycle_while_filling, &last);
+    EXPECT(has_name("spare-") && start().states[0].last == last);
 }
 
 /* Given up or failed, a spare leaves nothing, and the next attempt begins anew. */

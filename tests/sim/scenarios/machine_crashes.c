@@ -522,6 +522,48 @@ SCENARIO(a_disk_is_full_while_a_machine_opens_or_changes_its_form) {
     run_whole(change_form_on_full_disk, NULL);
 }
 
+static void make_legacy_file(void *data) {
+    open_machine();
+    apply_up_to(10);
+    *(uint64_t *)data = machine_state(f.machine).digest;
+    must_work(machine_close_to_file(f.machine, &f.error));
+    f.machine = NULL;
+    fixture_end(&f);
+}
+
+static void convert_with_failure(void *data) {
+    begin_machine();
+    lone_disk()->fails_after = *(const uint64_t *)data;
+    enum error_code code = machine_open(&f.machine, &f.options, &f.error);
+    /* SQLite's integrity check reports a page that it cannot read as corrupt. */
+    bool is_unreadable =
+        code == ERROR_CORRUPT && strstr(f.error.message, "in database main") != NULL;
+    must_work(code == ERROR_IO || is_unreadable ? ERROR_NONE : code);
+    fixture_end(&f);
+}
+
+static void check_converted(void *data) {
+    open_machine();
+    EXPECT(machine_state(f.machine).digest == *(const uint64_t *)data);
+    fixture_recount(&f);
+    fixture_end(&f);
+}
+
+SCENARIO(each_failing_call_of_a_conversion_loses_nothing) {
+    uint64_t digest = 0;
+    uint64_t call = 0;
+    for (bool has_failed = true; has_failed;) {
+        disk_wipe(lone_disk());
+        run_whole(make_legacy_file, &digest);
+        call++;
+        EXPECT(process_run(convert_with_failure, &call, 0, DIES_ALONE) || died_of("sync"));
+        has_failed = lone_disk()->fails_after == 0;
+        lone_disk()->fails_after = 0;
+        run_whole(check_converted, &digest);
+    }
+    EXPECT(call > 20);
+}
+
 /* ---- snapshots ---- */
 
 static void flush_and_merge_all(void) {
@@ -640,6 +682,74 @@ static void expire_sessions_on_full_disk(void *data) {
 /* More sessions expire than one entry purges, so the shard is reopened with expired ones. */
 SCENARIO(expired_sessions_are_purged_across_failed_flushes_and_restarts) {
     run_whole(expire_sessions_on_full_disk, NULL);
+}
+
+enum { RESTORE_BASE = 1000000 };
+
+static void open_one_session(void *data) {
+    (void)data;
+    open_machine();
+    open_session(1, TTL_MS);
+    expect_number(1, 1, 0, 1);
+    fixture_end(&f);
+}
+
+static void rebase(void *data) {
+    open_machine();
+    process_current()->die_after_ios = *(const uint64_t *)data;
+    must_work(machine_rebase(f.machine, RESTORE_BASE, &f.error));
+    process_current()->die_after_ios = 0;
+    EXPECT(applied_index() == RESTORE_BASE && machine_state(f.machine).sessions == 0);
+    EXPECT(machine_rebase(f.machine, RESTORE_BASE - 1, &f.error) == ERROR_INVALID);
+    fixture_expect(&f, "p", "n", "1");
+    fixture_recount(&f);
+    fixture_end(&f);
+}
+
+SCENARIO(a_power_loss_at_each_call_of_a_rebase_revives_no_session) {
+    uint64_t call = 0;
+    for (bool has_finished = false; !has_finished;) {
+        disk_wipe(lone_disk());
+        run_whole(open_one_session, NULL);
+        call++;
+        has_finished = process_run(rebase, &call, 0, DIES_OF_POWER);
+        run_whole(rebase, &(uint64_t){0});
+    }
+    EXPECT(call > 2);
+}
+
+static void flush_with_failure(void *data) {
+    open_machine();
+    expect_number(1, 2, 0, 2);
+    lone_disk()->fails_after = *(const uint64_t *)data;
+    enum error_code code = machine_flush(f.machine, &f.error);
+    must_work(code == ERROR_IO ? ERROR_NONE : code);
+    machine_abandon(f.machine);
+    f.machine = NULL;
+    fixture_end(&f);
+}
+
+static void repeat_write(void *data) {
+    (void)data;
+    open_machine();
+    expect_number(1, 2, 0, 2);
+    fixture_expect(&f, "p", "n", "2");
+    fixture_recount(&f);
+    fixture_end(&f);
+}
+
+SCENARIO(each_failing_call_of_a_flush_keeps_a_write_with_its_session) {
+    uint64_t call = 0;
+    for (bool has_failed = true; has_failed;) {
+        disk_wipe(lone_disk());
+        run_whole(open_one_session, NULL);
+        call++;
+        EXPECT(process_run(flush_with_failure, &call, 0, DIES_ALONE) || died_of("sync"));
+        has_failed = lone_disk()->fails_after == 0;
+        lone_disk()->fails_after = 0;
+        run_whole(repeat_write, NULL);
+    }
+    EXPECT(call > 5);
 }
 
 static void compact_one_overwritten_key(void *data) {

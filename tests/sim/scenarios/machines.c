@@ -1,6 +1,7 @@
 /* Shards and their state machines: falling behind, commits, the cut of the log, and snapshots to
  * followers. */
 #include <stdio.h>
+#include <string.h>
 
 #include "node/replica/shard_internal.h"
 #include "node/server/server_internal.h"
@@ -294,6 +295,114 @@ SCENARIO(snapshots_that_are_not_wanted) {
     shard_unpin_backup(shard_of(node));
     EXPECT(accepts(node, info, 100));
     payload_unref(config);
+}
+
+/* --- snapshots that arrive at a bad time ------------------------------------------------------ */
+
+/* Returns as soon as the follower has begun to receive a snapshot. */
+static void begin_transfer(struct node *follower) {
+    part_network(bit(follower));
+    run_for_ms(6000);
+    fill(160);
+    follower->host->disk->faults.holds = true;
+    part_network(0);
+    UNTIL(has_file(follower->host->disk, ".incoming"));
+    follower->host->disk->faults.holds = false;
+    EXPECT(!shard_of(follower)->is_replacing);
+}
+
+static struct node *found_with_follower(void) {
+    found_cluster(small);
+    settle_levels();
+    return other_node(leader_of(0)->id, 0);
+}
+
+static void expect_discarded(const struct node *node) {
+    UNTIL(!has_file(node->host->disk, ".incoming") && !shard_of(node)->is_replacing);
+    EXPECT(shard_of(node)->state.keys == 0);
+}
+
+static void expect_caught_up_durably(struct node *node) {
+    settle_cluster();
+    node_kill(node, true);
+    verify_and_start(node);
+    settle_cluster();
+    EXPECT(shard_of(node)->state.keys == 160 && !has_file(node->host->disk, ".incoming"));
+}
+
+SCENARIO(a_late_snapshot_does_not_replace_the_files_of_a_backup) {
+    struct backup backup = {.node = found_with_follower()};
+    begin_transfer(backup.node);
+    run_in_node(backup.node, begin_backup, &backup);
+    expect_discarded(backup.node);
+    UNTIL(backup.code == ERROR_NONE);
+    run_in_node(backup.node, end_backup, backup.node);
+    expect_caught_up_durably(backup.node);
+}
+
+SCENARIO(a_late_snapshot_of_a_deposed_leader_is_discarded) {
+    struct node *node = found_with_follower();
+    struct node *leader = leader_of(0);
+    begin_transfer(node);
+    hold_jobs(node, true);
+    UNTIL(shard_of(node)->is_replacing);
+    uint64_t term = group_term(group_of(node, 0));
+    node_kill(leader, true);
+    UNTIL(group_term(group_of(node, 0)) > term);
+    hold_jobs(node, false);
+    expect_discarded(node);
+    node_start(leader);
+    expect_caught_up_durably(node);
+}
+
+SCENARIO(a_late_snapshot_waits_for_a_flush) {
+    struct node *node = found_with_follower();
+    (void)hold_flush(node, true);
+    fill(1);
+    UNTIL(hold_flush(node, true));
+    begin_transfer(node);
+    UNTIL(shard_of(node)->is_replacing);
+    run_for_ms(500);
+    EXPECT(shard_of(node)->stats.snapshots_installed == 0);
+    (void)hold_flush(node, false);
+    UNTIL(shard_of(node)->stats.snapshots_installed == 1);
+    expect_caught_up_durably(node);
+}
+
+/* The stop comes during the transfer, the verification or the installation. */
+SCENARIO_SEEDS(a_late_snapshot_arrives_while_the_node_stops, 3) {
+    struct node *node = found_with_follower();
+    begin_transfer(node);
+    UNTIL(scenario_seed() < 2 || shard_of(node)->is_replacing);
+    UNTIL(scenario_seed() < 3 || has_file(node->host->disk, ".received"));
+    node_stop(node);
+    UNTIL(node->state == NODE_DOWN);
+    EXPECT(node->clean_stop);
+    verify_and_start(node);
+    expect_caught_up_durably(node);
+}
+
+SCENARIO(a_late_snapshot_that_cannot_be_installed_stops_the_node) {
+    struct node *node = found_with_follower();
+    fail_jobs(node, 1u << JOB_INSTALL);
+    node->process->io_failed = true;
+    begin_transfer(node);
+    UNTIL(node->state == NODE_DOWN);
+    verify_and_start(node);
+    expect_caught_up_durably(node);
+}
+
+SCENARIO(a_received_snapshot_that_is_corrupt_on_disk_is_discarded) {
+    struct node *node = found_with_follower();
+    begin_transfer(node);
+    hold_jobs(node, true);
+    UNTIL(shard_of(node)->is_replacing);
+    struct inode *file = disk_find(node->host->disk, "/data/shard-0.db.incoming");
+    memset(inode_bytes(file) + file->size / 2, 0xff, file->size / 4);
+    hold_jobs(node, false);
+    expect_discarded(node);
+    EXPECT(shard_of(node)->stats.snapshots_failed == 1);
+    expect_caught_up_durably(node);
 }
 
 /* --- when commits come -------------------------------------------------------------------------

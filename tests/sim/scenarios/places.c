@@ -349,6 +349,33 @@ SCENARIO_SEEDS(power_fails_while_a_replica_is_given_up, 8) {
     UNTIL(votes(drained) && places_are_done() && cluster_is_even());
 }
 
+/* Without the floor in its identity file, the emptied replica could elect a stale leader. */
+SCENARIO(a_replica_is_not_deleted_until_its_floor_is_saved) {
+    struct inode *obstacle;
+    found_placed((struct cluster_options){.n_nodes = 4});
+    struct node *drained = follower();
+    const struct shard *replica = shards_get(drained->server->shards, SHARD);
+    EXPECT(disk_create(drained->host->disk, "/data/identity.tmp", true, &obstacle) == 0);
+    order("DRAIN", drained);
+    UNTIL(!votes(drained));
+    run_for_ms(5000);
+    EXPECT(shard_has_anything(replica));
+    EXPECT(disk_unlink(drained->host->disk, "/data/identity.tmp") == 0);
+    UNTIL(!shard_has_anything(replica));
+}
+
+SCENARIO(a_replica_removal_that_fails_is_finished_after_a_restart) {
+    found_placed((struct cluster_options){.n_nodes = 4});
+    struct node *drained = follower();
+    fail_jobs(drained, 1u << JOB_VACATE);
+    drained->process->io_failed = true;
+    order("DRAIN", drained);
+    UNTIL(drained->state == NODE_DOWN);
+    verify_and_start(drained);
+    UNTIL(drained->server != NULL && places_are_done() &&
+          !shard_has_anything(shards_get(drained->server->shards, SHARD)));
+}
+
 /* --- the outcome of a far node's write -------------------------------------------------------- */
 
 static bool is_reply(unsigned from, unsigned to, const struct peer_message *message) {

@@ -95,14 +95,7 @@ static void expect_keys(const struct node *node) {
 }
 
 static bool has_leftovers(const struct node *node) {
-    const struct disk_names *names = &node->host->disk->names;
-    for (size_t i = 0; i < names->n; i++) {
-        if (strstr(names->items[i].path, ".born") != NULL ||
-            strstr(names->items[i].path, "-split") != NULL) {
-            return true;
-        }
-    }
-    return false;
+    return has_file(node->host->disk, ".born") || has_file(node->host->disk, "-split");
 }
 
 static void expect_done(void) {
@@ -401,6 +394,68 @@ SCENARIO_SEEDS(a_snapshot_from_before_a_split_is_under_way, 4) {
     plan_split(leader_of(parent));
     expect_keys(leader_of(parent));
     hold_jobs(away, false);
+    expect_done();
+}
+
+static uint64_t silent_shards; /* The node `cut_off` receives no messages for these. */
+
+static bool is_silenced(unsigned from, unsigned to, const struct peer_message *message) {
+    (void)from;
+    return to == cut_off->id && message->type <= PEER_MESSAGE_RAFT_LAST &&
+           (silent_shards >> message->group & 1) != 0;
+}
+
+/* Any job creates the database of an empty replica. */
+static void read_child(void *data) {
+    const struct node *node = data;
+    workers_submit(shards_workers(node->server->shards), job_new(JOB_READ, child, job_free, NULL));
+}
+
+/* The node hears of the split from shard 0 and joins the child with an empty replica. When its
+ * parent catches up, that replica is reset, but it must keep its term. */
+SCENARIO_SEEDS(power_fails_while_a_late_split_replaces_an_empty_child, 6) {
+    found_parent(
+        (struct cluster_options){.n_nodes = 3, .n_shards = 2, .trailing_entries = LONG_LOG});
+    struct node *late = other_node(leader_of(0)->id, leader_of(parent)->id);
+    cut_off = late;
+    silent_shards = 1U << parent;
+    lose_messages(is_silenced);
+    plan_split(leader_of(parent));
+    UNTIL(shards_count(late->server->shards) > child && group_is_started(group_of(late, child)));
+    UNTIL(log_state(shards_log(late->server->shards), child).term > 0);
+    uint64_t term = group_term(group_of(late, child));
+    if (scenario_seed() % 2 == 1) {
+        run_in_node(late, read_child, late);
+        UNTIL(has_file(late->host->disk, "shard-2.db-wal"));
+    }
+    silent_shards = 1U << child;
+    UNTIL(shard_is_being_born(shards_get(late->server->shards, child)));
+    if (scenario_seed() > 1) {
+        late->process->die_by_power = true;
+        late->process->die_after_ios = 4 * scenario_seed() - 7;
+        UNTIL(late->state == NODE_DOWN);
+        restart(late);
+    }
+    UNTIL(shards_count(late->server->shards) > child && has_child(late));
+    EXPECT(snapshots_of(late, child) == 0 && group_term(group_of(late, child)) >= term);
+    lose_messages(NULL);
+    expect_done();
+}
+
+/* The node has opened the parent's files for a child that it never gets to create. */
+SCENARIO(a_node_that_misses_a_split_closes_the_files_it_had_prepared) {
+    found_parent(
+        (struct cluster_options){.n_nodes = 3, .n_shards = 2, .trailing_entries = LONG_LOG});
+    cut_off = other_node(leader_of(0)->id, leader_of(parent)->id);
+    const struct shard *replica = shards_get(cut_off->server->shards, parent);
+    silent_shards = 1U << parent;
+    lose_messages(is_silenced);
+    plan_split(leader_of(parent));
+    UNTIL(shard_has_spares(replica));
+    run_for_ms(25000);
+    EXPECT(shard_has_spares(replica));
+    UNTIL(!shard_has_spares(replica));
+    lose_messages(NULL);
     expect_done();
 }
 

@@ -1,6 +1,8 @@
 /* Which snapshots fit on the disk, and the reserve for a full disk. */
+#include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <sys/resource.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
@@ -78,6 +80,19 @@ TEST_WITH(what_a_lost_snapshot_had_is_held_again, setup, teardown) {
         let_work_end();
         assert_true(blocks_of(reserve) >= HELD_BYTES);
     }
+}
+
+TEST_WITH(a_reserve_that_cannot_be_allocated_is_removed, setup, teardown) {
+    struct rlimit usual;
+    assert_int_equal(getrlimit(RLIMIT_FSIZE, &usual), 0);
+    (void)signal(SIGXFSZ, SIG_IGN);
+    assert_int_equal(setrlimit(RLIMIT_FSIZE, &(struct rlimit){MIB, usual.rlim_max}), 0);
+    disk_update_reserve(disk);
+    let_work_end();
+    assert_int_equal(setrlimit(RLIMIT_FSIZE, &usual), 0);
+    assert_int_equal(access(reserve, F_OK), -1);
+    fill_disk();
+    assert_false(disk_fits_snapshot(disk, MIB, 20 * MIB));
 }
 
 /* As long as there is room it is not touched. */

@@ -73,6 +73,19 @@ TEST_WITH(a_flush_does_not_make_corruption_valid, setup_filled, teardown) {
     expect_open_error(ERROR_CORRUPT);
 }
 
+/* SQLite rolls back by itself after an I/O error, but not after a failure of our own checks. */
+TEST_WITH(a_flush_that_finds_corruption_is_rolled_back, setup_filled, teardown) {
+    int64_t index = query("SELECT applied_index FROM meta");
+    run_sql(f.path, "ALTER TABLE checksum RENAME COLUMN value TO other");
+    at(2);
+    set("p", "key", "other");
+    apply_only();
+    assert_int_equal(machine_flush(f.machine, &f.error), ERROR_CORRUPT);
+    assert_int_equal(query("SELECT applied_index FROM meta"), index);
+    machine_abandon(f.machine);
+    f.machine = NULL;
+}
+
 TEST_WITH(maintenance_with_plain_sqlite_keeps_it_valid, setup_filled, teardown) {
     machine_close(f.machine);
     run_sql(f.path, "VACUUM; ANALYZE");

@@ -221,6 +221,48 @@ EXPIRY_TEST(a_write_at_the_quota_purges_only_what_it_needs) {
     }
 }
 
+/* The expiry time passes between the script's run on the leader and its entry. */
+EXPIRY_TEST(a_script_that_sets_an_expired_value_deletes_the_key_durably) {
+    uint8_t n_watched[8];
+    struct buffer write = {0};
+    at(10);
+    set("p", "key", "old");
+    fixture_apply(&f);
+    const struct command late = {.kind = COMMAND_SET,
+                                 .project = slice_of("p"),
+                                 .expiry_mode = COMMAND_EXPIRY_AT,
+                                 .expiry_ms = 50};
+    command_encode(&write, &late, (struct slice[]){slice_of("key"), slice_of("new")}, 2);
+    at(100);
+    add(&f.batch, COMMAND_SCRIPT, "p",
+        (struct slice[]){slice_of("+OK\r\n"), number(n_watched, 0), buffer_slice(&write)}, 3);
+    fixture_apply(&f);
+    buffer_free(&write);
+    fixture_crash(&f);
+    assert_int_equal(keys(), 0);
+    fixture_recount(&f);
+}
+
+EXPIRY_TEST(a_purge_at_the_quota_is_replayed_identically_after_a_crash) {
+    uint8_t quota[8];
+    uint64_t digests[2];
+    load("p", 10, 50000, 0);
+    at(10);
+    add(&f.batch, COMMAND_PROJECT_SET_QUOTA, "p", (struct slice[]){number(quota, 110)}, 1);
+    fixture_apply(&f);
+    flush(&f);
+    for (unsigned round = 0; round < 2; round++) {
+        at(50000);
+        set_numbered("p", 10, slice_of("v"), 0);
+        apply_only();
+        assert_int_equal(f.results[0].code, ERROR_NONE);
+        assert_int_equal(keys(), 10);
+        digests[round] = machine_state(f.machine).digest;
+        fixture_crash(&f);
+    }
+    assert_int_equal(digests[0], digests[1]);
+}
+
 /* ---- comparison with eager purging ----
  *
  * At level 1, each batch purges all expired keys first, as long as they are few. That machine is

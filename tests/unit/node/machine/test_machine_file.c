@@ -1,4 +1,5 @@
 /* The files of a state machine: whether they are the right ones and whole, and snapshots. */
+#include "node/machine/project_name.h"
 #include "tests/unit/node/machine/one_machine.h"
 
 #include <fcntl.h>
@@ -58,6 +59,23 @@ TEST_WITH(a_strange_file_is_refused, setup, teardown) {
     expect_open_error(ERROR_CORRUPT);
 }
 
+TEST_WITH(the_scripts_of_a_deleted_project_stay_deleted_after_a_crash, setup, teardown) {
+    struct buffer scripts = project_of_scripts(slice_of("p"));
+    const struct command store = {.kind = COMMAND_SET, .project = buffer_slice(&scripts)};
+    at(1);
+    set("p", "key", "value");
+    batch_add(&f.batch, &store, (struct slice[]){slice_of("sha"), slice_of("return")}, 2);
+    fixture_apply(&f);
+    buffer_free(&scripts);
+    assert_int_equal(machine_state(f.machine).keys, 2);
+    at(2);
+    batch_plain(&f.batch, COMMAND_PROJECT_DELETE, "p");
+    fixture_apply(&f);
+    fixture_crash(&f);
+    assert_int_equal(machine_state(f.machine).keys, 0);
+    fixture_recount(&f);
+}
+
 /* ---- damage ---- */
 
 static void set_sized(const char *key, size_t size) {
@@ -104,6 +122,18 @@ TEST_WITH(a_damaged_value_is_not_served, setup, teardown) {
     fixture_open(&f);
     assert_int_equal(get("c"), ERROR_CORRUPT);
     assert_non_null(strstr(f.error.message, "shard-rows-"));
+}
+
+/* Legacy files have no block checksums, so a row is checked only after it has been cached. */
+TEST_WITH(a_corrupt_legacy_row_is_not_served_from_the_cache, setup, teardown) {
+    at(1);
+    set("p", "a", "value");
+    fixture_apply(&f);
+    make_old_form(&f);
+    assert_int_equal(run_sql_on_files(&f, "shard", "UPDATE kv SET value = x'76616c7566'"), 1);
+    fixture_open(&f);
+    assert_int_equal(get("a"), ERROR_CORRUPT);
+    assert_int_equal(get("a"), ERROR_CORRUPT);
 }
 
 /* The list names each file, and knows it from others of the name. */
