@@ -60,6 +60,7 @@ static void look_late(void *data) {
 
 SCENARIO(busy_nodes_do_not_take_others_for_silent) {
     found_cluster(three);
+    settle_levels(); /* A follower does not campaign while it persists entries. */
     struct node *leader = leader_of(0);
     run_for_ms(200);
     run_in_node(other_node(leader->id, 0), look_late, other_node(leader->id, 0));
