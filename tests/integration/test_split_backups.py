@@ -237,3 +237,20 @@ class DataDirectoryTest(SplitBackups):
         self.assert_goes_on_alone(node, 2)
         os.remove(glob.glob(f"{copy}/shard-1.db.born-rows-*")[0])
         self.assertIn("shard 1: CORRUPT", self.tool("verify", copy, status=2))
+
+    def test_recover_replays_more_than_a_memtable_before_a_split(self):
+        node = self.begin(shard_cache="256MiB", snapshot_log_bytes="256MiB")
+        node.stop()
+        node.start(DiskFaults(self.cluster.directory).at_call("kill", 1, "shard-0.db-rows-"))
+        self.cluster.wait_settled()
+        values = {f"bulk-{i}": os.urandom(1000) for i in range(20000 // len(PROJECTS))}
+        for project in PROJECTS:
+            with node.client(project) as client:
+                client.call("MSET", *(word for pair in values.items() for word in pair))
+        node.call("CLUSTER", "SPLIT", 0)
+        node.wait_exit()
+        self.assertIn("shard 1: up to entry", self.recover(node))
+        self.assert_goes_on_alone(node, 2)
+        for project in PROJECTS:
+            with node.client(project) as client:
+                self.assertEqual(client.call("MGET", *values), list(values.values()))

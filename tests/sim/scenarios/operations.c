@@ -188,8 +188,9 @@ SCENARIO(uncertain_only_at_the_deadline) {
 
 /* --- links ------------------------------------------------------------------------------------ */
 
-/* Both nodes live on, the link between them breaks: a fence tells which writes arrived. */
-SCENARIO_SEEDS(a_link_breaks_under_writes, 6) {
+/* Both nodes live on, the link between them breaks: a fence tells which writes arrived.
+ * Few seeds apply a fence while a later write is in flight, so this needs many. */
+SCENARIO_SEEDS(a_link_breaks_under_writes, 100) {
     found_cluster(three);
     struct node *leader = leader_of(0);
     struct node *origin = other_node(leader->id, 0);
