@@ -241,7 +241,9 @@ class DataDirectoryTest(SplitBackups):
     def test_recover_replays_more_than_a_memtable_before_a_split(self):
         node = self.begin(shard_cache="256MiB", snapshot_log_bytes="256MiB")
         node.stop()
-        node.start(DiskFaults(self.cluster.directory).at_call("kill", 1, "shard-0.db-rows-"))
+        earlier = shutil.copytree(node.data, self.path("earlier"))
+        faults = DiskFaults(self.cluster.directory)
+        node.start(faults.at_call("kill", 1, "shard-1.db.incoming-split"))
         self.cluster.wait_settled()
         values = {f"bulk-{i}": os.urandom(1000) for i in range(20000 // len(PROJECTS))}
         for project in PROJECTS:
@@ -249,6 +251,11 @@ class DataDirectoryTest(SplitBackups):
                 client.call("MSET", *(word for pair in values.items() for word in pair))
         node.call("CLUSTER", "SPLIT", 0)
         node.wait_exit()
+        # This is the state of a slow follower, which has logged the entries but flushed none.
+        for path in glob.glob(f"{node.data}/shard-*"):
+            os.remove(path)
+        for path in glob.glob(f"{earlier}/shard-*"):
+            shutil.copy(path, node.data)
         self.assertIn("shard 1: up to entry", self.recover(node))
         self.assert_goes_on_alone(node, 2)
         for project in PROJECTS:
