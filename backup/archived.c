@@ -59,10 +59,6 @@ enum error_code archived_get(struct store *store, const char *name, uint64_t clu
 
 /* --- what a backup needs ---------------------------------------------------------------------- */
 
-static uint64_t id_of(const struct backup_manifest *backup) {
-    return strtoull(backup->cluster_id, NULL, 16);
-}
-
 /* The backup has all that is archived in this file and before it. A shard that it lacks has no
  * entries before a split that it lacks too. */
 static bool is_past(const struct archive_file *file, const struct backup_manifest *backup) {
@@ -133,7 +129,7 @@ enum error_code archived_forget(struct store *store, const struct backup_manifes
                                 struct error *error) {
     enum { LOOKS = 5 }; /* an archiver may join files that were listed */
     char dir[ARCHIVED_DIR_SIZE];
-    archived_dir(dir, oldest->cluster, id_of(oldest));
+    archived_dir(dir, oldest->cluster, strtoull(oldest->cluster_id, NULL, 16));
     enum error_code code = forget(store, dir, oldest, error);
     for (unsigned i = 1; i < LOOKS && code == ERROR_MISSING; i++) {
         code = forget(store, dir, oldest, error);

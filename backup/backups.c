@@ -1,10 +1,8 @@
 #include "backup/backups.h"
 
 #include <ctype.h>
-#include <dirent.h>
 #include <errno.h>
 #include <inttypes.h>
-#include <limits.h>
 #include <openssl/rand.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -15,6 +13,7 @@
 #include "backup/store/stream.h"
 #include "base/mem.h"
 #include "base/number.h"
+#include "os/clock.h"
 #include "os/fs.h"
 
 static const char folder[] = "backups/";
@@ -33,10 +32,8 @@ enum error_code backups_new_path(const char *cluster, int64_t now_ms, char path[
                                  struct error *error) {
     uint8_t random[4];
     char when[TIME_SIZE + 1] = "";
-    time_t now = (time_t)(now_ms / 1000);
-    struct tm parts;
-    if (RAND_bytes(random, sizeof random) != 1 || gmtime_r(&now, &parts) == NULL ||
-        strftime(when, sizeof when, "%Y%m%dT%H%M%SZ", &parts) != TIME_SIZE) {
+    if (RAND_bytes(random, sizeof random) != 1 ||
+        clock_format(when, sizeof when, "%Y%m%dT%H%M%SZ", (time_t)(now_ms / 1000)) != TIME_SIZE) {
         return error_set(error, ERROR_IO, "cannot get random bytes or a valid system time");
     }
     snprintf(path, BACKUPS_PATH_SIZE, "%s%s/%s-%03d%05" PRIx32, folder, cluster, when,
@@ -177,7 +174,6 @@ void backups_free(struct backups *backups) {
 static char *join(const char *folder_of, const char *name) {
     struct buffer path = {0};
     buffer_printf(&path, "%s%s%s", folder_of, folder_of[0] != '\0' ? "/" : "", name);
-    buffer_append(&path, "", 1);
     return (char *)path.data;
 }
 
@@ -242,18 +238,16 @@ enum error_code backups_fetch_shard(struct store *store, const char *path, const
     return code == ERROR_NONE ? backup_check_file(dir, shard, error) : code;
 }
 
-void backups_drop_fetched(const char *dir) {
-    DIR *handle = opendir(dir);
-    const struct dirent *entry;
-    while (handle != NULL && (entry = readdir(handle)) != NULL) {
-        if (entry->d_name[0] != '.') {
-            char *path = join(dir, entry->d_name);
-            (void)fs_unlink(path);
-            mem_free(path);
-        }
+static void remove_fetched(void *dir, const char *name) {
+    if (name[0] != '.') {
+        char *path = join(dir, name);
+        (void)fs_unlink(path);
+        mem_free(path);
     }
-    if (handle != NULL) {
-        closedir(handle);
+}
+
+void backups_drop_fetched(const char *dir) {
+    if (fs_list(dir, remove_fetched, (void *)dir) == 0) {
         (void)fs_remove_directory(dir);
     }
 }
@@ -411,7 +405,7 @@ enum error_code backups_suspect_related(struct store *store, const char *path,
     struct slice name;
     int64_t begun_s;
     ASSERT(backups_parse_path(path, &name, &begun_s));
-    snprintf(cluster, sizeof cluster, "%.*s", (int)name.size, (const char *)name.data);
+    slice_to_text(name, cluster, sizeof cluster);
     enum error_code code = backups_list(store, cluster, &backups, error);
     for (size_t i = backups.n; i-- > 0 && code == ERROR_NONE;) {
         const struct backups_entry *backup = &backups.entries[i];

@@ -16,11 +16,6 @@ bool slice_equal(struct slice a, struct slice b) {
     return a.size == b.size && (a.size == 0 || memcmp(a.data, b.data, a.size) == 0);
 }
 
-/* Not tolower(): that one depends on the locale. */
-static uint8_t ascii_lower(uint8_t c) {
-    return c >= 'A' && c <= 'Z' ? (uint8_t)(c + ('a' - 'A')) : c;
-}
-
 bool slice_equal_nocase(struct slice a, const char *text) {
     for (size_t i = 0; i < a.size; i++) {
         /* A NUL in the slice must not match the end of the text. */
@@ -38,6 +33,46 @@ int slice_compare(struct slice a, struct slice b) {
         return order;
     }
     return a.size < b.size ? -1 : a.size > b.size;
+}
+
+bool slice_has_prefix(struct slice text, const char *prefix) {
+    size_t size = strlen(prefix);
+    return size == 0 || (text.size >= size && memcmp(text.data, prefix, size) == 0);
+}
+
+bool slice_contains(struct slice text, const char *part) {
+    return text.size > 0 && memmem(text.data, text.size, part, strlen(part)) != NULL;
+}
+
+bool slice_try_cut(struct slice *rest, char separator, struct slice *before) {
+    const uint8_t *at = rest->size > 0 ? memchr(rest->data, separator, rest->size) : NULL;
+    if (at != NULL) {
+        *before = slice_make(rest->data, (size_t)(at - rest->data));
+        *rest = slice_make(at + 1, rest->size - before->size - 1);
+    }
+    return at != NULL;
+}
+
+struct slice slice_cut(struct slice *rest, char separator) {
+    struct slice before = *rest;
+    if (rest->size > 0 && !slice_try_cut(rest, separator, &before)) {
+        *rest = slice_make(rest->data + rest->size, 0);
+    }
+    return before;
+}
+
+void slice_to_text(struct slice from, char *to, size_t size) {
+    size_t length = from.size < size ? from.size : size - 1;
+    if (length > 0) {
+        memcpy(to, from.data, length);
+    }
+    to[length] = '\0';
+}
+
+char *slice_dup(struct slice text) {
+    char *copy = mem_alloc(text.size + 1);
+    slice_to_text(text, copy, text.size + 1);
+    return copy;
 }
 
 void buffer_grow(struct buffer *buffer, size_t extra) {

@@ -28,6 +28,21 @@ bool slice_equal(struct slice a, struct slice b);
 bool slice_equal_nocase(struct slice a, const char *text);
 /* memcmp order, shorter first when one is a prefix of the other. */
 int slice_compare(struct slice a, struct slice b);
+bool slice_has_prefix(struct slice text, const char *prefix);
+bool slice_contains(struct slice text, const char *part);
+/* Returns the bytes before the first `separator` and advances `rest` past it. Without a separator,
+ * it consumes and returns all of `rest`. */
+struct slice slice_cut(struct slice *rest, char separator);
+/* Like slice_cut(), but returns false and changes nothing if there is no separator. */
+bool slice_try_cut(struct slice *rest, char separator, struct slice *before);
+/* Copies the bytes to a NUL-terminated string of `size` bytes, and truncates them if necessary. */
+void slice_to_text(struct slice from, char *to, size_t size);
+/* Returns a NUL-terminated copy, which the caller frees with mem_free(). */
+char *slice_dup(struct slice text);
+/* Unlike tolower(), this does not depend on the locale. */
+static inline uint8_t ascii_lower(uint8_t c) {
+    return c >= 'A' && c <= 'Z' ? (uint8_t)(c + ('a' - 'A')) : c;
+}
 
 /* A growable buffer that owns its memory. A zeroed struct is a valid, empty buffer. */
 struct buffer {
@@ -57,6 +72,15 @@ static inline void buffer_append(struct buffer *buffer, const void *data, size_t
 static inline void buffer_append_slice(struct buffer *buffer, struct slice slice) {
     buffer_append(buffer, slice.data, slice.size);
 }
+/* Replaces the contents. `slice` must not point into the buffer. */
+static inline void buffer_assign(struct buffer *buffer, struct slice slice) {
+    buffer->size = 0;
+    buffer_append_slice(buffer, slice);
+}
+static inline void buffer_put_text(struct buffer *buffer, const char *text) {
+    buffer_append(buffer, text, strlen(text));
+}
+/* Also writes a terminating NUL, which `size` does not include. */
 void buffer_printf(struct buffer *buffer, const char *format, ...)
     __attribute__((format(printf, 2, 3)));
 void buffer_put_decimal(struct buffer *buffer, uint64_t number);
@@ -68,6 +92,13 @@ static inline void buffer_free(struct buffer *buffer) {
         mem_free(buffer->data);
     }
     *buffer = (struct buffer){0};
+}
+/* Frees a buffer that held a secret. */
+static inline void buffer_wipe(struct buffer *buffer) {
+    if (buffer->data != NULL) {
+        explicit_bzero(buffer->data, buffer->capacity);
+    }
+    buffer_free(buffer);
 }
 static inline struct slice buffer_slice(const struct buffer *buffer) {
     return slice_make(buffer->data, buffer->size);
@@ -103,6 +134,13 @@ static inline uint64_t bytes_get_u64(const void *at) {
     const uint8_t *p = at;
     return (uint64_t)bytes_get_u32(p) | ((uint64_t)bytes_get_u32(p + 4) << 32);
 }
+
+static inline struct slice slice_encode_u64(uint8_t bytes[8], uint64_t value) {
+    bytes_put_u64(bytes, value);
+    return slice_make(bytes, sizeof value);
+}
+/* The encoded number, which is valid until the end of the enclosing block. */
+#define SLICE_U64(value) slice_encode_u64((uint8_t[8]){0}, value)
 
 static inline void buffer_put_u8(struct buffer *buffer, uint8_t value) {
     buffer_reserve(buffer, sizeof value);

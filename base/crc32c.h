@@ -1,8 +1,7 @@
 /* CRC-32C (Castagnoli, polynomial 0x1EDC6F41 reflected), as in RFC 3720 section B.4. */
 #pragma once
 
-#include <stddef.h>
-#include <stdint.h>
+#include "base/bytes.h"
 
 /* Checksum of `size` bytes, continuing from `crc` (0 to start). Uses the CPU's instruction where
  * there is one. */
@@ -10,3 +9,11 @@ uint32_t crc32c(uint32_t crc, const void *data, size_t size);
 
 /* The same by table, for tests of the fast path and for CPUs without the instruction. */
 uint32_t crc32c_table(uint32_t crc, const void *data, size_t size);
+
+/* Also covers a file's salt and an item's number, so that intact bytes in the wrong place fail. */
+static inline uint32_t crc32c_salted(uint64_t salt, uint64_t number, struct slice bytes) {
+    uint8_t place[16];
+    bytes_put_u64(place, salt);
+    bytes_put_u64(place + 8, number);
+    return crc32c(crc32c(0, place, sizeof place), bytes.data, bytes.size);
+}

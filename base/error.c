@@ -7,37 +7,25 @@
 
 #include "base/errno_text.h"
 
+static const struct {
+    const char *prefix;
+    const char *description;
+} kinds[] = {
+#define ERROR_KIND(symbol, number, prefix, description) [symbol] = {prefix, description},
+    ERROR_LIST(ERROR_KIND)
+#undef ERROR_KIND
+};
+
+int error_is_known(int code) {
+    return code >= 0 && (size_t)code < sizeof kinds / sizeof kinds[0] && kinds[code].prefix != NULL;
+}
+
 const char *error_describe(enum error_code code) {
-    switch (code) {
-#define ERROR_CASE(symbol, number, prefix, description)                                            \
-    case symbol:                                                                                   \
-        return description;
-        ERROR_LIST(ERROR_CASE)
-#undef ERROR_CASE
-    }
-    return "unknown error";
+    return error_is_known((int)code) ? kinds[code].description : "unknown error";
 }
 
 const char *error_prefix(enum error_code code) {
-    switch (code) {
-#define ERROR_CASE(symbol, number, prefix, description)                                            \
-    case symbol:                                                                                   \
-        return prefix;
-        ERROR_LIST(ERROR_CASE)
-#undef ERROR_CASE
-    }
-    return "ERR";
-}
-
-int error_is_known(int code) {
-    switch (code) {
-#define ERROR_CASE(symbol, number, prefix, description) case number:
-        ERROR_LIST(ERROR_CASE)
-#undef ERROR_CASE
-        return 1;
-    default:
-        return 0;
-    }
+    return error_is_known((int)code) ? kinds[code].prefix : "ERR";
 }
 
 /* Appends `text` to the NUL-terminated `message`, cutting what does not fit. */

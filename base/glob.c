@@ -1,7 +1,7 @@
 #include "base/glob.h"
 
 static uint8_t fold(uint8_t c, bool ignore_case) {
-    return ignore_case && c >= 'A' && c <= 'Z' ? (uint8_t)(c + ('a' - 'A')) : c;
+    return ignore_case ? ascii_lower(c) : c;
 }
 
 /* The character at *at, after a backslash if there is one; moves behind it. */

@@ -55,77 +55,6 @@ enum json_status json_expect(struct json_cursor *cursor, char wanted) {
 
 /* --- UTF-8 ------------------------------------------------------------------------------------ */
 
-/* Bytes of the character that begins with `first`, 0 when none does; *low and *high bound the
- * second byte, which keeps out overlong forms, surrogates and what is above U+10FFFF. */
-static size_t utf8_size(uint8_t first, uint8_t *low, uint8_t *high) {
-    *low = 0x80;
-    *high = 0xBF;
-    if (first < 0x80) {
-        return 1;
-    }
-    if (first >= 0xC2 && first <= 0xDF) {
-        return 2;
-    }
-    if (first >= 0xE0 && first <= 0xEF) {
-        *low = first == 0xE0 ? 0xA0 : 0x80;
-        *high = first == 0xED ? 0x9F : 0xBF;
-        return 3;
-    }
-    if (first >= 0xF0 && first <= 0xF4) {
-        *low = first == 0xF0 ? 0x90 : 0x80;
-        *high = first == 0xF4 ? 0x8F : 0xBF;
-        return 4;
-    }
-    return 0;
-}
-
-/* Bytes of the valid character at the beginning; 0: none; *cut: the text ends within it. */
-static size_t utf8_character(struct slice text, bool *cut) {
-    uint8_t low;
-    uint8_t high;
-    size_t size = utf8_size(text.data[0], &low, &high);
-    *cut = false;
-    for (size_t i = 1; i < size; i++) {
-        if (i == text.size) {
-            *cut = true;
-            return 0;
-        }
-        uint8_t c = text.data[i];
-        if (c < (i == 1 ? low : 0x80) || c > (i == 1 ? high : 0xBF)) {
-            return 0;
-        }
-    }
-    return size;
-}
-
-size_t utf8_valid_size(struct slice text) {
-    bool cut;
-    size_t at = 0;
-    size_t size = 1;
-    while (at < text.size && size > 0) {
-        size = utf8_character(slice_make(text.data + at, text.size - at), &cut);
-        at += size;
-    }
-    return at;
-}
-
-bool utf8_is_valid(struct slice text) {
-    return utf8_valid_size(text) == text.size;
-}
-
-void utf8_append(struct buffer *out, uint32_t code) {
-    if (code < 0x80) {
-        buffer_put_u8(out, (uint8_t)code);
-        return;
-    }
-    int followers = code < 0x800 ? 1 : code < 0x10000 ? 2 : 3;
-    static const uint8_t marks[] = {0, 0xC0, 0xE0, 0xF0};
-    buffer_put_u8(out, (uint8_t)(marks[followers] | code >> (6 * followers)));
-    while (followers-- > 0) {
-        buffer_put_u8(out, (uint8_t)(0x80 | (code >> (6 * followers) & 0x3F)));
-    }
-}
-
 /* --- strings ---------------------------------------------------------------------------------- */
 
 /* The cursor stands behind a backslash. */
@@ -377,6 +306,17 @@ enum json_status json_skip_value(struct json_cursor *cursor, struct slice *raw) 
     return JSON_OK;
 }
 
+bool json_next_member(struct json_cursor *cursor, struct slice *name, struct slice *value) {
+    return json_expect(cursor, cursor->at == 0 ? '{' : ',') == JSON_OK &&
+           json_skip_string(cursor, name) == JSON_OK && json_expect(cursor, ':') == JSON_OK &&
+           json_skip_value(cursor, value) == JSON_OK;
+}
+
+bool json_next_element(struct json_cursor *cursor, struct slice *element) {
+    return json_expect(cursor, cursor->at == 0 ? '[' : ',') == JSON_OK &&
+           json_skip_value(cursor, element) == JSON_OK;
+}
+
 bool json_is_value(struct slice text) {
     struct json_cursor cursor = json_cursor_make(text, true);
     struct slice raw;
@@ -455,15 +395,7 @@ bool json_decode_string(struct slice raw, struct buffer *out) {
     return true;
 }
 
-bool json_decode_integer(struct slice raw, int64_t *number) {
-    return number_parse_integer(raw, number);
-}
-
 /* --- writing ---------------------------------------------------------------------------------- */
-
-void json_append_text(struct buffer *out, const char *text) {
-    buffer_append(out, text, strlen(text));
-}
 
 static void append_escaped(struct buffer *out, uint8_t c) {
     static const char short_forms[] = "\bb\ff\nn\rr\tt\"\"\\\\";
@@ -476,7 +408,7 @@ static void append_escaped(struct buffer *out, uint8_t c) {
     }
     char text[8];
     snprintf(text, sizeof text, "\\u%04x", (unsigned)c);
-    json_append_text(out, text);
+    buffer_put_text(out, text);
 }
 
 static bool needs_escape(uint8_t c) {
@@ -500,20 +432,16 @@ void json_append_string(struct buffer *out, struct slice text) {
     buffer_put_u8(out, '"');
 }
 
-void json_append_unsigned(struct buffer *out, uint64_t number) {
-    buffer_put_decimal(out, number);
-}
-
 void json_append_integer(struct buffer *out, int64_t number) {
     char text[24];
     snprintf(text, sizeof text, "%" PRId64, number);
-    json_append_text(out, text);
+    buffer_put_text(out, text);
 }
 
 void json_append_double(struct buffer *out, double number) {
     char text[40];
     snprintf(text, sizeof text, "%.3f", number);
-    json_append_text(out, text);
+    buffer_put_text(out, text);
 }
 
 /* --- writing values and members --------------------------------------------------------------- */
@@ -566,7 +494,7 @@ void json_put_text(struct buffer *out, const char *name, const char *text) {
 
 void json_put_unsigned(struct buffer *out, const char *name, uint64_t number) {
     json_put_name(out, name);
-    json_append_unsigned(out, number);
+    buffer_put_decimal(out, number);
 }
 
 void json_put_integer(struct buffer *out, const char *name, int64_t number) {
@@ -576,12 +504,20 @@ void json_put_integer(struct buffer *out, const char *name, int64_t number) {
 
 void json_put_bool(struct buffer *out, const char *name, bool truth) {
     json_put_name(out, name);
-    json_append_text(out, truth ? "true" : "false");
+    buffer_put_text(out, truth ? "true" : "false");
+}
+
+void json_put_optional(struct buffer *out, const char *name, bool is_set, uint64_t number) {
+    if (is_set) {
+        json_put_unsigned(out, name, number);
+    } else {
+        json_put_null(out, name);
+    }
 }
 
 void json_put_null(struct buffer *out, const char *name) {
     json_put_name(out, name);
-    json_append_text(out, "null");
+    buffer_put_text(out, "null");
 }
 
 /* --- base64 ----------------------------------------------------------------------------------- */

@@ -9,6 +9,7 @@
 #include <stdint.h>
 
 #include "base/bytes.h"
+#include "base/utf8.h"
 
 /* Arrays and objects within each other. */
 enum { JSON_DEPTH = 1024 };
@@ -40,24 +41,20 @@ enum json_status json_skip_string(struct json_cursor *cursor, struct slice *raw)
 /* Passes blanks and this byte. */
 enum json_status json_expect(struct json_cursor *cursor, char wanted);
 
+/* Each reads the next item of the object or array that starts the cursor's text. They return false
+ * at its end or at a syntax error. Names and values are raw. */
+bool json_next_member(struct json_cursor *cursor, struct slice *name, struct slice *value);
+bool json_next_element(struct json_cursor *cursor, struct slice *element);
+
 /* True when the text is one JSON value, with or without blanks around it. */
 bool json_is_value(struct slice text);
 
 /* Appends what a string says that json_skip_string() has passed. False, with nothing appended: a
  * lone surrogate, which stands for no character. */
 bool json_decode_string(struct slice raw, struct buffer *out);
-/* Reads a number that json_skip_value() has passed, if it is whole and fits. */
-bool json_decode_integer(struct slice raw, int64_t *number);
-
-bool utf8_is_valid(struct slice text);
-/* Bytes at the beginning that are whole characters. */
-size_t utf8_valid_size(struct slice text);
-void utf8_append(struct buffer *out, uint32_t code);
 
 /* Appends a string in quotes; the text must be valid UTF-8. */
 void json_append_string(struct buffer *out, struct slice text);
-void json_append_text(struct buffer *out, const char *text);
-void json_append_unsigned(struct buffer *out, uint64_t number);
 void json_append_integer(struct buffer *out, int64_t number);
 void json_append_double(struct buffer *out, double number);
 
@@ -75,6 +72,8 @@ void json_put_unsigned(struct buffer *out, const char *name, uint64_t number);
 void json_put_integer(struct buffer *out, const char *name, int64_t number);
 void json_put_bool(struct buffer *out, const char *name, bool truth);
 void json_put_null(struct buffer *out, const char *name);
+/* Writes null unless `is_set`. */
+void json_put_optional(struct buffer *out, const char *name, bool is_set, uint64_t number);
 /* The value is appended by the caller. */
 void json_put_name(struct buffer *out, const char *name);
 

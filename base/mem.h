@@ -11,6 +11,14 @@ void *mem_alloc(size_t size);
 /* `count * size` zeroed bytes; aborts on overflow. */
 void *mem_zalloc(size_t count, size_t size);
 void *mem_realloc(void *pointer, size_t size);
+/* Ensures that an array of `count` elements has space for one more, by doubling its capacity. */
+#define ARRAY_GROW(array, count, capacity, initial)                                                \
+    do {                                                                                           \
+        if ((count) == (capacity)) {                                                               \
+            (capacity) = (capacity) == 0 ? (initial) : 2 * (capacity);                             \
+            (array) = mem_realloc(array, (capacity) * sizeof *(array));                            \
+        }                                                                                          \
+    } while (0)
 char *mem_strdup(const char *text);
 void *mem_dup(const void *data, size_t size);
 void mem_free(void *pointer);

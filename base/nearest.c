@@ -58,8 +58,7 @@ void nearest_try(struct nearest *nearest, struct slice name) {
     if (2 * distance < longer && (nearest->name[0] == '\0' || distance < nearest->distance)) {
         nearest->distance = distance;
         nearest->edits = edits;
-        snprintf(nearest->name, sizeof nearest->name, "%.*s", (int)name.size,
-                 (const char *)name.data);
+        slice_to_text(name, nearest->name, sizeof nearest->name);
     }
 }
 

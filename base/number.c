@@ -22,8 +22,7 @@ bool number_parse_integer(struct slice text, int64_t *number) {
     if (text.data[first] == '0' && text.size > 1) {
         return false;
     }
-    memcpy(digits, text.data, text.size);
-    digits[text.size] = '\0';
+    slice_to_text(text, digits, sizeof digits);
     errno = 0;
     long long parsed = strtoll(digits, NULL, 10);
     if (errno != 0) {
@@ -33,14 +32,38 @@ bool number_parse_integer(struct slice text, int64_t *number) {
     return true;
 }
 
+bool number_parse_range(struct slice text, uint64_t least, uint64_t most, uint64_t *number) {
+    int64_t parsed;
+    if (!number_parse_integer(text, &parsed) || parsed < 0 || (uint64_t)parsed < least ||
+        (uint64_t)parsed > most) {
+        return false;
+    }
+    *number = (uint64_t)parsed;
+    return true;
+}
+
+bool number_take_digits(struct slice *text, uint64_t *number) {
+    size_t i = 0;
+    uint64_t sum = 0;
+    for (; i < text->size && text->data[i] >= '0' && text->data[i] <= '9'; i++) {
+        uint64_t digit = (uint64_t)(text->data[i] - '0');
+        if (sum > (UINT64_MAX - digit) / 10) {
+            return false;
+        }
+        sum = sum * 10 + digit;
+    }
+    *text = slice_make(text->data + i, text->size - i);
+    *number = sum;
+    return i > 0;
+}
+
 bool number_parse_float(struct slice text, long double *number) {
     enum { SPACE = 5 * 1024 }; /* the largest long double has 4933 digits */
     char digits[SPACE];
     if (text.size == 0 || text.size >= SPACE || isspace(text.data[0])) {
         return false;
     }
-    memcpy(digits, text.data, text.size);
-    digits[text.size] = '\0';
+    slice_to_text(text, digits, sizeof digits);
     char *end;
     errno = 0;
     long double parsed = strtold(digits, &end);
@@ -63,12 +86,63 @@ int number_hex_digit(uint8_t c) {
 }
 
 bool number_parse_next(struct slice *list, uint64_t *number) {
-    const uint8_t *comma = list->size > 0 ? memchr(list->data, ',', list->size) : NULL;
-    size_t size = comma != NULL ? (size_t)(comma - list->data) : list->size;
-    int64_t parsed = 0;
-    bool is_number = number_parse_integer(slice_make(list->data, size), &parsed) && parsed >= 0;
-    size += comma != NULL ? 1 : 0;
-    *list = slice_make(list->data + size, list->size - size);
-    *number = (uint64_t)parsed;
-    return is_number;
+    *number = 0;
+    return number_parse_range(slice_cut(list, ','), 0, INT64_MAX, number);
+}
+
+int number_hex_byte(struct slice text, size_t at) {
+    int high = at + 1 < text.size ? number_hex_digit(text.data[at]) : -1;
+    int low = high >= 0 ? number_hex_digit(text.data[at + 1]) : -1;
+    return low >= 0 ? high * 16 + low : -1;
+}
+
+bool number_parse_hex(struct slice digits, uint64_t *number) {
+    *number = 0;
+    for (size_t i = 0; i < digits.size; i++) {
+        int digit = number_hex_digit(digits.data[i]);
+        if (digit < 0 || digits.data[i] != ascii_lower(digits.data[i])) {
+            return false;
+        }
+        *number = *number << 4 | (uint64_t)digit;
+    }
+    return true;
+}
+
+void hex_encode(const uint8_t *bytes, size_t size, char *text) {
+    static const char digits[] = "0123456789abcdef";
+    for (size_t i = 0; i < size; i++) {
+        text[2 * i] = digits[bytes[i] >> 4];
+        text[2 * i + 1] = digits[bytes[i] & 15];
+    }
+    text[2 * size] = '\0';
+}
+
+bool hex_decode(struct slice text, uint8_t *bytes, size_t size) {
+    for (size_t i = 0; i < size; i++) {
+        int byte = number_hex_byte(text, 2 * i);
+        if (byte < 0) {
+            return false;
+        }
+        bytes[i] = (uint8_t)byte;
+    }
+    return text.size == 2 * size;
+}
+
+bool percent_decode(struct slice text, char *out, size_t size) {
+    size_t used = 0;
+    for (size_t i = 0; i < text.size; i += text.data[i] == '%' ? 3 : 1) {
+        int byte = text.data[i] == '%' ? number_hex_byte(text, i + 1) : text.data[i];
+        if (byte <= 0 || used + 1 >= size) {
+            return false;
+        }
+        out[used++] = (char)byte;
+    }
+    out[used] = '\0';
+    return true;
+}
+
+int number_compare(const void *a, const void *b) {
+    uint64_t x = *(const uint64_t *)a;
+    uint64_t y = *(const uint64_t *)b;
+    return (x > y) - (x < y);
 }

@@ -9,6 +9,12 @@
 /* Decimal integer as Redis reads it: no blanks, plus signs or leading zeros. */
 bool number_parse_integer(struct slice text, int64_t *number);
 
+/* The same for a number from `least` to `most`. On failure, `number` is unchanged. */
+bool number_parse_range(struct slice text, uint64_t least, uint64_t most, uint64_t *number);
+/* Parses the decimal digits at the start of `text`, and advances past them. Leading zeros are
+ * allowed. Returns false if there are no digits or the number overflows. */
+bool number_take_digits(struct slice *text, uint64_t *number);
+
 /* Parses the first item of a comma-separated list of non-negative integers, and advances `list`
  * past it. */
 bool number_parse_next(struct slice *list, uint64_t *number);
@@ -19,3 +25,17 @@ bool number_parse_float(struct slice text, long double *number);
 
 /* What a hexadecimal digit of either case stands for; -1: it is none. */
 int number_hex_digit(uint8_t c);
+/* Returns the byte that two hexadecimal digits at offset `at` denote, or -1 if there are not two.
+ */
+int number_hex_byte(struct slice text, size_t at);
+/* Parses up to 16 lowercase hexadecimal digits. */
+bool number_parse_hex(struct slice digits, uint64_t *number);
+/* Writes two lowercase digits for each byte, and a NUL. */
+void hex_encode(const uint8_t *bytes, size_t size, char *text);
+/* Returns false unless `text` consists of exactly 2 * size digits. */
+bool hex_decode(struct slice text, uint8_t *bytes, size_t size);
+/* Decodes the %XX escapes of a URL into a string of `size` bytes. Returns false if an escape is
+ * malformed, or if the result contains a NUL or does not fit. */
+bool percent_decode(struct slice text, char *out, size_t size);
+/* Compares two uint64_t values, for qsort() and bsearch(). */
+int number_compare(const void *a, const void *b);

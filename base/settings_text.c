@@ -209,9 +209,7 @@ enum error_code settings_text_each(const char *name, struct slice file, settings
             code = take(data, &next, error);
         }
     }
-    ASSERT(decoded.data != NULL);
-    explicit_bzero(decoded.data, decoded.capacity);
-    buffer_free(&decoded);
+    buffer_wipe(&decoded);
     if (code == ERROR_NONE) {
         return code;
     }

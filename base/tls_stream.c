@@ -202,8 +202,7 @@ void tls_stream_feed(struct tls_stream *stream, struct slice wire) {
         return;
     }
     stream->taken = 0;
-    stream->input.size = 0;
-    buffer_append_slice(&stream->input, wire);
+    buffer_assign(&stream->input, wire);
     stream->starved = false;
 }
 

@@ -3,6 +3,7 @@
 #include <string.h>
 
 #include "base/json.h"
+#include "base/number.h"
 #include "formats/field.h"
 
 /* --- objects ---------------------------------------------------------------------------------- */
@@ -14,18 +15,7 @@ static bool fail(struct deno *deno, const char *reason) {
 
 /* The next member of an object, or element of an array, that is known to be sound JSON. */
 static bool next(struct json_cursor *cursor, char bracket, struct slice *name, struct slice *raw) {
-    bool is_first = cursor->at == 0;
-    if (is_first) {
-        (void)json_expect(cursor, bracket);
-        json_skip_space(cursor);
-    }
-    int end = bracket == '{' ? '}' : ']';
-    if (is_first ? json_peek(cursor) == end : json_expect(cursor, ',') != JSON_OK) {
-        return false;
-    }
-    return (bracket == '[' ||
-            (json_skip_string(cursor, name) == JSON_OK && json_expect(cursor, ':') == JSON_OK)) &&
-           json_skip_value(cursor, raw) == JSON_OK;
+    return bracket == '{' ? json_next_member(cursor, name, raw) : json_next_element(cursor, raw);
 }
 
 static bool is_string(struct slice raw, const char *text) {
@@ -219,7 +209,7 @@ static bool put_members(struct deno *deno, enum kind kind, struct slice raw) {
         if (bracket == '{' && read_wrapper(member, &wrapper) && wrapper.kind == KIND_UNDEFINED) {
             continue;
         }
-        json_append_text(deno->out, separator);
+        buffer_put_text(deno->out, separator);
         separator = ",";
         if (bracket == '{') {
             buffer_append_slice(deno->out, name);
@@ -267,7 +257,7 @@ static bool put_view(struct deno *deno, const struct wrapper *wrapper) {
         return false;
     }
     return wrapper->byte_length.size == 0 ||
-           (json_decode_integer(wrapper->byte_length, &length) &&
+           (number_parse_integer(wrapper->byte_length, &length) &&
             (uint64_t)length == deno->out->size - start) ||
            fail(deno, "the export omits the offset of a typed array in its buffer; import Deno "
                       "KV's SQLite file instead");

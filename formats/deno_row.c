@@ -29,10 +29,10 @@ static bool fail(struct deno *deno, const char *reason) {
 static void put_double(struct buffer *out, double number) {
     static const char zeros[] = "00000000000000000000";
     char text[40];
-    json_append_text(out, number < 0 ? "-" : "");
+    buffer_put_text(out, number < 0 ? "-" : "");
     number = fabs(number);
     if (!isfinite(number)) {
-        json_append_text(out, isnan(number) ? "NaN" : "Infinity");
+        buffer_put_text(out, isnan(number) ? "NaN" : "Infinity");
         return;
     }
     int decimals = -1;
@@ -150,7 +150,7 @@ static bool put_part(struct deno *deno, struct slice *rest) {
         return put_integer_part(deno, rest, tag);
     }
     if (tag == 0x26 || tag == 0x27) {
-        json_append_text(deno->out, tag == 0x27 ? "true" : "false");
+        buffer_put_text(deno->out, tag == 0x27 ? "true" : "false");
         return true;
     }
     return tag == 0x21 && put_double_part(deno, rest);
@@ -325,7 +325,7 @@ static void put_date(struct v8 *v8, double ms) {
                  date.tm_mon + 1, date.tm_mday, date.tm_hour, date.tm_min, date.tm_sec,
                  (int)(ms - seconds * 1000));
     }
-    json_append_text(v8->out, text);
+    buffer_put_text(v8->out, text);
 }
 
 /* Writes "/source/flags", as String(regexp) does. */
@@ -360,7 +360,7 @@ static bool put_small(struct v8 *v8, bool is_signed) {
     if (is_signed) { /* the lowest bit is the sign */
         json_append_integer(v8->out, (int32_t)(number >> 1 ^ (0 - (number & 1))));
     } else {
-        json_append_unsigned(v8->out, number);
+        buffer_put_decimal(v8->out, number);
     }
     return true;
 }
@@ -392,7 +392,7 @@ static bool put_real(struct v8 *v8) {
         put_double(v8->out, number);
     } else {
         v8->deno->is_changed = true;
-        json_append_text(v8->out, "null");
+        buffer_put_text(v8->out, "null");
     }
     return true;
 }
@@ -433,7 +433,7 @@ static bool put_members(struct v8 *v8, int last, unsigned n_counts) {
     const char *between = "";
     while (peek(v8) != last) {
         size_t before = v8->out->size;
-        json_append_text(v8->out, between);
+        buffer_put_text(v8->out, between);
         if (!put_name(v8)) {
             return false;
         }
@@ -480,10 +480,10 @@ static bool put_array(struct v8 *v8) {
     }
     buffer_put_u8(v8->out, '[');
     for (uint32_t k = 0; k < n; k++) {
-        json_append_text(v8->out, k > 0 ? "," : "");
+        buffer_put_text(v8->out, k > 0 ? "," : "");
         if (peek(v8) == '-') { /* a hole */
             pass(v8);
-            json_append_text(v8->out, "null");
+            buffer_put_text(v8->out, "null");
         } else if (!put_value(v8)) {
             return false;
         }
@@ -496,7 +496,7 @@ static bool put_array(struct v8 *v8) {
 /* Up to element number `end`. */
 static void put_holes(struct v8 *v8, uint32_t *n, uint32_t end) {
     for (; *n < end; ++*n) {
-        json_append_text(v8->out, *n > 0 ? ",null" : "null");
+        buffer_put_text(v8->out, *n > 0 ? ",null" : "null");
     }
 }
 
@@ -520,7 +520,7 @@ static bool put_element(struct v8 *v8, uint32_t *n, uint32_t size) {
         return is_cut(v8);
     }
     put_holes(v8, n, number);
-    json_append_text(v8->out, (*n)++ > 0 ? "," : "");
+    buffer_put_text(v8->out, (*n)++ > 0 ? "," : "");
     return put_value(v8);
 }
 
@@ -554,16 +554,16 @@ static bool put_collection(struct v8 *v8, int last, bool is_map) {
     v8->deno->is_changed = true;
     buffer_put_u8(v8->out, '[');
     for (uint32_t k = 0; peek(v8) != last; k++) {
-        json_append_text(v8->out, k > 0 ? "," : "");
-        json_append_text(v8->out, is_map ? "[" : "");
+        buffer_put_text(v8->out, k > 0 ? "," : "");
+        buffer_put_text(v8->out, is_map ? "[" : "");
         if (!put_value(v8)) {
             return false;
         }
-        json_append_text(v8->out, is_map ? "," : "");
+        buffer_put_text(v8->out, is_map ? "," : "");
         if (is_map && !put_value(v8)) {
             return false;
         }
-        json_append_text(v8->out, is_map ? "]" : "");
+        buffer_put_text(v8->out, is_map ? "]" : "");
     }
     pass(v8);
     buffer_put_u8(v8->out, ']');
@@ -643,7 +643,7 @@ static bool put_again(struct v8 *v8) {
 /* --- all --- */
 
 static bool put_word(struct v8 *v8, const char *word) {
-    json_append_text(v8->out, word);
+    buffer_put_text(v8->out, word);
     return true;
 }
 
@@ -780,7 +780,7 @@ bool deno_value_of_row(struct deno *deno, struct slice value, int64_t encoding) 
         return read_v8(deno, value);
     }
     if (encoding == COUNTER && value.size == sizeof(uint64_t)) {
-        json_append_unsigned(deno->out, bytes_get_u64(value.data));
+        buffer_put_decimal(deno->out, bytes_get_u64(value.data));
         return true;
     }
     buffer_append_slice(deno->out, value);

@@ -7,6 +7,7 @@
 
 #include "base/json.h"
 #include "base/nearest.h"
+#include "base/number.h"
 #include "formats/deno.h"
 #include "formats/field.h"
 
@@ -368,7 +369,7 @@ static const char *take_member(struct entries *entries, struct line *line, struc
     }
     if (is_name(name, ENTRIES_HEADER) || is_name(name, ENTRIES_END)) {
         line->kind = is_name(name, ENTRIES_END) ? LINE_END : LINE_HEADER;
-        return json_decode_integer(value, &line->number) ? NULL : "expected a number";
+        return number_parse_integer(value, &line->number) ? NULL : "expected a number";
     }
     const char *reason = take_foreign(entries, line, name, value, &is_known);
     return is_known ? reason : refuse_member(entries, name);

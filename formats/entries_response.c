@@ -16,14 +16,11 @@ static bool starts_ignoring_space(struct slice text, const char *prefix) {
     return *prefix == '\0';
 }
 
-static bool contains(struct slice text, const char *word) {
-    return memmem(text.data, text.size, word, strlen(word)) != NULL;
-}
-
 /* An export may hold a key named "header" or "entries". Unlike a compact or a pretty-printed
  * response, it has a line break before each key and none after the value's opening bracket. */
 static bool is_export(struct slice text) {
-    return contains(text, "{\n  \"header\": {\"") || contains(text, "{\n  \"entries\": [{");
+    return slice_contains(text, "{\n  \"header\": {\"") ||
+           slice_contains(text, "{\n  \"entries\": [{");
 }
 
 const char *entries_response_advice(struct slice text) {
@@ -31,7 +28,7 @@ const char *entries_response_advice(struct slice text) {
         return NULL;
     }
     if (starts_ignoring_space(text, "{\"header\":{\"cluster_id\":") &&
-        contains(text, "\"member_id\"")) {
+        slice_contains(text, "\"member_id\"")) {
         return "this is output of etcd. To import its keys without their leases: jq '.kvs | "
                "map({key_base64: .key, value_base64: (.value // \"\")})' FILE | invoke-kv import";
     }
@@ -39,8 +36,8 @@ const char *entries_response_advice(struct slice text) {
         return "this is output of the etcd v2 API. To import its keys without their TTLs: jq '[.. "
                "| objects | select(.value) | {key, value}]' FILE | invoke-kv import";
     }
-    if (starts_ignoring_space(text, "{\"entries\":[{\"key") && contains(text, "\"version\"") &&
-        contains(text, "\"ttl_ms\"")) {
+    if (starts_ignoring_space(text, "{\"entries\":[{\"key") &&
+        slice_contains(text, "\"version\"") && slice_contains(text, "\"ttl_ms\"")) {
         return "this is a page of keys from the HTTP API. To import them: jq .entries FILE | "
                "invoke-kv import";
     }

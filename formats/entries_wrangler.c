@@ -19,13 +19,6 @@ bool wrangler_has_trailer(struct slice text) {
            memcmp(text.data + text.size - trailer.size, trailer.data, trailer.size) == 0;
 }
 
-/* The next member of an object that is known to be one. */
-static bool next_member(struct json_cursor *cursor, struct slice *name, struct slice *value) {
-    return json_expect(cursor, cursor->at == 0 ? '{' : ',') == JSON_OK &&
-           json_skip_string(cursor, name) == JSON_OK && json_expect(cursor, ':') == JSON_OK &&
-           json_skip_value(cursor, value) == JSON_OK;
-}
-
 /* "value" alone would be an entry: the entries of "values" are objects or texts by their keys. */
 bool wrangler_open_inner(struct entries *entries, const struct entry *member) {
     struct json_cursor cursor = json_cursor_make(member->value, true);
@@ -33,7 +26,7 @@ bool wrangler_open_inner(struct entries *entries, const struct entry *member) {
     bool is_first = entries->count == 1;
     if (!is_first || !slice_equal(member->key, slice_of("values")) ||
         member->value.data[0] != '{' ||
-        (next_member(&cursor, &name, &value) && slice_equal(name, slice_of("\"value\"")))) {
+        (json_next_member(&cursor, &name, &value) && slice_equal(name, slice_of("\"value\"")))) {
         return false;
     }
     entries->inner.size = 0;
@@ -46,7 +39,7 @@ bool wrangler_next_inner(struct entries *entries, struct entry *entry) {
     struct json_cursor cursor = json_cursor_make(buffer_slice(&entries->inner), true);
     struct slice name;
     cursor.at = entries->inner_at;
-    if (entries->inner.size == 0 || !next_member(&cursor, &name, &entry->value)) {
+    if (entries->inner.size == 0 || !json_next_member(&cursor, &name, &entry->value)) {
         entries->inner.size = 0;
         return false;
     }
@@ -63,7 +56,7 @@ const char *wrangler_take_value(struct entries *entries, struct entry *entry, bo
     if (raw.data[0] == '{') {
         struct json_cursor cursor = json_cursor_make(raw, true);
         raw = slice_of("");
-        while (next_member(&cursor, &name, &member)) {
+        while (json_next_member(&cursor, &name, &member)) {
             bool is_value = slice_equal(name, slice_of("\"value\""));
             bool is_metadata = slice_equal(name, slice_of("\"metadata\""));
             if (!is_value && !is_metadata) {

@@ -1,4 +1,5 @@
 /* What export writes. */
+#include <inttypes.h>
 #include <stdio.h>
 
 #include "base/json.h"
@@ -21,14 +22,6 @@ const char *entries_label(struct slice key, char text[ENTRIES_LABEL_SIZE]) {
     return text;
 }
 
-static void write_mark(struct buffer *out, const char *name, uint64_t number) {
-    json_append_text(out, "{");
-    json_append_string(out, slice_of(name));
-    json_append_text(out, ":");
-    json_append_unsigned(out, number);
-    json_append_text(out, "}\n");
-}
-
 bool entries_is_internal_key(struct slice key) {
     static const char prefix[] = "\0stream:";
     return key.size >= sizeof prefix - 1 && memcmp(key.data, prefix, sizeof prefix - 1) == 0;
@@ -36,32 +29,19 @@ bool entries_is_internal_key(struct slice key) {
 
 void entries_write_header(struct buffer *out, enum entries_form form) {
     if (form == ENTRIES_LINES) {
-        write_mark(out, ENTRIES_HEADER, 1);
+        buffer_put_text(out, "{\"" ENTRIES_HEADER "\":1}\n");
     } else if (form == ENTRIES_TABLE) {
-        json_append_text(out, "key,value,ttl_ms\n");
+        buffer_put_text(out, "key,value,ttl_ms\n");
     } else {
-        json_append_text(out, "{");
+        buffer_put_text(out, "{");
     }
 }
 
 void entries_write_end(struct buffer *out, enum entries_form form, uint64_t count) {
     if (form == ENTRIES_LINES) {
-        write_mark(out, ENTRIES_END, count);
+        buffer_printf(out, "{\"" ENTRIES_END "\":%" PRIu64 "}\n", count);
     } else if (form != ENTRIES_TABLE) {
-        json_append_text(out, count > 0 ? "\n}\n" : "}\n");
-    }
-}
-
-static void write_bytes(struct buffer *out, const char *name, struct slice bytes) {
-    bool is_text = utf8_is_valid(bytes);
-    json_append_text(out, "\"");
-    json_append_text(out, name);
-    json_append_text(out, is_text ? "\":" : "_base64\":\"");
-    if (is_text) {
-        json_append_string(out, bytes);
-    } else {
-        base64_encode(bytes, out);
-        json_append_text(out, "\"");
+        buffer_put_text(out, count > 0 ? "\n}\n" : "}\n");
     }
 }
 
@@ -76,9 +56,9 @@ static enum error_code write_member(struct buffer *out, const struct entry *entr
         return error_set(error, ERROR_INVALID, "the value of %s is not JSON; use --format lines",
                          entries_label(entry->key, label));
     }
-    json_append_text(out, is_first ? "\n  " : ",\n  ");
+    buffer_put_text(out, is_first ? "\n  " : ",\n  ");
     json_append_string(out, entry->key);
-    json_append_text(out, ": ");
+    buffer_put_text(out, ": ");
     buffer_append_slice(out, entry->value);
     return ERROR_NONE;
 }
@@ -93,16 +73,16 @@ static enum error_code write_row(struct buffer *out, const struct entry *entry,
     }
     bool is_escaped = csv_is_formula(entry->key) || csv_is_formula(entry->value);
     csv_write(out, entry->key, is_escaped);
-    json_append_text(out, ",");
+    buffer_put_text(out, ",");
     csv_write(out, entry->value, is_escaped);
-    json_append_text(out, ",");
+    buffer_put_text(out, ",");
     if (entry->ttl_ms > 0) {
         json_append_integer(out, entry->ttl_ms);
     }
     if (is_escaped) {
-        json_append_text(out, entry->ttl_ms > 0 ? " " CSV_ESCAPE_MARKER : CSV_ESCAPE_MARKER);
+        buffer_put_text(out, entry->ttl_ms > 0 ? " " CSV_ESCAPE_MARKER : CSV_ESCAPE_MARKER);
     }
-    json_append_text(out, "\n");
+    buffer_put_text(out, "\n");
     return ERROR_NONE;
 }
 
@@ -114,14 +94,12 @@ enum error_code entries_write(struct buffer *out, enum entries_form form, const 
     if (form != ENTRIES_LINES) {
         return write_member(out, entry, is_first, error);
     }
-    json_append_text(out, "{");
-    write_bytes(out, "key", entry->key);
-    json_append_text(out, ",");
-    write_bytes(out, "value", entry->value);
+    buffer_put_text(out, "{");
+    json_put_bytes(out, "key", entry->key);
+    json_put_bytes(out, "value", entry->value);
     if (entry->ttl_ms > 0) {
-        json_append_text(out, ",\"ttl_ms\":");
-        json_append_integer(out, entry->ttl_ms);
+        json_put_integer(out, "ttl_ms", entry->ttl_ms);
     }
-    json_append_text(out, "}\n");
+    buffer_put_text(out, "}\n");
     return ERROR_NONE;
 }

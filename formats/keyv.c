@@ -86,7 +86,7 @@ struct envelope {
 /* A time to live with a fraction makes one here. */
 static bool take_time(struct slice raw, int64_t *ms) {
     long double number;
-    if (json_decode_integer(raw, ms)) {
+    if (number_parse_integer(raw, ms)) {
         return true;
     }
     if (!number_parse_float(raw, &number) || number < 0) {

@@ -42,8 +42,7 @@ static enum row_status take_table(struct sql_text *text, struct table_name *name
     buffer_append_slice(&name->database, buffer_slice(&text->writer->database));
     enum row_status status = sql_take_name(text, &name->table);
     while (status == ROW_OK && sql_take_sign(text, '.')) {
-        name->database.size = 0;
-        buffer_append_slice(&name->database, buffer_slice(&name->table));
+        buffer_assign(&name->database, buffer_slice(&name->table));
         name->table.size = 0;
         status = sql_take_name(text, &name->table);
     }
@@ -297,8 +296,7 @@ static enum row_status read_use(struct reading *reading) {
     enum row_status status = sql_take_name(&reading->text, &name);
     if (status == ROW_OK) {
         struct buffer *database = &reading->dump->writer.database;
-        database->size = 0;
-        buffer_append_slice(database, buffer_slice(&name));
+        buffer_assign(database, buffer_slice(&name));
         status = sql_pass_simple(&reading->text);
     }
     buffer_free(&name);

@@ -6,12 +6,11 @@
 
 static enum row_status put_hex(struct sql_text *text, struct slice digits, struct buffer *out) {
     for (size_t i = 0; i < digits.size; i += 2) {
-        int high = number_hex_digit(digits.data[i]);
-        int low = i + 1 < digits.size ? number_hex_digit(digits.data[i + 1]) : -1;
-        if (high < 0 || low < 0) {
+        int byte = number_hex_byte(digits, i);
+        if (byte < 0) {
             return sql_bad(text, "invalid hexadecimal bytes");
         }
-        buffer_put_u8(out, (uint8_t)(high << 4 | low));
+        buffer_put_u8(out, (uint8_t)byte);
     }
     return ROW_OK;
 }
@@ -81,12 +80,10 @@ static bool decode_unistr(struct buffer *out, size_t start) {
         const uint8_t *at = out->data + i;
         int c = at[0];
         if (c == '\\' && out->size - i >= 6 && memcmp(at, "\\u00", 4) == 0) {
-            int high = number_hex_digit(at[4]);
-            int low = number_hex_digit(at[5]);
-            if (high < 0 || high > 7 || low < 0) {
+            c = number_hex_byte(buffer_slice(out), i + 4);
+            if (c < 0 || c > 0x7f) {
                 return false;
             }
-            c = high << 4 | low;
             i += 5;
         } else if (c == '\\' && (++i == out->size || at[1] != '\\')) {
             return false;

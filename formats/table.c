@@ -118,8 +118,7 @@ static enum error_code take_keyv(struct table *table, const struct window *windo
             error);
     }
     if (namespace.size > 0) {
-        table->key.size = 0;
-        buffer_append_slice(&table->key, namespace);
+        buffer_assign(&table->key, namespace);
         buffer_put_u8(&table->key, ':');
         buffer_append_slice(&table->key, *key);
         *key = buffer_slice(&table->key);

@@ -38,6 +38,15 @@ static inline int64_t clock_wall_s(void) {
     return (int64_t)(clock_wall_ms() / 1000);
 }
 
+#define CLOCK_ISO_8601 "%Y-%m-%dT%H:%M:%SZ"
+/* Formats a Unix time in UTC, like strftime(). Returns 0 and leaves `text` unchanged if the time is
+ * out of range. */
+__attribute__((format(strftime, 3, 0))) static inline size_t
+clock_format(char *text, size_t size, const char *format, time_t unix_s) {
+    struct tm parts;
+    return gmtime_r(&unix_s, &parts) != NULL ? strftime(text, size, format, &parts) : 0;
+}
+
 /* A sleep ends early when a signal arrives, and after 71 minutes at the latest. */
 static inline void clock_sleep_us(uint64_t us) {
     (void)usleep(us < UINT32_MAX ? (useconds_t)us : UINT32_MAX);

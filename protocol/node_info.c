@@ -20,16 +20,6 @@ static void copy_text(char *to, struct slice text) {
     to[size] = '\0';
 }
 
-/* Splits at the first `c`: what is before it, and *text is what is behind. */
-static struct slice cut(struct slice *text, char c) {
-    const uint8_t *at = text->size > 0 ? memchr(text->data, c, text->size) : NULL;
-    size_t size = at != NULL ? (size_t)(at - text->data) : text->size;
-    struct slice before = slice_make(text->data, size);
-    size_t passed = at != NULL ? size + 1 : size;
-    *text = slice_make(text->data + passed, text->size - passed);
-    return before;
-}
-
 static bool is(struct slice text, const char *word) {
     return slice_equal(text, slice_of(word));
 }
@@ -37,8 +27,8 @@ static bool is(struct slice text, const char *word) {
 static void parse_shard(struct shard_info *shard, struct slice fields) {
     shard->is_known = true;
     while (fields.size > 0) {
-        struct slice value = cut(&fields, ',');
-        struct slice name = cut(&value, '=');
+        struct slice value = slice_cut(&fields, ',');
+        struct slice name = slice_cut(&value, '=');
         if (is(name, "role")) {
             copy_text(shard->role, value);
             shard->leads = is(value, "leader");
@@ -84,12 +74,12 @@ static void parse_members(struct shard_info *shard, struct slice fields) {
     shard->members = mem_realloc(shard->members, n_fields * sizeof *shard->members);
     shard->n_members = 0;
     while (fields.size > 0) {
-        struct slice value = cut(&fields, ',');
-        struct slice name = cut(&value, '=');
+        struct slice value = slice_cut(&fields, ',');
+        struct slice name = slice_cut(&value, '=');
         if (is(name, "changing")) {
             shard->is_changing = is(value, "1");
         } else if (read_number(name) > 0 && shard->n_members < INFO_NODES) {
-            struct slice kind = cut(&value, '+'); /* 12, standby, reader+12 or copy+12 */
+            struct slice kind = slice_cut(&value, '+'); /* 12, standby, reader+12 or copy+12 */
             bool is_standby = is(kind, "standby");
             bool is_copy = is(kind, "copy");
             bool votes = !is_standby && !is_copy && !is(kind, "reader");
@@ -127,8 +117,8 @@ static struct link_info *link_of(struct node_info *node, uint64_t id) {
 static void parse_link(struct node_info *node, uint64_t id, struct slice fields) {
     struct link_info *link = link_of(node, id);
     while (fields.size > 0 && link != NULL) {
-        struct slice value = cut(&fields, ',');
-        struct slice name = cut(&value, '=');
+        struct slice value = slice_cut(&fields, ',');
+        struct slice name = slice_cut(&value, '=');
         if (is(name, "connected")) {
             link->is_up = is(value, "1");
         } else if (is(name, "role")) {
@@ -138,7 +128,7 @@ static void parse_link(struct node_info *node, uint64_t id, struct slice fields)
 }
 
 static void parse_refusal(struct node_info *node, struct slice words, bool is_own) {
-    struct link_info *link = link_of(node, read_number(cut(&words, ' ')));
+    struct link_info *link = link_of(node, read_number(slice_cut(&words, ' ')));
     if (link != NULL) {
         copy_words(is_own ? link->refuses : link->refused_by, INFO_REASON, words);
     }
@@ -147,22 +137,16 @@ static void parse_refusal(struct node_info *node, struct slice words, bool is_ow
 /* "shard12" with "shard" is 12. */
 static bool parse_numbered(struct slice name, const char *word, uint64_t *number) {
     size_t size = strlen(word);
-    int64_t parsed;
-    if (name.size <= size || memcmp(name.data, word, size) != 0 ||
-        !number_parse_integer(slice_make(name.data + size, name.size - size), &parsed) ||
-        parsed < 0) {
-        return false;
-    }
-    *number = (uint64_t)parsed;
-    return true;
+    return slice_has_prefix(name, word) &&
+           number_parse_range(slice_make(name.data + size, name.size - size), 0, INT64_MAX, number);
 }
 
 /* backup host its reason */
 static void parse_trouble(struct node_info *node, struct slice words) {
     if (node->n_troubles < INFO_TROUBLES) {
         struct trouble_info *trouble = &node->troubles[node->n_troubles++];
-        copy_text(trouble->task, cut(&words, ' '));
-        copy_text(trouble->host, cut(&words, ' '));
+        copy_text(trouble->task, slice_cut(&words, ' '));
+        copy_text(trouble->host, slice_cut(&words, ' '));
         copy_words(trouble->reason, sizeof trouble->reason, words);
     }
 }
@@ -190,7 +174,7 @@ static void parse_health(struct node_info *node, struct slice name, struct slice
         node->unready_code = reason_of(node->unready);
     } else if (is(name, "order")) {
         copy_words(node->order, sizeof node->order, value);
-        struct slice verb = cut(&value, ' ');
+        struct slice verb = slice_cut(&value, ' ');
         node->order_empties_node = is(verb, "remove") || is(verb, "drain");
     } else if (is(name, "refuses") || is(name, "refused_by")) {
         parse_refusal(node, value, is(name, "refuses"));
@@ -338,9 +322,9 @@ bool node_info_line(struct slice *report, struct slice *name, struct slice *valu
     if (report->size == 0) {
         return false;
     }
-    *value = cut(report, '\n');
+    *value = slice_cut(report, '\n');
     value->size -= value->size > 0 && value->data[value->size - 1] == '\r';
-    *name = cut(value, ':');
+    *name = slice_cut(value, ':');
     return true;
 }
 

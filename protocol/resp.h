@@ -86,4 +86,5 @@ void resp_write_push(struct buffer *out, size_t count, int version); /* RESP2: a
 void resp_write_map(struct buffer *out, size_t pairs, int version);  /* RESP2: array of 2 * pairs */
 /* One of these pairs. */
 void resp_write_text_field(struct buffer *out, const char *name, const char *text);
+void resp_write_array_field(struct buffer *out, const char *name, size_t count);
 void resp_write_number_field(struct buffer *out, const char *name, uint64_t number);

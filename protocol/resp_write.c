@@ -108,3 +108,8 @@ void resp_write_number_field(struct buffer *out, const char *name, uint64_t numb
     resp_write_bulk(out, slice_of(name));
     resp_write_integer(out, (int64_t)number);
 }
+
+void resp_write_array_field(struct buffer *out, const char *name, size_t count) {
+    resp_write_bulk(out, slice_of(name));
+    resp_write_array(out, count);
+}

@@ -74,11 +74,7 @@ enum error_code identity_lock(const char *dir, int *fd, struct error *error) {
     if (file < 0) {
         return error_set_errno(error, errno, "cannot open %s", path);
     }
-    int failed;
-    do {
-        failed = flock(file, LOCK_EX | LOCK_NB);
-    } while (failed != 0 && errno == EINTR);
-    if (failed != 0) {
+    if (TEMP_FAILURE_RETRY(flock(file, LOCK_EX | LOCK_NB)) != 0) {
         code = errno == EWOULDBLOCK ? lock_refused(file, dir, error)
                                     : error_set_errno(error, errno, "cannot lock %s", path);
         close(file);
@@ -206,8 +202,7 @@ static enum error_code identity_parse(const char *dir, struct reader *body,
         cluster.size > IDENTITY_CLUSTER_MAX || identity->incarnation == 0) {
         return whole_file_malformed(dir, "identity", error);
     }
-    memcpy(identity->cluster, cluster.data, cluster.size);
-    identity->cluster[cluster.size] = '\0';
+    slice_to_text(cluster, identity->cluster, sizeof identity->cluster);
     return ERROR_NONE;
 }
 

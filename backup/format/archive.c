@@ -4,6 +4,7 @@
 #include <stdio.h>
 
 #include "base/crc32c.h"
+#include "base/number.h"
 
 enum { MAGIC_SIZE = 8, CHECKED = ARCHIVE_ENTRY_HEAD - 4, NUMBER_DIGITS = 16, WRITER_DIGITS = 8 };
 
@@ -15,24 +16,11 @@ void archive_name(char name[ARCHIVE_NAME_SIZE], uint64_t number, uint32_t writer
     snprintf(name, ARCHIVE_NAME_SIZE, "%016" PRIx64 "-%08" PRIx32, number, writer);
 }
 
-static bool parse_digits(const char *text, unsigned n, uint64_t *number) {
-    *number = 0;
-    for (unsigned i = 0; i < n; i++) {
-        const char digit = text[i];
-        bool is_decimal = digit >= '0' && digit <= '9';
-        if (!is_decimal && (digit < 'a' || digit > 'f')) {
-            return false;
-        }
-        *number = *number << 4 | (uint64_t)(is_decimal ? digit - '0' : digit - 'a' + 10);
-    }
-    return true;
-}
-
 bool archive_parse_name(const char *name, uint64_t *number, uint32_t *writer) {
     uint64_t wide;
     if (strlen(name) != NUMBER_DIGITS + 1 + WRITER_DIGITS || name[NUMBER_DIGITS] != '-' ||
-        !parse_digits(name, NUMBER_DIGITS, number) ||
-        !parse_digits(name + NUMBER_DIGITS + 1, WRITER_DIGITS, &wide)) {
+        !number_parse_hex(slice_make(name, NUMBER_DIGITS), number) ||
+        !number_parse_hex(slice_make(name + NUMBER_DIGITS + 1, WRITER_DIGITS), &wide)) {
         return false;
     }
     *writer = (uint32_t)wide;

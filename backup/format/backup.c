@@ -11,6 +11,7 @@
 #include "base/assert.h"
 #include "base/json.h"
 #include "base/mem.h"
+#include "base/number.h"
 
 enum { MANIFEST_SIZE_MAX = 1024 * 1024, PIECE = 1024 * 1024 };
 
@@ -22,20 +23,20 @@ void backup_file_name(unsigned shard, char name[BACKUP_FILE_SIZE]) {
 
 static void put_text(struct buffer *out, const char *name, const char *text, const char *end) {
     json_append_string(out, slice_of(name));
-    json_append_text(out, ": ");
+    buffer_put_text(out, ": ");
     json_append_string(out, slice_of(text));
-    json_append_text(out, end);
+    buffer_put_text(out, end);
 }
 
 static void put_number(struct buffer *out, const char *name, uint64_t number, const char *end) {
     json_append_string(out, slice_of(name));
-    json_append_text(out, ": ");
-    json_append_unsigned(out, number);
-    json_append_text(out, end);
+    buffer_put_text(out, ": ");
+    buffer_put_decimal(out, number);
+    buffer_put_text(out, end);
 }
 
 static void put_shard(struct buffer *out, const struct backup_shard *shard, unsigned number) {
-    json_append_text(out, number > 0 ? ",\n    {" : "\n    {");
+    buffer_put_text(out, number > 0 ? ",\n    {" : "\n    {");
     put_number(out, "shard", number, ", ");
     put_text(out, "file", shard->file, ", ");
     put_number(out, "index", shard->index, ", ");
@@ -74,22 +75,22 @@ uint64_t backup_bytes(const struct backup_manifest *manifest) {
 }
 
 void backup_write_manifest(const struct backup_manifest *manifest, struct buffer *out) {
-    json_append_text(out, "{\n  ");
+    buffer_put_text(out, "{\n  ");
     put_number(out, "format", format_of(manifest), ",\n  ");
     put_text(out, "id", manifest->id, ",\n  ");
     put_text(out, "cluster", manifest->cluster, ",\n  ");
     put_text(out, "cluster_id", manifest->cluster_id, ",\n  ");
     put_text(out, "created", manifest->created, ",\n  ");
     put_text(out, "release", manifest->release, ",\n  ");
-    json_append_text(out, "\"shards\": [");
+    buffer_put_text(out, "\"shards\": [");
     for (unsigned i = 0; i < manifest->n_shards; i++) {
         put_shard(out, &manifest->shards[i], i);
     }
-    json_append_text(out, "\n  ]\n}\n");
+    buffer_put_text(out, "\n  ]\n}\n");
 }
 
 void backup_write_proof(const struct backup_proof *proof, struct buffer *out) {
-    json_append_text(out, "{");
+    buffer_put_text(out, "{");
     put_number(out, "proved_s", proof->proved_s, ", ");
     put_number(out, "duration_ms", proof->duration_ms, ", ");
     put_number(out, "size", proof->size, "}\n");
@@ -104,27 +105,14 @@ static enum error_code bad(struct error *error, const char *what) {
 /* Finds a member of an object; false when it is missing or the text is no object. */
 static bool find_member(struct slice object, const char *name, struct slice *value) {
     struct json_cursor cursor = json_cursor_make(object, true);
-    if (json_expect(&cursor, '{') != JSON_OK) {
-        return false;
-    }
-    for (;;) {
-        struct slice key;
+    struct slice key;
+    bool found = false;
+    while (!found && json_next_member(&cursor, &key, value)) {
         struct buffer text = {0};
-        json_skip_space(&cursor);
-        if (json_skip_string(&cursor, &key) != JSON_OK || json_expect(&cursor, ':') != JSON_OK ||
-            json_skip_value(&cursor, value) != JSON_OK) {
-            return false;
-        }
-        bool found =
-            json_decode_string(key, &text) && slice_equal(buffer_slice(&text), slice_of(name));
+        found = json_decode_string(key, &text) && slice_equal(buffer_slice(&text), slice_of(name));
         buffer_free(&text);
-        if (found) {
-            return true;
-        }
-        if (json_expect(&cursor, ',') != JSON_OK) {
-            return false;
-        }
     }
+    return found;
 }
 
 static bool get_text(struct slice object, const char *name, char *out, size_t size) {
@@ -142,12 +130,7 @@ static bool get_text(struct slice object, const char *name, char *out, size_t si
 
 static bool get_number(struct slice object, const char *name, uint64_t *number) {
     struct slice raw;
-    int64_t value = 0;
-    if (!find_member(object, name, &raw) || !json_decode_integer(raw, &value) || value < 0) {
-        return false;
-    }
-    *number = (uint64_t)value;
-    return true;
+    return find_member(object, name, &raw) && number_parse_range(raw, 0, INT64_MAX, number);
 }
 
 static bool parse_shard(struct slice object, unsigned number, struct backup_shard *shard) {
@@ -277,9 +260,7 @@ enum error_code backup_hash_file(const char *path, char sha256[BACKUP_HASH_SIZE]
     EVP_DigestFinal_ex(context, hash, NULL);
     EVP_MD_CTX_free(context);
     close(file);
-    for (unsigned i = 0; i < (BACKUP_HASH_SIZE - 1) / 2; i++) {
-        snprintf(sha256 + 2 * (size_t)i, 3, "%02x", hash[i]);
-    }
+    hex_encode(hash, BACKUP_HASH_SIZE / 2, sha256);
     return code;
 }
 

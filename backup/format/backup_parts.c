@@ -55,9 +55,7 @@ static void hash_text(struct slice text, char sha256[BACKUP_HASH_SIZE]) {
     uint8_t hash[EVP_MAX_MD_SIZE];
     int is_done = EVP_Digest(text.data, text.size, hash, NULL, EVP_sha256(), NULL);
     ASSERT(is_done == 1);
-    for (size_t i = 0; i < (BACKUP_HASH_SIZE - 1) / 2; i++) {
-        snprintf(sha256 + 2 * i, 3, "%02x", hash[i]);
-    }
+    hex_encode(hash, BACKUP_HASH_SIZE / 2, sha256);
 }
 
 void backup_write_parts(const struct backup_parts *parts, struct backup_shard *shard,
@@ -74,13 +72,8 @@ void backup_write_parts(const struct backup_parts *parts, struct backup_shard *s
 }
 
 static struct slice next_word(struct slice *text, char end) {
-    const uint8_t *at = text->size > 0 ? memchr(text->data, end, text->size) : NULL;
-    if (at == NULL) {
-        return slice_of("");
-    }
-    struct slice word = slice_make(text->data, (size_t)(at - text->data));
-    *text = slice_make(at + 1, text->size - word.size - 1);
-    return word;
+    struct slice word;
+    return slice_try_cut(text, end, &word) ? word : slice_of("");
 }
 
 static bool take_text(struct slice word, char *to, size_t size) {

@@ -15,7 +15,6 @@
 static char *path_of(const struct store *store, const char *name) {
     struct buffer path = {0};
     buffer_printf(&path, "%s/%s", store->place.path, name);
-    buffer_append(&path, "", 1);
     return (char *)path.data;
 }
 
@@ -25,18 +24,15 @@ static bool look(const struct store *store, struct stat *status) {
     return stat(store->place.path, status) == 0 && S_ISDIR(status->st_mode);
 }
 
-static enum error_code refuse_absent(const struct store *store, struct error *error) {
-    return error_set(error, ERROR_IO,
-                     "there is no directory %s: is its disk mounted? If so, create the directory",
-                     store->place.path);
-}
-
 /* Remembers which directory it is, if there is one. */
 static enum error_code learn_directory(struct store *store, struct error *error) {
     struct stat status;
     bool is_there = look(store, &status);
     if (!is_there && store->place.must_exist) {
-        return refuse_absent(store, error);
+        return error_set(
+            error, ERROR_IO,
+            "there is no directory %s: is its disk mounted? If so, create the directory",
+            store->place.path);
     }
     store->directory.device = is_there ? status.st_dev : 0;
     store->directory.inode = is_there ? status.st_ino : 0;
@@ -113,7 +109,6 @@ static enum error_code put_at(const struct store *store, const char *path, struc
     struct buffer unfinished = {0};
     buffer_printf(&unfinished, "%.*s/%sXXXXXX", (int)(strrchr(path, '/') - path), path,
                   STORE_UNFINISHED);
-    buffer_append(&unfinished, "", 1);
     char *name = (char *)unfinished.data;
     int file = mkostemp(name, O_CLOEXEC); /* 0600 */
     enum error_code code = file < 0
@@ -224,7 +219,6 @@ static enum error_code read_directory(struct listing *listing, const char *name,
         if (strcmp(entry->d_name, ".") != 0 && strcmp(entry->d_name, "..") != 0) {
             struct buffer inner = {0};
             buffer_printf(&inner, "%s%s%s", name, name[0] != '\0' ? "/" : "", entry->d_name);
-            buffer_append(&inner, "", 1);
             found(listing, (const char *)inner.data, entry->d_name);
             buffer_free(&inner);
         }

@@ -10,12 +10,9 @@
 static const char s3_scheme[] = "s3://";
 static const char file_scheme[] = "file://";
 
-static bool begins(const char *text, const char *with) {
-    return strncmp(text, with, strlen(with)) == 0;
-}
-
 bool store_is_url(const char *place) {
-    return begins(place, s3_scheme) || begins(place, file_scheme);
+    return slice_has_prefix(slice_of(place), s3_scheme) ||
+           slice_has_prefix(slice_of(place), file_scheme);
 }
 
 void place_free(struct place *place) {
@@ -32,22 +29,10 @@ void place_free(struct place *place) {
 /* What a part of a URL says, %XX decoded; NULL: it cannot be. */
 static char *decode(const char *text, size_t size) {
     char *out = mem_alloc(size + 1);
-    size_t length = 0;
-    for (size_t i = 0; i < size; i++) {
-        char c = text[i];
-        if (c == '%') {
-            int high = size - i > 2 ? number_hex_digit((uint8_t)text[i + 1]) : -1;
-            int low = high >= 0 ? number_hex_digit((uint8_t)text[i + 2]) : -1;
-            c = (char)(high * 16 + low);
-            i += 2;
-            if (high < 0 || low < 0 || c == '\0') {
-                mem_free(out);
-                return NULL;
-            }
-        }
-        out[length++] = c;
+    if (!percent_decode(slice_make(text, size), out, size + 1)) {
+        mem_free(out);
+        return NULL;
     }
-    out[length] = '\0';
     return out;
 }
 
@@ -122,7 +107,8 @@ static enum error_code check_endpoint(struct place *place, struct error *error) 
                          place->bucket);
     }
     const char *host = strstr(place->endpoint, "://");
-    bool known = begins(place->endpoint, "https://") || begins(place->endpoint, "http://");
+    bool known = slice_has_prefix(slice_of(place->endpoint), "https://") ||
+                 slice_has_prefix(slice_of(place->endpoint), "http://");
     if (!known || host[3] == '\0' || !has_only(place->endpoint, ":/.-_[]")) {
         return error_set(error, ERROR_INVALID, "endpoint=%s: expected https://HOST or http://HOST",
                          place->endpoint);
@@ -179,7 +165,7 @@ static enum error_code parse_s3(const char *rest, size_t size, struct place *pla
 /* --- all -------------------------------------------------------------------------------------- */
 
 static enum error_code parse_url(const char *text, struct place *place, struct error *error) {
-    place->is_s3 = begins(text, s3_scheme);
+    place->is_s3 = slice_has_prefix(slice_of(text), s3_scheme);
     const char *rest = text + strlen(place->is_s3 ? s3_scheme : file_scheme);
     size_t size = strcspn(rest, "?");
     enum error_code code = parse_parameters(rest + size + (rest[size] == '?'), place, error);

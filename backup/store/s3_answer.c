@@ -77,10 +77,9 @@ static void decode_url(struct buffer *text) {
     size_t size = 0;
     for (size_t i = 0; i < text->size; i++) {
         uint8_t c = text->data[i] == '+' ? ' ' : text->data[i];
-        int high = c == '%' && text->size - i > 2 ? number_hex_digit(text->data[i + 1]) : -1;
-        int low = high >= 0 ? number_hex_digit(text->data[i + 2]) : -1;
-        if (low >= 0) {
-            c = (uint8_t)(high * 16 + low);
+        int escaped = c == '%' ? number_hex_byte(buffer_slice(text), i + 1) : -1;
+        if (escaped >= 0) {
+            c = (uint8_t)escaped;
             i += 2;
         }
         text->data[size++] = c;
@@ -124,8 +123,7 @@ static void add_file(struct page *page) {
         store_list_add(page->files, (const char *)key->data + page->skipped,
                        key->size - page->skipped, (uint64_t)size);
     }
-    page->last_key->size = 0;
-    buffer_append_slice(page->last_key, buffer_slice(key));
+    buffer_assign(page->last_key, buffer_slice(key));
     buffer_put_u8(page->last_key, 0);
     page->last_key->size--;
 }

@@ -40,10 +40,6 @@ enum error_code s3_ask(const struct store *store, const struct s3_call *call,
 /* The same when nothing of the answer matters. */
 enum error_code s3_tell(const struct store *store, const struct s3_call *call, struct error *error);
 
-/* What the store says against a request. */
-enum error_code s3_refuse(const struct store *store, const struct s3_call *call,
-                          const struct http_answer *answer, struct error *error);
-
 /* --- s3_list.c -------------------------------------------------------------------------------- */
 
 /* Appends all objects with this prefix, in the store's order and possibly with duplicates. Returns

@@ -44,8 +44,7 @@ static enum error_code take(struct slice value, char **to, struct error *error) 
         }
     }
     if (value.size > 0) {
-        *to = mem_zalloc(value.size + 1, 1);
-        memcpy(*to, value.data, value.size);
+        *to = slice_dup(value);
     }
     return ERROR_NONE;
 }
@@ -87,8 +86,7 @@ static enum error_code parse(struct buffer *file, struct s3_keys *keys, struct e
     if (code != ERROR_NONE && text.line > 0) {
         error_wrap(error, "line %u", text.line);
     }
-    OPENSSL_cleanse(decoded.data, decoded.capacity);
-    buffer_free(&decoded);
+    buffer_wipe(&decoded);
     return code;
 }
 
@@ -102,8 +100,7 @@ static enum error_code read_file(const char *path, struct s3_keys *keys, struct 
             error_wrap(error, "%s", path);
         }
     }
-    OPENSSL_cleanse(file.data, file.capacity);
-    buffer_free(&file);
+    buffer_wipe(&file);
     return code;
 }
 

@@ -29,13 +29,6 @@ static void put_path(const struct store *store, const struct s3_call *call, stru
     buffer_append(out, "", 1);
 }
 
-static void tell_time(char text[S3_TIME_SIZE]) {
-    time_t now = clock_wall_s();
-    struct tm parts;
-    ASSERT(gmtime_r(&now, &parts) != NULL);
-    strftime(text, S3_TIME_SIZE, "%Y%m%dT%H%M%SZ", &parts);
-}
-
 /* Stores that lock objects demand it (Object Lock), and with it a body that was changed on its way
  * is refused. Nothing where the system forbids MD5: all else works without. */
 static void put_md5(struct slice body, struct buffer *out) {
@@ -107,7 +100,6 @@ static enum error_code send(const struct store *store, const struct s3_request *
                   (int)(s3->host - store->place.endpoint + (ptrdiff_t)s3->host_size),
                   store->place.endpoint, signed_request->path, call->query[0] != '\0' ? "?" : "",
                   call->query);
-    buffer_append(&url, "", 1);
     pace.stops = call->tidies ? NULL : pace.stops;
     struct http_request request = {.method = call->method,
                                    .url = (const char *)url.data,
@@ -138,7 +130,7 @@ static enum error_code attempt(const struct store *store, const struct s3_call *
     char range[40];
     char host[256];
     put_path(store, call, &path);
-    tell_time(now);
+    ASSERT(clock_format(now, S3_TIME_SIZE, "%Y%m%dT%H%M%SZ", clock_wall_s()) > 0);
     snprintf(host, sizeof host, "%.*s", (int)s3->host_size, s3->host);
     snprintf(range, sizeof range, "bytes=%llu-", (unsigned long long)call->from);
     request.path = (const char *)path.data;
@@ -159,8 +151,9 @@ static bool is_cut(const struct s3_call *call, const struct http_answer *answer)
                                                            strlen(call->end)) == NULL);
 }
 
-enum error_code s3_refuse(const struct store *store, const struct s3_call *call,
-                          const struct http_answer *answer, struct error *error) {
+/* What the store says against a request. */
+static enum error_code s3_refuse(const struct store *store, const struct s3_call *call,
+                                 const struct http_answer *answer, struct error *error) {
     struct buffer reason = {0};
     struct buffer text = {0};
     struct slice xml = buffer_slice(&answer->answer);

@@ -5,6 +5,8 @@
 #include <openssl/hmac.h>
 #include <stdio.h>
 
+#include "base/number.h"
+
 enum { HASH = 32 };
 
 static bool is_plain(char c) {
@@ -22,16 +24,10 @@ void s3_encode(const char *text, bool keeps_slashes, struct buffer *out) {
     }
 }
 
-static void to_hex(const uint8_t hash[HASH], char text[S3_HASH_SIZE]) {
-    for (size_t i = 0; i < HASH; i++) {
-        snprintf(text + 2 * i, 3, "%02x", hash[i]);
-    }
-}
-
 void s3_hash(struct slice body, char hash[S3_HASH_SIZE]) {
     uint8_t bytes[HASH];
     ASSERT(EVP_Digest(body.data, body.size, bytes, NULL, EVP_sha256(), NULL) == 1);
-    to_hex(bytes, hash);
+    hex_encode(bytes, HASH, hash);
 }
 
 static void hmac(const uint8_t *key, size_t key_size, const char *text, uint8_t out[HASH]) {
@@ -51,9 +47,8 @@ static void signing_key(const struct s3_request *request, const char *secret, ui
     hmac(step, HASH, request->region, key);
     hmac(key, HASH, "s3", step);
     hmac(step, HASH, "aws4_request", key);
-    OPENSSL_cleanse(first.data, first.capacity);
     OPENSSL_cleanse(step, sizeof step);
-    buffer_free(&first);
+    buffer_wipe(&first);
 }
 
 /* The headers in the order of their names. */
@@ -94,10 +89,9 @@ void s3_sign(const struct s3_request *request, const struct s3_keys *keys, struc
     text.size = 0;
     snprintf(scope, sizeof scope, "%.8s/%s/s3/aws4_request", request->time, request->region);
     buffer_printf(&text, "AWS4-HMAC-SHA256\n%s\n%s\n%s", request->time, scope, hash);
-    buffer_append(&text, "", 1);
     signing_key(request, keys->secret, key);
     hmac(key, HASH, (const char *)text.data, key);
-    to_hex(key, hash);
+    hex_encode(key, HASH, hash);
     buffer_printf(out, "AWS4-HMAC-SHA256 Credential=%s/%s,SignedHeaders=%s,Signature=%s",
                   keys->access, scope, names, hash);
     buffer_free(&text);

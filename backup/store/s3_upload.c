@@ -7,6 +7,7 @@
 #include "backup/store/s3_internal.h"
 #include "backup/store/xml.h"
 #include "base/mem.h"
+#include "base/number.h"
 #include "os/clock.h"
 
 enum {
@@ -37,9 +38,7 @@ static enum error_code begin_upload(struct upload *upload, struct error *error) 
     if (RAND_bytes(random, sizeof random) != 1) {
         return error_set(error, ERROR_IO, "cannot get random bytes");
     }
-    for (size_t i = 0; i < sizeof random; i++) {
-        snprintf(upload->mark + 2 * i, 3, "%02x", random[i]);
-    }
+    hex_encode(random, sizeof random, upload->mark);
     enum error_code code = s3_ask(upload->store, &call, &answer, error);
     if (code != ERROR_NONE) {
         return code;
@@ -60,7 +59,6 @@ static enum error_code put_part(struct upload *upload, unsigned number, struct s
     struct buffer query = {0};
     struct http_answer answer;
     buffer_printf(&query, "partNumber=%u&uploadId=%s", number, (const char *)upload->id.data);
-    buffer_append(&query, "", 1);
     struct s3_call call = {
         .method = "PUT", .name = upload->name, .query = (const char *)query.data, .body = part};
     enum error_code code = s3_ask(upload->store, &call, &answer, error);
@@ -75,7 +73,6 @@ static enum error_code put_part(struct upload *upload, unsigned number, struct s
 
 static void query_of(const struct upload *upload, struct buffer *query) {
     buffer_printf(query, "uploadId=%s", (const char *)upload->id.data);
-    buffer_append(query, "", 1);
 }
 
 static enum error_code drop(const struct upload *upload, struct error *error) {
@@ -195,11 +192,9 @@ static size_t collect_abandoned(void *data, struct slice xml) {
 enum error_code s3_drop_uploads(struct store *store, const char *prefix, struct error *error) {
     struct abandoned abandoned = {.prefix_size = strlen(store->place.path)};
     time_t when = clock_wall_s() - STORE_ABANDONED_S;
-    struct tm parts;
     const char *name;
     const char *id;
-    ASSERT(gmtime_r(&when, &parts) != NULL);
-    strftime(abandoned.before, sizeof abandoned.before, "%Y-%m-%dT%H:%M:%S", &parts);
+    ASSERT(clock_format(abandoned.before, sizeof abandoned.before, "%Y-%m-%dT%H:%M:%S", when) > 0);
     enum error_code code =
         s3_list_pages(store, S3_UPLOADS, prefix, collect_abandoned, &abandoned, error);
     while (code == ERROR_NONE && s3_ids_next(&abandoned.uploads, &name, &id)) {

@@ -37,11 +37,7 @@ enum { KEYS = sizeof keys / sizeof keys[0] };
 
 static enum error_code take_text(struct slice value, char **to) {
     mem_free(*to);
-    *to = NULL;
-    if (value.size > 0) {
-        *to = mem_zalloc(value.size + 1, 1);
-        memcpy(*to, value.data, value.size);
-    }
+    *to = value.size > 0 ? slice_dup(value) : NULL;
     return ERROR_NONE;
 }
 

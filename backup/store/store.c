@@ -47,13 +47,6 @@ static bool is_file(const char *text) {
     return !store_is_url(text) && stat(text, &status) == 0 && S_ISREG(status.st_mode);
 }
 
-static void wipe(struct buffer *buffer) {
-    if (buffer->data != NULL) {
-        OPENSSL_cleanse(buffer->data, buffer->capacity);
-    }
-    buffer_free(buffer);
-}
-
 static enum error_code read_key(struct store *store, struct error *error) {
     const char *path = store->place.key_file;
     struct buffer file = {0};
@@ -69,7 +62,7 @@ static enum error_code read_key(struct store *store, struct error *error) {
                              path, SEAL_SECRET_MIN);
         }
     }
-    wipe(&file);
+    buffer_wipe(&file);
     return code;
 }
 
@@ -101,7 +94,7 @@ void store_close(struct store *store) {
     if (store->kind->close != NULL) {
         store->kind->close(store);
     }
-    wipe(&store->key);
+    buffer_wipe(&store->key);
     place_free(&store->place);
     mem_free(store);
 }
@@ -297,9 +290,7 @@ void store_list_add(struct store_list *list, const char *name, size_t name_size,
         size_t room = list->n == 0 ? 1 : 2 * list->n;
         list->entries = mem_realloc(list->entries, room * sizeof list->entries[0]);
     }
-    char *copy = mem_alloc(name_size + 1);
-    memcpy(copy, name, name_size);
-    copy[name_size] = '\0';
+    char *copy = slice_dup(slice_make(name, name_size));
     list->entries[list->n++] = (struct store_entry){.name = copy, .size = size};
 }
 

@@ -7,6 +7,7 @@
 #include "base/assert.h"
 #include "base/json.h"
 #include "base/mem.h"
+#include "base/number.h"
 
 /* Milliseconds, versions, amounts: more is a mistake, and would not fit into ns. */
 #define ARGUMENT_MAX INT64_C(1000000000000)
@@ -212,7 +213,7 @@ static enum error_code get_integer(const struct line *line, enum field field, in
     if (line->fields[field].size == 0) {
         return ERROR_NONE;
     }
-    if (!json_decode_integer(line->fields[field], &found) || found < least || found > most) {
+    if (!number_parse_integer(line->fields[field], &found) || found < least || found > most) {
         return bad_field(error, field, "a whole number within its range");
     }
     *number = found;
@@ -245,7 +246,7 @@ static bool get_item(struct history *history, struct slice raw, bool is_text_lis
     struct slice text = {0};
     struct buffer space = {0};
     bool is_good = is_text_list ? is_nil(raw) || text_of(raw, &space, &text)
-                                : json_decode_integer(raw, number);
+                                : number_parse_integer(raw, number);
     if (is_good && is_text_list) {
         *number = is_nil(raw) ? 0 : texts_add(&history->texts, text);
     }
@@ -296,7 +297,7 @@ static enum error_code get_value(struct history *history, const struct line *lin
         return get_list(history, raw, value, error);
     }
     value->type = VALUE_INTEGER;
-    if (!json_decode_integer(raw, &value->integer)) {
+    if (!number_parse_integer(raw, &value->integer)) {
         return bad_value(error);
     }
     return ERROR_NONE;

@@ -179,31 +179,31 @@ static void append_json(struct buffer *out, const struct report *report, double 
                    {"violations", offsetof(struct report, violations)},
                    {"undecided", offsetof(struct report, undecided)},
                    {"steps", offsetof(struct report, steps)}};
-    json_append_text(out, out->size > 1 ? ",\n " : "\n ");
-    json_append_text(out, "{\"workload\":");
+    buffer_put_text(out, out->size > 1 ? ",\n " : "\n ");
+    buffer_put_text(out, "{\"workload\":");
     json_append_string(out, slice_of(workload_name(report->workload)));
-    json_append_text(out, ",\"verdict\":");
+    buffer_put_text(out, ",\"verdict\":");
     json_append_string(out, slice_of(verdict_name(report->verdict)));
     for (size_t i = 0; i < sizeof numbers / sizeof *numbers; i++) {
         uint64_t number;
         memcpy(&number, (const char *)report + numbers[i].offset, sizeof number);
-        json_append_text(out, ",");
+        buffer_put_text(out, ",");
         json_append_string(out, slice_of(numbers[i].name));
-        json_append_text(out, ":");
-        json_append_unsigned(out, number);
+        buffer_put_text(out, ":");
+        buffer_put_decimal(out, number);
     }
-    json_append_text(out, ",\"units_are\":");
+    buffer_put_text(out, ",\"units_are\":");
     json_append_string(out, slice_of(report->units_are));
-    json_append_text(out, ",\"seconds\":");
+    buffer_put_text(out, ",\"seconds\":");
     json_append_double(out, seconds);
-    json_append_text(out, ",\"text\":");
+    buffer_put_text(out, ",\"text\":");
     json_append_string(out, buffer_slice(&report->text));
-    json_append_text(out, "}");
+    buffer_put_text(out, "}");
 }
 
 static bool write_json(const char *path, struct buffer *json) {
     FILE *file = fopen(path, "wbe");
-    json_append_text(json, "\n]\n");
+    buffer_put_text(json, "\n]\n");
     bool good = file != NULL && fwrite(json->data, 1, json->size, file) == json->size;
     if ((file != NULL && fclose(file) != 0) || !good) {
         fprintf(stderr, "chaos-check: cannot write %s\n", path);
@@ -226,7 +226,7 @@ static int check_all(const struct run *run, struct history *history) {
     struct buffer json = {0};
     struct error error = {0};
     int status = 0;
-    json_append_text(&json, "[");
+    buffer_put_text(&json, "[");
     for (unsigned workload = 0; workload < WORKLOADS && status != 2; workload++) {
         struct report report;
         double begin = seconds_now();

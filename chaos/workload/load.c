@@ -17,13 +17,13 @@ static void begin_line(struct client *client, uint64_t time, const char *what) {
                    "{\"t\":%" PRIu64 ",\"w\":\"%s\",\"c\":%" PRIu32 ",\"n\":%" PRIu64
                    ",\"e\":\"%s\"",
                    time, client->group->kind->name, client->id, client->operation, what);
-    json_append_text(&client->line, text);
+    buffer_put_text(&client->line, text);
 }
 
 static void field(struct client *client, const char *name) {
-    json_append_text(&client->line, ",\"");
-    json_append_text(&client->line, name);
-    json_append_text(&client->line, "\":");
+    buffer_put_text(&client->line, ",\"");
+    buffer_put_text(&client->line, name);
+    buffer_put_text(&client->line, "\":");
 }
 
 void op_bytes(struct client *client, const char *name, struct slice text) {
@@ -31,7 +31,7 @@ void op_bytes(struct client *client, const char *name, struct slice text) {
     if (utf8_is_valid(text)) {
         json_append_string(&client->line, text);
     } else {
-        json_append_text(&client->line, "\"not text\"");
+        buffer_put_text(&client->line, "\"not text\"");
     }
 }
 
@@ -46,21 +46,21 @@ void op_integer(struct client *client, const char *name, int64_t number) {
 
 void op_nil(struct client *client, const char *name) {
     field(client, name);
-    json_append_text(&client->line, "null");
+    buffer_put_text(&client->line, "null");
 }
 
 void op_list(struct client *client, const char *name, const int64_t *numbers, size_t n) {
     field(client, name);
-    json_append_text(&client->line, "[");
+    buffer_put_text(&client->line, "[");
     for (size_t i = 0; i < n; i++) {
-        json_append_text(&client->line, i > 0 ? "," : "");
+        buffer_put_text(&client->line, i > 0 ? "," : "");
         json_append_integer(&client->line, numbers[i]);
     }
-    json_append_text(&client->line, "]");
+    buffer_put_text(&client->line, "]");
 }
 
 static void write_line(struct client *client) {
-    json_append_text(&client->line, "}");
+    buffer_put_text(&client->line, "}");
     record_write(client->load->record, buffer_slice(&client->line));
 }
 

@@ -126,23 +126,28 @@ void cli_close(struct cli *cli) {
     buffer_free(&cli->out);
 }
 
-/* Of a command: what went wrong is printed, and leaves no reply. */
-static int end_call(struct cli *cli, int error, ikv_reply **reply) {
-    if (error == IKV_OK) {
-        return EXIT_OK;
+/* Prints the error of a command, or hands its reply to a caller that wants it. */
+static int end_call(struct cli *cli, int error, ikv_reply *reply, ikv_reply **out) {
+    int code = error == IKV_OK ? EXIT_OK : cli_fail_reply(cli, error, reply, NULL);
+    if (out != NULL) {
+        *out = code == EXIT_OK ? reply : NULL;
     }
-    int code = cli_fail_reply(cli, error, *reply, NULL);
-    ikv_reply_free(*reply);
-    *reply = NULL;
+    if (out == NULL || code != EXIT_OK) {
+        ikv_reply_free(reply);
+    }
     return code;
 }
 
 int cli_call(struct cli *cli, size_t argc, const ikv_bytes *argv, ikv_reply **reply) {
-    return end_call(cli, ikv_command(cli->project, argc, argv, 0, reply), reply);
+    ikv_reply *received = NULL;
+    int error = ikv_command(cli->project, argc, argv, 0, &received);
+    return end_call(cli, error, received, reply);
 }
 
 int cli_call_node(struct cli *cli, size_t argc, const ikv_bytes *argv, ikv_reply **reply) {
-    return end_call(cli, ikv_node_command(cli->client, NULL, argc, argv, 0, reply), reply);
+    ikv_reply *received = NULL;
+    int error = ikv_node_command(cli->client, NULL, argc, argv, 0, &received);
+    return end_call(cli, error, received, reply);
 }
 
 /* --- errors ----------------------------------------------------------------------------------- */
@@ -156,18 +161,18 @@ static void print_error(const struct cli *cli, int code, const char *text) {
     struct buffer line = {0};
     if (cli->json) {
         struct slice bytes = slice_of(text);
-        json_append_text(&line, "{\"error\":{\"exit\":");
+        buffer_put_text(&line, "{\"error\":{\"exit\":");
         json_append_integer(&line, code);
-        json_append_text(&line, ",\"message\":");
+        buffer_put_text(&line, ",\"message\":");
         json_append_string(&line, utf8_is_valid(bytes) ? bytes : slice_of("not UTF-8"));
         if (reason_of(text) != REASON_NONE) {
             json_put_text(&line, "reason", reason_table[reason_of(text)].code);
         }
-        json_append_text(&line, "}}");
+        buffer_put_text(&line, "}}");
     } else {
-        json_append_text(&line, line_start());
-        json_append_text(&line, "invoke-kv: ");
-        json_append_text(&line, text);
+        buffer_put_text(&line, line_start());
+        buffer_put_text(&line, "invoke-kv: ");
+        buffer_put_text(&line, text);
     }
     buffer_put_u8(&line, '\n');
     fwrite(line.data, 1, line.size, stderr);
@@ -331,8 +336,16 @@ void cli_put_readable(struct cli *cli, struct slice bytes) {
     }
 }
 
-int cli_confirm(const struct cli *cli, const char *question) {
+int cli_confirm(const struct cli *cli, bool is_confirmed, const char *format, ...) {
+    char question[2048];
     char answer[16] = "";
+    va_list arguments;
+    if (is_confirmed) {
+        return EXIT_OK;
+    }
+    va_start(arguments, format);
+    vsnprintf(question, sizeof question, format, arguments);
+    va_end(arguments);
     if (isatty(STDIN_FILENO) != 1) {
         return cli_fail(cli, EXIT_USAGE, "%s Pass --yes to confirm, because there is no terminal",
                         question);
@@ -377,4 +390,14 @@ uint64_t cli_field_number(const ikv_value *map, const char *name) {
     const ikv_value *value = cli_field(map, name);
     int64_t number = 0;
     return value != NULL && cli_number(value, &number) && number > 0 ? (uint64_t)number : 0;
+}
+
+struct slice cli_field_text(const ikv_value *map, const char *name) {
+    const ikv_value *value = cli_field(map, name);
+    return value != NULL ? cli_slice(value) : slice_of("");
+}
+
+void cli_field_copy(const ikv_value *map, const char *name, char *to, size_t size) {
+    struct slice text = cli_field_text(map, name);
+    slice_to_text(text.size < size ? text : slice_of(""), to, size);
 }

@@ -65,7 +65,7 @@ int cli_exit_code(int error);
 void cli_note(const struct cli *cli, const char *format, ...) __attribute__((format(printf, 2, 3)));
 
 /* Runs a command on the project. On success returns 0, and *reply is the caller's; else the exit
- * code, with the error printed. */
+ * code, with the error printed. `reply` may be NULL. */
 int cli_call(struct cli *cli, size_t argc, const ikv_bytes *argv, ikv_reply **reply);
 /* The same for a command that any node answers. */
 int cli_call_node(struct cli *cli, size_t argc, const ikv_bytes *argv, ikv_reply **reply);
@@ -84,13 +84,17 @@ void cli_json_close(struct cli *cli);
 void cli_put_readable(struct cli *cli, struct slice bytes);
 bool cli_is_terminal(void);
 
-/* Asks a question on the terminal. 0: yes; else an exit code: without a terminal, or when the
- * answer is no. */
-int cli_confirm(const struct cli *cli, const char *question);
+/* Asks a question on the terminal unless `is_confirmed`. Returns an exit code if the answer is no
+ * or there is no terminal. */
+int cli_confirm(const struct cli *cli, bool is_confirmed, const char *format, ...)
+    __attribute__((format(printf, 3, 4)));
 
 struct slice cli_slice(const ikv_value *value);
 /* Value of a name in a map; NULL when it is missing. */
 const ikv_value *cli_field(const ikv_value *map, const char *name);
 uint64_t cli_field_number(const ikv_value *map, const char *name);
+/* The text is empty if the field is missing, and the copy also if it does not fit. */
+struct slice cli_field_text(const ikv_value *map, const char *name);
+void cli_field_copy(const ikv_value *map, const char *name, char *to, size_t size);
 /* An integer, or a string that is one. */
 bool cli_number(const ikv_value *value, int64_t *number);

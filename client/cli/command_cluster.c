@@ -100,10 +100,8 @@ static void print_shard(struct cli *cli, const struct cluster_info *cluster, uns
         return;
     }
     const struct shard_info *shard = node_info_shard(leader, number);
-    struct tm parts;
-    time_t seconds = (time_t)(shard->clock_ms / 1000);
-    if (shard->clock_ms > 0 && gmtime_r(&seconds, &parts) != NULL) {
-        strftime(clock, sizeof clock, "%Y-%m-%d %H:%M:%S", &parts);
+    if (shard->clock_ms > 0) {
+        clock_format(clock, sizeof clock, "%Y-%m-%d %H:%M:%S", (time_t)(shard->clock_ms / 1000));
     }
     cli_print(cli, "%-5u %-6" PRIu64 " %-6" PRIu64 " %-16" PRIu64 " %-6" PRIu64 " %-12s %-11s ",
               number, leader->id, shard->term, shard->commit, shard->voters,
@@ -501,21 +499,18 @@ static void print_wait(struct cli *cli, const struct cluster_info *cluster, int6
     cli_json_close(cli);
 }
 
-static int64_t now_ms(void) {
-    return (int64_t)(clock_monotonic_ns() / 1000000u);
-}
-
 static int wait_healthy(struct cli *cli, int64_t within_ms) {
-    int64_t began_ms = now_ms();
+    int64_t began_ms = (int64_t)clock_monotonic_ms();
     for (;;) {
         struct cluster_info cluster;
         int code = cluster_gather(cli, &cluster);
-        bool over = code != EXIT_OK || now_ms() >= began_ms + within_ms || cli_interrupted;
+        bool over = code != EXIT_OK || (int64_t)clock_monotonic_ms() >= began_ms + within_ms ||
+                    cli_interrupted;
         if (code == EXIT_OK) {
             code = exit_code_of(cluster_health(&cluster, &health_to_spare, NULL, NULL));
             over = over || code == EXIT_OK;
             if (over) {
-                print_wait(cli, &cluster, now_ms() - began_ms);
+                print_wait(cli, &cluster, (int64_t)clock_monotonic_ms() - began_ms);
             }
         }
         cluster_free(&cluster);

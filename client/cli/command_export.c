@@ -193,8 +193,7 @@ static int note_key(void *data, struct slice key) {
     }
     struct exporting *exporting = data;
     struct buffer *slot = &exporting->keys[exporting->n_keys++];
-    slot->size = 0;
-    buffer_append_slice(slot, key);
+    buffer_assign(slot, key);
     return exporting->n_keys < BATCH_KEYS ? EXIT_OK : export_batch(exporting);
 }
 

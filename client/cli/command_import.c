@@ -63,10 +63,7 @@ static void replacement_free(struct replacement *all) {
 }
 
 static void keep(struct replacement *all, const struct entry *entry) {
-    if (all->count == all->capacity) {
-        all->capacity = all->capacity > 0 ? 2 * all->capacity : 1024;
-        all->kept = mem_realloc(all->kept, all->capacity * sizeof *all->kept);
-    }
+    ARRAY_GROW(all->kept, all->count, all->capacity, 1024);
     struct kept *kept = &all->kept[all->count];
     *kept = (struct kept){.ttl_ms = entry->ttl_ms, .order = all->count};
     buffer_append_slice(&kept->key, entry->key);
@@ -278,18 +275,16 @@ static int run_replacement(struct importing *importing, const struct replacement
 
 static int replace(struct importing *importing, bool is_dry, bool is_sure) {
     struct replacement all = {.kept = NULL};
-    char question[768];
     int code = read_all(importing, &all);
     code = code == EXIT_OK ? check_whole(importing, &all) : code;
     code = code == EXIT_OK ? check_quota(importing, &all) : code;
     if (code == EXIT_OK) {
         code = is_dry ? check_transaction_size(importing, &all) : check_values(importing, &all);
     }
-    if (code == EXIT_OK && !is_dry && !is_sure) {
-        snprintf(question, sizeof question,
-                 "Replace all keys of project %s with the %zu keys in the file?",
-                 ikv_project_name(importing->cli->project), all.count);
-        code = cli_confirm(importing->cli, question);
+    if (code == EXIT_OK && !is_dry) {
+        code = cli_confirm(importing->cli, is_sure,
+                           "Replace all keys of project %s with the %zu keys in the file?",
+                           ikv_project_name(importing->cli->project), all.count);
     }
     if (code == EXIT_OK && !is_dry) {
         code = run_replacement(importing, &all);

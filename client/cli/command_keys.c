@@ -34,22 +34,40 @@ static int read_first_key(const struct cli *cli, const struct arguments *argumen
     return key_read(cli, arguments, arguments->words[0], false, key);
 }
 
-/* Runs a command of a verb and the key, which is freed. */
-static int call_key(struct cli *cli, const struct arguments *arguments, const char *verb,
-                    struct buffer *key, ikv_reply **reply) {
-    int code = read_first_key(cli, arguments, key);
-    if (code != EXIT_OK) {
-        return code;
-    }
-    ikv_bytes words[] = {ikv_text(verb), key_bytes(key)};
-    return cli_call(cli, 2, words, reply);
+/* Sends VERB KEY, and returns the exit code that `print` derives from the reply. */
+static int query_key(struct cli *cli, const struct arguments *arguments, const char *verb,
+                     int (*print)(struct cli *, const struct buffer *, const ikv_reply *)) {
+    struct buffer key = {0};
+    ikv_reply *reply = NULL;
+    int code = read_first_key(cli, arguments, &key);
+    ikv_bytes words[] = {ikv_text(verb), key_bytes(&key)};
+    code = code == EXIT_OK ? cli_call(cli, 2, words, &reply) : code;
+    code = code == EXIT_OK ? print(cli, &key, reply) : code;
+    ikv_reply_free(reply);
+    buffer_free(&key);
+    return code;
 }
 
-static void print_missing(struct cli *cli, const struct buffer *key) {
-    json_open(&cli->out, NULL, '{');
-    json_put_bytes(&cli->out, "key", buffer_slice(key));
-    json_put_bool(&cli->out, "found", false);
-    cli_json_close(cli);
+static int print_missing(struct cli *cli, const struct buffer *key) {
+    if (cli->json) {
+        json_open(&cli->out, NULL, '{');
+        json_put_bytes(&cli->out, "key", buffer_slice(key));
+        json_put_bool(&cli->out, "found", false);
+        cli_json_close(cli);
+    } else {
+        cli_note(cli, "invoke-kv: no such key");
+    }
+    return EXIT_NO;
+}
+
+static void print_number(struct cli *cli, const char *name, int64_t number) {
+    if (cli->json) {
+        json_open(&cli->out, NULL, '{');
+        json_put_integer(&cli->out, name, number);
+        cli_json_close(cli);
+    } else {
+        cli_print(cli, "%" PRId64 "\n", number);
+    }
 }
 
 /* --- get -------------------------------------------------------------------------------------- */
@@ -75,24 +93,11 @@ static int print_got(struct cli *cli, const struct buffer *key, const ikv_reply 
         print_value(cli, key, cli_slice(value));
         return EXIT_OK;
     }
-    if (cli->json) {
-        print_missing(cli, key);
-    } else {
-        cli_note(cli, "invoke-kv: no such key");
-    }
-    return EXIT_NO;
+    return print_missing(cli, key);
 }
 
 int run_get(struct cli *cli, const struct arguments *arguments) {
-    struct buffer key = {0};
-    ikv_reply *reply = NULL;
-    int code = call_key(cli, arguments, "GET", &key, &reply);
-    if (code == EXIT_OK) {
-        code = print_got(cli, &key, reply);
-    }
-    ikv_reply_free(reply);
-    buffer_free(&key);
-    return code;
+    return query_key(cli, arguments, "GET", print_got);
 }
 
 /* --- set -------------------------------------------------------------------------------------- */
@@ -209,25 +214,21 @@ int run_set(struct cli *cli, const struct arguments *arguments) {
 
 /* --- has, delete, clear ----------------------------------------------------------------------- */
 
-int run_has(struct cli *cli, const struct arguments *arguments) {
-    struct buffer key = {0};
-    ikv_reply *reply = NULL;
-    int code = call_key(cli, arguments, "EXISTS", &key, &reply);
-    if (code == EXIT_OK) {
-        bool exists = ikv_reply_value(reply)->integer > 0;
-        if (cli->json) {
-            json_open(&cli->out, NULL, '{');
-            json_put_bytes(&cli->out, "key", buffer_slice(&key));
-            json_put_bool(&cli->out, "exists", exists);
-            cli_json_close(cli);
-        } else {
-            cli_print(cli, "%s\n", exists ? "true" : "false");
-        }
-        code = exists ? EXIT_OK : EXIT_NO;
+static int print_exists(struct cli *cli, const struct buffer *key, const ikv_reply *reply) {
+    bool exists = ikv_reply_value(reply)->integer > 0;
+    if (cli->json) {
+        json_open(&cli->out, NULL, '{');
+        json_put_bytes(&cli->out, "key", buffer_slice(key));
+        json_put_bool(&cli->out, "exists", exists);
+        cli_json_close(cli);
+    } else {
+        cli_print(cli, "%s\n", exists ? "true" : "false");
     }
-    ikv_reply_free(reply);
-    buffer_free(&key);
-    return code;
+    return exists ? EXIT_OK : EXIT_NO;
+}
+
+int run_has(struct cli *cli, const struct arguments *arguments) {
+    return query_key(cli, arguments, "EXISTS", print_exists);
 }
 
 static int delete_keys(struct cli *cli, size_t n, const struct buffer *keys) {
@@ -244,13 +245,7 @@ static int delete_keys(struct cli *cli, size_t n, const struct buffer *keys) {
     }
     int64_t deleted = ikv_reply_value(reply)->integer;
     ikv_reply_free(reply);
-    if (cli->json) {
-        json_open(&cli->out, NULL, '{');
-        json_put_integer(&cli->out, "deleted", deleted);
-        cli_json_close(cli);
-    } else {
-        cli_print(cli, "%" PRId64 "\n", deleted);
-    }
+    print_number(cli, "deleted", deleted);
     return deleted > 0 ? EXIT_OK : EXIT_NO;
 }
 
@@ -276,38 +271,19 @@ int run_delete(struct cli *cli, const struct arguments *arguments) {
 }
 
 int run_clear(struct cli *cli, const struct arguments *arguments) {
-    char question[768];
-    ikv_reply *reply = NULL;
     ikv_bytes words[] = {ikv_text("FLUSHDB")};
-    if (argument_option(arguments, "yes") == NULL) {
-        snprintf(question, sizeof question, "Delete all keys of project %s?",
-                 ikv_project_name(cli->project));
-        int code = cli_confirm(cli, question);
-        if (code != EXIT_OK) {
-            return code;
-        }
-    }
-    int code = cli_call(cli, 1, words, &reply);
+    int code = cli_confirm(cli, argument_option(arguments, "yes") != NULL,
+                           "Delete all keys of project %s?", ikv_project_name(cli->project));
+    code = code == EXIT_OK ? cli_call(cli, 1, words, NULL) : code;
     if (code == EXIT_OK && cli->json) {
         json_open(&cli->out, NULL, '{');
         json_put_bool(&cli->out, "cleared", true);
         cli_json_close(cli);
     }
-    ikv_reply_free(reply);
     return code;
 }
 
 /* --- incr, ttl, usage ------------------------------------------------------------------------- */
-
-static void print_number(struct cli *cli, const char *name, int64_t number) {
-    if (cli->json) {
-        json_open(&cli->out, NULL, '{');
-        json_put_integer(&cli->out, name, number);
-        cli_json_close(cli);
-    } else {
-        cli_print(cli, "%" PRId64 "\n", number);
-    }
-}
 
 int run_incr(struct cli *cli, const struct arguments *arguments) {
     const char *by = arguments->n_words > 1 ? arguments->words[1] : "1";
@@ -330,25 +306,17 @@ int run_incr(struct cli *cli, const struct arguments *arguments) {
     return code;
 }
 
-static int print_ttl(struct cli *cli, const struct buffer *key, int64_t ttl_ms) {
+static int print_ttl(struct cli *cli, const struct buffer *key, const ikv_reply *reply) {
     enum { NEVER = -1, MISSING = -2 };
+    int64_t ttl_ms = ikv_reply_value(reply)->integer;
     if (ttl_ms == MISSING) {
-        if (cli->json) {
-            print_missing(cli, key);
-        } else {
-            cli_note(cli, "invoke-kv: no such key");
-        }
-        return EXIT_NO;
+        return print_missing(cli, key);
     }
     if (cli->json) {
         json_open(&cli->out, NULL, '{');
         json_put_bytes(&cli->out, "key", buffer_slice(key));
         json_put_bool(&cli->out, "found", true);
-        if (ttl_ms == NEVER) {
-            json_put_null(&cli->out, "ttl_ms");
-        } else {
-            json_put_integer(&cli->out, "ttl_ms", ttl_ms);
-        }
+        json_put_optional(&cli->out, "ttl_ms", ttl_ms != NEVER, (uint64_t)ttl_ms);
         cli_json_close(cli);
     } else if (ttl_ms == NEVER) {
         cli_print(cli, "never\n");
@@ -359,15 +327,7 @@ static int print_ttl(struct cli *cli, const struct buffer *key, int64_t ttl_ms) 
 }
 
 int run_ttl(struct cli *cli, const struct arguments *arguments) {
-    struct buffer key = {0};
-    ikv_reply *reply = NULL;
-    int code = call_key(cli, arguments, "PTTL", &key, &reply);
-    if (code == EXIT_OK) {
-        code = print_ttl(cli, &key, ikv_reply_value(reply)->integer);
-    }
-    ikv_reply_free(reply);
-    buffer_free(&key);
-    return code;
+    return query_key(cli, arguments, "PTTL", print_ttl);
 }
 
 int run_usage(struct cli *cli, const struct arguments *arguments) {

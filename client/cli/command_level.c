@@ -11,10 +11,6 @@
 
 enum { LOOK_MS = 500 /* between two looks at the nodes */ };
 
-static int64_t now_ms(void) {
-    return (int64_t)(clock_monotonic_ns() / 1000000u);
-}
-
 /* --- asking ----------------------------------------------------------------------------------- */
 
 /* An error of the server that says so: its release is older than the command. */
@@ -190,7 +186,7 @@ static int is_used(struct cli *cli, uint64_t level, bool *used) {
 
 static int raise_to(struct cli *cli, const char *text, int64_t within_ms) {
     ikv_bytes words[] = {ikv_text("CLUSTER"), ikv_text("LEVEL"), ikv_text("RAISE"), ikv_text(text)};
-    int64_t deadline_ms = now_ms() + within_ms;
+    int64_t deadline_ms = (int64_t)clock_monotonic_ms() + within_ms;
     ikv_reply *reply;
     int64_t level;
     bool used = false;
@@ -206,7 +202,7 @@ static int raise_to(struct cli *cli, const char *text, int64_t within_ms) {
         if (code != EXIT_OK || used) {
             return code;
         }
-        if (now_ms() >= deadline_ms || cli_interrupted) {
+        if ((int64_t)clock_monotonic_ms() >= deadline_ms || cli_interrupted) {
             return cli_fail(cli, EXIT_NO,
                             "not every shard uses feature level %s yet: see invoke-kv cluster "
                             "status, then run the command again",

@@ -7,7 +7,7 @@
 #include "base/nearest.h"
 #include "client/cli/commands.h"
 
-static const struct option setting_options[] = {
+const struct option setting_options[] = {
 #define SETTING_OPTION(symbol, option, letter, placeholder, choices, help)                         \
     {option, letter, placeholder, choices, help},
     SETTING_LIST(SETTING_OPTION)

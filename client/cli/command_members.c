@@ -17,10 +17,6 @@ enum {
     ASK_AGAIN_MS = 20000 /* a command that nothing came of is given again */
 };
 
-static int64_t now_ms(void) {
-    return (int64_t)(clock_monotonic_ns() / 1000000u);
-}
-
 /* Without --within *within_ms stays. */
 static int parse_within(struct cli *cli, const struct arguments *arguments, int64_t *within_ms) {
     const char *text = argument_option(arguments, "within");
@@ -69,7 +65,7 @@ static int give(struct cli *cli, const struct cluster_info *cluster, const char 
     snprintf(text, sizeof text, "%" PRIu64, id);
     ikv_bytes words[] = {ikv_text("CLUSTER"), ikv_text(change), ikv_text(text)};
     const char *address = choose_other(cluster, id);
-    bool over = now_ms() >= deadline_ms;
+    bool over = (int64_t)clock_monotonic_ms() >= deadline_ms;
     *given = false;
     if (address == NULL) {
         bool alone = cluster->n_nodes == 1;
@@ -195,15 +191,15 @@ static int look(struct cli *cli, const struct cluster_info *cluster, struct foll
         change->began_ms + (change->within_ms > 0 ? change->within_ms : goal->within_ms);
     change->n_shards = cluster->n_shards;
     change->is_placed = cluster_replicas(cluster) > 0;
-    if (change->given_ms == 0 ||
-        (!goal->is_given_once && now_ms() >= change->given_ms + ASK_AGAIN_MS)) {
+    if (change->given_ms == 0 || (!goal->is_given_once && (int64_t)clock_monotonic_ms() >=
+                                                              change->given_ms + ASK_AGAIN_MS)) {
         bool given;
         int code =
             give(cli, cluster, change->wanted->change, change->id, change->deadline_ms, &given);
         if (code != EXIT_OK) {
             return code;
         }
-        change->given_ms = given ? now_ms() : change->given_ms;
+        change->given_ms = given ? (int64_t)clock_monotonic_ms() : change->given_ms;
     }
     change->n_done = change->given_ms != 0 ? count_done(cluster, goal, change->id) : 0;
     change->is_reached = change->n_done == cluster->n_shards && cluster->n_unled == 0 &&
@@ -244,7 +240,7 @@ static int follow(struct cli *cli, struct following *change) {
                      change->n_shards);
             said = change->n_done;
         }
-        if (now_ms() >= change->deadline_ms || cli_interrupted) {
+        if ((int64_t)clock_monotonic_ms() >= change->deadline_ms || cli_interrupted) {
             return fail_late(cli, change);
         }
         clock_sleep_ms(LOOK_MS);
@@ -252,7 +248,7 @@ static int follow(struct cli *cli, struct following *change) {
 }
 
 static int run_change(struct cli *cli, const struct arguments *arguments, const struct goal *goal) {
-    struct following change = {.wanted = goal, .began_ms = now_ms()};
+    struct following change = {.wanted = goal, .began_ms = (int64_t)clock_monotonic_ms()};
     int code = parse_id(cli, arguments->words[0], &change.id);
     code = code != EXIT_OK ? code : parse_within(cli, arguments, &change.within_ms);
     if (code != EXIT_OK) {
@@ -323,7 +319,8 @@ static int transfer_one(struct cli *cli, unsigned shard, const char *address, co
     for (;;) {
         ikv_reply *reply = NULL;
         int error = ikv_node_command(cli->client, address, to != NULL ? 4 : 3, words, 0, &reply);
-        bool again = error != IKV_OK && is_passing(error, reply) && now_ms() < deadline_ms;
+        bool again = error != IKV_OK && is_passing(error, reply) &&
+                     (int64_t)clock_monotonic_ms() < deadline_ms;
 
         int code = error == IKV_OK || again || cli_reason(reply) == REASON_NOT_LEADER
                        ? EXIT_OK
@@ -369,7 +366,7 @@ static int transfer_shard(struct cli *cli, unsigned shard, uint64_t only_from, u
             }
             return code;
         }
-        if (now_ms() >= deadline_ms || cli_interrupted) {
+        if ((int64_t)clock_monotonic_ms() >= deadline_ms || cli_interrupted) {
             return cli_fail(cli, EXIT_NO, "timed out transferring the leadership of shard %u",
                             shard);
         }
@@ -402,7 +399,7 @@ int run_cluster_transfer(struct cli *cli, const struct arguments *arguments) {
     uint64_t to = 0;
     uint64_t from = 0;
     int code = parse_within(cli, arguments, &within_ms);
-    int64_t deadline_ms = now_ms() + within_ms;
+    int64_t deadline_ms = (int64_t)clock_monotonic_ms() + within_ms;
     code = code != EXIT_OK || to_text == NULL ? code : parse_id(cli, to_text, &to);
     code = code != EXIT_OK || from_text == NULL ? code : parse_id(cli, from_text, &from);
     if (code == EXIT_OK && !all &&
@@ -437,10 +434,8 @@ int run_cluster_transfer(struct cli *cli, const struct arguments *arguments) {
 
 int run_cluster_rebalance(struct cli *cli, const struct arguments *arguments) {
     ikv_bytes words[] = {ikv_text("CLUSTER"), ikv_text("REBALANCE")};
-    ikv_reply *reply = NULL;
     (void)arguments;
-    int code = cli_call_node(cli, 2, words, &reply);
-    ikv_reply_free(reply);
+    int code = cli_call_node(cli, 2, words, NULL);
     if (code == EXIT_OK && cli->json) {
         json_open(&cli->out, NULL, '{');
         json_put_bool(&cli->out, "rebalancing", true);

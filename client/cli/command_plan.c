@@ -17,11 +17,6 @@ static const ikv_value *list_of(const ikv_value *map, const char *name) {
     return list != NULL && list->type == IKV_ARRAY ? list : &none;
 }
 
-static struct slice text_of(const ikv_value *map, const char *name) {
-    const ikv_value *text = cli_field(map, name);
-    return text != NULL ? cli_slice(text) : slice_of("");
-}
-
 static uint64_t number_at(const ikv_value *list, size_t i) {
     int64_t number = 0;
     return cli_number(&list->elements[i], &number) && number > 0 ? (uint64_t)number : 0;
@@ -107,8 +102,8 @@ static void print_nodes(struct cli *cli, const ikv_value *nodes, const ikv_value
         const struct shard_set now = shards_of(node, "votes");
         const struct shard_set then = shards_in_the_end(node, moves);
         cli_print(cli, "%-5" PRIu64 " ", cli_field_number(node, "id"));
-        print_word(cli, text_of(node, "zone"), 12);
-        struct slice state = text_of(node, "state");
+        print_word(cli, cli_field_text(node, "zone"), 12);
+        struct slice state = cli_field_text(node, "state");
         print_word(cli, slice_equal(state, slice_of("away")) ? slice_of("down") : state, 9);
         cli_print(cli, "%-*s  ", width, format_shards(&now, are_many, text));
         cli_print(cli, "%s\n",
@@ -136,7 +131,7 @@ static void print_moves(struct cli *cli, const ikv_value *moves, size_t most) {
         print_node_id(cli, cli_field_number(move, "to"));
         cli_print(cli, "%-11s %-9s ", units_format_size(cli_field_number(move, "bytes"), bytes),
                   cli_field_number(move, "under_way") != 0 ? "running" : "pending");
-        cli_put_readable(cli, text_of(move, "why"));
+        cli_put_readable(cli, cli_field_text(move, "why"));
         cli_print(cli, "\n");
     }
     if (moves->size > most) {
@@ -166,7 +161,7 @@ static void print_verdict(struct cli *cli, uint64_t replicas, const ikv_value *m
 static void print_split(struct cli *cli, const ikv_value *split) {
     cli_print(cli, "  shard %" PRIu64 " is splitting: its child, shard %" PRIu64 ", is ",
               cli_field_number(split, "parent"), cli_field_number(split, "shard"));
-    cli_put_readable(cli, text_of(split, "state"));
+    cli_put_readable(cli, cli_field_text(split, "state"));
     cli_print(cli, "\n");
 }
 
@@ -175,9 +170,9 @@ static void print_text(struct cli *cli, const ikv_value *plan) {
     const ikv_value *moves = list_of(plan, "moves");
     bool is_whole = cli_field_number(plan, "more_moves") == 0;
     print_verdict(cli, cli_field_number(plan, "replicas"), moves, is_whole);
-    if (text_of(plan, "waits").size > 0) {
+    if (cli_field_text(plan, "waits").size > 0) {
         cli_print(cli, "  waiting: ");
-        cli_put_readable(cli, text_of(plan, "waits"));
+        cli_put_readable(cli, cli_field_text(plan, "waits"));
         cli_print(cli, "\n");
     }
     if (cli_field(plan, "split") != NULL) {
@@ -205,8 +200,8 @@ static void json_shards(struct buffer *out, const ikv_value *node, const char *n
 static void json_node(struct buffer *out, const ikv_value *node) {
     json_open(out, NULL, '{');
     json_put_unsigned(out, "id", cli_field_number(node, "id"));
-    json_put_words(out, "zone", text_of(node, "zone"));
-    json_put_words(out, "state", text_of(node, "state"));
+    json_put_words(out, "zone", cli_field_text(node, "zone"));
+    json_put_words(out, "state", cli_field_text(node, "state"));
     json_shards(out, node, "shards");
     json_shards(out, node, "votes");
     json_close(out, '}');
@@ -219,7 +214,7 @@ static void json_move(struct buffer *out, const ikv_value *move) {
         json_put_unsigned(out, numbers[i], cli_field_number(move, numbers[i]));
     }
     json_put_bool(out, "under_way", cli_field_number(move, "under_way") != 0);
-    json_put_words(out, "why", text_of(move, "why"));
+    json_put_words(out, "why", cli_field_text(move, "why"));
     json_close(out, '}');
 }
 
@@ -237,14 +232,14 @@ static void json_split(struct buffer *out, const ikv_value *split) {
     json_open(out, "split", '{');
     json_put_unsigned(out, "shard", cli_field_number(split, "shard"));
     json_put_unsigned(out, "parent", cli_field_number(split, "parent"));
-    json_put_words(out, "state", text_of(split, "state"));
+    json_put_words(out, "state", cli_field_text(split, "state"));
     json_close(out, '}');
 }
 
 static void print_json(struct cli *cli, const ikv_value *plan) {
     json_open(&cli->out, NULL, '{');
     json_put_unsigned(&cli->out, "replicas", cli_field_number(plan, "replicas"));
-    json_put_words(&cli->out, "waits", text_of(plan, "waits"));
+    json_put_words(&cli->out, "waits", cli_field_text(plan, "waits"));
     json_list(&cli->out, plan, "nodes", json_node);
     json_list(&cli->out, plan, "moves", json_move);
     if (cli_field_number(plan, "more_moves") != 0) {
@@ -262,7 +257,7 @@ struct slice plan_state_of(const ikv_value *plan, uint64_t id) {
     const ikv_value *nodes = list_of(plan, "nodes");
     for (size_t i = 0; i < nodes->size; i++) {
         if (cli_field_number(&nodes->elements[i], "id") == id) {
-            return text_of(&nodes->elements[i], "state");
+            return cli_field_text(&nodes->elements[i], "state");
         }
     }
     return slice_of("");

@@ -7,6 +7,7 @@
 #include "base/json.h"
 #include "client/cli/commands.h"
 #include "client/cli/units.h"
+#include "os/clock.h"
 
 enum { WORDS_MAX = 10, NUMBER_SIZE = 24 };
 
@@ -157,7 +158,7 @@ int run_project_list(struct cli *cli, const struct arguments *arguments) {
     int code;
     (void)arguments;
     if (cli->json) {
-        json_append_text(&cli->out, "{\"projects\":[");
+        buffer_put_text(&cli->out, "{\"projects\":[");
     }
     do {
         code = list_page(cli, cursor);
@@ -165,14 +166,13 @@ int run_project_list(struct cli *cli, const struct arguments *arguments) {
     if (code != EXIT_OK) {
         cli->out.size = 0; /* half of a list would look like all of it */
     } else if (cli->json) {
-        json_append_text(&cli->out, "]}\n");
+        buffer_put_text(&cli->out, "]}\n");
     }
     return code;
 }
 
 static void print_info(struct cli *cli, const ikv_value *map) {
-    const ikv_value *name = cli_field(map, "name");
-    struct slice text = name != NULL ? cli_slice(name) : slice_of("");
+    struct slice text = cli_field_text(map, "name");
     uint64_t keys = cli_field_number(map, "keys");
     uint64_t used = cli_field_number(map, "used_bytes");
     uint64_t quota = cli_field_number(map, "quota_bytes");
@@ -220,18 +220,11 @@ int run_project_info(struct cli *cli, const struct arguments *arguments) {
 
 int run_project_delete(struct cli *cli, const struct arguments *arguments) {
     const char *name = arguments->words[0];
-    char question[768];
     ikv_reply *reply = NULL;
     ikv_bytes words[] = {ikv_text("PROJECT"), ikv_text("DELETE"), ikv_text(name)};
-    if (argument_option(arguments, "yes") == NULL) {
-        snprintf(question, sizeof question, "Delete project %s with all its keys and tokens?",
-                 name);
-        int code = cli_confirm(cli, question);
-        if (code != EXIT_OK) {
-            return code;
-        }
-    }
-    int code = cli_call_node(cli, 3, words, &reply);
+    int code = cli_confirm(cli, argument_option(arguments, "yes") != NULL,
+                           "Delete project %s with all its keys and tokens?", name);
+    code = code == EXIT_OK ? cli_call_node(cli, 3, words, &reply) : code;
     if (code == EXIT_OK) {
         bool deleted = ikv_reply_value(reply)->integer > 0;
         print_done(cli, name, "deleted", deleted);
@@ -246,17 +239,15 @@ int run_project_delete(struct cli *cli, const struct arguments *arguments) {
 
 int run_project_quota(struct cli *cli, const struct arguments *arguments) {
     char number[NUMBER_SIZE];
-    ikv_reply *reply = NULL;
     int code = read_quota(cli, arguments->words[1], number);
     if (code == EXIT_OK) {
         ikv_bytes words[] = {ikv_text("PROJECT"), ikv_text("SET-QUOTA"),
                              ikv_text(arguments->words[0]), ikv_text(number)};
-        code = cli_call_node(cli, 4, words, &reply);
+        code = cli_call_node(cli, 4, words, NULL);
     }
     if (code == EXIT_OK) {
         print_done(cli, arguments->words[0], "changed", true);
     }
-    ikv_reply_free(reply);
     return code;
 }
 
@@ -284,12 +275,9 @@ int run_token_add(struct cli *cli, const struct arguments *arguments) {
 }
 
 static void print_time(struct cli *cli, uint64_t unix_ms) {
-    char text[32];
-    struct tm parts;
-    time_t seconds = (time_t)(unix_ms / 1000);
-    if (unix_ms == 0 || gmtime_r(&seconds, &parts) == NULL ||
-        strftime(text, sizeof text, "%Y-%m-%d %H:%M UTC", &parts) == 0) {
-        snprintf(text, sizeof text, "%s", "never");
+    char text[32] = "never";
+    if (unix_ms != 0) {
+        clock_format(text, sizeof text, "%Y-%m-%d %H:%M UTC", (time_t)(unix_ms / 1000));
     }
     cli_print(cli, "%-22s", text);
 }
@@ -306,11 +294,7 @@ static void print_listed_token(struct cli *cli, const ikv_value *map) {
         json_put_bytes(&cli->out, "id", id_text);
         json_put_bytes(&cli->out, "access", access_text);
         json_put_unsigned(&cli->out, "created_ms", created);
-        if (expires == 0) {
-            json_put_null(&cli->out, "expires_ms");
-        } else {
-            json_put_unsigned(&cli->out, "expires_ms", expires);
-        }
+        json_put_optional(&cli->out, "expires_ms", expires != 0, expires);
         json_close(&cli->out, '}');
         return;
     }
@@ -331,7 +315,7 @@ int run_token_list(struct cli *cli, const struct arguments *arguments) {
     }
     const ikv_value *list = ikv_reply_value(reply);
     if (cli->json) {
-        json_append_text(&cli->out, "{\"tokens\":[");
+        buffer_put_text(&cli->out, "{\"tokens\":[");
     } else if (list->type == IKV_ARRAY && list->size > 0) {
         cli_print(cli, "%-16s  %-10s  %-22s%s\n", "ID", "ACCESS", "CREATED", "EXPIRES");
     }
@@ -339,7 +323,7 @@ int run_token_list(struct cli *cli, const struct arguments *arguments) {
         print_listed_token(cli, &list->elements[i]);
     }
     if (cli->json) {
-        json_append_text(&cli->out, "]}\n");
+        buffer_put_text(&cli->out, "]}\n");
     }
     ikv_reply_free(reply);
     return EXIT_OK;

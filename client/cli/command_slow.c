@@ -23,10 +23,6 @@ static int ask(struct cli *cli, const struct arguments *arguments, const char *w
     return cli_call(cli, 3, words, reply);
 }
 
-static void put_bytes(struct buffer *out, const char *name, const ikv_value *value) {
-    json_put_bytes(out, name, value != NULL ? cli_slice(value) : slice_of(""));
-}
-
 /* --- slowlog ---------------------------------------------------------------------------------- */
 
 static void print_operation(struct cli *cli, const ikv_value *operation) {
@@ -55,8 +51,8 @@ static void print_operation_json(struct cli *cli, const ikv_value *operation) {
         json_put_unsigned(out, numbers[i], cli_field_number(operation, numbers[i]));
     }
     json_put_bool(out, "failed", cli_field_number(operation, "failed") > 0);
-    put_bytes(out, "client", cli_field(operation, "client"));
-    put_bytes(out, "name", cli_field(operation, "name"));
+    json_put_bytes(out, "client", cli_field_text(operation, "client"));
+    json_put_bytes(out, "name", cli_field_text(operation, "name"));
     json_open(out, "words", '[');
     for (size_t i = 0; words != NULL && i < words->size; i++) {
         json_put_words(out, NULL, cli_slice(&words->elements[i]));

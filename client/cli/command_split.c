@@ -20,10 +20,6 @@ struct splitting {
     struct slot_map slots; /* as a node told last */
 };
 
-static int64_t now_ms(void) {
-    return (int64_t)(clock_monotonic_ns() / 1000000u);
-}
-
 /* --- what the nodes know ---------------------------------------------------------------------- */
 
 /* The one that knows of most shards; NULL: none takes part. */
@@ -51,13 +47,12 @@ static bool is_done_for_all(const struct cluster_info *cluster, unsigned child) 
 }
 
 static void take_split(struct slot_map *slots, const ikv_value *told) {
-    const ikv_value *state = cli_field(told, "state");
     unsigned child = (unsigned)cli_field_number(told, "shard");
     const struct split split = {.parent = (uint16_t)cli_field_number(told, "parent"),
                                 .first = (uint16_t)cli_field_number(told, "first_slot"),
                                 .last = (uint16_t)cli_field_number(told, "last_slot"),
-                                .is_settled = state != NULL &&
-                                              slice_equal(cli_slice(state), slice_of("done")),
+                                .is_settled =
+                                    slice_equal(cli_field_text(told, "state"), slice_of("done")),
                                 .index = cli_field_number(told, "index")};
     slots->n_founded = slots->n_splits == 0 ? child : slots->n_founded;
     (void)slot_map_note(slots, child, split);
@@ -184,7 +179,7 @@ static int follow(struct cli *cli, struct splitting *splitting, int64_t deadline
         if (code != EXIT_OK || splitting->is_done) {
             return code;
         }
-        if (now_ms() >= deadline_ms || cli_interrupted) {
+        if ((int64_t)clock_monotonic_ms() >= deadline_ms || cli_interrupted) {
             return fail_late(cli, splitting);
         }
         clock_sleep_ms(LOOK_MS);
@@ -198,7 +193,7 @@ static int run(struct cli *cli, const struct arguments *arguments, struct splitt
         return cli_fail(cli, EXIT_USAGE, "--within: '%s' is not a duration, such as 60s", within);
     }
     cli_catch_signals();
-    int code = follow(cli, splitting, now_ms() + within_ms);
+    int code = follow(cli, splitting, (int64_t)clock_monotonic_ms() + within_ms);
     if (code == EXIT_OK && cli->json) {
         print_json(cli, splitting);
     } else if (code == EXIT_OK) {

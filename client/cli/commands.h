@@ -51,6 +51,7 @@ extern const struct command command_table[];
 extern const size_t command_count;
 /* Options that every command takes, behind those of SETTING_LIST. */
 extern const struct option common_options[];
+extern const struct option setting_options[];
 
 /* One meaning for each exit code, {code, text}; ends with a NULL text. */
 struct exit_meaning {

@@ -7,13 +7,6 @@
 
 enum { WIDTH = 80, OPTION_COLUMN = 26 };
 
-static const struct option settings[] = {
-#define SETTING_ROW(symbol, option, letter, placeholder, choices, help)                            \
-    {option, letter, placeholder, choices, help},
-    SETTING_LIST(SETTING_ROW)
-#undef SETTING_ROW
-        {NULL, 0, NULL, NULL, NULL}};
-
 /* Text in lines of WIDTH, each behind `indent` blanks but the first, which stands at `column`. */
 static void print_wrapped(struct cli *cli, const char *text, size_t indent, size_t column) {
     while (*text != '\0') {
@@ -65,14 +58,10 @@ static void print_options(struct cli *cli, const struct option *list, size_t max
     }
 }
 
-static void print_usage(struct cli *cli, const struct command *command) {
-    cli_print(cli, "invoke-kv %s%s%s%s", command->name, *command->arguments != '\0' ? " " : "",
-              command->arguments, command->options[0].name != NULL ? " [OPTION...]" : "");
-}
-
 static void help_of_command(struct cli *cli, const struct command *command) {
-    cli_print(cli, "Usage: ");
-    print_usage(cli, command);
+    cli_print(cli, "Usage: invoke-kv %s%s%s%s", command->name,
+              *command->arguments != '\0' ? " " : "", command->arguments,
+              command->options[0].name != NULL ? " [OPTION...]" : "");
     cli_print(cli, "\n\n%c", command->summary[0] - 'a' + 'A');
     print_wrapped(cli, command->summary + 1, 0, 1);
     if (*command->text != '\0') {
@@ -96,7 +85,7 @@ static void help_of_all(struct cli *cli) {
     }
     cli_print(cli, "\nGlobal options:\n");
     print_options(cli, common_options, SIZE_MAX);
-    print_options(cli, settings, SIZE_MAX);
+    print_options(cli, setting_options, SIZE_MAX);
     cli_print(cli, "\n");
     print_wrapped(
         cli,
@@ -204,7 +193,7 @@ static void print_manual(struct cli *cli) {
     }
     cli_print(cli, ".SH OPTIONS\n");
     roff_options(cli, common_options);
-    roff_options(cli, settings);
+    roff_options(cli, setting_options);
     cli_print(cli, ".SH \"EXIT STATUS\"\n");
     for (const struct exit_meaning *exit = exit_meanings; exit->text != NULL; exit++) {
         cli_print(cli, ".TP\n%d\n", exit->code);
@@ -293,7 +282,7 @@ static void bash_case(struct cli *cli, const struct command *command) {
  * command are asked for before the common ones. */
 static void bash_values(struct cli *cli) {
     cli_print(cli, "    case \"$previous\" in\n");
-    for (const struct option *option = settings; option->name != NULL; option++) {
+    for (const struct option *option = setting_options; option->name != NULL; option++) {
         bash_choices(cli, option);
     }
     bash_choices(cli, &common_options[2]);
@@ -348,7 +337,7 @@ static void complete_bash(struct cli *cli) {
     }
     cli_print(cli, "    esac\n    if [[ $word == -* ]]; then\n        words=\"$options");
     print_flags(cli, common_options, SIZE_MAX);
-    print_flags(cli, settings, SIZE_MAX);
+    print_flags(cli, setting_options, SIZE_MAX);
     cli_print(cli, "\"\n    elif [[ -n $files ]]; then\n"
                    "        COMPREPLY=($(compgen -f -- \"$word\"))\n        return\n    fi\n"
                    "    COMPREPLY=($(compgen -W \"$words\" -- \"$word\"))\n}\n"
@@ -425,7 +414,7 @@ static void complete_fish(struct cli *cli) {
     for (const struct option *option = common_options; option->name != NULL; option++) {
         fish_option(cli, "", option);
     }
-    for (const struct option *option = settings; option->name != NULL; option++) {
+    for (const struct option *option = setting_options; option->name != NULL; option++) {
         fish_option(cli, "", option);
     }
 }

@@ -169,8 +169,7 @@ static int report_parse_error(struct import_file *file, const struct error *erro
 static bool select_project(struct import_file *file, const struct entry *entry) {
     struct slice name = keyv_namespace(entry);
     ikv_project *project = NULL;
-    file->namespace.size = 0;
-    buffer_append_slice(&file->namespace, name);
+    buffer_assign(&file->namespace, name);
     buffer_put_u8(&file->namespace, '\0');
     file->keyv.project = (const char *)file->namespace.data;
     bool is_valid = strlen(file->keyv.project) == name.size &&
@@ -242,7 +241,7 @@ int import_file_next(struct import_file *file, struct entry *entry, bool *found)
 static void put_columns(const struct key_set *names, struct buffer *out) {
     struct slice name;
     for (size_t at = 0; key_set_next(names, &at, &name);) {
-        json_append_text(out, out->size > 0 ? ", " : "");
+        buffer_put_text(out, out->size > 0 ? ", " : "");
         json_append_string(out, name);
     }
 }

@@ -472,10 +472,8 @@ static int start_following(struct moving *moving) {
 
 static int empty_project(const struct moving *moving, bool is_sure) {
     struct cli *cli = moving->cli;
-    char question[2 * REDIS_URL_TEXT];
-    snprintf(question, sizeof question, "Delete all keys of project %s, and copy those of %s?",
-             ikv_project_name(cli->project), moving->url.label);
-    int code = is_sure ? EXIT_OK : cli_confirm(cli, question);
+    int code = cli_confirm(cli, is_sure, "Delete all keys of project %s, and copy those of %s?",
+                           ikv_project_name(cli->project), moving->url.label);
     if (code == EXIT_OK) {
         int error = ikv_clear(cli->project, moving->timeout_ms);
         code = error == IKV_OK ? EXIT_OK : cli_fail_reply(cli, error, NULL, "clear");

@@ -46,7 +46,7 @@ static void put_names(const struct key_set *keys, struct buffer *out) {
         while (cut.size < key.size && cut.size > 0 && (key.data[cut.size] & 0xC0) == 0x80) {
             cut.size--; /* not within a character */
         }
-        json_append_text(out, i > 0 ? ", " : "");
+        buffer_put_text(out, i > 0 ? ", " : "");
         json_append_string(out, utf8_is_valid(cut) ? cut : slice_of("(not UTF-8)"));
     }
 }

@@ -187,8 +187,7 @@ enum error_code redis_source_scan(struct redis_source *source, redisReply **keys
         freeReplyObject(reply);
         return code;
     }
-    source->cursor.size = 0;
-    buffer_append_slice(&source->cursor, text_of(reply->element[0]));
+    buffer_assign(&source->cursor, text_of(reply->element[0]));
     *is_last = slice_equal(buffer_slice(&source->cursor), slice_of("0"));
     *keys = reply->element[1];
     reply->element[1] = NULL;

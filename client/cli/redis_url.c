@@ -25,44 +25,6 @@ bool redis_url_is(const char *text) {
     return scheme_of(text) != SCHEMES;
 }
 
-static int hex_digit(uint8_t c) {
-    return c >= '0' && c <= '9'   ? c - '0'
-           : c >= 'a' && c <= 'f' ? c - 'a' + 10
-           : c >= 'A' && c <= 'F' ? c - 'A' + 10
-                                  : -1;
-}
-
-/* Percent-decodes into a text of REDIS_URL_TEXT bytes. */
-static bool decode(struct slice text, char *out) {
-    size_t size = 0;
-    for (size_t i = 0; i < text.size; i++) {
-        int c = text.data[i];
-        if (c == '%') {
-            int high = text.size - i > 2 ? hex_digit(text.data[i + 1]) : -1;
-            int low = high >= 0 ? hex_digit(text.data[i + 2]) : -1;
-            c = low < 0 ? 0 : high * 16 + low;
-            i += 2;
-        }
-        if (c == 0 || size + 1 >= REDIS_URL_TEXT) {
-            return false;
-        }
-        out[size++] = (char)c;
-    }
-    out[size] = '\0';
-    return true;
-}
-
-/* Cuts off what stands before the first `c`; the whole text when there is none. */
-static struct slice cut(struct slice *rest, char c, bool *found) {
-    const uint8_t *at = rest->size > 0 ? memchr(rest->data, c, rest->size) : NULL;
-    struct slice before =
-        slice_make(rest->data, at != NULL ? (size_t)(at - rest->data) : rest->size);
-    size_t passed = before.size + (at != NULL);
-    *rest = slice_make(rest->data + passed, rest->size - passed);
-    *found = at != NULL;
-    return before;
-}
-
 /* What stands before host or path, with its @; size 0: nothing. An @ of the password may have been
  * left as it is, hence the last one counts. */
 static struct slice login_of(struct slice rest) {
@@ -75,9 +37,9 @@ static struct slice login_of(struct slice rest) {
 
 /* [USER][:PASSWORD] */
 static bool read_login(struct slice login, struct redis_url *url) {
-    bool has_password;
-    struct slice user = cut(&login, ':', &has_password);
-    return decode(user, url->user) && decode(login, url->password);
+    struct slice user = slice_cut(&login, ':');
+    return percent_decode(user, url->user, REDIS_URL_TEXT) &&
+           percent_decode(login, url->password, REDIS_URL_TEXT);
 }
 
 static bool read_db(struct slice text, struct redis_url *url) {
@@ -100,50 +62,43 @@ static bool read_port(struct slice text, struct redis_url *url) {
 
 /* HOST, HOST:PORT, [IPV6] or [IPV6]:PORT. */
 static bool read_address(struct slice text, struct redis_url *url) {
-    bool found;
-    struct slice host;
+    struct slice host = text;
+    bool has_port;
     memcpy(url->port, "6379", sizeof "6379");
-    if (text.size > 0 && text.data[0] == '[') {
+    if (slice_has_prefix(text, "[")) {
         text = slice_make(text.data + 1, text.size - 1);
-        host = cut(&text, ']', &found);
-        if (!found || (text.size > 0 && text.data[0] != ':')) {
+        if (!slice_try_cut(&text, ']', &host) || (text.size > 0 && text.data[0] != ':')) {
             return false;
         }
-        found = text.size > 0;
-        text = found ? slice_make(text.data + 1, text.size - 1) : text;
+        has_port = text.size > 0;
+        (void)slice_cut(&text, ':');
     } else {
-        host = cut(&text, ':', &found);
+        has_port = slice_try_cut(&text, ':', &host);
     }
-    return host.size > 0 && decode(host, url->host) && (!found || read_port(text, url));
+    return host.size > 0 && percent_decode(host, url->host, REDIS_URL_TEXT) &&
+           (!has_port || read_port(text, url));
 }
 
 static bool read_server(struct slice text, struct redis_url *url) {
-    bool found;
-    struct slice address = cut(&text, '/', &found);
+    struct slice address = slice_cut(&text, '/');
     return read_address(address, url) && read_db(text, url);
 }
 
 static bool read_socket(struct slice path, struct redis_url *url) {
     url->is_socket = true;
-    return path.size >= 2 && path.data[0] == '/' && decode(path, url->host);
+    return path.size >= 2 && path.data[0] == '/' && percent_decode(path, url->host, REDIS_URL_TEXT);
 }
 
 /* db=DB. *is_unknown: there is something else. */
 static bool read_query(struct slice query, struct redis_url *url, bool *is_unknown) {
     while (query.size > 0) {
-        bool found;
-        struct slice value = cut(&query, '&', &found);
-        *is_unknown = !slice_equal(cut(&value, '=', &found), slice_of("db"));
+        struct slice value = slice_cut(&query, '&');
+        *is_unknown = !slice_equal(slice_cut(&value, '='), slice_of("db"));
         if (*is_unknown || value.size == 0 || url->db != 0 || !read_db(value, url)) {
             return false;
         }
     }
     return true;
-}
-
-static void write_label(struct redis_url *url) {
-    snprintf(url->label, sizeof url->label, "%s%s%s/%" PRIu32, url->host, url->is_socket ? "" : ":",
-             url->port, url->db);
 }
 
 enum error_code redis_url_parse(const char *text, struct redis_url *url, struct error *error) {
@@ -156,12 +111,12 @@ enum error_code redis_url_parse(const char *text, struct redis_url *url, struct 
         good = read_login(slice_make(login.data, login.size - 1), url);
         rest = slice_make(rest.data + login.size, rest.size - login.size);
     }
-    bool has_query;
     bool is_unknown = false;
-    struct slice place = cut(&rest, '?', &has_query);
+    struct slice place = slice_cut(&rest, '?');
     good = good && (scheme == UNIX ? read_socket(place, url) : read_server(place, url)) &&
            read_query(rest, url, &is_unknown);
-    write_label(url);
+    snprintf(url->label, sizeof url->label, "%s%s%s/%" PRIu32, url->host, url->is_socket ? "" : ":",
+             url->port, url->db);
     if (is_unknown) {
         return error_set(error, ERROR_INVALID,
                          "the only query parameter that a Redis URL supports is db=DB");

@@ -26,14 +26,6 @@ static const char *const names[SETTING_COUNT] = {
 #undef SETTING_NAME
 };
 
-/* Secrets do not stay in memory longer than they are needed. */
-static void wipe(struct buffer *text) {
-    if (text->data != NULL) {
-        explicit_bzero(text->data, text->size);
-    }
-    buffer_free(text);
-}
-
 static void free_secret(char *text) {
     if (text != NULL) {
         explicit_bzero(text, strlen(text));
@@ -68,15 +60,6 @@ void settings_inherit(struct settings *settings, const struct settings *from) {
     }
 }
 
-static char *copy_slice(struct slice text) {
-    char *copy = mem_alloc(text.size + 1);
-    if (text.size > 0) {
-        memcpy(copy, text.data, text.size);
-    }
-    copy[text.size] = '\0';
-    return copy;
-}
-
 static struct nearest find_nearest(struct slice name) {
     struct nearest nearest = {.word = name};
     for (int i = 0; i < SETTING_COUNT; i++) {
@@ -94,7 +77,7 @@ static enum error_code take(void *data, const struct assignment *line, struct er
         if (!settings_text_is_key(line->key, names[i])) {
             continue;
         }
-        char *text = copy_slice(line->value);
+        char *text = slice_dup(line->value);
         bool is_other = settings->origins[i] == FROM_FILE && strcmp(settings->values[i], text) != 0;
         settings_set(settings, (enum setting)i, text, FROM_FILE);
         free_secret(text);
@@ -213,7 +196,7 @@ void settings_write_environment(const struct settings *settings) {
 char *settings_read_variable(char *(*get)(const char *name), const char *name) {
     const char *text = get(name);
     struct slice value = settings_text_variable(text != NULL ? text : "");
-    return value.size > 0 ? copy_slice(value) : NULL;
+    return value.size > 0 ? slice_dup(value) : NULL;
 }
 
 void settings_read_environment(struct settings *settings, char *(*get)(const char *name)) {
@@ -256,14 +239,14 @@ static enum error_code read_secret(const char *path, char **secret, struct error
     if (code == ERROR_NONE) {
         struct slice text = settings_text_secret(buffer_slice(&file), &decoded);
         if (text.size > 0) {
-            *secret = copy_slice(text);
+            *secret = slice_dup(text);
         } else {
             code = error_set(error, ERROR_INVALID,
                              "%s must hold one line with the secret and nothing else", path);
         }
     }
-    wipe(&file);
-    wipe(&decoded);
+    buffer_wipe(&file);
+    buffer_wipe(&decoded);
     return code;
 }
 

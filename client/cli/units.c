@@ -15,18 +15,10 @@ struct unit {
 
 /* Digits at *text, moved behind them; false when there are none or they do not fit. */
 static bool read_digits(const char **text, uint64_t *number) {
-    const char *at = *text;
-    uint64_t value = 0;
-    for (; *at >= '0' && *at <= '9'; at++) {
-        if (__builtin_mul_overflow(value, 10, &value) ||
-            __builtin_add_overflow(value, (uint64_t)(*at - '0'), &value)) {
-            return false;
-        }
-    }
-    bool any = at != *text;
-    *text = at;
-    *number = value;
-    return any;
+    struct slice rest = slice_of(*text);
+    bool is_number = number_take_digits(&rest, number);
+    *text = (const char *)rest.data;
+    return is_number;
 }
 
 static bool read_part(const char **text, int64_t *ms) {

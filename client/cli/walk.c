@@ -20,8 +20,7 @@ static int tell(struct cli *cli, struct walk *walk, const ikv_value *keys,
             return code;
         }
         walk->has_last = true;
-        walk->last.size = 0;
-        buffer_append_slice(&walk->last, key);
+        buffer_assign(&walk->last, key);
     }
     return EXIT_OK;
 }

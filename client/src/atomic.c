@@ -102,8 +102,7 @@ static int call_atomic(ikv_project *project, const ikv_part *parts, size_t n, st
     for (size_t i = 0; i < n; i++) {
         add_part(words, &parts[i], i);
     }
-    struct command command = {.is_write = true, .argc = words->argc, .argv = words->argv};
-    int error = call_command(project, &command, call);
+    int error = call_command(project, CALL_WRITES, words->argc, words->argv, call);
     free(words);
     return error;
 }

@@ -10,7 +10,8 @@
 #include "client/src/project.h"
 #include "protocol/verb.h"
 
-ikv_reply *reply_new_error(int error, const char *text) {
+/* A reply of its own; NULL without memory. */
+static ikv_reply *reply_new_error(int error, const char *text) {
     ikv_reply *reply = calloc(1, sizeof *reply);
     if (reply != NULL) {
         reply->is_plain = true;
@@ -240,22 +241,23 @@ int call_check_key(ikv_bytes key) {
                : IKV_OK;
 }
 
-int call_command(ikv_project *project, const struct command *command, struct call *call) {
+int call_command(ikv_project *project, enum call_kind kind, size_t argc, const ikv_bytes *argv,
+                 struct call *call) {
     if (project == NULL) {
         return call_refuse(call, message_set(IKV_ERR_INVALID, "the project handle is NULL"));
     }
     if (client_is_forked(project->client)) {
         return call_refuse(call, message_set(IKV_ERR_FORKED, NULL));
     }
-    int error = call_check_arguments(command->argc, command->argv);
+    int error = call_check_arguments(argc, argv);
     if (error != IKV_OK) {
         return call_refuse(call, error);
     }
-    struct request *request = request_new(project, command->argc, command->argv);
+    struct request *request = request_new(project, argc, argv);
     if (request != NULL) {
-        request->is_write = command->is_write;
-        request->wants_once = command->is_write;
-        request->retry_safe = !command->is_write;
+        request->is_write = kind == CALL_WRITES || kind == CALL_ACTS;
+        request->wants_once = kind == CALL_WRITES;
+        request->retry_safe = kind == CALL_READS || kind == CALL_ASKS;
     }
     return call_request(project->client, request, call);
 }

@@ -12,13 +12,6 @@ struct call {
     ikv_reply *reply; /* of one that waits: set by call_command() and the like, or NULL */
 };
 
-/* A command on a project's keys. */
-struct command {
-    bool is_write;
-    size_t argc;
-    const ikv_bytes *argv;
-};
-
 /* What the library has to know of a command to route and repeat it. */
 enum call_kind {
     CALL_READS,  /* reads keys */
@@ -32,7 +25,8 @@ enum call_kind {
 enum call_kind call_kind_of(size_t argc, const ikv_bytes *argv);
 /* Checks and encodes a command and carries it out as the call wants it. Returns the error, of the
  * request when the caller waited. */
-int call_command(ikv_project *project, const struct command *command, struct call *call);
+int call_command(ikv_project *project, enum call_kind kind, size_t argc, const ikv_bytes *argv,
+                 struct call *call);
 /* The same for a request that is made already, which this consumes; NULL: IKV_ERR_NOMEM. Not in a
  * forked process, where locks may be held for ever. */
 int call_request(ikv_client *client, struct request *request, struct call *call);
@@ -47,5 +41,3 @@ int call_refuse(struct call *call, int error);
 int call_mismatch(struct call *call);
 /* Gives a caller that waited its reply, unless `reply` is NULL; returns the error. */
 int call_hand_out(struct call *call, int error, ikv_reply **reply);
-/* A reply of its own; NULL without memory. */
-ikv_reply *reply_new_error(int error, const char *text);

@@ -110,8 +110,7 @@ static void release_unsent(struct connection *connection) {
     list_take(&unsent, &connection->unauthorised);
     list_take(&unsent, &connection->unprimed);
     list_take(&unsent, &connection->pending);
-    while (!list_empty(&unsent)) {
-        struct request *request = LIST_ENTRY(list_first(&unsent), struct request, link);
+    LIST_DRAIN(struct request, request, &unsent, link) {
         if (connection->error == IKV_ERR_AUTH && !request->maybe_done) {
             request_end(request, connection->error, connection->error_text);
         } else {
@@ -145,8 +144,7 @@ static void end(struct connection *connection, int error, const char *text) {
     timer_disarm(&connection->timer);
     list_remove(&connection->dirty_link);
     socket_close(connection);
-    list_remove(&connection->link);
-    list_push(&client->graveyard, &connection->link);
+    list_move(&client->graveyard, &connection->link);
     if (error != IKV_ERR_CLOSED) { /* else it is nobody's fault */
         client_log(client, IKV_LOG_WARNING, "%s: %s connection to %s: %s",
                    was_ready ? "lost" : "failed", purpose_of(connection), node->name,
@@ -216,9 +214,7 @@ static void connect_first(struct connection *connection) {
 
 void connection_resolved(struct node *node) {
     struct list_node *connections = &node->client->connections;
-    for (struct list_node *at = connections->next; at != connections;) {
-        struct connection *connection = LIST_ENTRY(at, struct connection, link);
-        at = at->next; /* it may fail at once */
+    LIST_EACH_SAFE(struct connection, connection, connections, link) { /* it may fail at once */
         if (connection->node == node && connection->state == CONNECTION_RESOLVING) {
             connect_first(connection);
         }
@@ -376,31 +372,24 @@ static void answer_greeting(struct connection *connection) {
 /* All requests for a name: those of one identity, and the others. */
 static void take_of_name(struct list_node *from, uint64_t name, uint64_t identity,
                          struct list_node *own, struct list_node *others) {
-    for (struct list_node *at = from->next; at != from;) {
-        struct request *request = LIST_ENTRY(at, struct request, link);
+    LIST_EACH_SAFE(struct request, request, from, link) {
         const struct identity *its = request->project->identity;
-        at = at->next;
         if (its->name_id == name) {
-            list_remove(&request->link);
-            list_push(its->id == identity ? own : others, &request->link);
+            list_move(its->id == identity ? own : others, &request->link);
         }
     }
 }
 
 static void take_of_slot(struct connection *connection, uint64_t slot, struct list_node *to) {
-    for (struct list_node *at = connection->unprimed.next; at != &connection->unprimed;) {
-        struct request *request = LIST_ENTRY(at, struct request, link);
-        at = at->next;
+    LIST_EACH_SAFE(struct request, request, &connection->unprimed, link) {
         if (request->project->identity->slot + 1 == slot) {
-            list_remove(&request->link);
-            list_push(to, &request->link);
+            list_move(to, &request->link);
         }
     }
 }
 
 static void push_back(struct connection *connection, struct list_node *requests) {
-    while (!list_empty(requests)) {
-        struct request *request = LIST_ENTRY(list_first(requests), struct request, link);
+    LIST_DRAIN(struct request, request, requests, link) {
         pipeline_push(connection, request);
     }
 }
@@ -683,9 +672,7 @@ static void end_probe(void *data, ikv_reply *reply) {
     snprintf(text, sizeof text, "%.120s does not answer: %.100s", node->name,
              ikv_reply_message(reply));
     node_penalise(node, error, false, text);
-    for (struct list_node *at = connections->next; at != connections;) {
-        struct connection *connection = LIST_ENTRY(at, struct connection, link);
-        at = at->next;
+    LIST_EACH_SAFE(struct connection, connection, connections, link) {
         if (connection->node == node) {
             connection_fail(connection, error, text);
         }

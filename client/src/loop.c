@@ -96,9 +96,7 @@ static void flush_all(ikv_client *client) {
 }
 
 static void bury(ikv_client *client) {
-    while (!list_empty(&client->graveyard)) {
-        struct connection *connection =
-            LIST_ENTRY(list_first(&client->graveyard), struct connection, link);
+    LIST_DRAIN(struct connection, connection, &client->graveyard, link) {
         list_remove(&connection->link);
         if (connection->watch != NULL) {
             watch_lost(connection);
@@ -144,8 +142,8 @@ static void iterate(ikv_client *client, int longest_ms) {
 
 static void end_requests(ikv_client *client) {
     do {
-        for (struct list_node *at = client->live.next; at != &client->live; at = at->next) {
-            route_abandon(LIST_ENTRY(at, struct request, live_link));
+        LIST_EACH(struct request, request, &client->live, live_link) {
+            route_abandon(request);
         }
         route_returned(client);
     } while (!list_empty(&client->live));

@@ -69,9 +69,7 @@ static void take_session(struct shard_writes *shard, const ikv_value *value,
 /* Ends those that cannot go on: of that project, or all. */
 static void refuse_waiting(struct shard_writes *shard, const struct identity *only, int error,
                            const char *text) {
-    for (struct list_node *at = shard->waiting.next; at != &shard->waiting;) {
-        struct request *request = LIST_ENTRY(at, struct request, link);
-        at = at->next;
+    LIST_EACH_SAFE(struct request, request, &shard->waiting, link) {
         if (only == NULL || request->project->identity == only) {
             request_end(request, error, text);
         }
@@ -82,9 +80,7 @@ static void refuse_waiting(struct shard_writes *shard, const struct identity *on
  * a share of the sessions. */
 static void postpone_waiting(struct shard_writes *shard, const struct identity *only, int error,
                              const char *text) {
-    for (struct list_node *at = shard->waiting.next; at != &shard->waiting;) {
-        struct request *request = LIST_ENTRY(at, struct request, link);
-        at = at->next;
+    LIST_EACH_SAFE(struct request, request, &shard->waiting, link) {
         if (request->project->identity == only) {
             request_retry(request, error, text);
         }
@@ -92,8 +88,7 @@ static void postpone_waiting(struct shard_writes *shard, const struct identity *
 }
 
 static void note_waiting(struct shard_writes *shard, int error) {
-    for (struct list_node *at = shard->waiting.next; at != &shard->waiting; at = at->next) {
-        struct request *request = LIST_ENTRY(at, struct request, link);
+    LIST_EACH(struct request, request, &shard->waiting, link) {
         if (request->why == IKV_OK) {
             request->why = error;
         }

@@ -50,62 +50,61 @@ static int take_truth(struct call *call, int error, int *truth) {
 
 /* --- one key ---------------------------------------------------------------------------------- */
 
-static int call_key(ikv_project *project, const char *verb, ikv_bytes key, bool is_write,
+static int call_key(ikv_project *project, const char *verb, ikv_bytes key, enum call_kind kind,
                     struct call *call) {
     ikv_bytes words[] = {ikv_text(verb), key};
-    struct command command = {.is_write = is_write, .argc = 2, .argv = words};
     int error = call_check_key(key);
-    return error != IKV_OK ? call_refuse(call, error) : call_command(project, &command, call);
+    return error != IKV_OK ? call_refuse(call, error) : call_command(project, kind, 2, words, call);
 }
 
 int ikv_get(ikv_project *project, ikv_bytes key, uint32_t timeout_ms, ikv_reply **reply) {
     struct call call = blocking(timeout_ms);
-    return call_hand_out(&call, call_key(project, "GET", key, false, &call), reply);
+    return call_hand_out(&call, call_key(project, "GET", key, CALL_READS, &call), reply);
 }
 
 int ikv_get_async(ikv_project *project, ikv_bytes key, uint32_t timeout_ms, ikv_callback callback,
                   void *data) {
     struct call call = asynchronous(timeout_ms, callback, data);
-    return call_key(project, "GET", key, false, &call);
+    return call_key(project, "GET", key, CALL_READS, &call);
 }
 
 int ikv_has(ikv_project *project, ikv_bytes key, uint32_t timeout_ms, int *exists) {
     struct call call = blocking(timeout_ms);
-    return take_truth(&call, call_key(project, "EXISTS", key, false, &call), exists);
+    return take_truth(&call, call_key(project, "EXISTS", key, CALL_READS, &call), exists);
 }
 
 int ikv_has_async(ikv_project *project, ikv_bytes key, uint32_t timeout_ms, ikv_callback callback,
                   void *data) {
     struct call call = asynchronous(timeout_ms, callback, data);
-    return call_key(project, "EXISTS", key, false, &call);
+    return call_key(project, "EXISTS", key, CALL_READS, &call);
 }
 
 int ikv_delete(ikv_project *project, ikv_bytes key, uint32_t timeout_ms, int *existed) {
     struct call call = blocking(timeout_ms);
-    return take_truth(&call, call_key(project, "DEL", key, true, &call), existed);
+    return take_truth(&call, call_key(project, "DEL", key, CALL_WRITES, &call), existed);
 }
 
 int ikv_delete_async(ikv_project *project, ikv_bytes key, uint32_t timeout_ms,
                      ikv_callback callback, void *data) {
     struct call call = asynchronous(timeout_ms, callback, data);
-    return call_key(project, "DEL", key, true, &call);
+    return call_key(project, "DEL", key, CALL_WRITES, &call);
 }
 
 int ikv_ttl(ikv_project *project, ikv_bytes key, uint32_t timeout_ms, int64_t *ttl_ms) {
     struct call call = blocking(timeout_ms);
-    return take_integer(&call, call_key(project, "PTTL", key, false, &call), ttl_ms);
+    return take_integer(&call, call_key(project, "PTTL", key, CALL_READS, &call), ttl_ms);
 }
 
 int ikv_ttl_async(ikv_project *project, ikv_bytes key, uint32_t timeout_ms, ikv_callback callback,
                   void *data) {
     struct call call = asynchronous(timeout_ms, callback, data);
-    return call_key(project, "PTTL", key, false, &call);
+    return call_key(project, "PTTL", key, CALL_READS, &call);
 }
 
 int ikv_get_version(ikv_project *project, ikv_bytes key, uint32_t timeout_ms, uint64_t *version,
                     ikv_reply **reply) {
     struct call call = blocking(timeout_ms);
-    int error = call_key(project, "GETVER", key, false, &call);
+    int error = call_key(project, "GETVER", key, CALL_READS, &call);
     int64_t number = 0;
     if (error == IKV_OK) {
         const ikv_value *value = ikv_reply_value(call.reply);
@@ -122,7 +121,7 @@ int ikv_get_version(ikv_project *project, ikv_bytes key, uint32_t timeout_ms, ui
 int ikv_get_version_async(ikv_project *project, ikv_bytes key, uint32_t timeout_ms,
                           ikv_callback callback, void *data) {
     struct call call = asynchronous(timeout_ms, callback, data);
-    return call_key(project, "GETVER", key, false, &call);
+    return call_key(project, "GETVER", key, CALL_READS, &call);
 }
 
 /* --- set -------------------------------------------------------------------------------------- */
@@ -197,8 +196,7 @@ static int call_set(ikv_project *project, ikv_bytes key, ikv_bytes value,
     } else if ((options->flags & IKV_SET_KEEP_TTL) != 0) {
         add(&words, ikv_text("KEEPTTL"));
     }
-    struct command command = {.is_write = true, .argc = words.argc, .argv = words.argv};
-    return call_command(project, &command, call);
+    return call_command(project, CALL_WRITES, words.argc, words.argv, call);
 }
 
 /* OK or nil. */
@@ -247,8 +245,7 @@ static int call_cas_delete(ikv_project *project, ikv_bytes key, uint64_t version
     add(&words, key);
     add(&words, ikv_text("IFVER"));
     add_number(&words, (int64_t)version);
-    struct command command = {.is_write = true, .argc = words.argc, .argv = words.argv};
-    return call_command(project, &command, call);
+    return call_command(project, CALL_WRITES, words.argc, words.argv, call);
 }
 
 int ikv_cas_delete(ikv_project *project, ikv_bytes key, uint64_t version, uint32_t timeout_ms,
@@ -272,8 +269,7 @@ static int call_increment(ikv_project *project, ikv_bytes key, int64_t by, struc
     add(&words, ikv_text("INCRBY"));
     add(&words, key);
     add_number(&words, by);
-    struct command command = {.is_write = true, .argc = words.argc, .argv = words.argv};
-    return call_command(project, &command, call);
+    return call_command(project, CALL_WRITES, words.argc, words.argv, call);
 }
 
 int ikv_increment(ikv_project *project, ikv_bytes key, int64_t by, uint32_t timeout_ms,
@@ -292,8 +288,7 @@ int ikv_increment_async(ikv_project *project, ikv_bytes key, int64_t by, uint32_
 
 static int call_clear(ikv_project *project, struct call *call) {
     ikv_bytes words[] = {ikv_text("FLUSHDB")};
-    struct command command = {.is_write = true, .argc = 1, .argv = words};
-    return call_command(project, &command, call);
+    return call_command(project, CALL_WRITES, 1, words, call);
 }
 
 int ikv_clear(ikv_project *project, uint32_t timeout_ms) {
@@ -321,7 +316,7 @@ static int check_many(size_t n, const ikv_bytes *keys) {
 
 /* `values` NULL: keys alone. */
 static int call_many(ikv_project *project, const char *verb, size_t n, const ikv_bytes *keys,
-                     const ikv_bytes *values, bool is_write, struct call *call) {
+                     const ikv_bytes *values, enum call_kind kind, struct call *call) {
     int error = check_many(n, keys);
     if (error != IKV_OK) {
         return call_refuse(call, error);
@@ -338,8 +333,7 @@ static int call_many(ikv_project *project, const char *verb, size_t n, const ikv
             argv[2 + i * step] = values[i];
         }
     }
-    struct command command = {.is_write = is_write, .argc = 1 + n * step, .argv = argv};
-    error = call_command(project, &command, call);
+    error = call_command(project, kind, 1 + n * step, argv, call);
     free(argv);
     return error;
 }
@@ -347,20 +341,21 @@ static int call_many(ikv_project *project, const char *verb, size_t n, const ikv
 int ikv_get_many(ikv_project *project, size_t n, const ikv_bytes *keys, uint32_t timeout_ms,
                  ikv_reply **reply) {
     struct call call = blocking(timeout_ms);
-    return call_hand_out(&call, call_many(project, "MGET", n, keys, NULL, false, &call), reply);
+    return call_hand_out(&call, call_many(project, "MGET", n, keys, NULL, CALL_READS, &call),
+                         reply);
 }
 
 int ikv_get_many_async(ikv_project *project, size_t n, const ikv_bytes *keys, uint32_t timeout_ms,
                        ikv_callback callback, void *data) {
     struct call call = asynchronous(timeout_ms, callback, data);
-    return call_many(project, "MGET", n, keys, NULL, false, &call);
+    return call_many(project, "MGET", n, keys, NULL, CALL_READS, &call);
 }
 
 static int call_set_many(ikv_project *project, size_t n, const ikv_bytes *keys,
                          const ikv_bytes *values, struct call *call) {
     return values == NULL
                ? call_refuse(call, message_set(IKV_ERR_INVALID, "values must not be NULL"))
-               : call_many(project, "MSET", n, keys, values, true, call);
+               : call_many(project, "MSET", n, keys, values, CALL_WRITES, call);
 }
 
 int ikv_set_many(ikv_project *project, size_t n, const ikv_bytes *keys, const ikv_bytes *values,
@@ -379,13 +374,14 @@ int ikv_set_many_async(ikv_project *project, size_t n, const ikv_bytes *keys,
 int ikv_delete_many(ikv_project *project, size_t n, const ikv_bytes *keys, uint32_t timeout_ms,
                     int64_t *deleted) {
     struct call call = blocking(timeout_ms);
-    return take_integer(&call, call_many(project, "DEL", n, keys, NULL, true, &call), deleted);
+    return take_integer(&call, call_many(project, "DEL", n, keys, NULL, CALL_WRITES, &call),
+                        deleted);
 }
 
 int ikv_delete_many_async(ikv_project *project, size_t n, const ikv_bytes *keys,
                           uint32_t timeout_ms, ikv_callback callback, void *data) {
     struct call call = asynchronous(timeout_ms, callback, data);
-    return call_many(project, "DEL", n, keys, NULL, true, &call);
+    return call_many(project, "DEL", n, keys, NULL, CALL_WRITES, &call);
 }
 
 /* --- listing ---------------------------------------------------------------------------------- */
@@ -422,8 +418,7 @@ static int call_list(ikv_project *project, ikv_bytes prefix, uint64_t cursor, ui
     add(&words, ikv_bytes_of(pattern, make_pattern(pattern, prefix)));
     add(&words, ikv_text("COUNT"));
     add_number(&words, count);
-    struct command command = {.is_write = false, .argc = words.argc, .argv = words.argv};
-    return call_command(project, &command, call);
+    return call_command(project, CALL_READS, words.argc, words.argv, call);
 }
 
 int ikv_list(ikv_project *project, ikv_bytes prefix, uint64_t cursor, uint32_t count,
@@ -457,8 +452,7 @@ int ikv_list_async(ikv_project *project, ikv_bytes prefix, uint64_t cursor, uint
 
 static int call_usage(ikv_project *project, struct call *call) {
     ikv_bytes words[] = {ikv_text("PROJECT"), ikv_text("INFO")};
-    struct command command = {.is_write = false, .argc = 2, .argv = words};
-    return call_command(project, &command, call);
+    return call_command(project, CALL_READS, 2, words, call);
 }
 
 static uint64_t field_number(const ikv_value *map, const char *name, bool *found) {
@@ -515,19 +509,8 @@ static int call_any(ikv_project *project, size_t argc, const ikv_bytes *argv, st
         return call_refuse(call, error);
     }
     enum call_kind kind = call_kind_of(argc, argv);
-    if (kind == CALL_REFUSED) {
-        return call_refuse(call, refuse_verb());
-    }
-    if (client_is_forked(project->client)) {
-        return call_refuse(call, message_set(IKV_ERR_FORKED, NULL));
-    }
-    struct request *request = request_new(project, argc, argv);
-    if (request != NULL) {
-        request->is_write = kind == CALL_WRITES || kind == CALL_ACTS;
-        request->wants_once = kind == CALL_WRITES;
-        request->retry_safe = kind == CALL_READS || kind == CALL_ASKS;
-    }
-    return call_request(project->client, request, call);
+    return kind == CALL_REFUSED ? call_refuse(call, refuse_verb())
+                                : call_command(project, kind, argc, argv, call);
 }
 
 int ikv_command(ikv_project *project, size_t argc, const ikv_bytes *argv, uint32_t timeout_ms,

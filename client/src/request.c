@@ -219,8 +219,7 @@ void request_call_back(struct request *request) {
 /* --- again ------------------------------------------------------------------------------------ */
 
 void request_wait(struct request *request, struct list_node *list) {
-    list_remove(&request->link);
-    list_push(list, &request->link);
+    list_move(list, &request->link);
     request->state = REQUEST_WAITING;
 }
 

@@ -275,8 +275,7 @@ void route_returned(ikv_client *client) {
     struct list_node taken;
     list_init(&taken);
     list_take(&taken, &client->returned);
-    while (!list_empty(&taken)) {
-        struct request *request = LIST_ENTRY(list_first(&taken), struct request, link);
+    LIST_DRAIN(struct request, request, &taken, link) {
         list_remove(&request->link);
         if (request->state == REQUEST_OVER) {
             finish(request);

@@ -118,10 +118,8 @@ struct complaint {
     size_t size;
 };
 
-static bool complain(const struct complaint *complaint, const char *format, ...)
-    __attribute__((format(printf, 2, 3)));
-
-static bool complain(const struct complaint *complaint, const char *format, ...) {
+__attribute__((format(printf, 2, 3))) static bool complain(const struct complaint *complaint,
+                                                           const char *format, ...) {
     if (complaint->text != NULL && complaint->size > 0) {
         va_list arguments;
         va_start(arguments, format);

@@ -138,8 +138,8 @@ bool topology_parse(const ikv_value *value, struct topology *topology,
 /* --- taking over ------------------------------------------------------------------------------ */
 
 static bool any_is_of(const struct list_node *connections, const struct node *node) {
-    for (const struct list_node *at = connections->next; at != connections; at = at->next) {
-        if (LIST_ENTRY(at, struct connection, link)->node == node) {
+    LIST_EACH(struct connection, connection, connections, link) {
+        if (connection->node == node) {
             return true;
         }
     }
@@ -280,9 +280,7 @@ static void plan_next(ikv_client *client, bool good, uint64_t longest_ms) {
  * why, the others try with theirs. */
 static void refuse_project(ikv_client *client, const struct ikv_project *project, int error,
                            const char *text) {
-    for (struct list_node *at = client->unrouted.next; at != &client->unrouted;) {
-        struct request *request = LIST_ENTRY(at, struct request, link);
-        at = at->next;
+    LIST_EACH_SAFE(struct request, request, &client->unrouted, link) {
         if (request->project != NULL && request->project->identity == project->identity) {
             request_end(request, error, text);
         }
@@ -375,8 +373,7 @@ static struct ikv_project *asking_project(ikv_client *client) {
         return NULL;
     }
     if (client->topology_project == NULL) {
-        for (struct list_node *at = client->unrouted.next; at != &client->unrouted; at = at->next) {
-            struct request *request = LIST_ENTRY(at, struct request, link);
+        LIST_EACH(struct request, request, &client->unrouted, link) {
             if (request->project != NULL) {
                 set_project(client, request->project);
                 break;

@@ -6,13 +6,12 @@
 
 #include "base/bytes.h"
 #include "base/number.h"
+#include "base/utf8.h"
 
 enum { PROJECT_NAME_CHARACTERS = 128 };
 
-static bool complain(char *message, size_t message_size, const char *format, ...)
-    __attribute__((format(printf, 3, 4)));
-
-static bool complain(char *message, size_t message_size, const char *format, ...) {
+__attribute__((format(printf, 3, 4))) static bool complain(char *message, size_t message_size,
+                                                           const char *format, ...) {
     if (message != NULL && message_size > 0) {
         va_list arguments;
         va_start(arguments, format);
@@ -76,39 +75,6 @@ static bool parse_address(const char *text, size_t size, struct url_seed *seed) 
     return copy_host(text, host_size, seed) && parse_port(colon + 1, rest, &seed->port);
 }
 
-static int hex_digit(char byte) {
-    if (byte >= '0' && byte <= '9') {
-        return byte - '0';
-    }
-    if (byte >= 'a' && byte <= 'f') {
-        return byte - 'a' + 10;
-    }
-    return byte >= 'A' && byte <= 'F' ? byte - 'A' + 10 : -1;
-}
-
-/* Percent-decodes into a NUL-terminated string; a NUL inside is refused. */
-static bool decode(const char *text, size_t size, char *out, size_t out_size) {
-    size_t used = 0;
-    for (size_t i = 0; i < size; i++) {
-        char byte = text[i];
-        if (byte == '%') {
-            int high = i + 2 < size ? hex_digit(text[i + 1]) : -1;
-            int low = high >= 0 ? hex_digit(text[i + 2]) : -1;
-            if (low < 0) {
-                return false;
-            }
-            byte = (char)(high * 16 + low);
-            i += 2;
-        }
-        if (byte == '\0' || used + 1 >= out_size) {
-            return false;
-        }
-        out[used++] = byte;
-    }
-    out[used] = '\0';
-    return true;
-}
-
 struct credentials {
     bool has_user;
     char user[URL_NAME_SIZE];
@@ -120,14 +86,14 @@ static bool parse_credentials(const char *text, size_t size, struct credentials 
     const char *colon = memchr(text, ':', size);
     size_t user_size = colon != NULL ? (size_t)(colon - text) : size;
     credentials->has_user = true;
-    if (!decode(text, user_size, credentials->user, sizeof credentials->user)) {
+    if (!percent_decode(slice_make(text, user_size), credentials->user, sizeof credentials->user)) {
         return false;
     }
     if (user_size == 0) {
         memcpy(credentials->user, "default", sizeof "default");
     }
-    return colon == NULL ||
-           decode(colon + 1, size - user_size - 1, credentials->token, sizeof credentials->token);
+    return colon == NULL || percent_decode(slice_make(colon + 1, size - user_size - 1),
+                                           credentials->token, sizeof credentials->token);
 }
 
 static bool path_is_empty(const char *text, size_t size) {
@@ -148,11 +114,6 @@ static bool parse_url(const char *text, size_t size, struct url_seed *seed,
     }
     const char *host = at != NULL ? at + 1 : text;
     return parse_address(host, authority - (size_t)(host - text), seed);
-}
-
-static bool starts_with(const char *text, size_t size, const char *word) {
-    size_t length = strlen(word);
-    return size >= length && memcmp(text, word, length) == 0;
 }
 
 struct parsing {
@@ -196,8 +157,8 @@ static bool parse_seed(struct parsing *parsing, const char *text, size_t size) {
     }
     struct url_seed *seed = &seeds->seeds[seeds->count];
     struct credentials credentials = {0};
-    bool tls = starts_with(text, size, "rediss://");
-    if (tls || starts_with(text, size, "redis://")) {
+    bool tls = slice_has_prefix(slice_make(text, size), "rediss://");
+    if (tls || slice_has_prefix(slice_make(text, size), "redis://")) {
         size_t scheme = tls ? strlen("rediss://") : strlen("redis://");
         if (!parse_url(text + scheme, size - scheme, seed, &credentials)) {
             return complain(parsing->message, parsing->message_size,
@@ -239,36 +200,13 @@ bool url_parse_seeds(const char *text, struct url_seeds *seeds, char *message,
     }
 }
 
-/* Bytes of the UTF-8 character at `at`, 0 when it is none: overlong, a surrogate, beyond U+10FFFF.
- */
-static size_t character_size(const unsigned char *at) {
-    if (at[0] < 0x80) {
-        return 1;
-    }
-    size_t size = at[0] >= 0xf0 ? 4 : at[0] >= 0xe0 ? 3 : 2;
-    if (at[0] < 0xc2 || at[0] > 0xf4) {
-        return 0;
-    }
-    for (size_t i = 1; i < size; i++) {
-        if ((at[i] & 0xc0) != 0x80) {
-            return 0; /* also the NUL of a text that ends early */
-        }
-    }
-    bool bad = (at[0] == 0xe0 && at[1] < 0xa0) || (at[0] == 0xed && at[1] > 0x9f) ||
-               (at[0] == 0xf0 && at[1] < 0x90) || (at[0] == 0xf4 && at[1] > 0x8f);
-    return bad ? 0 : size;
-}
-
-static bool is_control(const unsigned char *at) {
-    return at[0] < 0x20 || at[0] == 0x7f || (at[0] == 0xc2 && at[1] < 0xa0);
-}
-
 bool url_is_project_name(const char *name) {
     const unsigned char *at = (const unsigned char *)name;
     size_t characters = 0;
     while (*at != '\0') {
-        size_t size = character_size(at);
-        if (size == 0 || is_control(at) || ++characters > PROJECT_NAME_CHARACTERS) {
+        bool is_cut;
+        size_t size = utf8_character(slice_make(at, strnlen((const char *)at, 4)), &is_cut);
+        if (size == 0 || utf8_is_control(at) || ++characters > PROJECT_NAME_CHARACTERS) {
             return false;
         }
         at += size;

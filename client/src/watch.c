@@ -340,8 +340,7 @@ void watch_take_orders(ikv_client *client) {
 
 void watch_end_all(ikv_client *client) {
     watch_take_orders(client);
-    while (!list_empty(&client->watches)) {
-        struct ikv_watch *watch = LIST_ENTRY(list_first(&client->watches), struct ikv_watch, link);
+    LIST_DRAIN(struct ikv_watch, watch, &client->watches, link) {
         end(watch, IKV_ERR_CLOSED, ikv_strerror(IKV_ERR_CLOSED));
         detach(client, watch);
     }

@@ -39,16 +39,12 @@ bool timer_is_armed(const struct timer *timer) {
 static void run_slot(struct list_node *slot, uint64_t now_ms) {
     struct list_node due;
     list_init(&due);
-    for (struct list_node *at = slot->next; at != slot;) {
-        struct timer *timer = LIST_ENTRY(at, struct timer, link);
-        at = at->next;
+    LIST_EACH_SAFE(struct timer, timer, slot, link) {
         if (timer->due_ms <= now_ms) { /* the others are due in a later turn of the wheel */
-            list_remove(&timer->link);
-            list_push(&due, &timer->link);
+            list_move(&due, &timer->link);
         }
     }
-    while (!list_empty(&due)) {
-        struct timer *timer = LIST_ENTRY(list_first(&due), struct timer, link);
+    LIST_DRAIN(struct timer, timer, &due, link) {
         list_remove(&timer->link);
         timer->fire(timer, now_ms);
     }

@@ -240,8 +240,7 @@ static void write_state(const struct archive *archive, struct buffer *out, int v
         archive->reported_ms > 0 ? archive->reported_ms : archive->local->started_ms;
     resp_write_number_field(out, "silence_ms", now_ms - heard_ms);
     resp_write_number_field(out, "checks_reports", 1);
-    resp_write_bulk(out, slice_of("shards"));
-    resp_write_array(out, shards_count(archive->shards));
+    resp_write_array_field(out, "shards", shards_count(archive->shards));
     for (unsigned i = 0; i < shards_count(archive->shards); i++) {
         bool is_served = has_log(archive, i);
         bool is_remote = locator_is_remote(archive->locator, i);

@@ -239,8 +239,7 @@ static void write_parts(const struct backup *backup, struct buffer *out) {
     const struct bundle_parts none = {0};
     const struct bundle_parts *parts =
         backup->state == BACKUP_READY ? snapshot_file_parts(backup->file) : &none;
-    resp_write_bulk(out, slice_of("parts"));
-    resp_write_array(out, parts->n);
+    resp_write_array_field(out, "parts", parts->n);
     for (unsigned i = 0; i < parts->n; i++) {
         const struct bundle_part *part = &parts->items[i];
         char *suffix = bundle_path("", part->kind, part->number);
@@ -270,8 +269,7 @@ static void write_state(const struct backup *backup, struct buffer *out, int ver
     const struct slot_map *slots = shards_slots(backup->exporter->shards);
     bool has_splits = backup->state == BACKUP_READY && slots->n_splits > 0;
     resp_write_map(out, 11U + has_splits, version);
-    resp_write_bulk(out, slice_of("state"));
-    resp_write_bulk(out, slice_of(words[backup->state]));
+    resp_write_text_field(out, "state", words[backup->state]);
     resp_write_number_field(out, "size",
                             backup->file != NULL ? snapshot_file_database_size(backup->file) : 0);
     resp_write_number_field(out, "index", backup->machine.applied_index);

@@ -113,12 +113,6 @@ void ledger_clear_failures(struct ledger *ledger, enum backup_task task) {
     }
 }
 
-static void copy(char *to, size_t size, struct slice text) {
-    size_t length = text.size < size - 1 ? text.size : size - 1;
-    memcpy(to, text.data, length);
-    to[length] = '\0';
-}
-
 /* Returns n_failures if there is no match. */
 static unsigned find(const struct ledger *ledger, enum backup_task task, const char *host) {
     unsigned i = 0;
@@ -144,8 +138,8 @@ static void evict_oldest(struct ledger *ledger) {
 void ledger_record_failure(struct ledger *ledger, const struct backup_request *request,
                            bool is_resolved) {
     struct backup_failure failure = {.task = request->task, .reported_ms = clock_monotonic_ms()};
-    copy(failure.host, sizeof failure.host, request->host);
-    copy(failure.reason, sizeof failure.reason, request->reason);
+    slice_to_text(request->host, failure.host, sizeof failure.host);
+    slice_to_text(request->reason, failure.reason, sizeof failure.reason);
     if (failure.task == BACKUP_TASK_BACKUP && ledger->verified.expected_s == 0) {
         ledger->verified.expected_s = clock_wall_ms() / 1000;
         save(ledger);

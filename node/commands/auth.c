@@ -129,10 +129,7 @@ static bool done(struct call_step *base, struct session *session, const struct r
 static void ask(struct call *call, struct slice project, uint64_t token, const uint8_t *digest,
                 const struct login *login, const struct hello_rest *hello) {
     struct auth_step *step = mem_zalloc(1, sizeof *step);
-    uint8_t number[8];
-    bytes_put_u64(number, token);
-    const struct slice args[] = {slice_make(number, sizeof number),
-                                 slice_make(digest, SECRET_DIGEST_SIZE)};
+    const struct slice args[] = {SLICE_U64(token), slice_make(digest, SECRET_DIGEST_SIZE)};
     const struct command command = {
         .kind = COMMAND_AUTHENTICATE, .token = COMMAND_TOKEN_OPEN, .project = project};
     step->base.done = done;

@@ -106,12 +106,10 @@ static void give_change(struct call *call, enum cluster_change change, uint64_t 
 
 /* False: answered with an error. */
 static bool parse_node(struct call *call, unsigned at, uint64_t *node) {
-    int64_t number = 0;
-    if (!number_parse_integer(call->argv[at], &number) || number <= 0) {
+    if (!number_parse_range(call->argv[at], 1, INT64_MAX, node)) {
         call_error(call, "ERR", "node id is not a positive integer");
         return false;
     }
-    *node = (uint64_t)number;
     return true;
 }
 
@@ -242,11 +240,9 @@ void verb_cluster_backup(struct call *call) {
 /* The words from `from` on. False: one is no number from 0 on. */
 static bool parse_numbers(const struct call *call, unsigned from, uint64_t *numbers) {
     for (unsigned i = from; i < call->argc; i++) {
-        int64_t number;
-        if (!number_parse_integer(call->argv[i], &number) || number < 0) {
+        if (!number_parse_range(call->argv[i], 0, INT64_MAX, &numbers[i - from])) {
             return false;
         }
-        numbers[i - from] = (uint64_t)number;
     }
     return true;
 }
@@ -353,8 +349,7 @@ static void write_shard(struct buffer *out, const struct status *status, unsigne
     resp_write_number_field(out, "commit", shard->commit);
     resp_write_number_field(out, "applied", shard->state.applied_index);
     resp_write_number_field(out, "changing", shard->is_changing);
-    resp_write_bulk(out, slice_of("members"));
-    resp_write_array(out, shard->n_members);
+    resp_write_array_field(out, "members", shard->n_members);
     for (unsigned k = 0; k < shard->n_members; k++) {
         resp_write_map(out, 3, version);
         resp_write_number_field(out, "id", shard->members[k].id);
@@ -378,13 +373,11 @@ void verb_cluster_members(struct call *call) {
     resp_write_number_field(out, "started", !status->is_joining);
     resp_write_number_field(out, "digest_mismatches", status->digest_mismatches);
     resp_write_text_field(out, "order", status->order);
-    resp_write_bulk(out, slice_of("nodes"));
-    resp_write_array(out, status->n_nodes);
+    resp_write_array_field(out, "nodes", status->n_nodes);
     for (unsigned i = 0; i < status->n_nodes; i++) {
         write_node(out, &status->nodes[i], version);
     }
-    resp_write_bulk(out, slice_of("shards"));
-    resp_write_array(out, n_shards);
+    resp_write_array_field(out, "shards", n_shards);
     for (unsigned i = 0; i < n_shards; i++) {
         write_shard(out, status, i, version);
     }

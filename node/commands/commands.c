@@ -57,9 +57,7 @@ const struct verb *const *verb_first_words(unsigned *count) {
 
 static int compare_nocase(struct slice name, const char *other) {
     for (size_t i = 0; i < name.size; i++) {
-        int c = name.data[i];
-        c = c >= 'A' && c <= 'Z' ? c + ('a' - 'A') : c;
-        int difference = c - (unsigned char)other[i];
+        int difference = ascii_lower(name.data[i]) - (unsigned char)other[i];
         /* A name may hold a NUL: never look behind the one that ends `other`. */
         if (difference != 0 || other[i] == '\0') {
             return difference != 0 ? difference : 1;

@@ -71,13 +71,6 @@ static bool check_name(struct call *call, struct slice name) {
     return true;
 }
 
-static void set_name(struct session *session, struct slice name) {
-    if (name.size > 0) {
-        memcpy(session->name, name.data, name.size);
-    }
-    session->name[name.size] = '\0';
-}
-
 struct hello_options {
     int version;
     const struct slice *auth; /* project and token, NULL when not given */
@@ -120,7 +113,8 @@ static bool parse_hello(struct call *call, struct hello_options *options) {
 
 void hello_greet(struct session *session, const struct hello_rest *hello, struct buffer *out) {
     if (hello->has_name) {
-        set_name(session, slice_make(hello->name, hello->name_size));
+        slice_to_text(slice_make(hello->name, hello->name_size), session->name,
+                      sizeof session->name);
     }
     session->version = hello->version;
     resp_write_map(out, 7, session->version);
@@ -128,12 +122,10 @@ void hello_greet(struct session *session, const struct hello_rest *hello, struct
     resp_write_text_field(out, "version", REDIS_VERSION);
     resp_write_bulk(out, slice_of("proto"));
     resp_write_integer(out, session->version);
-    resp_write_bulk(out, slice_of("id"));
-    resp_write_integer(out, (int64_t)session->id);
+    resp_write_number_field(out, "id", session->id);
     resp_write_text_field(out, "mode", "standalone");
     resp_write_text_field(out, "role", "master");
-    resp_write_bulk(out, slice_of("modules"));
-    resp_write_array(out, 0);
+    resp_write_array_field(out, "modules", 0);
 }
 
 void verb_hello(struct call *call) {
@@ -158,7 +150,7 @@ void verb_hello(struct call *call) {
 
 void verb_client_setname(struct call *call) {
     if (check_name(call, call->argv[2])) {
-        set_name(call->session, call->argv[2]);
+        slice_to_text(call->argv[2], call->session->name, sizeof call->session->name);
         call_ok(call);
     }
 }
@@ -349,9 +341,7 @@ void verb_client_list(struct call *call) {
     const struct session_host *host = call->session->host;
     uint64_t now_ms = session_host_now_ms(host);
     struct buffer text = {0};
-    for (const struct list_node *node = host->sessions.next; node != &host->sessions;
-         node = node->next) {
-        const struct session *session = LIST_ENTRY(node, const struct session, link);
+    LIST_EACH(const struct session, session, &host->sessions, link) {
         if (is_listed(call, session, type)) {
             describe_session(&text, session, now_ms);
         }

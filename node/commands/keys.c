@@ -49,10 +49,8 @@ void verb_copy(struct call *call) {
 
 void verb_randomkey(struct call *call) {
     const struct session *session = call->session;
-    uint8_t seed[sizeof(uint64_t)];
     /* Differs from call to call; nobody needs more of it. */
-    bytes_put_u64(seed, (session->active_ms << 32) ^ session->host->stats.commands);
-    struct slice arg = slice_make(seed, sizeof seed);
+    struct slice arg = SLICE_U64((session->active_ms << 32) ^ session->host->stats.commands);
     struct command command = {.kind = COMMAND_RANDOM_KEY};
     call_submit(call, &command, &arg, 1);
 }
@@ -110,11 +108,7 @@ void verb_scan(struct call *call) {
         resp_write_array(out, 0);
         return;
     }
-    uint8_t numbers[2][sizeof(uint64_t)];
-    bytes_put_u64(numbers[0], (uint64_t)cursor);
-    bytes_put_u64(numbers[1], options.count);
-    struct slice args[] = {slice_make(numbers[0], sizeof numbers[0]),
-                           slice_make(numbers[1], sizeof numbers[1]), options.pattern};
+    struct slice args[] = {SLICE_U64((uint64_t)cursor), SLICE_U64(options.count), options.pattern};
     struct command command = {.kind = COMMAND_SCAN};
     call_submit(call, &command, args, 3);
 }
@@ -122,9 +116,7 @@ void verb_scan(struct call *call) {
 /* ---- what clients ask about keys ---- */
 
 static void submit_inspect(struct call *call, enum command_aspect aspect) {
-    uint8_t number[sizeof(uint64_t)];
-    bytes_put_u64(number, aspect);
-    struct slice args[] = {call->argv[2], slice_make(number, sizeof number)};
+    struct slice args[] = {call->argv[2], SLICE_U64(aspect)};
     struct command command = {.kind = COMMAND_INSPECT};
     if (call_check_keys(call, 2, 3)) {
         call_submit(call, &command, args, 2);

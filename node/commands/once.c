@@ -10,13 +10,7 @@ static void refuse_arguments(struct call *call) {
 
 /* A session as ONCE OPEN answered it, or an error reply. */
 static bool parse_session(struct call *call, struct slice text, uint8_t id[COMMAND_SESSION_SIZE]) {
-    bool good = text.size == 2 * COMMAND_SESSION_SIZE;
-    for (size_t i = 0; i < COMMAND_SESSION_SIZE && good; i++) {
-        int high = number_hex_digit(text.data[2 * i]);
-        int low = number_hex_digit(text.data[2 * i + 1]);
-        good = high >= 0 && low >= 0;
-        id[i] = (uint8_t)(16 * high + low);
-    }
+    bool good = hex_decode(text, id, COMMAND_SESSION_SIZE);
     if (!good) {
         call_error(call, "ERR", "a session ID must be the 32 digits that ONCE OPEN returned");
     }
@@ -24,12 +18,10 @@ static bool parse_session(struct call *call, struct slice text, uint8_t id[COMMA
 }
 
 static bool parse_number(struct call *call, struct slice text, uint64_t most, uint64_t *number) {
-    int64_t parsed;
-    if (!number_parse_integer(text, &parsed) || parsed < 1 || (uint64_t)parsed > most) {
+    if (!number_parse_range(text, 1, most, number)) {
         call_error(call, "ERR", "value is not an integer or out of range");
         return false;
     }
-    *number = (uint64_t)parsed;
     return true;
 }
 
@@ -44,21 +36,17 @@ static bool parse_ttl(struct call *call, uint64_t *ttl_ms) {
         call_syntax_error(call);
         return false;
     }
-    int64_t parsed;
-    if (!number_parse_integer(call->argv[3], &parsed) || parsed < LIMIT_ONCE_TTL_MIN_MS ||
-        parsed > LIMIT_ONCE_TTL_MAX_MS) {
+    if (!number_parse_range(call->argv[3], LIMIT_ONCE_TTL_MIN_MS, LIMIT_ONCE_TTL_MAX_MS, ttl_ms)) {
         call_error(call, "ERR", "TTL must be from %d to %d milliseconds", LIMIT_ONCE_TTL_MIN_MS,
                    LIMIT_ONCE_TTL_MAX_MS);
         return false;
     }
-    *ttl_ms = (uint64_t)parsed;
     return true;
 }
 
 static void open_session(struct call *call) {
     const struct session_port *port = &call->session->host->port;
     uint8_t id[COMMAND_SESSION_SIZE];
-    uint8_t ttl[sizeof(uint64_t)];
     uint64_t ttl_ms;
     struct error error;
     if (!parse_ttl(call, &ttl_ms)) {
@@ -69,8 +57,7 @@ static void open_session(struct call *call) {
         call_error(call, error_prefix(code), "%s", error.message);
         return;
     }
-    bytes_put_u64(ttl, ttl_ms);
-    struct slice args[] = {slice_make(id, sizeof id), slice_make(ttl, sizeof ttl)};
+    struct slice args[] = {slice_make(id, sizeof id), SLICE_U64(ttl_ms)};
     struct command command = {.kind = COMMAND_ONCE_OPEN};
     call_submit(call, &command, args, 2);
 }
@@ -112,10 +99,6 @@ static bool parse_prefix(struct call *call, struct once_prefix *prefix, unsigned
     return parse_number(call, call->argv[4], prefix->sequence, &prefix->low);
 }
 
-static void refuse_command(struct call *call, const char *name) {
-    call_error(call, "ERR", "ONCE is for commands that write keys; '%s' does not", name);
-}
-
 /* EXEC itself refuses a transaction that does not write. */
 static bool may_follow(const struct verb *verb) {
     return verb->handler == verb_exec ||
@@ -134,7 +117,7 @@ static void run_numbered(struct call *call) {
         return;
     }
     if (verb != NULL && !may_follow(verb)) {
-        refuse_command(call, verb->name);
+        call_error(call, "ERR", "ONCE is for commands that write keys; '%s' does not", verb->name);
         return;
     }
     /* Its handler checks and encodes as ever; call_submit() puts the prefix before it. */

@@ -19,13 +19,11 @@
 /* ---- what they share ---- */
 
 static bool parse_quota(struct call *call, struct slice text, uint64_t *quota) {
-    int64_t number;
-    if (!number_parse_integer(text, &number) || number < 0 || (uint64_t)number > LIMIT_QUOTA_MAX) {
+    if (!number_parse_range(text, 0, LIMIT_QUOTA_MAX, quota)) {
         call_error(call, "ERR", "quota is not a number of bytes from 0 to %" PRIu64,
                    LIMIT_QUOTA_MAX);
         return false;
     }
-    *quota = (uint64_t)number;
     return true;
 }
 
@@ -36,20 +34,10 @@ static struct command command_for(const struct call *call, enum command_kind kin
         .kind = kind, .token = session_access_token(&call->session->access), .project = project};
 }
 
-static bool result_is_reply(struct call_step *step, struct session *session,
-                            const struct result *result, struct buffer *out) {
-    (void)step;
-    (void)session;
-    (void)result;
-    (void)out;
-    return false;
-}
-
 /* A command whose result is the reply. */
 static void submit(struct call *call, const struct command *command, const struct slice *args,
                    unsigned n_args) {
     struct call_step *step = mem_zalloc(1, sizeof *step);
-    step->done = result_is_reply;
     call_step_prepare(step, call->session, command, args, n_args);
     call_submit_step(call, step);
 }
@@ -155,17 +143,15 @@ static bool parse_token(struct call *call, unsigned at, enum command_access *acc
     if (left == 1) {
         return true;
     }
-    int64_t expires_ms;
     if (!slice_equal_nocase(call->argv[at + 1], "EXPIRES")) {
         call_syntax_error(call);
         return false;
     }
-    if (!number_parse_integer(call->argv[at + 2], &expires_ms) || expires_ms <= 0) {
+    if (!number_parse_range(call->argv[at + 2], 1, INT64_MAX, &command->expiry_ms)) {
         call_error(call, "ERR", "EXPIRES must be a positive number of milliseconds");
         return false;
     }
     command->expiry_mode = COMMAND_EXPIRY_AFTER;
-    command->expiry_ms = (uint64_t)expires_ms;
     return true;
 }
 
@@ -184,9 +170,7 @@ void verb_project_create(struct call *call) {
         }
         at += 2;
     }
-    uint8_t number[8];
-    bytes_put_u64(number, quota);
-    struct slice args[5] = {slice_make(number, sizeof number)};
+    struct slice args[5] = {SLICE_U64(quota)};
     if (at == call->argc) {
         submit(call, &command, args, 1);
         return;
@@ -212,9 +196,7 @@ void verb_project_set_quota(struct call *call) {
     if (!call_check_project(call, call->argv[2]) || !parse_quota(call, call->argv[3], &quota)) {
         return;
     }
-    uint8_t number[8];
-    bytes_put_u64(number, quota);
-    struct slice arg = slice_make(number, sizeof number);
+    struct slice arg = SLICE_U64(quota);
     struct command command = command_for(call, COMMAND_PROJECT_SET_QUOTA, call->argv[2]);
     submit(call, &command, &arg, 1);
 }
@@ -287,8 +269,7 @@ static bool write_info(struct call_step *base, struct session *session, const st
     resp_write_number_field(out, "keys", keys);
     resp_write_number_field(out, "used_bytes", used);
     resp_write_number_field(out, "quota_bytes", quota);
-    resp_write_bulk(out, slice_of("used_percent"));
-    resp_write_bulk(out, slice_of(percent));
+    resp_write_text_field(out, "used_percent", percent);
     resp_write_number_field(out, "shard", shard);
     resp_write_number_field(out, "leader", status->shards[shard].leader);
     if (with_rate) {
@@ -356,11 +337,8 @@ static void release_list(struct call_step *base) {
 }
 
 static void prepare_list(struct list_step *step, const struct session *session, uint64_t after) {
-    uint8_t numbers[2][8];
     step->after = after;
-    bytes_put_u64(numbers[0], after);
-    bytes_put_u64(numbers[1], step->wanted);
-    const struct slice args[] = {slice_make(numbers[0], 8), slice_make(numbers[1], 8)};
+    const struct slice args[] = {SLICE_U64(after), SLICE_U64(step->wanted)};
     const struct command command = {.kind = COMMAND_PROJECT_LIST,
                                     .token = session_access_token(&session->access)};
     call_step_prepare(&step->base, session, &command, args, 2);
@@ -504,10 +482,8 @@ static void write_token(struct buffer *out, struct reader *numbers, int version)
     token_id_write(id, reader_u64(numbers));
     bool reads = reader_u64(numbers) == COMMAND_ACCESS_READONLY;
     resp_write_map(out, 4, version);
-    resp_write_bulk(out, slice_of("id"));
-    resp_write_bulk(out, slice_of(id));
-    resp_write_bulk(out, slice_of("access"));
-    resp_write_bulk(out, slice_of(reads ? "READONLY" : "READWRITE"));
+    resp_write_text_field(out, "id", id);
+    resp_write_text_field(out, "access", reads ? "READONLY" : "READWRITE");
     resp_write_number_field(out, "created_ms", reader_u64(numbers));
     resp_write_number_field(out, "expires_ms", reader_u64(numbers));
 }
@@ -566,9 +542,7 @@ static void revoke_token(struct call *call) {
         call_error(call, "ERR", "a token ID has %d digits; see PROJECT TOKEN LIST", TOKEN_ID_SIZE);
         return;
     }
-    uint8_t number[8];
-    bytes_put_u64(number, id);
-    struct slice arg = slice_make(number, sizeof number);
+    struct slice arg = SLICE_U64(id);
     submit(call, &command, &arg, 1);
 }
 

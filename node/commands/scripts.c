@@ -18,8 +18,7 @@
 /* What names a script, in lower case; false: nothing that could. */
 static bool read_sha(struct slice text, char sha[SCRIPT_SHA_SIZE]) {
     for (size_t i = 0; i < text.size && i < SCRIPT_SHA_SIZE; i++) {
-        uint8_t c = text.data[i];
-        sha[i] = (char)(c >= 'A' && c <= 'Z' ? c + ('a' - 'A') : c);
+        sha[i] = (char)ascii_lower(text.data[i]);
     }
     return text.size == SCRIPT_SHA_SIZE;
 }

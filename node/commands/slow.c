@@ -191,8 +191,7 @@ static void write_keys(struct session *session, unsigned count, struct buffer *o
                               : 0;
     resp_write_map(out, 2, session->version);
     write_rate(out, per_1000s);
-    resp_write_bulk(out, slice_of("keys"));
-    resp_write_array(out, n);
+    resp_write_array_field(out, "keys", n);
     for (unsigned i = 0; i < n; i++) {
         resp_write_map(out, 3, session->version);
         resp_write_bulk(out, slice_of("key"));

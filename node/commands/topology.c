@@ -10,14 +10,10 @@
 #include "protocol/slot.h"
 
 unsigned topology_key_slot(struct slice key) {
-    const uint8_t *open = key.size > 0 ? memchr(key.data, '{', key.size) : NULL;
-    if (open != NULL) {
-        const uint8_t *tag = open + 1;
-        size_t rest = key.size - (size_t)(tag - key.data);
-        const uint8_t *close = rest > 0 ? memchr(tag, '}', rest) : NULL;
-        if (close != NULL && close != tag) {
-            key = slice_make(tag, (size_t)(close - tag));
-        }
+    struct slice rest = key;
+    struct slice tag;
+    if (slice_try_cut(&rest, '{', &tag) && slice_try_cut(&rest, '}', &tag) && tag.size > 0) {
+        key = tag;
     }
     return slot_of(key);
 }
@@ -80,20 +76,16 @@ void topology_node_id(const char *cluster, uint32_t node, char text[TOPOLOGY_NOD
 
 /* ---- RESP ---- */
 
-static void write_text(struct buffer *out, const char *text) {
-    resp_write_bulk(out, slice_of(text));
-}
-
 static void write_node_id(struct buffer *out, const struct status *status, uint32_t node) {
     char id[TOPOLOGY_NODE_ID_SIZE + 1];
     topology_node_id(status->cluster, node, id);
-    write_text(out, id);
+    resp_write_bulk(out, slice_of(id));
 }
 
 static void write_slots_node(struct buffer *out, const struct status *status,
                              const struct status_node *node, int version) {
     resp_write_array(out, 4);
-    write_text(out, node->client.host);
+    resp_write_bulk(out, slice_of(node->client.host));
     resp_write_integer(out, node->client.port);
     write_node_id(out, status, node->id);
     resp_write_map(out, 0, version); /* no further names of this node */
@@ -128,20 +120,14 @@ static uint64_t offset_of(const struct status *status, unsigned shard, uint32_t 
 static void write_shards_node(struct buffer *out, const struct status *status, unsigned shard,
                               const struct status_node *node, int version) {
     resp_write_map(out, 7, version);
-    write_text(out, "id");
+    resp_write_bulk(out, slice_of("id"));
     write_node_id(out, status, node->id);
-    write_text(out, "port");
-    resp_write_integer(out, node->client.port);
-    write_text(out, "ip");
-    write_text(out, node->client.host);
-    write_text(out, "endpoint");
-    write_text(out, node->client.host);
-    write_text(out, "role");
-    write_text(out, node->id == owner_of(status, shard) ? "master" : "replica");
-    write_text(out, "replication-offset");
-    resp_write_integer(out, (int64_t)offset_of(status, shard, node->id));
-    write_text(out, "health");
-    write_text(out, node->connected ? "online" : "fail");
+    resp_write_number_field(out, "port", node->client.port);
+    resp_write_text_field(out, "ip", node->client.host);
+    resp_write_text_field(out, "endpoint", node->client.host);
+    resp_write_text_field(out, "role", node->id == owner_of(status, shard) ? "master" : "replica");
+    resp_write_number_field(out, "replication-offset", offset_of(status, shard, node->id));
+    resp_write_text_field(out, "health", node->connected ? "online" : "fail");
 }
 
 void topology_write_shards(struct buffer *out, const struct status *status, unsigned shard,
@@ -149,11 +135,10 @@ void topology_write_shards(struct buffer *out, const struct status *status, unsi
     uint32_t owner = owner_of(status, shard);
     resp_write_array(out, 1);
     resp_write_map(out, 2, version);
-    write_text(out, "slots");
-    resp_write_array(out, 2);
+    resp_write_array_field(out, "slots", 2);
     resp_write_integer(out, 0);
     resp_write_integer(out, SLOT_COUNT - 1);
-    write_text(out, "nodes");
+    resp_write_bulk(out, slice_of("nodes"));
     unsigned replicas = 0;
     for (unsigned i = 0; i < status->n_nodes; i++) {
         replicas += is_replica(status, shard, status->nodes[i].id);
@@ -199,12 +184,11 @@ static void order_nodes(const struct status *status, const struct status_node **
 
 static void write_map_nodes(struct buffer *out, const char *name,
                             const struct status_node *const *nodes, unsigned n) {
-    write_text(out, name);
-    resp_write_array(out, n);
+    resp_write_array_field(out, name, n);
     for (unsigned i = 0; i < n; i++) {
         resp_write_array(out, 4);
         resp_write_integer(out, nodes[i]->id);
-        write_text(out, nodes[i]->client.host);
+        resp_write_bulk(out, slice_of(nodes[i]->client.host));
         resp_write_integer(out, nodes[i]->client.port);
         resp_write_integer(out, nodes[i]->connected);
     }
@@ -213,8 +197,7 @@ static void write_map_nodes(struct buffer *out, const char *name,
 /* Of each shard behind those of the founding: parent, first and last slot, leader. */
 static void write_map_splits(struct buffer *out, const struct status *status,
                              const struct slot_map *slots) {
-    write_text(out, "splits");
-    resp_write_array(out, slot_map_shards(slots) - slots->n_founded);
+    resp_write_array_field(out, "splits", slot_map_shards(slots) - slots->n_founded);
     for (unsigned shard = slots->n_founded; shard < slot_map_shards(slots); shard++) {
         const struct split *split = slot_map_split(slots, shard);
         resp_write_array(out, 4);
@@ -233,15 +216,11 @@ void topology_write_map(struct buffer *out, const struct status *status,
     order_nodes(status, nodes);
     bool has_split = slot_map_shards(slots) > slots->n_founded;
     resp_write_map(out, 5U + (n_more > 0) + has_split, version);
-    write_text(out, "cluster");
-    write_text(out, status->cluster);
-    write_text(out, "self");
-    resp_write_integer(out, status->node_id);
-    write_text(out, "shards");
-    resp_write_integer(out, slots->n_founded);
+    resp_write_text_field(out, "cluster", status->cluster);
+    resp_write_number_field(out, "self", status->node_id);
+    resp_write_number_field(out, "shards", slots->n_founded);
     write_map_nodes(out, "nodes", nodes, status->n_nodes - n_more);
-    write_text(out, "leaders");
-    resp_write_array(out, slots->n_founded);
+    resp_write_array_field(out, "leaders", slots->n_founded);
     for (unsigned shard = 0; shard < slots->n_founded; shard++) {
         resp_write_integer(out, topology_leader(status, shard));
     }

@@ -347,9 +347,7 @@ static bool watch_versions(struct call *call) {
             call_error(call, error_prefix(code), "%s", error.message);
             return false;
         }
-        uint8_t bytes[sizeof(uint64_t)];
-        bytes_put_u64(bytes, (uint64_t)version);
-        transaction_set_versions(transaction, number, slice_make(bytes, sizeof bytes));
+        transaction_set_versions(transaction, number, SLICE_U64((uint64_t)version));
     }
     return true;
 }

@@ -10,6 +10,7 @@
 
 #include "base/assert.h"
 #include "base/nearest.h"
+#include "base/number.h"
 #include "base/settings_text.h"
 #include "node/config/config_internal.h"
 #include "node/machine/top.h"
@@ -102,22 +103,6 @@ static struct slice next_word(struct slice *rest) {
     return word;
 }
 
-/* Leading decimal digits; false when there are none or they overflow. */
-static bool parse_digits(struct slice *text, uint64_t *number) {
-    size_t i = 0;
-    uint64_t sum = 0;
-    for (; i < text->size && text->data[i] >= '0' && text->data[i] <= '9'; i++) {
-        uint64_t digit = (uint64_t)(text->data[i] - '0');
-        if (sum > (UINT64_MAX - digit) / 10) {
-            return false;
-        }
-        sum = sum * 10 + digit;
-    }
-    *text = slice_make(text->data + i, text->size - i);
-    *number = sum;
-    return i > 0;
-}
-
 struct unit {
     const char *name;
     uint64_t factor;
@@ -133,7 +118,7 @@ static const struct unit *units_of(enum value_kind kind) {
 }
 
 static bool parse_quantity(struct slice text, const struct unit *units, uint64_t *number) {
-    if (!parse_digits(&text, number)) {
+    if (!number_take_digits(&text, number)) {
         return false;
     }
     text = settings_text_trim(text);
@@ -229,8 +214,7 @@ bool config_parse_name(struct slice value, char *field) {
             return false;
         }
     }
-    memcpy(field, value.data, value.size);
-    field[value.size] = '\0';
+    slice_to_text(value, field, value.size + 1);
     return true;
 }
 
@@ -239,8 +223,7 @@ static bool parse_path(struct slice value, char *field) {
         memchr(value.data, '\0', value.size) != NULL) {
         return false;
     }
-    memcpy(field, value.data, value.size);
-    field[value.size] = '\0';
+    slice_to_text(value, field, value.size + 1);
     return true;
 }
 
@@ -276,8 +259,7 @@ static bool parse_address(struct slice text, struct config_address *address) {
         port > UINT16_MAX) {
         return false;
     }
-    memcpy(address->host, host.data, host.size);
-    address->host[host.size] = '\0';
+    slice_to_text(host, address->host, sizeof address->host);
     address->port = (uint16_t)port;
     return true;
 }

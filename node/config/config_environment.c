@@ -8,14 +8,8 @@ static const char prefix[] = "INVOKE_KVD_";
 
 /* Kubernetes tells every container of a service with variables that begin with its name. */
 static bool is_of_kubernetes(struct slice name) {
-    static const char *const starts[] = {"SERVICE_HOST", "SERVICE_PORT", "PORT"};
-    for (size_t i = 0; i < sizeof starts / sizeof starts[0]; i++) {
-        size_t size = strlen(starts[i]);
-        if (name.size >= size && memcmp(name.data, starts[i], size) == 0) {
-            return true;
-        }
-    }
-    return false;
+    return slice_has_prefix(name, "SERVICE_HOST") || slice_has_prefix(name, "SERVICE_PORT") ||
+           slice_has_prefix(name, "PORT");
 }
 
 /* All members, with commas or line ends between them, in the place of those of the file. */

@@ -73,10 +73,7 @@ static enum error_code load_set(struct tls_keys **keys, const struct file_set *s
         }
     }
     buffer_free(&certificate);
-    if (key.size > 0) {
-        OPENSSL_cleanse(key.data, key.size);
-    }
-    buffer_free(&key);
+    buffer_wipe(&key);
     buffer_free(&authorities);
     return code;
 }
@@ -137,10 +134,8 @@ static void say_expiry(const struct tls_keys *keys, enum config_key key) {
         return;
     }
     time_t expiry = (time_t)tls_keys_expiry_s(keys);
-    struct tm parts;
-    char text[32];
-    (void)gmtime_r(&expiry, &parts);
-    (void)strftime(text, sizeof text, "%Y-%m-%dT%H:%M:%SZ", &parts);
+    char text[32] = "";
+    clock_format(text, sizeof text, CLOCK_ISO_8601, expiry);
     if (expiry - clock_wall_s() < TLS_EXPIRY_WARNING_S) {
         say_warn("a certificate expires soon: replace it and send SIGHUP", "key=%s expires=%s",
                  config_key_name(key), text);

@@ -11,7 +11,6 @@
 #include "base/mem.h"
 
 struct acceptor {
-    uv_loop_t *loop;
     struct acceptor_callbacks callbacks;
     uv_poll_t poll;
     int socket;
@@ -142,7 +141,6 @@ enum error_code acceptor_open(struct acceptor **out, uv_loop_t *loop, const char
         return set_error(error, socket, host, port, "listen on");
     }
     struct acceptor *acceptor = mem_zalloc(1, sizeof *acceptor);
-    acceptor->loop = loop;
     acceptor->callbacks = *callbacks;
     acceptor->socket = socket;
     acceptor->accepted = -1;

@@ -186,7 +186,7 @@ static void session_take_commands(struct session *session) {
     }
 }
 
-static void session_run(struct session *session) {
+void session_resume(struct session *session) {
     ASSERT(!session->running);
     session->running = true;
     session->run_us = session_host_now_us(session->host);
@@ -218,7 +218,7 @@ void session_input_space(struct session *session, uint8_t **data, size_t *size) 
 void session_input_filled(struct session *session, size_t size) {
     session->host->stats.bytes_in += size;
     resp_parser_filled(session->parser, size);
-    session_run(session);
+    session_resume(session);
 }
 
 void session_input_end(struct session *session) {
@@ -234,10 +234,6 @@ bool session_needs_resume(const struct session *session) {
     return session->again != NULL ||
            (session->has_pending && !session->closing && session_may_dispatch(session)) ||
            subscriptions_are_due(session);
-}
-
-void session_resume(struct session *session) {
-    session_run(session);
 }
 
 bool session_is_mid_command(const struct session *session) {

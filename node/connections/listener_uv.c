@@ -29,10 +29,7 @@ static void listener_on_check(uv_check_t *handle) {
     if (list_empty(&listener->marked)) {
         return;
     }
-    struct list_node *node = listener->marked.next;
-    while (node != &listener->marked) {
-        struct connection *connection = LIST_ENTRY(node, struct connection, mark);
-        node = node->next;
+    LIST_EACH_SAFE(struct connection, connection, &listener->marked, mark) {
         if (session_needs_resume(connection->session)) {
             session_resume(connection->session);
             connection_update_reading(connection);
@@ -60,10 +57,8 @@ static void listener_on_prepare(uv_prepare_t *handle) {
     list_init(&marked);
     listener->shakes_left = SHAKES_PER_ITERATION;
     listener->turn_bytes = 0;
-    struct list_node *node;
-    while ((node = list_first(&listener->marked)) != NULL) {
-        list_remove(node);
-        struct connection *connection = LIST_ENTRY(node, struct connection, mark);
+    LIST_DRAIN(struct connection, connection, &listener->marked, mark) {
+        list_remove(&connection->mark);
         if (!connection_shake(connection)) {
             continue;
         }
@@ -78,10 +73,7 @@ static void listener_on_prepare(uv_prepare_t *handle) {
             list_push(&marked, &connection->mark); /* goes on in the next check phase */
         }
     }
-    while ((node = list_first(&marked)) != NULL) {
-        list_remove(node);
-        list_push(&listener->marked, node);
-    }
+    list_take(&listener->marked, &marked);
     if (list_empty(&listener->marked)) {
         uv_idle_stop(&listener->idle);
     }
@@ -98,9 +90,7 @@ static void listener_close_all(struct listener *listener) {
 
 /* Clients that began a TLS handshake and do not go on with it. */
 static void listener_close_shaking(struct listener *listener, uint64_t now_ms) {
-    struct list_node *node;
-    while ((node = list_first(&listener->shaking)) != NULL) {
-        struct connection *connection = LIST_ENTRY(node, struct connection, shake);
+    LIST_DRAIN(struct connection, connection, &listener->shaking, shake) {
         if (now_ms - connection->shaking_since_ms < listener->options.handshake_ms) {
             return;
         }
@@ -117,10 +107,7 @@ static void listener_on_scan(uv_timer_t *timer) {
         return;
     }
     listener_close_shaking(listener, now_ms);
-    struct list_node *node = listener->connections.next;
-    while (node != &listener->connections) {
-        struct connection *connection = LIST_ENTRY(node, struct connection, link);
-        node = node->next;
+    LIST_EACH_SAFE(struct connection, connection, &listener->connections, link) {
         connection_check_time(connection, now_ms);
     }
     if (!listener->closing) {
@@ -350,9 +337,7 @@ void listener_close(struct listener *listener, uint64_t grace_ms, void (*closed)
     listener->closed_data = data;
     listener->close_at_ms = uv_now(listener->loop) + grace_ms;
     acceptor_close(listener->acceptor, listener_on_acceptor_closed, listener);
-    for (struct list_node *node = listener->connections.next; node != &listener->connections;
-         node = node->next) {
-        struct connection *connection = LIST_ENTRY(node, struct connection, link);
+    LIST_EACH(struct connection, connection, &listener->connections, link) {
         session_drain(connection->session);
         connection_update_reading(connection);
         connection_mark(connection);

@@ -68,10 +68,6 @@ bool feed_is_on(const struct feed *feed) {
 
 /* --- readers ---------------------------------------------------------------------------------- */
 
-static struct feed_reader *reader_of(struct list_node *node) {
-    return LIST_ENTRY(node, struct feed_reader, link);
-}
-
 static struct feed_shard *shard_of(const struct feed_reader *reader) {
     return &reader->feed->shards[reader->shard];
 }
@@ -104,15 +100,13 @@ static void release_audience(struct feed_shard *shard, struct feed_audience *aud
 }
 
 static void set_live(struct feed_reader *reader) {
-    list_remove(&reader->link);
-    list_push(&reader->audience->live, &reader->link);
+    list_move(&reader->audience->live, &reader->link);
     reader->block = NULL;
 }
 
 static void set_behind(struct feed_reader *reader, struct feed_block *block,
                        const struct machine_event_cursor *at) {
-    list_remove(&reader->link);
-    list_push(&reader->audience->behind, &reader->link);
+    list_move(&reader->audience->behind, &reader->link);
     reader->block = block;
     reader->at = *at;
 }
@@ -229,10 +223,7 @@ void feed_reader_run(struct feed_reader *reader) {
 /* To the readers that were at the end. The event stands in `block` at `at`. */
 static void hand_out(struct feed_audience *audience, const struct machine_event *event,
                      struct feed_block *block, const struct machine_event_cursor *at) {
-    struct list_node *node = audience->live.next;
-    while (node != &audience->live) {
-        struct feed_reader *reader = reader_of(node);
-        node = node->next;
+    LIST_EACH_SAFE(struct feed_reader, reader, &audience->live, link) {
         if (event->index > reader->after && !reader->listener->on_event(reader->data, event)) {
             set_behind(reader, block, at);
         }
@@ -241,13 +232,9 @@ static void hand_out(struct feed_audience *audience, const struct machine_event 
 
 /* Those who got events and are at the end know everything. */
 static void settle(struct list_node *touched, uint64_t index) {
-    struct list_node *first;
-    while ((first = list_first(touched)) != NULL) {
-        list_remove(first);
-        struct feed_audience *audience = LIST_ENTRY(first, struct feed_audience, touched);
-        for (struct list_node *node = audience->live.next; node != &audience->live;
-             node = node->next) {
-            struct feed_reader *reader = reader_of(node);
+    LIST_DRAIN(struct feed_audience, audience, touched, touched) {
+        list_remove(&audience->touched);
+        LIST_EACH(struct feed_reader, reader, &audience->live, link) {
             reader->listener->on_settled(reader->data, index);
         }
     }
@@ -257,10 +244,7 @@ static void settle(struct list_node *touched, uint64_t index) {
 static void lose_slow(struct feed_shard *shard, struct feed_audience *audience,
                       const struct feed_block *block) {
     audience->n_readers++; /* stays until this is done */
-    struct list_node *node = audience->behind.next;
-    while (node != &audience->behind) {
-        struct feed_reader *reader = reader_of(node);
-        node = node->next;
+    LIST_EACH_SAFE(struct feed_reader, reader, &audience->behind, link) {
         if (reader->block == block) {
             lose(reader, FEED_TOO_SLOW, block->last_index);
         }
@@ -283,12 +267,9 @@ static void trim(struct feed_shard *shard, uint64_t now_ms) {
  * The caller holds the audience. */
 static void lose_all(struct feed_audience *audience, uint64_t index) {
     while (!list_empty(&audience->behind)) {
-        lose(reader_of(list_first(&audience->behind)), FEED_UNKNOWN, index);
+        lose(LIST_ENTRY(audience->behind.next, struct feed_reader, link), FEED_UNKNOWN, index);
     }
-    struct list_node *node = audience->live.next;
-    while (node != &audience->live) {
-        struct feed_reader *reader = reader_of(node);
-        node = node->next;
+    LIST_EACH_SAFE(struct feed_reader, reader, &audience->live, link) {
         if (reader->after < index) {
             lose(reader, FEED_UNKNOWN, index);
         }
@@ -376,8 +357,8 @@ static bool goes(const void *data, struct slice project) {
 }
 
 static void turn_readers(struct list_node *readers, unsigned shard) {
-    for (struct list_node *node = readers->next; node != readers; node = node->next) {
-        reader_of(node)->shard = shard;
+    LIST_EACH(struct feed_reader, reader, readers, link) {
+        reader->shard = shard;
     }
 }
 
@@ -392,12 +373,9 @@ void feed_hand_over(struct feed *feed, const struct slot_map *slots, unsigned ch
     }
     to->applied = from->applied < split->index ? from->applied : split->index;
     feed_history_move(&from->history, &to->history, to->applied, goes, &hand);
-    for (struct list_node *node = from->audiences.next; node != &from->audiences;) {
-        struct feed_audience *audience = LIST_ENTRY(node, struct feed_audience, link);
-        node = node->next;
+    LIST_EACH_SAFE(struct feed_audience, audience, &from->audiences, link) {
         if (goes(&hand, slice_make(audience->project->name, audience->project->name_size))) {
-            list_remove(&audience->link);
-            list_push(&to->audiences, &audience->link);
+            list_move(&to->audiences, &audience->link);
             turn_readers(&audience->live, child);
             turn_readers(&audience->behind, child);
         }
@@ -439,10 +417,7 @@ void feed_restart(struct feed *feed, unsigned number, uint64_t index) {
         return; /* a state that fell back for lack of space got a snapshot: nothing is unknown */
     }
     shard->applied = index;
-    struct list_node *node = shard->audiences.next;
-    while (node != &shard->audiences) {
-        struct feed_audience *audience = LIST_ENTRY(node, struct feed_audience, link);
-        node = node->next;
+    LIST_EACH_SAFE(struct feed_audience, audience, &shard->audiences, link) {
         audience->n_readers++; /* stays until this is done */
         lose_all(audience, index);
         release_audience(shard, audience);

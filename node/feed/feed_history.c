@@ -168,8 +168,7 @@ static void weigh(struct feed_history *history, struct feed_project *project, si
     }
     unsigned size = size_class(bytes);
     if (before == 0 || size_class(before) != size) {
-        list_remove(&project->link);
-        list_push(&history->by_size[size], &project->link);
+        list_move(&history->by_size[size], &project->link);
         history->largest = size > history->largest ? size : history->largest;
     }
 }
@@ -245,8 +244,7 @@ struct feed_block *feed_history_add(struct feed_history *history, struct feed_pr
     block->last_index = event->index;
     block->last_ms = now_ms;
     block->taken = history->taking;
-    list_remove(&block->aged);
-    list_push(&history->aged, &block->aged);
+    list_move(&history->aged, &block->aged);
     weigh(history, project, project->bytes - before + block_cost(block));
     return block;
 }
@@ -285,8 +283,7 @@ void feed_history_drop(struct feed_history *history, struct feed_block *block) {
     struct feed_project *project = block->project;
     drop_block(history, block);
     if (project->bytes > 0) { /* others of its size come first next time */
-        list_remove(&project->link);
-        list_push(&history->by_size[size_class(project->bytes)], &project->link);
+        list_move(&history->by_size[size_class(project->bytes)], &project->link);
     }
     feed_history_settle(history, project);
 }
@@ -360,12 +357,9 @@ void feed_history_move(struct feed_history *from, struct feed_history *to, uint6
             }
         }
     }
-    for (struct list_node *node = from->aged.next; node != &from->aged;) {
-        struct feed_block *block = LIST_ENTRY(node, struct feed_block, aged);
-        node = node->next;
+    LIST_EACH_SAFE(struct feed_block, block, &from->aged, aged) {
         if (goes(data, name_of(block->project))) {
-            list_remove(&block->aged);
-            list_push(&to->aged, &block->aged);
+            list_move(&to->aged, &block->aged);
         }
     }
 }

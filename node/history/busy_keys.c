@@ -132,8 +132,7 @@ static struct counter *find_counter(struct busy_project *project, struct slice k
     struct counter *counter = add_counter(project);
     counter->sum = sum;
     counter->size = (uint32_t)key.size;
-    counter->key.size = 0;
-    buffer_append_slice(&counter->key, begin);
+    buffer_assign(&counter->key, begin);
     return counter;
 }
 
@@ -271,8 +270,7 @@ bool busy_keys_hear(struct busy_keys *busy, uint32_t node, uint64_t now_ms, stru
     }
     neighbour->node = node;
     neighbour->heard_ms = now_ms;
-    neighbour->news.size = 0;
-    buffer_append_slice(&neighbour->news, news);
+    buffer_assign(&neighbour->news, news);
     return true;
 }
 

@@ -608,8 +608,7 @@ void history_write(const struct history *history, const struct history_question 
     resp_write_number_field(out, "from_ms", (uint64_t)span.from_s * 1000);
     resp_write_number_field(out, "step_ms", (uint64_t)span.step_s * 1000);
     resp_write_number_field(out, "points", span.n);
-    resp_write_bulk(out, slice_of("nodes"));
-    resp_write_array(out, n);
+    resp_write_array_field(out, "nodes", n);
     for (unsigned i = 0; i < LIMIT_NODES; i++) {
         if (is_asked(question, history->series[i].node)) {
             write_series(&history->series[i], &span, out, version);

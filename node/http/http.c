@@ -282,9 +282,8 @@ void http_hear_sign_outs(struct http *http, struct slice report) {
 /* Every wait of a connection's thread ends: for the client, and for the loop, which waits here. */
 static void end_connections(struct http *http) {
     pthread_mutex_lock(&http->mutex);
-    for (struct list_node *node = http->connections.next; node != &http->connections;
-         node = node->next) {
-        (void)shutdown(LIST_ENTRY(node, struct http_connection, link)->wire.fd, SHUT_RDWR);
+    LIST_EACH(struct http_connection, connection, &http->connections, link) {
+        (void)shutdown(connection->wire.fd, SHUT_RDWR);
     }
     while (http->n_connections > 0) {
         pthread_cond_wait(&http->is_quiet, &http->mutex);

@@ -303,8 +303,7 @@ static enum error_code apply_batch(struct machine *machine, const struct machine
 
 static void apply_config(struct machine *machine, const struct machine_entry *entry) {
     machine->state.config_index = entry->index;
-    machine->config.size = 0;
-    buffer_append_slice(&machine->config, entry->payload);
+    buffer_assign(&machine->config, entry->payload);
 }
 
 static enum error_code apply_entry(struct machine *machine, const struct machine_entry *entry,

@@ -56,8 +56,7 @@ void machine_begin_flush(struct machine *machine) {
     machine->flush = (struct flush){.state = machine->state,
                                     .replay_us = machine->replay_us,
                                     .bytes = machine->unflushed_bytes};
-    machine->flush_config.size = 0;
-    buffer_append_slice(&machine->flush_config, buffer_slice(&machine->config));
+    buffer_assign(&machine->flush_config, buffer_slice(&machine->config));
     machine->is_flushing = true;
 }
 

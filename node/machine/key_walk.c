@@ -16,8 +16,7 @@ static struct row_place end_of(const struct project *project, struct slice end) 
 }
 
 void key_prefix_end(struct slice prefix, struct buffer *end) {
-    end->size = 0;
-    buffer_append_slice(end, prefix);
+    buffer_assign(end, prefix);
     while (end->size > 0 && end->data[end->size - 1] == UINT8_MAX) {
         end->size--;
     }

@@ -85,8 +85,7 @@ static enum error_code load_meta(struct machine *machine, struct error *error) {
         .used_bytes = tables_u64(tables, get, META_USED_BYTES),
         .wall_offset_ms = (int64_t)tables_u64(tables, get, META_WALL_OFFSET),
     };
-    machine->config.size = 0;
-    buffer_append_slice(&machine->config, tables_bytes(tables, get, META_CONFIG));
+    buffer_assign(&machine->config, tables_bytes(tables, get, META_CONFIG));
     projects_free(&machine->projects);
     machine->projects.last_id = tables_u64(tables, get, META_LAST_PROJECT);
     tables_reset(tables, get);
@@ -179,7 +178,6 @@ enum error_code machine_load(struct machine *machine, struct error *error) {
         code = damaged(machine, error, "it contains expired keys that should have been deleted");
     }
     machine->flushed = machine->state;
-    machine->flushed_config.size = 0;
-    buffer_append_slice(&machine->flushed_config, buffer_slice(&machine->config));
+    buffer_assign(&machine->flushed_config, buffer_slice(&machine->config));
     return code;
 }

@@ -240,7 +240,6 @@ struct machine_export;
 enum error_code machine_export_begin(struct machine *machine, struct machine_export **export,
                                      struct error *error);
 struct machine_snapshot machine_export_about(const struct machine_export *export);
-struct machine_state machine_export_state(const struct machine_export *export);
 /* As one file, a database of the old form (old_form.c). */
 enum error_code machine_export_write(struct machine_export *export, const char *path,
                                      struct error *error);

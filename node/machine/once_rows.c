@@ -227,10 +227,8 @@ static void save_chunk(struct machine *machine, const struct once_session *sessi
 void once_save(struct machine *machine) {
     struct once *once = &machine->once;
     struct buffer scratch = {0};
-    struct list_node *node;
-    while ((node = list_first(&once->changed)) != NULL) {
-        struct once_session *session = LIST_ENTRY(node, struct once_session, changed_link);
-        list_remove(node);
+    LIST_DRAIN(struct once_session, session, &once->changed, changed_link) {
+        list_remove(&session->changed_link);
         if (session->is_changed || session->row == 0) {
             save_session(machine, session);
         }

@@ -86,10 +86,7 @@ static void heap_settle(struct once *once, struct once_session *session) {
 }
 
 static void heap_append(struct once *once, struct once_session *session) {
-    if (once->count == once->heap_capacity) {
-        once->heap_capacity = once->heap_capacity == 0 ? 16 : 2 * once->heap_capacity;
-        once->heap = mem_realloc(once->heap, once->heap_capacity * sizeof(once->heap[0]));
-    }
+    ARRAY_GROW(once->heap, once->count, once->heap_capacity, 16);
     heap_place(once, ++once->count, session);
     heap_settle(once, session);
 }
@@ -233,11 +230,7 @@ struct once_chunk *once_make_chunk(struct once *once, struct once_session *sessi
     if (at < session->n_chunks && session->chunks[at]->number == number) {
         return session->chunks[at];
     }
-    if (session->n_chunks == session->capacity) {
-        session->capacity = session->capacity == 0 ? 4 : 2 * session->capacity;
-        session->chunks =
-            mem_realloc(session->chunks, session->capacity * sizeof(session->chunks[0]));
-    }
+    ARRAY_GROW(session->chunks, session->n_chunks, session->capacity, 4);
     memmove(session->chunks + at + 1, session->chunks + at,
             (session->n_chunks - at) * sizeof(session->chunks[0]));
     session->n_chunks++;

@@ -3,6 +3,7 @@
 #include <string.h>
 
 #include "base/limits.h"
+#include "base/utf8.h"
 
 enum { CHARACTER_BYTES = 4 };
 
@@ -11,38 +12,6 @@ static_assert(LIMIT_PROJECT_NAME == CHARACTER_BYTES * LIMIT_PROJECT_CHARACTERS,
 
 static bool is_continuation(uint8_t byte) {
     return (byte & 0xc0) == 0x80;
-}
-
-/* Bytes of the character that starts `text`, 0 when it is not well-formed (The Unicode Standard,
- * table 3-7: no overlong form, no surrogate, nothing beyond U+10FFFF). */
-static size_t character_size(struct slice text) {
-    uint8_t lead = text.data[0];
-    if (lead < 0x80) {
-        return 1;
-    }
-    if (lead < 0xc2 || lead > 0xf4) {
-        return 0;
-    }
-    size_t size = lead < 0xe0 ? 2 : lead < 0xf0 ? 3 : 4;
-    if (text.size < size) {
-        return 0;
-    }
-    uint8_t least = lead == 0xe0 ? 0xa0 : lead == 0xf0 ? 0x90 : 0x80;
-    uint8_t most = lead == 0xed ? 0x9f : lead == 0xf4 ? 0x8f : 0xbf;
-    if (text.data[1] < least || text.data[1] > most) {
-        return 0;
-    }
-    for (size_t i = 2; i < size; i++) {
-        if (!is_continuation(text.data[i])) {
-            return 0;
-        }
-    }
-    return size;
-}
-
-static bool is_control(const uint8_t *character, size_t size) {
-    return (size == 1 && (character[0] < ' ' || character[0] == 0x7f)) ||
-           (size == 2 && character[0] == 0xc2 && character[1] < 0xa0);
 }
 
 enum error_code project_name_check(struct slice name, struct error *error) {
@@ -60,11 +29,12 @@ enum error_code project_name_check(struct slice name, struct error *error) {
             at++; /* nearly all */
             continue;
         }
-        size_t size = character_size(slice_make(name.data + at, name.size - at));
+        bool is_cut;
+        size_t size = utf8_character(slice_make(name.data + at, name.size - at), &is_cut);
         if (size == 0) {
             return error_set(error, ERROR_INVALID, "project name is not UTF-8 at byte %zu", at + 1);
         }
-        if (is_control(name.data + at, size)) {
+        if (utf8_is_control(name.data + at)) {
             return error_set(error, ERROR_INVALID,
                              "project name contains a control character at byte %zu", at + 1);
         }

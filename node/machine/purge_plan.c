@@ -45,9 +45,7 @@ static void add_command(struct buffer *batch, const struct command *command,
 static void add_watermark(const struct machine *machine, uint64_t complete_ms,
                           struct buffer *batch) {
     uint64_t clock_ms = machine->state.clock_ms;
-    uint8_t number[sizeof clock_ms];
-    bytes_put_u64(number, complete_ms < clock_ms ? complete_ms : clock_ms);
-    const struct slice arg = slice_make(number, sizeof number);
+    const struct slice arg = SLICE_U64(complete_ms < clock_ms ? complete_ms : clock_ms);
     add_command(batch, &(struct command){.kind = COMMAND_PURGED_UNTIL}, &arg, 1);
 }
 

@@ -46,8 +46,7 @@ static bool find_folder(const struct browsing *browsing, struct slice key, struc
 }
 
 static void set_place(struct browsing *browsing, struct slice place) {
-    browsing->place.size = 0;
-    buffer_append_slice(&browsing->place, place);
+    buffer_assign(&browsing->place, place);
 }
 
 static void pass_folder(struct browsing *browsing, struct slice folder) {
@@ -230,8 +229,7 @@ static void set_first_place(struct browsing *browsing) {
     key_prefix_end(browsing->prefix, end);
     if (browsing->to.size > 0 &&
         (end->size == 0 || slice_compare(browsing->to, buffer_slice(end)) < 0)) {
-        end->size = 0;
-        buffer_append_slice(end, browsing->to);
+        buffer_assign(end, browsing->to);
     }
     set_place(browsing, browsing->is_reverse ? buffer_slice(end) : browsing->from);
 }

@@ -7,19 +7,9 @@
 #include "base/limits.h"
 #include "base/prng.h"
 #include "node/lsm/row/digest.h"
+#include "node/lsm/row/key_prefix.h"
+#include "node/machine/apply.h"
 #include "node/machine/machine_internal.h"
-
-static uint64_t next_number(struct reader *args) {
-    return bytes_get_u64(command_next_arg(args).data);
-}
-
-static size_t common_size(struct slice a, struct slice b) {
-    size_t size = 0;
-    while (size < a.size && size < b.size && a.data[size] == b.data[size]) {
-        size++;
-    }
-    return size;
-}
 
 /* ---- SCAN ----
  *
@@ -98,7 +88,7 @@ static enum error_code find_place(struct machine *machine, const struct project 
 static void end_page(struct machine *machine, const struct project *project, struct slice last,
                      struct slice next, struct page *page) {
     page->cursor = cursor_of(project, last);
-    struct slice place = slice_make(next.data, common_size(last, next) + 1);
+    struct slice place = slice_make(next.data, key_common(last, next) + 1);
     scan_cursors_put(&machine->cursors, owner_of(project), page->cursor, place, true);
 }
 
@@ -125,8 +115,7 @@ static enum error_code fill_page(struct machine *machine, const struct project *
         live += is_live;
         examined++;
         bytes += key.size;
-        last.size = 0;
-        buffer_append_slice(&last, key);
+        buffer_assign(&last, key);
         if (is_live && glob_match_counted(pattern, key, &match_steps)) {
             result_add_bulk(&page->elements, key);
             page->count++;
@@ -150,8 +139,8 @@ enum error_code read_scan(struct machine *machine, const struct project *project
                           const struct command *command, struct result *result,
                           struct error *error) {
     struct reader args = reader_make(command->args);
-    uint64_t cursor = next_number(&args);
-    uint64_t count = next_number(&args);
+    uint64_t cursor = apply_next_number(&args);
+    uint64_t count = apply_next_number(&args);
     struct slice pattern = command_next_arg(&args);
     uint64_t most = count < 1 ? 1 : count < LIMIT_SCAN_KEYS ? count : LIMIT_SCAN_KEYS;
     struct page page = {0};
@@ -210,7 +199,7 @@ static enum error_code fetch_last(struct machine *machine, const struct project 
  * itself is chosen. */
 static bool choose_branch(struct buffer *first, struct slice last, struct prng *prng) {
     enum { STOP = 8 }; /* one in so many stays at a key that is the prefix of others */
-    size_t fork = common_size(buffer_slice(first), last);
+    size_t fork = key_common(buffer_slice(first), last);
     bool is_prefix = first->size == fork;
     ASSERT(fork < last.size && (is_prefix || first->data != NULL));
     if (is_prefix && prng_below(prng, STOP) == 0) {
@@ -249,7 +238,7 @@ enum error_code read_random_key(struct machine *machine, const struct project *p
                                 struct error *error) {
     struct reader args = reader_make(command->args);
     struct prng prng;
-    prng_seed(&prng, next_number(&args));
+    prng_seed(&prng, apply_next_number(&args));
     result->kind = RESULT_NIL;
     if (project == NULL || project->keys == 0) {
         return ERROR_NONE;

@@ -2,13 +2,10 @@
 #include <openssl/crypto.h>
 
 #include "base/limits.h"
+#include "node/machine/apply.h"
 #include "node/machine/machine_internal.h"
 #include "node/machine/project_name.h"
 #include "node/machine/tokens.h"
-
-static uint64_t next_number(struct reader *args) {
-    return bytes_get_u64(command_next_arg(args).data);
-}
 
 /* In order of their numbers, which never change: a walk misses none that is there all the time. */
 enum error_code read_project_list(struct machine *machine, const struct project *project,
@@ -17,8 +14,8 @@ enum error_code read_project_list(struct machine *machine, const struct project 
     (void)project;
     (void)error;
     struct reader args = reader_make(command->args);
-    uint64_t after = next_number(&args);
-    uint64_t most = next_number(&args);
+    uint64_t after = apply_next_number(&args);
+    uint64_t most = apply_next_number(&args);
     const struct projects *projects = &machine->projects;
     size_t from = projects_place_after(projects, after);
     size_t left = projects->count - from;
@@ -91,7 +88,7 @@ enum error_code read_authenticate(struct machine *machine, const struct project 
     (void)error;
     static const struct token nobody;
     struct reader args = reader_make(command->args);
-    const struct token *known = token_find(project, next_number(&args));
+    const struct token *known = token_find(project, apply_next_number(&args));
     const struct token *token = known != NULL ? known : &nobody;
     uint8_t hash[COMMAND_HASH_SIZE];
     token_hash(token->salt, command_next_arg(&args), hash);

@@ -3,6 +3,7 @@
 #include "base/assert.h"
 #include "base/list.h"
 #include "base/mem.h"
+#include "node/lsm/row/key_prefix.h"
 
 enum {
     BUCKETS = 4096, /* of cursors, and of projects */
@@ -74,8 +75,7 @@ static void discount(struct scan_share *share, size_t bytes) {
 
 static struct scan_share *share_find(struct scan_table *table, uint64_t project) {
     const struct list_node *bucket = &table->projects[project % BUCKETS];
-    for (struct list_node *node = bucket->next; node != bucket; node = node->next) {
-        struct scan_share *share = LIST_ENTRY(node, struct scan_share, bucket);
+    LIST_EACH(struct scan_share, share, bucket, bucket) {
         if (share->project == project) {
             return share;
         }
@@ -146,21 +146,12 @@ void scan_cursors_free(struct scan_cursors *cursors) {
 
 static struct entry *find(const struct scan_share *share, uint64_t epoch, uint64_t cursor) {
     const struct list_node *bucket = &share->table->cursors[cursor % BUCKETS];
-    for (struct list_node *node = bucket->next; node != bucket; node = node->next) {
-        struct entry *entry = LIST_ENTRY(node, struct entry, bucket);
+    LIST_EACH(struct entry, entry, bucket, bucket) {
         if (entry->cursor == cursor && entry->share == share && entry->epoch == epoch) {
             return entry;
         }
     }
     return NULL;
-}
-
-static size_t common_size(const struct stem *stem, struct slice place) {
-    size_t size = 0;
-    while (size < stem->size && size < place.size && stem->data[size] == place.data[size]) {
-        size++;
-    }
-    return size;
 }
 
 /* One that the place shares all but its last STEM_MIN bytes with; a new one when there is none. */
@@ -169,8 +160,7 @@ static struct stem *stem_for(struct scan_share *share, struct slice place) {
         return NULL;
     }
     size_t wanted = place.size - STEM_MIN;
-    for (struct list_node *node = share->stems.next; node != &share->stems; node = node->next) {
-        struct stem *stem = LIST_ENTRY(node, struct stem, link);
+    LIST_EACH(struct stem, stem, &share->stems, link) {
         if (stem->size >= wanted && memcmp(stem->data, place.data, wanted) == 0) {
             return stem;
         }
@@ -185,7 +175,7 @@ static struct stem *stem_for(struct scan_share *share, struct slice place) {
 
 static struct entry *entry_new(struct scan_share *share, struct slice place) {
     struct stem *stem = stem_for(share, place);
-    size_t stem_size = stem != NULL ? common_size(stem, place) : 0;
+    size_t stem_size = stem != NULL ? key_common(slice_make(stem->data, stem->size), place) : 0;
     size_t size = place.size - stem_size;
     struct entry *entry = mem_alloc(sizeof *entry + size);
     *entry = (struct entry){.share = share, .stem = stem, .stem_size = stem_size, .size = size};

@@ -52,10 +52,6 @@ struct machine_snapshot machine_export_about(const struct machine_export *export
     return export->about;
 }
 
-struct machine_state machine_export_state(const struct machine_export *export) {
-    return export->state;
-}
-
 static enum error_code fill(struct machine_export *export, const struct database *to,
                             struct error *error) {
     char level[64];

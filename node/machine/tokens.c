@@ -28,10 +28,7 @@ static bool is_earlier(const struct token_expiry *a, const struct token_expiry *
 }
 
 static void heap_push(struct tokens *tokens, struct token_expiry expiry) {
-    if (tokens->heap_count == tokens->heap_capacity) {
-        tokens->heap_capacity = tokens->heap_capacity == 0 ? 16 : 2 * tokens->heap_capacity;
-        tokens->heap = mem_realloc(tokens->heap, tokens->heap_capacity * sizeof tokens->heap[0]);
-    }
+    ARRAY_GROW(tokens->heap, tokens->heap_count, tokens->heap_capacity, 16);
     size_t at = tokens->heap_count++;
     for (; at > 0 && is_earlier(&expiry, &tokens->heap[(at - 1) / 2]); at = (at - 1) / 2) {
         tokens->heap[at] = tokens->heap[(at - 1) / 2];
@@ -147,15 +144,12 @@ void token_add(struct machine *machine, struct project *project, const struct to
 }
 
 void token_remove(struct machine *machine, struct project *project, uint64_t id) {
-    uint8_t number[sizeof id];
     ASSERT(token_find(project, id) != NULL);
     tables_u64_is(&machine->tables, project->id);
     tables_u64_is(&machine->tables, id);
     tables_note(&machine->tables, STATEMENT_TOKEN_REMOVE);
     take_out(machine, project, token_place(project, id));
-    bytes_put_u64(number, id);
-    machine_event_record(machine->events, project, MACHINE_EVENT_REVOKED,
-                         slice_make(number, sizeof number));
+    machine_event_record(machine->events, project, MACHINE_EVENT_REVOKED, SLICE_U64(id));
 }
 
 void token_remove_all(struct machine *machine, struct project *project) {

@@ -40,10 +40,6 @@ static void path_of(char path[PATH_SIZE], const char *dir, const char *name) {
     snprintf(path, PATH_SIZE, "%s/%s", dir, name);
 }
 
-static void shard_path(char path[PATH_SIZE], const char *dir, unsigned shard) {
-    snprintf(path, PATH_SIZE, "%s/shard-%u.db", dir, shard);
-}
-
 /* --- restore ---------------------------------------------------------------------------------- */
 
 static enum error_code check_shard(const char *backup_dir, const struct backup_manifest *manifest,
@@ -132,7 +128,7 @@ static enum error_code place_shard(const char *backup_dir, bool moves, const str
     char unfinished[PATH_SIZE];
     char path[PATH_SIZE];
     path_of(from, backup_dir, described->file);
-    shard_path(path, config->data_dir, shard);
+    snprintf(path, sizeof path, "%s/shard-%u.db", config->data_dir, shard);
     int length = snprintf(unfinished, sizeof unfinished, "%s.restored", path);
     ASSERT(length > 0 && (size_t)length < sizeof unfinished);
     struct machine_options options = {.path = unfinished,
@@ -280,7 +276,7 @@ static enum error_code bring(const struct source_wish *wish, const struct config
     enum error_code code = until != NULL ? until_parse(until, &until_ms, error) : ERROR_NONE;
     code = code == ERROR_NONE ? source_open(source, wish, config->cluster, until_ms, error) : code;
     code = code == ERROR_NONE ? lock_empty(config, lock, error) : code;
-    code = code == ERROR_NONE ? source_fetch(source, dir, error) : code;
+    code = code == ERROR_NONE ? source_fetch(source, NULL, dir, error) : code;
     if (code == ERROR_NONE && until != NULL) {
         code = replay(source->store, dir, &source->manifest, until_ms, NULL, stdout, error);
     }

@@ -50,17 +50,6 @@ static enum error_code read_one(struct exporting *exporting, enum command_kind k
 
 /* --- lines ------------------------------------------------------------------------------------ */
 
-static void put_bytes(struct buffer *out, const char *name, struct slice bytes) {
-    if (utf8_is_valid(bytes)) {
-        buffer_printf(out, "\"%s\":", name);
-        json_append_string(out, bytes);
-    } else {
-        buffer_printf(out, "\"%s_base64\":\"", name);
-        base64_encode(bytes, out);
-        json_append_text(out, "\"");
-    }
-}
-
 static enum error_code flush(struct exporting *exporting, struct error *error) {
     struct buffer *out = &exporting->out;
     bool good = fwrite(out->data, 1, out->size, stdout) == out->size && fflush(stdout) == 0;
@@ -75,14 +64,13 @@ static enum error_code put_key(struct exporting *exporting, struct slice key, st
     code = code == ERROR_NONE ? read_one(exporting, COMMAND_PTTL, &key, 1, &ttl, error) : code;
     /* 0: its time is over, and only no entry has removed it. */
     if (code == ERROR_NONE && value.kind == RESULT_BULK && ttl.integer != 0) {
-        json_append_text(&exporting->out, "{");
-        put_bytes(&exporting->out, "key", key);
-        json_append_text(&exporting->out, ",");
-        put_bytes(&exporting->out, "value", buffer_slice(&value.data));
+        buffer_put_text(&exporting->out, "{");
+        json_put_bytes(&exporting->out, "key", key);
+        json_put_bytes(&exporting->out, "value", buffer_slice(&value.data));
         if (ttl.integer > 0) {
             buffer_printf(&exporting->out, ",\"ttl_ms\":%" PRId64, ttl.integer);
         }
-        json_append_text(&exporting->out, "}\n");
+        buffer_put_text(&exporting->out, "}\n");
         exporting->count++;
         code = exporting->out.size >= MIB ? flush(exporting, error) : code;
     }
@@ -133,14 +121,10 @@ static enum error_code check_project(struct exporting *exporting, struct error *
 static enum error_code put_keys(struct exporting *exporting, struct error *error) {
     uint64_t cursor = 0;
     enum error_code code;
-    json_append_text(&exporting->out, "{\"invoke_kv_lines\":1}\n");
+    buffer_put_text(&exporting->out, "{\"invoke_kv_lines\":1}\n");
     do {
-        uint8_t numbers[2][sizeof cursor];
         struct result page = {0};
-        bytes_put_u64(numbers[0], cursor);
-        bytes_put_u64(numbers[1], SCAN_KEYS);
-        struct slice args[] = {slice_make(numbers[0], sizeof cursor),
-                               slice_make(numbers[1], sizeof cursor), slice_of("*")};
+        struct slice args[] = {SLICE_U64(cursor), SLICE_U64(SCAN_KEYS), slice_of("*")};
         code = read_one(exporting, COMMAND_SCAN, args, 3, &page, error);
         code = code == ERROR_NONE ? put_page(exporting, &page, &cursor, error) : code;
         result_free(&page);
@@ -188,7 +172,7 @@ int offline_restore_project(const struct source_wish *wish, const char *project,
     }
     if (code == ERROR_NONE) {
         struct replay_only only = {.slot = slot_of(slice_of(project))};
-        code = source_fetch_slot(source, &only, dir, &error);
+        code = source_fetch(source, &only, dir, &error);
         if (code == ERROR_NONE && until != NULL) {
             code = replay(source->store, dir, &source->manifest, until_ms, &only, stderr, &error);
         }

@@ -19,8 +19,7 @@ enum {
     LOOKS = 5,      /* for files that an archiver joined while they were read ... */
     LOOK_S = 1      /* ... so far apart */
 };
-#define CACHE_ALL (256 * MIB)   /* of all shards together */
-#define COMMIT_BYTES (64 * MIB) /* of entries: what a transaction gathers */
+#define CACHE_ALL (256 * MIB) /* of all shards together */
 
 struct replayed {
     unsigned number;
@@ -29,7 +28,6 @@ struct replayed {
     uint64_t applied;
     uint64_t time_ms;    /* of the newest entry that has one */
     uint64_t covered_ms; /* what was acknowledged before this is there */
-    uint64_t unflushed_bytes;
     uint64_t omitted_ms; /* the latest time covered by a file that omits this shard */
     bool is_unlisted;    /* a replayed split created it, and no file has listed it since */
     bool is_done;        /* entries of a later time follow */
@@ -188,7 +186,6 @@ static enum error_code apply_part(struct replaying *all, struct replayed *shard,
             break;
         }
         shard->time_ms = time_ms > shard->time_ms ? time_ms : shard->time_ms;
-        shard->unflushed_bytes += entry.payload.size;
         next++;
         code = code == ERROR_NONE ? add_entry(all, shard, &entry, error) : code;
     }
@@ -410,10 +407,9 @@ static void name_anew(struct backup_manifest *manifest) {
 }
 
 static void date_anew(struct backup_manifest *manifest, uint64_t until_ms) {
-    time_t seconds = (time_t)(until_ms / 1000);
-    struct tm parts;
-    if (until_ms != UNTIL_LATEST && gmtime_r(&seconds, &parts) != NULL) {
-        strftime(manifest->created, sizeof manifest->created, "%Y-%m-%dT%H:%M:%SZ", &parts);
+    if (until_ms != UNTIL_LATEST) {
+        clock_format(manifest->created, sizeof manifest->created, CLOCK_ISO_8601,
+                     (time_t)(until_ms / 1000));
     }
 }
 

@@ -220,8 +220,8 @@ static enum error_code fetch(const struct source *source, struct replay_only *on
     return only != NULL ? fetch_only(source, only, dir, error) : fetch_all(source, dir, error);
 }
 
-enum error_code source_fetch_slot(struct source *source, struct replay_only *only, const char *dir,
-                                  struct error *error) {
+enum error_code source_fetch(struct source *source, struct replay_only *only, const char *dir,
+                             struct error *error) {
     enum error_code code = fetch(source, only, dir, error);
     while (code == ERROR_CORRUPT || code == ERROR_MISSING) {
         fprintf(stderr, "invoke-kvd: %s; trying the previous backup\n", error->message);
@@ -232,8 +232,4 @@ enum error_code source_fetch_slot(struct source *source, struct replay_only *onl
         code = fetch(source, only, dir, error);
     }
     return code;
-}
-
-enum error_code source_fetch(struct source *source, const char *dir, struct error *error) {
-    return source_fetch_slot(source, NULL, dir, error);
 }

@@ -38,8 +38,8 @@ enum error_code source_open(struct source *source, const struct source_wish *wis
 void source_close(struct source *source);
 
 /* Brings its files into `dir`, which is made, and checks them. When the backup is damaged, or has a
- * slot twice or not at all, says so and takes the one before. backups_drop_fetched() removes it. */
-enum error_code source_fetch(struct source *source, const char *dir, struct error *error);
-/* The same for the one shard that has `only->slot`, which `only` then names. */
-enum error_code source_fetch_slot(struct source *source, struct replay_only *only, const char *dir,
-                                  struct error *error);
+ * slot twice or not at all, says so and takes the one before. backups_drop_fetched() removes it.
+ * Unless `only` is NULL, this fetches just the shard that has `only->slot`, and sets `only->shard`.
+ */
+enum error_code source_fetch(struct source *source, struct replay_only *only, const char *dir,
+                             struct error *error);

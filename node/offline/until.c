@@ -7,6 +7,8 @@
 #include <strings.h>
 #include <time.h>
 
+#include "os/clock.h"
+
 enum { YEAR_MIN = 2000, YEAR_MAX = 2999, HOUR_S = 3600, MINUTE_S = 60, NO_DAY = -1, ZONE = 6 };
 
 /* What the text says so far. Each part may stand there once. */
@@ -355,11 +357,7 @@ enum error_code until_parse(const char *text, uint64_t *ms, struct error *error)
 }
 
 void until_format(char text[UNTIL_TEXT_SIZE], uint64_t ms) {
-    time_t seconds = (time_t)(ms / 1000);
-    struct tm parts = {0};
     char date[32] = "";
-    if (gmtime_r(&seconds, &parts) != NULL) {
-        strftime(date, sizeof date, "%Y-%m-%d %H:%M:%S", &parts);
-    }
+    clock_format(date, sizeof date, "%Y-%m-%d %H:%M:%S", (time_t)(ms / 1000));
     snprintf(text, UNTIL_TEXT_SIZE, "%s.%03u UTC", date, (unsigned)(ms % 1000));
 }

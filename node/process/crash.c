@@ -10,6 +10,7 @@
 #include <unistd.h>
 
 #include "base/assert.h"
+#include "base/number.h"
 #include "node/process/release.h"
 
 enum { BUILD_ID_MAX = 32, FRAMES = 64, REPORT_STACK = 64 * 1024 };
@@ -17,14 +18,6 @@ enum { BUILD_ID_MAX = 32, FRAMES = 64, REPORT_STACK = 64 * 1024 };
 static char build_id[2 * BUILD_ID_MAX + 1];
 
 /* --- the build id ----------------------------------------------------------------------------- */
-
-static void format_id(const uint8_t *bytes, size_t size) {
-    static const char digits[] = "0123456789abcdef";
-    for (size_t i = 0; i < size && i < BUILD_ID_MAX; i++) {
-        build_id[2 * i] = digits[bytes[i] >> 4];
-        build_id[2 * i + 1] = digits[bytes[i] & 15];
-    }
-}
 
 static size_t padded(size_t size) {
     return (size + 3) & ~(size_t)3;
@@ -42,7 +35,8 @@ static void read_notes(const uint8_t *at, size_t size) {
         }
         const uint8_t *name = at + sizeof note;
         if (note.n_type == NT_GNU_BUILD_ID && note.n_namesz == 4 && memcmp(name, "GNU", 4) == 0) {
-            format_id(name + name_size, note.n_descsz);
+            hex_encode(name + name_size,
+                       note.n_descsz < BUILD_ID_MAX ? note.n_descsz : BUILD_ID_MAX, build_id);
             return;
         }
         at += whole;

@@ -13,10 +13,6 @@ static pthread_mutex_t mutex = PTHREAD_MUTEX_INITIALIZER;
 static struct recent_line lines[RECENT_LINES]; /* under mutex, oldest first */
 static unsigned n_lines;
 
-static bool has(struct slice line, const char *part) {
-    return memmem(line.data, line.size, part, strlen(part)) != NULL;
-}
-
 /* Where a line goes: behind all others, in the place of the oldest or of one that says the same. */
 static struct recent_line *make_place(struct slice text) {
     unsigned gone = n_lines < RECENT_LINES ? n_lines : 0;
@@ -33,7 +29,7 @@ static struct recent_line *make_place(struct slice text) {
 void recent_note(uint64_t unix_ms, struct slice line) {
     static const char begin[] = "level=";
     const uint8_t *at = memmem(line.data, line.size, begin, sizeof begin - 1);
-    if (at == NULL || has(line, " peer=")) {
+    if (at == NULL || slice_contains(line, " peer=")) {
         return;
     }
     struct slice text = slice_make(at, line.size - (size_t)(at - line.data));

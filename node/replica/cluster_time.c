@@ -3,6 +3,7 @@
 #include <stdlib.h>
 
 #include "base/assert.h"
+#include "base/number.h"
 #include "raft/core/quorum.h"
 
 void cluster_time_init(struct cluster_time *clock, uint64_t clock_ms, uint64_t now_ms) {
@@ -90,12 +91,6 @@ void cluster_time_sample(struct cluster_time *clock, const struct cluster_time_s
     }
 }
 
-static int compare_u64(const void *a, const void *b) {
-    uint64_t x = *(const uint64_t *)a;
-    uint64_t y = *(const uint64_t *)b;
-    return x < y ? -1 : x > y;
-}
-
 /* Lower median: with two answers that differ, the smaller, so that one clock that is ahead cannot
  * kill keys. */
 static uint64_t median_wall(const struct cluster_time *clock) {
@@ -104,7 +99,7 @@ static uint64_t median_wall(const struct cluster_time *clock) {
     for (unsigned i = 0; i < clock->n_samples; i++) {
         walls[i] = clock->samples[i].wall_ms;
     }
-    qsort(walls, clock->n_samples, sizeof walls[0], compare_u64);
+    qsort(walls, clock->n_samples, sizeof walls[0], number_compare);
     return walls[(clock->n_samples - 1) / 2];
 }
 

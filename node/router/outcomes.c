@@ -188,9 +188,7 @@ static uint64_t since_of(const struct shard_outcomes *shard, uint32_t node) {
 
 struct outcomes_span outcomes_recall(const struct outcomes *outcomes, unsigned shard,
                                      struct command_origin from, struct buffer *records) {
-    for (const struct list_node *at = outcomes->blocks.next; at != &outcomes->blocks;
-         at = at->next) {
-        const struct block *block = LIST_ENTRY(at, const struct block, link);
+    LIST_EACH(const struct block, block, &outcomes->blocks, link) {
         if (block->shard == shard) {
             copy_records(block, from, records);
         }

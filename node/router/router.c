@@ -83,8 +83,7 @@ void router_finish(struct router *router, struct op *op, struct result *result) 
 
 void router_hand_out(struct router *router) {
     moves_go_on(router);
-    while (!list_empty(&router->finished)) {
-        struct op *op = LIST_ENTRY(list_first(&router->finished), struct op, link);
+    LIST_DRAIN(struct op, op, &router->finished, link) {
         struct result result = op->result;
         list_remove(&op->link);
         op->done(op, &result);
@@ -199,8 +198,7 @@ static bool forward_op(struct route *route, struct op *op, uint64_t leader, uint
     op->outcome_lost = false;
     op->sent_ms = router_now(router);
     route->last_large = is_large(op) ? op->sequence : route->last_large;
-    list_remove(&op->link);
-    list_push(&route->inflight, &op->link);
+    list_move(&route->inflight, &op->link);
     if (op->is_write && !op->is_script) {
         router_enter_window(route, op);
     }
@@ -454,8 +452,7 @@ void router_free(struct router *router) {
         lead_drop_scripts(route);
         local_close(route);
         ASSERT(list_empty(&route->executing)); /* the state machine threads have ended */
-        while (!list_empty(&route->inflight)) {
-            struct op *op = LIST_ENTRY(list_first(&route->inflight), struct op, link);
+        LIST_DRAIN(struct op, op, &route->inflight, link) {
             if (op->is_write) {
                 router_fail_uncertain(router, op);
             } else {
@@ -463,8 +460,7 @@ void router_free(struct router *router) {
             }
         }
         turns_take_late(&route->turns, UINT64_MAX, &route->parked);
-        while (!list_empty(&route->parked)) {
-            struct op *op = LIST_ENTRY(list_first(&route->parked), struct op, link);
+        LIST_DRAIN(struct op, op, &route->parked, link) {
             router_fail(router, op, ERROR_NOLEADER, "this node is shutting down");
         }
         mem_free(route->gathered.remotes);

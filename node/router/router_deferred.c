@@ -51,8 +51,7 @@ bool deferred_take(struct route *route, struct op *op, const struct job *job,
         shard_await_clock(route->shard, deferred->until_ms);
     }
     deferred->streams[stream / 64] |= bit;
-    list_remove(&op->link);
-    list_push(&deferred->reads, &op->link);
+    list_move(&deferred->reads, &op->link);
     return true;
 }
 

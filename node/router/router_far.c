@@ -68,9 +68,7 @@ static bool send_read(struct route *route, struct op *op, uint64_t to) {
 
 /* Other nodes' reads go no further. An eventual one does not wait. */
 static void refuse_hopeless(struct route *route, bool has_replica) {
-    for (struct list_node *at = route->local.next; at != &route->local;) {
-        struct op *op = op_of(at);
-        at = at->next;
+    LIST_EACH_SAFE(struct op, op, &route->local, link) {
         if (op->is_remote) {
             router_fail(route->router, op, ERROR_STALE, ROUTER_NOT_WHOLE);
         } else if (op->level == READ_EVENTUAL && !has_replica) {
@@ -96,8 +94,7 @@ void far_send_reads(struct route *route) {
     while (source != 0 && (first = list_first(&route->local)) != NULL &&
            send_read(route, op_of(first), source)) {
         op_of(first)->state = OP_FORWARDED;
-        list_remove(first);
-        list_push(&reads->sent, first);
+        list_move(&reads->sent, first);
     }
 }
 

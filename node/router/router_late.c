@@ -3,8 +3,7 @@
 
 static void fail_late(struct route *route, struct list_node *late) {
     struct router *router = route->router;
-    while (!list_empty(late)) {
-        struct op *op = LIST_ENTRY(list_first(late), struct op, link);
+    LIST_DRAIN(struct op, op, late, link) {
         bool sent = op->state == OP_PROPOSED || op->state == OP_FORWARDED;
         if (sent && op->is_write) {
             router_fail_uncertain(router, op);
@@ -26,13 +25,10 @@ static void fail_late(struct route *route, struct list_node *late) {
 static void expire_list(struct route *route, struct list_node *list, uint64_t now_ms) {
     struct list_node late;
     list_init(&late);
-    for (struct list_node *at = list->next; at != list;) {
-        struct op *op = LIST_ENTRY(at, struct op, link);
-        at = at->next;
+    LIST_EACH_SAFE(struct op, op, list, link) {
         /* What is batched is soon proposed: its outcome opens then. */
         if (op->deadline_ms <= now_ms && op->state != OP_BATCHED) {
-            list_remove(&op->link);
-            list_push(&late, &op->link);
+            list_move(&late, &op->link);
         }
     }
     fail_late(route, &late);
@@ -46,8 +42,7 @@ static void expire_waiting(struct route *route, uint64_t now_ms) {
 }
 
 static uint64_t earliest_deadline(const struct list_node *list, uint64_t earliest_ms) {
-    for (const struct list_node *at = list->next; at != list; at = at->next) {
-        const struct op *op = LIST_ENTRY(at, struct op, link);
+    LIST_EACH(const struct op, op, list, link) {
         earliest_ms = op->deadline_ms < earliest_ms ? op->deadline_ms : earliest_ms;
     }
     return earliest_ms;

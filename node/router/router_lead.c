@@ -181,10 +181,7 @@ static void refuse_remotes(struct route *route, struct route_batches *gathered) 
 
 /* Nothing of the batch was proposed: local operations wait, others' are refused. */
 static void take_back(struct route *route) {
-    struct list_node *at = route->inflight.next;
-    while (at != &route->inflight) {
-        struct op *op = LIST_ENTRY(at, struct op, link);
-        at = at->next;
+    LIST_EACH_SAFE(struct op, op, &route->inflight, link) {
         if (op->state == OP_BATCHED) {
             router_park(route, op);
         }
@@ -283,8 +280,7 @@ static void begin_read(struct route *route, struct op *op) {
     op->state = OP_READING;
     op->read_at_ms = 0;
     op->round = group_read(route->shard->group);
-    list_remove(&op->link);
-    list_push(&route->reading, &op->link);
+    list_move(&route->reading, &op->link);
 }
 
 enum lead_answer lead_submit(struct route *route, struct op *op) {
@@ -314,8 +310,7 @@ enum lead_answer lead_submit(struct route *route, struct op *op) {
     op->outcome_lost = false;
     op->index = route_commit(route);
     op->term = group_term(route->shard->group);
-    list_remove(&op->link);
-    list_push(&route->inflight, &op->link);
+    list_move(&route->inflight, &op->link);
     if (op->is_script) {
         const struct forward call = {.command = buffer_slice(&op->command)};
         lead_take_script(route, origin, &call);
@@ -394,12 +389,7 @@ static void begin_remote_read(struct route *route, uint64_t from, const struct f
 
 static void note_remote(struct route *route, uint64_t from, const struct forward *forward) {
     struct route_batches *gathered = &route->gathered;
-    if (gathered->n_remotes == gathered->remotes_capacity) {
-        gathered->remotes_capacity =
-            gathered->remotes_capacity == 0 ? 64 : 2 * gathered->remotes_capacity;
-        gathered->remotes =
-            mem_realloc(gathered->remotes, gathered->remotes_capacity * sizeof *gathered->remotes);
-    }
+    ARRAY_GROW(gathered->remotes, gathered->n_remotes, gathered->remotes_capacity, 64);
     struct route_remote *remote = &gathered->remotes[gathered->n_remotes++];
     memset(remote, 0, sizeof *remote);
     remote->node = from;
@@ -587,19 +577,14 @@ static void reads_done(struct job *job) {
 }
 
 void lead_expire_executing(struct route *route, uint64_t now_ms) {
-    struct list_node *at = route->executing.next;
     struct list_node late;
     list_init(&late);
-    while (at != &route->executing) {
-        struct op *op = LIST_ENTRY(at, struct op, link);
-        at = at->next;
+    LIST_EACH_SAFE(struct op, op, &route->executing, link) {
         if (op->deadline_ms <= now_ms) {
-            list_remove(&op->link);
-            list_push(&late, &op->link);
+            list_move(&late, &op->link);
         }
     }
-    while (!list_empty(&late)) {
-        struct op *op = LIST_ENTRY(list_first(&late), struct op, link);
+    LIST_DRAIN(struct op, op, &late, link) {
         router_fail(route->router, op, ERROR_BUSY,
                     "this shard's state machine did not answer in time; try again");
     }
@@ -651,8 +636,7 @@ void lead_run_reads(struct route *route) {
             job->answer_term = shard_lead_term(route->shard);
         }
         job_add_read(job, buffer_slice(&op->command), op->index, op);
-        list_remove(&op->link);
-        list_push(&route->executing, &op->link);
+        list_move(&route->executing, &op->link);
         if (job->n_reads == THRESHOLD(ROUTER_READ_JOB)) {
             submit_reads(route, job);
             job = NULL;

@@ -153,9 +153,7 @@ void local_receive(struct route *route, uint64_t from, const struct forward *for
 
 void local_on_moved(struct route *route) {
     far_take_back(route);
-    for (struct list_node *at = route->local.next; at != &route->local;) {
-        struct op *op = LIST_ENTRY(at, struct op, link);
-        at = at->next;
+    LIST_EACH_SAFE(struct op, op, &route->local, link) {
         if (op->level == READ_EVENTUAL && !route->place.is_far) {
             (void)admit_eventual(route, op);
         }
@@ -260,8 +258,7 @@ void local_run(struct route *route) {
             job->time_ms = shard_time_ms(route->shard);
         }
         job_add_read(job, buffer_slice(&op->command), op->index, op);
-        list_remove(&op->link);
-        list_push(&route->executing, &op->link);
+        list_move(&route->executing, &op->link);
     }
     if (job == NULL) {
         return;
@@ -292,12 +289,9 @@ static void refuse_late(struct route *route, struct op *op) {
 }
 
 static void take_late(struct list_node *reads, uint64_t now_ms, struct list_node *late) {
-    for (struct list_node *at = reads->next; at != reads;) {
-        struct op *op = LIST_ENTRY(at, struct op, link);
-        at = at->next;
+    LIST_EACH_SAFE(struct op, op, reads, link) {
         if (op->deadline_ms <= now_ms) {
-            list_remove(&op->link);
-            list_push(late, &op->link);
+            list_move(late, &op->link);
         }
     }
 }
@@ -310,8 +304,7 @@ void local_expire(struct route *route, uint64_t now_ms) {
         far_take_back(route);
     }
     take_late(&route->local, now_ms, &late);
-    while (!list_empty(&late)) {
-        struct op *op = LIST_ENTRY(list_first(&late), struct op, link);
+    LIST_DRAIN(struct op, op, &late, link) {
         if (!route->place.is_far && is_runnable(route, op)) {
             router_fail(route->router, op, ERROR_BUSY,
                         "this shard's state machine did not answer in time; try again");
@@ -323,8 +316,7 @@ void local_expire(struct route *route, uint64_t now_ms) {
 
 void local_close(struct route *route) {
     far_take_back(route);
-    while (!list_empty(&route->local)) {
-        struct op *op = LIST_ENTRY(list_first(&route->local), struct op, link);
+    LIST_DRAIN(struct op, op, &route->local, link) {
         router_fail(route->router, op, ERROR_NOLEADER, "this node is shutting down");
     }
 }

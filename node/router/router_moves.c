@@ -83,8 +83,7 @@ bool moves_take(struct router *router, struct op *op, const struct result *resul
 /* Shards that have to wait for an operation which is still with another. */
 static struct shard_set find_owed(const struct router *router) {
     struct shard_set owed = {0};
-    for (const struct list_node *at = router->ops.next; at != &router->ops; at = at->next) {
-        const struct op *op = LIST_ENTRY(at, const struct op, among_all);
+    LIST_EACH(const struct op, op, &router->ops, among_all) {
         unsigned owner = op->state != OP_MOVING ? owner_of(router, op) : op->shard;
         if (owner != op->shard) {
             shard_set_add(&owed, owner);

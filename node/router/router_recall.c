@@ -71,8 +71,7 @@ static bool take_results(struct route *route, struct slice bytes, uint64_t *fenc
  * before what the replica remembers. */
 static void note_forgotten(struct route *route, const struct forward_recall *recall,
                            uint64_t fence) {
-    for (struct list_node *at = route->inflight.next; at != &route->inflight; at = at->next) {
-        struct op *op = LIST_ENTRY(at, struct op, link);
+    LIST_EACH(struct op, op, &route->inflight, link) {
         if (op->term < recall->term || (op->state == OP_FORWARDED && op->fence < fence)) {
             op->outcome_lost = op->index < recall->since;
         }

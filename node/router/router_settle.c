@@ -8,13 +8,9 @@
 static void take_inflight(struct route *route, struct list_node *taken,
                           bool (*matches)(const struct op *op, uint64_t a), uint64_t a) {
     list_init(taken);
-    struct list_node *at = route->inflight.next;
-    while (at != &route->inflight) {
-        struct op *op = LIST_ENTRY(at, struct op, link);
-        at = at->next;
+    LIST_EACH_SAFE(struct op, op, &route->inflight, link) {
         if (matches(op, a)) {
-            list_remove(&op->link);
-            list_push(taken, &op->link);
+            list_move(taken, &op->link);
         }
     }
 }
@@ -55,11 +51,9 @@ static void fail_lost(struct route *route, struct op *op) {
 static void send_again(struct route *route, struct list_node *ops) {
     struct list_node lost;
     list_init(&lost);
-    while (!list_empty(ops)) {
-        struct op *op = LIST_ENTRY(list_first(ops), struct op, link);
+    LIST_DRAIN(struct op, op, ops, link) {
         if ((op->outcome_lost && op->is_write) || had_failed(route, op)) {
-            list_remove(&op->link);
-            list_push(&lost, &op->link);
+            list_move(&lost, &op->link);
             continue;
         }
         route->router->stats.resent++;

@@ -67,8 +67,7 @@ static struct turns_line *first_with_credit(struct turns *turns) {
         }
         /* Whoever was alone took nothing from others. */
         line->credit = is_alone ? TURNS_QUANTUM : line->credit + TURNS_QUANTUM;
-        list_remove(&line->link);
-        list_push(&turns->lines, &line->link);
+        list_move(&turns->lines, &line->link);
     }
 }
 
@@ -101,24 +100,19 @@ void turns_give_back(struct turns *turns, struct op *op) {
 }
 
 void turns_take_late(struct turns *turns, uint64_t now_ms, struct list_node *late) {
-    for (struct list_node *at = turns->lines.next; at != &turns->lines;) {
-        struct turns_line *line = LIST_ENTRY(at, struct turns_line, link);
-        at = at->next;
-        while (!list_empty(&line->ops)) {
-            struct op *op = LIST_ENTRY(list_first(&line->ops), struct op, link);
+    LIST_EACH_SAFE(struct turns_line, line, &turns->lines, link) {
+        LIST_DRAIN(struct op, op, &line->ops, link) {
             if (op->deadline_ms > now_ms) {
                 break;
             }
-            list_remove(&op->link);
-            list_push(late, &op->link);
+            list_move(late, &op->link);
         }
         drop_if_empty(turns, line);
     }
 }
 
 uint64_t turns_deadline(const struct turns *turns, uint64_t otherwise) {
-    for (const struct list_node *at = turns->lines.next; at != &turns->lines; at = at->next) {
-        const struct turns_line *line = LIST_ENTRY(at, struct turns_line, link);
+    LIST_EACH(const struct turns_line, line, &turns->lines, link) {
         const struct op *op = LIST_ENTRY(list_first(&line->ops), struct op, link);
         otherwise = op->deadline_ms < otherwise ? op->deadline_ms : otherwise;
     }

@@ -259,8 +259,3 @@ struct interpreter *interpreter_new(struct stage *stage, size_t memory_max) {
     open_state(interpreter);
     return interpreter;
 }
-
-void interpreter_free(struct interpreter *interpreter) {
-    lua_close(interpreter->lua);
-    mem_free(interpreter);
-}

@@ -18,7 +18,6 @@ struct interpreter_call {
 };
 
 struct interpreter *interpreter_new(struct stage *stage, size_t memory_max);
-void interpreter_free(struct interpreter *interpreter);
 /* Appends the reply. */
 void interpreter_run(struct interpreter *interpreter, const struct interpreter_call *call,
                      struct buffer *reply);

@@ -18,6 +18,7 @@
 #include "base/limits.h"
 #include "base/mem.h"
 #include "node/sandbox/interpreter.h"
+#include "os/fs.h"
 
 /* What a process that runs scripts may do: compute, and talk over the descriptors that it has. */
 
@@ -127,15 +128,8 @@ static void read_all(void *to, size_t size) {
 }
 
 static void write_all(const void *from, size_t size) {
-    const uint8_t *at = from;
-    while (size > 0) {
-        ssize_t n = write(NODE, at, size);
-        if (n > 0) {
-            at += n;
-            size -= (size_t)n;
-        } else if (errno != EINTR) {
-            leave();
-        }
+    if (fs_write(NODE, slice_make(from, size)) != 0) {
+        leave();
     }
 }
 

@@ -114,8 +114,7 @@ static void wake(void *data) {
 }
 
 static void run_ops(struct stage *stage) {
-    while (!list_empty(&stage->ops)) {
-        struct op *op = LIST_ENTRY(list_first(&stage->ops), struct op, link);
+    LIST_DRAIN(struct op, op, &stage->ops, link) {
         struct slice command = buffer_slice(&op->command);
         list_remove(&op->link);
         struct result result = op->is_write ? apply(stage, command) : read_machine(stage, command);
@@ -342,10 +341,8 @@ static uint64_t add_watches(struct stage *stage, struct buffer *args, uint32_t *
     for (struct sandbox_key *key = stage->keys.touched; key != NULL; key = key->next_touched) {
         /* A watch of the pending version always fails, so the leader runs the script again. */
         if (!key->is_written || stage->must_rerun) {
-            uint8_t version[sizeof(uint64_t)];
-            bytes_put_u64(version, key->is_written ? VERSION_PENDING : key->row.version);
             add_word(args, n_args, sandbox_key_name(key));
-            add_word(args, n_args, slice_make(version, sizeof version));
+            add_word(args, n_args, SLICE_U64(key->is_written ? VERSION_PENDING : key->row.version));
             n_watched++;
         }
     }
@@ -463,13 +460,4 @@ struct stage *stage_new(stage_ask ask, void *data) {
     stage->session = session_new(&stage->host, "script", "script", wake, stage);
     open_machine(stage);
     return stage;
-}
-
-void stage_free(struct stage *stage) {
-    session_free(stage->session);
-    machine_close(stage->machine);
-    machine_events_free(&stage->events);
-    sandbox_keys_clear(&stage->keys);
-    buffer_free(&stage->reply);
-    mem_free(stage);
 }

@@ -18,7 +18,6 @@ struct stage;
 typedef void (*stage_ask)(void *data, struct slice key, struct script_row *row);
 
 struct stage *stage_new(stage_ask ask, void *data);
-void stage_free(struct stage *stage);
 
 /* Forgets all keys. */
 void stage_begin_batch(struct stage *stage, uint64_t time_ms, uint64_t max_value);

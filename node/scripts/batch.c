@@ -71,10 +71,7 @@ static void add_keys(struct slice **keys, uint32_t *n, uint32_t *capacity, struc
         if (key.size == 0 || key.size > LIMIT_KEY_SIZE) {
             continue; /* a command with it will be refused */
         }
-        if (*n == *capacity) {
-            *capacity = *capacity == 0 ? 64 : 2 * *capacity;
-            *keys = mem_realloc(*keys, *capacity * sizeof **keys);
-        }
+        ARRAY_GROW(*keys, *n, *capacity, 64);
         (*keys)[(*n)++] = key;
     }
 }
@@ -85,8 +82,7 @@ static void gather_keys(struct line *line) {
     uint32_t capacity = 0;
     uint32_t given = 0;
     uint32_t n = 0;
-    for (struct list_node *at = line->batch.next; at != &line->batch; at = at->next) {
-        const struct run *run = LIST_ENTRY(at, struct run, link);
+    LIST_EACH(const struct run, run, &line->batch, link) {
         add_keys(&keys, &given, &capacity, run->call.keys, run->call.n_keys);
         add_keys(&keys, &given, &capacity, buffer_slice(&run->asked), run->n_asked);
     }
@@ -123,15 +119,11 @@ static struct batch_text *find_text(const struct line *line, struct slice sha) {
 }
 
 static void gather_texts(struct line *line) {
-    size_t count = 0;
-    for (struct list_node *at = line->batch.next; at != &line->batch; at = at->next) {
-        count++;
-    }
+    size_t count = list_count(&line->batch);
     mem_free(line->batch_texts);
     line->batch_texts = mem_zalloc(count + 1, sizeof line->batch_texts[0]);
     line->n_texts = 0;
-    for (struct list_node *at = line->batch.next; at != &line->batch; at = at->next) {
-        const struct run *run = LIST_ENTRY(at, struct run, link);
+    LIST_EACH(const struct run, run, &line->batch, link) {
         struct batch_text *text = find_text(line, run->call.sha);
         if (text == NULL) {
             text = &line->batch_texts[line->n_texts++];
@@ -301,12 +293,9 @@ static void answer_unknown(struct line *line) {
     struct effects effects = {{0}, 0};
     struct list_node known;
     list_init(&known);
-    for (struct list_node *at = line->batch.next; at != &line->batch;) {
-        struct run *run = LIST_ENTRY(at, struct run, link);
-        at = at->next;
+    LIST_EACH_SAFE(struct run, run, &line->batch, link) {
         if (find_text(line, run->call.sha)->is_known) {
-            list_remove(&run->link);
-            list_push(&known, &run->link);
+            list_move(&known, &run->link);
         } else if (may_answer(run)) {
             answer(line, run, slice_of(no_script));
         } else {
@@ -330,8 +319,7 @@ static void put_scripts(const struct line *line, struct buffer *frame) {
     size_t count_at = frame->size;
     uint32_t count = 0;
     buffer_put_u32(frame, 0);
-    for (struct list_node *at = line->batch.next; at != &line->batch; at = at->next) {
-        const struct run *run = LIST_ENTRY(at, struct run, link);
+    LIST_EACH(const struct run, run, &line->batch, link) {
         buffer_put_u64(frame, run->command.token);
         buffer_put_u32(frame, (uint32_t)(find_text(line, run->call.sha) - line->batch_texts));
         size_t size_at = frame->size;

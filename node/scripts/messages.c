@@ -2,19 +2,18 @@
 
 #include <openssl/evp.h>
 
+#include "base/number.h"
 #include "node/machine/command.h"
 
 void script_hash(struct slice text, char sha[SCRIPT_SHA_SIZE]) {
-    static const char digits[] = "0123456789abcdef";
+    char digits[SCRIPT_SHA_SIZE + 1];
     uint8_t digest[EVP_MAX_MD_SIZE];
     unsigned size = 0;
     int good = EVP_Digest(text.size > 0 ? (const void *)text.data : "", text.size, digest, &size,
                           EVP_sha1(), NULL);
     ASSERT(good == 1 && 2 * size == SCRIPT_SHA_SIZE);
-    for (unsigned i = 0; i < size; i++) {
-        sha[2 * i] = digits[digest[i] >> 4];
-        sha[2 * i + 1] = digits[digest[i] & 15];
-    }
+    hex_encode(digest, size, digits);
+    memcpy(sha, digits, SCRIPT_SHA_SIZE);
 }
 
 static void put_words(struct buffer *out, const struct slice *words, uint32_t n) {

@@ -314,9 +314,7 @@ void sandboxes_end(struct sandboxes *all, void *work) {
     if (sandbox != NULL) {
         sandbox->work = NULL;
     }
-    for (struct list_node *at = all->events.next; at != &all->events;) {
-        struct event *event = LIST_ENTRY(at, struct event, link);
-        at = at->next;
+    LIST_EACH_SAFE(struct event, event, &all->events, link) {
         if (event->event.work == work) {
             list_remove(&event->link);
             buffer_free(&event->event.frame);

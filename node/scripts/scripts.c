@@ -24,8 +24,7 @@ static struct list_node *lines_beside(struct scripts *scripts, struct slice proj
 static struct line *find_line(struct scripts *scripts, unsigned shard, struct slice project,
                               bool is_reads) {
     struct list_node *list = lines_beside(scripts, project, is_reads);
-    for (struct list_node *at = list->next; at != list; at = at->next) {
-        struct line *line = LIST_ENTRY(at, struct line, link);
+    LIST_EACH(struct line, line, list, link) {
         if (line->is_reads == is_reads && line->shard == shard &&
             slice_equal(line_name(line), project)) {
             return line;
@@ -88,8 +87,7 @@ static void set_state(struct line *line, enum line_state state) {
     scripts->n_reading -= line->state == LINE_READS || line->state == LINE_HOLDS ? 1 : 0;
     scripts->n_reading += state == LINE_READS || state == LINE_HOLDS ? 1 : 0;
     line->state = state;
-    list_remove(&line->queued);
-    list_push(state == LINE_WAITS ? &scripts->queue : &scripts->busy, &line->queued);
+    list_move(state == LINE_WAITS ? &scripts->queue : &scripts->busy, &line->queued);
 }
 
 /* ---- scripts ---- */
@@ -101,8 +99,7 @@ static void free_run(struct line *line, struct run *run) {
     line->bytes -= bytes;
     line->scripts->waiting_bytes -= bytes;
     if (run->is_taken && line->state != LINE_WAITS) {
-        list_remove(&run->link);
-        list_push(&line->over, &run->link);
+        list_move(&line->over, &run->link);
     } else {
         release_run(run);
     }
@@ -193,8 +190,7 @@ static void take_calls(struct scripts *scripts) {
         }
         add_run(get_line(scripts, script.shard, run->command.project, false), run);
     }
-    while (!list_empty(&scripts->submitted)) {
-        struct run *run = LIST_ENTRY(scripts->submitted.next, struct run, link);
+    LIST_DRAIN(struct run, run, &scripts->submitted, link) {
         list_remove(&run->link);
         add_run(get_line(scripts, run->op->shard, run->command.project, true), run);
     }
@@ -238,8 +234,7 @@ static void begin_batch(struct line *line) {
         run->is_lost = false;
         run->asks_anew = false;
         run->is_taken = true;
-        list_remove(&run->link);
-        list_push(&line->batch, &run->link);
+        list_move(&line->batch, &run->link);
     }
     line->n_alone -= line->n_alone > 0 ? 1 : 0;
     line->is_killed = false;
@@ -264,9 +259,7 @@ void run_again(struct line *line, struct list_node *from) {
 }
 
 void run_alone(struct line *line) {
-    for (const struct list_node *at = line->batch.next; at != &line->batch; at = at->next) {
-        line->n_alone++;
-    }
+    line->n_alone += list_count(&line->batch);
 }
 
 static void end_batch(struct line *line) {
@@ -280,8 +273,8 @@ static void end_batch(struct line *line) {
 
 /* Whether the batch has a script that is wanted, or one that is not. */
 static bool has_one(const struct line *line, bool wanted) {
-    for (const struct list_node *at = line->batch.next; at != &line->batch; at = at->next) {
-        if (is_wanted(line, LIST_ENTRY(at, struct run, link)) == wanted) {
+    LIST_EACH(struct run, run, &line->batch, link) {
+        if (is_wanted(line, run) == wanted) {
             return true;
         }
     }
@@ -290,9 +283,7 @@ static bool has_one(const struct line *line, bool wanted) {
 
 /* Nobody waits for these, or they are sent again. */
 static void drop_unwanted(struct line *line, struct list_node *runs) {
-    for (struct list_node *at = runs->next; at != runs;) {
-        struct run *run = LIST_ENTRY(at, struct run, link);
-        at = at->next;
+    LIST_EACH_SAFE(struct run, run, runs, link) {
         if (!is_wanted(line, run)) {
             free_run(line, run);
         }
@@ -325,9 +316,7 @@ static void propose(struct line *line) {
 /* The entry is applied: the router has answered all but those that were lost. Or it is nobody's
  * concern any more, as when this node leads no longer: then it may never come. */
 static void settle(struct line *line) {
-    for (struct list_node *at = line->batch.next; at != &line->batch;) {
-        struct run *run = LIST_ENTRY(at, struct run, link);
-        at = at->next;
+    LIST_EACH_SAFE(struct run, run, &line->batch, link) {
         if (!run->is_lost || !is_wanted(line, run)) {
             free_run(line, run);
         } else {
@@ -519,8 +508,7 @@ static bool knows_scripts(const struct line *line) {
 }
 
 static void refuse_late(struct line *line, uint64_t now_ms) {
-    while (!list_empty(&line->waiting)) {
-        struct run *run = LIST_ENTRY(line->waiting.next, struct run, link);
+    LIST_DRAIN(struct run, run, &line->waiting, link) {
         if (run->since_ms + SCRIPTS_WAIT_MS > now_ms) {
             return;
         }
@@ -540,9 +528,7 @@ static void refuse_late(struct line *line, uint64_t now_ms) {
 static void start_lines(struct scripts *scripts) {
     uint64_t now_ms = now(scripts);
     unsigned free = sandboxes_free(scripts->options.sandboxes);
-    for (struct list_node *at = scripts->queue.next; at != &scripts->queue;) {
-        struct line *line = LIST_ENTRY(at, struct line, queued);
-        at = at->next;
+    LIST_EACH_SAFE(struct line, line, &scripts->queue, queued) {
         drop_unwanted(line, &line->waiting);
         refuse_late(line, now_ms);
         if (list_empty(&line->waiting)) {
@@ -555,8 +541,7 @@ static void start_lines(struct scripts *scripts) {
 }
 
 static void mark_lost(struct line *line, struct command_origin origin) {
-    for (struct list_node *at = line->batch.next; at != &line->batch; at = at->next) {
-        struct run *run = LIST_ENTRY(at, struct run, link);
+    LIST_EACH(struct run, run, &line->batch, link) {
         const struct command_origin *own = &run->script.origin;
         run->is_lost = run->is_lost || (own->sequence == origin.sequence &&
                                         own->node == origin.node && own->boot == origin.boot);
@@ -566,8 +551,8 @@ static void mark_lost(struct line *line, struct command_origin origin) {
 static void note_lost(struct scripts *scripts) {
     struct command_origin origin;
     while (router_take_lost(scripts->options.router, &origin)) {
-        for (struct list_node *at = scripts->busy.next; at != &scripts->busy; at = at->next) {
-            mark_lost(LIST_ENTRY(at, struct line, queued), origin);
+        LIST_EACH(struct line, line, &scripts->busy, queued) {
+            mark_lost(line, origin);
         }
     }
 }
@@ -579,9 +564,7 @@ void scripts_run(struct scripts *scripts) {
         take_event(scripts, &event);
         buffer_free(&event.frame);
     }
-    for (struct list_node *at = scripts->busy.next; at != &scripts->busy;) {
-        struct line *line = LIST_ENTRY(at, struct line, queued);
-        at = at->next;
+    LIST_EACH_SAFE(struct line, line, &scripts->busy, queued) {
         advance(line);
     }
     take_calls(scripts);
@@ -608,8 +591,7 @@ static const char closing[] = "this node is shutting down";
 /* Their origins hear of the others' end from the router. */
 static void close_line(struct line *line) {
     run_again(line, line->batch.next);
-    while (!list_empty(&line->waiting)) {
-        struct run *run = LIST_ENTRY(line->waiting.next, struct run, link);
+    LIST_DRAIN(struct run, run, &line->waiting, link) {
         if (run->op != NULL) {
             run_refuse(line, run, ERROR_NOLEADER, closing);
         } else {

@@ -4,20 +4,6 @@
 
 enum { SHOWN = 128 };
 
-static bool starts_with(struct slice text, const char *start) {
-    size_t size = strlen(start);
-    return text.size >= size && memcmp(text.data, start, size) == 0;
-}
-
-/* Takes what stands before the next `end`, which goes too. */
-static struct slice cut(struct slice *rest, char end) {
-    const uint8_t *at = rest->size > 0 ? memchr(rest->data, end, rest->size) : NULL;
-    struct slice part = slice_make(rest->data, at != NULL ? (size_t)(at - rest->data) : rest->size);
-    size_t taken = part.size + (at != NULL);
-    *rest = slice_make(rest->data + taken, rest->size - taken);
-    return part;
-}
-
 static enum error_code refuse(struct error *error, const char *what, struct slice word) {
     return error_set(error, ERROR_INVALID, "%s: %.*s", what,
                      (int)(word.size < SHOWN ? word.size : SHOWN), (const char *)word.data);
@@ -31,7 +17,7 @@ static enum error_code read_flags(struct slice flags, struct shebang *shebang,
     bool goes_on = flags.size > 0;
     while (goes_on) {
         size_t before = flags.size;
-        struct slice flag = cut(&flags, ',');
+        struct slice flag = slice_cut(&flags, ',');
         goes_on = before > flag.size; /* a comma stood behind it */
         bool is_known = slice_equal(flag, slice_of("no-writes"));
         shebang->no_writes = shebang->no_writes || is_known;
@@ -48,11 +34,11 @@ static enum error_code read_flags(struct slice flags, struct shebang *shebang,
 enum error_code shebang_read(struct slice script, struct shebang *shebang, struct error *error) {
     static const char option[] = "flags=";
     *shebang = (struct shebang){0};
-    if (!starts_with(script, "#!")) {
+    if (!slice_has_prefix(script, "#!")) {
         return ERROR_NONE;
     }
     struct slice rest = script;
-    struct slice line = cut(&rest, '\n');
+    struct slice line = slice_cut(&rest, '\n');
     if (line.size == script.size) {
         return error_set(error, ERROR_INVALID, "Invalid script shebang");
     }
@@ -60,14 +46,14 @@ enum error_code shebang_read(struct slice script, struct shebang *shebang, struc
     if (line.data[line.size - 1] == '\r') {
         line.size--; /* a file of Windows */
     }
-    struct slice engine = cut(&line, ' ');
+    struct slice engine = slice_cut(&line, ' ');
     if (!slice_equal(engine, slice_of("#!lua"))) {
         return refuse(error, "Unexpected engine in script shebang", engine);
     }
     while (line.size > 0) {
-        struct slice word = cut(&line, ' ');
+        struct slice word = slice_cut(&line, ' ');
         enum error_code code = ERROR_NONE;
-        if (starts_with(word, option)) {
+        if (slice_has_prefix(word, option)) {
             size_t size = sizeof option - 1;
             code = read_flags(slice_make(word.data + size, word.size - size), shebang, error);
         } else if (word.size > 0) {

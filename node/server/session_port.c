@@ -46,10 +46,7 @@ static enum error_code change_cluster(void *data, enum cluster_change change, ui
 static enum error_code draw_random(void *data, void *bytes, size_t size, struct error *error) {
     (void)data;
     ASSERT(size <= 256);
-    ssize_t filled;
-    do {
-        filled = getrandom(bytes, size, 0);
-    } while (filled < 0 && errno == EINTR);
+    ssize_t filled = TEMP_FAILURE_RETRY(getrandom(bytes, size, 0));
     return filled == (ssize_t)size
                ? ERROR_NONE
                : error_set_errno(error, errno, "cannot get random bytes from the system");

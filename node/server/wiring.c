@@ -204,17 +204,6 @@ struct router_port server_router_port(struct server *server) {
 
 /* --- peers ------------------------------------------------------------------------------------ */
 
-static void drop_message(struct peer_message *message) {
-    for (unsigned i = 0; i < message->n_attachments; i++) {
-        payload_unref(message->attachments[i]);
-    }
-}
-
-static void say_malformed(uint64_t from, const struct peer_message *message) {
-    say_warn("malformed message from a peer", "node=%" PRIu64 " type=%u shard=%u", from,
-             message->type, message->group);
-}
-
 /* Handles all but Raft and snapshot messages. Returns false if the message is malformed. */
 static bool receive_other(struct server *server, uint64_t from, struct peer_message *message) {
     switch (message->type) {
@@ -246,12 +235,12 @@ static void peers_message(void *data, uint64_t from, struct peer_message *messag
     struct server *server = data;
     bool is_valid = true;
     if (server->local.is_closing || message->group >= shards_count(server->shards)) {
-        drop_message(message);
+        peer_message_release(message);
         return;
     }
     if (message->type <= PEER_MESSAGE_RAFT_LAST &&
         !registry_may_receive(server->registry, from, message)) {
-        drop_message(message);
+        peer_message_release(message);
         return;
     }
     if (message->type <= PEER_MESSAGE_RAFT_LAST) {
@@ -263,10 +252,11 @@ static void peers_message(void *data, uint64_t from, struct peer_message *messag
         snapshot_streams_receive(server->streams, from, message);
     } else {
         is_valid = receive_other(server, from, message);
-        drop_message(message);
+        peer_message_release(message);
     }
     if (!is_valid) {
-        say_malformed(from, message);
+        say_warn("malformed message from a peer", "node=%" PRIu64 " type=%u shard=%u", from,
+                 message->type, message->group);
     }
 }
 

@@ -76,11 +76,7 @@ static struct known_project *find_known(const struct session_access *access, str
 }
 
 static struct known_project *append_known(struct session_access *access, struct slice name) {
-    if (access->n_known == access->known_capacity) {
-        access->known_capacity = access->known_capacity == 0 ? 4 : 2 * access->known_capacity;
-        access->known =
-            mem_realloc(access->known, access->known_capacity * sizeof access->known[0]);
-    }
+    ARRAY_GROW(access->known, access->n_known, access->known_capacity, 4);
     access->known[access->n_known] = (struct known_project){.hash = digest_seed(name),
                                                             .size = (uint16_t)name.size,
                                                             .name = mem_dup(name.data, name.size)};

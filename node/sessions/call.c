@@ -230,9 +230,7 @@ void session_count_replies(struct session *session) {
 
 /* Moves the finished replies at the head of the queue to the output. */
 static void session_flush_places(struct session *session) {
-    struct list_node *node;
-    while ((node = list_first(&session->places)) != NULL) {
-        struct reply_place *place = LIST_ENTRY(node, struct reply_place, link);
+    LIST_DRAIN(struct reply_place, place, &session->places, link) {
         if (!place->done) {
             return;
         }
@@ -279,7 +277,7 @@ static void place_take_step(struct reply_place *place) {
     struct call_step *step = place->step;
     struct buffer reply = {0};
     step->again = false;
-    bool replies = step->done(step, session, &place->result, &reply);
+    bool replies = step->done != NULL && step->done(step, session, &place->result, &reply);
     if (step->again) {
         ASSERT(step->blocks && session->again == NULL);
         place->done = false;
@@ -715,9 +713,7 @@ void session_send_again(struct session *session) {
 }
 
 void session_abandon_operations(struct session *session) {
-    struct list_node *node;
-    while ((node = list_first(&session->places)) != NULL) {
-        struct reply_place *place = LIST_ENTRY(node, struct reply_place, link);
+    LIST_DRAIN(struct reply_place, place, &session->places, link) {
         list_remove(&place->link);
         if (place->done || place == session->again) {
             place_free(place);

@@ -28,7 +28,8 @@ bool call_check_level(struct call *call, unsigned level);
 struct call_step {
     /* Called when the operation is done, while the connection is there. True: the RESP value in the
      * empty `out` is the reply; false: the result itself is. When it prepares another command and
-     * sets `again`, that one is submitted next, and neither counts; only for a step that blocks. */
+     * sets `again`, that one is submitted next, and neither counts; only for a step that blocks. If
+     * this is NULL, the result is the reply. */
     bool (*done)(struct call_step *step, struct session *session, const struct result *result,
                  struct buffer *out);
     void (*release)(struct call_step *step); /* frees what else it holds; may be NULL */

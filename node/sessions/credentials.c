@@ -6,6 +6,7 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "base/number.h"
 #include "base/settings_text.h"
 #include "node/config/config.h"
 #include "node/config/secret_file.h"
@@ -144,18 +145,7 @@ void token_text_write(char text[TOKEN_TEXT_SIZE + 1], uint64_t id,
 
 bool token_id_read(struct slice digits, uint64_t *id) {
     *id = 0;
-    if (digits.size != ID_DIGITS) {
-        return false;
-    }
-    for (unsigned i = 0; i < ID_DIGITS; i++) {
-        uint8_t c = digits.data[i];
-        bool is_digit = c >= '0' && c <= '9';
-        if (!is_digit && (c < 'a' || c > 'f')) {
-            return false;
-        }
-        *id = *id << 4 | (uint64_t)(is_digit ? c - '0' : c - 'a' + 10);
-    }
-    return true;
+    return digits.size == ID_DIGITS && number_parse_hex(digits, id);
 }
 
 uint64_t token_text_id(struct slice text) {

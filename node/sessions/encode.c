@@ -10,12 +10,9 @@
 static void encode_numbered(struct buffer *out, const struct once_prefix *prefix,
                             const struct command *command, const struct slice *args,
                             unsigned n_args, size_t to_follow) {
-    uint8_t numbers[2][sizeof(uint64_t)];
-    bytes_put_u64(numbers[0], prefix->sequence);
-    bytes_put_u64(numbers[1], prefix->low);
     const struct slice outer_args[] = {slice_make(prefix->id, sizeof prefix->id),
-                                       slice_make(numbers[0], sizeof numbers[0]),
-                                       slice_make(numbers[1], sizeof numbers[1]),
+                                       SLICE_U64(prefix->sequence),
+                                       SLICE_U64(prefix->low),
                                        {0}};
     struct command outer = *command;
     outer.kind = COMMAND_ONCE;

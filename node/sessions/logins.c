@@ -58,14 +58,9 @@ enum login_kind login_kind_of(struct slice user) {
 
 /* The host of "HOST:PORT" or "[HOST]:PORT". */
 static struct slice host_of(const char *peer) {
-    struct slice text = slice_of(peer);
-    if (text.size > 0 && text.data[0] == '[') {
-        text = slice_make(text.data + 1, text.size - 1);
-        const uint8_t *end = memchr(text.data, ']', text.size);
-        return end == NULL ? text : slice_make(text.data, (size_t)(end - text.data));
-    }
-    const uint8_t *end = text.size > 0 ? memchr(text.data, ':', text.size) : NULL;
-    return end == NULL ? text : slice_make(text.data, (size_t)(end - text.data));
+    bool is_ipv6 = peer[0] == '[';
+    struct slice text = slice_of(peer + is_ipv6);
+    return slice_cut(&text, is_ipv6 ? ']' : ':');
 }
 
 /* Writes what all addresses of one client share, behind a byte that tells what it is. */
@@ -74,9 +69,7 @@ static struct slice network_of(const char *peer, uint8_t network[NETWORK_SIZE]) 
     struct slice host = host_of(peer);
     char text[NETWORK_SIZE];
     uint8_t address[16];
-    size_t size = host.size < sizeof text - 1 ? host.size : sizeof text - 1;
-    memcpy(text, size > 0 ? (const void *)host.data : "", size);
-    text[size] = '\0';
+    slice_to_text(host, text, sizeof text);
     if (inet_pton(AF_INET, text, address) == 1) {
         network[0] = 4;
         memcpy(network + 1, address, 4);
@@ -84,6 +77,7 @@ static struct slice network_of(const char *peer, uint8_t network[NETWORK_SIZE]) 
     }
     if (inet_pton(AF_INET6, text, address) != 1) {
         network[0] = 0;
+        size_t size = strlen(text);
         memcpy(network + 1, text, size);
         return slice_make(network, 1 + size);
     }

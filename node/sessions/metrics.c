@@ -68,10 +68,6 @@ static uint64_t field(const void *from, const struct row *row) {
     }
 }
 
-static void put_text(struct buffer *out, const char *text) {
-    buffer_append(out, text, strlen(text));
-}
-
 /* A label's value: backslash, quote and line feed are escaped. */
 static void put_label(struct buffer *out, const uint8_t *text, size_t size) {
     for (size_t i = 0; i < size; i++) {
@@ -91,27 +87,27 @@ static void put_label(struct buffer *out, const uint8_t *text, size_t size) {
 /* name{label="number"} */
 static void put_numbered(const struct source *source, const struct row *row, const char *label,
                          uint64_t number) {
-    put_text(source->out, row->name);
+    buffer_put_text(source->out, row->name);
     buffer_put_u8(source->out, '{');
-    put_text(source->out, label);
-    put_text(source->out, "=\"");
+    buffer_put_text(source->out, label);
+    buffer_put_text(source->out, "=\"");
     buffer_put_decimal(source->out, number);
-    put_text(source->out, "\"}");
+    buffer_put_text(source->out, "\"}");
 }
 
 static void write_process(const struct source *source, const struct row *row) {
-    put_text(source->out, row->name);
+    buffer_put_text(source->out, row->name);
     put_value(source, field(source->process, row));
 }
 
 static void write_node(const struct source *source, const struct row *row) {
-    put_text(source->out, row->name);
+    buffer_put_text(source->out, row->name);
     put_value(source, field(source->status, row));
 }
 
 static void put_of_all(const struct source *source, const struct row *row, uint64_t value) {
-    put_text(source->out, row->name);
-    put_text(source->out, "{shard=\"all\"}");
+    buffer_put_text(source->out, row->name);
+    buffer_put_text(source->out, "{shard=\"all\"}");
     put_value(source, value);
 }
 
@@ -477,7 +473,7 @@ void metrics_describe(struct buffer *out) {
 static void put_field(struct buffer *out, const struct row *row, char between, uint64_t value) {
     static const char prefix[] = "invokekv_";
     ASSERT(row->word != NULL || row->name != NULL);
-    put_text(out, row->word != NULL ? row->word : row->name + sizeof prefix - 1);
+    buffer_put_text(out, row->word != NULL ? row->word : row->name + sizeof prefix - 1);
     buffer_put_u8(out, (uint8_t)between);
     buffer_put_decimal(out, value);
 }
@@ -490,7 +486,7 @@ void metrics_write_info(const struct status *status, enum info_section section,
             bool is_seconds = row->name != NULL && strstr(row->name, "_seconds") != NULL;
             /* Rounded up: of ages 0 says that there is none. */
             put_field(out, row, ':', is_seconds ? (value + 999) / 1000 : value);
-            put_text(out, "\r\n");
+            buffer_put_text(out, "\r\n");
         }
     }
 }

@@ -14,34 +14,14 @@ static uint32_t cluster_mark(const char *cluster, uint64_t restored_id, uint64_t
 
 void position_write(char text[POSITION_SIZE + 1], const char *cluster, uint64_t restored_id,
                     unsigned shard, uint64_t index) {
-    static const char digits[] = "0123456789abcdef";
     struct buffer bytes = {0};
     buffer_put_u8(&bytes, POSITION_VERSION);
     buffer_put_u32(&bytes, cluster_mark(cluster, restored_id, index));
     buffer_put_u16(&bytes, (uint16_t)shard);
     buffer_put_u64(&bytes, index);
     buffer_put_u32(&bytes, crc32c(0, bytes.data, bytes.size));
-    for (size_t i = 0; i < POSITION_BYTES; i++) {
-        text[2 * i] = digits[bytes.data[i] >> 4];
-        text[2 * i + 1] = digits[bytes.data[i] & 15];
-    }
-    text[POSITION_SIZE] = '\0';
+    hex_encode(bytes.data, POSITION_BYTES, text);
     buffer_free(&bytes);
-}
-
-static bool parse_digits(struct slice text, uint8_t bytes[POSITION_BYTES]) {
-    if (text.size != POSITION_SIZE) {
-        return false;
-    }
-    for (size_t i = 0; i < POSITION_BYTES; i++) {
-        int high = number_hex_digit(text.data[2 * i]);
-        int low = number_hex_digit(text.data[2 * i + 1]);
-        if (high < 0 || low < 0) {
-            return false;
-        }
-        bytes[i] = (uint8_t)(high << 4 | low);
-    }
-    return true;
 }
 
 static enum error_code not_a_position(struct error *error) {
@@ -52,7 +32,7 @@ static enum error_code not_a_position(struct error *error) {
 enum error_code position_read(struct slice text, const char *cluster, uint64_t restored_id,
                               unsigned *shard, uint64_t *index, struct error *error) {
     uint8_t bytes[POSITION_BYTES];
-    if (!parse_digits(text, bytes)) {
+    if (!hex_decode(text, bytes, POSITION_BYTES)) {
         return not_a_position(error);
     }
     struct reader reader = reader_make(slice_make(bytes, sizeof bytes));

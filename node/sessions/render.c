@@ -39,11 +39,7 @@ static void write_array(struct buffer *out, struct slice elements, int version) 
 /* The words that the state machine answers are short. */
 static void write_status(struct buffer *out, struct slice word) {
     char text[64];
-    size_t size = word.size < sizeof text - 1 ? word.size : sizeof text - 1;
-    if (size > 0) {
-        memcpy(text, word.data, size);
-    }
-    text[size] = '\0';
+    slice_to_text(word, text, sizeof text);
     resp_write_simple(out, text);
 }
 
@@ -68,11 +64,8 @@ static const char *const rewordings[][2] = {
 
 static void write_error(struct buffer *out, const struct result_view *result) {
     char text[ERROR_MESSAGE_SIZE];
-    size_t size = result->data.size < sizeof text - 1 ? result->data.size : sizeof text - 1;
-    if (size > 0) {
-        memcpy(text, result->data.data, size);
-    }
-    text[size] = '\0';
+    slice_to_text(result->data, text, sizeof text);
+    size_t size = strlen(text);
     for (size_t i = 0; i < sizeof rewordings / sizeof rewordings[0]; i++) {
         size_t old_size = strlen(rewordings[i][0]);
         if (size >= old_size && strcmp(text + size - old_size, rewordings[i][0]) == 0) {

@@ -8,7 +8,6 @@
 #include "node/sessions/transaction.h"
 #include "protocol/resp.h"
 
-struct reply_place;
 struct subscriptions;
 struct verb;
 
@@ -53,7 +52,7 @@ struct session {
     uint64_t pending_us;             /* when the pending command was found */
     bool has_pending;
     bool input_ended;
-    bool running;        /* inside session_run() ... */
+    bool running;        /* inside session_resume() ... */
     uint64_t run_us;     /* ... which began then, the newest if it is over */
     size_t input_memory; /* counted in host->input_bytes */
 

@@ -53,10 +53,7 @@ static bool names_add(struct names *names, struct slice name, unsigned *at_place
     if (found) {
         return false;
     }
-    if (names->count == names->capacity) {
-        names->capacity = names->capacity == 0 ? 4 : 2 * names->capacity;
-        names->list = mem_realloc(names->list, names->capacity * sizeof names->list[0]);
-    }
+    ARRAY_GROW(names->list, names->count, names->capacity, 4);
     memmove(names->list + at + 1, names->list + at, (names->count - at) * sizeof names->list[0]);
     names->list[at] = slice_make(mem_dup(name.data, name.size), name.size);
     names->count++;
@@ -242,8 +239,7 @@ static bool tell_message(struct subscriber *subscriber, const struct message *me
     struct session *session = subscriber->session;
     const struct names *patterns = &subscriber->names[true];
     struct buffer *name = &session->subscriptions->channel;
-    name->size = 0;
-    buffer_append_slice(name, slice_of(message->view));
+    buffer_assign(name, slice_of(message->view));
     buffer_append_slice(name, message->rest);
     struct slice channel = buffer_slice(name);
     for (; subscriber->told_names <= patterns->count; subscriber->told_names++) {
@@ -316,9 +312,7 @@ static const struct feed_listener subscriber_listener = {
 
 static struct subscriber *find_subscriber(struct subscriptions *subscriptions,
                                           struct slice project) {
-    for (struct list_node *node = subscriptions->subscribers.next;
-         node != &subscriptions->subscribers; node = node->next) {
-        struct subscriber *subscriber = LIST_ENTRY(node, struct subscriber, link);
+    LIST_EACH(struct subscriber, subscriber, &subscriptions->subscribers, link) {
         if (slice_equal(buffer_slice(&subscriber->project), project)) {
             return subscriber;
         }
@@ -432,10 +426,7 @@ void subscriptions_remove(struct session *session, bool is_pattern, struct slice
     if (subscriptions == NULL) {
         return;
     }
-    struct list_node *node = subscriptions->subscribers.next;
-    while (node != &subscriptions->subscribers) {
-        struct subscriber *subscriber = LIST_ENTRY(node, struct subscriber, link);
-        node = node->next;
+    LIST_EACH_SAFE(struct subscriber, subscriber, &subscriptions->subscribers, link) {
         unsigned place;
         if (!names_remove(&subscriber->names[is_pattern], name, &place)) {
             continue;
@@ -456,9 +447,7 @@ bool subscriptions_any(const struct session *session, bool is_pattern, struct sl
     if (subscriptions == NULL) {
         return false;
     }
-    for (const struct list_node *node = subscriptions->subscribers.next;
-         node != &subscriptions->subscribers; node = node->next) {
-        const struct subscriber *subscriber = LIST_ENTRY(node, const struct subscriber, link);
+    LIST_EACH(const struct subscriber, subscriber, &subscriptions->subscribers, link) {
         if (subscriber->names[is_pattern].count > 0) {
             *name = subscriber->names[is_pattern].list[0];
             return true;
@@ -486,9 +475,8 @@ bool subscriptions_are_due(const struct session *session) {
     if (subscriptions->watch != NULL && feed_reader_is_behind(&subscriptions->watch->reader)) {
         return true;
     }
-    for (const struct list_node *node = subscriptions->subscribers.next;
-         node != &subscriptions->subscribers; node = node->next) {
-        if (feed_reader_is_behind(&LIST_ENTRY(node, const struct subscriber, link)->reader)) {
+    LIST_EACH(const struct subscriber, subscriber, &subscriptions->subscribers, link) {
+        if (feed_reader_is_behind(&subscriber->reader)) {
             return true;
         }
     }

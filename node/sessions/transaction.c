@@ -132,8 +132,7 @@ bool transaction_watches(const struct transaction *transaction, struct slice key
 enum error_code transaction_watch(struct transaction *transaction, struct slice project,
                                   struct slice key, struct error *error) {
     if (transaction->n_watched == 0) {
-        transaction->project.size = 0;
-        buffer_append_slice(&transaction->project, project);
+        buffer_assign(&transaction->project, project);
     }
     if (!slice_equal(buffer_slice(&transaction->project), project)) {
         return error_set(error, ERROR_GENERIC,

@@ -176,8 +176,7 @@ uint64_t subscriptions_unwatch(struct session *session) {
 }
 
 void subscriptions_tick(struct session_host *host, uint64_t now_ms) {
-    for (struct list_node *node = host->watches.next; node != &host->watches; node = node->next) {
-        struct watch *watch = LIST_ENTRY(node, struct watch, link);
+    LIST_EACH(struct watch, watch, &host->watches, link) {
         const struct feed_reader *reader = &watch->reader;
         if (now_ms >= watch->told_ms + SUBSCRIPTIONS_PROGRESS_MS &&
             subscriptions_have_room(watch->session) && !watch->session->closing &&

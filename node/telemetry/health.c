@@ -256,8 +256,7 @@ bool health_receive(struct health *health, uint64_t from, struct slice report) {
         return false;
     }
     struct peer_record *peer = registry_edit(health->registry, from);
-    peer->report.size = 0;
-    buffer_append_slice(&peer->report, report);
+    buffer_assign(&peer->report, report);
     peer->heard_ms = clock_monotonic_ms();
     if (!upgrade_timer_read(report, &peer->timer)) {
         peer->timer = (struct upgrade_timer){0};
@@ -272,8 +271,7 @@ void health_write_all(const struct health *health, struct slice own, struct buff
     const struct config *config = health->local->config;
     resp_write_map(out, 2, version);
     resp_write_number_field(out, "self", config->node_id);
-    resp_write_bulk(out, slice_of("nodes"));
-    resp_write_array(out, config->n_nodes);
+    resp_write_array_field(out, "nodes", config->n_nodes);
     for (unsigned i = 0; i < config->n_nodes; i++) {
         uint64_t id = config->nodes[i].id;
         const struct peer_record *peer = registry_get(health->registry, id);

@@ -48,10 +48,7 @@ void job_free(struct job *job) {
 }
 
 void job_add_read(struct job *job, struct slice command, uint64_t index, void *data) {
-    if (job->n_reads == job->reads_capacity) {
-        job->reads_capacity = job->reads_capacity == 0 ? 16 : 2 * job->reads_capacity;
-        job->reads = mem_realloc(job->reads, job->reads_capacity * sizeof *job->reads);
-    }
+    ARRAY_GROW(job->reads, job->n_reads, job->reads_capacity, 16);
     job->reads[job->n_reads++] = (struct job_read){.command = command, .data = data};
     job->read_index = index > job->read_index ? index : job->read_index;
 }
@@ -78,10 +75,7 @@ static void keep_result(void *data, uint64_t index, struct command_origin origin
     if ((!is_awaited && !is_kept) || index <= job->settled) {
         return;
     }
-    if (job->n_results == job->results_capacity) {
-        job->results_capacity = job->results_capacity == 0 ? 64 : 2 * job->results_capacity;
-        job->results = mem_realloc(job->results, job->results_capacity * sizeof *job->results);
-    }
+    ARRAY_GROW(job->results, job->n_results, job->results_capacity, 64);
     struct job_result *kept = &job->results[job->n_results++];
     kept->index = index;
     kept->term = term;

@@ -626,9 +626,7 @@ static void take_back(struct workers *workers, struct worker *worker, unsigned s
     list_init(&taken);
     pthread_mutex_lock(&worker->mutex);
     list_take(&taken, &worker->queues[shard]);
-    for (const struct list_node *at = taken.next; at != &taken; at = at->next) {
-        n++;
-    }
+    n += list_count(&taken);
     worker->n_queued -= n;
     pthread_mutex_unlock(&worker->mutex);
     jobs->n_out -= n;
@@ -683,10 +681,7 @@ static bool run_here(struct workers *workers, struct worker *worker, unsigned sh
 
 static void send_to_thread(struct workers *workers, struct worker *worker, unsigned shard) {
     struct shard_jobs *jobs = &workers->jobs[shard];
-    unsigned n = 0;
-    for (const struct list_node *at = jobs->waiting.next; at != &jobs->waiting; at = at->next) {
-        n++;
-    }
+    unsigned n = list_count(&jobs->waiting);
     jobs->n_out += n;
     workers->n_waiting -= n;
     pthread_mutex_lock(&worker->mutex);

@@ -38,8 +38,7 @@ static void vote_written(struct log_request *request) {
     if (--group->votes_pending > 0) {
         return;
     }
-    while (!list_empty(&group->held)) {
-        struct group_held *held = LIST_ENTRY(list_first(&group->held), struct group_held, link);
+    LIST_DRAIN(struct group_held, held, &group->held, link) {
         list_remove(&held->link);
         group_send_message(group, &held->message);
         mem_free(held);
@@ -73,8 +72,7 @@ static void entries_written(struct log_request *request) {
 
 /* Writes under way for entries from `first` on no longer stand for what is in the log. */
 static void clip_persists(struct group *group, uint64_t first) {
-    for (struct list_node *at = group->persists.next; at != &group->persists; at = at->next) {
-        struct group_persist *persist = LIST_ENTRY(at, struct group_persist, link);
+    LIST_EACH(struct group_persist, persist, &group->persists, link) {
         if (persist->last >= first) {
             persist->last = first - 1;
         }
@@ -402,8 +400,7 @@ void group_free(struct group *group) {
     if (group == NULL) {
         return;
     }
-    while (!list_empty(&group->held)) {
-        struct group_held *held = LIST_ENTRY(list_first(&group->held), struct group_held, link);
+    LIST_DRAIN(struct group_held, held, &group->held, link) {
         list_remove(&held->link);
         mem_free(held);
     }

@@ -79,7 +79,8 @@ const char *group_address_of(const struct group *group, uint64_t id) {
     return "unknown";
 }
 
-unsigned group_config_voters(const struct raft_configuration *config, uint64_t ids[LIMIT_NODES]) {
+static unsigned group_config_voters(const struct raft_configuration *config,
+                                    uint64_t ids[LIMIT_NODES]) {
     unsigned n = 0;
     for (unsigned i = 0; i < config->n && n < LIMIT_NODES; i++) {
         if (config->servers[i].role == RAFT_VOTER) {

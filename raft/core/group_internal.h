@@ -185,7 +185,6 @@ uint64_t group_majority_followed_ms(const struct group *group);
 /* group_config.c */
 /* Decodes into *config, which the caller closes or hands to libraft; empty when false. */
 bool group_config_decode(struct slice bytes, struct raft_configuration *config);
-unsigned group_config_voters(const struct raft_configuration *config, uint64_t ids[LIMIT_NODES]);
 /* This node votes by that configuration; `alone`: and nobody else does. */
 bool group_self_votes(const struct group *group, struct slice config, bool alone);
 /* Address of a server as the configuration has it; never NULL. */

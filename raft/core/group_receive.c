@@ -9,12 +9,6 @@
 /* Message versions that libraft 0.22 itself would send. */
 enum { APPEND_VERSION = 0, APPEND_RESULT_VERSION = 1, VOTE_VERSION = 2, VOTE_RESULT_VERSION = 2 };
 
-static void drop_attachments(struct peer_message *message) {
-    for (unsigned i = 0; i < message->n_attachments; i++) {
-        payload_unref(message->attachments[i]);
-    }
-}
-
 static void deliver(struct group *group, struct raft_message *message) {
     struct raft_event event = {.type = RAFT_RECEIVE};
     event.receive.message = message;
@@ -153,7 +147,7 @@ static bool receive_append(struct group *group, struct raft_message *message,
     uint64_t prev_index = wire->append.prev_index;
     uint64_t prev_term = wire->append.prev_term;
     if (from->n_attachments != n || !entries_are_sound(wire, from->attachments)) {
-        drop_attachments(from);
+        peer_message_release(from);
         return false;
     }
     if (wire->term == raft_current_term(&group->raft) &&
@@ -165,7 +159,7 @@ static bool receive_append(struct group *group, struct raft_message *message,
     }
     if (wire->term < raft_current_term(&group->raft)) {
         answer_old_leader(group, message->server_id, prev_index);
-        drop_attachments(from);
+        peer_message_release(from);
         return true;
     }
     /* Without room the entries are as good as lost on the way: the leader goes on with
@@ -201,7 +195,7 @@ static bool receive_append(struct group *group, struct raft_message *message,
     group->step_entries = NULL;
     group->step_payloads = NULL;
     note_leader_contact(group, message->server_id, wire);
-    drop_attachments(from);
+    peer_message_release(from);
     return true;
 }
 
@@ -453,7 +447,7 @@ static bool dispatch(struct group *group, uint64_t from, const struct raft_wire 
         return receive_append(group, &raft_message, wire, message);
     }
     if (message->n_attachments > 0) {
-        drop_attachments(message);
+        peer_message_release(message);
         return false;
     }
     if (group->options.reads_only && is_for_voters(wire->kind)) {
@@ -510,7 +504,7 @@ bool group_receive(struct group *group, uint64_t now_ms, uint64_t from,
     struct raft_wire wire;
     bool counts = group->started && is_accepted(group, from, message->type);
     if (!counts || !raft_wire_decode(message->type, message->header, &wire)) {
-        drop_attachments(message);
+        peer_message_release(message);
         return !counts;
     }
     group_set_now(group, now_ms);

@@ -436,11 +436,7 @@ void log_index_segment_add(struct log_index *index, uint32_t number) {
         index->segment_oldest = number;
     }
     ASSERT(number == index->segment_oldest + index->n_segments);
-    if (index->n_segments == index->segment_capacity) {
-        uint32_t capacity = index->segment_capacity == 0 ? 16 : index->segment_capacity * 2;
-        index->segments = mem_realloc(index->segments, capacity * sizeof *index->segments);
-        index->segment_capacity = capacity;
-    }
+    ARRAY_GROW(index->segments, index->n_segments, index->segment_capacity, 16);
     index->segments[index->n_segments] = (struct segment_use){
         .by_group = mem_zalloc(index->n_groups, sizeof(uint32_t)),
     };

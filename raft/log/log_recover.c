@@ -11,6 +11,7 @@
 #include "base/assert.h"
 #include "base/crc32c.h"
 #include "base/mem.h"
+#include "base/number.h"
 #include "os/fs.h"
 #include "raft/log/log_newest.h"
 
@@ -182,23 +183,13 @@ static void listing_add(void *data, const char *name) {
     struct listing *listing = data;
     uint64_t number;
     if (log_segment_name_parse(name, &number)) {
-        if (listing->n_numbers == listing->capacity) {
-            listing->capacity = listing->capacity == 0 ? 64 : listing->capacity * 2;
-            listing->numbers =
-                mem_realloc(listing->numbers, listing->capacity * sizeof *listing->numbers);
-        }
+        ARRAY_GROW(listing->numbers, listing->n_numbers, listing->capacity, 64);
         listing->numbers[listing->n_numbers++] = number;
     } else if (name_is_ours(name)) {
         listing->others =
             mem_realloc(listing->others, (listing->n_others + 1) * sizeof *listing->others);
         snprintf(listing->others[listing->n_others++], sizeof *listing->others, "%s", name);
     }
-}
-
-static int compare_numbers(const void *left, const void *right) {
-    const uint64_t a = *(const uint64_t *)left;
-    const uint64_t b = *(const uint64_t *)right;
-    return (a > b) - (a < b);
 }
 
 static void listing_free(struct listing *listing) {
@@ -559,7 +550,7 @@ static enum error_code recover_directory(struct recover *recover, bool must_exis
         return error_set_errno(recover->error, -result, "cannot open log directory %s", files->dir);
     }
     if (listing->n_numbers > 0) {
-        qsort(listing->numbers, listing->n_numbers, sizeof *listing->numbers, compare_numbers);
+        qsort(listing->numbers, listing->n_numbers, sizeof *listing->numbers, number_compare);
     }
     if (listing->n_numbers == 0 && must_exist) {
         return error_set(

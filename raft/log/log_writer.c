@@ -131,11 +131,7 @@ void log_writer_free(struct log_writer *writer) {
 }
 
 static struct piece *piece_add(struct log_writer *writer) {
-    if (writer->n_pieces == writer->piece_capacity) {
-        writer->piece_capacity = writer->piece_capacity == 0 ? 64 : writer->piece_capacity * 2;
-        writer->pieces =
-            mem_realloc(writer->pieces, writer->piece_capacity * sizeof *writer->pieces);
-    }
+    ARRAY_GROW(writer->pieces, writer->n_pieces, writer->piece_capacity, 64);
     return &writer->pieces[writer->n_pieces++];
 }
 

@@ -295,8 +295,7 @@ static void watch_silence(struct receiver *receiver) {
 /* The stream that stages a file of the group, from whomever. */
 static struct receiver *receiver_of_group(const struct snapshot_streams *streams, uint16_t group) {
     const struct list_node *list = &streams->receivers;
-    for (struct list_node *at = list->next; at != list; at = at->next) {
-        struct receiver *receiver = LIST_ENTRY(at, struct receiver, node);
+    LIST_EACH(struct receiver, receiver, list, node) {
         if (receiver->group == group) {
             return receiver;
         }
@@ -437,8 +436,7 @@ void receiver_receive(struct snapshot_streams *streams, uint64_t from, uint16_t 
 
 void receivers_link_lost(struct snapshot_streams *streams, uint64_t node) {
     struct list_node *list = &streams->receivers;
-    for (struct list_node *at = list->next; at != list; at = at->next) {
-        struct receiver *receiver = LIST_ENTRY(at, struct receiver, node);
+    LIST_EACH(struct receiver, receiver, list, node) {
         if (receiver->next_from == node) {
             receiver->next_offer.size = 0;
         }
@@ -450,8 +448,7 @@ void receivers_link_lost(struct snapshot_streams *streams, uint64_t node) {
 
 void receivers_end_all(struct snapshot_streams *streams) {
     struct list_node *list = &streams->receivers;
-    for (struct list_node *at = list->next; at != list; at = at->next) {
-        struct receiver *receiver = LIST_ENTRY(at, struct receiver, node);
+    LIST_EACH(struct receiver, receiver, list, node) {
         receiver->next_offer.size = 0;
         receiver_fail(receiver, "closing");
     }
@@ -459,8 +456,7 @@ void receivers_end_all(struct snapshot_streams *streams) {
 
 void receivers_tick(struct snapshot_streams *streams) {
     struct list_node *list = &streams->receivers;
-    for (struct list_node *at = list->next; at != list; at = at->next) {
-        struct receiver *receiver = LIST_ENTRY(at, struct receiver, node);
+    LIST_EACH(struct receiver, receiver, list, node) {
         if (is_receiving(receiver)) {
             watch_silence(receiver);
         }
@@ -502,8 +498,7 @@ static void take_next_offer(struct snapshot_streams *streams, struct receiver *r
 
 bool receivers_reap(struct snapshot_streams *streams) {
     struct list_node *list = &streams->receivers;
-    for (struct list_node *at = list->next; at != list; at = at->next) {
-        struct receiver *receiver = LIST_ENTRY(at, struct receiver, node);
+    LIST_EACH(struct receiver, receiver, list, node) {
         if (receiver->state != RECEIVER_RECEIVED && receiver->state != RECEIVER_REMOVED) {
             continue;
         }

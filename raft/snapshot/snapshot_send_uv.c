@@ -203,8 +203,7 @@ static void watch_silence(struct sender *sender) {
 
 struct sender *sender_find(const struct snapshot_streams *streams, uint64_t to, uint16_t group) {
     const struct list_node *list = &streams->senders;
-    for (struct list_node *at = list->next; at != list; at = at->next) {
-        struct sender *sender = LIST_ENTRY(at, struct sender, node);
+    LIST_EACH(struct sender, sender, list, node) {
         if (sender->to == to && sender->group == group) {
             return sender;
         }
@@ -272,8 +271,7 @@ void sender_receive(struct snapshot_streams *streams, uint64_t from, uint16_t gr
 
 void senders_link_lost(struct snapshot_streams *streams, uint64_t node) {
     struct list_node *list = &streams->senders;
-    for (struct list_node *at = list->next; at != list; at = at->next) {
-        struct sender *sender = LIST_ENTRY(at, struct sender, node);
+    LIST_EACH(struct sender, sender, list, node) {
         if (sender->to == node) {
             sender_end(sender, ERROR_IO, "the connection to the peer was lost");
         }
@@ -282,15 +280,14 @@ void senders_link_lost(struct snapshot_streams *streams, uint64_t node) {
 
 void senders_end_all(struct snapshot_streams *streams) {
     struct list_node *list = &streams->senders;
-    for (struct list_node *at = list->next; at != list; at = at->next) {
-        sender_end(LIST_ENTRY(at, struct sender, node), ERROR_STALE, "closing");
+    LIST_EACH(struct sender, sender, list, node) {
+        sender_end(sender, ERROR_STALE, "closing");
     }
 }
 
 void senders_tick(struct snapshot_streams *streams) {
     struct list_node *list = &streams->senders;
-    for (struct list_node *at = list->next; at != list; at = at->next) {
-        struct sender *sender = LIST_ENTRY(at, struct sender, node);
+    LIST_EACH(struct sender, sender, list, node) {
         sender_pump(sender);
         if (sender->state != SENDER_ENDED) {
             watch_silence(sender);
@@ -308,8 +305,7 @@ static void sender_report(struct snapshot_streams *streams, struct sender *sende
 
 bool senders_reap(struct snapshot_streams *streams) {
     struct list_node *list = &streams->senders;
-    for (struct list_node *at = list->next; at != list; at = at->next) {
-        struct sender *sender = LIST_ENTRY(at, struct sender, node);
+    LIST_EACH(struct sender, sender, list, node) {
         if (sender->state != SENDER_ENDED || sender->reading) {
             continue;
         }
@@ -326,8 +322,7 @@ bool senders_reap(struct snapshot_streams *streams) {
 void senders_progress(const struct snapshot_streams *streams, uint16_t group,
                       struct snapshot_progress *progress) {
     const struct list_node *list = &streams->senders;
-    for (struct list_node *at = list->next; at != list; at = at->next) {
-        struct sender *sender = LIST_ENTRY(at, struct sender, node);
+    LIST_EACH(struct sender, sender, list, node) {
         if (sender->group == group && sender->state != SENDER_ENDED) {
             progress->sending = true;
             progress->done_bytes += sender->acked_bytes;

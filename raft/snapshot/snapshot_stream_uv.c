@@ -142,9 +142,7 @@ void snapshot_streams_receive(struct snapshot_streams *streams, uint64_t from,
             receiver_receive(streams, from, peer_message->group, &message, chunk);
         }
     }
-    for (unsigned i = 0; i < peer_message->n_attachments; i++) {
-        payload_unref(peer_message->attachments[i]);
-    }
+    peer_message_release(peer_message);
 }
 
 void snapshot_streams_link_lost(struct snapshot_streams *streams, uint64_t node) {

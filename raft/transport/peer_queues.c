@@ -203,16 +203,13 @@ static void add_fragment(struct peer_queues *queues, struct queued *queued) {
     queued->left -= size;
     queues->size += WIRE_FRAGMENT_HEADER + size;
     if (queued->left == 0) {
-        list_remove(&queued->node);
-        list_push(&queues->done, &queued->node);
+        list_move(&queues->done, &queued->node);
     }
 }
 
 /* Fills the batch from one priority, leaving `reserve` bytes for others. */
 static void add_class(struct peer_queues *queues, enum peer_priority priority, uint64_t reserve) {
-    struct list_node *node;
-    while ((node = list_first(&queues->queues[priority])) != NULL) {
-        struct queued *queued = LIST_ENTRY(node, struct queued, node);
+    LIST_DRAIN(struct queued, queued, &queues->queues[priority], node) {
         uint64_t size = WIRE_FRAGMENT_HEADER + next_fragment_size(queued);
         if (queues->size + size + reserve > PEER_QUEUES_BATCH_MAX) {
             return;

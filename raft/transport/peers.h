@@ -69,6 +69,12 @@ struct peer_message {
     struct payload **attachments;
 };
 
+static inline void peer_message_release(const struct peer_message *message) {
+    for (unsigned i = 0; i < message->n_attachments; i++) {
+        payload_unref(message->attachments[i]);
+    }
+}
+
 enum { PEER_RELEASE_SIZE = 32 }; /* bytes of a release's name, and NUL */
 
 /* Who a node says that it is, beside its id. */

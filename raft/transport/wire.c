@@ -70,10 +70,7 @@ static bool get_text(struct reader *reader, char *out, size_t max) {
     if (text.size > 0 && memchr(text.data, 0, text.size) != NULL) {
         return false;
     }
-    if (text.size > 0) {
-        memcpy(out, text.data, text.size);
-    }
-    out[text.size] = '\0';
+    slice_to_text(text, out, max + 1);
     return true;
 }
 

@@ -79,12 +79,6 @@ bool source_find_nodes(struct source *source) {
     return good;
 }
 
-static void take_text(const ikv_value *map, const char *name, char *to, size_t size) {
-    const ikv_value *value = cli_field(map, name);
-    bool is_text = value != NULL && value->type == IKV_STRING && value->size < size;
-    snprintf(to, size, "%.*s", is_text ? (int)value->size : 0, is_text ? value->data : "");
-}
-
 static bool take_split(const ikv_value *told, unsigned number, struct source_shard *shard) {
     if (told->size < 6) {
         return true;
@@ -122,8 +116,8 @@ static bool take_shards(const ikv_value *shards, unsigned node, struct source_st
 static bool take_state(const ikv_value *map, unsigned node, struct source_state *state) {
     char id[17];
     memset(state, 0, sizeof *state);
-    take_text(map, "cluster", state->cluster, sizeof state->cluster);
-    take_text(map, "cluster_id", id, sizeof id);
+    cli_field_copy(map, "cluster", state->cluster, sizeof state->cluster);
+    cli_field_copy(map, "cluster_id", id, sizeof id);
     state->writer = cli_field_number(map, "writer");
     state->silence_ms = cli_field_number(map, "silence_ms");
     state->place = cli_field_number(map, "place");

@@ -169,11 +169,7 @@ static const char *state_of(const struct backups_entry *backup, bool is_json) {
 static void tell(struct cli *cli, const struct backups_entry *backup) {
     char begun[32] = "";
     char size[UNITS_TEXT_SIZE];
-    time_t when = (time_t)backup->begun_s;
-    struct tm parts;
-    if (gmtime_r(&when, &parts) != NULL) {
-        strftime(begun, sizeof begun, "%Y-%m-%dT%H:%M:%SZ", &parts);
-    }
+    clock_format(begun, sizeof begun, CLOCK_ISO_8601, backup->begun_s);
     if (cli->json) {
         json_open(&cli->out, NULL, '{');
         json_put_text(&cli->out, "backup", backup->path);

@@ -38,7 +38,6 @@ static int fail(const struct job *job, const struct error *error) {
 static char *proof_of(const char *path) {
     struct buffer name = {0};
     buffer_printf(&name, "%s/" BACKUPS_PROOF, path);
-    buffer_append(&name, "", 1);
     return (char *)name.data;
 }
 
@@ -221,9 +220,7 @@ static void send_trouble(struct cli *cli, const char *task, const char *host, co
                                ikv_text(host),      ikv_text(reason != NULL ? reason : "")};
     if (cli->client != NULL && source_find_nodes(source)) {
         for (unsigned i = 0; i < source->n_nodes; i++) {
-            ikv_reply *reply = NULL;
-            (void)ikv_node_command(cli->client, source->nodes[i], 6, words, NODE_MS, &reply);
-            ikv_reply_free(reply);
+            (void)ikv_node_command(cli->client, source->nodes[i], 6, words, NODE_MS, NULL);
         }
     }
     mem_free(source);
@@ -422,10 +419,8 @@ int backup_tell(struct cli *cli, size_t argc, const ikv_bytes *argv) {
     struct cluster_info cluster;
     int code = cluster_gather(cli, &cluster);
     for (unsigned i = 0; i < cluster.n_nodes && code == EXIT_OK; i++) {
-        ikv_reply *reply = NULL;
         if (cluster.nodes[i].is_reached) {
-            (void)ikv_node_command(cli->client, cluster.nodes[i].address, argc, argv, 0, &reply);
-            ikv_reply_free(reply);
+            (void)ikv_node_command(cli->client, cluster.nodes[i].address, argc, argv, 0, NULL);
         }
     }
     cluster_free(&cluster);

@@ -46,7 +46,6 @@ struct archiver {
     struct source source;
     struct archive_base base;
     char cluster[ARCHIVED_DIR_SIZE]; /* name and id */
-    char dir[ARCHIVED_DIR_SIZE];
     uint32_t writer;
     bool writes; /* this archiver, not one on another host */
     uint64_t gaps;
@@ -68,12 +67,8 @@ struct archiver {
     bool put_was_new;
 };
 
-static uint64_t now_ms(void) {
-    return clock_monotonic_ns() / 1000000;
-}
-
 static void say_trouble(struct archiver *archiver, const char *what, const char *why) {
-    uint64_t now = now_ms();
+    uint64_t now = clock_monotonic_ms();
     if (cli_interrupted) {
         return;
     }
@@ -110,7 +105,7 @@ static void stop_writing(struct archiver *archiver) {
 
 static bool put_file(struct archiver *archiver) {
     struct error error = {0};
-    uint64_t now = now_ms();
+    uint64_t now = clock_monotonic_ms();
     bool is_new = archiver->bytes > 0 || archiver->put_ms == 0;
     /* What was new may be younger than the time that its file covers: the next one covers it. */
     if (!is_new && !archiver->put_was_new && now < archiver->put_ms + IDLE_MS) {
@@ -133,7 +128,7 @@ static bool put_file(struct archiver *archiver) {
 /* Nothing is lost when that fails, but there are more and more files. */
 static void join_files(struct archiver *archiver) {
     struct error error = {0};
-    uint64_t now = now_ms();
+    uint64_t now = clock_monotonic_ms();
     enum error_code code = archive_writer_join(&archiver->files, &error);
     const char *kept = store_kept(archiver->store);
     if (code != ERROR_NONE && !cli_interrupted &&
@@ -217,7 +212,8 @@ static bool has_turn(struct archiver *archiver, const struct source_state *state
         stop_writing(archiver); /* restored meanwhile: it is another history */
     }
     if (archiver->writes && others_write &&
-        (state->writer > archiver->writer || now_ms() > archiver->told_ms + TAKEOVER_MS)) {
+        (state->writer > archiver->writer ||
+         clock_monotonic_ms() > archiver->told_ms + TAKEOVER_MS)) {
         cli_note(archiver->cli, "invoke-kv: standing by while another host archives");
         stop_writing(archiver);
     }
@@ -279,8 +275,8 @@ static bool has_gap(const struct archiver *archiver, const struct source_state *
  * does not answer, the affected shards are skipped for a limited time. */
 static void postpone_gaps(struct archiver *archiver, struct source_state *state,
                           bool all_answered) {
-    uint64_t since_ms = archiver->missing_ms != 0 ? archiver->missing_ms : now_ms();
-    bool may_wait = !all_answered && now_ms() < since_ms + GAP_DELAY_MS;
+    uint64_t since_ms = archiver->missing_ms != 0 ? archiver->missing_ms : clock_monotonic_ms();
+    bool may_wait = !all_answered && clock_monotonic_ms() < since_ms + GAP_DELAY_MS;
     bool is_logged = archiver->missing_ms != 0;
     archiver->missing_ms = 0;
     for (unsigned i = 0; i < state->n_shards && may_wait; i++) {
@@ -357,7 +353,7 @@ static bool collect(struct archiver *archiver, struct source_state *state, uint6
 }
 
 static void report(struct archiver *archiver) {
-    uint64_t now = now_ms();
+    uint64_t now = clock_monotonic_ms();
     struct source_report report = {.writer = archiver->writer,
                                    .age_ms = now - archiver->whole_ms,
                                    .gaps = archiver->gaps,
@@ -375,7 +371,7 @@ static void report(struct archiver *archiver) {
 /* *more: there is more to archive at once. */
 static void take_turn(struct archiver *archiver, struct source_state *state, bool *more) {
     uint64_t age_ms;
-    uint64_t asked_ms = now_ms();
+    uint64_t asked_ms = clock_monotonic_ms();
     *more = false;
     if (!source_find_nodes(&archiver->source) || !source_ask(&archiver->source, state)) {
         say_trouble(archiver, "no node is reachable", archiver->source.failure);
@@ -401,7 +397,7 @@ static void take_turn(struct archiver *archiver, struct source_state *state, boo
     report(archiver);
     end_trouble(archiver);
     archive_base_look(&archiver->base, archiver->cli, archiver->store, archiver->place,
-                      archiver->cluster, &archiver->file, state, now_ms());
+                      archiver->cluster, &archiver->file, state, clock_monotonic_ms());
     join_files(archiver);
 }
 
@@ -497,7 +493,7 @@ static void follow_settings(struct archiver *archiver) {
                                 .client = changed_at(archiver->client)};
     bool is_changed = !is_same(now.settings, archiver->changes.settings) ||
                       !is_same(now.client, archiver->changes.client);
-    bool is_due = archiver->look_ms != 0 && now_ms() >= archiver->look_ms;
+    bool is_due = archiver->look_ms != 0 && clock_monotonic_ms() >= archiver->look_ms;
     if (!archiver->is_told || (!is_changed && !is_due) || !is_settled(now.settings) ||
         !is_settled(now.client)) {
         return;
@@ -505,7 +501,7 @@ static void follow_settings(struct archiver *archiver) {
     archiver->changes = now;
     archiver->look_ms = 0;
     if (take_settings(archiver) != EXIT_OK) {
-        archiver->look_ms = now_ms() + SAY_MS;
+        archiver->look_ms = clock_monotonic_ms() + SAY_MS;
         cli_note(archiver->cli, "invoke-kv: archiving continues with the previous settings from %s",
                  archiver->place);
     }
@@ -518,12 +514,12 @@ static void run_turns(struct archiver *archiver) {
     struct source_state *state = mem_alloc(sizeof *state);
     while (!cli_interrupted) {
         bool more = false;
-        uint64_t begun_ms = now_ms();
+        uint64_t begun_ms = clock_monotonic_ms();
         follow_settings(archiver);
         if (archiver->store != NULL) {
             take_turn(archiver, state, &more);
         }
-        uint64_t took_ms = now_ms() - begun_ms;
+        uint64_t took_ms = clock_monotonic_ms() - begun_ms;
         if (!more && took_ms < TURN_MS) {
             uint64_t left_ms = TURN_MS - took_ms;
             clock_sleep_ms(left_ms);

@@ -24,23 +24,18 @@ static int create(struct cli *cli, const char *project, const char *quota) {
                          ikv_text("QUOTA"), ikv_text("")};
     char number[24];
     uint64_t bytes = 0;
-    ikv_reply *reply = NULL;
     if (quota != NULL && (!units_parse_size(quota, &bytes) || bytes > INT64_MAX)) {
         return cli_fail(cli, EXIT_USAGE, "'%s' is not a size, such as 512MiB or 2GiB", quota);
     }
     snprintf(number, sizeof number, "%" PRIu64, bytes);
     words[4] = ikv_text(number);
-    int code = cli_call_node(cli, quota != NULL ? 5 : 3, words, &reply);
-    ikv_reply_free(reply);
-    return code;
+    return cli_call_node(cli, quota != NULL ? 5 : 3, words, NULL);
 }
 
 /* Nobody shall take half a project for a whole one. */
 static void remove_project(struct cli *cli, const char *project) {
     ikv_bytes words[] = {ikv_text("PROJECT"), ikv_text("DELETE"), ikv_text(project)};
-    ikv_reply *reply = NULL;
-    (void)cli_call_node(cli, 3, words, &reply);
-    ikv_reply_free(reply);
+    (void)cli_call_node(cli, 3, words, NULL);
 }
 
 /* Starts the server's program, which writes to `to`. */
@@ -149,10 +144,7 @@ static int into_new(struct cli *cli, const struct arguments *arguments) {
 
 static int clear(struct cli *cli) {
     ikv_bytes words[] = {ikv_text("FLUSHDB")};
-    ikv_reply *reply = NULL;
-    int code = cli_call(cli, 1, words, &reply);
-    ikv_reply_free(reply);
-    return code;
+    return cli_call(cli, 1, words, NULL);
 }
 
 /* A file without a name, where there is room. */
@@ -192,17 +184,6 @@ static int replace(struct cli *cli, const struct arguments *arguments) {
     return code;
 }
 
-static int confirm(const struct cli *cli, const struct arguments *arguments) {
-    char question[768];
-    if (argument_option(arguments, "yes") != NULL) {
-        return EXIT_OK;
-    }
-    snprintf(question, sizeof question,
-             "Replace all keys of project %s with the restored keys of %s?", arguments->words[2],
-             arguments->words[1]);
-    return cli_confirm(cli, question);
-}
-
 int run_project_restore(struct cli *cli, const struct arguments *arguments) {
     if (argument_option(arguments, "replace") == NULL) {
         return into_new(cli, arguments);
@@ -212,7 +193,9 @@ int run_project_restore(struct cli *cli, const struct arguments *arguments) {
             cli, EXIT_USAGE,
             "--quota applies only to a new project; an existing project keeps its quota");
     }
-    int code = confirm(cli, arguments);
+    int code = cli_confirm(cli, argument_option(arguments, "yes") != NULL,
+                           "Replace all keys of project %s with the restored keys of %s?",
+                           arguments->words[2], arguments->words[1]);
     code = code == EXIT_OK ? open_project(cli, arguments->words[2]) : code;
     return code == EXIT_OK ? replace(cli, arguments) : code;
 }

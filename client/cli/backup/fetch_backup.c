@@ -148,12 +148,6 @@ static bool begin(struct fetching *fetching) {
     return good || fails(fetching, "BEGIN", "the node sent an invalid reply");
 }
 
-static void take_text(const ikv_value *map, const char *name, char *to, size_t size) {
-    const ikv_value *value = cli_field(map, name);
-    bool is_text = value != NULL && value->type == IKV_STRING && value->size < size;
-    snprintf(to, size, "%.*s", is_text ? (int)value->size : 0, is_text ? value->data : "");
-}
-
 static bool take_part(struct fetching *fetching, const struct backup_shard *shard,
                       const ikv_value *told) {
     int64_t size = 0;
@@ -214,8 +208,8 @@ static bool wait_copied(struct fetching *fetching, struct backup_shard *shard) {
             return false;
         }
         const ikv_value *map = ikv_reply_value(reply);
-        take_text(map, "state", state, sizeof state);
-        take_text(map, "digest", shard->digest, sizeof shard->digest);
+        cli_field_copy(map, "state", state, sizeof state);
+        cli_field_copy(map, "digest", shard->digest, sizeof shard->digest);
         shard->size = cli_field_number(map, "size");
         shard->index = cli_field_number(map, "index");
         shard->term = cli_field_number(map, "term");
@@ -566,8 +560,8 @@ static bool take_cluster(struct cli *cli, const char *address, struct backup_man
     if (ikv_node_command(cli->client, address, 2, words, 0, &reply) == IKV_OK) {
         const ikv_value *map = ikv_reply_value(reply);
         is_told = cli_field_number(map, "started") != 0;
-        take_text(map, "cluster", manifest->cluster, sizeof manifest->cluster);
-        take_text(map, "cluster_id", manifest->cluster_id, sizeof manifest->cluster_id);
+        cli_field_copy(map, "cluster", manifest->cluster, sizeof manifest->cluster);
+        cli_field_copy(map, "cluster_id", manifest->cluster_id, sizeof manifest->cluster_id);
     }
     ikv_reply_free(reply);
     return is_told;
@@ -577,7 +571,6 @@ int fetch_description(struct cli *cli, struct backup_manifest *manifest) {
     struct cluster_info cluster;
     uint64_t id = 0;
     time_t now = clock_wall_s();
-    struct tm parts;
     int code = cluster_gather(cli, &cluster);
     bool is_told = false;
     for (unsigned i = 0; i < cluster.n_nodes && code == EXIT_OK && !is_told; i++) {
@@ -594,9 +587,7 @@ int fetch_description(struct cli *cli, struct backup_manifest *manifest) {
     }
     snprintf(manifest->id, sizeof manifest->id, "%016" PRIx64, id);
     snprintf(manifest->release, sizeof manifest->release, "%s", version_name());
-    if (gmtime_r(&now, &parts) != NULL) {
-        strftime(manifest->created, sizeof manifest->created, "%Y-%m-%dT%H:%M:%SZ", &parts);
-    }
+    clock_format(manifest->created, sizeof manifest->created, CLOCK_ISO_8601, now);
     return code;
 }
 

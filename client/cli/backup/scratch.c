@@ -37,22 +37,15 @@ static int lock(const char *path) {
     return file;
 }
 
-static void remove_abandoned(const char *base) {
-    DIR *directory = opendir(base);
-    const struct dirent *entry;
-    while (directory != NULL && (entry = readdir(directory)) != NULL) {
-        char path[PATH_MAX];
-        int size = snprintf(path, sizeof path, "%s/%s", base, entry->d_name);
-        bool is_ours = strncmp(entry->d_name, prefix, sizeof prefix - 1) == 0 && size > 0 &&
-                       (size_t)size < sizeof path;
-        int file = is_ours ? lock(path) : -1;
-        if (file >= 0) {
-            scratch_remove(path);
-            close(file);
-        }
-    }
-    if (directory != NULL) {
-        closedir(directory);
+static void remove_abandoned(void *base, const char *name) {
+    char path[PATH_MAX];
+    int size = snprintf(path, sizeof path, "%s/%s", (const char *)base, name);
+    bool is_ours =
+        slice_has_prefix(slice_of(name), prefix) && size > 0 && (size_t)size < sizeof path;
+    int file = is_ours ? lock(path) : -1;
+    if (file >= 0) {
+        scratch_remove(path);
+        close(file);
     }
 }
 
@@ -82,7 +75,7 @@ static bool is_kept(const struct scratch *scratch) {
 int scratch_open(const struct cli *cli, const char *base, struct scratch *scratch) {
     enum { ATTEMPTS = 20 }; /* some file systems have no locks */
     base = base != NULL ? base : default_base();
-    remove_abandoned(base);
+    (void)fs_list(base, remove_abandoned, (void *)base);
     for (unsigned i = 0; i < ATTEMPTS; i++) {
         if (!make(base, scratch)) {
             return cli_fail(cli, EXIT_LOCAL, "cannot create a directory in %s: %s", base,

@@ -34,8 +34,7 @@ static void find_obstacle(const struct placement *map, char why[WHY_SIZE]) {
 }
 
 static void write_shards(struct buffer *out, const char *name, const struct shard_set *shards) {
-    resp_write_bulk(out, slice_of(name));
-    resp_write_array(out, shard_set_count(shards));
+    resp_write_array_field(out, name, shard_set_count(shards));
     SHARD_SET_EACH (k, shards) {
         resp_write_integer(out, k);
     }
@@ -158,13 +157,11 @@ void plan_write(const struct cluster_view *view, const struct archive *archive, 
     resp_write_map(out, 4U + !is_complete + is_splitting, version);
     resp_write_number_field(out, "replicas", placement_replicas(view->map));
     resp_write_text_field(out, "waits", why);
-    resp_write_bulk(out, slice_of("nodes"));
-    resp_write_array(out, map->n_nodes);
+    resp_write_array_field(out, "nodes", map->n_nodes);
     for (unsigned i = 0; i < map->n_nodes; i++) {
         write_node(out, &map->nodes[i], version);
     }
-    resp_write_bulk(out, slice_of("moves"));
-    resp_write_array(out, moves.n);
+    resp_write_array_field(out, "moves", moves.n);
     buffer_append_slice(out, buffer_slice(&moves.bytes));
     buffer_free(&moves.bytes);
     if (!is_complete) {

@@ -197,8 +197,7 @@ static void show(const struct upgrade *upgrade, struct buffer *out, int version)
     resp_write_integer(out, upgrade_remaining_ms(view, &upgrade->timer));
     resp_write_bulk(out, slice_of("after_ms"));
     resp_write_integer(out, after_ms == UPGRADE_FOREVER ? -1 : (int64_t)after_ms);
-    resp_write_bulk(out, slice_of("members"));
-    resp_write_array(out, view->shards[0].n_members);
+    resp_write_array_field(out, "members", view->shards[0].n_members);
     VIEW_EACH_MEMBER(member, view, 0) {
         resp_write_map(out, 3, version);
         resp_write_number_field(out, "id", member->id);

@@ -21,8 +21,7 @@ static bool put_off(struct exchange *exchange, unsigned status) {
     }
     exchange->reply.status = 200;
     exchange->reply.type = "text/event-stream";
-    exchange->reply.body.size = 0;
-    buffer_append_slice(&exchange->reply.body, slice_of("retry: 1000\n\n"));
+    buffer_assign(&exchange->reply.body, slice_of("retry: 1000\n\n"));
     return true;
 }
 
@@ -81,11 +80,8 @@ static unsigned status_of(const char *code) {
 
 /* The first word, and what follows it. */
 static struct slice split_error(struct slice text, char code[32]) {
-    const uint8_t *blank = text.size > 0 ? memchr(text.data, ' ', text.size) : NULL;
-    size_t size = blank != NULL ? (size_t)(blank - text.data) : text.size;
-    snprintf(code, 32, "%.*s", (int)size, size > 0 ? (const char *)text.data : "");
-    size += blank != NULL;
-    return slice_make(text.data + size, text.size - size);
+    slice_to_text(slice_cut(&text, ' '), code, 32);
+    return text;
 }
 
 void api_put_error(struct buffer *out, struct slice text) {
@@ -98,7 +94,7 @@ bool api_fail_reply(struct exchange *exchange, struct slice text) {
     char code[32];
     struct slice words = split_error(text, code);
     char line[1024];
-    snprintf(line, sizeof line, "%.*s", (int)text.size, (const char *)text.data);
+    slice_to_text(text, line, sizeof line);
     if (reason_of(line) == REASON_PROJECT_EXISTS) {
         return api_fail(exchange, 409, "EXISTS", "a project with this name already exists");
     }
@@ -233,8 +229,7 @@ static void learn_role(struct exchange *exchange, struct slice line, struct slic
     const uint8_t *at = memmem(line.data, line.size, field, sizeof field - 1);
     at = at != NULL ? at + sizeof field - 1 : line.data;
     struct slice access = slice_make(at, line.size - (size_t)(at - line.data));
-    const uint8_t *blank = access.size > 0 ? memchr(at, ' ', access.size) : NULL;
-    access.size = blank != NULL ? (size_t)(blank - at) : access.size;
+    access = slice_cut(&access, ' ');
     *who = (struct identity){.role = ROLE_TOKEN};
     if (slice_equal(access, slice_of("admin")) || slice_equal(access, slice_of("service"))) {
         who->role = access.data[0] == 'a' ? ROLE_ADMIN : ROLE_SERVICE;
@@ -295,11 +290,7 @@ static void begin_answer(struct exchange *exchange) {
 }
 
 void api_put_time_left(struct buffer *out, int64_t left_ms) {
-    if (left_ms >= 0) {
-        json_put_integer(out, "ttl_ms", left_ms);
-    } else {
-        json_put_null(out, "ttl_ms");
-    }
+    json_put_optional(out, "ttl_ms", left_ms >= 0, (uint64_t)left_ms);
 }
 
 /* Places are bytes; in a query they stand as digits. */
@@ -415,10 +406,7 @@ struct slice api_number(struct api_word *word, uint64_t number) {
 
 static void forget(struct exchange *exchange) {
     link_close(&exchange->link);
-    if (exchange->login.size > 0) {
-        OPENSSL_cleanse(exchange->login.data, exchange->login.size);
-    }
-    buffer_free(&exchange->login);
+    buffer_wipe(&exchange->login);
 }
 
 /* Nobody sends a large body, and has it held here, with a wrong secret. Whoever has shown the right

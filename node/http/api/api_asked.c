@@ -102,20 +102,7 @@ static bool check_parameters(struct exchange *exchange) {
 static bool next_member(struct json_cursor *cursor, struct buffer *name, struct slice *value) {
     struct slice raw;
     name->size = 0;
-    return json_expect(cursor, cursor->at == 0 ? '{' : ',') == JSON_OK &&
-           json_skip_string(cursor, &raw) == JSON_OK && json_expect(cursor, ':') == JSON_OK &&
-           json_skip_value(cursor, value) == JSON_OK && (json_decode_string(raw, name), true);
-}
-
-/* The next element of an array that is known to be one. */
-static bool next_element(struct json_cursor *cursor, struct slice *element) {
-    bool is_first = cursor->at == 0;
-    if (is_first) {
-        (void)json_expect(cursor, '[');
-        json_skip_space(cursor);
-    }
-    return (is_first ? json_peek(cursor) != ']' : json_expect(cursor, ',') == JSON_OK) &&
-           json_skip_value(cursor, element) == JSON_OK;
+    return json_next_member(cursor, &raw, value) && (json_decode_string(raw, name), true);
 }
 
 static bool check_members(struct exchange *exchange, struct slice object,
@@ -144,7 +131,7 @@ static bool take_choice(struct exchange *exchange, struct api_value *value, bool
     struct slice word;
     for (uint64_t place = 0; (word = next_word(&rest)).size > 0; place++) {
         char known[32];
-        snprintf(known, sizeof known, "%.*s", (int)word.size, (const char *)word.data);
+        slice_to_text(word, known, sizeof known);
         if (is_member ? slice_equal_nocase(value->text, known) : slice_equal(value->text, word)) {
             value->number = place;
             return true;
@@ -162,18 +149,13 @@ static bool is_no(struct slice text) {
            slice_equal_nocase(text, "no");
 }
 
-static int digit_of(uint8_t c) {
-    return c >= '0' && c <= '9' ? c - '0' : c >= 'a' && c <= 'f' ? c - 'a' + 10 : -1;
-}
-
 static bool take_place(struct exchange *exchange, struct api_value *value) {
     uint8_t *bytes = value->bytes.data;
     bool is_good = value->text.size % 2 == 0;
     for (size_t i = 0; i + 1 < value->text.size && is_good; i += 2) {
-        int high = digit_of(bytes[i]);
-        int low = digit_of(bytes[i + 1]);
-        is_good = high >= 0 && low >= 0;
-        bytes[i / 2] = (uint8_t)(high * 16 + low); /* of no meaning in a bad one */
+        uint64_t byte;
+        is_good = number_parse_hex(slice_make(bytes + i, 2), &byte);
+        bytes[i / 2] = (uint8_t)byte; /* of no meaning in a bad one */
     }
     value->text.size /= 2;
     return is_good ||
@@ -267,7 +249,7 @@ static bool take_raw(struct exchange *exchange, struct slice raw, struct api_val
                                         take_members(exchange, raw, field->members)
                                   : refuse(exchange, "%s is not an object", field->name);
     }
-    bool is_number = json_decode_integer(raw, &number);
+    bool is_number = number_parse_integer(raw, &number);
     if (!take_number(field, is_number, number, &value->number)) {
         return field->may_be_negative ? refuse(exchange, "%s is not a 64-bit integer", field->name)
                                       : refuse(exchange, "%s is not an integer from 0 to %" PRIu64,
@@ -295,7 +277,7 @@ static bool take_list(struct exchange *exchange, struct slice object, struct api
         return refuse(exchange, "%s is not an array", field->name);
     }
     struct json_cursor cursor = json_cursor_make(value->text, true);
-    while (next_element(&cursor, &element)) {
+    while (json_next_element(&cursor, &element)) {
         n++;
     }
     return (n >= field->least && n <= field->most) ||
@@ -418,7 +400,7 @@ static bool take_object_element(struct api_list *list, struct slice raw) {
 
 bool api_list_next(struct api_list *list) {
     struct slice raw;
-    if (!list->list->is_given || !next_element(&list->cursor, &raw)) {
+    if (!list->list->is_given || !json_next_element(&list->cursor, &raw)) {
         return false;
     }
     list->exchange->element++;

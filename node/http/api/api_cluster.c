@@ -27,14 +27,6 @@ struct view {
     struct member members[INFO_NODES];
 };
 
-static void put_number(struct buffer *out, const char *name, bool is_known, uint64_t number) {
-    if (is_known) {
-        json_put_unsigned(out, name, number);
-    } else {
-        json_put_null(out, name);
-    }
-}
-
 /* --- what CLUSTER HEALTH answers -------------------------------------------------------------- */
 
 static void take_node(struct view *view, struct slice *reply) {
@@ -117,10 +109,10 @@ static void put_backups(struct buffer *out, const struct cluster_info *cluster) 
     uint64_t archive_age_s = cluster_archive_age(cluster);
     json_open(out, "backups", '{');
     json_put_bool(out, "wanted", backups.is_wanted);
-    put_number(out, "newest_ms", backups.newest_s > 0, backups.newest_s * 1000);
-    put_number(out, "proved_ms", backups.proved_s > 0, backups.proved_s * 1000);
-    put_number(out, "next_ms", backups.next_s > 0, backups.next_s * 1000);
-    put_number(out, "archive_behind_ms", archive_age_s > 0, archive_age_s * 1000);
+    json_put_optional(out, "newest_ms", backups.newest_s > 0, backups.newest_s * 1000);
+    json_put_optional(out, "proved_ms", backups.proved_s > 0, backups.proved_s * 1000);
+    json_put_optional(out, "next_ms", backups.next_s > 0, backups.next_s * 1000);
+    json_put_optional(out, "archive_behind_ms", archive_age_s > 0, archive_age_s * 1000);
     json_close(out, '}');
 }
 
@@ -132,7 +124,7 @@ static void put_reasons(struct buffer *out, struct slice report, bool as_codes) 
     json_open(out, as_codes ? "reason_codes" : "reasons", '[');
     while (node_info_line(&report, &name, &value)) {
         if (slice_equal(name, slice_of("unready"))) {
-            snprintf(line, sizeof line, "%.*s", (int)value.size, (const char *)value.data);
+            slice_to_text(value, line, sizeof line);
             json_put_words(out, NULL,
                            as_codes ? slice_of(reason_table[reason_of(line)].code)
                                     : reason_strip_tag(line));
@@ -204,7 +196,7 @@ static void put_node(struct buffer *out, struct http *http, const struct view *v
     }
     put_addresses(out, http, node->id);
     json_put_bool(out, "up", node->is_up);
-    put_number(out, "heard_ms", member->heard_ms >= 0, (uint64_t)member->heard_ms);
+    json_put_optional(out, "heard_ms", member->heard_ms >= 0, (uint64_t)member->heard_ms);
     json_put_bool(out, "ready", node->is_up && node->is_ready);
     put_reasons(out, member->report, false);
     put_reasons(out, member->report, true);
@@ -239,7 +231,7 @@ static void put_replica(struct buffer *out, const struct cluster_info *cluster, 
     if (member != NULL && member->is_copy) {
         json_put_bool(out, "copy", true);
     }
-    put_number(out, "lag", knows_lag, lag);
+    json_put_optional(out, "lag", knows_lag, lag);
     json_close(out, '}');
 }
 

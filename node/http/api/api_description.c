@@ -139,7 +139,7 @@ static void put_members(struct buffer *out, const struct api_field *fields) {
         put_schema(out, "additionalProperties", others);
     }
     json_open(out, "allOf", '[');
-    json_append_text(out, "true");
+    buffer_put_text(out, "true");
     for (const struct api_field *field = fields; field->name != NULL; field++) {
         if (field->is_needed) {
             json_open(out, NULL, '{');

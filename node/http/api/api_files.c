@@ -78,8 +78,7 @@ static bool read_page(struct export *export) {
     (void)reply_next(&reply);
     struct reply next = reply_next(&reply);
     export->is_last = next.kind == REPLY_NIL;
-    export->place.size = 0;
-    buffer_append_slice(&export->place, next.text);
+    buffer_assign(&export->place, next.text);
     key_reading_clear(&export->reading);
     for (int64_t n = reply_next(&reply).integer; n > 0; n--) {
         (void)reply_next(&reply);

@@ -24,7 +24,7 @@ static void put_node(struct buffer *out, struct slice *reply) {
     json_open(out, NULL, '{');
     for (int64_t left = reply_next(reply).integer; next_field(reply, &left, &name);) {
         struct reply value = reply_next(reply);
-        snprintf(member, sizeof member, "%.*s", (int)name.size, (const char *)name.data);
+        slice_to_text(name, member, sizeof member);
         if (value.kind == REPLY_INTEGER) {
             json_put_integer(out, member, value.integer);
         } else {
@@ -125,7 +125,7 @@ static void put_operation(struct buffer *out, struct slice *reply) {
     char member[64];
     json_open(out, NULL, '{');
     for (int64_t left = reply_next(reply).integer; next_field(reply, &left, &name);) {
-        snprintf(member, sizeof member, "%.*s", (int)name.size, (const char *)name.data);
+        slice_to_text(name, member, sizeof member);
         if (slice_equal(name, slice_of("words"))) {
             put_list(out, "words", reply, put_word);
             continue;

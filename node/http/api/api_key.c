@@ -173,11 +173,7 @@ static bool answer_version(struct exchange *exchange, const struct key_change *c
     }
     struct buffer *out = api_json(exchange);
     json_open(out, NULL, '{');
-    if (version > 0) {
-        json_put_integer(out, "version", version);
-    } else {
-        json_put_null(out, "version");
-    }
+    json_put_optional(out, "version", version > 0, (uint64_t)version);
     json_end_line(out);
     return true;
 }

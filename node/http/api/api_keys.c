@@ -118,15 +118,6 @@ static bool take_page(struct exchange *exchange, struct page *page) {
     return true;
 }
 
-static void answer_page(struct exchange *exchange, const char *name, int64_t count,
-                        const struct page *page) {
-    struct buffer *out = api_json(exchange);
-    json_open(out, NULL, '{');
-    json_put_integer(out, name, count);
-    api_put_next(out, &page->place);
-    json_end_line(out);
-}
-
 /* One command deletes them, so that each of the keys goes or none does. */
 static bool delete_all(struct exchange *exchange, const struct slice *keys, unsigned n,
                        int64_t *deleted) {
@@ -144,33 +135,45 @@ static bool delete_all(struct exchange *exchange, const struct slice *keys, unsi
     return true;
 }
 
-static bool delete_keys(struct exchange *exchange) {
+/* Applies `change` to the keys of a page, and responds with its count under `name`. */
+static bool change_page(struct exchange *exchange, const char *name,
+                        bool (*change)(struct exchange *, const struct slice *, unsigned,
+                                       int64_t *)) {
     struct page page = {.n = 0};
-    int64_t deleted;
-    bool is_good = take_page(exchange, &page) && delete_all(exchange, page.keys, page.n, &deleted);
+    int64_t count;
+    bool is_good = take_page(exchange, &page) && change(exchange, page.keys, page.n, &count);
     if (is_good) {
-        answer_page(exchange, "deleted", deleted, &page);
+        struct buffer *out = api_json(exchange);
+        json_open(out, NULL, '{');
+        json_put_integer(out, name, count);
+        api_put_next(out, &page.place);
+        json_end_line(out);
     }
     buffer_free(&page.bytes);
     return is_good;
 }
 
+static bool delete_keys(struct exchange *exchange) {
+    return change_page(exchange, "deleted", delete_all);
+}
+
 /* As one step: within a transaction. */
-static bool set_times(struct exchange *exchange, const struct page *page, int64_t *changed) {
+static bool set_times(struct exchange *exchange, const struct slice *keys, unsigned n_keys,
+                      int64_t *changed) {
     const struct api_value *ttl = api_asked(exchange, "ttl_ms");
     struct api_word number;
     struct slice reply;
     *changed = 0;
-    if (page->n == 0) {
+    if (n_keys == 0) {
         return true;
     }
     link_say(&exchange->link, "MULTI");
-    for (unsigned i = 0; i < page->n; i++) {
-        const struct slice argv[] = {slice_of(ttl->is_null ? "PERSIST" : "PEXPIRE"), page->keys[i],
+    for (unsigned i = 0; i < n_keys; i++) {
+        const struct slice argv[] = {slice_of(ttl->is_null ? "PERSIST" : "PEXPIRE"), keys[i],
                                      api_number(&number, ttl->number)};
         link_send(&exchange->link, ttl->is_null ? 2 : 3, argv);
     }
-    if (!api_exec(exchange, page->n, &reply)) {
+    if (!api_exec(exchange, n_keys, &reply)) {
         return false;
     }
     for (int64_t n = reply_next(&reply).integer; n > 0; n--) {
@@ -184,14 +187,7 @@ static bool set_times(struct exchange *exchange, const struct page *page, int64_
 }
 
 static bool patch_keys(struct exchange *exchange) {
-    struct page page = {.n = 0};
-    int64_t changed;
-    bool is_good = take_page(exchange, &page) && set_times(exchange, &page, &changed);
-    if (is_good) {
-        answer_page(exchange, "changed", changed, &page);
-    }
-    buffer_free(&page.bytes);
-    return is_good;
+    return change_page(exchange, "changed", set_times);
 }
 
 /* --- keys by their names ---------------------------------------------------------------------- */
@@ -403,10 +399,8 @@ static bool carry_out(struct writing *writing, unsigned n, struct slice *reply) 
     writing->error.size = 0;
     for (unsigned i = 0; i < n + 2; i++) {
         if (!link_receive(link, LINK_WAIT_MS, reply)) {
-            writing->error.size = 0;
-            buffer_append_slice(
-                &writing->error,
-                slice_of("UNCERTAIN this node is stopping or at its connection limit"));
+            buffer_assign(&writing->error,
+                          slice_of("UNCERTAIN this node is stopping or at its connection limit"));
             return false;
         }
         if (reply->data[0] == '-' && writing->error.size == 0) {

@@ -21,7 +21,7 @@ static void put_project(struct buffer *out, struct slice reply) {
         char name[40];
         struct slice word = reply_next(&reply).text;
         struct reply value = reply_next(&reply);
-        snprintf(name, sizeof name, "%.*s", (int)word.size, (const char *)word.data);
+        slice_to_text(word, name, sizeof name);
         if (value.kind == REPLY_INTEGER) {
             json_put_integer(out, name, value.integer);
         } else if (strcmp(name, "name") == 0) {
@@ -66,14 +66,10 @@ struct search {
     uint64_t n_names;
 };
 
-static uint8_t small(uint8_t c) {
-    return c >= 'A' && c <= 'Z' ? (uint8_t)(c + ('a' - 'A')) : c;
-}
-
 static bool matches(struct slice name, struct slice part) {
     for (size_t i = 0; i + part.size <= name.size; i++) {
         size_t k = 0;
-        while (k < part.size && small(name.data[i + k]) == small(part.data[k])) {
+        while (k < part.size && ascii_lower(name.data[i + k]) == ascii_lower(part.data[k])) {
             k++;
         }
         if (k == part.size) {
@@ -102,8 +98,7 @@ static void keep(struct search *search, struct slice name) {
     struct buffer last = search->names[search->n_names - 1];
     memmove(&search->names[at + 1], &search->names[at],
             (search->n_names - 1 - at) * sizeof search->names[0]);
-    last.size = 0;
-    buffer_append_slice(&last, name);
+    buffer_assign(&last, name);
     search->names[at] = last;
 }
 
@@ -119,7 +114,7 @@ static bool walk_all(struct exchange *exchange, struct search *search) {
         }
         (void)reply_next(&reply);
         struct slice next = reply_next(&reply).text;
-        snprintf(cursor, sizeof cursor, "%.*s", (int)next.size, (const char *)next.data);
+        slice_to_text(next, cursor, sizeof cursor);
         for (int64_t n = reply_next(&reply).integer; n > 0; n--) {
             keep(search, reply_next(&reply).text);
         }
@@ -209,11 +204,12 @@ static bool get_project(struct exchange *exchange) {
 /* --- tokens in requests ----------------------------------------------------------------------- */
 
 /* READWRITE or READONLY, and EXPIRES; returns their number. */
-static unsigned write_wish(const struct exchange *exchange, char number[24], struct slice *argv) {
+static unsigned write_wish(const struct exchange *exchange, struct api_word *number,
+                           struct slice *argv) {
     const struct api_value *expires = api_asked(exchange, "expires_ms");
     argv[0] = api_asked(exchange, "access")->text;
     argv[1] = slice_of("EXPIRES");
-    argv[2] = slice_make(number, (size_t)snprintf(number, 24, "%" PRIu64, expires->number));
+    argv[2] = api_number(number, expires->number);
     return expires->is_given && !expires->is_null ? 3 : 1;
 }
 
@@ -230,19 +226,18 @@ static bool create_project(struct exchange *exchange) {
     const struct api_value *quota = api_asked(exchange, "quota_bytes");
     const struct api_value *token = api_asked(exchange, "token");
     bool has_token = token->is_given && !token->is_null;
-    char number[24], expires[24];
+    struct api_word number, expires;
     struct slice argv[9] = {slice_of("PROJECT"), slice_of("CREATE"),
                             api_asked(exchange, "name")->text};
     struct slice reply;
     unsigned argc = 3;
     if (quota->is_given) {
-        int size = snprintf(number, sizeof number, "%" PRIu64, quota->number);
         argv[argc++] = slice_of("QUOTA");
-        argv[argc++] = slice_make(number, (size_t)size);
+        argv[argc++] = api_number(&number, quota->number);
     }
     if (has_token) {
         argv[argc++] = slice_of("TOKEN");
-        argc += write_wish(exchange, expires, &argv[argc]);
+        argc += write_wish(exchange, &expires, &argv[argc]);
     }
     if (!api_connect(exchange) || !api_ask(exchange, argc, argv, &reply)) {
         return false;
@@ -258,12 +253,11 @@ static bool create_project(struct exchange *exchange) {
 }
 
 static bool patch_project(struct exchange *exchange) {
-    char text[24];
+    struct api_word quota;
     struct slice reply;
     struct slice name = api_asked(exchange, "name")->text;
-    int size = snprintf(text, sizeof text, "%" PRIu64, api_asked(exchange, "quota_bytes")->number);
     const struct slice argv[] = {slice_of("PROJECT"), slice_of("SET-QUOTA"), name,
-                                 slice_make(text, (size_t)size)};
+                                 api_number(&quota, api_asked(exchange, "quota_bytes")->number)};
     return api_connect(exchange) && api_ask(exchange, 4, argv, &reply) &&
            answer_project(exchange, name);
 }
@@ -323,9 +317,9 @@ static bool list_tokens(struct exchange *exchange) {
 static bool add_token(struct exchange *exchange) {
     struct slice argv[7] = {slice_of("PROJECT"), slice_of("TOKEN"), slice_of("ADD"),
                             api_asked(exchange, "project")->text};
-    char expires[24];
+    struct api_word expires;
     struct slice reply;
-    unsigned argc = 4 + write_wish(exchange, expires, &argv[4]);
+    unsigned argc = 4 + write_wish(exchange, &expires, &argv[4]);
     if (!api_connect(exchange) || !api_ask(exchange, argc, argv, &reply)) {
         return false;
     }

@@ -67,11 +67,7 @@ static bool answer(struct exchange *exchange, bool with_session) {
     } else {
         json_put_null(out, "project");
     }
-    if (pass->until_s > 0) {
-        json_put_unsigned(out, "expires_at_ms", pass->until_s * 1000);
-    } else {
-        json_put_null(out, "expires_at_ms");
-    }
+    json_put_optional(out, "expires_at_ms", pass->until_s > 0, pass->until_s * 1000);
     json_put_unsigned(out, "node", http->node_id);
     json_put_text(out, "cluster", http->cluster);
     json_put_text(out, "version", release_name());

@@ -32,8 +32,7 @@ void http_release(struct http_connection *connection) {
     http->n_requests -= connection->work == HTTP_REQUEST;
     http->n_streams -= connection->work == HTTP_STREAM;
     connection->work = HTTP_NOTHING;
-    list_remove(&connection->link);
-    list_push(&http->connections, &connection->link);
+    list_move(&http->connections, &connection->link);
     pthread_mutex_unlock(&http->mutex);
 }
 
@@ -52,9 +51,7 @@ bool http_begin_request(struct http_connection *connection) {
 /* Under mutex. */
 static unsigned streams_of(const struct http *http, struct slice project) {
     unsigned count = 0;
-    for (const struct list_node *node = http->connections.next; node != &http->connections;
-         node = node->next) {
-        const struct http_connection *other = LIST_ENTRY(node, const struct http_connection, link);
+    LIST_EACH(const struct http_connection, other, &http->connections, link) {
         count += other->work == HTTP_STREAM && slice_equal(buffer_slice(&other->project), project);
     }
     return count;
@@ -66,8 +63,7 @@ bool http_become_stream(struct http_connection *connection, struct slice project
     bool fits = streams_of(http, project) < HTTP_STREAMS - http->n_streams;
     if (fits) {
         connection->work = HTTP_STREAM;
-        connection->project.size = 0;
-        buffer_append_slice(&connection->project, project);
+        buffer_assign(&connection->project, project);
         http->n_requests--;
         http->n_streams++;
     }
@@ -79,9 +75,7 @@ bool http_make_room(struct http *http) {
     if (http->n_connections < HTTP_CONNECTIONS) {
         return true;
     }
-    for (struct list_node *node = http->connections.next; node != &http->connections;
-         node = node->next) {
-        struct http_connection *other = LIST_ENTRY(node, struct http_connection, link);
+    LIST_EACH(struct http_connection, other, &http->connections, link) {
         if (other->work == HTTP_NOTHING && !other->has_ended) {
             other->has_ended = true;
             (void)shutdown(other->wire.fd, SHUT_RDWR);

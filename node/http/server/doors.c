@@ -35,8 +35,7 @@ static bool copy(struct slice host, char text[CONFIG_HOST_SIZE]) {
         return false;
     }
     for (size_t i = 0; i < host.size; i++) {
-        uint8_t c = host.data[i];
-        text[i] = (char)(c >= 'A' && c <= 'Z' ? c | 0x20 : c);
+        text[i] = (char)ascii_lower(host.data[i]);
     }
     text[host.size] = '\0';
     return true;
@@ -97,9 +96,7 @@ static bool knows_host(const struct doors *doors, struct slice host) {
 
 /* Browsers leave out the port that the scheme has. */
 static struct slice port_or_own(struct slice port, struct slice origin) {
-    static const char tls[] = "https:";
-    bool has_tls = origin.size >= sizeof tls - 1 && memcmp(origin.data, tls, sizeof tls - 1) == 0;
-    return port.size > 0 ? port : slice_of(has_tls ? "443" : "80");
+    return port.size > 0 ? port : slice_of(slice_has_prefix(origin, "https:") ? "443" : "80");
 }
 
 static bool is_console_port(const struct doors *doors, struct slice port) {

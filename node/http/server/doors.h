@@ -15,8 +15,6 @@
 #include "node/http/server/request.h"
 #include "node/sessions/status.h"
 
-struct tls_keys;
-
 /* What this node knows of the cluster's names. */
 struct doors {
     bool has_auth;              /* clients must authenticate */

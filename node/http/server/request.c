@@ -17,17 +17,6 @@ size_t http_head_size(struct slice input, size_t from) {
     return size;
 }
 
-/* Splits at the first `c`; what is before it, and *text is what is behind. False: there is none. */
-static bool cut(struct slice *text, char c, struct slice *before) {
-    const uint8_t *at = text->size > 0 ? memchr(text->data, c, text->size) : NULL;
-    if (at == NULL) {
-        return false;
-    }
-    *before = slice_make(text->data, (size_t)(at - text->data));
-    *text = slice_make(at + 1, text->size - before->size - 1);
-    return true;
-}
-
 static struct slice trim(struct slice text) {
     while (text.size > 0 && (text.data[0] == ' ' || text.data[0] == '\t')) {
         text = slice_make(text.data + 1, text.size - 1);
@@ -67,13 +56,12 @@ static bool decode(struct slice text, struct buffer *out) {
     for (size_t i = 0; i < text.size; i++) {
         uint8_t c = text.data[i] == '+' ? ' ' : text.data[i];
         if (c == '%') {
-            int high = i + 2 < text.size ? number_hex_digit(text.data[i + 1]) : -1;
-            int low = high >= 0 ? number_hex_digit(text.data[i + 2]) : -1;
-            if (low < 0) {
+            int escaped = number_hex_byte(text, i + 1);
+            if (escaped < 0) {
                 out->size = start;
                 return false;
             }
-            c = (uint8_t)(high << 4 | low);
+            c = (uint8_t)escaped;
             i += 2;
         }
         buffer_put_u8(out, c);
@@ -84,12 +72,12 @@ static bool decode(struct slice text, struct buffer *out) {
 bool http_query_next(struct slice *rest, struct slice *name, struct slice *value) {
     while (rest->size > 0) {
         struct slice part;
-        if (!cut(rest, '&', &part)) {
+        if (!slice_try_cut(rest, '&', &part)) {
             part = *rest;
             rest->size = 0;
         }
         *value = part;
-        if (!cut(value, '=', name)) {
+        if (!slice_try_cut(value, '=', name)) {
             *name = part;
             value->size = 0;
         }
@@ -139,7 +127,7 @@ static unsigned parse_version(struct slice version, struct http_request *request
 static unsigned parse_line(struct slice line, struct http_request *request, const char **reason) {
     struct slice target;
     *reason = "malformed request line";
-    if (!cut(&line, ' ', &request->method) || !cut(&line, ' ', &target) ||
+    if (!slice_try_cut(&line, ' ', &request->method) || !slice_try_cut(&line, ' ', &target) ||
         !is_token(request->method) || target.size == 0 || target.data[0] != '/') {
         return 400;
     }
@@ -148,7 +136,7 @@ static unsigned parse_line(struct slice line, struct http_request *request, cons
             return 400;
         }
     }
-    if (cut(&target, '?', &request->path)) {
+    if (slice_try_cut(&target, '?', &request->path)) {
         request->query = target;
     } else {
         request->path = target;
@@ -161,7 +149,7 @@ static unsigned parse_line(struct slice line, struct http_request *request, cons
 /* Whether a word is among those that are separated by commas. */
 static bool lists(struct slice text, const char *word) {
     struct slice part;
-    while (cut(&text, ',', &part)) {
+    while (slice_try_cut(&text, ',', &part)) {
         if (slice_equal_nocase(trim(part), word)) {
             return true;
         }
@@ -172,7 +160,7 @@ static bool lists(struct slice text, const char *word) {
 /* q=0 says what a client does not take. */
 static bool is_refused(struct slice parameter) {
     struct slice name;
-    if (!cut(&parameter, '=', &name) || !slice_equal_nocase(trim(name), "q")) {
+    if (!slice_try_cut(&parameter, '=', &name) || !slice_equal_nocase(trim(name), "q")) {
         return false;
     }
     parameter = trim(parameter);
@@ -189,9 +177,9 @@ bool http_accepts_gzip(struct slice accept_encoding) {
     bool is_last = accept_encoding.size == 0;
     while (!is_last) {
         struct slice part, name;
-        is_last = !cut(&accept_encoding, ',', &part);
+        is_last = !slice_try_cut(&accept_encoding, ',', &part);
         part = is_last ? accept_encoding : part;
-        bool has_quality = cut(&part, ';', &name);
+        bool has_quality = slice_try_cut(&part, ';', &name);
         name = trim(has_quality ? name : part);
         bool is_taken = !has_quality || !is_refused(part);
         if (slice_equal_nocase(name, "gzip") || slice_equal_nocase(name, "x-gzip")) {
@@ -203,12 +191,10 @@ bool http_accepts_gzip(struct slice accept_encoding) {
 }
 
 static bool take_length(struct slice value, struct http_request *request) {
-    int64_t length;
-    if (request->has_length || !number_parse_integer(value, &length) || length < 0) {
+    if (request->has_length || !number_parse_range(value, 0, INT64_MAX, &request->length)) {
         return false;
     }
     request->has_length = true;
-    request->length = (uint64_t)length;
     return true;
 }
 
@@ -261,7 +247,7 @@ static unsigned take_header(struct slice name, struct slice value, struct http_r
 
 /* The next line of the head; false at the empty one. */
 static bool next_line(struct slice *head, bool is_bare, struct slice *line, bool *is_sound) {
-    *is_sound = cut(head, '\n', line) &&
+    *is_sound = slice_try_cut(head, '\n', line) &&
                 (is_bare || (line->size > 0 && line->data[line->size - 1] == '\r'));
     if (!*is_sound) {
         return false;
@@ -290,7 +276,7 @@ unsigned http_request_parse(struct slice head, struct http_request *request, con
     unsigned status = parse_line(line, request, reason);
     while (status == 0 && next_line(&head, request->is_bare, &line, &is_sound)) {
         struct slice name;
-        if (!cut(&line, ':', &name) || !is_token(name) || !is_clean(line)) {
+        if (!slice_try_cut(&line, ':', &name) || !is_token(name) || !is_clean(line)) {
             *reason = "malformed header";
             return 400;
         }

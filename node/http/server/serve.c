@@ -56,12 +56,9 @@ static const char *phrase_of(unsigned status) {
 
 static void put_date(struct buffer *out) {
     char text[64];
-    time_t now_s = (time_t)(clock_wall_ms() / 1000);
-    struct tm now;
-    if (gmtime_r(&now_s, &now) != NULL &&
-        strftime(text, sizeof text, "Date: %a, %d %b %Y %H:%M:%S GMT\r\n", &now) > 0) {
-        buffer_append_slice(out, slice_of(text));
-    }
+    size_t size =
+        clock_format(text, sizeof text, "Date: %a, %d %b %Y %H:%M:%S GMT\r\n", clock_wall_s());
+    buffer_append(out, text, size);
 }
 
 static void write_head(const struct exchange *exchange, struct buffer *out) {

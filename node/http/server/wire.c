@@ -23,7 +23,8 @@ bool wire_await_any(struct pollfd *fds, unsigned n, uint64_t until_ms) {
     }
 }
 
-bool wire_await(int fd, short events, uint64_t until_ms) {
+/* Waits for what poll() calls `events`. False: nothing came until then. */
+static bool wire_await(int fd, short events, uint64_t until_ms) {
     struct pollfd one = {.fd = fd, .events = events};
     return wire_await_any(&one, 1, until_ms);
 }

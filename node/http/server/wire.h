@@ -23,9 +23,7 @@ struct wire {
     bool is_broken;
 };
 
-/* Waits for what poll() calls `events`. False: nothing came until then. */
-bool wire_await(int fd, short events, uint64_t until_ms);
-/* The same for one of several. */
+/* Waits for an event on any of the descriptors. Returns false on a timeout or an error. */
 bool wire_await_any(struct pollfd *fds, unsigned n, uint64_t until_ms);
 
 enum wire_first { WIRE_GONE, WIRE_PLAIN, WIRE_TLS };

@@ -4,13 +4,6 @@
 #include "base/crc32c.h"
 #include "base/limits.h"
 
-static uint32_t checksum(uint64_t salt, uint64_t number, struct slice value) {
-    uint8_t place[16];
-    bytes_put_u64(place, salt);
-    bytes_put_u64(place + 8, number);
-    return crc32c(crc32c(0, place, sizeof place), value.data, value.size);
-}
-
 enum error_code blob_file_writer_begin(struct blob_file_writer *writer, const char *path,
                                        struct error *error) {
     *writer = (struct blob_file_writer){0};
@@ -30,7 +23,7 @@ enum error_code blob_file_writer_add(struct blob_file_writer *writer, uint64_t n
     const struct column columns[] = {
         {.kind = COLUMN_NULL},
         {.kind = COLUMN_BLOB, .bytes = value},
-        {.kind = COLUMN_INTEGER, .integer = checksum(meta->salt, number, value)}};
+        {.kind = COLUMN_INTEGER, .integer = crc32c_salted(meta->salt, number, value)}};
     /* A 6 KiB value would take two whole pages. Small pages waste less but are slower to read, so
      * a file uses them only if its first value needs them. */
     if (number == meta->first &&
@@ -121,7 +114,7 @@ static enum error_code read_pinned(struct blob_file *file, uint64_t number, stru
         return code;
     }
     uint32_t sum = (uint32_t)sqlite3_column_int64(file->get, 1);
-    if (file->salt != 0 && checksum(file->salt, number, data) != sum) {
+    if (file->salt != 0 && crc32c_salted(file->salt, number, data) != sum) {
         code = immutable_db_damaged(&file->file, "value", number, error);
     } else {
         buffer_append_slice(value, data);

@@ -89,8 +89,7 @@ static void begin_plan(struct lsm *lsm, unsigned which, unsigned newest, unsigne
         since = run == newest || slice_compare(from, since) < 0 ? from : since;
     }
     const struct run_part *part = version_find(version, oldest, since);
-    plan->since.size = 0;
-    buffer_append_slice(&plan->since, part != NULL ? buffer_slice(&part->from) : since);
+    buffer_assign(&plan->since, part != NULL ? buffer_slice(&part->from) : since);
 }
 
 /* Neighbouring runs that are newer than those that are being merged into the oldest. */
@@ -342,8 +341,7 @@ static void end_step(struct compaction_step *step, bool is_done) {
     if (is_done) {
         step->plan->newest = step->is_last ? 0 : step->plan->newest;
         lsm->shrunk_bytes -= step->is_last ? step->plan->shrunk_bytes : 0;
-        step->plan->since.size = 0;
-        buffer_append_slice(&step->plan->since, buffer_slice(&step->edit.until));
+        buffer_assign(&step->plan->since, buffer_slice(&step->edit.until));
         lsm->step_bytes = step->writer.bytes + step->writer.file_bytes;
         lsm->compacted = step->edit;
         lsm->has_compacted = true;

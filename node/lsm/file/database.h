@@ -50,3 +50,6 @@ enum error_code database_check_pages(const struct database *database, struct err
 
 /* The bytes stay valid until the statement is stepped or reset. NULL reads as empty. */
 struct slice database_column(sqlite3_stmt *statement, int column);
+static inline uint64_t database_number(sqlite3_stmt *statement, int column) {
+    return (uint64_t)sqlite3_column_int64(statement, column);
+}

@@ -122,9 +122,7 @@ enum error_code immutable_db_next(struct database *file, sqlite3_stmt *statement
                                   struct slice *bytes, struct error *error) {
     int rc = sqlite3_step(statement);
     if (rc == SQLITE_ROW) {
-        const void *data = sqlite3_column_blob(statement, 0);
-        int size = data != NULL ? sqlite3_column_bytes(statement, 0) : 0;
-        *bytes = slice_make(data, (size_t)size);
+        *bytes = database_column(statement, 0);
         return ERROR_NONE;
     }
     (void)sqlite3_reset(statement);

@@ -139,12 +139,10 @@ static void widen_gap(struct lsm_iterator *iterator, struct slice key) {
     struct gap *gap = &iterator->gap;
     bool is_first = gap->low.size == 0;
     if (is_first || iterator->merger.goes_back) {
-        gap->low.size = 0;
-        buffer_append_slice(&gap->low, key);
+        buffer_assign(&gap->low, key);
     }
     if (is_first || !iterator->merger.goes_back) {
-        gap->high.size = 0;
-        buffer_append_slice(&gap->high, key);
+        buffer_assign(&gap->high, key);
         buffer_put_u8(&gap->high, 0);
     }
 }

@@ -12,15 +12,11 @@ static const char QUERY[] =
     " LEFT JOIN projects ON projects.id = kv.project AND projects.epoch = kv.epoch"
     " LEFT JOIN large ON large.id = kv.large";
 
-static uint64_t number_at(sqlite3_stmt *row, int column) {
-    return (uint64_t)sqlite3_column_int64(row, column);
-}
-
 static bool is_corrupt(sqlite3_stmt *row) {
-    return number_at(row, NUMBER) != 0 && sqlite3_column_type(row, NAME) != SQLITE_NULL &&
+    return database_number(row, NUMBER) != 0 && sqlite3_column_type(row, NAME) != SQLITE_NULL &&
            digest_row(digest_seed(database_column(row, NAME)), database_column(row, KEY),
                       database_column(row, VALUE),
-                      number_at(row, EXPIRES_AT)) != number_at(row, HASH);
+                      database_number(row, EXPIRES_AT)) != database_number(row, HASH);
 }
 
 static enum error_code begin(struct legacy_check *check, const char *path, struct error *error) {
@@ -43,10 +39,10 @@ enum error_code legacy_check_step(struct legacy_check *check, const char *path, 
             return *is_done ? ERROR_NONE : database_error(&check->file, rc, error);
         }
         if (is_corrupt(check->rows)) {
-            code =
-                immutable_db_damaged(&check->file, "value", number_at(check->rows, NUMBER), error);
+            code = immutable_db_damaged(&check->file, "value", database_number(check->rows, NUMBER),
+                                        error);
         }
-        work += ROW_WORK + number_at(check->rows, SIZE);
+        work += ROW_WORK + database_number(check->rows, SIZE);
     }
     return code;
 }

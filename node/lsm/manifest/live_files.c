@@ -3,6 +3,7 @@
 #include <string.h>
 
 #include "base/assert.h"
+#include "base/number.h"
 #include "node/lsm/lsm_internal.h"
 #include "os/files.h"
 
@@ -196,15 +197,9 @@ static uint64_t id_of(enum file_kind kind, uint64_t number) {
     return number << 1 | (kind == FILE_BLOB);
 }
 
-static int compare_ids(const void *a, const void *b) {
-    const uint64_t *x = a;
-    const uint64_t *y = b;
-    return (*x > *y) - (*x < *y);
-}
-
 static bool is_listed(const struct listed_files *listed, enum file_kind kind, uint64_t number) {
     uint64_t id = id_of(kind, number);
-    return bsearch(&id, listed->ids, listed->n, sizeof id, compare_ids) != NULL;
+    return bsearch(&id, listed->ids, listed->n, sizeof id, number_compare) != NULL;
 }
 
 /* False: no file with rows or values has such a name. */
@@ -266,7 +261,7 @@ enum error_code lsm_remove_unlisted(struct lsm *lsm, struct error *error) {
     for (unsigned i = 0; i < version->n_values; i++) {
         listed.ids[listed.n++] = id_of(FILE_BLOB, version->values[i]->number);
     }
-    qsort(listed.ids, listed.n, sizeof *listed.ids, compare_ids);
+    qsort(listed.ids, listed.n, sizeof *listed.ids, number_compare);
     enum error_code code = files_visit(lsm->path, "-", check_name, &listed, error);
     mem_free(listed.ids);
     return code;

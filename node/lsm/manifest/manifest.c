@@ -21,10 +21,6 @@ static const char schema[] =
     " number INTEGER NOT NULL, bytes INTEGER NOT NULL);"
     "COMMIT";
 
-static uint64_t column(sqlite3_stmt *statement, int at) {
-    return (uint64_t)sqlite3_column_int64(statement, at);
-}
-
 static void bind(sqlite3_stmt *statement, int at, uint64_t number) {
     (void)sqlite3_bind_int64(statement, at, (int64_t)number);
 }
@@ -36,10 +32,10 @@ typedef enum error_code (*take_fn)(struct lsm *lsm, sqlite3_stmt *row, struct er
 
 static enum error_code take_numbers(struct lsm *lsm, sqlite3_stmt *row, struct error *error) {
     (void)error;
-    lsm->last_file = column(row, 0);
-    lsm->last_run = column(row, 1);
-    lsm->last_value = column(row, 2);
-    lsm->clears.number = column(row, 3);
+    lsm->last_file = database_number(row, 0);
+    lsm->last_run = database_number(row, 1);
+    lsm->last_value = database_number(row, 2);
+    lsm->clears.number = database_number(row, 3);
     return ERROR_NONE;
 }
 
@@ -51,40 +47,38 @@ static enum error_code take_shrunk(struct lsm *lsm, sqlite3_stmt *row, struct er
 
 static enum error_code take_part(struct lsm *lsm, sqlite3_stmt *row, struct error *error) {
     struct lsm_file *file;
-    enum error_code code =
-        lsm_open_sstable(lsm, column(row, 2), column(row, 3), column(row, 5) != 0, &file, error);
+    enum error_code code = lsm_open_sstable(lsm, database_number(row, 2), database_number(row, 3),
+                                            database_number(row, 5) != 0, &file, error);
     if (code == ERROR_NONE) {
-        const void *start = sqlite3_column_blob(row, 1);
-        size_t size = start != NULL ? (size_t)sqlite3_column_bytes(row, 1) : 0;
-        file->clears = column(row, 4);
-        version_add_part(lsm->current, file, column(row, 0), slice_make(start, size));
+        file->clears = database_number(row, 4);
+        version_add_part(lsm->current, file, database_number(row, 0), database_column(row, 1));
     }
     return code;
 }
 
 static enum error_code take_values(struct lsm *lsm, sqlite3_stmt *row, struct error *error) {
-    struct blob_file_meta meta = {.first = column(row, 0),
-                                  .last = column(row, 1),
-                                  .salt = column(row, 3),
-                                  .value_bytes = column(row, 4)};
-    struct lsm_file *file = lsm_blob_file_new(column(row, 2), meta);
+    struct blob_file_meta meta = {.first = database_number(row, 0),
+                                  .last = database_number(row, 1),
+                                  .salt = database_number(row, 3),
+                                  .value_bytes = database_number(row, 4)};
+    struct lsm_file *file = lsm_blob_file_new(database_number(row, 2), meta);
     version_add_blob_file(lsm->current, file);
     return lsm_open_blob_file(lsm, file, error);
 }
 
 static enum error_code take_dead(struct lsm *lsm, sqlite3_stmt *row, struct error *error) {
     (void)error;
-    version_add_dead(lsm->current,
-                     (struct dead_value){.number = column(row, 0), .bytes = column(row, 1)});
+    version_add_dead(lsm->current, (struct dead_value){.number = database_number(row, 0),
+                                                       .bytes = database_number(row, 1)});
     return ERROR_NONE;
 }
 
 static enum error_code take_clear(struct lsm *lsm, sqlite3_stmt *row, struct error *error) {
     (void)error;
-    clears_add(&lsm->clears, (struct clear){.project = column(row, 0),
-                                            .epoch = column(row, 1),
-                                            .number = column(row, 2),
-                                            .bytes = column(row, 3)});
+    clears_add(&lsm->clears, (struct clear){.project = database_number(row, 0),
+                                            .epoch = database_number(row, 1),
+                                            .number = database_number(row, 2),
+                                            .bytes = database_number(row, 3)});
     return ERROR_NONE;
 }
 

@@ -158,13 +158,6 @@ bool block_add(struct block_writer *block, const struct packed_row *packed, uint
     return true;
 }
 
-static uint32_t checksum(uint64_t salt, uint64_t number, struct slice bytes) {
-    uint8_t place[16];
-    bytes_put_u64(place, salt);
-    bytes_put_u64(place + 8, number);
-    return crc32c(crc32c(0, place, sizeof place), bytes.data, bytes.size);
-}
-
 /* Notes where each begins. */
 static uint8_t *put_rows(const struct block_writer *block, uint8_t *first, uint8_t *offsets) {
     uint8_t *at = first;
@@ -186,7 +179,7 @@ void block_finish(struct block_writer *block, uint64_t number, struct buffer *ou
     uint8_t *at = put_varint(offsets + (size_t)block->n * OFFSET_SIZE, block->common);
     at = put_slice(at, slice_make(block_first(block).data, block->common));
     size_t size = (size_t)(put_rows(block, at, offsets) - start);
-    bytes_put_u32(start, checksum(block->salt, number, slice_make(start + 4, size - 4)));
+    bytes_put_u32(start, crc32c_salted(block->salt, number, slice_make(start + 4, size - 4)));
     out->size += size;
     block->rows.size = 0;
     block->n = 0;
@@ -217,11 +210,10 @@ static bool lay_out(struct block *block, uint64_t salt, struct slice bytes) {
 
 bool block_read(struct block *block, uint64_t salt, uint64_t number, struct slice bytes) {
     block->n = 0;
-    block->bytes.size = 0;
-    buffer_append_slice(&block->bytes, bytes);
+    buffer_assign(&block->bytes, bytes);
     struct reader reader = reader_make(buffer_slice(&block->bytes));
     uint32_t sum = reader_u32(&reader);
-    if (reader.failed || sum != checksum(salt, number, reader.rest) ||
+    if (reader.failed || sum != crc32c_salted(salt, number, reader.rest) ||
         !lay_out(block, salt, buffer_slice(&block->bytes))) {
         return false;
     }
@@ -301,8 +293,7 @@ unsigned block_find_expiring(const struct block *block, unsigned at, uint64_t ex
 
 bool block_row(const struct block *block, unsigned at, struct buffer *key,
                struct packed_row *packed) {
-    key->size = 0;
-    buffer_append_slice(key, block->common);
+    buffer_assign(key, block->common);
     return block_other_row(block, at, key, packed);
 }
 

@@ -140,8 +140,7 @@ static enum error_code find_row(struct due_reader *reader, struct due_position *
         position->row = cursor->at;
         if (covers_key(position, cursor->row.key)) {
             position->has_key = true;
-            position->key.size = 0;
-            buffer_append_slice(&position->key, cursor->row.key);
+            buffer_assign(&position->key, cursor->row.key);
             return ERROR_NONE;
         }
     }

@@ -22,10 +22,6 @@ static void bind_place(sqlite3_stmt *statement, struct row_place place) {
                               place.key.size, SQLITE_STATIC);
 }
 
-static uint64_t column(sqlite3_stmt *statement, int at) {
-    return (uint64_t)sqlite3_column_int64(statement, at);
-}
-
 /* Packs the rows that the statement answers, as far as they fit into a block, and resets it. */
 static enum error_code read_rows(struct sstable_cursor *cursor, sqlite3_stmt *statement,
                                  struct error *error) {
@@ -36,16 +32,16 @@ static enum error_code read_rows(struct sstable_cursor *cursor, sqlite3_stmt *st
     bool is_sound = true;
     int rc = SQLITE_ROW;
     while (fits && is_sound && (rc = sqlite3_step(statement)) == SQLITE_ROW) {
-        place_encode(&key, (struct row_place){.project = column(statement, 0),
-                                              .epoch = column(statement, 1),
+        place_encode(&key, (struct row_place){.project = database_number(statement, 0),
+                                              .epoch = database_number(statement, 1),
                                               .key = database_column(statement, 2)});
         struct packed_row row = {.key = buffer_slice(&key),
                                  .row = {.exists = true,
-                                         .version = column(statement, 3),
-                                         .expires_at_ms = column(statement, 4),
-                                         .hash = column(statement, 5),
-                                         .size = column(statement, 6),
-                                         .large = column(statement, 7)}};
+                                         .version = database_number(statement, 3),
+                                         .expires_at_ms = database_number(statement, 4),
+                                         .hash = database_number(statement, 5),
+                                         .size = database_number(statement, 6),
+                                         .large = database_number(statement, 7)}};
         row.value = row.row.large == 0 ? database_column(statement, 8) : row.value;
         is_sound = row.row.large != 0 || row.row.size == row.value.size;
         fits = is_sound && block_add(&writer, &row, 0);
@@ -142,14 +138,13 @@ static enum error_code look_in_epoch(struct sstable *file, struct row_place epoc
     (void)sqlite3_bind_int64(file->get_due, 4, (int64_t)(after->ms + is_before));
     int rc = sqlite3_step(file->get_due);
     if (rc == SQLITE_ROW) {
-        uint64_t ms = column(file->get_due, 0);
+        uint64_t ms = database_number(file->get_due, 0);
         epoch.key = database_column(file->get_due, 1);
         place_encode(&key, epoch);
         if (ms < first->ms ||
             (ms == first->ms && slice_compare(buffer_slice(&key), buffer_slice(&first->key)) < 0)) {
             first->ms = ms;
-            first->key.size = 0;
-            buffer_append_slice(&first->key, buffer_slice(&key));
+            buffer_assign(&first->key, buffer_slice(&key));
         }
     }
     (void)sqlite3_reset(file->get_due);
@@ -175,16 +170,15 @@ enum error_code legacy_table_due(struct sstable *file, struct row_place only,
         ++*lookups;
         bind_place(file->next_epoch, epoch);
         rc = sqlite3_step(file->next_epoch);
-        epoch = (struct row_place){.project = column(file->next_epoch, 0),
-                                   .epoch = column(file->next_epoch, 1)};
+        epoch = (struct row_place){.project = database_number(file->next_epoch, 0),
+                                   .epoch = database_number(file->next_epoch, 1)};
         (void)sqlite3_reset(file->next_epoch);
         if (rc == SQLITE_ROW) {
             code = look_in_epoch(file, epoch, &after, &first, error);
         }
     }
     *expires_at_ms = first.ms;
-    key->size = 0;
-    buffer_append_slice(key, buffer_slice(&first.key));
+    buffer_assign(key, buffer_slice(&first.key));
     buffer_free(&first.key);
     return code == ERROR_NONE && rc != SQLITE_DONE ? database_error(&file->file, rc, error) : code;
 }

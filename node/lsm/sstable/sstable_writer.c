@@ -47,8 +47,7 @@ static uint64_t expected_bytes(const struct sstable_writer *writer) {
 static void end_block(struct sstable_writer *writer) {
     uint64_t number = ++writer->meta.blocks;
     buffer_put_bytes(&writer->firsts, block_first(&writer->block));
-    writer->meta.last.size = 0;
-    buffer_append_slice(&writer->meta.last, block_last(&writer->block));
+    buffer_assign(&writer->meta.last, block_last(&writer->block));
     writer->packed.size = 0;
     block_finish(&writer->block, number, &writer->packed);
     put_numbered(writer, number, buffer_slice(&writer->packed));

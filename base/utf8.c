@@ -1,0 +1,76 @@
+#include "base/utf8.h"
+
+/* Bytes of the character that begins with `first`, 0 when none does; *low and *high bound the
+ * second byte, which keeps out overlong forms, surrogates and what is above U+10FFFF. */
+static size_t utf8_size(uint8_t first, uint8_t *low, uint8_t *high) {
+    *low = 0x80;
+    *high = 0xBF;
+    if (first < 0x80) {
+        return 1;
+    }
+    if (first >= 0xC2 && first <= 0xDF) {
+        return 2;
+    }
+    if (first >= 0xE0 && first <= 0xEF) {
+        *low = first == 0xE0 ? 0xA0 : 0x80;
+        *high = first == 0xED ? 0x9F : 0xBF;
+        return 3;
+    }
+    if (first >= 0xF0 && first <= 0xF4) {
+        *low = first == 0xF0 ? 0x90 : 0x80;
+        *high = first == 0xF4 ? 0x8F : 0xBF;
+        return 4;
+    }
+    return 0;
+}
+
+size_t utf8_character(struct slice text, bool *cut) {
+    uint8_t low;
+    uint8_t high;
+    size_t size = utf8_size(text.data[0], &low, &high);
+    *cut = false;
+    for (size_t i = 1; i < size; i++) {
+        if (i == text.size) {
+            *cut = true;
+            return 0;
+        }
+        uint8_t c = text.data[i];
+        if (c < (i == 1 ? low : 0x80) || c > (i == 1 ? high : 0xBF)) {
+            return 0;
+        }
+    }
+    return size;
+}
+
+size_t utf8_valid_size(struct slice text) {
+    bool cut;
+    size_t at = 0;
+    size_t size = 1;
+    while (at < text.size && size > 0) {
+        size = utf8_character(slice_make(text.data + at, text.size - at), &cut);
+        at += size;
+    }
+    return at;
+}
+
+bool utf8_is_valid(struct slice text) {
+    return utf8_valid_size(text) == text.size;
+}
+
+void utf8_append(struct buffer *out, uint32_t code) {
+    if (code < 0x80) {
+        buffer_put_u8(out, (uint8_t)code);
+        return;
+    }
+    int followers = code < 0x800 ? 1 : code < 0x10000 ? 2 : 3;
+    static const uint8_t marks[] = {0, 0xC0, 0xE0, 0xF0};
+    buffer_put_u8(out, (uint8_t)(marks[followers] | code >> (6 * followers)));
+    while (followers-- > 0) {
+        buffer_put_u8(out, (uint8_t)(0x80 | (code >> (6 * followers) & 0x3F)));
+    }
+}
+
+bool utf8_is_control(const uint8_t *character) {
+    return character[0] < ' ' || character[0] == 0x7f ||
+           (character[0] == 0xc2 && character[1] < 0xa0);
+}
