@@ -3,9 +3,6 @@
 #include <stdarg.h>
 #include <stdio.h>
 
-#include "base/assert.h"
-#include "base/mem.h"
-
 enum { BUFFER_CAPACITY_MIN = 64 };
 
 struct slice slice_of(const char *text) {

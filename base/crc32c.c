@@ -2,8 +2,6 @@
 
 #include <pthread.h>
 
-#include "base/bytes.h"
-
 #if defined(__x86_64__)
 #include <nmmintrin.h>
 #endif

@@ -4,7 +4,6 @@
 #include <errno.h>
 #include <math.h>
 #include <stdlib.h>
-#include <string.h>
 
 bool number_parse_integer(struct slice text, int64_t *number) {
     enum { LONGEST = 20 }; /* of INT64_MIN */

@@ -16,7 +16,6 @@
 #include <stdbool.h>
 
 #include "base/bytes.h"
-#include "base/error.h"
 
 struct tls_keys;
 struct tls_stream;

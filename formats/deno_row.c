@@ -1,6 +1,5 @@
 /* Rows of Deno KV's SQLite file. Keys are tuples as FoundationDB packs them, most values what V8's
  * serializer writes: a tag, and what belongs to it. */
-#include <inttypes.h>
 #include <math.h>
 #include <stdio.h>
 #include <stdlib.h>

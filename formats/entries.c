@@ -8,7 +8,6 @@
 #include "base/json.h"
 #include "base/nearest.h"
 #include "base/number.h"
-#include "formats/deno.h"
 #include "formats/field.h"
 
 enum { DETECT_BYTES = 64 * 1024 };

@@ -2,7 +2,6 @@
 
 #include "base/settings_text.h"
 #include "formats/copy_text.h"
-#include "formats/sql_text.h"
 #include "formats/sql_value.h"
 
 enum { SQL_OTHERS = 5 };

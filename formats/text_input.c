@@ -1,6 +1,5 @@
 #include "formats/text_input.h"
 
-#include <errno.h>
 #include <inttypes.h>
 #include <string.h>
 

@@ -1,7 +1,6 @@
 /* The words of an inline command: one line, as people type it. */
 #pragma once
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "base/bytes.h"

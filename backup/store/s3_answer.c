@@ -1,6 +1,5 @@
 #include "backup/store/s3_answer.h"
 
-#include "backup/store/store_internal.h"
 #include "backup/store/xml.h"
 #include "base/number.h"
 

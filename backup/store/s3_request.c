@@ -6,7 +6,6 @@
 #include "backup/store/s3_internal.h"
 #include "backup/store/xml.h"
 #include "base/json.h"
-#include "base/mem.h"
 #include "os/clock.h"
 
 enum {

@@ -1,6 +1,5 @@
 /* A file that goes in parts, each of which can be sent again. */
 #include <openssl/rand.h>
-#include <stdio.h>
 #include <time.h>
 
 #include "backup/store/s3_answer.h"

@@ -2,8 +2,6 @@
  * reads it. Both the timer of the package and `invoke-kvd restore` take it. */
 #pragma once
 
-#include <stdbool.h>
-
 #include "base/bytes.h"
 #include "base/error.h"
 

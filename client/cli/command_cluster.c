@@ -1,7 +1,6 @@
 /* cluster status, once, again and again, or until the cluster is healthy. */
 #include <inttypes.h>
 #include <stdio.h>
-#include <string.h>
 #include <time.h>
 
 #include "base/json.h"

@@ -1,6 +1,5 @@
 /* import: merge in portions, or replace in one transaction. */
 #include <inttypes.h>
-#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 

@@ -1,6 +1,4 @@
 /* Reads the command line by the table of commands. Options may stand anywhere; -- ends them. */
-#include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
 
 #include "base/assert.h"

@@ -1,6 +1,5 @@
 /* slowlog, hotkeys: what was slow in the project, and which of its keys are asked most. */
 #include <inttypes.h>
-#include <stdio.h>
 #include <time.h>
 
 #include "base/json.h"

@@ -1,5 +1,4 @@
 /* watch: prints changes as the library tells them, on its thread; the main thread waits. */
-#include <errno.h>
 #include <inttypes.h>
 #include <pthread.h>
 #include <stdio.h>

@@ -1,7 +1,6 @@
 #include "client/cli/import_limits.h"
 
 #include <errno.h>
-#include <sys/random.h>
 
 #include "base/limits.h"
 #include "base/mem.h"

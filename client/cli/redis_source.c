@@ -1,10 +1,8 @@
 #include "client/cli/redis_source.h"
 
-#include <inttypes.h>
 #include <stdio.h>
 
 #include "base/glob.h"
-#include "base/number.h"
 
 static const char channel[] = "__redis__:invalidate";
 

@@ -1,7 +1,6 @@
 /* The client's loop: events, inbox, timers, in turn until it is told to stop. */
 #pragma once
 
-#include "client/src/client.h"
 #include "client/src/request.h"
 
 /* The client's thread; for thread_start(). */

@@ -1,6 +1,5 @@
 #include "client/src/once.h"
 
-#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 

@@ -14,7 +14,6 @@
 #include "client/src/errors.h"
 #include "client/src/loop.h"
 #include "client/src/node.h"
-#include "client/src/once.h"
 #include "client/src/tls.h"
 #include "client/src/topology.h"
 

@@ -6,7 +6,6 @@
 
 #include "client/src/call.h"
 #include "client/src/errors.h"
-#include "client/src/project.h"
 
 enum {
     MANY_MAX = 32000,

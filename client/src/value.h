@@ -8,7 +8,6 @@
 #include <hiredis/hiredis.h>
 
 #include "client/include/invoke_kv.h"
-#include "client/src/text.h"
 
 struct value_block;
 

@@ -1,5 +1,4 @@
 /* ATOMIC: reads, checks and writes of several keys, all of them or none. */
-#include "base/assert.h"
 #include "base/mem.h"
 #include "node/commands/commands.h"
 #include "node/sessions/call.h"

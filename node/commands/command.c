@@ -1,6 +1,5 @@
 /* About the commands themselves: COMMAND. */
 #include <stdio.h>
-#include <string.h>
 
 #include "base/assert.h"
 #include "base/glob.h"

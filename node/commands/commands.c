@@ -3,7 +3,6 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "base/assert.h"
 #include "node/sessions/call.h"
 #include "node/sessions/limits.h"
 #include "node/sessions/subscriptions.h"

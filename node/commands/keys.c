@@ -1,5 +1,4 @@
 /* Keys of a project: existence, deletion, names, count. */
-#include "base/limits.h"
 #include "base/number.h"
 #include "node/commands/commands.h"
 #include "node/sessions/call.h"

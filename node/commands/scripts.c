@@ -4,7 +4,6 @@
 
 #include "base/limits.h"
 #include "base/mem.h"
-#include "base/number.h"
 #include "node/commands/commands.h"
 #include "node/machine/machine.h"
 #include "node/machine/project_name.h"

@@ -1,5 +1,4 @@
 /* MULTI and EXEC: commands of one project as one step; docs/commands.md tells what it promises. */
-#include <stdio.h>
 
 #include "base/assert.h"
 #include "base/mem.h"

@@ -1,5 +1,4 @@
 /* Configuration from the environment: INVOKE_KVD_ and a key in capitals, as containers are told. */
-#include <stdio.h>
 
 #include "base/settings_text.h"
 #include "node/config/config_internal.h"

@@ -1,7 +1,6 @@
 #include "node/config/tls_files.h"
 
 #include <errno.h>
-#include <openssl/crypto.h>
 #include <time.h>
 #include <unistd.h>
 

@@ -1,5 +1,4 @@
 /* One connection of a client: TLS, reading, writing, and its limits of time. */
-#include <stdio.h>
 
 #include "base/assert.h"
 #include "base/mem.h"

@@ -1,9 +1,7 @@
 #include "node/history/history.h"
 
 #include <assert.h>
-#include <inttypes.h>
 #include <math.h>
-#include <stdio.h>
 
 #include "base/crc32c.h"
 #include "node/history/marks.h"

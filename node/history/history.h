@@ -18,7 +18,6 @@
  * Pure. Threads: the loop thread. */
 #pragma once
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "base/bytes.h"

@@ -9,7 +9,6 @@
 #include "base/mem.h"
 #include "node/http/api/api.h"
 #include "node/http/server/http_internal.h"
-#include "node/process/logging.h"
 #include "os/clock.h"
 
 enum {

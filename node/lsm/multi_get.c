@@ -8,7 +8,6 @@
 #include "node/lsm/lsm_internal.h"
 #include "node/lsm/row/digest.h"
 #include "os/clock.h"
-#include "os/files.h"
 
 enum { KEY_MOST = 1024 }; /* the room for longer ones would stay taken */
 

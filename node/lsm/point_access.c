@@ -1,5 +1,4 @@
 /* Reads and writes single rows, on the owner's thread. */
-#include "base/assert.h"
 #include "base/threshold.h"
 #include "node/lsm/lsm_internal.h"
 

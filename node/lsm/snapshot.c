@@ -1,8 +1,6 @@
 /* Exports, verifies and links the files of one version while the shard continues. */
 #include <sys/stat.h>
-#include <unistd.h>
 
-#include "base/assert.h"
 #include "base/threshold.h"
 #include "node/lsm/iterator/merging_iterator.h"
 #include "os/files.h"

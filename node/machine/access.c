@@ -2,7 +2,6 @@
 
 #include "node/machine/machine_internal.h"
 #include "node/machine/project_name.h"
-#include "node/machine/tokens.h"
 
 static bool refuse_missing(const struct command *command, struct result *result) {
     result_set_error(result, ERROR_NOPROJECT, "there is no project '%s'",

@@ -1,5 +1,4 @@
 /* Commands that delete, move and time keys. */
-#include "base/assert.h"
 #include "node/machine/apply.h"
 
 enum error_code apply_delete(const struct batch_context *batch, const struct command *command,

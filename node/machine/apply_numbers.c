@@ -2,12 +2,10 @@
  *
  * Sums of floating-point numbers are part of the replicated state, so that every replica must round
  * alike: all machines of a cluster need the same `long double`. */
-#include <errno.h>
 #include <float.h>
 #include <inttypes.h>
 #include <math.h>
 #include <stdio.h>
-#include <stdlib.h>
 
 #include "base/assert.h"
 #include "base/number.h"

@@ -1,7 +1,6 @@
 /* Commands that write values. */
 #include <stdlib.h>
 
-#include "base/assert.h"
 #include "base/mem.h"
 #include "node/machine/apply.h"
 

@@ -1,6 +1,4 @@
 /* What the state machine keeps in memory, read from the file and checked against it. */
-#include "base/assert.h"
-#include "base/mem.h"
 #include "node/lsm/row/digest.h"
 #include "node/machine/machine_internal.h"
 #include "node/machine/project_name.h"

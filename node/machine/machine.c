@@ -1,8 +1,6 @@
 /* Opening, closing, and memory. */
 #include "node/machine/machine.h"
 
-#include "base/assert.h"
-#include "base/limits.h"
 #include "base/mem.h"
 #include "base/threshold.h"
 #include "node/machine/machine_internal.h"

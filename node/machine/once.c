@@ -5,7 +5,6 @@
 #include <inttypes.h>
 #include <string.h>
 
-#include "base/assert.h"
 #include "base/fair_share.h"
 #include "base/limits.h"
 #include "base/mem.h"

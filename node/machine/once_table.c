@@ -4,7 +4,6 @@
 #include <string.h>
 
 #include "base/assert.h"
-#include "base/limits.h"
 #include "base/mem.h"
 #include "node/lsm/row/digest.h"
 

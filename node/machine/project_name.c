@@ -2,7 +2,6 @@
 
 #include <string.h>
 
-#include "base/limits.h"
 #include "base/utf8.h"
 
 enum { CHARACTER_BYTES = 4 };

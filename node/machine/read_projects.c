@@ -5,7 +5,6 @@
 #include "node/machine/apply.h"
 #include "node/machine/machine_internal.h"
 #include "node/machine/project_name.h"
-#include "node/machine/tokens.h"
 
 /* In order of their numbers, which never change: a walk misses none that is there all the time. */
 enum error_code read_project_list(struct machine *machine, const struct project *project,

@@ -5,7 +5,6 @@
 #include "base/assert.h"
 #include "base/limits.h"
 #include "base/mem.h"
-#include "node/lsm/row/digest.h"
 #include "node/machine/machine_internal.h"
 
 enum {

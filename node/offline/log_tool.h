@@ -6,7 +6,6 @@
 #include "node/config/config.h"
 #include "node/machine/machine.h"
 #include "raft/identity.h"
-#include "raft/log/log.h"
 
 struct log_tool {
     uv_loop_t loop;

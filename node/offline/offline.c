@@ -1,7 +1,6 @@
 #include "node/offline/offline.h"
 
 #include <errno.h>
-#include <fcntl.h>
 #include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
@@ -20,7 +19,6 @@
 #include "node/offline/log_tool.h"
 #include "node/offline/replay.h"
 #include "node/offline/reshard.h"
-#include "node/offline/source.h"
 #include "node/offline/survivor.h"
 #include "node/offline/until.h"
 #include "node/process/release.h"

@@ -4,7 +4,6 @@
 #include <stdio.h>
 #include <unistd.h>
 
-#include "base/mem.h"
 #include "base/number.h"
 #include "node/lsm/lsm.h"
 #include "node/machine/machine.h"

@@ -3,12 +3,10 @@
 #include <errno.h>
 #include <limits.h>
 #include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "base/mem.h"
 #include "node/offline/layout.h"
 #include "node/offline/until.h"
 #include "os/fs.h"

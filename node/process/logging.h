@@ -14,7 +14,6 @@
  * Threads: any. A line leaves in a single write(2), so lines of several threads do not mix. */
 #pragma once
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "base/bytes.h"

@@ -2,7 +2,6 @@
 
 #include <inttypes.h>
 #include <stdatomic.h>
-#include <time.h>
 
 #include "node/process/logging.h"
 

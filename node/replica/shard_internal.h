@@ -2,7 +2,6 @@
  * replica's data has been removed from this node. */
 #pragma once
 
-#include "base/mem.h"
 #include "node/replica/shard.h"
 
 /* ---- shard.c ---- */

@@ -1,6 +1,5 @@
 /* Truncates the Raft log. It never removes an entry that has not been flushed, and retains older
  * ones for followers and for the archive. */
-#include "base/assert.h"
 #include "base/threshold.h"
 #include "node/replica/shard_internal.h"
 

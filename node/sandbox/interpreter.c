@@ -3,7 +3,6 @@
 #include "base/mem.h"
 #include "node/sandbox/interpreter_internal.h"
 #include "node/scripts/shebang.h"
-#include "protocol/resp.h"
 
 enum {
     FUNCTIONS_MAX = 1000,

@@ -3,9 +3,7 @@
  * those behind them, which nobody can write to. So nothing that a script does to them outlives it.
  */
 #include <math.h>
-#include <stdio.h>
 
-#include "base/mem.h"
 #include "node/sandbox/interpreter_internal.h"
 
 #include <lua-bitop.h>

@@ -8,7 +8,6 @@
 #pragma once
 
 #include "base/bytes.h"
-#include "base/error.h"
 #include "node/scripts/messages.h"
 
 struct stage;

@@ -1,7 +1,5 @@
 #include "node/scripts/shebang.h"
 
-#include <string.h>
-
 enum { SHOWN = 128 };
 
 static enum error_code refuse(struct error *error, const char *what, struct slice word) {

@@ -13,7 +13,6 @@
 #include "node/sessions/status.h"
 #include "protocol/reason.h"
 #include "protocol/resp.h"
-#include "protocol/slot.h"
 
 /* The place of a reply that cannot be sent yet: that of an operation, or of local replies behind
  * one. Outlives its session when the operation does. */

@@ -16,7 +16,6 @@
  * Pure. Threads: the loop thread. */
 #pragma once
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "base/bytes.h"

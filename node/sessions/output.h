@@ -2,7 +2,6 @@
  * buffer is linked as a chunk of its own, without copying. Pure. A zeroed struct is empty. */
 #pragma once
 
-#include <stdbool.h>
 #include <stddef.h>
 
 #include "base/bytes.h"

@@ -1,7 +1,6 @@
 #include "node/sessions/project_limits.h"
 
 #include <assert.h>
-#include <string.h>
 
 #include "base/assert.h"
 #include "base/fair_share.h"

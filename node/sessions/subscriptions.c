@@ -1,8 +1,6 @@
-#include <stdbool.h>
 #include <string.h>
 
 #include "base/assert.h"
-#include "base/bytes.h"
 #include "base/glob.h"
 #include "base/mem.h"
 #include "node/sessions/call.h"

@@ -3,8 +3,6 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "base/assert.h"
-#include "base/limits.h"
 #include "base/mem.h"
 #include "base/threshold.h"
 #include "node/lsm/lsm.h"

@@ -1,9 +1,7 @@
 /* From libraft's messages to peer messages; above all, sending log entries: libraft only says which
  * ones, their payloads come from the log's cache or, for a follower far behind, from its files. */
-#include <string.h>
 
 #include "base/assert.h"
-#include "base/mem.h"
 #include "base/threshold.h"
 #include "raft/core/group_internal.h"
 

@@ -10,7 +10,6 @@
 
 #include "base/threshold.h"
 #include "os/fs.h"
-#include "raft/log/log_format.h"
 #include "raft/log/log_newest.h"
 
 static bool unfinished_path(char path[PATH_MAX], const char *dir, const char *name) {

@@ -38,7 +38,6 @@
 
 #include "base/bytes.h"
 #include "base/error.h"
-#include "base/limits.h"
 #include "raft/log/log.h"
 
 enum {

@@ -6,10 +6,8 @@
 
 #include "base/list.h"
 #include "os/waker.h"
-#include "raft/log/log.h"
 #include "raft/log/log_files.h"
 #include "raft/log/log_format.h"
-#include "raft/log/log_index.h"
 #include "raft/log/log_recover.h"
 #include "raft/log/log_writer.h"
 

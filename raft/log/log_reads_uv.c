@@ -1,7 +1,5 @@
 /* Reads of entries that are not in memory, in libuv's pool; and the moving of a few last entries
  * out of old segments, so that these can go. */
-#include <stdio.h>
-#include <string.h>
 
 #include "base/assert.h"
 #include "base/bytes.h"

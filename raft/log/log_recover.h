@@ -9,7 +9,6 @@
 #include "base/error.h"
 #include "raft/log/log_files.h"
 #include "raft/log/log_format.h"
-#include "raft/log/log_index.h"
 #include "raft/log/log_writer.h"
 
 enum { LOG_SPARES_MAX = 6 };

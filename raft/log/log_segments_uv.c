@@ -1,7 +1,6 @@
 /* The segment files of the log: those in use, and the housekeeping that recycles, removes and
  * prepares files, one job at a time in libuv's pool. */
 #include <limits.h>
-#include <stdio.h>
 #include <unistd.h>
 
 #include "base/assert.h"

@@ -1,7 +1,6 @@
 /* The receiving end of a snapshot stream. Chunks arrive in order and are written one at a time on
  * the thread pool; each acknowledgement tells how much was written. */
 #include <errno.h>
-#include <fcntl.h>
 #include <stdio.h>
 #include <unistd.h>
 

@@ -1,6 +1,5 @@
 #include "client/cli/backup/backup_place.h"
 
-#include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
 #include <sys/stat.h>

@@ -1,7 +1,6 @@
 /* backup: into a directory, or to a place that has all backups of a cluster. */
 #include <inttypes.h>
 #include <stdio.h>
-#include <string.h>
 #include <sys/random.h>
 
 #include "backup/store/settings.h"

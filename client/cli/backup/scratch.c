@@ -1,6 +1,5 @@
 #include "client/cli/backup/scratch.h"
 
-#include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <ftw.h>

@@ -4,10 +4,6 @@
 #include <stdarg.h>
 #include <stdio.h>
 
-#include <openssl/crypto.h>
-
-#include "base/json.h"
-#include "node/http/server/http_internal.h"
 #include "os/clock.h"
 #include "protocol/reason.h"
 

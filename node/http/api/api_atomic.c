@@ -1,8 +1,6 @@
 /* /atomic: checks and writes of several keys, all of them or none. */
 #include <stdio.h>
-#include <stdlib.h>
 
-#include "base/assert.h"
 #include "base/mem.h"
 #include "node/http/api/keys.h"
 

@@ -1,5 +1,4 @@
 /* /cluster: all nodes, shards and events, out of what CLUSTER HEALTH answers. */
-#include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
 

@@ -1,7 +1,5 @@
 /* What is looked at when something is slow: /history, how the nodes were in the last days;
  * /slowlog; /hotkeys and /bigkeys of a project. */
-#include <stdio.h>
-#include <stdlib.h>
 
 #include "base/json.h"
 #include "node/http/api/api.h"

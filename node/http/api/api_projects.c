@@ -1,13 +1,9 @@
 /* /projects, /project and /tokens. */
-#include <inttypes.h>
 #include <stdio.h>
-#include <stdlib.h>
 
 #include "base/json.h"
 #include "base/mem.h"
-#include "base/number.h"
 #include "node/http/api/api.h"
-#include "node/machine/token_table.h"
 
 enum { PAGE_MAX = 200, LISTED = 1000 /* names that one PROJECT LIST answers */ };
 

@@ -1,7 +1,6 @@
 /* What requests about one key (api_key.c), about many (api_keys.c) and about files share. */
 #pragma once
 
-#include "base/limits.h"
 #include "node/http/api/api.h"
 
 enum {

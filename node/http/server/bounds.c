@@ -2,7 +2,6 @@
  *
  * Connections that only wait, or are told of health and figures, make room for new ones. So nobody
  * who keeps many open shuts others out, behind a proxy where all have one address either. */
-#include <string.h>
 
 #include "node/http/server/http_internal.h"
 

@@ -1,6 +1,5 @@
 /* Brings the ends of socket pairs from threads that serve HTTP to the loop, which makes sessions of
  * them. */
-#include <fcntl.h>
 #include <pthread.h>
 #include <stdio.h>
 #include <sys/socket.h>

@@ -4,7 +4,6 @@
 #pragma once
 
 #include <arpa/inet.h>
-#include <fcntl.h>
 #include <pthread.h>
 #include <sys/socket.h>
 

@@ -1,7 +1,6 @@
 /* Replies in RESP2, as a session answers them, for those who read them in this process. Pure. */
 #pragma once
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "base/bytes.h"

@@ -2,14 +2,12 @@
 #include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
-#include <time.h>
 
 #include "base/crc32c.h"
 #include "base/mem.h"
 #include "base/tls_stream.h"
 #include "node/http/server/assets.h"
 #include "node/http/server/http_internal.h"
-#include "node/sessions/readiness.h"
 #include "os/clock.h"
 
 enum {

@@ -2,7 +2,6 @@
 
 #include "base/assert.h"
 #include "base/crc32c.h"
-#include "base/limits.h"
 
 enum error_code blob_file_writer_begin(struct blob_file_writer *writer, const char *path,
                                        struct error *error) {

@@ -4,11 +4,9 @@
  * into the oldest once the newer ones exceed half its size, counting the data that they delete
  * or shrink. A compaction advances through the keys in steps, and the manifest records each
  * step. It therefore needs little free space and resumes after a restart. */
-#include "base/assert.h"
 #include "base/threshold.h"
 #include "node/lsm/iterator/merging_iterator.h"
 #include "node/lsm/output/run_writer.h"
-#include "os/files.h"
 #include "os/fs.h"
 #include "os/throttle.h"
 

@@ -1,6 +1,5 @@
 #include "node/lsm/iterator/merging_iterator.h"
 
-#include "base/assert.h"
 #include "node/lsm/row/key_prefix.h"
 
 struct merging_source {

@@ -3,7 +3,6 @@
  * refer to it. Runs on the owner's thread. */
 #include <stdlib.h>
 
-#include "base/assert.h"
 #include "node/lsm/lsm_internal.h"
 
 static const char schema[] =

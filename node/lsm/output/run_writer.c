@@ -1,6 +1,5 @@
 #include "node/lsm/output/run_writer.h"
 
-#include "base/assert.h"
 #include "base/threshold.h"
 #include "os/files.h"
 

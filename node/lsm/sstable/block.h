@@ -21,7 +21,6 @@
  * Pure. */
 #pragma once
 
-#include "base/error.h"
 #include "node/lsm/row/row.h"
 
 enum {

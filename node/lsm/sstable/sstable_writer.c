@@ -3,7 +3,6 @@
 
 #include "base/assert.h"
 #include "base/crc32c.h"
-#include "base/limits.h"
 #include "base/threshold.h"
 #include "node/lsm/sstable/sstable_internal.h"
 #include "os/throttle.h"
