@@ -6,7 +6,7 @@ list(FILTER CLI_SOURCES EXCLUDE REGEX "/main\\.c$")
 add_library(ikv_cli OBJECT ${CLI_SOURCES})
 target_link_libraries(ikv_cli PUBLIC ikv_flags)
 
-add_executable(invoke-kv main.c $<TARGET_OBJECTS:ikv_version>)
+add_executable(invoke-kv main/main.c $<TARGET_OBJECTS:ikv_version>)
 target_link_libraries(invoke-kv PRIVATE ikv_cli formats backup base invokekv_static)
 
 # The manual page and the completions come from the program's own table.

@@ -20,7 +20,7 @@ struct option {
 struct command;
 
 struct arguments {
-    const struct command *command;
+    const struct command *command; /* NULL if another command is the caller: no option is set */
     const char
         *options[COMMAND_OPTIONS_MAX]; /* in the table's order; "" for a flag, NULL: not there */
     char **words;                      /* behind the command's name */

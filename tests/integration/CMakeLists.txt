@@ -1,7 +1,7 @@
 # Deliberate bugs that integration tests find (tests/sim/bugs.py): a server and a command line for each,
 # where run.py expects them. Objects with the bug take the place of the libraries'.
 set(server ${PROJECT_SOURCE_DIR}/node/main.c)
-set(cli ${PROJECT_SOURCE_DIR}/client/cli/main.c)
+set(cli ${PROJECT_SOURCE_DIR}/client/cli/main/main.c)
 foreach(bug ${BUGS})
   if(BUG_TEST_${bug} MATCHES "^integration/")
     bug_sources(${bug} mutants)

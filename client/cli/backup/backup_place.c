@@ -10,6 +10,7 @@
 #include "base/json.h"
 #include "base/mem.h"
 #include "client/cli/backup/archive_source.h"
+#include "client/cli/backup/backup_verify.h"
 #include "client/cli/units.h"
 #include "os/clock.h"
 
@@ -229,26 +230,6 @@ int place_list(struct cli *cli, const char *place) {
 }
 
 /* --- checking --------------------------------------------------------------------------------- */
-
-static bool has_proof(struct store *store) {
-    struct buffer text = {0};
-    bool found = store_get_first(store, BACKUPS_PROOF, 1, &text, NULL) == ERROR_NONE;
-    buffer_free(&text);
-    return found;
-}
-
-void place_suspect(const struct cli *cli, struct store *store, const char *path) {
-    struct error error;
-    enum error_code code = ERROR_NONE;
-    if (path[0] != '\0') {
-        code = backups_suspect_related(store, path, &error);
-    } else if (has_proof(store)) {
-        code = backups_set_suspect(store, path, true, &error);
-    }
-    if (code != ERROR_NONE) {
-        cli_note(cli, "invoke-kv: cannot mark backups for another verification: %s", error.message);
-    }
-}
 
 /* The newest whole one, "" when the place itself is one. */
 static int choose(const struct cli *cli, struct store *store, char path[BACKUPS_PATH_SIZE],

@@ -75,7 +75,3 @@ int place_list(struct cli *cli, const char *place);
 /* Fetches the newest backup, or the one that the place itself is, and compares it with its
  * manifest. */
 int place_verify(struct cli *cli, const char *place, struct backup_manifest *manifest);
-
-/* Asks the next scheduled run to verify the backup at `path` again, with all that may share files
- * with it. `path` is "" if the store is a single backup. Prints a warning if that fails. */
-void place_suspect(const struct cli *cli, struct store *store, const char *path);

@@ -196,3 +196,23 @@ int backup_verify_suspects(const struct verifier *verifier, struct backups *back
     mem_free(checked);
     return cli_interrupted ? EXIT_INTERRUPTED : code;
 }
+
+static bool has_proof(struct store *store) {
+    struct buffer text = {0};
+    bool found = store_get_first(store, BACKUPS_PROOF, 1, &text, NULL) == ERROR_NONE;
+    buffer_free(&text);
+    return found;
+}
+
+void place_suspect(const struct cli *cli, struct store *store, const char *path) {
+    struct error error;
+    enum error_code code = ERROR_NONE;
+    if (path[0] != '\0') {
+        code = backups_suspect_related(store, path, &error);
+    } else if (has_proof(store)) {
+        code = backups_set_suspect(store, path, true, &error);
+    }
+    if (code != ERROR_NONE) {
+        cli_note(cli, "invoke-kv: cannot mark backups for another verification: %s", error.message);
+    }
+}

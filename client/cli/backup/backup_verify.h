@@ -22,3 +22,7 @@ int backup_verify(const struct verifier *verifier, const char *path, uint64_t *s
  * Returns an exit code only if a backup could not be checked or marked; it then stays suspect. */
 int backup_verify_suspects(const struct verifier *verifier, struct backups *backups,
                            unsigned *n_corrupt);
+
+/* Asks the next scheduled run to verify the backup at `path` again, with all that may share files
+ * with it. `path` is "" if the store is a single backup. Prints a warning if that fails. */
+void place_suspect(const struct cli *cli, struct store *store, const char *path);

@@ -8,6 +8,7 @@
 #include "base/mem.h"
 #include "client/cli/backup/backup_place.h"
 #include "client/cli/backup/backup_timer.h"
+#include "client/cli/backup/backup_verify.h"
 #include "client/cli/commands.h"
 #include "client/cli/units.h"
 

@@ -91,11 +91,6 @@ static int open_project(struct cli *cli, const char *project) {
 static int import(struct cli *cli) {
     char *words[] = {"-"};
     struct arguments arguments = {.words = words, .n_words = 1};
-    for (size_t i = 0; i < command_count; i++) {
-        if (strcmp(command_table[i].name, "import") == 0) {
-            arguments.command = &command_table[i];
-        }
-    }
     return run_import(cli, &arguments);
 }
 

@@ -13,6 +13,7 @@
 #include "base/mem.h"
 #include "base/version.h"
 #include "client/cli/backup/backup_place.h"
+#include "client/cli/backup/backup_verify.h"
 #include "client/cli/gather.h"
 #include "os/clock.h"
 #include "os/fs.h"
