@@ -94,7 +94,8 @@ static bool describe(napi_env env, const struct record *record, size_t text_star
             (void)napi_get_and_clear_last_exception(env, &ignored);
         meta[1] = RECORD_ERROR;
         meta[2] = IKV_ERR_TOO_BIG;
-        extra = value_text(env, "the value exceeds the maximum string length", 40);
+        static const char message[] = "the value exceeds the maximum string length";
+        extra = value_text(env, message, sizeof message - 1);
     }
     meta[3] = *n_extras;
     return extra != NULL && napi_set_element(env, extras, (*n_extras)++, extra) == napi_ok;
