@@ -165,14 +165,14 @@ static void print_split(struct cli *cli, const ikv_value *split) {
     cli_print(cli, "\n");
 }
 
-static void print_text(struct cli *cli, const ikv_value *plan) {
+static void print_text(struct cli *cli, const ikv_value *plan, const char *waits) {
     const ikv_value *nodes = list_of(plan, "nodes");
     const ikv_value *moves = list_of(plan, "moves");
     bool is_whole = cli_field_number(plan, "more_moves") == 0;
     print_verdict(cli, cli_field_number(plan, "replicas"), moves, is_whole);
-    if (cli_field_text(plan, "waits").size > 0) {
+    if (waits[0] != '\0') {
         cli_print(cli, "  waiting: ");
-        cli_put_readable(cli, cli_field_text(plan, "waits"));
+        cli_put_readable(cli, reason_strip_tag(waits));
         cli_print(cli, "\n");
     }
     if (cli_field(plan, "split") != NULL) {
@@ -236,10 +236,13 @@ static void json_split(struct buffer *out, const ikv_value *split) {
     json_close(out, '}');
 }
 
-static void print_json(struct cli *cli, const ikv_value *plan) {
+static void print_json(struct cli *cli, const ikv_value *plan, const char *waits) {
     json_open(&cli->out, NULL, '{');
     json_put_unsigned(&cli->out, "replicas", cli_field_number(plan, "replicas"));
-    json_put_words(&cli->out, "waits", cli_field_text(plan, "waits"));
+    json_put_words(&cli->out, "waits", reason_strip_tag(waits));
+    if (reason_of(waits) != REASON_NONE) {
+        json_put_text(&cli->out, "waits_reason", reason_table[reason_of(waits)].code);
+    }
     json_list(&cli->out, plan, "nodes", json_node);
     json_list(&cli->out, plan, "moves", json_move);
     if (cli_field_number(plan, "more_moves") != 0) {
@@ -268,10 +271,15 @@ int run_cluster_plan(struct cli *cli, const struct arguments *arguments) {
     ikv_reply *reply = NULL;
     (void)arguments;
     int code = cli_call_node(cli, 2, words, &reply);
-    if (code == EXIT_OK && cli->json) {
-        print_json(cli, ikv_reply_value(reply));
-    } else if (code == EXIT_OK) {
-        print_text(cli, ikv_reply_value(reply));
+    if (code != EXIT_OK) {
+        return code;
+    }
+    char waits[REASON_WIRE_SIZE];
+    cli_field_copy(ikv_reply_value(reply), "waits", waits, sizeof waits);
+    if (cli->json) {
+        print_json(cli, ikv_reply_value(reply), waits);
+    } else {
+        print_text(cli, ikv_reply_value(reply), waits);
     }
     ikv_reply_free(reply);
     return code;

@@ -1,8 +1,5 @@
 #include "node/backup/unarchived.h"
 
-#include <inttypes.h>
-#include <stdio.h>
-
 #include "node/backup/log_ranges.h"
 
 /* An unreachable node has no ranges: nothing waits for it, and nothing relies on it. */
@@ -86,16 +83,14 @@ static bool delays_move_to(const struct archive *archive, const struct cluster_v
 }
 
 void unarchived_explain_delay(const struct archive *archive, const struct cluster_view *view,
-                              char *why, size_t size) {
+                              struct reason *why) {
     const struct view_member *members = view->shards[0].members;
     unsigned n = archive_is_retaining(archive) ? view->shards[0].n_members : 0;
     for (unsigned i = 0; i < n; i++) {
         bool is_removal = unarchived_delays_removal(archive, view, members[i].id);
         if (is_removal || delays_move_to(archive, view, members[i].id)) {
-            snprintf(why, size,
-                     "%s node %" PRIu64 " waits for the archiver, because that node has the last "
-                     "copy of unarchived log entries: start invoke-kv-archive",
-                     is_removal ? "the removal of" : "a move to", members[i].id);
+            why->code = is_removal ? REASON_REMOVAL_NEEDS_ARCHIVER : REASON_MOVE_NEEDS_ARCHIVER;
+            why->node = members[i].id;
             return;
         }
     }

@@ -7,6 +7,7 @@
 #pragma once
 
 #include "node/backup/archive.h"
+#include "protocol/reason.h"
 
 /* Whether the node is being removed and has the last copy of unarchived entries. */
 bool unarchived_delays_removal(const struct archive *archive, const struct cluster_view *view,
@@ -16,4 +17,4 @@ struct shard_set unarchived_delayed_snapshots(const struct archive *archive,
                                               const struct cluster_view *view, uint64_t node);
 /* Describes one such delay in the cluster. Leaves `why` unchanged if there is none. */
 void unarchived_explain_delay(const struct archive *archive, const struct cluster_view *view,
-                              char *why, size_t size);
+                              struct reason *why);

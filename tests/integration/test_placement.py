@@ -334,7 +334,9 @@ class PlacementTest(Placed):
                 node.write_config(replicas=3)
             cluster.reload()
             wait_for(lambda: "node 4" in self.ask(cluster, "plan")["waits"], "the plan to say why")
-            self.assertEqual(self.ask(cluster, "plan")["replicas"], 0)
+            plan = self.ask(cluster, "plan")
+            self.assertEqual((plan["replicas"], plan["waits_reason"]), (0, "plan_needs_setting"))
+            self.assertRegex(plan["waits"], "has the same setting$")
             cluster[4].write_config(replicas=3)
             cluster.reload()
             self.settle(cluster)
@@ -366,8 +368,9 @@ class PlacementTest(Placed):
         # Of two voters each has what is committed.
         self.assertEqual([node["id"] for node in plan_at(2)["nodes"]], [2, 3, 4])
         wait_for(lambda: all_shards_are_on(2, 3), "two replicas")
-        wait_for(lambda: "too few nodes" in plan_at(2)["waits"], "the plan to say why")
-        wait_for(lambda: "cannot reach the leader" in plan_at(1)["waits"],
+        wait_for(lambda: plan_at(2).get("waits_reason") == "plan_needs_nodes",
+                 "the plan to say why")
+        wait_for(lambda: plan_at(1).get("waits_reason") == "plan_stale",
                  "node 1 to doubt its plan")
         self.succeeds(cluster, "cluster", "add", 4, "--within", f"{PATIENCE_S}s")
         wait_for(lambda: all_shards_are_on(2, 3, 4), "three replicas", PATIENCE_S)

@@ -1,7 +1,5 @@
 #include "node/cluster/placement/controller.h"
 
-#include <inttypes.h>
-#include <stdio.h>
 #include <string.h>
 
 #include "node/cluster/view/marks.h"
@@ -100,15 +98,14 @@ struct placement *placement_current(const struct cluster_view *view) {
     return map;
 }
 
-bool placement_setting_waits(const struct cluster_view *view, char *why, size_t size) {
+bool placement_setting_waits(const struct cluster_view *view, struct reason *why) {
     const struct placement *map = view->map;
     unsigned own = view->config->replicas;
     if (own == map->replicas) {
         return false;
     }
     if (view->level < MACHINE_LEVEL_3) {
-        snprintf(why, size, "replicas = %u requires feature level 3: see invoke-kv cluster level",
-                 own);
+        *why = (struct reason){REASON_PLAN_NEEDS_LEVEL, .limit = own, .level = MACHINE_LEVEL_3};
         return true;
     }
     for (unsigned i = 0; i < map->n_nodes; i++) {
@@ -116,9 +113,7 @@ bool placement_setting_waits(const struct cluster_view *view, char *why, size_t 
         bool counts = node->health != PLACEMENT_LOST && node->fate < PLACEMENT_LEAVES;
         if (counts &&
             (node->health != PLACEMENT_UP || view_node(view, node->id)->settings.replicas != own)) {
-            snprintf(why, size,
-                     "replicas = %u takes effect when node %" PRIu64 " has the same setting", own,
-                     node->id);
+            *why = (struct reason){REASON_PLAN_NEEDS_SETTING, .limit = own, .node = node->id};
             return true;
         }
     }
@@ -137,7 +132,7 @@ static bool may_enable(const struct cluster_view *view) {
 }
 
 struct placement *placement_draft(const struct cluster_view *view) {
-    bool is_agreed = !placement_setting_waits(view, NULL, 0);
+    bool is_agreed = !placement_setting_waits(view, &(struct reason){0});
     if (!view->map->is_enabled && !(is_agreed && may_enable(view))) {
         return NULL;
     }

@@ -7,14 +7,15 @@
 
 #include "node/cluster/placement/moves.h"
 #include "node/cluster/view/view.h"
+#include "protocol/reason.h"
 
 /* Reads the stored map, and adds the present state of nodes and shards. `map` may be view->map. */
 void placement_read(const struct cluster_view *view, struct placement *map);
 /* Returns an up-to-date copy of view->map, which the caller frees. An operator's next command may
  * arrive before the next periodic update. */
 struct placement *placement_current(const struct cluster_view *view);
-/* Whether this node's `replicas` setting cannot take effect yet, and why. `size` may be 0. */
-bool placement_setting_waits(const struct cluster_view *view, char *why, size_t size);
+/* Whether this node's `replicas` setting cannot take effect yet, and why. */
+bool placement_setting_waits(const struct cluster_view *view, struct reason *why);
 /* Returns the map to which the root's leader applies placement_next(), or NULL if the cluster
  * should have none. The caller frees it. */
 struct placement *placement_draft(const struct cluster_view *view);

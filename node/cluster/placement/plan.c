@@ -1,35 +1,26 @@
 #include "node/cluster/placement/plan.h"
 
-#include <inttypes.h>
-#include <stdio.h>
-
 #include "node/backup/unarchived.h"
 #include "node/cluster/placement/controller.h"
 #include "node/cluster/placement/placer.h"
 #include "os/clock.h"
 #include "protocol/resp.h"
 
-enum { PLAN_MOVES = 512, WHY_SIZE = 200 };
+enum { PLAN_MOVES = 512 };
 
-static void find_obstacle(const struct placement *map, char why[WHY_SIZE]) {
-    for (unsigned k = 0; k < map->n_shards && why[0] == '\0'; k++) {
+static void find_obstacle(const struct placement *map, struct reason *why) {
+    for (unsigned k = 0; k < map->n_shards && why->code == REASON_NONE; k++) {
         if (map->shards[k].leader == 0) {
-            snprintf(why, WHY_SIZE, "shard %u has no leader: only repairs of other shards continue",
-                     k);
+            *why = (struct reason){.code = REASON_PLAN_NEEDS_LEADER, .shard = k};
         }
     }
-    for (unsigned i = 0; i < map->n_nodes && why[0] == '\0'; i++) {
+    for (unsigned i = 0; i < map->n_nodes && why->code == REASON_NONE; i++) {
         if (map->nodes[i].health == PLACEMENT_AWAY) {
-            snprintf(why, WHY_SIZE,
-                     "node %" PRIu64
-                     " is down: rebalancing is paused until it returns or is declared lost",
-                     map->nodes[i].id);
+            *why = (struct reason){.code = REASON_PLAN_NODE_DOWN, .node = map->nodes[i].id};
         }
     }
-    if (why[0] == '\0' && placement_takers(map, 0) < placement_wanted(map)) {
-        snprintf(why, WHY_SIZE,
-                 "too few nodes for %u replicas: start or add one, or cancel a drain",
-                 placement_wanted(map));
+    if (why->code == REASON_NONE && placement_takers(map, 0) < placement_wanted(map)) {
+        *why = (struct reason){.code = REASON_PLAN_NEEDS_NODES, .limit = placement_wanted(map)};
     }
 }
 
@@ -135,17 +126,15 @@ void plan_write(const struct cluster_view *view, const struct archive *archive, 
     struct placement *map = placement_current(view);
     bool is_placed = view->map->is_enabled;
     struct moves moves = {.version = version};
-    char why[WHY_SIZE] = "";
+    struct reason why = {0};
+    char waits[REASON_WIRE_SIZE];
     if (is_placed && !view->hears_root) {
-        snprintf(why, sizeof why,
-                 "node %u cannot reach the leader of shard 0, so this plan may be stale: query "
-                 "another node",
-                 (unsigned)view->self);
-    } else if (!placement_setting_waits(view, why, sizeof why) && is_placed) {
-        find_obstacle(map, why);
+        why = (struct reason){.code = REASON_PLAN_STALE, .node = view->self};
+    } else if (!placement_setting_waits(view, &why) && is_placed) {
+        find_obstacle(map, &why);
     }
-    if (why[0] == '\0' && view->is_started) {
-        unarchived_explain_delay(archive, view, why, sizeof why);
+    if (why.code == REASON_NONE && view->is_started) {
+        unarchived_explain_delay(archive, view, &why);
     }
     for (unsigned k = 0; k < map->n_shards && is_placed; k++) {
         if (map->shards[k].leader != 0) {
@@ -156,7 +145,8 @@ void plan_write(const struct cluster_view *view, const struct archive *archive, 
     bool is_splitting = slot_map_open_split(view->slots) != NULL;
     resp_write_map(out, 4U + !is_complete + is_splitting, version);
     resp_write_number_field(out, "replicas", placement_replicas(view->map));
-    resp_write_text_field(out, "waits", why);
+    reason_format(&why, why.code != REASON_NONE, waits, sizeof waits);
+    resp_write_text_field(out, "waits", waits);
     resp_write_array_field(out, "nodes", map->n_nodes);
     for (unsigned i = 0; i < map->n_nodes; i++) {
         write_node(out, &map->nodes[i], version);

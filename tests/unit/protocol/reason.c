@@ -67,6 +67,7 @@ static void check_docs(const char *heading, unsigned first, unsigned end) {
 TEST(every_code_is_documented) {
     check_docs("Code | Meaning |\n|---|---|\n", REASON_NONE + 1, REASON_STARTING);
     check_docs("not ready |\n|---|---|\n", REASON_STARTING, REASON_CLUSTER_MISMATCH);
-    check_docs("refused |\n|---|---|\n", REASON_CLUSTER_MISMATCH, REASON_QUORUM_LOST);
+    check_docs("refused |\n|---|---|\n", REASON_CLUSTER_MISMATCH, REASON_PLAN_STALE);
+    check_docs("waits |\n|---|---|\n", REASON_PLAN_STALE, REASON_QUORUM_LOST);
     check_docs("Problem |\n|---|---|\n", REASON_QUORUM_LOST, REASON_COUNT);
 }
