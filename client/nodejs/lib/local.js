@@ -114,6 +114,9 @@ function writeConfig(folder, [port, peerPort, httpPort], config) {
   return file;
 }
 
+/** The server exited before it was ready. */
+class EarlyExit extends Error {}
+
 /**
  * Resolves when the server leads its shard, and rejects with what it said when it does not.
  * @param {import('node:child_process').ChildProcessByStdio<import('node:stream').Writable, null, import('node:stream').Readable>} child
@@ -123,16 +126,17 @@ function writeConfig(folder, [port, peerPort, httpPort], config) {
 function ready(child, timeout) {
   return new Promise((resolve, reject) => {
     let log = '';
-    /** @param {string} why */
-    const fail = (why) => {
+    /** @type {(why: string, Failure?: new (message: string) => Error) => void} */
+    const fail = (why, Failure = Error) => {
       clearTimeout(deadline);
-      reject(new Error(`invoke-kv: the local server ${why}\n${log}`.trimEnd()));
+      reject(new Failure(`invoke-kv: the local server ${why}\n${log}`.trimEnd()));
     };
     const deadline = setTimeout(fail, timeout, `was not ready after ${timeout} ms`);
     child.once('error', (error) => fail(`cannot be started: ${error.message}`));
-    child.once('close', () => fail('ended'));
+    child.once('close', () => fail('ended', EarlyExit));
     child.stderr.setEncoding('utf8').on('data', (text) => {
       log = `${log}${text}`.slice(-LOG_KEPT);
+      // This is a field of the structured log, which does not change with the wording of the message.
       if (log.includes(' event=leads ')) {
         clearTimeout(deadline);
         resolve();
@@ -222,8 +226,8 @@ async function startLocal(options = {}) {
       await cluster.ready(timeout);
       return cluster;
     } catch (error) {
-      // Somebody else was given one of the ports meanwhile.
-      if (tries === TRIES || !/address already in use/.test(String(error))) {
+      // Another process may have taken one of the ports. Other causes recur and are reported after the last attempt.
+      if (tries === TRIES || !(error instanceof EarlyExit)) {
         throw error;
       }
     }
