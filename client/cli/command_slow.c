@@ -63,8 +63,8 @@ static void print_operation_json(struct cli *cli, const ikv_value *operation) {
 int run_slowlog(struct cli *cli, const struct arguments *arguments) {
     ikv_reply *reply = NULL;
     int code = ask(cli, arguments, "SLOWLOG", &reply);
-    const ikv_value *list = ikv_reply_value(reply);
-    for (size_t i = 0; code == EXIT_OK && i < list->size; i++) {
+    const ikv_value *list = code == EXIT_OK ? ikv_reply_value(reply) : NULL;
+    for (size_t i = 0; list != NULL && i < list->size; i++) {
         if (cli->json) {
             print_operation_json(cli, &list->elements[i]);
         } else {
@@ -101,8 +101,8 @@ static void print_key(struct cli *cli, const ikv_value *key) {
 int run_hotkeys(struct cli *cli, const struct arguments *arguments) {
     ikv_reply *reply = NULL;
     int code = ask(cli, arguments, "HOTKEYS", &reply);
-    const ikv_value *keys = cli_field(ikv_reply_value(reply), "keys");
-    for (size_t i = 0; code == EXIT_OK && keys != NULL && i < keys->size; i++) {
+    const ikv_value *keys = code == EXIT_OK ? cli_field(ikv_reply_value(reply), "keys") : NULL;
+    for (size_t i = 0; keys != NULL && i < keys->size; i++) {
         print_key(cli, &keys->elements[i]);
     }
     ikv_reply_free(reply);

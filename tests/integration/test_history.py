@@ -279,3 +279,4 @@ class CommandLineTest(CliTest):
         key = self.json("hotkeys", "-p", "shop")
         self.assertEqual((key["key"], key["is_cut"]), ("busy key", False))
         self.assertIn("--limit", self.run_cli("slowlog", "--limit", "x", expect=USAGE).err)
+        self.assertIn("--limit", self.run_cli("hotkeys", "--limit", "x", expect=USAGE).err)
