@@ -28,7 +28,7 @@ static bool read_typed(struct slice raw, struct slice *type, struct slice *value
     struct json_cursor cursor = json_cursor_make(raw, true);
     struct slice name, member;
     *type = *value = (struct slice){0};
-    while (raw.data[0] == '{' && next(&cursor, '{', &name, &member)) {
+    while (raw.data[0] == '{' && json_next_member(&cursor, &name, &member)) {
         *type = is_string(name, "type") ? member : *type;
         *value = is_string(name, "value") ? member : *value;
     }
@@ -146,7 +146,7 @@ static bool read_wrapper(struct slice raw, struct wrapper *wrapper) {
     struct json_cursor cursor = json_cursor_make(raw, true);
     struct slice name, member;
     *wrapper = (struct wrapper){.kind = KIND_JSON};
-    while (raw.data[0] == '{' && next(&cursor, '{', &name, &member)) {
+    while (raw.data[0] == '{' && json_next_member(&cursor, &name, &member)) {
         if (is_string(name, "type")) {
             wrapper->type = member;
         } else if (is_string(name, "value")) {

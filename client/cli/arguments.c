@@ -1,4 +1,5 @@
 #include "client/cli/commands.h"
+#include "client/cli/units.h"
 
 const struct option *option_find(const struct option *list, const char *name, size_t size,
                                  char letter) {
@@ -20,4 +21,12 @@ const char *argument_option(const struct arguments *arguments, const char *name)
     const struct option *option = option_find(list, name, strlen(name), 0);
     ASSERT(option != NULL);
     return arguments->options[option - list];
+}
+
+int argument_within(struct cli *cli, const struct arguments *arguments, int64_t *within_ms) {
+    const char *text = argument_option(arguments, "within");
+    if (text != NULL && !units_parse_duration(text, within_ms)) {
+        return cli_fail(cli, EXIT_USAGE, "--within: '%s' is not a duration, such as 60s", text);
+    }
+    return EXIT_OK;
 }

@@ -523,12 +523,11 @@ static int wait_healthy(struct cli *cli, int64_t within_ms) {
 int run_cluster_status(struct cli *cli, const struct arguments *arguments) {
     const char *interval = argument_option(arguments, "interval");
     const char *count_text = argument_option(arguments, "count");
-    const char *within = argument_option(arguments, "within");
     int64_t interval_ms = 2000;
     int64_t within_ms = 60000;
     int64_t count = INT64_MAX;
-    if (within != NULL && !units_parse_duration(within, &within_ms)) {
-        return cli_fail(cli, EXIT_USAGE, "--within: '%s' is not a duration, such as 60s", within);
+    if (argument_within(cli, arguments, &within_ms) != EXIT_OK) {
+        return EXIT_USAGE;
     }
     if (argument_option(arguments, "wait-healthy") != NULL) {
         cli_catch_signals();

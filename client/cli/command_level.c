@@ -215,13 +215,9 @@ static int raise_to(struct cli *cli, const char *text, int64_t within_ms) {
 
 int run_cluster_level(struct cli *cli, const struct arguments *arguments) {
     const char *after = argument_option(arguments, "after");
-    const char *within = argument_option(arguments, "within");
     int64_t within_ms = 60000;
-    int code = EXIT_OK;
-    if (within != NULL && !units_parse_duration(within, &within_ms)) {
-        return cli_fail(cli, EXIT_USAGE, "--within: '%s' is not a duration, such as 60s", within);
-    }
-    code = after != NULL ? set_after(cli, after) : code;
+    int code = argument_within(cli, arguments, &within_ms);
+    code = code == EXIT_OK && after != NULL ? set_after(cli, after) : code;
     if (code == EXIT_OK && arguments->n_words > 0) {
         code = raise_to(cli, arguments->words[0], within_ms);
     }

@@ -17,15 +17,6 @@ enum {
     ASK_AGAIN_MS = 20000 /* a command that nothing came of is given again */
 };
 
-/* Without --within *within_ms stays. */
-static int parse_within(struct cli *cli, const struct arguments *arguments, int64_t *within_ms) {
-    const char *text = argument_option(arguments, "within");
-    if (text != NULL && !units_parse_duration(text, within_ms)) {
-        return cli_fail(cli, EXIT_USAGE, "--within: '%s' is not a duration, such as 60s", text);
-    }
-    return EXIT_OK;
-}
-
 static int parse_id(struct cli *cli, const char *text, uint64_t *id) {
     int64_t number;
     if (!units_parse_number(text, 1, UINT32_MAX, &number)) {
@@ -250,7 +241,7 @@ static int follow(struct cli *cli, struct following *change) {
 static int run_change(struct cli *cli, const struct arguments *arguments, const struct goal *goal) {
     struct following change = {.wanted = goal, .began_ms = (int64_t)clock_monotonic_ms()};
     int code = parse_id(cli, arguments->words[0], &change.id);
-    code = code != EXIT_OK ? code : parse_within(cli, arguments, &change.within_ms);
+    code = code != EXIT_OK ? code : argument_within(cli, arguments, &change.within_ms);
     if (code != EXIT_OK) {
         return code;
     }
@@ -398,7 +389,7 @@ int run_cluster_transfer(struct cli *cli, const struct arguments *arguments) {
     int64_t within_ms = 30000;
     uint64_t to = 0;
     uint64_t from = 0;
-    int code = parse_within(cli, arguments, &within_ms);
+    int code = argument_within(cli, arguments, &within_ms);
     int64_t deadline_ms = (int64_t)clock_monotonic_ms() + within_ms;
     code = code != EXIT_OK || to_text == NULL ? code : parse_id(cli, to_text, &to);
     code = code != EXIT_OK || from_text == NULL ? code : parse_id(cli, from_text, &from);

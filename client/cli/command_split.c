@@ -187,10 +187,9 @@ static int follow(struct cli *cli, struct splitting *splitting, int64_t deadline
 }
 
 static int run(struct cli *cli, const struct arguments *arguments, struct splitting *splitting) {
-    const char *within = argument_option(arguments, "within");
     int64_t within_ms = 60000;
-    if (within != NULL && !units_parse_duration(within, &within_ms)) {
-        return cli_fail(cli, EXIT_USAGE, "--within: '%s' is not a duration, such as 60s", within);
+    if (argument_within(cli, arguments, &within_ms) != EXIT_OK) {
+        return EXIT_USAGE;
     }
     cli_catch_signals();
     int code = follow(cli, splitting, (int64_t)clock_monotonic_ms() + within_ms);

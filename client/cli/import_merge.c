@@ -5,6 +5,7 @@
 #include <stdlib.h>
 
 #include "base/mem.h"
+#include "base/search.h"
 #include "client/cli/import_redis.h"
 #include "formats/quota_forecast.h"
 #include "os/clock.h"
@@ -166,14 +167,9 @@ static int check_batch(struct merge *merge, ikv_project *project, const struct q
 static struct target *find_target(struct merge *merge, const char *name) {
     size_t count = merge->projects->count;
     size_t low = 0;
-    for (size_t high = count; low < high;) {
-        size_t middle = (low + high) / 2;
-        int order = strcmp(name, merge->targets[middle]->name);
-        if (order == 0) {
-            return merge->targets[middle];
-        }
-        low = order > 0 ? middle + 1 : low;
-        high = order < 0 ? middle : high;
+    LOWER_BOUND(low, count, i, strcmp(merge->targets[i]->name, name) < 0);
+    if (low < count && strcmp(merge->targets[low]->name, name) == 0) {
+        return merge->targets[low];
     }
     if (count == PROJECTS_MAX) {
         return NULL;

@@ -105,11 +105,9 @@ static uint64_t deadline_of(const struct batch_context *batch, uint64_t ttl_ms) 
 }
 
 static void answer_id(struct result *result, struct slice id) {
-    static const char digits[] = "0123456789abcdef";
     result->kind = RESULT_BULK;
     for (size_t i = 0; i < id.size; i++) {
-        buffer_put_u8(&result->data, (uint8_t)digits[id.data[i] >> 4]);
-        buffer_put_u8(&result->data, (uint8_t)digits[id.data[i] & 15]);
+        buffer_printf(&result->data, "%02x", id.data[i]);
     }
 }
 

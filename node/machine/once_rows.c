@@ -18,6 +18,7 @@
 #include "base/assert.h"
 #include "base/limits.h"
 #include "base/mem.h"
+#include "base/search.h"
 #include "node/machine/machine_internal.h"
 
 enum { SESSION_NUMBER, SESSION_ID, SESSION_TTL, SESSION_EXPIRES_AT, SESSION_LOW };
@@ -65,15 +66,7 @@ static enum error_code load_session(struct loading *loading, struct error *error
 
 static struct once_session *find_by_row(const struct loading *loading, uint64_t row) {
     size_t low = 0;
-    size_t high = loading->count;
-    while (low < high) {
-        size_t middle = low + (high - low) / 2;
-        if (loading->by_row[middle]->row < row) {
-            low = middle + 1;
-        } else {
-            high = middle;
-        }
-    }
+    LOWER_BOUND(low, loading->count, i, loading->by_row[i]->row < row);
     return low < loading->count && loading->by_row[low]->row == row ? loading->by_row[low] : NULL;
 }
 

@@ -3,6 +3,7 @@
 #include "base/assert.h"
 #include "base/limits.h"
 #include "base/mem.h"
+#include "base/search.h"
 #include "node/lsm/row/digest.h"
 #include "node/machine/project_name.h"
 
@@ -75,15 +76,8 @@ struct project *projects_by_id(const struct projects *projects, uint64_t id) {
 }
 
 size_t projects_place_after(const struct projects *projects, uint64_t id) {
-    size_t low = 0, high = projects->count;
-    while (low < high) {
-        size_t middle = low + (high - low) / 2;
-        if (projects->by_id[middle]->id <= id) {
-            low = middle + 1;
-        } else {
-            high = middle;
-        }
-    }
+    size_t low = 0;
+    LOWER_BOUND(low, projects->count, i, projects->by_id[i]->id <= id);
     return low;
 }
 

@@ -6,6 +6,7 @@
 
 #include "base/assert.h"
 #include "base/mem.h"
+#include "base/search.h"
 #include "node/lsm/row/digest.h"
 #include "node/machine/projects.h"
 
@@ -39,15 +40,8 @@ uint64_t token_digest(uint64_t seed, const struct token *token) {
 }
 
 size_t token_place(const struct project *project, uint64_t id) {
-    size_t low = 0, high = project->n_tokens;
-    while (low < high) {
-        size_t middle = low + (high - low) / 2;
-        if (project->tokens[middle].id < id) {
-            low = middle + 1;
-        } else {
-            high = middle;
-        }
-    }
+    size_t low = 0;
+    LOWER_BOUND(low, project->n_tokens, i, project->tokens[i].id < id);
     return low;
 }
 

@@ -96,33 +96,10 @@ enum error_code apply_nested(const struct batch_context *batch, const struct com
     return apply_command(batch, &nested, result, error);
 }
 
-enum error_code apply_transaction(const struct batch_context *batch, const struct command *command,
-                                  struct result *result, struct error *error) {
-    struct reader args = reader_make(command->args);
-    uint32_t n_nested;
-    bool hold;
-    enum error_code code = apply_check_watches(batch->machine, command, &args, command->n_args,
-                                               &hold, &n_nested, error);
-    if (code != ERROR_NONE || !hold) {
-        result->kind = RESULT_NIL;
-        return code;
-    }
-    result_begin_results(result, n_nested);
-    for (uint32_t i = 0; i < n_nested && code == ERROR_NONE; i++) {
-        struct result answer = {0};
-        struct command nested;
-        code = command_decode_nested(command, command_next_arg(&args), &nested, error);
-        ASSERT(code == ERROR_NONE); /* checked with the command around it */
-        code = carry_out(batch, &nested, result, &answer, error);
-        add_answer(result, &answer);
-    }
-    return code;
-}
-
-enum error_code read_transaction(struct machine *machine, const struct project *project,
-                                 const struct command *command, struct result *result,
-                                 struct error *error) {
-    (void)project;
+/* `batch` is NULL for a read-only transaction. */
+static enum error_code run_transaction(struct machine *machine, const struct batch_context *batch,
+                                       const struct command *command, struct result *result,
+                                       struct error *error) {
     struct reader args = reader_make(command->args);
     uint32_t n_nested;
     bool hold;
@@ -137,11 +114,24 @@ enum error_code read_transaction(struct machine *machine, const struct project *
         struct result answer = {0};
         struct command nested;
         code = command_decode_nested(command, command_next_arg(&args), &nested, error);
-        ASSERT(code == ERROR_NONE);
-        code = read_command(machine, &nested, &answer, error);
+        ASSERT(code == ERROR_NONE); /* checked with the command around it */
+        code = batch != NULL ? carry_out(batch, &nested, result, &answer, error)
+                             : read_command(machine, &nested, &answer, error);
         add_answer(result, &answer);
     }
     return code;
+}
+
+enum error_code apply_transaction(const struct batch_context *batch, const struct command *command,
+                                  struct result *result, struct error *error) {
+    return run_transaction(batch->machine, batch, command, result, error);
+}
+
+enum error_code read_transaction(struct machine *machine, const struct project *project,
+                                 const struct command *command, struct result *result,
+                                 struct error *error) {
+    (void)project;
+    return run_transaction(machine, NULL, command, result, error);
 }
 
 enum error_code read_versions(struct machine *machine, const struct project *project,

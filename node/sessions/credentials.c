@@ -1,8 +1,10 @@
 #include "node/sessions/credentials.h"
 
 #include <errno.h>
+#include <inttypes.h>
 #include <openssl/crypto.h>
 #include <openssl/sha.h>
+#include <stdio.h>
 #include <string.h>
 #include <unistd.h>
 
@@ -112,11 +114,7 @@ bool credentials_are(const struct credentials *credentials,
 /* --- the text of a token --------------------------------------------------------------------- */
 
 void token_id_write(char text[TOKEN_ID_SIZE + 1], uint64_t id) {
-    static const char digits[] = "0123456789abcdef";
-    for (unsigned i = 0; i < ID_DIGITS; i++) {
-        text[i] = digits[id >> (4 * (ID_DIGITS - 1 - i)) & 15];
-    }
-    text[ID_DIGITS] = '\0';
+    snprintf(text, TOKEN_ID_SIZE + 1, "%016" PRIx64, id);
 }
 
 static void write_base64url(char *out, const uint8_t *bytes, size_t size) {

@@ -3,6 +3,7 @@
 #include "base/assert.h"
 #include "base/glob.h"
 #include "base/mem.h"
+#include "base/search.h"
 #include "node/sessions/call.h"
 #include "node/sessions/limits.h"
 #include "node/sessions/subscriptions_internal.h"
@@ -19,21 +20,9 @@ struct names {
 
 /* The place of a name, or where it would stand. */
 static unsigned place_of(const struct names *names, struct slice name, bool *found) {
-    unsigned low = 0, high = names->count;
-    while (low < high) {
-        unsigned middle = low + (high - low) / 2;
-        int order = slice_compare(name, names->list[middle]);
-        if (order == 0) {
-            *found = true;
-            return middle;
-        }
-        if (order < 0) {
-            high = middle;
-        } else {
-            low = middle + 1;
-        }
-    }
-    *found = false;
+    unsigned low = 0;
+    LOWER_BOUND(low, names->count, i, slice_compare(names->list[i], name) < 0);
+    *found = low < names->count && slice_equal(names->list[low], name);
     return low;
 }
 

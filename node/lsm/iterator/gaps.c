@@ -2,6 +2,7 @@
 
 #include "base/limits.h"
 #include "base/mem.h"
+#include "base/search.h"
 #include "base/threshold.h"
 #include "node/lsm/row/key_prefix.h"
 
@@ -11,15 +12,7 @@
 /* Returns the index of the first gap that ends after the key. */
 static unsigned search(const struct gaps *gaps, struct slice key) {
     unsigned low = 0;
-    unsigned high = gaps->n;
-    while (low < high) {
-        unsigned middle = low + (high - low) / 2;
-        if (key_compare(buffer_slice(&gaps->items[middle].high), key) <= 0) {
-            low = middle + 1;
-        } else {
-            high = middle;
-        }
-    }
+    LOWER_BOUND(low, gaps->n, i, key_compare(buffer_slice(&gaps->items[i].high), key) <= 0);
     return low;
 }
 

@@ -3,19 +3,12 @@
 #include <string.h>
 
 #include "base/mem.h"
+#include "base/search.h"
 
 /* The first item of this project or a later one. */
 static size_t find(const struct clears *clears, uint64_t project) {
     size_t low = 0;
-    size_t high = clears->n;
-    while (low < high) {
-        size_t middle = low + (high - low) / 2;
-        if (clears->items[middle].project < project) {
-            low = middle + 1;
-        } else {
-            high = middle;
-        }
-    }
+    LOWER_BOUND(low, clears->n, i, clears->items[i].project < project);
     return low;
 }
 

@@ -4,6 +4,7 @@
 
 #include "base/assert.h"
 #include "base/mem.h"
+#include "base/search.h"
 #include "node/lsm/row/key_prefix.h"
 
 /* ---- changes ---- */
@@ -255,15 +256,7 @@ struct row_stretch version_stretch(const struct lsm_version *version, struct sli
         head_search_all(&search, 1);
     }
     uint64_t low = search.below;
-    uint64_t high = search.up_to;
-    while (low < high) {
-        uint64_t middle = low + (high - low) / 2;
-        if (key_compare(version->stretches[middle].from, key) <= 0) {
-            low = middle + 1;
-        } else {
-            high = middle;
-        }
-    }
+    LOWER_BOUND(low, search.up_to, i, key_compare(version->stretches[i].from, key) <= 0);
     return low > 0 ? version->stretches[low - 1] : (struct row_stretch){0};
 }
 
@@ -282,15 +275,8 @@ unsigned row_stretch_next(struct row_stretch stretch, unsigned at, struct slice 
 /* How many parts of the run begin at or before the key. */
 static unsigned count_before(const struct lsm_version *version, unsigned run, struct slice key) {
     unsigned low = version->runs[run];
-    unsigned high = version->runs[run + 1];
-    while (low < high) {
-        unsigned middle = low + (high - low) / 2;
-        if (slice_compare(buffer_slice(&version->parts[middle].from), key) <= 0) {
-            low = middle + 1;
-        } else {
-            high = middle;
-        }
-    }
+    LOWER_BOUND(low, version->runs[run + 1], i,
+                slice_compare(buffer_slice(&version->parts[i].from), key) <= 0);
     return low - version->runs[run];
 }
 
@@ -314,15 +300,7 @@ unsigned version_seek(const struct lsm_version *version, unsigned run, struct sl
 
 unsigned version_blob_index(const struct lsm_version *version, uint64_t number) {
     unsigned low = 0;
-    unsigned high = version->n_values;
-    while (low < high) {
-        unsigned middle = low + (high - low) / 2;
-        if (version->values[middle]->values.first <= number) {
-            low = middle + 1;
-        } else {
-            high = middle;
-        }
-    }
+    LOWER_BOUND(low, version->n_values, i, version->values[i]->values.first <= number);
     return low > 0 && number <= version->values[low - 1]->values.last ? low - 1 : version->n_values;
 }
 

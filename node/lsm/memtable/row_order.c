@@ -4,6 +4,7 @@
 
 #include "base/assert.h"
 #include "base/mem.h"
+#include "base/search.h"
 #include "node/lsm/memtable/row_sort.h"
 #include "node/lsm/row/key_prefix.h"
 
@@ -105,16 +106,9 @@ static unsigned find_in_run(const struct row_run *run, struct row_place place) {
     }
     uint64_t head = run->is_mixed ? 0 : key_head(place.key, run->common);
     unsigned low = 0;
-    unsigned high = run->count;
-    while (low < high) {
-        unsigned middle = low + (high - low) / 2;
-        if (head != run->heads[middle] ? head > run->heads[middle]
-                                       : row_compare(place, run->rows[middle]) > 0) {
-            low = middle + 1;
-        } else {
-            high = middle;
-        }
-    }
+    LOWER_BOUND(low, run->count, i,
+                head != run->heads[i] ? head > run->heads[i]
+                                      : row_compare(place, run->rows[i]) > 0);
     return low;
 }
 

@@ -1,6 +1,7 @@
 #include "node/lsm/sstable/expiry_position.h"
 
 #include "base/mem.h"
+#include "base/search.h"
 
 void due_positions_free(struct due_positions *positions) {
     for (size_t i = 0; i < positions->n_projects; i++) {
@@ -14,14 +15,7 @@ static struct due_position *position_of_project(struct due_positions *positions,
                                                 uint64_t epoch) {
     size_t n = positions->n_projects;
     size_t at = 0;
-    for (size_t end = n; at < end;) {
-        size_t middle = at + (end - at) / 2;
-        if (positions->projects[middle].project < project) {
-            at = middle + 1;
-        } else {
-            end = middle;
-        }
-    }
+    LOWER_BOUND(at, n, i, positions->projects[i].project < project);
     const struct due_position fresh = {.project = project, .epoch = epoch};
     if (at == n || positions->projects[at].project != project) {
         positions->projects = mem_realloc(positions->projects, (n + 1) * sizeof fresh);
