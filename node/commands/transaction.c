@@ -65,8 +65,11 @@ void call_queue(struct call *call, const struct command *command, const struct s
     bool needs_leader = session->transaction.writes || session->consistency == READ_LINEARIZABLE;
     /* RANDOMKEY may have to sort the memtable and skip many tombstones, and a log entry cannot
      * pause. A read with the same seed can, and it leaves that work done on the leader. An EXEC
-     * that writes waits for it, as every write waits for the connection's earlier reads. */
-    if (queueing->code == ERROR_NONE && command->kind == COMMAND_RANDOM_KEY && needs_leader) {
+     * that writes waits for it, as every write waits for the connection's earlier reads. A pipeline
+     * therefore gets only one such read, or its transactions would run one at a time. */
+    if (queueing->code == ERROR_NONE && command->kind == COMMAND_RANDOM_KEY && needs_leader &&
+        !session->transaction.has_dry_run) {
+        session->transaction.has_dry_run = true;
         queueing->dry_run = mem_zalloc(1, sizeof *queueing->dry_run);
         queueing->dry_run->done = dry_run_done;
         call_step_prepare(queueing->dry_run, session, command, args, n_args);
@@ -182,6 +185,9 @@ void verb_multi(struct call *call) {
     if (call->session->transaction.is_open) {
         call_error(call, "ERR", "MULTI calls can not be nested");
         return;
+    }
+    if (call->session->reads + call->session->writes == 0) {
+        call->session->transaction.has_dry_run = false;
     }
     transaction_open(&call->session->transaction);
     call_ok(call);

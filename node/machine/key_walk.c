@@ -26,10 +26,20 @@ void key_prefix_end(struct slice prefix, struct buffer *end) {
 }
 
 void machine_allow_pauses(struct machine *machine, bool is_allowed) {
-    machine->walks = (struct walk_step){.may_pause = is_allowed};
+    machine->walks =
+        (struct walk_step){.may_pause = is_allowed, .work_limit = THRESHOLD(PIPELINE_STEP_WORK)};
     lsm_allow_pauses(machine->lsm, is_allowed);
     if (is_allowed) {
         listings_age(machine);
+    }
+}
+
+/* Every step retries all paused reads. With a fixed limit, the retries would take quadratic time.
+ */
+void machine_expect_reads(struct machine *machine, unsigned n_reads) {
+    enum { PIPELINE_READS = 128 };
+    if (n_reads > PIPELINE_READS) {
+        machine->walks.work_limit = machine->walks.work_limit * n_reads / PIPELINE_READS;
     }
 }
 
@@ -44,7 +54,7 @@ enum error_code key_walk_admit(struct machine *machine, const struct project *pr
     struct walk_step *step = &machine->walks;
     uint64_t bit = UINT64_C(1) << project->id % 64;
     if (step->may_pause && !step->is_admitted && (step->projects & bit) != 0 &&
-        step->work >= THRESHOLD(PIPELINE_STEP_WORK)) {
+        step->work >= step->work_limit) {
         return error_set(error, ERROR_BUSY, "the iterator is paused");
     }
     if (!step->is_admitted) {

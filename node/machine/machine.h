@@ -218,6 +218,8 @@ uint64_t machine_read_overdue_ms(const struct machine *machine);
  * after a command that had to pause. Its result is void, and it must be run again in a later step.
  */
 void machine_allow_pauses(struct machine *machine, bool is_allowed);
+/* Tells the step that has just begun how many reads it has. Many pipelines get a longer step. */
+void machine_expect_reads(struct machine *machine, unsigned n_reads);
 bool machine_read_has_paused(const struct machine *machine);
 
 /* Whether machine_read() can answer these encoded commands, and machine_apply() apply this batch of

@@ -43,7 +43,8 @@ struct walk_step {
     uint64_t skipped_before; /* lsm_tombstones_skipped() at that point */
     uint64_t work_before;    /* `work` at that point */
     uint64_t work;
-    uint64_t projects; /* one bit, chosen by ID, for each project that has walked */
+    uint64_t work_limit; /* see key_walk_admit() */
+    uint64_t projects;   /* one bit, chosen by ID, for each project that has walked */
 };
 
 /* The progress of KEYS commands that have paused: see listings.c. */

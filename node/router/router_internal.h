@@ -75,11 +75,13 @@ struct route_deferred {
 
 /* The projects that have recently written large values: see router_window.c. */
 enum { ROUTER_COSTLY_PROJECTS = 16 };
+struct project_cost {
+    uint64_t project;
+    uint64_t extra_bytes;       /* the estimate for a write that copies a value */
+    uint64_t measured_until_ms; /* Before this time, only copies change the estimate. */
+};
 struct route_costs {
-    struct {
-        uint64_t project;
-        uint64_t extra_bytes; /* the estimate for a write that copies a value */
-    } items[ROUTER_COSTLY_PROJECTS];
+    struct project_cost items[ROUTER_COSTLY_PROJECTS];
     unsigned n;
     unsigned evictions;
 };

@@ -8,6 +8,8 @@
 /* A byte of op.extra_bytes stands for this many copied bytes, which skip the log and the network.
  */
 enum { COPY_DISCOUNT = 16 };
+/* Lower estimates are not charged. */
+enum { COSTLY_BYTES = 4096 };
 
 static void note_use(struct recent_use *use, uint64_t who, uint64_t now_ms) {
     if (who != use->who) {
@@ -45,34 +47,44 @@ static unsigned find_cost(const struct route_costs *costs, uint64_t project) {
 }
 
 /* A RENAME of a few bytes can copy megabytes, which only the state machine can tell. The gateway
- * therefore assumes that it costs as much as the project's most expensive recent write, which is
- * often the one that stored the value. Only cheap copies lower that estimate. */
+ * therefore charges the moving average of the project's copies. Without recent copies, it starts
+ * from the most expensive write, which is often the one that stored the value. */
 void router_note_cost(struct route *route, const struct job_result *result) {
-    enum { COPIED_BYTES_PER_US = 128, COSTLY_BYTES = 4096, SAMPLE_BYTES_MAX = 2 << 20, DECAY = 8 };
+    enum { COPIED_BYTES_PER_US = 128, SAMPLE_BYTES_MAX = 2 << 20, DECAY = 8, MEASURED_MS = 1000 };
     struct route_costs *costs = &route->costs;
     uint64_t sample = result->work_us * COPIED_BYTES_PER_US / COPY_DISCOUNT;
+    sample = sample < SAMPLE_BYTES_MAX ? sample : SAMPLE_BYTES_MAX;
     if (sample < COSTLY_BYTES && !result->copies) {
         return;
     }
     uint64_t project = router_project(route->router, result->project);
     unsigned at = find_cost(costs, project);
-    uint64_t estimate = at < costs->n ? costs->items[at].extra_bytes / DECAY * (DECAY - 1) : 0;
-    estimate = sample > estimate ? sample : estimate;
-    if (estimate >= COSTLY_BYTES) {
-        at = at < ROUTER_COSTLY_PROJECTS ? at : costs->evictions++ % ROUTER_COSTLY_PROJECTS;
-        costs->n += at == costs->n;
-        costs->items[at].project = project;
-        costs->items[at].extra_bytes = estimate < SAMPLE_BYTES_MAX ? estimate : SAMPLE_BYTES_MAX;
-    } else if (at < costs->n) {
-        costs->items[at] = costs->items[--costs->n];
+    if (at == costs->n) {
+        if (sample < COSTLY_BYTES) {
+            return;
+        }
+        at = at < ROUTER_COSTLY_PROJECTS ? costs->n++ : costs->evictions++ % ROUTER_COSTLY_PROJECTS;
+        costs->items[at] = (struct project_cost){.project = project};
+    }
+    struct project_cost *cost = &costs->items[at];
+    uint64_t now_ms = router_now(route->router);
+    if (now_ms >= cost->measured_until_ms && sample > cost->extra_bytes) {
+        cost->extra_bytes = sample;
+    }
+    if (result->copies) {
+        cost->extra_bytes = (cost->extra_bytes * (DECAY - 1) + sample) / DECAY;
+        cost->measured_until_ms = now_ms + MEASURED_MS;
     }
 }
 
 void router_weigh(const struct route *route, struct op *op) {
     ASSERT(!op->in_window);
-    unsigned at = op->is_write ? find_cost(&route->costs, op->project) : route->costs.n;
-    bool is_costly = at < route->costs.n && command_may_copy(buffer_slice(&op->command));
-    op->extra_bytes = is_costly ? route->costs.items[at].extra_bytes : 0;
+    const struct route_costs *costs = &route->costs;
+    /* Without a local replica, nothing would correct an old estimate. */
+    unsigned at = op->is_write && !route->place.is_far ? find_cost(costs, op->project) : costs->n;
+    bool is_costly = at < costs->n && costs->items[at].extra_bytes >= COSTLY_BYTES &&
+                     command_may_copy(buffer_slice(&op->command));
+    op->extra_bytes = is_costly ? costs->items[at].extra_bytes : 0;
 }
 
 /* Whoever comes next waits for what is under way by then, so that has an end even for a project

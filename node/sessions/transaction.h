@@ -28,10 +28,11 @@ struct transaction_plan {
 
 /* A zeroed struct is a connection that has said neither MULTI nor WATCH. */
 struct transaction {
-    bool is_open;           /* MULTI has come, EXEC has not */
-    bool is_broken;         /* a command could not be queued: EXEC refuses */
-    bool writes;            /* holds a write */
-    bool read_only;         /* holds a command that cannot stand beside writes */
+    bool is_open;     /* MULTI has come, EXEC has not */
+    bool is_broken;   /* a command could not be queued: EXEC refuses */
+    bool writes;      /* holds a write */
+    bool read_only;   /* holds a command that cannot stand beside writes */
+    bool has_dry_run; /* in this or an earlier transaction of the pipeline: see call_queue() */
     struct buffer commands; /* encoded: u32+ each */
     uint32_t words;         /* commands and arguments, watched keys and versions */
     struct transaction_plan plan;

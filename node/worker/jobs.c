@@ -161,7 +161,9 @@ static uint64_t read_some(struct job *job, struct machine *machine) {
     struct command commands[SOME];
     struct result results[SOME];
     struct job_read *reads = &job->reads[job->n_done];
-    unsigned n = job->n_reads - job->n_done < SOME ? job->n_reads - job->n_done : SOME;
+    /* After a pause the next read is likely to pause too, which would waste the rest of a batch. */
+    unsigned most = machine_read_has_paused(machine) ? 1 : SOME;
+    unsigned n = job->n_reads - job->n_done < most ? job->n_reads - job->n_done : most;
     unsigned n_done = 0;
     uint64_t bytes = 0;
     for (unsigned i = 0; i < n; i++) {
@@ -186,6 +188,7 @@ static void run_read(struct job *job, struct machine *machine) {
     }
     machine_set_read_time(machine, job->time_ms);
     machine_allow_pauses(machine, true);
+    machine_expect_reads(machine, job->n_reads);
     while (job->n_done < job->n_reads && bytes < THRESHOLD(MACHINE_READ_BYTES)) {
         bytes += read_some(job, machine);
     }

@@ -3,6 +3,7 @@
 #include <string.h>
 
 #include "node/router/forward.h"
+#include "node/router/router_internal.h"
 #include "node/server/server_internal.h"
 #include "protocol/slot.h"
 #include "tests/sim/held.h"
@@ -100,6 +101,23 @@ SCENARIO(replicas_count_once_all_nodes_say_the_same) {
     places_set_replicas(0);
     UNTIL(places_are_done());
     EXPECT(votes(cluster_node(2)) && votes(cluster_node(4)));
+}
+
+/* Only the node's own replica measures writes, so nothing would ever lower the estimate. */
+SCENARIO(a_gateway_that_loses_its_replica_does_not_throttle_copies) {
+    static uint8_t value[512 << 10];
+    found_placed((struct cluster_options){.n_nodes = 4});
+    const struct node *gateway = follower();
+    const struct route *route = &gateway->server->router->routes[SHARD];
+    struct talk *talk = talk_in(gateway, SHARD);
+    talk_send_value(talk, slice_make(value, sizeof value), "SET large");
+    EXPECT_NEXT("OK", talk);
+    order("DRAIN", gateway);
+    UNTIL(route->place.is_far && places_are_done());
+    talk_send(talk, "APPEND small x");
+    UNTIL(route->window_ops > 0);
+    EXPECT(route->window_bytes < TURNS_OP_BYTES + 256);
+    EXPECT_NEXT("1", talk);
 }
 
 /* places_check_change() sees to the number of voters. */

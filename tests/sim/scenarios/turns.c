@@ -174,6 +174,17 @@ SCENARIO(the_deadline_behind_the_window) {
     EXPECT_ANSWER("nil", leader->id, "GET key-5");
 }
 
+static void expect_cheap_copies(struct talk *talk, const struct route *route) {
+    for (unsigned i = 0; i < MANY; i++) {
+        talk_send(talk, "SETRANGE small 0 value");
+    }
+    UNTIL(route->window_ops > 0);
+    EXPECT(route->window_bytes / route->window_ops < TURNS_OP_BYTES + 256);
+    for (unsigned i = 0; i < MANY; i++) {
+        EXPECT_NEXT("5", talk);
+    }
+}
+
 /* The commands are short, so their size alone would admit about 30 of them at a time. */
 SCENARIO(renames_of_large_values_fill_the_window) {
     static uint8_t value[512 << 10];
@@ -191,7 +202,8 @@ SCENARIO(renames_of_large_values_fill_the_window) {
             talk_send(loud, "RENAME %s", i % 2 == 0 ? "a b" : "b a");
         }
         UNTIL(route->window_ops > 0);
-        EXPECT(route->window_ops <= (4 << 20) / sizeof value);
+        /* The estimate from the SET is half the cost of a RENAME, which also reads the value. */
+        EXPECT(route->window_ops <= (8 << 20) / sizeof value);
         EXPECT_OF("OK", quiet, "SET key value");
         EXPECT(talk_answers(loud) <= MANY / 3);
         for (unsigned i = 0; i < MANY; i++) {
@@ -200,9 +212,24 @@ SCENARIO(renames_of_large_values_fill_the_window) {
         for (unsigned i = 0; i < MANY; i++) {
             EXPECT_OF("5", loud, "SETRANGE small 0 value");
         }
-        UNTIL(route->costs.n == 0);
         EXPECT(route->window_bytes == 0);
+        expect_cheap_copies(loud, route);
     }
+}
+
+SCENARIO(storing_large_values_does_not_throttle_copies_of_small_ones) {
+    static uint8_t value[512 << 10];
+    found_cluster((struct cluster_options){.n_nodes = 3, .shard_window = 64 << 10});
+    settle_levels();
+    struct talk *talk = talk_to(leader_of(0)->id);
+    talk_send_value(talk, slice_make(value, sizeof value), "SET large");
+    EXPECT_NEXT("OK", talk);
+    for (unsigned i = 0; i < MANY; i++) {
+        EXPECT_OF("5", talk, "SETRANGE small 0 value");
+    }
+    talk_send_value(talk, slice_make(value, sizeof value), "SET large");
+    EXPECT_NEXT("OK", talk);
+    expect_cheap_copies(talk, &leader_of(0)->server->router->routes[0]);
 }
 
 enum { SHORT_JOBS = 3 };

@@ -107,3 +107,75 @@ SCENARIO(randomkey_skips_tombstones_before_its_transaction_is_logged) {
     run_for_ms(100);
     EXPECT(costs->n == 0);
 }
+
+/* A read before each transaction would make the pipeline wait for two round trips per EXEC. */
+SCENARIO(randomkey_does_not_serialize_pipelined_transactions) {
+    enum { TRANSACTIONS = 20 };
+    found_cluster((struct cluster_options){.n_nodes = 3});
+    settle_levels();
+    const struct node *gateway = other_node(leader_of(0)->id, 0);
+    struct talk *talk = talk_to(gateway->id);
+    EXPECT_OF("OK", talk, "SET z 0");
+    for (unsigned round = 0; round < 2; round++) {
+        uint64_t before = gateway->server->router->stats.forwarded;
+        for (unsigned i = 0; i < TRANSACTIONS; i++) {
+            talk_send(talk, "MULTI");
+            talk_send(talk, "RANDOMKEY");
+            talk_send(talk, "SET z 1");
+            talk_send(talk, "EXEC");
+        }
+        for (unsigned i = 0; i < TRANSACTIONS; i++) {
+            EXPECT_NEXT("OK", talk);
+            EXPECT_NEXT("QUEUED", talk);
+            EXPECT_NEXT("QUEUED", talk);
+            EXPECT_NEXT("[z, OK]", talk);
+        }
+        /* The network delivers the pipeline in pieces, so the connection can become idle. */
+        uint64_t reads = gateway->server->router->stats.forwarded - before - TRANSACTIONS;
+        EXPECT(reads >= 1 && reads <= TRANSACTIONS / 4);
+    }
+}
+
+struct crowd {
+    struct buffer command;
+    unsigned n_reads;
+    unsigned n_answered;
+};
+
+static void crowd_done(struct job *job) {
+    struct crowd *crowd = job->data;
+    for (unsigned i = 0; i < job->n_done; i++) {
+        crowd->n_answered += !job->reads[i].has_paused;
+    }
+    job_free(job);
+}
+
+static void submit_crowd(void *data) {
+    struct crowd *crowd = data;
+    struct workers *workers = cluster_node(1)->server->router->routes[0].shard->options.workers;
+    struct job *job = job_new(JOB_READ, 0, crowd_done, crowd);
+    for (unsigned i = 0; i < crowd->n_reads; i++) {
+        job_add_read(job, buffer_slice(&crowd->command), 0, crowd);
+    }
+    workers_submit(workers, job);
+    workers_flush(workers, false);
+}
+
+/* Every step retries all paused reads, so a fixed number of replies would cost quadratic time. */
+SCENARIO(a_step_answers_a_constant_share_of_many_pipelines) {
+    static uint8_t value[100 << 10];
+    const struct command get_range = {.kind = COMMAND_GETRANGE, .project = slice_of("default")};
+    const struct slice args[] = {slice_of("a"), slice_make(value, 8), slice_make(value, 8)};
+    found_cluster((struct cluster_options){.n_nodes = 1});
+    struct talk *talk = talk_to(1);
+    talk_send_value(talk, slice_make(value, sizeof value), "SET a");
+    EXPECT_NEXT("OK", talk);
+    for (unsigned n = 128; n <= ROUTER_READ_JOB; n *= 2) {
+        struct crowd crowd = {.n_reads = n};
+        command_encode(&crowd.command, &get_range, args, 3);
+        run_in_node(cluster_node(1), submit_crowd, &crowd);
+        UNTIL(crowd.n_answered > 0);
+        EXPECT(crowd.n_answered >= n / 8 && crowd.n_answered <= n / 4);
+        buffer_free(&crowd.command);
+    }
+}
