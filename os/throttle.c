@@ -59,3 +59,13 @@ void throttle_to_rate(uint64_t began_us, uint64_t bytes, uint64_t bytes_per_s) {
         clock_sleep_us(due_us - now_us);
     }
 }
+
+bool throttle_admit(uint64_t *next_us, uint64_t bytes, uint64_t bytes_per_s, uint64_t burst_us) {
+    uint64_t now_us = clock_monotonic_us();
+    if (bytes_per_s == 0 || now_us < *next_us) {
+        return bytes_per_s == 0;
+    }
+    uint64_t from_us = now_us - *next_us < burst_us ? *next_us : now_us - burst_us;
+    *next_us = from_us + throttle_cost_us(bytes, bytes_per_s);
+    return true;
+}

@@ -6,6 +6,7 @@
 #pragma once
 
 #include <stdatomic.h>
+#include <stdbool.h>
 #include <stdint.h>
 
 /* Limits work to an eighth of the time until a deadline, which another thread can bring forward
@@ -29,3 +30,6 @@ void throttle_to_share(uint64_t began_us, unsigned factor, uint64_t max_us);
 uint64_t throttle_cost_us(uint64_t bytes, uint64_t bytes_per_s);
 /* Sleeps until the `bytes` that were transferred since `began_us` no longer exceed the rate. */
 void throttle_to_rate(uint64_t began_us, uint64_t bytes, uint64_t bytes_per_s);
+/* For the event loop: returns whether `bytes` may be transferred now, and if so advances `next_us`,
+ * which starts at 0. At most `burst_us` of unused time is credited. */
+bool throttle_admit(uint64_t *next_us, uint64_t bytes, uint64_t bytes_per_s, uint64_t burst_us);

@@ -103,17 +103,9 @@ static uint64_t next_chunk_size(const struct sender *sender) {
     return left < THRESHOLD(SNAPSHOT_CHUNK) ? left : THRESHOLD(SNAPSHOT_CHUNK);
 }
 
-/* Time that was not used counts for a tick, no longer: there is no burst behind a pause. */
 static bool keeps_pace(struct sender *sender) {
-    uint64_t now_us = uv_now(sender->streams->loop) * 1000;
-    if (sender->source.bytes_per_s == 0 || now_us < sender->read_after_us) {
-        return sender->source.bytes_per_s == 0;
-    }
-    uint64_t unused_us = now_us - sender->read_after_us;
-    unused_us = unused_us < SNAPSHOT_TICK_MS * 1000 ? unused_us : SNAPSHOT_TICK_MS * 1000;
-    sender->read_after_us =
-        now_us - unused_us + throttle_cost_us(next_chunk_size(sender), sender->source.bytes_per_s);
-    return true;
+    return throttle_admit(&sender->read_after_us, next_chunk_size(sender),
+                          sender->source.bytes_per_s, SNAPSHOT_TICK_MS * UINT64_C(1000));
 }
 
 static void start_read(struct sender *sender) {

@@ -60,3 +60,17 @@ TEST(a_transfer_sleeps_only_while_it_is_ahead_of_its_rate) {
     throttle_to_rate(began_us, 6000, 2000);
     assert_int_equal(now_us - began_us, 3500000);
 }
+
+TEST(a_pause_earns_only_a_short_burst) {
+    uint64_t next_us = 0;
+    unsigned admitted = 0;
+    now_us += 60000000;
+    while (throttle_admit(&next_us, 10, 1000, 25000)) {
+        admitted++;
+    }
+    assert_int_equal(admitted, 3);
+    assert_true(throttle_admit(&next_us, 10, 0, 25000));
+    now_us += 5000;
+    assert_true(throttle_admit(&next_us, 10, 1000, 25000));
+    assert_false(throttle_admit(&next_us, 10, 1000, 25000));
+}
