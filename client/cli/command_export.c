@@ -276,8 +276,9 @@ static void report(struct exporting *exporting, const char *path) {
 
 /* How many keys there will be about, for the bar; 0 when a prefix or the server hides it. */
 static uint64_t count_keys(struct cli *cli, const char *prefix) {
+    enum { TIMEOUT_MS = 500 }; /* This request needs a leader, and an eventual export does not. */
     ikv_usage usage;
-    bool known = *prefix == '\0' && ikv_get_usage(cli->project, 0, &usage) == IKV_OK;
+    bool known = *prefix == '\0' && ikv_get_usage(cli->project, TIMEOUT_MS, &usage) == IKV_OK;
     return known ? usage.keys : 0;
 }
 
