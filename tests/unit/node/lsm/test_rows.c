@@ -44,8 +44,21 @@ static void merge_some(void) {
     }
 }
 
+/* A flush is refused at 64 runs, which some seeds reach. Compaction must get out of that state. */
+static void compact_if_full(void) {
+    struct lsm_stats stats;
+    lsm_stats(test.rows, &stats);
+    while (stats.runs >= 64 && lsm_compaction_is_behind(test.rows)) {
+        bool did;
+        CHECK(model_end_flush(&test, 0));
+        assert_int_equal(lsm_compact(test.rows, false, &did, NULL), ERROR_NONE);
+        assert_true(did || !lsm_compaction_is_behind(test.rows));
+    }
+}
+
 /* Operations go on while the flush is written. */
 static void flush(void) {
+    compact_if_full();
     struct model point = test.now;
     lsm_flush_begin(test.rows);
     for (uint64_t n = prng_below(&test.prng, 40); n > 0; n--) {
@@ -145,6 +158,7 @@ static void use_snapshot(void) {
 }
 
 static void flush_all(void) {
+    compact_if_full();
     lsm_flush_begin(test.rows);
     CHECK(lsm_flush_write(test.rows, NULL) == ERROR_NONE);
     CHECK(model_end_flush(&test, test.now.entry));
