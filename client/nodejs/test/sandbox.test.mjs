@@ -86,7 +86,7 @@ test('the example worker replaces a process that exits and frees its lock', asyn
   const host = new worker.Host({ connection, functions, isolation: 'process', launcher, timeout: 120000, blocked: 120000, log() {} });
   context.after(() => host.close().then(() => fs.rmSync(functions, { recursive: true })));
   const url = `http://127.0.0.1:${await host.listen(0)}/${projectName()}/job`;
-  assert.match(await (await fetch(url)).text(), /ended/);
+  assert.match(await (await fetch(url)).text(), /terminated its worker/);
   assert.deepEqual(await (await fetch(url)).json(), []);
 });
 

@@ -220,9 +220,9 @@ class Project {
     }
     for (const [id, waiting] of [...this.#waiting].filter(([, { worker: its }]) => its === worker)) {
       if (waiting.begun && culprits.includes(waiting.call.name)) {
-        this.#answer(id, failure(500, 'the function terminated its worker thread'));
+        this.#answer(id, failure(500, 'the function terminated its worker'));
       } else if (waiting.begun || !wasReady || this.#closed) {
-        this.#answer(id, failure(503, 'the worker thread exited; try again'));
+        this.#answer(id, failure(503, 'the worker exited; try again'));
       } else {
         this.#send(id, waiting);
       }
