@@ -12,7 +12,8 @@ from stalls.trial import PROJECT, Command, Trial, key, numbers_in_batches
 HOUR_MS = 3_600_000
 CALIBRATION_S = 1
 WINDOW_S = 3  # The neighbor is measured for at least this long.
-LEAD_S = 1  # The measurement begins this long before a scheduled event.
+LEAD_S = 1  # The neighbor starts this long before a scheduled event.
+CPU_LEAD_S = 0.05
 QUEUES = 100
 
 
@@ -34,6 +35,8 @@ def observe(
     quiet.stop()
     time.sleep(max(0, at_s - LEAD_S - time.time()))
     quiet = neighbor.Neighbor(trial.cluster, scans)
+    # Idle time would multiply the calibration's error, which then exceeds a short workload's cost.
+    time.sleep(max(0, at_s - CPU_LEAD_S - time.time()))
     began, before_s = time.monotonic(), trial.cpu_s()
     work()
     took_s = time.monotonic() - began
@@ -87,8 +90,10 @@ def mass_expiry(trial: Trial) -> Cost:
             give_up("the keys expired before the measurement began; is the machine busy?")
         wait_until(lambda: trial.call("DBSIZE") == 0, "the purge", 600)
 
-    at_s = time.time() + 5 + trial.keys / 30_000
+    at_s = time.time() + 20 + trial.keys / 25_000
     trial.fill("PXAT", int(at_s * 1000))
+    # Both sizes must purge from SSTables, and compaction must not count as the idle load.
+    trial.settle()
     return observe(trial, trial.keys, await_purge, at_s=at_s)
 
 
