@@ -137,7 +137,7 @@ class KeyvInvoke extends EventEmitter {
     }
     for (const other of this.#namespaces) {
       if (other.startsWith(`${given}:`) || given.startsWith(`${other}:`)) {
-        throw new Error(`keys of the projects ${other} and ${given} cannot be told apart: give each its own adapter`);
+        throw new Error(`keys of the projects ${other} and ${given} cannot be told apart because their Keyv prefixes overlap: give each its own adapter`);
       }
     }
   }
