@@ -184,7 +184,7 @@
   any_errors_fatal: true
   vars: *nothing_given
   tasks:
-    - name: Prepare the service for starting
+    - name: Reset the service state before starting
       ansible.builtin.import_role:
         name: invoke_kv
         tasks_from: reread.yml

@@ -413,7 +413,7 @@ export interface Store {
   project(name: string, options: ProjectOptions & { values: 'rich' }): RichKv;
   project(name: string, options?: ProjectOptions): Kv;
   ping(options?: CallOptions): Promise<void>;
-  /** A command that concerns a node or the cluster: INFO, CLUSTER ..., PROJECT ... */
+  /** Runs a node or cluster command, such as INFO, CLUSTER or PROJECT. */
   command(args: readonly (string | number)[], options?: CallOptions & { node?: string }): Promise<any>;
   /** Closes the store. In-flight calls fail with CLOSED, or with UNKNOWN_OUTCOME for writes that were sent. */
   close(): Promise<void>;
