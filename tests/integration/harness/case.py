@@ -67,6 +67,8 @@ class ClusterTest(unittest.TestCase):
                 node.resume()
                 node.stop()
             complaints = cluster.complaints()
+        if complaints:
+            print(*(node.first_report() for node in cluster.nodes + cluster.former), sep="\n")
         if failed:
             print(f"\n    logs of {self.id()} in {cluster.directory}:")
             print(cluster.log_tails())

@@ -96,6 +96,12 @@ class Server:
     def reports(self) -> list[str]:
         return [line for line in self.log().splitlines() if REPORTS.search(line)]
 
+    def first_report(self) -> str:
+        """Includes the stack traces, which are usually too early to be in the log's tail."""
+        log = self.log()
+        found = REPORTS.search(log)
+        return "\n".join(log[found.start() :].splitlines()[:100]) if found else ""
+
     # --- what it says --------------------------------------------------------------------------
 
     def client(self, project: str | None = None, **options: Any) -> Client:
