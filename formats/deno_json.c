@@ -201,7 +201,7 @@ static bool put_members(struct deno *deno, enum kind kind, struct slice raw) {
     struct wrapper wrapper;
     const char *separator = "";
     char bracket = bracket_of(kind);
-    if (raw.data[0] != (uint8_t)bracket) {
+    if (raw.size == 0 || raw.data[0] != (uint8_t)bracket) {
         return fail(deno, "a Deno KV value does not match its type");
     }
     buffer_put_u8(deno->out, (uint8_t)bracket);

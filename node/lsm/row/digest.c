@@ -4,9 +4,12 @@
 #define XXH_INLINE_ALL
 #include <xxhash.h>
 
+#include "base/assert.h"
+
 #define GOLDEN_GAMMA UINT64_C(0x9E3779B97F4A7C15)
 
 uint64_t digest_bytes(uint64_t seed, struct slice bytes) {
+    ASSERT(bytes.data != NULL || bytes.size == 0);
     return XXH64(bytes.data, bytes.size, seed);
 }
 
