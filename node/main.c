@@ -490,6 +490,7 @@ static int run(struct config *config) {
 }
 
 int main(int argc, char **argv) {
+    say_detect_journal();
     if (argc == 2 && strcmp(argv[1], SANDBOX_ARGUMENT) == 0) {
         return sandbox_main();
     }

@@ -5,6 +5,8 @@
 #include <stdatomic.h>
 #include <stddef.h>
 #include <stdio.h>
+#include <stdlib.h>
+#include <sys/stat.h>
 #include <time.h>
 #include <unistd.h>
 
@@ -14,8 +16,13 @@
 
 static atomic_int current_level = SAY_INFO;
 static atomic_int descriptor = STDERR_FILENO;
+static atomic_bool has_priorities;
 
 static const char *const level_names[] = {"error", "warn", "info", "debug"};
+
+/* The journal strips this prefix from a line and uses it as the syslog priority. */
+static const char *const priorities[] = {"<3>", "<4>", "<6>", "<7>"};
+enum { PRIORITY_SIZE = 3 };
 
 void say_set_level(enum say_level level) {
     atomic_store_explicit(&current_level, (int)level, memory_order_relaxed);
@@ -250,6 +257,23 @@ size_t say_format(char *line, size_t size, uint64_t unix_ms, enum say_level leve
     return length;
 }
 
+/* systemd puts the device and inode of the journal's stream in JOURNAL_STREAM. A process whose
+ * output is redirected inherits the variable too, so its presence alone proves nothing. */
+static bool is_journal(int fd) {
+    const char *stream = getenv("JOURNAL_STREAM");
+    struct stat status;
+    char own[48];
+    if (stream == NULL || fstat(fd, &status) != 0) {
+        return false;
+    }
+    snprintf(own, sizeof own, "%ju:%ju", (uintmax_t)status.st_dev, (uintmax_t)status.st_ino);
+    return strcmp(stream, own) == 0;
+}
+
+void say_detect_journal(void) {
+    atomic_store(&has_priorities, is_journal(atomic_load(&descriptor)));
+}
+
 void say(enum say_level level, const char *event, const char *format, ...) {
     if (level > say_level()) {
         return;
@@ -257,17 +281,21 @@ void say(enum say_level level, const char *event, const char *format, ...) {
     int saved_errno = errno;
     uint64_t unix_ms = clock_wall_ms();
 
+    int fd = atomic_load_explicit(&descriptor, memory_order_relaxed);
     char line[SAY_LINE_SIZE];
+    size_t prefix = atomic_load(&has_priorities) ? PRIORITY_SIZE : 0;
+    memcpy(line, priorities[level], prefix);
     struct arguments arguments;
     va_start(arguments.list, format);
-    size_t size = line_build(line, sizeof line, unix_ms, level, event, format, &arguments);
+    size_t size =
+        line_build(line + prefix, sizeof line - prefix, unix_ms, level, event, format, &arguments);
     va_end(arguments.list);
 
-    recent_note(unix_ms, slice_make(line, size));
+    recent_note(unix_ms, slice_make(line + prefix, size));
     /* A log line that cannot be written has nowhere to complain to. */
     ssize_t written;
     do {
-        written = write(atomic_load_explicit(&descriptor, memory_order_relaxed), line, size);
+        written = write(fd, line, prefix + size);
     } while (written < 0 && errno == EINTR);
     errno = saved_errno;
 }

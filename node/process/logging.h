@@ -28,6 +28,8 @@ void say_set_level(enum say_level level);
 enum say_level say_level(void);
 /* Where lines go; default 2 (stderr). The descriptor stays the caller's. */
 void say_set_descriptor(int fd);
+/* Prefixes each line with its syslog priority if the descriptor leads to the systemd journal. */
+void say_detect_journal(void);
 
 void say(enum say_level level, const char *event, const char *format, ...)
     __attribute__((format(printf, 3, 4)));

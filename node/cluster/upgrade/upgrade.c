@@ -128,7 +128,7 @@ static void advance_timer(struct upgrade *upgrade, uint64_t now_ms) {
     uint64_t passed_ms = now_ms - upgrade->counted_ms;
     upgrade->counted_ms = now_ms;
     if (used > upgrade->logged_level) {
-        say_info("feature level enabled", "level=%u", used);
+        say_info("feature level enabled", "feature_level=%u", used);
         upgrade->logged_level = used;
         registry_request_report(upgrade->registry);
     }
@@ -179,7 +179,7 @@ static enum error_code request_level(struct upgrade *upgrade, uint64_t level, st
     const struct cluster_view *view = observer_capture(upgrade->observer);
     enum error_code code = upgrade_check(view, level, error);
     if (code == ERROR_NONE && level > view->level) {
-        say_info("feature level requested", "level=%" PRIu64, level);
+        say_info("feature level requested", "feature_level=%" PRIu64, level);
         upgrade->timer.ordered = (unsigned)level;
         upgrade->ordered_until_ms = view->now_ms + ORDER_LASTS_MS;
         registry_request_report(upgrade->registry);

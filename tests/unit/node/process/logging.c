@@ -2,6 +2,7 @@
 #include <pthread.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 #include "node/process/logging.h"
@@ -68,6 +69,34 @@ TEST(levels) {
     assert_non_null(strstr(text, "level=warn event=kept n=1\n"));
     assert_null(strstr(text, "dropped"));
     close(pipe_fds[0]);
+}
+
+static void expect_start(int fd, enum say_level level, const char *start) {
+    say(level, "test", NULL);
+    assert_true(read(fd, line, sizeof line) > 0);
+    assert_memory_equal(line, start, strlen(start));
+}
+
+TEST(only_the_journal_gets_priorities) {
+    int fds[2];
+    struct stat status;
+    char stream[48];
+    assert_int_equal(pipe(fds), 0);
+    assert_int_equal(fstat(fds[1], &status), 0);
+    snprintf(stream, sizeof stream, "%ju:%ju", (uintmax_t)status.st_dev, (uintmax_t)status.st_ino);
+    say_set_descriptor(fds[1]);
+    setenv("JOURNAL_STREAM", stream, 1);
+    say_detect_journal();
+    expect_start(fds[0], SAY_ERROR, "<3>time=");
+    expect_start(fds[0], SAY_WARN, "<4>time=");
+    expect_start(fds[0], SAY_INFO, "<6>time=");
+    setenv("JOURNAL_STREAM", "0:0", 1);
+    say_detect_journal();
+    expect_start(fds[0], SAY_WARN, "time=");
+    unsetenv("JOURNAL_STREAM");
+    say_set_descriptor(STDERR_FILENO);
+    close(fds[0]);
+    close(fds[1]);
 }
 
 enum { THREADS = 4, LINES = 200 };
