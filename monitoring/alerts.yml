@@ -22,6 +22,7 @@ groups:
         for: 1m
         labels: {severity: ticket}
         annotations:
+          runbook_url: file:///usr/share/doc/invoke-kv/runbook.md#a-node-is-down
           summary: "{{ $labels.instance }} is down or unresponsive"
           description: "A three-node cluster tolerates one failed node. A second failure causes quorum loss."
       # With `replicas`: shards that a node does not store or is still receiving, whose metrics must be ignored.
@@ -46,6 +47,7 @@ groups:
         for: 15s
         labels: {severity: page}
         annotations:
+          runbook_url: file:///usr/share/doc/invoke-kv/runbook.md#availability
           summary: "Quorum lost: at least half of the nodes of {{ $labels.cluster }} are down"
       # Followers report a leader that cannot be scraped. With many shards, only a node that has lost a shard's
       # leader reports that shard, and that node may be partitioned.
@@ -61,12 +63,14 @@ groups:
         for: 30s
         labels: {severity: page}
         annotations:
+          runbook_url: file:///usr/share/doc/invoke-kv/runbook.md#availability
           summary: "Shard {{ $labels.shard }} of {{ $labels.cluster }} has no leader: its projects are unavailable"
       - alert: InvokeKvNotReady
         expr: invokekv_ready == 0
         for: 5m
         labels: {severity: ticket}
         annotations:
+          runbook_url: file:///usr/share/doc/invoke-kv/runbook.md#availability
           summary: "{{ $labels.instance }} is not ready: see its /readyz for the reason"
       - alert: InvokeKvLeaderUnstable
         expr: |
@@ -75,6 +79,7 @@ groups:
               * on (job, instance) group_left (cluster) invokekv:up) > 6
         labels: {severity: ticket}
         annotations:
+          runbook_url: file:///usr/share/doc/invoke-kv/runbook.md#performance-limits-and-security
           summary: "Shard {{ $labels.shard }} of {{ $labels.cluster }} changes leader frequently"
           description: "Look for slow disks, lost links or nodes that restart."
       - alert: InvokeKvPeerDisconnected
@@ -82,17 +87,20 @@ groups:
         for: 2m
         labels: {severity: ticket}
         annotations:
+          runbook_url: file:///usr/share/doc/invoke-kv/runbook.md#availability
           summary: "{{ $labels.instance }} is disconnected from node {{ $labels.node }}"
       - alert: InvokeKvRestarting
         expr: changes(process_start_time_seconds[15m]) > 2 and on (job, instance) invokekv:up
         labels: {severity: page}
         annotations:
+          runbook_url: file:///usr/share/doc/invoke-kv/runbook.md#availability
           summary: "{{ $labels.instance }} is restarting repeatedly: see its log"
       - alert: InvokeKvLoopHeldUp
         expr: invokekv_snapshot_age_seconds > 5
         for: 30s
         labels: {severity: page}
         annotations:
+          runbook_url: file:///usr/share/doc/invoke-kv/runbook.md#performance-limits-and-security
           summary: "{{ $labels.instance }}: the event loop is stalled"
 
   - name: invokekv-data
@@ -101,6 +109,7 @@ groups:
         expr: invokekv_digest_mismatches_total > 0
         labels: {severity: page}
         annotations:
+          runbook_url: file:///usr/share/doc/invoke-kv/runbook.md#disks-and-corruption
           summary: "{{ $labels.instance }}: a replica differs from its leader"
           description: "Keep the data directories and see docs/runbook.md, 'replicas differ'."
       - alert: InvokeKvReplicaStale
@@ -108,6 +117,7 @@ groups:
         for: 1m
         labels: {severity: ticket}
         annotations:
+          runbook_url: file:///usr/share/doc/invoke-kv/runbook.md#performance-limits-and-security
           summary: "{{ $labels.instance }}: shard {{ $labels.shard }} is {{ $value }} s behind"
       - alert: InvokeKvFollowerBehind
         expr: |
@@ -117,6 +127,7 @@ groups:
         for: 10m
         labels: {severity: ticket}
         annotations:
+          runbook_url: file:///usr/share/doc/invoke-kv/runbook.md#performance-limits-and-security
           summary: "Node {{ $labels.node }} is lagging in shard {{ $labels.shard }}"
       # Half an hour covers `repair_after` and most repairs. A partitioned node sees all peers as down, and is
       # not ready.
@@ -128,6 +139,7 @@ groups:
         for: 30m
         labels: {severity: ticket}
         annotations:
+          runbook_url: file:///usr/share/doc/invoke-kv/runbook.md#membership-and-placement
           summary: "{{ $value }} shards of {{ $labels.cluster }} are under-replicated: see `invoke-kv cluster plan`"
       # A partitioned node does not learn that the split has finished.
       - alert: InvokeKvSplitStuck
@@ -136,12 +148,14 @@ groups:
             invokekv_split_age_seconds * on (job, instance) group_left (cluster) invokekv:up) > 300
         labels: {severity: ticket}
         annotations:
+          runbook_url: file:///usr/share/doc/invoke-kv/runbook.md#membership-and-placement
           summary: "A split in {{ $labels.cluster }} is stuck: see `invoke-kv cluster status`"
       - alert: InvokeKvApplyBehind
         expr: invokekv_raft_apply_lag_entries > 10000
         for: 5m
         labels: {severity: ticket}
         annotations:
+          runbook_url: file:///usr/share/doc/invoke-kv/runbook.md#performance-limits-and-security
           summary: "{{ $labels.instance }}: shard {{ $labels.shard }} applies more slowly than it commits"
       # Each node reports the last backup status that it received, which may be stale if the node was down.
       # Also fires while the backup target contains a backup that is marked as corrupt.
@@ -152,6 +166,7 @@ groups:
         for: 5m
         labels: {severity: ticket}
         annotations:
+          runbook_url: file:///usr/share/doc/invoke-kv/runbook.md#backups-are-failing
           summary: "Backups of {{ $labels.cluster }} are failing: see `invoke-kv cluster status`"
       - alert: InvokeKvBackupMissing
         expr: |
@@ -161,6 +176,7 @@ groups:
         for: 6h
         labels: {severity: ticket}
         annotations:
+          runbook_url: file:///usr/share/doc/invoke-kv/runbook.md#backups-are-failing
           summary: "There is no verified backup of {{ $labels.cluster }}, although backups are enabled"
       - alert: InvokeKvBackupTooOld
         expr: |
@@ -169,11 +185,13 @@ groups:
               * on (job, instance) group_left (cluster) invokekv:up) > 36 * 3600
         labels: {severity: ticket}
         annotations:
+          runbook_url: file:///usr/share/doc/invoke-kv/runbook.md#backups-are-failing
           summary: "The last verified backup of {{ $labels.cluster }} started {{ $value | humanizeDuration }} ago"
       - alert: InvokeKvSnapshotsFail
         expr: increase(invokekv_snapshots_failed_total[30m]) > 3
         labels: {severity: ticket}
         annotations:
+          runbook_url: file:///usr/share/doc/invoke-kv/runbook.md#performance-limits-and-security
           summary: "{{ $labels.instance }}: snapshots of shard {{ $labels.shard }} are failing"
       - record: invokekv:time_offset_seconds
         expr: |
@@ -186,6 +204,7 @@ groups:
         for: 10m
         labels: {severity: ticket}
         annotations:
+          runbook_url: file:///usr/share/doc/invoke-kv/runbook.md#performance-limits-and-security
           summary: "The wall clocks of {{ $labels.cluster }}'s nodes differ by {{ $value }} s"
 
   - name: invokekv-resources
@@ -194,12 +213,14 @@ groups:
         expr: invokekv_disk_free_bytes < invokekv_disk_reserve_bytes or invokekv_log_has_space == 0
         labels: {severity: page}
         annotations:
+          runbook_url: file:///usr/share/doc/invoke-kv/runbook.md#the-disk-is-nearly-full
           summary: "{{ $labels.instance }} refuses writes: its disk is nearly full"
       - alert: InvokeKvDiskFilling
         expr: predict_linear(invokekv_disk_free_bytes[6h], 86400) < invokekv_disk_reserve_bytes
         for: 1h
         labels: {severity: ticket}
         annotations:
+          runbook_url: file:///usr/share/doc/invoke-kv/runbook.md#the-disk-is-nearly-full
           summary: "{{ $labels.instance }}: the disk will be full within a day"
       - alert: InvokeKvSlowSync
         expr: |
@@ -208,29 +229,34 @@ groups:
         for: 10m
         labels: {severity: ticket}
         annotations:
+          runbook_url: file:///usr/share/doc/invoke-kv/runbook.md#performance-limits-and-security
           summary: "{{ $labels.instance }}: p99 fsync latency is {{ $value }} s"
       - alert: InvokeKvConnectionsNearLimit
         expr: invokekv_connections > 0.9 * invokekv_connections_limit
         for: 5m
         labels: {severity: ticket}
         annotations:
+          runbook_url: file:///usr/share/doc/invoke-kv/runbook.md#performance-limits-and-security
           summary: "{{ $labels.instance }} is near max_connections: {{ $value }} client connections"
       - alert: InvokeKvOverload
         expr: invokekv_requests_in_flight_bytes > 0.8 * invokekv_requests_in_flight_limit_bytes
         for: 2m
         labels: {severity: ticket}
         annotations:
+          runbook_url: file:///usr/share/doc/invoke-kv/runbook.md#performance-limits-and-security
           summary: "{{ $labels.instance }} is nearly overloaded and will reject requests with -BUSY"
       - alert: InvokeKvCertificateExpires
         expr: invokekv_certificate_expiry_time_seconds - time() < 14 * 86400
         labels: {severity: ticket}
         annotations:
+          runbook_url: file:///usr/share/doc/invoke-kv/runbook.md#performance-limits-and-security
           summary: "{{ $labels.instance }}: the certificate for {{ $labels.use }} expires within two weeks"
       - alert: InvokeKvFilesNearLimit
         expr: process_open_fds > 0.9 * process_max_fds and on (job, instance) invokekv:up
         for: 5m
         labels: {severity: ticket}
         annotations:
+          runbook_url: file:///usr/share/doc/invoke-kv/runbook.md#performance-limits-and-security
           summary: "{{ $labels.instance }} is near its open file limit: {{ $value }} files open"
 
   - name: invokekv-requests
@@ -242,6 +268,7 @@ groups:
         for: 5m
         labels: {severity: page}
         annotations:
+          runbook_url: file:///usr/share/doc/invoke-kv/runbook.md#availability
           summary: "{{ $labels.instance }}: the server error rate is above 1%"
       - alert: InvokeKvSlowRequests
         expr: |
@@ -250,18 +277,21 @@ groups:
         for: 10m
         labels: {severity: ticket}
         annotations:
+          runbook_url: file:///usr/share/doc/invoke-kv/runbook.md#performance-limits-and-security
           summary: "{{ $labels.instance }}: p99 request latency is {{ $value }} s"
       - alert: InvokeKvLoginsThrottled
         expr: sum by (job, instance) (rate(invokekv_logins_total{result="throttled"}[5m])) > 1
         for: 10m
         labels: {severity: ticket}
         annotations:
+          runbook_url: file:///usr/share/doc/invoke-kv/runbook.md#performance-limits-and-security
           summary: "{{ $labels.instance }}: logins are throttled after repeated failures: see the log"
       - alert: InvokeKvProjectNearQuota
         expr: invokekv_project_used_bytes / invokekv_project_quota_bytes > 0.9
         for: 10m
         labels: {severity: ticket}
         annotations:
+          runbook_url: file:///usr/share/doc/invoke-kv/runbook.md#performance-limits-and-security
           summary: "Project {{ $labels.project }} has used {{ $value | humanizePercentage }} of its quota"
       - alert: InvokeKvProjectsNearQuota
         expr: |
@@ -270,6 +300,7 @@ groups:
         for: 10m
         labels: {severity: ticket}
         annotations:
+          runbook_url: file:///usr/share/doc/invoke-kv/runbook.md#performance-limits-and-security
           summary: "{{ $value }} projects of {{ $labels.cluster }} have used 90% of their quota"
 
   - name: invokekv-archive
@@ -282,6 +313,7 @@ groups:
         for: 5m
         labels: {severity: ticket}
         annotations:
+          runbook_url: file:///usr/share/doc/invoke-kv/runbook.md#backups
           summary: "Archive lag: data written to {{ $labels.cluster }} in the last {{ $value | humanizeDuration }} is not archived"
       - alert: InvokeKvArchiveGap
         expr: |
@@ -290,4 +322,5 @@ groups:
               * on (job, instance) group_left (cluster) invokekv:up) > 0
         labels: {severity: ticket}
         annotations:
+          runbook_url: file:///usr/share/doc/invoke-kv/runbook.md#backups
           summary: "The archive of {{ $labels.cluster }} has a gap: point-in-time recovery cannot reach times within it"

@@ -21,6 +21,7 @@
 #include "node/config/tls_files.h"
 #include "node/local/descriptors.h"
 #include "node/machine/page_memory.h"
+#include "node/offline/audit_note.h"
 #include "node/offline/offline.h"
 #include "node/offline/owner.h"
 #include "node/process/crash.h"
@@ -231,6 +232,10 @@ static int run_tool(const struct arguments *given, const struct config *config) 
                  : given->tool == &tools[TOOL_RECOVER]
                      ? offline_recover(config, given->versions_above)
                      : offline_go_back(config);
+    if (status == 0 && given->tool != &tools[TOOL_DOWNGRADE]) {
+        audit_note_save(config, given->tool == &tools[TOOL_RESTORE] ? "cluster.restore"
+                                                                    : "cluster.recover");
+    }
     if (!owner_give(&owner, config->data_dir)) {
         return EXIT_CANNOT_START;
     }
@@ -479,6 +484,7 @@ static int run(struct config *config) {
         /* Nothing was promised to anybody yet: threads and files end with the process. */
         _Exit(EXIT_CANNOT_START);
     }
+    audit_note_publish(config);
     watch_signals(&loop, server);
     /* Clients and other nodes wait for this thread; the others compute. */
     if (!short_turns_ask()) {

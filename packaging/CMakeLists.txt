@@ -47,6 +47,9 @@ compressed(${PAGES}/changelog.Debian)
 add_custom_target(packaging_pages ALL DEPENDS ${COMPRESSED})
 install(FILES ${PAGES}/invoke-kvd.8.gz DESTINATION ${CMAKE_INSTALL_MANDIR}/man8 COMPONENT server)
 install(FILES ${PAGES}/invoke-kvd.conf.5.gz DESTINATION ${CMAKE_INSTALL_MANDIR}/man5 COMPONENT server)
+# The runbook links to other pages of the manual, so the package includes them all.
+install(DIRECTORY ${PROJECT_SOURCE_DIR}/docs/ DESTINATION ${CMAKE_INSTALL_DATADIR}/doc/invoke-kv
+        COMPONENT server FILES_MATCHING PATTERN "*.md")
 install(FILES deb/README.Debian ${PROJECT_SOURCE_DIR}/monitoring/alerts.yml
               ${PROJECT_SOURCE_DIR}/monitoring/grafana-dashboard.json
         DESTINATION ${CMAKE_INSTALL_DATADIR}/doc/invoke-kv COMPONENT server)

@@ -17,7 +17,7 @@
  * READ(OPERATION, number, traits, flags, arguments, function)
  *
  *     number     stands in the log and in messages between nodes, and so belongs to it for ever;
- *                the next free ones are 35 for a write and 94 for a read
+ *                the next free ones are 37 for a write and 95 for a read
  *     traits     enum operation_trait in node/machine/command.c. SINCE_LEVEL(n): cluster members of
  *                an older release do not know it, so it is refused below that feature level
  *     flags      enum command_flags that it may have
@@ -95,67 +95,68 @@ READ(BROWSE_RANGE, 92, ALONE | SINCE_LEVEL(3), COMMAND_FLAG_REVERSE | COMMAND_FL
      read_browse)
 COMMAND("client", -2, VERB_CONNECTION | VERB_CONTAINER, NO_KEYS, CONNECTION, "subcommand",
         "Connection commands", NEEDS_SUBCOMMAND)
-COMMAND("client|getname", 2, VERB_FAST | VERB_CONNECTION, NO_KEYS, CONNECTION, "",
+COMMAND("client|getname", 2, VERB_FAST | VERB_CONNECTION | VERB_MONITOR, NO_KEYS, CONNECTION, "",
         "Returns the name of this connection", RUNS(verb_client_getname))
 COMMAND("client|help", 2, VERB_FAST, NO_KEYS, CONNECTION, "", "Lists the subcommands",
         RUNS(verb_help))
-COMMAND("client|id", 2, VERB_FAST, NO_KEYS, CONNECTION, "", "Returns the ID of this connection",
-        RUNS(verb_client_id))
-COMMAND("client|info", 2, VERB_FAST, NO_KEYS, CONNECTION, "", "Describes this connection",
-        RUNS(verb_client_info))
+COMMAND("client|id", 2, VERB_FAST | VERB_MONITOR, NO_KEYS, CONNECTION, "",
+        "Returns the ID of this connection", RUNS(verb_client_id))
+COMMAND("client|info", 2, VERB_FAST | VERB_MONITOR, NO_KEYS, CONNECTION, "",
+        "Describes this connection", RUNS(verb_client_info))
 COMMAND("client|list", -2, VERB_ADMIN, NO_KEYS, CONNECTION, "[TYPE type | ID id [id ...]]",
         "Lists this node's client connections, optionally filtered", RUNS(verb_client_list))
 COMMAND("client|no-evict", 3, VERB_FAST | VERB_CONNECTION, NO_KEYS, CONNECTION, "ON | OFF",
         "Accepted and without effect: connections are not evicted", RUNS(verb_client_no_evict))
-COMMAND("client|setinfo", 4, VERB_FAST | VERB_CONNECTION, NO_KEYS, CONNECTION,
+COMMAND("client|setinfo", 4, VERB_FAST | VERB_CONNECTION | VERB_MONITOR, NO_KEYS, CONNECTION,
         "LIB-NAME name | LIB-VER version",
         "Has no effect; accepted for compatibility with Redis clients", RUNS(verb_client_setinfo))
-COMMAND("client|setname", 3, VERB_FAST | VERB_CONNECTION, NO_KEYS, CONNECTION, "name",
-        "Sets the name of this connection", RUNS(verb_client_setname))
+COMMAND("client|setname", 3, VERB_FAST | VERB_CONNECTION | VERB_MONITOR, NO_KEYS, CONNECTION,
+        "name", "Sets the name of this connection", RUNS(verb_client_setname))
 COMMAND("cluster", -2, VERB_CONTAINER, NO_KEYS, SERVER, "subcommand", "Cluster commands",
         NEEDS_SUBCOMMAND)
 COMMAND("cluster|add", 3, VERB_ADMIN | VERB_OWN, NO_KEYS, SERVER, "node-id",
         "Adds a connected node as a learner, then promotes it to a voter",
         RUNS(verb_cluster_add))
-COMMAND("cluster|archive", -3, VERB_ADMIN | VERB_OWN, NO_KEYS, SERVER,
+COMMAND("cluster|archive", -3, VERB_ADMIN | VERB_OWN | VERB_BACKUP, NO_KEYS, SERVER,
         "STATE | READ shard index | REPORT archiver age gaps target index [index ...]",
         "Reads committed log entries for the archiver", RUNS(verb_cluster_archive))
-COMMAND("cluster|backup", -3, VERB_ADMIN | VERB_OWN, NO_KEYS, SERVER,
+COMMAND("cluster|backup", -3, VERB_ADMIN | VERB_OWN | VERB_BACKUP, NO_KEYS, SERVER,
         "BEGIN shard | FILES shard | STATE ticket | READ ticket offset | END ticket | "
         "PROVED begun-s size duration-ms | PLAN newest-s next-s | "
         "TROUBLE BACKUP|ARCHIVE host reason | FORGET",
         "Transfers a shard for a backup, and records the backup status", RUNS(verb_cluster_backup))
 COMMAND("cluster|drain", 3, VERB_ADMIN | VERB_OWN, NO_KEYS, SERVER, "node-id",
         "Moves a node's shards to the others, until it is added again", RUNS(verb_cluster_drain))
-COMMAND("cluster|health", 2, VERB_SERVICE | VERB_OWN, NO_KEYS, SERVER, "",
+COMMAND("cluster|health", 2, VERB_SERVICE | VERB_OWN | VERB_MONITOR, NO_KEYS, SERVER, "",
         "Returns the latest health report of each node", RUNS(verb_cluster_health))
 COMMAND("cluster|help", 2, VERB_FAST, NO_KEYS, SERVER, "", "Lists the subcommands", RUNS(verb_help))
-COMMAND("cluster|history", -2, VERB_SERVICE | VERB_OWN, NO_KEYS, SERVER,
+COMMAND("cluster|history", -2, VERB_SERVICE | VERB_OWN | VERB_MONITOR, NO_KEYS, SERVER,
         "[NODE node-id] [FROM unix-ms] [TO unix-ms] [STEP milliseconds]",
         "Returns stored metrics and events, by default for the last hour",
         RUNS(verb_cluster_history))
-COMMAND("cluster|info", 2, 0, NO_KEYS, SERVER, "",
+COMMAND("cluster|info", 2, VERB_MONITOR, NO_KEYS, SERVER, "",
         "Reports whether the project's shard has a leader", RUNS(verb_cluster_info))
 COMMAND("cluster|isolate", 3, VERB_ADMIN | VERB_OWN | VERB_ONE_TIME, NO_KEYS, SERVER, "project",
         "Starts moving a project's slot to a dedicated shard; returns its number",
         RUNS(verb_cluster_isolate))
 COMMAND("cluster|keyslot", 3, 0, NO_KEYS, SERVER, "key", "Returns the Redis Cluster slot of a key",
         RUNS(verb_cluster_keyslot))
-COMMAND("cluster|level", -2, VERB_ADMIN | VERB_OWN, NO_KEYS, SERVER,
+COMMAND("cluster|level", -2, VERB_ADMIN | VERB_OWN | VERB_BACKUP, NO_KEYS, SERVER,
         "[RAISE level | AFTER milliseconds | AFTER NEVER]",
         "Shows the feature level, or controls when an upgrade is finalized",
         RUNS(verb_cluster_level))
-COMMAND("cluster|members", 2, VERB_ADMIN | VERB_OWN, NO_KEYS, SERVER, "",
+COMMAND("cluster|members", 2, VERB_ADMIN | VERB_OWN | VERB_BACKUP, NO_KEYS, SERVER, "",
         "Lists the known nodes and each shard's members", RUNS(verb_cluster_members))
-COMMAND("cluster|myid", 2, 0, NO_KEYS, SERVER, "", "Returns this node's Redis Cluster ID",
-        RUNS(verb_cluster_myid))
-COMMAND("cluster|nodes", 2, 0, NO_KEYS, SERVER, "", "Lists the project's nodes, one per line",
-        RUNS(verb_cluster_nodes))
-COMMAND("cluster|plan", 2, VERB_SERVICE | VERB_OWN, NO_KEYS, SERVER, "",
+COMMAND("cluster|myid", 2, VERB_MONITOR, NO_KEYS, SERVER, "",
+        "Returns this node's Redis Cluster ID", RUNS(verb_cluster_myid))
+COMMAND("cluster|nodes", 2, VERB_MONITOR, NO_KEYS, SERVER, "",
+        "Lists the project's nodes, one per line", RUNS(verb_cluster_nodes))
+COMMAND("cluster|plan", 2, VERB_SERVICE | VERB_OWN | VERB_MONITOR, NO_KEYS, SERVER, "",
         "Returns the replica placement and pending moves", RUNS(verb_cluster_plan))
 COMMAND("cluster|rebalance", 2, VERB_ADMIN | VERB_OWN, NO_KEYS, SERVER, "",
         "Returns leaderships to their preferred nodes", RUNS(verb_cluster_rebalance))
-COMMAND("cluster|redirect", 3, VERB_FAST | VERB_OWN | VERB_CONNECTION, NO_KEYS, SERVER, "ON | OFF",
+COMMAND("cluster|redirect", 3, VERB_FAST | VERB_OWN | VERB_CONNECTION | VERB_MONITOR, NO_KEYS,
+        SERVER, "ON | OFF",
         "Makes this connection receive -MOVED redirects to the leader instead of being proxied",
         RUNS(verb_cluster_redirect))
 COMMAND("cluster|remove", 3, VERB_ADMIN | VERB_OWN, NO_KEYS, SERVER, "node-id",
@@ -163,30 +164,30 @@ COMMAND("cluster|remove", 3, VERB_ADMIN | VERB_OWN, NO_KEYS, SERVER, "node-id",
 COMMAND("cluster|replace", 3, VERB_ADMIN | VERB_OWN | VERB_ONE_TIME, NO_KEYS, SERVER, "node-id",
         "Removes a node that lost its disk from all shards, so that it can rejoin empty",
         RUNS(verb_cluster_replace))
-COMMAND("cluster|shards", 2, 0, NO_KEYS, SERVER, "",
+COMMAND("cluster|shards", 2, VERB_MONITOR, NO_KEYS, SERVER, "",
         "Lists the nodes of the project's shard with their health", RUNS(verb_cluster_shards))
-COMMAND("cluster|slots", 2, 0, NO_KEYS, SERVER, "",
+COMMAND("cluster|slots", 2, VERB_MONITOR, NO_KEYS, SERVER, "",
         "Returns the leader and replicas of the project's shard", RUNS(verb_cluster_slots))
 COMMAND("cluster|slowlog", -2, VERB_SERVICE | VERB_OWN, NO_KEYS, SERVER, "[count]",
         "Lists the latest slow commands of all projects", RUNS(verb_cluster_slowlog))
 COMMAND("cluster|split", 3, VERB_ADMIN | VERB_OWN | VERB_ONE_TIME, NO_KEYS, SERVER, "shard",
         "Starts splitting a shard in two; returns the new shard's number", RUNS(verb_cluster_split))
-COMMAND("cluster|splits", 2, VERB_SERVICE | VERB_OWN, NO_KEYS, SERVER, "",
+COMMAND("cluster|splits", 2, VERB_SERVICE | VERB_OWN | VERB_MONITOR, NO_KEYS, SERVER, "",
         "Lists the shards created by splits, with their slots", RUNS(verb_cluster_splits))
-COMMAND("cluster|topology", 2, VERB_OWN, NO_KEYS, SERVER, "",
+COMMAND("cluster|topology", 2, VERB_OWN | VERB_MONITOR, NO_KEYS, SERVER, "",
         "Returns the nodes, shards and leaders of the cluster", RUNS(verb_cluster_topology))
 COMMAND("cluster|transfer", -3, VERB_ADMIN | VERB_OWN, NO_KEYS, SERVER, "shard [node-id]",
         "Transfers the leadership of a shard that this node leads", RUNS(verb_cluster_transfer))
-COMMAND("command", -1, VERB_CONTAINER, NO_KEYS, SERVER, "[subcommand]", "Command introspection",
-        RUNS(verb_command))
-COMMAND("command|count", 2, VERB_FAST, NO_KEYS, SERVER, "",
+COMMAND("command", -1, VERB_CONTAINER | VERB_MONITOR, NO_KEYS, SERVER, "[subcommand]",
+        "Command introspection", RUNS(verb_command))
+COMMAND("command|count", 2, VERB_FAST | VERB_MONITOR, NO_KEYS, SERVER, "",
         "Returns the number of supported commands", RUNS(verb_command_count))
-COMMAND("command|docs", -2, 0, NO_KEYS, SERVER, "[name ...]",
+COMMAND("command|docs", -2, VERB_MONITOR, NO_KEYS, SERVER, "[name ...]",
         "Returns the summary and syntax of commands", RUNS(verb_command_docs))
 COMMAND("command|help", 2, VERB_FAST, NO_KEYS, SERVER, "", "Lists the subcommands", RUNS(verb_help))
-COMMAND("command|info", -2, 0, NO_KEYS, SERVER, "[name ...]",
+COMMAND("command|info", -2, VERB_MONITOR, NO_KEYS, SERVER, "[name ...]",
         "Returns the arity, flags and key positions of commands", RUNS(verb_command_info))
-COMMAND("command|list", -2, 0, NO_KEYS, SERVER,
+COMMAND("command|list", -2, VERB_MONITOR, NO_KEYS, SERVER,
         "[FILTERBY PATTERN pattern | ACLCAT category | MODULE name]",
         "Lists the names of the supported commands", RUNS(verb_command_list))
 COMMAND("config", -2, VERB_CONTAINER, NO_KEYS, SERVER, "subcommand", "Configuration commands",
@@ -206,6 +207,28 @@ COMMAND("copy", -3, VERB_WRITE, TWO_KEYS, GENERIC, "source destination [DB 0] [R
         "Copies a key with its expiry", RUNS(verb_copy))
 /* key, new key : 1 or 0 */
 WRITE(COPY, 14, COPIES | GROWS, COMMAND_FLAG_REPLACE, "kk", apply_copy)
+COMMAND("credential", -2, VERB_CONTAINER, NO_KEYS, SERVER, "subcommand",
+        "Commands for named credentials", NEEDS_SUBCOMMAND)
+COMMAND("credential|create", -4, VERB_WRITE | VERB_ADMIN | VERB_OWN, NO_KEYS, SERVER,
+        "name ADMIN | PLATFORM | BACKUP | MONITOR [EXPIRES milliseconds]",
+        "Creates a named credential; its secret is shown only once", RUNS(verb_credential_create))
+COMMAND("credential|help", 2, VERB_FAST | VERB_OWN, NO_KEYS, SERVER, "", "Lists the subcommands",
+        RUNS(verb_help))
+COMMAND("credential|list", 2, VERB_READONLY | VERB_ADMIN | VERB_SETTLED | VERB_OWN, NO_KEYS, SERVER,
+        "", "Lists the named credentials", RUNS(verb_credential_list))
+COMMAND("credential|revoke", -3, VERB_WRITE | VERB_ADMIN | VERB_OWN, NO_KEYS, SERVER, "name [id]",
+        "Revokes one or all credentials with this name; returns how many",
+        RUNS(verb_credential_revoke))
+/* name, token with an enum credential_role as its access; for shard 0 : OK. It lacks GROWS so that
+ * a secret can be replaced while disks are nearly full */
+WRITE(CREDENTIAL_ADD, 35, EXPIRES | PROJECTLESS | ADMINISTERS | ALONE | SINCE_LEVEL(4), 0,
+      "v" TOKEN_ARGS, apply_credential_add)
+/* name, ID or 0 for all; for shard 0 : how many were revoked */
+WRITE(CREDENTIAL_REVOKE, 36, PROJECTLESS | ADMINISTERS | ALONE | SINCE_LEVEL(4), 0, "vn",
+      apply_credential_revoke)
+/* digest of the table that the caller has; for shard 0 : the table of node/machine/credentials.h,
+ * or nil if it has that digest */
+READ(CREDENTIALS, 94, PROJECTLESS | ADMINISTERS | ALONE | SINCE_LEVEL(4), 0, "n", read_credentials)
 COMMAND("dbsize", 1, VERB_READONLY | VERB_FAST | VERB_QUEUED, NO_KEYS, SERVER, "",
         "Returns the number of keys in the project", SUBMITS(DBSIZE, 0))
 /* number of live keys of the project */
@@ -225,8 +248,8 @@ COMMAND("delex", -2, VERB_WRITE | VERB_FAST | VERB_OWN, ONE_KEY, STRING,
 WRITE(DELETE_MATCHING, 16, 0, CONDITIONS, "k", apply_delete_matching)
 COMMAND("discard", 1, VERB_FAST | VERB_CONTROL | VERB_CONNECTION, NO_KEYS, TRANSACTIONS, "",
         "Discards the queued transaction and unwatches all keys", RUNS(verb_discard))
-COMMAND("echo", 2, VERB_FAST | VERB_QUEUED, NO_KEYS, CONNECTION, "message", "Returns the message",
-        RUNS(verb_echo))
+COMMAND("echo", 2, VERB_FAST | VERB_QUEUED | VERB_MONITOR, NO_KEYS, CONNECTION, "message",
+        "Returns the message", RUNS(verb_echo))
 COMMAND("eval", -3, VERB_WRITE | VERB_SCRIPT, NO_KEYS, SCRIPTING,
         "script numkeys [key [key ...]] [arg [arg ...]]", "Runs a Lua script", RUNS(verb_eval))
 /* call of a script, see node/scripts/messages.h: never in the log, the leader runs it */
@@ -307,7 +330,7 @@ COMMAND("incrbyfloat", 3, VERB_WRITE | VERB_FAST, ONE_KEY, STRING, "key incremen
         "Increments a floating-point number", SUBMITS(INCREMENT_FLOAT, 0))
 /* key, text of a number, limit : text of the sum */
 WRITE(INCREMENT_FLOAT, 6, GROWS, 0, "kfl", apply_increment_float)
-COMMAND("info", -1, VERB_SETTLED, NO_KEYS, SERVER, "[section ...]",
+COMMAND("info", -1, VERB_SETTLED | VERB_MONITOR, NO_KEYS, SERVER, "[section ...]",
         "Returns this node's status and statistics", RUNS(verb_info))
 COMMAND("keys", 2, VERB_READONLY | VERB_QUEUED, NO_KEYS, GENERIC, "pattern",
         "Lists the keys that match a glob pattern", SUBMITS(KEYS, 0))
@@ -367,15 +390,19 @@ COMMAND("pexpireat", -3, VERB_WRITE | VERB_FAST, ONE_KEY, GENERIC,
         RUNS(verb_pexpireat))
 COMMAND("pexpiretime", 2, VERB_READONLY | VERB_FAST, ONE_KEY, GENERIC, "key",
         "Returns a key's expiry as Unix time in milliseconds", SUBMITS(EXPIRETIME, 0))
-COMMAND("ping", -1, VERB_FAST | VERB_QUEUED | VERB_SUBSCRIBED, NO_KEYS, CONNECTION, "[message]",
-        "Returns PONG or the message", RUNS(verb_ping))
+COMMAND("ping", -1, VERB_FAST | VERB_QUEUED | VERB_SUBSCRIBED | VERB_MONITOR, NO_KEYS, CONNECTION,
+        "[message]", "Returns PONG or the message", RUNS(verb_ping))
 COMMAND("project", -2, VERB_CONTAINER, NO_KEYS, SERVER, "subcommand", "Project management commands",
         NEEDS_SUBCOMMAND)
-COMMAND("project|create", -3, VERB_WRITE | VERB_SERVICE | VERB_OWN, NO_KEYS, SERVER,
+COMMAND("project|begin-export", 2, VERB_READONLY | VERB_QUEUED | VERB_AUDITED | VERB_OWN,
+        NO_KEYS, SERVER, "",
+        "Records an export of the project in the audit log; returns the number of keys",
+        RUNS(verb_project_begin_export))
+COMMAND("project|create", -3, VERB_WRITE | VERB_SERVICE | VERB_OWN | VERB_AUDITED, NO_KEYS, SERVER,
         "name [QUOTA bytes] [TOKEN READWRITE | READONLY [EXPIRES milliseconds]]",
         "Creates a project; its token is shown only once", RUNS(verb_project_create))
-COMMAND("project|delete", 3, VERB_WRITE | VERB_ADMIN | VERB_OWN, NO_KEYS, SERVER, "name",
-        "Deletes a project with its keys and tokens at once", RUNS(verb_project_delete))
+COMMAND("project|delete", 3, VERB_WRITE | VERB_ADMIN | VERB_OWN | VERB_PLATFORM, NO_KEYS, SERVER,
+        "name", "Deletes a project with its keys and tokens at once", RUNS(verb_project_delete))
 COMMAND("project|help", 2, VERB_FAST | VERB_OWN, NO_KEYS, SERVER, "", "Lists the subcommands",
         RUNS(verb_help))
 COMMAND("project|hotkeys", -2, VERB_OWN, NO_KEYS, SERVER, "[count]",
@@ -385,11 +412,12 @@ COMMAND("project|info", -2, VERB_READONLY | VERB_OWN, NO_KEYS, SERVER, "[name [R
 COMMAND("project|list", -2, VERB_READONLY | VERB_SERVICE | VERB_SETTLED | VERB_OWN, NO_KEYS, SERVER,
         "[CURSOR cursor] [COUNT count]", "Iterates over the names of all projects",
         RUNS(verb_project_list))
-COMMAND("project|set-quota", 4, VERB_WRITE | VERB_ADMIN | VERB_OWN, NO_KEYS, SERVER, "name bytes",
-        "Sets how many bytes of keys and values a project may hold", RUNS(verb_project_set_quota))
+COMMAND("project|set-quota", 4, VERB_WRITE | VERB_ADMIN | VERB_OWN | VERB_PLATFORM, NO_KEYS, SERVER,
+        "name bytes", "Sets how many bytes of keys and values a project may hold",
+        RUNS(verb_project_set_quota))
 COMMAND("project|slowlog", -2, VERB_OWN, NO_KEYS, SERVER, "[count]",
         "Like SLOWLOG GET, but includes the node of each entry", RUNS(verb_project_slowlog))
-COMMAND("project|token", -4, VERB_WRITE | VERB_ADMIN | VERB_OWN, NO_KEYS, SERVER,
+COMMAND("project|token", -4, VERB_WRITE | VERB_ADMIN | VERB_OWN | VERB_PLATFORM, NO_KEYS, SERVER,
         "ADD name READWRITE | READONLY [EXPIRES milliseconds] | REVOKE name id | LIST name",
         "Creates, revokes or lists tokens; a new token is shown only once",
         RUNS(verb_project_token))
@@ -462,8 +490,8 @@ COMMAND("script|kill", 2, VERB_WRITE | VERB_SETTLED, NO_KEYS, SCRIPTING, "",
         "Terminates the project's running script", RUNS(verb_script_kill))
 COMMAND("script|load", 3, VERB_WRITE | VERB_SCRIPT, NO_KEYS, SCRIPTING, "script",
         "Caches a script for EVALSHA; returns its SHA-1", RUNS(verb_script_load))
-COMMAND("select", 2, VERB_FAST | VERB_QUEUED | VERB_CONNECTION, NO_KEYS, CONNECTION, "index",
-        "Accepts database 0, the only one", RUNS(verb_select))
+COMMAND("select", 2, VERB_FAST | VERB_QUEUED | VERB_CONNECTION | VERB_MONITOR, NO_KEYS, CONNECTION,
+        "index", "Accepts database 0, the only one", RUNS(verb_select))
 COMMAND("set", -3, VERB_WRITE, ONE_KEY, STRING,
         "key value [NX | XX] [GET] [EX seconds | PX milliseconds | EXAT unix-seconds | PXAT "
         "unix-milliseconds | KEEPTTL] [IFEQ value | IFVER version]", "Sets a key's value",

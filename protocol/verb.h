@@ -6,6 +6,11 @@ enum verb_flag {
     VERB_NO_AUTH = 1 << 0, /* anybody, also before AUTH */
     VERB_SERVICE = 1 << 1, /* services and administrators */
     VERB_ADMIN = 1 << 2,   /* administrators */
+    /* These grant a command to further roles. `monitor` and `backup` can run nothing else. */
+    VERB_PLATFORM = 1 << 15, /* platform, which also has the rights of a service */
+    VERB_MONITOR = 1 << 16,  /* monitor and backup; the reply must not contain keys or values */
+    VERB_BACKUP = 1 << 17,   /* backup */
+    VERB_AUDITED = 1 << 18,  /* appears in the audit log, like the commands with VERB_ADMIN */
 
     VERB_WRITE = 1 << 3,    /* submits writes: waits for earlier reads of the connection */
     VERB_READONLY = 1 << 4, /* submits reads */

@@ -282,6 +282,18 @@ static uint64_t count_keys(struct cli *cli, const char *prefix) {
     return known ? usage.keys : 0;
 }
 
+/* Puts the export in the audit log. Servers of earlier releases lack the command. */
+static int announce(struct cli *cli) {
+    const ikv_bytes words[] = {ikv_text("PROJECT"), ikv_text("BEGIN-EXPORT")};
+    ikv_reply *reply = NULL;
+    int error = ikv_command(cli->project, 2, words, 0, &reply);
+    bool has_failed = error != IKV_OK && cli_reason(reply) != REASON_UNKNOWN_SUBCOMMAND &&
+                      cli_reason(reply) != REASON_NO_PROJECT_COMMAND;
+    int code = has_failed ? cli_fail_reply(cli, error, reply, NULL) : EXIT_OK;
+    ikv_reply_free(reply);
+    return code;
+}
+
 int run_export(struct cli *cli, const struct arguments *arguments) {
     const char *path = arguments->n_words > 0 ? arguments->words[0] : NULL;
     const char *prefix = argument_option(arguments, "prefix");
@@ -297,6 +309,7 @@ int run_export(struct cli *cli, const struct arguments *arguments) {
         cli_catch_signals();
         code = open_target(cli, &exporting->target, path);
     }
+    code = code == EXIT_OK ? announce(cli) : code;
     if (code == EXIT_OK) {
         exporting->state.total = count_keys(cli, prefix);
         code = export_keys(exporting, prefix);

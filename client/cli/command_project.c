@@ -1,4 +1,4 @@
-/* project ...: what the server's PROJECT does. */
+/* The commands that manage access: projects, their tokens, and named credentials. */
 #include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
@@ -344,4 +344,113 @@ int run_token_revoke(struct cli *cli, const struct arguments *arguments) {
     }
     ikv_reply_free(reply);
     return code;
+}
+
+/* --- named credentials --- */
+
+int run_credential_create(struct cli *cli, const struct arguments *arguments) {
+    char expires[NUMBER_SIZE];
+    struct words words = {.argc = 0};
+    ikv_reply *reply = NULL;
+    add(&words, "CREDENTIAL");
+    add(&words, "CREATE");
+    add(&words, arguments->words[0]);
+    add(&words, arguments->words[1]);
+    int code = add_expires(cli, arguments, &words, expires);
+    code = code == EXIT_OK ? cli_call_node(cli, words.argc, words.argv, &reply) : code;
+    if (code != EXIT_OK) {
+        return code;
+    }
+    struct slice secret = cli_slice(ikv_reply_value(reply));
+    if (cli->json) {
+        json_open(&cli->out, NULL, '{');
+        json_put_text(&cli->out, "name", arguments->words[0]);
+        json_put_bytes(&cli->out, "secret", secret);
+        cli_json_close(cli);
+    } else {
+        cli_put(cli, secret.data, secret.size);
+        cli_put(cli, "\n", 1);
+        cli_note(cli, "This is the only time that the secret is shown.");
+    }
+    ikv_reply_free(reply);
+    return EXIT_OK;
+}
+
+static struct slice text_field(const ikv_value *map, const char *name) {
+    const ikv_value *value = cli_field(map, name);
+    return value != NULL ? cli_slice(value) : slice_of("?");
+}
+
+static void print_listed_credential(struct cli *cli, const ikv_value *map) {
+    struct slice role = text_field(map, "role");
+    uint64_t created = cli_field_number(map, "created_ms");
+    uint64_t expires = cli_field_number(map, "expires_ms");
+    if (cli->json) {
+        json_open(&cli->out, NULL, '{');
+        json_put_bytes(&cli->out, "name", text_field(map, "name"));
+        json_put_bytes(&cli->out, "id", text_field(map, "id"));
+        json_put_bytes(&cli->out, "role", role);
+        json_put_unsigned(&cli->out, "created_ms", created);
+        json_put_optional(&cli->out, "expires_ms", expires != 0, expires);
+        json_close(&cli->out, '}');
+        return;
+    }
+    cli_put_readable(cli, text_field(map, "id"));
+    cli_print(cli, "  %-10.*s", (int)role.size, (const char *)role.data);
+    print_time(cli, created);
+    print_time(cli, expires);
+    cli_put_readable(cli, text_field(map, "name"));
+    cli_put(cli, "\n", 1);
+}
+
+int run_credential_list(struct cli *cli, const struct arguments *arguments) {
+    (void)arguments;
+    ikv_reply *reply = NULL;
+    ikv_bytes words[] = {ikv_text("CREDENTIAL"), ikv_text("LIST")};
+    int code = cli_call_node(cli, 2, words, &reply);
+    if (code != EXIT_OK) {
+        return code;
+    }
+    const ikv_value *list = ikv_reply_value(reply);
+    size_t count = list->type == IKV_ARRAY ? list->size : 0;
+    if (cli->json) {
+        buffer_put_text(&cli->out, "{\"credentials\":[");
+    } else if (count > 0) {
+        cli_print(cli, "%-18s%-10s%-22s%-22s%s\n", "ID", "ROLE", "CREATED", "EXPIRES", "NAME");
+    }
+    for (size_t i = 0; i < count; i++) {
+        print_listed_credential(cli, &list->elements[i]);
+    }
+    if (cli->json) {
+        buffer_put_text(&cli->out, "]}\n");
+    }
+    ikv_reply_free(reply);
+    return EXIT_OK;
+}
+
+int run_credential_revoke(struct cli *cli, const struct arguments *arguments) {
+    struct words words = {.argc = 0};
+    ikv_reply *reply = NULL;
+    add(&words, "CREDENTIAL");
+    add(&words, "REVOKE");
+    add(&words, arguments->words[0]);
+    if (arguments->n_words > 1) {
+        add(&words, arguments->words[1]);
+    }
+    int code = cli_call_node(cli, words.argc, words.argv, &reply);
+    if (code != EXIT_OK) {
+        return code;
+    }
+    int64_t count = ikv_reply_value(reply)->integer;
+    ikv_reply_free(reply);
+    if (cli->json) {
+        json_open(&cli->out, NULL, '{');
+        json_put_text(&cli->out, "name", arguments->words[0]);
+        json_put_integer(&cli->out, "revoked", count);
+        cli_json_close(cli);
+    }
+    if (count == 0) {
+        cli_note(cli, "invoke-kv: there is no such credential");
+    }
+    return count > 0 ? EXIT_OK : EXIT_NO;
 }

@@ -15,9 +15,11 @@
 #include "client/cli/units.h"
 #include "client/include/invoke_kv.h"
 #include "os/fs.h"
+#include "protocol/credential.h"
 
 enum { FILE_MAX = 64 * 1024, SECRET_MAX = 4096 };
 
+static const char host_file[] = "/etc/invoke-kv/client.conf";
 static const char default_seeds[] = "127.0.0.1:7101,127.0.0.1:7102,127.0.0.1:7103";
 
 static const char *const names[SETTING_COUNT] = {
@@ -52,8 +54,8 @@ void settings_set(struct settings *settings, enum setting setting, const char *v
 
 void settings_inherit(struct settings *settings, const struct settings *from) {
     for (int i = 0; i < SETTING_COUNT; i++) {
-        if (from->values[i] != NULL) {
-            bool is_of_file = from->origins[i] == FROM_FILE;
+        bool is_of_file = from->origins[i] == FROM_FILE;
+        if (from->values[i] != NULL && !(is_of_file && from->has_host_file)) {
             settings_set(settings, (enum setting)i, from->values[i],
                          is_of_file ? FROM_EARLIER_FILE : from->origins[i]);
         }
@@ -151,6 +153,18 @@ static enum error_code read_file(struct settings *settings, const char *path, bo
     return code;
 }
 
+/* The host's file names a cluster and an administrator's secret. That secret must not go to another
+ * server, nor replace the identity that the user chose. */
+static bool uses_host_file(const struct settings *settings) {
+    static const enum setting own[] = {SETTING_SERVER, SETTING_TOKEN, SETTING_TOKEN_FILE};
+    for (size_t i = 0; i < sizeof own / sizeof own[0]; i++) {
+        if (settings->values[own[i]] != NULL) {
+            return false;
+        }
+    }
+    return geteuid() == 0 && access(host_file, R_OK) == 0;
+}
+
 enum error_code settings_read_file(struct settings *settings, const char *path,
                                    bool *others_can_read, struct error *error) {
     *others_can_read = false;
@@ -158,6 +172,11 @@ enum error_code settings_read_file(struct settings *settings, const char *path,
         return read_file(settings, path, false, others_can_read, error);
     }
     char *found = default_path();
+    if ((found == NULL || access(found, F_OK) != 0) && uses_host_file(settings)) {
+        mem_free(found);
+        found = mem_strdup(host_file);
+        settings->has_host_file = true;
+    }
     enum error_code code =
         found != NULL ? read_file(settings, found, true, others_can_read, error) : ERROR_NONE;
     mem_free(found);
@@ -285,14 +304,20 @@ static enum error_code resolve_user(const struct settings *settings,
     if (user == NULL && file == NULL) {
         return ERROR_NONE;
     }
-    if (user == NULL || (strcmp(user, "service") != 0 && strcmp(user, "admin") != 0)) {
-        return error_set(error, ERROR_INVALID, "--user must be service or admin");
+    if (user == NULL) {
+        return error_set(error, ERROR_INVALID, "--secret-file needs --user");
     }
     if (file == NULL) {
         return error_set(error, ERROR_INVALID, "--user needs --secret-file");
     }
     out->user = user;
-    return read_secret(file, &out->secret, error);
+    enum error_code code = read_secret(file, &out->secret, error);
+    if (code == ERROR_NONE && !credential_is_login(user, out->secret)) {
+        return error_set(error, ERROR_INVALID,
+                         "--user must be service or admin, unless the secret is that of a named "
+                         "credential and begins with " CREDENTIAL_PREFIX);
+    }
+    return code;
 }
 
 static enum error_code resolve_duration(const struct settings *settings, enum setting setting,

@@ -20,7 +20,7 @@
       "the project's token; other users of this machine can see it, so prefer --token-file")       \
     X(SETTING_TOKEN_FILE, "token-file", 0, "FILE", "@file", "file with the project's token")       \
     X(SETTING_USER, "user", 0, "USER", "service admin",                                            \
-      "authenticate as this user instead of with a project token")                                 \
+      "authenticate as service, admin or a named credential instead of with a project token")      \
     X(SETTING_SECRET_FILE, "secret-file", 0, "FILE", "@file", "file with the secret of --user")    \
     X(SETTING_TIMEOUT, "timeout", 't', "TIME", NULL,                                               \
       "request timeout, such as 500ms or 1m; default 5s")                                          \
@@ -54,6 +54,7 @@ enum settings_origin {
 struct settings {
     char *values[SETTING_COUNT]; /* owned; NULL: not set */
     enum settings_origin origins[SETTING_COUNT];
+    bool has_host_file; /* its values are not inherited: another file may name another cluster */
 };
 
 /* What follows from the settings, checked. The texts belong to the settings, but for `token` and
@@ -78,7 +79,8 @@ void settings_set(struct settings *settings, enum setting setting, const char *v
 /* Reads a file as base/settings_text.h describes it. The message names `name` and the line. */
 enum error_code settings_parse(struct settings *settings, const char *name, struct slice file,
                                struct error *error);
-/* `path` NULL: $XDG_CONFIG_HOME/invoke-kv.conf or ~/.config/invoke-kv.conf, which need not exist.
+/* `path` NULL: $XDG_CONFIG_HOME/invoke-kv.conf or ~/.config/invoke-kv.conf, or, for root,
+ * /etc/invoke-kv/client.conf. None of them has to exist.
  * *others_can_read: it holds a token, and others than its owner can read it. */
 enum error_code settings_read_file(struct settings *settings, const char *path,
                                    bool *others_can_read, struct error *error);

@@ -187,7 +187,7 @@ enum ikv_option {
     IKV_OPTION_THREAD = 10,      /* 0-1; 1: run a background thread; see ikv_descriptor() */
 
     /* String options. The default is NULL, which means unset. */
-    IKV_OPTION_USER = 32,      /* "service" or "admin", which can access all projects */
+    IKV_OPTION_USER = 32,      /* "service", "admin" or the name of a credential */
     IKV_OPTION_SECRET = 33,    /* that user's secret; a seed URL can also set both */
     IKV_OPTION_CA_FILE = 34,   /* rediss: PEM file of trusted CAs; default: the system's */
     IKV_OPTION_TLS_NAME = 35,  /* rediss: name to expect in certificates instead of the host's */

@@ -16,6 +16,7 @@
 #include "client/src/node.h"
 #include "client/src/tls.h"
 #include "client/src/topology.h"
+#include "protocol/credential.h"
 
 const char *ikv_version(void) {
     return IKV_VERSION;
@@ -30,14 +31,11 @@ static int complain(char *message, size_t size, int error, const char *text) {
     return error;
 }
 
-static bool is_credential(const char *user) {
-    return strcmp(user, "service") == 0 || strcmp(user, "admin") == 0;
-}
-
 static int take_user(ikv_client *client, const struct url_seeds *seeds, char *message,
                      size_t size) {
     struct ikv_options *options = &client->options;
-    if (seeds->has_user && is_credential(seeds->user) && seeds->token[0] != '\0') {
+    if (seeds->has_user && credential_is_login(seeds->user, seeds->token) &&
+        seeds->token[0] != '\0') {
         if (!options_set_text(&options->user, seeds->user) ||
             !options_set_text(&options->secret, seeds->token)) {
             return complain(message, size, IKV_ERR_NOMEM, "out of memory");
@@ -55,10 +53,10 @@ static int take_user(ikv_client *client, const struct url_seeds *seeds, char *me
         }
     }
     if ((options->user == NULL) != (options->secret == NULL) ||
-        (options->user != NULL && !is_credential(options->user))) {
-        return complain(
-            message, size, IKV_ERR_INVALID,
-            "IKV_OPTION_USER must be \"service\" or \"admin\" and requires IKV_OPTION_SECRET");
+        (options->user != NULL && !credential_is_login(options->user, options->secret))) {
+        return complain(message, size, IKV_ERR_INVALID,
+                        "IKV_OPTION_USER must be \"service\", \"admin\" or a named credential, and "
+                        "requires its IKV_OPTION_SECRET");
     }
     return IKV_OK;
 }

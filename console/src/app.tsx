@@ -69,9 +69,11 @@ function Header(props: { session: Session; page: Page; tone: Tone; leave: () => 
                             )}
                         </a>
                     )}
-                    <a href={link({ name: "projects" })} aria-current={page.name !== "cluster" ? "page" : undefined}>
-                        {session.may.projects ? "Projects" : "Project"}
-                    </a>
+                    {(session.may.projects || session.project !== null) && (
+                        <a href={link({ name: "projects" })} aria-current={page.name !== "cluster" ? "page" : undefined}>
+                            {session.may.projects ? "Projects" : "Project"}
+                        </a>
+                    )}
                 </nav>
             )}
             <div class="who">

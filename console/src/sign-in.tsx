@@ -8,11 +8,12 @@ import { useAction, useTitle } from "./ui/hooks";
 import { unsealKept } from "./ui/kept";
 import { Failure, Notice, TextField } from "./ui/parts";
 
-type Kind = "admin" | "service" | "project";
+type Kind = "admin" | "service" | "named" | "project";
 
 const KINDS: [Kind, string][] = [
     ["admin", "Admin"],
     ["service", "Service"],
+    ["named", "Named"],
     ["project", "Project"],
 ];
 
@@ -24,12 +25,13 @@ export function SignIn(props: {
 }): JSX.Element {
     useTitle("Sign in");
     const [kind, setKind] = useState<Kind>("admin");
-    const [project, setProject] = useState("");
+    const [name, setName] = useState("");
     const [secret, setSecret] = useState("");
     const { busy, error, run } = useAction();
+    const has_name = kind === "project" || kind === "named";
     const submit = (): Promise<void> =>
         run(async () => {
-            const user = kind === "project" ? project : kind;
+            const user = has_name ? name : kind;
             const session = await signIn(user, secret.trim());
             await unsealKept(user, secret.trim());
             props.onSignedIn(session);
@@ -60,17 +62,17 @@ export function SignIn(props: {
                     </label>
                 ))}
             </fieldset>
-            {kind === "project" && (
+            {has_name && (
                 <TextField
-                    label="Project"
-                    text={project}
-                    onText={setProject}
+                    label={kind === "project" ? "Project" : "Credential name"}
+                    text={name}
+                    onText={setName}
                     input={{ required: true, autocomplete: "username", spellcheck: false }}
                 />
             )}
             <TextField
                 label={kind === "project" ? "Token" : "Secret"}
-                hint={kind === "project" ? "It begins with ikv_" : `The secret stored in ${kind}_token_file`}
+                hint={has_name ? `It begins with ${kind === "project" ? "ikv_" : "ikc_"}` : `The secret stored in ${kind}_token_file`}
                 text={secret}
                 onText={setSecret}
                 input={{ required: true, type: "password", autocomplete: "current-password" }}

@@ -3,8 +3,10 @@
 #include "base/mem.h"
 #include "node/commands/commands.h"
 #include "node/sessions/call.h"
+#include "node/sessions/keyring.h"
 #include "node/sessions/limits.h"
 #include "node/sessions/logins.h"
+#include "node/sessions/status.h"
 #include "protocol/resp.h"
 
 static_assert(SESSION_CLIENT_NAME <= sizeof((struct hello_rest *)0)->name, "a name fits");
@@ -17,7 +19,8 @@ struct auth_step {
     uint64_t token;
     bool greets;
     struct hello_rest hello;
-    struct buffer project;
+    struct buffer project; /* or the name of a credential */
+    uint8_t digest[SECRET_DIGEST_SIZE];
 };
 
 /* ---- bounds on failures ---- */
@@ -32,9 +35,14 @@ static bool may_be_secret(const struct credentials *credentials, struct slice us
     return is_token || credentials_are(credentials, digest);
 }
 
-static void tell_refusal(const struct session *session, struct slice user, uint64_t wait_ms) {
+static void tell_refusal(const struct session *session, struct slice user, uint64_t id,
+                         uint64_t wait_ms) {
     const struct session_host *host = session->host;
-    struct session_login login = {.peer = session->peer, .user = user, .wait_ms = wait_ms};
+    struct session_login login = {.peer = session->peer,
+                                  .is_http = session->is_http,
+                                  .id = id,
+                                  .user = user,
+                                  .wait_ms = wait_ms};
     if (may_be_secret(host->credentials, user)) {
         login.user = slice_make(NULL, 0);
     }
@@ -44,21 +52,22 @@ static void tell_refusal(const struct session *session, struct slice user, uint6
 }
 
 /* False, and answered, when too many of this kind have failed. */
-static bool begin_login(struct call *call, struct slice user, uint64_t token, struct login *login) {
+static bool begin_login(struct call *call, struct slice user, uint64_t token, bool is_named,
+                        struct login *login) {
     const struct session *session = call->session;
     struct logins *logins = session->host->logins;
     if (logins == NULL) {
         return true;
     }
-    uint64_t wait_ms =
-        logins_begin(logins, session_host_now_ms(session->host), session->peer, user, token, login);
+    uint64_t wait_ms = (is_named ? logins_begin_named : logins_begin)(
+        logins, session_host_now_ms(session->host), session->peer, user, token, login);
     if (wait_ms == 0) {
         return true;
     }
     call_error(call, "BUSY",
                "too many failed logins from your address (login_failures); try again in %llu ms",
                (unsigned long long)wait_ms);
-    tell_refusal(session, user, wait_ms);
+    tell_refusal(session, user, token, wait_ms);
     return false;
 }
 
@@ -105,7 +114,7 @@ static bool done(struct call_step *base, struct session *session, const struct r
     step->login_ended = true;
     if (outcome != LOGIN_GOOD) {
         if (outcome == LOGIN_WRONG) {
-            tell_refusal(session, buffer_slice(&step->project), 0);
+            tell_refusal(session, buffer_slice(&step->project), step->token, 0);
         }
         return false;
     }
@@ -124,27 +133,95 @@ static bool done(struct call_step *base, struct session *session, const struct r
     return true;
 }
 
-/* Asks the project's shard. A wrong credential goes this way too, with a token that nobody has, so
- * that all refusals look alike and take as long. */
-static void ask(struct call *call, struct slice project, uint64_t token, const uint8_t *digest,
-                const struct login *login, const struct hello_rest *hello) {
+static struct auth_step *new_step(const struct session *session, struct slice user, uint64_t token,
+                                  const uint8_t *digest, const struct login *login,
+                                  const struct hello_rest *hello) {
     struct auth_step *step = mem_zalloc(1, sizeof *step);
-    const struct slice args[] = {SLICE_U64(token), slice_make(digest, SECRET_DIGEST_SIZE)};
-    const struct command command = {
-        .kind = COMMAND_AUTHENTICATE, .token = COMMAND_TOKEN_OPEN, .project = project};
-    step->base.done = done;
     step->base.release = release;
     step->base.blocks = true;
-    step->host = call->session->host;
+    step->host = session->host;
     step->login = *login;
     step->token = token;
     step->greets = hello != NULL;
     if (hello != NULL) {
         step->hello = *hello;
     }
-    buffer_append_slice(&step->project, project);
+    buffer_append_slice(&step->project, user);
+    memcpy(step->digest, digest, sizeof step->digest);
+    return step;
+}
+
+/* Asks the project's shard. A wrong credential goes this way too, with a token that nobody has, so
+ * that all refusals look alike and take as long. */
+static void ask(struct call *call, struct auth_step *step) {
+    uint8_t number[8];
+    bytes_put_u64(number, step->token);
+    const struct slice args[] = {slice_make(number, sizeof number),
+                                 slice_make(step->digest, sizeof step->digest)};
+    const struct command command = {.kind = COMMAND_AUTHENTICATE,
+                                    .token = COMMAND_TOKEN_OPEN,
+                                    .project = buffer_slice(&step->project)};
+    step->base.done = done;
     call_step_prepare(&step->base, call->session, &command, args, 2);
     call_submit_step(call, &step->base);
+}
+
+/* ---- named credentials ---- */
+
+static const struct named_credential *find_named(const struct auth_step *step) {
+    const struct named_credential *found = keyring_find(step->host->keyring, step->token);
+    bool matches = token_matches(found != NULL ? &found->token : NULL,
+                                 slice_make(step->digest, sizeof step->digest));
+    return found != NULL && matches &&
+                   slice_equal(slice_of(found->name), buffer_slice(&step->project))
+               ? found
+               : NULL;
+}
+
+static void finish_named(struct auth_step *step, struct session *session,
+                         const struct named_credential *found, struct buffer *out) {
+    end_login(step->host, &step->login, found != NULL ? LOGIN_GOOD : LOGIN_WRONG);
+    step->login_ended = true;
+    if (found != NULL) {
+        keyring_sign_in(session, found);
+        answer(session, step->greets ? &step->hello : NULL, out);
+    } else {
+        tell_refusal(session, buffer_slice(&step->project), step->token, 0);
+        resp_write_error(out, error_prefix(ERROR_WRONGPASS), error_describe(ERROR_WRONGPASS));
+    }
+}
+
+/* If the leader is unreachable, the credential may be one that this node has yet to receive. The
+ * client then gets the read's error, which lets it try another node. */
+static bool on_leader_table(struct call_step *base, struct session *session,
+                            const struct result *result, struct buffer *out) {
+    struct auth_step *step = (struct auth_step *)base;
+    (void)keyring_update(step->host->keyring, result);
+    const struct named_credential *found = find_named(step);
+    if (found == NULL && result->kind == RESULT_ERROR) {
+        tell_refusal(session, buffer_slice(&step->project), step->token, 0);
+        return false;
+    }
+    finish_named(step, session, found, out);
+    return true;
+}
+
+static void authenticate_named(struct call *call, struct auth_step *step) {
+    struct session *session = call->session;
+    const struct named_credential *found = find_named(step);
+    if (found == NULL && session_has_level(session, command_rule_of(COMMAND_CREDENTIALS)->level)) {
+        step->base.done = on_leader_table;
+        keyring_prepare_read(session, &step->base);
+        call_submit_step(call, &step->base);
+        return;
+    }
+    if (found == NULL && session_status(session)->is_level_unsure) {
+        call_error(call, "NOLEADER", "this node has not received the cluster's credentials yet");
+    } else {
+        finish_named(step, session, found, call_reply(call));
+    }
+    release(&step->base);
+    mem_free(step);
 }
 
 static void authenticate(struct call *call, struct slice user, struct slice secret,
@@ -165,9 +242,14 @@ static void authenticate(struct call *call, struct slice user, struct slice secr
         answer(session, hello, call_reply(call));
         return;
     }
-    uint64_t token = credentials_is_reserved(user) ? 0 : token_text_id(secret);
+    bool is_reserved = credentials_is_reserved(user);
+    bool is_named =
+        !is_reserved && session->host->keyring != NULL && credential_text_id(secret) != 0;
+    uint64_t token = is_named      ? credential_text_id(secret)
+                     : is_reserved ? 0
+                                   : token_text_id(secret);
     struct login login = {.kind = LOGIN_PROJECT};
-    if (!begin_login(call, user, token, &login)) {
+    if (!begin_login(call, user, token, is_named, &login)) {
         return;
     }
     uint8_t digest[SECRET_DIGEST_SIZE];
@@ -176,11 +258,16 @@ static void authenticate(struct call *call, struct slice user, struct slice secr
     if (role != ROLE_NONE) {
         end_login(session->host, &login, LOGIN_GOOD);
         session_limits_leave(session);
-        session_access_become(&session->access, role);
+        session_access_become(&session->access, role, session_role_name(role, false), 0);
         answer(session, hello, call_reply(call));
         return;
     }
-    ask(call, user, token, digest, &login, hello);
+    struct auth_step *step = new_step(session, user, token, digest, &login, hello);
+    if (is_named) {
+        authenticate_named(call, step);
+    } else {
+        ask(call, step);
+    }
 }
 
 void call_authenticate(struct call *call, struct slice user, struct slice secret,

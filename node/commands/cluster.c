@@ -318,7 +318,10 @@ void verb_cluster_level(struct call *call) {
     struct level_request request;
     struct error error = {0};
     struct buffer reply = {0};
-    if (parse_level(call, &request)) {
+    if (call->argc > 2 &&
+        permission_of(call->session->access.role, VERB_ADMIN) != PERMISSION_GIVEN) {
+        call_error(call, "NOPERM", "only an administrator can change the feature level");
+    } else if (parse_level(call, &request)) {
         (void)port->order_level(port->data, &request, &reply, call_version(call), &error);
         answer(call, &error, &reply);
     }

@@ -212,18 +212,8 @@ static void describe_memory(struct buffer *out, const struct session *session) {
 
 /* What the connection may do, by the least of the roles in docs/commands.md. */
 static const char *access_name(const struct session_access *access) {
-    switch (access->role) {
-    case ROLE_NONE:
-        return "none";
-    case ROLE_TOKEN:
-        return session_access_may_write(access) ? "writer" : "reader";
-    case ROLE_SERVICE:
-        return "service";
-    case ROLE_OPEN:
-    case ROLE_ADMIN:
-        break;
-    }
-    return "admin";
+    return session_role_name(access->role == ROLE_OPEN ? ROLE_ADMIN : access->role,
+                             session_access_may_write(access));
 }
 
 /* One line about a session, in the fields that Redis has, and what it may do. */
@@ -242,12 +232,15 @@ static void describe_session(struct buffer *out, const struct session *session, 
         subscriptions_count(session, false), subscriptions_count(session, true),
         transaction->is_open ? (int)transaction->plan.count : -1, transaction->n_watched);
     describe_memory(out, session);
-    buffer_printf(out,
-                  "ops=%u cmd=%s redir=-1 resp=%d fd=-1 lib-name= lib-ver= access=%s "
-                  "user=",
+    buffer_printf(out, "ops=%u cmd=%s redir=-1 resp=%d fd=-1 lib-name= lib-ver= access=%s ",
                   session->reads + session->writes,
                   session->last_verb != NULL ? session->last_verb->name : "NULL", session->version,
                   access_name(&session->access));
+    if (session->access.credential_id != 0) {
+        buffer_printf(out, "credential=%s credential-id=%016llx ", session->access.credential,
+                      (unsigned long long)session->access.credential_id);
+    }
+    buffer_append_slice(out, slice_of("user="));
     if (session->access.role != ROLE_NONE) {
         put_project(out, session_project(session));
     }

@@ -1,15 +1,14 @@
 /* PROJECT: projects, their quotas and their tokens. Every subcommand but USE names its project, and
  * goes to the shard of that one, whatever the connection's project is. */
 #include <inttypes.h>
-#include <openssl/crypto.h>
 #include <stdio.h>
 
 #include "base/assert.h"
 #include "base/mem.h"
 #include "base/number.h"
 #include "node/commands/commands.h"
+#include "node/commands/new_token.h"
 #include "node/machine/project_name.h"
-#include "node/machine/token_table.h"
 #include "node/sessions/call.h"
 #include "node/sessions/limits.h"
 #include "node/sessions/status.h"
@@ -50,82 +49,6 @@ static void write_missing(struct buffer *out, struct slice project) {
 
 /* ---- new tokens ---- */
 
-/* A token that this node has drawn: what the state machine gets, and the text that is shown once.
- */
-struct new_token {
-    uint8_t id[8];
-    uint8_t access[8];
-    uint8_t salt[COMMAND_SALT_SIZE];
-    uint8_t hash[COMMAND_HASH_SIZE];
-    char text[TOKEN_TEXT_SIZE + 1];
-};
-
-struct token_step {
-    struct call_step base;
-    char text[TOKEN_TEXT_SIZE + 1];
-};
-
-static void forget_token(struct call_step *base) {
-    struct token_step *step = (struct token_step *)base;
-    OPENSSL_cleanse(step->text, sizeof step->text);
-}
-
-static bool show_token(struct call_step *base, struct session *session, const struct result *result,
-                       struct buffer *out) {
-    (void)session;
-    const struct token_step *step = (const struct token_step *)base;
-    if (result->kind != RESULT_OK) {
-        return false;
-    }
-    resp_write_bulk(out, slice_of(step->text));
-    return true;
-}
-
-static bool draw_token(struct call *call, enum command_access access, struct new_token *token) {
-    const struct session_port *port = &call->session->host->port;
-    struct {
-        uint64_t id;
-        uint8_t salt[COMMAND_SALT_SIZE];
-        uint8_t secret[TOKEN_SECRET_BYTES];
-    } drawn;
-    struct error error;
-    do {
-        if (port->random(port->data, &drawn, sizeof drawn, &error) != ERROR_NONE) {
-            call_error(call, "ERR", "%s", error.message);
-            return false;
-        }
-    } while (drawn.id == COMMAND_TOKEN_OPEN || drawn.id == COMMAND_TOKEN_SERVICE);
-    uint8_t digest[SECRET_DIGEST_SIZE];
-    token_text_write(token->text, drawn.id, drawn.secret);
-    secret_digest(slice_of(token->text), digest);
-    bytes_put_u64(token->id, drawn.id);
-    bytes_put_u64(token->access, access);
-    memcpy(token->salt, drawn.salt, sizeof token->salt);
-    token_hash(token->salt, slice_make(digest, sizeof digest), token->hash);
-    OPENSSL_cleanse(&drawn, sizeof drawn);
-    return true;
-}
-
-/* Submits a command that ends in a new token. */
-static void submit_token(struct call *call, const struct command *command, struct slice *args,
-                         unsigned n_args, enum command_access access) {
-    struct new_token token;
-    if (!draw_token(call, access, &token)) {
-        return;
-    }
-    args[n_args++] = slice_make(token.id, sizeof token.id);
-    args[n_args++] = slice_make(token.access, sizeof token.access);
-    args[n_args++] = slice_make(token.salt, sizeof token.salt);
-    args[n_args++] = slice_make(token.hash, sizeof token.hash);
-    struct token_step *step = mem_zalloc(1, sizeof *step);
-    step->base.done = show_token;
-    step->base.release = forget_token;
-    memcpy(step->text, token.text, sizeof step->text);
-    call_step_prepare(&step->base, call->session, command, args, n_args);
-    call_submit_step(call, &step->base);
-    OPENSSL_cleanse(&token, sizeof token);
-}
-
 /* READWRITE|READONLY [EXPIRES milliseconds], from argv[at] to the end. */
 static bool parse_token(struct call *call, unsigned at, enum command_access *access,
                         struct command *command) {
@@ -140,19 +63,7 @@ static bool parse_token(struct call *call, unsigned at, enum command_access *acc
         return false;
     }
     *access = reads ? COMMAND_ACCESS_READONLY : COMMAND_ACCESS_READWRITE;
-    if (left == 1) {
-        return true;
-    }
-    if (!slice_equal_nocase(call->argv[at + 1], "EXPIRES")) {
-        call_syntax_error(call);
-        return false;
-    }
-    if (!number_parse_range(call->argv[at + 2], 1, INT64_MAX, &command->expiry_ms)) {
-        call_error(call, "ERR", "EXPIRES must be a positive number of milliseconds");
-        return false;
-    }
-    command->expiry_mode = COMMAND_EXPIRY_AFTER;
-    return true;
+    return call_parse_token_expiry(call, at + 1, command);
 }
 
 /* ---- PROJECT CREATE, DELETE, SET-QUOTA ---- */
@@ -180,7 +91,7 @@ void verb_project_create(struct call *call) {
         call_syntax_error(call);
     } else if (parse_token(call, at + 1, &access, &command)) {
         command.flags = COMMAND_FLAG_TOKEN;
-        submit_token(call, &command, args, 1, access);
+        call_submit_token(call, &command, args, 1, access);
     }
 }
 
@@ -199,6 +110,13 @@ void verb_project_set_quota(struct call *call) {
     struct slice arg = SLICE_U64(quota);
     struct command command = command_for(call, COMMAND_PROJECT_SET_QUOTA, call->argv[2]);
     submit(call, &command, &arg, 1);
+}
+
+/* An export consists of ordinary reads, so the tools announce it. The read checks the token. */
+void verb_project_begin_export(struct call *call) {
+    const struct command command = {.kind = COMMAND_DBSIZE};
+    struct submission submission = {.command = &command, .level = call->session->consistency};
+    call_submit_as(call, &submission);
 }
 
 /* ---- PROJECT USE ---- */
@@ -527,7 +445,7 @@ static void add_token(struct call *call) {
     if (call->argc < 5) {
         call_syntax_error(call);
     } else if (parse_token(call, 4, &access, &command)) {
-        submit_token(call, &command, args, 0, access);
+        call_submit_token(call, &command, args, 0, access);
     }
 }
 

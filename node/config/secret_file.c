@@ -55,6 +55,15 @@ enum error_code secret_file_open(int *fd, enum config_key config_key, const char
                     : error_set_errno(error, errno, "%s = '%s': cannot open it", key, path);
 }
 
+bool secret_file_exists(const char *path) {
+    char resolved[2 * CONFIG_PATH_SIZE];
+    struct error error;
+    if (strncmp(path, prefix, sizeof prefix - 1) != 0) {
+        return access(path, F_OK) == 0;
+    }
+    return resolve(resolved, sizeof resolved, "", path, &error) && access(resolved, F_OK) == 0;
+}
+
 bool secret_file_is_private(const struct stat *status, uid_t user, gid_t group) {
     bool owned = status->st_uid == user || status->st_uid == 0;
     bool by_group =

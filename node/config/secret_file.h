@@ -14,6 +14,9 @@
 enum error_code secret_file_open(int *fd, enum config_key key, const char *path,
                                  struct error *error);
 
+/* Whether an optional file is present. */
+bool secret_file_exists(const char *path);
+
 /* Whether an open file may hold a secret: ERROR_INVALID unless it is a regular file as below. */
 enum error_code secret_file_check(int fd, enum config_key key, const char *path,
                                   struct error *error);

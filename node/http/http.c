@@ -166,8 +166,8 @@ static enum error_code open_socket(struct http *http, const struct config_addres
 static struct http *http_new(const struct http_options *options) {
     const struct config *config = options->config;
     struct http *http = mem_zalloc(1, sizeof *http);
-    http->api =
-        (struct http_api){.answer = api_answer, .is_service = api_is_service, .refuse = api_refuse};
+    http->api = (struct http_api){
+        .answer = api_answer, .may_monitor = api_may_monitor, .refuse = api_refuse};
     pthread_mutex_init(&http->mutex, NULL);
     pthread_mutex_init(&http->search_mutex, NULL);
     pthread_mutex_init(&http->key_mutex, NULL);
@@ -175,6 +175,7 @@ static struct http *http_new(const struct http_options *options) {
     gzip_time_init(&http->gzip_time);
     list_init(&http->connections);
     http->credentials = *options->credentials;
+    http->audit = options->audit;
     http->node_id = config->node_id;
     http->max_value = config->max_value;
     http->held_max = HELD_LEAST + 6 * config->max_value;

@@ -59,6 +59,11 @@ bool apply_fits_limit(uint64_t size, uint64_t limit, struct result *result);
 struct project *apply_project(const struct batch_context *batch, const struct command *command,
                               struct result *result);
 
+/* Reads a token from the arguments. Returns false and fills the result if it is invalid. */
+bool apply_read_token(const struct batch_context *batch, const struct command *command,
+                      struct reader *args, struct token *token, struct result *result);
+
+void apply_remove_project(const struct batch_context *batch, struct project *project);
 /* All of removing a project, but for projects_remove(). */
 void apply_empty_project(const struct batch_context *batch, struct project *project);
 

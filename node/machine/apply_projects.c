@@ -11,9 +11,8 @@ static void refuse_missing(const struct command *command, struct result *result)
                      project_label(command->project).text);
 }
 
-/* The token that the arguments describe; false, with the result filled, when it cannot be. */
-static bool read_token(const struct batch_context *batch, const struct command *command,
-                       struct reader *args, struct token *token, struct result *result) {
+bool apply_read_token(const struct batch_context *batch, const struct command *command,
+                      struct reader *args, struct token *token, struct result *result) {
     *token = (struct token){.id = apply_next_number(args), .created_ms = batch->now_ms};
     uint64_t access = apply_next_number(args);
     struct slice salt = command_next_arg(args);
@@ -23,7 +22,7 @@ static bool read_token(const struct batch_context *batch, const struct command *
     memcpy(token->hash, hash.data, hash.size);
     token->access = (uint8_t)access;
     bool is_reserved = token->id == COMMAND_TOKEN_OPEN || token->id == COMMAND_TOKEN_SERVICE;
-    if (is_reserved || (access != COMMAND_ACCESS_READONLY && access != COMMAND_ACCESS_READWRITE)) {
+    if (is_reserved || !token_access_is_valid(command->project, access)) {
         result_set_error(result, ERROR_INVALID, "impossible token");
         return false;
     }
@@ -48,7 +47,7 @@ enum error_code apply_project_create(const struct batch_context *batch,
                          project_label(command->project).text);
         return ERROR_NONE;
     }
-    if (with_token && !read_token(batch, command, &args, &token, result)) {
+    if (with_token && !apply_read_token(batch, command, &args, &token, result)) {
         return ERROR_NONE;
     }
     struct project *project = apply_project(batch, command, result);
@@ -74,7 +73,7 @@ void apply_empty_project(const struct batch_context *batch, struct project *proj
     machine->state.digest -= digest_project(project->seed, project->quota);
 }
 
-static void remove_project(const struct batch_context *batch, struct project *project) {
+void apply_remove_project(const struct batch_context *batch, struct project *project) {
     apply_empty_project(batch, project);
     projects_remove(&batch->machine->projects, project);
 }
@@ -97,10 +96,10 @@ enum error_code apply_project_delete(const struct batch_context *batch,
     result->kind = RESULT_INTEGER;
     result->integer = project != NULL;
     if (project != NULL) {
-        remove_project(batch, project);
+        apply_remove_project(batch, project);
     }
     if (scripts != NULL) {
-        remove_project(batch, scripts);
+        apply_remove_project(batch, scripts);
     }
     return ERROR_NONE;
 }
@@ -137,7 +136,7 @@ enum error_code apply_token_add(const struct batch_context *batch, const struct 
         refuse_missing(command, result);
         return ERROR_NONE;
     }
-    if (!read_token(batch, command, &args, &token, result)) {
+    if (!apply_read_token(batch, command, &args, &token, result)) {
         return ERROR_NONE;
     }
     if (project->n_tokens == LIMIT_PROJECT_TOKENS) {

@@ -80,6 +80,7 @@ struct machine_state {
     unsigned level;           /* feature level */
     unsigned split_steps;     /* slot_map_steps() of machine_slots() */
     uint64_t digest;          /* order-independent digest of all live rows and projects */
+    uint64_t credentials;     /* the part of the digest that covers named credentials */
     uint64_t next_expiry_ms;  /* this replica's lower bound; 0 when nothing expires */
     uint64_t keys;            /* of all projects, until they are purged */
     uint64_t used_bytes;      /* key bytes + value bytes of those */

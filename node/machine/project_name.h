@@ -14,6 +14,15 @@ enum { PROJECT_OF_SCRIPTS = 0x01, PROJECT_NAME_MAX = LIMIT_PROJECT_NAME + 1 };
 static inline bool project_is_of_scripts(struct slice name) {
     return name.size > 0 && name.data[0] == PROJECT_OF_SCRIPTS;
 }
+/* Named credentials are tokens of hidden projects too: see node/machine/credentials.h. These
+ * projects stay in shard 0, whatever their slot is. */
+enum { PROJECT_OF_CREDENTIALS = 0x02 };
+static inline bool project_is_of_credentials(struct slice name) {
+    return name.size > 0 && name.data[0] == PROJECT_OF_CREDENTIALS;
+}
+static inline bool project_is_hidden(struct slice name) {
+    return project_is_of_scripts(name) || project_is_of_credentials(name);
+}
 /* Scripts are where their project is. */
 static inline unsigned project_slot(struct slice name) {
     return slot_of(project_is_of_scripts(name) ? slice_make(name.data + 1, name.size - 1) : name);

@@ -108,9 +108,8 @@ static void grow(struct projects *projects) {
 
 /* Projects that use scripts are not half as many for that. */
 bool projects_have_room(const struct projects *projects, struct slice name) {
-    return (project_is_of_scripts(name)
-                ? projects->n_of_scripts
-                : projects->count - projects->n_of_scripts) < LIMIT_PROJECTS;
+    return (project_is_hidden(name) ? projects->n_hidden : projects->count - projects->n_hidden) <
+           LIMIT_PROJECTS;
 }
 
 struct project *projects_add(struct projects *projects, struct slice name, uint64_t id) {
@@ -128,7 +127,7 @@ struct project *projects_add(struct projects *projects, struct slice name, uint6
         memcpy(project->name, name.data, name.size);
     }
     projects->by_id[projects->count++] = project;
-    projects->n_of_scripts += project_is_of_scripts(name);
+    projects->n_hidden += project_is_hidden(name);
     link_into_bucket(projects, project);
     return project;
 }
@@ -159,7 +158,7 @@ struct project *projects_take_dirty(struct projects *projects) {
 /* But for its places in by_id and in its bucket. */
 static void forget(struct projects *projects, struct project *project) {
     ASSERT(project->n_tokens == 0);
-    projects->n_of_scripts -= project_is_of_scripts(project_name(project));
+    projects->n_hidden -= project_is_hidden(project_name(project));
     if (project->is_dirty) {
         project->is_gone = true;
     } else {

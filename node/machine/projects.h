@@ -72,7 +72,7 @@ struct project {
 struct projects {
     struct project **by_id; /* in order of their ids */
     size_t count;
-    size_t n_of_scripts; /* of these, see project_name.h */
+    size_t n_hidden; /* of these, see project_name.h */
     size_t capacity;
     uint64_t last_id; /* of all that ever were */
     struct project **buckets;

@@ -1,6 +1,4 @@
 /* Reads about projects and their tokens. */
-#include <openssl/crypto.h>
-
 #include "base/limits.h"
 #include "node/machine/apply.h"
 #include "node/machine/machine_internal.h"
@@ -22,7 +20,7 @@ enum error_code read_project_list(struct machine *machine, const struct project 
     uint32_t count = (uint32_t)(left < most ? left : most);
     uint32_t shown = 0;
     for (uint32_t i = 0; i < count; i++) {
-        shown += !project_is_of_scripts(project_name(projects->by_id[from + i]));
+        shown += !project_is_hidden(project_name(projects->by_id[from + i]));
     }
     bool has_splits = machine->slots.n_splits > 0;
     result_begin_array(result, has_splits ? 3 : 2);
@@ -31,7 +29,7 @@ enum error_code read_project_list(struct machine *machine, const struct project 
     result_add_array(result, shown);
     for (uint32_t i = 0; i < count; i++) {
         struct slice name = project_name(projects->by_id[from + i]);
-        if (!project_is_of_scripts(name)) {
+        if (!project_is_hidden(name)) {
             result_add_bulk(result, name);
         }
     }
@@ -85,14 +83,10 @@ enum error_code read_authenticate(struct machine *machine, const struct project 
                                   const struct command *command, struct result *result,
                                   struct error *error) {
     (void)error;
-    static const struct token nobody;
     struct reader args = reader_make(command->args);
-    const struct token *known = token_find(project, apply_next_number(&args));
-    const struct token *token = known != NULL ? known : &nobody;
-    uint8_t hash[COMMAND_HASH_SIZE];
-    token_hash(token->salt, command_next_arg(&args), hash);
-    bool matches = CRYPTO_memcmp(hash, token->hash, sizeof hash) == 0;
-    if (!matches || known == NULL || expiry_has_passed(machine, known->expires_at_ms)) {
+    const struct token *token = token_find(project, apply_next_number(&args));
+    if (!token_matches(token, command_next_arg(&args)) ||
+        expiry_has_passed(machine, token->expires_at_ms)) {
         result_set_error(result, ERROR_WRONGPASS, "%s", error_describe(ERROR_WRONGPASS));
         return ERROR_NONE;
     }

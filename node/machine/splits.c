@@ -47,6 +47,9 @@ const struct slot_map *machine_slots(const struct machine *machine) {
 /* ---- whose project it is ---- */
 
 static bool is_own(const struct machine *machine, struct slice project) {
+    if (project_is_of_credentials(project)) {
+        return machine->shard == 0;
+    }
     return slot_map_owner(&machine->slots, project_slot(project)) == machine->shard;
 }
 
@@ -192,6 +195,9 @@ enum error_code read_split_point(struct machine *machine, const struct project *
     uint64_t all = 0;
     for (size_t i = 0; i < machine->projects.count; i++) {
         const struct project *each = machine->projects.by_id[i];
+        if (project_is_of_credentials(project_name(each))) {
+            continue;
+        }
         uint64_t weight = by == SPLIT_BY_LOAD    ? request_rate_of(each->rate, read_now_ms(machine))
                           : by == SPLIT_BY_BYTES ? each->used_bytes
                                                  : 1;

@@ -101,7 +101,10 @@ enum error_code machine_take_projects(struct machine *machine, struct machine *f
     once_take_tombstones(machine, from);
     for (size_t i = 0; i < from->projects.count && code == ERROR_NONE; i++) {
         const struct project *project = from->projects.by_id[i];
-        if (slot_shard(project_slot(project_name(project)), n_shards) == shard) {
+        struct slice name = project_name(project);
+        unsigned owner =
+            project_is_of_credentials(name) ? 0 : slot_shard(project_slot(name), n_shards);
+        if (owner == shard) {
             code = take_project(machine, from, project, error);
         }
     }

@@ -1,6 +1,7 @@
 #include "node/machine/token_table.h"
 
 #include <assert.h>
+#include <openssl/crypto.h>
 #include <openssl/sha.h>
 #include <string.h>
 
@@ -8,6 +9,7 @@
 #include "base/mem.h"
 #include "base/search.h"
 #include "node/lsm/row/digest.h"
+#include "node/machine/project_name.h"
 #include "node/machine/projects.h"
 
 static_assert(COMMAND_HASH_SIZE == SHA256_DIGEST_LENGTH, "hashes are SHA-256");
@@ -24,6 +26,21 @@ void token_hash(const uint8_t salt[COMMAND_SALT_SIZE], struct slice secret_diges
     memcpy(bytes, salt, COMMAND_SALT_SIZE);
     memcpy(bytes + COMMAND_SALT_SIZE, secret_digest.data, COMMAND_HASH_SIZE);
     (void)SHA256(bytes, sizeof bytes, hash);
+}
+
+bool token_matches(const struct token *token, struct slice secret_digest) {
+    static const struct token missing;
+    const struct token *compared = token != NULL ? token : &missing;
+    uint8_t hash[COMMAND_HASH_SIZE];
+    token_hash(compared->salt, secret_digest, hash);
+    return CRYPTO_memcmp(hash, compared->hash, sizeof hash) == 0 && token != NULL;
+}
+
+bool token_access_is_valid(struct slice project, uint64_t access) {
+    if (project_is_of_credentials(project)) {
+        return credential_role_is_valid(access);
+    }
+    return access == COMMAND_ACCESS_READONLY || access == COMMAND_ACCESS_READWRITE;
 }
 
 uint64_t token_digest(uint64_t seed, const struct token *token) {

@@ -6,6 +6,7 @@
 #include "base/limits.h"
 #include "base/mem.h"
 #include "node/machine/machine_internal.h"
+#include "node/machine/project_name.h"
 
 enum {
     COLUMN_PROJECT,
@@ -111,6 +112,9 @@ static void insert(struct machine *machine, struct project *project, const struc
     project->tokens[at] = *token;
     project->n_tokens++;
     machine->tokens.digest += token_digest(project->seed, token);
+    if (project_is_of_credentials(project_name(project))) {
+        machine->state.credentials += token_digest(project->seed, token);
+    }
     if (token->expires_at_ms != 0) {
         machine->tokens.n_expiring++;
         note_expiry(machine, project, token);
@@ -122,6 +126,9 @@ static void take_out(struct machine *machine, struct project *project, size_t at
     uint64_t digest = token_digest(project->seed, token);
     machine->tokens.digest -= digest;
     machine->state.digest -= digest;
+    if (project_is_of_credentials(project_name(project))) {
+        machine->state.credentials -= digest;
+    }
     machine->tokens.n_expiring -= token->expires_at_ms != 0;
     project->n_tokens--;
     memmove(token, token + 1, (project->n_tokens - at) * sizeof *token);
@@ -179,14 +186,15 @@ static enum error_code damaged(const struct machine *machine, struct error *erro
 }
 
 /* The current row of STATEMENT_TOKEN_ALL; false when it cannot be one. */
-static bool read_row(const struct machine *machine, struct token *token) {
+static bool read_row(const struct machine *machine, const struct project *project,
+                     struct token *token) {
     const struct tables *tables = &machine->tables;
     const enum statement all = STATEMENT_TOKEN_ALL;
     struct slice salt = tables_bytes(tables, all, COLUMN_SALT);
     struct slice hash = tables_bytes(tables, all, COLUMN_HASH);
     uint64_t access = tables_u64(tables, all, COLUMN_ACCESS);
     if (salt.size != sizeof token->salt || hash.size != sizeof token->hash ||
-        (access != COMMAND_ACCESS_READONLY && access != COMMAND_ACCESS_READWRITE)) {
+        !token_access_is_valid(project_name(project), access)) {
         return false;
     }
     *token = (struct token){
@@ -217,7 +225,7 @@ static enum error_code walk_table(struct machine *machine, row_visitor visit, vo
         struct token token;
         struct project *project =
             projects_by_id(&machine->projects, tables_u64(tables, all, COLUMN_PROJECT));
-        if (project == NULL || !read_row(machine, &token) ||
+        if (project == NULL || !read_row(machine, project, &token) ||
             !visit(machine, project, &token, data)) {
             tables_reset(tables, all);
             return damaged(machine, error);
@@ -237,6 +245,7 @@ static bool load_row(struct machine *machine, struct project *project, const str
 
 enum error_code tokens_load(struct machine *machine, struct error *error) {
     tokens_free(&machine->tokens);
+    machine->state.credentials = 0;
     return walk_table(machine, load_row, NULL, error);
 }
 

@@ -34,7 +34,7 @@ void machine_top_add(struct machine_top *top, const struct machine_top_entry *en
 }
 
 static void look_at(struct machine_top *top, const struct project *project) {
-    if (project_is_of_scripts(project_name(project))) {
+    if (project_is_hidden(project_name(project))) {
         return;
     }
     top->projects++;

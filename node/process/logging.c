@@ -11,6 +11,7 @@
 #include <unistd.h>
 
 #include "base/assert.h"
+#include "base/json.h"
 #include "node/process/recent.h"
 #include "os/clock.h"
 
@@ -64,9 +65,28 @@ static bool value_is_plain(const char *value, size_t size) {
     return size > 0;
 }
 
+/* The journal hides lines with invalid UTF-8, C1 controls or noncharacters, and some log readers
+ * split lines at U+0085, U+2028 and U+2029. */
+static bool is_printable_unicode(struct slice text) {
+    if (!utf8_is_valid(text)) {
+        return false;
+    }
+    for (const uint8_t *c = text.data; c < text.data + text.size; c++) {
+        bool is_control = c[0] == 0xc2 && c[1] < 0xa0;
+        bool is_separator = c[0] == 0xe2 && c[1] == 0x80 && (c[2] == 0xa8 || c[2] == 0xa9);
+        bool may_be_noncharacter =
+            (c[0] == 0xef && (c[1] == 0xb7 || c[1] == 0xbf)) || (c[0] >= 0xf0 && c[2] == 0xbf);
+        if (is_control || is_separator || may_be_noncharacter) {
+            return false;
+        }
+    }
+    return true;
+}
+
 static void line_put_value(struct line *line, const char *value, size_t size) {
     static const char hex[] = "0123456789abcdef";
-    if (value_is_plain(value, size)) {
+    bool is_printable = is_printable_unicode(slice_make(value, size));
+    if (is_printable && value_is_plain(value, size)) {
         for (size_t i = 0; i < size; i++) {
             line_put(line, value[i]);
         }
@@ -80,7 +100,7 @@ static void line_put_value(struct line *line, const char *value, size_t size) {
             line_put(line, (char)c);
         } else if (c == '\n') {
             line_put_text(line, "\\n");
-        } else if (c < ' ' || c == 0x7f) {
+        } else if (c < ' ' || c == 0x7f || (c > 0x7f && !is_printable)) {
             line_put_text(line, "\\x");
             line_put(line, hex[c >> 4]);
             line_put(line, hex[c & 15]);
@@ -274,10 +294,8 @@ void say_detect_journal(void) {
     atomic_store(&has_priorities, is_journal(atomic_load(&descriptor)));
 }
 
-void say(enum say_level level, const char *event, const char *format, ...) {
-    if (level > say_level()) {
-        return;
-    }
+static void write_line(enum say_level level, const char *event, const char *format,
+                       struct arguments *arguments) {
     int saved_errno = errno;
     uint64_t unix_ms = clock_wall_ms();
 
@@ -285,11 +303,8 @@ void say(enum say_level level, const char *event, const char *format, ...) {
     char line[SAY_LINE_SIZE];
     size_t prefix = atomic_load(&has_priorities) ? PRIORITY_SIZE : 0;
     memcpy(line, priorities[level], prefix);
-    struct arguments arguments;
-    va_start(arguments.list, format);
     size_t size =
-        line_build(line + prefix, sizeof line - prefix, unix_ms, level, event, format, &arguments);
-    va_end(arguments.list);
+        line_build(line + prefix, sizeof line - prefix, unix_ms, level, event, format, arguments);
 
     recent_note(unix_ms, slice_make(line + prefix, size));
     /* A log line that cannot be written has nowhere to complain to. */
@@ -298,4 +313,21 @@ void say(enum say_level level, const char *event, const char *format, ...) {
         written = write(fd, line, prefix + size);
     } while (written < 0 && errno == EINTR);
     errno = saved_errno;
+}
+
+void say(enum say_level level, const char *event, const char *format, ...) {
+    if (level > say_level()) {
+        return;
+    }
+    struct arguments arguments;
+    va_start(arguments.list, format);
+    write_line(level, event, format, &arguments);
+    va_end(arguments.list);
+}
+
+void say_always(enum say_level level, const char *event, const char *format, ...) {
+    struct arguments arguments;
+    va_start(arguments.list, format);
+    write_line(level, event, format, &arguments);
+    va_end(arguments.list);
 }

@@ -34,6 +34,10 @@ void say_detect_journal(void);
 void say(enum say_level level, const char *event, const char *format, ...)
     __attribute__((format(printf, 3, 4)));
 
+/* Writes the line whatever the log level is. */
+void say_always(enum say_level level, const char *event, const char *format, ...)
+    __attribute__((format(printf, 3, 4)));
+
 /* Formats one line, with its line feed, as of `unix_ms`; returns its size. For tests and for those
  * who write elsewhere. Supports the conversions d i u x X c s p f g and %, with flags, width,
  * precision and the length modifiers hh h l ll z j t. `size` must be at least 64. */

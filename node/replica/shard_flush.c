@@ -169,10 +169,19 @@ void shard_note_replay(struct shard *shard, const struct machine_state *state) {
     }
 }
 
+/* A node that restarts without a quorum cannot replay its log, because it does not know which
+ * entries are committed. It must still accept new credentials and refuse revoked ones. */
+static void flush_credentials(struct shard *shard) {
+    if (shard->state.credentials != shard->durable.credentials) {
+        shard_flush(shard);
+    }
+}
+
 void shard_note_applied(struct shard *shard) {
     uint64_t now_ms = shard_now_of(shard);
     shard->flusher->last_applied_ms = now_ms;
     shard->paced_until_ms = shard->room.is_behind ? now_ms + PACE_MS : 0;
+    flush_credentials(shard);
     if (shard->state.has_many_rows || replays_much(shard)) {
         flush_in_background(shard);
     }
@@ -195,6 +204,7 @@ void shard_want_cut(struct shard *shard) {
 }
 
 void shard_flush_due(struct shard *shard, uint64_t now_ms) {
+    flush_credentials(shard);
     /* What was deleted makes room only behind a flush. */
     uint64_t idle_ms = shard->is_short_of_room ? SHORT_MS : IDLE_MS;
     bool is_due =

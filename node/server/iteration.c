@@ -5,6 +5,7 @@
 
 #include "node/connections/loop_phase_uv.h"
 #include "node/server/server_internal.h"
+#include "node/sessions/keyring.h"
 
 enum {
     ROUNDS_HERE = 4, /* rounds in which the loop may run state machine jobs itself */
@@ -157,12 +158,20 @@ static void on_wake(uv_timer_t *timer) {
     (void)timer; /* the iteration's end does the work */
 }
 
+static void follow_credentials(struct server *server) {
+    const struct machine_state *state = &shards_get(server->shards, 0)->state;
+    if (!server->local.is_closing && router_replica_is_whole(server->router, 0)) {
+        keyring_follow(server->sessions.keyring, state->applied_index, state->credentials);
+    }
+}
+
 void server_end_iteration(struct server *server) {
     loop_phase_end(server->local.loop, "running timers");
     uv_update_time(server->local.loop);
     uint64_t now_ms = clock_monotonic_ms();
     log_collect(shards_log(server->shards));
     shards_wake_due(server->shards, now_ms);
+    follow_credentials(server);
     uint64_t flush_ms = settle(server, now_ms);
     uint64_t tick_ms = shards_tick_groups(server->shards, now_ms, server->heard_ms);
     uint64_t next_ms = flush_ms < tick_ms ? flush_ms : tick_ms;

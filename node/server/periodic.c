@@ -1,7 +1,9 @@
 /* The tasks that run on every tick, and those that run twice a second. */
 #include <inttypes.h>
 
+#include "node/process/audit_log.h"
 #include "node/server/server_internal.h"
+#include "node/sessions/keyring.h"
 #include "node/sessions/subscriptions.h"
 #include "os/clock.h"
 
@@ -54,9 +56,18 @@ uint64_t server_next_tick(const struct server *server) {
     return (now_ms + SERVER_TICK_MS + every_ms - 1) / every_ms * every_ms - now_ms;
 }
 
+/* After a restart without a quorum, only the wall clock knows how long the node was down. */
+static void expire_credentials(struct server *server) {
+    struct group_clock clock;
+    shard_clock(shards_get(server->shards, 0), &clock);
+    bool uses_wall = !clock.anchored && clock.wall_ms > clock.time_ms;
+    keyring_set_time(server->sessions.keyring, uses_wall ? clock.wall_ms : clock.time_ms);
+}
+
 static void run_period(struct server *server, uint64_t now_ms) {
     server->last_period_ms = now_ms;
     mem_trim(false);
+    audit_log_tick(server->sessions.audit, now_ms);
     shards_reclaim_memory(server->shards);
     disk_update_reserve(server->disk);
     subscriptions_tick(&server->sessions, now_ms);
@@ -103,6 +114,7 @@ void server_on_tick(struct server *server) {
         leave_low_disk(server, now_ms);
         splitter_update(server->splitter, now_ms);
     }
+    expire_credentials(server);
     router_tick(server->router, now_ms);
     if (server->local.is_started) {
         relay_update(server->relay, now_ms);

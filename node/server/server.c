@@ -8,7 +8,9 @@
 #include "node/connections/loop_phase_uv.h"
 #include "node/history/busy_keys.h"
 #include "node/history/slow_log.h"
+#include "node/process/audit_log.h"
 #include "node/server/server_internal.h"
+#include "node/sessions/keyring.h"
 #include "node/sessions/project_limits.h"
 
 enum {
@@ -192,6 +194,8 @@ static enum error_code open_clients(struct server *server, struct error *error) 
     }
     session_host_init(&server->sessions, &limits, &port);
     server->sessions.logins = logins_new(config->login_failures, seed);
+    server->sessions.keyring = keyring_new(&server->sessions);
+    server->sessions.audit = audit_log_new();
     server->sessions.slow_log = slow_log_new(config->node_id);
     server->sessions.busy_keys = busy_keys_new(clock_monotonic_ms());
     server->sessions.until_sample = 1;
@@ -224,6 +228,7 @@ static enum error_code open_clients(struct server *server, struct error *error) 
                                       .loop = server->local.loop,
                                       .listener = server->listener,
                                       .credentials = &server->credentials,
+                                      .audit = server->sessions.audit,
                                       .tls = server->tls.clients};
     return http_open(&server->http, &http, error);
 }
@@ -294,6 +299,8 @@ static void free_server(struct local_node *local) {
     for (size_t i = 0; i < sizeof plain / sizeof plain[0]; i++) {
         mem_free(plain[i]);
     }
+    keyring_free(server->sessions.keyring);
+    audit_log_free(server->sessions.audit);
     logins_free(server->sessions.logins);
     slow_log_free(server->sessions.slow_log);
     busy_keys_free(server->sessions.busy_keys);
@@ -405,6 +412,8 @@ static void reload_credentials(struct server *server) {
         server->credentials = fresh;
         http_set_credentials(server->http, &fresh);
         say_info("secrets reloaded", NULL);
+        audit_log_write(server->sessions.audit,
+                        &(struct audit_record){.protocol = "local", .action = "secrets.reload"});
     }
 }
 

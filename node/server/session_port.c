@@ -4,6 +4,7 @@
 
 #include "node/cluster/placement/plan.h"
 #include "node/server/server_internal.h"
+#include "node/sessions/audit.h"
 #include "os/clock.h"
 
 static uint64_t now_us(void *data) {
@@ -94,7 +95,7 @@ static void on_slow(void *data, const struct session_slow *slow) {
 }
 
 static void on_login_refused(void *data, const struct session_login *login) {
-    client_log_login(((struct server *)data)->client_log, login);
+    audit_refused_login(&((struct server *)data)->sessions, login);
 }
 
 static void on_foreign(void *data, const char *peer) {

@@ -1,5 +1,6 @@
 #include "node/sessions/access.h"
 
+#include <stdio.h>
 #include <string.h>
 
 #include "base/assert.h"
@@ -8,12 +9,26 @@
 #include "node/sessions/verb.h"
 #include "protocol/slot.h"
 
-/* The flags that a role lacks. */
-static const unsigned forbidden[] = {
-    [ROLE_NONE] = ~0U, /* see permission_of() */
-    [ROLE_OPEN] = 0,   [ROLE_TOKEN] = VERB_ADMIN | VERB_SERVICE, [ROLE_SERVICE] = VERB_ADMIN,
-    [ROLE_ADMIN] = 0,
-};
+static bool is_permitted(enum session_role role, unsigned flags) {
+    switch (role) {
+    case ROLE_OPEN:
+    case ROLE_ADMIN:
+        return true;
+    case ROLE_PLATFORM:
+        return (flags & VERB_ADMIN) == 0 || (flags & VERB_PLATFORM) != 0;
+    case ROLE_SERVICE:
+        return (flags & VERB_ADMIN) == 0;
+    case ROLE_TOKEN:
+        return (flags & (VERB_ADMIN | VERB_SERVICE)) == 0;
+    case ROLE_BACKUP:
+        return (flags & (VERB_BACKUP | VERB_MONITOR)) != 0;
+    case ROLE_MONITOR:
+        return (flags & VERB_MONITOR) != 0;
+    case ROLE_NONE:
+        break;
+    }
+    return false;
+}
 
 enum permission permission_of(enum session_role role, unsigned flags) {
     if ((flags & VERB_NO_AUTH) != 0) {
@@ -22,7 +37,7 @@ enum permission permission_of(enum session_role role, unsigned flags) {
     if (role == ROLE_NONE) {
         return PERMISSION_NOAUTH;
     }
-    return (flags & forbidden[role]) == 0 ? PERMISSION_GIVEN : PERMISSION_NOPERM;
+    return is_permitted(role, flags) ? PERMISSION_GIVEN : PERMISSION_NOPERM;
 }
 
 void session_access_reset(struct session_access *access, bool required) {
@@ -49,8 +64,11 @@ uint64_t session_access_token(const struct session_access *access) {
         return access->token;
     case ROLE_SERVICE:
     case ROLE_ADMIN:
+    case ROLE_PLATFORM:
         return COMMAND_TOKEN_SERVICE;
     case ROLE_NONE:
+    case ROLE_BACKUP:
+    case ROLE_MONITOR:
         break;
     }
     ASSERT(false); /* permission_of() lets nothing pass that submits a command */
@@ -96,13 +114,18 @@ enum error_code session_access_add(struct session_access *access, struct slice p
     known->token = token;
     known->may_write = may_write;
     access->role = ROLE_TOKEN;
+    access->credential_id = 0;
+    access->credential[0] = '\0';
     access->token = token;
     session_access_set_project(access, project);
     return ERROR_NONE;
 }
 
-void session_access_become(struct session_access *access, enum session_role role) {
-    ASSERT(role == ROLE_SERVICE || role == ROLE_ADMIN);
+void session_access_become(struct session_access *access, enum session_role role, const char *name,
+                           uint64_t id) {
+    ASSERT(role >= ROLE_SERVICE);
+    access->credential_id = id;
+    snprintf(access->credential, sizeof access->credential, "%s", name);
     access->role = role;
     session_access_set_project(access, slice_of("default"));
 }
@@ -111,7 +134,8 @@ bool session_access_may_write(const struct session_access *access) {
     struct slice project = slice_make(access->project, access->project_size);
     const struct known_project *known =
         access->role == ROLE_TOKEN ? find_known(access, project) : NULL;
-    return access->role != ROLE_NONE && (access->role != ROLE_TOKEN || (known && known->may_write));
+    return is_permitted(access->role, VERB_WRITE) &&
+           (access->role != ROLE_TOKEN || (known && known->may_write));
 }
 
 bool session_access_find(const struct session_access *access, struct slice project,

@@ -10,6 +10,7 @@
 
 #include "base/limits.h"
 #include "node/sessions/credentials.h"
+#include "protocol/credential.h"
 
 enum { SESSION_PROJECTS = 1024 }; /* projects whose tokens a connection may have shown */
 
@@ -31,6 +32,8 @@ struct session_access {
     struct known_project *known;
     unsigned n_known;
     unsigned known_capacity;
+    uint64_t credential_id;                   /* of a named credential, or 0 */
+    char credential[CREDENTIAL_NAME_MAX + 1]; /* its name, "admin", "service" or empty */
 };
 
 enum permission { PERMISSION_GIVEN, PERMISSION_NOAUTH, PERMISSION_NOPERM };
@@ -50,7 +53,8 @@ void session_access_set_project(struct session_access *access, struct slice name
 enum error_code session_access_add(struct session_access *access, struct slice project,
                                    uint64_t token, bool may_write, struct error *error);
 /* A credential was shown and is good: the current project is `default`. */
-void session_access_become(struct session_access *access, enum session_role role);
+void session_access_become(struct session_access *access, enum session_role role, const char *name,
+                           uint64_t id);
 /* Whether the connection may change keys of the current project, as far as it is known here. */
 bool session_access_may_write(const struct session_access *access);
 /* What commands in that project carry. False when this connection may not work there. */

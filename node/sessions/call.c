@@ -8,6 +8,7 @@
 #include "node/history/slow_log.h"
 #include "node/machine/project_name.h"
 #include "node/router/op.h"
+#include "node/sessions/audit.h"
 #include "node/sessions/project_limits.h"
 #include "node/sessions/requests.h"
 #include "node/sessions/status.h"
@@ -28,7 +29,8 @@ struct reply_place {
     size_t counted;       /* bytes of this place in session->queued */
     struct buffer local;
     struct result result;
-    struct call_step *step; /* what becomes of the result, or NULL */
+    struct call_step *step;     /* what becomes of the result, or NULL */
+    struct audit_record *audit; /* NULL unless a record awaits the outcome */
     /* See struct submission. */
     bool is_exec;
     struct transaction_plan plan;
@@ -205,7 +207,16 @@ static struct reply_place *place_new(struct session *session, bool is_op) {
     return place;
 }
 
+static void place_audit(struct reply_place *place, const struct result *result, const char *error) {
+    audit_end(place->host, place->audit, result, error,
+              place->step != NULL ? place->step->new_id : 0);
+    place->audit = NULL;
+}
+
 static void place_free(struct reply_place *place) {
+    if (place->audit != NULL) { /* The client left before the command reached its write. */
+        place_audit(place, NULL, "DISCONNECTED");
+    }
     step_free(place->step);
     buffer_free(&place->local);
     buffer_free(&place->plan.parts);
@@ -420,6 +431,24 @@ static bool is_error(const struct result *result) {
            (result->kind == RESULT_REPLY && result->data.size > 0 && result->data.data[0] == '-');
 }
 
+/* Runs even if the client has disconnected. A blocking step can continue with another operation, so
+ * its record waits. Of a split's operations, only the last returns an integer. */
+static void audit_result(struct reply_place *place, const struct result *result) {
+    const struct session_host *host = place->host;
+    bool has_failed = result->kind == RESULT_ERROR;
+    if (place->audit != NULL) {
+        const struct call_step *step = place->step;
+        bool is_last = has_failed || result->kind == RESULT_INTEGER;
+        if (step == NULL || !step->blocks || (place->session == NULL && is_last)) {
+            place_audit(place, result, has_failed ? error_prefix(result->code) : NULL);
+        }
+    } else if (has_failed && host->audit != NULL &&
+               (result->code == ERROR_NOAUTH || result->code == ERROR_NOPERM)) {
+        audit_refused_token(host, place->session, host->requests->names[place->verb],
+                            buffer_slice(&place->op.command), result->code);
+    }
+}
+
 static void session_op_done(struct op *op, struct result *result) {
     struct reply_place *place = op->data;
     struct session *session = place->session;
@@ -429,6 +458,7 @@ static void session_op_done(struct op *op, struct result *result) {
         project_limits_end(place->host->projects, place->project_key, place->op_bytes);
     }
     uint64_t took_us = place_took_us(place, result);
+    audit_result(place, result);
     if (session == NULL) {
         count_op(place, result_number(result), took_us);
         place_free(place); /* the router frees what it still holds of the result */
@@ -449,7 +479,11 @@ static void session_op_done(struct op *op, struct result *result) {
         place_take_step(place);
     }
     if (place->done) {
-        count_op(place, place_result_number(place), took_us);
+        unsigned number = place_result_number(place);
+        count_op(place, number, took_us);
+        if (place->audit != NULL) {
+            place_audit(place, &place->result, number != 0 ? requests_result_name(number) : NULL);
+        }
     }
     place_count(place);
 
@@ -508,6 +542,8 @@ void call_submit_as(struct call *call, struct submission *submission) {
     struct reply_place *place = place_new(session, true);
     place->is_exec = submission->is_exec;
     place->plan = submission->plan;
+    place->audit = audit_begin(session, submission->command->kind == COMMAND_CLEAR ||
+                                            (submission->is_exec && session->transaction.clears));
     place->settle = submission->settle;
     place->settle_number = submission->settle_number;
     place->verb = pending_number(session);
@@ -533,7 +569,9 @@ void call_step_prepare(struct call_step *step, const struct session *session,
                        const struct command *command, const struct slice *args, unsigned n_args) {
     step->command.size = 0;
     command_encode(&step->command, command, args, n_args);
-    step->shard = slot_map_owner(session_slots(session), project_slot(command->project));
+    step->shard = command->project.size == 0
+                      ? 0
+                      : slot_map_owner(session_slots(session), project_slot(command->project));
     step->is_write = command_is_write(command->kind);
 }
 
@@ -562,6 +600,7 @@ void call_submit_step(struct call *call, struct call_step *step) {
     session->answered = true;
     struct reply_place *place = place_new(session, true);
     place->step = step;
+    place->audit = audit_begin(session, false);
     place->verb = pending_number(session);
     place->started_us = session->pending_us;
     place_send_step(place);
@@ -679,6 +718,7 @@ static void session_count_local(struct session *session) {
     if (session->reply != NULL && host->requests != NULL) {
         struct slice reply = slice_make(session->reply->data + session->reply_start,
                                         session->reply->size - session->reply_start);
+        audit_local_reply(session, reply);
         requests_count(host->requests, pending_number(session), requests_result_of(reply),
                        session_host_now_us(host) - session->pending_us);
     }

@@ -39,6 +39,7 @@ struct call_step {
      * the leader does. */
     bool is_local;
     bool needs_feed; /* see op.needs_feed */
+    uint64_t new_id; /* of the token or credential that it creates, for the audit log */
 
     /* By call_step_prepare(). */
     struct buffer command;
@@ -46,8 +47,8 @@ struct call_step {
     bool is_write;
 };
 
-/* `command` is complete: with project and token. A command without a project needs `shard` set
- * afterwards. */
+/* `command` is complete: with project and token. A command without a project goes to shard 0
+ * unless `shard` is set afterwards. */
 void call_step_prepare(struct call_step *step, const struct session *session,
                        const struct command *command, const struct slice *args, unsigned n_args);
 /* Whatever level the session reads at, and never answered with -MOVED. */

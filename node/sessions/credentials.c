@@ -12,10 +12,12 @@
 #include "base/settings_text.h"
 #include "node/config/config.h"
 #include "node/config/secret_file.h"
+#include "protocol/credential.h"
 
 static const char token_prefix[] = "ikv_";
 enum { PREFIX_SIZE = 4, ID_DIGITS = TOKEN_ID_SIZE };
 static_assert(sizeof token_prefix - 1 == PREFIX_SIZE, "the prefix is counted in TOKEN_TEXT_SIZE");
+static_assert(sizeof CREDENTIAL_PREFIX == sizeof token_prefix, "both kinds have the same layout");
 static_assert(SECRET_HASHED_MAX > CREDENTIAL_SIZE_MAX && SECRET_HASHED_MAX > TOKEN_TEXT_SIZE,
               "no good secret is as long as one that is cut");
 static_assert(SECRET_DIGEST_SIZE == SHA256_DIGEST_LENGTH, "digests are SHA-256");
@@ -66,6 +68,15 @@ static enum error_code load_file(enum config_key config_key, const char *path,
     return code;
 }
 
+static enum error_code load_files(enum config_key key, const char *path, uint8_t *digest,
+                                  uint8_t *next_digest, struct error *error) {
+    char next[CONFIG_PATH_SIZE + sizeof ".next"];
+    snprintf(next, sizeof next, "%s.next", path);
+    enum error_code code = load_file(key, path, digest, error);
+    return code == ERROR_NONE && secret_file_exists(next) ? load_file(key, next, next_digest, error)
+                                                          : code;
+}
+
 enum error_code credentials_load(struct credentials *credentials, const struct config *config,
                                  struct error *error) {
     *credentials = (struct credentials){
@@ -75,12 +86,12 @@ enum error_code credentials_load(struct credentials *credentials, const struct c
     };
     enum error_code code = ERROR_NONE;
     if (credentials->has_service) {
-        code = load_file(CONFIG_KEY_service_token_file, config->service_token_file,
-                         credentials->service, error);
+        code = load_files(CONFIG_KEY_service_token_file, config->service_token_file,
+                          credentials->service, credentials->next_service, error);
     }
     if (code == ERROR_NONE && credentials->has_admin) {
-        code = load_file(CONFIG_KEY_admin_token_file, config->admin_token_file, credentials->admin,
-                         error);
+        code = load_files(CONFIG_KEY_admin_token_file, config->admin_token_file, credentials->admin,
+                          credentials->next_admin, error);
     }
     return code;
 }
@@ -91,10 +102,16 @@ bool credentials_is_reserved(struct slice user) {
     return slice_equal(user, slice_of("service")) || slice_equal(user, slice_of("admin"));
 }
 
+static bool is_either(const uint8_t *current, const uint8_t *next, const uint8_t *digest) {
+    bool is_current = CRYPTO_memcmp(current, digest, SECRET_DIGEST_SIZE) == 0;
+    bool is_next = CRYPTO_memcmp(next, digest, SECRET_DIGEST_SIZE) == 0;
+    return is_current || is_next;
+}
+
 enum session_role credentials_check(const struct credentials *credentials, struct slice user,
                                     const uint8_t digest[SECRET_DIGEST_SIZE]) {
-    bool service = CRYPTO_memcmp(credentials->service, digest, SECRET_DIGEST_SIZE) == 0;
-    bool admin = CRYPTO_memcmp(credentials->admin, digest, SECRET_DIGEST_SIZE) == 0;
+    bool service = is_either(credentials->service, credentials->next_service, digest);
+    bool admin = is_either(credentials->admin, credentials->next_admin, digest);
     if (slice_equal(user, slice_of("service")) && credentials->has_service && service) {
         return ROLE_SERVICE;
     }
@@ -106,8 +123,8 @@ enum session_role credentials_check(const struct credentials *credentials, struc
 
 bool credentials_are(const struct credentials *credentials,
                      const uint8_t digest[SECRET_DIGEST_SIZE]) {
-    bool service = CRYPTO_memcmp(credentials->service, digest, SECRET_DIGEST_SIZE) == 0;
-    bool admin = CRYPTO_memcmp(credentials->admin, digest, SECRET_DIGEST_SIZE) == 0;
+    bool service = is_either(credentials->service, credentials->next_service, digest);
+    bool admin = is_either(credentials->admin, credentials->next_admin, digest);
     return (service && credentials->has_service) || (admin && credentials->has_admin);
 }
 
@@ -146,11 +163,26 @@ bool token_id_read(struct slice digits, uint64_t *id) {
     return digits.size == ID_DIGITS && number_parse_hex(digits, id);
 }
 
-uint64_t token_text_id(struct slice text) {
+static uint64_t id_of(struct slice text, const char *prefix) {
     uint64_t id;
-    bool is_token = text.size == TOKEN_TEXT_SIZE &&
-                    memcmp(text.data, token_prefix, PREFIX_SIZE) == 0 &&
+    bool is_token = text.size == TOKEN_TEXT_SIZE && memcmp(text.data, prefix, PREFIX_SIZE) == 0 &&
                     text.data[PREFIX_SIZE + ID_DIGITS] == '_' &&
                     token_id_read(slice_make(text.data + PREFIX_SIZE, ID_DIGITS), &id);
     return is_token && id != COMMAND_TOKEN_SERVICE ? id : 0;
+}
+
+uint64_t token_text_id(struct slice text) {
+    return id_of(text, token_prefix);
+}
+
+uint64_t credential_text_id(struct slice text) {
+    return id_of(text, CREDENTIAL_PREFIX);
+}
+
+const char *session_role_name(enum session_role role, bool may_write) {
+    static const char *const names[] = {
+        [ROLE_NONE] = "none",       [ROLE_OPEN] = "open",      [ROLE_TOKEN] = "reader",
+        [ROLE_SERVICE] = "service", [ROLE_ADMIN] = "admin",    [ROLE_PLATFORM] = "platform",
+        [ROLE_BACKUP] = "backup",   [ROLE_MONITOR] = "monitor"};
+    return role == ROLE_TOKEN && may_write ? "writer" : names[role];
 }

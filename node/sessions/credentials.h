@@ -7,7 +7,8 @@
  *     ikv_ NUMBER _ SECRET
  *
  * with 16 lower-case hexadecimal digits and the base64url form, without padding, of 32 random
- * bytes. Only SHA-256 of a text is kept or sent on. Nothing here is ever logged. */
+ * bytes. The secret of a named credential (keyring.h) has the same form, with CREDENTIAL_PREFIX.
+ * Only SHA-256 of a text is kept or sent on. Nothing here is ever logged. */
 #pragma once
 
 #include <stdbool.h>
@@ -20,11 +21,14 @@
 struct config;
 
 enum session_role {
-    ROLE_NONE,    /* has not authenticated where that is required: may do next to nothing */
-    ROLE_OPEN,    /* auth = off: may do everything, in every project */
-    ROLE_TOKEN,   /* showed the token of a project */
-    ROLE_SERVICE, /* may work in every project, and make new ones */
-    ROLE_ADMIN    /* may do everything */
+    ROLE_NONE,     /* has not authenticated where that is required: may do next to nothing */
+    ROLE_OPEN,     /* auth = off: may do everything, in every project */
+    ROLE_TOKEN,    /* showed the token of a project */
+    ROLE_SERVICE,  /* may work in every project, and make new ones */
+    ROLE_ADMIN,    /* may do everything */
+    ROLE_PLATFORM, /* a service that also manages projects, quotas and tokens */
+    ROLE_BACKUP,   /* a monitor that also reads snapshots and log entries */
+    ROLE_MONITOR   /* sees health and metrics, but no keys or values */
 };
 
 enum {
@@ -44,6 +48,9 @@ struct credentials {
     bool has_admin;
     uint8_t service[SECRET_DIGEST_SIZE];
     uint8_t admin[SECRET_DIGEST_SIZE];
+    /* From the files PATH.next, which exist during a rotation. No secret has the digest zero. */
+    uint8_t next_service[SECRET_DIGEST_SIZE];
+    uint8_t next_admin[SECRET_DIGEST_SIZE];
 };
 
 /* Reads the files that the configuration names. ERROR_INVALID: others may read one, or it does not
@@ -73,3 +80,8 @@ void token_id_write(char text[TOKEN_ID_SIZE + 1], uint64_t id);
 bool token_id_read(struct slice digits, uint64_t *id);
 /* Number of the token, 0 when this is no token's text. */
 uint64_t token_text_id(struct slice text);
+/* The same for the secret of a named credential. */
+uint64_t credential_text_id(struct slice text);
+
+/* The name of a role in the API and the audit log. `may_write` applies to ROLE_TOKEN. */
+const char *session_role_name(enum session_role role, bool may_write);

@@ -13,10 +13,12 @@
 #include "node/sessions/bounds.h"
 #include "protocol/slot_map.h"
 
+struct audit_log;
 struct busy_keys;
 struct credentials;
 struct feed;
 struct history_question;
+struct keyring;
 struct logins;
 struct op;
 struct project_limits;
@@ -138,7 +140,9 @@ struct session_slow {
 
 /* A login that was refused. Never tells what was shown. */
 struct session_login {
-    const char *peer;  /* where it came from */
+    const char *peer; /* where it came from */
+    bool is_http;
+    uint64_t id;       /* of the token or named credential that was presented, or 0 */
     struct slice user; /* who was tried; empty when that may have been a secret */
     uint64_t wait_ms;  /* refused unseen: it may be tried again after so long; 0: it was wrong */
 };
@@ -225,6 +229,8 @@ struct session_host {
     struct slot_map unsplit; /* for limits without slots */
     struct session_port port;
     const struct credentials *credentials; /* NULL: auth = off; set it before the first session */
+    struct keyring *keyring;               /* NULL: there are no named credentials */
+    struct audit_log *audit;               /* NULL: commands are not audited */
     struct logins *logins; /* NULL: not bounded, not counted; set it before the first session */
     /* Where commands are counted, NULL: they are not; set it before the first session. */
     struct requests *requests;

@@ -47,7 +47,7 @@ const struct logins_stats *logins_stats(const struct logins *logins) {
     return &logins->stats;
 }
 
-enum login_kind login_kind_of(struct slice user) {
+static enum login_kind login_kind_of(struct slice user) {
     if (slice_equal(user, slice_of("service"))) {
         return LOGIN_SERVICE;
     }
@@ -151,12 +151,11 @@ static bool is_known(struct logins *logins, const struct login *login, uint64_t 
     return budget != NULL && budget->known_until_ms > now_ms;
 }
 
-uint64_t logins_begin(struct logins *logins, uint64_t now_ms, const char *peer, struct slice user,
+static uint64_t begin(struct logins *logins, uint64_t now_ms, const char *peer, struct slice user,
                       uint64_t token, struct login *login) {
     uint8_t bytes[NETWORK_SIZE];
     struct slice network = network_of(peer, bytes);
     uint64_t address = digest_bytes(logins->seed, network);
-    login->kind = login_kind_of(user);
     login->keys[ADDRESS] = key_of(address);
     login->keys[KIND] = key_of(digest_bytes(digest_mix(address ^ digest_mix(token)), user));
     if (logins->cost_ms[KIND] == 0) {
@@ -179,6 +178,18 @@ uint64_t logins_begin(struct logins *logins, uint64_t now_ms, const char *peer, 
         }
     }
     return 0;
+}
+
+uint64_t logins_begin(struct logins *logins, uint64_t now_ms, const char *peer, struct slice user,
+                      uint64_t token, struct login *login) {
+    login->kind = login_kind_of(user);
+    return begin(logins, now_ms, peer, user, token, login);
+}
+
+uint64_t logins_begin_named(struct logins *logins, uint64_t now_ms, const char *peer,
+                            struct slice user, uint64_t id, struct login *login) {
+    login->kind = LOGIN_NAMED;
+    return begin(logins, now_ms, peer, user, id, login);
 }
 
 static void charge(struct logins *logins, unsigned which, uint64_t key, uint64_t now_ms) {

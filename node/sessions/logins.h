@@ -30,8 +30,8 @@ enum {
     LOGINS_PER_ADDRESS = 10
 };
 
-enum login_kind { LOGIN_PROJECT, LOGIN_SERVICE, LOGIN_ADMIN, LOGIN_CERTIFICATE };
-enum { LOGIN_KINDS = 4 };
+enum login_kind { LOGIN_PROJECT, LOGIN_SERVICE, LOGIN_ADMIN, LOGIN_CERTIFICATE, LOGIN_NAMED };
+enum { LOGIN_KINDS = 5 };
 
 enum login_outcome {
     LOGIN_GOOD,
@@ -57,14 +57,14 @@ struct login {
 struct logins *logins_new(unsigned failures, uint64_t seed);
 void logins_free(struct logins *logins); /* NULL is fine */
 
-/* Whom a user name stands for. */
-enum login_kind login_kind_of(struct slice user);
-
 /* A login from `peer`, an address as in struct session. `token`: number of the token that is shown,
  * 0: none. Returns 0, or the milliseconds after which it may be tried again: it is refused then and
  * already counted. After 0 the caller owes one logins_end(). */
 uint64_t logins_begin(struct logins *logins, uint64_t now_ms, const char *peer, struct slice user,
                       uint64_t token, struct login *login);
+/* The same for a named credential. */
+uint64_t logins_begin_named(struct logins *logins, uint64_t now_ms, const char *peer,
+                            struct slice user, uint64_t id, struct login *login);
 /* `outcome` is any but LOGIN_THROTTLED. */
 void logins_end(struct logins *logins, uint64_t now_ms, const struct login *login,
                 enum login_outcome outcome);

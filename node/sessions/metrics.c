@@ -187,7 +187,8 @@ static void write_logins(const struct source *source, const struct row *row) {
     static const char *const kinds[LOGIN_KINDS] = {[LOGIN_PROJECT] = "project",
                                                    [LOGIN_SERVICE] = "service",
                                                    [LOGIN_ADMIN] = "admin",
-                                                   [LOGIN_CERTIFICATE] = "certificate"};
+                                                   [LOGIN_CERTIFICATE] = "certificate",
+                                                   [LOGIN_NAMED] = "credential"};
     static const char *const results[LOGIN_RESULTS] = {
         [LOGIN_GOOD] = "good", [LOGIN_WRONG] = "wrong", [LOGIN_THROTTLED] = "throttled"};
     for (unsigned i = 0; i < LOGIN_KINDS; i++) {

@@ -21,7 +21,9 @@ struct session {
     uint64_t id;
     char peer[SESSION_ADDRESS_SIZE];
     char local[SESSION_ADDRESS_SIZE];
-    int version; /* RESP 2 or 3 */
+    bool is_http;          /* serves a request of the HTTP API */
+    bool has_read_archive; /* the audit log has recorded that */
+    int version;           /* RESP 2 or 3 */
     struct session_access access;
     uint64_t project_key; /* for which it counts in host->projects, 0: none */
     char name[SESSION_CLIENT_NAME + 1];

@@ -17,6 +17,7 @@ static void drop_queue(struct transaction *transaction) {
     transaction->plan = (struct transaction_plan){0};
     transaction->words = 0;
     transaction->writes = false;
+    transaction->clears = false;
     transaction->read_only = false;
 }
 
@@ -101,6 +102,7 @@ enum error_code transaction_add_command(struct transaction *transaction,
     transaction->plan.results++;
     if (command_is_write(command->kind)) {
         transaction->writes = true;
+        transaction->clears = transaction->clears || command->kind == COMMAND_CLEAR;
     } else if (!command_may_nest(COMMAND_TRANSACTION, command->kind)) {
         transaction->read_only = true;
     }

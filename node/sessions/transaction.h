@@ -33,6 +33,7 @@ struct transaction {
     bool writes;      /* holds a write */
     bool read_only;   /* holds a command that cannot stand beside writes */
     bool has_dry_run; /* in this or an earlier transaction of the pipeline: see call_queue() */
+    bool clears;      /* holds a FLUSHDB */
     struct buffer commands; /* encoded: u32+ each */
     uint32_t words;         /* commands and arguments, watched keys and versions */
     struct transaction_plan plan;

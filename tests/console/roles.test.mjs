@@ -1,5 +1,6 @@
 // Who signs in sees what the commands allow that role, and no more.
 import assert from "node:assert/strict";
+import { execFileSync } from "node:child_process";
 import { afterEach, before, test } from "node:test";
 
 import { button, close, open, sees } from "./browser.mjs";
@@ -14,7 +15,7 @@ async function signIn(kind, secret, project = "") {
     const page = await open(`${nodes()[0].url}/`);
     await page.getByRole("radio", { name: kind }).check();
     if (project !== "") {
-        await page.getByLabel("Project", { exact: true }).last().fill(project);
+        await page.getByLabel(/^(Project|Credential name)$/).last().fill(project);
     }
     await page.getByLabel(/^(Secret|Token)$/).fill(secret);
     await button(page, "Sign in").click();
@@ -33,6 +34,17 @@ async function offered(page, names) {
 }
 
 const EVERYWHERE = ["Cluster", "Projects", "Add key", "Import", "Export", "Settings"];
+
+test("a monitor sees only the cluster page, until its credential is revoked", async () => {
+    const login = ["-p", String(nodes()[0].port), "--user", "admin", "--pass", ADMIN, "--no-auth-warning"];
+    const credential = (...words) => String(execFileSync("redis-cli", [...login, "CREDENTIAL", ...words])).trim();
+    const monitor = await signIn("Named", credential("CREATE", "wall", "MONITOR"), "wall");
+    await sees(monitor, "The cluster is healthy");
+    assert.deepEqual(await offered(monitor, [...EVERYWHERE, "Project"]), ["Cluster"]);
+    credential("REVOKE", "wall");
+    await sees(monitor, "Your session has ended");
+    await close(monitor);
+});
 
 test("each role is offered what it may do", async () => {
     await ask("POST", "projects", {}, { name: "shop" });

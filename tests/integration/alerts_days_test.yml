@@ -52,6 +52,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: ticket, job: kv, cluster: shop}
             exp_annotations:
+              runbook_url: file:///usr/share/doc/invoke-kv/runbook.md#backups-are-failing
               summary: "Backups of shop are failing: see `invoke-kv cluster status`"
       - eval_time: 60m
         alertname: InvokeKvBackupFails
@@ -64,6 +65,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: ticket, job: kv, cluster: shop}
             exp_annotations:
+              runbook_url: file:///usr/share/doc/invoke-kv/runbook.md#backups-are-failing
               summary: "There is no verified backup of shop, although backups are enabled"
       - eval_time: 39h
         alertname: InvokeKvBackupTooOld

@@ -36,6 +36,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: page, job: kv, cluster: shop, shard: "0"}
             exp_annotations:
+              runbook_url: file:///usr/share/doc/invoke-kv/runbook.md#availability
               summary: "Shard 0 of shop has no leader: its projects are unavailable"
 
   - name: one node down, two nodes down, beside a healthy cluster and something else of the same job
@@ -76,6 +77,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: ticket, job: kv, instance: c, cluster: shop}
             exp_annotations:
+              runbook_url: file:///usr/share/doc/invoke-kv/runbook.md#a-node-is-down
               summary: "c is down or unresponsive"
               description: "A three-node cluster tolerates one failed node. A second failure causes quorum loss."
       - eval_time: 8m
@@ -83,6 +85,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: page, job: kv, cluster: shop}
             exp_annotations:
+              runbook_url: file:///usr/share/doc/invoke-kv/runbook.md#availability
               summary: "Quorum lost: at least half of the nodes of shop are down"
 
   - name: a replica that differs, and a full disk
@@ -108,6 +111,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: page, instance: a}
             exp_annotations:
+              runbook_url: file:///usr/share/doc/invoke-kv/runbook.md#disks-and-corruption
               summary: "a: a replica differs from its leader"
               description: "Keep the data directories and see docs/runbook.md, 'replicas differ'."
       - eval_time: 3m
@@ -115,6 +119,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: page, instance: a}
             exp_annotations:
+              runbook_url: file:///usr/share/doc/invoke-kv/runbook.md#the-disk-is-nearly-full
               summary: "a refuses writes: its disk is nearly full"
 
   - name: failing and slow requests
@@ -134,6 +139,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: page, instance: a}
             exp_annotations:
+              runbook_url: file:///usr/share/doc/invoke-kv/runbook.md#availability
               summary: "a: the server error rate is above 1%"
 
   - name: an archive that is behind and has a gap, one that a single node has not heard of, and none
@@ -170,6 +176,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: ticket, job: kv, cluster: shop}
             exp_annotations:
+              runbook_url: file:///usr/share/doc/invoke-kv/runbook.md#backups
               summary: "Archive lag: data written to shop in the last 10m 0s is not archived"
       - eval_time: 4m
         alertname: InvokeKvArchiveGap
@@ -179,6 +186,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: ticket, job: kv, cluster: shop}
             exp_annotations:
+              runbook_url: file:///usr/share/doc/invoke-kv/runbook.md#backups
               summary: "The archive of shop has a gap: point-in-time recovery cannot reach times within it"
 
   - name: readers that are down take no majority away, nor make one
@@ -219,6 +227,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: page, job: kv, cluster: shop}
             exp_annotations:
+              runbook_url: file:///usr/share/doc/invoke-kv/runbook.md#availability
               summary: "Quorum lost: at least half of the nodes of shop are down"
   - name: a leader, and half of the nodes, that only Prometheus cannot reach
     interval: 15s
@@ -260,6 +269,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: page, job: kv, cluster: shop, shard: "1"}
             exp_annotations:
+              runbook_url: file:///usr/share/doc/invoke-kv/runbook.md#availability
               summary: "Shard 1 of shop has no leader: its projects are unavailable"
 
   - name: nodes that answer nobody and that others lost, too
@@ -287,6 +297,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: page, job: kv, cluster: shop}
             exp_annotations:
+              runbook_url: file:///usr/share/doc/invoke-kv/runbook.md#availability
               summary: "Quorum lost: at least half of the nodes of shop are down"
 
   - name: placed, half of the nodes down, then all; one that lacks a shard remembers a leader of it
@@ -316,12 +327,14 @@ tests:
         exp_alerts:
           - exp_labels: {severity: page, job: kv, cluster: shop, shard: "1"}
             exp_annotations:
+              runbook_url: file:///usr/share/doc/invoke-kv/runbook.md#availability
               summary: "Shard 1 of shop has no leader: its projects are unavailable"
       - eval_time: 9m
         alertname: InvokeKvMajorityLost
         exp_alerts:
           - exp_labels: {severity: page, job: kv, cluster: shop}
             exp_annotations:
+              runbook_url: file:///usr/share/doc/invoke-kv/runbook.md#availability
               summary: "Quorum lost: at least half of the nodes of shop are down"
 
   - name: placed, node 2 lacks shard 1, gets shard 2, and is behind with its copy of shard 0
@@ -367,18 +380,21 @@ tests:
         exp_alerts:
           - exp_labels: {severity: ticket, job: kv, instance: a, shard: "0", node: "2"}
             exp_annotations:
+              runbook_url: file:///usr/share/doc/invoke-kv/runbook.md#performance-limits-and-security
               summary: "Node 2 is lagging in shard 0"
       - eval_time: 15m
         alertname: InvokeKvReplicaStale
         exp_alerts:
           - exp_labels: {severity: ticket, job: kv, instance: b, shard: "0"}
             exp_annotations:
+              runbook_url: file:///usr/share/doc/invoke-kv/runbook.md#performance-limits-and-security
               summary: "b: shard 0 is 90 s behind"
       - eval_time: 15m
         alertname: InvokeKvWallClocksDiffer
         exp_alerts:
           - exp_labels: {severity: ticket, job: kv, cluster: shop, shard: "0"}
             exp_annotations:
+              runbook_url: file:///usr/share/doc/invoke-kv/runbook.md#performance-limits-and-security
               summary: "The wall clocks of shop's nodes differ by 100 s"
 
   - name: shards that stay short, beside a node that is cut off and a cluster that is not placed
@@ -422,6 +438,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: ticket, job: kv, cluster: shop}
             exp_annotations:
+              runbook_url: file:///usr/share/doc/invoke-kv/runbook.md#membership-and-placement
               summary: "2 shards of shop are under-replicated: see `invoke-kv cluster plan`"
 
   - name: a split that does not end, and one of whose end a node has not heard
@@ -453,6 +470,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: ticket, job: kv, cluster: shop}
             exp_annotations:
+              runbook_url: file:///usr/share/doc/invoke-kv/runbook.md#membership-and-placement
               summary: "A split in shop is stuck: see `invoke-kv cluster status`"
 
   - name: of many shards, one is named by a node that is cut off, and later has no leader
@@ -480,4 +498,5 @@ tests:
         exp_alerts:
           - exp_labels: {severity: page, job: kv, cluster: shop, shard: "700"}
             exp_annotations:
+              runbook_url: file:///usr/share/doc/invoke-kv/runbook.md#availability
               summary: "Shard 700 of shop has no leader: its projects are unavailable"

@@ -7,7 +7,8 @@ from harness.case import ClusterTest, asan, quick
 from harness.cluster import ROOT
 from harness.resp import Client, ReplyError
 
-ROLES = ("open", "none", "reader", "writer", "service", "admin")
+ROLES = ("open", "none", "reader", "writer", "service", "platform", "admin")
+RESTRICTED = ("monitor", "backup")
 PROJECT = "matrix"
 
 # What stands for the words of a command's syntax: `s` holds 5, `spare` is another project.
@@ -62,13 +63,19 @@ def documented(known):
     least = {}
     for who, names in re.findall(r"^\| (\w+) \| (`.*`) \|$", page, re.M):
         least.update({name.lower(): who for name in re.findall(r"`([^`]+)`", names)})
-    for syntax, who in re.findall(r"^\| `([^`]+)` \| .*? \| (anybody|reader|writer|service|admin) \|", page, re.M):
+    for syntax, who in re.findall(r"^\| `([^`]+)` \| .*? \| (anybody|reader|writer|service|platform|admin) \|", page, re.M):
         words = syntax.lower().split(" ")
         name = " ".join(words[:2])
         least[name if name in known else words[0]] = who
-    return {
+    matrix = {
         name: {role: answer(role, "none" if who == "anybody" else who) for role in ROLES} for name, who in least.items()
     }
+    allowed = {name for name, who in least.items() if who == "anybody"}
+    for role in RESTRICTED:
+        allowed.update(re.findall(r"`([^`]+)`", re.search(rf"^\| `{role}` \|(.*)", page, re.M)[1].lower()))
+        for name, row in matrix.items():
+            row[role] = "yes" if name in allowed else "NOPERM"
+    return matrix
 
 
 def registered(client):
@@ -98,6 +105,8 @@ class AclTest(ClusterTest):
         self.users = {"admin": ("admin", cluster.admin_secret), "service": ("service", cluster.service_secret)}
         self.users["writer"] = (PROJECT, self.admin.call("PROJECT", "CREATE", PROJECT, "TOKEN", "READWRITE"))
         self.users["reader"] = (PROJECT, self.admin.call("PROJECT", "TOKEN", "ADD", PROJECT, "READONLY"))
+        for role in ("platform", *RESTRICTED):
+            self.users[role] = (role, self.admin.call("CREDENTIAL", "CREATE", role, role))
         self.users["none"] = self.users["writer"]
         self.admin.call("PROJECT", "USE", PROJECT)
 
@@ -112,7 +121,7 @@ class AclTest(ClusterTest):
         client = Client(self.opened.port if role == "open" else self.closed.port)
         if role != "none":
             client.call("AUTH", *self.users[role])
-        if role in ("service", "admin"):
+        if role in ("service", "platform", "admin"):
             client.call("PROJECT", "USE", PROJECT)
         return client
 
@@ -144,14 +153,14 @@ class AclTest(ClusterTest):
         matrix = documented(known)
         self.assertEqual(set(known), set(matrix), "docs/commands.md against the node's table")
         different = []
-        for role in ROLES:
+        for role in ROLES + RESTRICTED:
             for number, name in enumerate(sorted(matrix)):
                 self.prepare(role, number)
                 found = self.outcome(role, name, known[name])
                 if found != matrix[name][role]:
                     different.append(f"{name} as {role}: {found}, documented is {matrix[name][role]}")
         self.assertEqual(different, [])
-        self.report(f"{len(matrix)} commands in {len(ROLES)} roles")
+        self.report(f"{len(matrix)} commands in {len(ROLES + RESTRICTED)} roles")
 
     @quick
     @asan

@@ -60,6 +60,12 @@ class DocsTest(unittest.TestCase):
             self.assertIn(f"({os.path.basename(page)})", read("docs/README.md"))
 
     @quick
+    def test_each_alert_links_to_a_section_of_the_runbook(self):
+        for rule in read("monitoring/alerts.yml").split("- alert: ")[1:]:
+            link = re.search(r"runbook_url: file:///usr/share/doc/invoke-kv/(\S+#\S+)", rule)
+            self.assertTrue(link and not leads_nowhere("docs/README.md", link[1]), rule)
+
+    @quick
     def test_missing_pages_and_anchors_are_detected(self):
         self.assertTrue(leads_nowhere("docs/README.md", "missing.md"))
         self.assertTrue(leads_nowhere("docs/README.md", "runbook.md#missing"))

@@ -11,8 +11,10 @@ import time
 
 from harness.case import big, long
 from harness.cluster import Options, Stopwatch, run_server
+from harness.resp import ReplyError
 from harness.wait import wait_for
 from lifecycle import KIB, MIB, PATIENCE_S, checks, operations
+from lifecycle.credentials import Credentials
 from lifecycle.neighbour import Neighbour
 from lifecycle.workload import Workload
 from test_archive import Archiver, Archives, clocks_apart, metric, text_of
@@ -74,6 +76,7 @@ class LifecycleTest(Archives):
             self.restart_each_node()
         operations.wait_splits(cluster, 4)
         moment, at_moment = self.mark_recovery_target()
+        self.credentials.is_final = True
         with self.phase("full size", 100):
             operations.settle(cluster)
         operations.settle(cluster)
@@ -92,6 +95,7 @@ class LifecycleTest(Archives):
         last_version = max(checks.next_versions(cluster, workload.projects))
         for node in cluster.nodes:
             node.stop(120)
+        self.credentials.check_logins(cluster)
         self.progress("verified, restarted and backed up")
 
         self.check_restore(workload.projects, last_version, f"file://{backup}")
@@ -103,6 +107,7 @@ class LifecycleTest(Archives):
     def start_previous_release(self):
         server = release_before()
         self.stopwatch = Stopwatch()
+        self.credentials = None
         self.total_bytes = int(os.environ.get("LIFECYCLE_MB", "1024")) * MIB
         # By default a shard splits at 4 GiB. The sizes of files, logs and caches are the defaults.
         self.cluster = self.make_cluster(
@@ -136,6 +141,8 @@ class LifecycleTest(Archives):
             workload.jobs.append((remove_sessions, self.sessions))
         workload.target_bytes = self.total_bytes * percent // 100
         yield
+        if self.credentials:
+            self.credentials.rotate(self.cluster)
         workload.wait_grown()
         latency = self.neighbour.take_summary()
         self.progress(f"{name}: {workload.live_bytes() // MIB} MiB; neighbour: {latency}")
@@ -147,7 +154,10 @@ class LifecycleTest(Archives):
                 node.binary = None
         self.archiver.process.terminate()
         self.archiver = Archiver(self, self.cluster, self.archive)
+        with self.assertRaisesRegex(ReplyError, "feature level"):
+            self.cluster[1].call("CREDENTIAL", "CREATE", "early", "admin")
         operations.finalize_upgrade(self.cluster)
+        self.credentials = Credentials()
 
     def split_and_drain(self):
         """The drain follows the split at once, before compaction has replaced the shared files."""
@@ -216,3 +226,4 @@ class LifecycleTest(Archives):
         first_version = min(checks.next_versions(target, projects))
         self.assertGreater(first_version, last_version, "the restored cluster reuses versions")
         checks.stop_and_verify(target)
+        self.credentials.check_logins(target)

@@ -8,7 +8,15 @@ from urllib.parse import urlencode
 import test_api
 from harness.case import ClusterTest, quick
 
-ROLES = ["anybody", "reader", "writer", "service", "admin"]
+ORDER = ["anybody", "reader", "writer", "service", "platform", "admin"]
+ROLES = ["monitor", "backup", *ORDER]
+# The callers that each value of x-role admits.
+ADMITTED = {
+    **{role: ORDER[i:] for i, role in enumerate(ORDER)},
+    "anybody": ROLES,
+    "authenticated": set(ROLES) - {"anybody"},
+    "monitor": set(ROLES) - {"anybody", "reader", "writer"},
+}
 TYPES = {
     "string": str,
     "integer": int,
@@ -106,6 +114,8 @@ class DescriptionTest(ClusterTest):
         for role, access in (("reader", "readonly"), ("writer", "readwrite")):
             token = admin("POST", "tokens", {"access": access}, project="shop")[1]["token"]
             logins[role] = ("shop", token)
+        for role in ("platform", "backup", "monitor"):
+            logins[role] = (role, node.call("CREDENTIAL", "CREATE", role, role).decode())
         askers = {"anybody": test_api.Api(node)}
         for role, (user, secret) in logins.items():
             session = self.sign_in(node, user, secret)["session"]
@@ -130,7 +140,7 @@ class DescriptionTest(ClusterTest):
             for role in ROLES:
                 with self.subTest(method=method, path=path, role=role):
                     status, kind, body = self.ask(askers[role], method, path, operation, examples)
-                    may = ROLES.index(role) >= ROLES.index(operation["x-role"])
+                    may = role in ADMITTED[operation["x-role"]]
                     self.assertEqual(status not in (401, 403), may, body)
                     if status >= 300:
                         continue

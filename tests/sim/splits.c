@@ -120,7 +120,9 @@ bool splits_are_done(void) {
 static void check_projects(const struct machine *machine, size_t from) {
     for (size_t i = from; i < machine->projects.count; i++) {
         struct slice name = project_name(machine->projects.by_id[i]);
-        unsigned owner = slot_map_owner(&machine->slots, project_slot(name));
+        unsigned owner = project_is_of_credentials(name)
+                             ? 0
+                             : slot_map_owner(&machine->slots, project_slot(name));
         if (owner != machine->shard) {
             sim_fail("PROJECT shard %u has %.*s at entry %llu, which is shard %u's", machine->shard,
                      (int)name.size, (const char *)name.data,

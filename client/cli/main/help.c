@@ -302,7 +302,7 @@ static void bash_values(struct cli *cli) {
 }
 
 static void bash_groups(struct cli *cli) {
-    static const char *const groups[] = {"project", "project token", "cluster"};
+    static const char *const groups[] = {"project", "project token", "credential", "cluster"};
     for (size_t i = 0; i < sizeof groups / sizeof groups[0]; i++) {
         char before[64];
         snprintf(before, sizeof before, "%s ", groups[i]);
@@ -321,7 +321,7 @@ static void complete_bash(struct cli *cli) {
               "    COMPREPLY=()\n"
               "    for ((i = 1; i < COMP_CWORD; i++)); do\n"
               "        case \"$command${command:+ }${COMP_WORDS[i]}\" in\n");
-    cli_print(cli, "            project|\"project token\"|cluster");
+    cli_print(cli, "            project|\"project token\"|credential|cluster");
     for (size_t i = 0; i < command_count; i++) {
         cli_print(cli, "|\"%s\"", command_table[i].name);
     }

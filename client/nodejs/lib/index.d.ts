@@ -337,7 +337,7 @@ export interface TokenInfo {
   expiresAt: number | null;
 }
 
-/** Project administration. The `service` credential can call create(), list() and usage(); the rest needs `admin`. */
+/** Project administration. It needs the `platform` role; `service` can call only create(), list() and usage(). */
 export interface Projects {
   /**
    * Creates the project unless it exists. An existing project keeps its quota. Resolves to false if the project existed,
@@ -374,7 +374,7 @@ export interface ProjectOptions {
 export interface ConnectOptions {
   /** HOST, HOST:PORT, or redis:// and rediss:// URLs. */
   nodes: readonly string[] | string;
-  /** 'service' or 'admin', with its secret: a credential for all projects. */
+  /** The name of a credential, such as one with the `platform` role, or 'service' or 'admin'. Requires `secret`. */
   user?: string;
   secret?: string;
   /** TLS to all nodes. The files are PEM. */

@@ -183,7 +183,7 @@ class Store extends EventEmitter {
 
 // A node that asks for a token is there: tokens belong to projects, and are judged with their requests.
 function isAnswer(error, { secret, nodes }) {
-  return error.code === 'AUTH' && secret === undefined && !/:\/\/(service|admin):/.test(String(nodes));
+  return error.code === 'AUTH' && secret === undefined && !/:\/\/((service|admin):|[^:/]+:ikc_)/.test(String(nodes));
 }
 
 // Resolves when a node has answered.

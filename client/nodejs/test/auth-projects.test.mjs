@@ -8,15 +8,15 @@ import { serveKv } from 'invoke-kv/host';
 import { createKeyv } from 'invoke-kv/keyv';
 import { kill, leader, open, projectName } from './lib/store.mjs';
 
-const ADMIN = { user: 'admin', secret: process.env.IKV_ADMIN, timeout: 60000 };
+const PLATFORM = { user: 'invoke', secret: process.env.IKV_PLATFORM, timeout: 60000 };
 const MISSING = { code: 'AUTH', reason: 'no_project', outcome: 'not-done' };
-const admin = await open(ADMIN);
+const platform = await open(PLATFORM);
 const anonymous = await open({ timeout: 60000 });
-const { projects } = admin;
+const { projects } = platform;
 
 test('a project is created once, limited, listed and deleted', async () => {
   const name = projectName();
-  const kv = admin.project(name);
+  const kv = platform.project(name);
   await assert.rejects(kv.set('a', 1), MISSING);
   assert.deepEqual([await projects.create(name, { quotaBytes: 0 }), await projects.create(name, { quotaBytes: 99 })], [true, false]);
   await assert.rejects(kv.set('a', 1), { code: 'QUOTA' });
@@ -59,7 +59,12 @@ test('a client without a credential cannot tell which projects exist', async () 
   assert.deepEqual(await errorsFor(absent), errors);
   assert.deepEqual(errors.map(([, reason]) => reason), ['wrong_credential', ...Array(3).fill('not_authenticated')]);
   await assert.rejects(projects.usage(absent), MISSING);
-  await assert.rejects(open({ ...ADMIN, secret: 'wrong' }), { code: 'AUTH', reason: 'wrong_credential' });
+  await assert.rejects(open({ ...PLATFORM, secret: PLATFORM.secret.slice(0, -8) + 'mistyped' }), { code: 'AUTH', reason: 'wrong_credential' });
+});
+
+test('the platform role cannot manage the cluster or its credentials', async () => {
+  await assert.rejects(platform.command(['CLUSTER', 'REBALANCE']), { code: 'PERMISSION' });
+  await assert.rejects(platform.command(['CREDENTIAL', 'CREATE', 'other', 'ADMIN']), { code: 'PERMISSION' });
 });
 
 test('invalid arguments are refused', async () => {
@@ -71,11 +76,11 @@ test('invalid arguments are refused', async () => {
   await assert.rejects(projects.setQuota('a', -1), RangeError);
   await assert.rejects(projects.revokeToken('a', 'ikv_secret'), TypeError);
   await assert.rejects(projects.create('a', { signal: AbortSignal.abort() }), { name: 'AbortError' });
-  assert.throws(() => admin.project('a', { create: true, token: 't' }), TypeError);
+  assert.throws(() => platform.project('a', { create: true, token: 't' }), TypeError);
 });
 
 test('any kind of call creates the project on first use, also after a deletion', async (context) => {
-  const kv = admin.project(projectName(), { create: true });
+  const kv = platform.project(projectName(), { create: true });
   const { port1, port2 } = new MessageChannel();
   context.after(() => port1.close());
   serveKv(kv, port1);
@@ -88,17 +93,17 @@ test('any kind of call creates the project on first use, also after a deletion',
     async () => assert.equal(await guest.incr('n'), 1),
     () => kv.setMany([['a', 1, 3600000]]),
     () => kv.list().next(),
-    () => createKeyv({ store: admin, namespace: kv.name, create: true }).set('a', 1, '3600000'),
+    () => createKeyv({ store: platform, namespace: kv.name, create: true }).set('a', 1, '3600000'),
   ]) {
     assert.equal(await projects.delete(kv.name), true);
     await call();
   }
   assert.ok(Number.isFinite(await kv.ttl('a')));
-  assert.equal(await admin.project(projectName(), { create: true, consistency: 'eventual' }).get('a'), null);
+  assert.equal(await platform.project(projectName(), { create: true, consistency: 'eventual' }).get('a'), null);
 });
 
 test('a call that ends while its project is being created is not sent again', async () => {
-  const store = await open(ADMIN);
+  const store = await open(PLATFORM);
   const abort = new AbortController();
   const create = store.projects.create.bind(store.projects);
   const kv = store.project(projectName(), { create: true });
@@ -111,13 +116,13 @@ test('a call that ends while its project is being created is not sent again', as
 });
 
 test('first writes wait in order until the project is confirmed, once', async () => {
-  const store = await open(ADMIN);
+  const store = await open(PLATFORM);
   const name = projectName();
   await projects.create(name);
   const usage = store.projects.usage.bind(store.projects);
   const seen = [];
   store.projects.usage = async (...call) => {
-    seen.push(await admin.project(name).get('n'));
+    seen.push(await platform.project(name).get('n'));
     return usage(...call);
   };
   const kv = store.project(name, { create: true });
@@ -139,7 +144,7 @@ test('reads need no confirmation, and the calls that wait for one are limited', 
 });
 
 test('concurrent first calls take effect once while the leader is killed', async () => {
-  const stores = [await open(ADMIN), await open(ADMIN)];
+  const stores = [await open(PLATFORM), await open(PLATFORM)];
   const names = Array.from({ length: 20 }, projectName);
   const victim = await leader();
   const create = stores[0].projects.create.bind(stores[0].projects);
@@ -150,5 +155,5 @@ test('concurrent first calls take effect once while the leader is killed', async
   };
   await Promise.all(names.flatMap((name) => [...stores, ...stores].map((store) => store.project(name, { create: true }).incr('n'))));
   await killed;
-  assert.deepEqual(await Promise.all(names.map((name) => admin.project(name).get('n'))), names.map(() => 4));
+  assert.deepEqual(await Promise.all(names.map((name) => platform.project(name).get('n'))), names.map(() => 4));
 });

@@ -1,6 +1,6 @@
 /** What nodes answer under /api/v1; docs/api.md. */
 
-export type Role = "none" | "open" | "admin" | "service" | "reader" | "writer";
+export type Role = "none" | "open" | "admin" | "service" | "platform" | "backup" | "monitor" | "reader" | "writer";
 
 export interface May {
     cluster: boolean;

@@ -28,8 +28,41 @@ static void put_error(struct buffer *out, const char *code, struct slice words) 
     json_close(out, '}');
 }
 
+void api_audit(const struct exchange *exchange, struct audit_record *record) {
+    const struct identity *who = &exchange->pass.who;
+    if (exchange->http->audit == NULL) {
+        return;
+    }
+    record->protocol = "http";
+    record->role = session_role_name(who->role, who->may_write);
+    record->id = who->token;
+    if (who->role >= ROLE_SERVICE) {
+        struct slice name =
+            who->token != 0 ? slice_make(who->project, who->project_size) : slice_of(record->role);
+        snprintf(record->credential, sizeof record->credential, "%.*s", (int)name.size,
+                 (const char *)name.data);
+    }
+    snprintf(record->peer, sizeof record->peer, "%s", exchange->connection->peer);
+    audit_log_write(exchange->http->audit, record);
+}
+
+/* The record names the route instead of the URL, which may contain keys or secrets. */
+static void audit_refusal(const struct exchange *exchange, const char *code) {
+    const struct api_route *route = exchange->route;
+    struct audit_record record = {.action = "http.request", .outcome = AUDIT_DENIED, .error = code};
+    if (route != NULL) {
+        snprintf(record.target, sizeof record.target, "%s /api/v1%s", route->method, route->path);
+    } else if (slice_equal(exchange->request->path, slice_of("/metrics"))) {
+        snprintf(record.target, sizeof record.target, "GET /metrics");
+    }
+    api_audit(exchange, &record);
+}
+
 void api_refuse(struct exchange *exchange, unsigned status, const char *code, const char *words) {
     struct buffer *out = &exchange->reply.body;
+    if ((status == 401 || status == 403) && !exchange->is_command_error) {
+        audit_refusal(exchange, code);
+    }
     if (put_off(exchange, status)) {
         return;
     }
@@ -90,6 +123,7 @@ bool api_fail_reply(struct exchange *exchange, struct slice text) {
     char code[32];
     struct slice words = split_error(text, code);
     char line[1024];
+    exchange->is_command_error = true;
     slice_to_text(text, line, sizeof line);
     if (reason_of(line) == REASON_PROJECT_EXISTS) {
         return api_fail(exchange, 409, "EXISTS", "a project with this name already exists");
@@ -227,12 +261,15 @@ static void learn_role(struct exchange *exchange, struct slice line, struct slic
     struct slice access = slice_make(at, line.size - (size_t)(at - line.data));
     access = slice_cut(&access, ' ');
     *who = (struct identity){.role = ROLE_TOKEN};
-    if (slice_equal(access, slice_of("admin")) || slice_equal(access, slice_of("service"))) {
-        who->role = access.data[0] == 'a' ? ROLE_ADMIN : ROLE_SERVICE;
+    for (enum session_role role = ROLE_SERVICE; role <= ROLE_MONITOR; role++) {
+        who->role =
+            slice_equal(access, slice_of(session_role_name(role, false))) ? role : who->role;
+    }
+    if (credentials_is_reserved(user)) {
         return;
     }
     who->may_write = slice_equal(access, slice_of("writer"));
-    who->token = token_text_id(secret);
+    who->token = who->role == ROLE_TOKEN ? token_text_id(secret) : credential_text_id(secret);
     who->project_size = (uint16_t)user.size;
     if (user.size > 0) { /* names are shorter than the field, or AUTH had refused it */
         memcpy(who->project, user.data, user.size);
@@ -327,7 +364,8 @@ const struct api_route *api_route_at(size_t i) {
 }
 
 const char *api_role_name(enum api_role role) {
-    static const char *const names[] = {"anybody", "reader", "writer", "service", "admin"};
+    static const char *const names[] = {"anybody",  "reader",  "writer",       "service",
+                                        "platform", "monitor", "authenticated"};
     return names[role];
 }
 
@@ -416,17 +454,17 @@ static bool prove(struct exchange *exchange) {
     return is_good;
 }
 
-bool api_is_service(struct exchange *exchange) {
-    const struct slice argv[] = {slice_of("PROJECT"), slice_of("LIST"), slice_of("COUNT"),
-                                 slice_of("1")};
+/* CLUSTER SPLITS needs the same role as metrics, is cheap, and works without a quorum. */
+bool api_may_monitor(struct exchange *exchange) {
+    const struct slice argv[] = {slice_of("CLUSTER"), slice_of("SPLITS")};
     struct slice reply;
-    bool is_service =
-        know(exchange) &&
-        (exchange->pass.who.role != ROLE_NONE || exchange->login.size > 0 ||
-         api_fail(exchange, 401, "NOAUTH", "metrics require the service or admin credential")) &&
-        api_connect(exchange) && api_ask(exchange, 4, argv, &reply);
+    bool may = know(exchange) &&
+               (exchange->pass.who.role != ROLE_NONE || exchange->login.size > 0 ||
+                api_fail(exchange, 401, "NOAUTH",
+                         "metrics require a credential, such as one with the monitor role")) &&
+               api_connect(exchange) && api_ask(exchange, 2, argv, &reply);
     forget(exchange);
-    return is_service;
+    return may;
 }
 
 void api_answer(struct exchange *exchange) {
@@ -440,10 +478,10 @@ void api_answer(struct exchange *exchange) {
         return;
     }
     const struct api_route *route = find_route(exchange);
+    exchange->route = route;
     bool is_open = route != NULL && route->role == API_ANYBODY;
     if (route != NULL && (know(exchange) || (is_open && exchange->reply.status == 401))) {
         struct api_value values[2 * API_FIELDS];
-        exchange->route = route;
         exchange->asked = values;
         bool may = is_open || exchange->pass.who.role != ROLE_NONE || exchange->login.size > 0 ||
                    api_fail(exchange, 401, "NOAUTH", "sign in first");

@@ -9,6 +9,7 @@
 
 #include "base/json.h"
 #include "node/http/server/http_internal.h"
+#include "node/process/audit_log.h"
 
 enum { API_SMALL_BODY = 64 * 1024, API_NAME_SHOWN = 64 };
 
@@ -44,7 +45,15 @@ struct api_field {
 };
 
 /* Who may ask; the commands behind a route see to it. Each may what those before it may. */
-enum api_role { API_ANYBODY, API_READER, API_WRITER, API_SERVICE, API_ADMIN };
+enum api_role {
+    API_ANYBODY,
+    API_READER,
+    API_WRITER,
+    API_SERVICE,
+    API_PLATFORM,
+    API_MONITOR,      /* outside that order: every credential, but no token */
+    API_AUTHENTICATED /* every credential and token */
+};
 
 enum { API_FIELDS = 10 /* of a route's query or body, with one without a name at their end */ };
 
@@ -143,6 +152,9 @@ bool api_fail_reply(struct exchange *exchange, struct slice text);
 /* One of several outcomes, as the member `error`. */
 void api_put_error(struct buffer *out, struct slice text);
 
+/* Adds the caller's identity and writes the record, for events that no command records. */
+void api_audit(const struct exchange *exchange, struct audit_record *record);
+
 /* --- commands --- */
 
 /* The key that signs sessions; made when it is first needed. */
@@ -179,5 +191,5 @@ struct buffer *api_json(struct exchange *exchange);
 
 /* The implementation of struct http_api. */
 void api_answer(struct exchange *exchange);
-bool api_is_service(struct exchange *exchange);
+bool api_may_monitor(struct exchange *exchange);
 void api_refuse(struct exchange *exchange, unsigned status, const char *code, const char *words);

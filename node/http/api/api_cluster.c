@@ -458,7 +458,7 @@ static const struct api_field answer[] = {
     {.name = NULL}};
 
 static const struct api_route routes[] = {
-    {"GET", "/cluster", get_cluster, API_SERVICE,
+    {"GET", "/cluster", get_cluster, API_MONITOR,
      .help = "Returns nodes, shards, recent events, and problems with their remedies",
      .query = {API_FIELD("figures", FLAG, "include each node's metrics under their INFO names")},
      .answer = answer},

@@ -135,7 +135,10 @@ static bool export_keys(struct exchange *exchange) {
                             .reading = {.exchange = exchange, .value_max = UINT64_MAX},
                             .form = &export_forms[api_asked(exchange, "format")->number],
                             .prefix = api_asked(exchange, "prefix")->text};
-    bool is_good = api_enter(exchange) && export_all(&export);
+    const struct slice begin[] = {slice_of("PROJECT"), slice_of("BEGIN-EXPORT")};
+    struct slice reply;
+    bool is_good =
+        api_enter(exchange) && api_ask(exchange, 2, begin, &reply) && export_all(&export);
     buffer_free(&export.place);
     key_reading_free(&export.reading);
     buffer_free(&export.out);

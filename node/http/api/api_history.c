@@ -389,7 +389,7 @@ static const struct api_route routes[] = {
     {.method = "GET",
      .path = "/history",
      .handle = get_history,
-     .role = API_SERVICE,
+     .role = API_MONITOR,
      .help = "Returns metrics and events of the last few days",
      .query = {API_FIELD("node", NUMBER, "node ID; 0: all", .most = UINT32_MAX),
                API_FIELD("from", NUMBER, "Unix time in ms; 0: an hour before `to`",

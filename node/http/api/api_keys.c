@@ -135,6 +135,24 @@ static bool delete_all(struct exchange *exchange, const struct slice *keys, unsi
     return true;
 }
 
+/* This route can empty a project, but the session sees only an ordinary DEL. */
+static bool delete_page(struct exchange *exchange, const struct slice *keys, unsigned n, int64_t *deleted) {
+    const struct identity *who = &exchange->pass.who;
+    struct audit_record record = {.action = "project.delete-keys"};
+    struct slice name = api_asked(exchange, "project")->text;
+    name = name.size > 0 ? name : slice_make(who->project, who->project_size);
+    bool is_done = delete_all(exchange, keys, n, deleted);
+    if (is_done) {
+        record.outcome = *deleted > 0 ? AUDIT_OK : AUDIT_UNCHANGED;
+        snprintf(record.detail, sizeof record.detail, "%lld keys", (long long)*deleted);
+    } else {
+        record.outcome = exchange->reply.status == 503 ? AUDIT_UNKNOWN : AUDIT_FAILED;
+    }
+    snprintf(record.target, sizeof record.target, "%.*s", (int)name.size, (const char *)name.data);
+    api_audit(exchange, &record);
+    return is_done;
+}
+
 /* Applies `change` to the keys of a page, and responds with its count under `name`. */
 static bool change_page(struct exchange *exchange, const char *name,
                         bool (*change)(struct exchange *, const struct slice *, unsigned,
@@ -154,7 +172,7 @@ static bool change_page(struct exchange *exchange, const char *name,
 }
 
 static bool delete_keys(struct exchange *exchange) {
-    return change_page(exchange, "deleted", delete_all);
+    return change_page(exchange, "deleted", delete_page);
 }
 
 /* As one step: within a transaction. */

@@ -11,33 +11,18 @@
 
 /* --- who it is -------------------------------------------------------------------------------- */
 
-static const char *role_name(const struct identity *who) {
-    switch (who->role) {
-    case ROLE_NONE:
-        return "none";
-    case ROLE_OPEN:
-        return "open";
-    case ROLE_TOKEN:
-        return who->may_write ? "writer" : "reader";
-    case ROLE_SERVICE:
-        return "service";
-    case ROLE_ADMIN:
-        break;
-    }
-    return "admin";
-}
-
 /* The same as permission_of() says of the commands behind each. */
 static void put_rights(struct buffer *out, const struct identity *who) {
-    bool is_admin = permission_of(who->role, VERB_ADMIN) == PERMISSION_GIVEN;
+    bool is_platform = permission_of(who->role, VERB_ADMIN | VERB_PLATFORM) == PERMISSION_GIVEN;
     bool is_service = permission_of(who->role, VERB_SERVICE) == PERMISSION_GIVEN;
     json_open(out, "may", '{');
-    json_put_bool(out, "cluster", is_service);
+    json_put_bool(out, "cluster",
+                  permission_of(who->role, VERB_SERVICE | VERB_MONITOR) == PERMISSION_GIVEN);
     json_put_bool(out, "projects", is_service);
     json_put_bool(out, "create", is_service);
-    json_put_bool(out, "delete", is_admin);
-    json_put_bool(out, "quota", is_admin);
-    json_put_bool(out, "tokens", is_admin);
+    json_put_bool(out, "delete", is_platform);
+    json_put_bool(out, "quota", is_platform);
+    json_put_bool(out, "tokens", is_platform);
     json_put_bool(out, "write", is_service || who->may_write);
     json_close(out, '}');
 }
@@ -61,7 +46,7 @@ static bool answer(struct exchange *exchange, bool with_session) {
     struct buffer *out = api_json(exchange);
     json_open(out, NULL, '{');
     json_put_text(out, "auth", http->doors.has_auth ? "required" : "off");
-    json_put_text(out, "role", role_name(&pass->who));
+    json_put_text(out, "role", session_role_name(pass->who.role, pass->who.may_write));
     if (pass->who.role == ROLE_TOKEN) {
         json_put_bytes(out, "project", slice_make(pass->who.project, pass->who.project_size));
     } else {
@@ -111,12 +96,13 @@ static bool begin_session(struct exchange *exchange) {
 
 /* --- an open session -------------------------------------------------------------------------- */
 
-/* A token may have been revoked since. */
+/* A token or named credential may have been revoked since the sign-in. */
 static bool is_valid(struct exchange *exchange) {
-    const struct slice argv[] = {slice_of("PROJECT"), slice_of("INFO")};
+    const struct identity *who = &exchange->pass.who;
+    const struct slice argv[] = {slice_of(who->role == ROLE_TOKEN ? "PROJECT" : "CLIENT"),
+                                 slice_of("INFO")};
     struct slice reply;
-    return exchange->pass.who.role != ROLE_TOKEN ||
-           (api_connect(exchange) && api_ask(exchange, 2, argv, &reply));
+    return who->token == 0 || (api_connect(exchange) && api_ask(exchange, 2, argv, &reply));
 }
 
 static bool get_session(struct exchange *exchange) {
@@ -160,7 +146,7 @@ static bool end_session(struct exchange *exchange) {
 }
 
 static const char login_missing[] =
-    "signing in requires \"user\" (admin, service or a project) and \"secret\"";
+    "signing in requires \"user\" (a credential or a project) and \"secret\"";
 
 static const struct api_field rights[] = {
     API_ALWAYS("cluster", API_FLAG), API_ALWAYS("projects", API_FLAG),
@@ -170,7 +156,8 @@ static const struct api_field rights[] = {
 
 static const struct api_field session_answer[] = {
     API_FIELD("auth", CHOICE, NULL, .choices = "off required", .is_needed = true),
-    API_FIELD("role", CHOICE, NULL, .choices = "none open reader writer service admin",
+    API_FIELD("role", CHOICE, NULL,
+              .choices = "none open reader writer service admin platform backup monitor",
               .is_needed = true),
     API_OR_NULL("project", API_TEXT),
     API_OR_NULL("expires_at_ms", API_NUMBER),
@@ -188,15 +175,15 @@ static const struct api_route routes[] = {
      .answer = session_answer},
     {"POST", "/session", begin_session, API_ANYBODY,
      .help = "Signs in and returns a session that every node accepts for ten minutes",
-     .members = {API_FIELD("user", TEXT, "admin, service or a project", .is_needed = true,
-                           .least = 1, .missing = login_missing),
+     .members = {API_FIELD("user", TEXT, "admin, service, a named credential or a project",
+                           .is_needed = true, .least = 1, .missing = login_missing),
                  API_FIELD("secret", TEXT, "the user's secret, or a token of the project",
                            .is_needed = true, .missing = login_missing)},
      .takes_secrets = true, .answer = session_answer},
-    {"DELETE", "/session", end_session, API_READER,
+    {"DELETE", "/session", end_session, API_AUTHENTICATED,
      .help = "Ends the session immediately on this node, and within a second on the others",
      .status = 204},
-    {"POST", "/session/renew", renew_session, API_READER,
+    {"POST", "/session/renew", renew_session, API_AUTHENTICATED,
      .help = "Renews the session, for up to 12 hours after sign-in", .answer = session_answer},
 };
 

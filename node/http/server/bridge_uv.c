@@ -10,7 +10,7 @@
 #include "base/mem.h"
 #include "node/connections/listener_uv.h"
 #include "node/http/server/link.h"
-#include "node/sessions/session.h"
+#include "node/sessions/keyring.h"
 
 struct bridge {
     uv_async_t async;
@@ -30,13 +30,25 @@ struct arrival {
 
 /* --- loop thread ------------------------------------------------------------------------------ */
 
+/* If the credential was revoked, the session stays unauthenticated. */
+static void introduce_named(struct session *session, uint64_t id) {
+    const struct named_credential *found = keyring_find(session->host->keyring, id);
+    if (found != NULL) {
+        keyring_sign_in(session, found);
+    } else if (!keyring_is_loaded(session->host->keyring)) {
+        session_drop(session, "this node has not loaded the credentials yet");
+    }
+}
+
 static void introduce(struct session *session, const struct identity *who) {
     struct error error;
     if (who->role == ROLE_TOKEN) {
         (void)session_access_add(&session->access, slice_make(who->project, who->project_size),
                                  who->token, who->may_write, &error);
+    } else if (who->token != 0) {
+        introduce_named(session, who->token);
     } else if (who->role == ROLE_ADMIN || who->role == ROLE_SERVICE) {
-        session_access_become(&session->access, who->role);
+        session_access_become(&session->access, who->role, session_role_name(who->role, false), 0);
     }
 }
 
@@ -55,6 +67,9 @@ static void on_arrivals(uv_async_t *async) {
     struct arrival *arrival;
     while ((arrival = take_arrival(bridge)) != NULL) {
         struct session *session = listener_adopt(bridge->listener, arrival->fd, arrival->peer);
+        if (session != NULL) {
+            session->is_http = true;
+        }
         if (session != NULL && arrival->is_known) {
             introduce(session, &arrival->who);
         }

@@ -23,6 +23,7 @@
 #include "base/error.h"
 #include "node/config/config.h"
 
+struct audit_log;
 struct credentials;
 struct http;
 struct listener;
@@ -42,6 +43,7 @@ struct http_options {
     struct uv_loop_s *loop;
     struct listener *listener;             /* gives sessions to the API; outlives it */
     const struct credentials *credentials; /* until http_set_credentials() */
+    struct audit_log *audit;               /* NULL: refusals are not recorded */
     const struct tls_keys *tls;            /* as for clients, NULL: no TLS; until http_set_tls() */
 };
 

@@ -24,8 +24,8 @@ struct exchange;
 /* The server reaches the API only through these functions, because the API is built on it. */
 struct http_api {
     void (*answer)(struct exchange *exchange);
-    /* Returns whether the caller is a service or an administrator, and refuses it otherwise. */
-    bool (*is_service)(struct exchange *exchange);
+    /* Returns whether the caller may read metrics, and refuses it otherwise. */
+    bool (*may_monitor)(struct exchange *exchange);
     void (*refuse)(struct exchange *exchange, unsigned status, const char *code, const char *words);
 };
 
@@ -35,6 +35,7 @@ struct http {
     int fd;
     pthread_t acceptor;
     struct bridge *bridge;
+    struct audit_log *audit;
     char cluster[CONFIG_NAME_SIZE];
     uint32_t node_id;
     uint64_t max_value;
@@ -96,10 +97,11 @@ struct exchange {
     uint64_t body_read; /* by http_read_body() */
     struct http_reply reply;
     bool keeps_alive;
-    bool streams;      /* the head of the answer has left; chunks follow */
-    bool has_chunks;   /* else what is sent ends with the connection */
-    struct gzip *gzip; /* of a stream; NULL: what is sent stays as it is */
-    bool is_cut;       /* something is missing: the client must not take it for whole */
+    bool streams;          /* the head of the answer has left; chunks follow */
+    bool has_chunks;       /* else what is sent ends with the connection */
+    struct gzip *gzip;     /* of a stream; NULL: what is sent stays as it is */
+    bool is_cut;           /* something is missing: the client must not take it for whole */
+    bool is_command_error; /* the error comes from the session, which has audited it */
     struct pass pass;
     struct buffer login; /* Basic: user, colon, secret */
     size_t user_size;

@@ -1,7 +1,7 @@
 /* What a browser holds after a sign-in in the place of the secret: who it is, and until when,
  * signed with a key that every node of the cluster makes out of the credentials that all of them
  * have. So each node accepts it without asking another, and none does once a credential was
- * changed. What a project's token allows is checked anew with each command, as for every client.
+ * changed. Tokens and named credentials are checked again for each request.
  *
  *     u8 version (1), u8 role, u8 may write, u64 token, u64 signed in at, u64 good until (seconds
  *     since the Unix epoch), PASS_ID_SIZE random bytes, project; then HMAC-SHA-256 of all before
@@ -24,9 +24,9 @@ enum {
 struct identity {
     enum session_role role;
     bool may_write; /* of ROLE_TOKEN; others may */
-    uint64_t token; /* of ROLE_TOKEN */
+    uint64_t token; /* the ID of the token or named credential; 0 for a secret file */
     uint16_t project_size;
-    uint8_t project[LIMIT_PROJECT_NAME];
+    uint8_t project[LIMIT_PROJECT_NAME]; /* or the name of the named credential */
 };
 
 struct pass {

@@ -489,7 +489,7 @@ static bool may_see(struct exchange *exchange, enum http_page page) {
         refuse(exchange, 403, "remote access requires TLS: use https:// at the same port");
         return false;
     }
-    return page != HTTP_PAGE_METRICS || exchange->http->api.is_service(exchange);
+    return page != HTTP_PAGE_METRICS || exchange->http->api.may_monitor(exchange);
 }
 
 static void answer(struct exchange *exchange) {

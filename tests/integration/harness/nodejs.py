@@ -155,6 +155,7 @@ class NodeTest(ClusterTest):
         environment = {**os.environ, "IKV_CLUSTER": os.path.join(self.directory, "cluster.json")}
         if self.cluster.admin_secret is not None:
             environment["IKV_ADMIN"] = self.cluster.admin_secret
+            environment["IKV_PLATFORM"] = self.cluster[1].call("CREDENTIAL", "CREATE", "invoke", "PLATFORM").decode()
         if self.cluster.tls is not None:
             environment["IKV_CA"] = self.cluster.certificate("ca.pem")
         environment.update(extra or {})

@@ -76,7 +76,8 @@ static const struct {
     const char *name; /* in the page */
 } roles[] = {{ROLE_OPEN, false, ""},           {ROLE_NONE, false, "anybody"},
              {ROLE_TOKEN, true, "reader"},     {ROLE_TOKEN, false, "writer"},
-             {ROLE_SERVICE, false, "service"}, {ROLE_ADMIN, false, "admin"}};
+             {ROLE_SERVICE, false, "service"}, {ROLE_PLATFORM, false, "platform"},
+             {ROLE_ADMIN, false, "admin"}};
 enum { ROLES = sizeof roles / sizeof roles[0] };
 
 static bool may(unsigned role, const struct verb *verb) {
@@ -163,6 +164,33 @@ static void put_rows(struct buffer *out, const char *page) {
         buffer_append_slice(out, slice_of(" |\n"));
         buffer_free(&start);
     }
+}
+
+/* Lists the commands that `role` can run and `lesser` cannot. None of them may reach a shard. */
+static void put_allowed(struct buffer *out, enum session_role role, enum session_role lesser) {
+    unsigned count;
+    const struct verb *verbs = verb_table(&count);
+    const char *separator = " ";
+    buffer_printf(out, "| `%s` |", session_role_name(role, false));
+    for (unsigned i = 0; i < count; i++) {
+        if (permission_of(role, verbs[i].flags) == PERMISSION_GIVEN &&
+            permission_of(lesser, verbs[i].flags) != PERMISSION_GIVEN) {
+            assert_int_equal(verbs[i].flags & (VERB_READONLY | VERB_WRITE), 0);
+            buffer_printf(out, "%s`", separator);
+            put_name(out, &verbs[i]);
+            buffer_put_u8(out, '`');
+            separator = ", ";
+        }
+    }
+    buffer_printf(out, " |\n");
+}
+
+TEST(the_page_lists_the_commands_of_monitor_and_backup) {
+    struct buffer rows = {0};
+    put_allowed(&rows, ROLE_MONITOR, ROLE_NONE);
+    put_allowed(&rows, ROLE_BACKUP, ROLE_MONITOR);
+    docs_check_table("commands.md", "\n| Role | Commands |\n|---|---|\n", buffer_slice(&rows));
+    buffer_free(&rows);
 }
 
 TEST(the_page_has_every_command) {
