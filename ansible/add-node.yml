@@ -147,6 +147,11 @@
   become: true
   gather_facts: false
   tasks:
+    - name: Create the credentials of backup jobs and Prometheus
+      ansible.builtin.import_role:
+        name: invoke_kv
+        tasks_from: credentials.yml
+
     - name: Test the backup target
       ansible.builtin.import_role:
         name: invoke_kv

@@ -145,6 +145,16 @@
         tasks_from: wait_healthy.yml
       run_once: true # noqa run-once
 
+    - name: Revoke the credential of the node's backup jobs
+      ansible.builtin.command:
+        argv: "{{ invoke_kv_cli + ['credential', 'revoke', 'backup-node-' ~ hostvars[node].invoke_kv_node_id] }}"
+      register: invoke_kv_revoked
+      changed_when: invoke_kv_revoked.rc == 0
+      # Status 1 means that it had none, and status 2 comes from the command line of an earlier release.
+      failed_when: invoke_kv_revoked.rc > 2 and invoke_kv_revoked.stderr is not search(invoke_kv_reasons.no_credentials)
+      run_once: true # noqa run-once
+      when: not ansible_check_mode
+
     - name: Show the remaining manual steps
       ansible.builtin.debug:
         msg: Take {{ node }} out of the inventory now. Its node ID {{ hostvars[node].invoke_kv_node_id }} must not be used again.

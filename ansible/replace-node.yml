@@ -108,6 +108,11 @@
         name: invoke_kv
         tasks_from: wait_healthy.yml
 
+    - name: Create the credentials of backup jobs and Prometheus
+      ansible.builtin.import_role:
+        name: invoke_kv
+        tasks_from: credentials.yml
+
     - name: Test the backup target
       ansible.builtin.import_role:
         name: invoke_kv

@@ -214,6 +214,11 @@
         tasks_from: wait_healthy.yml
       run_once: true # noqa run-once
 
+    - name: Create the credentials of backup jobs and Prometheus
+      ansible.builtin.import_role:
+        name: invoke_kv
+        tasks_from: credentials.yml
+
     - name: Test the backup target
       ansible.builtin.import_role:
         name: invoke_kv

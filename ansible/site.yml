@@ -100,7 +100,28 @@
       run_once: true # noqa run-once
       when: invoke_kv_level_after | length > 0 and not ansible_check_mode
 
+    - name: Create the credentials of backup jobs and Prometheus
+      ansible.builtin.import_role:
+        name: invoke_kv
+        tasks_from: credentials.yml
+
     - name: Test the backup target
       ansible.builtin.import_role:
         name: invoke_kv
         tasks_from: try_backups.yml
+
+    - name: Warn that metrics are unprotected
+      ansible.builtin.debug:
+        msg: >-
+          WARNING: Anyone who can reach the HTTP port can read the metrics, which include project names. Give Prometheus
+          its credential, and set invoke_kv_metrics_auth to true.
+      run_once: true # noqa run-once
+      when: invoke_kv_http_is_remote and not invoke_kv_metrics_auth | bool
+
+    - name: Warn that backups are disabled
+      ansible.builtin.debug:
+        msg: >-
+          WARNING: This inventory configures no backups. Replication does not protect against a deleted project or the loss
+          of all hosts. Set invoke_kv_backup_target to enable them.
+      run_once: true # noqa run-once
+      when: invoke_kv_backup_target | length == 0

@@ -115,7 +115,7 @@ def step_site(context: Context) -> None:
     assert "cannot back it up to /srv/nowhere" in output, output
     assert "at = 22:30" in context.host(1).execute("cat", "/etc/invoke-kv/backup.conf")
     context.inventory(1, 2, 3)
-    context.play("site.yml")
+    assert "configures no backups" in context.play("site.yml")
     # Somebody wanted backups: that none can be made is told until he says that none are wanted.
     problems = context.host(1).status()["problems"]
     assert any("backups fail on kv1" in problem for problem in problems), problems
@@ -328,18 +328,20 @@ def step_own_rules(context: Context) -> None:
     host.execute("sh", "-c", "systemctl disable --now nftables; echo >/etc/nftables.conf")
 
 
-def s3_store(context: Context) -> str:
+def s3_store(context: Context, port: int = 9000) -> str:
     """An S3-compatible store on the lab's network: the target for backups."""
-    folder = os.path.join(context.lab.directory, "s3")
+    folder = os.path.join(context.lab.directory, f"s3-{port}")
     os.makedirs(folder)
     server = os.path.join(ROOT, "tests/integration/harness/s3_server.py")
-    command = context.lab.in_hub("/usr/bin/python3", "-P", server, folder, "9000", f"{PREFIX}.254")
+    command = context.lab.in_hub(
+        "/usr/bin/python3", "-P", server, folder, str(port), f"{PREFIX}.254"
+    )
     process = subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL)
     context.lab.servers.append(process)
     assert (
         process.stdout is not None and process.stdout.readline() == b"ready\n"
     ), "the S3 store does not start"
-    return f"s3://backups/lab?endpoint=http://{PREFIX}.254:9000&region=test-1"
+    return f"s3://backups/lab?endpoint=http://{PREFIX}.254:{port}&region=test-1"
 
 
 def step_moment(context: Context) -> None:
@@ -357,7 +359,7 @@ def step_moment(context: Context) -> None:
     unchanged(context)
     host = context.host(1)
     modes = host.execute("sh", "-c", "stat -c '%a %U:%G' /etc/invoke-kv/backup.*").splitlines()
-    assert modes == ["640 root:invoke-kv"] * 3, modes
+    assert modes == ["640 root:invoke-kv"] * 4, modes
     host.execute("systemctl", "start", "invoke-kv-backup.service", timeout_s=300)
     host.cli("project", "create", "shop", check=False)
     host.cli("--project", "shop", "set", "moment", "before")

@@ -122,8 +122,8 @@ def step_secrets(context):
     unchanged(context, "--diff", "-vvv")
     os.rename(f"{authority}.elsewhere", authority)
     wanted = {"a secret that changes": fresh, **context.secrets}
-    # Of all clusters that there were; site.yml shows the token of the first project.
-    for path in glob.glob(f"{lab.inventory}/secrets/*/*.secret") + glob.glob(
+    # Of all clusters that there were.
+    for path in glob.glob(f"{lab.inventory}/secrets/*/*") + glob.glob(
         f"{lab.inventory}/pki/*/*.key*"
     ):
         name = os.path.relpath(path, lab.inventory)

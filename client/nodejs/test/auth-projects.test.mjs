@@ -1,11 +1,14 @@
 // Project administration and creation on first use, in a cluster that requires authentication.
 import assert from 'node:assert/strict';
+import { EventEmitter } from 'node:events';
+import { createRequire } from 'node:module';
 import { Readable } from 'node:stream';
 import { test } from 'node:test';
 import { MessageChannel } from 'node:worker_threads';
 import { connectGuest } from 'invoke-kv/guest';
 import { serveKv } from 'invoke-kv/host';
 import { createKeyv } from 'invoke-kv/keyv';
+import { AsyncFunction, examplesOf } from './lib/examples.mjs';
 import { kill, leader, open, projectName } from './lib/store.mjs';
 
 const PLATFORM = { user: 'invoke', secret: process.env.IKV_PLATFORM, timeout: 60000 };
@@ -65,6 +68,24 @@ test('a client without a credential cannot tell which projects exist', async () 
 test('the platform role cannot manage the cluster or its credentials', async () => {
   await assert.rejects(platform.command(['CLUSTER', 'REBALANCE']), { code: 'PERMISSION' });
   await assert.rejects(platform.command(['CREDENTIAL', 'CREATE', 'other', 'ADMIN']), { code: 'PERMISSION' });
+});
+
+test('the steps of the platform guide run in order', async () => {
+  const store = await open(PLATFORM);
+  const [sandbox, ipc] = [new EventEmitter(), new EventEmitter()];
+  sandbox.on('kv_to_guest', (message) => setImmediate(() => ipc.emit('kv_to_guest', message)));
+  ipc.on('kv_to_host', (message) => setImmediate(() => sandbox.emit('kv_to_host', message)));
+  const worker = /** @type {any} */ ({});
+  const scope = {
+    store, sandbox, ipc, projectId: projectName(), globalThis: worker,
+    require: (name) => (name === 'invoke-kv' ? { connect: () => store } : createRequire(import.meta.url)(name)),
+  };
+  for (const code of examplesOf('../../../docs/platforms.md')) {
+    await new AsyncFunction(...Object.keys(scope), `{\n${code}}`)(...Object.values(scope));
+  }
+  assert.equal(await worker.kv.incr('visits'), 1);
+  sandbox.emit('ready');
+  await assert.rejects(worker.kv.get('visits'), { code: 'CLOSED' });
 });
 
 test('invalid arguments are refused', async () => {

@@ -1,25 +1,18 @@
 // Every JavaScript example of the documentation compiles as strict TypeScript and runs on an empty project.
 // unit/docs.test.mjs checks their results, and test_nodejs_installed.py runs the programs of the README.
+// auth-projects.test.mjs runs the platform guide.
 import assert from 'node:assert/strict';
 import { spawn } from 'node:child_process';
-import { EventEmitter } from 'node:events';
-import fs from 'node:fs';
 import { createRequire } from 'node:module';
 import path from 'node:path';
 import { test } from 'node:test';
 import { createKeyv, KeyvInvoke } from 'invoke-kv/keyv';
 import ts from 'typescript';
 import { eventually } from './core/eventually.mjs';
+import { AsyncFunction, examplesOf } from './lib/examples.mjs';
 import { open, projectName } from './lib/store.mjs';
 
 const require = createRequire(import.meta.url);
-const AsyncFunction = Object.getPrototypeOf(async () => {}).constructor;
-
-// Indented blocks with a statement; the others are shell commands and output.
-function examplesOf(page) {
-  const text = fs.readFileSync(new URL(page, import.meta.url), 'utf8');
-  return [...text.matchAll(/(?<=\n\n)(?: {4}.*\n+)+/g)].map(([block]) => block).filter((block) => /;( +\/\/.*)?$/m.test(block));
-}
 
 const examples = examplesOf('../../../docs/nodejs.md');
 const sandboxExamples = examplesOf('../../../docs/sandboxes.md');
@@ -75,24 +68,6 @@ test('the examples run on an empty project', async () => {
     const res = { status: () => res, json() {}, end() {} };
     await scope.module.exports?.({ method: 'GET', query: {}, ip: '::1' }, res);
   }
-});
-
-test('the steps of the platform guide run in order', async () => {
-  const store = await open({ timeout: 60000 });
-  const [sandbox, ipc] = [new EventEmitter(), new EventEmitter()];
-  sandbox.on('kv_to_guest', (message) => setImmediate(() => ipc.emit('kv_to_guest', message)));
-  ipc.on('kv_to_host', (message) => setImmediate(() => sandbox.emit('kv_to_host', message)));
-  const worker = /** @type {any} */ ({});
-  const scope = {
-    store, sandbox, ipc, projectId: projectName(), globalThis: worker,
-    require: (name) => (name === 'invoke-kv' ? { connect: () => store } : require(name)),
-  };
-  for (const code of platformExamples) {
-    await new AsyncFunction(...Object.keys(scope), `{\n${code}}`)(...Object.values(scope));
-  }
-  assert.equal(await worker.kv.incr('visits'), 1);
-  sandbox.emit('ready');
-  await assert.rejects(worker.kv.get('visits'), { code: 'CLOSED' });
 });
 
 test('the host example serves the guest example', async () => {

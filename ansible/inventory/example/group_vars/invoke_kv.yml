@@ -18,6 +18,9 @@ invoke_kv_settings:
 # invoke_kv_firewall: true
 # invoke_kv_client_sources: [10.0.1.0/24]
 
+# If invoke_kv_http_listen is not a loopback address, Prometheus must use TLS and its own credential.
+invoke_kv_metrics_auth: true
+
 # To use your own secret instead of a generated one, encrypt it with ansible-vault encrypt_string.
 # invoke_kv_admin_secret: !vault |
 #   $ANSIBLE_VAULT;1.1;AES256

@@ -28,10 +28,21 @@ invoke_kv_first_project: app
 
 # --- secrets and certificates, on the controller
 invoke_kv_secrets_dir: "{{ inventory_dir }}/secrets/{{ invoke_kv_cluster }}"
+# Unlike the file lookup, the password lookup does not decrypt a file that was encrypted with Ansible Vault.
 invoke_kv_admin_secret: >-
-  {{ lookup('ansible.builtin.password', invoke_kv_secrets_dir ~ '/admin.secret', length=43, chars=['ascii_letters', 'digits']) }}
+  {%- set path = invoke_kv_secrets_dir ~ '/admin.secret' -%}
+  {%- set text = lookup('ansible.builtin.password', path, length=43, chars=['ascii_letters', 'digits']) -%}
+  {{ lookup('ansible.builtin.file', path) if text.startswith('$ANSIBLE_VAULT') else text }}
+invoke_kv_admin_next_secret: >-
+  {%- set path = invoke_kv_secrets_dir ~ '/admin.secret.next' -%}
+  {{ lookup('ansible.builtin.file', path) if path is exists else '' }}
 invoke_kv_service_secret: >-
-  {{ lookup('ansible.builtin.password', invoke_kv_secrets_dir ~ '/service.secret', length=43, chars=['ascii_letters', 'digits']) }}
+  {%- set path = invoke_kv_secrets_dir ~ '/service.secret' -%}
+  {%- set text = lookup('ansible.builtin.password', path, length=43, chars=['ascii_letters', 'digits']) -%}
+  {{ lookup('ansible.builtin.file', path) if text.startswith('$ANSIBLE_VAULT') else text }}
+invoke_kv_service_next_secret: >-
+  {%- set path = invoke_kv_secrets_dir ~ '/service.secret.next' -%}
+  {{ lookup('ansible.builtin.file', path) if path is exists else '' }}
 invoke_kv_pki_dir: "{{ inventory_dir }}/pki/{{ invoke_kv_cluster }}"
 invoke_kv_make_certs: "{{ playbook_dir }}/../scripts/make-certs"
 invoke_kv_certificate_days: 825
@@ -68,3 +79,4 @@ invoke_kv_drain_s: 21600
 
 # --- monitoring
 invoke_kv_prometheus_targets_file: ""
+invoke_kv_metrics_auth: false

@@ -26,6 +26,7 @@ options:
       path: {type: path, required: true, description: Where it goes.}
       content: {type: str, description: What is in it.}
       secret: {type: str, description: The name in C(secrets) of what is in it.}
+      absent: {type: bool, default: false, description: Remove the file instead.}
       owner: {type: str, default: root, description: Whose it is.}
       group: {type: str, default: root, description: The group that it belongs to.}
       mode: {type: str, default: "0644", description: Who may do what with it.}
@@ -48,6 +49,7 @@ SPECIFICATION = {
             "path": {"type": "path", "required": True},
             "content": {"type": "str"},
             "secret": {"type": "str", "no_log": False},
+            "absent": {"type": "bool", "default": False},
             "owner": {"type": "str", "default": "root"},
             "group": {"type": "str", "default": "root"},
             "mode": {"type": "str", "default": "0644"},
@@ -123,6 +125,11 @@ def put(module: AnsibleModule, file: dict[str, Any]) -> dict[str, str] | None:
     owner, group = pwd.getpwnam(file["owner"]).pw_uid, grp.getgrnam(file["group"]).gr_gid
     wanted = owner, group, int(file["mode"], 8)
     found = attributes(path)
+    shown = {"before_header": path, "after_header": path, "before": "", "after": ""}
+    if file["absent"]:
+        if found is not None and not module.check_mode:
+            os.unlink(path)
+        return shown if found is not None else None
     is_secret = file["secret"] is not None
     new = module.params["secrets"][file["secret"]] if is_secret else file["content"]
     old = content(path) if new is not None else None
@@ -137,7 +144,6 @@ def put(module: AnsibleModule, file: dict[str, Any]) -> dict[str, str] | None:
             os.mkdir(path, 0o700)
         os.chown(path, owner, group)
         os.chmod(path, wanted[2])
-    shown = {"before_header": path, "after_header": path, "before": "", "after": ""}
     if new is not None and not is_secret:
         shown.update(before=old or "", after=new)
     return shown

@@ -95,7 +95,7 @@ argument_specs:
         default: {}
       invoke_kv_first_project:
         description:
-          - Project to create in a new cluster. site.yml shows its token, once, and keeps it in
+          - Project to create in a new cluster. site.yml saves its token in
             invoke_kv_secrets_dir as PROJECT.token. Empty means none.
         type: str
         default: app
@@ -108,6 +108,14 @@ argument_specs:
         no_log: true
       invoke_kv_service_secret:
         description: Secret of the user service. Generated when it is not given.
+        type: str
+        no_log: true
+      invoke_kv_admin_next_secret:
+        description: A second secret of the user admin, which the nodes accept during a rotation.
+        type: str
+        no_log: true
+      invoke_kv_service_next_secret:
+        description: A second secret of the user service, which the nodes accept during a rotation.
         type: str
         no_log: true
       invoke_kv_pki_dir:
@@ -233,6 +241,12 @@ argument_specs:
         description: With invoke_kv_replicas, seconds to wait for a node to drain before it is removed.
         type: int
         default: 21600
+      invoke_kv_metrics_auth:
+        description:
+          - Whether remote clients need TLS for health checks, and also a credential for metrics. The secret of the user
+            prometheus is saved in invoke_kv_secrets_dir as prometheus.secret.
+        type: bool
+        default: false
       invoke_kv_prometheus_targets_file:
         description:
           - File on the controller to which the targets for Prometheus (file_sd) are written, as JSON when its name ends in

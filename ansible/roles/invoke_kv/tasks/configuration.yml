@@ -26,5 +26,10 @@
   vars:
     checked: /run/invoke-kv-checked.conf
 
+- name: Give the backup jobs the same node list
+  ansible.builtin.import_tasks: backup_login.yml
+  vars:
+    invoke_kv_login_mode: configure
+
 - name: Write the targets for Prometheus
   ansible.builtin.import_tasks: targets.yml

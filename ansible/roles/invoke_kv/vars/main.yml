@@ -10,6 +10,7 @@ invoke_kv_reasons:
   not_added: '\[not_added[] ]|no member of the cluster'
   unknown_node: '\[unknown_node[] ]|s configuration: write its'
   cannot_drain: '\[(not_drainable|placement_disabled|too_few_nodes)[] ]|or no member|every node has every shard|would be left for'
+  no_credentials: '\[level_required[] ]|unknown command'
   project_exists: exists already
 # What packages.yml and upgrade_look.yml asked for; empty without the package.
 invoke_kv_installed: "{{ (invoke_kv_query.stdout ~ '\n').splitlines() | first }}"
@@ -38,3 +39,5 @@ invoke_kv_backup_time: >-
   {%- set minutes = at | int // (60 if at | int >= 3600 else 1) if at is match('[1-9][0-9]*$') else 0 -%}
   {{ '%02d:%02d' | format(minutes // 60, minutes % 60) if 60 <= minutes < 1440 else at }}
 invoke_kv_cli: [invoke-kv, --config, /etc/invoke-kv/client.conf]
+invoke_kv_http_is_remote: "{{ invoke_kv_http_listen is not match('127[.]|localhost:|.::1]') }}"
+invoke_kv_backup_user: backup-node-{{ invoke_kv_node_id }}

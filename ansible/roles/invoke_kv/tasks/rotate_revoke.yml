@@ -1,0 +1,28 @@
+# A secret begins with a prefix of four characters and its public ID.
+- name: Revoke the old credential of Prometheus and the old token
+  ansible.builtin.command:
+    argv: "{{ invoke_kv_cli + item.revoke + [old_id] }}"
+  loop: "{{ invoke_kv_rotated }}"
+  when: (saved ~ '.next') is exists and old_id != lookup('ansible.builtin.file', saved ~ '.next')[4:20]
+  register: invoke_kv_revoked
+  changed_when: invoke_kv_revoked.rc == 0
+  failed_when: invoke_kv_revoked.rc not in [0, 1]
+  run_once: true
+  vars:
+    saved: "{{ invoke_kv_secrets_dir }}/{{ item.file }}"
+    old_id: "{{ lookup('ansible.builtin.file', saved)[4:20] }}"
+
+- name: Replace the old secrets on the controller
+  ansible.builtin.command:
+    argv: [mv, "{{ invoke_kv_secrets_dir }}/{{ item }}.next", "{{ invoke_kv_secrets_dir }}/{{ item }}"]
+    removes: "{{ invoke_kv_secrets_dir }}/{{ item }}.next"
+  loop: "{{ ['admin.secret', 'service.secret'] + invoke_kv_rotated | map(attribute='file') | list }}"
+  delegate_to: localhost
+  become: false
+  run_once: true
+
+- name: Install the secrets
+  ansible.builtin.import_tasks: certificates.yml
+
+- name: Reload the node
+  ansible.builtin.import_tasks: reread.yml
