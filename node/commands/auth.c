@@ -7,6 +7,7 @@
 #include "node/sessions/limits.h"
 #include "node/sessions/logins.h"
 #include "node/sessions/status.h"
+#include "node/sessions/subscriptions.h"
 #include "protocol/resp.h"
 
 static_assert(SESSION_CLIENT_NAME <= sizeof((struct hello_rest *)0)->name, "a name fits");
@@ -224,6 +225,12 @@ static void authenticate_named(struct call *call, struct auth_step *step) {
     mem_free(step);
 }
 
+/* Subscriptions outlast a login, but a revocation finds connections by their current credential. */
+static bool would_escape_revocation(const struct session *session, struct slice secret) {
+    uint64_t id = session->access.credential_id;
+    return id != 0 && id != credential_text_id(secret) && subscriptions_exist(session);
+}
+
 static void authenticate(struct call *call, struct slice user, struct slice secret,
                          const struct hello_rest *hello) {
     struct session *session = call->session;
@@ -240,6 +247,11 @@ static void authenticate(struct call *call, struct slice user, struct slice secr
         }
         session_access_set_project(&session->access, user);
         answer(session, hello, call_reply(call));
+        return;
+    }
+    if (would_escape_revocation(session, secret)) {
+        call_error(call, "ERR",
+                   "end this connection's subscriptions before you change its credential");
         return;
     }
     bool is_reserved = credentials_is_reserved(user);

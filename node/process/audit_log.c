@@ -29,7 +29,7 @@ static void report_suppressed(struct audit_log *log) {
         suppressed += count > AUDIT_REFUSALS_PER_SECOND ? count - AUDIT_REFUSALS_PER_SECOND : 0;
     }
     if (suppressed > 0) {
-        say_always(SAY_WARN, "audit records suppressed", "count=%u", suppressed);
+        say(SAY_WARN, "audit records suppressed", "count=%u", suppressed);
     }
 }
 
@@ -68,13 +68,12 @@ void audit_log_write(struct audit_log *log, const struct audit_record *record) {
     }
     /* The key `peer` also keeps the line out of health reports: see recent.h. Text that a client
      * chooses comes last. */
-    say_always(is_denied ? SAY_WARN : SAY_INFO, "audit",
-               "credential=%s id=%s role=%s peer=%s protocol=%s outcome=%s error=%s action=%s "
-               "target=%s detail=%s",
-               or_dash(record->credential), or_dash(id), or_dash(record->role),
-               or_dash(record->peer), or_dash(record->protocol), outcomes[record->outcome],
-               or_dash(record->error), record->action, or_dash(record->target),
-               or_dash(record->detail));
+    say(is_denied ? SAY_WARN : SAY_INFO, "audit",
+        "credential=%s id=%s role=%s peer=%s protocol=%s outcome=%s error=%s action=%s "
+        "target=%s detail=%s",
+        or_dash(record->credential), or_dash(id), or_dash(record->role), or_dash(record->peer),
+        or_dash(record->protocol), outcomes[record->outcome], or_dash(record->error),
+        record->action, or_dash(record->target), or_dash(record->detail));
 }
 
 enum audit_outcome audit_outcome_of(const char *error) {

@@ -294,8 +294,7 @@ void say_detect_journal(void) {
     atomic_store(&has_priorities, is_journal(atomic_load(&descriptor)));
 }
 
-static void write_line(enum say_level level, const char *event, const char *format,
-                       struct arguments *arguments) {
+void say(enum say_level level, const char *event, const char *format, ...) {
     int saved_errno = errno;
     uint64_t unix_ms = clock_wall_ms();
 
@@ -303,8 +302,11 @@ static void write_line(enum say_level level, const char *event, const char *form
     char line[SAY_LINE_SIZE];
     size_t prefix = atomic_load(&has_priorities) ? PRIORITY_SIZE : 0;
     memcpy(line, priorities[level], prefix);
+    struct arguments arguments;
+    va_start(arguments.list, format);
     size_t size =
-        line_build(line + prefix, sizeof line - prefix, unix_ms, level, event, format, arguments);
+        line_build(line + prefix, sizeof line - prefix, unix_ms, level, event, format, &arguments);
+    va_end(arguments.list);
 
     recent_note(unix_ms, slice_make(line + prefix, size));
     /* A log line that cannot be written has nowhere to complain to. */
@@ -313,21 +315,4 @@ static void write_line(enum say_level level, const char *event, const char *form
         written = write(fd, line, prefix + size);
     } while (written < 0 && errno == EINTR);
     errno = saved_errno;
-}
-
-void say(enum say_level level, const char *event, const char *format, ...) {
-    if (level > say_level()) {
-        return;
-    }
-    struct arguments arguments;
-    va_start(arguments.list, format);
-    write_line(level, event, format, &arguments);
-    va_end(arguments.list);
-}
-
-void say_always(enum say_level level, const char *event, const char *format, ...) {
-    struct arguments arguments;
-    va_start(arguments.list, format);
-    write_line(level, event, format, &arguments);
-    va_end(arguments.list);
 }

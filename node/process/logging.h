@@ -31,11 +31,8 @@ void say_set_descriptor(int fd);
 /* Prefixes each line with its syslog priority if the descriptor leads to the systemd journal. */
 void say_detect_journal(void);
 
+/* Writes the line at every log level. The macros below apply the level. */
 void say(enum say_level level, const char *event, const char *format, ...)
-    __attribute__((format(printf, 3, 4)));
-
-/* Writes the line whatever the log level is. */
-void say_always(enum say_level level, const char *event, const char *format, ...)
     __attribute__((format(printf, 3, 4)));
 
 /* Formats one line, with its line feed, as of `unix_ms`; returns its size. For tests and for those

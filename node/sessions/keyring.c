@@ -4,7 +4,6 @@
 
 #include "base/mem.h"
 #include "node/sessions/limits.h"
-#include "node/sessions/subscriptions.h"
 
 enum { RETRY_MS = 100 };
 
@@ -72,17 +71,7 @@ void keyring_sign_in(struct session *session, const struct named_credential *cre
 
 /* --- ending connections --- */
 
-/* Commands in flight still get their replies, so that the client learns their outcome. A subscriber
- * could use that time to keep receiving events. */
-static void end_session(struct session *session) {
-    if (subscriptions_exist(session) || subscriptions_is_watching(session)) {
-        session_drop(session, "its credential was revoked or has expired");
-    } else {
-        session->closing = true;
-        session_notify(session);
-    }
-}
-
+/* Commands in flight still get their replies, so that the client learns their outcome. */
 static void end_invalid_sessions(struct keyring *keyring) {
     const struct list_node *sessions = &keyring->host->sessions;
     for (struct list_node *at = sessions->next; at != sessions;) {
@@ -90,7 +79,8 @@ static void end_invalid_sessions(struct keyring *keyring) {
         uint64_t id = session->access.credential_id;
         at = at->next;
         if (id != 0 && keyring_find(keyring, id) == NULL) {
-            end_session(session);
+            session->closing = true;
+            session_notify(session);
         }
     }
     keyring->next_expiry_ms = UINT64_MAX;

@@ -46,7 +46,7 @@ class AuditTest(ClusterTest):
         client.call("PROJECT", "SET-QUOTA", "shop", 4096)
         self.expect("project.set-quota shop ok", detail="4096", protocol="resp", **actor)
         token = api("POST", "tokens", {"access": "readonly"}, project="shop")[1]
-        self.expect("token.create shop ok", detail=f"READONLY ID {token['id']}", protocol="http")
+        self.expect("token.create shop ok", detail=f"readonly ID {token['id']}", protocol="http")
         api.raw("GET", "/api/v1/export?project=shop")
         api("DELETE", "keys", project="shop", match="private*")
         self.expect("project.begin-export shop ok", "project.delete-keys shop ok", **actor)

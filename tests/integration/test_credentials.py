@@ -1,17 +1,13 @@
-"""Named credentials. test_acl.py and test_openapi.py check the permissions of each role."""
+"""Named credentials. test_acl.py and test_openapi.py check the permissions of each role, and
+tests/sim/scenarios/credentials.c covers expiry, partitions and power failures."""
 
-import contextlib
 import os
-import shutil
-import sqlite3
-import tempfile
 
 from harness.audit import audit_records
 from harness.case import asan, quick
 from harness.cli import CliTest, invoke_kv
 from harness.cluster import run_server
 from harness.resp import Client, ReplyError
-from harness.wait import NotYet, wait_for
 from test_api import Api
 
 
@@ -27,18 +23,6 @@ def try_login(node, login):
     with Client(node.port) as client:
         reply = client.pipeline([("AUTH", *login)])[0]
         return reply.code if isinstance(reply, ReplyError) else reply
-
-
-def flushed_ids(node):
-    """Reads a copy of shard 0's database, because the node holds a lock on the original."""
-    with tempfile.TemporaryDirectory() as copy:
-        for name in ("shard-0.db", "shard-0.db-wal"):
-            shutil.copy(os.path.join(node.data, name), copy)
-        with contextlib.closing(sqlite3.connect(f"{copy}/shard-0.db")) as database:
-            try:
-                return {row[0] % 2**64 for row in database.execute("SELECT id FROM tokens")}
-            except sqlite3.DatabaseError as torn:
-                raise NotYet(torn) from torn
 
 
 class CredentialsTest(CliTest):
@@ -60,12 +44,14 @@ class CredentialsTest(CliTest):
         cluster[1].call("PROJECT", "CREATE", "default")
         old = create(cluster[1], "default", "platform")
         clients = [self.enterContext(node.client(credentials=old)) for node in cluster.nodes]
+        clients[1].call("HELLO", 3)
         clients[1].call("SUBSCRIBE", "__keyspace@0__:a")
         clients[2].pipeline([("MULTI",), ("SET", "a", "1")])
         session = Api(cluster[1])("POST", "session", {"user": old[0], "secret": old[1]})[1]
         console = Api(cluster[2], session=session["session"])
         self.assertEqual(console.get("session")["role"], "platform")
         new = create(cluster[2], "default", "platform")
+        self.assertRaisesRegex(ReplyError, "subscriptions", clients[1].call, "AUTH", *new)
         survivor = self.enterContext(cluster[3].client(credentials=new))
 
         self.assertEqual(cluster[1].call("CREDENTIAL", "REVOKE", "other", id_of(old)), 0)
@@ -101,31 +87,6 @@ class CredentialsTest(CliTest):
         self.assertEqual(client.read_rest(), b"")
         self.assertNotIn(login[1][21:], node.log())
 
-    def test_logins_and_expiry_after_a_crash_without_a_quorum(self):
-        cluster = self.protected(3, shards=1).start()
-        node = cluster[1]
-        revoked = create(node, "former", "admin")
-        valid = create(node, "prometheus", "monitor")
-        expiring = create(node, "guest", "monitor", "EXPIRES", 8000)
-        cluster.wait_caught_up()
-        node.stop()
-        node.start()
-        cluster.wait_settled()
-        node.call("CREDENTIAL", "REVOKE", "former")
-        wait_for(lambda: int(id_of(revoked), 16) not in flushed_ids(node), "the flush")
-        for each in cluster.nodes:
-            each.kill()
-        node.write_config(request_timeout_ms=500)
-        node.start()
-        wait_for(lambda: try_login(node, valid) == "OK", "a login")
-        self.assertEqual(Api(node, login=valid)("GET", "cluster")[0], 200)
-        self.assertEqual(try_login(node, revoked), "NOLEADER")
-        with Client(node.port) as client:
-            # On a slow machine, the credential may have expired already.
-            if client.pipeline([("AUTH", *expiring)]) == ["OK"]:
-                self.assertEqual(client.read_rest(), b"")
-        self.assertEqual(try_login(node, expiring), "NOLEADER")
-
     def test_splits_backups_restores_and_recovery(self):
         cluster = self.protected(1, shards=1).start()
         admin = ("admin", cluster.admin_secret)
@@ -134,6 +95,7 @@ class CredentialsTest(CliTest):
         self.cli_as(cluster, admin, "cluster", "split", 0)
         self.assertIn(id_of(job), self.cli_as(cluster, admin, "credential", "list"))
         self.cli_as(cluster, logins[0], "cluster", "status", "--wait-healthy")
+        self.cli_as(cluster, ("root", cluster.admin_secret), "cluster", "status", status=2)
         backup = os.path.join(cluster.directory, "backup")
         self.cli_as(cluster, job, "backup", backup)
         self.assertEqual(audit_records(cluster[1].log(), outcome="denied"), [])

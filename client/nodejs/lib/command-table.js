@@ -18,6 +18,7 @@ module.exports = {
   config: [-2],
   consistency: [-1, true],
   copy: [-3],
+  credential: [-2],
   dbsize: [1],
   decr: [2],
   decrby: [3],

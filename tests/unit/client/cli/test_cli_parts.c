@@ -494,7 +494,7 @@ TEST(settings_errors) {
     check_settings_error("consistency = strong",
                          "--consistency: 'strong' is not linearizable, session or eventual");
     check_settings_error("max_stale = 5s", "--max-stale requires --consistency eventual");
-    check_settings_error("user = root\nsecret_file = /x", "--user must be service or admin");
+    check_settings_error("secret_file = /x", "--secret-file needs --user");
     check_settings_error("user = admin", "--user needs --secret-file");
     check_settings_error("token = a\ntoken_file = b",
                          "--token and --token-file are mutually exclusive");

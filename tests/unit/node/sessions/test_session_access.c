@@ -241,11 +241,11 @@ TEST_WITH(every_verb_has_its_roles, setup_required, teardown) {
 /* The lists, in words, so that a flag that is forgotten shows. */
 TEST_WITH(who_may_give_what, setup_required, teardown) {
     static const char *const of_admins[] = {
-        "client|list",      "cluster|archive",   "cluster|backup", "cluster|add",
-        "cluster|members",  "cluster|rebalance", "cluster|remove", "cluster|replace",
-        "cluster|transfer", "config|resetstat",  "project|delete", "project|set-quota",
-        "project|token",    "cluster|level",     "cluster|drain",  "cluster|split",
-        "cluster|isolate",
+        "client|list",      "cluster|archive",   "cluster|backup",  "cluster|add",
+        "cluster|members",  "cluster|rebalance", "cluster|remove",  "cluster|replace",
+        "cluster|transfer", "config|resetstat",  "project|delete",  "project|set-quota",
+        "project|token",    "cluster|level",     "cluster|drain",   "cluster|split",
+        "cluster|isolate",  "credential|create", "credential|list", "credential|revoke",
     };
     static const char *const of_services[] = {"cluster|health",  "cluster|history", "cluster|plan",
                                               "cluster|slowlog", "project|create",  "project|list",
@@ -255,8 +255,9 @@ TEST_WITH(who_may_give_what, setup_required, teardown) {
         unsigned flag;
         const char *const *names;
         unsigned n;
-    } lists[] = {
-        {VERB_ADMIN, of_admins, 17}, {VERB_SERVICE, of_services, 7}, {VERB_NO_AUTH, of_anybody, 4}};
+    } lists[] = {{VERB_ADMIN, of_admins, sizeof of_admins / sizeof of_admins[0]},
+                 {VERB_SERVICE, of_services, 7},
+                 {VERB_NO_AUTH, of_anybody, 4}};
     unsigned count;
     const struct verb *verbs = verb_table(&count);
     for (unsigned l = 0; l < 3; l++) {

@@ -1,0 +1,70 @@
+/* Named credentials on nodes that are partitioned, restarted or without a quorum. */
+#include <stdio.h>
+
+#include "tests/sim/scenario.h"
+
+struct auth_command {
+    char text[160];
+};
+
+static struct talk *sign_in(unsigned node, const char *command) {
+    struct talk *talk = talk_to(node);
+    EXPECT_OF("OK", talk, "%s", command);
+    return talk;
+}
+
+static struct talk *start(void) {
+    found_cluster((struct cluster_options){.n_nodes = 3, .auth = true});
+    settle_levels();
+    return sign_in(leader_of(0)->id, "AUTH admin " CLUSTER_ADMIN_SECRET);
+}
+
+static struct auth_command create(struct talk *admin, const char *name, const char *options) {
+    struct auth_command auth;
+    talk_send(admin, "CREDENTIAL CREATE %s %s", name, options);
+    snprintf(auth.text, sizeof auth.text, "AUTH %s %s", name, talk_answer(admin));
+    return auth;
+}
+
+SCENARIO_SEEDS(credentials_survive_a_power_failure_without_a_quorum, 3) {
+    struct talk *admin = start();
+    struct node *leader = leader_of(0);
+    struct node *survivor = other_node(leader->id, 0);
+    struct auth_command revoked = create(admin, "former", "ADMIN");
+    run_for_ms(20000);
+    EXPECT_OF("1", admin, "CREDENTIAL REVOKE former");
+    struct auth_command valid = create(admin, "prometheus", "MONITOR");
+    struct auth_command expired = create(admin, "guest", "MONITOR EXPIRES 20000");
+    run_for_ms(2000); /* less than the delay of an ordinary flush */
+    node_kill(other_node(leader->id, survivor->id), true);
+    node_kill(leader, true);
+    node_kill(survivor, true);
+    run_for_ms(30000);
+    node_start(survivor);
+    run_for_ms(2000);
+    EXPECT(begins(ask(survivor->id, "%s", expired.text), "NOLEADER"));
+    EXPECT(begins(ask(survivor->id, "%s", revoked.text), "NOLEADER"));
+    EXPECT_ANSWER("OK", survivor->id, "%s", valid.text);
+}
+
+SCENARIO_SEEDS(credentials_expire_during_a_partition_and_are_revoked_after_it, 3) {
+    struct talk *admin = start();
+    struct node *isolated = other_node(leader_of(0)->id, 0);
+    struct auth_command revoked = create(admin, "former", "PLATFORM");
+    struct talk *former = sign_in(isolated->id, revoked.text);
+    struct auth_command expiring = create(admin, "guest", "MONITOR EXPIRES 10000");
+    struct talk *guest = sign_in(isolated->id, expiring.text);
+    part_network(bit(isolated));
+    EXPECT_OF("1", admin, "CREDENTIAL REVOKE former");
+    run_for_ms(9000);
+    EXPECT_OF("PONG", guest, "PING");
+    run_for_ms(1500);
+    EXPECT_OF("gone", guest, "PING");
+    EXPECT_OF("PONG", former, "PING");
+    part_network(0);
+    settle_cluster();
+    run_for_ms(100);
+    EXPECT_OF("gone", former, "PING");
+    EXPECT(begins(ask(isolated->id, "%s", revoked.text), "WRONGPASS"));
+    EXPECT_OF("[]", admin, "CREDENTIAL LIST");
+}
